@@ -35,6 +35,7 @@ pub mod stage;
 pub mod start;
 pub mod sys;
 pub mod telemetry;
+pub mod tier;
 pub mod time;
 pub mod tls;
 pub mod transaction_lines;

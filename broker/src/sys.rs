@@ -245,6 +245,13 @@ pub fn take_short_slices(slice: std::time::Duration) -> io::Result<()> {
     Ok(())
 }
 
+/// Lets a thread that a shard has started run on all CPUs of the process, and not only on the shard's. A failure only costs speed.
+pub(crate) fn leave_shard() {
+    if let Ok(all) = nix::sched::sched_getaffinity(nix::unistd::Pid::this()) {
+        let _ = nix::sched::sched_setaffinity(nix::unistd::Pid::from_raw(0), &all);
+    }
+}
+
 /// Lowers the CPU and I/O priority of this thread below the process's other threads, where the kernel allows it.
 pub fn lower_this_thread() {
     /// Added to the nice value of the process.

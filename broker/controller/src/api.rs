@@ -14,6 +14,7 @@ use super::balance::BalanceMove;
 use super::repair::{Overdue, RepairRound};
 use super::schemas::{SchemaRequest, SchemaResponse};
 use super::security::{SecurityRequest, SecurityResponse};
+use super::tiers::TierRequest;
 
 /// A request to the controller.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -224,6 +225,8 @@ pub enum ControllerRequest {
         /// The changes.
         changes: Vec<IsrChange>,
     },
+    /// Change tiered storage. Sent only at `tier.version` 1.
+    Tier(TierRequest),
 }
 
 /// Reads the request inside `OnBehalf`, and refuses one more inside that: a deep nest would overflow the stack.
@@ -300,6 +303,8 @@ pub enum ControllerResponse {
     Repair(RepairRound),
     /// To `Balance`: whether each move was made.
     Balanced(Vec<bool>),
+    /// To `Tier`: whether each part is granted.
+    Tier(Vec<bool>),
 }
 
 /// A topic to create.

@@ -47,6 +47,7 @@ pub fn alter_configs(image: &MetadataImage, resources: &[ConfigAlteration], vali
         let (now, start) = (after.as_ref().unwrap_or(image), records.len());
         check_node(now, alteration)?;
         super::security_acls::check_mode(alteration)?;
+        super::tiers::check_alteration(now, alteration)?;
         alter_resource(now, alteration, &mut records)?;
         if let Some(after) = &mut after {
             replay_batch(after, &mut delta, &records[start..]);

@@ -11,7 +11,7 @@ use super::decision::{Decision, Env};
 use super::on_behalf;
 use super::{
     balance, broker, client_quota, config, disks, election, features, handover, import, isr, liveness, maintain, partitions, placement,
-    producer_id, reassign, registration, repair, schemas, security, topic,
+    producer_id, reassign, registration, repair, schemas, security, tiers, topic,
 };
 use crate::api::{ControllerRequest, ControllerResponse};
 
@@ -28,7 +28,10 @@ pub fn decide_witnessed<W: Witness>(image: &MetadataImage, request: &ControllerR
     };
     match refusal {
         Some(error) => Decision { records: Vec::new(), answer: ControllerResponse::Refused(error) },
-        None => balance::with_placements(image, request, with_chosen_id(decide_allowed(image, request, env), env)),
+        None => {
+            let decision = with_chosen_id(decide_allowed(image, request, env), env);
+            balance::with_placements(image, request, tiers::with_tiers(image, decision, env.random))
+        }
     }
 }
 
@@ -105,6 +108,7 @@ fn decide_allowed(image: &MetadataImage, request: &ControllerRequest, env: &mut 
             Decision { records: import::stamped(image, topics, stamped), answer: ControllerResponse::Maintained }
         }
         ControllerRequest::Schemas(request) => schemas::decide(image, request, env.limits).map(ControllerResponse::Schemas),
+        ControllerRequest::Tier(request) => tiers::decide(image, request).map(ControllerResponse::Tier),
         ControllerRequest::Security(request) => security::decide(image, request, env).map(ControllerResponse::Security),
         ControllerRequest::UnregisterBroker { id } => broker::unregister(image, *id).map(ControllerResponse::UnregisterBroker),
     }

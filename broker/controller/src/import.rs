@@ -250,6 +250,9 @@ impl Draft {
         if old.is_internal() {
             return refuse(ErrorCode::InvalidTopicException, format!("Topic '{name}' is internal and keeps its partitions."));
         }
+        if self.image.tiers.topics.contains_key(&old.id) {
+            return refuse(ErrorCode::PolicyViolation, format!("Topic '{name}' has records in tiered storage and cannot shrink."));
+        }
         if !usize::try_from(partitions).is_ok_and(|count| (1..has).contains(&count)) {
             return refuse(
                 ErrorCode::InvalidPartitions,

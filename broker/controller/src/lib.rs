@@ -63,6 +63,7 @@ pub mod security_users;
 mod spread;
 #[doc(hidden)]
 pub mod testing;
+pub mod tiers;
 pub mod topic;
 
 pub use api::{

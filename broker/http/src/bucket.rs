@@ -1,10 +1,11 @@
 //! `Bucket`: the objects below a prefix of an S3 bucket. `rusty-s3` signs and parses, and `ureq` sends.
 //!
-//! Only the endpoint is contacted: keys come from the environment, and neither redirects nor proxies are followed.
+//! Only the endpoint is contacted: keys come from the environment or a file, and neither redirects nor proxies are followed.
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::io::{self, ErrorKind, Read};
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use base64::Engine;
@@ -39,20 +40,52 @@ pub struct Bucket {
     bucket: rusty_s3::Bucket,
     /// Empty, or with a slash at its end.
     prefix: String,
-    keys: Credentials,
+    keys: Keys,
     agent: Agent,
+    /// It gives up soon, and tells a missing or short object from other failures by the error's kind.
+    is_for_server: bool,
+}
+
+enum Keys {
+    Fixed(Credentials),
+    /// Read for each request, so that keys can be replaced while a server runs.
+    File(PathBuf),
 }
 
 impl Bucket {
     /// `path` is `BUCKET/PREFIX`.
     pub fn new(path: &str, endpoint: Option<String>, addressing: Option<Addressing>) -> Result<Bucket, String> {
+        Bucket::open(path, endpoint, addressing, None, false)
+    }
+
+    /// The same for a caller that repeats failed requests by itself. A missing object gives `NotFound`, and a short one `UnexpectedEof`.
+    /// `keys_file` has the lines `aws_access_key_id=...` and `aws_secret_access_key=...`.
+    pub fn for_server(
+        path: &str,
+        endpoint: Option<String>,
+        addressing: Option<Addressing>,
+        keys_file: Option<PathBuf>,
+    ) -> Result<Bucket, String> {
+        Bucket::open(path, endpoint, addressing, keys_file, true)
+    }
+
+    fn open(
+        path: &str,
+        endpoint: Option<String>,
+        addressing: Option<Addressing>,
+        keys_file: Option<PathBuf>,
+        is_for_server: bool,
+    ) -> Result<Bucket, String> {
         let variable = |names: &[&str]| names.iter().find_map(|name| std::env::var(name).ok().filter(|value| !value.is_empty()));
         let (name, prefix) = path.split_once('/').unwrap_or((path, ""));
         let folders = prefix.split('/').filter(|folder| !folder.is_empty());
         if name.is_empty() || folders.clone().any(|folder| matches!(folder, "." | "..")) {
             return Err(format!("'s3://{path}' is not of the form s3://BUCKET/PREFIX"));
         }
-        let keys = Credentials::from_env().ok_or("set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY to the bucket's keys")?;
+        let keys = match keys_file {
+            Some(file) => read_keys(&file).map(|_| Keys::File(file))?,
+            None => Keys::Fixed(Credentials::from_env().ok_or("set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY to the bucket's keys")?),
+        };
         let region = variable(&["AWS_REGION", "AWS_DEFAULT_REGION"]);
         let endpoint = endpoint.or_else(|| variable(&["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"]));
         let bucket = endpoint::locate(name, endpoint.as_deref(), region.as_deref(), addressing)?;
@@ -65,8 +98,12 @@ impl Bucket {
         }
         let seconds = |count| Some(Duration::from_secs(count));
         let config = Agent::config_builder().proxy(None).max_redirects(0).http_status_as_error(false).user_agent("coreline");
-        let agent = crate::agent(config.timeout_connect(seconds(10)).timeout_global(seconds(300)).build(), tls);
-        Ok(Bucket { bucket, prefix: folders.flat_map(|folder| [folder, "/"]).collect(), keys, agent })
+        let config = match is_for_server {
+            true => config.timeout_recv_response(seconds(20)).timeout_recv_body(seconds(20)).timeout_global(seconds(120)),
+            false => config.timeout_global(seconds(300)),
+        };
+        let agent = crate::agent(config.timeout_connect(seconds(10)).build(), tls);
+        Ok(Bucket { bucket, prefix: folders.flat_map(|folder| [folder, "/"]).collect(), keys, agent, is_for_server })
     }
 
     /// The objects below `folder`, by `FOLDER/NAME`.
@@ -74,7 +111,8 @@ impl Bucket {
         let mut all = BTreeMap::new();
         let mut next = None;
         loop {
-            let mut action = self.bucket.list_objects_v2(Some(&self.keys));
+            let keys = self.keys()?;
+            let mut action = self.bucket.list_objects_v2(Some(&keys));
             action.with_prefix(format!("{}{folder}/", self.prefix));
             match next.clone() {
                 Some(Next::Token(token)) => action.with_continuation_token(token),
@@ -101,14 +139,17 @@ impl Bucket {
 
     /// Fills `bytes`, which is not empty, from this position of an object.
     pub fn read(&self, name: &str, position: u64, bytes: &mut [u8]) -> io::Result<()> {
-        let url = self.bucket.get_object(Some(&self.keys), &self.key(name)).sign(VALID);
+        let url = self.bucket.get_object(Some(&self.keys()?), &self.key(name)).sign(VALID);
         let range = format!("bytes={position}-{}", position + bytes.len() as u64 - 1);
         let read = |answer: &mut Response<Body>| {
             // A server may ignore the range and send the whole object (RFC 9110, 14.2).
             let unwanted = if answer.status().as_u16() == 200 && !answer.headers().contains_key("content-range") { position } else { 0 };
+            let is_short = answer.body().content_length().is_some_and(|length| length < unwanted + bytes.len() as u64);
             let mut body = answer.body_mut().as_reader();
             io::copy(&mut body.by_ref().take(unwanted), &mut io::sink())?;
+            // A connection that breaks says nothing about the object.
             body.read_exact(bytes)
+                .map_err(|error| if self.is_for_server && !is_short { io::Error::other(error.to_string()) } else { error })
         };
         self.send(|_| self.agent.get(url.as_str()).header("Range", &range).call(), read)
     }
@@ -118,7 +159,8 @@ impl Bucket {
         // A bucket with Object Lock takes no object without a checksum.
         let checksum = base64::engine::general_purpose::STANDARD.encode(Md5::digest(bytes));
         let key = self.key(name);
-        let mut action = self.bucket.put_object(Some(&self.keys), &key);
+        let keys = self.keys()?;
+        let mut action = self.bucket.put_object(Some(&keys), &key);
         action.headers_mut().insert("content-md5", checksum.as_str());
         let url = action.sign(VALID);
         let request = |was_cut_off: bool| {
@@ -148,8 +190,15 @@ impl Bucket {
 
     /// Deletes an object.
     pub fn remove(&self, name: &str) -> io::Result<()> {
-        let url = self.bucket.delete_object(Some(&self.keys), &self.key(name)).sign(VALID);
+        let url = self.bucket.delete_object(Some(&self.keys()?), &self.key(name)).sign(VALID);
         self.send(|_| self.agent.delete(url.as_str()).call(), |_| Ok(()))
+    }
+
+    fn keys(&self) -> io::Result<Credentials> {
+        match &self.keys {
+            Keys::Fixed(keys) => Ok(keys.clone()),
+            Keys::File(file) => read_keys(file).map_err(io::Error::other),
+        }
     }
 
     fn key(&self, name: &str) -> String {
@@ -162,7 +211,7 @@ impl Bucket {
         request: impl Fn(bool) -> Result<Response<Body>, ureq::Error>,
         mut read: impl FnMut(&mut Response<Body>) -> io::Result<T>,
     ) -> io::Result<T> {
-        let mut pauses = PAUSES.into_iter();
+        let mut pauses = PAUSES.into_iter().take(if self.is_for_server { 1 } else { PAUSES.len() });
         let mut was_cut_off = false;
         loop {
             let answer = request(was_cut_off).map_err(ureq::Error::into_io);
@@ -175,10 +224,17 @@ impl Bucket {
                 Ok(mut answer) => {
                     let status = answer.status().as_u16();
                     let text = answer.body_mut().read_to_string().unwrap_or_default();
-                    (refusal(status, &text), !is_passing(status, &text))
+                    let error = refusal(status, &text);
+                    let kind = match (status, element(&text, "<Code>")) {
+                        (404, Some("NoSuchKey")) if self.is_for_server => ErrorKind::NotFound,
+                        (416, _) if self.is_for_server => ErrorKind::UnexpectedEof,
+                        _ => error.kind(),
+                    };
+                    (io::Error::new(kind, error.to_string()), !is_passing(status, &text))
                 }
                 Err(error) => match error.get_ref().and_then(|inner| inner.downcast_ref()) {
                     Some(tls) => (io::Error::other(format!("{} (AWS_CA_BUNDLE names an authority)", rustls::Error::to_string(tls))), true),
+                    None if self.is_for_server => (io::Error::other(error.to_string()), false),
                     None => (error, false),
                 },
             };
@@ -194,6 +250,20 @@ impl Bucket {
 impl fmt::Display for Bucket {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(format!("s3://{}/{}", self.bucket.name(), self.prefix).trim_end_matches('/'))
+    }
+}
+
+/// Reads a file in the form of AWS's `credentials`, with one profile. The error quotes nothing of it.
+fn read_keys(file: &Path) -> Result<Credentials, String> {
+    let text = std::fs::read_to_string(file).map_err(|error| format!("cannot read the keys in {}: {error}", file.display()))?;
+    let value = |name: &str| {
+        let mut pairs = text.trim_start_matches('\u{feff}').lines().filter_map(|line| line.split_once('='));
+        pairs.find(|(key, _)| key.trim().eq_ignore_ascii_case(name)).map(|(_, value)| value.trim())
+    };
+    match ["aws_access_key_id", "aws_secret_access_key", "aws_session_token"].map(value) {
+        [Some(key), Some(secret), Some(token)] => Ok(Credentials::new_with_token(key, secret, token)),
+        [Some(key), Some(secret), None] => Ok(Credentials::new(key, secret)),
+        _ => Err(format!("{} lacks a line aws_access_key_id=... or aws_secret_access_key=...", file.display())),
     }
 }
 

@@ -23,6 +23,8 @@ pub struct MetadataDelta {
     pub partitions_created: BTreeSet<TopicPartition>,
     /// Partitions of the earlier image whose leader, replicas or ISR changed.
     pub partitions_changed: BTreeSet<TopicPartition>,
+    /// Partitions whose entry in their topic's tier changed. A partition that is opened takes its entry in any case.
+    pub tiers_changed: BTreeSet<TopicPartition>,
     /// Resources with changed settings, including deleted topics.
     pub configs_changed: BTreeSet<ConfigResource>,
     /// Brokers that were registered, fenced, unfenced or removed, or have begun a controlled stop.
@@ -46,6 +48,7 @@ impl MetadataDelta {
             topics_renamed: BTreeSet::new(),
             partitions_created: image.partitions().map(|(tp, _)| tp).collect(),
             partitions_changed: BTreeSet::new(),
+            tiers_changed: BTreeSet::new(),
             configs_changed: image.configs().map(|(resource, _)| resource.clone()).collect(),
             brokers_changed: image.brokers().map(|broker| broker.id).collect(),
             features_changed: image.features().next().is_some(),
@@ -77,6 +80,7 @@ impl MetadataDelta {
         let brokers = before.brokers().chain(after.brokers()).map(|broker| broker.id);
         delta.brokers_changed = brokers.filter(|id| before.broker(*id) != after.broker(*id)).collect();
         crate::import::between(before, after, &mut delta);
+        crate::tiers::between(before, after, &mut delta);
         delta.features_changed = before.features != after.features;
         delta.client_quotas_changed = before.client_quotas != after.client_quotas;
         delta.security_changed = before.security != after.security;
@@ -109,6 +113,7 @@ impl MetadataDelta {
         for &tp in &later.partitions_changed {
             self.partition_changed(tp);
         }
+        self.tiers_changed.extend(&later.tiers_changed);
         self.configs_changed.extend(later.configs_changed.iter().cloned());
         self.brokers_changed.extend(&later.brokers_changed);
         self.features_changed |= later.features_changed;

@@ -13,9 +13,11 @@ pub const SCHEMA: &str = coreline_registry::FEATURE;
 /// Level 1: every node speaks version 5 of the protocol between nodes: planned changes of leader, slow nodes, repair and balancing.
 pub const BALANCE: &str = "balance.version";
 
+/// Level 1: every node speaks version 5 of the protocol between nodes, and the metadata may hold tiers.
+pub const TIER: &str = "tier.version";
 /// The features that a node which runs alone has at level 1 without a record. An older release would keep such a record, also when it
 /// grows into a cluster of nodes that lack the feature.
-pub const UNSTORED_ALONE: &[&str] = &[BALANCE, SCHEMA];
+pub const UNSTORED_ALONE: &[&str] = &[BALANCE, SCHEMA, TIER];
 
 impl MetadataImage {
     /// The level of a feature, stored or [implied](UNSTORED_ALONE).

@@ -46,6 +46,8 @@ pub struct MetadataImage {
     pub imports: Arc<ImportImage>,
     /// The schema registry.
     pub schemas: Arc<SchemaImage>,
+    /// Tiered storage.
+    pub tiers: Arc<super::tiers::TierImage>,
     pub(crate) brokers: Arc<BTreeMap<BrokerId, Arc<BrokerImage>>>,
     pub(crate) topics: SharedMap<TopicId, Arc<TopicImage>>,
     pub(crate) topic_ids: SharedMap<Arc<str>, TopicId>,

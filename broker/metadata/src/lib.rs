@@ -34,6 +34,7 @@ pub mod security;
 pub mod security_users;
 pub mod shared_map;
 mod stored_arc;
+pub mod tiers;
 pub mod topic_name;
 
 pub use delta::MetadataDelta;

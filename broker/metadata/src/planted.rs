@@ -170,6 +170,24 @@ pub mod bugs {
         UnparkedOneMarkerEarly,
         /// The offset of a transaction replaces one that was committed after it.
         PendingOffsetOrderedByMarker,
+        /// The controller takes a pack from a node that no longer leads.
+        DeposedLeaderCommitsPack,
+        /// Local retention does not stop at the committed tier end.
+        LocalDeletionBeforeCommit,
+        /// Records above the last stable offset are uploaded.
+        UnstableRecordsUploaded,
+        /// A leader whose log lacks uploaded records leads as it is.
+        LeaderBehindTier,
+        /// A leader that begins at the tier end writes no markers for the transactions that are open there.
+        TierMarkersNotWritten,
+        /// A failed read of the tier gives OFFSET_OUT_OF_RANGE.
+        TierFailureResetsOffset,
+        /// A sweep removes packs below the local start, not below the log start.
+        LivePackSwept,
+        /// A node removes objects whatever the store's marker says.
+        CopyRemovesObjects,
+        /// A new replica does not learn the producers of the tier.
+        TierProducersIgnored,
     }
 
     thread_local! {

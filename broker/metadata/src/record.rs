@@ -3,7 +3,7 @@
 //! A batch of records is one log entry and takes effect as a whole. It is encoded as one byte of format version followed by postcard. To
 //! keep logs readable, variants are only added at the end, and a record whose fields change becomes a new variant. A reader rejects a log
 //! with an unknown version or variant. A node that runs alone writes no variant from `RegisterNode` on, except `Security` and
-//! those of imports and schemas.
+//! those of imports, schemas and tiers.
 
 use coreline_wire::ids::{BrokerId, LeaderEpoch, PartitionIndex, ProducerId, TopicId, TopicPartition};
 use serde::{Deserialize, Serialize};
@@ -13,6 +13,7 @@ use crate::import::ImportRecord;
 use crate::node::FormerDurability;
 use crate::schemas::SchemaRecord;
 use crate::security::SecurityRecord;
+use crate::tiers::TierRecord;
 use crate::{ConfigResourceKind, Endpoint, NodeFacts, PartitionImage};
 
 /// Version byte of the batch encoding written by this build.
@@ -176,6 +177,8 @@ pub enum MetadataRecord {
     Import(ImportRecord),
     /// A change of the schema registry. Needs `schema.version` 1.
     Schema(SchemaRecord),
+    /// A change of tiered storage. Needs `tier.version` 1.
+    Tier(TierRecord),
 }
 
 impl MetadataRecord {
@@ -185,6 +188,7 @@ impl MetadataRecord {
         const RECORD_BYTES: usize = 50;
         match self {
             MetadataRecord::Schema(record) => 1 + record.size_bytes() / RECORD_BYTES,
+            MetadataRecord::Tier(TierRecord::Entry(_, entry)) => 4 + entry.epochs.len() / 8,
             _ => 1,
         }
     }

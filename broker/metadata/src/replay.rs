@@ -64,6 +64,7 @@ pub fn replay(image: &mut MetadataImage, delta: &mut MetadataDelta, record: &Met
         }
         MetadataRecord::Import(record) => crate::import::replay(image, delta, record),
         MetadataRecord::Schema(record) => Arc::make_mut(&mut image.schemas).replay(record),
+        MetadataRecord::Tier(record) => crate::tiers::replay(image, delta, record),
         MetadataRecord::ProducerIdBlock { next_producer_id, .. } => {
             // Never reuse ids, whatever the record says.
             image.next_producer_id = image.next_producer_id.max(*next_producer_id);
@@ -198,6 +199,7 @@ pub(crate) fn remove_topic(image: &mut MetadataImage, delta: &mut MetadataDelta,
         return;
     };
     image.removed_topics.note(id);
+    crate::tiers::drop_tier(image, id, topic.partitions.len());
     if image.closure(id).is_some() {
         let imports = Arc::make_mut(&mut image.imports);
         imports.closed.remove(&id);

@@ -14,8 +14,11 @@ pub(super) fn is_too_old(image: &MetadataImage, node: &Hello) -> Option<&'static
     if image.has_level(feature::SCHEMA, 1) && !node.has_schemas() {
         return Some("the cluster is at schema.version 1, which this node's release lacks: install the release of the other nodes");
     }
-    (image.has_level(feature::BALANCE, 1) && !node.has_balance())
-        .then_some("the cluster is at balance.version 1, which this node's release lacks: install the release of the other nodes")
+    if image.has_level(feature::BALANCE, 1) && !node.has_balance() {
+        return Some("the cluster is at balance.version 1, which this node's release lacks: install the release of the other nodes");
+    }
+    (image.has_level(feature::TIER, 1) && !node.has_balance())
+        .then_some("the cluster is at tier.version 1, which this node's release lacks: install the release of the other nodes")
 }
 
 /// Why the node's log must be replaced, if it must. `generations` are that of the node's log and that of the leader's.

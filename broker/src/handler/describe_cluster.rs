@@ -62,6 +62,12 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
             Err((code, message)) => response.with_error_code(code.code()).with_error_message(Some(message.into())),
         };
     }
+    if let Some(question) = request.unknown_tagged_fields.get(&coreline_tier::report::TAG) {
+        response = match Box::pin(super::tier::answer(shard, &gate, question)).await {
+            Ok(json) => response.with_unknown_tagged_field(coreline_tier::report::TAG, json),
+            Err((code, message)) => response.with_error_code(code.code()).with_error_message(Some(message.into())),
+        };
+    }
     if request.unknown_tagged_fields.contains_key(&inspect::TAG)
         && let Some(collect) = shard.inspector.get().filter(|_| ctx.principal().is_operator())
     {

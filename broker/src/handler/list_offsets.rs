@@ -9,7 +9,8 @@
 //! - v11: earliest offset pending upload (KIP-1023)
 //!
 //! As in Kafka, a special value unknown to the version returns UNSUPPORTED_VERSION, and a duplicate partition INVALID_REQUEST. If no record
-//! is that recent, the offset is -1 without an error. There is no tiered storage, so its special values return -1.
+//! is that recent, the offset is -1 without an error. The special values of tiered storage return -1 for a partition
+//! without uploaded records.
 
 use std::rc::Rc;
 

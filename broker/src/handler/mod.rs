@@ -84,6 +84,7 @@ mod share_offsets;
 pub mod streams_group_describe;
 pub mod streams_group_heartbeat;
 pub mod sync_group;
+mod tier;
 mod tokens;
 mod transactions;
 pub mod txn_offset_commit;

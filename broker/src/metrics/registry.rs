@@ -186,6 +186,14 @@ metrics! {
         SlowEvictions = "coreline_isr_slow_evictions_total",
         /// Produce requests that took longer than the latency objective; one for partitions of several shards counts on each.
         ObjectiveMisses = "coreline_latency_objective_misses_total",
+        /// Bytes of batches that were uploaded to tiered storage.
+        TierBytesUploaded = "coreline_tier_uploaded_bytes_total",
+        /// Bytes that were read from tiered storage for consumers.
+        TierBytesRead = "coreline_tier_read_bytes_total",
+        /// Objects that were removed from tiered storage.
+        TierObjectsRemoved = "coreline_tier_removed_objects_total",
+        /// Uploads, reads and other work of tiered storage that have failed.
+        TierErrors = "coreline_tier_errors_total",
         /// Bytes of record batches sent to followers.
         ReplicaBytesSent = "coreline_replication_sent_bytes_total",
         /// Bytes of record batches received from leaders.
@@ -280,6 +288,12 @@ metrics! {
         SlowFollowers = "coreline_slow_followers",
         /// Bytes per second that this node's background work may use now; 0 while nothing is paced.
         BackgroundBudget = "coreline_background_budget_bytes_per_second",
+        /// Bytes in tiered storage of the partitions that this node leads.
+        TierBytes = "coreline_tier_bytes",
+        /// Estimated bytes of those partitions that are not uploaded yet.
+        TierPendingBytes = "coreline_tier_pending_bytes",
+        /// Those of them whose store is out, or that have a damaged pack or another failure.
+        TierTroubledPartitions = "coreline_tier_troubled_partitions",
         /// Free bytes in the data directory's file system when the shard last checked; 0 until its first write.
         DiskFreeBytes = "coreline_disk_free_bytes",
         /// 1 while produce requests are rejected because disk space is low.

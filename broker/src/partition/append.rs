@@ -414,7 +414,7 @@ fn in_log<D: Disk>(partition: &Partition<D>, refused: Produced) -> Produced {
     if without.contains(&refused.error) {
         return refused;
     }
-    Produced { log_start_offset: partition.log.log_start_offset(), ..refused }
+    Produced { log_start_offset: partition.log_start(), ..refused }
 }
 
 fn validate<D: Disk>(
@@ -514,7 +514,11 @@ impl<D: Disk> Placed<D> {
 /// The answer after the wait. It depends on the offset that was reached, not on whether the deadline passed.
 fn finish<D: Disk>(partitions: &PartitionManager<D>, placed: &Placed<D>, acks: Acks, appender: Appender) -> Produced {
     match placed.outcome(acks, appender).unwrap_or(ErrorCode::RequestTimedOut) {
-        ErrorCode::None => placed.appended.as_ref().map_or_else(|| Produced::failed(ErrorCode::None, None), done),
+        ErrorCode::None => match &placed.appended {
+            // With a tier, the log's own start is not the partition's.
+            Some(appended) => Produced { log_start_offset: appended.log_start_offset.min(placed.partition.log_start()), ..done(appended) },
+            None => Produced::failed(ErrorCode::None, None),
+        },
         error => with_leader(partitions, placed.partition.id, Produced::failed(error, None)),
     }
 }

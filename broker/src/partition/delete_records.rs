@@ -43,9 +43,10 @@ pub async fn delete_records<D: Disk>(
 /// The same for parts that are checked.
 pub(super) async fn move_starts<D: Disk>(
     partitions: &PartitionManager<D>,
-    checked: Vec<Checked<D>>,
+    mut checked: Vec<Checked<D>>,
     deadline: Instant,
 ) -> Vec<RecordsDeleted> {
+    super::tier::expiry::commit_starts(partitions, &mut checked).await;
     let mut pace = Pace::new();
     let moves: Vec<_> = checked.iter().flatten().map(|(partition, before)| (partition.log.clone(), *before)).collect();
     let count = moves.len();
@@ -109,6 +110,7 @@ fn failed(error: ErrorCode) -> RecordsDeleted {
 
 fn answer<D: Disk>(partition: &Partition<D>, before: Offset, moved: Option<Result<Offset, ReadError>>) -> RecordsDeleted {
     match moved {
+        Some(Ok(_)) if partition.tier().is_some() => RecordsDeleted { error: ErrorCode::None, low_watermark: partition.log_start() },
         Some(Ok(low_watermark)) => RecordsDeleted { error: ErrorCode::None, low_watermark },
         Some(Err(ReadError::OffsetOutOfRange { .. })) => failed(ErrorCode::OffsetOutOfRange),
         // The log is changing its disk, or the shard is stopping. The client tries again.

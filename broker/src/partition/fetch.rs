@@ -15,6 +15,7 @@ use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{LeaderEpoch, Offset};
 use futures_util::future::{join, join_all};
 
+use super::tier::read::Patience;
 use super::{Partition, PartitionManager};
 use crate::error::storage_error_code;
 use crate::fetch_session::Told;
@@ -25,6 +26,7 @@ use crate::request::{Chunk, FileSpan};
 use crate::runtime::busy;
 use crate::runtime::yield_budget::Pace;
 use crate::spare::{BoxedFuture, List};
+use crate::tier::reads::Wanted;
 
 /// Maximum size of an answer in bytes if the store copies records from files.
 const COPIED_BYTES_MAX: i32 = 4 << 20;
@@ -33,7 +35,7 @@ const READS_AT_ONCE: usize = 30;
 
 /// Reads the parts in order until `max_bytes` are found. The first batch is returned even if it is larger (KIP-74).
 pub async fn read<D: Disk>(partitions: &PartitionManager<D>, parts: impl Iterator<Item = &FetchPart>, max_bytes: i32) -> List<Fetched> {
-    read_granted(partitions, parts.map(|part| (part, Grant::FirstBatch)), max_bytes).await
+    read_all(partitions, parts.map(|part| (part, Grant::FirstBatch)), max_bytes, Patience::Waits).await
 }
 
 /// Whether the rest of a response that is half full is too small for a partition. The disk is read in blocks, so it is left unused.
@@ -41,11 +43,20 @@ pub fn is_sliver(left: i32, max_bytes: i32, wanted: i32) -> bool {
     left < wanted && left < max_bytes / 2
 }
 
-/// As [`read`], as far as each part's grant goes.
-pub async fn read_granted<D: Disk>(
+/// As [`read`], as far as each part's grant goes. It does not wait for the tier.
+pub fn read_granted<'a, D: Disk>(
+    partitions: &PartitionManager<D>,
+    parts: impl Iterator<Item = (&'a FetchPart, Grant)>,
+    max_bytes: i32,
+) -> impl Future<Output = List<Fetched>> {
+    read_all(partitions, parts, max_bytes, Patience::Watches)
+}
+
+async fn read_all<D: Disk>(
     partitions: &PartitionManager<D>,
     parts: impl Iterator<Item = (&FetchPart, Grant)>,
     max_bytes: i32,
+    patience: Patience,
 ) -> List<Fetched> {
     // Copied records use memory until the client has received them.
     let copied_max = if partitions.stores().copies_reads() { COPIED_BYTES_MAX } else { i32::MAX };
@@ -83,6 +94,13 @@ pub async fn read_granted<D: Disk>(
             }
             (Ok(partition), None) => read_one(&partition, part, grant, left as i32, nothing_yet).await,
         };
+        // The log has no such offset, or has lost it to local retention during the read.
+        if fetched.error == ErrorCode::OffsetOutOfRange
+            && let Ok(partition) = partitions.get(part.partition)
+            && partition.is_remote(part.want.fetch_offset)
+        {
+            fetched = Box::pin(read_remote(partitions, &partition, part, left as i32, nothing_yet, patience)).await;
+        }
         if fetched.error == ErrorCode::CorruptMessage && has_intact_replica(partitions, part.partition) {
             // That one is about to lead (`replication/damage.rs`). After this code the client tries again instead of giving up.
             fetched.error = ErrorCode::KafkaStorageError;
@@ -169,7 +187,7 @@ pub(super) fn inspect<D: Disk>(partition: &Partition<D>, part: &FetchPart) -> Fe
     let ends = Ends {
         high_watermark: partition.high_watermark.get(),
         last_stable_offset: partition.last_stable_offset(),
-        log_start_offset: log.log_start_offset(),
+        log_start_offset: partition.log_start(),
     };
     let mut answer = Fetched::without_records(ends);
     if want.last_fetched_epoch >= LeaderEpoch::ZERO {
@@ -183,10 +201,11 @@ pub(super) fn inspect<D: Disk>(partition: &Partition<D>, part: &FetchPart) -> Fe
             return answer;
         }
     }
-    if want.fetch_offset < log.log_start_offset() || want.fetch_offset > log.log_end_offset() {
+    if want.fetch_offset < ends.log_start_offset || want.fetch_offset > log.log_end_offset() {
         return Fetched::failed(ErrorCode::OffsetOutOfRange);
     }
     if let Source::InSync { nearby: Some(replica) } = part.source
+        && want.fetch_offset >= log.log_start_offset()
         && partition.lead(|leader| leader.send_consumer_to(replica, want.fetch_offset)) == Some(true)
     {
         partition.tell_watchers();
@@ -208,6 +227,9 @@ async fn read_one<D: Disk>(partition: &Partition<D>, part: &FetchPart, grant: Gr
     }
     let end = if part.committed_only { answer.last_stable_offset } else { answer.high_watermark };
     let from = want.fetch_offset;
+    if from < log.log_start_offset() {
+        return Fetched::failed(ErrorCode::OffsetOutOfRange);
+    }
     if let Some(next_offset) = log.read_cached(from, most, end, at_least_one, |slice| answer.records.push(Chunk::Tail(slice)))
         && let Some(aborted) = if part.committed_only { log.aborted_cached(from, next_offset) } else { Some(Vec::new()) }
     {
@@ -251,6 +273,24 @@ async fn read_one<D: Disk>(partition: &Partition<D>, part: &FetchPart, grant: Gr
             Fetched::failed(storage_error_code(&error))
         }
     }
+}
+
+/// Records in the tier are offered from memory, so they need no grant.
+async fn read_remote<D: Disk>(
+    partitions: &PartitionManager<D>,
+    partition: &Partition<D>,
+    part: &FetchPart,
+    budget: i32,
+    at_least_one: bool,
+    patience: Patience,
+) -> Fetched {
+    let answer = inspect(partition, part);
+    if !answer.limited {
+        return answer;
+    }
+    let upper = if part.committed_only { answer.last_stable_offset } else { answer.high_watermark };
+    let wanted = Wanted { from: part.want.fetch_offset, upper, max_bytes: budget.min(part.want.max_bytes.max(0)) as u32, at_least_one };
+    partition.read_remote(partitions.tiering.get(), part, wanted, patience, answer).await
 }
 
 /// The part of a response for a part of a log.

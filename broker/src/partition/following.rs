@@ -91,6 +91,7 @@ impl<D: Disk> Partition<D> {
         let end = self.log.log_end_offset();
         if end == self.log.log_start_offset() {
             self.absence.set(Absence::Harmless);
+            self.note_new_log();
         }
         self.absence.get() != Absence::Harmless && next.next_offset() - end.get() > i64::from(next.record_count)
     }

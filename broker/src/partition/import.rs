@@ -48,7 +48,7 @@ pub async fn import<D: Disk>(
         let Ok(filling) = outcome.as_ref() else { continue };
         let start = Offset::new(part.log_start).min(filling.end);
         match filling.committed().await {
-            Ok(closed) if closed.is_filling() && filling.is_applied && start > filling.partition.log.log_start_offset() => {
+            Ok(closed) if closed.is_filling() && filling.is_applied && start > filling.partition.log_start() => {
                 places.push(place);
                 starts.push(Ok((Rc::clone(&filling.partition), start)));
             }
@@ -190,7 +190,7 @@ impl<'a, D: Disk> Filling<'a, D> {
     fn state(&self) -> Result<LogState, Refusal> {
         self.check()?;
         let (log, last_stable) = (&self.partition.log, self.partition.last_stable_offset().get());
-        let (start, last_epoch) = (log.log_start_offset().get(), log.latest_epoch().get());
+        let (start, last_epoch) = (self.partition.log_start().get(), log.latest_epoch().get());
         Ok(LogState { is_applied: self.is_applied, start, end: self.end.get(), last_stable, last_epoch })
     }
 

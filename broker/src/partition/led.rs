@@ -41,7 +41,7 @@ impl<D: Disk> LedPartition for Partition<D> {
         let end = if committed_only { self.last_stable_offset() } else { self.high_watermark.get() };
         Ok(Bounds {
             epoch: self.leader_epoch(),
-            start: self.log.log_start_offset(),
+            start: self.log_start().min(end),
             end,
             is_replicated: self.replica_count() > 1,
             is_cut_off: self.is_cut_off(),

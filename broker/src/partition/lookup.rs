@@ -1,5 +1,6 @@
 //! Read-only lookups on the owner shard: offsets by time and by epoch, log sizes, producers.
 
+use coreline_storage::TimestampOffset;
 use coreline_storage::io::Disk;
 use coreline_storage::log::producer_state::ActiveProducer;
 use coreline_wire::TopicPartition;
@@ -36,36 +37,46 @@ pub async fn list_offsets<D: Disk>(partitions: &PartitionManager<D>, queries: &[
         pace.step().await;
         let found = match partitions.get(query.partition) {
             Err(code) => OffsetFound::failed(code),
-            Ok(partition) => list_offset(&partition, query).await,
+            Ok(partition) => list_offset(partitions, &partition, query).await,
         };
         answers.push(found);
     }
     answers
 }
 
-async fn list_offset<D: Disk>(partition: &Partition<D>, query: &OffsetQuery) -> OffsetFound {
+async fn list_offset<D: Disk>(partitions: &PartitionManager<D>, partition: &Partition<D>, query: &OffsetQuery) -> OffsetFound {
     let is_known = !query.committed_only || partition.knows_transactions().await;
     if let Err(code) = partition.check_epoch(query.current_leader_epoch) {
         return OffsetFound::failed(code);
     }
     let (log, end) = (&partition.log, if query.committed_only { partition.last_stable_offset() } else { partition.high_watermark.get() });
     let found = |offset, timestamp, leader_epoch| OffsetFound { error: ErrorCode::None, offset, timestamp, leader_epoch };
+    let with_epoch = |offset: Option<Offset>| match offset.map(|offset| (offset, partition.epoch_at(offset))) {
+        None => found(Offset::NONE, -1, LeaderEpoch::NONE),
+        // An empty log has no epoch. Its next record gets the current one.
+        Some((offset, epoch)) if epoch < LeaderEpoch::ZERO && !partition.is_remote(offset) => found(offset, -1, partition.leader_epoch()),
+        Some((offset, epoch)) => found(offset, -1, epoch),
+    };
     // An answer that depends on the high watermark must not be lower than one of the previous leader (KIP-207).
     let is_behind = partition.as_leader(LeaderState::is_behind_earlier_leader) == Some(true);
     let result = match query.timestamp {
         marker::LATEST | marker::MAX_TIMESTAMP if is_behind => return OffsetFound::failed(ErrorCode::OffsetNotAvailable),
         marker::LATEST | marker::MAX_TIMESTAMP | 0.. if !is_known => return OffsetFound::failed(ErrorCode::OffsetNotAvailable),
         marker::LATEST => return found(end, -1, partition.leader_epoch()),
-        marker::EARLIEST | marker::EARLIEST_LOCAL => {
-            let start = log.log_start_offset();
-            let epoch = log.leader_epoch_at(start);
-            // An empty log has no epoch. Its next record gets the current one.
-            return found(start, -1, if epoch < LeaderEpoch::ZERO { partition.leader_epoch() } else { epoch });
-        }
-        // There is no tiered storage, so these offsets do not exist.
-        marker::LATEST_TIERED | marker::EARLIEST_PENDING_UPLOAD => return found(Offset::NONE, -1, LeaderEpoch::NONE),
+        marker::EARLIEST => return with_epoch(Some(partition.log_start())),
+        marker::EARLIEST_LOCAL => return with_epoch(Some(log.log_start_offset().max(partition.log_start()))),
+        marker::LATEST_TIERED => return with_epoch(partition.tier_ends().last_uploaded),
+        marker::EARLIEST_PENDING_UPLOAD => return with_epoch(partition.tier_ends().first_pending),
         marker::MAX_TIMESTAMP => log.max_timestamp(end).await,
         timestamp => log.offset_for_timestamp(timestamp, end).await,
+    };
+    // The tier comes second, so that it has what local retention has removed during the first search.
+    let result = match result {
+        Ok(local) if partition.tier().is_some() => match Box::pin(with_tier(partitions, partition, query.timestamp, local)).await {
+            Ok(record) => Ok(record.filter(|record| record.offset < end)),
+            Err(code) => return OffsetFound::failed(code),
+        },
+        result => result,
     };
     match result {
         Ok(Some(record)) => found(record.offset, record.timestamp_ms, record.leader_epoch),
@@ -76,6 +87,22 @@ async fn list_offset<D: Disk>(partition: &Partition<D>, query: &OffsetQuery) -> 
             OffsetFound::failed(storage_error_code(&error))
         }
     }
+}
+
+/// The better of the log's answer and the tier's.
+async fn with_tier<D: Disk>(
+    partitions: &PartitionManager<D>,
+    partition: &Partition<D>,
+    timestamp: i64,
+    local: Option<TimestampOffset>,
+) -> Result<Option<TimestampOffset>, ErrorCode> {
+    // The log start is committed, and the log is about to follow.
+    if local.is_some_and(|record| record.offset < partition.log_start()) {
+        return Err(ErrorCode::OffsetNotAvailable);
+    }
+    let since_ms = Some(timestamp).filter(|timestamp| *timestamp != marker::MAX_TIMESTAMP);
+    let both = partition.search_tier(partitions.tiering.get(), since_ms).await?.into_iter().chain(local);
+    Ok(both.min_by_key(|record| (if since_ms.is_some() { 0 } else { record.timestamp_ms.saturating_neg() }, record.offset)))
 }
 
 /// Answers each query in order.

@@ -106,6 +106,8 @@ pub struct PartitionManager<D: Disk> {
     pub catch_up: OnceCell<super::schema_check::CatchUpForAppend>,
     /// Likewise.
     pub objective: OnceCell<Rc<Objective>>,
+    /// Likewise, on a node with a store for tiered topics.
+    pub tiering: OnceCell<Rc<crate::tier::Tiering>>,
     /// Cost of the last group commit. A finished produce request uses it to divide its wait among the stages.
     pub frame_cost: Cell<FrameCost>,
     /// When an append last stopped waiting for the disk inside the append queue.
@@ -144,6 +146,7 @@ impl<D: Disk> PartitionManager<D> {
             ask_replicas: OnceCell::new(),
             catch_up: OnceCell::new(),
             objective: OnceCell::new(),
+            tiering: OnceCell::new(),
             disk_waited_us: Cell::new(0),
             frame_cost: Cell::new(FrameCost { bytes: 0, entries: 0, queued_ns: 0, write_ns: 0, flush_ns: 0 }),
         }
@@ -225,7 +228,7 @@ impl<D: Disk> PartitionManager<D> {
         self.replicator.borrow().as_ref()?.upgrade()
     }
 
-    fn assigned(&self, partition: &Partition<D>) {
+    pub(super) fn assigned(&self, partition: &Partition<D>) {
         if let Some(replicator) = self.replicator() {
             replicator.assigned(partition);
         }
@@ -252,7 +255,11 @@ impl<D: Disk> PartitionManager<D> {
         let image = &*self.image();
         let mut configs = TopicConfigs { resolve: &self.resolve, image, known: HashMap::new() };
         let mut pace = Pace::new();
-        // Roles come first, because clients wait for new leaders.
+        for &id in delta.tiers_changed.iter().filter(|id| self.layout.owner(**id) == self.shard) {
+            pace.step().await;
+            self.get(id).iter().for_each(|partition| partition.set_tier_entry(image.tiers.of(id)));
+        }
+        // Roles come next, because clients wait for new leaders.
         for &id in &delta.partitions_changed {
             pace.step().await;
             let Some(changed) = image.partition(id).filter(|_| self.layout.owner(id) == self.shard) else { continue };
@@ -373,7 +380,8 @@ impl<D: Disk> PartitionManager<D> {
             }
             Err(error) => return Err(error),
         };
-        let partition = Partition::new(id, Arc::clone(self.image().public_name(topic)), self.broker, partition_image, config, log);
+        let (name, tiered) = (Arc::clone(self.image().public_name(topic)), super::tier::TierState::new(self.image().tiers.of(id)));
+        let partition = Partition::with_tier(id, name, self.broker, partition_image, config, log, tiered);
         self.partitions.borrow_mut().insert(id, Rc::clone(&partition));
         if self.roomless.borrow_mut().remove(&id) {
             self.fenced.borrow_mut().remove(&id);

@@ -39,6 +39,7 @@ pub mod serve;
 mod stalled;
 mod succession;
 pub mod throttled;
+pub mod tier;
 mod tombstone_visit;
 mod transaction;
 pub mod watch;
@@ -62,6 +63,7 @@ use futures_util::future::Shared;
 
 pub use manager::PartitionManager;
 
+use crate::config::tiering::TierRules;
 use crate::config::{Config, effective};
 use crate::error::storage_error_code;
 use crate::metadata::image::is_coordinator_topic;
@@ -100,6 +102,8 @@ pub struct PartitionConfig {
     pub closed: Option<Closed>,
     /// Set if the topic validates the schema ids of records.
     pub schemas: Option<schema_check::SchemaRules>,
+    /// Set if the topic has a tier.
+    pub tier: Option<TierRules>,
 }
 
 impl PartitionConfig {
@@ -124,8 +128,14 @@ impl PartitionConfig {
                 log.durability = DurabilityClass::Durable;
             }
         }
+        let tier = TierRules::of(image, topic, &settings);
+        if tier.is_some() {
+            // `tier/expiry.rs` decides what goes, because it knows what is uploaded.
+            log.cleanup_policy = CleanupPolicy { delete: false, compact: false };
+        }
         PartitionConfig {
             log,
+            tier,
             closed,
             schemas: schema_check::SchemaRules::of(&settings),
             min_insync_replicas: settings.min_insync_replicas,
@@ -203,6 +213,7 @@ pub struct Partition<D: Disk> {
     timing: RefCell<Option<Box<eviction::Timing>>>,
     /// On the leader one for each subscribed follower, on a follower its own.
     watchers: RefCell<Vec<Watcher>>,
+    tiered: tier::TierState,
     /// The log is being truncated or emptied.
     repairing: Cell<bool>,
     config: RefCell<Rc<PartitionConfig>>,
@@ -220,6 +231,18 @@ impl<D: Disk> Partition<D> {
         image: &PartitionImage,
         config: Rc<PartitionConfig>,
         log: Log<D>,
+    ) -> Rc<Partition<D>> {
+        Partition::with_tier(id, topic, broker, image, config, log, tier::TierState::default())
+    }
+
+    fn with_tier(
+        id: TopicPartition,
+        topic: Arc<str>,
+        broker: BrokerId,
+        image: &PartitionImage,
+        config: Rc<PartitionConfig>,
+        log: Log<D>,
+        tiered: tier::TierState,
     ) -> Rc<Partition<D>> {
         // Start with the high watermark from before the restart. If this node is the only in-sync replica, the high watermark then moves to
         // the end of its log at once.
@@ -247,6 +270,7 @@ impl<D: Disk> Partition<D> {
             follower_wait: Cell::default(),
             timing: RefCell::default(),
             watchers: RefCell::default(),
+            tiered,
             repairing: Cell::new(false),
             config: RefCell::new(config),
             error_logged_at: Cell::default(),
@@ -276,7 +300,8 @@ impl<D: Disk> Partition<D> {
         let min_isr = assigned.min_isr(self.config.borrow().min_insync_replicas);
         // A node that is elected during a repair leads when that has ended.
         if !(self.repairing.get() && assigned.leader == self.broker) {
-            match self.update_trust(&assigned, &role) {
+            let awaits_reset = !led && assigned.leader == self.broker && self.is_behind_tier();
+            match self.update_trust(&assigned, &role) || awaits_reset {
                 true => role.stand_by(assigned.leader_epoch),
                 false => role.apply(self.broker, &assigned, min_isr, self.log.position(), high_watermark, time::monotonic_us()),
             }
@@ -366,7 +391,7 @@ impl<D: Disk> Partition<D> {
     /// The largest epoch that is not above `epoch`, and its end offset. The current epoch ends at the end of the log, even if it has no
     /// records. Returns `(-1, -1)` for future epochs.
     pub fn epoch_end_offset(&self, epoch: LeaderEpoch) -> (LeaderEpoch, Offset) {
-        self.log.epoch_end_offset(epoch, self.leader_epoch())
+        self.epoch_end_with_tier(epoch, self.log.epoch_end_offset(epoch, self.leader_epoch()))
     }
 
     /// Number of assigned replicas, in sync or not.

@@ -49,6 +49,15 @@ pub trait Partitions<R> {
     /// The producers whose transaction has been open since before this time, in partitions that this node leads.
     fn open_since(&self, before_ms: i64) -> Vec<(TopicPartition, LeaderEpoch, ActiveProducer)>;
 
+    /// The shard's access to tiered storage, if the node has a store.
+    fn tiering(&self) -> Option<Rc<crate::tier::Tiering>>;
+
+    /// The tiered partitions that this node is elected to lead.
+    fn tier_report(&self) -> LocalBoxFuture<'_, Vec<coreline_tier::report::LedPartition>>;
+
+    /// What is wrong with tiered storage on this shard.
+    fn tier_condition(&self) -> LocalBoxFuture<'_, super::tier::tasks::TierCondition>;
+
     /// Brings the metrics of the store up to date, before they are read.
     fn observe(&self);
 }
@@ -118,7 +127,7 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
     }
 
     fn ends(&self) -> Vec<(TopicPartition, u64, std::ops::Range<Offset>)> {
-        self.all().iter().map(|one| (one.id, one.log.size_bytes(), one.log.log_start_offset()..one.high_watermark.get())).collect()
+        self.all().iter().map(|one| (one.id, one.log.size_bytes(), one.log_start()..one.high_watermark.get())).collect()
     }
 
     fn loads(&self) -> LocalBoxFuture<'_, Vec<ReplicaLoad>> {
@@ -139,6 +148,18 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
             all.extend(partition.open_since(before_ms).into_iter().map(|producer| (partition.id, partition.leader_epoch(), producer)));
         }
         all
+    }
+
+    fn tiering(&self) -> Option<Rc<crate::tier::Tiering>> {
+        self.tiering.get().cloned()
+    }
+
+    fn tier_report(&self) -> LocalBoxFuture<'_, Vec<coreline_tier::report::LedPartition>> {
+        Box::pin(PartitionManager::tier_report(self))
+    }
+
+    fn tier_condition(&self) -> LocalBoxFuture<'_, super::tier::tasks::TierCondition> {
+        Box::pin(PartitionManager::tier_condition(self))
     }
 
     fn observe(&self) {

@@ -192,6 +192,7 @@ async fn are_right<D: Disk>(
     for (part, presumed) in parts {
         pace.step().await;
         match partitions.get(part.partition) {
+            Ok(partition) if partition.has_remote_answer(partitions.tiering.get(), part.want.fetch_offset) => return false,
             Ok(partition) if fetch::inspect(&partition, part).ends() == Some(*presumed) => right(partition),
             _ => return false,
         }

@@ -82,7 +82,7 @@ impl Hello {
         self.versions.1 >= 4
     }
 
-    /// True if the node can also read all that level 1 of `balance.version` allows.
+    /// True if the node can also read all that level 1 of `balance.version` and of `tier.version` allows.
     pub fn has_balance(&self) -> bool {
         self.versions.1 >= 5
     }

@@ -6,7 +6,7 @@
 //! A node that runs alone writes version 1. Version 2 is for clusters: the bytes of version 1, then `snapshot_cluster.rs` in postcard, its
 //! length as a u64, and a magic. Version 3 is written once there are users or rights: the bytes of version 1 or 2, then the security
 //! records in the same way. Version 4 adds the imports likewise, once there has been one, and version 5 the records of the schema
-//! registry, once it is used.
+//! registry, once it is used. Version 6 adds those of tiered storage.
 //! The bytes name their version themselves, because they also travel between nodes.
 
 use std::collections::BTreeMap;
@@ -25,10 +25,11 @@ use crate::metadata::node::DirectoryEpochs;
 use crate::metadata::restore::Restore;
 use crate::metadata::schemas::SchemaRecord;
 use crate::metadata::security::SecurityRecord;
+use crate::metadata::tiers::{self, TierRecord};
 use crate::metadata::{BrokerImage, ConfigResource, ConfigResourceKind, Endpoint, ImagePosition, MetadataImage, TopicImage};
 
 /// Newest version of the content that this build reads and writes.
-pub const CONTENT_VERSION: u32 = 5;
+pub const CONTENT_VERSION: u32 = 6;
 /// The end of version 2. Version 1 ends with the length of a short list, so never with this.
 const CLUSTER_MAGIC: &[u8; 8] = b"CLQSvrs2";
 /// The end of version 3.
@@ -37,12 +38,15 @@ const SECURITY_MAGIC: &[u8; 8] = b"CLQSvrs3";
 const IMPORTS_MAGIC: &[u8; 8] = b"CLQSvrs4";
 /// The end of version 5.
 const SCHEMAS_MAGIC: &[u8; 8] = b"CLQSvrs5";
+/// The end of version 6.
+const TIERS_MAGIC: &[u8; 8] = b"CLQSvrs6";
 /// Maximum size of a snapshot in bytes, enough for about ten million partitions.
 pub const CONTENT_BYTES_MAX: usize = 1024 * 1024 * 1024;
 
 /// The version of encoded content.
 pub fn version_of(bytes: &[u8]) -> u32 {
     match bytes.last_chunk() {
+        Some(TIERS_MAGIC) => 6,
         Some(SCHEMAS_MAGIC) => 5,
         Some(IMPORTS_MAGIC) => 4,
         Some(SECURITY_MAGIC) => 3,
@@ -76,6 +80,8 @@ pub struct SnapshotContent {
     imports: Arc<ImportImage>,
     #[rkyv(with = rkyv::with::Skip)]
     schemas: Vec<SchemaRecord>,
+    #[rkyv(with = rkyv::with::Skip)]
+    tiers: Vec<TierRecord>,
 }
 
 #[derive(Clone, Debug, PartialEq, rkyv::Archive, rkyv::Serialize, rkyv::Deserialize)]
@@ -145,6 +151,7 @@ impl SnapshotContent {
             security: image.security.records(),
             imports: Arc::clone(&image.imports),
             schemas: image.schemas.records(),
+            tiers: image.tiers.records(),
         }
     }
 
@@ -163,12 +170,16 @@ impl SnapshotContent {
         if !self.schemas.is_empty() {
             append_part(&mut bytes, &self.schemas, SCHEMAS_MAGIC);
         }
+        if !self.tiers.is_empty() {
+            append_part(&mut bytes, &self.tiers, TIERS_MAGIC);
+        }
         bytes
     }
 
     /// Decodes untrusted bytes. The error is a message.
     pub fn from_bytes(bytes: &[u8]) -> Result<SnapshotContent, String> {
         let invalid = |why: &dyn std::fmt::Display| format!("the metadata snapshot is invalid: {why}");
+        let (bytes, tiers) = take_part(bytes, TIERS_MAGIC).map_err(|why| invalid(&format!("its part for tiers: {why}")))?;
         let (bytes, schemas) = take_part(bytes, SCHEMAS_MAGIC).map_err(|why| invalid(&format!("its part for schemas: {why}")))?;
         let (bytes, imports) = take_part(bytes, IMPORTS_MAGIC).map_err(|why| invalid(&format!("its part for imports: {why}")))?;
         let (bytes, security) = take_part(bytes, SECURITY_MAGIC).map_err(|why| invalid(&format!("its part for security: {why}")))?;
@@ -181,6 +192,7 @@ impl SnapshotContent {
             security: security.unwrap_or_default(),
             imports: Arc::new(imports.unwrap_or_default()),
             schemas: schemas.unwrap_or_default(),
+            tiers: tiers.unwrap_or_default(),
             ..content
         })
     }
@@ -218,6 +230,7 @@ impl SnapshotContent {
         }
         self.security.iter().for_each(|record| Arc::make_mut(&mut image.security).replay(record));
         self.schemas.iter().for_each(|record| Arc::make_mut(&mut image.schemas).replay(record));
+        self.tiers.iter().for_each(|record| tiers::replay(&mut image, &mut Default::default(), record));
         Ok(image)
     }
 }

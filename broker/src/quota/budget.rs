@@ -34,7 +34,7 @@ pub(super) struct Budget {
     /// Set while the objective is out of reach: when that was last checked, and the requests until then.
     out_of_reach: Option<(u64, Counts)>,
     /// Of catching up, then of each [`Work`].
-    accounts: [Account; 4],
+    accounts: [Account; 6],
 }
 
 /// What one kind of work has taken.
@@ -185,7 +185,7 @@ mod tests {
             budget.caught_up(catch_up / 4_000, now_us);
             for &work in works {
                 if budget.take(work, 200_000, now_us).is_ok() && now_us >= 10_000_000 {
-                    taken[work as usize] += 200_000;
+                    taken[work as usize - Work::Compaction as usize] += 200_000;
                 }
             }
         }

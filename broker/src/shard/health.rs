@@ -32,6 +32,8 @@ const HUNG_AFTER_MIN: Duration = Duration::from_secs(3);
 const PATIENCE_MAX: u32 = 12;
 /// Most damaged replicas that a shard names.
 const DAMAGED_MAX: usize = 1_000;
+/// Most troubles of tiered storage that a shard names.
+const TIER_TROUBLES_MAX: usize = 3;
 
 /// A sentence, if the disk has neither completed nor failed its work for too long.
 pub fn hung_disk(config: &Config) -> Option<String> {
@@ -84,7 +86,10 @@ async fn gather(shard: &Shard) -> Condition {
     let ((damaged, stats), image) = (shard.partitions.condition(), shard.image());
     let damaged = damaged.into_iter().filter_map(|tp| label(&image, tp)).take(DAMAGED_MAX).collect();
     let emptied_to = image.imports.reborn.values().max().copied().filter(|_| has_forgotten_earlier_lives(shard));
+    let tier = shard.partitions.tier_condition().await;
     Condition {
+        tier_troubles: tier.troubles.into_iter().take(TIER_TROUBLES_MAX).collect(),
+        tier_pending_bytes: tier.pending_bytes,
         damaged,
         stalled,
         emptied_to,
@@ -132,11 +137,16 @@ pub async fn condition(shard: &Shard) -> Condition {
             all.full |= part.full;
             all.damaged.extend(part.damaged);
             all.stalled += part.stalled;
+            all.tier_troubles.extend(part.tier_troubles);
+            all.tier_pending_bytes += part.tier_pending_bytes;
             all.emptied_to = all.emptied_to.min(part.emptied_to);
         } else {
             all.emptied_to = None;
             all.failure.get_or_insert_with(|| format!("shard {id} does not respond"));
         }
+    }
+    if !all.tier_troubles.is_empty() {
+        all.tier_growth_bytes_per_s = shard.partitions.tiering().and_then(|tiering| tiering.node.growth(all.tier_pending_bytes));
     }
     if let Some(position) = all.emptied_to {
         all.is_stamped = rebirth::stamp(shard, position).await;

@@ -83,6 +83,8 @@ pub enum ShardRequest {
     BalanceLog(coreline_wire::TopicPartition, usize),
     /// The status of the controller's balancer, from the metadata shard.
     Balance,
+    /// The tiered partitions that a shard leads.
+    Tiers,
     /// Answered with `Pong` (health check, tests).
     Ping,
 }
@@ -130,6 +132,8 @@ pub enum ShardReply {
     LogMoves(bool),
     /// To `Balance`; `None` if the controller does not answer.
     Balance(Option<Box<Status>>),
+    /// To `Tiers`.
+    Tiers(Vec<coreline_tier::report::LedPartition>),
     /// To `Ping`.
     Pong,
 }
@@ -150,7 +154,7 @@ impl MeshRequest for ShardRequest {
             ShardRequest::Publish(_) | ShardRequest::Metrics | ShardRequest::Topics | ShardRequest::Ping => Kind::Ordinary,
             ShardRequest::KeepSample(_) | ShardRequest::NewestSamples | ShardRequest::History => Kind::Ordinary,
             ShardRequest::Watch(_) | ShardRequest::Activity(_) => Kind::Ordinary,
-            ShardRequest::Load(_) | ShardRequest::BalanceLog(..) => Kind::Ordinary,
+            ShardRequest::Load(_) | ShardRequest::BalanceLog(..) | ShardRequest::Tiers => Kind::Ordinary,
             ShardRequest::Balance => Kind::Parked,
         }
     }
@@ -166,7 +170,7 @@ impl MeshRequest for ShardRequest {
             ShardRequest::Health(_) | ShardRequest::Condition | ShardRequest::WasWritten(_) => Queue::Background,
             ShardRequest::KeepSample(_) | ShardRequest::NewestSamples | ShardRequest::History => Queue::Background,
             ShardRequest::Watch(_) | ShardRequest::Activity(_) => Queue::Background,
-            ShardRequest::Load(_) | ShardRequest::BalanceLog(..) | ShardRequest::Balance => Queue::Background,
+            ShardRequest::Load(_) | ShardRequest::BalanceLog(..) | ShardRequest::Balance | ShardRequest::Tiers => Queue::Background,
         }
     }
 }
@@ -235,6 +239,7 @@ pub fn serve(shard: Rc<Shard>, from: ShardId, request: ShardRequest) -> BoxedFut
             }
             ShardRequest::Load(ask) => ShardReply::Load(super::load::of_shard(&shard, ask).await),
             ShardRequest::BalanceLog(partition, disk) => ShardReply::LogMoves(shard.partitions.balance_to(partition, disk).await),
+            ShardRequest::Tiers => ShardReply::Tiers(shard.partitions.tier_report().await),
             ShardRequest::Balance => ShardReply::Balance(super::load::status(&shard).await.map(Box::new)),
             ShardRequest::Ping => ShardReply::Pong,
         }

@@ -49,6 +49,7 @@ use crate::start::metadata::{self, Boot, Metadata};
 use crate::start::{cleaner, first_user, maintenance, node, stores};
 use crate::sys;
 use crate::telemetry::TelemetryStore;
+use crate::tier::{self, NodeTier, TierSettings, Tiering};
 use crate::transaction_lines;
 
 /// In a controlled stop, the longest wait for the followers to have every record.
@@ -66,6 +67,8 @@ pub(super) struct Process {
     pub(super) buckets: Arc<QuotaRegistry>,
     pub(super) telemetry: Arc<TelemetryStore>,
     pub(super) providers: Arc<Providers>,
+    /// The store for tiered topics, if there is one.
+    pub(super) tier: Option<Arc<NodeTier>>,
     /// Set by shard 0 before `Recovered`.
     pub(super) boot: Arc<OnceLock<Boot>>,
 }
@@ -106,7 +109,7 @@ pub(super) struct Serving<D: Disk> {
     replication: Option<Replication>,
     coordinating: Vec<Task<()>>,
     maintaining: Task<()>,
-    cleaning: [Task<()>; 3],
+    cleaning: Vec<Task<()>>,
 }
 
 impl<D: Disk> Core<D> {
@@ -143,6 +146,11 @@ impl<D: Disk> Core<D> {
 
         let opened = boot.get().ok_or_else(|| failed("start", &"shard 0 did not finish start-up"))?;
         let config = Arc::clone(&opened.config);
+        if let Some(name) = opened.image.tiers.topics.keys().find_map(|id| opened.image.topic_name(*id)).filter(|_| process.tier.is_none())
+        {
+            let settings = "set remote.log.storage.system.enable and remote.log.storage.url";
+            return Err(Fatal::new(format!("topic '{name}' has records in tiered storage, and this node has no store: {settings}")));
+        }
         let mut store_config = effective::store_config(&config, segment_files);
         store_config.sendfile &= sendfile;
         let layout = peers.as_ref().and_then(|_| opened.image.layout(config.broker_id())).unwrap_or(Layout::alone(mesh.count()));
@@ -213,6 +221,11 @@ impl<D: Disk> Core<D> {
         shard.set_objective(&opened.image);
         let _ = partitions.objective.set(Rc::clone(&shard.quotas.objective));
         partitions.stores().each().for_each(|(_, store)| store.pace_with(Rc::clone(&shard.quotas.objective) as _));
+        if let Some(node) = process.tier.clone() {
+            let (settings, metrics, objective) =
+                (TierSettings::of(&config, &opened.image), Rc::clone(&shard.metrics), Rc::clone(&shard.quotas.objective));
+            let _ = partitions.tiering.set(Tiering::new(node, config.broker_id(), settings, shard.controller.clone(), metrics, objective));
+        }
         let mut storing = stores::run(&shard, &partitions);
         if peers.is_some() {
             // Not in the background as on a node that runs alone, because a partition may come back to this node.
@@ -266,7 +279,8 @@ impl<D: Disk> Core<D> {
         coordinating.push(self.coordinate_shares());
         let maintaining = maintenance::start(&self.partitions);
         let removed = self.boot.get().filter(|_| self.peers.is_none()).map_or(&[][..], |boot| &boot.removed);
-        let cleaning = cleaner::start(&self.shard, &self.partitions, removed);
+        let mut cleaning = Vec::from(cleaner::start(&self.shard, &self.partitions, removed));
+        cleaning.extend(self.keep_tiers());
         if let Some(Metadata::Cluster(joined)) = &self.metadata {
             joined.node().go_live(joined.neighbours(), self.disks.node.volumes()[0].claims.clone()).await;
         }
@@ -295,6 +309,20 @@ impl<D: Disk> Core<D> {
             transaction_lines::start(&self.shard, peers);
         }
         tasks.push(task_queue::spawn(Queue::Background, "coordinator", async move { groups.run().await }));
+        tasks
+    }
+
+    /// Starts the work for tiered partitions, and on the metadata shard that for the store as a whole.
+    fn keep_tiers(&self) -> Vec<Task<()>> {
+        let Some(tiering) = self.partitions.tiering.get() else { return Vec::new() };
+        let mut tasks = crate::partition::tier::tasks::start(&self.partitions, tiering, Rc::clone(&self.shard.config));
+        if self.metadata.is_some() {
+            let (shard, (disk, dir)) = (self.shard(), self.disks.first());
+            let images: tier::lease::Images = Rc::new(move || shard.image());
+            let lease = tier::lease::keep(Rc::clone(tiering), Rc::clone(&images), disk.clone(), dir.clone());
+            tasks.push(task_queue::spawn(Queue::Background, "tier_lease", lease));
+            tasks.push(task_queue::spawn(Queue::Background, "tier_retention", tier::removal::empty_dropped(Rc::clone(tiering), images)));
+        }
         tasks
     }
 
@@ -347,6 +375,7 @@ impl<D: Disk> Serving<D> {
     pub(super) fn drain(&self) {
         self.core.shard.stop_parked();
         self.core.partitions.stores().stop_cleaning();
+        self.core.partitions.tiering.get().inspect(|tiering| tiering.stop());
         if let Some(groups) = &self.core.groups {
             groups.stop();
         }

@@ -77,6 +77,7 @@ pub fn run(config: Arc<Config>, read_again: impl Fn() -> Result<Config, String>)
     let seats = cpus.take(budget.shards as usize);
     let certificates = Arc::new(Certificates::load(&config).map_err(Fatal::new)?);
     let guard = admin::Guard::new(&config, certificates.admin.clone()).map_err(Fatal::new)?;
+    let tier = crate::tier::NodeTier::open(&config).map_err(Fatal::new)?;
     let dirs = DataDirs::find(&config)?;
     let plan = preflight::check_beside(budget.shards as i32, dirs.first(), &preflight::named_files::in_data_dir(&config))?;
     // Held until the process ends.
@@ -129,6 +130,7 @@ pub fn run(config: Arc<Config>, read_again: impl Fn() -> Result<Config, String>)
         buckets,
         telemetry,
         providers,
+        tier,
         boot: Arc::default(),
     };
     let reloads = Arc::new(Reloads::default());

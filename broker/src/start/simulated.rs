@@ -164,6 +164,7 @@ impl SimulatedBroker {
             buckets: Arc::new(QuotaRegistry::new(window, window)),
             telemetry: Arc::new(TelemetryStore::default()),
             providers: Arc::default(),
+            tier: crate::tier::NodeTier::open(&config).map_err(Fatal::new)?,
             boot: Arc::default(),
             config: Arc::new(config),
             lifecycle: Arc::clone(&lifecycle),

@@ -9,9 +9,13 @@ use std::time::Duration;
 use super::Cleaner;
 use crate::io::{Disk, DiskSpace};
 
-/// The background work of storage, first served first.
+/// Background work, first served first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Work {
+    /// Uploads to tiered storage, without which the disk fills up.
+    Upload,
+    /// Reads from tiered storage.
+    RemoteRead,
     /// Reads and writes of compaction.
     Compaction,
     /// Copies of logs to another disk.

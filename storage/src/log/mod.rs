@@ -28,6 +28,7 @@ pub mod state;
 pub(crate) mod sums;
 pub mod tail;
 pub(crate) mod tail_memory;
+mod tiered;
 pub mod transactions;
 pub(crate) mod write;
 

@@ -60,7 +60,7 @@ impl<D: Disk> Deref for Handle<D> {
 }
 
 /// The files of a log stay where they are until this is dropped.
-pub(super) struct Reading<'a>(&'a Cell<usize>);
+pub(crate) struct Reading<'a>(&'a Cell<usize>);
 
 impl Drop for Reading<'_> {
     fn drop(&mut self) {
@@ -83,7 +83,7 @@ impl<D: Disk> Log<D> {
         &self.0
     }
 
-    pub(super) async fn begin_read(&self) -> Reading<'_> {
+    pub(crate) async fn begin_read(&self) -> Reading<'_> {
         while self.0.moving.stage() == Stage::Switching {
             self.0.durable.changed(self.0.durable.generation()).await;
         }

@@ -403,6 +403,38 @@ impl ProducerTable {
         true
     }
 
+    /// Takes over the batches that `earlier` remembers below `start`, where this table's log begins. True if it has changed.
+    pub fn adopt(&mut self, earlier: ProducerTable, start: Offset) -> bool {
+        let mut has_changed = false;
+        for (id, mut older) in earlier.producers {
+            if !self.has_room_for(id) {
+                continue;
+            }
+            let is_before = older.last_marker() < Some(start) && older.marks.iter().all(|mark| mark.last_offset < start);
+            match self.producers.get_mut(&id) {
+                Some(own) if own.epoch == older.epoch => {
+                    let known_from = own.marks.front().map_or(start, |oldest| oldest.base_offset.min(start));
+                    older.marks.retain(|mark| mark.last_offset < known_from);
+                    for mark in older.marks.into_iter().rev().take(BATCHES_KEPT - own.marks.len()) {
+                        own.marks.push_front(mark);
+                        has_changed = true;
+                    }
+                }
+                // If it has written since, this log has forgotten it on purpose.
+                None if is_before => {
+                    if older.markers.is_some() {
+                        // A snapshot has markers only together with transactions.
+                        self.transactions.get_or_insert_default();
+                    }
+                    self.producers.insert(id, older);
+                    has_changed = true;
+                }
+                _ => {}
+            }
+        }
+        has_changed
+    }
+
     fn forget_idlest(&mut self, count: usize, seen_until_ms: i64) {
         let idle = self.producers.iter().filter(|(id, p)| p.last_seen_ms <= seen_until_ms && self.open_transaction(**id).is_none());
         let mut by_age: Vec<(i64, ProducerId)> = idle.map(|(id, p)| (p.last_seen_ms, *id)).collect();

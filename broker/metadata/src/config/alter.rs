@@ -237,7 +237,7 @@ pub fn check_set(config: &Config, image: &MetadataImage, scope: Scope, set: &Con
     match scope {
         Scope::Group => resource_keys::check_group(config, set),
         Scope::ClientMetrics => resource_keys::check_client_metrics(set),
-        Scope::Topic => compaction_lags_fit(config, image, set),
+        Scope::Topic => compaction_lags_fit(config, image, set).and_then(|()| tiering_fits(config, image, set)),
         Scope::Broker | Scope::Brokers => somebody_may_connect(config, image, scope, set),
     }
 }
@@ -284,6 +284,14 @@ fn compaction_lags_fit(config: &Config, image: &MetadataImage, set: &ConfigMap) 
         }
         _ => Ok(()),
     }
+}
+
+fn tiering_fits(config: &Config, image: &MetadataImage, set: &ConfigMap) -> Result<(), AlterError> {
+    if !set.contains_key(super::tiering::ENABLE_KEY) {
+        return Ok(());
+    }
+    let settings = with_topic_overrides(config, image, "", |others| config.topic_settings(&Overrides { topic: Some(set), ..*others }));
+    super::tiering::check_topic(config, image, &settings).map_err(|why| AlterError::new(ErrorCode::InvalidConfig, why))
 }
 
 fn refuse_restart_keys<'a>(scope: Scope, names: impl IntoIterator<Item = &'a str>) -> Result<(), AlterError> {

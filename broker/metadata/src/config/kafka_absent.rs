@@ -154,7 +154,7 @@ pub static ABSENT: &[Absent] = &[
         ],
         "the coordinator runs on its shard, and writes share a batch without a delay",
     ),
-    passed_over(&["remote.*"], "there is no tiered storage"),
+    passed_over(&["remote.*", "rsm.config.*", "rlmm.config.*"], "tiered storage needs no plug-in: set `remote.log.storage.url`"),
     passed_over(
         &[
             "background.threads",
@@ -218,12 +218,9 @@ pub static NO_EFFECT_KEYS: &[Key] = &[
     no_effect("num.recovery.threads.per.data.dir", Kind::Int, Spec::unset().at_least(1)),
     no_effect("num.replica.fetchers", Kind::Int, Spec::unset().at_least(1)),
     no_effect("remote.fetch.max.wait.ms", Kind::Int, Spec::unset().at_least(1)),
-    no_effect("remote.list.offsets.request.timeout.ms", Kind::Long, Spec::unset().at_least(1)),
     no_effect("remote.log.index.file.cache.total.size.bytes", Kind::Long, Spec::unset().at_least(1)),
     no_effect("remote.log.manager.copier.thread.pool.size", Kind::Int, Spec::unset().at_least(1)),
-    no_effect("remote.log.manager.copy.max.bytes.per.second", Kind::Long, Spec::unset().at_least(1)),
     no_effect("remote.log.manager.expiration.thread.pool.size", Kind::Int, Spec::unset().at_least(1)),
-    no_effect("remote.log.manager.fetch.max.bytes.per.second", Kind::Long, Spec::unset().at_least(1)),
     no_effect("remote.log.manager.follower.thread.pool.size", Kind::Int, Spec::unset().at_least(1)),
     no_effect("remote.log.reader.threads", Kind::Int, Spec::unset().at_least(1)),
     no_effect("sasl.kerberos.kinit.cmd", Kind::String, Spec::unset().of_one_broker()),

@@ -37,6 +37,7 @@ pub mod reload;
 pub mod resource;
 pub mod resource_keys;
 mod sasl;
+pub mod tiering;
 pub mod topic;
 pub mod topic_keys;
 pub mod value;

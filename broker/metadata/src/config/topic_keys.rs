@@ -36,10 +36,6 @@ fn throttled_replicas(text: &str) -> Result<(), String> {
     if fine { Ok(()) } else { Err("It must be * or a list of partition:broker, both numbers".into()) }
 }
 
-fn no_tiered_storage(text: &str) -> Result<(), String> {
-    if text == "false" { Ok(()) } else { Err("This broker has no tiered storage".into()) }
-}
-
 settings! {
     /// The effective settings of one topic, one typed field per key of [`TOPIC_KEYS`].
     pub struct TopicSettings from TOPIC_KEYS {
@@ -102,10 +98,10 @@ settings! {
         /// Leaders that serve replicas outside the ISR at `leader.replication.throttled.rate`: `partition:broker,...` or `*`.
         leader_replication_throttled_replicas: Vec<String> = "leader.replication.throttled.replicas" =>
             Spec::new("").check(throttled_replicas).dynamic();
-        /// Size of the log on this node if older records are in tiered storage. Accepted, has no effect: there is no tiered storage.
+        /// Size of a tiered log on each node; -1 no limit, -2 as `retention.bytes`. Only uploaded segments are removed.
         local_retention_bytes: i64 = "local.retention.bytes" =>
             Spec::new("-2").at_least(-2).unit(Unit::Bytes).dynamic().synonym("log.local.retention.bytes");
-        /// Age of records on this node if older ones are in tiered storage. Accepted, has no effect: there is no tiered storage.
+        /// Age of a tiered log's records on each node; -1 no limit, -2 as `retention.ms`. Only uploaded segments are removed.
         local_retention_ms: i64 = "local.retention.ms" =>
             Spec::new("-2").at_least(-2).unit(Unit::Ms).dynamic().synonym("log.local.retention.ms");
         /// Compact a log that has uncompacted records older than this, whatever the share of new ones.
@@ -138,18 +134,18 @@ settings! {
             Spec::new("1").at_least(1).dynamic().synonym("min.insync.replicas");
         /// Preallocate segment files. Accepted, has no effect: the storage layer decides.
         preallocate: bool = "preallocate" => Spec::new("false").dynamic().synonym("log.preallocate");
-        /// Newer bytes before a segment is copied. Accepted, has no effect: there is no tiered storage.
+        /// A segment is uploaded once so many bytes follow it, or at `remote.copy.lag.ms`; -1 as the local retention.
         remote_copy_lag_bytes: i64 = "remote.copy.lag.bytes" =>
             Spec::new("-1").at_least(-1).unit(Unit::Bytes).dynamic().synonym("log.remote.copy.lag.bytes");
-        /// Age at which a segment is copied. Accepted, has no effect: there is no tiered storage.
+        /// A segment is uploaded at this age, or at `remote.copy.lag.bytes`; 0 at once, -1 as the local retention.
         remote_copy_lag_ms: i64 = "remote.copy.lag.ms" =>
             Spec::new("0").at_least(-1).unit(Unit::Ms).dynamic().synonym("log.remote.copy.lag.ms");
-        /// Copy nothing more to tiered storage. Accepted, has no effect: there is no tiered storage.
+        /// Upload nothing more. What is in the tier stays readable until it expires.
         remote_log_copy_disable: bool = "remote.log.copy.disable" => Spec::new("false").dynamic();
-        /// Delete the records in tiered storage when it is disabled. Accepted, has no effect: there is no tiered storage.
+        /// Allow `remote.storage.enable` to be switched off, which deletes the records in the tier.
         remote_log_delete_on_disable: bool = "remote.log.delete.on.disable" => Spec::new("false").dynamic();
-        /// Move old segments to tiered storage. Accepted, has no effect: there is no tiered storage, and `true` is refused.
-        remote_storage_enable: bool = "remote.storage.enable" => Spec::new("false").check(no_tiered_storage).dynamic();
+        /// Upload the topic's records to the store of `remote.log.storage.url`, so that the nodes need to keep only the newest.
+        remote_storage_enable: bool = "remote.storage.enable" => Spec::new("false").dynamic();
         /// Let a follower that makes producers miss `latency.objective.ms` leave the ISR early. Coreline's own.
         replica_slow_eviction_enable: bool = "replica.slow.eviction.enable" => Spec::new("true").dynamic().only_when_set();
         /// Size of a partition's log above which its oldest segments are deleted; -1 no limit.

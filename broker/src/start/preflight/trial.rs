@@ -29,6 +29,7 @@ pub fn of_files(config: &Config) -> Vec<String> {
         Certificates::load(config).map(drop),
         admin::Guard::new(config, None).map(drop),
         Providers::check_files(config),
+        crate::tier::NodeTier::open(config).map(drop),
         config.operator_socket.as_deref().map_or(Ok(()), socket),
         first_user.map_or(Ok(()), first_user::check),
     ];
@@ -59,7 +60,8 @@ pub fn blames_files(config: &Config, fatal: &Fatal) -> bool {
     if fatal.sentence.contains("bootstrap.user.file") {
         return first_user().is_some();
     }
-    is_about(&["listener ", "TLS between", "with TLS between", "admin.token.file", "operator.socket"]) && !of_files(config).is_empty()
+    is_about(&["listener ", "TLS between", "with TLS between", "admin.token.file", "operator.socket", "remote.log.storage.url"])
+        && !of_files(config).is_empty()
 }
 
 fn may_append(config: &Config, path: &Path) -> io::Result<()> {

@@ -163,6 +163,7 @@ fn of_nodes(facts: &Facts) -> Vec<Finding> {
         let evicted: Vec<&Placed> = behind.iter().copied().filter(|p| p.leader.is_some_and(finds_it_slow)).collect();
         let directories = own.map_or(&[][..], |own| &own.directories);
         found.extend(directories.iter().map(|dir| finding(format!("node {id}: {}", dir.what), &dir.next)));
+        found.extend(own.and_then(|own| of_tiering(id, own)));
         found.push(match own {
             // Kafka keeps the registrations of brokers that were removed long ago.
             _ if node.fenced && !facts.state.is_coreline && behind.is_empty() => continue,
@@ -229,6 +230,20 @@ fn of_nodes(facts: &Facts) -> Vec<Finding> {
         });
     }
     found
+}
+
+fn of_tiering(id: i32, own: &Condition) -> Option<Finding> {
+    let mut what = format!("tiered storage on node {id}: {}", own.tier_troubles.first()?);
+    if own.tier_troubles.len() > 1 {
+        what += ", and more";
+    }
+    let seconds_left = own.free_bytes.zip(own.tier_growth_bytes_per_s).and_then(|(free, rate)| free.unsigned_abs().checked_div(rate));
+    if let Some(seconds) = seconds_left {
+        what += &format!(". At the present rate its disk is full in about {} min", seconds / 60);
+    }
+    let next =
+        "`coreline tier status` names the partitions; if no other cluster uses this store any more, `coreline tier claim` takes it over";
+    Some(finding(what, next))
 }
 
 fn is_damaged(facts: &Facts, node: &Node, p: &Placed) -> bool {

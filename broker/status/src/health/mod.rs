@@ -121,6 +121,13 @@ pub struct Condition {
     pub is_not_serving: bool,
     /// Ports whose certificate has expired, or whose new files were refused.
     pub bad_certificates: Vec<String>,
+    /// What is wrong with tiered storage.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub tier_troubles: BTreeSet<String>,
+    /// About so many bytes of its tiered replicas are not uploaded.
+    pub tier_pending_bytes: u64,
+    /// How fast they grow during an outage of the store, if that is known.
+    pub tier_growth_bytes_per_s: Option<u64>,
     /// Listeners that other hosts can use without authentication.
     pub open: Vec<String>,
 }

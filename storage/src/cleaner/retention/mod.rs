@@ -13,13 +13,13 @@ use coreline_wire::record::batch::HEADER_BYTES;
 
 use super::Cleaner;
 use crate::checkpoint::log_start::move_log_starts;
-use crate::config::CleanupPolicy;
+use crate::config::{CleanupPolicy, LogConfig};
 use crate::error::StorageError;
 use crate::io::Disk;
 use crate::log::cut::Cuts;
 use crate::log::read::scan;
 use crate::log::shard_logs::ShardLogs;
-use crate::log::{LogInner, index_loader};
+use crate::log::{Log, LogInner, index_loader};
 use crate::segment::{Segment, name};
 use plan::{RetentionPlan, SegmentAge, plan};
 
@@ -32,6 +32,39 @@ pub struct RetentionReport {
     pub segments: usize,
     /// Their bytes.
     pub bytes: u64,
+}
+
+/// Limits of age and size, as `retention.ms` and `retention.bytes` have them: a negative one is no limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Limits {
+    /// Age in milliseconds.
+    pub ms: i64,
+    /// Size in bytes.
+    pub bytes: i64,
+}
+
+impl Limits {
+    /// Keeps everything.
+    pub const NONE: Limits = Limits { ms: -1, bytes: -1 };
+}
+
+/// How old a segment is whose records have timestamps in the future.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FutureRecords {
+    /// As they say, so it stays.
+    Stay,
+    /// As old as its last append. For a removal that leaves a copy elsewhere.
+    AgeFromAppend,
+}
+
+impl<D: Disk> Log<D> {
+    /// The start that retention with these limits would give the log, whatever its own settings are; `None` if all stays. Removes
+    /// nothing, but rolls the active segment if that has expired.
+    pub async fn expired_below(&self, limits: Limits, future: FutureRecords, now_ms: i64) -> Result<Option<Offset>, StorageError> {
+        let _reading = self.begin_read().await;
+        let decided = decide(&*self.inner().store()?, self.inner(), Some((limits, future)), now_ms).await?;
+        Ok(decided.map(|(to, ..)| to))
+    }
 }
 
 impl<D: Disk> Cleaner<D> {
@@ -59,7 +92,7 @@ impl<D: Disk> Cleaner<D> {
                 continue;
             }
             let cuts = log.state.borrow().cuts;
-            match decide(store, &log, now_ms).await {
+            match decide(store, &log, None, now_ms).await {
                 Ok(Some((to, segments, bytes))) => {
                     report.logs += 1;
                     report.segments += segments;
@@ -84,10 +117,16 @@ impl<D: Disk> Cleaner<D> {
 }
 
 /// New log start of one log with what goes: segments, bytes. Rolls the active segment when it goes too.
-async fn decide<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>, now_ms: i64) -> Result<Option<(Offset, usize, u64)>, StorageError> {
+async fn decide<D: Disk>(
+    store: &ShardLogs<D>,
+    log: &Rc<LogInner<D>>,
+    instead: Option<(Limits, FutureRecords)>,
+    now_ms: i64,
+) -> Result<Option<(Offset, usize, u64)>, StorageError> {
+    let undated_from_ms = if matches!(instead, Some((_, FutureRecords::AgeFromAppend))) { now_ms.saturating_add(1) } else { i64::MAX };
     load_first_timestamp(store, log).await?;
     for _ in 0..SEGMENTS_MAX {
-        date_by_file(store, log, now_ms).await;
+        date_by_file(store, log, undated_from_ms, now_ms).await;
         let decision = {
             let mut state = log.state.borrow_mut();
             if state.closed || state.cuts.is_running() {
@@ -100,13 +139,19 @@ async fn decide<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>, now_ms: i6
                     base_offset: s.base_offset,
                     next_offset: s.next_offset,
                     size: s.size,
-                    max_timestamp_ms: s.max_timestamp_ms,
+                    max_timestamp_ms: s.max_timestamp_ms.map(|max| if max < undated_from_ms { max } else { i64::MAX }),
                     last_append_ms: s.last_append_ms.unwrap_or(now_ms),
                 })
                 .collect();
             let high_watermark =
                 if planted!(RetentionAboveWatermark) { state.durable_end } else { state.high_watermark.min(state.durable_end) };
-            let decision = plan(&log.config.borrow(), &ages, state.log_start, high_watermark, now_ms);
+            let mut config = LogConfig::clone(&log.config.borrow());
+            if let Some((limits, _)) = instead {
+                config.cleanup_policy.delete = true;
+                config.retention_ms = limits.ms;
+                config.retention_bytes = limits.bytes;
+            }
+            let decision = plan(&config, &ages, state.log_start, high_watermark, now_ms);
             if let RetentionPlan::MoveLogStart { roll: true, .. } = decision {
                 state.roll_active();
                 // The next checkpoint removes what the log start has passed already.
@@ -132,8 +177,8 @@ async fn decide<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>, now_ms: i6
 }
 
 /// After a restart segments whose records have no timestamps are as old as their files; where that is not known, they age from now on.
-async fn date_by_file<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, now_ms: i64) {
-    let is_undated = |s: &&Segment| s.last_append_ms.is_none() && s.max_timestamp_ms.is_some_and(|max| max < 0 || max == i64::MAX);
+async fn date_by_file<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, undated_from_ms: i64, now_ms: i64) {
+    let is_undated = |s: &&Segment| s.last_append_ms.is_none() && s.max_timestamp_ms.is_some_and(|max| max < 0 || max >= undated_from_ms);
     let undated: Vec<Offset> = log.state.borrow().segments.iter().filter(is_undated).map(|s| s.base_offset).collect();
     for base in undated {
         let modified = store.disk.modified_ms(&log.path(&name::log_file(base))).await.ok().flatten();

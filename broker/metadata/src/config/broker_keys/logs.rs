@@ -85,13 +85,13 @@ subject! {
     compression_zstd_level: i32 = "compression.zstd.level" => Spec::new("3").range(-131_072, 22).dynamic();
     /// Preallocate segment files. Accepted, has no effect: the storage layer decides.
     log_preallocate: bool = "log.preallocate" => Spec::new("false").dynamic();
-    /// Age of records on this node if older ones are in tiered storage. Accepted, has no effect: there is no tiered storage.
+    /// Default of `local.retention.ms`.
     log_local_retention_ms: i64 = "log.local.retention.ms" => Spec::new("-2").at_least(-2).unit(Unit::Ms).dynamic();
-    /// Size of the log on this node if older records are in tiered storage. Accepted, has no effect: there is no tiered storage.
+    /// Default of `local.retention.bytes`.
     log_local_retention_bytes: i64 = "log.local.retention.bytes" => Spec::new("-2").at_least(-2).unit(Unit::Bytes).dynamic();
-    /// Default of `remote.copy.lag.bytes`. Accepted, has no effect: there is no tiered storage.
+    /// Default of `remote.copy.lag.bytes`.
     log_remote_copy_lag_bytes: i64 = "log.remote.copy.lag.bytes" => Spec::new("-1").at_least(-1).unit(Unit::Bytes).dynamic();
-    /// Default of `remote.copy.lag.ms`. Accepted, has no effect: there is no tiered storage.
+    /// Default of `remote.copy.lag.ms`.
     log_remote_copy_lag_ms: i64 = "log.remote.copy.lag.ms" => Spec::new("0").at_least(-1).unit(Unit::Ms).dynamic();
     /// Use the producer's timestamp or the time of the append.
     log_message_timestamp_type: String = "log.message.timestamp.type" => Spec::new("CreateTime").one_of(TIMESTAMP_TYPES).dynamic();

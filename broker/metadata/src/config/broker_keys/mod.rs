@@ -17,6 +17,7 @@ mod requests;
 mod share_and_streams;
 mod storage;
 mod subject;
+mod tier;
 mod transactions;
 
 use subject::join_subjects;
@@ -35,6 +36,7 @@ join_subjects! {
         groups: "Consumer groups and offsets",
         transactions: "Transactions and state topics",
         storage: "Journal, memory and disk space",
+        tier: "Tiered storage",
         process: "Metrics, logging and scheduling",
         share_and_streams: "Share groups and streams groups",
     ]

@@ -1,0 +1,64 @@
+//! Answers the tagged field of DescribeCluster that asks about tiered storage.
+//!
+//! The report needs Describe on the cluster, and has only the topics that the client may describe. A claim needs Alter on the cluster.
+
+use bytes::Bytes;
+use coreline_tier::entry::Entry;
+use coreline_tier::report::{Question, Report, TieredTopic};
+use coreline_wire::acl::{CLUSTER_NAME, ResourceType};
+use coreline_wire::api::ApiKey;
+use coreline_wire::error_code::ErrorCode;
+
+use crate::runtime::blocking;
+use crate::runtime::yield_budget::Pace;
+use crate::security::gate::Gate;
+use crate::shard::{Shard, ShardReply, ShardRequest};
+
+/// The content of the field, or the error of the response.
+pub(super) async fn answer(shard: &Shard, gate: &Gate<'_>, question: &[u8]) -> Result<Bytes, (ErrorCode, String)> {
+    let question = serde_json::from_slice(question)
+        .map_err(|error| (ErrorCode::InvalidRequest, format!("the question is not understood: {error}")))?;
+    if !gate.sees(ResourceType::Cluster, CLUSTER_NAME) {
+        return Err((ErrorCode::ClusterAuthorizationFailed, "it needs Describe on the cluster".into()));
+    }
+    let tiering = shard.partitions.tiering();
+    match (question, &tiering) {
+        (Question::Status, _) => {}
+        // As a move of replicas does, it needs Alter on the cluster.
+        (Question::Claim, _) if !gate.as_for(ApiKey::AlterReplicaLogDirs).cluster() => {
+            return Err((ErrorCode::ClusterAuthorizationFailed, "it needs Alter on the cluster".into()));
+        }
+        (Question::Claim, None) => return Err((ErrorCode::InvalidRequest, "this node has no remote.log.storage.url".into())),
+        (Question::Claim, Some(tiering)) => {
+            tiering.claim(&shard.image()).await.map_err(|flaw| (ErrorCode::InvalidRequest, flaw.to_string()))?
+        }
+    }
+    let (image, node) = (shard.image(), tiering.as_ref().map(|tiering| &tiering.node));
+    let mut report = Report {
+        node: shard.node_id().get(),
+        url: node.map(|node| node.address.url.clone()),
+        endpoint: node.and_then(|node| node.address.endpoint.clone()),
+        outage: node.and_then(|node| node.outage()),
+        may_remove: node.is_some_and(|node| node.may_remove()),
+        dropped: image.tiers.dropped.keys().copied().collect(),
+        ..Report::default()
+    };
+    let mut pace = Pace::new();
+    for (topic, tier) in image.tiers.topics.iter().filter_map(|(id, tier)| Some((image.topic(*id)?, tier))) {
+        if !gate.sees(ResourceType::Topic, &topic.name) {
+            report.hides_topics = true;
+            continue;
+        }
+        let entries = (0..topic.partitions.len() as i32)
+            .map(|index| tier.entries.get(&index).map_or_else(Entry::default, |entry| Entry::clone(entry)));
+        report.topics.push(TieredTopic { name: topic.name.to_string(), tier: tier.id, entries: entries.collect() });
+        pace.steps(topic.partitions.len()).await;
+    }
+    for id in shard.mesh.shards() {
+        let Ok(ShardReply::Tiers(led)) = shard.mesh.call(id, ShardRequest::Tiers).await else {
+            return Err((ErrorCode::RequestTimedOut, format!("shard {id} does not respond")));
+        };
+        report.led.extend(led.into_iter().filter(|row| gate.sees(ResourceType::Topic, &row.topic)));
+    }
+    Ok(blocking::compute(move || serde_json::to_vec(&report).expect("it has only texts and numbers")).await.into())
+}

@@ -1,0 +1,138 @@
+//! What takes records from a tiered partition: retention over both tiers and DeleteRecords, which commit the new log start first; local
+//! retention, which stays below the committed tier end; and the sweep of packs below the committed log start.
+
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use coreline_controller::tiers::TierChange;
+use coreline_storage::StorageError;
+use coreline_storage::cleaner::retention::{FutureRecords, Limits};
+use coreline_storage::io::Disk;
+use coreline_tier::entry::Change;
+use coreline_tier::search::Retention;
+use coreline_wire::error_code::ErrorCode;
+use coreline_wire::ids::{LeaderEpoch, Offset};
+
+use super::Tier;
+use crate::partition::{Partition, PartitionManager};
+use crate::planted::planted;
+use crate::tier::{Duty, Lane, Tiering};
+use crate::time;
+
+impl<D: Disk> Partition<D> {
+    /// The change that retention over both tiers asks of a leader.
+    pub(super) async fn expire(&self, tiering: &Tiering, tier: &Tier, epoch: LeaderEpoch) -> Result<Option<TierChange>, String> {
+        let (total, now_ms) = (tier.rules.total, time::now_ms());
+        let of_log = |error: StorageError| format!("the local log cannot be read: {error}");
+        if tier.entry.packs.is_none() {
+            let start = if total == Limits::NONE {
+                None
+            } else {
+                self.log.expired_below(total, FutureRecords::Stay, now_ms).await.map_err(of_log)?
+            };
+            let start = start.filter(|start| *start > tier.entry.log_start);
+            return Ok(start.map(|log_start| self.tier_change(tier, epoch, Change::Trim { log_start, first: None })));
+        }
+        // Local bytes below the tier end are in packs too, and count once.
+        let pending = if total.bytes >= 0 { self.log.bytes_from(tier.entry.end).await.map_err(of_log)? } else { 0 };
+        let retention = Retention {
+            kept_since_ms: (total.ms >= 0).then(|| now_ms.saturating_sub(total.ms)),
+            kept_bytes: u64::try_from(total.bytes).ok().map(|bytes| bytes.saturating_sub(pending)),
+        };
+        if !retention.is_due(&tier.entry) {
+            return Ok(None);
+        }
+        if let Some(outage) = tiering.node.outage().filter(|_| !tiering.node.has_seen_store()) {
+            return Err(outage);
+        }
+        let (folder, entry) = (tier.folder, Arc::clone(&tier.entry));
+        let change = tiering.run(Lane::Upkeep, move |library| library.expire(folder, &entry, retention)).await;
+        Ok(Some(self.tier_change(tier, epoch, change.map_err(|flaw| flaw.to_string())?)))
+    }
+
+    /// The local start that is due on any replica. Also finds out which records have waited for their upload.
+    pub(super) async fn local_start_due(&self, tiering: &Tiering, tier: &Tier) -> Result<Offset, StorageError> {
+        let expired = async |limits: Limits| match limits {
+            Limits::NONE => Ok(None),
+            _ => self.log.expired_below(limits, FutureRecords::AgeFromAppend, time::now_ms()).await,
+        };
+        let wanted = expired(tier.rules.local).await?.unwrap_or(Offset::ZERO);
+        if let Some(lag) = tier.rules.copy_lag {
+            let ripe_to = expired(lag).await?.unwrap_or(Offset::ZERO);
+            self.tiered.ripe_to.set(ripe_to.max(wanted));
+        }
+        let uploaded = match tiering.node.has_seen_store() && tier.entry.packs.is_some() && !self.contradicts(&tier.entry) {
+            _ if planted!(LocalDeletionBeforeCommit) => wanted,
+            // Only whole segments free any space.
+            true if wanted > tier.entry.end => self.log.segment_start(tier.entry.end),
+            true => wanted,
+            false => Offset::ZERO,
+        };
+        Ok(uploaded.max(tier.entry.log_start))
+    }
+
+    /// Removes a leader's packs below the log start, once `file.delete.delay.ms` has passed for readers that are under way.
+    pub(super) async fn sweep(&self, partitions: &PartitionManager<D>, tiering: &Tiering) -> Option<TierChange> {
+        let (tier, epoch) = self.led_tier()?;
+        let start = if planted!(LivePackSwept) { self.log.log_start_offset() } else { tier.entry.log_start };
+        let delay = Duration::from_millis(u64::try_from(self.config().log.file_delete_delay_ms).unwrap_or(0));
+        let pending = self.tiered.sweep.get().filter(|(end, _)| *end > tier.entry.swept_to);
+        let pending = pending.or((start > tier.entry.swept_to).then(|| Some((start, time::now().checked_add(delay)?))).flatten());
+        self.tiered.sweep.set(pending);
+        let (end, _) = pending.filter(|(_, at)| time::now() >= *at && tiering.may_remove())?;
+        let swept = tiering.sweep(&|| partitions.image(), tier.folder, end).await;
+        tiering.note(self.id, Duty::Sweep, &swept);
+        swept.ok()?;
+        self.tiered.sweep.set(None);
+        Some(self.tier_change(&tier, epoch, Change::Swept(end)))
+    }
+}
+
+/// Moves local starts. What a follower has not confirmed or is about to cut stays for the next round.
+pub(super) async fn move_local_starts<D: Disk>(partitions: &PartitionManager<D>, due: &[(Rc<Partition<D>>, Offset)]) {
+    let is_due = |(partition, start): &&(Rc<Partition<D>>, Offset)| {
+        let is_usable = !partition.repairing.get() && !partition.log.is_disk_hung() && !partition.high_watermark.is_closed();
+        is_usable && partition.log.log_start_offset() < *start && *start <= partition.high_watermark.get()
+    };
+    let due: Vec<_> = due.iter().filter(is_due).collect();
+    if due.is_empty() {
+        return;
+    }
+    let moves: Vec<_> = due.iter().map(|(partition, start)| (&partition.log, *start)).collect();
+    match partitions.stores().delete_records_of_many(&moves).await {
+        Ok(_) | Err(StorageError::Closed) => {}
+        Err(error) => tracing::error!(partitions = due.len(), %error, "cannot apply local retention"),
+    }
+    due.iter().for_each(|(partition, _)| partition.tell_watchers());
+}
+
+/// Commits the new log starts of those partitions that have a tier. One that is not committed turns into an error that clients retry.
+pub(in crate::partition) async fn commit_starts<D: Disk>(
+    partitions: &PartitionManager<D>,
+    checked: &mut [Result<(Rc<Partition<D>>, Offset), ErrorCode>],
+) {
+    let (mut places, mut changes) = (Vec::new(), Vec::new());
+    for (place, (partition, before)) in checked.iter().enumerate().filter_map(|(place, part)| Some((place, part.as_ref().ok()?))) {
+        if let Some(tier) = partition.tier().filter(|tier| *before > tier.entry.log_start) {
+            places.push(place);
+            changes.push(partition.tier_change(&tier, partition.leader_epoch(), Change::Trim { log_start: *before, first: None }));
+        }
+    }
+    let granted = match partitions.tiering.get() {
+        Some(tiering) if !changes.is_empty() => {
+            crate::runtime::credits::waits_for_nodes();
+            tiering.commit(changes).await
+        }
+        _ => vec![false; places.len()],
+    };
+    for (place, is_granted) in places.into_iter().zip(granted) {
+        // The log may have been cut during the wait.
+        let still_leads = checked[place]
+            .as_ref()
+            .is_ok_and(|(one, before)| one.check_epoch(LeaderEpoch::NONE).is_ok() && *before <= one.high_watermark.get());
+        if !is_granted || !still_leads {
+            checked[place] = Err(ErrorCode::NotLeaderOrFollower);
+        }
+    }
+}

@@ -1,0 +1,142 @@
+//! A partition with a tier: its log start, its epochs, and the tasks of its shard that upload, expire and recover.
+//!
+//! The log's own start is then the *local start*. The log start of the partition is in the metadata, and the tier has all between them.
+//!
+//! | file | owns |
+//! |---|---|
+//! | `read.rs` | fetches and searches below the local start |
+//! | `upload.rs` | which records are due, and their way into a pack |
+//! | `expiry.rs` | retention over both tiers and on the disk, DeleteRecords, and the removal of expired packs |
+//! | `recovery.rs` | a log and a tier that do not meet |
+//! | `tasks.rs` | the loops, and what they report |
+
+pub(super) mod expiry;
+pub(super) mod read;
+mod recovery;
+pub mod tasks;
+mod upload;
+
+use std::cell::{Cell, RefCell};
+use std::sync::Arc;
+use std::time::Instant;
+
+use coreline_controller::tiers::TierChange;
+use coreline_storage::io::Disk;
+use coreline_tier::entry::{Change, Entry};
+use coreline_tier::name::{Folder, Id};
+use coreline_wire::ids::{LeaderEpoch, Offset};
+
+use super::Partition;
+use crate::config::tiering::TierRules;
+use crate::planted::planted;
+
+/// What a replica keeps about its tier.
+#[derive(Debug, Default)]
+pub(super) struct TierState {
+    /// The entry in the newest metadata, with its tier.
+    entry: RefCell<Option<(Id, Arc<Entry>)>>,
+    /// With a copy lag, the records below this offset have waited long enough.
+    ripe_to: Cell<Offset>,
+    /// The packs up to this offset may be removed at this time.
+    sweep: Cell<Option<(Offset, Instant)>>,
+    /// The log was begun above records that only the tier has, and lacks their producers.
+    lacks_producers: Cell<bool>,
+}
+
+/// A partition's tier at one moment.
+#[derive(Clone, Debug)]
+pub(super) struct Tier {
+    rules: TierRules,
+    folder: Folder,
+    entry: Arc<Entry>,
+}
+
+impl TierState {
+    pub(super) fn new(entry: Option<(Id, Arc<Entry>)>) -> TierState {
+        TierState { entry: RefCell::new(entry), ..TierState::default() }
+    }
+}
+
+impl<D: Disk> Partition<D> {
+    /// The first offset that clients may read, in either tier.
+    pub fn log_start(&self) -> Offset {
+        let local_start = self.log.log_start_offset();
+        // A new leader's high watermark may not have reached the committed start yet.
+        self.tier().map_or(local_start, |tier| tier.entry.start_with(local_start).min(self.high_watermark.get().max(local_start)))
+    }
+
+    /// `None` unless its topic has a tier.
+    pub(super) fn tier(&self) -> Option<Tier> {
+        let rules = self.config.borrow().tier?;
+        let entry = self.tiered.entry.borrow().as_ref().filter(|(id, _)| *id == rules.id).map(|(_, entry)| Arc::clone(entry));
+        Some(Tier { rules, folder: Folder { tier: rules.id, partition: self.id.partition }, entry: entry.unwrap_or_default() })
+    }
+
+    /// Takes its entry from new metadata. That comes before a new role, which depends on it.
+    pub(super) fn set_tier_entry(&self, entry: Option<(Id, Arc<Entry>)>) {
+        let is_same_tier = self.tiered.entry.borrow().as_ref().map(|(id, _)| *id) == entry.as_ref().map(|(id, _)| *id);
+        if !is_same_tier {
+            self.tiered.sweep.set(None);
+        }
+        let before = self.log_start();
+        self.tiered.entry.replace(entry);
+        if self.log_start() != before {
+            // The next fetch tells the new start, also if it relies on a watch.
+            self.high_watermark.interrupt();
+        }
+    }
+
+    /// Notes that a follower's log is begun anew, or that its first batch comes.
+    pub(super) fn note_new_log(&self) {
+        self.tiered.lacks_producers.set(self.config.borrow().tier.is_some());
+    }
+
+    /// True if the log lacks uploaded records or their markers, or has others in their place. It must not lead like that.
+    pub(super) fn is_behind_tier(&self) -> bool {
+        let Some(Tier { entry, .. }) = self.tier().filter(|_| !planted!(LeaderBehindTier)) else { return false };
+        let end = self.log.log_end_offset();
+        // An import brings the markers with the next batches of its source.
+        let lacks_markers = entry.has_open_transactions && end == entry.end && !self.is_filling() && !planted!(TierMarkersNotWritten);
+        end < entry.end || lacks_markers || self.contradicts(&entry)
+    }
+
+    /// True if the log has another leader's record where the tier ends.
+    fn contradicts(&self, entry: &Entry) -> bool {
+        let has_last = self.log.log_start_offset() < entry.end && entry.end <= self.log.log_end_offset();
+        let (own, uploaded) = (self.log.leader_epoch_at(entry.end.previous()), entry.last_epoch());
+        has_last && own.min(uploaded) > LeaderEpoch::NONE && own != uploaded
+    }
+
+    /// Corrects the log's answer about the end of an epoch, if the tier has the records after it.
+    pub(super) fn epoch_end_with_tier(&self, asked: LeaderEpoch, of_log: (LeaderEpoch, Offset)) -> (LeaderEpoch, Offset) {
+        let Some(Tier { entry, .. }) = self.tier().filter(|_| of_log.0 > LeaderEpoch::NONE && asked != self.leader_epoch()) else {
+            return of_log;
+        };
+        match entry.epochs.iter().position(|(epoch, _)| *epoch > asked) {
+            Some(next) => {
+                let end = entry.epochs[next].1.max(entry.log_start);
+                (next.checked_sub(1).map_or(asked, |floor| entry.epochs[floor].0), end)
+            }
+            None if !entry.epochs.is_empty() && of_log.1 <= entry.end => (entry.last_epoch(), entry.end),
+            None => of_log,
+        }
+    }
+
+    /// The leader epoch of the batch at an offset in either tier; -1 if it is not known.
+    pub(super) fn epoch_at(&self, offset: Offset) -> LeaderEpoch {
+        match self.tier().filter(|tier| offset < tier.entry.end && tier.entry.packs.is_some()) {
+            Some(tier) => tier.entry.epochs.iter().rfind(|(_, start)| *start <= offset).map_or(LeaderEpoch::NONE, |(epoch, _)| *epoch),
+            None => self.log.leader_epoch_at(offset),
+        }
+    }
+
+    /// The tier with the leader epoch, if this node leads.
+    fn led_tier(&self) -> Option<(Tier, LeaderEpoch)> {
+        let epoch = self.as_leader(|leader| leader.epoch()).filter(|_| self.closed().is_none_or(|closed| !closed.is_reborn))?;
+        Some((self.tier()?, epoch))
+    }
+
+    fn tier_change(&self, tier: &Tier, leader_epoch: LeaderEpoch, change: Change) -> TierChange {
+        TierChange { partition: self.id, tier: tier.rules.id, leader_epoch, change }
+    }
+}

@@ -1,0 +1,124 @@
+//! `Extents`: the extents that a shard has in memory or is reading, and which of them make room for others. Pure.
+//!
+//! All shards count against one bound. A shard that has nothing may exceed it by one extent, so that none starves.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use coreline_tier::catalog::Pack;
+use coreline_tier::name::Folder;
+use coreline_tier::pack::{Extent, Index};
+use coreline_wire::ids::Offset;
+
+/// The bound for the whole node.
+const CACHE_BYTES: u64 = 128 << 20;
+/// Reading ahead leaves the rest to consumers that wait.
+const AHEAD_BYTES: u64 = CACHE_BYTES / 4 * 3;
+/// What a consumer has passed stays for others only within this much.
+const PASSED_BYTES: u64 = CACHE_BYTES / 4;
+/// What an extent counts at least, for the index that it keeps.
+const EXTENT_BYTES_MIN: u32 = 64 << 10;
+/// An extent goes when nobody has asked for it for so long.
+const UNUSED_FOR: Duration = Duration::from_secs(10);
+/// A failed read is repeated after this time.
+pub(super) const RETRY_AFTER: Duration = Duration::from_secs(1);
+
+/// By folder and the offset after the extent.
+#[derive(Default)]
+pub(super) struct Extents(BTreeMap<(Folder, Offset), Slot>);
+
+/// An extent.
+pub(super) struct Slot {
+    pub(super) pack: Pack,
+    pub(super) index: Arc<Index>,
+    pub(super) extent: Extent,
+    pub(super) content: Content,
+    /// How far ahead was read when it was asked for.
+    pub(super) window_bytes: u32,
+    pub(super) progress: Progress,
+    pub(super) used_at: Instant,
+    pub(super) _room: Room,
+}
+
+#[derive(Clone, Debug)]
+pub(super) enum Content {
+    Awaited,
+    Batches(Bytes),
+    Failed { at: Instant },
+}
+
+/// How far a consumer has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Progress {
+    Unread,
+    /// Its last batch was offered. The response may have left it out.
+    Served,
+    /// The consumer has asked for what follows.
+    Passed,
+}
+
+/// Bytes that count against the node's bound until this is dropped.
+pub(super) struct Room {
+    node: Arc<AtomicU64>,
+    bytes: u64,
+}
+
+impl Drop for Room {
+    fn drop(&mut self) {
+        self.node.fetch_sub(self.bytes, Relaxed);
+    }
+}
+
+impl Extents {
+    /// The extent with this offset.
+    pub(super) fn with(&mut self, folder: Folder, offset: Offset) -> Option<&mut Slot> {
+        let (_, slot) = self.0.range_mut((folder, offset.next())..=(folder, Offset::MAX)).next()?;
+        Some(slot).filter(|slot| slot.extent.from <= offset)
+    }
+
+    pub(super) fn insert(&mut self, folder: Folder, slot: Slot) {
+        self.0.insert((folder, slot.extent.to), slot);
+    }
+
+    /// A consumer asks for this offset: it has passed the extents before it, and a failure there may be over.
+    pub(super) fn asked_for(&mut self, folder: Folder, offset: Offset, now: Instant) {
+        let before = self.0.range_mut((folder, Offset::MIN)..=(folder, offset)).rev();
+        before.take_while(|(_, slot)| slot.progress == Progress::Served).for_each(|(_, slot)| slot.progress = Progress::Passed);
+        let failed = self.with(folder, offset).filter(|slot| matches!(slot.content, Content::Failed { at } if now - at >= RETRY_AFTER));
+        if let Some(end) = failed.map(|slot| slot.extent.to) {
+            self.0.remove(&(folder, end));
+        }
+    }
+
+    /// Makes room for an extent. `is_awaited`: a consumer waits for it.
+    pub(super) fn make_room(&mut self, node: &Arc<AtomicU64>, bytes: u32, is_awaited: bool) -> Option<Room> {
+        let bytes = u64::from(bytes.max(EXTENT_BYTES_MIN));
+        let fits = |bound: u64| node.load(Relaxed) + bytes <= bound;
+        while !fits(PASSED_BYTES) && self.drop_oldest(Progress::Passed) {}
+        while is_awaited && !fits(CACHE_BYTES) && self.drop_oldest(Progress::Served) {}
+        let has_room = if is_awaited { fits(CACHE_BYTES) || self.0.is_empty() } else { fits(AHEAD_BYTES) };
+        has_room.then(|| {
+            node.fetch_add(bytes, Relaxed);
+            Room { node: Arc::clone(node), bytes }
+        })
+    }
+
+    /// Drops what nobody uses.
+    pub(super) fn drop_unused(&mut self, now: Instant) {
+        self.0.retain(|_, slot| match slot.content {
+            Content::Awaited => true,
+            Content::Batches(_) => now - slot.used_at < UNUSED_FOR,
+            Content::Failed { at } => now - at < RETRY_AFTER,
+        });
+    }
+
+    fn drop_oldest(&mut self, progress: Progress) -> bool {
+        let done = self.0.iter().filter(|(_, slot)| slot.progress >= progress);
+        let oldest = done.min_by_key(|(_, slot)| slot.used_at).map(|(key, _)| *key);
+        oldest.is_some_and(|key| self.0.remove(&key).is_some())
+    }
+}

@@ -1,0 +1,171 @@
+//! `NodeTier`: what the shards of a node share of tiered storage, and the check of its settings at the start.
+
+use std::cell::RefCell;
+use std::path::Path;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use coreline_storage::cleaner::pace::Work;
+use coreline_tier::library::Library;
+use coreline_tier::objects::{Address, Objects};
+
+use super::threads::{Threads, UPLOADERS};
+use crate::config::{Config, tiering};
+use crate::runtime::simulation;
+use crate::time;
+
+/// Unused allowance of a rate counts for this long.
+const BURST_US: u64 = 100_000;
+
+thread_local! {
+    static SIMULATED: RefCell<Option<Arc<dyn Objects>>> = const { RefCell::new(None) };
+}
+
+/// See the head of the file.
+pub struct NodeTier {
+    /// Where the store is.
+    pub address: Address,
+    /// `remote.log.storage.lease.ms`.
+    pub lease_period: Duration,
+    pub(super) library: Arc<Library>,
+    pub(super) threads: Threads,
+    /// Bytes of the extents that the shards have in memory or are reading.
+    pub(super) cached_bytes: Arc<AtomicU64>,
+    uploads: AtomicUsize,
+    /// When the bytes so far of uploads and of reads have fitted their rates, in microseconds.
+    rates_until_us: [AtomicU64; 2],
+    outage: Mutex<Option<String>>,
+    /// The bytes that were not uploaded at the first look during an outage, with its time.
+    backlog: Mutex<Option<(u64, Instant)>>,
+    has_seen_store: AtomicBool,
+    is_original: AtomicBool,
+}
+
+/// One of the node's uploads, which bound their memory.
+pub struct UploadSlot<'a>(&'a NodeTier);
+
+/// Gives the brokers that this thread's simulation starts a store, whatever their settings name.
+pub fn simulate_store(objects: Option<Arc<dyn Objects>>) {
+    SIMULATED.set(objects);
+}
+
+impl NodeTier {
+    /// Checks the settings without asking the store. `None` if tiered storage is off.
+    ///
+    /// # Errors
+    /// A sentence that begins with the setting.
+    pub fn open(config: &Config) -> Result<Option<Arc<NodeTier>>, String> {
+        let Some(address) = tiering::address(config) else { return Ok(None) };
+        let objects = match SIMULATED.with_borrow(Clone::clone).filter(|_| simulation::is_running()) {
+            Some(simulated) => simulated,
+            None => check_place(config, &address).and_then(|()| address.open()).map_err(|why| format!("remote.log.storage.url: {why}"))?,
+        };
+        Ok(Some(Arc::new(NodeTier {
+            address,
+            lease_period: Duration::from_millis(config.remote_log_storage_lease_ms.unsigned_abs()),
+            library: Arc::new(Library::new(objects)),
+            threads: Threads::default(),
+            cached_bytes: Arc::default(),
+            uploads: AtomicUsize::new(0),
+            rates_until_us: Default::default(),
+            outage: Mutex::default(),
+            backlog: Mutex::default(),
+            has_seen_store: AtomicBool::new(false),
+            is_original: AtomicBool::new(false),
+        })))
+    }
+
+    /// Why the store cannot be used, or must only be read.
+    pub fn outage(&self) -> Option<String> {
+        self.outage.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Notes the last look at the marker.
+    pub(super) fn set_outage(&self, outage: Option<String>) {
+        self.has_seen_store.fetch_or(outage.is_none(), Relaxed);
+        let before = std::mem::replace(&mut *self.outage.lock().unwrap_or_else(PoisonError::into_inner), outage.clone());
+        match outage {
+            Some(why) if before.is_none() => tracing::error!("tiered storage: {why}. Records stay on the disks meanwhile"),
+            None if before.is_some() => {
+                self.backlog.lock().unwrap_or_else(PoisonError::into_inner).take();
+                tracing::info!("tiered storage works again");
+            }
+            _ => {}
+        }
+    }
+
+    /// How fast the bytes that are not uploaded have grown since the first call in this outage; `None` if that cannot be told yet.
+    pub fn growth(&self, pending_bytes: u64) -> Option<u64> {
+        let mut backlog = self.backlog.lock().unwrap_or_else(PoisonError::into_inner);
+        self.outage()?;
+        let (before, since) = *backlog.get_or_insert((pending_bytes, time::now()));
+        pending_bytes.saturating_sub(before).checked_div((time::now() - since).as_secs())
+    }
+
+    /// No topic needs the store any more.
+    pub(super) fn forget_outage(&self) {
+        self.outage.lock().unwrap_or_else(PoisonError::into_inner).take();
+    }
+
+    /// True once this process has seen that the store is the one with the uploaded records. Local retention waits for that.
+    pub fn has_seen_store(&self) -> bool {
+        self.has_seen_store.load(Relaxed)
+    }
+
+    /// True if uploads may be tried.
+    pub fn may_upload(&self) -> bool {
+        self.has_seen_store() && self.outage().is_none()
+    }
+
+    /// True if this node cannot be of a copy whose original runs, and the store works.
+    pub fn may_remove(&self) -> bool {
+        self.is_original() && self.may_upload()
+    }
+
+    pub(super) fn is_original(&self) -> bool {
+        self.is_original.load(Relaxed)
+    }
+
+    pub(super) fn prove_original(&self) {
+        self.is_original.store(true, Relaxed);
+    }
+
+    /// A slot, unless all are taken.
+    pub fn take_upload_slot(&self) -> Option<UploadSlot<'_>> {
+        self.uploads.fetch_update(Relaxed, Relaxed, |taken| (taken < UPLOADERS).then_some(taken + 1)).ok().map(|_| UploadSlot(self))
+    }
+
+    /// Counts bytes against a rate, and says how long they have to wait.
+    pub(super) fn take_rate(&self, work: Work, bytes: u64, bytes_per_s: u64, now_us: u64) -> Duration {
+        let cost_us = bytes * 1_000_000 / bytes_per_s.max(1);
+        let after = |until_us: u64| until_us.max(now_us.saturating_sub(BURST_US)) + cost_us;
+        let until = &self.rates_until_us[usize::from(work != Work::Upload)];
+        let (Ok(before_us) | Err(before_us)) = until.fetch_update(Relaxed, Relaxed, |until_us| Some(after(until_us)));
+        Duration::from_micros(before_us.saturating_sub(now_us))
+    }
+}
+
+impl Drop for UploadSlot<'_> {
+    fn drop(&mut self) {
+        self.0.uploads.fetch_sub(1, Relaxed);
+    }
+}
+
+/// A store inside a data directory would be lost with the disk that it is to relieve.
+fn check_place(config: &Config, address: &Address) -> Result<(), String> {
+    if address.url.is_empty() {
+        return Err("remote.log.storage.system.enable needs it: s3://BUCKET/PREFIX, or an absolute path".to_owned());
+    }
+    let Some(store) = address.directory() else { return Ok(()) };
+    let real = |path: &Path| {
+        let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+        let existing = path.ancestors().find_map(|above| Some(above.canonicalize().ok()?.join(path.strip_prefix(above).ok()?)));
+        existing.unwrap_or(path)
+    };
+    match config.data_dirs().iter().find(|dir| real(store).starts_with(real(dir))) {
+        Some(dir) => Err(format!("{} lies inside the data directory {}", store.display(), dir.display())),
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,125 @@
+//! `Directory`: a store in a file system that all nodes share. An object is written under a name of its own, flushed, and then renamed.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::hash::{BuildHasher, RandomState};
+use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};
+use std::path::{Path, PathBuf};
+
+use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
+
+use crate::name::PART_SUFFIX;
+use crate::objects::Objects;
+
+/// A write is flushed in steps of this size. One flush of a whole pack would hold up a journal on the same device.
+const STEP_BYTES: usize = 1 << 20;
+/// No object is deeper below the root.
+const DEPTH_MAX: usize = 8;
+
+pub(crate) struct Directory {
+    root: PathBuf,
+}
+
+impl Directory {
+    pub(crate) fn new(root: &Path) -> Directory {
+        Directory { root: root.to_owned() }
+    }
+
+    /// Without its root a directory has not lost an object: it is out.
+    fn check_root(&self) -> io::Result<()> {
+        if self.root.is_dir() { Ok(()) } else { Err(io::Error::other("the directory does not exist")) }
+    }
+
+    fn create_folders(&self, name: &str) -> io::Result<PathBuf> {
+        let mut folder = self.root.clone();
+        for part in Path::new(name).parent().into_iter().flatten() {
+            match fs::create_dir(folder.join(part)) {
+                Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(error),
+                // Another writer may have made it, and not flushed that yet.
+                _ => File::open(&folder)?.sync_all()?,
+            }
+            folder.push(part);
+        }
+        Ok(folder)
+    }
+
+    fn list_into(&self, folder: &str, depth: usize, all: &mut BTreeMap<String, u64>) -> io::Result<()> {
+        let Some(entries) = unless_missing(fs::read_dir(self.root.join(folder)))? else { return Ok(()) };
+        for entry in entries {
+            let entry = entry?;
+            let name = format!("{folder}/{}", entry.file_name().to_string_lossy());
+            match unless_missing(entry.metadata())? {
+                Some(found) if found.is_dir() && depth < DEPTH_MAX => self.list_into(&name, depth + 1, all)?,
+                Some(found) => _ = all.insert(name, found.len()),
+                None => {}
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Objects for Directory {
+    fn url(&self) -> String {
+        self.root.display().to_string()
+    }
+
+    fn read(&self, name: &str, position: u64, bytes: usize) -> io::Result<Vec<u8>> {
+        let mut file = File::open(self.root.join(name)).or_else(|error| self.check_root().and(Err(error)))?;
+        if position.saturating_add(bytes as u64) > file.metadata()?.len() {
+            return Err(ErrorKind::UnexpectedEof.into());
+        }
+        file.seek(SeekFrom::Start(position))?;
+        let mut read = Vec::with_capacity(bytes);
+        file.take(bytes as u64).read_to_end(&mut read)?;
+        if read.len() == bytes { Ok(read) } else { Err(ErrorKind::UnexpectedEof.into()) }
+    }
+
+    fn write(&self, name: &str, bytes: &[u8], is_new: bool) -> io::Result<()> {
+        self.check_root()?;
+        let (folder, path) = (self.create_folders(name)?, self.root.join(name));
+        let part = self.root.join(format!("{name}.{:016x}{PART_SUFFIX}", RandomState::new().hash_one(name)));
+        let written = write_flushed(&part, bytes).and_then(|()| match is_new && path.try_exists()? {
+            true => Err(io::Error::other("another writer came first")),
+            false => fs::rename(&part, &path),
+        });
+        if written.is_err() {
+            // If this fails too, the file goes when the log start has passed it.
+            let _ = fs::remove_file(&part);
+        }
+        written?;
+        File::open(folder)?.sync_all()
+    }
+
+    fn list(&self, folder: &str) -> io::Result<BTreeMap<String, u64>> {
+        let mut all = BTreeMap::new();
+        self.list_into(folder, 0, &mut all)?;
+        self.check_root()?;
+        Ok(all)
+    }
+
+    fn remove(&self, name: &str) -> io::Result<()> {
+        unless_missing(fs::remove_file(self.root.join(name)))?;
+        // Only empty folders go: the partition's, and then the tier's.
+        let folders = Path::new(name).ancestors().skip(1).filter(|folder| folder.components().count() > 1);
+        let _ = folders.into_iter().try_for_each(|folder| fs::remove_dir(self.root.join(folder)));
+        self.check_root()
+    }
+}
+
+fn write_flushed(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let mut file = File::create_new(path)?;
+    for step in bytes.chunks(STEP_BYTES) {
+        file.write_all(step)?;
+        file.sync_data()?;
+        // Nobody reads it soon. A failure only costs memory.
+        let _ = posix_fadvise(&file, 0, 0, PosixFadviseAdvice::POSIX_FADV_DONTNEED);
+    }
+    Ok(())
+}
+
+fn unless_missing<T>(outcome: io::Result<T>) -> io::Result<Option<T>> {
+    match outcome {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        outcome => outcome.map(Some),
+    }
+}

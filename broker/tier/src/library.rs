@@ -1,0 +1,257 @@
+//! `Library`: reads a store's packs and marker, checks all that it reads, and keeps the indexes that were used last.
+
+use std::collections::BTreeMap;
+use std::io::{self, ErrorKind};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use coreline_wire::ids::Offset;
+
+use crate::Flaw;
+use crate::catalog::{Catalog, Link, Pack};
+use crate::entry::{Entry, Packs};
+use crate::lease::{MARKER, MARKER_BYTES, Marker};
+use crate::name::{Folder, PackName};
+use crate::objects::Objects;
+use crate::pack::{self, Index, PART_BYTES_MAX, Part};
+
+/// Encoded bytes of the indexes that are kept, which take about twice as much memory. Beyond that the longest unused go.
+const INDEX_BYTES_MAX: u64 = 8 << 20;
+/// What an index counts at least.
+const INDEX_BYTES_MIN: u32 = 1 << 10;
+
+/// A store with the indexes that were read from it. Threads share it.
+pub struct Library {
+    objects: Arc<dyn Objects>,
+    indexes: Mutex<Indexes>,
+}
+
+#[derive(Default)]
+struct Indexes {
+    by_name: BTreeMap<(Folder, PackName), (u64, Arc<Index>)>,
+    by_use: BTreeMap<u64, (Folder, Pack)>,
+    uses: u64,
+    bytes: u64,
+}
+
+impl Library {
+    /// Asks the store nothing yet.
+    pub fn new(objects: Arc<dyn Objects>) -> Library {
+        Library { objects, indexes: Mutex::default() }
+    }
+
+    /// The store's address.
+    pub fn url(&self) -> String {
+        self.objects.url()
+    }
+
+    /// The marker, if there is one.
+    pub fn marker(&self) -> Result<Option<Marker>, Flaw> {
+        match self.objects.read(MARKER, 0, MARKER_BYTES) {
+            Ok(bytes) => Marker::decode(&bytes).map(Some).ok_or_else(|| self.damage(MARKER, "is not the marker of a store")),
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(self.failed_read(MARKER, &error)),
+        }
+    }
+
+    /// Writes the marker.
+    pub fn write_marker(&self, marker: &Marker, is_new: bool) -> Result<(), Flaw> {
+        self.objects.write(MARKER, &marker.encode(), is_new).map_err(|error| self.outage("written", &error))
+    }
+
+    /// Writes a pack, and reads its index back.
+    pub fn write_pack(&self, folder: Folder, pack: &Pack, object: &[u8]) -> Result<(), Flaw> {
+        self.objects.write(&folder.object(pack.name), object, false).map_err(|error| self.outage("written", &error))?;
+        self.index(folder, pack).map(drop)
+    }
+
+    /// The names and sizes of the objects below a folder.
+    pub fn list(&self, folder: &str) -> Result<BTreeMap<String, u64>, Flaw> {
+        self.objects.list(folder).map_err(|error| self.outage("listed", &error))
+    }
+
+    /// Removes an object.
+    pub fn remove(&self, object: &str) -> Result<(), Flaw> {
+        self.objects.remove(object).map_err(|error| self.outage("changed", &error))
+    }
+
+    /// The index of a pack that a catalog lists.
+    pub fn index(&self, folder: Folder, pack: &Pack) -> Result<Arc<Index>, Flaw> {
+        if let Some(index) = self.indexes().get(folder, pack) {
+            return Ok(index);
+        }
+        let index = self.read_index(folder, pack.name, pack.index_bytes)?;
+        if index.pack(pack.index_bytes) != *pack {
+            return Err(self.damage(&folder.object(pack.name), "is not the pack that its catalog lists"));
+        }
+        let index = Arc::new(index);
+        self.indexes().keep(folder, pack, Arc::clone(&index));
+        Ok(index)
+    }
+
+    /// What the metadata had when this pack was the newest, from the store alone.
+    pub fn entry_at(&self, folder: Folder, name: PackName) -> Result<(Entry, Index), Flaw> {
+        let object = folder.object(name);
+        let header = self.read(&object, 0, pack::HEADER_BYTES as u32)?;
+        let (index_bytes, _) = pack::parse_header(&header).map_err(|why| self.damage(&object, &why))?;
+        let index = self.read_index(folder, name, index_bytes)?;
+        let (pack, context) = (index.pack(index_bytes), &index.context);
+        let before = context.earlier.recent.last().copied().or(context.earlier.groups.last().map(|group| group.last.pack));
+        let newest = Link { pack, before };
+        let entry = Entry {
+            log_start: context.log_start,
+            end: name.end,
+            packs: Some(Packs { first: pack, newest }),
+            epochs: context.epochs.clone(),
+            has_open_transactions: !context.open.is_empty(),
+            swept_to: Offset::ZERO,
+        };
+        Ok((entry, index))
+    }
+
+    /// An extent or the producers of a pack.
+    pub fn part(&self, folder: Folder, pack: &Pack, part: Part) -> Result<Bytes, Flaw> {
+        if part.bytes == 0 {
+            return Ok(Bytes::new());
+        }
+        let (object, position) = (folder.object(pack.name), u64::from(pack.index_bytes) + u64::from(part.position));
+        let bytes = self.read(&object, position, part.bytes)?;
+        if crc32fast::hash(&bytes) != part.crc {
+            return Err(self.damage(&object, &format!("has a checksum mismatch in the {} bytes from position {position}", part.bytes)));
+        }
+        Ok(bytes.into())
+    }
+
+    /// The packs up to and including the link's.
+    pub fn catalog(&self, folder: Folder, link: &Link) -> Result<Catalog, Flaw> {
+        let up_to = |pack: &Pack| {
+            let mut catalog = self.index(folder, pack)?.context.earlier.clone();
+            catalog.recent.push(*pack);
+            Ok(catalog)
+        };
+        match (up_to(&link.pack), link.before) {
+            (Err(Flaw::Damage { .. }), None) => Ok(Catalog { groups: Vec::new(), recent: vec![link.pack] }),
+            (Err(damage @ Flaw::Damage { .. }), Some(before)) => {
+                let mut catalog = up_to(&before).map_err(|flaw| if let Flaw::Outage(_) = flaw { flaw } else { damage })?;
+                catalog.recent.push(link.pack);
+                Ok(catalog)
+            }
+            (catalog, _) => catalog,
+        }
+    }
+
+    /// The first pack that ends above `offset`, and has a timestamp of at least `since_ms`.
+    pub fn find(&self, folder: Folder, newest: &Link, offset: Offset, since_ms: i64) -> Result<Option<Pack>, Flaw> {
+        let is_wanted = |pack: &Pack| pack.end() > offset && pack.newest_ms >= since_ms;
+        if offset >= newest.pack.from {
+            return Ok(Some(newest.pack).filter(is_wanted));
+        }
+        let catalog = self.catalog(folder, newest)?;
+        for group in catalog.groups.iter().filter(|group| group.last.pack.end() > offset && group.newest_ms >= since_ms) {
+            if let Some(pack) = self.catalog(folder, &group.last)?.recent.into_iter().find(is_wanted) {
+                return Ok(Some(pack));
+            }
+        }
+        Ok(catalog.recent.into_iter().find(is_wanted))
+    }
+
+    /// The pack with this offset, which lies between the log start and the tier end.
+    pub fn pack_with(&self, folder: Folder, newest: &Link, offset: Offset) -> Result<Pack, Flaw> {
+        let found = self.find(folder, newest, offset, i64::MIN)?.filter(|pack| pack.from <= offset);
+        found.ok_or_else(|| self.damage(&folder.object(newest.pack.name), &format!("lists no pack with offset {offset}")))
+    }
+
+    /// All packs of an entry that reach above its log start, oldest first.
+    pub fn packs(&self, folder: Folder, entry: &Entry) -> Result<Vec<Pack>, Flaw> {
+        let Some(packs) = entry.packs else { return Ok(Vec::new()) };
+        let (catalog, mut all) = (self.catalog(folder, &packs.newest)?, Vec::new());
+        for group in catalog.groups.iter().filter(|group| group.last.pack.end() > entry.log_start) {
+            all.extend(self.catalog(folder, &group.last)?.recent);
+        }
+        all.extend(catalog.recent);
+        all.retain(|pack| pack.end() > entry.log_start);
+        Ok(all)
+    }
+
+    /// Checks that the store lists all those packs, which finds what a lifecycle rule has removed.
+    pub fn check_listing(&self, folder: Folder, entry: &Entry) -> Result<(), Flaw> {
+        let listed = self.list(&folder.to_string())?;
+        for pack in self.packs(folder, entry)? {
+            let object = folder.object(pack.name);
+            match listed.get(&object) {
+                None => return Err(self.damage(&object, "is missing")),
+                Some(bytes) if *bytes < u64::from(pack.index_bytes) + u64::from(pack.bytes) => {
+                    return Err(self.damage(&object, "is too short"));
+                }
+                Some(_) => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// The flaw of an object that the store has answered for.
+    pub fn damage(&self, object: &str, why: &str) -> Flaw {
+        Flaw::Damage { object: format!("{}/{object}", self.url()), why: why.to_owned() }
+    }
+
+    fn read_index(&self, folder: Folder, name: PackName, bytes: u32) -> Result<Index, Flaw> {
+        let object = folder.object(name);
+        let index = Index::decode(&self.read(&object, 0, bytes)?).map_err(|why| self.damage(&object, &why))?;
+        if (index.label.folder, index.label.name) != (folder, name) {
+            return Err(self.damage(&object, &format!("has the content of {}", index.label.folder.object(index.label.name))));
+        }
+        Ok(index)
+    }
+
+    fn read(&self, object: &str, position: u64, bytes: u32) -> Result<Vec<u8>, Flaw> {
+        if !(1..=PART_BYTES_MAX).contains(&bytes) {
+            return Err(self.damage(object, &format!("is said to have a part of {bytes} bytes")));
+        }
+        self.objects.read(object, position, bytes as usize).map_err(|error| self.failed_read(object, &error))
+    }
+
+    fn failed_read(&self, object: &str, error: &io::Error) -> Flaw {
+        match error.kind() {
+            ErrorKind::NotFound => self.damage(object, "is missing"),
+            ErrorKind::UnexpectedEof => self.damage(object, "is too short"),
+            _ => self.outage("read", error),
+        }
+    }
+
+    fn outage(&self, action: &str, error: &io::Error) -> Flaw {
+        Flaw::Outage(format!("{} cannot be {action}: {error}", self.url()))
+    }
+
+    fn indexes(&self) -> MutexGuard<'_, Indexes> {
+        self.indexes.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Indexes {
+    fn get(&mut self, folder: Folder, pack: &Pack) -> Option<Arc<Index>> {
+        let (used, index) = self.by_name.get_mut(&(folder, pack.name))?;
+        self.uses += 1;
+        let known = self.by_use.remove(used).expect("both tables have the same indexes");
+        self.by_use.insert(self.uses, known);
+        *used = self.uses;
+        Some(Arc::clone(index))
+    }
+
+    fn keep(&mut self, folder: Folder, pack: &Pack, index: Arc<Index>) {
+        let weight = |pack: &Pack| u64::from(pack.index_bytes.max(INDEX_BYTES_MIN));
+        // Another thread has read it meanwhile.
+        if self.by_name.contains_key(&(folder, pack.name)) {
+            return;
+        }
+        self.uses += 1;
+        self.by_name.insert((folder, pack.name), (self.uses, index));
+        self.by_use.insert(self.uses, (folder, *pack));
+        self.bytes += weight(pack);
+        while self.bytes > INDEX_BYTES_MAX
+            && let Some((_, (folder, pack))) = self.by_use.pop_first()
+        {
+            self.by_name.remove(&(folder, pack.name));
+            self.bytes -= weight(&pack);
+        }
+    }
+}
