@@ -224,6 +224,7 @@ mod tests {
         let none = crate::partition::throttled::ThrottledReplicas::of(&[]);
         PartitionConfig {
             schemas: None,
+            tier: None,
             throttled_leaders: none.clone(),
             throttled_followers: none,
             closed: None,

@@ -216,6 +216,6 @@ mod tests {
         {
             assert_eq!(ok("leader.replication.throttled.replicas", replicas), fine, "{replicas}");
         }
-        assert!(ok("remote.storage.enable", "false") && !ok("remote.storage.enable", "true"));
+        assert!(ok("remote.storage.enable", "true") && !ok("remote.storage.enable", "yes"));
     }
 }
