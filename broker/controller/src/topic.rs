@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use coreline_metadata::config::tiering::{ENABLE_KEY, is_on};
 use coreline_metadata::image::{GROUP_OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
 use coreline_metadata::protocol_text;
 use coreline_metadata::record::MetadataRecord;
@@ -135,6 +136,9 @@ fn check_configs(image: &MetadataImage, topic: &NewTopic, env: &Env<'_>) -> Resu
         let value = value.as_ref().ok_or_else(|| invalid(protocol_text::null_setting_of_new_topic(key)))?;
         env.configs.validate_topic_config(key, value).map_err(invalid)?;
         configs.insert(key.clone(), value.clone());
+    }
+    if coreline_metadata::image::is_internal_topic(&topic.name) && is_on(configs.get(ENABLE_KEY).map(String::as_str)) {
+        return Err(ApiError::new(ErrorCode::InvalidConfig, format!("an internal topic cannot have {ENABLE_KEY}")));
     }
     env.configs.validate_together(image, &configs).map_err(|message| ApiError::new(ErrorCode::InvalidConfig, message))?;
     Ok(configs)

@@ -178,7 +178,7 @@ impl<D: Disk> Partition<D> {
         self.log.set_high_watermark(high_watermark.min(end).max(own.start));
         let changed = match repair {
             Repair::Truncate(end) => self.log.truncate(end).await.map(drop),
-            Repair::Reset(start) => self.log.reset(start).await,
+            Repair::Reset(start) => self.log.reset(start).await.inspect(|()| self.note_new_log()),
         };
         let now = self.log.position();
         assert!(now.end <= own.end.max(end), "partition {partition}: {repair:?} has made {now:?} of {own:?}");

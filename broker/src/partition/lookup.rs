@@ -1,5 +1,7 @@
 //! Read-only lookups on the owner shard: offsets by time and by epoch, log sizes, producers.
 
+use std::time::Instant;
+
 use coreline_storage::TimestampOffset;
 use coreline_storage::io::Disk;
 use coreline_storage::log::producer_state::ActiveProducer;
@@ -12,6 +14,7 @@ use super::{Partition, PartitionManager};
 use crate::error::storage_error_code;
 use crate::partition::messages::{EpochFound, EpochQuery, LogSize, OffsetFound, OffsetQuery};
 use crate::runtime::yield_budget::Pace;
+use crate::time;
 
 /// The protocol's negative timestamps.
 pub mod marker {
@@ -31,20 +34,25 @@ pub mod marker {
 
 /// Answers each query in order.
 pub async fn list_offsets<D: Disk>(partitions: &PartitionManager<D>, queries: &[OffsetQuery]) -> Vec<OffsetFound> {
-    let mut answers = Vec::with_capacity(queries.len());
+    let (mut answers, began) = (Vec::with_capacity(queries.len()), time::now());
     let mut pace = Pace::new();
     for query in queries {
         pace.step().await;
         let found = match partitions.get(query.partition) {
             Err(code) => OffsetFound::failed(code),
-            Ok(partition) => list_offset(partitions, &partition, query).await,
+            Ok(partition) => list_offset(partitions, &partition, query, began).await,
         };
         answers.push(found);
     }
     answers
 }
 
-async fn list_offset<D: Disk>(partitions: &PartitionManager<D>, partition: &Partition<D>, query: &OffsetQuery) -> OffsetFound {
+async fn list_offset<D: Disk>(
+    partitions: &PartitionManager<D>,
+    partition: &Partition<D>,
+    query: &OffsetQuery,
+    began: Instant,
+) -> OffsetFound {
     let is_known = !query.committed_only || partition.knows_transactions().await;
     if let Err(code) = partition.check_epoch(query.current_leader_epoch) {
         return OffsetFound::failed(code);
@@ -72,7 +80,7 @@ async fn list_offset<D: Disk>(partitions: &PartitionManager<D>, partition: &Part
     };
     // The tier comes second, so that it has what local retention has removed during the first search.
     let result = match result {
-        Ok(local) if partition.tier().is_some() => match Box::pin(with_tier(partitions, partition, query.timestamp, local)).await {
+        Ok(local) if partition.tier().is_some() => match Box::pin(with_tier(partitions, partition, query.timestamp, local, began)).await {
             Ok(record) => Ok(record.filter(|record| record.offset < end)),
             Err(code) => return OffsetFound::failed(code),
         },
@@ -95,13 +103,14 @@ async fn with_tier<D: Disk>(
     partition: &Partition<D>,
     timestamp: i64,
     local: Option<TimestampOffset>,
+    began: Instant,
 ) -> Result<Option<TimestampOffset>, ErrorCode> {
     // The log start is committed, and the log is about to follow.
     if local.is_some_and(|record| record.offset < partition.log_start()) {
         return Err(ErrorCode::OffsetNotAvailable);
     }
     let since_ms = Some(timestamp).filter(|timestamp| *timestamp != marker::MAX_TIMESTAMP);
-    let both = partition.search_tier(partitions.tiering.get(), since_ms).await?.into_iter().chain(local);
+    let both = partition.search_tier(partitions.tiering.get(), since_ms, began).await?.into_iter().chain(local);
     Ok(both.min_by_key(|record| (if since_ms.is_some() { 0 } else { record.timestamp_ms.saturating_neg() }, record.offset)))
 }
 

@@ -51,6 +51,8 @@ struct Keeper<'a> {
     watched_since: Option<Instant>,
     /// Looks in a row that have not. One proves nothing: the metadata here may lag behind the marker.
     failed_looks: u32,
+    /// Before the first look, a new token may be an old one that this node has only now caught up with.
+    has_looked: bool,
 }
 
 /// Runs until the shard stops.
@@ -58,7 +60,15 @@ pub async fn keep<D: Disk>(tiering: Rc<Tiering>, images: Images, disk: D, dir: D
     let period = tiering.node.lease_period;
     let mut noted = read_place(&disk, &dir).await.unwrap_or(Place::Unknown);
     let token = images().tiers.lease.as_ref().and_then(Lease::token);
-    let mut keeper = Keeper { tiering: &tiering, place: noted, token, token_since: time::now(), watched_since: None, failed_looks: 0 };
+    let mut keeper = Keeper {
+        tiering: &tiering,
+        place: noted,
+        token,
+        token_since: time::now(),
+        watched_since: None,
+        failed_looks: 0,
+        has_looked: false,
+    };
     let mut next_look = time::now();
     loop {
         let image = images();
@@ -99,7 +109,9 @@ impl Keeper<'_> {
         if self.token != lease.and_then(Lease::token) {
             self.token = lease.and_then(Lease::token);
             self.token_since = time::now();
-            self.place = Place::Same;
+            if self.has_looked {
+                self.place = Place::Same;
+            }
         }
         // Whatever this cluster stores from now on is its own.
         if image.tiers.is_idle() || !lease.is_some_and(Lease::is_settled) {
@@ -111,8 +123,9 @@ impl Keeper<'_> {
     async fn look(&mut self, image: &MetadataImage) -> Result<Look, Flaw> {
         let (tiering, lease) = (self.tiering, image.tiers.lease.as_ref());
         let url = &tiering.node.address.url;
-        let marker = clock::within(ANSWER_WITHIN, tiering.run(Lane::Upkeep, |library| library.marker())).await;
+        let marker = clock::within(ANSWER_WITHIN, tiering.run(Lane::Marker, |library| library.marker())).await;
         let marker = marker.unwrap_or_else(|| Err(Flaw::Outage(format!("{url} has not answered for {} s", ANSWER_WITHIN.as_secs()))))?;
+        self.has_looked = true;
         let age = time::now() - self.token_since;
         let period = tiering.node.lease_period;
         match (Standing::of(lease, &image.cluster_id, marker.as_ref()), lease) {
@@ -131,6 +144,9 @@ impl Keeper<'_> {
             (Standing::Owned { .. }, Some(lease)) if !lease.is_settled() => self.renew(image, lease).await?,
             (Standing::Owned { .. }, Some(_)) if self.place == Place::Copied => {
                 return Err(Flaw::Outage(format!("this node's data directory is a copy or was moved, so it only reads {url}")));
+            }
+            (Standing::Owned { .. }, Some(_)) if self.place == Place::Unknown && age > period * 2 * WATCHED_PERIODS => {
+                return Err(Flaw::Outage(format!("no node knows that it is not a copy, so none renews the claim to {url}")));
             }
             (Standing::Owned { is_current }, Some(lease)) => {
                 let watched = time::now() - *self.watched_since.get_or_insert_with(time::now);
@@ -210,7 +226,7 @@ impl Tiering {
 
     async fn write_marker(&self, image: &MetadataImage, lease: &Lease, is_new: bool) -> Result<(), Flaw> {
         let marker = lease.marker(&image.cluster_id);
-        self.run(Lane::Upkeep, move |library| library.write_marker(&marker, is_new)).await
+        self.run(Lane::Marker, move |library| library.write_marker(&marker, is_new)).await
     }
 }
 

@@ -38,8 +38,9 @@ use crate::metadata::MetadataImage;
 use crate::metrics::{Counter, ShardMetrics};
 use crate::purgatory::Watermark;
 use crate::quota::objective::Objective;
+use crate::random;
 use crate::runtime::clock;
-use crate::{random, time};
+use crate::time;
 use coreline_controller::tiers::{TierChange, TierRequest};
 pub use node::NodeTier;
 pub use threads::Lane;
@@ -175,15 +176,16 @@ impl Tiering {
         }
     }
 
-    /// Waits until these bytes fit the rate that is set for their work, and its share of the latency objective's budget.
-    pub async fn pace(&self, work: Work, bytes: u64) {
+    /// Waits until these bytes fit the rate that is set for their work, and with `yields` its share of the latency objective's budget.
+    pub async fn pace(&self, work: Work, bytes: u64, yields: bool) {
         let settings = self.settings();
         let rate = if work == Work::Upload { settings.copy_bytes_per_s } else { settings.fetch_bytes_per_s };
         let delay = self.node.take_rate(work, bytes, rate, time::monotonic_us());
         if !delay.is_zero() {
             self.sleep(delay).await;
         }
-        while let Err(wait) = self.objective.take(work, bytes)
+        while yields
+            && let Err(wait) = self.objective.take(work, bytes)
             && self.sleep(wait.min(PACE_PAUSE_MAX)).await
         {}
     }

@@ -57,7 +57,12 @@ impl NodeTier {
     /// # Errors
     /// A sentence that begins with the setting.
     pub fn open(config: &Config) -> Result<Option<Arc<NodeTier>>, String> {
-        let Some(address) = tiering::address(config) else { return Ok(None) };
+        let Some(address) = tiering::address(config) else {
+            if config.remote_log_storage_system_enable || !config.remote_log_storage_url.is_empty() {
+                tracing::warn!("tiered storage is off: it needs both remote.log.storage.system.enable=true and remote.log.storage.url");
+            }
+            return Ok(None);
+        };
         let objects = match SIMULATED.with_borrow(Clone::clone).filter(|_| simulation::is_running()) {
             Some(simulated) => simulated,
             None => check_place(config, &address).and_then(|()| address.open()).map_err(|why| format!("remote.log.storage.url: {why}"))?,
@@ -155,9 +160,6 @@ impl Drop for UploadSlot<'_> {
 
 /// A store inside a data directory would be lost with the disk that it is to relieve.
 fn check_place(config: &Config, address: &Address) -> Result<(), String> {
-    if address.url.is_empty() {
-        return Err("remote.log.storage.system.enable needs it: s3://BUCKET/PREFIX, or an absolute path".to_owned());
-    }
     let Some(store) = address.directory() else { return Ok(()) };
     let real = |path: &Path| {
         let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());

@@ -192,7 +192,7 @@ impl Tiering {
     fn load(self: &Rc<Self>, remote: Remote, pack: Pack, extent: Extent) {
         let tiering = Rc::clone(self);
         let load = async move {
-            tiering.pace(Work::RemoteRead, extent.part.bytes.into()).await;
+            tiering.pace(Work::RemoteRead, extent.part.bytes.into(), true).await;
             let read = tiering.run(Lane::Read, move |library| library.part(remote.folder, &pack, extent.part)).await;
             if let Some(slot) = tiering.reads.borrow_mut().extents.with(remote.folder, extent.from) {
                 slot.content = read.clone().map_or(Content::Failed { at: time::now() }, Content::Batches);

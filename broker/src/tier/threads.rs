@@ -7,8 +7,9 @@ use std::time::Duration;
 use coreline_tier::Flaw;
 use futures_channel::oneshot;
 
+use crate::random;
 use crate::runtime::{clock, simulation};
-use crate::{random, sys};
+use crate::sys;
 
 /// Threads that upload.
 pub(super) const UPLOADERS: usize = 2;
@@ -26,15 +27,17 @@ pub enum Lane {
     Upload,
     /// What a client waits for.
     Read,
-    /// The marker, retention and removals.
+    /// Retention and removals.
     Upkeep,
+    /// The lease, for which a long wait means an outage.
+    Marker,
 }
 
 type Job = Box<dyn FnOnce() + Send>;
 
 /// One pool for each lane.
 #[derive(Default)]
-pub(super) struct Threads([Arc<Pool>; 3]);
+pub(super) struct Threads([Arc<Pool>; 4]);
 
 #[derive(Default)]
 struct Pool {
@@ -55,6 +58,7 @@ impl Lane {
             Lane::Upload => ("tier-upload", UPLOADERS),
             Lane::Read => ("tier-read", READERS),
             Lane::Upkeep => ("tier-upkeep", KEEPERS),
+            Lane::Marker => ("tier-marker", KEEPERS),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The bytes of a pack: a header, the index, the batches in extents, and the producers at its end. Pure; `storage/FORMAT.md` has the layout.
+//! The bytes of a pack: a header, the index, the batches in extents, and the producers at its end. Pure; see `storage/FORMAT.md`.
 
 use std::ops::Range;
 

@@ -75,11 +75,18 @@ impl<D: Disk> Cleaner<D> {
     }
 }
 
+impl<D: Disk> crate::log::Log<D> {
+    /// True if making room on its disk matters more than latency.
+    pub fn is_disk_nearly_full(&self) -> bool {
+        self.inner().store().is_ok_and(|logs| is_nearly_full(logs.space.last_seen().unwrap_or_else(|| logs.volume.space())))
+    }
+}
+
 fn is_nearly_full(space: DiskSpace) -> bool {
     space.free < space.total / 100 * (100 - NEARLY_FULL_PERCENT)
 }
 
-/// Above this use of a disk, compaction is not paced.
+/// Above this use of a disk, compaction and uploads are not paced.
 const NEARLY_FULL_PERCENT: u64 = 85;
 
 #[cfg(test)]

@@ -69,7 +69,7 @@ pub fn check_topic(config: &Config, image: &MetadataImage, settings: &TopicSetti
     if !settings.remote_storage_enable {
         return Ok(());
     }
-    if !config.remote_log_storage_system_enable {
+    if address(config).is_none() {
         return Err(format!("{ENABLE_KEY} needs a store: set remote.log.storage.system.enable and remote.log.storage.url on all nodes"));
     }
     if !image.has_level(feature::TIER, 1) {
@@ -99,10 +99,10 @@ pub fn check_topic(config: &Config, image: &MetadataImage, settings: &TopicSetti
     Ok(())
 }
 
-/// The node's store; `None` if tiered storage is off.
+/// The node's store; `None` if tiered storage is off. A file from Kafka has the switch without a store, and has to keep working.
 pub fn address(config: &Config) -> Option<Address> {
     let given = |text: &str| Some(text.to_owned()).filter(|text| !text.is_empty());
-    config.remote_log_storage_system_enable.then(|| Address {
+    (config.remote_log_storage_system_enable && !config.remote_log_storage_url.is_empty()).then(|| Address {
         url: config.remote_log_storage_url.clone(),
         endpoint: given(&config.remote_log_storage_endpoint),
         addressing: match config.remote_log_storage_addressing.as_str() {

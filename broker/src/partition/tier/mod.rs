@@ -37,6 +37,8 @@ pub(super) struct TierState {
     entry: RefCell<Option<(Id, Arc<Entry>)>>,
     /// With a copy lag, the records below this offset have waited long enough.
     ripe_to: Cell<Offset>,
+    /// A pack that is written, and whose commit has not been answered.
+    written: RefCell<Option<Box<TierChange>>>,
     /// The packs up to this offset may be removed at this time.
     sweep: Cell<Option<(Offset, Instant)>>,
     /// The log was begun above records that only the tier has, and lacks their producers.

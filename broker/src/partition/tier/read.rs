@@ -1,7 +1,7 @@
 //! Fetches and searches below the local start. A failure is an error that clients retry: never a gap, and never OFFSET_OUT_OF_RANGE.
 
 use std::rc::Rc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use coreline_storage::TimestampOffset;
 use coreline_storage::io::Disk;
@@ -19,6 +19,7 @@ use crate::request::Chunk;
 use crate::runtime::clock;
 use crate::tier::reads::{Offer, Remote, Wanted};
 use crate::tier::{Duty, Lane, Tiering};
+use crate::time;
 
 /// Longest wait of a reader that cannot watch the partition. The read goes on, and its next try finds the records.
 const WAIT_MAX: Duration = Duration::from_millis(500);
@@ -93,11 +94,13 @@ impl<D: Disk> Partition<D> {
         TierEnds { last_uploaded: end.map(Offset::previous), first_pending: end }
     }
 
-    /// Searches the tier for the first record at or after a time, or without one for the largest timestamp.
+    /// Searches the tier for the first record at or after a time, or without one for the largest timestamp. The time limit counts
+    /// for all partitions of the request that `began`.
     pub(in crate::partition) async fn search_tier(
         &self,
         tiering: Option<&Rc<Tiering>>,
         timestamp_ms: Option<i64>,
+        began: Instant,
     ) -> Result<Option<TimestampOffset>, ErrorCode> {
         let local_start = self.log.log_start_offset();
         let Some(Tier { folder, entry, .. }) = self.tier().filter(|_| self.log_start() < local_start) else { return Ok(None) };
@@ -106,7 +109,8 @@ impl<D: Disk> Partition<D> {
             Some(timestamp_ms) => library.first_at_or_after(folder, &entry, timestamp_ms),
             None => library.largest(folder, &entry),
         };
-        let found = clock::within(tiering.settings().search_within, tiering.run(Lane::Read, search)).await;
+        let left = tiering.settings().search_within.saturating_sub(time::now() - began);
+        let found = clock::within(left, tiering.run(Lane::Read, search)).await;
         let found = found.ok_or(ErrorCode::RequestTimedOut)?;
         if let Err(Flaw::Damage { .. }) = &found {
             tiering.note(self.id, Duty::Audit, &found);

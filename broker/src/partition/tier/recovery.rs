@@ -146,14 +146,14 @@ impl<D: Disk> Partition<D> {
         }
         let check = ownership(&partitions.image());
         let job = move |library: &Library| check(library).and_then(|()| candidates(library, folder, &entry, local_start..=log_end));
-        let found = tiering.run(Lane::Upkeep, job).await.map_err(|flaw| flaw.to_string())?;
+        let (found, listed) = tiering.run(Lane::Upkeep, job).await.map_err(|flaw| flaw.to_string())?;
         let change = match found.into_iter().find(|found| !self.contradicts(found)) {
             Some(found) => {
                 tracing::warn!(partition = %self.id, from = %tier.entry.end, to = %found.end, "adopting packs that the metadata have lost");
                 Change::Adopt { after: tier.entry.newest(), found: Box::new(found) }
             }
             // Retention has removed these records before the topic had a tier.
-            None if tier.entry.packs.is_none() => Change::Trim { log_start: local_start, first: None },
+            None if tier.entry.packs.is_none() && listed == 0 => Change::Trim { log_start: local_start, first: None },
             None => {
                 let (from, to) = (tier.entry.end, local_start.previous());
                 return Err(format!("neither the leader nor {folder} has offsets {from} to {to}; `coreline topic trim` gives them up"));
@@ -164,11 +164,18 @@ impl<D: Disk> Partition<D> {
     }
 }
 
-/// The entries of the packs that end within a log, those of the latest leader first.
-fn candidates(library: &Library, folder: Folder, entry: &Entry, log: std::ops::RangeInclusive<Offset>) -> Result<Vec<Entry>, Flaw> {
+/// The entries of the packs that end within a log, those of the latest leader first, and how many packs reach its start.
+fn candidates(
+    library: &Library,
+    folder: Folder,
+    entry: &Entry,
+    log: std::ops::RangeInclusive<Offset>,
+) -> Result<(Vec<Entry>, usize), Flaw> {
     let listed = library.list(&folder.to_string())?;
     let packs = listed.keys().filter_map(|object| Folder::of_object(object)).map(|(_, name)| name);
-    let mut names: Vec<PackName> = packs.filter(|name| log.contains(&name.end)).collect();
+    let mut names: Vec<PackName> = packs.filter(|name| name.end >= *log.start()).collect();
+    let reaching = names.len();
+    names.retain(|name| log.contains(&name.end));
     names.sort_unstable_by_key(|name| std::cmp::Reverse((name.epoch, name.end)));
     let mut found = Vec::new();
     for name in names.into_iter().take(CANDIDATES_MAX) {
@@ -185,5 +192,5 @@ fn candidates(library: &Library, folder: Folder, entry: &Entry, log: std::ops::R
             Err(outage) => return Err(outage),
         }
     }
-    Ok(found)
+    Ok((found, reaching))
 }

@@ -132,7 +132,7 @@ impl<D: Disk> PartitionManager<D> {
         let troubles = match self.tiering.get() {
             Some(tiering) => tiering.node.outage().map_or_else(|| tiering.troubles().into_values().collect(), |outage| [outage].into()),
             None if self.image().tiers.topics.is_empty() => Default::default(),
-            None => ["remote.log.storage.system.enable is not set".to_owned()].into(),
+            None => ["it has no store: set remote.log.storage.system.enable and remote.log.storage.url".to_owned()].into(),
         };
         TierCondition { troubles, pending_bytes: pending_bytes.get() }
     }

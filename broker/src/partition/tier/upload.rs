@@ -7,6 +7,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use coreline_controller::tiers::TierChange;
 use coreline_storage::ReadSpan;
 use coreline_storage::cleaner::pace::Work;
 use coreline_storage::io::Disk;
@@ -103,23 +104,46 @@ impl<D: Disk> Partition<D> {
             return Ok(false);
         }
         let Some((tier, epoch)) = self.led_tier() else { return Ok(false) };
-        let Some(to) = self.upload_due_to(&tier) else { return Ok(false) };
+        let still_fits =
+            |one: &TierChange| (one.tier, one.leader_epoch) == (tier.rules.id, epoch) && tier.entry.after(&one.change).is_some();
+        let written = match self.tiered.written.take().filter(|written| still_fits(written)) {
+            Some(written) => *written,
+            None => match self.write_pack(partitions, tiering, &tier, epoch).await? {
+                Some(change) => self.tier_change(&tier, epoch, change),
+                None => return Ok(false),
+            },
+        };
+        // While there is no controller, each try would otherwise leave another orphan.
+        self.tiered.written.replace(Some(Box::new(written.clone())));
+        // With the newest lease, because an upload can take longer than its period.
+        tiering.run(Lane::Upload, ownership(&partitions.image())).await.map_err(|flaw| flaw.to_string())?;
+        let is_committed = tiering.commit(vec![written]).await == [true];
+        self.tiered.written.borrow_mut().take_if(|_| is_committed);
+        Ok(is_committed)
+    }
+
+    async fn write_pack(
+        &self,
+        partitions: &PartitionManager<D>,
+        tiering: &Tiering,
+        tier: &Tier,
+        epoch: LeaderEpoch,
+    ) -> Result<Option<Change>, String> {
+        let Some(to) = self.upload_due_to(tier) else { return Ok(None) };
         let (folder, entry, check) = (tier.folder, Arc::clone(&tier.entry), ownership(&partitions.image()));
         let head = tiering.run(Lane::Upload, move |library| check(library).and_then(|()| Head::read(library, folder, &entry)));
         let head = head.await.map_err(|flaw| flaw.to_string())?;
         let range = self.read_range(tiering, tier.entry.end, to, epoch).await?;
         if range.pieces.is_empty() || self.check_epoch(epoch).is_err() {
-            return Ok(false);
+            return Ok(None);
         }
-        let draft = self.draft(&partitions.image(), &tier, epoch, head, range).map_err(|flaw| flaw.to_string())?;
+        let draft = self.draft(&partitions.image(), tier, epoch, head, range).map_err(|flaw| flaw.to_string())?;
         let after = tier.entry.newest();
         let change = tiering.run(Lane::Upload, move |library| draft.write(library, after)).await.map_err(|flaw| flaw.to_string())?;
-        // With the newest lease, because an upload can take longer than its period.
-        tiering.run(Lane::Upload, ownership(&partitions.image())).await.map_err(|flaw| flaw.to_string())?;
         if let Change::Add { pack, .. } = &change {
             tiering.metrics.add(Counter::TierBytesUploaded, pack.bytes.into());
         }
-        Ok(tiering.commit(vec![self.tier_change(&tier, epoch, change)]).await == [true])
+        Ok(Some(change))
     }
 
     /// Reads up to a pack's worth of batches. It has fewer if the lead is lost or the log changes meanwhile.
@@ -144,7 +168,8 @@ impl<D: Disk> Partition<D> {
                 .last()
                 .map_or(plan.next_offset, |(last, _)| Offset::new(last.next_offset()));
             left = left.saturating_sub(bytes);
-            tiering.pace(Work::Upload, bytes.into()).await;
+            // A full disk would refuse the producers that the objective protects.
+            tiering.pace(Work::Upload, bytes.into(), !self.log.is_disk_nearly_full()).await;
         }
         Ok(range)
     }

@@ -123,7 +123,7 @@ pub(crate) const ALLOWED: &[Allowed] = &[
         &["-1", "9223372036854775807"],
         REFUSED,
         TAKEN,
-        "has no effect without tiered storage; Kafka compares it with `log.retention.ms`",
+        "it is compared with the retention of each tiered topic; Kafka compares it with `log.retention.ms`",
     ),
     row(&["min.insync.replicas"], &["broker"], &[], REFUSED, TAKEN, "Kafka accepts it only for all brokers at once"),
     row(
