@@ -14,9 +14,14 @@ use ureq::{Agent, Error};
 
 /// An agent for one host, which is reached with TLS if `tls` is given.
 pub fn agent(config: Config, tls: Option<(Arc<ClientConfig>, ServerName<'static>)>) -> Agent {
+    with_reuse(config, tls, false)
+}
+
+/// The same. With `is_reused` a TLS connection serves further requests, so the caller must repeat one that finds it closed.
+pub(crate) fn with_reuse(config: Config, tls: Option<(Arc<ClientConfig>, ServerName<'static>)>, is_reused: bool) -> Agent {
     let plain = ().chain(TcpConnector::default());
     match tls {
-        Some((trust, host)) => Agent::with_parts(config, plain.chain(Tls { config: trust, host }), DefaultResolver::default()),
+        Some((trust, host)) => Agent::with_parts(config, plain.chain(Tls { config: trust, host, is_reused }), DefaultResolver::default()),
         None => Agent::with_parts(config, plain, DefaultResolver::default()),
     }
 }
@@ -25,6 +30,7 @@ pub fn agent(config: Config, tls: Option<(Arc<ClientConfig>, ServerName<'static>
 struct Tls {
     config: Arc<ClientConfig>,
     host: ServerName<'static>,
+    is_reused: bool,
 }
 
 impl<Socket: Transport> Connector<Socket> for Tls {
@@ -36,6 +42,7 @@ impl<Socket: Transport> Connector<Socket> for Tls {
         Ok(socket.map(|socket| Encrypted {
             stream: StreamOwned::new(session, TransportAdapter::new(socket.boxed(), Arc::clone(&details.current_time))),
             plain: LazyBuffers::new(details.config.input_buffer_size(), details.config.output_buffer_size()),
+            is_reused: self.is_reused,
         }))
     }
 }
@@ -43,6 +50,7 @@ impl<Socket: Transport> Connector<Socket> for Tls {
 struct Encrypted {
     stream: StreamOwned<ClientConnection, TransportAdapter>,
     plain: LazyBuffers,
+    is_reused: bool,
 }
 
 impl Transport for Encrypted {
@@ -66,9 +74,10 @@ impl Transport for Encrypted {
         Ok(len > 0)
     }
 
-    /// No connection is used twice.
+    /// Whether it may serve another request: not if the server has closed it, or has sent more than its answer.
     fn is_open(&mut self) -> bool {
-        false
+        let socket = self.stream.sock.get_mut();
+        self.is_reused && self.stream.conn.wants_read() && socket.buffers().input().is_empty() && socket.is_open()
     }
 
     fn is_tls(&self) -> bool {

@@ -24,6 +24,8 @@ use super::listing::{self, Entry, Next};
 const VALID: Duration = Duration::from_secs(2 * 3600);
 /// The pauses between tries, in milliseconds.
 const PAUSES: [u64; 6] = [100, 400, 1000, 2000, 4000, 8000];
+/// A server keeps a connection for each of its threads, because a new one costs more round trips than a read of 1 MiB.
+const IDLE_CONNECTIONS_MAX: usize = 16;
 /// Errors that pass although their status, 400, says otherwise. After the last two the body was damaged on its way.
 const PASSING_CODES: [&str; 7] = [
     "RequestTimeout",
@@ -99,10 +101,13 @@ impl Bucket {
         let seconds = |count| Some(Duration::from_secs(count));
         let config = Agent::config_builder().proxy(None).max_redirects(0).http_status_as_error(false).user_agent("coreline");
         let config = match is_for_server {
-            true => config.timeout_recv_response(seconds(20)).timeout_recv_body(seconds(20)).timeout_global(seconds(120)),
+            true => {
+                let config = config.max_idle_connections(IDLE_CONNECTIONS_MAX).max_idle_connections_per_host(IDLE_CONNECTIONS_MAX);
+                config.timeout_recv_response(seconds(20)).timeout_recv_body(seconds(20)).timeout_global(seconds(120))
+            }
             false => config.timeout_global(seconds(300)),
         };
-        let agent = crate::agent(config.timeout_connect(seconds(10)).build(), tls);
+        let agent = crate::agent::with_reuse(config.timeout_connect(seconds(10)).build(), tls, is_for_server);
         Ok(Bucket { bucket, prefix: folders.flat_map(|folder| [folder, "/"]).collect(), keys, agent, is_for_server })
     }
 
