@@ -1,12 +1,11 @@
 //! Trials of `coreline backup`: under transactions, in increments, with damage, after kills, and in an S3 bucket.
 
-use std::fs::{self, File};
+use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use coreline_testkit::nodes::Cluster;
-use coreline_testkit::probe::free_port;
 use coreline_testkit::process::Ended;
 use coreline_testkit::transactor::Transactor;
 use coreline_testkit::{cli, needs};
@@ -14,6 +13,7 @@ use serde_json::Value;
 
 use crate::CORELINE;
 use crate::catch_up::catch_up;
+use crate::tier_store::start_seaweedfs;
 
 pub(crate) fn single() -> Cluster {
     let mut cluster = Cluster::empty(CORELINE);
@@ -230,20 +230,8 @@ fn killed_commands_continue() {
 #[test]
 fn a_bucket_holds_backups() {
     needs!("weed", "curl");
-    let (mut cluster, dir, port) = (single(), tempfile::tempdir().unwrap(), free_port());
-    let keys = r#"{"identities":[{"name":"a","credentials":[{"accessKey":"key","secretKey":"secret"}],"actions":["Admin"]}]}"#;
-    fs::write(dir.path().join("s3.json"), keys).unwrap();
-    let mut weed = Command::new("weed");
-    weed.current_dir(&dir)
-        .args(words("-logtostderr server -dir=. -ip=127.0.0.1 -master.telemetry=false -master.peers=none -volume.minFreeSpace=0"));
-    weed.args(words("-s3 -s3.config=s3.json -s3.port.iceberg=0 -s3.localSocket=s3.sock -filer.localSocket=filer.sock -volume.max=32"));
-    let others = words("master.port master.port.grpc volume.port volume.port.grpc filer.port filer.port.grpc s3.port.grpc");
-    weed.args(others.iter().map(|name| format!("-{name}={}", free_port()))).arg(format!("-s3.port={port}"));
-    let _weed = Ended::logging_to(&mut weed, File::create(dir.path().join("log")).unwrap()).unwrap();
-    let make = format!("-sSf --noproxy * -X PUT --aws-sigv4 aws:amz:us-east-1:s3 -u key:secret http://127.0.0.1:{port}/bucket");
-    cluster.wait_for("the bucket", |_| {
-        Some(Command::new("curl").args(words(&make)).output().unwrap()).filter(|it| it.status.success()).ok_or(make.clone())
-    });
+    let (mut cluster, dir) = (single(), tempfile::tempdir().unwrap());
+    let (_weed, port) = start_seaweedfs(&mut cluster, dir.path(), &[("key", "secret")]);
     let backup = |secret: &str, line: &str| {
         let mut command = cli::command(CORELINE, cluster.address(0), &words(&format!("backup {line} --endpoint http://127.0.0.1:{port}")));
         cli::feed(command.envs([("AWS_ACCESS_KEY_ID", "key"), ("AWS_SECRET_ACCESS_KEY", secret)]).env_remove("AWS_SESSION_TOKEN"), b"")
