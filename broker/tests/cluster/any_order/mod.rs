@@ -2,6 +2,7 @@
 //!
 //! A seed draws operations from `operation.rs`, and after each one compares every topic's records and offsets with `model.rs`.
 //! Workers check finished jobs, and `rights.rs` judges ACLs, quotas and group settings. `schemas.rs` changes the registry in between.
+//! `tiers.rs` says which seeds have tiered topics.
 //!
 //! A seed fixes the operations, but not the timing of the processes. `CORELINE_SEEDS` takes a number or a range, such as `100..200`.
 
@@ -18,6 +19,7 @@ mod rights;
 mod schemas;
 mod shrink;
 mod site;
+mod tiers;
 mod transactions;
 mod world;
 
@@ -37,7 +39,8 @@ const SEEDS: u64 = 8;
 /// Seeds that run at once. They wait for timers and processes much of the time.
 const THREADS: usize = 3;
 /// A run of [`MANY_SEEDS`] has had each of these. Otherwise a command refuses everything, or the test has stopped trying it.
-const OUTCOMES: [&str; 8] = ["shrunk", "shrink refused", "purged", "restored", "replaced", "copied", "cut over", "cancelled"];
+const OUTCOMES: [&str; 9] =
+    ["shrunk", "shrink refused", "purged", "restored", "replaced", "copied", "cut over", "cancelled", "read from a tier"];
 const MANY_SEEDS: u64 = 64;
 
 #[test]

@@ -71,6 +71,8 @@ pub(super) struct Topic {
     pub(super) is_compacted: bool,
     /// Compaction may have run at some time.
     pub(super) was_compacted: bool,
+    /// It has a tier, so it is neither compacted nor shrunk.
+    pub(super) is_tiered: bool,
     pub(super) offsets: Offsets,
     pub(super) queue: Option<Queue>,
 }
@@ -167,7 +169,7 @@ pub(super) struct Resumption {
 impl Topic {
     pub(super) fn new(partitions: usize, is_compacted: bool) -> Topic {
         let partitions = vec![Partition::default(); partitions];
-        Topic { partitions, is_compacted, was_compacted: is_compacted, offsets: Offsets::new(), queue: None }
+        Topic { partitions, is_compacted, was_compacted: is_compacted, is_tiered: false, offsets: Offsets::new(), queue: None }
     }
 
     pub(super) fn records_mut(&mut self) -> impl Iterator<Item = &mut Record> {

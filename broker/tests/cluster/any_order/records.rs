@@ -19,6 +19,7 @@ use super::site::Site;
 /// More than any partition of the test holds, so that no response ends inside a batch.
 const FETCH_BYTES: i32 = 4 << 20;
 const READ_COMMITTED: i8 = 1;
+const TIER_WAIT_MS: i32 = 1_000;
 
 /// A whole partition.
 #[derive(Debug, Default)]
@@ -57,12 +58,18 @@ impl Site {
 
     /// Reads from the log start to the last stable offset.
     pub(super) fn read(&mut self, topic: &str, partition: usize) -> Read {
+        let is_tiered = self.topics.get(topic).is_some_and(|topic| topic.is_tiered);
         self.retry(&format!("{topic}-{partition} cannot be read"), async |client| {
             let start = client.offset_of(topic, partition as i32, EARLIEST).await?;
             let mut read = Read { start, ..Read::default() };
             let mut position = start;
             loop {
-                let next = read.take(fetch(client, topic, partition as i32, position).await?, position);
+                let mut data = fetch(client, topic, partition as i32, position, 0).await?;
+                // A fetch that does not wait gets nothing while the tier is being read.
+                if is_tiered && position < data.last_stable_offset && data.records.as_ref().is_none_or(|records| records.is_empty()) {
+                    data = fetch(client, topic, partition as i32, position, TIER_WAIT_MS).await?;
+                }
+                let next = read.take(data, position);
                 if next == position {
                     return Ok(read);
                 }
@@ -72,7 +79,7 @@ impl Site {
     }
 }
 
-async fn fetch(client: &mut Client<Sockets>, topic: &str, partition: i32, offset: i64) -> Result<PartitionData, Failed> {
+async fn fetch(client: &mut Client<Sockets>, topic: &str, partition: i32, offset: i64, wait_ms: i32) -> Result<PartitionData, Failed> {
     let (leader, epoch) = client.leader(topic, partition)?;
     let asked = FetchPartition::default()
         .with_partition(partition)
@@ -81,6 +88,7 @@ async fn fetch(client: &mut Client<Sockets>, topic: &str, partition: i32, offset
         .with_partition_max_bytes(FETCH_BYTES);
     let topics = vec![FetchTopic::default().with_topic(text(topic).into()).with_partitions(vec![asked])];
     let request = FetchRequest::default().with_isolation_level(READ_COMMITTED).with_max_bytes(FETCH_BYTES).with_topics(topics);
+    let request = request.with_max_wait_ms(wait_ms).with_min_bytes(wait_ms.min(1));
     let mut response = client.call(&leader, 12, &request, TIMEOUT).await?;
     checked(response.error_code)?;
     let data = response.responses.remove(0).partitions.remove(0);

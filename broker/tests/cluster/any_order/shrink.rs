@@ -25,11 +25,12 @@ impl World {
         // Compaction may remove the cause of a refusal between the two.
         let may_differ = topic.was_compacted && planned.is_err();
         assert!(planned.is_ok() == done.is_ok() || may_differ, "the dry run gave {planned:?}, and the shrink {done:?}");
+        assert!(!topic.is_tiered || done.is_err(), "a tiered topic is shrunk");
         match done {
             Ok(plan) => self.follow_shrink(name, to, &serde_json::from_str(&plan).unwrap(), ignores_keys),
             Err(refusal) => {
                 let mixes_keys = !divisors.contains(&to) || topic.has_scattered_keys();
-                let has_cause = has_transaction || (mixes_keys && (topic.is_compacted || !ignores_keys));
+                let has_cause = has_transaction || topic.is_tiered || (mixes_keys && (topic.is_compacted || !ignores_keys));
                 assert!(has_cause, "a shrink is refused without a cause: {refusal}");
                 self.count("shrink refused");
                 self.tell("refused");

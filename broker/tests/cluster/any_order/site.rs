@@ -16,6 +16,7 @@ use tempfile::TempDir;
 
 use super::model::{Topic, Verdict};
 use super::rights::{Rule, Rules};
+use super::tiers;
 use super::transactions::Transaction;
 use crate::CORELINE;
 use crate::catch_up::catch_up;
@@ -72,6 +73,10 @@ impl Site {
         cluster.environment.extend(planted.map(|fault| ("CORELINE_PLANTED_FAULT".to_owned(), fault.to_owned())));
         // A disk that leaves is reported as an error.
         cluster.expect_errors(&["not mounted"]);
+        if tiers::has_store(seed) {
+            // On a busy machine a node's metadata can lag behind the store's marker, which it reports.
+            cluster.expect_errors(&["tiered storage: "]);
+        }
         let all = Vec::from_iter((0..nodes).map(|_| cluster.add()));
         if nodes > 1 {
             all.iter().for_each(|node| cluster.set_join(*node, &all));
@@ -107,6 +112,9 @@ impl Site {
         self.cluster.arguments.push(format!("--set=journal.memory.dir={}", memory.display()));
         self.cluster.arguments.push(format!("--data-dir={}", second.display()));
         self.cluster.arguments.push("--console-listen=off".to_owned());
+        if tiers::has_store(self.cluster.seed) {
+            self.cluster.arguments.extend(tiers::arguments(&first.with_file_name("store")));
+        }
         self.cluster.spawn(node);
     }
 

@@ -15,6 +15,7 @@ use super::operation::{Operation, mix};
 use super::rights::Rule;
 use super::schemas::Registry;
 use super::site::{GROUP_SETTING, QUOTA, Site};
+use super::tiers;
 
 /// Few names and keys, so that operations meet.
 const NAMES: [&str; 3] = ["orders", "jobs", "audit"];
@@ -110,6 +111,9 @@ impl World {
             }
         }
         self.check_schemas();
+        if tiers::has_store(self.seed) {
+            self.check_tiers();
+        }
         for site in self.sites() {
             site.check_topics();
             site.check_rules();
@@ -126,6 +130,7 @@ impl World {
             Operation::Grow => self.grow(name),
             Operation::Shrink => self.shrink(name),
             Operation::MakeAnew => self.make_anew(name),
+            Operation::ChangePolicy | Operation::Purge if self.topic(name).is_tiered => self.try_to_compact_tier(name),
             Operation::ChangePolicy => self.change_policy(name),
             Operation::Purge => self.purge(name),
             Operation::Trim => self.trim(name),
@@ -143,12 +148,14 @@ impl World {
     }
 
     pub(super) fn create(&mut self, name: &str) {
-        let topic = Topic::new(1 + self.below(4), self.chance(3));
+        let mut topic = Topic::new(1 + self.below(4), self.chance(3));
+        topic.is_tiered = tiers::has_store(self.seed) && !topic.is_compacted;
+        let tiering = if topic.is_tiered { tiers::TOPIC_SETTINGS } else { "" };
         let partitions = topic.partitions.len();
         let policy = policy(topic.is_compacted);
-        self.tell(&format!("{partitions} partition(s), {policy}"));
+        self.tell(&format!("{partitions} partition(s), {policy} {tiering}"));
         // With these, every batch gets a segment of its own and is compacted at once.
-        let settings = format!("-c cleanup.policy={policy} -c segment.ms=1 -c min.cleanable.dirty.ratio=0");
+        let settings = format!("-c cleanup.policy={policy} -c segment.ms=1 -c min.cleanable.dirty.ratio=0 {tiering}");
         let site = self.site(name);
         site.ok(&format!("topic create {name} -p {partitions} {settings}"));
         site.wait_for_partitions(name, partitions);
