@@ -51,6 +51,8 @@ fn from_upload_to_deletion(mut trial: Trial) {
     check(&mut trial);
     trial.cluster.kill(&[0]);
     trial.spawn(0);
+    // The kill may have come before the local start was saved.
+    trial.wait_for_offset("t", EARLIEST_LOCAL, 1000);
     check(&mut trial);
 
     // DeleteRecords, to the middle of a pack.

@@ -57,7 +57,6 @@ fn bad_settings_are_refused_with_their_names() {
         (with_url("s3:///prefix"), "remote.log.storage.url: 's3:///prefix' is not of the form"),
         (with_url(&inside), &format!("remote.log.storage.url: {inside} lies inside the data directory")),
         (without_keys, &format!("cannot read the keys in {inside}")),
-        (vec!["system.enable=true".to_owned()], "remote.log.storage.url: remote.log.storage.system.enable needs it"),
     ] {
         let mut arguments = Vec::from_iter(settings.iter().map(|setting| format!("--set=remote.log.storage.{setting}")));
         arguments.push(format!("--data-dir={}", trial.cluster.data_dir(0).display()));
@@ -65,7 +64,8 @@ fn bad_settings_are_refused_with_their_names() {
         let (code, said) = refused(CORELINE, &Vec::from_iter(arguments.iter().map(String::as_str)), |_| ());
         assert!(code == Some(2) && said.iter().any(|line| line.contains(part)), "{code:?}: {said:?}");
     }
-    trial.cluster.arguments.clear();
+    // The switch alone, as a file from Kafka has it, gives no store.
+    trial.cluster.arguments = vec!["--set=remote.log.storage.system.enable=true".to_owned()];
     trial.cluster.spawn(0);
     trial.cluster.wait_for_failure(0, "and this node has no store: set remote.log.storage.system.enable");
     trial.cluster.arguments = arguments(&trial.store);
@@ -211,7 +211,6 @@ fn local_partitions_do_not_wait_for_the_store(trial: &mut Trial) {
         trial.create(topic, "");
         trial.write_packs(topic, 0..100);
     }
-    trial.cluster.expect_errors(&["has not answered"]);
     trial.store.gate.is_shut.store(true, SeqCst);
     trial.write_local("local", 100);
     let topics = [("remote", 0), ("local", 100)].map(|(topic, offset)| {

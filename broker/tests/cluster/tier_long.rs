@@ -112,10 +112,11 @@ fn a_reader_has_many_requests_under_way_to_a_far_store() {
 fn a_topic_that_is_deleted_during_an_outage_leaves_no_object() {
     needs!("weed", "curl");
     let mut trial = Trial::start(Store::bucket, 3);
-    for topic in ["deleted", "kept"] {
+    let [kept, both] = ["kept", "deleted"].map(|topic| {
         trial.create(topic, "");
         trial.write_packs(topic, 0..300);
-    }
+        trial.store.packs()
+    });
     // The upload of this batch may be under way when the gate shuts, and then arrives after the deletion.
     trial.write("deleted", 300, trial.old_ms);
     trial.store.gate.is_shut.store(true, SeqCst);
@@ -124,14 +125,14 @@ fn a_topic_that_is_deleted_during_an_outage_leaves_no_object() {
     let controller = trial.cluster.controller();
     trial.cluster.kill(&[controller]);
     let next = trial.cluster.controller();
-    assert!(trial.store.packs().len() >= 6);
+    assert!(trial.store.packs().len() >= both.len());
     trial.store.gate.is_shut.store(false, SeqCst);
-    trial.wait_for_packs(3);
+    trial.wait_for_packs(kept.len());
     trial.cluster.wait_for("the end of the tier", |cluster| match report_of(cluster, next)? {
         report if report.dropped.is_empty() && report.topics.len() == 1 => Ok(()),
         report => Err(format!("{report:?}")),
     });
-    assert_eq!(trial.store.packs().len(), 3);
+    assert_eq!(trial.store.packs(), kept);
     trial.spawn(controller);
     trial.read("kept", 0..300);
     trial.wait_for_health();

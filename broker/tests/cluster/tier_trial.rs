@@ -60,6 +60,8 @@ impl Trial {
         let mut cluster = Cluster::empty(CORELINE);
         let store = store(&mut cluster);
         cluster.arguments = arguments(&store);
+        // A busy machine can hold the store up, as the gate does.
+        cluster.expect_errors(&["has not answered"]);
         if nodes == 1 {
             cluster.shards = vec![std::thread::available_parallelism().map_or(1, usize::from).min(2)];
             let node = cluster.add();
