@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::name::PackName;
 
 /// Packs in a group. Few in a debug build, so that tests get groups; a group of any size can be read.
-const GROUP_PACKS: usize = if cfg!(debug_assertions) { 4 } else { 256 };
+pub(crate) const GROUP_PACKS: usize = if cfg!(debug_assertions) { 4 } else { 256 };
 
 /// What is known of a pack without reading it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use coreline_wire::ids::Offset;
 
 use crate::Flaw;
-use crate::catalog::{Catalog, Link, Pack};
+use crate::catalog::{Catalog, GROUP_PACKS, Link, Pack};
 use crate::entry::{Entry, Packs};
 use crate::lease::{MARKER, MARKER_BYTES, Marker};
 use crate::name::{Folder, PackName};
@@ -133,6 +133,10 @@ impl Library {
             (Err(Flaw::Damage { .. }), None) => Ok(Catalog { groups: Vec::new(), recent: vec![link.pack] }),
             (Err(damage @ Flaw::Damage { .. }), Some(before)) => {
                 let mut catalog = up_to(&before).map_err(|flaw| if let Flaw::Outage(_) = flaw { flaw } else { damage })?;
+                // As the damaged index has it. Otherwise a group that ends with this pack would lose the others once it is mended.
+                if catalog.recent.len() == GROUP_PACKS {
+                    catalog = catalog.for_next_pack(Offset::MIN);
+                }
                 catalog.recent.push(link.pack);
                 Ok(catalog)
             }
