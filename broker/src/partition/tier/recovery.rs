@@ -122,7 +122,8 @@ impl<D: Disk> Partition<D> {
         let local_start = self.log.log_start_offset();
         let (producers, _) = self.producers_before(tiering, tier, local_start).await.map_err(|flaw| flaw.to_string())?;
         let is_loaded = self.knows_transactions().await;
-        if is_loaded && self.log.log_start_offset() >= local_start && !self.repairing.get() && self.log.adopt_producers(producers) {
+        // A log that was begun anew meanwhile may have skipped later batches of these producers.
+        if is_loaded && self.log.log_start_offset() == local_start && !self.repairing.get() && self.log.adopt_producers(producers) {
             self.tiered.lacks_producers.set(false);
         }
         Ok(())
