@@ -13,6 +13,7 @@ use futures_util::stream::{self, StreamExt};
 
 use super::expiry::move_local_starts;
 use crate::config::live::LiveConfig;
+use crate::metadata::ConfigResource;
 use crate::metrics::Gauge;
 use crate::partition::{Partition, PartitionManager};
 use crate::runtime::task_queue::{self, Queue, Task};
@@ -194,7 +195,11 @@ async fn retain_locally<D: Disk>((partitions, tiering): (Partitions<D>, Rc<Tieri
         let image = partitions.image();
         tiering.drop_unused_extents();
         tiering.keep_troubles(|id, duty| still_matters(&partitions, id, duty));
-        if !image.tiers.is_idle() && settings_of.replace(image.position) != Some(image.position) {
+        // Resolving the settings takes long, and each pack of the cluster makes a new image.
+        let stored = [ConfigResource::broker(tiering.broker), ConfigResource::broker_default()].map(|of| image.config(&of).cloned());
+        let sources = Some((std::ptr::from_ref(&**config), stored));
+        if !image.tiers.is_idle() && settings_of != sources {
+            settings_of = sources;
             tiering.set_settings(TierSettings::of(&config, &image));
         }
         drop(image);
