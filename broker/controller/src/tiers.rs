@@ -130,3 +130,111 @@ pub(crate) fn with_tiers<T>(image: &MetadataImage, mut decision: Decision<T>, ra
     }
     decision
 }
+
+#[cfg(test)]
+mod tests {
+    use coreline_metadata::ConfigResource;
+    use coreline_metadata::planted::bugs::{Bug, PLANTED};
+    use coreline_wire::ids::Offset;
+
+    use super::*;
+    use crate::api::{ControllerRequest, ControllerResponse, TopicSelector};
+    use crate::testing::World;
+
+    /// Two nodes with the topic `t`, which node 1 leads.
+    fn world() -> World {
+        let mut world = World::cluster(2);
+        world.apply(&[feature::CORELINE, feature::TIER].map(|name| MetadataRecord::FeatureLevel { name: name.to_owned(), level: 1 }));
+        world.create_with_assignment("t", vec![vec![1, 2]]);
+        world
+    }
+
+    fn switch(world: &mut World, is_on: bool) {
+        let (kind, value) = (ConfigResourceKind::Topic, Some(is_on.to_string()));
+        let records = vec![MetadataRecord::Config { kind, resource: "t".to_owned(), key: ENABLE_KEY.to_owned(), value }];
+        let decision = with_tiers(&world.image, Decision { records, answer: () }, &mut world.random);
+        world.apply(&decision.records);
+    }
+
+    fn tier(world: &World) -> Id {
+        world.image.tiers.of(world.first_of("t")).unwrap().0
+    }
+
+    fn trim(world: &World, log_start: i64) -> TierChange {
+        let change = Change::Trim { log_start: Offset::new(log_start), first: None };
+        TierChange { partition: world.first_of("t"), tier: tier(world), leader_epoch: world.partition("t").leader_epoch, change }
+    }
+
+    fn ask(world: &mut World, request: TierRequest) -> Vec<bool> {
+        let ControllerResponse::Tier(granted) = world.submit(&ControllerRequest::Tier(request)) else { panic!("another answer") };
+        granted
+    }
+
+    fn change(world: &mut World, leader: i32, changes: &[&TierChange]) -> Vec<bool> {
+        ask(world, TierRequest::Change { leader: BrokerId::new(leader), changes: changes.iter().copied().cloned().collect() })
+    }
+
+    #[test]
+    fn only_the_present_leader_changes_an_entry() {
+        let mut world = world();
+        switch(&mut world, true);
+        let (five, three, nine) = (trim(&world, 5), trim(&world, 3), trim(&world, 9));
+        assert_eq!(change(&mut world, 2, &[&five]), [false]);
+        assert_eq!(change(&mut world, 1, &[&five, &three]), [true, true]);
+        world.fence(1);
+        assert_eq!(world.partition("t").leader.get(), 2);
+        assert_eq!([1, 2].map(|node| change(&mut world, node, &[&nine])), [[false], [false]]);
+        assert_eq!(world.image.tiers.of(nine.partition).unwrap().1.log_start.get(), 5);
+        PLANTED.set(Some(Bug::DeposedLeaderCommitsPack));
+        let with_bug = change(&mut world, 1, &[&nine]);
+        PLANTED.set(None);
+        assert_eq!(with_bug, [true], "the planted bug is not found");
+    }
+
+    #[test]
+    fn a_tier_ends_with_its_setting_or_its_topic_and_is_remembered_until_it_is_empty() {
+        let mut world = world();
+        switch(&mut world, true);
+        let (first, late) = (tier(&world), trim(&world, 5));
+        switch(&mut world, true);
+        assert_eq!(ask(&mut world, TierRequest::Emptied(first)), [false]);
+        switch(&mut world, false);
+        switch(&mut world, true);
+        let second = tier(&world);
+        assert_eq!(change(&mut world, 1, &[&late]), [false]);
+        world.submit(&ControllerRequest::DeleteTopics { topics: vec![TopicSelector::Name("t".to_owned())] });
+        assert_eq!(world.image.tiers.dropped, BTreeMap::from([(first, 1), (second, 1)]));
+        assert_eq!([first, second].map(|id| ask(&mut world, TierRequest::Emptied(id))), [[true], [true]]);
+        assert!(world.image.tiers.is_idle());
+    }
+
+    #[test]
+    fn of_two_renewals_of_one_lease_the_first_counts() {
+        let mut world = world();
+        let lease = Lease { store: Id([9; 16]), founder: BrokerId::new(1), tokens: vec![Id([1; 16])] };
+        let (one, other) = (lease.renewed(Id([2; 16])), lease.renewed(Id([3; 16])));
+        for (after, next, is_granted) in
+            [(None, &lease, true), (None, &one, false), (lease.token(), &one, true), (lease.token(), &other, false)]
+        {
+            assert_eq!(ask(&mut world, TierRequest::Lease { after, lease: next.clone() }), [is_granted]);
+        }
+        assert_eq!(world.image.tiers.lease, Some(one));
+    }
+
+    #[test]
+    fn a_tier_is_neither_compacted_nor_switched_off_by_accident() {
+        let mut world = world();
+        switch(&mut world, true);
+        let refusal = |replace_all, entries: &[(&str, Option<&str>)]| {
+            let entries = entries.iter().map(|(key, value)| ((*key).to_owned(), value.map(str::to_owned))).collect();
+            let alteration = ConfigAlteration { resource: ConfigResource::topic("t"), replace_all, entries };
+            check_alteration(&world.image, &alteration).err().map(|error| format!("{error:?}")).unwrap_or_default()
+        };
+        assert!(refusal(false, &[(ENABLE_KEY, Some("false"))]).contains(DELETE_ON_DISABLE_KEY));
+        assert!(refusal(false, &[(ENABLE_KEY, None)]).contains(DELETE_ON_DISABLE_KEY));
+        assert!(refusal(true, &[("retention.ms", Some("5"))]).contains(DELETE_ON_DISABLE_KEY));
+        assert!(refusal(false, &[("cleanup.policy", Some("delete,compact"))]).contains("cannot be compacted"));
+        assert_eq!(refusal(false, &[("retention.ms", Some("5"))]), "");
+        assert_eq!(refusal(false, &[(ENABLE_KEY, Some("false")), (DELETE_ON_DISABLE_KEY, Some("true"))]), "");
+    }
+}

@@ -404,6 +404,27 @@ mod tests {
     }
 
     #[test]
+    fn tiers_survive_a_snapshot_and_only_they_raise_its_version() {
+        use coreline_tier::{entry::Entry, lease::Lease, name::Id};
+        let mut image = sample();
+        assert_eq!(version_of(&content(&image).to_bytes()), 1);
+        let [kept, ended] = ["wide", "d"].map(|name| image.topic_id(name).expect("it exists"));
+        let entry = Entry { log_start: 7.into(), end: 7.into(), ..Entry::default() };
+        for record in [
+            TierRecord::Lease(Lease { store: Id([1; 16]), founder: 1.into(), tokens: vec![Id([2; 16])] }),
+            TierRecord::Begin(kept, Id([3; 16])),
+            TierRecord::Entry(coreline_wire::TopicPartition { topic: kept, partition: 299 }, Box::new(entry)),
+            TierRecord::Begin(ended, Id([4; 16])),
+            TierRecord::End(ended),
+        ] {
+            tiers::replay(&mut image, &mut Default::default(), &record);
+        }
+        let bytes = content(&image).to_bytes();
+        let read = SnapshotContent::from_bytes(&bytes).and_then(|content| content.to_image()).expect("it is read");
+        assert_eq!((version_of(&bytes), read.tiers.records().len(), &read.tiers), (6, 4, &image.tiers));
+    }
+
+    #[test]
     fn equal_images_give_equal_bytes() {
         assert_eq!(content(&sample()).to_bytes()[..], content(&sample()).to_bytes()[..]);
     }

@@ -122,3 +122,64 @@ impl Extents {
         oldest.is_some_and(|key| self.0.remove(&key).is_some())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use coreline_storage::io::sim::Rng;
+    use coreline_tier::name::{Id, PackName};
+    use coreline_tier::pack::{self, Context, Label, Part};
+
+    use super::*;
+
+    const FOLDER: Folder = Folder { tier: Id([1; 16]), partition: 0 };
+
+    /// Adds the extent with one offset, if there is room.
+    fn add(extents: &mut Extents, node: &Arc<AtomicU64>, offset: i64, bytes: u32, is_awaited: bool, now: Instant) -> bool {
+        let Some(_room) = extents.make_room(node, bytes, is_awaited) else { return false };
+        let (from, to) = (Offset::new(offset), Offset::new(offset + 1));
+        let label = Label { folder: FOLDER, name: PackName { end: to, epoch: 0.into(), random: 0 }, from: to, position: 0, written_ms: 0 };
+        let (_, index, pack) = pack::encode(label, Context::default(), &[], &[]);
+        let extent = Extent { from, to, newest_ms: 0, part: Part { bytes, ..Part::default() } };
+        let (index, content, progress) = (Arc::new(index), Content::Batches(Bytes::new()), Progress::Unread);
+        extents.insert(FOLDER, Slot { pack, index, extent, content, window_bytes: 0, progress, used_at: now, _room });
+        true
+    }
+
+    #[test]
+    fn the_shards_together_keep_the_bound_and_give_everything_back() {
+        const LARGEST: u64 = 8 << 20;
+        let (node, now, mut rng) = (Arc::default(), crate::time::now(), Rng::new(1));
+        let (mut shards, mut most) = ([Extents::default(), Extents::default()], 0);
+        for offset in 0..2_000 {
+            let extents = &mut shards[rng.below(2) as usize];
+            add(extents, &node, offset, rng.below(LARGEST) as u32, rng.percent(50), now);
+            if let Some(slot) = extents.with(FOLDER, Offset::new(offset)).filter(|_| rng.percent(90)) {
+                slot.progress = Progress::Served;
+            }
+            extents.asked_for(FOLDER, Offset::new(offset + rng.below(2) as i64), now);
+            most = most.max(node.load(Relaxed));
+        }
+        assert!((AHEAD_BYTES..=CACHE_BYTES + LARGEST).contains(&most), "{most}");
+        shards.iter_mut().for_each(|extents| extents.drop_unused(now + UNUSED_FOR));
+        assert_eq!(node.load(Relaxed), 0);
+    }
+
+    #[test]
+    fn reading_ahead_leaves_room_for_those_who_wait_and_no_shard_starves() {
+        let (node, now, mut busy, mut idle) = (Arc::default(), crate::time::now(), Extents::default(), Extents::default());
+        let mut fill = |from: i64, is_awaited| (from..).take_while(|at| add(&mut busy, &node, *at, 1 << 20, is_awaited, now)).count();
+        assert_eq!((fill(0, false), fill(1_000, true)), (96, 32));
+        assert_eq!([0, 1].map(|offset| add(&mut idle, &node, offset, 1 << 20, true, now)), [true, false]);
+    }
+
+    #[test]
+    fn a_failure_is_forgotten_after_a_pause() {
+        let (node, now, mut extents) = (Arc::default(), crate::time::now(), Extents::default());
+        add(&mut extents, &node, 0, 1, true, now);
+        extents.with(FOLDER, Offset::ZERO).unwrap().content = Content::Failed { at: now };
+        for (later, is_known) in [(RETRY_AFTER / 2, true), (RETRY_AFTER, false)] {
+            extents.asked_for(FOLDER, Offset::ZERO, now + later);
+            assert_eq!(extents.with(FOLDER, Offset::ZERO).is_some(), is_known);
+        }
+    }
+}

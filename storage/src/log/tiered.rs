@@ -60,3 +60,42 @@ impl<D: Disk> Log<D> {
         true
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use coreline_wire::ids::{ProducerEpoch, ProducerId};
+
+    use super::super::producer_state::{ProducerBatch, ProducerVerdict};
+    use super::*;
+
+    /// Producer, epoch and sequence of a batch with one record.
+    type Sent = (i64, i16, i32);
+
+    fn batch((id, epoch, first_sequence): Sent) -> ProducerBatch {
+        ProducerBatch { producer_id: ProducerId::new(id), epoch: ProducerEpoch::new(epoch), first_sequence, last_offset_delta: 0 }
+    }
+
+    #[test]
+    fn a_table_adopts_the_last_batches_below_its_start_and_changes_none_of_its_own() {
+        let log: [Sent; 11] =
+            [(1, 0, 0), (2, 0, 0), (2, 0, 1), (2, 0, 2), (3, 0, 0), (4, 0, 0), (2, 0, 3), (4, 0, 1), (2, 0, 4), (2, 0, 5), (3, 1, 0)];
+        let table = |offsets: std::ops::Range<usize>| {
+            let mut table = ProducerTable::default();
+            offsets.for_each(|at| table.apply(&batch(log[at]), Offset::new(at as i64), -1, 0, 10));
+            table
+        };
+        let stored_at = |table: &ProducerTable, sent| match table.check(&batch(sent)) {
+            Ok(ProducerVerdict::Duplicate(mark)) => Some(mark.base_offset.get()),
+            _ => None,
+        };
+        // The pack ends after the start of the log.
+        let (earlier, start, mut own) = (table(0..8), Offset::new(6), table(6..11));
+        assert!(own.adopt(earlier.clone(), start));
+        assert_eq!(log.map(|sent| stored_at(&own, sent)), log.map(|sent| stored_at(&table(0..11), sent)));
+        assert!(!own.adopt(earlier.clone(), start));
+        // A batch that is still to be copied must not pass for stored.
+        let mut empty = ProducerTable::default();
+        assert!(empty.adopt(earlier, start));
+        assert_eq!([0, 6, 7].map(|at| stored_at(&empty, log[at])), [Some(0), None, None]);
+    }
+}

@@ -113,3 +113,61 @@ pub fn address(config: &Config) -> Option<Address> {
         keys_file: given(&config.remote_log_storage_keys_file).map(PathBuf::from),
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use coreline_wire::ids::TopicId;
+
+    use super::*;
+    use crate::ConfigResourceKind;
+    use crate::config::effective::topic_settings;
+    use crate::record::MetadataRecord;
+    use crate::tiers::TierRecord;
+
+    const STORE: [&str; 2] = ["remote.log.storage.system.enable=true", "remote.log.storage.url=/store"];
+
+    /// The check and the rules of a tiered topic with these settings, on a node with those.
+    fn judge(of_topic: &str, of_node: &[&str], level: i16) -> (Result<(), String>, TierRules) {
+        let mut records =
+            Vec::from([feature::CORELINE, feature::TIER].map(|name| MetadataRecord::FeatureLevel { name: name.into(), level }));
+        records.push(MetadataRecord::Topic { id: [1; 16], name: "t".to_owned() });
+        records.push(MetadataRecord::Tier(TierRecord::Begin(TopicId([1; 16]), Id([2; 16]))));
+        for (key, value) in of_topic.split(' ').filter_map(|pair| pair.split_once('=')).chain([(ENABLE_KEY, "true")]) {
+            let kind = ConfigResourceKind::Topic;
+            records.push(MetadataRecord::Config { kind, resource: "t".to_owned(), key: key.to_owned(), value: Some(value.to_owned()) });
+        }
+        let (config, mut image) = (Config::with(of_node).unwrap(), MetadataImage::empty());
+        crate::replay::replay_batch(&mut image, &mut Default::default(), &records);
+        let settings = topic_settings(&config, &image, "t");
+        (check_topic(&config, &image, &settings), TierRules::of(&image, "t", &settings).unwrap())
+    }
+
+    #[test]
+    fn settings_that_contradict_each_other_are_refused() {
+        assert!(judge("", &[], 1).0.unwrap_err().contains("needs a store"));
+        assert!(judge("", &STORE, 0).0.unwrap_err().contains(feature::TIER));
+        for (settings, words) in [
+            ("cleanup.policy=compact,delete", "cannot be compacted"),
+            ("retention.ms=10 local.retention.ms=11", "local.retention.ms (11) keeps more"),
+            ("retention.bytes=10 local.retention.bytes=-1", "local.retention.bytes (-1) keeps more"),
+            ("remote.log.copy.disable=true local.retention.ms=5", "must be -2 or equal"),
+            ("local.retention.ms=5 remote.copy.lag.ms=6", "remote.copy.lag.ms (6)"),
+        ] {
+            let (checked, _) = judge(settings, &STORE, 1);
+            assert!(checked.as_ref().is_err_and(|why| why.contains(words)), "{settings}: {checked:?}");
+        }
+        for settings in
+            ["", "retention.ms=10 local.retention.ms=10", "retention.ms=-1 local.retention.ms=-1", "remote.log.copy.disable=true"]
+        {
+            assert_eq!(judge(settings, &STORE, 1).0, Ok(()), "{settings}");
+        }
+    }
+
+    #[test]
+    fn a_local_limit_is_the_total_one_unless_it_is_set() {
+        let (_, rules) = judge("retention.ms=10 retention.bytes=20 local.retention.bytes=5", &STORE, 1);
+        assert_eq!((rules.total, rules.local, rules.copy_lag), (Limits { ms: 10, bytes: 20 }, Limits { ms: 10, bytes: 5 }, None));
+        let (_, rules) = judge("local.retention.ms=7 remote.copy.lag.ms=-1 remote.copy.lag.bytes=3", &STORE, 1);
+        assert_eq!(rules.copy_lag, Some(Limits { ms: 7, bytes: 3 }));
+    }
+}
