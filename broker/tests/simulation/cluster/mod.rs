@@ -33,6 +33,7 @@ mod share_load;
 mod share_starts;
 mod slow_followers;
 mod streams;
+mod tier;
 mod transaction_requests;
 mod transactional;
 mod transactions;

@@ -102,6 +102,8 @@ struct Shared {
     network: MemoryNetwork,
     settings: Vec<String>,
     shards_max: u64,
+    /// Added to the numbers of its nodes in the simulation.
+    numbers_after: Cell<simulation::Node>,
     rng: RefCell<Rng>,
     moments: Moments,
     /// The machines whose disks take tenths of a second for each operation, so that a request may outlast the timeout of a probe.
@@ -158,7 +160,16 @@ impl Nodes {
         settings.extend(common.into_iter().map(|setting| (*setting).to_owned()));
         let (mut rng, network, (moments, crawling, counts)) = (Rng::new(seed), MemoryNetwork::new(latency), Default::default());
         let machines = (0..count).map(|_| Machine::new(&mut rng)).collect();
-        Nodes(Rc::new(Shared { machines, network, settings, shards_max, rng: RefCell::new(rng), moments, crawling, counts }))
+        let (numbers_after, rng) = (Cell::new(0), RefCell::new(rng));
+        Nodes(Rc::new(Shared { machines, network, settings, shards_max, numbers_after, rng, moments, crawling, counts }))
+    }
+
+    /// Snapshots of all machines at this moment, in a network of their own. They can only be started and ended.
+    pub(super) fn copy(&self) -> Nodes {
+        let copy = Nodes::with(self.all().len(), self.0.settings.clone(), (self.0.shards_max, Duration::from_millis(1)), self.random());
+        copy.0.numbers_after.set(self.all().len() as simulation::Node);
+        self.all().for_each(|node| copy.restore(node, self.disk(node).fork(self.random())));
+        copy
     }
 
     pub(super) fn all(&self) -> std::ops::Range<usize> {
@@ -259,7 +270,7 @@ impl Nodes {
             let ended = running.await.map_err(|fatal| fatal.to_string());
             spawn_on(0, nodes.clone().reap(node, machine.lives.get(), ended)).detach();
         };
-        spawn_on(number(node), life).detach();
+        spawn_on(self.0.numbers_after.get() + number(node), life).detach();
     }
 
     /// Judges the end of a process. A node that was taken out of the cluster gets an empty disk, with which it joins as a new one.
@@ -432,7 +443,7 @@ impl Nodes {
     pub(super) fn end(&self) -> BTreeMap<&'static str, u64> {
         for node in self.all() {
             drop(self.0.machines[node].broker.take());
-            simulation::kill(number(node));
+            simulation::kill(self.0.numbers_after.get() + number(node));
         }
         self.0.counts.take()
     }

@@ -82,7 +82,7 @@ async fn wait_until_whole(nodes: &Nodes) {
 }
 
 impl Scene {
-    async fn set(nodes: Nodes, configs: &[(&str, &str)]) -> Scene {
+    pub(super) async fn set(nodes: Nodes, configs: &[(&str, &str)]) -> Scene {
         nodes.all().for_each(|node| nodes.start(node));
         wait_until_whole(&nodes).await;
         let quorum = Client::new(&nodes).quorum(&nodes.addresses()[0]).await.unwrap();

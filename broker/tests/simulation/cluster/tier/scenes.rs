@@ -1,0 +1,268 @@
+//! Situations of tiered storage, each played step by step, and again with the planted bugs that it must find.
+
+use std::time::Duration;
+
+use coreline_broker::metadata::MetadataImage;
+use coreline_broker::planted::bugs::Bug;
+use coreline_broker::shard::share::admin;
+use coreline_broker::start::simulated;
+use coreline_storage::data_dir::DataDir;
+use coreline_testkit::share::{ShareSession, delivered};
+use coreline_tier::memory::Fate;
+use coreline_wire::ids::BrokerId;
+use coreline_wire::{ErrorCode, TopicPartition};
+use kafka_protocol::messages::ElectLeadersRequest;
+use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
+
+use super::book::Content;
+use super::clients::{Reader, Transactor, Writer};
+use super::{Site, delete_records, delete_topic, insist, require};
+use crate::cluster::client::{Client, Failed, Network, TIMEOUT, text};
+use crate::cluster::nodes::{Loss, Nodes};
+use crate::cluster::scene::{TOPIC, finds, sleep_ms};
+use crate::cluster::share_load::{GROUP, on_node};
+use crate::cluster::wait_for;
+use crate::seeds::seeds;
+
+/// The scene must pass, and fail with each of these bugs in these words.
+fn play(bugs: &[(Bug, &str)], scene: impl AsyncFnOnce(Site) + Copy + 'static) {
+    for seed in seeds(1) {
+        super::run(seed, Nodes::with_one_shard, scene);
+    }
+    for (bug, words) in bugs {
+        finds(*bug, words, || drop(super::run(0, Nodes::with_one_shard, scene)));
+    }
+}
+
+impl Site {
+    /// Further records stay in the active segment, and so out of the tier.
+    async fn keep_local(&self) {
+        self.scene.set_config(None, "local.retention.ms", "600000").await;
+        sleep_ms(200).await;
+    }
+
+    async fn move_to(&self, replicas: &[usize]) {
+        self.scene.reassign(replicas).await;
+        self.scene.wait_for_isr(replicas).await;
+    }
+
+    /// Waits until local retention has closed the leader's active segment.
+    async fn await_roll(&self) {
+        let log = self.scene.replica(self.leader().unwrap()).unwrap().log.clone();
+        wait_for("a new segment", async || require(log.segment_start(log.log_end_offset()) == log.log_end_offset(), "")).await;
+    }
+
+    /// Checks that a consumer at this offset is told to try again.
+    async fn assert_unreadable(&self, offset: i64) {
+        let mut reader = Reader::new(self, offset, false);
+        wait_for("an error of the tier", async || {
+            reader.client.refresh().await;
+            let fetched = reader.fetch(1 << 18).await;
+            assert!(reader.position == offset, "offset {offset} is read");
+            require(fetched == Err(Failed::Refused(ErrorCode::KafkaStorageError)), fetched)
+        })
+        .await;
+    }
+}
+
+/// The tier ends inside two transactions. Then the leader's disk is lost, and the follower is elected with what `loss` has left it.
+async fn lose_all_replicas(site: Site, loss: Loss) {
+    let (nodes, [leader, follower, _]) = (site.nodes(), site.scene.replicas);
+    site.move_to(&[leader, follower]).await;
+    let mut writer = Writer::new(&site).await;
+    let (mut aborting, mut committing) = (Transactor::new(&site, "aborting").await, Transactor::new(&site, "committing").await);
+    writer.fill(8).await;
+    nodes.kill(follower, loss);
+    writer.fill(8).await;
+    aborting.write().await.unwrap();
+    committing.write().await.unwrap();
+    site.await_roll().await;
+    site.keep_local().await;
+    let end = site.book.end();
+    aborting.end(false).await.unwrap();
+    committing.end(true).await.unwrap();
+    writer.fill(1).await;
+    wait_for("the last pack", async || require(site.entry().end.get() == end, site.entry())).await;
+
+    nodes.kill(leader, Loss::Disk);
+    site.book.give_up_from(end);
+    nodes.start(follower);
+    let partitions = vec![TopicPartitions::default().with_topic(text(TOPIC).into()).with_partitions(vec![0])];
+    let (mut client, unclean) = (Client::new(nodes), ElectLeadersRequest::default().with_election_type(1));
+    let unclean = unclean.with_topic_partitions(Some(partitions));
+    wait_for("an unclean election", async || {
+        let answer = client.call_any(2, &unclean, TIMEOUT).await;
+        require(site.leader() == Some(follower), answer)
+    })
+    .await;
+    site.scene.wait_for_isr(&[follower]).await;
+    let log = &site.scene.replica(follower).unwrap().log.clone();
+    assert!(log.log_start_offset().get() == end, "the leader does not begin at the tier end {end}");
+    assert!(log.log_end_offset().get() == end + 2, "the markers do not follow the tier end {end}");
+
+    site.await_whole().await;
+    // The old writer's last batch is lost, so its next one would be out of order.
+    Writer::new(&site).await.fill(2).await;
+    aborting.write().await.unwrap();
+    aborting.end(true).await.unwrap();
+    site.scene.set_config(None, "local.retention.ms", "300").await;
+    site.await_tiered().await;
+    assert_eq!(site.read_all().await.0, 0);
+    let markers = [end, end + 1].map(|offset| site.book.seen(offset).unwrap().content);
+    assert!([true, false].iter().all(|is_commit| markers.contains(&Content::Marker { is_commit: *is_commit })), "{markers:?}");
+}
+
+#[test]
+fn after_all_replicas_are_wiped_the_log_goes_on_at_the_tier_end() {
+    play(&[(Bug::TierMarkersNotWritten, "markers do not follow")], async |site| lose_all_replicas(site, Loss::Disk).await);
+}
+
+#[test]
+fn an_unclean_leader_that_lags_goes_on_at_the_tier_end() {
+    play(&[(Bug::LeaderBehindTier, "does not begin at the tier end")], async |site| lose_all_replicas(site, Loss::Process).await);
+}
+
+#[test]
+fn a_new_replica_copies_only_the_local_part_and_recognizes_the_retry_of_a_tiered_batch() {
+    play(&[(Bug::TierProducersIgnored, "the retry is stored")], async |site| {
+        let mut writer = Writer::new(&site).await;
+        writer.fill(10).await;
+        let end = site.await_tiered().await;
+        site.keep_local().await;
+        // The first new replica gets no batch at all.
+        for (new, local) in [(site.scene.outsider, 0), (site.scene.replicas[0], 3)] {
+            Writer::new(&site).await.fill(local).await;
+            site.move_to(&[new]).await;
+            sleep_ms(600).await;
+            assert_eq!(site.local_logs(), Vec::from_iter([end..end + local as i64]));
+            assert!(writer.send_last().await == end - 1, "the retry is stored again after a copy of {local} records");
+        }
+        assert_eq!(site.read_all().await.0, 0);
+    });
+}
+
+#[test]
+fn an_open_transaction_stays_out_of_the_tier_and_a_sweep_takes_only_deleted_records() {
+    play(&[(Bug::UnstableRecordsUploaded, "is read as Committed"), (Bug::LivePackSwept, "a committed pack is lost")], async |site| {
+        let (mut writer, mut aborting) = (Writer::new(&site).await, Transactor::new(&site, "aborting").await);
+        writer.fill(8).await;
+        site.await_tiered().await;
+        let deleted = site.packs();
+        aborting.write().await.unwrap();
+        writer.fill(8).await;
+        sleep_ms(1_200).await;
+        site.assert_store_is_whole();
+        aborting.end(false).await.unwrap();
+        writer.fill(1).await;
+        site.await_tiered().await;
+        // Inside the aborted batch.
+        let start = insist("DeleteRecords", &mut Client::new(site.nodes()), async |client| delete_records(client, 9).await).await;
+        wait_for("the sweep", async || require(site.packs().is_disjoint(&deleted), site.packs())).await;
+        assert_eq!((start, site.read_all().await.0), (9, 9));
+    });
+}
+
+#[test]
+fn through_an_outage_records_stay_local_and_no_consumer_or_share_group_skips_any() {
+    let bugs = [(Bug::LocalDeletionBeforeCommit, "are removed and not uploaded"), (Bug::TierFailureResetsOffset, "OFFSET_OUT_OF_RANGE")];
+    play(&bugs, async |site| {
+        let (nodes, mut writer) = (site.nodes(), Writer::new(&site).await);
+        Client::new(nodes).configure_group(GROUP, &[("share.auto.offset.reset", "earliest")]).await.unwrap();
+        site.keep_local().await;
+        writer.fill(7).await;
+        wait_for("the first pack", async || require(site.entry().end.get() == 6, site.entry())).await;
+        site.store.decide_with(|_| Fate::Refused);
+        site.scene.set_config(None, "local.retention.ms", "300").await;
+        writer.fill(13).await;
+        sleep_ms(1_000).await;
+        assert!(site.local_logs().iter().all(|log| *log == (6..20)), "records are removed and not uploaded: {:?}", site.local_logs());
+        site.assert_unreadable(0).await;
+
+        let id = TopicPartition { topic: site.image().unwrap().topic_id(TOPIC).unwrap(), partition: 0 };
+        let mut session = ShareSession::connect(nodes, &nodes.addresses()[site.leader().unwrap()], (GROUP, "one"), &[id]).await.unwrap();
+        session.timeout = Duration::from_secs(15);
+        let mut got = Vec::new();
+        for _ in 0..8 {
+            got.extend(delivered(&session.fetch(100, 300).await.unwrap()));
+            sleep_ms(200).await;
+        }
+        let progress = on_node(nodes, site.scene.outsider, async move |shard| admin::offsets(&shard, GROUP, &[id]).await[0]).await;
+        assert_eq!((got.len(), progress.unwrap().unwrap().map(|progress| progress.start_offset)), (0, Some(0)));
+
+        site.store.decide_with(|_| Fate::Served);
+        wait_for("all deliveries", async || {
+            got.extend(delivered(&session.fetch(100, 300).await.unwrap()));
+            require(got.len() >= 20, &got)
+        })
+        .await;
+        assert_eq!(got, Vec::from_iter((0..20).map(|offset| (offset, 1))));
+        assert_eq!((site.await_tiered().await, site.read_all().await.0), (20, 0));
+    });
+}
+
+#[test]
+fn lost_metadata_adopt_their_packs_after_a_claim() {
+    play(&[], async |site| {
+        let (nodes, mut writer) = (site.nodes(), Writer::new(&site).await);
+        // `cluster.join` names this node. If all of those are empty, they found a new cluster.
+        let survivor = 0;
+        site.move_to(&[survivor]).await;
+        writer.fill(8).await;
+        site.await_tiered().await;
+        let old = site.image().unwrap();
+        writer.fill(30).await;
+        site.await_tiered().await;
+        site.keep_local().await;
+        writer.fill(2).await;
+        nodes.all().for_each(|node| nodes.kill(node, if node == survivor { Loss::Process } else { Loss::Disk }));
+        simulated::recover(&nodes.disk(survivor), &DataDir::new("/data"), MetadataImage::clone(&old), BrokerId::new(0)).await.unwrap();
+        nodes.start(survivor);
+        site.assert_unreadable(8).await;
+        assert_eq!(site.entry().end.get(), 8);
+
+        let claim = on_node(nodes, survivor, async |shard| shard.partitions.tiering().unwrap().claim(&shard.image()).await);
+        assert_eq!(claim.await, Some(Ok(())));
+        assert_eq!((site.await_tiered().await, site.read_all().await.0), (40, 0));
+    });
+}
+
+#[test]
+fn a_copy_of_a_running_cluster_removes_nothing() {
+    play(&[(Bug::CopyRemovesObjects, "the copy has removed")], async |site| {
+        let mut writer = Writer::new(&site).await;
+        writer.fill(14).await;
+        site.await_tiered().await;
+        let (copy, packs) = (site.nodes().copy(), site.packs());
+        copy.start_all();
+        insist("DeleteRecords", &mut Client::new(&copy), async |client| delete_records(client, 14).await).await;
+        sleep_ms(1_500).await;
+        delete_topic(&copy).await;
+        sleep_ms(1_500).await;
+        assert!(site.packs().is_superset(&packs), "the copy has removed some of {packs:?}");
+        // The original still owns the store.
+        writer.fill(2).await;
+        assert_eq!((site.await_tiered().await, site.read_all().await.0), (16, 0));
+        copy.end();
+    });
+}
+
+#[test]
+fn a_tier_that_is_switched_off_and_on_begins_at_the_local_start() {
+    play(&[], async |site| {
+        let mut writer = Writer::new(&site).await;
+        writer.fill(10).await;
+        site.await_tiered().await;
+        site.keep_local().await;
+        writer.fill(8).await;
+        wait_for("a pack with local records", async || require(site.entry().end.get() > 10, site.entry())).await;
+        let old = site.packs();
+        site.scene.set_config(None, "remote.log.delete.on.disable", "true").await;
+        site.scene.set_config(None, "remote.storage.enable", "false").await;
+        site.scene.set_config(None, "remote.storage.enable", "true").await;
+        site.scene.set_config(None, "local.retention.ms", "300").await;
+        writer.fill(2).await;
+        site.await_tiered().await;
+        wait_for("an empty old folder", async || require(site.packs().is_disjoint(&old), site.packs())).await;
+        assert_eq!(site.read_all().await.0, 10);
+    });
+}
