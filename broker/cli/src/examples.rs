@@ -1,7 +1,8 @@
 //! The examples of every command's help.
 //!
 //! In this order they form a session with an empty cluster, which `broker/tests/node/typed.rs` runs; `broker/tests/cluster/operate.rs` runs
-//! those that need several nodes, and `broker/tests/clients/tools/transactions.rs` those that need a transaction.
+//! those that need several nodes, and `broker/tests/clients/tools/transactions.rs` those that need a transaction. Those that need a
+//! store are run by `broker/tests/cluster/tier_commands.rs`.
 
 /// Commands with their examples.
 pub const EXAMPLES: &[(&str, &[&str])] = &[
@@ -172,6 +173,10 @@ pub const EXAMPLES: &[(&str, &[&str])] = &[
     ("backup list", &["coreline backup list backups"]),
     ("backup verify", &["coreline backup verify backups"]),
     ("backup restore", &["coreline backup restore backups --topic payments --as old-payments"]),
+    ("tier status", &["coreline tier status", "coreline tier status orders --partitions"]),
+    ("tier verify", &["coreline tier verify", "coreline tier verify --topic orders --full"]),
+    ("tier restore", &["coreline tier restore /mnt/tier --list", "coreline tier restore /mnt/tier --topic orders --as old-orders"]),
+    ("tier claim", &["coreline tier claim", "coreline tier claim --execute"]),
     ("group delete", &["coreline group delete shop", "coreline group delete 'test-*' --if-exists"]),
     ("topic delete", &["coreline topic delete orders", "coreline topic delete 'pri*'", "coreline topic delete 'pri*' --execute"]),
     ("config", &["coreline config", "coreline config --set num.partitions=3 | grep num.partitions", "coreline config --docs"]),

@@ -19,6 +19,7 @@
 //! | `user`, `token`, `password`, `local` | users and tokens, their secrets, and the operator socket |
 //! | `transfer/`, `migrate/` | what commands that copy a cluster's data share; moving from another cluster |
 //! | `backup/` | backups |
+//! | `tier/` | tiered storage |
 //! | `schema/` | the schema registry, and copies of registries |
 //! | `shrink/` | fewer partitions, also for the simulation |
 //! | `latency/` | the latency samples of all nodes, also for the console |
@@ -70,6 +71,7 @@ mod remote;
 mod schema;
 pub mod shrink;
 mod template;
+mod tier;
 mod token;
 mod topic;
 mod transaction;
@@ -122,6 +124,8 @@ pub enum ToolCommand {
     Migrate(Box<migrate::MigrateArgs>),
     /// Back up a running cluster to a directory or an S3 bucket: create, list, verify, restore.
     Backup(Box<backup::BackupArgs>),
+    /// Operate tiered storage: status, verify, restore, claim.
+    Tier(Box<tier::TierArgs>),
     /// Manage client quotas: list, set, unset.
     Quota(quota::QuotaArgs),
     #[command(alias = "users")]
@@ -154,6 +158,7 @@ fn carry_out(command: &ToolCommand) -> Result<(), Failure> {
         ToolCommand::Schema(args) => schema::run(args),
         ToolCommand::Migrate(args) => migrate::run(args),
         ToolCommand::Backup(args) => backup::run(args),
+        ToolCommand::Tier(args) => tier::run(args),
         ToolCommand::Quota(args) => quota::run(args),
         ToolCommand::User(args) => user::run(args),
         ToolCommand::Token(args) => token::run(args),

@@ -1,4 +1,4 @@
-//! One small fetch from one partition, without a group and without waiting, within the memory of a client's host.
+//! One small fetch from one partition, without a group and without waiting for new records, within the memory of a client's host.
 
 use std::convert::Infallible;
 use std::ops::Range;
@@ -16,6 +16,10 @@ use super::{ClientError, Cluster, Partition, To, topic_name};
 
 /// Limits of a decompressed batch, in bytes. Memory for the second is asked for only when a batch exceeds the first.
 pub(super) const UNPACKED_MAX: [usize; 2] = [2 << 20, 16 << 20];
+/// Timestamp in ListOffsets that requests the first offset on the leader's disk (KIP-405).
+const EARLIEST_LOCAL: i64 = -4;
+/// Longest wait of one fetch for records in tiered storage.
+const TIER_WAIT: Duration = Duration::from_secs(1);
 
 /// What to fetch from a partition.
 #[derive(Clone, Debug)]
@@ -45,7 +49,7 @@ impl Cluster {
     /// Passes records to `each` while it returns true.
     pub fn peek(&mut self, partition: &Partition, peek: &Peek, each: &mut dyn FnMut(&Fetched<'_>) -> bool) -> Result<Peeked, ClientError> {
         let (mut from, end) = (peek.offsets.start, peek.offsets.end);
-        let data = self.retry(|cluster| cluster.fetch_one(partition, peek, Duration::ZERO))?;
+        let data = self.retry(|cluster| cluster.fetch_from_either_tier(partition, peek))?;
         if data.error_code == ErrorCode::OffsetOutOfRange.code() {
             let first = self.offsets_at(std::slice::from_ref(partition), EARLIEST, false)?.get(partition).map_or(0, |at| at.offset);
             return Ok(Peeked { next: if first > from { first.min(end) } else { end }, bytes: 0, skipped: None, is_short: first <= from });
@@ -90,6 +94,34 @@ impl Cluster {
             skipped,
             is_short,
         })
+    }
+
+    /// A leader answers without records while it reads them from tiered storage, which must not pass for offsets without a record.
+    fn fetch_from_either_tier(&mut self, partition: &Partition, peek: &Peek) -> Result<PartitionData, ClientError> {
+        let from = peek.offsets.start;
+        let is_unanswered = |data: &PartitionData| {
+            let end = if peek.committed && data.last_stable_offset >= 0 { data.last_stable_offset } else { data.high_watermark };
+            data.error_code == 0 && from < end && data.records.as_ref().is_none_or(|records| records.is_empty())
+        };
+        let data = self.fetch_one(partition, peek, Duration::ZERO)?;
+        if !is_unanswered(&data) || !self.is_below_local_start(partition, from)? {
+            return Ok(data);
+        }
+        let data = self.fetch_one(partition, peek, TIER_WAIT)?;
+        if !is_unanswered(&data) {
+            return Ok(data);
+        }
+        let what = format!("cannot fetch topic '{}' partition {} at offset {from}", partition.0, partition.1);
+        Err(ClientError::kafka(ErrorCode::KafkaStorageError.code(), Some("tiered storage has not returned the records yet"), what))
+    }
+
+    fn is_below_local_start(&mut self, partition: &Partition, offset: i64) -> Result<bool, ClientError> {
+        match self.offsets_at(std::slice::from_ref(partition), EARLIEST_LOCAL, false) {
+            Ok(found) => Ok(found.get(partition).is_some_and(|start| offset < start.offset)),
+            // A broker that does not know the question has no tiered storage.
+            Err(ClientError::Kafka { code: ErrorCode::UnsupportedVersion | ErrorCode::InvalidRequest, .. }) => Ok(false),
+            Err(error) => Err(error),
+        }
     }
 
     /// `wait` is the longest wait for a first record.

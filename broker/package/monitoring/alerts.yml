@@ -91,6 +91,13 @@ groups:
         annotations:
           summary: "Node {{ $labels.instance }} cannot read or write a log."
           description: "Read the node's log."
+      - alert: CorelineTieredStorageTrouble
+        expr: sum by (job, instance) (coreline_tier_troubled_partitions) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Tiered storage fails for {{ $value | humanize }} partitions on {{ $labels.instance }}; records may pile up on its disk."
+          description: "Run `coreline tier status`."
       - alert: CorelineSlowProduce
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(coreline_request_seconds_bucket{api="Produce"}[5m]))) > 0.1
         for: 5m

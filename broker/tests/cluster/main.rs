@@ -49,6 +49,7 @@ mod several_disks;
 mod signs;
 mod stock;
 mod tier;
+mod tier_commands;
 mod tier_faults;
 mod tier_long;
 mod tier_store;

@@ -20,6 +20,7 @@ mod logins;
 mod provider;
 mod records;
 mod search;
+mod tier;
 mod visitor;
 
 /// The program under test.

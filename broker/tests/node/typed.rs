@@ -78,8 +78,9 @@ impl Typist {
 fn every_example_of_the_help_works_as_typed() {
     let mut typist = Typist::new();
     // Recovery needs a cluster that has lost its voters: see `tests/cluster`. Tokens need a login: see `tests/security`.
-    // Transactions need a producer: see `tests/tools`.
-    let is_elsewhere = |command: &str| command == "cluster recover" || command.starts_with("token ") || command.starts_with("transaction ");
+    // Transactions need a producer: see `tests/tools`. Tiered storage needs a store: see `tests/cluster`.
+    let is_elsewhere =
+        |command: &str| command == "cluster recover" || ["token ", "transaction ", "tier "].iter().any(|of| command.starts_with(of));
     // A migration needs a second cluster, and giving up a disk a second disk: see `tests/cluster`.
     for (command, lines) in EXAMPLES.iter().filter(|(command, _)| !is_elsewhere(command) && !["migrate", "log give-up"].contains(command)) {
         if command.starts_with("log ")

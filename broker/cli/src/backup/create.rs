@@ -300,7 +300,10 @@ impl<'a> Writer<'a> {
     /// Begins a round: the manifest gets all but the batches.
     fn plan(&mut self, cluster: &mut Cluster, instant: Instant, is_first: bool) -> Result<(), Failure> {
         let mut settings = settings::read(cluster, &Vec::from_iter(instant.topics.iter().map(|topic| topic.name.clone())))?;
-        let (sizes, manifest) = (checks::sizes(cluster)?.partitions, &mut self.manifest);
+        let (mut sizes, manifest) = (checks::sizes(cluster)?.partitions, &mut self.manifest);
+        if settings.values().any(settings::Settings::is_tiered) {
+            sizes.extend(crate::tier::reports::whole_sizes(cluster));
+        }
         manifest.rules = rules::read(cluster)?;
         manifest.protection = Some(Protection::of(cluster, &manifest.rules)?);
         manifest.users = crate::user::describe(cluster, None)?.into_iter().map(|user| user.name).collect();

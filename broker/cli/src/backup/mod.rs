@@ -35,7 +35,7 @@ mod restore;
 mod restore_checks;
 mod restore_groups;
 mod restore_rules;
-mod retired;
+pub(crate) mod retired;
 mod schemas;
 mod verify;
 
@@ -101,7 +101,7 @@ fn list(args: &PlaceArgs, out: &mut Out) -> Result<(), Failure> {
 
 /// Which topics a command is about.
 #[derive(Args, Debug)]
-struct Choice {
+pub(crate) struct Choice {
     /// Only these topics, by name or pattern; repeatable.
     #[arg(short, long = "topic", alias = "topics", value_name = "TOPIC,...", value_delimiter = ',')]
     topics: Vec<String>,
@@ -111,8 +111,13 @@ struct Choice {
 }
 
 impl Choice {
+    /// True if no topic is named.
+    pub(crate) fn is_all(&self) -> bool {
+        self.topics.is_empty() && self.exclude.is_empty()
+    }
+
     /// The test for a name. Fails if a `--topic` fits none of the `names` that `owner` has.
-    fn filter(&self, names: &[String], owner: &str) -> Result<impl Fn(&str) -> bool + use<>, Failure> {
+    pub(crate) fn filter(&self, names: &[String], owner: &str) -> Result<impl Fn(&str) -> bool + use<>, Failure> {
         let (only, not) = (Pattern::parse_all(&self.topics, false)?, Pattern::parse_all(&self.exclude, false)?);
         if let Some(unused) = only.iter().find(|pattern| !names.iter().any(|name| pattern.fits(name))) {
             return Err(Failure::Failed(format!("{owner} has no topic '{}'", unused.text())));
@@ -176,7 +181,7 @@ fn warn_of_unproven(manifest: &Manifest) {
 }
 
 /// The first few of many names.
-fn some_of<T: AsRef<str>>(names: &[T]) -> String {
+pub(crate) fn some_of<T: AsRef<str>>(names: &[T]) -> String {
     const SHOWN: usize = 10;
     let more = (names.len() > SHOWN).then(|| format!("and {} more", names.len() - SHOWN));
     names.iter().take(SHOWN).map(|name| crate::out::quoted(name.as_ref())).chain(more).collect::<Vec<_>>().join(", ")
@@ -187,7 +192,7 @@ fn random_name() -> Result<String, String> {
     Ok(format!("{:08x}", crc32fast::hash(crate::scram::random_letters()?.as_bytes())))
 }
 
-fn sleep(ms: u64) {
+pub(crate) fn sleep(ms: u64) {
     #[allow(clippy::disallowed_methods)] // A program of one thread, not a shard.
     std::thread::sleep(std::time::Duration::from_millis(ms));
 }

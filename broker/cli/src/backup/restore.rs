@@ -32,7 +32,7 @@ use crate::transfer::capacity::{self, Share};
 use crate::transfer::import::Importer;
 use crate::transfer::meter::Meter;
 use crate::transfer::settings::Defaults;
-use crate::transfer::{RESTORE_SOURCE, checks, groups, queues, rules};
+use crate::transfer::{RESTORE_SOURCE, checks, groups, queues, rules, tiering};
 
 /// Partitions in one request.
 const PARTITIONS_AT_ONCE: usize = 1000;
@@ -57,6 +57,9 @@ pub(super) struct Restore {
     /// Replace a setting of the topics, such as retention.ms=-1; repeatable.
     #[arg(short, long = "config", value_name = "CONFIG=VALUE")]
     configs: Vec<String>,
+    /// Keep all records of tiered topics on the nodes' disks, and leave out the settings of tiered storage.
+    #[arg(long)]
+    keep_local: bool,
     /// Leave out the ACLs, and go on even if this cluster does not protect the topics as the original did.
     #[arg(long, alias = "without-acls")]
     pub(super) no_acls: bool,
@@ -272,7 +275,10 @@ fn prepare(args: &Restore, cluster: &mut Cluster, manifest: &Manifest, survey: &
         let mut settings = topic.settings.clone();
         // These defaults follow from the size of a cluster.
         settings.default.retain(|key, _| !["min.insync.replicas", "durability.class"].contains(&key.as_str()));
-        let mut fitted = defaults.for_target(cluster, &settings)?;
+        let mut fitted = tiering::fit(&mut defaults, cluster, &settings, args.keep_local)?;
+        if let Some(why) = tiering::obstacle(name, &topic.settings, &fitted).filter(|_| !begun.contains_key(name)) {
+            return Err(refusal(why));
+        }
         fitted.values.extend(args.configs.iter().filter_map(|config| crate::key_value(config).ok()));
         fitted.unsupported.iter().for_each(|what| note!("warning: topic '{name}' cannot have {what}"));
         let id = begun.get(name).copied().or(Some(topic.id).filter(|id| is_new && *id != TopicId::default()));
@@ -299,14 +305,22 @@ fn cursors(cluster: &mut Cluster, manifest: &Manifest, closed: &[ClosedTopic]) -
 /// Returns the bytes to copy.
 fn check_size_and_age(cluster: &mut Cluster, manifest: &Manifest, begin: &Begin, findings: &Findings) -> Result<u64, Failure> {
     let (sizes, mut stored, mut expired) = (checks::sizes(cluster)?, 0, Vec::new());
+    let mut largest = 0;
     for (new, topic) in begin.topics.iter().zip(manifest.topics.values()) {
         let mut logs = topic.partitions.iter().filter_map(|log| findings.logs.get(&log.id));
-        stored += logs.clone().map(|(bytes, _)| bytes).sum::<u64>() * u64::try_from(new.replicas).unwrap_or(sizes.free.len().min(3) as u64);
+        // What the new topic does not set has the same value as it had for the original.
+        let mut effective = topic.settings.default.clone();
+        effective.extend(topic.settings.broker.clone().into_iter().chain(new.settings.iter().cloned()));
+        for (bytes, oldest_ms) in logs.clone() {
+            let local = tiering::local_bytes(&effective, *bytes, *oldest_ms..manifest.time_ms, crate::now_ms());
+            stored += local * u64::try_from(new.replicas).unwrap_or(sizes.free.len().min(3) as u64);
+            largest = local.max(largest);
+        }
         let deletes = topic.settings.get("cleanup.policy").is_some_and(|policy| policy.contains("delete"));
         let kept_ms = topic.settings.get("retention.ms").and_then(|ms| ms.parse::<i64>().ok()).filter(|ms| deletes && *ms >= 0);
         expired.extend(kept_ms.is_some_and(|ms| logs.any(|(_, oldest)| crate::now_ms() - ms > *oldest)).then_some(&new.name));
     }
-    checks::space(&sizes, stored, findings.logs.values().map(|(bytes, _)| *bytes).max().unwrap_or(0))?;
+    checks::space(&sizes, stored, largest)?;
     if !expired.is_empty() {
         note!("warning: retention will soon delete old records of {}; -c retention.ms=-1 keeps them", some_of(&expired));
     }

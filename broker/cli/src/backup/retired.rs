@@ -15,7 +15,7 @@ use crate::failure::Failure;
 const STEP: i64 = 1 << 52;
 
 /// The batches with their retired producers moved up. Their sizes stay.
-pub(super) fn move_up(batches: Bytes) -> Result<Bytes, Failure> {
+pub(crate) fn move_up(batches: Bytes) -> Result<Bytes, Failure> {
     if headers(&batches).all(|(header, _)| header.producer_id < RETIRED_PRODUCER) {
         return Ok(batches);
     }

@@ -30,6 +30,7 @@ pub use crate::moment::{show_bytes, show_time};
 pub use crate::quota::QuotaRow;
 pub use crate::range::{Bounds, Point, parse_point};
 pub use crate::record_json::{write as write_json, write_headers};
+pub use crate::tier::status::{TierNode, TierPartition, TierStatus, TierTopic};
 pub use crate::user::UserRow;
 
 use crate::acl::rights::{self, Rules};
@@ -179,6 +180,11 @@ impl Client {
     /// As `cluster balance --status`.
     pub fn balance(&mut self) -> Result<crate::balance::Status, Failure> {
         cluster::balance::fetch(&mut self.0)
+    }
+
+    /// As `tier status`.
+    pub fn tiers(&mut self) -> Result<TierStatus, Failure> {
+        Ok(TierStatus::of(&crate::tier::reports::Reports::gather(&mut self.0)?))
     }
 
     /// The samples of `cluster latency`.

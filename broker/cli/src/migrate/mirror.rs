@@ -14,6 +14,7 @@ use crate::client::{ClientError, Cluster};
 use crate::out::harmless;
 use crate::transfer::groups::{self, Group, Groups};
 use crate::transfer::settings::{self, Defaults, Values};
+use crate::transfer::tiering;
 
 /// What is remembered between two rounds.
 pub(super) struct Mirror {
@@ -52,7 +53,7 @@ impl Migration<'_> {
     pub(super) fn settings_of(&mut self, topics: &[String]) -> Outcome<BTreeMap<String, Values>> {
         let mut all = BTreeMap::new();
         for (topic, settings) in settings::read(&mut self.clusters.source, topics).on_source()? {
-            let fitted = self.mirror.defaults.for_target(&mut self.clusters.target, &settings).on_target()?;
+            let fitted = tiering::fit(&mut self.mirror.defaults, &mut self.clusters.target, &settings, self.args.keep_local).on_target()?;
             fitted.unsupported.iter().for_each(|what| self.say_once(format!("not supported by the target: the topic setting {what}")));
             all.insert(topic, fitted.values);
         }

@@ -87,6 +87,9 @@ pub struct MigrateArgs {
     /// Most bytes per second, such as 100M.
     #[arg(long, value_name = "BYTES", value_parser = parse_rate)]
     rate: Option<u64>,
+    /// Keep all records of tiered topics on the nodes' disks, and leave out the settings of tiered storage.
+    #[arg(long)]
+    keep_local: bool,
     /// Copy no ACLs, and cut over even if only the source enforces rights.
     #[arg(long)]
     without_acls: bool,

@@ -21,7 +21,7 @@ use crate::transfer::capacity::{self, Share};
 use crate::transfer::checks::{self, Sizes};
 use crate::transfer::rule_changes::RuleChange;
 use crate::transfer::settings::{self, Defaults, Values};
-use crate::transfer::{groups, queues, rules};
+use crate::transfer::{groups, queues, rules, tiering};
 
 /// Each broker of the source hands out producer ids from a block of its own, so others may be this far ahead of a fresh one.
 const PRODUCER_ID_SPREAD: i64 = 1_000_000;
@@ -43,6 +43,9 @@ struct Plan {
     missing_users: Vec<String>,
     unsupported: Vec<String>,
     warnings: Vec<String>,
+    /// Why tiered topics are not copied.
+    #[serde(skip)]
+    tier_refusals: Vec<String>,
 }
 
 #[derive(Serialize)]
@@ -94,9 +97,9 @@ pub(super) fn check_and_show(
     if source_sizes.is_none() {
         plan.warnings.push("the source does not tell the sizes of its topics, so the target's disk space is not checked".into());
     }
-    let sizes = [source_sizes.unwrap_or_default(), checks::sizes(&mut clusters.target).on_target()?];
+    let mut sizes = [source_sizes.unwrap_or_default(), checks::sizes(&mut clusters.target).on_target()?];
     plan.free_bytes = sizes[1].free.values().sum();
-    let topics = plan.add_topics(args, clusters, survey, &sizes)?;
+    let topics = plan.add_topics(args, clusters, survey, &mut sizes)?;
     let outlook = Wave { args, had_imports, is_opening: args.cutover }.look(clusters, survey, &survey.ledger)?;
     let groups = groups::read(&mut clusters.source, |topic| survey.copies(topic)).on_source()?;
     plan.groups = groups.len();
@@ -105,7 +108,7 @@ pub(super) fn check_and_show(
     plan.add_others(args, clusters, survey, &outlook)?;
     // A copy that has begun goes on with its other topics.
     let is_strict = survey.closed.is_empty() || survey.copied.is_empty() || args.dry_run || args.cutover;
-    let mut refusals = Vec::new();
+    let mut refusals = std::mem::take(&mut plan.tier_refusals);
     if is_strict {
         refusals.extend(survey.refused.values().cloned());
         refusals.extend(obstacles::of_copies(clusters, survey)?);
@@ -146,16 +149,32 @@ fn check_capacity(clusters: &mut Clusters, survey: &Survey) -> Outcome<()> {
 }
 
 impl Plan {
-    fn add_topics(&mut self, args: &MigrateArgs, clusters: &mut Clusters, survey: &Survey, sizes: &[Sizes; 2]) -> Outcome<Vec<NewTopic>> {
+    fn add_topics(
+        &mut self,
+        args: &MigrateArgs,
+        clusters: &mut Clusters,
+        survey: &Survey,
+        sizes: &mut [Sizes; 2],
+    ) -> Outcome<Vec<NewTopic>> {
         let mut defaults = Defaults::of(&mut clusters.target).on_target()?;
         let all = settings::read(&mut clusters.source, &survey.names()).on_source()?;
         let (mut topics, mut unsupported) = (Vec::new(), BTreeMap::<String, Vec<&str>>::new());
+        let has_tiers = all.values().any(settings::Settings::is_tiered);
+        let whole_sizes = if has_tiers { crate::tier::reports::whole_sizes(&mut clusters.source) } else { BTreeMap::new() };
         for (topic, settings) in survey.copied.iter().filter_map(|topic| Some((topic, all.get(&topic.name)?))) {
-            let fitted = defaults.for_target(&mut clusters.target, settings).on_target()?;
-            fitted.unsupported.into_iter().for_each(|setting| unsupported.entry(setting).or_default().push(&topic.name));
-            if settings.get("remote.storage.enable") == Some("true") {
-                self.warnings.push(format!("topic '{}' needs further space for its records in tiered storage", topic.name));
+            let fitted = tiering::fit(&mut defaults, &mut clusters.target, settings, args.keep_local).on_target()?;
+            // A copy that has begun was allowed to keep its records locally.
+            self.tier_refusals
+                .extend(tiering::obstacle(&topic.name, settings, &fitted).filter(|_| !survey.closed.contains_key(&topic.name)));
+            // Sizes are those on the source's disks, which is what a target that uploads keeps too.
+            if settings.is_tiered() && (!fitted.is_tiered() || tiering::is_on(settings.get("remote.log.copy.disable"))) {
+                let whole = whole_sizes.range((topic.name.clone(), 0)..(topic.name.clone(), i32::MAX));
+                if whole.clone().count() < topic.partitions.len() {
+                    self.warnings.push(format!("topic '{}' needs further space for its records in tiered storage", topic.name));
+                }
+                sizes[0].partitions.extend(whole.map(|(partition, bytes)| (partition.clone(), *bytes)));
             }
+            fitted.unsupported.into_iter().for_each(|setting| unsupported.entry(setting).or_default().push(&topic.name));
             let (name, new) = (topic.name.clone(), new_topic(args, survey, topic, fitted.values.clone()));
             let size = |sizes: &Sizes| sizes.partitions.range((name.clone(), 0)..(name.clone(), i32::MAX)).map(|(_, size)| size).sum();
             let [bytes, copied_bytes]: [u64; 2] = sizes.each_ref().map(size);

@@ -13,7 +13,7 @@ use crate::moment::show_bytes;
 use crate::out::list;
 use crate::transfer::checks::Right;
 use crate::transfer::groups::{self, Groups};
-use crate::transfer::open_offsets;
+use crate::transfer::{open_offsets, tiering};
 
 /// A group that the user cannot see would be overlooked.
 pub(super) const RIGHTS: &[Right] = &[
@@ -33,6 +33,7 @@ const CLIENTS_NAMED_MAX: usize = 20;
 /// The settings of a topic that a shrink depends on.
 pub(super) struct Terms {
     pub(super) is_compacted: bool,
+    pub(super) is_tiered: bool,
     /// `retention.bytes`, if it applies.
     bytes_max: Option<u64>,
     /// `min.insync.replicas`.
@@ -46,6 +47,7 @@ impl Terms {
         let policy = value("cleanup.policy");
         Ok(Terms {
             is_compacted: policy.contains("compact"),
+            is_tiered: tiering::is_on(Some(value(tiering::ENABLE))),
             bytes_max: value("retention.bytes").parse().ok().filter(|_| policy.contains("delete")),
             in_sync_min: value("min.insync.replicas").parse().unwrap_or(1),
         })

@@ -66,6 +66,9 @@ pub(crate) fn run(remote: &Remote, args: &ShrinkArgs) -> Result<(), Failure> {
         note!("nothing was changed: topic '{name}' has {} already", count(to as usize, "partition"));
         return if site.session.out.json { site.session.out.value(&Report::default()).and(site.session.out.flush()) } else { Ok(()) };
     }
+    if terms.is_tiered {
+        return Err(Failure::Failed(format!("nothing was changed, because topic '{name}' is tiered, and a tiered topic cannot shrink")));
+    }
     cluster.import_control(&Control::Shrink { topic: name.clone(), partitions: to, validate_only: true })?;
     let disks = transfer::checks::sizes(cluster)?;
     site.sizes = topic.partitions.iter().map(|p| disks.partitions.get(&(name.clone(), p.index)).copied().unwrap_or(0)).collect();

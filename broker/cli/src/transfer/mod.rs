@@ -6,6 +6,7 @@
 //! | `capacity` | the target's limits for all topics together |
 //! | `import` | sending batches to the leaders of closed topics |
 //! | `settings` | the effective settings of topics |
+//! | `tiering` | what becomes of tiered topics |
 //! | `groups` | the offsets of consumer groups and share groups |
 //! | `queues` | the requests for those of share groups |
 //! | `open_offsets` | the groups that have offsets in an open transaction |
@@ -27,6 +28,7 @@ pub(crate) mod queues;
 pub(crate) mod rule_changes;
 pub(crate) mod rules;
 pub(crate) mod settings;
+pub(crate) mod tiering;
 
 pub(crate) use coreline_status::health::RESTORE_SOURCE;
 /// A name of a topic, group or transactional id that nobody uses. Questions about it reveal defaults and rights.

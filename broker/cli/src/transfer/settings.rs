@@ -7,7 +7,7 @@ use kafka_protocol::messages::CreateTopicsRequest;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use serde::{Deserialize, Serialize};
 
-use super::UNUSED_NAME;
+use super::{UNUSED_NAME, tiering};
 use crate::client::{ClientError, Cluster, To, text, topic_name};
 use crate::config::rows::{self, Change, Resource};
 
@@ -41,6 +41,10 @@ impl Settings {
 
     pub(crate) fn is_compacted(&self) -> bool {
         self.get("cleanup.policy").is_some_and(|policy| policy.contains("compact"))
+    }
+
+    pub(crate) fn is_tiered(&self) -> bool {
+        tiering::is_on(self.get(tiering::ENABLE))
     }
 
     /// The same behaviour in the names of today. A limit that a cluster does not list is one that it does not have.
@@ -91,6 +95,12 @@ pub(crate) struct Fitted {
     pub(crate) values: Values,
     /// What the target refuses, each as `NAME=VALUE (REASON)`.
     pub(crate) unsupported: Vec<String>,
+}
+
+impl Fitted {
+    pub(crate) fn is_tiered(&self) -> bool {
+        tiering::is_on(self.values.get(tiering::ENABLE).map(String::as_str))
+    }
 }
 
 /// The settings of a new topic on the target.

@@ -13,6 +13,7 @@ pub(crate) mod record;
 mod records;
 mod schemas;
 mod search;
+mod tier;
 mod topics;
 mod trends;
 mod verdict;
@@ -29,6 +30,7 @@ pub(crate) fn answer(visit: &mut Visit<'_>) -> Result<Reply, Trouble> {
         "/node/settings" => node::settings,
         "/topics" => topics::list,
         "/topic/partitions" => topics::partitions,
+        "/topic/tier" => tier::page,
         "/topic/traffic" => topics::traffic,
         "/topic/schemas" => schemas::of_topic,
         "/topic/readers" => topics::readers,

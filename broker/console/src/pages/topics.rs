@@ -28,6 +28,8 @@ const TABS: &[(&str, &str)] = &[
     ("/topic/schemas", "Schemas"),
     ("/topic/settings", "Settings"),
 ];
+/// The further tab of a tiered topic.
+const TIER_TAB: (&str, &str) = ("/topic/tier", "Tier");
 const COLUMNS: &[Column] = &[
     ("name", "Topic"),
     ("state", "State"),
@@ -229,8 +231,10 @@ fn frame_with(visit: &mut Visit<'_>, topic: &Topic, activity: Option<&Activity>,
         Some("compact") => "compacted".to_owned(),
         _ => known(setting("retention.ms").and_then(readable)),
     };
+    let is_tiered = setting("remote.storage.enable").is_some_and(|row| row.value.as_deref() == Some("true"));
+    let shown_tabs = Vec::from_iter(TABS.iter().copied().chain(is_tiered.then_some(TIER_TAB)));
     let mut all = vec![
-        ("Size", size),
+        (if is_tiered { "Local size" } else { "Size" }, size),
         ("Partitions", number(topic.partitions.len() as i64)),
         ("Replicas", replicas(topic).to_string()),
         ("Retention", kept),
@@ -246,7 +250,8 @@ fn frame_with(visit: &mut Visit<'_>, topic: &Topic, activity: Option<&Activity>,
         (action(visit, "", "Trim", "trim-topic", &own))
         (action(visit, "danger", "Delete", "delete-topic", &own))
     };
-    let page = Page { actions, ..Page::new(Section::Topics, &topic.name, html! { (figures(&all)) (tabs(visit, TABS, &own)) (body) }) };
+    let body = html! { (figures(&all)) (tabs(visit, &shown_tabs, &own)) (body) };
+    let page = Page { actions, ..Page::new(Section::Topics, &topic.name, body) };
     Ok(if activity.is_some() { page.live(topic.partitions.len()) } else { page })
 }
 

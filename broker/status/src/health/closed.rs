@@ -11,6 +11,8 @@ use super::{Facts, Finding, Report, finding};
 
 /// How the source of a topic that is being restored begins.
 pub const RESTORE_SOURCE: &str = "backup ";
+/// The same for a topic that is being restored from the store of tiered storage.
+pub const TIER_RESTORE_SOURCE: &str = "tier ";
 /// In [`Condition::runs`](super::Condition::runs): a command is just beginning a run, whose number is not known yet.
 pub const ANY_RUN: Run = 0;
 /// Most topics that one finding names.
@@ -28,6 +30,7 @@ pub struct Closed {
 enum Work {
     Shrink,
     Restore,
+    TierRestore,
     /// A migration whose command has not ended in good order.
     Migration,
     /// A migration that waits for its next command, as after `--once`. One of an earlier release does not say, and counts as such.
@@ -64,6 +67,7 @@ impl Closed {
         let work = match closure.purpose {
             Purpose::ShrinkTo(_) | Purpose::ShrinkFrom(_) => Work::Shrink,
             Purpose::Import { .. } if closure.source.starts_with(RESTORE_SOURCE) => Work::Restore,
+            Purpose::Import { .. } if closure.source.starts_with(TIER_RESTORE_SOURCE) => Work::TierRestore,
             Purpose::Import { .. } => {
                 let note: MigrationNote = serde_json::from_str(&closure.note).unwrap_or_default();
                 if note.is_running { Work::Migration } else { Work::RestingMigration }
@@ -119,7 +123,7 @@ impl Work {
     fn noun(self) -> &'static str {
         match self {
             Work::Shrink => "a shrink",
-            Work::Restore | Work::Migration | Work::RestingMigration => "an import",
+            Work::Restore | Work::TierRestore | Work::Migration | Work::RestingMigration => "an import",
         }
     }
 
@@ -128,6 +132,7 @@ impl Work {
         match self {
             Work::Shrink => "run `coreline topic shrink` again with --execute, or with --cancel",
             Work::Restore => "run `coreline backup restore` again, or with --cancel",
+            Work::TierRestore => "run `coreline tier restore` again, or with --cancel",
             Work::Migration | Work::RestingMigration => {
                 "run `coreline migrate` again, with --once if the copy is to rest, or with --cancel"
             }
@@ -139,6 +144,7 @@ impl Work {
         match self {
             Work::Shrink => "wait: `coreline topic shrink` opens them when its copy is complete",
             Work::Restore => "wait: `coreline backup restore` opens them when its copy is complete",
+            Work::TierRestore => "wait: `coreline tier restore` opens them when its copy is complete",
             Work::Migration | Work::RestingMigration => "`coreline migrate --cutover` opens them",
         }
     }
@@ -175,6 +181,7 @@ mod tests {
             (Purpose::ShrinkTo(TopicId::ZERO), "a shrink of 't'", ""),
             (Purpose::ShrinkFrom(TopicId::ZERO), "a shrink of 't'", ""),
             (IMPORT, "backup 3 of cluster c", ""),
+            (IMPORT, "tier 7 in state 3", ""),
             (IMPORT, "cluster c", r#"{"from": [], "is_running": true}"#),
         ] {
             let state = |runs| health::judge(&facts(purpose, source, note, runs)).state();

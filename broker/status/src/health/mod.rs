@@ -12,7 +12,7 @@ use coreline_wire::message::import::Run;
 use serde::{Deserialize, Serialize};
 
 pub use crate::state::{Node, Placed, State};
-pub use closed::{ANY_RUN, Closed, RESTORE_SOURCE};
+pub use closed::{ANY_RUN, Closed, RESTORE_SOURCE, TIER_RESTORE_SOURCE};
 pub use judge::judge;
 
 /// Coreline's tagged field in DescribeCluster, far above Kafka's. A request has [`ASK_NODE`] or [`ASK_HEALTH`], a response an [`Answer`].

@@ -1,0 +1,99 @@
+//! `Chain`: the packs that a partition's catalogs list, as far as those can be read, and the offsets that none of them has.
+
+use std::ops::Range;
+
+use coreline_tier::Flaw;
+use coreline_tier::catalog::{Link, Pack};
+use coreline_tier::entry::Entry;
+use coreline_tier::library::Library;
+use coreline_tier::name::{Folder, PackName};
+use coreline_wire::ids::Offset;
+
+/// The packs above a log start.
+#[derive(Debug, Default)]
+pub(super) struct Chain {
+    /// Oldest first.
+    pub(super) packs: Vec<Pack>,
+    /// The offsets whose packs are not known, because the two packs that list them are damaged. Those two are among `packs`.
+    pub(super) unlisted: Vec<Range<Offset>>,
+}
+
+impl Chain {
+    /// Fails only in an outage.
+    pub(super) fn of(library: &Library, folder: Folder, entry: &Entry) -> Result<Chain, Flaw> {
+        let mut chain = Chain::default();
+        let mut open = Vec::from_iter(entry.packs.map(|packs| (packs.newest, entry.log_start)));
+        let mut is_newest = true;
+        while let Some((link, from)) = open.pop() {
+            match library.catalog(folder, &link) {
+                Ok(catalog) => {
+                    chain.packs.extend(catalog.recent);
+                    // The catalog of a group names the groups before it again.
+                    let groups = catalog.groups.iter().filter(|group| is_newest && group.last.pack.end() > entry.log_start);
+                    open.extend(groups.map(|group| (group.last, group.from.max(entry.log_start))));
+                }
+                Err(Flaw::Damage { .. }) => chain.add_unlisted(&link, from),
+                Err(outage) => return Err(outage),
+            }
+            is_newest = false;
+        }
+        chain.packs.retain(|pack| pack.end() > entry.log_start);
+        chain.packs.sort_by_key(Pack::end);
+        chain.packs.dedup();
+        Ok(chain)
+    }
+
+    fn add_unlisted(&mut self, link: &Link, from: Offset) {
+        self.packs.extend(link.before.into_iter().chain([link.pack]));
+        self.unlisted.extend(Some(from..link.before.unwrap_or(link.pack).from).filter(|offsets| !offsets.is_empty()));
+    }
+
+    /// False if the pack is certain not to belong to it.
+    pub(super) fn may_have(&self, name: PackName) -> bool {
+        let is_listed = self.packs.binary_search_by_key(&name.end, Pack::end).is_ok_and(|at| self.packs[at].name == name);
+        is_listed || self.unlisted.iter().any(|offsets| offsets.start < name.end && name.end <= offsets.end)
+    }
+
+    /// The parts of these offsets that lie in no known pack.
+    pub(super) fn gaps(&self, offsets: Range<Offset>) -> Vec<Range<Offset>> {
+        let mut gaps = Vec::new();
+        let mut reached = offsets.start;
+        for pack in &self.packs {
+            gaps.push(reached..pack.from);
+            reached = reached.max(pack.end());
+        }
+        gaps.push(reached..offsets.end);
+        gaps.retain(|gap| !gap.is_empty());
+        gaps
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use coreline_wire::ids::LeaderEpoch;
+
+    use super::*;
+
+    fn pack(from: i64, end: i64) -> Pack {
+        let name = PackName { end: Offset::new(end), epoch: LeaderEpoch::ZERO, random: 1 };
+        Pack { name, from: Offset::new(from), position: 0, bytes: 1, index_bytes: 1, newest_ms: 0, written_ms: 0 }
+    }
+
+    #[test]
+    fn gaps_are_found_at_both_ends_and_between_packs() {
+        let chain = Chain { packs: vec![pack(5, 10), pack(10, 20), pack(25, 30)], unlisted: Vec::new() };
+        let gaps = |start, end| {
+            Vec::from_iter(chain.gaps(Offset::new(start)..Offset::new(end)).into_iter().map(|gap| (gap.start.get(), gap.end.get())))
+        };
+        assert_eq!(gaps(7, 30), [(20, 25)]);
+        assert_eq!(gaps(0, 31), [(0, 5), (20, 25), (30, 31)]);
+    }
+
+    #[test]
+    fn a_pack_is_no_orphan_where_the_catalog_is_lost() {
+        let mut chain = Chain::default();
+        chain.add_unlisted(&Link { pack: pack(30, 40), before: Some(pack(20, 30)) }, Offset::new(5));
+        assert!(chain.may_have(pack(30, 40).name) && chain.may_have(pack(10, 20).name));
+        assert!(!chain.may_have(pack(20, 25).name) && !chain.may_have(PackName { random: 2, ..pack(30, 40).name }));
+    }
+}

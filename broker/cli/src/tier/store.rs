@@ -1,0 +1,110 @@
+//! Opens a store for a command: only for reading, and with a few tries for each request.
+
+use std::collections::BTreeMap;
+use std::io::{self, ErrorKind};
+use std::sync::Arc;
+
+use clap::Args;
+use coreline_tier::Flaw;
+use coreline_tier::catalog::Pack;
+use coreline_tier::library::Library;
+use coreline_tier::name::Folder;
+use coreline_tier::objects::{Address, Addressing, Objects};
+
+use crate::backup::sleep;
+use crate::embed::hosted;
+use crate::failure::Failure;
+
+/// The pauses between tries.
+const PAUSES_MS: [u64; 3] = [100, 400, 1500];
+
+/// The names and sizes of objects.
+pub(super) type Listing = BTreeMap<String, u64>;
+
+/// How a bucket is reached.
+#[derive(Args, Debug)]
+pub(super) struct Service {
+    /// Address of the S3 service [default: the nodes' for their store, else $AWS_ENDPOINT_URL, else Amazon's in $AWS_REGION].
+    #[arg(long, value_name = "URL", aliases = ["endpoint-url", "s3-endpoint"])]
+    endpoint: Option<String>,
+    /// Whether the bucket's name goes into the path or the host name [default: as the service needs it, if that is known; else path].
+    #[arg(long, value_name = "STYLE")]
+    addressing_style: Option<Addressing>,
+}
+
+impl Service {
+    /// Asks the store nothing yet. `usual_endpoint` counts unless the user has named one.
+    pub(super) fn open(&self, store: &str, usual_endpoint: Option<String>) -> Result<Library, Failure> {
+        if hosted::is_active() {
+            return Err(Failure::Usage("this command reads the store itself; run it in a terminal".into()));
+        }
+        let url = match store.split_once("://") {
+            Some(("s3", _)) => store.to_owned(),
+            _ if self.endpoint.is_some() => return Err(Failure::Usage("--endpoint needs a store of the form s3://BUCKET/PREFIX".into())),
+            Some(("file", path)) => absolute(path)?,
+            None if !store.starts_with("s3:") => absolute(store)?,
+            _ => return Err(Failure::Usage(format!("'{store}' is neither a directory nor of the form s3://BUCKET/PREFIX"))),
+        };
+        let endpoint = self.endpoint.clone().or(usual_endpoint);
+        let objects = Address { url, endpoint, addressing: self.addressing_style, keys_file: None }.open().map_err(Failure::Usage)?;
+        Ok(Library::new(Arc::new(ReadOnly(objects))))
+    }
+}
+
+/// Checks that a pack is there with its whole length, and reads its index. With `reads_all` it reads every byte.
+pub(super) fn check_pack(library: &Library, listing: &Listing, folder: Folder, pack: &Pack, reads_all: bool) -> Result<(), Flaw> {
+    let object = folder.object(pack.name);
+    let Some(length) = listing.get(&object) else { return Err(library.damage(&object, "is missing")) };
+    let index = library.index(folder, pack)?;
+    let expected = u64::from(pack.index_bytes) + u64::from(pack.bytes) + u64::from(index.producers.bytes);
+    if *length < expected {
+        return Err(library.damage(&object, &format!("is too short: it has {length} of {expected} bytes")));
+    }
+    let mut parts = index.extents.iter().map(|extent| extent.part).chain([index.producers]);
+    if reads_all { parts.try_for_each(|part| library.part(folder, pack, part).map(drop)) } else { Ok(()) }
+}
+
+impl From<Flaw> for Failure {
+    fn from(flaw: Flaw) -> Failure {
+        Failure::Failed(flaw.to_string())
+    }
+}
+
+fn absolute(path: &str) -> Result<String, Failure> {
+    let whole = std::path::absolute(path).map_err(|error| Failure::Usage(format!("'{path}' is not a directory: {error}")))?;
+    Ok(whole.components().collect::<std::path::PathBuf>().display().to_string())
+}
+
+struct ReadOnly(Arc<dyn Objects>);
+
+impl Objects for ReadOnly {
+    fn url(&self) -> String {
+        self.0.url()
+    }
+
+    fn read(&self, name: &str, position: u64, bytes: usize) -> io::Result<Vec<u8>> {
+        with_retries(|| self.0.read(name, position, bytes))
+    }
+
+    fn list(&self, folder: &str) -> io::Result<Listing> {
+        with_retries(|| self.0.list(folder))
+    }
+
+    fn write(&self, _: &str, _: &[u8], _: bool) -> io::Result<()> {
+        Err(ErrorKind::ReadOnlyFilesystem.into())
+    }
+
+    fn remove(&self, _: &str) -> io::Result<()> {
+        Err(ErrorKind::ReadOnlyFilesystem.into())
+    }
+}
+
+fn with_retries<T>(request: impl Fn() -> io::Result<T>) -> io::Result<T> {
+    for pause_ms in PAUSES_MS {
+        match request() {
+            Err(error) if !matches!(error.kind(), ErrorKind::NotFound | ErrorKind::UnexpectedEof) => sleep(pause_ms),
+            answer => return answer,
+        }
+    }
+    request()
+}

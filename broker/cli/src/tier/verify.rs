@@ -1,0 +1,284 @@
+//! `coreline tier verify`: reads the store itself, and compares it with the entries that the cluster has committed.
+//!
+//! The entries are read before the store is listed, so a pack that is uploaded meanwhile is never missed. They are read again afterwards,
+//! and what retention has removed or an upload has committed by then is no finding.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use clap::Args;
+use coreline_text::figures::count;
+use coreline_tier::Flaw;
+use coreline_tier::entry::Entry;
+use coreline_tier::lease::MARKER;
+use coreline_tier::library::Library;
+use coreline_tier::name::{Folder, Id, TIERS};
+use coreline_tier::report::TieredTopic;
+use coreline_wire::ids::Offset;
+use serde::Serialize;
+
+use super::chain::Chain;
+use super::reports::Reports;
+use super::size;
+use super::store::{Listing, Service, check_pack};
+use crate::backup::{Choice, some_of};
+use crate::failure::Failure;
+use crate::out::{Out, harmless};
+use crate::remote::Session;
+use crate::transfer::meter::Meter;
+
+#[derive(Args, Debug)]
+pub(super) struct Verify {
+    /// A directory, or s3://BUCKET/PREFIX with keys in $AWS_ACCESS_KEY_ID and $AWS_SECRET_ACCESS_KEY [default: the nodes' store].
+    #[arg(value_name = "STORE", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    store: Option<String>,
+    #[command(flatten)]
+    service: Service,
+    #[command(flatten)]
+    choice: Choice,
+    /// Read every byte, and not only the index and the length of each pack.
+    #[arg(long)]
+    full: bool,
+}
+
+/// What the command has found.
+#[derive(Debug, Default, Serialize)]
+struct Verdict {
+    store: String,
+    topics: Vec<String>,
+    partitions: usize,
+    packs: usize,
+    bytes: u64,
+    damage: Vec<Damage>,
+    /// Why the check has ended early.
+    outage: Option<String>,
+    /// Objects in the folders of this cluster's topics that no catalog lists.
+    orphans: Vec<String>,
+    /// Folders and objects that belong to no topic of this cluster.
+    unknown: BTreeSet<String>,
+}
+
+/// Offsets that cannot be read from the store.
+#[derive(Debug, Serialize)]
+struct Damage {
+    topic: String,
+    partition: i32,
+    first_offset: i64,
+    last_offset: i64,
+    why: String,
+}
+
+type Topics = BTreeMap<String, TieredTopic>;
+
+pub(super) fn run(args: &Verify, session: &mut Session) -> Result<(), Failure> {
+    let reports = Reports::gather(&mut session.cluster)?;
+    let library = open(args, &reports)?;
+    let known = reports.topics();
+    let is_chosen = args.choice.filter(&Vec::from_iter(known.keys().cloned()), "the cluster's tiered storage")?;
+    let chosen = Vec::from_iter(known.values().filter(|topic| is_chosen(&topic.name)));
+    let cannot_tell = |flaw: Flaw| Failure::Failed(format!("cannot tell whether the store is sound: {flaw}"));
+    let listing = list(&library, &chosen, args.choice.is_all()).map_err(cannot_tell)?;
+    let lacks_marker = check_marker(&library, &chosen, &listing).map_err(cannot_tell)?;
+
+    let mut verdict = Verdict { store: library.url(), ..Verdict::default() };
+    let checked = verdict.check(&library, &listing, &chosen, args.full);
+    verdict.outage = checked.err().map(|outage| outage.to_string());
+
+    let later = Reports::gather(&mut session.cluster)?;
+    verdict.forget_expired(&known, &later.topics());
+    verdict.add_gaps_below_logs(&later);
+    if verdict.outage.is_none() {
+        let named = verdict.name_strays(&library, &listing, [&reports, &later]);
+        verdict.outage = named.err().map(|outage| outage.to_string());
+    }
+    if later.given.iter().any(|report| report.hides_topics) {
+        note!("warning: the tiered topics that this user may not describe are not checked, and their folders count as unknown");
+    }
+    verdict.conclude(&mut session.out, args.full, lacks_marker)
+}
+
+fn open(args: &Verify, reports: &Reports) -> Result<Library, Failure> {
+    let own = reports.with_store();
+    let url = own.and_then(|report| report.url.as_ref());
+    let Some(store) = args.store.as_ref().or(url) else {
+        return Err(Failure::Failed("there is no store to verify: no node has remote.log.storage.url".into()));
+    };
+    args.service.open(store, own.filter(|_| Some(store) == url).and_then(|report| report.endpoint.clone()))
+}
+
+fn list(library: &Library, chosen: &[&TieredTopic], is_all: bool) -> Result<Listing, Flaw> {
+    if is_all {
+        return library.list(TIERS);
+    }
+    let mut listing = Listing::new();
+    for topic in chosen {
+        listing.append(&mut library.list(&format!("{TIERS}/{}", topic.tier))?);
+    }
+    Ok(listing)
+}
+
+/// Returns what is wrong with the marker. Fails for a place that has nothing at all, whose packs would all be called missing.
+fn check_marker(library: &Library, chosen: &[&TieredTopic], listing: &Listing) -> Result<Option<Flaw>, Flaw> {
+    if chosen.iter().flat_map(|topic| &topic.entries).all(|entry| entry.packs.is_none()) {
+        return Ok(None);
+    }
+    match library.marker() {
+        Ok(Some(_)) => Ok(None),
+        Ok(None) if listing.is_empty() => {
+            Err(Flaw::Outage(format!("{} has no marker and no pack, so it may be another place, or not mounted here", library.url())))
+        }
+        Ok(None) => Ok(Some(library.damage(MARKER, "is missing"))),
+        Err(damage @ Flaw::Damage { .. }) => Ok(Some(damage)),
+        Err(outage) => Err(outage),
+    }
+}
+
+impl Verdict {
+    /// Fails at the first outage, and keeps what it has found until then.
+    fn check(&mut self, library: &Library, listing: &Listing, topics: &[&TieredTopic], reads_all: bool) -> Result<(), Flaw> {
+        let total = topics.iter().flat_map(|topic| &topic.entries).map(Entry::bytes).sum();
+        let mut meter = Meter::new("verified");
+        for topic in topics {
+            self.topics.push(topic.name.clone());
+            for (partition, entry) in (0..).zip(&topic.entries) {
+                let folder = Folder { tier: topic.tier, partition };
+                let chain = Chain::of(library, folder, entry)?;
+                self.partitions += 1;
+                for gap in chain.gaps(entry.log_start..entry.end) {
+                    self.add_damage(&topic.name, partition, gap, "no catalog that can be read lists a pack with them".to_owned());
+                }
+                for pack in &chain.packs {
+                    meter.show(self.bytes, total);
+                    match check_pack(library, listing, folder, pack, reads_all) {
+                        Ok(()) => {}
+                        Err(damage @ Flaw::Damage { .. }) => {
+                            self.add_damage(&topic.name, partition, pack.from..pack.end(), damage.to_string())
+                        }
+                        Err(outage) => return Err(outage),
+                    }
+                    self.packs += 1;
+                    self.bytes += u64::from(pack.bytes);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn add_damage(&mut self, topic: &str, partition: i32, offsets: Range<Offset>, why: String) {
+        let (first_offset, last_offset) = (offsets.start.get(), offsets.end.previous().get());
+        self.damage.push(Damage { topic: topic.to_owned(), partition, first_offset, last_offset, why });
+    }
+
+    /// Drops the findings about offsets that were deleted while the store was read.
+    fn forget_expired(&mut self, before: &Topics, now: &Topics) {
+        self.damage.retain_mut(|damage| {
+            let same = now.get(&damage.topic).filter(|topic| before.get(&damage.topic).is_some_and(|was| was.tier == topic.tier));
+            let Some(topic) = same else { return false };
+            let log_start = topic.entries.get(damage.partition as usize).map_or(0, |entry| entry.log_start.get());
+            damage.first_offset = damage.first_offset.max(log_start);
+            damage.first_offset <= damage.last_offset
+        });
+    }
+
+    fn add_gaps_below_logs(&mut self, reports: &Reports) {
+        for ((topic, partition), (_, row)) in reports.led() {
+            let gap = Offset::new(row.tier_end.max(row.log_start))..Offset::new(row.local_start);
+            if !gap.is_empty() && self.topics.contains(&topic) {
+                self.add_damage(&topic, partition, gap, "they are neither in a committed pack nor in the leader's log".to_owned());
+            }
+        }
+    }
+
+    /// Sorts the listed objects that no catalog has, by the reports from before and after the listing.
+    fn name_strays(&mut self, library: &Library, listing: &Listing, reports: [&Reports; 2]) -> Result<(), Flaw> {
+        let now = reports[1].topics();
+        let topics = BTreeMap::from_iter(now.values().map(|topic| (topic.tier, topic)));
+        let given = reports.iter().flat_map(|reports| &reports.given);
+        let own = given.flat_map(|report| report.topics.iter().map(|topic| topic.tier).chain(report.dropped.iter().copied()));
+        let own = BTreeSet::<Id>::from_iter(own);
+        // A listing has the objects of a folder in a row.
+        let mut last: Option<(Folder, Chain)> = None;
+        for object in listing.keys() {
+            let Some((folder, name)) = Folder::of_object_or_part(object) else {
+                self.unknown.insert(object.clone());
+                continue;
+            };
+            if !own.contains(&folder.tier) {
+                self.unknown.insert(format!("{TIERS}/{}/", folder.tier));
+            }
+            let Some(topic) = topics.get(&folder.tier).filter(|topic| self.topics.contains(&topic.name)) else { continue };
+            let entry = usize::try_from(folder.partition).ok().and_then(|index| topic.entries.get(index));
+            let Some(entry) = entry else {
+                self.unknown.insert(format!("{folder}/"));
+                continue;
+            };
+            // The leader is about to remove it.
+            if name.end <= entry.log_start {
+                continue;
+            }
+            let chain = match last.take().filter(|(of, _)| *of == folder) {
+                Some((_, chain)) => chain,
+                None => Chain::of(library, folder, entry)?,
+            };
+            if !chain.may_have(name) {
+                self.orphans.push(object.clone());
+            }
+            last = Some((folder, chain));
+        }
+        Ok(())
+    }
+
+    fn conclude(&self, out: &mut Out, has_read_all: bool, marker_flaw: Option<Flaw>) -> Result<(), Failure> {
+        for Damage { topic, partition, first_offset, last_offset, why } in &self.damage {
+            note!("{}", harmless(&format!("topic '{topic}' partition {partition}, offsets {first_offset} to {last_offset}: {why}")));
+        }
+        let mut failures = Vec::from_iter(marker_flaw.map(|flaw| format!("{flaw}, so the nodes do not use the store")));
+        if !self.damage.is_empty() {
+            let names = Vec::from_iter(BTreeSet::from_iter(self.damage.iter().map(|damage| &damage.topic)));
+            let next = "put the objects back, or give the records up with `coreline topic trim`";
+            failures.push(format!("{} lacks records of {}; {next}", self.store, some_of(&names)));
+        }
+        failures.extend(self.outage.as_ref().map(|why| format!("cannot tell whether the rest is sound: {why}")));
+        if out.json {
+            out.value(self)?;
+        } else {
+            self.print_strays(out)?;
+        }
+        if !out.json && failures.is_empty() {
+            let counts = [(self.topics.len(), "topic"), (self.partitions, "partition"), (self.packs, "pack")];
+            let counts = counts.map(|(number, noun)| count(number, noun)).join(", ");
+            let (state, how) = if has_read_all { ("is sound", "verified") } else { ("has all its packs", "that --full would read") };
+            out.line(&format!("{} {state}: {counts}, {} {how}", self.store, size(self.bytes)))?;
+        }
+        out.flush()?;
+        if failures.is_empty() { Ok(()) } else { Err(Failure::Failed(failures.join("; "))) }
+    }
+
+    fn print_strays(&self, out: &mut Out) -> Result<(), Failure> {
+        for object in &self.orphans {
+            out.line(&format!("orphan: {object} is not committed; unless its upload is under way, it goes when retention passes it"))?;
+        }
+        self.unknown.iter().try_for_each(|name| out.line(&format!("unknown: {name} belongs to no topic of this cluster, and stays")))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_was_deleted_during_the_check_is_no_damage() {
+        let topics = |tier, log_start| {
+            let entries = vec![Entry { log_start: Offset::new(log_start), ..Entry::default() }];
+            Topics::from([("t".to_owned(), TieredTopic { name: "t".into(), tier: Id([tier; 16]), entries })])
+        };
+        let left = |now: Topics| {
+            let mut verdict = Verdict::default();
+            verdict.add_damage("t", 0, Offset::new(10)..Offset::new(20), "is missing".into());
+            verdict.forget_expired(&topics(1, 0), &now);
+            verdict.damage.first().map(|damage| damage.first_offset)
+        };
+        assert_eq!([left(topics(1, 0)), left(topics(1, 19)), left(topics(1, 20))], [Some(10), Some(19), None]);
+        assert_eq!([left(topics(2, 0)), left(Topics::new())], [None, None], "the topic was replaced or deleted");
+    }
+}
