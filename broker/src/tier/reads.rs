@@ -1,6 +1,6 @@
 //! Reads from the tier for consumers. An answer comes from memory at once; what is missing is read meanwhile, and outlives the fetch.
 //!
-//! A consumer that comes back gets twice as much read ahead, up to 8 MiB.
+//! A consumer that comes back gets twice as much read ahead, up to 16 MiB.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -25,7 +25,8 @@ use crate::runtime::task_queue::{self, Queue};
 use crate::time;
 
 const WINDOW_BYTES_MIN: u32 = 2 * EXTENT_BYTES;
-const WINDOW_BYTES_MAX: u32 = 8 * EXTENT_BYTES;
+/// A pack then takes three round trips, one of them for its index. With 50 ms each, half as much gives a consumer under 100 MB/s.
+const WINDOW_BYTES_MAX: u32 = 16 * EXTENT_BYTES;
 /// A small extent counts as this much of the window, because it takes a request too.
 const REQUEST_BYTES: u32 = EXTENT_BYTES / 4;
 /// Most packs that a shard looks for at once. Further consumers ask again with their next fetch.

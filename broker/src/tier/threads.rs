@@ -13,7 +13,8 @@ use crate::sys;
 
 /// Threads that upload.
 pub(super) const UPLOADERS: usize = 2;
-const READERS: usize = 8;
+/// As many as one consumer has extents read ahead.
+const READERS: usize = 16;
 const KEEPERS: usize = 2;
 /// Most jobs that wait in a lane. Further ones fail, as in an outage.
 const WAITING_MAX: usize = 1_024;

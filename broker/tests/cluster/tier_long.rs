@@ -102,8 +102,8 @@ fn a_reader_has_many_requests_under_way_to_a_far_store() {
     let (took, [at_once, requests, connections]) = (began.elapsed(), counters.map(|counter| counter.load(SeqCst)));
     let rate = bytes as f64 / 1e6 / took.as_secs_f64();
     report(&format!("{delay_ms} ms per request: {rate:.1} MB/s, {requests} requests, {connections} new connections, {at_once} at once"));
-    assert!(at_once >= 6, "{at_once} requests at once");
-    assert!(connections <= 16, "{connections} new connections");
+    assert!(at_once >= 12, "{at_once} requests at once");
+    assert!(connections <= 32, "{connections} new connections");
     judge("200 MB from a far store", vec![took], Duration::from_millis(40 * delay_ms));
 }
 
