@@ -134,7 +134,7 @@ fn a_new_replica_copies_only_the_local_part_and_recognizes_the_retry_of_a_tiered
             Writer::new(&site).await.fill(local).await;
             site.move_to(&[new]).await;
             sleep_ms(600).await;
-            assert_eq!(site.local_logs(), Vec::from_iter([end..end + local as i64]));
+            assert_eq!(site.local_logs(), Vec::from_iter(std::iter::once(end..end + local as i64)));
             assert!(writer.send_last().await == end - 1, "the retry is stored again after a copy of {local} records");
         }
         assert_eq!(site.read_all().await.0, 0);
@@ -242,6 +242,25 @@ fn a_copy_of_a_running_cluster_removes_nothing() {
         // The original still owns the store.
         writer.fill(2).await;
         assert_eq!((site.await_tiered().await, site.read_all().await.0), (16, 0));
+        copy.end();
+    });
+}
+
+#[test]
+fn a_copy_of_a_stopped_cluster_removes_nothing_until_it_claims_the_store() {
+    play(&[], async |site| {
+        Writer::new(&site).await.fill(8).await;
+        site.await_tiered().await;
+        let (copy, packs) = (site.nodes().copy(), site.packs());
+        site.nodes().end();
+        copy.all().for_each(|node| copy.disk(node).become_copy());
+        copy.start_all();
+        delete_topic(&copy).await;
+        sleep_ms(3_000).await;
+        assert_eq!(site.packs(), packs);
+        let claim = on_node(&copy, 0, async |shard| shard.partitions.tiering().unwrap().claim(&shard.image()).await);
+        assert_eq!(claim.await, Some(Ok(())));
+        wait_for("an empty folder", async || require(site.packs().is_empty(), site.packs())).await;
         copy.end();
     });
 }
