@@ -21,13 +21,8 @@ fn with_store() -> Cluster {
     let mut cluster = Cluster::empty(CORELINE);
     fs::create_dir(store(&cluster)).unwrap();
     let url = format!("remote.log.storage.url={}", store(&cluster).display());
-    let settings = [
-        "remote.log.storage.system.enable=true",
-        &url,
-        "remote.log.storage.lease.ms=1000",
-        "log.retention.check.interval.ms=100",
-        "transaction.state.log.num.partitions=1",
-    ];
+    let settings =
+        ["remote.log.storage.system.enable=true", &url, "log.retention.check.interval.ms=100", "transaction.state.log.num.partitions=1"];
     cluster.arguments = settings.iter().flat_map(|setting| ["--set".to_owned(), (*setting).to_owned()]).collect();
     cluster.add();
     backup::start(&mut cluster);
@@ -73,13 +68,16 @@ fn write_packs(cluster: &mut Cluster, topic: &str, packs: i64) {
     }
 }
 
-/// A copy of a store that has no upload under way, with its packs in the order of their offsets.
+/// A copy of a store that has no upload under way, without any orphans, and its packs in the order of their offsets.
 fn copy_of(cluster: &Cluster) -> (PathBuf, Vec<PathBuf>) {
     let (from, to) = (store(cluster), store(cluster).with_file_name("copy"));
     for file in files(&from.join("tiers"), "").into_iter().chain([from.join("coreline-tier")]) {
         let copy = to.join(file.strip_prefix(&from).unwrap());
         fs::create_dir_all(copy.parent().unwrap()).unwrap();
         fs::copy(file, copy).unwrap();
+    }
+    for orphan in json(cluster, "tier verify")["orphans"].as_array().unwrap() {
+        fs::remove_file(to.join(orphan.as_str().unwrap())).unwrap();
     }
     let packs = files(&to.join("tiers"), "");
     (to, packs)
