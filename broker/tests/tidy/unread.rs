@@ -32,8 +32,9 @@ pub(crate) fn check(sources: &[Source]) -> Vec<String> {
     let used: String = sources.iter().filter(|s| users.contains(&s.path.as_str())).map(Source::code).collect::<Vec<_>>().join("\n");
     let readers = outside("broker/metadata/src/config") + &used;
     // The controller reads these from the metadata, by their names.
-    let of_balance = sources.iter().find(|s| s.path == "broker/metadata/src/config/balance.rs").map_or("", Source::code);
-    let reads = |code: &str, key: &str| reads(code, key) || of_balance.contains(&format!("\"{key}\""));
+    let named_in = |file: &str| sources.iter().find(|s| s.path == format!("broker/metadata/src/config/{file}")).map_or("", Source::code);
+    let by_name = [named_in("balance.rs"), named_in("tiering.rs")].concat();
+    let reads = |code: &str, key: &str| reads(code, key) || by_name.contains(&format!("\"{key}\""));
     for key in BROKER_KEYS {
         // A dynamic broker setting is the default of a topic setting, which is checked itself.
         let reaches_topics = TOPIC_KEYS.iter().any(|topic| topic.synonym() == Some(key.name));

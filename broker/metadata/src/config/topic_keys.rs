@@ -77,8 +77,8 @@ settings! {
             Spec::new("durable").one_of(DURABILITY_CLASSES).dynamic().synonym("log.durability.class");
         /// Whether share groups may write their dead letters to this topic.
         errors_deadletterqueue_group_enable: bool = "errors.deadletterqueue.group.enable" => Spec::new("false").dynamic();
-        /// How long the files of a deleted segment stay on disk. Accepted, has no effect: the files are removed at once, and readers that
-        /// have them open finish.
+        /// How long expired packs stay in tiered storage. The files of a deleted segment are removed at once, and readers that have them
+        /// open finish.
         file_delete_delay_ms: i64 = "file.delete.delay.ms" =>
             Spec::new("60000").at_least(0).unit(Unit::Ms).dynamic().synonym("log.segment.delete.delay.ms");
         /// Flush after this many records. 1 makes the topic `durable`. Other values limit, per partition, what a power cut can lose if
