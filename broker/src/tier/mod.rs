@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `node.rs` | what the shards of a node share: the store, the right to change it, and the bounds of memory and rates |
 //! | `threads.rs` | the threads that call the store |
+//! | `buffers.rs` | the memory of uploads |
 //! | `extents.rs` | the extents in memory, and which of them go first; pure |
 //! | `reads.rs` | reads for consumers, and reading ahead |
 //! | `lease.rs` | keeps the cluster's claim to the store |
@@ -11,6 +12,7 @@
 //!
 //! `partition/tier/` decides what is uploaded and what expires.
 
+pub mod buffers;
 mod extents;
 pub mod lease;
 pub mod node;

@@ -29,6 +29,8 @@ pub struct NodeTier {
     pub address: Address,
     /// `remote.log.storage.lease.ms`.
     pub lease_period: Duration,
+    /// The memory of uploads.
+    pub buffers: super::buffers::Buffers,
     pub(super) library: Arc<Library>,
     pub(super) threads: Threads,
     /// Bytes of the extents that the shards have in memory or are reading.
@@ -71,6 +73,7 @@ impl NodeTier {
             address,
             lease_period: Duration::from_millis(config.remote_log_storage_lease_ms.unsigned_abs()),
             library: Arc::new(Library::new(objects)),
+            buffers: Default::default(),
             threads: Threads::default(),
             cached_bytes: Arc::default(),
             uploads: AtomicUsize::new(0),

@@ -164,6 +164,11 @@ pub fn parse_header(bytes: &[u8]) -> Result<(u32, u32), String> {
 
 /// The object with these batches, and its index. `pieces` are whole batches that follow each other; each becomes one extent.
 pub fn encode(label: Label, context: Context, pieces: &[Bytes], producers: &[u8]) -> (Vec<u8>, Index, Pack) {
+    encode_into(Vec::new(), label, context, pieces, producers)
+}
+
+/// The same in the memory of an earlier object.
+pub fn encode_into(mut object: Vec<u8>, label: Label, context: Context, pieces: &[Bytes], producers: &[u8]) -> (Vec<u8>, Index, Pack) {
     let (mut extents, mut from, mut position) = (Vec::new(), label.from, 0);
     let mut next_part = |bytes: &[u8]| {
         let part = Part { position, bytes: bytes.len() as u32, crc: crc32fast::hash(bytes) };
@@ -180,7 +185,8 @@ pub fn encode(label: Label, context: Context, pieces: &[Bytes], producers: &[u8]
     let index = Index { label, extents, producers: next_part(producers), context };
     let body = postcard::to_stdvec(&index).expect("an index is plain data");
     let index_bytes = (HEADER_BYTES + body.len()) as u32;
-    let mut object = Vec::with_capacity(index_bytes as usize + position as usize);
+    object.clear();
+    object.reserve_exact(index_bytes as usize + position as usize);
     object.extend(MAGIC);
     object.extend([VERSION, index_bytes, crc32fast::hash(&body)].into_iter().flat_map(u32::to_le_bytes));
     object.extend_from_slice(&body);

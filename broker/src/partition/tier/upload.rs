@@ -29,7 +29,8 @@ use crate::metadata::MetadataImage;
 use crate::metrics::Counter;
 use crate::partition::{Partition, PartitionManager};
 use crate::planted::planted;
-use crate::runtime::blocking;
+use crate::runtime::{blocking, task_queue};
+use crate::tier::buffers::Buffers;
 use crate::tier::{Lane, Tiering, ownership, random_id};
 use crate::time;
 
@@ -138,8 +139,9 @@ impl<D: Disk> Partition<D> {
             return Ok(None);
         }
         let draft = self.draft(&partitions.image(), tier, epoch, head, range).map_err(|flaw| flaw.to_string())?;
-        let after = tier.entry.newest();
-        let change = tiering.run(Lane::Upload, move |library| draft.write(library, after)).await.map_err(|flaw| flaw.to_string())?;
+        let (after, buffers) = (tier.entry.newest(), tiering.node.buffers.clone());
+        let change =
+            tiering.run(Lane::Upload, move |library| draft.write(library, &buffers, after)).await.map_err(|flaw| flaw.to_string())?;
         if let Change::Add { pack, .. } = &change {
             tiering.metrics.add(Counter::TierBytesUploaded, pack.bytes.into());
         }
@@ -157,7 +159,9 @@ impl<D: Disk> Partition<D> {
             if bytes == 0 || bytes > left && !range.pieces.is_empty() {
                 break;
             }
-            range.pieces.push(join(plan.spans).await.map_err(|error| format!("the local log cannot be read: {error}"))?);
+            range
+                .pieces
+                .push(join(&tiering.node.buffers, plan.spans).await.map_err(|error| format!("the local log cannot be read: {error}"))?);
             let of_log = aborted.into_iter();
             range.aborted.extend(of_log.map(|one| Aborted {
                 producer_id: one.producer_id,
@@ -168,6 +172,8 @@ impl<D: Disk> Partition<D> {
                 .last()
                 .map_or(plan.next_offset, |(last, _)| Offset::new(last.next_offset()));
             left = left.saturating_sub(bytes);
+            // Records in memory are read without a wait, and requests must not queue behind a whole pack.
+            task_queue::reactor_turn().await;
             // A full disk would refuse the producers that the objective protects.
             tiering.pace(Work::Upload, bytes.into(), !self.log.is_disk_nearly_full()).await;
         }
@@ -207,7 +213,7 @@ impl<D: Disk> Partition<D> {
 
 impl Draft {
     /// Checks the batches, and writes the pack.
-    fn write(mut self, library: &Library, after: Option<PackName>) -> Result<Change, Flaw> {
+    fn write(mut self, library: &Library, buffers: &Buffers, after: Option<PackName>) -> Result<Change, Flaw> {
         let (end, now_ms) = (self.range.end, self.label.written_ms);
         let mut epochs = Entry { epochs: std::mem::take(&mut self.context.epochs), ..Entry::default() };
         let producers = &mut self.head.producers;
@@ -232,9 +238,12 @@ impl Draft {
         let aborted = Vec::from_iter(self.range.aborted);
         let context = Context { epochs: epochs.epochs.clone(), aborted, open, earlier: self.head.catalog, ..self.context };
         let folder = self.label.folder;
-        let (object, _, pack) = pack::encode(self.label, context, &self.range.pieces, &self.head.producers.encode(end));
+        let (object, _, pack) =
+            pack::encode_into(buffers.take_object(), self.label, context, &self.range.pieces, &self.head.producers.encode(end));
         drop(self.range.pieces);
-        library.write_pack(folder, &pack, &object)?;
+        let written = library.write_pack(folder, &pack, &object);
+        buffers.put_object(object);
+        written?;
         Ok(Change::Add { after, pack, epochs: epochs.epochs, has_open_transactions })
     }
 
@@ -252,7 +261,7 @@ impl Draft {
 }
 
 /// The bytes of a read in one piece that keeps no memory of the log's tail.
-async fn join(spans: Vec<ReadSpan>) -> std::io::Result<Bytes> {
+async fn join(buffers: &Buffers, spans: Vec<ReadSpan>) -> std::io::Result<Bytes> {
     let mut pieces = Vec::with_capacity(spans.len());
     for span in spans {
         pieces.push(match span {
@@ -260,5 +269,5 @@ async fn join(spans: Vec<ReadSpan>) -> std::io::Result<Bytes> {
             ReadSpan::File { file, position, len, .. } => blocking::read_range(file, position.get(), len).await?.into(),
         });
     }
-    Ok(pieces.concat().into())
+    Ok(buffers.join(&pieces))
 }
