@@ -1,4 +1,4 @@
-//! `Pacer`: how compaction, moves between disks and the scrubber ask their node for a share of its budget for background work.
+//! `Pacer`: how compaction, moves between disks, the scrubber and tiered storage ask their node for a share of its background budget.
 //!
 //! The node decides on the shares. The parts of a floor that only the work itself knows are kept here: a [`Credit`] for new records, so
 //! that it keeps up with producers, and no pace at all on a disk that is nearly full.
