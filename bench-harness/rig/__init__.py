@@ -1,0 +1,1 @@
+"""What the comparisons in `tiers/` and `schemas/` share: servers, load, command line and report."""

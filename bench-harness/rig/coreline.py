@@ -1,0 +1,53 @@
+"""Starts a single node of Coreline, and speaks HTTP to it."""
+
+import contextlib
+import http.client
+import json
+
+from rig.stage import HOST, PATIENCE_S, Server, Stage, TrialError, free_port
+
+# Kafka's promise: a record is acknowledged before it is flushed.
+REPLICATED = "log.durability.class=replicated"
+
+
+def start(stage: Stage, name: str, *settings: str, http_port: int | None = None) -> Server:
+    """Returns within milliseconds of the node being ready. It keeps the data of that name."""
+    port, admin = free_port(), free_port()
+    ports = {"listen": port, "admin-listen": admin, "console-listen": free_port()}
+    if http_port:
+        ports["http-listen"] = http_port
+    options = [f"--{option}={HOST}:{number}" for option, number in ports.items()]
+    options += [f"--set={setting}" for setting in settings]
+    server = stage.start(name, port, [stage.coreline, "serve", "--data-dir=data", *options])
+
+    def is_ready() -> bool:
+        with contextlib.suppress(OSError):
+            return exchange(admin, "/ready")[0] == 200
+        return False
+
+    server.until("the start", is_ready, pause_s=0.005)
+    return server
+
+
+def stop(server: Server) -> None:
+    server.process.terminate()
+    server.process.wait(PATIENCE_S)
+
+
+def exchange(port: int, path: str, body: object = None) -> tuple[int, str]:
+    """Status and text of the answer to a GET, or with a body to a POST."""
+    with contextlib.closing(http.client.HTTPConnection(HOST, port, PATIENCE_S)) as link:
+        if body is None:
+            link.request("GET", path)
+        else:
+            link.request("POST", path, json.dumps(body), {"Content-Type": "application/json"})
+        answer = link.getresponse()
+        return answer.status, answer.read().decode()
+
+
+def field(port: int, path: str, name: str, body: object = None) -> str:
+    """One field of an answer that must be a success."""
+    status, text = exchange(port, path, body)
+    if status != 200:
+        raise TrialError(f"{path} answered {status}: {text}")
+    return str(json.loads(text)[name])

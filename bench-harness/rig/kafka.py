@@ -1,0 +1,77 @@
+"""Starts a single node of Apache Kafka, with the heap and the collector of its start script."""
+
+import contextlib
+import os
+import shutil
+from collections.abc import Sequence
+from pathlib import Path
+
+from rig.stage import HOST, Server, Stage, TrialError, free_port, run
+
+POM = Path(__file__).parents[1] / "kafka/pom.xml"
+CLUSTER_ID = "MkU3OEVBNTcwNTJENDM2Qg"
+JVM = "-Xms1g -Xmx1g -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -XX:InitiatingHeapOccupancyPercent=35"
+PROPERTIES = """
+process.roles=broker,controller
+node.id=1
+listeners=PLAINTEXT://{host}:{port},CONTROLLER://{host}:{quorum}
+controller.listener.names=CONTROLLER
+controller.quorum.voters=1@{host}:{quorum}
+log.dirs={home}/data
+offsets.topic.replication.factor=1
+# Otherwise its controller fences it after each SIGSTOP.
+broker.session.timeout.ms=600000
+"""
+
+
+def start(stage: Stage, settings: Sequence[str] = (), plugins: Sequence[Path] = ()) -> Server:
+    home, port = stage.home("kafka"), free_port()
+    file = home / "server.properties"
+    own = PROPERTIES.format(host=HOST, port=port, quorum=free_port(), home=home)
+    file.write_text(own + "\n".join(settings))
+    java = ["java", "-cp", ":".join(map(str, [jars(stage) / "*", *plugins]))]
+    tool = ["-XX:TieredStopAtLevel=1", "kafka.tools.StorageTool"]
+    run([*java, *tool, "format", "-t", CLUSTER_ID, "-c", file])
+    server = stage.start("kafka", port, [*java, *JVM.split(), "kafka.Kafka", file])
+
+    def is_ready() -> bool:
+        with contextlib.suppress(TrialError):
+            stage.ask(server, "topic", "create", "ready", "--if-not-exists")
+            return True
+        return False
+
+    server.until("the start", is_ready, pause_s=0.5)
+    return server
+
+
+def jars(stage: Stage) -> Path:
+    if stage.kafka_libs:
+        return stage.kafka_libs
+    folder = Path(os.environ["RIG_TOOLS"]) / "kafka"
+    # It is written last, so a download that was cut short is repeated.
+    mark = folder / POM.name
+    if not mark.exists() or mark.read_bytes() != POM.read_bytes():
+        shutil.rmtree(folder, ignore_errors=True)
+        maven("dependency:copy-dependencies", folder)
+        shutil.copy(POM, mark)
+    return folder
+
+
+def storage_fixtures(stage: Stage) -> Path:
+    """The jar with `LocalTieredStorage`, in the version of the broker."""
+    storage = next(jars(stage).glob("kafka-storage-[0-9]*.jar"), None)
+    if not storage:
+        raise TrialError(f"{jars(stage)} has no kafka-storage jar")
+    version = storage.stem.split("-")[2]
+    name = f"kafka-storage-{version}-test-fixtures.jar"
+    if storage.with_name(name).exists():
+        return storage.with_name(name)
+    jar = Path(os.environ["RIG_TOOLS"]) / name
+    if not jar.exists():
+        artifact = f"org.apache.kafka:kafka-storage:{version}:jar:test-fixtures"
+        maven("dependency:copy", jar.parent, f"-Dartifact={artifact}")
+    return jar
+
+
+def maven(goal: str, into: Path, *options: str) -> None:
+    run(["mvn", "-q", "-B", "-f", POM, goal, f"-DoutputDirectory={into}", *options])

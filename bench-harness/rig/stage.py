@@ -1,0 +1,128 @@
+"""The processes of a comparison, on loopback, of which only the measured server runs."""
+
+import contextlib
+import os
+import random
+import shutil
+import signal
+import socket
+import subprocess
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TypeVar
+
+Side = TypeVar("Side")
+Result = TypeVar("Result")
+HOST = "127.0.0.1"
+# Below the ports of outgoing connections.
+PORTS = random.sample(range(12000, 20000), 500)
+PATIENCE_S = 120
+
+
+class TrialError(Exception):
+    """A row cannot be measured."""
+
+
+@dataclass(frozen=True)
+class Server:
+    name: str
+    folder: Path
+    process: subprocess.Popen[bytes]
+    port: int
+
+    @property
+    def address(self) -> str:
+        return f"{HOST}:{self.port}"
+
+    def cpu_s(self) -> float:
+        """Of all its threads, also those that have ended."""
+        # Linux's clock id for the CPU time of a process; /proc counts only in steps of 10 ms.
+        return time.clock_gettime(~self.process.pid << 3 | 2)
+
+    def memory_mib(self, field: str) -> float:
+        status = Path(f"/proc/{self.process.pid}/status").read_text()
+        return int(status.split(f"{field}:")[1].split()[0]) / 1024
+
+    def until(self, what: str, is_so: Callable[[], bool], pause_s: float = 0.1) -> None:
+        deadline = time.monotonic() + PATIENCE_S
+        while not is_so():
+            if self.process.poll() is not None or time.monotonic() > deadline:
+                log = (self.folder / "log").read_text()[-1000:]
+                raise TrialError(f"waited in vain for {what} of {self.name}; its log ends:\n{log}")
+            time.sleep(pause_s)
+
+
+class Stage:
+    """The programs, and a folder in which each server has one of its own."""
+
+    def __init__(self, folder: Path, coreline: Path, bench: Path, kafka_libs: Path | None) -> None:
+        self.folder = folder
+        self.coreline = coreline
+        self.bench = bench
+        self.kafka_libs = kafka_libs
+        self.servers: dict[str, Server] = {}
+
+    def home(self, name: str) -> Path:
+        (self.folder / name).mkdir(exist_ok=True)
+        return self.folder / name
+
+    def start(self, name: str, port: int, command: Sequence[str | Path]) -> Server:
+        home = self.home(name)
+        with (home / "log").open("a") as log:
+            process = subprocess.Popen(
+                command, cwd=home, stdin=subprocess.DEVNULL, stdout=log, stderr=log
+            )
+        self.servers[name] = Server(name, home, process, port)
+        return self.servers[name]
+
+    def switch_to(self, wanted: Server | None) -> None:
+        """Stops all other servers, and waits for what they have left in the page cache."""
+        for server in self.servers.values():
+            if server is not wanted:
+                server.process.send_signal(signal.SIGSTOP)
+        os.sync()
+        if wanted:
+            wanted.process.send_signal(signal.SIGCONT)
+
+    def end_all(self) -> None:
+        """Kills the servers and removes their data."""
+        for server in self.servers.values():
+            server.process.kill()
+            server.process.wait()
+        for server in self.servers.values():
+            shutil.rmtree(server.folder)
+        self.servers.clear()
+
+    def ask(self, server: Server, *words: str | Path) -> None:
+        """Runs a command of `coreline`, which works with Kafka too."""
+        run([self.coreline, *words, "-b", server.address])
+
+    def create_topic(self, server: Server, name: str, partitions: int, *settings: str) -> None:
+        options = (f"--config={setting}" for setting in settings)
+        self.ask(server, "topic", "create", name, "-p", str(partitions), *options)
+
+
+def run(command: Sequence[str | Path], good_codes: Sequence[int] = (0,)) -> None:
+    ran = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True)
+    if ran.returncode not in good_codes:
+        line = " ".join(map(str, command))
+        raise TrialError(f"`{line}` ended with {ran.returncode}: {ran.stdout[-500:]}{ran.stderr}")
+
+
+def free_port() -> int:
+    while True:
+        port = PORTS.pop()
+        with contextlib.suppress(OSError), socket.create_server((HOST, port)):
+            return port
+
+
+def in_turns(sides: Mapping[Side, Callable[[], Result]], rounds: int) -> dict[Side, list[Result]]:
+    """Measures each side once a round, in the order A B, B A, and so on."""
+    results: dict[Side, list[Result]] = {side: [] for side in sides}
+    for number in range(rounds):
+        order: Iterator[Side] = reversed(list(sides)) if number % 2 else iter(sides)
+        for side in order:
+            results[side].append(sides[side]())
+    return results

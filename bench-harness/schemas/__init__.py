@@ -1,0 +1,1 @@
+"""The goals of the schema registry and the HTTP port that are figures."""

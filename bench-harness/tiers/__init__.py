@@ -1,0 +1,1 @@
+"""Tiered storage beside Apache Kafka with `LocalTieredStorage`. Both stores are directories."""
