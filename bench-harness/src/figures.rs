@@ -3,7 +3,7 @@
 use crate::cost::ServerCost;
 use crate::latency::Latency as Histogram;
 use crate::objective::{Figure, Figures, Latency};
-use crate::result::{Metric, RunResult, Window};
+use crate::result::{Metric, NEIGHBOUR_MB_PER_S, NEIGHBOUR_RECORDS_PER_S, RunResult, Window};
 use crate::stats::Better;
 
 /// One comparable figure.
@@ -84,6 +84,13 @@ fn asked_for(run: &RunResult) -> Option<f64> {
     run.settings.get("load.rate")?.parse().ok()
 }
 
+/// The MB/s asked of a neighbour if it kept them, so that no target wins by a few records.
+fn kept_by_neighbour(run: &RunResult) -> Option<f64> {
+    let setting = |key: &str| run.settings.get(key)?.parse::<f64>().ok();
+    let asked = setting("neighbour.rate")? * setting("neighbour.value_bytes")? / 1e6;
+    (*run.figures.get(NEIGHBOUR_MB_PER_S)? >= KEPT_UP * asked).then_some(asked)
+}
+
 /// Fewest records that must be due in a window before it counts as stalled: a single one may be acknowledged in the next window.
 const DUE_MIN: u64 = 10;
 
@@ -137,10 +144,11 @@ pub fn comparable(run: &RunResult) -> Vec<Named> {
     // A figure that ends in a number is one of several, and there is also their median.
     let single = |name: &str| name.rsplit_once('.').is_none_or(|(_, end)| !end.chars().all(|c| c.is_ascii_digit()));
     // These follow from the load, so neither more nor less is better.
-    let is_given = |name: &str| ["transactions.committed", "transactions.aborted", "backlog.mb"].contains(&name);
+    let is_given = |name: &str| ["transactions.committed", "transactions.aborted", "backlog.mb", NEIGHBOUR_RECORDS_PER_S].contains(&name);
     for (name, value) in run.figures.iter().filter(|(name, _)| single(name) && !is_given(name)) {
         let better = if name.contains("per_s") || name == SHARE_OF_CAP { Better::Higher } else { Better::Lower };
-        add(name.clone(), "", *value, better);
+        let value = if name == NEIGHBOUR_MB_PER_S { kept_by_neighbour(run).unwrap_or(*value) } else { *value };
+        add(name.clone(), "", value, better);
     }
     if let Some(cost) = server_cost(run) {
         let moved = cost.records > 0;
@@ -154,7 +162,7 @@ pub fn comparable(run: &RunResult) -> Vec<Named> {
                 add(
                     "server disk writes".into(),
                     "bytes/byte in",
-                    server.disk_written_bytes as f64 / run.measured.counts.acked_bytes as f64,
+                    server.disk_written_bytes as f64 / run.counts_with_neighbour().acked_bytes as f64,
                     Better::Lower,
                 );
             } else {
@@ -207,6 +215,17 @@ mod tests {
         assert_eq!(acknowledged(&paced), Some(500.0));
         paced.measured.counts.acked = 4_000;
         assert_eq!(acknowledged(&paced), Some(400.0), "it fell behind");
+    }
+
+    #[test]
+    fn so_is_that_of_a_neighbour() {
+        let mut run = run(5_000);
+        run.settings.insert("neighbour.rate".into(), "100000".into());
+        run.settings.insert("neighbour.value_bytes".into(), "1000".into());
+        for (reached, compared) in [(99.8, 100.0), (97.0, 97.0)] {
+            run.figures.insert(NEIGHBOUR_MB_PER_S.into(), reached);
+            assert_eq!(comparable(&run).into_iter().find(|f| f.name == NEIGHBOUR_MB_PER_S).map(|f| f.value), Some(compared));
+        }
     }
 
     #[test]

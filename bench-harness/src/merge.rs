@@ -6,10 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use crate::latency::Latency;
-use crate::result::{ConsumerDelivery, Delivery, GeneratorCheck, Measured, Metric, Phase, RunResult, SCHEMA, Verdict, Window};
+use crate::result::{
+    ConsumerDelivery, Delivery, GeneratorCheck, Measured, Metric, NEIGHBOUR_MB_PER_S, NEIGHBOUR_RECORDS_PER_S, Phase, RunResult, SCHEMA,
+    Verdict, Window,
+};
 
 /// Settings whose values add up over the hosts.
-const SUMMED: [&str; 4] = ["load.rate", "producers.count", "topic.count", "background.connections"];
+const SUMMED: [&str; 5] = ["load.rate", "producers.count", "topic.count", "background.connections", "neighbour.rate"];
 
 /// The result of one load host.
 #[derive(Clone, Debug)]
@@ -45,6 +48,11 @@ pub fn merge(parts: &[Part]) -> Result<RunResult, String> {
             overrides.insert(key.to_owned(), sum.to_string());
         }
     }
+    let mut figures = BTreeMap::new();
+    for name in [NEIGHBOUR_MB_PER_S, NEIGHBOUR_RECORDS_PER_S] {
+        let sum = own().filter_map(|own| own.figures.get(name).copied()).reduce(|sum, rate| sum + rate);
+        figures.extend(sum.map(|sum| (name.to_owned(), sum)));
+    }
     Ok(RunResult {
         schema: SCHEMA,
         tool_version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -64,6 +72,7 @@ pub fn merge(parts: &[Part]) -> Result<RunResult, String> {
         measured,
         timeline,
         errors,
+        figures,
         ..RunResult::default()
     })
 }

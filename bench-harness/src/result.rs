@@ -16,6 +16,10 @@ use crate::quiet::Quiet;
 
 /// Version of the schema; raised by incompatible changes.
 pub const SCHEMA: u32 = 1;
+/// The figure that has the rate which a neighbour reached in the measured phase.
+pub(crate) const NEIGHBOUR_MB_PER_S: &str = "neighbour.mb_per_s";
+/// The same in records.
+pub(crate) const NEIGHBOUR_RECORDS_PER_S: &str = "neighbour.records_per_s";
 
 /// Result of one run of one scenario against one target.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -372,6 +376,16 @@ impl RunResult {
     /// Bytes per second that consumers received in the measured phase.
     pub fn received_bytes_per_s(&self) -> f64 {
         per_second(self.measured.counts.received_bytes, self.measured.seconds)
+    }
+
+    /// The counts of the measured phase with the neighbour's acknowledged records, since the server's cost covers both.
+    pub(crate) fn counts_with_neighbour(&self) -> Counts {
+        let in_all =
+            |figure: &str, unit: f64| self.figures.get(figure).map_or(0, |rate| (rate * unit * self.measured.seconds).round() as u64);
+        let mut counts = self.measured.counts;
+        counts.acked += in_all(NEIGHBOUR_RECORDS_PER_S, 1.0);
+        counts.acked_bytes += in_all(NEIGHBOUR_MB_PER_S, 1e6);
+        counts
     }
 
     /// Errors of the measured phase.

@@ -251,7 +251,7 @@ impl Observer {
     /// The samples of a counted run enclose all its records, however long it took.
     fn fill(mut self, result: &mut RunResult, is_counted: bool) {
         self.end();
-        let counts = result.measured.counts;
+        let counts = result.counts_with_neighbour();
         if let (Some(begin), Some(end)) = (&self.begin, &self.end) {
             let calls = self.counted.unwrap_or_else(|| Err("use --syscalls".into()));
             let (records, bytes) = (counts.acked + counts.received, counts.acked_bytes + counts.received_bytes);
@@ -284,6 +284,17 @@ fn json(value: &impl Serialize) -> Option<serde_json::Value> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_cost_is_divided_by_the_records_of_a_neighbour_too() {
+        let mut result = RunResult::default();
+        result.measured.counts.acked = 10;
+        result.measured.seconds = 2.0;
+        result.figures.insert(crate::result::NEIGHBOUR_RECORDS_PER_S.into(), 500.0);
+        let moment = || Some(Moment::now(None, None));
+        Observer { begin: moment(), end: moment(), ..Observer::default() }.fill(&mut result, true);
+        assert_eq!(crate::figures::server_cost(&result).map(|cost| cost.records), Some(1_010));
+    }
 
     #[test]
     fn a_cost_that_was_sampled_over_another_time_is_left_out() {

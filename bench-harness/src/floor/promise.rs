@@ -8,7 +8,7 @@ use super::Route;
 use super::distance::Distance;
 use crate::adapter::Spec;
 use crate::error::BenchError;
-use crate::result::{Metric, RunResult};
+use crate::result::{Metric, NEIGHBOUR_MB_PER_S, RunResult};
 use crate::scenario::{Acks, Scenario};
 
 /// Rates that differ by less than this share are the same, as those of a schedule are.
@@ -95,7 +95,8 @@ impl Best {
 
 /// By the rate, and at the same rate by the latency.
 fn is_faster(one: &RunResult, other: &RunResult) -> bool {
-    let [own_rate, other_rate] = [one, other].map(|run| run.acked_bytes_per_s() + run.received_bytes_per_s());
+    let of_neighbour = |run: &RunResult| run.figures.get(NEIGHBOUR_MB_PER_S).map_or(0.0, |rate| rate * 1e6);
+    let [own_rate, other_rate] = [one, other].map(|run| run.acked_bytes_per_s() + run.received_bytes_per_s() + of_neighbour(run));
     let tail = |run: &RunResult| run.latency(Metric::ProduceResponse).and_then(|all| all.quantile(0.99).or_else(|| all.max()));
     if (own_rate - other_rate).abs() > SAME_RATE * other_rate { own_rate > other_rate } else { tail(one) < tail(other) }
 }

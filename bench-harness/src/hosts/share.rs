@@ -133,6 +133,11 @@ impl Dealer<'_> {
         if let Some(backlog) = scenario.backlog {
             share.set("backlog.bytes", (backlog.bytes as f64 * part).ceil());
         }
+        if let Some(neighbour) = scenario.neighbour {
+            share.set("neighbour.rate", (neighbour.rate / f64::from(self.hosts)).max(RATE_MIN));
+            share.set("neighbour.partitions", self.deal(neighbour.partitions).max(1));
+            share.set("neighbour.producers", self.deal(neighbour.producers).max(1));
+        }
         share.set("background.connections", self.deal(scenario.background.connections));
         share.set("background.partitions", self.deal(scenario.background.partitions));
     }
@@ -165,6 +170,8 @@ mod tests {
             let (whole, parts) = dealt(name, &[], 7);
             let rate: Option<f64> = parts.iter().map(|part| part.load.rate).sum();
             assert_eq!(rate.map(f64::round), whole.load.rate, "{name}");
+            let beside: Option<f64> = parts.iter().map(|part| Some(part.neighbour?.rate)).sum();
+            assert_eq!(beside.map(f64::round), whole.neighbour.map(|neighbour| neighbour.rate.round()), "{name}");
             assert_eq!(parts.iter().map(|part| part.background.connections).sum::<u32>(), whole.background.connections, "{name}");
             assert_eq!(
                 parts.iter().map(|part| part.producers.count).sum::<u32>(),

@@ -14,12 +14,13 @@ use super::share::{self, Share};
 use crate::conclusion::{self, Conclusion};
 use crate::merge::{self, Part, add_histograms};
 use crate::objective::Objective;
-use crate::result::{Measured, Metric, RunResult, SCHEMA, Verdict, Window};
+use crate::result::{Measured, Metric, NEIGHBOUR_MB_PER_S, NEIGHBOUR_RECORDS_PER_S, RunResult, SCHEMA, Verdict, Window};
 use crate::scenario::Scenario;
 use crate::stages::nodes::{Sampled, Unsampled};
 
-/// The figures that are counts. The others are given for each host.
-const COUNTED: [&str; 4] = ["transactions.committed", "transactions.aborted", "transactions.failed", "group.rejoins"];
+/// The figures that add up. The others are given for each host.
+const COUNTED: [&str; 6] =
+    ["transactions.committed", "transactions.aborted", "transactions.failed", "group.rejoins", NEIGHBOUR_MB_PER_S, NEIGHBOUR_RECORDS_PER_S];
 const UNASKED: &str = "the load host that asks the nodes is missing";
 
 /// One host and how it went.

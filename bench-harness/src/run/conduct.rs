@@ -9,6 +9,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use super::backlog::{BacklogWatch, Reading};
+use super::neighbour::{NeighbourLoad, Reached};
 use super::setup;
 use super::timeline::Timeline;
 use super::{Cues, Progress, SecondSeen};
@@ -65,6 +66,7 @@ pub(super) struct Outcome {
     /// Errors of the preload by kind: a repeated batch may be after later ones in the log.
     pub(super) preload_errors: BTreeMap<String, u64>,
     pub(super) backlog: Option<BacklogWatch>,
+    pub(super) neighbour: Option<Reached>,
 }
 
 /// Time in the drain after which the steal of the last second is counted, nanoseconds.
@@ -96,6 +98,8 @@ pub(super) struct Conductor<'a> {
     pub(super) shared: Arc<Shared>,
     /// Set if other load hosts take part.
     pub(super) cues: Option<&'a Cues>,
+    /// Set if the scenario has one.
+    pub(super) neighbour: Option<NeighbourLoad>,
     parts: Receiver<Part>,
     threads: Vec<JoinHandle<std::io::Result<Report>>>,
     out: Outcome,
@@ -135,6 +139,7 @@ impl<'a> Conductor<'a> {
             progress,
             shared,
             cues: None,
+            neighbour: None,
             parts,
             threads,
             out,
@@ -160,6 +165,8 @@ impl<'a> Conductor<'a> {
         while let Ok(part) = self.parts.try_recv() {
             self.out.timeline.add(part);
         }
+        let reached = self.neighbour.take().map(|neighbour| neighbour.end(self.out.measured)).transpose();
+        self.out.neighbour = reached.map_err(|e| BenchError::host("the neighbour's load thread", e))?;
         self.out.down_ns = self.shared.down_ns.load(Ordering::Relaxed);
         self.out.first_ack_ns = self.shared.first_ack_ns.load(Ordering::Relaxed);
         match done {
@@ -242,6 +249,9 @@ impl<'a> Conductor<'a> {
 
     /// Checks the run; false if it must end immediately.
     fn turn(&mut self) -> bool {
+        if let Some(neighbour) = &mut self.neighbour {
+            neighbour.follow(&self.shared);
+        }
         self.look();
         let now = now_ns();
         let start = self.shared.start_ns();
@@ -260,7 +270,7 @@ impl<'a> Conductor<'a> {
             self.out.interrupted = true;
             return false;
         }
-        if self.threads.iter().any(JoinHandle::is_finished) {
+        if self.threads.iter().any(JoinHandle::is_finished) || self.neighbour.as_ref().is_some_and(NeighbourLoad::has_failed) {
             self.out.died = Some("a load thread ended".to_string());
             return false;
         }
@@ -268,8 +278,10 @@ impl<'a> Conductor<'a> {
             self.out.died = Some(format!("the server exited ({status})"));
             return false;
         }
-        if self.shared.stale.swap(false, Ordering::Relaxed) {
-            self.refresh();
+        for shared in std::iter::once(&self.shared).chain(self.neighbour.as_ref().map(|neighbour| &neighbour.shared)) {
+            if shared.stale.swap(false, Ordering::Relaxed) {
+                self.refresh(shared);
+            }
         }
         let s = &self.plan.scenario;
         let expects_answers = s.producers.count > 0 && s.producers.acks != crate::scenario::Acks::None || !s.consumers.is_empty();
@@ -296,8 +308,8 @@ impl<'a> Conductor<'a> {
     }
 
     /// Requests the leaders again. A failure does no harm, because a thread that misses a leader asks again.
-    fn refresh(&mut self) {
-        let (before, _) = self.shared.topology();
+    fn refresh(&self, shared: &Shared) {
+        let (before, _) = shared.topology();
         for node in &before.nodes {
             let Ok(mut admin) = Admin::connect(node.address, before.access(node).as_ref(), self.flag) else { continue };
             if let Ok(Some(next)) = admin.topology(&before.topics, before.partitions, &before)
@@ -305,7 +317,7 @@ impl<'a> Conductor<'a> {
                 && next.nodes.len() == before.nodes.len()
             {
                 if next.leaders != before.leaders || next.nodes != before.nodes {
-                    self.shared.set_topology(Topology { changes: before.changes + 1, ..next });
+                    shared.set_topology(Topology { changes: before.changes + 1, ..next });
                 }
                 return;
             }
@@ -418,7 +430,9 @@ impl<'a> Conductor<'a> {
         let now = self.second_now();
         self.enter(if go_on { "drain" } else { "" }, if go_on { to } else { now });
         if go_on {
-            self.drain(at(to) + u64::from(s.drain_s) * SECOND);
+            let deadline = at(to) + u64::from(s.drain_s) * SECOND;
+            self.drain(deadline);
+            self.drain_neighbour(deadline);
             if self.out.sieve.readings() == to as usize + 2 && now_ns() >= at(to) + NEIGHBOUR_NS {
                 // The steal of the last second is counted by now.
                 self.out.sieve.reading(steal_ticks(&s.generator.cpus));
@@ -471,6 +485,12 @@ impl<'a> Conductor<'a> {
         // The threads read the offsets at their next tick.
         self.look();
         while self.shared.readers_busy.load(Ordering::Acquire) > 0 && now_ns() < deadline && self.turn() {}
+    }
+
+    /// Its last requests would otherwise meet the deletion of their topic, or the next block of a comparison.
+    fn drain_neighbour(&mut self, deadline: u64) {
+        while self.neighbour.as_ref().is_some_and(NeighbourLoad::is_busy) && now_ns() < deadline && self.out.died.is_none() && self.turn() {
+        }
     }
 
     /// With acks=0 records may still be on their way when the producers are done, and would count as lost.

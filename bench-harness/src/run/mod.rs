@@ -5,6 +5,7 @@ mod conduct;
 mod counted;
 mod cues;
 mod lasting;
+mod neighbour;
 mod setup;
 mod start_up;
 mod timeline;
@@ -154,7 +155,8 @@ fn cut_short(scenario: &Scenario, run_id: u32) -> (Outcome, Plan, Vec<Sent>) {
 /// Most open files with so many brokers. Group members and transactional producers have one more connection, to their coordinator.
 fn open_files(scenario: &Scenario, brokers: u64) -> u64 {
     let producers = u64::from(scenario.producers.count) * (brokers + u64::from(scenario.producers.transactions.is_some()));
-    producers + scenario.consumer_count() * (brokers + 1) + u64::from(scenario.background.connections) + 256
+    let neighbours = scenario.neighbour.map_or(0, |neighbour| u64::from(neighbour.producers) * brokers);
+    producers + neighbours + scenario.consumer_count() * (brokers + 1) + u64::from(scenario.background.connections) + 256
 }
 
 /// Deletes the topics of a run. After an interruption it does not wait long for the response.
@@ -265,8 +267,10 @@ impl Run<'_> {
         let ids =
             if transactional.is_empty() { self.producer_ids(admin)? } else { transactional.iter().map(|producer| producer.id).collect() };
         (self.progress)(Progress::SettingUp("starting the load"));
+        let neighbour = s.neighbour.map(|asked| self.start_neighbour(admin, asked)).transpose()?;
         let mut conductor = Conductor::new(plan, topology.clone(), ids, places, self.target, self.flag, self.progress)?;
         conductor.cues = self.cues;
+        conductor.neighbour = neighbour;
         let plan = Arc::clone(&conductor.plan);
         let shared = Arc::clone(&conductor.shared);
         let outcome = conductor.run(Length::Phases)?;
@@ -351,6 +355,9 @@ impl Run<'_> {
             put("restart.first_ack_s".to_string(), (outcome.first_ack_ns - outcome.down_ns) as f64 / 1e9);
         }
         for (name, value) in outcome.backlog.iter().flat_map(backlog::BacklogWatch::figures) {
+            put(name.to_owned(), value);
+        }
+        for (name, value) in outcome.neighbour.iter().flat_map(neighbour::Reached::figures) {
             put(name.to_owned(), value);
         }
         let rebalances: u64 = outcome.reports.iter().map(|r| r.rebalances).sum();

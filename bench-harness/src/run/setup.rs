@@ -12,7 +12,7 @@ use crate::client::topology::Topology;
 use crate::error::BenchError;
 use crate::interrupt::{self, Flag, pause};
 use crate::load::worker::group_name;
-use crate::scenario::{Assignment, Scenario};
+use crate::scenario::{Assignment, Scenario, Topic};
 use crate::target::Target;
 
 /// Time limit for the start of a server.
@@ -102,10 +102,21 @@ pub(super) fn create_topics(
         created.push(idle.clone());
         admin.create_topics(&[idle], scenario.background.partitions, t.replication, &BTreeMap::new()).map_err(fail)?;
     }
+    await_leaders(admin, &topics, t, name, flag)
+}
+
+/// Waits until every partition of these topics has a leader.
+pub(super) fn await_leaders(
+    admin: &mut Admin,
+    topics: &[String],
+    t: &Topic,
+    name: &str,
+    flag: &AtomicBool,
+) -> Result<Topology, BenchError> {
     let begun = Instant::now();
     loop {
         let asked = Instant::now();
-        match admin.topology(&topics, t.partitions, &Topology { counts: t.counts.clone(), ..Topology::default() }) {
+        match admin.topology(topics, t.partitions, &Topology { counts: t.counts.clone(), ..Topology::default() }) {
             Ok(Some(topology)) => return Ok(topology),
             // With thousands of partitions the request itself costs the server time.
             Ok(None) if begun.elapsed() < LEADER_WAIT => pause(PAUSE.max(asked.elapsed() * 3), flag)?,

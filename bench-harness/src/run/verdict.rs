@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::backlog::BacklogWatch;
 use super::conduct::Outcome;
+use super::neighbour::Reached;
 use crate::clock::own_cpu_seconds;
 use crate::delivery::Sent;
 use crate::load::reader::ReaderSet;
@@ -59,7 +60,9 @@ pub(super) fn generator(scenario: &Scenario, measured: &Measured, outcome: &Outc
     let late = measured.latency.get(&Metric::Lateness);
     let us = |ns: u64| ns as f64 / 1e3;
     let (cpu_user_s, cpu_system_s) = own_cpu_seconds();
-    let c = &measured.counts;
+    let mut c = measured.counts;
+    // The process also makes the neighbour's load.
+    c.add(&outcome.neighbour.as_ref().map(|reached| reached.counts).unwrap_or_default());
     let (bytes, records) = (c.acked_bytes + c.received_bytes, c.acked + c.received);
     GeneratorCheck {
         late_limit_us: g.late_limit_us,
@@ -201,7 +204,9 @@ pub(super) fn judge(
     }
     if !outcome.interrupted && outcome.died.is_none() {
         v.reasons.extend(outcome.backlog.as_ref().and_then(BacklogWatch::complaint));
+        v.reasons.extend(outcome.neighbour.as_ref().and_then(Reached::complaint));
     }
+    v.notes.extend(outcome.neighbour.as_ref().and_then(Reached::note));
     for c in &delivery.consumers {
         let n = &c.name;
         for (count, what) in [

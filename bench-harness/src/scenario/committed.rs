@@ -12,6 +12,7 @@ committed![
     "records-100b",
     "produce-only",
     "latency",
+    "neighbour",
     "end-to-end",
     "keyed-small",
     "durable-64-partitions",

@@ -89,6 +89,9 @@ pub(super) fn check(r: &Reader, s: &Scenario) -> Result<(), String> {
             return Err(r.complain("topic.existing", "does not go with start_up, which begins with an empty server"));
         }
     }
+    if s.neighbour.is_some() && s.start_up.is_some() {
+        return Err(r.complain("neighbour.rate", "does not go with start_up, which measures starts instead of load"));
+    }
     if let Some(transactions) = p.transactions {
         let key = if transactions.records == u64::MAX { "producers.transaction_ms" } else { "producers.transaction_records" };
         if !p.idempotent || !p.retries {

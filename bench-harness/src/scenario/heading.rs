@@ -82,6 +82,7 @@ impl Scenario {
         for (count, thing) in [(self.background.connections, "idle connection"), (self.background.partitions, "unused partition")] {
             parts.extend((count > 0).then(|| counted(count.into(), thing)));
         }
+        parts.extend(self.neighbour.map(|neighbour| format!("beside {} MB/s to another topic", number(neighbour.mb_per_s()))));
         parts.join(", ")
     }
 

@@ -1,7 +1,7 @@
 //! `Scenario`: one workload, parsed from TOML, with all limits checked.
 //!
-//! `parse` reads files and overrides, and `reader` types their values. `settings`, `values` and `extent` have the keys and their limits,
-//! `committed` the built-in scenarios. `heading` says what a scenario runs, and `show` prints it.
+//! `parse` reads files and overrides, and `reader` types their values. `settings`, `values`, `extent` and `neighbour` have the keys and
+//! their limits, `committed` the built-in scenarios. `heading` says what a scenario runs, and `show` prints it.
 //!
 //! Other files become keys of a scenario (`import`): OpenMessaging Benchmark's `workload` and `driver`, which are `yaml`, and the
 //! `client_settings` of a driver or of `-F`.
@@ -12,6 +12,7 @@ mod driver;
 mod extent;
 mod heading;
 mod import;
+mod neighbour;
 mod parse;
 mod reader;
 mod settings;
@@ -30,6 +31,7 @@ pub use committed::{COMMITTED, names};
 pub(crate) use driver::protection as driver_protection;
 pub use import::{ClientFiles, Named};
 pub(crate) use import::{has_protection, protection_settings};
+pub use neighbour::Neighbour;
 pub(crate) use parse::of_text;
 pub use parse::{Overrides, load, load_with};
 pub use settings::{KeyDoc, key_table, keys};
@@ -69,6 +71,8 @@ pub struct Scenario {
     pub consumers: Vec<Consumers>,
     /// Idle connections and unused partitions.
     pub background: Background,
+    /// A load on another topic, whose latency is not measured.
+    pub neighbour: Option<Neighbour>,
     /// Data written before the run.
     pub preload: Option<Preload>,
     /// The consumers pause until a backlog is built, and then read it.

@@ -51,6 +51,11 @@ impl Reader {
         self.found.iter().filter_map(move |(key, found)| Some((key.as_str(), toml(&found.value)?)))
     }
 
+    /// Whether this is one of the keys that were read so far.
+    pub(super) fn knows(&self, key: &str) -> bool {
+        self.known.contains(key)
+    }
+
     fn take(&mut self, key: &str, bounds: String, default: String, meaning: &'static str) -> Option<Scalar> {
         self.known.insert(key.to_string());
         self.docs.push(KeyDoc { key: key.to_string(), bounds, default, meaning });
@@ -225,6 +230,22 @@ impl Reader {
         }
         self.settle(key, value.map_or("max".to_string(), |r| r.to_string()));
         Ok(value)
+    }
+
+    /// A rate: a number above 0, or 0 as `None`, which is the default.
+    pub(super) fn rate_or_none(&mut self, key: &str, record_bytes: u32, meaning: &'static str) -> Result<Option<f64>, String> {
+        let rate = match self.take(key, "0, 0.001 to 1e9".to_string(), "0".to_string(), meaning) {
+            None => 0.0,
+            Some(Scalar::Text(t)) => record_rate(&t, record_bytes).map_err(|why| self.complain(key, why))?,
+            Some(Scalar::Int(i)) => i as f64,
+            Some(Scalar::Float(f)) => f,
+            Some(other) => return Err(self.wrong(key, "a number", &other)),
+        };
+        if rate != 0.0 && !(0.001..=1e9).contains(&rate) {
+            return Err(self.complain(key, format!("{rate} is out of range (0, or 0.001 to 1e9)")));
+        }
+        self.settle(key, rate);
+        Ok((rate > 0.0).then_some(rate))
     }
 
     /// A table of texts; numbers and booleans are taken as written.

@@ -7,7 +7,7 @@ use coreline_wire::record::Compression;
 use super::reader::{Found, Reader};
 use super::{
     Acks, Assignment, Background, Consumers, Generator, GroupProtocol, KeyDistribution, Load, Partitioner, Preload, Producers, Program,
-    Restart, Scenario, Shape, StartUp, Tool, Topic, extent, values,
+    Restart, Scenario, Shape, StartUp, Tool, Topic, extent, neighbour, values,
 };
 
 /// The documentation of a key.
@@ -62,6 +62,7 @@ pub(super) fn build(r: &mut Reader, name: &str, consumers: &[String]) -> Result<
         connections: r.int("background.connections", 0, 0..=200_000, "idle connections")? as u32,
         partitions: r.int("background.partitions", 0, 0..=200_000, "unused partitions")? as u32,
     };
+    let neighbour = neighbour::read(r)?;
     let preload_bytes = r.int("preload.bytes", 0, 0..=1 << 44, "bytes of keys and values written before the run; 0: none")? as u64;
     let drop_caches = r.flag("preload.drop_caches", true, "restart the server and drop the page cache after the preload, if possible")?;
     let preload = (preload_bytes > 0).then_some(Preload { bytes: preload_bytes, drop_caches });
@@ -107,6 +108,7 @@ pub(super) fn build(r: &mut Reader, name: &str, consumers: &[String]) -> Result<
         producers,
         consumers,
         background,
+        neighbour,
         preload,
         backlog,
         is_bulk,
@@ -136,7 +138,7 @@ fn tool(r: &mut Reader) -> Result<Option<Tool>, String> {
 
 /// Refuses keys that a stock client or a bulk load would ignore.
 fn check_counted(r: &Reader, program: Option<Program>, is_bulk: bool, preload_bytes: u64) -> Result<(), String> {
-    const TIMED: [&str; 10] = [
+    const TIMED: [&str; 11] = [
         "topic.existing",
         "backlog.",
         "producers.transaction_",
@@ -147,6 +149,7 @@ fn check_counted(r: &Reader, program: Option<Program>, is_bulk: bool, preload_by
         "restart.",
         "start_up.",
         "background.connections",
+        "neighbour.",
     ];
     if let Some(key) = r.given().find(|key| program.is_none() && key.starts_with("tool.") && *key != "tool.program") {
         return Err(r.complain(key, "needs tool.program"));

@@ -42,6 +42,8 @@ pub(crate) enum Fault {
     Fence(u64),
     /// Stores no batch until it has been asked for offsets so many times.
     Slow(u64),
+    /// Neither stores nor answers the batches of topics whose names end so.
+    Stall(&'static str),
 }
 
 #[derive(Default)]
@@ -248,6 +250,9 @@ impl Fake {
             }
             ApiKey::Produce => {
                 let request = ProduceRequest::decode(&body, v).expect("sound");
+                if self.stalls(&request) {
+                    return Some(Bytes::new());
+                }
                 let is_held = |state: &mut State| matches!(state.fault, Fault::Slow(times) if state.offsets_asked < times);
                 drop(self.state.1.wait_while(self.lock(), is_held));
                 self.produce(&request)?.encode(v, &mut out);
@@ -312,6 +317,12 @@ impl Fake {
             ListOffsetsTopicResponse::default().with_name(t.name.clone()).with_partitions(t.partitions.iter().map(partition).collect())
         });
         kp::ListOffsetsResponse::default().with_topics(topics.collect())
+    }
+
+    fn stalls(&self, request: &ProduceRequest) -> bool {
+        let state = self.lock();
+        let Fault::Stall(end) = state.fault else { return false };
+        request.topics.iter().any(|topic| state.name(&topic.name, topic.topic_id).ends_with(end))
     }
 
     fn produce(&self, request: &ProduceRequest) -> Option<ProduceResponse> {

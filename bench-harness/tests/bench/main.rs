@@ -13,6 +13,7 @@ mod floor;
 mod floor_files;
 mod interrupt;
 mod load_hosts;
+mod neighbour;
 mod objective;
 mod planted;
 mod queue;
