@@ -78,7 +78,7 @@ impl<D: Disk> Cleaner<D> {
 impl<D: Disk> crate::log::Log<D> {
     /// True if making room on its disk matters more than latency.
     pub fn is_disk_nearly_full(&self) -> bool {
-        self.inner().store().is_ok_and(|logs| is_nearly_full(logs.space.last_seen().unwrap_or_else(|| logs.volume.space())))
+        self.current().store().is_ok_and(|logs| is_nearly_full(logs.space.last_seen().unwrap_or_else(|| logs.volume.space())))
     }
 }
 

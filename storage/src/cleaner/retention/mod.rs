@@ -62,7 +62,7 @@ impl<D: Disk> Log<D> {
     /// nothing, but rolls the active segment if that has expired.
     pub async fn expired_below(&self, limits: Limits, future: FutureRecords, now_ms: i64) -> Result<Option<Offset>, StorageError> {
         let _reading = self.begin_read().await;
-        let decided = decide(&*self.inner().store()?, self.inner(), Some((limits, future)), now_ms).await?;
+        let decided = decide(&*self.current().store()?, self.current(), Some((limits, future)), now_ms).await?;
         Ok(decided.map(|(to, ..)| to))
     }
 }
