@@ -9,7 +9,7 @@ use bytes::Bytes;
 use clap::Args;
 use coreline_wire::acl::{Acl, ResourceType};
 use coreline_wire::ids::{TopicId, TopicPartition};
-use coreline_wire::message::import::{Begin, CLIENT_ID, ClosedTopic, Control, LogState, NewTopic, Part, Producers, Purpose, Run};
+use coreline_wire::message::import::{Begin, ClosedTopic, Control, LogState, NewTopic, Part, Producers, Purpose, Run};
 use coreline_wire::record::batch::{patch_base_offset, patch_leader_epoch};
 use coreline_wire::record::control::EndTransactionMarker;
 
@@ -23,7 +23,7 @@ use super::{Choice, Summary, restore_groups, retired, schemas, some_of};
 use crate::acl::rights;
 use crate::client::metadata::Topics;
 use crate::client::offsets::LATEST;
-use crate::client::{ClientError, Cluster, Settings};
+use crate::client::{ClientError, Cluster};
 use crate::failure::Failure;
 use crate::moment::show_time;
 use crate::pattern::Pattern;
@@ -31,6 +31,7 @@ use crate::remote::{Remote, Session};
 use crate::transfer::capacity::{self, Share};
 use crate::transfer::import::Importer;
 use crate::transfer::meter::Meter;
+use crate::transfer::restoring::{Restoring, connect};
 use crate::transfer::settings::Defaults;
 use crate::transfer::{RESTORE_SOURCE, checks, groups, queues, rules, tiering};
 
@@ -54,12 +55,8 @@ pub(super) struct Restore {
     /// Replicas of each partition [default: as before, at most one per node; the cluster's default for a single node's backup].
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
     replicas: Option<i16>,
-    /// Replace a setting of the topics, such as retention.ms=-1; repeatable.
-    #[arg(short, long = "config", value_name = "CONFIG=VALUE")]
-    configs: Vec<String>,
-    /// Keep all records of tiered topics on the nodes' disks, and leave out the settings of tiered storage.
-    #[arg(long)]
-    keep_local: bool,
+    #[command(flatten)]
+    common: Restoring,
     /// Leave out the ACLs, and go on even if this cluster does not protect the topics as the original did.
     #[arg(long, alias = "without-acls")]
     pub(super) no_acls: bool,
@@ -75,22 +72,12 @@ pub(super) struct Restore {
     /// Leave out the offsets of these groups, by name or pattern; repeatable.
     #[arg(long, value_name = "GROUP")]
     exclude_group: Vec<String>,
-    /// Delete the topics of an unfinished restore instead.
-    #[arg(long)]
-    cancel: bool,
-    /// Make all checks, and change nothing.
-    #[arg(long)]
-    dry_run: bool,
 }
 
 pub(super) fn run(args: &Restore, remote: &Remote) -> Result<(), Failure> {
     let place = args.place.open()?;
-    let settings = Settings { client_id: CLIENT_ID.into(), ..remote.settings_with(&remote.client_config()?)? };
-    let mut session = Session { stop: settings.stop.clone(), cluster: Cluster::connect(settings)?, out: remote.out() };
+    let mut session = connect(remote)?;
     let cluster = &mut session.cluster;
-    if !cluster.can_import()? {
-        return Err(Failure::Failed("this cluster cannot restore: all its nodes must run this release of Coreline or a later one".into()));
-    }
     let catalog = Catalog::read(&place)?;
     let chosen = chosen(args, catalog.manifest(catalog.choose(args.backup)?)?)?;
     let manifest = &chosen.manifest;
@@ -99,8 +86,8 @@ pub(super) fn run(args: &Restore, remote: &Remote) -> Result<(), Failure> {
     checks::rights(cluster, "the cluster", &needed, Some(&Vec::from_iter(manifest.topics.keys().cloned())))?;
     let survey = survey(cluster, manifest)?;
     let closed = &survey.imports.topics;
-    if args.cancel {
-        return cancel(&mut session, closed, args.dry_run);
+    if args.common.cancel {
+        return cancel(&mut session, closed, args.common.dry_run);
     }
     if args.only_rules {
         return add_rules(args, &mut session, &chosen, &survey);
@@ -116,7 +103,7 @@ pub(super) fn run(args: &Restore, remote: &Remote) -> Result<(), Failure> {
     let is_own_cluster = survey.metadata.cluster_id.as_ref() == Some(&manifest.cluster_id);
     let mut schemas = if args.no_schemas { None } else { schemas::Restore::check(cluster, manifest, is_own_cluster)? };
     plan.schemas_added = schemas.as_ref().map_or(0, schemas::Restore::count);
-    if args.dry_run {
+    if args.common.dry_run {
         return plan.print(&mut session.out, &summary(manifest, &plan, total), true);
     }
     // First, so that no schema that is registered during the copy takes one of their ids.
@@ -179,7 +166,7 @@ fn summary(manifest: &Manifest, plan: &Plan, bytes: u64) -> Summary {
 
 fn add_rules(args: &Restore, session: &mut Session, chosen: &Chosen, survey: &Survey) -> Result<(), Failure> {
     let mut plan = Plan::make(args, &mut session.cluster, chosen, survey, false)?;
-    if !args.dry_run && !plan.rules.added.is_empty() {
+    if !args.common.dry_run && !plan.rules.added.is_empty() {
         // A run without topics, by which a later restore sees that rules may have been revoked.
         let source = RESTORE_SOURCE.to_owned();
         send_begin(
@@ -191,7 +178,7 @@ fn add_rules(args: &Restore, session: &mut Session, chosen: &Chosen, survey: &Su
         rights::create(&mut session.cluster, &late)?;
     }
     let summary = Summary { topics: Vec::new(), partitions: 0, groups: 0, ..Summary::of(&chosen.manifest, 0) };
-    plan.print(&mut session.out, &summary, args.dry_run)
+    plan.print(&mut session.out, &summary, args.common.dry_run)
 }
 
 fn check_complete(manifest: &Manifest, findings: &Findings) -> Result<(), Failure> {
@@ -237,7 +224,7 @@ fn chosen(args: &Restore, mut manifest: Manifest) -> Result<Chosen, Failure> {
             group.topics = std::mem::take(&mut group.topics).into_values().map(|offsets| (name.clone(), offsets)).collect();
         }
     }
-    for config in &args.configs {
+    for config in &args.common.configs {
         let (key, value) = crate::key_value(config)?;
         manifest.topics.values_mut().for_each(|topic| _ = topic.settings.topic.insert(key.clone(), value.clone()));
     }
@@ -275,11 +262,11 @@ fn prepare(args: &Restore, cluster: &mut Cluster, manifest: &Manifest, survey: &
         let mut settings = topic.settings.clone();
         // These defaults follow from the size of a cluster.
         settings.default.retain(|key, _| !["min.insync.replicas", "durability.class"].contains(&key.as_str()));
-        let mut fitted = tiering::fit(&mut defaults, cluster, &settings, args.keep_local)?;
+        let mut fitted = tiering::fit(&mut defaults, cluster, &settings, args.common.keep_local)?;
         if let Some(why) = tiering::obstacle(name, &topic.settings, &fitted).filter(|_| !begun.contains_key(name)) {
             return Err(refusal(why));
         }
-        fitted.values.extend(args.configs.iter().filter_map(|config| crate::key_value(config).ok()));
+        fitted.values.extend(args.common.configs.iter().filter_map(|config| crate::key_value(config).ok()));
         fitted.unsupported.iter().for_each(|what| note!("warning: topic '{name}' cannot have {what}"));
         let id = begun.get(name).copied().or(Some(topic.id).filter(|id| is_new && *id != TopicId::default()));
         let leader_epochs = topic.partitions.iter().map(|log| log.leader_epoch).collect();

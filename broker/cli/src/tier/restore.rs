@@ -9,7 +9,7 @@ use coreline_tier::library::Library;
 use coreline_tier::name::{Folder, Id, TIERS};
 use coreline_wire::acl::ResourceType;
 use coreline_wire::ids::TopicPartition;
-use coreline_wire::message::import::{Begin, CLIENT_ID, ClosedTopic, Control, NewTopic, Producers};
+use coreline_wire::message::import::{Begin, ClosedTopic, Control, NewTopic, Producers};
 use serde::Serialize;
 
 use super::fill::Filler;
@@ -20,7 +20,7 @@ use super::store::Service;
 use crate::backup::{Choice, some_of};
 use crate::client::metadata::Topics;
 use crate::client::offsets::LATEST;
-use crate::client::{Cluster, Partition, Settings};
+use crate::client::{Cluster, Partition};
 use crate::failure::Failure;
 use crate::moment::show_time;
 use crate::out::{Out, Row, harmless, or_dash};
@@ -28,6 +28,7 @@ use crate::remote::{Remote, Session};
 use crate::transfer::capacity::{self, Share};
 use crate::transfer::import::Importer;
 use crate::transfer::meter::Meter;
+use crate::transfer::restoring::{Restoring, connect};
 use crate::transfer::settings::{self, Defaults};
 use crate::transfer::{checks, tiering};
 
@@ -52,21 +53,11 @@ pub(super) struct Restore {
     /// Replicas of each partition [default: the cluster's].
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
     replicas: Option<i16>,
-    /// Replace a setting of the topics, such as retention.ms=-1; repeatable.
-    #[arg(short, long = "config", value_name = "CONFIG=VALUE")]
-    configs: Vec<String>,
-    /// Keep all records on the nodes' disks, and leave out the settings of tiered storage.
-    #[arg(long)]
-    keep_local: bool,
+    #[command(flatten)]
+    common: Restoring,
     /// Read all packs first, and restore of a damaged partition only the newest packs that are sound and follow each other.
     #[arg(long)]
     skip_damaged: bool,
-    /// Delete the topics of an unfinished restore instead.
-    #[arg(long)]
-    cancel: bool,
-    /// Make the checks and show the offsets, but change nothing.
-    #[arg(long)]
-    dry_run: bool,
 }
 
 /// A topic of the store, with the name that it gets.
@@ -98,7 +89,7 @@ struct PartitionRow {
 }
 
 pub(super) fn run(args: &Restore, remote: &Remote) -> Result<(), Failure> {
-    if args.cancel {
+    if args.common.cancel {
         return cancel(args, &mut connect(remote)?);
     }
     let library = args.service.open(&args.store, None)?;
@@ -109,7 +100,7 @@ pub(super) fn run(args: &Restore, remote: &Remote) -> Result<(), Failure> {
     let chosen = choose(args, &library)?;
     check_choice(args, &chosen)?;
     let (begins, total) = prepare(args, &mut session.cluster, &library, &chosen)?;
-    if args.dry_run {
+    if args.common.dry_run {
         return report(&mut session.out, &chosen, true);
     }
     session.catch_interrupts()?;
@@ -123,15 +114,6 @@ pub(super) fn run(args: &Restore, remote: &Remote) -> Result<(), Failure> {
         });
     }
     report(&mut session.out, &chosen, false)
-}
-
-fn connect(remote: &Remote) -> Result<Session, Failure> {
-    let settings = Settings { client_id: CLIENT_ID.into(), ..remote.settings_with(&remote.client_config()?)? };
-    let mut session = Session { stop: settings.stop.clone(), cluster: Cluster::connect(settings)?, out: remote.out() };
-    if !session.cluster.can_import()? {
-        return Err(Failure::Failed("this cluster cannot restore: all its nodes must run this release of Coreline or a later one".into()));
-    }
-    Ok(session)
 }
 
 fn choose(args: &Restore, library: &Library) -> Result<Vec<Chosen>, Failure> {
@@ -195,7 +177,7 @@ fn prepare(args: &Restore, cluster: &mut Cluster, library: &Library, chosen: &[C
     let needed = Vec::from_iter(checks::TO_WRITE.iter().copied().filter(|(on, _)| *on != ResourceType::Group));
     checks::rights(cluster, "the cluster", &needed, Some(&Vec::from_iter(chosen.iter().map(|topic| topic.name.clone()))))?;
     let ends = begun(cluster, chosen)?;
-    let is_stalled = !args.keep_local && has_unclaimed_store(cluster, library);
+    let is_stalled = !args.common.keep_local && has_unclaimed_store(cluster, library);
     let (mut defaults, sizes) = (Defaults::of(cluster)?, checks::sizes(cluster)?);
     let mut begins = Vec::new();
     let (mut total, mut stored, mut largest) = (0, 0, 0);
@@ -269,11 +251,11 @@ fn new_topic(
     defaults: &mut Defaults,
     topic: &Chosen,
 ) -> Result<(NewTopic, settings::Values), Failure> {
-    let configs = args.configs.iter().map(|config| crate::key_value(config)).collect::<Result<Vec<_>, _>>()?;
+    let configs = args.common.configs.iter().map(|config| crate::key_value(config)).collect::<Result<Vec<_>, _>>()?;
     let own = topic.stored.context.settings.iter().chain(&configs).cloned().collect();
     // A pack has only the topic's own settings, and not the defaults of its cluster.
     let wanted = settings::Settings { topic: own, default: defaults.values.clone(), ..settings::Settings::default() };
-    let mut fitted = tiering::fit(defaults, cluster, &wanted, args.keep_local)?;
+    let mut fitted = tiering::fit(defaults, cluster, &wanted, args.common.keep_local)?;
     if let Some(why) = tiering::obstacle(&topic.name, &wanted, &fitted) {
         return Err(refusal(why));
     }
@@ -355,12 +337,15 @@ fn cancel(args: &Restore, session: &mut Session) -> Result<(), Failure> {
     }
     let has_tier = |topic: &ClosedTopic| args.tiers.is_empty() || args.tiers.iter().any(|id| topic.state.source.contains(&id.to_string()));
     closed.retain(|topic| names.contains(&topic.name) && has_tier(topic));
-    for topic in closed.iter().filter(|_| !args.dry_run) {
+    for topic in closed.iter().filter(|_| !args.common.dry_run) {
         session.cluster.import_control(&Control::Cancel { run: topic.state.run, topics: vec![topic.id] })?;
     }
     let out = &mut session.out;
-    let line =
-        format!("{} {} of an unfinished restore", if args.dry_run { "would delete" } else { "deleted" }, count(closed.len(), "topic"));
+    let line = format!(
+        "{} {} of an unfinished restore",
+        if args.common.dry_run { "would delete" } else { "deleted" },
+        count(closed.len(), "topic")
+    );
     if out.json { out.value(&Vec::from_iter(closed.iter().map(|topic| &topic.name))) } else { out.line(&line) }?;
     out.flush()
 }

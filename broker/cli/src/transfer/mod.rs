@@ -13,6 +13,7 @@
 //! | `finished` | the jobs that a share group has finished above its start offset |
 //! | `rules` | ACLs, quotas and the settings of groups |
 //! | `rule_changes` | how two sets of them differ, in a line for each change |
+//! | `restoring` | the options and the connection of both restores |
 //! | `attendant` | showing the cluster that a command is alive |
 //! | `meter` | the progress line |
 
@@ -25,6 +26,7 @@ pub(crate) mod import;
 pub(crate) mod meter;
 pub(crate) mod open_offsets;
 pub(crate) mod queues;
+pub(crate) mod restoring;
 pub(crate) mod rule_changes;
 pub(crate) mod rules;
 pub(crate) mod settings;

@@ -1,0 +1,35 @@
+//! What `backup restore` and `tier restore` have in common: four options, and their connection to the cluster.
+
+use clap::Args;
+use coreline_wire::message::import::CLIENT_ID;
+
+use crate::client::{Cluster, Settings};
+use crate::failure::Failure;
+use crate::remote::{Remote, Session};
+
+/// The options of both commands.
+#[derive(Args, Debug)]
+pub(crate) struct Restoring {
+    /// Replace a setting of the topics, such as retention.ms=-1; repeatable.
+    #[arg(short, long = "config", value_name = "CONFIG=VALUE")]
+    pub(crate) configs: Vec<String>,
+    /// Keep all records of tiered topics on the nodes' disks, and leave out the settings of tiered storage.
+    #[arg(long)]
+    pub(crate) keep_local: bool,
+    /// Delete the topics of an unfinished restore instead.
+    #[arg(long)]
+    pub(crate) cancel: bool,
+    /// Make all checks, and change nothing.
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+}
+
+/// Connects to a cluster that can import topics.
+pub(crate) fn connect(remote: &Remote) -> Result<Session, Failure> {
+    let settings = Settings { client_id: CLIENT_ID.into(), ..remote.settings_with(&remote.client_config()?)? };
+    let mut session = Session { stop: settings.stop.clone(), cluster: Cluster::connect(settings)?, out: remote.out() };
+    if !session.cluster.can_import()? {
+        return Err(Failure::Failed("this cluster cannot restore: all its nodes must run this release of Coreline or a later one".into()));
+    }
+    Ok(session)
+}
