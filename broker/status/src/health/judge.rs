@@ -241,8 +241,8 @@ fn of_tiering(id: i32, own: &Condition) -> Option<Finding> {
     if let Some(seconds) = seconds_left {
         what += &format!(". At the present rate its disk is full in about {} min", seconds / 60);
     }
-    let next =
-        "`coreline tier status` names the partitions; if no other cluster uses this store any more, `coreline tier claim` takes it over";
+    let next = "`coreline tier status` names the partitions, and `coreline tier verify` the damaged objects. If the store has another owner \
+                that is gone for good, `coreline tier claim` takes it over";
     Some(finding(what, next))
 }
 
