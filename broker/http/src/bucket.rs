@@ -113,6 +113,11 @@ impl Bucket {
 
     /// The objects below `folder`, by `FOLDER/NAME`.
     pub fn list(&self, folder: &str) -> io::Result<BTreeMap<String, Entry>> {
+        self.list_before(folder, None)
+    }
+
+    /// The same, but it asks for no page after the one that passes `bound`, if the service lists in the order of the names as S3 does.
+    pub fn list_before(&self, folder: &str, bound: Option<&str>) -> io::Result<BTreeMap<String, Entry>> {
         let mut all = BTreeMap::new();
         let mut next = None;
         loop {
@@ -131,8 +136,10 @@ impl Bucket {
             let read = |answer: &mut Response<Body>| answer.body_mut().read_to_string().map_err(ureq::Error::into_io);
             let text = self.send(|_| self.agent.get(url.as_str()).call(), read)?;
             let page = listing::parse(&text).map_err(|why| io::Error::other(format!("the answer is no S3 listing: {why}")))?;
+            let last = page.entries.keys().next_back().filter(|_| page.is_sorted);
+            let has_passed = last.zip(bound).is_some_and(|(last, bound)| *last > self.key(bound));
             all.extend(page.entries.into_iter().filter_map(|(key, entry)| Some((key.strip_prefix(&self.prefix)?.to_owned(), entry))));
-            if page.next.is_none() {
+            if page.next.is_none() || has_passed {
                 return Ok(all);
             }
             if page.next == next {

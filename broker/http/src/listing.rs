@@ -29,6 +29,8 @@ pub(super) struct Page {
     pub(super) entries: BTreeMap<String, Entry>,
     /// `None` on the last page.
     pub(super) next: Option<Next>,
+    /// The service has listed them in the order of their keys.
+    pub(super) is_sorted: bool,
 }
 
 /// How to ask for the next page.
@@ -68,13 +70,14 @@ pub(super) fn parse(text: &str) -> Result<Page, String> {
         (None, Some(last)) => Some(Next::After(last.key.clone())),
         (None, None) => return Err("it is truncated, and does not say where it continues".into()),
     };
+    let is_sorted = parsed.contents.is_sorted_by_key(|object| &object.key);
     let mut entries = BTreeMap::new();
     for object in parsed.contents {
         // A file that was left out would count as missing.
         let bytes = object.size.ok_or_else(|| format!("it gives no size for '{}'", object.key))?;
         entries.insert(object.key, Entry { bytes, class: object.storage_class });
     }
-    Ok(Page { entries, next })
+    Ok(Page { entries, next, is_sorted })
 }
 
 #[cfg(test)]
@@ -91,7 +94,7 @@ mod tests {
     fn any_namespace_or_none_is_read() {
         for attributes in [" xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\"", "\n  xmlns='http://doc.s3.amazonaws.com/2006-03-01'", ""] {
             let entries = [("p/a".to_owned(), Entry { bytes: 3, class: None })].into();
-            assert_eq!(page(attributes, OBJECT), Ok(Page { entries, next: None }), "{attributes}");
+            assert_eq!(page(attributes, OBJECT), Ok(Page { entries, next: None, is_sorted: true }), "{attributes}");
         }
     }
 

@@ -30,11 +30,7 @@ impl Tiering {
 
     /// Removes the packs of a folder that end at or below this offset, committed or not.
     pub async fn sweep(&self, images: &dyn Fn() -> std::sync::Arc<MetadataImage>, folder: Folder, end: Offset) -> Result<(), Flaw> {
-        let is_unwanted =
-            move |object: &String| Folder::of_object_or_part(object).is_some_and(|(of, name)| of == folder && name.end <= end);
-        let listed =
-            self.run(Lane::Upkeep, move |library| Ok(Vec::from_iter(library.list(&folder.to_string())?.into_keys().filter(is_unwanted))));
-        let unwanted = listed.await?;
+        let unwanted = self.run(Lane::Upkeep, move |library| library.list_up_to(folder, end)).await?;
         // Also without any: the empty listing of another store says nothing.
         for some in unwanted.chunks(REMOVED_AT_ONCE).chain(unwanted.is_empty().then_some(&[][..])) {
             let (check, objects, is_checked) = (ownership(&images()), some.to_vec(), !planted!(CopyRemovesObjects));

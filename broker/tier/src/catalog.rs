@@ -11,6 +11,9 @@ use crate::name::PackName;
 /// Packs in a group. Few in a debug build, so that tests get groups; a group of any size can be read.
 pub(crate) const GROUP_PACKS: usize = if cfg!(debug_assertions) { 4 } else { 256 };
 
+/// The largest timestamp of a group whose catalog could not be read.
+pub(crate) const UNKNOWN_MS: i64 = i64::MAX;
+
 /// What is known of a pack without reading it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pack {
@@ -72,6 +75,16 @@ impl Pack {
 }
 
 impl Catalog {
+    /// Stands in for a catalog that cannot be read. Its packs are found again when one of the link's two is put back.
+    pub fn behind(last: Link, log_start: Offset) -> Catalog {
+        Catalog { groups: vec![Group { last, from: log_start, newest_ms: UNKNOWN_MS }], recent: Vec::new() }
+    }
+
+    /// The groups that reach above an offset. The catalog of a group names the groups before it again, and its `from` leaves those out.
+    pub fn groups_above(&self, offset: Offset) -> impl Iterator<Item = &Group> {
+        self.groups.iter().filter(move |group| group.last.pack.end() > offset)
+    }
+
     /// What the next pack carries: a full list becomes a group, and groups below the log start go.
     pub fn for_next_pack(mut self, log_start: Offset) -> Catalog {
         if let [first, .., before, pack] = self.recent[..]

@@ -43,13 +43,16 @@ impl Directory {
         Ok(folder)
     }
 
-    fn list_into(&self, folder: &str, depth: usize, all: &mut BTreeMap<String, u64>) -> io::Result<()> {
+    fn list_into(&self, folder: &str, bound: Option<&str>, depth: usize, all: &mut BTreeMap<String, u64>) -> io::Result<()> {
         let Some(entries) = unless_missing(fs::read_dir(self.root.join(folder)))? else { return Ok(()) };
         for entry in entries {
             let entry = entry?;
             let name = format!("{folder}/{}", entry.file_name().to_string_lossy());
+            if bound.is_some_and(|bound| *name > *bound) {
+                continue;
+            }
             match unless_missing(entry.metadata())? {
-                Some(found) if found.is_dir() && depth < DEPTH_MAX => self.list_into(&name, depth + 1, all)?,
+                Some(found) if found.is_dir() && depth < DEPTH_MAX => self.list_into(&name, bound, depth + 1, all)?,
                 Some(found) => _ = all.insert(name, found.len()),
                 None => {}
             }
@@ -92,7 +95,14 @@ impl Objects for Directory {
 
     fn list(&self, folder: &str) -> io::Result<BTreeMap<String, u64>> {
         let mut all = BTreeMap::new();
-        self.list_into(folder, 0, &mut all)?;
+        self.list_into(folder, None, 0, &mut all)?;
+        self.check_root()?;
+        Ok(all)
+    }
+
+    fn list_before(&self, folder: &str, bound: &str) -> io::Result<BTreeMap<String, u64>> {
+        let mut all = BTreeMap::new();
+        self.list_into(folder, Some(bound), 0, &mut all)?;
         self.check_root()?;
         Ok(all)
     }

@@ -90,6 +90,17 @@ impl Entry {
         if self.packs.is_some() { self.log_start } else { self.log_start.max(local_start) }
     }
 
+    /// The offset below which the records of a log are in the tier, or deleted. `of_log` has the log's leader epochs with their ends.
+    pub fn agrees_up_to(&self, of_log: &[(LeaderEpoch, Offset)]) -> Offset {
+        let ends = self.epochs.iter().skip(1).map(|(_, start)| *start).chain([self.end]);
+        // Two logs that have a batch of the same epoch at the same offset are equal up to there.
+        let common = self.epochs.iter().zip(ends).filter_map(|((epoch, _), end)| {
+            let (_, own_end) = of_log.iter().find(|(own, _)| own == epoch)?;
+            Some(end.min(*own_end))
+        });
+        common.fold(self.log_start, Offset::max)
+    }
+
     /// The entry after a change; `None` if the change does not fit, because another one came first.
     pub fn after(&self, change: &Change) -> Option<Entry> {
         let mut next = self.clone();

@@ -70,6 +70,13 @@ impl Library {
         self.objects.list(folder).map_err(|error| self.outage("listed", &error))
     }
 
+    /// The names of the packs of a folder that end at or below an offset, with what their interrupted writes have left.
+    pub fn list_up_to(&self, folder: Folder, end: Offset) -> Result<Vec<String>, Flaw> {
+        let listed = self.objects.list_before(&folder.to_string(), &folder.name_after(end));
+        let is_wanted = |object: &String| Folder::of_object_or_part(object).is_some_and(|(of, name)| of == folder && name.end <= end);
+        Ok(listed.map_err(|error| self.outage("listed", &error))?.into_keys().filter(is_wanted).collect())
+    }
+
     /// Removes an object.
     pub fn remove(&self, object: &str) -> Result<(), Flaw> {
         self.objects.remove(object).map_err(|error| self.outage("changed", &error))
@@ -124,24 +131,46 @@ impl Library {
 
     /// The packs up to and including the link's.
     pub fn catalog(&self, folder: Folder, link: &Link) -> Result<Catalog, Flaw> {
-        let up_to = |pack: &Pack| {
-            let mut catalog = self.index(folder, pack)?.context.earlier.clone();
-            catalog.recent.push(*pack);
-            Ok(catalog)
+        let damage = match self.catalog_up_to(folder, &link.pack) {
+            Err(damage @ Flaw::Damage { .. }) => damage,
+            catalog => return catalog,
         };
-        match (up_to(&link.pack), link.before) {
-            (Err(Flaw::Damage { .. }), None) => Ok(Catalog { groups: Vec::new(), recent: vec![link.pack] }),
-            (Err(damage @ Flaw::Damage { .. }), Some(before)) => {
-                let mut catalog = up_to(&before).map_err(|flaw| if let Flaw::Outage(_) = flaw { flaw } else { damage })?;
-                // As the damaged index has it. Otherwise a group that ends with this pack would lose the others once it is mended.
-                if catalog.recent.len() == GROUP_PACKS {
-                    catalog = catalog.for_next_pack(Offset::MIN);
-                }
-                catalog.recent.push(link.pack);
-                Ok(catalog)
-            }
-            (catalog, _) => catalog,
+        let Some(before) = link.before else { return Ok(Catalog { groups: Vec::new(), recent: vec![link.pack] }) };
+        let earlier = match self.catalog_up_to(folder, &before) {
+            Err(Flaw::Damage { .. }) => self.catalog_before(folder, &before).map(|catalog| followed_by(catalog, before)),
+            catalog => catalog,
+        };
+        Ok(followed_by(earlier.map_err(|flaw| if let Flaw::Outage(_) = flaw { flaw } else { damage })?, link.pack))
+    }
+
+    /// What the pack after the link's carries. Damage does not keep it from being written.
+    pub fn catalog_after(&self, folder: Folder, link: &Link, log_start: Offset) -> Result<Catalog, Flaw> {
+        match self.catalog(folder, link) {
+            Err(Flaw::Damage { .. }) => Ok(Catalog::behind(*link, log_start)),
+            catalog => Ok(catalog?.for_next_pack(log_start)),
         }
+    }
+
+    fn catalog_up_to(&self, folder: Folder, pack: &Pack) -> Result<Catalog, Flaw> {
+        let mut catalog = self.index(folder, pack)?.context.earlier.clone();
+        catalog.recent.push(*pack);
+        Ok(catalog)
+    }
+
+    /// The packs before one whose index is damaged, if only one object in the store can be the last of them.
+    fn catalog_before(&self, folder: Folder, pack: &Pack) -> Result<Catalog, Flaw> {
+        let unknown = || self.damage(&folder.object(pack.name), "follows no pack that is known");
+        if pack.position == 0 {
+            return Ok(Catalog::default());
+        }
+        let listed = self.list_up_to(folder, pack.from)?;
+        let names = listed.iter().filter_map(|object| Folder::of_object(object)).map(|(_, name)| name);
+        let [name] = Vec::from_iter(names.filter(|name| name.end == pack.from))[..] else { return Err(unknown()) };
+        let (entry, index) = self.entry_at(folder, name)?;
+        let last = entry.packs.map(|packs| packs.newest.pack).filter(|last| last.position + u64::from(last.bytes) == pack.position);
+        let mut catalog = index.context.earlier;
+        catalog.recent.push(last.ok_or_else(unknown)?);
+        Ok(catalog)
     }
 
     /// The first pack that ends above `offset`, and has a timestamp of at least `since_ms`.
@@ -151,8 +180,8 @@ impl Library {
             return Ok(Some(newest.pack).filter(is_wanted));
         }
         let catalog = self.catalog(folder, newest)?;
-        for group in catalog.groups.iter().filter(|group| group.last.pack.end() > offset && group.newest_ms >= since_ms) {
-            if let Some(pack) = self.catalog(folder, &group.last)?.recent.into_iter().find(is_wanted) {
+        for group in catalog.groups_above(offset).filter(|group| group.newest_ms >= since_ms) {
+            if let Some(pack) = self.find(folder, &group.last, offset.max(group.from), since_ms)? {
                 return Ok(Some(pack));
             }
         }
@@ -167,13 +196,15 @@ impl Library {
 
     /// All packs of an entry that reach above its log start, oldest first.
     pub fn packs(&self, folder: Folder, entry: &Entry) -> Result<Vec<Pack>, Flaw> {
-        let Some(packs) = entry.packs else { return Ok(Vec::new()) };
-        let (catalog, mut all) = (self.catalog(folder, &packs.newest)?, Vec::new());
-        for group in catalog.groups.iter().filter(|group| group.last.pack.end() > entry.log_start) {
-            all.extend(self.catalog(folder, &group.last)?.recent);
+        entry.packs.map_or(Ok(Vec::new()), |packs| self.packs_above(folder, &packs.newest, entry.log_start))
+    }
+
+    fn packs_above(&self, folder: Folder, link: &Link, offset: Offset) -> Result<Vec<Pack>, Flaw> {
+        let (catalog, mut all) = (self.catalog(folder, link)?, Vec::new());
+        for group in catalog.groups_above(offset) {
+            all.extend(self.packs_above(folder, &group.last, offset.max(group.from))?);
         }
-        all.extend(catalog.recent);
-        all.retain(|pack| pack.end() > entry.log_start);
+        all.extend(catalog.recent.iter().filter(|pack| pack.end() > offset));
         Ok(all)
     }
 
@@ -229,6 +260,16 @@ impl Library {
     fn indexes(&self) -> MutexGuard<'_, Indexes> {
         self.indexes.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// A catalog with one more pack, as that pack's damaged index has it. Otherwise a group that ends with it would lose the others once it is
+/// mended.
+fn followed_by(mut catalog: Catalog, pack: Pack) -> Catalog {
+    if catalog.recent.len() == GROUP_PACKS {
+        catalog = catalog.for_next_pack(Offset::MIN);
+    }
+    catalog.recent.push(pack);
+    catalog
 }
 
 impl Indexes {

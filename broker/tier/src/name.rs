@@ -39,6 +39,11 @@ impl Folder {
         format!("{self}/{pack}")
     }
 
+    /// A text that sorts after the names of all packs up to this end, and before those of later ones.
+    pub(crate) fn name_after(&self, end: Offset) -> String {
+        format!("{self}/{:020}.", end.get())
+    }
+
     /// Splits the name of an object; `None` if it is no pack.
     pub fn of_object(object: &str) -> Option<(Folder, PackName)> {
         let mut parts = object.strip_prefix(TIERS)?.strip_prefix('/')?.split('/');

@@ -20,6 +20,10 @@ pub trait Objects: Send + Sync {
     fn write(&self, name: &str, bytes: &[u8], is_new: bool) -> io::Result<()>;
     /// The names and sizes of all objects below a folder.
     fn list(&self, folder: &str) -> io::Result<BTreeMap<String, u64>>;
+    /// The same, but it may leave out the names that sort after `bound`.
+    fn list_before(&self, folder: &str, _bound: &str) -> io::Result<BTreeMap<String, u64>> {
+        self.list(folder)
+    }
     /// Removes an object, if it exists.
     fn remove(&self, name: &str) -> io::Result<()>;
 }
@@ -70,6 +74,10 @@ impl Objects for Bucket {
 
     fn list(&self, folder: &str) -> io::Result<BTreeMap<String, u64>> {
         Ok(Bucket::list(self, folder)?.into_iter().map(|(name, entry)| (name, entry.bytes)).collect())
+    }
+
+    fn list_before(&self, folder: &str, bound: &str) -> io::Result<BTreeMap<String, u64>> {
+        Ok(Bucket::list_before(self, folder, Some(bound))?.into_iter().map(|(name, entry)| (name, entry.bytes)).collect())
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {

@@ -4,7 +4,7 @@ use coreline_wire::ids::{LeaderEpoch, Offset};
 use coreline_wire::record::validate::{records, timestamp_of};
 
 use crate::Flaw;
-use crate::catalog::Pack;
+use crate::catalog::{Pack, UNKNOWN_MS};
 use crate::entry::{Change, Entry};
 use crate::library::Library;
 use crate::name::Folder;
@@ -93,11 +93,15 @@ impl Library {
         let (start, mut largest_ms) = (entry.log_start, -1);
         // Summaries count only where all that they stand for is above the log start.
         let mut catalog = self.catalog(folder, &packs.newest)?;
-        for group in catalog.groups.iter().filter(|group| group.last.pack.end() > start) {
-            match group.from >= start {
-                true => largest_ms = largest_ms.max(group.newest_ms),
-                false => catalog.recent.extend(self.catalog(folder, &group.last)?.recent),
+        let mut groups = Vec::from_iter(catalog.groups_above(start).copied());
+        while let Some(group) = groups.pop() {
+            if group.from >= start && group.newest_ms != UNKNOWN_MS {
+                largest_ms = largest_ms.max(group.newest_ms);
+                continue;
             }
+            let inner = self.catalog(folder, &group.last)?;
+            groups.extend(inner.groups_above(start.max(group.from)));
+            catalog.recent.extend(inner.recent);
         }
         for pack in catalog.recent.iter().filter(|pack| pack.end() > start) {
             if pack.from > start {

@@ -67,9 +67,10 @@ impl Chain {
         }
         let (name, from) = (name(end, self.packs.len() as u64), self.entry.end);
         let position = self.entry.packs.map_or(0, |packs| packs.newest.pack.position + u64::from(packs.newest.pack.bytes));
-        let earlier = self.entry.packs.map_or_else(Catalog::default, |packs| library.catalog(FOLDER, &packs.newest).unwrap());
         let log_start = self.entry.log_start;
-        let context = Context { earlier: earlier.for_next_pack(log_start), log_start, ..Context::default() };
+        let earlier =
+            self.entry.packs.map_or_else(Catalog::default, |packs| library.catalog_after(FOLDER, &packs.newest, log_start).unwrap());
+        let context = Context { earlier, log_start, ..Context::default() };
         let (object, _, pack) = pack::encode(Label { folder: FOLDER, name, from, position, written_ms: 0 }, context, &pieces, PRODUCERS);
         library.write_pack(FOLDER, &pack, &object).unwrap();
         self.change(&Change::Add { after: self.entry.newest(), pack, epochs: Vec::new(), has_open_transactions: false });
@@ -243,6 +244,56 @@ fn one_missing_pack_hides_no_other_also_when_it_comes_back() {
             chain.assert_all_packs_are_found();
             assert_eq!(chain.library().check_listing(FOLDER, &chain.entry), Ok(()));
         }
+    }
+}
+
+#[test]
+fn uploads_go_on_after_any_number_of_missing_packs_and_all_are_found_when_those_come_back() {
+    for count in 2..14 {
+        for missing in 2..=count.min(5) {
+            let mut chain = Chain::of(count, 3);
+            let taken = Vec::from_iter(chain.packs[count - missing..].iter().map(|pack| (*pack, chain.take(pack))));
+            (0..6).for_each(|_| chain.grow());
+            let (library, newest) = (chain.library(), chain.entry.packs.unwrap().newest);
+            for (at, pack) in chain.packs.iter().enumerate() {
+                match library.pack_with(FOLDER, &newest, pack.from) {
+                    // Two hide no other.
+                    Err(Flaw::Damage { .. }) => assert!(missing > 2 && at < count, "pack {at} of {count}, without {missing}"),
+                    found => assert_eq!(found, Ok(*pack)),
+                }
+            }
+            taken.into_iter().for_each(|(pack, bytes)| chain.put(&pack, bytes));
+            chain.assert_all_packs_are_found();
+            let largest = chain.library().largest(FOLDER, &chain.entry).unwrap();
+            assert_eq!(largest.map(|found| found.timestamp_ms), chain.timestamps.values().copied().max());
+        }
+    }
+}
+
+#[test]
+fn a_listing_up_to_an_offset_has_exactly_the_packs_that_end_there_or_before() {
+    let chain = Chain::of(12, 4);
+    for end in (0..=chain.entry.end.get()).map(Offset::new).chain([Offset::MAX]) {
+        let (wanted, later): (Vec<&Pack>, Vec<&Pack>) = chain.packs.iter().partition(|pack| pack.end() <= end);
+        let wanted = Vec::from_iter(wanted.iter().map(|pack| FOLDER.object(pack.name)));
+        assert!(wanted.iter().all(|object| format!("{object}.1.part") < FOLDER.name_after(end)));
+        assert!(later.iter().all(|pack| FOLDER.object(pack.name) > FOLDER.name_after(end)));
+        assert_eq!(chain.library().list_up_to(FOLDER, end), Ok(wanted));
+    }
+}
+
+#[test]
+fn a_log_agrees_with_the_tier_up_to_the_end_of_their_last_common_epoch() {
+    let typed = |list: &[(i32, i64)]| Vec::from_iter(list.iter().map(|(epoch, offset)| (LeaderEpoch::new(*epoch), Offset::new(*offset))));
+    let entry = Entry { log_start: Offset::new(5), end: Offset::new(50), epochs: typed(&[(1, 0), (4, 20)]), ..Entry::default() };
+    for (why, epochs_with_ends, expected) in [
+        ("behind", &[(4, 30), (1, 20)][..], 30),
+        ("ahead", &[(4, 70)], 50),
+        ("longer in an old epoch", &[(1, 60)], 20),
+        ("an epoch that the tier lacks", &[(2, 40), (1, 15)], 15),
+        ("nothing in common", &[(3, 40)], 5),
+    ] {
+        assert_eq!(entry.agrees_up_to(&typed(epochs_with_ends)).get(), expected, "{why}");
     }
 }
 

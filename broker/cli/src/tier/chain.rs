@@ -14,7 +14,7 @@ use coreline_wire::ids::Offset;
 pub(super) struct Chain {
     /// Oldest first.
     pub(super) packs: Vec<Pack>,
-    /// The offsets whose packs are not known, because the two packs that list them are damaged. Those two are among `packs`.
+    /// The offsets whose packs are not known, because the packs that list them are damaged. The last two of those are among `packs`.
     pub(super) unlisted: Vec<Range<Offset>>,
 }
 
@@ -23,19 +23,15 @@ impl Chain {
     pub(super) fn of(library: &Library, folder: Folder, entry: &Entry) -> Result<Chain, Flaw> {
         let mut chain = Chain::default();
         let mut open = Vec::from_iter(entry.packs.map(|packs| (packs.newest, entry.log_start)));
-        let mut is_newest = true;
         while let Some((link, from)) = open.pop() {
             match library.catalog(folder, &link) {
                 Ok(catalog) => {
+                    open.extend(catalog.groups_above(from).map(|group| (group.last, group.from.max(from))));
                     chain.packs.extend(catalog.recent);
-                    // The catalog of a group names the groups before it again.
-                    let groups = catalog.groups.iter().filter(|group| is_newest && group.last.pack.end() > entry.log_start);
-                    open.extend(groups.map(|group| (group.last, group.from.max(entry.log_start))));
                 }
                 Err(Flaw::Damage { .. }) => chain.add_unlisted(&link, from),
                 Err(outage) => return Err(outage),
             }
-            is_newest = false;
         }
         chain.packs.retain(|pack| pack.end() > entry.log_start);
         chain.packs.sort_by_key(Pack::end);

@@ -68,7 +68,7 @@ impl Head {
     /// Reads it. If the newest pack is damaged, the chain goes on without its producers, as if they had expired.
     pub(super) fn read(library: &Library, folder: Folder, entry: &Entry) -> Result<Head, Flaw> {
         let Some(packs) = entry.packs else { return Ok(Head::default()) };
-        let catalog = library.catalog(folder, &packs.newest)?.for_next_pack(entry.log_start);
+        let catalog = library.catalog_after(folder, &packs.newest, entry.log_start)?;
         match read_producers(library, folder, &packs.newest.pack) {
             Ok((producers, open)) => Ok(Head { catalog, producers, open }),
             Err(Flaw::Damage { .. }) => Ok(Head { catalog, ..Head::default() }),
