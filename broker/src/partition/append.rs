@@ -336,6 +336,9 @@ pub(super) async fn place<D: Disk>(
                 Admission::Refuse(code) => return Err(in_log(partition, refuse(code))),
             }
         }
+        if partition.may_repeat_tiered(batch.header()) {
+            return Err(Produced::failed(TRY_AGAIN, Some("the leader has not read the producers of its tier yet".to_owned())));
+        }
         let context = AppendContext { now_ms: time::now_ms(), leader_epoch: partition.leader_epoch(), origin };
         let committed = partition.high_watermark.get();
         match partition.log.append(batch, context) {

@@ -91,7 +91,6 @@ impl<D: Disk> Partition<D> {
         let end = self.log.log_end_offset();
         if end == self.log.log_start_offset() {
             self.absence.set(Absence::Harmless);
-            self.note_new_log();
         }
         self.absence.get() != Absence::Harmless && next.next_offset() - end.get() > i64::from(next.record_count)
     }
@@ -178,7 +177,7 @@ impl<D: Disk> Partition<D> {
         self.log.set_high_watermark(high_watermark.min(end).max(own.start));
         let changed = match repair {
             Repair::Truncate(end) => self.log.truncate(end).await.map(drop),
-            Repair::Reset(start) => self.log.reset(start).await.inspect(|()| self.note_new_log()),
+            Repair::Reset(start) => self.log.reset(start).await,
         };
         let now = self.log.position();
         assert!(now.end <= own.end.max(end), "partition {partition}: {repair:?} has made {now:?} of {own:?}");

@@ -306,6 +306,7 @@ impl<D: Disk> Partition<D> {
                 false => role.apply(self.broker, &assigned, min_isr, self.log.position(), high_watermark, time::monotonic_us()),
             }
         }
+        self.log.set_has_tier(self.has_tier());
         // Followers hold them too, because any of them may be the leader when the absent replica returns.
         self.log.hold_deletions(assigned.isr.len() < assigned.replicas.len());
         if assigned.isr.contains(&self.broker) && !self.repairing.get() {

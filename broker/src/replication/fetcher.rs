@@ -225,9 +225,15 @@ async fn append_all<D: Disk>(
     for batch in Batches::new(batches) {
         let batch = batch?.1.validate(Origin::Log)?;
         let base_offset = Offset::new(batch.header().base_offset);
-        if std::mem::take(&mut is_empty) && base_offset < own.end {
+        let is_first = std::mem::take(&mut is_empty);
+        if is_first && base_offset < own.end {
             // The log was begun at an offset inside this batch.
             follower.repairs.repair(Rc::clone(partition), epoch()?, Mismatch::StartAt(base_offset));
+            return Err(Failure::NotNow);
+        }
+        if is_first && base_offset.min(log_start) > own.end && partition.has_tier() {
+            // If it were elected with a gap before this batch, consumers would skip what the tier has there.
+            follower.repairs.repair(Rc::clone(partition), epoch()?, Mismatch::StartAt(base_offset.min(log_start)));
             return Err(Failure::NotNow);
         }
         // No election counts on a replica that lacks committed records, so it can be emptied.

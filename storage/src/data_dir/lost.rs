@@ -7,6 +7,18 @@ use crate::io::{Disk, IoResult};
 
 /// Moves a file or folder of the data directory there, durably. Returns its new path, which has a number at its end if `name` is taken.
 pub(crate) async fn keep<D: Disk>(disk: &D, dir: &DataDir, from: &Path, name: &str) -> IoResult<PathBuf> {
+    let to = free_path(disk, dir, name).await?;
+    let parent = from.parent().unwrap_or(dir.root());
+    // A creation that became durable after the rename would bring the old name back.
+    disk.sync_dir(parent).await?;
+    disk.rename(from, &to).await?;
+    disk.sync_dir(&dir.root().join("lost")).await?;
+    disk.sync_dir(parent).await?;
+    Ok(to)
+}
+
+/// Creates the folder, and returns a path in it that is not taken.
+pub(crate) async fn free_path<D: Disk>(disk: &D, dir: &DataDir, name: &str) -> IoResult<PathBuf> {
     let lost = dir.root().join("lost");
     disk.create_dir(&lost).await?;
     disk.sync_dir(dir.root()).await?;
@@ -17,12 +29,5 @@ pub(crate) async fn keep<D: Disk>(disk: &D, dir: &DataDir, from: &Path, name: &s
         number += 1;
         free = format!("{name}.{number}");
     }
-    let to = lost.join(free);
-    let parent = from.parent().unwrap_or(dir.root());
-    // A creation that became durable after the rename would bring the old name back.
-    disk.sync_dir(parent).await?;
-    disk.rename(from, &to).await?;
-    disk.sync_dir(&lost).await?;
-    disk.sync_dir(parent).await?;
-    Ok(to)
+    Ok(lost.join(free))
 }

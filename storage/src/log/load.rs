@@ -148,6 +148,7 @@ pub(crate) async fn rebuild_producers<D: Disk>(
         })
         .await?;
     }
+    table.lacks_earlier = log.has_tier.get();
     if undecided > 0 {
         tracing::error!(partition = %log.tp, transactions = undecided, "transactions count as aborted because their markers may be in damaged data");
     }

@@ -184,6 +184,8 @@ pub(crate) struct LogInner<D: Disk> {
     front: Cell<Option<uncached::Front>>,
     /// See [`Log::hold_deletions`].
     pub(crate) holds_deletions: Cell<bool>,
+    /// See [`Log::set_has_tier`].
+    pub(crate) has_tier: Cell<bool>,
     /// See [`Log::deleting_passes`].
     pub(crate) deleting_passes: Cell<u32>,
     /// The flusher or the binder is writing to a segment; the other one waits.
@@ -220,6 +222,7 @@ impl<D: Disk> Log<D> {
             completed_end: Cell::new(None),
             front: Cell::new(None),
             holds_deletions: Cell::new(false),
+            has_tier: Cell::new(false),
             deleting_passes: Cell::new(0),
             is_written: Cell::new(false),
             moving: moving::Moving::new(),

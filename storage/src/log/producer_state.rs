@@ -145,6 +145,8 @@ pub struct ProducerTable {
     producers: HashMap<ProducerId, Producer>,
     /// `None` until the first transaction.
     transactions: Option<Box<Transactions>>,
+    /// It was begun or rebuilt above records that are in another tier, and has not adopted their producers.
+    pub(crate) lacks_earlier: bool,
 }
 
 impl ProducerTable {
@@ -155,7 +157,7 @@ impl ProducerTable {
 
     /// True when there is nothing to save.
     pub fn is_empty(&self) -> bool {
-        self.producers.is_empty() && self.transactions.is_none()
+        self.producers.is_empty() && self.transactions.is_none() && !self.lacks_earlier
     }
 
     /// The transactions, if the log has seen any.
@@ -405,7 +407,7 @@ impl ProducerTable {
 
     /// Takes over the batches that `earlier` remembers below `start`, where this table's log begins. True if it has changed.
     pub fn adopt(&mut self, earlier: ProducerTable, start: Offset) -> bool {
-        let mut has_changed = false;
+        let mut has_changed = std::mem::take(&mut self.lacks_earlier);
         for (id, mut older) in earlier.producers {
             if !self.has_room_for(id) {
                 continue;
@@ -464,6 +466,7 @@ impl ProducerTable {
     pub(crate) fn amend(&mut self, later: ProducerTable) {
         self.producers.extend(later.producers);
         self.transactions = later.transactions;
+        self.lacks_earlier = later.lacks_earlier;
     }
 
     /// About the size of a snapshot in which each producer has one batch.
@@ -472,13 +475,15 @@ impl ProducerTable {
     }
 
     fn encode_only(&self, mut ids: Vec<ProducerId>, offset: Offset) -> Vec<u8> {
+        ids.extend(self.lacks_earlier.then_some(LACKS_EARLIER));
         ids.sort_unstable();
+        let nobody = Producer::new(ProducerEpoch::new(0), 0);
         let mut out = Vec::with_capacity(12 + ids.len() * (PRODUCER_BYTES + MARK_BYTES * BATCHES_KEPT));
         out.extend_from_slice(&offset.get().to_le_bytes());
         let flag = if self.transactions.is_some() { WITH_TRANSACTIONS } else { 0 };
         out.extend_from_slice(&(ids.len() as u32 | flag).to_le_bytes());
         for id in ids {
-            let producer = &self.producers[&id];
+            let producer = if id == LACKS_EARLIER { &nobody } else { &self.producers[&id] };
             out.extend_from_slice(&id.get().to_le_bytes());
             out.extend_from_slice(&producer.last_seen_ms.to_le_bytes());
             out.extend_from_slice(&producer.epoch.get().to_le_bytes());
@@ -547,12 +552,19 @@ impl ProducerTable {
             }
         }
         let transactions = if has_transactions { Some(Box::new(Transactions::decode(&mut rest)?)) } else { None };
-        if rest.bytes.is_empty() { Ok((ProducerTable { producers, transactions }, offset)) } else { Err("bytes after the last producer") }
+        let lacks_earlier = producers.remove(&LACKS_EARLIER).is_some();
+        if rest.bytes.is_empty() {
+            Ok((ProducerTable { producers, transactions, lacks_earlier }, offset))
+        } else {
+            Err("bytes after the last producer")
+        }
     }
 }
 
 /// Set in the count of producers of a snapshot that has transactions.
 const WITH_TRANSACTIONS: u32 = 1 << 31;
+/// Stands for `lacks_earlier` in a snapshot. No batch has this id, and an earlier release takes it for a producer that has expired.
+const LACKS_EARLIER: ProducerId = ProducerId::new(-1);
 /// Bytes of a producer without its batches.
 const PRODUCER_BYTES: usize = 20;
 /// Bytes of a remembered batch.

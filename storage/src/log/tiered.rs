@@ -1,13 +1,34 @@
 //! What a log tells and takes when its older records are in another tier. Its own log start is then only the *local start*.
 
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+
 use coreline_wire::ids::Offset;
 
 use super::producer_state::ProducerTable;
+use super::read::scan;
+use super::shard_logs::ShardLogs;
+use super::write::segment_writer::segment_file;
 use super::{Log, index_loader};
+use crate::data_dir::lost;
 use crate::error::StorageError;
-use crate::io::Disk;
+use crate::io::{Disk, DiskBuffer, DiskFile, OpenMode};
+use crate::segment::name;
+
+/// Bytes that are copied at once, a multiple of any alignment.
+const COPY_BYTES: u32 = 512 << 10;
 
 impl<D: Disk> Log<D> {
+    /// With a tier, a log that is reset, or whose producers are rebuilt from its batches, lacks the producers before its start.
+    pub fn set_has_tier(&self, has_tier: bool) {
+        self.0.has_tier.set(has_tier);
+    }
+
+    /// True from then on until [`Log::adopt_producers`], also after a crash. False while the producers are not loaded.
+    pub fn lacks_earlier_producers(&self) -> bool {
+        self.0.state.borrow().producers.lacks_earlier
+    }
+
     /// The base offset of the segment that has this offset, or would get it. The log start for an earlier one.
     pub fn segment_start(&self, offset: Offset) -> Offset {
         let state = self.0.state.borrow();
@@ -59,6 +80,55 @@ impl<D: Disk> Log<D> {
         }
         true
     }
+
+    /// Copies the segments with records from this offset on to a new folder of `lost/`, durably, and returns that. Damaged bytes are
+    /// copied as they are. The log must not be appended to or cut meanwhile.
+    pub async fn copy_to_lost(&self, offset: Offset) -> Result<PathBuf, StorageError> {
+        let _reading = self.begin_read().await;
+        let store = self.0.store()?;
+        let segments = {
+            let state = self.0.state.borrow();
+            let wanted = state.segments.iter().filter(|segment| segment.next_offset > offset && segment.size > 0);
+            Vec::from_iter(wanted.map(|segment| (segment.base_offset, segment.size)))
+        };
+        store.check_space_for(&self.0.dir, segments.iter().map(|(_, size)| u64::from(*size)).sum()).await?;
+        let folder = lost::free_path(&store.disk, &store.dir, &self.0.tp.to_string()).await?;
+        store.disk.create_dir(&folder).await?;
+        let copied = async {
+            for &(base, size) in &segments {
+                self.copy_segment(&store, base, size, &folder).await?;
+            }
+            for changed in folder.ancestors().take(2) {
+                store.disk.sync_dir(changed).await?;
+            }
+            Ok::<(), StorageError>(())
+        };
+        if let Err(error) = copied.await {
+            // The log still has all of it, and the next try begins anew.
+            store.disk.remove_dir_all(&folder).await?;
+            return Err(error);
+        }
+        Ok(folder)
+    }
+
+    async fn copy_segment(&self, store: &ShardLogs<D>, base: Offset, size: u32, folder: &Path) -> Result<(), StorageError> {
+        let copy = store.disk.open(&folder.join(name::log_file(base)), OpenMode::CreateNew).await?;
+        for from in (0..size).step_by(COPY_BYTES as usize) {
+            let to = size.min(from + COPY_BYTES);
+            let bytes = match scan::read_raw(store, &self.0, base, from, to).await {
+                // The file is too short, or its last block is damaged.
+                Err(StorageError::Corrupt { .. }) => {
+                    segment_file(store, &self.0, base).await?.read_at(u64::from(from), (to - from) as usize).await?.into()
+                }
+                read => read?.ok_or(StorageError::Closed)?,
+            };
+            let mut buffer = store.disk.buffer(((to - from) as usize).next_multiple_of(store.disk.alignment()));
+            buffer.bytes_mut()[..bytes.len()].copy_from_slice(&bytes);
+            copy.write_at(Rc::new(buffer), u64::from(from)).await?;
+        }
+        copy.truncate(u64::from(size)).await?;
+        Ok(copy.sync().await?)
+    }
 }
 
 #[cfg(test)]
@@ -73,6 +143,19 @@ mod tests {
 
     fn batch((id, epoch, first_sequence): Sent) -> ProducerBatch {
         ProducerBatch { producer_id: ProducerId::new(id), epoch: ProducerEpoch::new(epoch), first_sequence, last_offset_delta: 0 }
+    }
+
+    #[test]
+    fn a_snapshot_remembers_that_earlier_producers_are_missing() {
+        let start = Offset::new(7);
+        let mut table = ProducerTable::default();
+        table.lacks_earlier = true;
+        assert!(!table.is_empty());
+        table.apply(&batch((1, 0, 0)), start, -1, 0, 10);
+        let (mut read, _) = ProducerTable::decode(&table.encode(start)).unwrap();
+        assert_eq!((&read, read.len()), (&table, 1));
+        assert!(read.adopt(ProducerTable::default(), start));
+        assert!(!ProducerTable::decode(&read.encode(start)).unwrap().0.lacks_earlier);
     }
 
     #[test]

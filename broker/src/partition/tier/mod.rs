@@ -8,9 +8,11 @@
 //! | `upload.rs` | which records are due, and their way into a pack |
 //! | `expiry.rs` | retention over both tiers and on the disk, DeleteRecords, and the removal of expired packs |
 //! | `recovery.rs` | a log and a tier that do not meet |
+//! | `producers.rs` | a log that lacks the producers of the tier |
 //! | `tasks.rs` | the loops, and what they report |
 
 pub(super) mod expiry;
+mod producers;
 pub(super) mod read;
 mod recovery;
 pub mod tasks;
@@ -41,8 +43,10 @@ pub(super) struct TierState {
     written: RefCell<Option<Box<TierChange>>>,
     /// The packs up to this offset may be removed at this time.
     sweep: Cell<Option<(Offset, Instant)>>,
-    /// The log was begun above records that only the tier has, and lacks their producers.
-    lacks_producers: Cell<bool>,
+    /// When it first refused a batch because it lacks the producers of the tier.
+    refuses_since: Cell<Option<Instant>>,
+    /// The last epoch and the end of the log when it was copied to `lost/`, so that a reset which fails makes no further copies.
+    kept: Cell<Option<(LeaderEpoch, Offset)>>,
 }
 
 /// A partition's tier at one moment.
@@ -67,6 +71,11 @@ impl<D: Disk> Partition<D> {
         self.tier().map_or(local_start, |tier| tier.entry.start_with(local_start).min(self.high_watermark.get().max(local_start)))
     }
 
+    /// True if its topic has a tier.
+    pub fn has_tier(&self) -> bool {
+        self.config.borrow().tier.is_some()
+    }
+
     /// `None` unless its topic has a tier.
     pub(super) fn tier(&self) -> Option<Tier> {
         let rules = self.config.borrow().tier?;
@@ -86,11 +95,6 @@ impl<D: Disk> Partition<D> {
             // The next fetch tells the new start, also if it relies on a watch.
             self.high_watermark.interrupt();
         }
-    }
-
-    /// Notes that a follower's log is begun anew, or that its first batch comes.
-    pub(super) fn note_new_log(&self) {
-        self.tiered.lacks_producers.set(self.config.borrow().tier.is_some());
     }
 
     /// True if the log lacks uploaded records or their markers, or has others in their place. It must not lead like that.

@@ -2,9 +2,9 @@
 //!
 //! | the log | what happens |
 //! |---|---|
-//! | is elected, and lacks uploaded records or has others | it begins anew at the tier end, with the markers that follow there |
+//! | is elected, and lacks uploaded records or has others | it begins anew at the tier end, with the markers that follow there. The others go to `lost/` |
 //! | leads, and begins above the tier end | the metadata adopt the packs in between, if the store has them |
-//! | follows, and has begun above the log start | it learns the producers of the records before it |
+//! | has begun above the log start | it learns the producers of the records before it (`producers.rs`) |
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -22,7 +22,6 @@ use coreline_wire::record::control::EndTransactionMarker;
 use coreline_wire::record::{Origin, RawBatch};
 
 use super::Tier;
-use super::upload::read_producers;
 use crate::partition::succession::Trust;
 use crate::partition::{Partition, PartitionManager};
 use crate::planted::planted;
@@ -53,8 +52,7 @@ impl<D: Disk> Partition<D> {
         } else if leads && local_start > tier.entry.end {
             Some(Need::Adoption)
         } else {
-            let has_earlier = tier.entry.packs.is_some() && (tier.entry.log_start.next()..=tier.entry.end).contains(&local_start);
-            (self.tiered.lacks_producers.get() && has_earlier && !planted!(TierProducersIgnored)).then_some(Need::Producers)
+            self.can_learn_producers(tier).then_some(Need::Producers)
         }
     }
 
@@ -73,7 +71,7 @@ impl<D: Disk> Partition<D> {
         let (epoch, end) = (self.leader_epoch(), tier.entry.end);
         let needs_markers = tier.entry.has_open_transactions && !self.is_filling() && !planted!(TierMarkersNotWritten);
         let (producers, open) = match self.producers_before(tiering, tier, end).await {
-            Ok(found) => found,
+            Ok((producers, open)) => (Some(producers), open),
             Err(flaw) if needs_markers => return Err(format!("the leader's log lacks uploaded records, and {flaw}")),
             Err(_) => Default::default(),
         };
@@ -82,8 +80,14 @@ impl<D: Disk> Partition<D> {
             return Ok(());
         }
         let (partition, topic, log_end) = (self.id, &self.topic, self.log.log_end_offset());
+        if let Err(why) = self.keep_what_tier_lacks(&tier.entry).await {
+            self.repairing.set(false);
+            self.ack_end.advance(self.log.ack_end_offset());
+            self.take_role();
+            partitions.assigned(self);
+            return Err(why);
+        }
         tracing::warn!(%partition, %topic, %log_end, tier_end = %end, "the log lacks records of the tier: it goes on at the tier end");
-        self.tiered.lacks_producers.set(producers.is_empty());
         let outcome = self.reset_log(epoch, end, producers, if needs_markers { &open } else { &[] }).await;
         if matches!(*self.trust.borrow(), Trust::InDoubt(_)) {
             // The others are compared with the new log.
@@ -96,13 +100,40 @@ impl<D: Disk> Partition<D> {
         outcome.map_err(|error| format!("the log cannot begin at the tier end: {error}"))
     }
 
-    async fn reset_log(&self, epoch: LeaderEpoch, start: Offset, producers: ProducerTable, open: &[Open]) -> Result<(), AppendError> {
+    /// Copies the records that the tier is not proven to have to `lost/`.
+    async fn keep_what_tier_lacks(&self, entry: &Entry) -> Result<(), String> {
+        let from = entry.agrees_up_to(&self.log.newest_epochs(usize::MAX)).max(self.log.log_start_offset());
+        let to = self.log.log_end_offset().previous();
+        let state = Some((self.log.latest_epoch(), self.log.log_end_offset()));
+        if from > to || self.tiered.kept.get() == state {
+            return Ok(());
+        }
+        let kept = self.log.copy_to_lost(from).await;
+        let folder =
+            kept.map_err(|error| format!("offsets {from} to {to} of the leader are not in the tier, and cannot be kept: {error}"))?;
+        self.tiered.kept.set(state);
+        tracing::warn!(
+            partition = %self.id, topic = %self.topic, %from, %to,
+            "the tier does not have these records of the log: their segments stay in {} until you remove them", folder.display()
+        );
+        Ok(())
+    }
+
+    async fn reset_log(
+        &self,
+        epoch: LeaderEpoch,
+        start: Offset,
+        producers: Option<ProducerTable>,
+        open: &[Open],
+    ) -> Result<(), AppendError> {
         self.log.reset(start).await?;
         self.log.set_high_watermark(start);
         self.high_watermark.reset(start);
         self.stable.interrupt();
         self.ack_end.reset(start);
-        self.log.adopt_producers(producers);
+        if let Some(producers) = producers {
+            self.log.adopt_producers(producers);
+        }
         for open in open {
             let marker = EndTransactionMarker { committed: open.is_committed, coordinator_epoch: 0 };
             let batch = RawBatch::new(marker.batch(open.producer_id.get(), open.epoch.get(), time::now_ms()));
@@ -116,27 +147,6 @@ impl<D: Disk> Partition<D> {
             }
         }
         Ok(self.log.wait_durable(self.log.log_end_offset()).await?)
-    }
-
-    async fn learn_producers(&self, tiering: &Tiering, tier: &Tier) -> Result<(), String> {
-        let local_start = self.log.log_start_offset();
-        let (producers, _) = self.producers_before(tiering, tier, local_start).await.map_err(|flaw| flaw.to_string())?;
-        let is_loaded = self.knows_transactions().await;
-        // A log that was begun anew meanwhile may have skipped later batches of these producers.
-        if is_loaded && self.log.log_start_offset() == local_start && !self.repairing.get() && self.log.adopt_producers(producers) {
-            self.tiered.lacks_producers.set(false);
-        }
-        Ok(())
-    }
-
-    /// The producers at the end of the pack that has the record before this offset.
-    async fn producers_before(&self, tiering: &Tiering, tier: &Tier, offset: Offset) -> Result<(ProducerTable, Vec<Open>), Flaw> {
-        let (folder, Some(packs)) = (tier.folder, tier.entry.packs) else { return Ok(Default::default()) };
-        if let Some(outage) = tiering.node.outage().filter(|_| !tier.entry.has_open_transactions) {
-            return Err(Flaw::Outage(outage));
-        }
-        let job = move |library: &Library| read_producers(library, folder, &library.pack_with(folder, &packs.newest, offset.previous())?);
-        tiering.run(Lane::Read, job).await
     }
 
     async fn close_gap(&self, partitions: &PartitionManager<D>, tiering: &Tiering, tier: &Tier) -> Result<(), String> {

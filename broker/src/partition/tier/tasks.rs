@@ -12,6 +12,7 @@ use coreline_wire::ids::Offset;
 use futures_util::stream::{self, StreamExt};
 
 use super::expiry::move_local_starts;
+use super::recovery::Need;
 use crate::config::live::LiveConfig;
 use crate::metadata::ConfigResource;
 use crate::metrics::Gauge;
@@ -175,7 +176,9 @@ async fn recover<D: Disk>((partitions, tiering): (Partitions<D>, Rc<Tiering>)) {
         let mut needy = partitions.tiered(|partition| has_need(partition) && !partition.log.is_disk_hung()).await;
         // A gap stays until somebody acts, and each look at it is a listing.
         if !retries.is_due(tiering.settings().round) {
-            needy.retain(|partition| partition.as_leader(|_| ()).is_none() || !tiering.has_trouble(partition.id, Duty::Recovery));
+            let has_gap =
+                |partition: &Partition<D>| partition.tier().and_then(|tier| partition.recovery_need(&tier)) == Some(Need::Adoption);
+            needy.retain(|partition| !has_gap(partition) || !tiering.has_trouble(partition.id, Duty::Recovery));
         }
         let (own, tiering) = (Rc::clone(&partitions), Rc::clone(&tiering));
         let round = async move {

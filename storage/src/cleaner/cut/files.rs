@@ -11,6 +11,7 @@ use crate::cleaner::compaction::swap::judged;
 use crate::error::StorageError;
 use crate::io::{Disk, DiskBuffer, DiskFile, IoResult, OpenMode};
 use crate::log::index_loader::{self, IndexToSave};
+use crate::log::producer_state::ProducerTable;
 use crate::log::read::scan;
 use crate::log::shard_logs::ShardLogs;
 use crate::log::{LogInner, sums};
@@ -102,6 +103,11 @@ pub(super) async fn use_copy<D: Disk>(disk: &D, dir: &Path, point: RecoveryPoint
 /// need; repeatable.
 pub(crate) async fn trim<D: Disk>(disk: &D, dir: &Path, entry: &CheckpointEntry) -> IoResult<()> {
     let point = entry.point;
+    let may_have_transactions = match &entry.producers {
+        SavedProducers::None => false,
+        SavedProducers::Inline(snapshot) => ProducerTable::has_transactions(snapshot),
+        SavedProducers::File(_) | SavedProducers::Amended(..) => true,
+    };
     for file in disk.list_dir(dir).await? {
         let path = dir.join(&file.name);
         let kind = name::parse(&file.name);
@@ -110,7 +116,7 @@ pub(crate) async fn trim<D: Disk>(disk: &D, dir: &Path, entry: &CheckpointEntry)
                 entry.keeps_segment(base)
             }
             FileKind::ProducerSnapshot(offset) => entry.producers.file() == Some(offset),
-            FileKind::Aborted(last) => last < point.offset && entry.producers != SavedProducers::None,
+            FileKind::Aborted(last) => last < point.offset && may_have_transactions,
             FileKind::Kept(_) => false,
             FileKind::Compacted(..) | FileKind::CompactedSums(..) | FileKind::Other => true,
         };

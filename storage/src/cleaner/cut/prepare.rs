@@ -8,7 +8,7 @@ use coreline_wire::ids::{Offset, Position};
 
 use super::{files, producers};
 use crate::checkpoint::cycle::trim_sealed;
-use crate::checkpoint::table::{CheckpointEntry, RecoveryPoint, SavedCut};
+use crate::checkpoint::table::{CheckpointEntry, RecoveryPoint, SavedCut, SavedProducers};
 use crate::cleaner::compaction::swap;
 use crate::error::StorageError;
 use crate::io::Disk;
@@ -44,6 +44,7 @@ pub(super) async fn prepare<D: Disk>(
     mark: SavedCut,
 ) -> Result<Prepared, StorageError> {
     let mut prepared = match cut {
+        Cut::Reset(start) if log.has_tier.get() && start > Offset::ZERO => above_tier(start),
         Cut::Reset(start) => empty(start),
         Cut::Truncate(offset) => truncated(store, log, offset).await?,
     };
@@ -58,6 +59,14 @@ pub(super) async fn prepare<D: Disk>(
 fn empty(start: Offset) -> Prepared {
     let (entry, active) = (CheckpointEntry::empty(start), Segment::new(start));
     Prepared { entry, active, head: None, producers: ProducerTable::default(), has_copy: false }
+}
+
+/// The note of the missing producers is in the entry itself, so that no crash leaves the new log without it.
+fn above_tier(start: Offset) -> Prepared {
+    let mut prepared = empty(start);
+    prepared.producers.lacks_earlier = true;
+    prepared.entry.producers = SavedProducers::Inline(prepared.producers.encode(start));
+    prepared
 }
 
 async fn truncated<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>, offset: Offset) -> Result<Prepared, StorageError> {

@@ -67,6 +67,14 @@ impl Writer {
         }
     }
 
+    /// Sends the last batch to the newest leader, once.
+    pub(super) async fn try_last(&mut self) -> Result<i64, Failed> {
+        let (producer, values) = &self.last;
+        let bytes = Vec::from_iter(values.iter().map(|value| value.clone().into_bytes()));
+        self.client.refresh().await;
+        self.client.produce(TOPIC, 0, -1, *producer, &bytes).await
+    }
+
     pub(super) async fn send_last(&mut self) -> i64 {
         let (producer, values) = self.last.clone();
         let bytes: Vec<Vec<u8>> = values.iter().map(|value| value.clone().into_bytes()).collect();

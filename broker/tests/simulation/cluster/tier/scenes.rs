@@ -9,7 +9,9 @@ use coreline_broker::start::simulated;
 use coreline_storage::data_dir::DataDir;
 use coreline_testkit::share::{ShareSession, delivered};
 use coreline_tier::memory::Fate;
+use coreline_tier::pack::batches;
 use coreline_wire::ids::BrokerId;
+use coreline_wire::record::{Origin, RawBatch};
 use coreline_wire::{ErrorCode, TopicPartition};
 use kafka_protocol::messages::ElectLeadersRequest;
 use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
@@ -18,7 +20,7 @@ use super::book::Content;
 use super::clients::{Reader, Transactor, Writer};
 use super::{Site, delete_records, delete_topic, insist, require};
 use crate::cluster::client::{Client, Failed, Network, TIMEOUT, text};
-use crate::cluster::nodes::{Loss, Nodes};
+use crate::cluster::nodes::{Loss, Nodes, State};
 use crate::cluster::scene::{TOPIC, finds, sleep_ms};
 use crate::cluster::share_load::{GROUP, on_node};
 use crate::cluster::wait_for;
@@ -44,6 +46,25 @@ impl Site {
     async fn move_to(&self, replicas: &[usize]) {
         self.scene.reassign(replicas).await;
         self.scene.wait_for_isr(replicas).await;
+    }
+
+    /// The node must be the only live replica.
+    async fn elect_unclean(&self, node: usize) {
+        let partitions = vec![TopicPartitions::default().with_topic(text(TOPIC).into()).with_partitions(vec![0])];
+        let (mut client, unclean) = (Client::new(self.nodes()), ElectLeadersRequest::default().with_election_type(1));
+        let unclean = unclean.with_topic_partitions(Some(partitions));
+        wait_for("an unclean election", async || {
+            let answer = client.call_any(2, &unclean, TIMEOUT).await;
+            require(self.leader() == Some(node), answer)
+        })
+        .await;
+        self.scene.wait_for_isr(&[node]).await;
+    }
+
+    /// The content of the files in a node's `lost/`.
+    fn lost(&self, node: usize) -> Vec<u8> {
+        let disk = self.nodes().disk(node);
+        disk.files().iter().filter(|file| file.starts_with("/data/lost")).flat_map(|file| disk.peek(file).unwrap()).collect()
     }
 
     /// Waits until local retention has closed the leader's active segment.
@@ -87,18 +108,11 @@ async fn lose_all_replicas(site: Site, loss: Loss) {
     nodes.kill(leader, Loss::Disk);
     site.book.give_up_from(end);
     nodes.start(follower);
-    let partitions = vec![TopicPartitions::default().with_topic(text(TOPIC).into()).with_partitions(vec![0])];
-    let (mut client, unclean) = (Client::new(nodes), ElectLeadersRequest::default().with_election_type(1));
-    let unclean = unclean.with_topic_partitions(Some(partitions));
-    wait_for("an unclean election", async || {
-        let answer = client.call_any(2, &unclean, TIMEOUT).await;
-        require(site.leader() == Some(follower), answer)
-    })
-    .await;
-    site.scene.wait_for_isr(&[follower]).await;
+    site.elect_unclean(follower).await;
     let log = &site.scene.replica(follower).unwrap().log.clone();
     assert!(log.log_start_offset().get() == end, "the leader does not begin at the tier end {end}");
     assert!(log.log_end_offset().get() == end + 2, "the markers do not follow the tier end {end}");
+    assert!(site.lost(follower).is_empty(), "records that the tier has are kept in lost/");
 
     site.await_whole().await;
     // The old writer's last batch is lost, so its next one would be out of order.
@@ -138,6 +152,79 @@ fn a_new_replica_copies_only_the_local_part_and_recognizes_the_retry_of_a_tiered
             assert!(writer.send_last().await == end - 1, "the retry is stored again after a copy of {local} records");
         }
         assert_eq!(site.read_all().await.0, 0);
+    });
+}
+
+#[test]
+fn a_leader_that_lacks_the_producers_stores_no_retry_twice_and_needs_the_store_only_once() {
+    play(&[(Bug::TierProducersIgnored, "the retry is stored")], async |site| {
+        let (nodes, new) = (site.nodes(), site.scene.replicas[0]);
+        site.move_to(&[site.scene.replicas[1]]).await;
+        let (mut old, mut active) = (Writer::new(&site).await, Writer::new(&site).await);
+        old.fill(10).await;
+        let end = site.await_tiered().await;
+        site.keep_local().await;
+        active.fill(1).await;
+        site.store.decide_with(|_| Fate::Refused);
+        site.move_to(&[new]).await;
+        for loss in [Some(Loss::Process), None] {
+            wait_for("the refusal", async || match old.try_last().await {
+                Ok(offset) => panic!("the retry is stored again at offset {offset}"),
+                Err(failed) => require(failed == Failed::Refused(ErrorCode::NotEnoughReplicas), failed),
+            })
+            .await;
+            // The log itself has this producer's last batch.
+            active.fill(1).await;
+            if let Some(loss) = loss {
+                nodes.kill(new, loss);
+                site.await_whole().await;
+            }
+        }
+        site.store.decide_with(|_| Fate::Served);
+        assert_eq!(old.send_last().await, end - 1);
+
+        nodes.stop(new);
+        wait_for("the stop", async || require(nodes.state(new) == State::Down, "it runs")).await;
+        site.store.decide_with(|_| Fate::Refused);
+        site.await_whole().await;
+        assert_eq!(old.send_last().await, end - 1);
+        assert_eq!(Writer::new(&site).await.write(1).await, end + 3);
+        site.store.decide_with(|_| Fate::Served);
+        assert_eq!(site.read_all().await.0, 0);
+    });
+}
+
+#[test]
+fn a_leader_that_contradicts_the_tier_keeps_its_own_records_in_lost() {
+    play(&[], async |site| {
+        let (nodes, [first, second, _]) = (site.nodes(), site.scene.replicas);
+        site.move_to(&[first, second]).await;
+        let mut writer = Writer::new(&site).await;
+        writer.fill(4).await;
+        let common = site.await_tiered().await;
+        site.store.decide_with(|_| Fate::Refused);
+        nodes.kill(second, Loss::Process);
+        writer.fill(9).await;
+        nodes.kill(first, Loss::Process);
+        site.book.give_up_from(common);
+
+        site.store.decide_with(|_| Fate::Served);
+        nodes.start(second);
+        site.elect_unclean(second).await;
+        Writer::new(&site).await.fill(3).await;
+        let end = site.await_tiered().await;
+        nodes.kill(second, Loss::Disk);
+        nodes.start(first);
+        site.elect_unclean(first).await;
+        assert_eq!(site.read_all().await.0, 0);
+        assert_eq!(site.local_logs(), Vec::from_iter(std::iter::once(end..end)));
+
+        let lost = site.lost(first);
+        let kept = Vec::from_iter(batches(&lost));
+        assert_eq!(Vec::from_iter(kept.iter().map(|(header, _)| header.base_offset)), Vec::from_iter(common..common + 9));
+        for (_, positions) in kept {
+            RawBatch::new(lost[positions].to_vec().into()).validate(Origin::Log).unwrap();
+        }
     });
 }
 
