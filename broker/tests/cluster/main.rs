@@ -52,6 +52,7 @@ mod tier;
 mod tier_commands;
 mod tier_faults;
 mod tier_long;
+mod tier_pairs;
 mod tier_store;
 mod tier_trial;
 mod times;

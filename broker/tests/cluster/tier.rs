@@ -1,17 +1,16 @@
 //! Trials of tiered storage as clients see it, with a directory and with a bucket: reads, offsets, retention, transactions, new replicas.
 
 use coreline_testkit::client::{Failed, checked, text};
+use coreline_testkit::needs;
 use coreline_testkit::transactor::Transactor;
-use coreline_testkit::{http, needs};
 use coreline_wire::ErrorCode;
 use futures_lite::future::block_on;
 use kafka_protocol::messages::DescribeProducersRequest;
 use kafka_protocol::messages::describe_producers_request::TopicRequest;
 
-use crate::backup::attempt;
 use crate::tier_store::Store;
 use crate::tier_trial::{
-    BATCH, EARLIEST, EARLIEST_LOCAL, EARLIEST_PENDING_UPLOAD, HOUR_MS, LATEST, LATEST_TIERED, MAX_TIMESTAMP, RESPONSE, Trial,
+    BATCH, EARLIEST, EARLIEST_LOCAL, EARLIEST_PENDING_UPLOAD, HOUR_MS, LATEST, LATEST_TIERED, MAX_TIMESTAMP, RESPONSE, Trial, metric,
 };
 
 #[test]
@@ -117,17 +116,15 @@ fn a_new_replica_copies_only_the_local_part_and_knows_the_producers() {
     trial.write_packs("remote", 0..200);
 
     let new = (trial.cluster.leader("t", 0) + 1) % 3;
-    move_to(&mut trial, "t", new);
-    let metrics = http(trial.cluster.admin_address(new).parse().unwrap(), "GET /metrics HTTP/1.1").1;
-    let received = metrics.lines().filter(|line| line.starts_with("coreline_replication_received_bytes_total"));
-    let received: u64 = received.map(|line| line.rsplit(' ').next().unwrap().parse::<u64>().unwrap()).sum();
+    trial.move_to("t", new);
+    let received = metric(&trial.cluster, new, "coreline_replication_received_bytes_total");
     assert!((10_000..50_000).contains(&received), "{received} bytes for one batch of 11 kB");
     assert_eq!([EARLIEST, EARLIEST_LOCAL].map(|at| trial.offset("t", at)), [0, 1000]);
     trial.read("t", 0..1100);
 
     // This replica gets no batch at all, so only a pack can tell it of the producer.
     let new = (trial.cluster.leader("remote", 0) + 1) % 3;
-    move_to(&mut trial, "remote", new);
+    trial.move_to("remote", new);
     let asked = TopicRequest::default().with_name(text("remote").into()).with_partition_indexes(vec![0]);
     let request = DescribeProducersRequest::default().with_topics(vec![asked]);
     let leader = trial.cluster.address(new);
@@ -140,12 +137,4 @@ fn a_new_replica_copies_only_the_local_part_and_knows_the_producers() {
     trial.write("remote", BATCH, trial.old_ms + BATCH);
     trial.write_packs("remote", 200..300);
     trial.read("remote", 0..300);
-}
-
-/// Gives the only replica to another node.
-fn move_to(trial: &mut Trial, topic: &str, node: usize) {
-    let line = format!("cluster move {topic} --to {} --wait=50s", trial.cluster.id(node));
-    trial.cluster.wait_for("the move", |cluster| attempt(cluster, &line));
-    let address = trial.cluster.address(node);
-    trial.retry(async |client| if client.leader(topic, 0)?.0 == address { Ok(()) } else { Err(Failed::Closed) });
 }

@@ -5,6 +5,7 @@
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use coreline_testkit::PATIENCE;
 use coreline_testkit::client::{Client, Failed, Network, checked, text};
 use coreline_testkit::frames::{decoded, framed};
@@ -122,16 +123,21 @@ impl Trial {
     pub(crate) fn write(&mut self, topic: &str, offset: i64, first_ms: i64) {
         let mut batch = BatchBuilder::new().producer(self.producer_id, 0, offset as i32);
         (0..BATCH).for_each(|index| batch.push(first_ms + index, None, Some(value(offset + index).as_bytes()), &[]));
-        let data = PartitionProduceData::default().with_records(Some(batch.build().unwrap()));
+        assert_eq!(self.send(topic, batch.build().unwrap()), offset);
+    }
+
+    /// Writes a batch, and returns its offset.
+    #[track_caller]
+    pub(crate) fn send(&mut self, topic: &str, batch: Bytes) -> i64 {
+        let data = PartitionProduceData::default().with_records(Some(batch));
         let topics = vec![TopicProduceData::default().with_name(text(topic).into()).with_partition_data(vec![data])];
         let request = ProduceRequest::default().with_acks(-1).with_timeout_ms(5000).with_topic_data(topics);
-        let base_offset = self.retry(async |client| {
+        self.retry(async |client| {
             let (leader, _) = client.leader(topic, 0)?;
             let response = client.call(&leader, 9, &request, RESPONSE).await?;
             let response = &response.responses[0].partition_responses[0];
             checked(response.error_code).map(|()| response.base_offset)
-        });
-        assert_eq!(base_offset, offset);
+        })
     }
 
     /// Writes these offsets with the time `old_ms` + offset, and waits after each batch until only the tier has it.
@@ -194,6 +200,14 @@ impl Trial {
         });
     }
 
+    /// Gives the only replica to another node.
+    pub(crate) fn move_to(&mut self, topic: &str, node: usize) {
+        let line = format!("cluster move {topic} --to {} --wait=50s", self.cluster.id(node));
+        self.cluster.wait_for("the move", |cluster| attempt(cluster, &line));
+        let address = self.cluster.address(node);
+        self.retry(async |client| if client.leader(topic, 0)?.0 == address { Ok(()) } else { Err(Failed::Closed) });
+    }
+
     #[track_caller]
     pub(crate) fn wait_for_health(&mut self) {
         self.cluster.wait_for("health", |cluster| attempt(cluster, "cluster health"));
@@ -215,6 +229,13 @@ pub(crate) fn wait_for_trouble(cluster: &mut Cluster, part: &str) -> String {
         Err(said) if said.lines().any(|line| line.contains("tiered storage on node") && line.contains(part)) => Ok(said),
         Ok(said) | Err(said) => Err(said),
     })
+}
+
+/// The sum of a node's series with this name.
+pub(crate) fn metric(cluster: &Cluster, node: usize, name: &str) -> u64 {
+    let metrics = coreline_testkit::http(cluster.admin_address(node).parse().unwrap(), "GET /metrics HTTP/1.1").1;
+    let series = metrics.lines().filter(|line| line.starts_with(name));
+    series.map(|line| line.rsplit(' ').next().unwrap().parse::<u64>().unwrap()).sum()
 }
 
 /// What a node says of tiered storage.
@@ -242,6 +263,6 @@ pub(crate) async fn list_offset(client: &Client<Sockets>, topic: &str, timestamp
     checked(part.error_code).map(|()| part.offset)
 }
 
-fn value(offset: i64) -> String {
+pub(crate) fn value(offset: i64) -> String {
     format!("{offset:0100}")
 }

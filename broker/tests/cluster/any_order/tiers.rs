@@ -9,6 +9,7 @@ use crate::tier_trial::report_of;
 
 pub(super) const TOPIC_SETTINGS: &str = "-c remote.storage.enable=true -c local.retention.ms=1";
 
+const DEFAULT_SEED: u64 = 6;
 const SETTINGS: [&str; 4] = [
     "remote.log.storage.system.enable=true",
     "remote.log.storage.lease.ms=1000",
@@ -16,9 +17,9 @@ const SETTINGS: [&str; 4] = [
     "log.segment.delete.delay.ms=100",
 ];
 
-/// Every third seed of the long runs.
+/// One of the default seeds, and every third of the others.
 pub(super) fn has_store(seed: u64) -> bool {
-    seed >= SEEDS && seed.is_multiple_of(3)
+    if seed < SEEDS { seed == DEFAULT_SEED } else { seed.is_multiple_of(3) }
 }
 
 /// The arguments of a node whose store is this directory.

@@ -1,21 +1,19 @@
-//! Long trials of tiered storage: a store that hangs or is far away, and the loss of a controller or of all replicas.
+//! Long trials of tiered storage: a store that hangs, and the loss of a controller or of all replicas. `figures.rs` measures.
+
+mod figures;
 
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::{Duration, Instant};
 
-use coreline_testkit::client::{Client, Failed, checked, text};
+use coreline_testkit::client::{Client, Failed};
 use coreline_testkit::needs;
-use coreline_testkit::nodes::{number, report};
 use coreline_testkit::sockets::sleep;
 use coreline_testkit::transactor::Transactor;
-use coreline_tier::pack::batches;
 use futures_lite::future::block_on;
-use kafka_protocol::messages::FetchRequest;
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 
 use crate::backup::attempt;
 use crate::tier_store::Store;
-use crate::tier_trial::{BATCH, EARLIEST, EARLIEST_LOCAL, LATEST, LATEST_TIERED, RESPONSE, Trial, report_of, wait_for_trouble};
+use crate::tier_trial::{BATCH, EARLIEST, EARLIEST_LOCAL, LATEST, LATEST_TIERED, Trial, report_of, wait_for_trouble};
 use crate::times::judge;
 
 #[test]
@@ -59,52 +57,6 @@ fn a_store_that_hangs_holds_up_only_its_readers() {
     judge("uploads after the store has hung", vec![reopened.elapsed()], Duration::from_secs(30));
     trial.read("t", 0..end);
     trial.wait_for_health();
-}
-
-#[test]
-#[ignore = "long: it writes and reads 200 MB"]
-fn a_reader_has_many_requests_under_way_to_a_far_store() {
-    needs!("weed", "curl");
-    const RECORDS: i64 = 2000;
-    let mut trial = Trial::start(Store::bucket, 1);
-    trial.create("t", "");
-    let input = format!("{}\n", "x".repeat(100_000)).repeat(RECORDS as usize / 8);
-    (0..8).for_each(|_| drop(trial.cluster.try_coreline(0, &["produce", "t"], &input).unwrap()));
-    trial.run("topic alter t --set local.retention.ms=1");
-    trial.wait_for_offset("t", EARLIEST_LOCAL, RECORDS);
-    // No index is in memory then.
-    trial.cluster.stop(0);
-    trial.spawn(0);
-    trial.wait_for_health();
-
-    let gate = &trial.store.gate;
-    // A longer delay shows the limit that reading ahead sets, also with a build whose own work is slow.
-    let delay_ms = number("CORELINE_STORE_DELAY_MS").unwrap_or(50);
-    gate.delay_ms.store(delay_ms, SeqCst);
-    let counters = [&gate.delayed_max, &gate.requests, &gate.connections];
-    counters.iter().for_each(|counter| counter.store(0, SeqCst));
-    let (began, mut client, mut next, mut bytes) = (Instant::now(), Client::new(&trial.cluster.sockets), 0, 0);
-    while next < RECORDS {
-        // The limits of Kafka's consumer.
-        let part = FetchPartition::default().with_fetch_offset(next).with_partition_max_bytes(1 << 20);
-        let topics = vec![FetchTopic::default().with_topic(text("t").into()).with_partitions(vec![part])];
-        let request = FetchRequest::default().with_max_wait_ms(500).with_min_bytes(1).with_max_bytes(50 << 20).with_topics(topics);
-        let response = block_on(client.call(&trial.cluster.address(0), 12, &request, RESPONSE)).unwrap();
-        let part = &response.responses[0].partitions[0];
-        checked(part.error_code).unwrap();
-        for (header, positions) in batches(part.records.as_deref().unwrap_or_default()) {
-            assert_eq!(header.base_offset, next);
-            next = header.next_offset();
-            bytes += positions.len();
-        }
-        assert!(began.elapsed() < Duration::from_secs(300), "the reader is at offset {next}");
-    }
-    let (took, [at_once, requests, connections]) = (began.elapsed(), counters.map(|counter| counter.load(SeqCst)));
-    let rate = bytes as f64 / 1e6 / took.as_secs_f64();
-    report(&format!("{delay_ms} ms per request: {rate:.1} MB/s, {requests} requests, {connections} new connections, {at_once} at once"));
-    assert!(at_once >= 12, "{at_once} requests at once");
-    assert!(connections <= 32, "{connections} new connections");
-    judge("200 MB from a far store", vec![took], Duration::from_millis(40 * delay_ms));
 }
 
 #[test]
