@@ -11,7 +11,7 @@ use coreline_controller::tiers::TierRequest;
 use coreline_storage::data_dir::DataDir;
 use coreline_storage::io::{Disk, IoResult};
 use coreline_tier::Flaw;
-use coreline_tier::lease::{Lease, Standing, WATCHED_PERIODS};
+use coreline_tier::lease::{Lease, Standing, UNKNOWN_OWNER, WATCHED_PERIODS};
 use coreline_tier::name::{Folder, Id};
 
 use super::{Lane, Tiering, random_id};
@@ -84,6 +84,8 @@ pub async fn keep<D: Disk>(tiering: Rc<Tiering>, images: Images, disk: D, dir: D
             let pause = match keeper.look(&image).await {
                 Ok(Look::InOrder) => period / 2,
                 Ok(Look::Changing) => Duration::ZERO,
+                // The marker may have had the token that has arrived meanwhile.
+                Err(flaw) if flaw.to_string().ends_with(UNKNOWN_OWNER) && images().tiers.lease != image.tiers.lease => Duration::ZERO,
                 Err(flaw) => keeper.note_failure(&flaw),
             };
             next_look = time::now() + pause;

@@ -28,7 +28,7 @@ use std::time::Duration;
 
 use coreline_storage::cleaner::pace::{Pacer, Work};
 use coreline_tier::Flaw;
-use coreline_tier::lease::Standing;
+use coreline_tier::lease::{Standing, UNKNOWN_OWNER};
 use coreline_tier::library::Library;
 use coreline_tier::name::Id;
 use coreline_wire::TopicPartition;
@@ -221,6 +221,8 @@ impl Tiering {
         match outcome {
             Ok(_) => _ = troubles.remove(&(partition, duty)),
             Err(_) if self.is_stopping() || troubles.len() >= TROUBLES_MAX => {}
+            // The work waits for its next try. If this lasts, the keeper of the lease reports an outage.
+            Err(why) if why.to_string().ends_with(UNKNOWN_OWNER) => {}
             Err(why) => {
                 let is_first = !troubles.keys().any(|(troubled, _)| *troubled == partition);
                 if is_first && self.node.outage().is_none() {

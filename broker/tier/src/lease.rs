@@ -97,6 +97,9 @@ impl Marker {
     }
 }
 
+/// Said of a marker with a token that the metadata lack. For a moment after each renewal, that is so on a node whose metadata lag.
+pub const UNKNOWN_OWNER: &str = "has an owner that the metadata do not know: this cluster is a copy, or has lost metadata";
+
 impl Standing {
     /// Compares.
     pub fn of(lease: Option<&Lease>, cluster_id: &str, marker: Option<&Marker>) -> Standing {
@@ -111,7 +114,7 @@ impl Standing {
             (Some(lease), Some(marker)) if lease.tokens.contains(&marker.owner) => {
                 Standing::Owned { is_current: lease.token() == Some(marker.owner) }
             }
-            _ => Standing::Foreign("has an owner that the metadata do not know: this cluster is a copy, or has lost metadata".to_owned()),
+            _ => Standing::Foreign(UNKNOWN_OWNER.to_owned()),
         }
     }
 }
