@@ -2,6 +2,7 @@
 
 use coreline_metadata::config::balance::{CORDONED_KEY, ENABLE_KEY, MODE_KEY};
 use coreline_metadata::feature::BALANCE;
+use coreline_metadata::image::GROUP_OFFSETS_TOPIC;
 use coreline_metadata::node::{DECOMMISSION_KEY, DRAINED_KEY};
 use coreline_metadata::placed::Placed;
 use coreline_metadata::record::MetadataRecord;
@@ -168,7 +169,7 @@ fn a_cordoned_node_keeps_its_replicas_and_gets_no_more() {
     set_on_node(&mut world, 4, CORDONED_KEY, "*");
     let refused = reassign(&mut world, Some(&[4, 2, 1])).unwrap_err();
     assert!(refused.code == ErrorCode::InvalidReplicaAssignment && refused.message.unwrap().contains("cordoned"));
-    let refused = world.create(NewTopic::with_defaults("fewer")).unwrap_err();
+    let refused = world.create(NewTopic { replication_factor: 3, ..NewTopic::with_defaults("fewer") }).unwrap_err();
     assert!(refused.code == ErrorCode::InvalidReplicationFactor && refused.message.unwrap().contains("2 of the 4 broker(s) are cordoned"));
     set_on_node(&mut world, 1, DECOMMISSION_KEY, "true");
     maintain(&mut world);
@@ -176,4 +177,18 @@ fn a_cordoned_node_keeps_its_replicas_and_gets_no_more() {
     set_on_node(&mut world, 4, CORDONED_KEY, "");
     maintain(&mut world);
     assert_eq!(world.partition("t").adding.to_vec(), broker_ids(&[4]));
+}
+
+#[test]
+fn the_default_factor_leaves_a_cordoned_node_out_and_the_topic_of_groups_grows_afterwards() {
+    let mut world = World::cluster(3);
+    set_on_node(&mut world, 3, CORDONED_KEY, "*");
+    for name in ["t", GROUP_OFFSETS_TOPIC] {
+        assert_eq!(world.create(NewTopic::with_defaults(name)).unwrap().replication_factor, 2, "{name}");
+    }
+    maintain(&mut world);
+    assert!(!world.partition(GROUP_OFFSETS_TOPIC).is_moving());
+    set_on_node(&mut world, 3, CORDONED_KEY, "");
+    maintain(&mut world);
+    assert_eq!(world.partition(GROUP_OFFSETS_TOPIC).adding.to_vec(), broker_ids(&[3]));
 }

@@ -166,7 +166,8 @@ fn place(image: &MetadataImage, topic: &NewTopic, id: TopicId, taken: &mut Taken
     let count = usize::try_from(topic.partitions).unwrap_or(limits.partitions_default as usize);
     room(count)?;
     let nodes = taken.nodes(image);
-    let staying = if image.is_cluster() { nodes.len() } else { 1 };
+    // The topics of coordinators get further replicas when a cordon ends (`maintain.rs`).
+    let staying = if image.is_cluster() { nodes.len() - nodes.cordoned() } else { 1 };
     let default = limits.coordinator_factor(&topic.name, staying).unwrap_or(limits.factor(staying));
     placement::spread(image, nodes, id, count, usize::try_from(topic.replication_factor).unwrap_or(default))
 }
