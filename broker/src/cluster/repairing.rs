@@ -6,13 +6,16 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use coreline_storage::io::Disk;
+use coreline_text::figures::count;
 use coreline_wire::ids::BrokerId;
 
 use super::Node;
 use crate::controller::repair::{self, Overdue, RepairRound};
 use crate::controller::{ControllerRequest, ControllerResponse};
+use crate::metrics::Counter;
 use crate::quorum::MetadataLog;
 use crate::runtime::clock;
+use crate::security::audit::{self, Change};
 use crate::time;
 
 /// Time between two rounds.
@@ -40,10 +43,38 @@ impl<D: Disk> Node<D> {
                     member.controller.client().submit(ControllerRequest::Repair(input.1.clone())).await
             {
                 log(&input.1, round, last);
+                self.record_repairs(&input.1, round);
                 (done, last) = (Some(input), round);
             }
         }
     }
+
+    /// Writes a round to the audit log and the metrics. Unlike balancing, repair does not wait for room in the audit log.
+    fn record_repairs(&self, overdue: &Overdue, round: RepairRound) {
+        if let Some(shard) = self.shard() {
+            shard.metrics.add(Counter::RepairsStarted, round.started as u64);
+            shard.metrics.add(Counter::RepairsCancelled, round.cancelled as u64);
+        }
+        for change in changes(overdue, round) {
+            audit::balanced(&change, "done");
+        }
+    }
+}
+
+/// The lines of a round for the audit log.
+fn changes(overdue: &Overdue, round: RepairRound) -> impl Iterator<Item = Change> {
+    let absent: BTreeSet<BrokerId> = overdue.nodes.iter().copied().chain(overdue.replicas.iter().map(|(id, _)| *id)).collect();
+    let started = (round.started > 0).then(|| Change {
+        action: "repair",
+        name: absent.iter().map(BrokerId::to_string).collect::<Vec<_>>().join(","),
+        detail: format!("replacing absent replicas of {}", count(round.started, "partition")),
+    });
+    let cancelled = (round.cancelled > 0).then(|| Change {
+        action: "cancel-repair",
+        name: String::new(),
+        detail: format!("keeping the replicas of {}", count(round.cancelled, "partition")),
+    });
+    started.into_iter().chain(cancelled)
 }
 
 fn log(overdue: &Overdue, round: RepairRound, before: RepairRound) {
@@ -66,5 +97,23 @@ fn log(overdue: &Overdue, round: RepairRound, before: RepairRound) {
     ];
     for (partitions, _, why) in obstacles.into_iter().filter(|(now, before, _)| *now > 0 && *before == 0) {
         tracing::warn!(?nodes, ?failed_disks_on, partitions, "absent replicas are not replaced: {why}");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use coreline_wire::TopicPartition;
+
+    use super::*;
+
+    #[test]
+    fn a_round_is_audited_with_the_absent_nodes_unless_it_has_changed_nothing() {
+        let overdue = Overdue { nodes: [BrokerId::new(4)].into(), replicas: [(BrokerId::new(2), TopicPartition::default())].into() };
+        let lines = |round| changes(&overdue, round).map(|one| format!("{}|{}|{}", one.action, one.name, one.detail)).collect::<Vec<_>>();
+        assert!(lines(RepairRound { leaderless: 1, ..RepairRound::default() }).is_empty());
+        assert_eq!(
+            lines(RepairRound { started: 3, cancelled: 1, ..RepairRound::default() }),
+            ["repair|2,4|replacing absent replicas of 3 partitions", "cancel-repair||keeping the replicas of 1 partition"]
+        );
     }
 }

@@ -174,6 +174,10 @@ metrics! {
         BalanceDiskMoves = "coreline_balance_disk_moves_total",
         /// Moves that the balancer has cancelled, because their target was down or nearly full.
         BalanceCancelled = "coreline_balance_cancelled_moves_total",
+        /// Partitions whose absent replicas this node has begun to replace while it was the controller.
+        RepairsStarted = "coreline_repairs_started_total",
+        /// Such repairs that it has cancelled, because the absent replica was back in sync or had to be kept.
+        RepairsCancelled = "coreline_repairs_cancelled_total",
         /// Records removed by compaction.
         RecordsCompacted = "coreline_compacted_records_total",
         /// Idle producers that a partition has forgotten early, because it had more than `producer.ids.per.partition`.
