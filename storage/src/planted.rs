@@ -145,6 +145,10 @@ CutKeepsArena,
     MovedBeforeSync,
     /// A log that has moved stays among the partitions of its old disk.
     MovedLogStays,
+    /// The old shard's table forgets a log that the new shard's table does not list.
+    PassedLogUnlisted,
+    /// The old shard's tables go on listing a log that has passed to another shard.
+    PassedLogStaysListed,
     /// A start does not notice that the shared memory of a journal is gone. Found like the one before.
     LostMemoryUnnoticed,
     /// A batch with the sequences of an ended transaction is taken for a retry. Found like the one before.

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use coreline_wire::ids::{Offset, TopicPartition};
 use futures_util::future::{Either, select, try_join3};
 
-use crate::checkpoint::table::{BASE_NAME, CheckpointFile, CheckpointTable, checkpoint_dir, journal_table_name};
+use crate::checkpoint::table::{BASE_NAME, CheckpointEntry, CheckpointFile, CheckpointTable, checkpoint_dir, journal_table_name};
 use crate::checkpoint::{Checkpoints, background, cycle, log_start};
 use crate::cleaner::Cleaner;
 use crate::cleaner::compaction::{CompactionConfig, CompactionReport};
@@ -146,6 +146,11 @@ impl<D: Disk> Store<D> {
             self.0.recovered.borrow_mut().clear();
         }
         *self.0.listing.borrow_mut() = listing;
+    }
+
+    /// Has a log that comes from another shard opened by this entry.
+    pub(crate) fn know_log(&self, tp: TopicPartition, entry: CheckpointEntry) {
+        self.0.recovered.borrow_mut().insert(tp, entry);
     }
 
     /// Whether a checkpoint knows a log that was not opened since the start: what is not there of it is lost, not new.

@@ -6,6 +6,7 @@ mod basis;
 pub(crate) mod cycle;
 pub(crate) mod log_start;
 mod moving;
+pub(crate) mod passing;
 mod sync;
 pub mod table;
 
@@ -49,7 +50,7 @@ pub(crate) struct Checkpoints<D: Disk> {
     departed: RefCell<BTreeMap<TopicPartition, SavedCut>>,
     /// One of them is in no table yet.
     has_departure: Cell<bool>,
-    /// Logs that are about to arrive from another disk, with their entries.
+    /// Logs that are about to arrive from another disk, or that pass between two shards, with their entries.
     expected: RefCell<BTreeMap<TopicPartition, table::CheckpointEntry>>,
     /// Tasks that wait for the running checkpoint.
     awaited: Cell<usize>,

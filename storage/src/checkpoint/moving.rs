@@ -53,7 +53,7 @@ impl<D: Disk> Checkpoints<D> {
     }
 
     /// The newest frame, once it is durable. Later appends get later frames.
-    async fn durable_frame(&self) -> StorageResult<Ticket> {
+    pub(super) async fn durable_frame(&self) -> StorageResult<Ticket> {
         self.logs.poison.check()?;
         let newest = unless_full(&self.logs, self.logs.wait_bound()).await??;
         unless_full(&self.logs, self.logs.wait_durable(newest)).await??;

@@ -11,12 +11,14 @@
 //! | `lives.rs` | the stamp that shows a copy from before the return of a topic id |
 //! | `stores.rs`, `stats.rs` | the stores of one shard as one |
 //! | `mover.rs`, `copy.rs`, `staging.rs` | the move of a partition: its steps, its files, and what a crash leaves |
+//! | `passing.rs` | the way of a log from one shard to another |
 
 mod copy;
 mod folder;
 mod lives;
 mod misplaced;
 mod mover;
+mod passing;
 mod remains;
 pub mod roster;
 pub(crate) mod staging;
@@ -38,6 +40,7 @@ pub use crate::space::volume::{Trouble, Volume};
 pub use lives::Lives;
 pub use misplaced::first_unsettled;
 pub use mover::Arrival;
+pub use passing::Parcel;
 pub use staging::rename;
 pub use stores::Stores;
 use survey::{Standing, Survey};

@@ -54,6 +54,8 @@ pub(super) struct Moves {
     dropped: RefCell<BTreeSet<(TopicPartition, usize)>>,
     hints: RefCell<BTreeMap<TopicPartition, usize>>,
     running: Cell<Option<(TopicPartition, Arrival)>>,
+    /// The one whose copy is being removed.
+    clearing: Cell<Option<TopicPartition>>,
     /// In step 4: the log and its target, on which it depends already.
     pub(super) arriving: Cell<Option<(TopicPartition, usize)>>,
     is_stopped: Cell<bool>,
@@ -88,7 +90,7 @@ impl Moves {
 impl<D: Disk> Stores<D> {
     /// Has an open log moved to a disk, also across a restart. Its own disk cancels a move.
     pub async fn move_log(&self, tp: TopicPartition, disk: usize) -> StorageResult<()> {
-        let target = self.working(disk)?.logs();
+        let (target, log) = (self.working(disk)?.logs(), self.log(tp));
         if self.home(tp) != Some(disk) && !self.0.moves.wants(tp, disk) {
             let noted = async {
                 target.check_space_for(target.dir.root(), self.log(tp).map_or(0, |log| log.size_bytes())).await?;
@@ -96,6 +98,9 @@ impl<D: Disk> Stores<D> {
                 target.poison.guard(target.disk.sync_dir(&staging::folder(&target.dir)).await)
             };
             self.unless_lost(disk, noted).await??;
+        }
+        if log.is_some_and(|log| log.current().moving.leaving().is_some()) {
+            return Err(StorageError::Closed);
         }
         // Also if it is there now: a move may be past the point at which it can be cancelled.
         self.0.moves.wish(tp, Some(disk).filter(|_| self.node().are_several()));
@@ -125,6 +130,20 @@ impl<D: Disk> Stores<D> {
         }
     }
 
+    /// The same, and removes the copy. Afterwards this shard has nothing left to do in `moving/` for the log.
+    pub(super) async fn end_move_and_clear(&self, tp: TopicPartition) -> StorageResult<()> {
+        let moves = &self.0.moves;
+        self.end_move(tp).await;
+        while moves.clearing.get() == Some(tp) {
+            moves.changed.changed(moves.changed.generation()).await;
+        }
+        let dropped: Vec<_> = moves.dropped.borrow_mut().extract_if(.., |(of, _)| *of == tp).collect();
+        for (_, disk) in dropped.into_iter().filter(|(_, disk)| self.is_online(*disk)) {
+            self.remove_partial(tp, disk).await?;
+        }
+        Ok(())
+    }
+
     /// Makes the moves; spawn it once, after the logs are open. `rate` gives the limit of the node in bytes per second. Ends after
     /// [`Stores::stop_cleaning`].
     pub async fn run_moves(&self, rate: &dyn Fn() -> Option<u64>) {
@@ -133,9 +152,12 @@ impl<D: Disk> Stores<D> {
             let (dropped, wish) =
                 (moves.dropped.borrow_mut().pop_first(), moves.wishes.borrow().iter().next().map(|(tp, disk)| (*tp, *disk)));
             if let Some((tp, disk)) = dropped {
+                moves.clearing.set(Some(tp));
                 if let Err(error) = self.remove_partial(tp, disk).await {
                     tracing::warn!(partition = %tp, %error, "cannot remove the copy of a move that has ended; the next start resumes it");
                 }
+                moves.clearing.set(None);
+                moves.changed.notify();
             } else if let Some((tp, disk)) = wish {
                 moves.running.set(Some((tp, Arrival { disk, bytes: 0 })));
                 let is_over = Box::pin(self.attempt(tp, disk, rate)).await.unwrap_or_else(|error| {

@@ -118,7 +118,7 @@ impl<D: Disk> Stores<D> {
         Ok(())
     }
 
-    fn not_offline(&self) -> impl Iterator<Item = usize> {
+    pub(super) fn not_offline(&self) -> impl Iterator<Item = usize> {
         self.each()
             .map(|(disk, _)| disk)
             .filter(|disk| !self.node().are_several() || self.node().volumes()[*disk].trouble() != Some(Trouble::Offline))

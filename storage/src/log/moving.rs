@@ -21,20 +21,37 @@ pub(crate) enum Stage {
     Switching,
 }
 
+/// Of a log that passes to another shard.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Leaving {
+    /// The disk to which it was moving.
+    pub(crate) wish: Option<usize>,
+}
+
 /// A log's part in its move.
 pub(crate) struct Moving<D: Disk> {
     stage: Cell<Stage>,
     readers: Cell<usize>,
+    leaving: Cell<Option<Leaving>>,
     successor: OnceCell<Rc<LogInner<D>>>,
 }
 
 impl<D: Disk> Moving<D> {
     pub(super) fn new() -> Moving<D> {
-        Moving { stage: Cell::new(Stage::Resting), readers: Cell::new(0), successor: OnceCell::new() }
+        Moving { stage: Cell::new(Stage::Resting), readers: Cell::new(0), leaving: Cell::new(None), successor: OnceCell::new() }
     }
 
     pub(crate) fn stage(&self) -> Stage {
         self.stage.get()
+    }
+
+    /// From now on it begins no move to another disk. The first wish stays.
+    pub(crate) fn begin_leaving(&self, wish: Option<usize>) {
+        self.leaving.set(self.leaving.get().or(Some(Leaving { wish })));
+    }
+
+    pub(crate) fn leaving(&self) -> Option<Leaving> {
+        self.leaving.get()
     }
 
     pub(crate) fn has_readers(&self) -> bool {
@@ -114,6 +131,7 @@ impl<D: Disk> LogInner<D> {
         copy.0.holds_deletions.set(self.holds_deletions.get());
         copy.0.has_tier.set(self.has_tier.get());
         copy.0.deleting_passes.set(self.deleting_passes.get());
+        copy.0.moving.leaving.set(self.moving.leaving.get());
         // The rest stays in memory for as long as the partition is open.
         state.producers = Default::default();
         state.segments.iter_mut().for_each(|segment| segment.unload_index());

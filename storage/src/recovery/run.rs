@@ -271,11 +271,13 @@ impl Coverage {
         self.covers.iter().any(|c| c.journal == id.0 && c.generation == generation && c.up_to == u64::MAX)
     }
 
-    /// Whether a journal entry must not be redone, whatever its position: it is from before a cut of its log, or of a generation that is
-    /// drained, after which the log may have been cut with another journal.
+    /// Whether a journal entry must not be redone, whatever its position: it is from before a cut of its log, or covered by a table, or of a
+    /// generation that is drained, after which the log may have been cut with another journal.
     pub(crate) fn is_void(&self, id: JournalId, frame: FrameId, entry: Option<&CheckpointEntry>) -> bool {
         let is_cut = entry.is_some_and(|entry| entry.voids(id.0, frame)) && !planted!(CutEntriesRedone);
-        is_cut || (self.is_drained(id, frame.generation) && !planted!(DrainedEntriesRedone))
+        // A replay may read such frames for the sake of a split entry. Another shard may have cut the log since.
+        let is_covered = frame.sequence.0 <= self.needless(id, frame.generation) && frame.sequence.0 > 0 && !planted!(CutEntriesRedone);
+        is_cut || is_covered || (self.is_drained(id, frame.generation) && !planted!(DrainedEntriesRedone))
     }
 
     /// Refuses tables that are older than a journal: it was opened after a newer base, knows a newer table of its own, or has given up

@@ -23,6 +23,7 @@ use crate::cleaner::Cleaner;
 use crate::cleaner::pace::{Credit, Work};
 use crate::error::StorageError;
 use crate::io::Disk;
+use crate::log::moving::Stage;
 use crate::log::read::scan;
 use crate::log::{LogInner, committed, load};
 use crate::segment::name;
@@ -317,7 +318,8 @@ impl<'a, D: Disk> Throttle<'a, D> {
     /// Sleeps in short steps, so that a stop is not kept waiting.
     async fn wait(&self, mut left: Duration) -> Result<(), StorageError> {
         loop {
-            if self.cleaner.is_stopped() {
+            // A log that passes to another shard is not served until the pass has ended.
+            if self.cleaner.is_stopped() || self.log.moving.stage() >= Stage::Held {
                 return Err(StorageError::Closed);
             }
             self.cleaner.logs.poison.check()?;

@@ -11,15 +11,15 @@ use futures_lite::future::poll_once;
 
 use super::*;
 
-const PARTITIONS: usize = 3;
+pub(super) const PARTITIONS: usize = 3;
 
 /// The log start and log end that were acknowledged, by partition.
-type Promised = [(i64, i64); PARTITIONS];
+pub(super) type Promised = [(i64, i64); PARTITIONS];
 
 /// Images, and those among them with a move in each of its states.
 type Seen = [u64; 4];
 
-async fn read(log: &Log<SimDisk>, offset: i64) -> Result<(), Box<dyn std::error::Error>> {
+pub(super) async fn read(log: &Log<SimDisk>, offset: i64) -> Result<(), Box<dyn std::error::Error>> {
     let mut bytes = Vec::new();
     for span in log.read(Offset::new(offset), 1, Offset::MAX, true).await?.spans {
         let ReadSpan::Memory(some) = span else { panic!("a simulated disk has no sendfile") };
@@ -51,7 +51,7 @@ async fn work(node: &Node, number: usize, promised: &Cell<(i64, i64)>, mut rng: 
     node.wait_for_move(number).await;
 }
 
-async fn check(disks: &[SimDisk], promised: &Promised, missing: Option<usize>) -> Result<(), Box<dyn std::error::Error>> {
+pub(super) async fn check(disks: &[SimDisk], promised: &Promised, missing: Option<usize>) -> Result<(), Box<dyn std::error::Error>> {
     let node = Node::start(disks, 1, PARTITIONS).await?;
     if !node.doubted.is_empty() {
         return Err(format!("{:?} are in doubt", node.doubted).into());

@@ -4,6 +4,7 @@
 mod by_hand;
 mod crashes;
 mod lives;
+mod passing;
 mod returning;
 
 use std::path::PathBuf;
