@@ -14,6 +14,7 @@ pub mod registry;
 pub mod render;
 pub mod seconds;
 pub mod shard;
+mod spec;
 pub mod standstills;
 pub mod topics;
 pub mod trends;

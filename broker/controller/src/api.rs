@@ -227,6 +227,8 @@ pub enum ControllerRequest {
     },
     /// Change tiered storage. Sent only at `tier.version` 1.
     Tier(TierRequest),
+    /// Make the balancer's moves between the shards of a node, as far as they still fit. The answer is `Balanced`.
+    MoveShards(Vec<super::shard_moves::ShardMove>),
 }
 
 /// Reads the request inside `OnBehalf`, and refuses one more inside that: a deep nest would overflow the stack.

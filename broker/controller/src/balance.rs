@@ -33,8 +33,7 @@ pub struct BalanceMove {
 pub(super) fn balance(image: &MetadataImage, moves: &[BalanceMove]) -> Decision<Vec<bool>> {
     let nodes = Nodes::of(image);
     let mut changes = Changes::new(image, &nodes);
-    let is_whole = image.brokers().all(|node| node.is_active() && !image.is_decommissioning(node.id));
-    let mode = if is_whole { BalanceSettings::of(image).mode } else { BalanceMode::Off };
+    let mode = if is_whole(image) { BalanceSettings::of(image).mode } else { BalanceMode::Off };
     let one = |asked: &BalanceMove| {
         let Some(now) = changes.get(asked.partition).filter(|now| now.partition_epoch == asked.partition_epoch) else { return false };
         let is_allowed = if asked.is_cancel { may_cancel(now, asked) } else { may_begin(image, &nodes, mode, now, asked) };
@@ -50,21 +49,34 @@ pub(super) fn balance(image: &MetadataImage, moves: &[BalanceMove]) -> Decision<
     Decision { records: changes.into_records(), answer }
 }
 
+/// True if no node is absent or leaving.
+pub(super) fn is_whole(image: &MetadataImage) -> bool {
+    image.brokers().all(|node| node.is_active() && !image.is_decommissioning(node.id))
+}
+
+/// True if a topic is neither closed nor pinned.
+pub(super) fn is_free(image: &MetadataImage, topic: TopicId) -> bool {
+    image.closure(topic).is_none() && image.topic_name(topic).is_some_and(|name| !image.is_pinned(name))
+}
+
+/// True if all replicas are in sync, and none comes or goes.
+pub(super) fn is_at_rest(now: &PartitionImage) -> bool {
+    !now.is_moving() && now.planned.is_empty() && now.isr.len() == now.replicas.len()
+}
+
 fn may_cancel(now: &PartitionImage, asked: &BalanceMove) -> bool {
     let origin = now.origin();
     now.is_moving() && origin.len() == asked.replicas.len() && origin.iter().all(|id| asked.replicas.contains(id))
 }
 
 fn may_begin(image: &MetadataImage, nodes: &Nodes, mode: BalanceMode, now: &PartitionImage, asked: &BalanceMove) -> bool {
-    let topic = asked.partition.topic;
-    let is_free = image.closure(topic).is_none() && image.topic_name(topic).is_some_and(|name| !image.is_pinned(name));
-    let is_at_rest = !now.is_moving() && now.planned.is_empty() && now.isr.len() == now.replicas.len();
+    let may_move = is_free(image, asked.partition.topic) && is_at_rest(now);
     let keeps_factor = asked.replicas.len() == now.replicas.len() && BTreeSet::from_iter(&asked.replicas).len() == now.replicas.len();
     let added: Vec<&BrokerId> = asked.replicas.iter().filter(|id| !now.replicas.contains(id)).collect();
     let new_leader = asked.replicas.first().filter(|id| now.replicas.first() != Some(id));
     let is_fit = |id: &BrokerId| nodes.is_active(*id) && nodes.fitness(asked.partition, *id) == Fitness::Welcome && !image.is_cordoned(*id);
     let mode_needed = if added.is_empty() { BalanceMode::Leaders } else { BalanceMode::All };
-    mode >= mode_needed && is_free && is_at_rest && keeps_factor && added.into_iter().chain(new_leader).all(is_fit)
+    mode >= mode_needed && may_move && keeps_factor && added.into_iter().chain(new_leader).all(is_fit)
 }
 
 /// Drops the notes of placements that still have these values, unless an operator's reassignment has not ended yet.

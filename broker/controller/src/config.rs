@@ -7,6 +7,7 @@ use coreline_metadata::config::authorization::MODE_KEY;
 use coreline_metadata::config::balance;
 use coreline_metadata::config::promise::{CLUSTER_WIDE_KEYS, Promise};
 use coreline_metadata::disks::{DAMAGED_KEY, FULL_KEY, Hindrance, SLOW_KEY};
+use coreline_metadata::moved_shards::MOVED_SHARDS_KEY;
 use coreline_metadata::node::{DECOMMISSION_KEY, DRAINED_KEY, FormerDurability, VOTERS_KEY};
 use coreline_metadata::placement::LAYOUT_KEY;
 use coreline_metadata::record::MetadataRecord;
@@ -26,7 +27,7 @@ use super::replica_state::Nodes;
 use crate::api::{ApiError, ConfigAlteration};
 
 /// The settings of a node that hold its own reports. No client changes them.
-const REPORTED_KEYS: [&str; 11] = [
+const REPORTED_KEYS: [&str; 12] = [
     cordon::REPORT_KEY,
     FULL_KEY,
     SLOW_KEY,
@@ -34,6 +35,7 @@ const REPORTED_KEYS: [&str; 11] = [
     SPARED_KEY,
     DAMAGED_KEY,
     LAYOUT_KEY,
+    MOVED_SHARDS_KEY,
     FORMER_KEY,
     MOVED_KEY,
     Hindrance::Blocked.key(),

@@ -11,7 +11,7 @@ use super::decision::{Decision, Env};
 use super::on_behalf;
 use super::{
     balance, broker, client_quota, config, disks, election, features, handover, import, isr, liveness, maintain, partitions, placement,
-    producer_id, reassign, registration, repair, schemas, security, tiers, topic,
+    producer_id, reassign, registration, repair, schemas, security, shard_moves, tiers, topic,
 };
 use crate::api::{ControllerRequest, ControllerResponse};
 
@@ -85,6 +85,7 @@ fn decide_allowed(image: &MetadataImage, request: &ControllerRequest, env: &mut 
         ControllerRequest::HandOver { leader, ready } => handover::hand_over(image, *leader, ready),
         ControllerRequest::Repair(overdue) => repair::repair(image, overdue).map(ControllerResponse::Repair),
         ControllerRequest::Balance(moves) => balance::balance(image, moves).map(ControllerResponse::Balanced),
+        ControllerRequest::MoveShards(moves) => shard_moves::move_shards(image, moves).map(ControllerResponse::Balanced),
         ControllerRequest::ReleasePlacements(notes) => balance::release(image, notes),
         ControllerRequest::ReportCordon { id, report } => balance::report_cordon(image, *id, report.as_deref()),
         ControllerRequest::ReportSlow { id, epoch, slow } => disks::report_slow(image, *id, *epoch, *slow),

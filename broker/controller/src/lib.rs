@@ -60,6 +60,7 @@ pub mod security;
 pub mod security_acls;
 pub mod security_tokens;
 pub mod security_users;
+pub mod shard_moves;
 mod spread;
 #[doc(hidden)]
 pub mod testing;

@@ -17,6 +17,7 @@ use std::collections::BTreeSet;
 use coreline_metadata::config::promise::CLUSTER_WIDE_KEYS;
 use coreline_metadata::disks::DAMAGED_KEY;
 use coreline_metadata::feature::CORELINE;
+use coreline_metadata::moved_shards::MOVED_SHARDS_KEY;
 use coreline_metadata::partition::{copy_mark, directory_mark};
 use coreline_metadata::placement::{LAYOUT_KEY, Layout};
 use coreline_metadata::planted::planted;
@@ -63,6 +64,7 @@ pub(super) fn register(image: &MetadataImage, node: &NodeRegistration, env: &mut
     }
     if previous.is_none_or(|previous| previous.incarnation != node.incarnation) {
         records.extend(disks::set(image, id, LAYOUT_KEY, choose_layout(image, &records, id, node).setting(node.incarnation)));
+        records.extend(disks::set(image, id, MOVED_SHARDS_KEY, None));
     }
     let epoch = (highest_epoch(image) + 1).max(image.position.index as i64 + 1);
     records.extend(previous.and_then(|previous| addresses::note_move(image, previous, &node.facts.address, epoch)));

@@ -18,6 +18,7 @@ pub mod feature;
 pub mod image;
 pub mod import;
 pub mod life;
+pub mod moved_shards;
 pub mod node;
 pub mod objective;
 pub mod partition;

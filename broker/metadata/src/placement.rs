@@ -5,6 +5,7 @@
 //! of its shards a range of them.
 //!
 //! The controller chooses the layout when a node registers, and it holds for that run. No file of a partition depends on it.
+//! `moved_shards.rs` has the exceptions.
 
 use std::fmt;
 
@@ -168,7 +169,7 @@ pub fn owner_shard(partition: TopicPartition, shards: u16) -> ShardId {
     Layout::round_robin(shards).owner(partition)
 }
 
-fn run(incarnation: [u8; 16]) -> u64 {
+pub(crate) fn run(incarnation: [u8; 16]) -> u64 {
     u128::from_le_bytes(incarnation) as u64
 }
 

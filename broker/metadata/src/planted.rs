@@ -98,6 +98,8 @@ pub mod bugs {
         LeadMovedAtOnce,
         /// acks=1 does not wait for the successor while the controller is asked to let it lead.
         AcknowledgedDuringHandover,
+        /// A shard opens a log that the metadata give it, without waiting for the shard that has it.
+        LogTakenAtOnce,
         /// A new replica reports records that it has not flushed, so the old one is removed too early.
         RemovedBeforeFlush,
         /// The replicas of a partition without a leader are replaced.

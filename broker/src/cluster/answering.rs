@@ -57,7 +57,7 @@ impl<D: Disk> Node<D> {
         let member = self.member();
         if let Call::Heartbeat { id, epoch } | Call::HeartbeatOfFull { id, epoch } = call {
             self.sessions.borrow_mut().beat((id, epoch), matches!(call, Call::HeartbeatOfFull { .. }), time::now());
-            if caller.has_balance() {
+            if caller.has_shard_moves() {
                 self.sessions.borrow_mut().note_upgraded((id, epoch));
             }
         }

@@ -8,6 +8,8 @@ use coreline_status::balance::{Assignment, Member, Metadata, Standing};
 use coreline_wire::ids::BrokerId;
 use coreline_wire::{TopicId, TopicPartition};
 
+use crate::metadata::image::is_coordinator_topic;
+use crate::metadata::moved_shards::MovedShards;
 use crate::metadata::placed::Placed;
 use crate::metadata::{BrokerImage, MetadataImage, PartitionImage, TopicImage};
 use crate::partition::load::PLACED_FOR;
@@ -21,6 +23,7 @@ pub(super) struct View {
     pub(super) image: Arc<MetadataImage>,
     members: Vec<Member>,
     layouts: Vec<Layout>,
+    moved: Vec<MovedShards>,
 }
 
 impl View {
@@ -34,7 +37,8 @@ impl View {
         };
         let members = image.brokers().map(member).collect();
         let layouts = image.brokers().map(|node| image.layout(node.id).unwrap_or(Layout::round_robin(1))).collect();
-        View { image, members, layouts }
+        let moved = image.brokers().map(|node| image.moved_shards(node.id)).collect();
+        View { image, members, layouts, moved }
     }
 
     /// The partitions of a topic that have to stay where they are.
@@ -94,7 +98,12 @@ impl Metadata for View {
     }
 
     fn shard_of(&self, node: usize, partition: TopicPartition) -> usize {
-        self.layouts[node].owner(partition).index()
+        self.moved[node].get(partition).unwrap_or_else(|| self.layouts[node].owner(partition)).index()
+    }
+
+    fn may_change_shard(&self, node: usize, partition: TopicPartition) -> bool {
+        let has_room = self.moved[node].room() > 0 || self.moved[node].get(partition).is_some();
+        self.image.has_shard_moves() && has_room && self.image.topic_name(partition.topic).is_some_and(|name| !is_coordinator_topic(name))
     }
 
     fn topic_name(&self, partition: TopicPartition) -> Option<&str> {

@@ -16,6 +16,7 @@ use super::describing::node_of;
 use super::{Member, Node, TICK};
 use crate::config::balance::{BalanceMode, BalanceSettings};
 use crate::controller::balance::BalanceMove;
+use crate::controller::shard_moves::ShardMove;
 use crate::controller::{ControllerError, ControllerRequest, ControllerResponse};
 use crate::metadata::MetadataImage;
 use crate::metrics::{Counter, Gauge, ShardMetrics};
@@ -151,12 +152,14 @@ impl<D: Disk> Node<D> {
         let (start, mut refused) = if audit::is_kept() && !audit::has_room() { (Vec::new(), start) } else { (start, Vec::new()) };
         let all = cancel.into_iter().map(|step| (step, true)).chain(start.into_iter().map(|step| (step, false)));
         let (on_nodes, in_metadata): (Vec<_>, Vec<_>) = all.partition(|(step, _)| step.kind == Kind::Disk);
+        let (of_shards, in_metadata): (Vec<_>, Vec<_>) = in_metadata.into_iter().partition(|(step, _)| step.kind == Kind::Shard);
         let mut outcomes = join_all(on_nodes.iter().map(|(step, is_cancel)| self.name_disk(image, step, *is_cancel))).await;
         // Only a wish: without it, the node chooses the disk of a new replica by free space.
         let with_choice = in_metadata.iter().filter(|(step, is_cancel)| step.to.path.is_some() && !is_cancel);
         join_all(with_choice.map(|(step, _)| self.name_disk(image, step, false))).await;
-        outcomes.extend(submit(member, &in_metadata).await);
-        for ((step, is_cancel), is_made) in on_nodes.into_iter().chain(in_metadata).zip(outcomes) {
+        outcomes.extend(submit(member, in_metadata.len(), ControllerRequest::Balance(in_metadata.iter().map(of_replicas).collect())).await);
+        outcomes.extend(submit(member, of_shards.len(), ControllerRequest::MoveShards(of_shards.iter().map(of_shard).collect())).await);
+        for ((step, is_cancel), is_made) in on_nodes.into_iter().chain(in_metadata).chain(of_shards).zip(outcomes) {
             match is_made {
                 Some(false) => refused.extend((!is_cancel).then_some(step)),
                 _ => self.record(image, &step, is_cancel, if is_made.is_some() { "done" } else { "unknown" }),
@@ -179,6 +182,7 @@ impl<D: Disk> Node<D> {
             Kind::Leader => ("move-leader", Counter::BalanceLeaderMoves),
             Kind::Replica => ("move-replica", Counter::BalanceReplicaMoves),
             Kind::Disk => ("move-log", Counter::BalanceDiskMoves),
+            Kind::Shard => ("move-shard", Counter::BalanceShardMoves),
         };
         let name = format!("{}:{}", image.topic_name(step.partition.topic).map_or("", |name| name), step.partition.partition);
         let detail = format!("from {} to {}, because {}", step.from, step.to, step.reason);
@@ -225,20 +229,27 @@ pub(super) async fn answer_load(shard: &Shard, with_replicas: bool) -> Option<Re
     if with_replicas { blocking::compute(encode).await } else { encode() }
 }
 
-/// Whether the controller has made each of these steps or cancellations; `None` if that is not known.
-async fn submit<D: Disk>(member: &Member<D>, steps: &[(Step, bool)]) -> Vec<Option<bool>> {
-    if steps.is_empty() {
+fn of_replicas((step, is_cancel): &(Step, bool)) -> BalanceMove {
+    let taken_back = |id: &BrokerId| if *is_cancel && *id == step.to.node { step.from.node } else { *id };
+    let replicas = step.replicas.iter().map(taken_back).collect();
+    BalanceMove { partition: step.partition, partition_epoch: step.partition_epoch, replicas, is_cancel: *is_cancel }
+}
+
+fn of_shard((step, _): &(Step, bool)) -> ShardMove {
+    // The controller refuses a shard that the node does not have.
+    let shard = step.to.shard.and_then(|shard| u16::try_from(shard).ok()).unwrap_or(u16::MAX);
+    ShardMove { partition: step.partition, partition_epoch: step.partition_epoch, node: step.to.node, shard }
+}
+
+/// Whether the controller has made each of the `count` steps or cancellations of a request; `None` if that is not known.
+async fn submit<D: Disk>(member: &Member<D>, count: usize, request: ControllerRequest) -> Vec<Option<bool>> {
+    if count == 0 {
         return Vec::new();
     }
-    let request = |(step, is_cancel): &(Step, bool)| {
-        let taken_back = |id: &BrokerId| if *is_cancel && *id == step.to.node { step.from.node } else { *id };
-        let replicas = step.replicas.iter().map(taken_back).collect();
-        BalanceMove { partition: step.partition, partition_epoch: step.partition_epoch, replicas, is_cancel: *is_cancel }
-    };
-    match member.controller.client().submit(ControllerRequest::Balance(steps.iter().map(request).collect())).await {
+    match member.controller.client().submit(request).await {
         Ok(ControllerResponse::Balanced(made)) => made.into_iter().map(Some).collect(),
-        Err(ControllerError::NotController | ControllerError::Overloaded) => vec![Some(false); steps.len()],
-        _ => vec![None; steps.len()],
+        Err(ControllerError::NotController | ControllerError::Overloaded) => vec![Some(false); count],
+        _ => vec![None; count],
     }
 }
 

@@ -29,7 +29,7 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
     let dirs: Vec<String> = shard.disks.volumes().iter().map(|volume| volume.dir.absolute()).collect();
     let mut moves = plan(&shard.image(), &dirs, &request);
     let parts = moves.iter().enumerate().filter_map(|(place, (_, planned))| planned.ok().map(|(id, disk)| (place, id, (id, disk))));
-    let shares = route::split(parts, shard.layout);
+    let shares = route::split_among(parts, &shard.owners);
     for (places, reply) in ask::send(shard, shares, PartitionRequest::MoveLogs).await?.answers().await? {
         if let PartitionReply::LogsMoving(codes) = reply {
             places.into_iter().zip(codes).filter(|(_, code)| !code.is_ok()).for_each(|(place, code)| moves[place].1 = Err(code));

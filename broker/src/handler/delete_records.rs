@@ -51,7 +51,7 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
         }
     }
     let timeout_ms = request.timeout_ms;
-    let shares = route::split(parts, shard.layout);
+    let shares = route::split_among(parts, &shard.owners);
     pace.steps(outcomes.len() / 2).await;
     for (places, reply) in ask::send(shard, shares, |parts| PartitionRequest::DeleteRecords { parts, timeout_ms }).await?.answers().await? {
         if let PartitionReply::Deleted(deleted) = reply {

@@ -103,7 +103,7 @@ fn asked(image: &MetadataImage, request: &DescribeLogDirsRequest) -> Vec<Asked> 
 async fn sizes(shard: &Rc<Shard>, asked: &[Asked]) -> Result<Vec<Option<LogSize>>, HandlerError> {
     let parts = asked.iter().enumerate().map(|(place, (_, partition))| (place, *partition, *partition));
     let mut sizes = vec![None; asked.len()];
-    let shares = route::split(parts, shard.layout);
+    let shares = route::split_among(parts, &shard.owners);
     for (places, reply) in ask::send(shard, shares, PartitionRequest::LogSizes).await?.answers().await? {
         if let PartitionReply::LogSizes(found) = reply {
             for (place, size) in places.into_iter().zip(found) {

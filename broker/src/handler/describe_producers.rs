@@ -46,7 +46,7 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
             outcomes.push(refused);
         }
     }
-    let shares = route::split(parts, shard.layout);
+    let shares = route::split_among(parts, &shard.owners);
     pace.steps(outcomes.len() / 2).await;
     for (places, reply) in ask::send(shard, shares, PartitionRequest::Producers).await?.answers().await? {
         if let PartitionReply::Producers(found) = reply {

@@ -127,7 +127,7 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
         };
         let fetched = Fetched::failed(target.err().unwrap_or(ErrorCode::UnknownServerError));
         let source = target.map_or(Source::Leader, |id| other_replicas::source(shard, &image, id, &request.rack_id));
-        let owner = target.map_or(shard.id, |id| shard.layout.owner(id));
+        let owner = target.map_or(shard.id, |id| shard.owners.of(id));
         rows.push(Row { key, want, target, owner, grant: None, source, committed_only, reader, fetched, is_sent: true });
     }
     if !gate.is_off() && follower.is_none() {
@@ -159,7 +159,7 @@ fn locate_time(shard: &Shard, ctx: &RequestContext, rows: &[Row]) {
     let read = rows.iter().filter_map(|row| Some((row.target.ok()?, &row.fetched)));
     let Some((partition, _)) = read.clone().max_by_key(|(_, fetched)| (fetched.disk_us, fetched.bytes)) else { return };
     ctx.stamp(|stamps| {
-        stamps.locate(partition, shard.layout.owner(partition).0, None);
+        stamps.locate(partition, shard.owners.of(partition).0, None);
         stamps.shift(Stage::Validate, Stage::DiskRead, read.map(|(_, fetched)| fetched.disk_us).sum());
     });
 }

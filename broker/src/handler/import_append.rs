@@ -24,7 +24,7 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
     }
     let (image, mut outcomes) = (shard.image(), vec![None; parts.len()]);
     let known = parts.into_iter().enumerate().filter(|(_, part)| image.contains(part.partition));
-    let shares = route::split(known.map(|(place, part)| (place, part.partition, part)), shard.layout);
+    let shares = route::split_among(known.map(|(place, part)| (place, part.partition, part)), &shard.owners);
     for (places, reply) in ask::send(shard, shares, |parts| PartitionRequest::Import { run, parts, timeout_ms }).await?.answers().await? {
         if let PartitionReply::Imported(states) = reply {
             route::gather(&mut outcomes, &places, states);

@@ -123,7 +123,7 @@ async fn ask(
     outcomes: &mut [Option<OffsetFound>],
     pace: &mut Pace,
 ) -> Result<(), HandlerError> {
-    let shares = route::split(parts, shard.layout);
+    let shares = route::split_among(parts, &shard.owners);
     pace.steps(outcomes.len() / 2).await;
     for (places, reply) in ask::send(shard, shares, PartitionRequest::ListOffsets).await?.answers().await? {
         if let PartitionReply::Offsets(found) = reply {

@@ -80,7 +80,7 @@ async fn start(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Result<B
     let acks = acks.unwrap_or(Acks::All);
     let appender = Appender::Client { zstd_allowed: version >= ZSTD_VERSION_MIN };
     let all = parts.len();
-    let shares = route::split(parts, shard.layout);
+    let shares = route::split_among(parts, &shard.owners);
     shard.count_use(ctx, shares.iter().map(|share| share.shard), shares.iter().any(|share| share.shard != shard.id));
     pace.steps(all / 2).await;
     let stamps = ctx.stamps();

@@ -1,46 +1,6 @@
 //! The declarations: every metric's name, type and help, once. Names follow Prometheus: unit last, `_total` on counters.
 
-use std::fmt::Write;
-
-/// Type of a metric in the text format.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum MetricKind {
-    /// Only grows.
-    Counter,
-    /// A value that can go up and down.
-    Gauge,
-    /// A distribution of durations in seconds.
-    Histogram,
-}
-
-impl MetricKind {
-    /// Name in a `# TYPE` line.
-    pub fn name(self) -> &'static str {
-        match self {
-            MetricKind::Counter => "counter",
-            MetricKind::Gauge => "gauge",
-            MetricKind::Histogram => "histogram",
-        }
-    }
-}
-
-/// A declared metric.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct MetricSpec {
-    /// Name of the series.
-    pub name: &'static str,
-    /// Type.
-    pub kind: MetricKind,
-    /// Description, one sentence.
-    pub help: &'static str,
-}
-
-impl MetricSpec {
-    /// Appends the `# HELP` and `# TYPE` lines.
-    pub fn append_head(&self, text: &mut String) {
-        let _ = writeln!(text, "# HELP {} {}\n# TYPE {} {}", self.name, self.help.trim(), self.name, self.kind.name());
-    }
-}
+pub use super::spec::{MetricKind, MetricSpec};
 
 macro_rules! metrics {
     ($(#[$meta:meta])* pub enum $name:ident: $kind:ident { $( $(#[doc = $doc:literal])+ $variant:ident = $metric:literal, )+ }) => {
@@ -172,6 +132,8 @@ metrics! {
         BalanceReplicaMoves = "coreline_balance_replica_moves_total",
         /// Moves of a replica to another disk of its node that the balancer has begun.
         BalanceDiskMoves = "coreline_balance_disk_moves_total",
+        /// Moves of a replica to another shard of its node that the balancer has begun.
+        BalanceShardMoves = "coreline_balance_shard_moves_total",
         /// Moves that the balancer has cancelled, because their target was down or nearly full.
         BalanceCancelled = "coreline_balance_cancelled_moves_total",
         /// Partitions whose absent replicas this node has begun to replace while it was the controller.

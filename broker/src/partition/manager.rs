@@ -22,9 +22,11 @@ use hashbrown::{HashMap, HashSet};
 
 use super::first_batch::{AskCoordinator, AskReplicas};
 use super::messages::CurrentLeader;
+use super::owners::{Owners, Stay};
 use super::{Partition, PartitionConfig};
-use crate::metadata::{ConfigResourceKind, MetadataDelta, MetadataImage, PartitionImage, TopicImage};
+use crate::metadata::{ConfigResource, ConfigResourceKind, MetadataDelta, MetadataImage, PartitionImage, TopicImage};
 use crate::metrics::{Counter, ShardMetrics};
+use crate::planted::planted;
 use crate::purgatory::AppendQueue;
 use crate::quota::objective::Objective;
 use crate::runtime::ShardId;
@@ -44,6 +46,8 @@ pub trait Replicator<D: Disk> {
     fn awaits_followers(&self, partition: &Partition<D>, is_of_client: bool);
     /// All partitions match a new image.
     fn published(&self, delta: &MetadataDelta);
+    /// A log has come from another shard. It may be one that this node has to give up.
+    fn arrived(&self) {}
     /// Updates the metrics of replication before they are read.
     fn observe(&self);
 }
@@ -74,7 +78,9 @@ impl TopicConfigs<'_> {
 /// All partitions that a shard owns.
 pub struct PartitionManager<D: Disk> {
     shard: ShardId,
-    layout: Layout,
+    owners: Rc<Owners>,
+    /// The logs that leave for other shards.
+    pub departures: super::passing::Departures,
     pub(super) broker: BrokerId,
     stores: Stores<D>,
     pub(super) resolve: ResolveConfig,
@@ -126,7 +132,8 @@ impl<D: Disk> PartitionManager<D> {
     ) -> PartitionManager<D> {
         PartitionManager {
             shard,
-            layout: layout.into(),
+            owners: Rc::new(Owners::new(shard, layout.into())),
+            departures: Default::default(),
             broker,
             stores: stores.into(),
             settling: RefCell::default(),
@@ -163,6 +170,11 @@ impl<D: Disk> PartitionManager<D> {
         &self.stores
     }
 
+    /// Which shard serves a partition.
+    pub fn owners(&self) -> &Rc<Owners> {
+        &self.owners
+    }
+
     /// The shard's metrics.
     pub fn metrics(&self) -> &ShardMetrics {
         &self.metrics
@@ -191,12 +203,12 @@ impl<D: Disk> PartitionManager<D> {
     }
 
     /// Looks up a partition. The error is KAFKA_STORAGE_ERROR if its files cannot be used, NOT_LEADER_OR_FOLLOWER if only other nodes have
-    /// it, and UNKNOWN_TOPIC_OR_PARTITION otherwise.
+    /// it or it is on its way between two shards, and UNKNOWN_TOPIC_OR_PARTITION otherwise.
     pub fn get(&self, id: TopicPartition) -> Result<Rc<Partition<D>>, ErrorCode> {
         let found = self.partitions.borrow().get(&id).cloned();
         found.ok_or_else(|| match self.image.borrow().partition(id) {
             _ if self.fenced.borrow().contains(&id) => ErrorCode::KafkaStorageError,
-            Some(partition) if !partition.replicas.contains(&self.broker) => ErrorCode::NotLeaderOrFollower,
+            Some(partition) if !partition.replicas.contains(&self.broker) || !self.owners.serves(id) => ErrorCode::NotLeaderOrFollower,
             _ => ErrorCode::UnknownTopicOrPartition,
         })
     }
@@ -255,14 +267,25 @@ impl<D: Disk> PartitionManager<D> {
         let image = &*self.image();
         let mut configs = TopicConfigs { resolve: &self.resolve, image, known: HashMap::new() };
         let mut pace = Pace::new();
-        for &id in delta.tiers_changed.iter().filter(|id| self.layout.owner(**id) == self.shard) {
+        // Nothing moves before replication has begun, and a node that runs alone may have the metadata of a cluster.
+        if self.replicator().is_some() && delta.configs_changed.contains(&ConfigResource::broker(self.broker)) {
+            self.owners.follow(image.moved_shards(self.broker));
+        }
+        for &id in delta.tiers_changed.iter().filter(|id| self.owners.holds(**id)) {
             pace.step().await;
             self.get(id).iter().for_each(|partition| partition.set_tier_entry(image.tiers.of(id)));
         }
         // Roles come next, because clients wait for new leaders.
         for &id in &delta.partitions_changed {
             pace.step().await;
-            let Some(changed) = image.partition(id).filter(|_| self.layout.owner(id) == self.shard) else { continue };
+            if planted!(LogTakenAtOnce) && self.owners.of(id) == self.shard && !self.owners.holds(id) {
+                self.stores.open_log_unloaded(id, Default::default()).await?;
+            }
+            let Some(changed) = image.partition(id).filter(|_| self.owners.holds(id)) else { continue };
+            if self.owners.of(id) != self.shard && self.get(id).is_ok() {
+                self.send_away(id);
+                continue;
+            }
             if let Ok(partition) = self.get(id) {
                 let config = if delta.configs_changed.is_empty() { partition.config() } else { configs.of(id.topic, &partition.topic) };
                 self.change(&partition, changed, config);
@@ -289,7 +312,7 @@ impl<D: Disk> PartitionManager<D> {
         let mut wanted = Vec::new();
         for &id in delta.partitions_created.union(&delta.partitions_changed) {
             pace.step().await;
-            if self.layout.owner(id) == self.shard
+            if self.owners.holds(id)
                 && let Some(topic) = image.topic(id.topic)
                 && topic.partition(id.partition).is_some_and(|partition| partition.replicas.contains(&self.broker))
                 && !self.partitions.borrow().contains_key(&id)
@@ -345,7 +368,10 @@ impl<D: Disk> PartitionManager<D> {
     }
 
     pub(super) async fn open(&self, id: TopicPartition, topic: &Arc<TopicImage>, config: Rc<PartitionConfig>) -> Result<(), StorageError> {
-        assert_eq!(self.layout.owner(id), self.shard, "partition {id} is opened on a shard that does not own it");
+        assert_ne!(self.owners.stay(id), Stay::Elsewhere, "partition {id} is opened on a shard that does not have its log");
+        if self.owners.stay(id) == Stay::Leaving {
+            return Ok(());
+        }
         let Some(partition_image) = topic.partition(id.partition) else { return Ok(()) };
         let opened = match config.closed.is_some_and(|closed| closed.is_reborn) {
             true if self.stores.has_remains_of(id.topic) => {
@@ -380,6 +406,10 @@ impl<D: Disk> PartitionManager<D> {
             }
             Err(error) => return Err(error),
         };
+        if self.owners.of(id) != self.shard {
+            self.send_away(id);
+            return Ok(());
+        }
         let (name, tiered) = (Arc::clone(self.image().public_name(topic)), super::tier::TierState::new(self.image().tiers.of(id)));
         let partition = Partition::with_tier(id, name, self.broker, partition_image, config, log, tiered);
         self.partitions.borrow_mut().insert(id, Rc::clone(&partition));

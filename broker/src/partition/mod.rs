@@ -30,6 +30,8 @@ pub mod manager;
 pub mod messages;
 mod moves;
 mod new_replica;
+pub mod owners;
+pub mod passing;
 mod reborn;
 pub mod recode;
 mod relations;

@@ -18,6 +18,7 @@ impl<D: Disk> PartitionManager<D> {
 
     /// True while a disk of this shard that works may have a log of an earlier life.
     pub(super) fn has_earlier_life(&self) -> bool {
-        self.image().imports.reborn.keys().any(|topic| self.stores().has_remains_of(*topic))
+        // A log on its way to another shard may be one.
+        self.image().imports.reborn.keys().any(|topic| self.stores().has_remains_of(*topic) || !self.departures.are_finished())
     }
 }

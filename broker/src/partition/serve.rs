@@ -44,6 +44,8 @@ pub trait Partitions<R> {
     fn loads(&self) -> LocalBoxFuture<'_, Vec<ReplicaLoad>>;
     /// Moves a replica to a disk for the balancer, or names the disk for one that is about to come. False if that is refused.
     fn balance_to(&self, id: TopicPartition, disk: usize) -> LocalBoxFuture<'_, bool>;
+    /// Takes a step for a log that comes from another shard.
+    fn receive(&self, step: super::passing::PassingStep) -> LocalBoxFuture<'_, Result<(), StorageError>>;
     /// Notes the free space of a node's only disk in its volume.
     fn look_at_space(&self) -> LocalBoxFuture<'_, ()>;
     /// The producers whose transaction has been open since before this time, in partitions that this node leads.
@@ -136,6 +138,10 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
 
     fn balance_to(&self, id: TopicPartition, disk: usize) -> LocalBoxFuture<'_, bool> {
         Box::pin(PartitionManager::balance_to(self, id, disk))
+    }
+
+    fn receive(&self, step: super::passing::PassingStep) -> LocalBoxFuture<'_, Result<(), StorageError>> {
+        Box::pin(PartitionManager::receive(self, step))
     }
 
     fn look_at_space(&self) -> LocalBoxFuture<'_, ()> {

@@ -4,7 +4,7 @@ use coreline_wire::ids::BrokerId;
 use serde::{Deserialize, Serialize};
 
 /// The oldest and the newest version of the protocol between nodes that this build speaks.
-const VERSIONS: (u16, u16) = (1, 5);
+const VERSIONS: (u16, u16) = (1, 6);
 
 /// What a connection is for. Each purpose has its own connections, so that records never delay a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -85,6 +85,11 @@ impl Hello {
     /// True if the node can also read all that level 1 of `balance.version` and of `tier.version` allows.
     pub fn has_balance(&self) -> bool {
         self.versions.1 >= 5
+    }
+
+    /// True if the node can also read all that level 1 of `shard.version` allows.
+    pub fn has_shard_moves(&self) -> bool {
+        self.versions.1 >= 6
     }
 
     /// Decides whether this node accepts a connection from `other`.

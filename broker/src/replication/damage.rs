@@ -34,7 +34,7 @@ pub(super) async fn run<D: Disk>(replicas: Rc<Replicas<D>>) {
         // The copy in `replicas` may be older than the image by which a replica is given up.
         let image = partitions.image();
         let disks = Disks::of(&image);
-        let listed: BTreeSet<TopicPartition> = disks.damaged_on(id).filter(|tp| shard.layout.owner(*tp) == shard.id).collect();
+        let listed: BTreeSet<TopicPartition> = disks.damaged_on(id).filter(|tp| shard.owners.holds(*tp)).collect();
         for &tp in found.intersection(&listed) {
             // What a damaged leader lacks may be intact here.
             if image.partition(tp).is_some_and(|partition| !disks.damaged.contains(&(partition.leader, tp))) {

@@ -19,7 +19,7 @@ pub(super) async fn report<D: Disk>(replicas: &Replicas<D>) {
     let hindrance = |trouble| Some(if trouble == Trouble::Offline { Hindrance::Offline } else { Hindrance::Blocked });
     let troubled = replicas.partitions.stores().troubled().into_iter().filter(|(tp, _)| image.contains(*tp));
     let mut changes: BTreeMap<_, _> = troubled.map(|(tp, trouble)| (tp, hindrance(trouble))).collect();
-    for (tp, listed) in replicas.disks.borrow().hindered_on(id).filter(|(tp, _)| shard.layout.owner(*tp) == shard.id) {
+    for (tp, listed) in replicas.disks.borrow().hindered_on(id).filter(|(tp, _)| shard.owners.holds(*tp)) {
         if *changes.entry(tp).or_default() == Some(listed) {
             changes.remove(&tp);
         }

@@ -9,6 +9,7 @@
 //!  damage, disks: replicas that cannot be read or written
 //!                                                       slow_disk: a leader whose own disk misses the latency objective
 //!  takeover: leaders that cannot be reached             handovers: planned changes of leader
+//!  shard_moves: replicas that go to another shard
 //! ```
 //! There is one connection for each pair of shards that share partitions, so records never cross the mesh, and a second one while replicas
 //! catch up, so that those in sync never wait behind old records.
@@ -27,6 +28,7 @@ mod pace;
 mod repairs;
 mod session;
 mod session_state;
+mod shard_moves;
 mod silence;
 mod slow;
 mod slow_disk;
@@ -78,7 +80,7 @@ pub struct Replication {
     replicas: Rc<dyn Running>,
     keeping: [Task<()>; 5],
     /// They change logs, and are never cancelled.
-    changing: [Task<()>; 2],
+    changing: [Task<()>; 3],
 }
 
 impl Replication {
@@ -129,8 +131,18 @@ impl Replication {
             changing: [
                 task_queue::spawn(Queue::Background, "replica_repair", repairs::run(Rc::clone(&replicas))),
                 task_queue::spawn(Queue::Background, "replica_moves", repairs::settle_moved(Rc::clone(&replicas))),
+                // Producers wait for it.
+                task_queue::spawn(Queue::Produce, "replica_moves", shard_moves::run(Rc::clone(&replicas))),
             ],
             replicas,
+        }
+    }
+
+    /// Waits for a moment until the logs that leave this shard have arrived, so that [`Replication::hold_appends`] finds them.
+    pub async fn wait_for_shard_moves(&self) {
+        let deadline = time::now() + HELD_FOR_HANDOVER;
+        while self.replicas.has_shard_moves() && time::now() < deadline {
+            clock::sleep(HELD_POLL).await;
         }
     }
 
@@ -155,6 +167,7 @@ impl Replication {
 /// [`Replicas`] on any disk.
 trait Running {
     fn hold_appends(&self, at_most: Duration) -> LocalBoxFuture<'_, ()>;
+    fn has_shard_moves(&self) -> bool;
     fn stop(&self);
 }
 
@@ -198,9 +211,9 @@ impl<D: Disk> Replicas<D> {
     }
 
     fn leader_shard(&self, partition: &Partition<D>, node: BrokerId) -> Option<LeaderShard> {
-        let layout = self.partitions.image().layout(node)?;
+        let shard = self.partitions.image().shard_of(node, partition.id)?;
         let catches_up = !partition.isr().contains(&self.shard.node_id());
-        Some(LeaderShard { node, shard: layout.owner(partition.id), catches_up })
+        Some(LeaderShard { node, shard, catches_up })
     }
 
     fn fetcher(&self, leader: LeaderShard) -> Rc<RefCell<FetcherState>> {
@@ -274,6 +287,10 @@ impl<D: Disk> Replicator<D> for Replicas<D> {
         }
     }
 
+    fn arrived(&self) {
+        self.repairs.moves.wake();
+    }
+
     fn observe(&self) {
         let (mut under_replicated, mut below_min, mut lag) = (0, 0, 0);
         for partition in self.partitions.all() {
@@ -312,6 +329,10 @@ impl<D: Disk> Running for Replicas<D> {
                 clock::sleep(HELD_POLL).await;
             }
         })
+    }
+
+    fn has_shard_moves(&self) -> bool {
+        !self.partitions.departures.are_finished()
     }
 
     fn stop(&self) {

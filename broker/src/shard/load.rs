@@ -10,6 +10,8 @@ use futures_util::future::join_all;
 
 use super::{Shard, ShardReply, ShardRequest, health};
 use crate::config::balance::BalanceMode;
+use crate::error::Fatal;
+use crate::partition::passing::PassingStep;
 use crate::runtime::{busy, clock, simulation};
 use crate::time;
 
@@ -52,8 +54,19 @@ fn of_disk(volume: &Volume) -> DiskLoad {
 
 /// Begins to move a replica to a disk, or names the disk for one that is about to come. False if the node refuses.
 pub async fn move_log(shard: &Shard, partition: TopicPartition, disk: usize) -> bool {
-    let reply = shard.mesh.call(shard.layout.owner(partition), ShardRequest::BalanceLog(partition, disk)).await;
+    let reply = shard.mesh.call(shard.owners.of(partition), ShardRequest::BalanceLog(partition, disk)).await;
     matches!(reply, Ok(ShardReply::LogMoves(true)))
+}
+
+/// Takes a step for a log that comes from another shard. False if it has to be repeated.
+pub(super) async fn receive_log(shard: &Shard, step: PassingStep) -> bool {
+    let is_last = matches!(step, PassingStep::Take(_));
+    let Err(error) = shard.partitions.receive(step).await else { return true };
+    if is_last {
+        // As after the same error in a publication.
+        shard.lifecycle.fail(Fatal::new(format!("shard {} cannot open a partition that comes from another shard: {error}", shard.id)));
+    }
+    is_last
 }
 
 /// On the metadata shard: what the controller's balancer shows. `None` if the controller does not answer.

@@ -27,6 +27,7 @@ use crate::metrics::ShardSnapshot;
 use crate::metrics::history::{History, Part};
 use crate::metrics::topics::TopicShare;
 use crate::partition::messages::{PartitionReply, PartitionRequest};
+use crate::partition::passing::PassingStep;
 use crate::runtime::mesh::{self, Kind, MeshRequest};
 use crate::runtime::task_queue::Queue;
 use crate::runtime::{ShardId, credits};
@@ -81,6 +82,8 @@ pub enum ShardRequest {
     Load(Ask),
     /// The balancer's move of a replica to a disk, for its owner.
     BalanceLog(coreline_wire::TopicPartition, usize),
+    /// A step in the move of a log to this shard.
+    PassLog(Box<PassingStep>),
     /// The status of the controller's balancer, from the metadata shard.
     Balance,
     /// The tiered partitions that a shard leads.
@@ -128,7 +131,7 @@ pub enum ShardReply {
     Activity(Option<Box<NodeActivity>>),
     /// To `Load`.
     Load(ShardLoad),
-    /// To `BalanceLog`: false if it is refused.
+    /// To `BalanceLog` and `PassLog`: false if it is refused.
     LogMoves(bool),
     /// To `Balance`; `None` if the controller does not answer.
     Balance(Option<Box<Status>>),
@@ -146,7 +149,7 @@ impl MeshRequest for ShardRequest {
             ShardRequest::Transaction(_) | ShardRequest::Relay(..) => Kind::Parked,
             ShardRequest::Partition(PartitionRequest::FetchWatch { .. }) => Kind::Parked,
             ShardRequest::Partition(PartitionRequest::Produce { .. }) => Kind::Append,
-            ShardRequest::Connection(_) => Kind::Ordinary,
+            ShardRequest::Connection(_) | ShardRequest::PassLog(_) => Kind::Ordinary,
             ShardRequest::Partition(PartitionRequest::Import { .. }) => Kind::Parked,
             // It waits for commit and publication, which may in turn wait for this shard.
             ShardRequest::Controller(_) | ShardRequest::Quorum | ShardRequest::Health(_) | ShardRequest::WasWritten(_) => Kind::Parked,
@@ -163,7 +166,7 @@ impl MeshRequest for ShardRequest {
         match self {
             ShardRequest::Controller(_) | ShardRequest::Group(_) | ShardRequest::Publish(_) | ShardRequest::Quorum => Queue::Net,
             ShardRequest::Transaction(_) | ShardRequest::Relay(..) => Queue::Net,
-            ShardRequest::Partition(PartitionRequest::Produce { .. }) => Queue::Produce,
+            ShardRequest::Partition(PartitionRequest::Produce { .. }) | ShardRequest::PassLog(_) => Queue::Produce,
             ShardRequest::Partition(_) | ShardRequest::Share(_) => Queue::Fetch,
             ShardRequest::Connection(_) => Queue::Net,
             ShardRequest::Metrics | ShardRequest::Topics | ShardRequest::Ping => Queue::Background,
@@ -239,6 +242,7 @@ pub fn serve(shard: Rc<Shard>, from: ShardId, request: ShardRequest) -> BoxedFut
             }
             ShardRequest::Load(ask) => ShardReply::Load(super::load::of_shard(&shard, ask).await),
             ShardRequest::BalanceLog(partition, disk) => ShardReply::LogMoves(shard.partitions.balance_to(partition, disk).await),
+            ShardRequest::PassLog(step) => ShardReply::LogMoves(Box::pin(super::load::receive_log(&shard, *step)).await),
             ShardRequest::Tiers => ShardReply::Tiers(shard.partitions.tier_report().await),
             ShardRequest::Balance => ShardReply::Balance(super::load::status(&shard).await.map(Box::new)),
             ShardRequest::Ping => ShardReply::Pong,

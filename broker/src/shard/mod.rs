@@ -53,6 +53,7 @@ use crate::coordinator::group::GroupEvent;
 use crate::fetch_session::SessionCache;
 use crate::metadata::{ConfigResource, ConfigResourceKind, MetadataDelta, MetadataImage, Publication};
 use crate::metrics::{Counter, Gauge, ShardMetrics, ShardSnapshot};
+use crate::partition::owners::Owners;
 use crate::partition::serve::Partitions;
 use crate::purgatory::Watermark;
 use crate::quota::ShardQuotas;
@@ -88,8 +89,10 @@ pub struct Shard {
     pub id: ShardId,
     /// Number of shards.
     pub count: u16,
-    /// Which of them owns a partition.
+    /// Which of them owns a partition, unless the balancer has moved it. It never moves those of coordinators.
     pub layout: Layout,
+    /// Which of them owns a partition now.
+    pub owners: Rc<Owners>,
     /// This shard's end of the mesh.
     pub mesh: Mesh,
     /// Activity of this shard, for the watchdog.

@@ -4,6 +4,7 @@
 
 use coreline_wire::TopicPartition;
 
+use crate::partition::owners::Owners;
 use crate::runtime::ShardId;
 use crate::runtime::placement::Layout;
 use crate::spare::List;
@@ -23,9 +24,21 @@ pub struct Share<T: 'static> {
 /// and results in one share.
 pub fn split<T: 'static>(parts: impl IntoIterator<Item = (usize, TopicPartition, T)>, layout: impl Into<Layout>) -> List<Share<T>> {
     let layout = layout.into();
+    split_by(parts, |partition| layout.owner(partition))
+}
+
+/// The same by the present owners, which a move between shards changes.
+pub fn split_among<T: 'static>(parts: impl IntoIterator<Item = (usize, TopicPartition, T)>, owners: &Owners) -> List<Share<T>> {
+    split_by(parts, |partition| owners.of(partition))
+}
+
+fn split_by<T: 'static>(
+    parts: impl IntoIterator<Item = (usize, TopicPartition, T)>,
+    owner: impl Fn(TopicPartition) -> ShardId,
+) -> List<Share<T>> {
     let mut shares: List<Share<T>> = List::default();
     for (place, partition, part) in parts {
-        let shard = layout.owner(partition);
+        let shard = owner(partition);
         let share = match shares.iter_mut().find(|s| s.shard == shard) {
             Some(share) => share,
             None => {

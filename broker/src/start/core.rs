@@ -177,6 +177,7 @@ impl<D: Disk> Core<D> {
             id,
             count: mesh.count(),
             layout,
+            owners: Rc::clone(partitions.owners()),
             groups: match &groups {
                 Some(groups) if peers.is_some() => GroupClient::new(Rc::new(CheckedGroups(groups.clone(), Rc::clone(&known)))),
                 Some(groups) => GroupClient::local(groups),
@@ -362,6 +363,7 @@ impl<D: Disk> Serving<D> {
         if let Some(node) = node {
             node.hand_over().await;
         }
+        replication.wait_for_shard_moves().await;
         enter(id, lifecycle, Phase::Holding).await;
         replication.hold_appends(APPENDS_HELD_MAX).await;
         enter(id, lifecycle, Phase::Moving).await;

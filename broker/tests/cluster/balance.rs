@@ -1,4 +1,4 @@
-//! Trials of balancing by the controller: its status, cordoned nodes, a new node, and a node that leads all the traffic.
+//! Trials of balancing by the controller: its status, cordoned nodes, a new node, and a node or a shard with all the traffic.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -142,5 +142,55 @@ fn a_node_that_leads_all_the_traffic_gives_leads_away() {
             let mark = (1.2 * busy.iter().sum::<f64>() / 3.0).max(0.5);
             now.moves.iter().any(|one| one.state == "done" && one.reason.starts_with("shard")) && busy.iter().all(|busy| *busy <= mark)
         });
+    });
+}
+
+#[test]
+#[ignore = "long: needs a shard that is over half busy, and watches forty windows"]
+fn a_shard_with_all_the_traffic_gives_partitions_to_its_neighbour() {
+    let mut cluster = Cluster::empty(CORELINE);
+    cluster.shards = vec![2, 1, 1];
+    cluster.found(3);
+    let [hot, second, third] = [0, 1, 2].map(|node| cluster.id(node));
+    // Two cores can keep only the shards of one node busy. So the others get no partitions, and are left out of the mean.
+    for id in [second, third] {
+        run(&cluster, 0, &format!("config set broker {id} cordoned.log.dirs=*")).unwrap();
+        run(&cluster, 0, &format!("cluster drain {id}")).unwrap();
+    }
+    run(&cluster, 0, &format!("config set broker all balance.window.ms={}", WINDOW.as_millis())).unwrap();
+    run(&cluster, 0, &format!("topic create {TOPIC} -p {PARTITIONS} -r 1 -c durability.class=replicated")).unwrap();
+    // The partitions of a topic go round over the two shards.
+    beside_producers(&mut cluster, &Vec::from_iter((0..PARTITIONS).step_by(2)), Duration::ZERO, |cluster| {
+        let settled = converge(cluster, |now| {
+            let load = now.nodes.iter().find(|node| node.node == hot).and_then(|node| node.busy_mean_and_max());
+            now.moves.iter().any(|one| one.state == "done" && one.kind == "shard") && load.is_some_and(|(mean, max)| max <= 1.2 * mean)
+        });
+        assert!(settled.moves.iter().all(|one| one.kind == "shard" && one.state == "done"), "{settled:?}");
+        let log = cluster.log(0);
+        log.lines().filter(|line| line.contains("moved the partition to another shard")).for_each(report);
+        // Neither the offline tools nor a start with other shards know of the moves.
+        cluster.kill(&[0]);
+        let mut verify = std::process::Command::new(CORELINE);
+        let verified = verify.args(["log", "verify"]).arg(cluster.data_dir(0)).output().unwrap();
+        assert!(verified.status.success(), "{verified:?}");
+        cluster.shards[0] = 1;
+        cluster.spawn(0);
+        cluster.wait_until_whole();
+    });
+}
+
+#[test]
+#[ignore = "long: watches thirty windows"]
+fn nothing_moves_in_an_even_cluster_under_load_for_thirty_windows() {
+    let mut cluster = three_nodes();
+    beside_producers(&mut cluster, &Vec::from_iter(0..PARTITIONS), Duration::from_millis(50), |cluster| {
+        let (windows, mut busiest) = (crate::times::rounds(30), 0.0_f64);
+        for _ in 0..windows {
+            block_on(cluster.sockets.sleep(WINDOW));
+            let now = wait_for_status(cluster, "the load", |now| now.nodes.len() == 3 && now.nodes.iter().all(|one| !one.busy.is_empty()));
+            assert!(now.moves.is_empty(), "{now:?}");
+            busiest = now.nodes.iter().flat_map(|node| &node.busy).copied().fold(busiest, f64::max);
+        }
+        report(&format!("no move in {windows} windows of {WINDOW:?}; the busiest sample of a shard was {:.0} %", 100.0 * busiest));
     });
 }

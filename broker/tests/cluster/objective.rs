@@ -37,7 +37,7 @@ struct Site {
 }
 
 /// One producer for each partition of a topic.
-struct Writers {
+pub(crate) struct Writers {
     load: Arc<Load>,
     threads: Vec<JoinHandle<Verdict>>,
 }
@@ -114,14 +114,14 @@ impl Site {
     }
 }
 
-fn set_objective(cluster: &Cluster, ms: u64) {
+pub(crate) fn set_objective(cluster: &Cluster, ms: u64) {
     if !kafka::is_target() {
         cluster.coreline(&["config", "set", "broker", "all", &format!("latency.objective.ms={ms}")]);
     }
 }
 
 impl Writers {
-    fn start(cluster: &mut Cluster, topic: &'static str, partitions: i32) -> Writers {
+    pub(crate) fn start(cluster: &mut Cluster, topic: &'static str, partitions: i32) -> Writers {
         let load = Load::new(topic, partitions);
         let producer = |partition: i32| {
             let (load, sockets, seed) = (Arc::clone(&load), cluster.sockets.clone(), cluster.seed);
@@ -144,7 +144,7 @@ impl Writers {
     }
 
     /// As the producers see it.
-    fn p99_of_next(&self, cluster: &Cluster, time: Duration) -> Duration {
+    pub(crate) fn p99_of_next(&self, cluster: &Cluster, time: Duration) -> Duration {
         let since = cluster.sockets.now();
         sleep(time);
         let all = self.load.acknowledgements.lock().unwrap();
@@ -155,7 +155,7 @@ impl Writers {
     }
 
     /// Ends the producers, and checks that the logs have everything that was acknowledged.
-    fn finish(mut self, cluster: &Cluster) {
+    pub(crate) fn finish(mut self, cluster: &Cluster) {
         self.load.is_written.store(true, Ordering::Relaxed);
         self.threads.drain(..).for_each(|thread| thread.join().unwrap().unwrap());
         block_on(self.load.check(&cluster.sockets)).unwrap();

@@ -60,6 +60,11 @@ fn slow_followers_leave_the_isr_and_nothing_is_lost() {
 }
 
 #[test]
+fn partitions_move_between_shards_and_no_log_has_two_owners() {
+    explore("partitions_move_between", cluster::run_with_balancer, 2, &[("random moves between shards", 2), ("balanced shards", 100)]);
+}
+
+#[test]
 fn one_seed_twice_gives_the_same_cluster() {
     let run = |seed| outcome(cluster::run, seed, Plan::default()).unwrap();
     (0..2).for_each(|seed| assert_eq!(run(seed), run(seed), "seed {seed}"));

@@ -271,7 +271,7 @@ impl Coverage {
         self.covers.iter().any(|c| c.journal == id.0 && c.generation == generation && c.up_to == u64::MAX)
     }
 
-    /// Whether a journal entry must not be redone, whatever its position: it is from before a cut of its log, or covered by a table, or of a
+    /// Whether a journal entry must not be redone, whatever its position: it is from before a cut of its log, covered by a table, or of a
     /// generation that is drained, after which the log may have been cut with another journal.
     pub(crate) fn is_void(&self, id: JournalId, frame: FrameId, entry: Option<&CheckpointEntry>) -> bool {
         let is_cut = entry.is_some_and(|entry| entry.voids(id.0, frame)) && !planted!(CutEntriesRedone);

@@ -36,6 +36,13 @@ pub static NODE_KEYS: &[Key] = &[
         spec: Spec::new("").dynamic().only_when_set().of_one_broker(),
     },
     Key {
+        name: crate::moved_shards::MOVED_SHARDS_KEY,
+        kind: Kind::String,
+        optional: false,
+        doc: "The partitions that the balancer has moved to another shard of the node since its start. Only the cluster sets it.",
+        spec: Spec::new("").dynamic().only_when_set().of_one_broker(),
+    },
+    Key {
         name: VOTERS_KEY,
         kind: Kind::Int,
         optional: false,

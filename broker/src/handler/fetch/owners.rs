@@ -224,7 +224,7 @@ impl Gathering<'_> {
             part.want.max_bytes = bytes;
             Some((place, part.partition, (part, grant)))
         });
-        let (shares, max_bytes) = (route::split(parts, self.shard.layout), self.max_bytes);
+        let (shares, max_bytes) = (route::split_among(parts, &self.shard.owners), self.max_bytes);
         self.has_crossed |= shares.iter().any(|share| share.shard != self.shard.id);
         self.pace.steps(self.rows.len() / 2).await;
         let asked = ask::send(self.shard, shares, |parts| PartitionRequest::FetchGranted { parts, max_bytes }).await?;

@@ -106,7 +106,7 @@ pub(super) async fn call(shard: &Rc<Shard>, partition: TopicPartition, errand: E
 
 /// Carries out a call on this node, from any shard.
 pub async fn carry_out(shard: &Rc<Shard>, call: Call) -> Reply {
-    let (partition, owner) = (call.partition, shard.layout.owner(call.partition));
+    let (partition, owner) = (call.partition, shard.owners.of(call.partition));
     if owner != shard.id {
         let reply = serve::ask(shard, owner, serve::Request::Call(call)).await;
         return if let Ok(serve::Reply::Called(reply)) = reply { reply } else { Err(ErrorCode::LeaderNotAvailable) };

@@ -45,7 +45,7 @@ impl Visit<'_> {
         parts: Vec<(TopicPartition, Verdicts)>,
     ) -> Result<impl Future<Output = Result<Vec<(TopicPartition, Outcome)>, MeshError>> + use<>, MeshError> {
         let mut calls = Vec::new();
-        for owner in route::split(parts.into_iter().map(|part| (0, part.0, part)), self.shard.layout) {
+        for owner in route::split_among(parts.into_iter().map(|part| (0, part.0, part)), &self.shard.owners) {
             calls.push(send(self.shard, owner.shard, Request::Acknowledge(Arc::clone(self.member), owner.parts)).await?);
         }
         Ok(async move {
@@ -89,11 +89,11 @@ impl Visit<'_> {
     pub async fn undo(&self, answer: &mut SharePartition) -> Result<(), MeshError> {
         answer.records.clear();
         let request = Request::Undo(Arc::clone(self.member), answer.id, std::mem::take(&mut answer.acquired));
-        ask(self.shard, self.shard.layout.owner(answer.id), request).await.map(drop)
+        ask(self.shard, self.shard.owners.of(answer.id), request).await.map(drop)
     }
 
     fn owners(&self, partitions: &[TopicPartition]) -> List<Share<TopicPartition>> {
-        route::split(partitions.iter().map(|id| (0, *id, *id)), self.shard.layout)
+        route::split_among(partitions.iter().map(|id| (0, *id, *id)), &self.shard.owners)
     }
 
     async fn acquire_on(

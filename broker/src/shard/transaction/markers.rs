@@ -138,7 +138,7 @@ pub async fn write(shard: &Rc<Shard>, marker: Marker, id: TopicPartition, leader
                 stamps: StageStamps::start(monotonic_us()),
                 parts: List::of(ProducePart { partition: id, records: marker.batch(time::now_ms()) }),
             };
-            match shard.mesh.call(shard.layout.owner(id), ShardRequest::Partition(request)).await {
+            match shard.mesh.call(shard.owners.of(id), ShardRequest::Partition(request)).await {
                 Ok(ShardReply::Partition(PartitionReply::Produced(answers, _))) => {
                     answers.first().map_or(ErrorCode::UnknownServerError, |produced| produced.error)
                 }

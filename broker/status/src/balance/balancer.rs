@@ -226,6 +226,7 @@ impl Balancer {
         for one in std::mem::take(&mut self.running) {
             let has_arrived = match one.step.kind {
                 Kind::Disk => end_on_node(&one.step, round),
+                Kind::Shard => end_on_shard(&one.step, round).or((round.now >= one.since + round.settings.window).then_some(false)),
                 // The old leader keeps the lead while its successor cannot catch up.
                 Kind::Leader if round.now >= one.since + round.settings.window => {
                     end_in_metadata(&one.step, round.metadata).or(Some(false))
@@ -267,7 +268,7 @@ impl Balancer {
             one.step = Step { partition_epoch: assignment.epoch, reason, ..one.step.clone() };
             Some(one.step.clone())
         };
-        self.running.iter_mut().filter(|one| one.step.kind != Kind::Leader).filter_map(cancel).collect()
+        self.running.iter_mut().filter(|one| matches!(one.step.kind, Kind::Disk | Kind::Replica)).filter_map(cancel).collect()
     }
 
     /// Takes the sample and plans, as far as either is due. Returns the summary of the status.
@@ -369,6 +370,9 @@ impl Balancer {
         for Running { step, .. } in &self.running {
             let Some(row) = forecast.row_of(step.partition) else { continue };
             forecast.hold(row, Obstacle::Unsettled);
+            if let (Kind::Shard, Some(node)) = (step.kind, index_of(metadata.members(), step.to.node)) {
+                forecast.shard_changes[node] += 1;
+            }
             let replica = |id: BrokerId| forecast.replica_on(row, index_of(metadata.members(), id)?);
             if let (Kind::Leader, Some(from), Some(to)) = (step.kind, replica(step.from.node), replica(step.to.node)) {
                 forecast.shift_lead(from, to);
@@ -439,7 +443,7 @@ fn inherited(members: &[Member], now: &Assignment<'_>) -> Option<Step> {
     let (&[to], &[from]) = (now.adding, now.replicas.strip_prefix(now.target)?) else { return None };
     let is_whole = now.replicas.iter().all(|id| *id == to || now.isr.contains(id));
     let is_leaving = members[index_of(members, from)?].standing == Standing::Leaving;
-    let place = |node: BrokerId| Place { node, disk: 0, path: None };
+    let place = |node: BrokerId| Place { node, disk: 0, path: None, shard: None };
     (is_whole && !is_leaving && !now.is_pinned && now.target.contains(&to)).then(|| Step {
         partition: now.id,
         partition_epoch: now.epoch,
@@ -468,6 +472,14 @@ fn end_on_node<M: Metadata>(step: &Step, round: &Round<'_, M>) -> Option<bool> {
         Some(load) if load.moving_to == Some(step.to.disk) && !load.is_placed => None,
         found => Some(found.is_some_and(|load| load.disk == step.to.disk)),
     }
+}
+
+/// The same for a replica that moves between shards. It has arrived when its new shard reports it.
+fn end_on_shard<M: Metadata>(step: &Step, round: &Round<'_, M>) -> Option<bool> {
+    let is_named = |node: &usize| Some(round.metadata.shard_of(*node, step.partition)) == step.to.shard;
+    let Some(node) = index_of(round.metadata.members(), step.to.node).filter(is_named) else { return Some(false) };
+    let shard = round.reports[node].as_ref().ok()?.shards.get(step.to.shard?)?;
+    shard.replicas.iter().any(|load| load.partition == step.partition).then_some(true)
 }
 
 fn describe_nodes(members: &[Member], standings: &[Standing], census: &Census, reports: &[Result<LoadReport, String>]) -> Vec<NodeStatus> {

@@ -19,7 +19,7 @@ const NOISE_SHARE: f64 = 0.06;
 const COPY_OVERHEAD_BYTES: f64 = 1e6;
 
 impl<M: Metadata> Planner<'_, M> {
-    /// Moves leads off a shard. Replicas follow only in a round in which no lead can move.
+    /// Moves leads off a shard, then replicas to other shards of its node. Replicas are copied only in a round without such steps.
     pub(super) fn relieve_shard(&mut self, shard: usize) -> Option<Stuck> {
         let (subject, finding) = (Subject::Shard(shard), self.describe_shard(shard));
         let on_shard = &self.forecast.on_shard[shard];
@@ -38,6 +38,14 @@ impl<M: Metadata> Planner<'_, M> {
             {
                 allowance -= self.forecast.replicas[from].busy;
                 self.move_lead(subject, from, to, finding.clone());
+            }
+            while allowance > 0.0
+                && is_open(self)
+                && !obstacles.has(Obstacle::Turn)
+                && let Some((at, target)) = self.find_shard(shard, least, &mut obstacles)
+            {
+                allowance -= self.forecast.replicas[at].busy;
+                self.move_shard(subject, at, target, finding.clone());
             }
             let may_copy = self.batch.steps.len() == before && !obstacles.has(Obstacle::Turn);
             while may_copy
@@ -90,6 +98,26 @@ impl<M: Metadata> Planner<'_, M> {
             }
         }
         best.map(|(_, from, to)| (from, to))
+    }
+
+    /// The idlest other shard of this one's node, and the replica whose move there evens out the most.
+    fn find_shard(&self, shard: usize, least: f64, obstacles: &mut Obstacles) -> Option<(usize, usize)> {
+        let (replicas, shards) = (&self.forecast.replicas, &self.forecast.levels.shards);
+        let node = shards[shard].node;
+        let takes_replicas = |other: &usize| *other != shard && self.reports[node].shards[shards[*other].number].carries_data;
+        let others = self.forecast.levels.shards_of[node].clone().filter(takes_replicas);
+        let target = others.min_by(|a, b| shards[*a].busy.total_cmp(&shards[*b].busy))?;
+        let may_move = |at: &usize| {
+            let (replica, row) = (&replicas[*at], &self.forecast.rows[replicas[*at].row]);
+            let check = || {
+                self.check_row(replica.row)?;
+                self.check_time(target, replica.busy, self.ceiling_below(shard, replica.busy))?;
+                self.check_shard_turn(node)
+            };
+            replica.busy >= least && self.metadata.may_change_shard(node, row.assignment.id) && obstacles.pass(check()).is_some()
+        };
+        let gain = |at: usize| replicas[at].busy * (shards[shard].busy - shards[target].busy - replicas[at].busy);
+        self.forecast.on_shard[shard].iter().copied().filter(may_move).max_by(|a, b| gain(*a).total_cmp(&gain(*b))).map(|at| (at, target))
     }
 
     /// The replica on this shard that takes the most load away for its bytes, with the idlest shard that can take it.

@@ -15,6 +15,10 @@ pub trait Metadata {
     fn assignment(&self, partition: TopicPartition) -> Option<Assignment<'_>>;
     /// The shard of a node that has a partition, or would get it.
     fn shard_of(&self, node: usize, partition: TopicPartition) -> usize;
+    /// Whether a partition may get another shard of a node.
+    fn may_change_shard(&self, _node: usize, _partition: TopicPartition) -> bool {
+        false
+    }
     /// The name of a partition's topic.
     fn topic_name(&self, partition: TopicPartition) -> Option<&str>;
 }

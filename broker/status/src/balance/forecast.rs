@@ -55,6 +55,8 @@ pub(super) struct Forecast<'a> {
     /// The copies and the changes of leader that each node takes part in.
     pub(super) copies: Vec<usize>,
     pub(super) lead_changes: Vec<usize>,
+    /// The moves between the shards of each node.
+    pub(super) shard_changes: Vec<usize>,
 }
 
 impl<'a> Forecast<'a> {
@@ -71,6 +73,7 @@ impl<'a> Forecast<'a> {
             led: vec![Vec::new(); nodes],
             copies: vec![0; nodes],
             lead_changes: vec![0; nodes],
+            shard_changes: vec![0; nodes],
             levels,
         };
         metadata.assignments().for_each(|assignment| forecast.add_row(metadata, assignment));

@@ -6,7 +6,7 @@ use std::time::Duration;
 use coreline_wire::ids::BrokerId;
 use coreline_wire::{TopicId, TopicPartition};
 
-use super::planner::{COPIES_PER_NODE_MAX, LEAD_CHANGES_PER_NODE_MAX};
+use super::planner::{COPIES_PER_NODE_MAX, LEAD_CHANGES_PER_NODE_MAX, SHARD_CHANGES_PER_NODE_MAX};
 use super::*;
 
 pub(super) const WINDOW: Duration = Duration::from_secs(300);
@@ -101,6 +101,9 @@ pub(super) struct Model {
     pub(super) cancelled: Vec<Step>,
     /// The rounds for which the nodes have listed their replicas.
     pub(super) listings: usize,
+    /// False before all nodes are upgraded.
+    pub(super) moves_shards: bool,
+    moved_shards: BTreeMap<(usize, TopicPartition), usize>,
     first_disks: BTreeMap<usize, Vec<DiskLoad>>,
     topics: u32,
     version: u64,
@@ -112,6 +115,10 @@ pub(super) fn id(node: usize) -> BrokerId {
 
 fn index(id: BrokerId) -> usize {
     id.get() as usize
+}
+
+fn copies_records(step: &Step) -> bool {
+    matches!(step.kind, Kind::Disk | Kind::Replica)
 }
 
 impl Model {
@@ -131,6 +138,8 @@ impl Model {
             started: Vec::new(),
             cancelled: Vec::new(),
             listings: 0,
+            moves_shards: true,
+            moved_shards: BTreeMap::new(),
             first_disks: BTreeMap::new(),
             topics: 0,
             version: 0,
@@ -305,6 +314,7 @@ impl Model {
         part.replicas.clone_from(&step.replicas);
         match step.kind {
             Kind::Leader => {}
+            Kind::Shard => drop(self.moved_shards.insert((index(step.to.node), step.partition), step.to.shard.unwrap())),
             Kind::Disk => part.logs.get_mut(&step.to.node).unwrap().moving_to = Some(step.to.disk),
             Kind::Replica => {
                 part.replicas.push(step.from.node);
@@ -341,7 +351,8 @@ impl Model {
         holds(self.settings.mode == Mode::All || self.settings.mode == Mode::Leaders && step.kind == Kind::Leader, "the mode allows it");
         holds(self.machines.iter().all(|machine| !matches!(machine.standing, Standing::Absent | Standing::Leaving)), "no node is absent");
         holds(step.kind == Kind::Disk || target.standing == Standing::Ready, "the target is ready");
-        holds(step.kind == Kind::Leader || target.cordoned_disk != Some(step.to.disk), "the target is not cordoned");
+        holds(step.kind != Kind::Shard || self.moves_shards && step.to.shard < Some(target.shards), "the shard can take it");
+        holds(!copies_records(step) || target.cordoned_disk != Some(step.to.disk), "the target is not cordoned");
         holds(part.running.is_none() && part.isr.len() == part.replicas.len(), "the partition is at rest and in sync");
         holds(step.partition_epoch == part.epoch, "the epoch is the present one");
         holds(!part.is_pinned, "a pinned partition stays");
@@ -355,7 +366,10 @@ impl Model {
     fn check_running(&self) {
         let mut used = self.used_bytes();
         let (mut copies, mut leads) = (vec![0; used.len()], vec![0; used.len()]);
-        let running = || self.parts.iter().filter_map(|part| Some((part, part.running.as_ref()?)));
+        let all = || self.parts.iter().filter_map(|part| Some((part, part.running.as_ref()?)));
+        let of_shards = |node: usize| all().filter(|(_, (step, ..))| step.kind == Kind::Shard && step.to.node == id(node)).count();
+        assert!((0..used.len()).all(|node| of_shards(node) <= SHARD_CHANGES_PER_NODE_MAX), "too many moves between shards at a time");
+        let running = || all().filter(|(_, (step, ..))| step.kind != Kind::Shard);
         for (part, (step, copied, _)) in running() {
             let tally = if step.kind == Kind::Leader { &mut leads } else { &mut copies };
             let nodes = [step.from.node, step.to.node, if step.kind == Kind::Replica { part.leader } else { step.to.node }];
@@ -385,7 +399,7 @@ impl Part {
     fn go_on(&mut self, bytes: u64, now: Duration) -> bool {
         let Some((step, copied, _)) = &mut self.running else { return false };
         *copied = (*copied + bytes).min(self.size_bytes);
-        if step.kind != Kind::Leader && *copied < self.size_bytes {
+        if copies_records(step) && *copied < self.size_bytes {
             return false;
         }
         let (step, ..) = self.running.take().unwrap();
@@ -442,7 +456,12 @@ impl Metadata for Model {
     }
 
     fn shard_of(&self, node: usize, partition: TopicPartition) -> usize {
-        (usize::from(partition.topic.0[15]) + partition.partition as usize) % self.machines[node].shards
+        let by_layout = (usize::from(partition.topic.0[15]) + partition.partition as usize) % self.machines[node].shards;
+        self.moved_shards.get(&(node, partition)).copied().unwrap_or(by_layout)
+    }
+
+    fn may_change_shard(&self, _: usize, _: TopicPartition) -> bool {
+        self.moves_shards
     }
 
     fn topic_name(&self, _: TopicPartition) -> Option<&str> {

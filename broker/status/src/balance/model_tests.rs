@@ -127,6 +127,7 @@ fn leads_that_weigh_more_than_their_estimate_do_not_all_go_at_once() {
 fn a_hot_shard_of_single_replicas_gives_small_ones_away() {
     for seed in seeds(3) {
         let mut model = Model::new(seed, 3, 2, 1);
+        model.moves_shards = false;
         for (turn, part) in model.add_topic(120, 1, &[0, 1, 2], GB).iter_mut().enumerate() {
             part.busy = if turn.is_multiple_of(6) { 0.04 } else { 0.02 };
             part.size_bytes = if turn.is_multiple_of(12) { 30 * GB } else { GB };
@@ -135,6 +136,36 @@ fn a_hot_shard_of_single_replicas_gives_small_ones_away() {
         assert!(worst_shard(&model) < 1.25 && model.busy().concat().iter().all(|busy| *busy < 0.6), "seed {seed}: {:?}", model.busy());
         assert!(model.started.iter().all(|step| step.size_bytes == GB), "seed {seed}");
         assert_stands_still(&mut model, seed);
+    }
+}
+
+/// Three equal nodes, on each of which the same one of four shards has all partitions with traffic.
+fn one_hot_shard_on_each_node(seed: u64) -> Model {
+    let mut model = Model::new(seed, 3, 4, 1);
+    model.add_topic(144, 3, &[0, 1, 2], GB).iter_mut().step_by(4).for_each(|part| part.busy = 0.048);
+    model
+}
+
+#[test]
+fn a_hot_shard_gives_replicas_to_the_other_shards_of_its_node_and_copies_nothing() {
+    for seed in seeds(3) {
+        let mut model = one_hot_shard_on_each_node(seed);
+        model.run(10.0);
+        assert!(model.busy().concat().iter().all(|busy| *busy < 0.5), "seed {seed}: {:?}", model.busy());
+        assert!(started(&model, Kind::Shard) > started(&model, Kind::Leader) && copied_bytes(&model) == 0, "seed {seed}");
+        assert_eq!(model.balancer.running(), 0);
+        assert!(model.started[0].from.to_string().ends_with(" shard 1"), "{:?}", model.started[0]);
+        assert_stands_still(&mut model, seed);
+    }
+}
+
+#[test]
+fn a_replica_keeps_its_shard_before_the_upgrade_and_in_the_mode_for_leaders() {
+    for (moves_shards, mode) in [(false, Mode::All), (true, Mode::Leaders)] {
+        let mut model = one_hot_shard_on_each_node(1);
+        (model.moves_shards, model.settings.mode) = (moves_shards, mode);
+        model.run(3.0);
+        assert_eq!((model.started.len(), notes(&model).contains("a move between shards")), (0, moves_shards), "{}", notes(&model));
     }
 }
 
@@ -423,7 +454,7 @@ fn any_cluster(seed: u64) -> Model {
 
 #[test]
 fn any_cluster_comes_to_rest_and_its_worst_gets_no_worse() {
-    let mut steps = [0; 3];
+    let mut steps = [0; 4];
     for seed in seeds(8) {
         let mut model = any_cluster(seed);
         let peak = |model: &Model| model.busy().concat().into_iter().fold(0.0, f64::max);
@@ -443,12 +474,12 @@ fn any_cluster_comes_to_rest_and_its_worst_gets_no_worse() {
 }
 
 /// Returns the time of the round that plans.
-fn plan_many_partitions(nodes: usize, topics: usize) -> Duration {
+fn plan_many_partitions(partitions: usize, nodes: usize, topics: usize) -> Duration {
     let mut model = Model::new(1, nodes, 4, 2);
     let (old, mut dice) = (Vec::from_iter(0..nodes - 1), Dice(1));
     for _ in 0..topics {
-        for part in model.add_topic(100_000 / topics, 3, &old, GB / 100) {
-            part.busy = nodes as f64 * dice.around(0.5) * if part.leader == id(0) { 2e-5 } else { 0.3e-5 };
+        for part in model.add_topic(partitions / topics, 3, &old, GB / 100) {
+            part.busy = nodes as f64 * dice.around(0.5) * if part.leader == id(0) { 2.0 } else { 0.3 } / partitions as f64;
         }
     }
     loop {
@@ -470,6 +501,7 @@ fn plan_many_partitions(nodes: usize, topics: usize) -> Duration {
 #[ignore = "long: plans for 100,000 partitions, and prints the times"]
 fn a_hundred_thousand_partitions_are_planned_in_one_round() {
     for (nodes, topics) in [(4, 100), (30, 1_000), (30, 100_000)] {
-        println!("{nodes} nodes, {topics} topics: {:?}", plan_many_partitions(nodes, topics));
+        let [quarter, all] = [4, 1].map(|part| plan_many_partitions(100_000 / part, nodes, topics / part));
+        println!("{nodes} nodes, {topics} topics: {all:.0?} for 100,000 partitions, {quarter:.0?} for a quarter of them");
     }
 }

@@ -16,6 +16,8 @@ use super::watch::{Subject, Watch};
 /// Most copies, and most changes of leader, that a node takes part in at a time.
 pub(super) const COPIES_PER_NODE_MAX: usize = 2;
 pub(super) const LEAD_CHANGES_PER_NODE_MAX: usize = 50;
+/// Most moves between the shards of a node at a time. Each takes a checkpoint, and its partition waits for that.
+pub(super) const SHARD_CHANGES_PER_NODE_MAX: usize = 4;
 
 /// A step for counts leaves its target at most this far above the mean.
 const COUNTS_RATIO: f64 = 1.05;
@@ -127,6 +129,7 @@ impl<'a, M: Metadata> Planner<'a, M> {
     pub(super) fn look_ahead(&mut self) {
         self.forecast.copies.fill(0);
         self.forecast.lead_changes.fill(0);
+        self.forecast.shard_changes.fill(0);
     }
 
     /// For a step that relieves a shard or a disk, or gains a rack: the start marks.
@@ -165,6 +168,13 @@ impl<'a, M: Metadata> Planner<'a, M> {
         require(self.forecast.copies[node] < COPIES_PER_NODE_MAX, Obstacle::Turn)
     }
 
+    /// Whether one more replica of a node may get another shard.
+    pub(super) fn check_shard_turn(&self, node: usize) -> Result<(), Obstacle> {
+        require(self.settings.mode != Mode::Leaders, Obstacle::Mode)?;
+        self.check_standing(node)?;
+        require(self.forecast.shard_changes[node] < SHARD_CHANGES_PER_NODE_MAX, Obstacle::Turn)
+    }
+
     /// Whether the replica `to` may take the lead from the replica `from`.
     pub(super) fn check_lead(&self, from: usize, to: usize, ceiling: Ceiling) -> Result<(), Obstacle> {
         let (from, to) = (&self.forecast.replicas[from], &self.forecast.replicas[to]);
@@ -174,7 +184,7 @@ impl<'a, M: Metadata> Planner<'a, M> {
     }
 
     /// Whether a shard may get so much more to do.
-    fn check_time(&self, shard: usize, busy: f64, ceiling: Ceiling) -> Result<(), Obstacle> {
+    pub(super) fn check_time(&self, shard: usize, busy: f64, ceiling: Ceiling) -> Result<(), Obstacle> {
         let share = if self.is_wary && busy >= IDLE_BUSY { WARY_SHARE } else { 1.0 };
         require(self.forecast.levels.shards[shard].busy + busy <= share * ceiling.busy, Obstacle::TooBusy)
     }
@@ -220,7 +230,7 @@ impl<'a, M: Metadata> Planner<'a, M> {
     /// Plans that the replica `to` and the preferred leader `from` change places.
     pub(super) fn move_lead(&mut self, subject: Subject, from: usize, to: usize, reason: String) {
         let (old, new) = (self.forecast.replicas[from], self.forecast.replicas[to]);
-        let place = |node: usize| Place { node: self.metadata.members()[node].id, disk: 0, path: None };
+        let place = |node: usize| Place { node: self.metadata.members()[node].id, disk: 0, path: None, shard: None };
         let mut step = self.step(Kind::Leader, from, place(old.node), place(new.node), reason);
         step.replicas.swap(0, to - from);
         step.size_bytes = 0;
@@ -256,6 +266,17 @@ impl<'a, M: Metadata> Planner<'a, M> {
         self.add(subject, old.row, step);
     }
 
+    /// Plans that a replica moves to another shard of its node.
+    pub(super) fn move_shard(&mut self, subject: Subject, at: usize, target: usize, reason: String) {
+        let old = self.forecast.replicas[at];
+        let (node, shards) = (self.metadata.members()[old.node].id, &self.forecast.levels.shards);
+        let place = |shard: usize| Place { node, disk: 0, path: None, shard: Some(shards[shard].number) };
+        let step = Step { size_bytes: 0, ..self.step(Kind::Shard, at, place(old.shard), place(target), reason) };
+        self.forecast.shard_changes[old.node] += 1;
+        self.forecast.shift_busy(old.shard, target, old.busy);
+        self.add(subject, old.row, step);
+    }
+
     fn step(&self, kind: Kind, at: usize, from: Place, to: Place, reason: String) -> Step {
         let replica = &self.forecast.replicas[at];
         let assignment = &self.forecast.rows[replica.row].assignment;
@@ -285,6 +306,7 @@ impl<'a, M: Metadata> Planner<'a, M> {
             node: self.metadata.members()[level.node].id,
             disk: level.number,
             path: (all.len() > 1).then(|| all[level.number].path.clone()),
+            shard: None,
         }
     }
 }

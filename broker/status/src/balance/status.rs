@@ -70,13 +70,13 @@ pub struct DiskStatus {
 pub struct MoveStatus {
     /// `running`, `next`, `advised`, `done`, `cancelled` or `abandoned`.
     pub state: String,
-    /// `leader`, `replica` or `disk`.
+    /// `leader`, `replica`, `disk` or `shard`.
     pub kind: String,
     /// `None` if the client may not describe it.
     pub topic: Option<String>,
     /// The number of the partition.
     pub partition: i32,
-    /// A node, with its directory if it has several.
+    /// A node, with its directory if it has several, or with a shard.
     pub from: String,
     /// The same.
     pub to: String,

@@ -3,7 +3,7 @@
 use coreline_wire::TopicPartition;
 use coreline_wire::ids::BrokerId;
 
-/// What moves, the cheapest first.
+/// What moves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// The lead, by a new order of the replicas. An election alone would be undone when preferred leaders return.
@@ -12,6 +12,8 @@ pub enum Kind {
     Disk,
     /// A replica, to another node.
     Replica,
+    /// A replica, to another shard of its node.
+    Shard,
 }
 
 impl Kind {
@@ -21,11 +23,12 @@ impl Kind {
             Kind::Leader => "leader",
             Kind::Disk => "disk",
             Kind::Replica => "replica",
+            Kind::Shard => "shard",
         }
     }
 }
 
-/// A disk of a node.
+/// A disk or a shard of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Place {
     /// The node.
@@ -34,11 +37,14 @@ pub struct Place {
     pub disk: usize,
     /// Its directory, if the node has several and the step copies records.
     pub path: Option<String>,
+    /// The number of the shard, if the step is between two of them.
+    pub shard: Option<usize>,
 }
 
 impl std::fmt::Display for Place {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "node {}", self.node)?;
+        self.shard.iter().try_for_each(|shard| write!(f, " shard {shard}"))?;
         self.path.iter().try_for_each(|path| write!(f, " {path}"))
     }
 }
@@ -83,7 +89,7 @@ pub(super) enum Obstacle {
 
 const EXPLANATIONS: [(Obstacle, &str); 12] = [
     (Obstacle::Turn, "the nodes take part in enough moves already"),
-    (Obstacle::Mode, "copying records needs balance.mode=all"),
+    (Obstacle::Mode, "copying records needs balance.mode=all, and so does a move between shards"),
     (Obstacle::NoReturnOfLeaders, "moving leaders needs auto.leader.rebalance.enable"),
     (Obstacle::NoRoom, "the target's disk would become too full"),
     (Obstacle::TooBusy, "the target would become too busy"),

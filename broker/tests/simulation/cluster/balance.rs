@@ -28,7 +28,7 @@ use super::scene::sleep_ms;
 use super::{DURABLE, WEAK, spawn, wait_for, wait_until_whole};
 
 /// A node is the target of a move only when it has been live for this long.
-const STEADY_MS: u64 = 30_000;
+pub(super) const STEADY_MS: u64 = 30_000;
 const CORDONED: &str = "cordoned.log.dirs";
 
 /// Plays a scene on nodes of one shard, with the invariants of every simulated cluster.
@@ -76,7 +76,7 @@ async fn status(nodes: &Nodes, node: usize) -> Status {
     serde_json::from_slice(&described.unknown_tagged_fields[&TAG]).unwrap()
 }
 
-fn counted(nodes: &Nodes, counter: Counter) -> u64 {
+pub(super) fn counted(nodes: &Nodes, counter: Counter) -> u64 {
     nodes.all().filter_map(|node| nodes.broker(node)).flat_map(|broker| broker.shards()).map(|shard| shard.metrics.counter(counter)).sum()
 }
 

@@ -48,8 +48,10 @@ pub(super) async fn check(probe: &Probe, node: usize) -> bool {
             false
         };
         let insists = async {
+            let mut timed = None;
             for _ in 0..VERDICTS_MAX {
                 clock::sleep(ASKED_EVERY).await;
+                timed.get_or_insert_with(|| nodes.moments().begin_timing());
                 if !says_healthy(&mut asker, node).await || nodes.has_crawling_disk() {
                     return false;
                 }

@@ -21,6 +21,7 @@ const RESUMED_WITHIN: Duration = Duration::from_secs(15);
 /// Returns when each partition that can do without the node `faulty` has taken a write.
 pub(super) async fn check(probe: &Probe, faulty: usize) {
     let (nodes, began, probe) = (&probe.nodes, probe.nodes.now(), probe.of_writes());
+    let _timed = nodes.moments().begin_timing();
     let others = || nodes.all().filter(|node| *node != faulty);
     let image = async || loop {
         // A stop, or the error of a disk, may still end a process.

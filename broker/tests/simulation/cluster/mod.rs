@@ -28,6 +28,7 @@ mod schema_writers;
 mod schemas;
 mod several_disks;
 mod shape;
+mod shard_moves;
 mod share_groups;
 mod share_load;
 mod share_starts;
@@ -84,6 +85,8 @@ pub(crate) fn coverage() -> Vec<(&'static str, u64)> {
         ("shared memory lost in class memory", 400),
         ("snapshots restored in place", 200),
         ("faults during a repair", 100),
+        (shard_moves::RANDOM_MOVES, 20),
+        ("balanced shards", 1_000),
         ("snapshots that lack committed records", 200),
     ];
     faults::NAMES.iter().map(|name| (*name, 200)).chain(checks).collect()
@@ -110,19 +113,31 @@ pub(crate) fn run_with_objective(seed: u64, _: Plan) -> Ran {
     run_shape(&simulation, slow_followers::with_objective(shape, &mut rng), rng)
 }
 
+/// The balancer is in every seed. A quarter have transactions, and another quarter a share group.
+pub(crate) fn run_with_balancer(seed: u64, _: Plan) -> Ran {
+    run_mixed(seed, seed % 4 == 3, seed % 4 == 1, true)
+}
+
+/// One of eleven seeds has the balancer.
 fn run_seed(seed: u64, has_transactions: bool, has_share_group: bool) -> Ran {
+    run_mixed(seed, has_transactions, has_share_group, seed % 11 == 4)
+}
+
+fn run_mixed(seed: u64, has_transactions: bool, has_share_group: bool, has_balancer: bool) -> Ran {
     let (simulation, mut rng) = (Simulation::new(seed), Rng::new(seed));
     let shape = Shape { has_streams: seed % 5 == 1, ..Shape::new(&mut rng) };
     let shape = if has_transactions { shape.with_transactions(&mut rng) } else { shape };
     let shape = if has_share_group { shape.with_share_group() } else { shape };
     let shape = if shape.nodes > 3 && seed % 3 == 2 { shape.with_repair() } else { shape };
+    let shape = if has_balancer { shard_moves::with_balancer(shape, &mut rng) } else { shape };
     run_shape(&simulation, shape, rng)
 }
 
 fn run_shape(simulation: &Simulation, shape: Shape, mut rng: Rng) -> Ran {
     tracing::info!(?shape);
     let (nodes, weak) = (Nodes::new(&shape, rng.next_u64()), Load::new(WEAK, 1));
-    let mut watch = Watch::new(&nodes, &weak);
+    let watch = Watch::new(&nodes, &weak);
+    let mut watch = if shape.has_balancer { watch.with_owners() } else { watch };
     let main = spawn_on(0, live(nodes.clone(), shape, weak, rng));
     simulation.run_watched(main, |node| watch.look(node)).expect("all tasks wait, but no timer is left");
     Ran { trace: simulation.trace(), time: simulation.since_begin(), counts: nodes.end() }
@@ -183,6 +198,9 @@ async fn live(nodes: Nodes, shape: Shape, weak: Arc<Load>, mut rng: Rng) {
     let mut faults = Faults::new(&probe, &shape, &weak, rng.next_u64());
     faults.found().await;
     create_topics(&nodes, &shape).await;
+    if shape.is_uneven {
+        shard_moves::wait_until_steady().await;
+    }
     let share_load = if shape.has_share_group { Some(share_load::ShareLoad::start(&nodes, rng.next_u64()).await) } else { None };
 
     let loads: Vec<&Arc<Load>> = [&durable].into_iter().chain(shape.weak.map(|_| &weak)).collect();
@@ -206,6 +224,14 @@ async fn live(nodes: Nodes, shape: Shape, weak: Arc<Load>, mut rng: Rng) {
         faults.overtake_at_once().await;
     }
     wait_for("the first record", async || if durable.history().records() > 0 { Ok(()) } else { Err(String::new()) }).await;
+
+    if shape.is_uneven {
+        shard_moves::let_balance(&nodes, &mut rng).await;
+    }
+    if shape.has_balancer {
+        producers.push(spawn(shard_moves::move_at_random(nodes.clone(), Arc::clone(&durable), rng.next_u64())));
+        clock::sleep(shape.calm / 2).await;
+    }
 
     let checking = spawn_on(0, health::keep_checking(probe.clone(), shape.calm, rng.next_u64()));
     faults.back_up().await;

@@ -1,6 +1,7 @@
 //! `Moments`: tells the faults when something delicate has just happened on a node, so that they can aim at it.
 
 use std::cell::Cell;
+use std::rc::Rc;
 
 use futures_channel::oneshot;
 
@@ -20,6 +21,8 @@ pub(super) enum Moment {
     Proposed,
     /// It has records that are not settled.
     Appended,
+    /// One of its logs has been given another shard.
+    Passing,
 }
 
 #[derive(Default)]
@@ -27,9 +30,19 @@ pub(super) struct Moments {
     /// A bit for each kind of moment that is waited for.
     wanted: Cell<u64>,
     waiting: Cell<Option<oneshot::Sender<usize>>>,
+    timed: Rc<()>,
 }
 
 impl Moments {
+    /// Says that a check with a time limit runs, until the result is dropped.
+    pub(super) fn begin_timing(&self) -> Rc<()> {
+        Rc::clone(&self.timed)
+    }
+
+    pub(super) fn is_timed(&self) -> bool {
+        Rc::strong_count(&self.timed) > 1
+    }
+
     pub(super) fn note(&self, moment: Moment, node: usize) {
         if self.wanted.get() & (1 << moment as u32) != 0
             && let Some(waiting) = self.waiting.take()

@@ -57,10 +57,14 @@ const OF_TRANSACTIONS: [(Option<Bug>, Option<OfStorage>); 5] = [
 /// Searched in seeds that have a latency objective and slow followers.
 const OF_OBJECTIVE: [Bug; 2] = [Bug::EvictedBeforeCommit, Bug::EvictedBelowFloor];
 
+/// Searched in seeds that have the balancer.
+const OF_BALANCER: [(Option<Bug>, Option<OfStorage>); 3] =
+    [(Some(Bug::LogTakenAtOnce), None), (None, Some(OfStorage::PassedLogUnlisted)), (None, Some(OfStorage::PassedLogStaysListed))];
+
 /// Searches the bugs with these names, or all. Prints the first seed that finds each, and what it has seen.
 fn search(names: Option<&str>) {
     let all = OF_BROKER.map(|bug| (Some(bug), None)).into_iter().chain(OF_STORAGE.map(|bug| (None, Some(bug)))).chain(OF_TRANSACTIONS);
-    let all = all.chain(OF_OBJECTIVE.map(|bug| (Some(bug), None)));
+    let all = all.chain(OF_OBJECTIVE.map(|bug| (Some(bug), None))).chain(OF_BALANCER);
     let name = |of_broker: Option<Bug>, of_storage: Option<OfStorage>| {
         of_broker.map_or_else(|| format!("{:?}", of_storage.unwrap()), |bug| format!("{bug:?}"))
     };
@@ -74,6 +78,9 @@ fn search(names: Option<&str>) {
             plant(of_storage.filter(|_| is_planted));
             if of_broker.is_some_and(|bug| OF_OBJECTIVE.contains(&bug)) {
                 return outcome(super::run_with_objective, seed, Plan::default());
+            }
+            if OF_BALANCER.contains(&(of_broker, of_storage)) {
+                return outcome(super::run_with_balancer, seed, Plan::default());
             }
             outcome(
                 if OF_TRANSACTIONS.contains(&(of_broker, of_storage)) { super::run_with_transactions } else { super::run },

@@ -36,6 +36,10 @@ pub(super) struct Shape {
     pub(super) has_repair: bool,
     /// There is a latency objective, and each round of faults begins with a slow follower.
     pub(super) has_objective: bool,
+    /// The balancer has a short window, and partitions also move between shards at random.
+    pub(super) has_balancer: bool,
+    /// Some shards are busy, and the faults wait until the balancer may act.
+    pub(super) is_uneven: bool,
     /// Longest pause of a producer.
     pub(super) pause: Duration,
     /// The group of each consumer, as an index.
@@ -84,6 +88,8 @@ impl Shape {
             has_share_group: false,
             has_repair: false,
             has_objective: false,
+            has_balancer: false,
+            is_uneven: false,
             pause: Duration::from_millis(pick(rng, &[60, 150, 150, 400])),
             has_streams: false,
             members: pick::<&[usize]>(rng, &[&[], &[], &[], &[0], &[1], &[0], &[1], &[0, 1]]).to_vec(),

@@ -40,12 +40,18 @@ pub(super) struct Watch {
     images: Images,
     votes: Votes,
     partitions: BTreeMap<TopicPartition, Logs>,
+    checks_owners: bool,
 }
 
 impl Watch {
     pub(super) fn new(nodes: &Nodes, weak: &Arc<Load>) -> Watch {
         let (views, images) = (nodes.all().map(|_| View::default()).collect(), Images::new(nodes, weak));
-        Watch { nodes: nodes.clone(), views, images, votes: Votes::new(nodes), partitions: BTreeMap::new() }
+        Watch { nodes: nodes.clone(), views, images, votes: Votes::new(nodes), partitions: BTreeMap::new(), checks_owners: false }
+    }
+
+    /// Also checks that no log has two owners.
+    pub(super) fn with_owners(self) -> Watch {
+        Watch { checks_owners: true, ..self }
     }
 
     pub(super) fn look(&mut self, number: Node) {
@@ -55,6 +61,10 @@ impl Watch {
             self.views[node] = View { life: self.nodes.life(node), ..View::default() };
         }
         self.votes.look(node, &broker, self.images.newest().map_or(0, |image| image.position.index));
+        for &id in self.partitions.keys().filter(|_| self.checks_owners) {
+            let owners = broker.cores().filter(|core| core.partitions.stores().each().any(|(_, store)| store.log(id).is_some())).count();
+            assert!(owners <= 1, "n{number}: the log of {id} is open on {owners} shards");
+        }
         let mut known = self.views[node].cores.iter();
         let is_known = broker.cores().all(|core| {
             known.next().is_some_and(|(image, count)| *count == core.partitions.len() && Arc::ptr_eq(image, &core.partitions.image()))
