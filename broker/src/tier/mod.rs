@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `node.rs` | what the shards of a node share: the store, the right to change it, and the bounds of memory and rates |
 //! | `threads.rs` | the threads that call the store |
+//! | `shared_disk.rs` | lets producers go first where the store is on their disk |
 //! | `buffers.rs` | the memory of uploads |
 //! | `extents.rs` | the extents in memory, and which of them go first; pure |
 //! | `reads.rs` | reads for consumers, and reading ahead |
@@ -18,6 +19,7 @@ pub mod lease;
 pub mod node;
 pub mod reads;
 pub mod removal;
+mod shared_disk;
 mod threads;
 
 use std::cell::{Cell, OnceCell, RefCell};

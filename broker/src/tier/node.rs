@@ -11,6 +11,7 @@ use coreline_storage::cleaner::pace::Work;
 use coreline_tier::library::Library;
 use coreline_tier::objects::{Address, Objects};
 
+use super::shared_disk;
 use super::threads::{Threads, UPLOADERS};
 use crate::config::{Config, tiering};
 use crate::runtime::simulation;
@@ -65,9 +66,12 @@ impl NodeTier {
             }
             return Ok(None);
         };
+        let pacer = shared_disk::pacer(address.directory().map(Path::to_owned).unwrap_or_default(), config.data_dirs());
         let objects = match SIMULATED.with_borrow(Clone::clone).filter(|_| simulation::is_running()) {
             Some(simulated) => simulated,
-            None => check_place(config, &address).and_then(|()| address.open()).map_err(|why| format!("remote.log.storage.url: {why}"))?,
+            None => check_place(config, &address)
+                .and_then(|()| address.open_paced(pacer))
+                .map_err(|why| format!("remote.log.storage.url: {why}"))?,
         };
         Ok(Some(Arc::new(NodeTier {
             address,

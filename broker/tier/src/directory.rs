@@ -3,26 +3,24 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::hash::{BuildHasher, RandomState};
-use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
-
-use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 
 use crate::name::PART_SUFFIX;
 use crate::objects::Objects;
+use crate::steps::{self, Pacer};
 
-/// A write is flushed in steps of this size. One flush of a whole pack would hold up a journal on the same device.
-const STEP_BYTES: usize = 1 << 20;
 /// No object is deeper below the root.
 const DEPTH_MAX: usize = 8;
 
 pub(crate) struct Directory {
     root: PathBuf,
+    pacer: Pacer,
 }
 
 impl Directory {
-    pub(crate) fn new(root: &Path) -> Directory {
-        Directory { root: root.to_owned() }
+    pub(crate) fn new(root: &Path, pacer: Pacer) -> Directory {
+        Directory { root: root.to_owned(), pacer }
     }
 
     /// Without its root a directory has not lost an object: it is out.
@@ -67,21 +65,18 @@ impl Objects for Directory {
     }
 
     fn read(&self, name: &str, position: u64, bytes: usize) -> io::Result<Vec<u8>> {
-        let mut file = File::open(self.root.join(name)).or_else(|error| self.check_root().and(Err(error)))?;
+        let file = File::open(self.root.join(name)).or_else(|error| self.check_root().and(Err(error)))?;
         if position.saturating_add(bytes as u64) > file.metadata()?.len() {
             return Err(ErrorKind::UnexpectedEof.into());
         }
-        file.seek(SeekFrom::Start(position))?;
-        let mut read = Vec::with_capacity(bytes);
-        file.take(bytes as u64).read_to_end(&mut read)?;
-        if read.len() == bytes { Ok(read) } else { Err(ErrorKind::UnexpectedEof.into()) }
+        steps::read(file, position, bytes, &self.pacer)
     }
 
     fn write(&self, name: &str, bytes: &[u8], is_new: bool) -> io::Result<()> {
         self.check_root()?;
         let (folder, path) = (self.create_folders(name)?, self.root.join(name));
         let part = self.root.join(format!("{name}.{:016x}{PART_SUFFIX}", RandomState::new().hash_one(name)));
-        let written = write_flushed(&part, bytes).and_then(|()| match is_new && path.try_exists()? {
+        let written = steps::write_flushed(&part, bytes, &self.pacer).and_then(|()| match is_new && path.try_exists()? {
             true => Err(io::Error::other("another writer came first")),
             false => fs::rename(&part, &path),
         });
@@ -114,17 +109,6 @@ impl Objects for Directory {
         let _ = folders.into_iter().try_for_each(|folder| fs::remove_dir(self.root.join(folder)));
         self.check_root()
     }
-}
-
-fn write_flushed(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let mut file = File::create_new(path)?;
-    for step in bytes.chunks(STEP_BYTES) {
-        file.write_all(step)?;
-        file.sync_data()?;
-        // Nobody reads it soon. A failure only costs memory.
-        let _ = posix_fadvise(&file, 0, 0, PosixFadviseAdvice::POSIX_FADV_DONTNEED);
-    }
-    Ok(())
 }
 
 fn unless_missing<T>(outcome: io::Result<T>) -> io::Result<Option<T>> {

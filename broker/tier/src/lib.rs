@@ -23,6 +23,7 @@ pub mod objects;
 pub mod pack;
 pub mod report;
 pub mod search;
+pub mod steps;
 #[cfg(test)]
 mod tests;
 

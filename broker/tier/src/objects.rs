@@ -9,6 +9,7 @@ pub use coreline_http::Addressing;
 use coreline_http::Bucket;
 
 use crate::directory::Directory;
+use crate::steps::Pacer;
 
 /// Named objects that are written whole. A missing one gives `NotFound`, a short one `UnexpectedEof`; any other error is an outage.
 pub trait Objects: Send + Sync {
@@ -49,9 +50,14 @@ impl Address {
 
     /// Checks the address, without asking the store.
     pub fn open(&self) -> Result<Arc<dyn Objects>, String> {
+        self.open_paced(Arc::new(|_, bytes| bytes))
+    }
+
+    /// The same. A directory asks the pacer before each step of a read or write.
+    pub fn open_paced(&self, pacer: Pacer) -> Result<Arc<dyn Objects>, String> {
         match (self.url.strip_prefix("s3://"), self.directory()) {
             (Some(path), _) => Ok(Arc::new(Bucket::for_server(path, self.endpoint.clone(), self.addressing, self.keys_file.clone())?)),
-            (None, Some(root)) => Ok(Arc::new(Directory::new(root))),
+            (None, Some(root)) => Ok(Arc::new(Directory::new(root, pacer))),
             (None, None) => Err(format!("'{}' is neither s3://BUCKET/PREFIX nor an absolute path", self.url)),
         }
     }
