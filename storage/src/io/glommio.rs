@@ -33,7 +33,7 @@ use super::memory_files::MemoryFiles;
 use super::probe::{DiskProbe, FLUSH_FILE};
 use super::shared_memory::SharedMemory;
 use super::write_threads::WriteThreads;
-use super::{DirEntry, Disk, DiskBuffer, IoError, IoOp, IoResult, OpenMode, Resolved, Sleep, closer, links, regular};
+use super::{DirEntry, Disk, DiskBuffer, IoError, IoOp, IoResult, OpenMode, Resolved, Sleep, closer, fresh_write, links, regular};
 
 /// Largest single read submitted to the ring, in bytes.
 const READ_BYTES_MAX: usize = 1 << 20;
@@ -190,6 +190,11 @@ impl Disk for GlommioDisk {
 
     fn durable_write_is_one_request(&self) -> Option<bool> {
         self.0.probe.durable_write_is_one_request()
+    }
+
+    async fn time_fresh_write(&self) -> Option<Duration> {
+        let DiskProbe { root, alignment, .. } = self.0.probe.clone();
+        self.0.calls.blocking(IoOp::Write, &self.0.probe.root, move || fresh_write::quickest(&root, alignment)).await.ok()
     }
 
     fn reads_backlog(&self) -> bool {

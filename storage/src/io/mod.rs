@@ -21,6 +21,7 @@ pub mod descriptors;
 mod device;
 pub mod disk_space;
 mod disk_stats;
+mod fresh_write;
 mod gathered;
 pub mod glommio;
 #[cfg(test)]
@@ -180,6 +181,10 @@ pub trait Disk: Clone + 'static {
     /// Whether a durable write (`O_DSYNC`) is a single request to the device, without a separate flush; `None` if unknown.
     fn durable_write_is_one_request(&self) -> Option<bool> {
         None
+    }
+    /// Measures a small durable write into reserved space; `None` if the file system does not allow that.
+    fn time_fresh_write(&self) -> impl Future<Output = Option<Duration>> {
+        async { None }
     }
     /// Whether this process is busy reading old records beside producers.
     fn reads_backlog(&self) -> bool {

@@ -73,7 +73,7 @@ impl<D: Disk> ShardLogs<D> {
             pieces: Pieces::new(config.uncached_budget_bytes),
             open: OpenFiles::new(&config, disk.alignment()),
             acks: Acks::default(),
-            bulk: Bulk::new(Pace::new(config.bypass, volume.flush_ns())),
+            bulk: Bulk::new(Pace::new(config.bypass, volume.placing_ns())),
             space: SpaceGuard::new(claims, config.free_bytes_min == Some(0)),
             damage: Damage::default(),
             cuts: CutQueue::default(),
@@ -307,7 +307,7 @@ impl<D: Disk> ShardLogs<D> {
     /// Lets the pace of bulk data follow the device.
     pub(crate) fn observe_device(&self) {
         let mut pace = self.bulk.pace.borrow_mut();
-        pace.set_flush_ns(self.volume.flush_ns());
+        pace.set_placing_ns(self.volume.placing_ns());
         pace.observe(self.disk.now(), self.journal.device_bytes() + self.segment_bytes_written(), self.journal.stalled());
     }
 

@@ -1,6 +1,6 @@
 //! `Pace`: decides which batches are worth placing. Pure.
 //!
-//! Placing saves a write and costs a flush. So a batch must be large compared with the time of a flush, which the journal's probe has
+//! Placing saves a write and costs a flush. So a batch must be large compared with the time of that flush, which the start has
 //! measured. If the device's bandwidth is the limit, much smaller ones gain too. No short probe shows that, because caps allow bursts and
 //! shards share the device: it shows when the flusher is busy and slow, or the journal's writes stall.
 
@@ -46,11 +46,11 @@ struct Window {
 }
 
 impl Pace {
-    /// `flush_ns` is the time of a small durable write, 0 if it was not measured.
-    pub(crate) fn new(setting: Bypass, flush_ns: u64) -> Pace {
+    /// `placing_ns` is the time of a small durable write into reserved space, 0 if it was not measured.
+    pub(crate) fn new(setting: Bypass, placing_ns: u64) -> Pace {
         Pace {
             setting,
-            large_bytes: large_bytes(flush_ns),
+            large_bytes: large_bytes(placing_ns),
             last_large: None,
             flood_until: Duration::ZERO,
             window: Window::default(),
@@ -65,8 +65,8 @@ impl Pace {
     }
 
     /// Another store has measured the same device.
-    pub(crate) fn set_flush_ns(&mut self, flush_ns: u64) {
-        self.large_bytes = large_bytes(flush_ns);
+    pub(crate) fn set_placing_ns(&mut self, placing_ns: u64) {
+        self.large_bytes = large_bytes(placing_ns);
     }
 
     /// Whether a batch is to be loose, although its acknowledgement then waits for the segment's flush.
@@ -172,14 +172,14 @@ impl Pace {
     }
 }
 
-fn large_bytes(flush_ns: u64) -> usize {
-    let flush_ns = if flush_ns == 0 { FLUSH_NS_ASSUMED } else { flush_ns };
-    (flush_ns.saturating_mul(LARGE_BYTES_PER_FLUSH_US) / 1000).clamp(LARGE_BYTES_MIN, LARGE_BYTES_MAX) as usize
+fn large_bytes(placing_ns: u64) -> usize {
+    let placing_ns = if placing_ns == 0 { PLACING_NS_ASSUMED } else { placing_ns };
+    (placing_ns.saturating_mul(LARGE_BYTES_PER_US) / 1000).clamp(LARGE_BYTES_MIN, LARGE_BYTES_MAX) as usize
 }
 
-/// Placing costs about one more small durable write, and saves writing the bytes again at about this rate.
-const LARGE_BYTES_PER_FLUSH_US: u64 = 500;
-const FLUSH_NS_ASSUMED: u64 = 400_000;
+/// Placing pays from so many bytes for each microsecond of its write. The runs of a round share flushes, so that is below a disk's rate.
+const LARGE_BYTES_PER_US: u64 = 170;
+const PLACING_NS_ASSUMED: u64 = 1_200_000;
 const LARGE_BYTES_MIN: u64 = 48 << 10;
 /// Below the 1 MB to which clients fill their largest batches.
 const LARGE_BYTES_MAX: u64 = 768 << 10;
@@ -266,6 +266,12 @@ mod tests {
         assert_eq!(placed(1000, 1_000_000, 5), 990);
         assert_eq!(placed(1, 1_000_000, 300), 1, "a pause of a capped device");
         assert_eq!(placed(1, 1_000_000, 500), 0);
+    }
+
+    #[test]
+    fn batches_of_64_kib_are_large_only_where_new_extents_are_cheap() {
+        let kib = [0, 100, 230, 360, 480, 900, 10_000].map(|placing_us| large_bytes(placing_us * 1000) >> 10);
+        assert_eq!(kib, [199, 48, 48, 59, 79, 149, 768]);
     }
 
     #[test]
