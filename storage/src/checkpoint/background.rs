@@ -1,12 +1,13 @@
 //! The background task of a store: when segments are written ahead of a checkpoint, and when one begins.
 //!
 //! Checkpoints begin under journal or memory pressure, and after 32 MiB of journal, 256 MiB of placed runs or `flush_interval` if a log has
-//! unsaved changes.
+//! unsaved changes. `trickle.rs` stretches that interval.
 
 use futures_util::future::{Either, select};
 
 use super::Checkpoints;
 use super::cycle::{FULL_RETRY, cycle, needless};
+use super::trickle::Unsaved;
 use crate::error::StorageError;
 use crate::io::Disk;
 use crate::journal::{JournalStats, Ticket};
@@ -21,10 +22,14 @@ pub(crate) async fn run<D: Disk>(checkpoints: &Checkpoints<D>) -> Result<(), Sto
     let mut last_cycle = store.disk.now();
     let mut last_bytes = 0;
     let mut last_placed = 0;
+    let mut last_flusher_bytes = 0;
     // At the last cycle, and at the one before.
     let mut last_awaited = [0; 2];
     let mut last_completed = Ticket(0);
     let mut last_released = None;
+    let mut last_flush = last_cycle;
+    // The unflushed bytes when the logs were last searched in vain for a large write.
+    let mut searched_at = 0;
     loop {
         let since = store.work().generation();
         if store.is_closing() {
@@ -44,13 +49,25 @@ pub(crate) async fn run<D: Disk>(checkpoints: &Checkpoints<D>) -> Result<(), Sto
         let placed = store.bulk.placed_bytes();
         let much = written >= RESTART_BYTES || placed - last_placed >= PLACED_BYTES;
         let is_soon = since_last < store.config.flush_interval / 8 && store.memory.held_back().is_none();
-        let due = since_last >= store.config.flush_interval || (much && !is_soon) || store.memory.is_pinned();
+        let unsaved = Unsaved {
+            logs: store.dirty_count(),
+            bytes: store.memory.unflushed(),
+            is_only_appends: !store.has_other_changes.get() && !checkpoints.has_departure.get(),
+            is_short_of_memory: store.memory.pool().used_bytes() >= store.config.tail_budget_bytes / 2,
+            age: since_last,
+        };
+        let can_wait = unsaved.can_wait(store.config.flush_interval, store.disk.alignment());
+        let due = (since_last >= store.config.flush_interval && !can_wait) || (much && !is_soon) || store.memory.is_pinned();
         let waited_for = store.has_waiting_appends();
-        let is_behind = journal_pressed || memory_pressed || waited_for || store.memory.unflushed() >= RESTART_BYTES / 2;
+        // Bytes count as unflushed until a checkpoint, also when the flusher has kept up and has written them.
+        let written_ahead = flusher_bytes(store).saturating_sub(last_flusher_bytes);
+        let is_pressed = journal_pressed || memory_pressed || waited_for;
+        let is_behind = is_pressed || store.memory.unflushed().saturating_sub(written_ahead) >= RESTART_BYTES / 2;
         let is_awaited = frames_awaited > last_awaited[1];
         let largest = store.config.flush_chunk_bytes * if is_awaited { 1 } else { UNAWAITED_CHUNKS };
         let write_bytes = if is_behind { largest } else { write_bytes_for(written, since_last, is_awaited).min(largest) };
-        let size = WriteSize { bytes: write_bytes, gives_way: is_awaited && !(journal_pressed || memory_pressed || waited_for) };
+        let gives_way = is_awaited && !is_pressed;
+        let size = WriteSize { bytes: write_bytes, gives_way, waits_for_gap: gives_way && write_bytes < largest };
         // Writes that hold up nobody are cheaper in a row, after one flush of the journal.
         let write_behind_bytes = largest as u64 * if is_awaited { 2 } else { UNAWAITED_WRITES };
         // Also if only frames of deleted logs are left and appends wait for their space.
@@ -70,8 +87,10 @@ pub(crate) async fn run<D: Disk>(checkpoints: &Checkpoints<D>) -> Result<(), Sto
             if store.is_closing() {
                 return Ok(());
             }
+            let had_other_changes = store.has_other_changes.take();
             match cycle(checkpoints, file, horizon, size, false).await {
                 Err(error) if error.is_disk_full() && !store.poison.is_poisoned() => {
+                    store.has_other_changes.set(store.has_other_changes.get() || had_other_changes);
                     store.space.note_full(&error);
                     wait_for_room(store).await;
                     continue;
@@ -81,6 +100,9 @@ pub(crate) async fn run<D: Disk>(checkpoints: &Checkpoints<D>) -> Result<(), Sto
             store.space.note_written();
             last_completed = completed;
             last_cycle = store.disk.now().saturating_sub(checkpoints.idled.take());
+            last_flush = last_cycle;
+            last_flusher_bytes = flusher_bytes(store);
+            searched_at = 0;
             // What was written meanwhile counts for the next one.
             last_bytes = bytes;
             last_placed = placed;
@@ -96,12 +118,24 @@ pub(crate) async fn run<D: Disk>(checkpoints: &Checkpoints<D>) -> Result<(), Sto
             store.disk.sleep(std::time::Duration::ZERO).await;
             continue;
         }
+        if can_wait && store.disk.now().saturating_sub(last_flush) >= store.config.flush_interval {
+            // The weaker classes promise this flush, with or without a checkpoint.
+            last_flush = store.disk.now();
+            store.journal.flush_written().await?;
+        }
         let is_ready = |log: &Log<D>| {
             let state = log.inner().state.borrow();
             let is_binders = state.last_ticket == Ticket::LOOSE || state.loose.settling.has_bound();
             !is_binders && has_large_write(&state, write_bytes as u32, store.disk.alignment() as u32)
         };
-        if store.memory.unflushed() >= write_behind_bytes && store.dirty_logs().iter().any(is_ready) {
+        let unflushed = store.memory.unflushed();
+        searched_at = searched_at.min(unflushed);
+        let may_have_write = unflushed - searched_at >= write_behind_bytes;
+        let has_write = may_have_write && store.dirty_logs().iter().any(is_ready);
+        if may_have_write && !has_write && unsaved.has_many_logs() {
+            searched_at = unflushed;
+        }
+        if has_write {
             store.journal.flush_written().await?;
             let _lock = checkpoints.lock().await;
             match flush_all(store, &store.dirty_logs(), FlushMode::WriteBehind, size).await {
@@ -119,6 +153,11 @@ pub(crate) async fn run<D: Disk>(checkpoints: &Checkpoints<D>) -> Result<(), Sto
         }
         wait(store, since).await;
     }
+}
+
+/// About the bytes that the flusher has written to segments so far.
+fn flusher_bytes<D: Disk>(store: &ShardLogs<D>) -> u64 {
+    store.segment_bytes_written().saturating_sub(store.bulk.placed_bytes())
 }
 
 /// Waits a while before a write is repeated for which the device had no room; logs that are deleted meanwhile make some.

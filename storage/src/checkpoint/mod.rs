@@ -9,6 +9,7 @@ mod moving;
 pub(crate) mod passing;
 mod sync;
 pub mod table;
+mod trickle;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;

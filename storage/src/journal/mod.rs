@@ -296,6 +296,12 @@ impl<D: Disk> Journal<D> {
         inner.progress.until(look).await
     }
 
+    /// Waits until one more frame is durable, without asking for that. It may never end.
+    pub(crate) async fn until_next_durable(&self) {
+        let before = self.completed();
+        self.0.progress.until(|| (self.completed() > before).then_some(())).await;
+    }
+
     /// The writer: runs until `close`, after which it writes everything pushed, or until a device error, which poisons the journal.
     /// `on_complete` is called with each new value of `completed`, in order; it may push. Can run only once. Dropping the future ends the
     /// journal.

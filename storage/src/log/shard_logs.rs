@@ -58,6 +58,8 @@ pub(crate) struct ShardLogs<D: Disk> {
     /// Memory or journal may have been freed.
     freed: Notify,
     waiting_appends: Cell<usize>,
+    /// Since the last checkpoint began, a log has changed in another way than by an append to its active segment.
+    pub(crate) has_other_changes: Cell<bool>,
     refused_appends: Cell<u64>,
     segment_bytes_written: Cell<u64>,
     closing: Cell<bool>,
@@ -89,6 +91,7 @@ impl<D: Disk> ShardLogs<D> {
             work: Notify::default(),
             freed: Notify::default(),
             waiting_appends: Cell::new(0),
+            has_other_changes: Cell::new(false),
             refused_appends: Cell::new(0),
             segment_bytes_written: Cell::new(0),
             closing: Cell::new(false),
@@ -150,6 +153,7 @@ impl<D: Disk> ShardLogs<D> {
     /// A log has changed in a way that the next checkpoint has to save.
     pub(crate) fn mark_dirty(&self, tp: TopicPartition) {
         self.dirty.borrow_mut().insert(tp);
+        self.has_other_changes.set(true);
         self.work.notify();
     }
 

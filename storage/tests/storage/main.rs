@@ -18,3 +18,4 @@ mod real_disk;
 mod routes;
 mod store;
 mod transactions;
+mod trickle;

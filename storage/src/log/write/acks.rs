@@ -42,7 +42,7 @@ pub(crate) struct Acks<D: Disk> {
     /// Appends of class `Replicated` whose frame is not written yet.
     written: Pending<D>,
     more: Notify,
-    /// In the order of the appends, and only of the last few milliseconds.
+    /// In the order of the appends, and only of the last 50 ms.
     put_off: RefCell<VecDeque<PutOff<D>>>,
     first_put_off: Notify,
 }

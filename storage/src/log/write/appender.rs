@@ -11,18 +11,21 @@ use coreline_wire::record::control::EndTransactionMarker;
 use coreline_wire::record::{BatchHeader, ValidBatch};
 
 use super::append_plan::{self, AppendPlan, AppendView, Placement};
-use super::bulk::behind;
 use super::bulk::loose::Run;
 use crate::config::{DurabilityClass, LogConfig};
 use crate::error::StorageError;
 use crate::io::Disk;
 use crate::journal::{AckAfter, EntryData, EntryHeader, EntryKind, Ticket};
+use crate::limits::ALIGNMENT_MIN;
 use crate::log::moving::Stage;
 use crate::log::producer_state::{BatchMark, PRODUCERS_MAX};
 use crate::log::shard_logs::{EVICT_SCAN_MAX, ShardLogs};
 use crate::log::state::LogState;
 use crate::log::tail::{NoRoom, TailBatch};
 use crate::log::{AppendContext, AppendError, Appended, LogInner};
+
+/// After so long without an append, a log begins with small chunks again.
+const PAUSE_MS: i64 = 1_000;
 
 /// Appends a batch.
 pub(in crate::log) fn append<D: Disk>(
@@ -124,10 +127,11 @@ fn try_append<D: Disk>(log: &Rc<LogInner<D>>, store: &ShardLogs<D>, batch: &Vali
     let log_end = active.next_offset;
     let (segment_base, position) = if place.roll { (log_end, 0) } else { (active.base_offset, active.size) };
     let id = store.memory.next_chunk_id();
-    let chunk_added = state
-        .tail
-        .reserve(store.memory.pool(), id, segment_base, position, bytes, store.config.tail_chunk_bytes_max)
-        .map_err(Refusal::NoMemory)?;
+    // A chunk stays until its last record is flushed, so a log that trickles would hold ever larger ones.
+    let has_paused = active.last_append_ms.is_some_and(|last_ms| ctx.now_ms.saturating_sub(last_ms) >= PAUSE_MS);
+    let chunk_bytes_max = if has_paused { ALIGNMENT_MIN } else { store.config.tail_chunk_bytes_max };
+    let chunk_added =
+        state.tail.reserve(store.memory.pool(), id, segment_base, position, bytes, chunk_bytes_max).map_err(Refusal::NoMemory)?;
     let stamped = stamped_header(batch, &place);
     let data = EntryData([&stamped, &batch.bytes()[HEADER_BYTES..]]);
     // A power cut must not take a part of a committed transaction, nor a marker that its coordinator will not send again.
@@ -166,6 +170,7 @@ fn try_append<D: Disk>(log: &Rc<LogInner<D>>, store: &ShardLogs<D>, batch: &Vali
     }
     if place.roll {
         state.segments.roll();
+        store.has_other_changes.set(true);
     }
     // Cannot overflow: the plan keeps a segment below 2^31 bytes.
     let end = position + bytes as u32;
@@ -314,15 +319,15 @@ fn push_loose<D: Disk>(
     if !is_in_arena || after == AckAfter::Flush || journal.is_arena_due() {
         store.bulk.hasten();
     }
-    let delay = arena_share.and_then(behind::delay);
-    if let Some(delay) = delay {
-        store.acks.put_off(store.disk.now() + delay, log, entry.last_offset.next());
+    let due = arena_share.and_then(|share| store.bulk.brake.borrow_mut().due(share, data.len(), || store.disk.now()));
+    if let Some(due) = due {
+        store.acks.put_off(due, log, entry.last_offset.next());
     }
     Ok(Pushed {
         ticket_first: image.map_or(anchor, |image| image.min(anchor)),
         ticket: Ticket::LOOSE,
         class: if is_in_arena { DurabilityClass::Replicated } else { DurabilityClass::Durable },
-        is_safe: is_in_arena && delay.is_none(),
+        is_safe: is_in_arena && due.is_none(),
     })
 }
 

@@ -6,10 +6,12 @@
 //! acknowledged bytes is never rewritten in place without a copy of them in the journal. The checkpoint makes the writes durable.
 
 use std::cell::{Cell, RefCell};
+use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::select;
 use futures_util::lock::Mutex;
 use futures_util::stream::StreamExt;
 
@@ -83,19 +85,24 @@ pub(crate) fn next_write(state: &LogState, mode: FlushMode, completed: Ticket, w
 
 /// Bytes that are gathered for writes before other tasks run.
 const FILLED_PER_TURN: u64 = 256 << 10;
+/// Longest wait for the end of a frame. A write has the bytes of several times as long, so the flusher keeps up.
+const GAP_WAIT_MAX: Duration = Duration::from_millis(1);
 
 /// Keeps the logs of one flush, which share a task, from all filling their buffers in the same turn.
-#[derive(Default)]
 struct Turns {
     filled: Cell<u64>,
     line: Mutex<()>,
+    size: WriteSize,
 }
 
 impl Turns {
-    async fn wait(&self, disk: &impl Disk) {
+    async fn wait<D: Disk>(&self, store: &ShardLogs<D>) {
         let _first = self.line.lock().await;
-        if self.filled.get() >= FILLED_PER_TURN {
-            disk.sleep(Duration::ZERO).await;
+        if self.size.waits_for_gap && self.filled.get() >= FILLED_PER_TURN.min(self.size.bytes as u64) {
+            select(pin!(store.journal.until_next_durable()), pin!(store.disk.sleep(GAP_WAIT_MAX))).await;
+            self.filled.set(0);
+        } else if self.filled.get() >= FILLED_PER_TURN {
+            store.disk.sleep(Duration::ZERO).await;
             self.filled.set(0);
         }
     }
@@ -116,7 +123,7 @@ pub(crate) async fn flush_all<D: Disk>(
     };
     let at_once = size.at_once(&store.config, logs.iter().map(unwritten));
     let write_bytes = size.bytes.next_multiple_of(store.disk.alignment()) as u32;
-    let turns = Turns::default();
+    let turns = Turns { filled: Cell::new(0), line: Mutex::new(()), size };
     let flush = async |log: &Log<D>| {
         if failed.borrow().is_some() {
             return;
@@ -148,7 +155,7 @@ async fn flush_log<D: Disk>(
         (state.segments.active().base_offset, state.segments.active().size)
     };
     loop {
-        turns.wait(&store.disk).await;
+        turns.wait(store).await;
         store.poison.check()?;
         settle::settle(store, log, 0);
         let (step, placed) = {

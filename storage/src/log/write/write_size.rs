@@ -11,12 +11,14 @@ pub(crate) struct WriteSize {
     pub(crate) bytes: usize,
     /// Acknowledgements wait for the same device.
     pub(crate) gives_way: bool,
+    /// The load is so light that each write can wait for the end of a frame, and fit into the gap before the next one.
+    pub(crate) waits_for_gap: bool,
 }
 
 impl WriteSize {
     /// For a flush that somebody waits for.
     pub(crate) fn urgent(config: &StoreConfig) -> WriteSize {
-        WriteSize { bytes: config.flush_chunk_bytes, gives_way: false }
+        WriteSize { bytes: config.flush_chunk_bytes, gives_way: false, waits_for_gap: false }
     }
 
     /// How many logs are written at the same time, given the unwritten bytes of each.
@@ -49,7 +51,7 @@ pub(crate) fn write_bytes_for(bytes: u64, time: Duration, is_awaited: bool) -> u
     each.clamp(WRITE_BYTES_MIN, 1 << 30).next_power_of_two() as usize
 }
 
-const WRITE_EVERY_MS: u64 = 10;
+const WRITE_EVERY_MS: u64 = 5;
 const WRITE_UNAWAITED_EVERY_MS: u64 = 40;
 const WRITE_BYTES_MIN: u64 = 64 << 10;
 
@@ -60,7 +62,7 @@ mod tests {
     #[test]
     fn writes_grow_with_the_rate() {
         let per_second = |is_awaited| move |bytes| write_bytes_for(bytes, Duration::from_secs(1), is_awaited) >> 10;
-        assert_eq!([0, 5_000_000, 20_000_000, 100_000_000].map(per_second(true)), [64, 64, 256, 1024]);
+        assert_eq!([0, 5_000_000, 20_000_000, 100_000_000].map(per_second(true)), [64, 64, 128, 512]);
         assert_eq!([0, 5_000_000, 20_000_000].map(per_second(false)), [64, 256, 1024]);
         assert_eq!(write_bytes_for(u64::MAX, Duration::ZERO, true), 1 << 30);
     }
@@ -68,7 +70,8 @@ mod tests {
     #[test]
     fn large_writes_give_way_one_by_one_until_the_flusher_falls_behind() {
         let at_once = |gives_way, logs, kib: u64| {
-            WriteSize { bytes: 1 << 20, gives_way }.at_once(&StoreConfig::default(), std::iter::repeat_n(kib << 10, logs))
+            WriteSize { bytes: 1 << 20, gives_way, waits_for_gap: false }
+                .at_once(&StoreConfig::default(), std::iter::repeat_n(kib << 10, logs))
         };
         assert_eq!([0, 16, 256, 1024, 4096, 65_536].map(|kib| at_once(true, 8, kib)), [8, 8, 4, 1, 4, 8]);
         assert_eq!([at_once(false, 8, 1024), at_once(true, 64, 1024), at_once(true, 65, 1024), at_once(true, 0, 0)], [8; 4]);

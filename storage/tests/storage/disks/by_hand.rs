@@ -50,6 +50,8 @@ pub(super) fn filled(count: usize, end: End) -> Vec<SimDisk> {
     let mut records = RECORDS;
     if end != End::EarlyKill {
         records = if end == End::Stop { 0 } else { 3 };
+        // The stores' tasks are dropped between the two steps, which must not happen within a checkpoint.
+        disks.iter().for_each(|disk| disk.set_clock_runs(false));
         let node = start(&disks);
         add(&node, RECORDS - records);
         stop(&node);

@@ -7,8 +7,10 @@ const BUSY_BYTES: usize = 128 << 10;
 const WINDOW_MS: i64 = 100;
 /// While the device keeps up, one round is written and the next one collects, each a quarter of the arena.
 const FREE_SHARE: f64 = 0.5;
-/// The delay when the arena is full. Beyond that an acknowledgement waits for the flush.
-const DELAY_MAX: Duration = Duration::from_millis(8);
+/// The rate that is allowed halfway from there to a full arena. It is nine times as high at 55 %, and a ninth at 95 %.
+const HALFWAY_BYTES_PER_S: f64 = 400e6;
+/// The longest delay. When the arena is full, an acknowledgement waits for the flush.
+const BRAKE_MAX: Duration = Duration::from_millis(50);
 
 /// The recent appends of one log.
 #[derive(Clone, Copy, Debug, Default)]
@@ -31,11 +33,27 @@ impl Intake {
     }
 }
 
-/// How long an acknowledgement is put off while this share of the arena is in use. It grows with the square of the excess, so that
-/// producers settle at the rate of the device instead of stopping, and a short excess costs little.
-pub(crate) fn delay(used_share: f64) -> Option<Duration> {
-    let excess = (used_share - FREE_SHARE) / (1.0 - FREE_SHARE);
-    (excess > 0.0).then(|| DELAY_MAX.mul_f64(excess * excess))
+/// Spaces the acknowledgements of a shard's batches in the arena, so that producers settle at the rate of the device instead of stopping.
+///
+/// It limits bytes per second. A fixed delay would be too long for producers with few requests in flight, and too short for many.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Brake {
+    /// When the last of them is due.
+    until: Duration,
+}
+
+impl Brake {
+    /// When to acknowledge a batch that has filled the arena to this share; `None` means at once.
+    pub(crate) fn due(&mut self, used_share: f64, bytes: usize, now: impl FnOnce() -> Duration) -> Option<Duration> {
+        if used_share <= FREE_SHARE {
+            return None;
+        }
+        let slowness = (used_share - FREE_SHARE) / (1.0 - used_share).max(f64::EPSILON);
+        let seconds = (bytes as f64 / HALFWAY_BYTES_PER_S * slowness).min(BRAKE_MAX.as_secs_f64());
+        let now = now();
+        self.until = (self.until.max(now) + Duration::from_secs_f64(seconds)).min(now + BRAKE_MAX);
+        Some(self.until)
+    }
 }
 
 #[cfg(test)]
@@ -56,8 +74,14 @@ mod tests {
     }
 
     #[test]
-    fn the_delay_begins_at_half_and_grows_without_a_step() {
-        let micros = [0.0, 0.5, 0.625, 0.75, 1.0].map(|share| delay(share).map(|delay| delay.as_micros()));
-        assert_eq!(micros, [None, None, Some(500), Some(2000), Some(8000)]);
+    fn the_brake_begins_at_half_and_limits_the_rate_whatever_is_in_flight() {
+        let last_due_us = |share, batches| {
+            let mut brake = Brake::default();
+            let due = (0..batches).map(|_| brake.due(share, 100_000, || Duration::ZERO)).last().flatten();
+            due.map(|due| (due.as_secs_f64() * 1e6).round() as u64)
+        };
+        assert_eq!([0.0, 0.5, 0.55, 0.75, 0.95].map(|share| last_due_us(share, 1)), [None, None, Some(28), Some(250), Some(2250)]);
+        assert_eq!([10, 100, 1000].map(|batches| last_due_us(0.75, batches)), [Some(2500), Some(25_000), Some(50_000)]);
+        assert_eq!(last_due_us(1.0, 1), Some(50_000));
     }
 }

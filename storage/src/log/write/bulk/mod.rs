@@ -28,11 +28,13 @@ use crate::io::Disk;
 use crate::journal::Ticket;
 use crate::log::LogInner;
 use crate::notify::Notify;
+use behind::Brake;
 use pace::Pace;
 
 /// What the logs of a shard share for their loose batches.
 pub(crate) struct Bulk<D: Disk> {
     pub(crate) pace: RefCell<Pace>,
+    pub(in crate::log) brake: RefCell<Brake>,
     /// A checkpoint may have released frames up to here, so an anchor in them does not count.
     pub(crate) covered: Cell<Ticket>,
     /// The logs for the next round, each once.
@@ -53,6 +55,7 @@ impl<D: Disk> Bulk<D> {
     pub(crate) fn new(pace: Pace) -> Bulk<D> {
         Bulk {
             pace: RefCell::new(pace),
+            brake: RefCell::default(),
             covered: Cell::default(),
             waiting: RefCell::default(),
             is_urgent: Cell::new(false),
