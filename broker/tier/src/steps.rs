@@ -1,10 +1,9 @@
-//! Reads and writes the files of a directory store in steps, past the page cache where the file system allows that.
+//! Reads and writes the files of a directory store in steps, between which the caller's [`Pacer`] can let more urgent work use the device.
 //!
-//! Nobody reads these bytes again soon, and filling the cache takes more CPU time than all the rest. Between two steps the caller's
-//! [`Pacer`] can let more urgent work use the device.
+//! Steps go past the page cache where the file system allows that. The kernel would otherwise choose the time and size of the requests.
 
 use std::fs::{File, OpenOptions};
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
@@ -37,9 +36,15 @@ struct Stepped<'a> {
 }
 
 /// Reads a range that the file has.
-pub(crate) fn read(file: File, position: u64, bytes: usize, pacer: &Pacer) -> io::Result<Vec<u8>> {
-    let mut stepped = Stepped::new(file, bytes, pacer);
+pub(crate) fn read(mut file: File, position: u64, bytes: usize, pacer: &Pacer) -> io::Result<Vec<u8>> {
     let mut all = Vec::with_capacity(bytes);
+    if pacer(Access::Read, bytes) >= bytes {
+        // With nobody to give way to, the kernel's reading ahead is faster by half.
+        file.seek(SeekFrom::Start(position))?;
+        file.take(bytes as u64).read_to_end(&mut all)?;
+        return if all.len() == bytes { Ok(all) } else { Err(ErrorKind::UnexpectedEof.into()) };
+    }
+    let mut stepped = Stepped::new(file, bytes, pacer);
     while all.len() < bytes {
         let at = position + all.len() as u64;
         let lead = (at % BLOCK_BYTES as u64) as usize;
