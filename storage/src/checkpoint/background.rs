@@ -28,6 +28,8 @@ pub(crate) async fn run<D: Disk>(checkpoints: &Checkpoints<D>) -> Result<(), Sto
     let mut last_completed = Ticket(0);
     let mut last_released = None;
     let mut last_flush = last_cycle;
+    // The journal's newest frame, and when it was first seen.
+    let mut last_append = (Ticket(0), last_cycle);
     // The unflushed bytes when the logs were last searched in vain for a large write.
     let mut searched_at = 0;
     loop {
@@ -49,12 +51,16 @@ pub(crate) async fn run<D: Disk>(checkpoints: &Checkpoints<D>) -> Result<(), Sto
         let placed = store.bulk.placed_bytes();
         let much = written >= RESTART_BYTES || placed - last_placed >= PLACED_BYTES;
         let is_soon = since_last < store.config.flush_interval / 8 && store.memory.held_back().is_none();
+        if usage.newest != last_append.0 {
+            last_append = (usage.newest, store.disk.now());
+        }
         let unsaved = Unsaved {
             logs: store.dirty_count(),
             bytes: store.memory.unflushed(),
             is_only_appends: !store.has_other_changes.get() && !checkpoints.has_departure.get(),
             is_short_of_memory: store.memory.pool().used_bytes() >= store.config.tail_budget_bytes / 2,
             age: since_last,
+            silence: store.disk.now().saturating_sub(last_append.1),
         };
         let can_wait = unsaved.can_wait(store.config.flush_interval, store.disk.alignment());
         let due = (since_last >= store.config.flush_interval && !can_wait) || (much && !is_soon) || store.memory.is_pinned();

@@ -21,6 +21,8 @@ pub(super) struct Unsaved {
     pub(super) is_short_of_memory: bool,
     /// Since the last checkpoint.
     pub(super) age: Duration,
+    /// Since the last append. When the records have stopped, no block gets fuller.
+    pub(super) silence: Duration,
 }
 
 impl Unsaved {
@@ -32,7 +34,8 @@ impl Unsaved {
     /// See the head of the file.
     pub(super) fn can_wait(&self, flush_interval: Duration, block_bytes: usize) -> bool {
         let is_thin = self.has_many_logs() && self.bytes < self.logs as u64 * block_bytes as u64;
-        is_thin && self.is_only_appends && !self.is_short_of_memory && self.age < flush_interval * INTERVALS_MAX
+        let is_recent = self.age < flush_interval * INTERVALS_MAX && self.silence < flush_interval;
+        is_thin && is_recent && self.is_only_appends && !self.is_short_of_memory
     }
 }
 
@@ -42,14 +45,21 @@ mod tests {
 
     #[test]
     fn only_many_logs_with_less_than_a_block_each_wait_and_not_for_ever() {
-        let thin =
-            Unsaved { logs: 1_000, bytes: 4_095_999, is_only_appends: true, is_short_of_memory: false, age: Duration::from_secs(59) };
+        let thin = Unsaved {
+            logs: 1_000,
+            bytes: 4_095_999,
+            is_only_appends: true,
+            is_short_of_memory: false,
+            age: Duration::from_secs(59),
+            silence: Duration::from_secs(1),
+        };
         let can_wait = |unsaved: Unsaved| unsaved.can_wait(Duration::from_secs(2), 4096);
         assert!(can_wait(thin));
         assert!(!can_wait(Unsaved { logs: 256, bytes: 100, ..thin }));
         assert!(!can_wait(Unsaved { bytes: 4_096_000, ..thin }));
         assert!(!can_wait(Unsaved { is_only_appends: false, ..thin }));
         assert!(!can_wait(Unsaved { is_short_of_memory: true, ..thin }));
+        assert!(!can_wait(Unsaved { silence: Duration::from_secs(2), ..thin }));
         assert!(!can_wait(Unsaved { age: Duration::from_secs(60), ..thin }));
     }
 }

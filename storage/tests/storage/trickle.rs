@@ -14,7 +14,7 @@ use coreline_storage::{Log, LogConfig, Store, StoreConfig};
 use futures_lite::future::block_on;
 
 use crate::bulk::{acked, append};
-use crate::durability::{beside, config, disk, of_class, open, tp, until};
+use crate::durability::{beside, config, disk, of_class, open, tp};
 
 const LOGS: i32 = 300;
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -38,26 +38,29 @@ async fn append_to_each(store: &Store<SimDisk>, logs: &[Log<SimDisk>], bytes: us
 }
 
 #[test]
-fn records_that_trickle_into_many_logs_are_flushed_in_time_and_stay_in_the_journal_for_a_while() {
+fn records_that_trickle_into_many_logs_are_flushed_in_time_and_stay_in_the_journal_while_they_come() {
     block_on(async {
         let disk = disk(1);
         let store = open(&disk, with_checkpoints()).await;
         let after_power_cut = beside(&store, async {
             let logs = open_logs(&store, of_class(Replicated)).await;
-            for round in 1..=5 {
-                append_to_each(&store, &logs, 300).await;
-                disk.sleep(INTERVAL + INTERVAL / 4).await;
-                assert!(logs.iter().all(|log| log.durable_end_offset().get() == round), "round {round}");
+            for round in 1..=12 {
+                append_to_each(&store, &logs, 100).await;
+                disk.sleep(INTERVAL / 2).await;
+                // The task looks four times in each interval.
+                assert!(logs.iter().all(|log| log.durable_end_offset().get() >= round - 3), "round {round}");
             }
             assert_eq!((store.stats().checkpoints, store.stats().segment_bytes_written), (0, 0));
             let after_power_cut = disk.fork(2).crash(0, CrashMode::LoseAll);
-            disk.sleep(INTERVAL * 61).await;
-            assert_eq!((store.stats().dirty_logs, store.stats().segment_bytes_written), (0, 4096 * LOGS as u64));
+            while store.stats().dirty_logs > 0 {
+                disk.sleep(INTERVAL).await;
+            }
+            assert_eq!(store.stats().segment_bytes_written, 4096 * LOGS as u64);
             after_power_cut
         })
         .await;
         let store = open(&after_power_cut, with_checkpoints()).await;
-        assert!(open_logs(&store, of_class(Replicated)).await.iter().all(|log| log.log_end_offset().get() == 5));
+        assert!(open_logs(&store, of_class(Replicated)).await.iter().all(|log| log.log_end_offset().get() >= 9));
     });
 }
 
@@ -71,7 +74,10 @@ fn a_block_for_each_log_or_a_new_segment_ends_that_wait() {
                 let logs = open_logs(&store, LogConfig { segment_bytes, ..of_class(Durable) }).await;
                 append_to_each(&store, &logs, bytes).await;
                 append_to_each(&store, &logs, bytes).await;
-                until(|| store.stats().segment_bytes_written > 0).await;
+                while store.stats().segment_bytes_written == 0 {
+                    append(&store, &logs[0], 1).await;
+                    disk.sleep(INTERVAL / 2).await;
+                }
                 // The simulated clock also runs while the checkpoint works.
                 assert_eq!(disk.now() < INTERVAL * 30, is_soon, "{bytes} bytes twice, in segments of {segment_bytes}: {:?}", disk.now());
             })

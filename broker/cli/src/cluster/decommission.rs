@@ -77,11 +77,16 @@ pub(crate) fn decommission(session: &mut Session, args: &DecommissionArgs) -> Re
         }
     }
     let (mut wait, mut samples) = (args.wait.start(), VecDeque::new());
+    let mut has_looked_again = false;
     let progress = loop {
         let state = state::read(&mut session.cluster)?;
         let mut progress = progress(&state, &state::disks(&state, &mut session.cluster, true), id);
         if args.cancel && was_leaving {
             progress.status = "cancelled";
+        }
+        // The list of nodes and their settings are two answers. A node that is removed in between seems to stay.
+        if wait.is_some() && progress.status == "not leaving" && !std::mem::replace(&mut has_looked_again, true) {
+            continue;
         }
         let Some(wait) = wait.as_mut().filter(|_| progress.status == "leaving") else { break progress };
         samples.retain(|(at, _): &(Instant, i64)| at.elapsed() < RATE_WINDOW);
