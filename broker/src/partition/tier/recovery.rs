@@ -2,9 +2,11 @@
 //!
 //! | the log | what happens |
 //! |---|---|
-//! | is elected, and lacks uploaded records or has others | it begins anew at the tier end, with the markers that follow there. The others go to `lost/` |
+//! | is elected, and lacks uploaded records or has others | it begins anew at the tier end, with the next markers |
 //! | leads, and begins above the tier end | the metadata adopt the packs in between, if the store has them |
 //! | has begun above the log start | it learns the producers of the records before it (`producers.rs`) |
+//!
+//! Records that the tier contradicts go to `lost/`.
 
 use std::rc::Rc;
 use std::sync::Arc;
