@@ -7,6 +7,8 @@
 //!
 //! Diverges: the response includes topics created by this request, ready for use. Kafka first returns UNKNOWN_TOPIC_OR_PARTITION, and
 //! clients retry.
+//!
+//! Diverges: Apache Kafka's Java client gets no entry for an unknown topic id.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -37,6 +39,8 @@ use crate::shard::Shard;
 const BY_ID_VERSION: i16 = 12;
 /// How long a response waits for the topics that it creates. After that they are returned as unknown, which clients retry.
 const CREATE_WITHIN: Duration = Duration::from_secs(5);
+/// How Apache Kafka's own client names itself in ApiVersions.
+const JAVA_CLIENT: &str = "apache-kafka-java";
 
 /// Responds from this shard's metadata image, after creating missing topics if that is allowed.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
@@ -56,6 +60,11 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
         // The operator socket has no address and leads to this node alone.
         answer.controller_id = BrokerId(shard.node_id().get());
         answer.brokers = vec![MetadataResponseBroker::default().with_node_id(answer.controller_id).with_host("localhost".into())];
+    }
+    if ctx.connection.client_software.borrow().as_ref().is_some_and(|(name, _)| name == JAVA_CLIENT) {
+        // A consumer that subscribes an expression asks by id. An entry without a name throws in its network thread, which then drops
+        // the other answers of that moment, a heartbeat's too, and takes no metadata any more. The admin client calls a missing id unknown.
+        answer.topics.retain(|topic| topic.name.is_some());
     }
     let image = shard.image();
     let add_offline = on_offline_disks(&image);

@@ -1,8 +1,7 @@
 //! Members that subscribe an expression: a topic that is created is assigned, one that is deleted is taken away, and one of the same name
-//! that comes later begins anew (not for Java, which goes on asking for the deleted topic by its id and stays without metadata, with Apache
-//! Kafka too).
+//! that comes later begins anew. With Apache Kafka, Java stays without metadata once a topic is deleted, so the control leaves that out.
 
-use coreline_testkit::harness::Broker;
+use coreline_testkit::harness::{Broker, Target};
 
 use super::group::{Feed, Group, HELPER, Kind, Programs, run};
 use super::scenario::{Steps, broker, finish};
@@ -58,7 +57,7 @@ fn come_and_go(
     steps.done("it is deleted");
 
     let mut all = vec![];
-    if kinds.iter().all(|kind| kind.client != "java") {
+    if matches!(Target::from_env(), Target::Coreline) || kinds.iter().all(|kind| kind.client != "java") {
         group.history.forget_topic("pattern-later");
         let mut again = Feed::create(programs, &bootstrap, "pattern-later")?;
         group.settle_on(&members, Some(&[here, &again]))?;
