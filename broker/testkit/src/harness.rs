@@ -157,8 +157,15 @@ impl Broker {
 
     /// Waits until all replicas are in sync and the preferred ones lead, so that a kill of any node moves leaders.
     fn wait_healthy(&self) -> Result<(), String> {
-        for arguments in [&["cluster", "health", "--wait=60s"][..], &["cluster", "elect"]] {
-            cli::run(&self.program, self.bootstrap(), arguments, "").result()?;
+        let run = |arguments: &[&str]| cli::run(&self.program, self.bootstrap(), arguments, "").result();
+        run(&["cluster", "health", "--wait=60s"])?;
+        let deadline = Instant::now() + crate::PATIENCE;
+        // A leader gives a handover up if its successor is late, as it may be on a busy machine.
+        while let Err(refused) = run(&["cluster", "elect"]) {
+            if Instant::now() > deadline {
+                return Err(refused);
+            }
+            thread::sleep(Duration::from_millis(100));
         }
         Ok(())
     }

@@ -84,7 +84,10 @@ func (a *args) create(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	created, err := kadm.NewClient(client).CreateTopics(ctx, int32(partitions), -1, nil, a.topics()...)
+	admin := kadm.NewClient(client)
+	// By default the broker gets 15 s, whatever the command's own limit.
+	admin.SetTimeoutMillis(int32(a.timeout().Milliseconds()))
+	created, err := admin.CreateTopics(ctx, int32(partitions), -1, nil, a.topics()...)
 	if err != nil {
 		return err
 	}
