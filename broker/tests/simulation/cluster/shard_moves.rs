@@ -79,10 +79,16 @@ async fn move_any(nodes: &Nodes, rng: &mut Rng) -> Option<usize> {
     nodes.with_id(node).filter(|_| is_made)
 }
 
-/// Runs until the producers end. Some moves follow each other at once, so that a log is still on its way.
+/// Runs until the producers end.
 pub(super) async fn move_at_random(nodes: Nodes, load: Arc<Load>, seed: u64) -> Verdict {
+    move_until(nodes, seed, &[2, 50, 400], || load.is_written.load(Ordering::Relaxed)).await;
+    Ok(())
+}
+
+/// Each pause is at most one of `pauses_ms`. After a short one a log is still on its way.
+pub(super) async fn move_until(nodes: Nodes, seed: u64, pauses_ms: &[u64], is_over: impl Fn() -> bool) {
     let mut rng = Rng::new(seed);
-    while !load.is_written.load(Ordering::Relaxed) {
+    while !is_over() {
         // Each leader epoch times its followers anew, so endless moves would keep a lost one in the ISR. The balancer
         // lets a partition rest instead.
         if !nodes.moments().is_timed()
@@ -91,10 +97,9 @@ pub(super) async fn move_at_random(nodes: Nodes, load: Arc<Load>, seed: u64) -> 
             nodes.count(RANDOM_MOVES);
             nodes.moments().note(Moment::Passing, node);
         }
-        let longest_ms = pick(&mut rng, &[2, 50, 400]);
+        let longest_ms = pick(&mut rng, pauses_ms);
         sleep_ms(1 + rng.below(longest_ms)).await;
     }
-    Ok(())
 }
 
 /// Moves logs between disks, and creates and deletes a topic, until the producers end.

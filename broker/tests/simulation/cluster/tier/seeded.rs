@@ -17,6 +17,7 @@ use crate::cluster::client::Client;
 use crate::cluster::nodes::{Loss, Nodes, address};
 use crate::cluster::scene::{TOPIC, sleep_ms};
 use crate::cluster::shape::pick;
+use crate::cluster::shard_moves::{RANDOM_MOVES, move_until};
 use crate::cluster::wait_for;
 use crate::seeds::{explore, outcome};
 use crate::world::{Plan, Ran};
@@ -28,7 +29,8 @@ const INDEX_INTERVAL_BYTES: usize = 4_096;
 
 #[test]
 fn a_tier_keeps_every_committed_record() {
-    explore("a_tier_keeps", run, 2, &[("records from the tier", 1), ("searches", 1), ("trims", 4), ("wiped nodes", 8), ("outages", 4)]);
+    let coverage = [("records from the tier", 1), ("searches", 1), ("trims", 4), ("wiped nodes", 8), ("outages", 4), (RANDOM_MOVES, 4)];
+    explore("a_tier_keeps", run, 2, &coverage);
 }
 
 #[test]
@@ -55,10 +57,11 @@ pub(super) struct Trouble {
 
 fn run(seed: u64, _: Plan) -> Ran {
     let retention = [Retention::Endless, Retention::ByTime, Retention::BySize][(seed % 3) as usize];
-    super::run(seed, Nodes::fixed, async move |site| live(site, retention, Rng::new(seed)).await)
+    super::run(seed, Nodes::fixed, async move |site| live(site, retention, seed).await)
 }
 
-async fn live(site: Site, retention: Retention, mut rng: Rng) {
+async fn live(site: Site, retention: Retention, seed: u64) {
+    let mut rng = Rng::new(seed);
     site.scene.set_config(None, "min.insync.replicas", "2").await;
     site.scene.set_config(None, "internal.segment.bytes", pick(&mut rng, &["1024", "4096"])).await;
     site.scene.set_config(None, "local.retention.ms", pick(&mut rng, &["1", "300", "1500"])).await;
@@ -77,6 +80,9 @@ async fn live(site: Site, retention: Retention, mut rng: Rng) {
         spawn_on(0, read(own(), false)),
         spawn_on(0, search(own())),
     ];
+    // In every second seed the partition also moves between shards, with its uploads and readers under way.
+    let (nodes, has_ended) = (site.nodes().clone(), Rc::clone(&is_over));
+    let _moving = (seed % 2 == 1).then(|| spawn_on(0, move_until(nodes, seed, &[50, 1_000, 3_000], move || has_ended.get())));
     let store = site.store.clone();
     let _landing = spawn_on(0, async move {
         loop {
