@@ -284,7 +284,8 @@ impl<D: Disk> Store<D> {
     pub async fn run_flusher(&self) -> Result<(), StorageError> {
         let cleaner = &self.0.cleaner;
         let tasks = try_join3(background::run(&self.0.checkpoints), cleaner.remove_deleted(), cleaner.run_cuts());
-        let result = futures_lite::future::or(tasks, crate::log::spare::run(&self.0.logs)).await.map(|_| ());
+        let spare = crate::log::spare::run(&self.0.logs, || self.0.cleaner.has_objective());
+        let result = futures_lite::future::or(tasks, spare).await.map(|_| ());
         if let Err(error) = &result {
             // Also an error that is no failed write ends the flusher, and without it nothing can be promised for long.
             self.0.logs.poison.set(error);

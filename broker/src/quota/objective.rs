@@ -217,6 +217,10 @@ impl Pacer for Objective {
         let now_us = monotonic_us();
         self.budget_in_use(now_us).map_or(Ok(()), |mut budget| budget.take(work, bytes, now_us))
     }
+
+    fn has_objective(&self) -> bool {
+        self.us().is_some()
+    }
 }
 
 impl SharedRequests {

@@ -28,6 +28,11 @@ pub enum Work {
 pub trait Pacer {
     /// Takes `bytes` of the share of `work`, or says for how long that is used up. The share may change meanwhile, so ask again sooner.
     fn take(&self, work: Work, bytes: u64) -> Result<(), Duration>;
+
+    /// True while the node holds a latency objective.
+    fn has_objective(&self) -> bool {
+        false
+    }
 }
 
 /// Bytes of work that new records have caused, and that need no share of the budget.
@@ -67,6 +72,11 @@ impl<D: Disk> Cleaner<D> {
     /// See [`Pacer::take`].
     pub(crate) fn take_share(&self, work: Work, bytes: u64) -> Result<(), Duration> {
         self.pacer.borrow().as_ref().map_or(Ok(()), |pacer| pacer.take(work, bytes))
+    }
+
+    /// See [`Pacer::has_objective`].
+    pub(crate) fn has_objective(&self) -> bool {
+        self.pacer.borrow().as_ref().is_some_and(|pacer| pacer.has_objective())
     }
 
     /// True if making room on this disk matters more than latency.

@@ -7,7 +7,7 @@
 #![allow(unsafe_code)]
 
 use std::ptr::NonNull;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use crate::limits::ALIGNMENT_MIN;
@@ -20,6 +20,14 @@ const MAPPED_BYTES: usize = SLAB_BYTES + HUGE_PAGE_BYTES - ALIGNMENT_MIN;
 /// Larger chunks would leave too much of a slab unused.
 const CUT_BYTES_MAX: usize = SLAB_BYTES / 4;
 
+/// The size of a slab's pages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Pages {
+    /// Where the host allows them.
+    Huge,
+    Small,
+}
+
 /// One mapping that no chunk uses.
 pub(crate) struct Slab(NonNull<u8>);
 
@@ -31,12 +39,18 @@ unsafe impl Sync for Slab {}
 impl Slab {
     /// Maps one without touching it. `None` if the kernel refuses.
     pub(crate) fn map() -> Option<Slab> {
+        Slab::map_with(Pages::Huge)
+    }
+
+    /// The same with these pages.
+    pub(crate) fn map_with(pages: Pages) -> Option<Slab> {
         let (rights, kind) = (libc::PROT_READ | libc::PROT_WRITE, libc::MAP_PRIVATE | libc::MAP_ANONYMOUS);
         // SAFETY: a new anonymous mapping at an address that the kernel chooses.
         let mapped = unsafe { libc::mmap(std::ptr::null_mut(), MAPPED_BYTES, rights, kind, -1, 0) };
         let slab = Slab(NonNull::new(mapped.cast()).filter(|_| mapped != libc::MAP_FAILED)?);
+        let advice = if pages == Pages::Huge { libc::MADV_HUGEPAGE } else { libc::MADV_NOHUGEPAGE };
         // SAFETY: advice on that mapping, which changes no content. Without huge pages it fails, and small ones serve.
-        unsafe { libc::madvise(mapped, MAPPED_BYTES, libc::MADV_HUGEPAGE) };
+        unsafe { libc::madvise(mapped, MAPPED_BYTES, advice) };
         Some(slab)
     }
 
@@ -88,6 +102,7 @@ pub(crate) struct Slabs {
     count: AtomicUsize,
     /// Up to so many bytes, `cut` maps a slab when none is free.
     on_demand_bytes: AtomicUsize,
+    on_demand_is_small: AtomicBool,
 }
 
 impl Slabs {
@@ -98,8 +113,9 @@ impl Slabs {
     }
 
     /// Lets the stock grow on demand up to this size. The pages of such a slab come with their first use.
-    pub(crate) fn grow_on_demand(&self, bytes_max: usize) {
+    pub(crate) fn grow_on_demand(&self, bytes_max: usize, pages: Pages) {
         self.on_demand_bytes.store(bytes_max, Ordering::Relaxed);
+        self.on_demand_is_small.store(pages == Pages::Small, Ordering::Relaxed);
     }
 
     /// Takes free ones of up to this many bytes, rounded up, out of the stock.
@@ -143,7 +159,7 @@ impl Slabs {
         if free.is_some() || !self.may_grow() {
             return free;
         }
-        let slab = Slab::map()?;
+        let slab = Slab::map_with(if self.on_demand_is_small.load(Ordering::Relaxed) { Pages::Small } else { Pages::Huge })?;
         self.count.fetch_add(1, Ordering::Relaxed);
         Some(slab)
     }
@@ -179,7 +195,7 @@ mod tests {
             pool.slabs().bytes() / SLAB_BYTES
         };
         assert_eq!(slabs_for(4), 0);
-        pool.slabs().grow_on_demand(3 * SLAB_BYTES);
+        pool.slabs().grow_on_demand(3 * SLAB_BYTES, Pages::Huge);
         assert_eq!([4, 8, 9, 16, 40].map(slabs_for), [1, 1, 2, 2, 3]);
     }
 

@@ -8,11 +8,11 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use super::shard_logs::ShardLogs;
-use super::spare_plan::{Credit, Held, Needed, is_bulk, is_growth_quiet, share};
+use super::spare_plan::{Credit, Held, Needed, is_bulk, is_growth_quiet, pages, share};
 use super::tail_memory::{BUSY_BYTES, CACHED_PART};
 use crate::io::Disk;
 use crate::io::host_memory::HostMemory;
-use crate::io::slabs::{SLAB_BYTES, Slab, thread_time};
+use crate::io::slabs::{Pages, SLAB_BYTES, Slab, thread_time};
 
 const ROUND: Duration = Duration::from_millis(250);
 /// The load of the first round is estimated from this part of it.
@@ -57,7 +57,7 @@ impl Drop for Stake {
 }
 
 /// Runs until it is dropped.
-pub(crate) async fn run<D: Disk, Never>(store: &ShardLogs<D>) -> Never {
+pub(crate) async fn run<D: Disk, Never>(store: &ShardLogs<D>, has_objective: impl Fn() -> bool) -> Never {
     loop {
         let began = store.disk.now();
         store.memory.take_arrived();
@@ -65,27 +65,28 @@ pub(crate) async fn run<D: Disk, Never>(store: &ShardLogs<D>) -> Never {
         if store.disk.now() < began + ROUND {
             store.memory.take_arrived();
             store.disk.sleep(ROUND / FIRST_LOOK_PART).await;
-            supply(store, (store.memory.take_arrived() * u64::from(FIRST_LOOK_PART)).max(BUSY_BYTES)).await;
+            supply(store, &has_objective, (store.memory.take_arrived() * u64::from(FIRST_LOOK_PART)).max(BUSY_BYTES)).await;
         }
     }
 }
 
 /// Ends when the shard has been calm for long. `first` stands for the bytes of the round before.
-async fn supply<D: Disk>(store: &ShardLogs<D>, mut first: u64) {
+async fn supply<D: Disk>(store: &ShardLogs<D>, has_objective: &impl Fn() -> bool, mut first: u64) {
     let (memory, slabs, budget) = (&store.memory, store.memory.pool().slabs(), store.config.tail_budget_bytes);
     let (mut stake, mut credit, mut host, mut calm, mut peak) = (Stake::new(), Credit::default(), HostMemory::default(), 0, 0);
     let (mut next_look, mut last_cost, mut journal_has_slab) = (Duration::ZERO, Duration::ZERO, false);
+    let mut last_huge_cost = Duration::ZERO;
     let mut journaled = store.journal.stats().data_bytes;
     while calm <= CALM_ROUNDS || (calm <= STALE_ROUNDS && slabs.bytes() > 0) {
         let (arrived, next_round) = (memory.take_arrived() + std::mem::take(&mut first), store.disk.now() + ROUND);
         calm = if arrived >= BUSY_BYTES { 0 } else { calm + 1 };
         credit.earn(arrived);
-        slabs.grow_on_demand(if is_bulk(arrived) { budget } else { 0 });
+        slabs.grow_on_demand(if is_bulk(arrived) { budget } else { 0 }, pages(has_objective(), last_huge_cost));
         let journaled_before = std::mem::replace(&mut journaled, store.journal.stats().data_bytes);
         // The entries of placed runs are small.
         let is_journal_busy = journaled - journaled_before >= JOURNAL_BUSY_BYTES.max(arrived / 2) && !store.journal.has_shared_frames();
         if !journal_has_slab && is_journal_busy && budget >= JOURNAL_BUDGET_MIN {
-            store.journal.set_slab(store.disk.compute(new_slab).await.map(|(slab, _)| slab));
+            store.journal.set_slab(store.disk.compute(|| new_slab(Pages::Huge)).await.map(|(slab, _)| slab));
             journal_has_slab = true;
         } else if calm == CALM_ROUNDS && std::mem::take(&mut journal_has_slab) {
             store.journal.set_slab(None);
@@ -116,9 +117,13 @@ async fn supply<D: Disk>(store: &ShardLogs<D>, mut first: u64) {
             if slabs.bytes() + SLAB_BYTES > working.saturating_add(spare) || !(is_needed || is_affordable || is_asked_for) {
                 break;
             }
-            let Some((slab, cost)) = store.disk.compute(new_slab).await else { break };
+            let pages = pages(has_objective(), last_huge_cost);
+            let Some((slab, cost)) = store.disk.compute(move || new_slab(pages)).await else { break };
             slabs.add(slab);
             last_cost = cost;
+            if pages == Pages::Huge {
+                last_huge_cost = cost;
+            }
             credit.spend(if is_needed { Duration::ZERO } else { cost });
         }
         store.disk.sleep(next_round.saturating_sub(store.disk.now())).await;
@@ -128,7 +133,7 @@ async fn supply<D: Disk>(store: &ShardLogs<D>, mut first: u64) {
 }
 
 /// A slab with all its pages, and the CPU time that they took.
-fn new_slab() -> Option<(Slab, Duration)> {
+fn new_slab(pages: Pages) -> Option<(Slab, Duration)> {
     let before = thread_time();
-    Some((Slab::map()?.touched(), thread_time().saturating_sub(before)))
+    Some((Slab::map_with(pages)?.touched(), thread_time().saturating_sub(before)))
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::tail_memory::CACHED_PART;
 use crate::io::host_memory::HostMemory;
-use crate::io::slabs::SLAB_BYTES;
+use crate::io::slabs::{Pages, SLAB_BYTES};
 
 /// Spare memory is at most this part of all, and as much stays available for others.
 const HOST_PART: usize = 4;
@@ -70,6 +70,12 @@ pub(super) fn is_growth_quiet(last_slab_cost: Duration, appended_bytes: u64) -> 
     last_slab_cost <= CHEAP_SLAB || is_bulk(appended_bytes)
 }
 
+/// The pages of new slabs. Nothing interrupts the first use of a huge page, so dear ones would break a latency objective. Small ones cost
+/// as much in all, and make direct I/O dearer, but requests pass between them.
+pub(super) fn pages(has_objective: bool, last_huge_slab_cost: Duration) -> Pages {
+    if has_objective && last_huge_slab_cost > CHEAP_SLAB { Pages::Small } else { Pages::Huge }
+}
+
 /// Whether a round with so many bytes is one of a bulk load.
 pub(super) fn is_bulk(appended_bytes: u64) -> bool {
     appended_bytes >= BULK_BYTES
@@ -120,6 +126,12 @@ mod tests {
     fn a_light_load_gets_only_cheap_spare_memory() {
         let grows = |ms, mib: u64| is_growth_quiet(Duration::from_millis(ms), mib << 20);
         assert_eq!([grows(1, 2), grows(10, 2), grows(10, 50)], [true, false, true]);
+    }
+
+    #[test]
+    fn an_objective_gives_up_only_huge_pages_that_are_dear() {
+        let of = |has_objective, ms| pages(has_objective, Duration::from_millis(ms));
+        assert_eq!([of(true, 1), of(true, 10), of(false, 10)], [Pages::Huge, Pages::Small, Pages::Huge]);
     }
 
     #[test]

@@ -303,7 +303,7 @@ fn receive(args: &Args, consumer: &BaseConsumer) -> Result<BTreeMap<(String, i32
     let mut received = 0;
     while received < count {
         if Instant::now() > deadline {
-            return Err(format!("{received} of {count} records within the timeout").into());
+            return Err(format!("{received} of {count} records within the timeout; next offsets: {next:?}").into());
         }
         match consumer.poll(Duration::from_millis(100)) {
             None => {}
