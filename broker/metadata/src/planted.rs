@@ -190,6 +190,8 @@ pub mod bugs {
         CopyRemovesObjects,
         /// A new replica does not learn the producers of the tier.
         TierProducersIgnored,
+        /// Uploads get only their share of the objective's budget, however much is produced.
+        UploadsStarve,
     }
 
     thread_local! {

@@ -37,7 +37,7 @@ pub trait Pacer {
 
 /// Bytes of work that new records have caused, and that need no share of the budget.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Credit {
+pub struct Credit {
     /// Bytes of work for each new byte.
     factor: u64,
     size_bytes: u64,
@@ -46,12 +46,12 @@ pub(crate) struct Credit {
 
 impl Credit {
     /// No credit yet, for something that has `size_bytes` now.
-    pub(crate) fn new(size_bytes: u64, factor: u64) -> Credit {
+    pub fn new(size_bytes: u64, factor: u64) -> Credit {
         Credit { factor, size_bytes, left_bytes: 0 }
     }
 
     /// Adds the growth up to `size_bytes`, and pays for `bytes` of work if that is enough.
-    pub(crate) fn pays(&mut self, size_bytes: u64, bytes: u64) -> bool {
+    pub fn pays(&mut self, size_bytes: u64, bytes: u64) -> bool {
         let earned = size_bytes.saturating_sub(self.size_bytes).saturating_mul(self.factor);
         self.size_bytes = size_bytes;
         self.left_bytes = self.left_bytes.saturating_add(earned);

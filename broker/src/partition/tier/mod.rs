@@ -23,6 +23,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use coreline_controller::tiers::TierChange;
+use coreline_storage::cleaner::pace::Credit;
 use coreline_storage::io::Disk;
 use coreline_tier::entry::{Change, Entry};
 use coreline_tier::name::{Folder, Id};
@@ -41,6 +42,8 @@ pub(super) struct TierState {
     ripe_to: Cell<Offset>,
     /// A pack that is written, and whose commit has not been answered.
     written: RefCell<Option<Box<TierChange>>>,
+    /// While uploads are behind: what new records have earned for the next pack.
+    credit: RefCell<Option<Box<Credit>>>,
     /// The packs up to this offset may be removed at this time.
     sweep: Cell<Option<(Offset, Instant)>>,
     /// When it first refused a batch because it lacks the producers of the tier.

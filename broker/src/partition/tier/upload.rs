@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use coreline_controller::tiers::TierChange;
 use coreline_storage::ReadSpan;
-use coreline_storage::cleaner::pace::Work;
+use coreline_storage::cleaner::pace::{Credit, Work};
 use coreline_storage::io::Disk;
 use coreline_storage::log::Reader;
 use coreline_storage::log::producer_state::{PRODUCERS_MAX, ProducerTable};
@@ -33,6 +33,9 @@ use crate::runtime::{blocking, task_queue};
 use crate::tier::buffers::Buffers;
 use crate::tier::{Lane, Tiering, ownership, random_id};
 use crate::time;
+
+/// Whatever the budget of the latency objective, uploads get so many tenths of the bytes that are produced.
+const FLOOR_TENTHS: u64 = 11;
 
 /// Where the next pack begins: the chain so far.
 #[derive(Default)]
@@ -131,10 +134,12 @@ impl<D: Disk> Partition<D> {
         epoch: LeaderEpoch,
     ) -> Result<Option<Change>, String> {
         let Some(to) = self.upload_due_to(tier) else { return Ok(None) };
+        // Taken before anything can fail, so that an outage of the store earns nothing.
+        let credit = self.tiered.credit.take().unwrap_or_else(|| Box::new(Credit::new(self.log.size_bytes(), FLOOR_TENTHS)));
         let (folder, entry, check) = (tier.folder, Arc::clone(&tier.entry), ownership(&partitions.image()));
         let head = tiering.run(Lane::Upload, move |library| check(library).and_then(|()| Head::read(library, folder, &entry)));
         let head = head.await.map_err(|flaw| flaw.to_string())?;
-        let range = self.read_range(tiering, tier.entry.end, to, epoch).await?;
+        let range = self.read_range(tiering, tier.entry.end..to, epoch, credit).await?;
         if range.pieces.is_empty() || self.check_epoch(epoch).is_err() {
             return Ok(None);
         }
@@ -149,7 +154,14 @@ impl<D: Disk> Partition<D> {
     }
 
     /// Reads up to a pack's worth of batches. It has fewer if the lead is lost or the log changes meanwhile.
-    async fn read_range(&self, tiering: &Tiering, from: Offset, to: Offset, epoch: LeaderEpoch) -> Result<Range, String> {
+    async fn read_range(
+        &self,
+        tiering: &Tiering,
+        due: std::ops::Range<Offset>,
+        epoch: LeaderEpoch,
+        mut credit: Box<Credit>,
+    ) -> Result<Range, String> {
+        let (from, to) = (due.start, due.end);
         let (mut range, mut left) = (Range { end: from, ..Range::default() }, PACK_BYTES);
         while range.end < to && left > 0 && self.check_epoch(epoch).is_ok() && !tiering.is_stopping() {
             let request = ReadRequest { offset: range.end, max_bytes: EXTENT_BYTES, upper: to, at_least_one: true };
@@ -174,8 +186,13 @@ impl<D: Disk> Partition<D> {
             left = left.saturating_sub(bytes);
             // Records in memory are read without a wait, and requests must not queue behind a whole pack.
             task_queue::reactor_turn().await;
+            let is_paid = credit.pays(self.log.size_bytes(), 10 * u64::from(bytes)) && !planted!(UploadsStarve);
             // A full disk would refuse the producers that the objective protects.
-            tiering.pace(Work::Upload, bytes.into(), !self.log.is_disk_nearly_full()).await;
+            tiering.pace(Work::Upload, bytes.into(), !is_paid && !self.log.is_disk_nearly_full()).await;
+        }
+        // Uploads that keep up begin each pack without credit, and so spread it over time.
+        if self.log.estimate_bytes_from(range.end) >= u64::from(PACK_BYTES - left) / 2 {
+            self.tiered.credit.replace(Some(credit));
         }
         Ok(range)
     }

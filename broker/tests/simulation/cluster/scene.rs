@@ -139,12 +139,20 @@ impl Scene {
 
     /// Sets a setting of the topic, or of a node.
     pub(super) async fn set_config(&self, node: Option<usize>, name: &str, value: &str) {
-        let config = AlterableConfig::default().with_name(text(name)).with_value(Some(text(value)));
         let (kind, resource) = node.map_or((2, TOPIC.to_owned()), |node| (4, node.to_string()));
+        self.alter(node.unwrap_or(self.outsider), (kind, &resource), name, value).await;
+    }
+
+    /// Sets a setting of all brokers.
+    pub(super) async fn set_cluster_config(&self, name: &str, value: &str) {
+        self.alter(self.outsider, (4, ""), name, value).await;
+    }
+
+    async fn alter(&self, through: usize, (kind, resource): (i8, &str), name: &str, value: &str) {
+        let config = AlterableConfig::default().with_name(text(name)).with_value(Some(text(value)));
         let resource =
-            AlterConfigsResource::default().with_resource_type(kind).with_resource_name(text(&resource)).with_configs(vec![config]);
-        let altered =
-            self.call(node.unwrap_or(self.outsider), 1, IncrementalAlterConfigsRequest::default().with_resources(vec![resource])).await;
+            AlterConfigsResource::default().with_resource_type(kind).with_resource_name(text(resource)).with_configs(vec![config]);
+        let altered = self.call(through, 1, IncrementalAlterConfigsRequest::default().with_resources(vec![resource])).await;
         assert_eq!(altered.responses[0].error_code, 0, "{altered:?}");
     }
 

@@ -372,3 +372,18 @@ fn a_tier_that_is_switched_off_and_on_begins_at_the_local_start() {
         assert_eq!(site.read_all().await.0, 10);
     });
 }
+
+#[test]
+fn uploads_keep_up_with_producers_while_the_latency_objective_is_missed() {
+    const BATCHES: i64 = 200;
+    play(&[(Bug::UploadsStarve, "the tier has only")], async |site| {
+        site.scene.set_config(None, "internal.segment.bytes", "262144").await;
+        site.scene.set_cluster_config("latency.objective.ms", "1").await;
+        let (leader, began) = (site.leader().unwrap(), site.nodes().now());
+        for _ in 0..BATCHES {
+            site.scene.produce(leader, -1, 100_000).await.unwrap();
+        }
+        let (tiered, took) = (site.entry().end.get(), site.nodes().now() - began);
+        assert!(tiered >= BATCHES * 2 / 3, "the tier has only {tiered} of {BATCHES} batches after {took:?}");
+    });
+}
