@@ -83,25 +83,42 @@ async fn wait_until_whole(nodes: &Nodes) {
 
 impl Scene {
     pub(super) async fn set(nodes: Nodes, configs: &[(&str, &str)]) -> Scene {
+        let scene = Scene::without_topic(nodes).await;
+        scene.create_topic(configs).await;
+        scene
+    }
+
+    /// The same with a partition that the balancer may move. It leaves alone what was placed by hand while it was on.
+    pub(super) async fn set_movable(nodes: Nodes, configs: &[(&str, &str)]) -> Scene {
+        let scene = Scene::without_topic(nodes).await;
+        scene.set_cluster_config("balance.mode", "off").await;
+        scene.create_topic(configs).await;
+        scene.set_cluster_config("balance.mode", "all").await;
+        scene
+    }
+
+    async fn without_topic(nodes: Nodes) -> Scene {
         nodes.all().for_each(|node| nodes.start(node));
         wait_until_whole(&nodes).await;
         let quorum = Client::new(&nodes).quorum(&nodes.addresses()[0]).await.unwrap();
         let voter = quorum.current_voters.iter().find(|voter| voter.replica_id != quorum.leader_id).unwrap();
         let replicas = [&quorum.observers[0], &quorum.observers[1], voter].map(|member| *member.replica_id as usize);
-        let scene = Scene { nodes, replicas, outsider: *quorum.leader_id as usize };
+        Scene { nodes, replicas, outsider: *quorum.leader_id as usize }
+    }
+
+    async fn create_topic(&self, configs: &[(&str, &str)]) {
         let config = |(name, value): &(&str, &str)| CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(value)));
         let topic = CreatableTopic::default()
             .with_name(text(TOPIC).into())
             .with_num_partitions(-1)
             .with_replication_factor(-1)
             .with_assignments(vec![
-                CreatableReplicaAssignment::default().with_broker_ids(replicas.map(|node| (node as i32).into()).to_vec()),
+                CreatableReplicaAssignment::default().with_broker_ids(self.replicas.map(|node| (node as i32).into()).to_vec()),
             ])
             .with_configs(configs.iter().map(config).collect());
-        let created = scene.call(scene.outsider, 5, CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(10_000)).await;
+        let created = self.call(self.outsider, 5, CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(10_000)).await;
         assert_eq!(created.topics[0].error_code, 0, "{created:?}");
         sleep_ms(200).await;
-        scene
     }
 
     /// Sends a request at once; the task has its response.

@@ -9,7 +9,6 @@ use std::time::Duration;
 use coreline_broker::controller::api::{FeatureUpdate, UpgradeType};
 use coreline_broker::controller::shard_moves::ShardMove;
 use coreline_broker::controller::{ControllerRequest, ControllerResponse};
-use coreline_broker::metadata::MetadataImage;
 use coreline_broker::metadata::feature::SHARD;
 use coreline_broker::metadata::image::is_coordinator_topic;
 use coreline_broker::metrics::Counter;
@@ -63,17 +62,6 @@ pub(super) async fn let_balance(nodes: &Nodes, rng: &mut Rng) {
 async fn submit(nodes: &Nodes, request: ControllerRequest) -> Option<ControllerResponse> {
     let controller = nodes.with_id(newest_image(nodes)?.controller_id)?;
     clock::within(TIMEOUT, on_node(nodes, controller, async |shard| shard.controller.submit(request).await)).await??.ok()
-}
-
-/// Frees what is placed by hand again and again, as the controller does after a day. Until then it does not move.
-pub(super) async fn keep_releasing_placements(nodes: Nodes) {
-    loop {
-        let notes = |image: Arc<MetadataImage>| Vec::from_iter(image.placement_notes().map(|(topic, note)| (topic, note.to_owned())));
-        if let Some(notes) = newest_image(&nodes).map(notes).filter(|notes| !notes.is_empty()) {
-            submit(&nodes, ControllerRequest::ReleasePlacements(notes)).await;
-        }
-        sleep_ms(500).await;
-    }
 }
 
 /// Asks for one move. Returns its node if it was made.

@@ -57,12 +57,18 @@ fn run(seed: u64, machines: fn(usize, &[&str], u64) -> Nodes, story: impl AsyncF
     let (simulation, store) = (Simulation::new(seed), Arc::<Memory>::default());
     simulate_store(Some(store.clone()));
     let playing = async move {
-        let scene = Scene::set(machines(5, SETTINGS, seed), CONFIGS).await;
+        let nodes = machines(5, SETTINGS, seed);
+        let scene = if is_movable(seed) { Scene::set_movable(nodes, CONFIGS).await } else { Scene::set(nodes, CONFIGS).await };
         story(Site { scene: scene.clone(), store, book: Book::default() }).await;
         scene.nodes.end()
     };
     let counts = simulation.run(spawn_on(0, playing)).expect("all tasks wait, but no timer is left");
     Ran { trace: simulation.trace(), time: simulation.since_begin(), counts }
+}
+
+/// Whether the partition of a seed may move between shards.
+fn is_movable(seed: u64) -> bool {
+    seed % 2 == 1
 }
 
 fn require(holds: bool, otherwise: impl std::fmt::Debug) -> Verdict {

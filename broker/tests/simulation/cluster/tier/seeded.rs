@@ -12,12 +12,12 @@ use coreline_tier::memory::Fate;
 use coreline_tier::name::Folder;
 
 use super::clients::{Reader, Transactor, Writer};
-use super::{Site, delete_records, delete_topic, insist, require};
+use super::{Site, delete_records, delete_topic, insist, is_movable, require};
 use crate::cluster::client::Client;
 use crate::cluster::nodes::{Loss, Nodes, address};
 use crate::cluster::scene::{TOPIC, sleep_ms};
 use crate::cluster::shape::pick;
-use crate::cluster::shard_moves::{RANDOM_MOVES, keep_releasing_placements, move_until};
+use crate::cluster::shard_moves::{RANDOM_MOVES, move_until};
 use crate::cluster::wait_for;
 use crate::seeds::{explore, outcome};
 use crate::world::{Plan, Ran};
@@ -82,10 +82,7 @@ async fn live(site: Site, retention: Retention, seed: u64) {
     ];
     // In every second seed the partition also moves between shards, with its uploads and readers under way.
     let (nodes, has_ended) = (site.nodes().clone(), Rc::clone(&is_over));
-    let _moving = (seed % 2 == 1).then(|| {
-        let releasing = keep_releasing_placements(nodes.clone());
-        spawn_on(0, futures_lite::future::or(move_until(nodes, seed, &[50, 1_000, 3_000], move || has_ended.get()), releasing))
-    });
+    let _moving = is_movable(seed).then(|| spawn_on(0, move_until(nodes, seed, &[50, 400, 1_000], move || has_ended.get())));
     let store = site.store.clone();
     let _landing = spawn_on(0, async move {
         loop {
