@@ -33,7 +33,7 @@ use super::memory_files::MemoryFiles;
 use super::probe::{DiskProbe, FLUSH_FILE};
 use super::shared_memory::SharedMemory;
 use super::write_threads::WriteThreads;
-use super::{DirEntry, Disk, DiskBuffer, IoError, IoOp, IoResult, OpenMode, Resolved, Sleep, closer, fresh_write, links, regular};
+use super::{DirEntry, Disk, DiskBuffer, IoError, IoOp, IoResult, OpenMode, Resolved, Sleep, closer, freeing, fresh_write, links, regular};
 
 /// Largest single read submitted to the ring, in bytes.
 const READ_BYTES_MAX: usize = 1 << 20;
@@ -312,13 +312,15 @@ impl Disk for GlommioDisk {
 
     async fn rename(&self, from: &Path, to: &Path) -> IoResult<()> {
         let (source, target) = (from.to_path_buf(), to.to_path_buf());
-        let result = self.0.calls.blocking(IoOp::Rename, from, move || std::fs::rename(source, target)).await;
+        let rename = move || freeing::of_file(&target, || std::fs::rename(source, &target));
+        let result = self.0.calls.blocking(IoOp::Rename, from, rename).await;
         self.count(result, 0)
     }
 
     async fn remove_file(&self, path: &Path) -> IoResult<()> {
         let owned = path.to_path_buf();
-        let result = self.0.calls.blocking(IoOp::Remove, path, move || fine_if_absent(std::fs::remove_file(owned))).await;
+        let remove = move || freeing::of_file(&owned, || fine_if_absent(std::fs::remove_file(&owned)));
+        let result = self.0.calls.blocking(IoOp::Remove, path, remove).await;
         self.count(result, 0)
     }
 
@@ -337,7 +339,8 @@ impl Disk for GlommioDisk {
 
     async fn remove_dir_all(&self, path: &Path) -> IoResult<()> {
         let owned = path.to_path_buf();
-        let result = self.0.calls.blocking(IoOp::Remove, path, move || fine_if_absent(std::fs::remove_dir_all(owned))).await;
+        let remove = move || freeing::of_folder(&owned, || fine_if_absent(std::fs::remove_dir_all(&owned)));
+        let result = self.0.calls.blocking(IoOp::Remove, path, remove).await;
         self.count(result, 0)
     }
 

@@ -21,6 +21,7 @@ pub mod descriptors;
 mod device;
 pub mod disk_space;
 mod disk_stats;
+mod freeing;
 mod fresh_write;
 mod gathered;
 pub mod glommio;
