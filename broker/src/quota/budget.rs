@@ -16,7 +16,7 @@ pub(super) struct Requests {
     pub(super) all: u64,
     /// Those that the budget shrinks for.
     pub(super) slow: u64,
-    /// Those that missed the objective. They differ from the slow ones while that is out of reach.
+    /// Those that missed the objective. A slow one may have only come near it, and while it is out of reach a miss need not be slow.
     pub(super) missed: u64,
 }
 
@@ -30,7 +30,8 @@ pub(super) struct Budget {
     level: f64,
     /// The time of the last change, and the requests until then.
     changed: Option<(u64, Counts)>,
-    above_floor_us: u64,
+    /// When it was last above the floor, and the requests until then.
+    above_floor: (u64, Counts),
     /// Set while the objective is out of reach: when that was last checked, and the requests until then.
     out_of_reach: Option<(u64, Counts)>,
     /// Of catching up, then of each [`Work`].
@@ -66,13 +67,14 @@ impl Budget {
         assert!((FLOOR / 4.0..=MOST).contains(&self.level), "background work runs at {} bytes per second", self.level);
         self.changed = Some((now_us, counts));
         if self.level > FLOOR {
-            self.above_floor_us = now_us;
+            self.above_floor = (now_us, counts);
         }
+        let misses_since = |before| worst_part(before, counts, |requests| requests.missed) > SLOW_PART;
         self.out_of_reach = match self.out_of_reach {
             _ if !has_objective => None,
-            None => self.is_stuck(now_us).then_some((now_us, counts)),
+            None => (self.is_stuck(now_us) && misses_since(self.above_floor.1)).then_some((now_us, counts)),
             Some((at_us, _)) if now_us.saturating_sub(at_us) < REACH_CHECK_US => self.out_of_reach,
-            Some((_, before)) => (worst_part(before, counts, |requests| requests.missed) > SLOW_PART).then_some((now_us, counts)),
+            Some((_, before)) => misses_since(before).then_some((now_us, counts)),
         };
     }
 
@@ -111,7 +113,7 @@ impl Budget {
 
     /// True if even the floors seem to harm. Then the load has changed, and the waits that were learned no longer fit.
     pub(super) fn is_stuck(&self, now_us: u64) -> bool {
-        now_us.saturating_sub(self.above_floor_us) >= STUCK_US
+        now_us.saturating_sub(self.above_floor.0) >= STUCK_US
     }
 
     /// True from the time that the floors did not help until the objective is met again.

@@ -114,7 +114,9 @@ impl Objective {
         let has_missed = self.us().is_some_and(|objective_us| wait_us > objective_us);
         let is_slow = match self.us() {
             None => is_unusual,
-            Some(_) => has_missed && (is_unusual || !self.node.is_out_of_reach.load(Relaxed)),
+            // A budget that grew until the p99 was at the objective would miss it in every second second.
+            Some(objective_us) if is_unusual => 3 * wait_us > 2 * objective_us,
+            Some(_) => has_missed && !self.node.is_out_of_reach.load(Relaxed),
         };
         own.unshared.all += count;
         own.unshared.slow += count * u64::from(is_slow);
@@ -303,10 +305,10 @@ mod tests {
     }
 
     #[test]
-    fn an_objective_gives_a_copy_the_room_above_the_usual_waits() {
+    fn an_objective_gives_a_copy_the_room_from_the_usual_waits_to_two_thirds_of_it() {
         // Each 10 MB/s delay all requests by a millisecond.
         let wait_us = |number, rate| usual(number) + rate / 10_000;
-        let (learned, (megabytes, p99)) = (copy(None, wait_us).0, copy(Some(12_000), wait_us));
+        let (learned, (megabytes, p99)) = (copy(None, wait_us).0, copy(Some(18_000), wait_us));
         assert!(megabytes > 5 * learned && p99 < 12_200, "{megabytes} MB against {learned}, {p99} us");
     }
 
