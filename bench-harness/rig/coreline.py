@@ -1,8 +1,10 @@
-"""Starts a single node of Coreline, and speaks HTTP to it."""
+"""Starts nodes of Coreline, and speaks HTTP to them."""
 
 import contextlib
 import http.client
 import json
+import os
+from collections.abc import Sequence
 
 from rig.stage import HOST, PATIENCE_S, Server, Stage, TrialError, free_port
 
@@ -27,6 +29,23 @@ def start(stage: Stage, name: str, *settings: str, http_port: int | None = None)
 
     server.until("the start", is_ready, pause_s=0.005)
     return server
+
+
+def start_cluster(stage: Stage, names: Sequence[str], settings: Sequence[str]) -> list[Server]:
+    """One node of one shard for each name, with ids from 1 on. They take the CPUs in turn."""
+    cpus = sorted(os.sched_getaffinity(0))
+    peers = [f"{HOST}:{free_port()}" for _ in names]
+    servers = []
+    for node, (name, peer) in enumerate(zip(names, peers, strict=True), start=1):
+        port = free_port()
+        ports = {"listen": port, "admin-listen": free_port(), "console-listen": free_port()}
+        options = [f"--{option}={HOST}:{number}" for option, number in ports.items()]
+        options += [f"--node-id={node}", f"--cluster-listen={peer}", f"--join={','.join(peers)}"]
+        options += ["--data-dir=data", "--shards=1", f"--set=cpus={cpus[node % len(cpus)]}"]
+        options += [f"--set={setting}" for setting in settings]
+        servers.append(stage.start(name, port, [stage.coreline, "serve", *options]))
+    stage.await_cluster(servers)
+    return servers
 
 
 def stop(server: Server) -> None:

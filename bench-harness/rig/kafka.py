@@ -1,6 +1,5 @@
-"""Starts a single node of Apache Kafka, with the heap and the collector of its start script."""
+"""Starts nodes of Apache Kafka, with the heap and the collector of its start script."""
 
-import contextlib
 import os
 import shutil
 from collections.abc import Sequence
@@ -13,10 +12,10 @@ CLUSTER_ID = "MkU3OEVBNTcwNTJENDM2Qg"
 JVM = "-Xms1g -Xmx1g -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -XX:InitiatingHeapOccupancyPercent=35"
 PROPERTIES = """
 process.roles=broker,controller
-node.id=1
+node.id={node}
 listeners=PLAINTEXT://{host}:{port},CONTROLLER://{host}:{quorum}
 controller.listener.names=CONTROLLER
-controller.quorum.voters=1@{host}:{quorum}
+controller.quorum.voters={voters}
 log.dirs={home}/data
 offsets.topic.replication.factor=1
 # Otherwise its controller fences it after each SIGSTOP.
@@ -25,23 +24,29 @@ broker.session.timeout.ms=600000
 
 
 def start(stage: Stage, settings: Sequence[str] = (), plugins: Sequence[Path] = ()) -> Server:
-    home, port = stage.home("kafka"), free_port()
-    file = home / "server.properties"
-    own = PROPERTIES.format(host=HOST, port=port, quorum=free_port(), home=home)
-    file.write_text(own + "\n".join(settings))
+    return start_cluster(stage, ["kafka"], settings, plugins)[0]
+
+
+def start_cluster(
+    stage: Stage, names: Sequence[str], settings: Sequence[str], plugins: Sequence[Path]
+) -> list[Server]:
+    """One node for each name, with ids from 1 on."""
+    quorum_ports = {node: free_port() for node in range(1, len(names) + 1)}
+    voters = ",".join(f"{node}@{HOST}:{port}" for node, port in quorum_ports.items())
     java = ["java", "-cp", ":".join(map(str, [jars(stage) / "*", *plugins]))]
     tool = ["-XX:TieredStopAtLevel=1", "kafka.tools.StorageTool"]
-    run([*java, *tool, "format", "-t", CLUSTER_ID, "-c", file])
-    server = stage.start("kafka", port, [*java, *JVM.split(), "kafka.Kafka", file])
-
-    def is_ready() -> bool:
-        with contextlib.suppress(TrialError):
-            stage.ask(server, "topic", "create", "ready", "--if-not-exists")
-            return True
-        return False
-
-    server.until("the start", is_ready, pause_s=0.5)
-    return server
+    servers = []
+    for name, (node, quorum) in zip(names, quorum_ports.items(), strict=True):
+        home, port = stage.home(name), free_port()
+        file = home / "server.properties"
+        own = PROPERTIES.format(
+            node=node, host=HOST, port=port, quorum=quorum, voters=voters, home=home
+        )
+        file.write_text(own + "\n".join(settings))
+        run([*java, *tool, "format", "-t", CLUSTER_ID, "-c", file])
+        servers.append(stage.start(name, port, [*java, *JVM.split(), "kafka.Kafka", file]))
+    stage.await_cluster(servers)
+    return servers
 
 
 def jars(stage: Stage) -> Path:

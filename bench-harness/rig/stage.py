@@ -95,20 +95,35 @@ class Stage:
             shutil.rmtree(server.folder)
         self.servers.clear()
 
-    def ask(self, server: Server, *words: str | Path) -> None:
+    def ask(self, server: Server, *words: str | Path) -> str:
         """Runs a command of `coreline`, which works with Kafka too."""
-        run([self.coreline, *words, "-b", server.address])
+        return run([self.coreline, *words, "-b", server.address])
+
+    def ask_until_done(self, server: Server, *words: str) -> None:
+        def is_done() -> bool:
+            with contextlib.suppress(TrialError):
+                self.ask(server, *words)
+                return True
+            return False
+
+        server.until(f"`{' '.join(words)}`", is_done, pause_s=0.5)
+
+    def await_cluster(self, nodes: Sequence[Server]) -> None:
+        """Waits until a topic can have a replica on each node."""
+        replicas = f"--replicas={len(nodes)}"
+        self.ask_until_done(nodes[0], "topic", "create", "ready", replicas, "--if-not-exists")
 
     def create_topic(self, server: Server, name: str, partitions: int, *settings: str) -> None:
         options = (f"--config={setting}" for setting in settings)
         self.ask(server, "topic", "create", name, "-p", str(partitions), *options)
 
 
-def run(command: Sequence[str | Path], good_codes: Sequence[int] = (0,)) -> None:
+def run(command: Sequence[str | Path], good_codes: Sequence[int] = (0,)) -> str:
     ran = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True)
     if ran.returncode not in good_codes:
         line = " ".join(map(str, command))
         raise TrialError(f"`{line}` ended with {ran.returncode}: {ran.stdout[-500:]}{ran.stderr}")
+    return ran.stdout
 
 
 def free_port() -> int:

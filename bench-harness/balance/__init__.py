@@ -1,0 +1,1 @@
+"""The latency objective and the balancer on three nodes, beside Apache Kafka."""
