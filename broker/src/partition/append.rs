@@ -366,7 +366,7 @@ pub(super) async fn place<D: Disk>(
             }
             Err(AppendError::Backpressure) => {
                 // Nothing was placed. Later requests in the append queue wait too, which keeps a producer's batches in order.
-                let waited = deadline.bound(partition.log.wait_space(batch.size_bytes())).await;
+                let waited = deadline.bound(partition.wait_space(batch.size_bytes())).await;
                 partitions.disk_waited_us.set(monotonic_us());
                 match waited {
                     None => return Err(refuse(ErrorCode::RequestTimedOut)),

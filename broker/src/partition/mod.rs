@@ -220,6 +220,8 @@ pub struct Partition<D: Disk> {
     repairing: Cell<bool>,
     config: RefCell<Rc<PartitionConfig>>,
     error_logged_at: Cell<Option<Instant>>,
+    /// Appends that wait for room in the journal or the tail.
+    space_waiters: Cell<u32>,
     /// The task that loads the log for its first append.
     loading: RefCell<Option<Shared<Task<Result<(), ErrorCode>>>>>,
 }
@@ -276,6 +278,7 @@ impl<D: Disk> Partition<D> {
             repairing: Cell::new(false),
             config: RefCell::new(config),
             error_logged_at: Cell::default(),
+            space_waiters: Cell::new(0),
             loading: RefCell::default(),
             log,
         });

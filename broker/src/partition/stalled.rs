@@ -2,9 +2,11 @@
 //!
 //! A follower that is cut off, or whose disk hangs, stays in the ISR for `replica.lag.time.max.ms`. Only the leader knows it earlier.
 
+use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
+use coreline_storage::StorageError;
 use coreline_storage::io::Disk;
 use coreline_wire::ids::Offset;
 
@@ -35,13 +37,30 @@ impl<D: Disk> PartitionManager<D> {
     }
 }
 
+/// One append that is counted, also if its request is dropped.
+struct SpaceWaiter<'a>(&'a Cell<u32>);
+
+impl Drop for SpaceWaiter<'_> {
+    fn drop(&mut self) {
+        self.0.set(self.0.get() - 1);
+    }
+}
+
 impl<D: Disk> Partition<D> {
-    /// True if this replica is elected and waits: to take up the lead, for a commit, or for a follower in sync to connect. An ISR below its
-    /// minimum is left out, because the metadata show it.
+    /// Waits until an append has room. Its records are not in the log meanwhile, so no offset shows that it waits.
+    pub(super) async fn wait_space(&self, bytes: usize) -> Result<(), StorageError> {
+        self.space_waiters.set(self.space_waiters.get() + 1);
+        let _waiter = SpaceWaiter(&self.space_waiters);
+        self.log.wait_space(bytes).await
+    }
+
+    /// True if this replica is elected and waits: to take up the lead, for room, for a commit, or for a follower in sync to connect. An ISR
+    /// below its minimum is left out, because the metadata show it.
     fn waits(&self) -> bool {
         let waits = |leader: &LeaderState| {
             let misses_follower = leader.followers.iter().any(|follower| follower.subscriber.is_none() && leader.counts(follower.id));
-            leader.in_sync_count() >= leader.min_isr() && (misses_follower || leader.high_watermark() < self.log.log_end_offset())
+            let has_records = self.space_waiters.get() > 0 || leader.high_watermark() < self.log.log_end_offset();
+            leader.in_sync_count() >= leader.min_isr() && (misses_follower || has_records)
         };
         self.assigned.borrow().leader == self.broker && !self.high_watermark.is_closed() && self.as_leader(waits).unwrap_or(true)
     }
