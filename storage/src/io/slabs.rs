@@ -1,4 +1,4 @@
-//! `Slabs`: large mappings with huge pages, from which a busy `ChunkPool` cuts its chunks one after the other.
+//! `Slabs`: large mappings, mostly with huge pages, from which a busy `ChunkPool` cuts its chunks one after the other.
 //!
 //! A slab is used again when all of its chunks are gone, which suits chunks that leave in the order of their age. Direct I/O pins and
 //! submits a huge page as one piece. The pool's owner decides how many slabs there are, and whether one is mapped when none is
