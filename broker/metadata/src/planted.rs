@@ -94,6 +94,8 @@ pub mod bugs {
         UnreachableLeaderKept,
         /// Each request for a vote dials anew, and gives up after the election timeout.
         VoteDialsAnew,
+        /// The quorum's leader gives its successor one election timeout to hear of a handover, and then stands for election itself.
+        QuorumWonBack,
         /// A planned change of leader happens at once, whatever the successor has.
         LeadMovedAtOnce,
         /// acks=1 does not wait for the successor while the controller is asked to let it lead.

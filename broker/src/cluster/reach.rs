@@ -12,9 +12,11 @@ use futures_util::future::{join_all, try_join};
 
 use super::calls::{Inquiry, Reply};
 use super::describing::node_of;
-use super::{Node, voters};
+use super::{Node, TICK, voters};
 use crate::metadata::{BrokerImage, MetadataImage};
 use crate::peer::{PeerError, Purpose};
+use crate::planted::planted;
+use crate::quorum::QuorumHandle;
 use crate::quorum::member::QuorumStatus;
 use crate::runtime::clock;
 
@@ -22,6 +24,8 @@ use crate::runtime::clock;
 const EVERY: Duration = Duration::from_millis(500);
 /// Time for two connections, one after the other.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(4);
+/// Time for the connection to the successor, for its own to the voters, and for its election.
+const SUCCEEDED_WITHIN: Duration = Duration::from_secs(5);
 
 impl<D: Disk> Node<D> {
     pub(super) async fn lead_from_best_place(&self) {
@@ -32,7 +36,7 @@ impl<D: Disk> Node<D> {
                 && member.quorum.status().term == status.term
             {
                 tracing::warn!("node {lost} runs, but cannot be reached from here: a voter that reaches it takes over the metadata quorum");
-                member.quorum.hand_over(voter).await;
+                make_way(&member.quorum, voter).await;
             }
         }
     }
@@ -80,4 +84,23 @@ impl<D: Disk> Node<D> {
         };
         Ok(self.dial(&address, Purpose::Control).await?.other().node_id == id)
     }
+}
+
+/// Hands the lead over, and does not stand for election until another voter has it.
+///
+/// The library would stand again after one election timeout. Where connections take longer than that, the old leader would be first to
+/// have its own ready, and would win every time.
+async fn make_way<D: Disk>(quorum: &QuorumHandle<D>, successor: u64) {
+    quorum.allow_elections(planted!(QuorumWonBack));
+    quorum.hand_over(successor).await;
+    if planted!(QuorumWonBack) {
+        return;
+    }
+    let succeeded = async {
+        while quorum.leader().is_none_or(|(_, is_here)| is_here) {
+            clock::sleep(TICK).await;
+        }
+    };
+    clock::within(SUCCEEDED_WITHIN, succeeded).await;
+    quorum.allow_elections(true);
 }

@@ -19,6 +19,7 @@ use serde::{Deserialize, Serialize};
 
 use super::stored::{Blob, StoredEntry, StoredLogId, StoredVote};
 use super::types::{Entry, LogId, MetadataSnapshot, QuorumTypes, Vote};
+use crate::planted::planted;
 use crate::runtime::clock;
 
 /// Bytes of a snapshot in one message.
@@ -194,7 +195,14 @@ impl RaftNetworkV2<QuorumTypes> for Member {
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<QuorumTypes>, RPCError<QuorumTypes>> {
         let last = rpc.last_log_id().map(|last| (*last).into());
-        self.call_in_election(Message::HandOver { vote: rpc.from_leader().into(), to: *rpc.to_node_id(), last }, &option).await?;
+        let message = Message::HandOver { vote: rpc.from_leader().into(), to: *rpc.to_node_id(), last };
+        // It is sent only once, on a new line, and connecting may take longer than an election. A late one does no harm, because it
+        // names the leader's vote.
+        if planted!(QuorumWonBack) {
+            self.call_in_election(message, &option).await?
+        } else {
+            self.call(message).await?
+        };
         Ok(Ok(()))
     }
 

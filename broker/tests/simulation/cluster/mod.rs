@@ -19,6 +19,7 @@ mod operator;
 #[cfg(debug_assertions)]
 mod planted;
 mod probe;
+mod reach;
 mod repair;
 mod replicas;
 mod replication;
