@@ -47,9 +47,14 @@ impl<D: Disk> Node<D> {
             if let Call::Heartbeat { id, epoch } | Call::HeartbeatOfFull { id, epoch } = call {
                 *beating = Some((id, epoch)).filter(|_| is_ours);
             }
+            let is_long = call.has_long_reply();
             let reply =
                 if is_ours || matches!(call, Call::Ask | Call::Register { .. }) { self.reply(call, other).await } else { Reply::NotLeader };
-            link.send(CONTROL, frame.request, &reply, &[]).await?;
+            if is_long {
+                link.send_long(CONTROL, frame.request, reply).await?;
+            } else {
+                link.send(CONTROL, frame.request, &reply, &[]).await?;
+            }
         }
     }
 

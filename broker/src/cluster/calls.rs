@@ -133,11 +133,18 @@ pub(super) enum Admission {
     Refused(String),
 }
 
+impl Call {
+    /// Whether the reply grows with the number of partitions.
+    pub(super) fn has_long_reply(&self) -> bool {
+        matches!(self, Call::Inquire(Inquiry::Load { with_replicas: true }))
+    }
+}
+
 /// Sends a call and waits for its reply. After an error the link must be dropped.
 pub(super) async fn exchange(link: &Link, call: &Call, limit: Duration) -> io::Result<Reply> {
     let exchanging = async {
         link.send(CONTROL, 0, call, &[]).await?;
-        link.receive().await?.decode()
+        if call.has_long_reply() { link.receive_long().await } else { link.receive().await?.decode() }
     };
     clock::within(limit, exchanging).await.unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into()))
 }

@@ -8,7 +8,6 @@ use coreline_wire::TopicPartition;
 use coreline_wire::error_code::ErrorCode;
 
 use super::{Partition, PartitionManager};
-use crate::runtime::yield_budget::Pace;
 use crate::time;
 
 /// The balancer leaves a replica alone for this long after an operator has chosen its place.
@@ -42,9 +41,9 @@ impl<D: Disk> Partition<D> {
 impl<D: Disk> PartitionManager<D> {
     /// The load of all open replicas.
     pub(super) async fn loads(&self) -> Vec<ReplicaLoad> {
-        let (mut pace, mut loads) = (Pace::new(), Vec::with_capacity(self.len()));
-        for replica in self.all() {
-            pace.step().await;
+        let mut loads = Vec::with_capacity(self.len());
+        let mut walk = self.walk();
+        while let Some(replica) = walk.next().await {
             let Some(disk) = self.stores().home(replica.id) else { continue };
             loads.push(ReplicaLoad {
                 partition: replica.id,

@@ -5,6 +5,7 @@
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeSet;
+use std::ops::Bound;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Instant;
@@ -86,6 +87,8 @@ pub struct PartitionManager<D: Disk> {
     pub(super) resolve: ResolveConfig,
     metrics: Rc<ShardMetrics>,
     partitions: RefCell<HashMap<TopicPartition, Rc<Partition<D>>>>,
+    /// The keys of that table, for walks that outlast a change of it.
+    in_order: RefCell<BTreeSet<TopicPartition>>,
     /// Partitions whose files cannot be used. This does not affect other partitions.
     pub(super) fenced: RefCell<HashSet<TopicPartition>>,
     /// Fenced partitions that are not damaged: their disk was full when they were created, hangs or is offline.
@@ -140,6 +143,7 @@ impl<D: Disk> PartitionManager<D> {
             resolve,
             metrics,
             partitions: RefCell::new(HashMap::new()),
+            in_order: RefCell::default(),
             fenced: RefCell::default(),
             roomless: RefCell::default(),
             moved: RefCell::default(),
@@ -246,7 +250,14 @@ impl<D: Disk> PartitionManager<D> {
         }
     }
 
-    /// All partitions, in no particular order.
+    /// The partition with the lowest id above `last`.
+    pub(super) fn first_after(&self, last: Option<TopicPartition>) -> Option<Rc<Partition<D>>> {
+        let from = last.map_or(Bound::Unbounded, Bound::Excluded);
+        let id = *self.in_order.borrow().range((from, Bound::Unbounded)).next()?;
+        Some(Rc::clone(&self.partitions.borrow()[&id]))
+    }
+
+    /// All partitions, in no particular order. Work that recurs uses `walk`, which does not hold the shard.
     pub fn all(&self) -> Vec<Rc<Partition<D>>> {
         let mut all: Vec<_> = self.partitions.borrow().values().cloned().collect();
         // The order of the table differs from run to run, and a seed must repeat its run.
@@ -413,6 +424,7 @@ impl<D: Disk> PartitionManager<D> {
         let (name, tiered) = (Arc::clone(self.image().public_name(topic)), super::tier::TierState::new(self.image().tiers.of(id)));
         let partition = Partition::with_tier(id, name, self.broker, partition_image, config, log, tiered);
         self.partitions.borrow_mut().insert(id, Rc::clone(&partition));
+        self.in_order.borrow_mut().insert(id);
         if self.roomless.borrow_mut().remove(&id) {
             self.fenced.borrow_mut().remove(&id);
         }
@@ -445,6 +457,8 @@ impl<D: Disk> PartitionManager<D> {
     /// Closes a partition. True if this shard had it, usable or not.
     pub(super) fn remove(&self, id: TopicPartition) -> bool {
         let gone = self.partitions.borrow_mut().remove(&id);
+        let was_listed = self.in_order.borrow_mut().remove(&id);
+        assert_eq!(was_listed, gone.is_some(), "partition {id} was in only one of the shard's two tables");
         if let Some(partition) = &gone {
             partition.close();
             self.assigned(partition);

@@ -44,6 +44,7 @@ pub mod throttled;
 pub mod tier;
 mod tombstone_visit;
 mod transaction;
+mod walk;
 pub mod watch;
 
 pub use coreline_metadata::claim;

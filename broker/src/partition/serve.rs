@@ -50,6 +50,10 @@ pub trait Partitions<R> {
     fn look_at_space(&self) -> LocalBoxFuture<'_, ()>;
     /// The producers whose transaction has been open since before this time, in partitions that this node leads.
     fn open_since(&self, before_ms: i64) -> Vec<(TopicPartition, LeaderEpoch, ActiveProducer)>;
+    /// The same, and other tasks run in between.
+    fn open_since_in_turns(&self, before_ms: i64) -> LocalBoxFuture<'_, Vec<(TopicPartition, LeaderEpoch, ActiveProducer)>> {
+        Box::pin(std::future::ready(self.open_since(before_ms)))
+    }
 
     /// The shard's access to tiered storage, if the node has a store.
     fn tiering(&self) -> Option<Rc<crate::tier::Tiering>>;
@@ -149,11 +153,18 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
     }
 
     fn open_since(&self, before_ms: i64) -> Vec<(TopicPartition, LeaderEpoch, ActiveProducer)> {
-        let mut all = Vec::new();
-        for partition in self.all() {
-            all.extend(partition.open_since(before_ms).into_iter().map(|producer| (partition.id, partition.leader_epoch(), producer)));
-        }
-        all
+        self.all().iter().flat_map(|partition| open_in(partition, before_ms)).collect()
+    }
+
+    fn open_since_in_turns(&self, before_ms: i64) -> LocalBoxFuture<'_, Vec<(TopicPartition, LeaderEpoch, ActiveProducer)>> {
+        Box::pin(async move {
+            let mut all = Vec::new();
+            let mut walk = self.walk();
+            while let Some(partition) = walk.next().await {
+                all.extend(open_in(&partition, before_ms));
+            }
+            all
+        })
     }
 
     fn tiering(&self) -> Option<Rc<crate::tier::Tiering>> {
@@ -178,4 +189,11 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
             replicator.observe();
         }
     }
+}
+
+fn open_in<D: Disk>(
+    partition: &super::Partition<D>,
+    before_ms: i64,
+) -> impl Iterator<Item = (TopicPartition, LeaderEpoch, ActiveProducer)> {
+    partition.open_since(before_ms).into_iter().map(|producer| (partition.id, partition.leader_epoch(), producer))
 }

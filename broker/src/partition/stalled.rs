@@ -13,7 +13,6 @@ use coreline_wire::ids::Offset;
 use super::leader::LeaderState;
 use super::{Partition, PartitionManager};
 use crate::runtime::clock;
-use crate::runtime::yield_budget::Pace;
 use crate::time;
 
 /// Pause before the second look. It doubles from look to look.
@@ -22,11 +21,12 @@ const FIRST_PAUSE: Duration = Duration::from_millis(2);
 impl<D: Disk> PartitionManager<D> {
     /// Counts the partitions that stand still for all of `limit`. It returns as soon as each has moved or has nothing to wait for.
     pub(super) async fn count_stalled(&self, limit: Duration) -> usize {
-        let (deadline, mut pause, mut pace) = (time::now() + limit, FIRST_PAUSE, Pace::new());
+        let deadline = time::now() + limit;
+        let mut pause = FIRST_PAUSE;
         let mut waiting: Vec<(Offset, Rc<Partition<D>>)> = Vec::new();
-        for partition in self.all() {
+        let mut walk = self.walk();
+        while let Some(partition) = walk.next().await {
             waiting.extend(partition.waits().then(|| (partition.high_watermark.get(), partition)));
-            pace.step().await;
         }
         while !waiting.is_empty() && time::now() < deadline {
             clock::sleep(pause.min(deadline.saturating_duration_since(time::now()))).await;

@@ -37,6 +37,14 @@ pub struct Frame {
 }
 
 impl Frame {
+    /// Checks and divides all bytes of a frame.
+    pub(super) fn verified(header: &FrameHeader, mut bytes: Bytes) -> io::Result<Frame> {
+        let mut body = bytes.split_to(HEADER_BYTES + header.body_bytes);
+        frame::verify(&body).map_err(invalid)?;
+        body.advance(HEADER_BYTES);
+        Ok(Frame { kind: header.kind, request: header.request, body, raw: bytes })
+    }
+
     /// The message in the body.
     ///
     /// # Errors
@@ -57,7 +65,7 @@ pub fn frame_head<M: Serialize>(kind: u16, request: u32, body: &M, raw_bytes: us
 
 /// A connection after both Hellos.
 pub struct Link {
-    stream: Stream,
+    pub(super) stream: Stream,
     other: Hello,
     /// Nodes are known by the host names in their certificates, not by ids.
     by_name: bool,
@@ -160,17 +168,23 @@ impl Stream {
     }
 
     pub(super) async fn receive(&self, limit: usize) -> io::Result<Frame> {
+        let header = self.peek_header(limit).await?;
+        Frame::verified(&header, self.take(header.frame_bytes()).await?)
+    }
+
+    /// The header of the next frame. Its bytes stay in the buffer.
+    pub(super) async fn peek_header(&self, limit: usize) -> io::Result<FrameHeader> {
         self.fill(HEADER_BYTES).await?;
         let mut header = [0; HEADER_BYTES];
         header.copy_from_slice(&self.received.borrow()[..HEADER_BYTES]);
-        let header = FrameHeader::read(&header, limit).map_err(invalid)?;
-        self.fill(header.frame_bytes()).await?;
-        self.largest.set(self.largest.get().max(header.frame_bytes()));
-        let mut raw = self.received.borrow_mut().split_to(header.frame_bytes()).freeze();
-        let mut body = raw.split_to(HEADER_BYTES + header.body_bytes);
-        frame::verify(&body).map_err(invalid)?;
-        body.advance(HEADER_BYTES);
-        Ok(Frame { kind: header.kind, request: header.request, body, raw })
+        FrameHeader::read(&header, limit).map_err(invalid)
+    }
+
+    /// Waits for so many bytes, and takes them.
+    pub(super) async fn take(&self, bytes: usize) -> io::Result<Bytes> {
+        self.fill(bytes).await?;
+        self.largest.set(self.largest.get().max(bytes));
+        Ok(self.received.borrow_mut().split_to(bytes).freeze())
     }
 
     /// Receives until `wanted` bytes are there.
@@ -233,6 +247,27 @@ mod tests {
         assert_eq!((second.kind, second.decode::<u32>().expect("a number"), second.raw.len()), (101, 5, 0));
         a.close();
         assert_eq!(block_on(b.receive()).expect_err("closed").kind(), io::ErrorKind::UnexpectedEof);
+    }
+
+    #[test]
+    fn a_long_frame_is_an_ordinary_one_to_the_other_end() {
+        let (a, b) = pair();
+        let exchanging = async {
+            for bytes in [0, 65_513, 200_000] {
+                let text = "x".repeat(bytes);
+                let (sent, frame) = zip(a.send_long(2, 7, text.clone()), b.receive()).await;
+                sent.unwrap();
+                assert_eq!(frame.unwrap().decode::<&str>().unwrap(), text);
+                let (sent, received) = zip(a.send(2, 7, &text, &[]), b.receive_long::<String>()).await;
+                sent.unwrap();
+                assert_eq!(received.unwrap(), text);
+            }
+            let mut damaged = frame_head(2, 7, &"text", 0).to_vec();
+            damaged[HEADER_BYTES + 1] ^= 1;
+            a.stream.send(&damaged, &[]).await.unwrap();
+            assert_eq!(b.receive_long::<String>().await.unwrap_err().kind(), io::ErrorKind::InvalidData);
+        };
+        coreline_reactor::Executor::default().run(exchanging).unwrap();
     }
 
     #[test]

@@ -8,6 +8,7 @@
 pub mod fuzz;
 pub mod hello;
 pub mod link;
+mod long_frames;
 pub mod memory;
 mod names;
 mod secure;

@@ -15,8 +15,6 @@ use crate::time;
 const PRODUCERS_EVERY: Duration = Duration::from_secs(60);
 /// How often disk space is checked.
 const ROOM_EVERY: Duration = Duration::from_secs(5);
-/// Partitions that are processed before the task yields.
-const PARTITIONS_PER_TURN: usize = 256;
 
 /// Starts the tasks; cancel the returned task to end them.
 pub fn start<D: Disk>(partitions: &Rc<PartitionManager<D>>) -> Task<()> {
@@ -30,11 +28,11 @@ async fn forget_producers<D: Disk>(partitions: &PartitionManager<D>) {
     loop {
         clock::sleep(PRODUCERS_EVERY).await;
         let now_ms = time::now_ms();
-        for some in partitions.all().chunks(PARTITIONS_PER_TURN) {
-            some.iter().for_each(|partition| partition.expire_producers(now_ms));
-            let forgotten: usize = some.iter().map(|partition| partition.log.forget_surplus_producers(now_ms)).sum();
+        let mut walk = partitions.walk();
+        while let Some(partition) = walk.next().await {
+            partition.expire_producers(now_ms);
+            let forgotten = partition.log.forget_surplus_producers(now_ms);
             partitions.metrics().add(Counter::ProducersForgotten, forgotten as u64);
-            task_queue::reactor_turn().await;
         }
     }
 }

@@ -499,7 +499,7 @@ pub(crate) async fn write_table<D: Disk>(
     checkpoints.departed.borrow().iter().map(departed).for_each(|(tp, entry)| draft.add(tp, &entry));
     checkpoints.has_departure.set(false);
     checkpoints.expected.borrow().iter().for_each(|(tp, entry)| draft.add(*tp, entry));
-    for (index, log) in store.open_logs().iter().enumerate() {
+    for (index, log) in store.snapshot().values().enumerate() {
         store.give_way(index).await;
         let tp = log.inner().tp;
         draft.add(tp, instead.get(&tp).unwrap_or(&log.inner().state.borrow().saved));

@@ -51,7 +51,8 @@ pub(crate) struct ShardLogs<D: Disk> {
     pub(crate) cuts: CutQueue<D>,
     /// Bytes that were appended to compacted logs.
     pub(crate) compactable_bytes: Cell<u64>,
-    logs: RefCell<BTreeMap<TopicPartition, Log<D>>>,
+    /// Shared with the passes over all logs, and copied if it changes during one.
+    logs: RefCell<Rc<BTreeMap<TopicPartition, Log<D>>>>,
     /// Logs that the checkpoint does not cover.
     dirty: RefCell<BTreeSet<TopicPartition>>,
     work: Notify,
@@ -108,6 +109,11 @@ impl<D: Disk> ShardLogs<D> {
         self.logs.borrow().values().cloned().collect()
     }
 
+    /// The same for work that recurs. Making the list touches each log, which holds a shard with 50,000 for 4 ms.
+    pub(crate) fn snapshot(&self) -> Rc<BTreeMap<TopicPartition, Log<D>>> {
+        Rc::clone(&self.logs.borrow())
+    }
+
     /// Partitions of the open logs, in order.
     pub(crate) fn partitions(&self) -> Vec<TopicPartition> {
         self.logs.borrow().keys().copied().collect()
@@ -120,12 +126,12 @@ impl<D: Disk> ShardLogs<D> {
 
     /// Adds a log that was opened. Two openers may have met: the first one's log stays, and is the answer.
     pub(crate) fn add(&self, tp: TopicPartition, log: Log<D>) -> Log<D> {
-        self.logs.borrow_mut().entry(tp).or_insert(log).clone()
+        Rc::make_mut(&mut self.logs.borrow_mut()).entry(tp).or_insert(log).clone()
     }
 
     /// Closes the log of a partition and releases its memory and open files.
     pub(crate) fn remove(&self, tp: TopicPartition) {
-        let log = self.logs.borrow_mut().remove(&tp);
+        let log = Rc::make_mut(&mut self.logs.borrow_mut()).remove(&tp);
         let mut bases = Vec::new();
         if let Some(log) = log {
             bases.extend(log.inner().state.borrow().segments.iter().map(|s| s.base_offset));

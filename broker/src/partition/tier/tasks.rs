@@ -89,13 +89,17 @@ impl Rounds {
 impl<D: Disk> PartitionManager<D> {
     /// The partitions that have a tier and pass a test.
     async fn tiered(&self, is_wanted: impl Fn(&Partition<D>) -> bool) -> Vec<Rc<Partition<D>>> {
+        if self.image().tiers.topics.is_empty() {
+            return Vec::new();
+        }
         let (mut found, mut pace) = (Vec::new(), Pace::new());
-        for partition in if self.image().tiers.topics.is_empty() { Vec::new() } else { self.all() } {
+        let mut walk = self.walk();
+        while let Some(partition) = walk.next().await {
             let has_tier = partition.config.borrow().tier.is_some();
             if has_tier && is_wanted(&partition) {
                 found.push(partition);
             }
-            pace.steps(if has_tier { STEPS_OF_A_PARTITION } else { 1 }).await;
+            pace.steps(if has_tier { STEPS_OF_A_PARTITION } else { 0 }).await;
         }
         found
     }

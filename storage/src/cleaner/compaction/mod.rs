@@ -110,7 +110,7 @@ type Candidate<D> = (Rc<LogInner<D>>, Dirty, Cuts);
 async fn find_dirtiest<D: Disk>(cleaner: &Cleaner<D>, now_ms: i64) -> Result<Option<Candidate<D>>, StorageError> {
     let store = &cleaner.logs;
     let (mut best, mut others): (Option<Candidate<D>>, bool) = (None, false);
-    for (index, log) in store.open_logs().into_iter().enumerate() {
+    for (index, log) in store.snapshot().values().enumerate() {
         store.give_way(index).await;
         if cleaner.is_stopped() {
             return Ok(None);

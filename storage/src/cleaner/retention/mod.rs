@@ -78,7 +78,7 @@ impl<D: Disk> Cleaner<D> {
         let store = &self.logs;
         let mut report = RetentionReport::default();
         let mut moves: Vec<(Rc<LogInner<D>>, Offset, Cuts)> = Vec::new();
-        for (index, log) in store.open_logs().into_iter().enumerate() {
+        for (index, log) in store.snapshot().values().enumerate() {
             store.give_way(index).await;
             if store.is_closing() {
                 return Err(StorageError::Closed);
