@@ -100,6 +100,8 @@ pub(crate) struct Slabs {
     /// The slab that is being cut, and how far. Only the pool's shard takes this lock.
     current: Mutex<(Weak<Lease>, usize)>,
     count: AtomicUsize,
+    /// Those of them that `cut` has mapped because none was free.
+    demanded: AtomicUsize,
     /// Up to so many bytes, `cut` maps a slab when none is free.
     on_demand_bytes: AtomicUsize,
     on_demand_is_small: AtomicBool,
@@ -122,13 +124,19 @@ impl Slabs {
     pub(crate) fn remove(&self, bytes: usize) -> Vec<Slab> {
         let mut free = lock(&self.free);
         let count = bytes.div_ceil(SLAB_BYTES).min(free.len());
-        self.count.fetch_sub(count, Ordering::Relaxed);
+        let left = self.count.fetch_sub(count, Ordering::Relaxed) - count;
+        self.demanded.fetch_min(left, Ordering::Relaxed);
         free.drain(..count).collect()
     }
 
     /// Bytes of all, free or not.
     pub(crate) fn bytes(&self) -> usize {
         self.count.load(Ordering::Relaxed) * SLAB_BYTES
+    }
+
+    /// Bytes of those that were mapped on demand.
+    pub(crate) fn demanded_bytes(&self) -> usize {
+        self.demanded.load(Ordering::Relaxed) * SLAB_BYTES
     }
 
     /// Bytes of those without a chunk.
@@ -161,6 +169,7 @@ impl Slabs {
         }
         let slab = Slab::map_with(if self.on_demand_is_small.load(Ordering::Relaxed) { Pages::Small } else { Pages::Huge })?;
         self.count.fetch_add(1, Ordering::Relaxed);
+        self.demanded.fetch_add(1, Ordering::Relaxed);
         Some(slab)
     }
 }
@@ -197,6 +206,10 @@ mod tests {
         assert_eq!(slabs_for(4), 0);
         pool.slabs().grow_on_demand(3 * SLAB_BYTES, Pages::Huge);
         assert_eq!([4, 8, 9, 16, 40].map(slabs_for), [1, 1, 2, 2, 3]);
+        pool.slabs().add(Slab::map().unwrap());
+        assert_eq!(pool.slabs().demanded_bytes(), 3 * SLAB_BYTES);
+        pool.slabs().remove(2 * SLAB_BYTES);
+        assert_eq!(pool.slabs().demanded_bytes(), 2 * SLAB_BYTES);
     }
 
     #[test]

@@ -95,7 +95,7 @@ async fn supply<D: Disk>(store: &ShardLogs<D>, has_objective: &impl Fn() -> bool
         let needed = Needed::after(arrived, peak, budget);
         let ready = if calm < CALM_ROUNDS { needed.unflushed } else { 0 };
         let working = ready + budget / CACHED_PART;
-        memory.set_cached_max(needed.cached_within(slabs.bytes(), budget));
+        memory.set_cached_max(needed.with_demanded(slabs.demanded_bytes(), budget).cached_within(slabs.bytes(), budget));
         if store.config.tail_spare_bytes.is_none() && (calm == 0 || stake.0 > 0) && next_round >= next_look {
             (host, next_look) = (store.disk.compute(HostMemory::now).await, next_round + LOOK_EVERY);
         }
