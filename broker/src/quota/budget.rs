@@ -94,8 +94,12 @@ impl Budget {
         let place = 1 + work as usize;
         // The floor of the scrubber follows from its own setting.
         let floor = if work == Work::Scrub { 1.0 } else { FLOOR };
-        let share = (self.level * NODE_CONNECTIONS as f64 - self.usage(place, now_us)).max(floor);
+        let left = self.level * NODE_CONNECTIONS as f64 - self.usage(place, now_us);
         let account = &mut self.accounts[place];
+        // Requests have borne only what was used, which may be a quarter of the budget. A pass of compaction that took all the rest
+        // would break the objective, and be over before the budget has fallen.
+        let tried = (account.usage_at(now_us) * SPEED_UP).max(FIRST);
+        let share = left.min(tried).max(floor);
         account.pass(share, now_us);
         if account.debt > 0.0 {
             return Err(Duration::from_micros((account.debt / share * 1e6).ceil() as u64));
@@ -150,8 +154,10 @@ fn worst_part(before: Counts, after: Counts, counted: fn(Requests) -> u64) -> f6
     before.into_iter().zip(after).map(part).fold(0.0, f64::max)
 }
 
-/// Bytes per second of a connection at the beginning.
+/// Bytes per second of a connection at the beginning, and of other work after a pause.
 const FIRST: f64 = 8e6;
+/// Such work gets at most this multiple of its recent usage, so its rate doubles in about a second.
+const SPEED_UP: f64 = 4.0 / 3.0;
 /// Bytes per second that a connection, compaction and moves between disks get at least.
 const FLOOR: f64 = 2e6;
 /// Most bytes per second of a connection.
@@ -210,6 +216,22 @@ mod tests {
     fn the_budget_finds_what_the_requests_can_bear() {
         let [_, moved, _] = shares(0, &[Work::Move], |budget| [if budget > 40_000_000 { 30 } else { 0 }, 0]);
         assert!((35..=41).contains(&moved), "{moved} MB/s");
+    }
+
+    #[test]
+    fn work_begins_slowly_even_if_other_work_has_earned_a_large_budget() {
+        let mut budget = Budget::default();
+        let mut megabytes = [0.0; 6];
+        for now_us in (0..26_000_000u64).step_by(100) {
+            budget.step(Counts::default(), true, now_us);
+            budget.caught_up(10_000, now_us);
+            if let Some(since_us) = now_us.checked_sub(20_000_000)
+                && budget.take(Work::Compaction, 200_000, now_us).is_ok()
+            {
+                megabytes[since_us as usize / 1_000_000] += 0.2;
+            }
+        }
+        assert!(megabytes[0] < 10.0 && megabytes[5] > 100.0, "{megabytes:?} in each second");
     }
 
     #[test]

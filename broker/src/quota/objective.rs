@@ -114,8 +114,8 @@ impl Objective {
         let has_missed = self.us().is_some_and(|objective_us| wait_us > objective_us);
         let is_slow = match self.us() {
             None => is_unusual,
-            // A budget that grew until the p99 was at the objective would miss it in every second second.
-            Some(objective_us) if is_unusual => 3 * wait_us > 2 * objective_us,
+            // The p99 of a single second is often twice the usual one, so the budget must stop growing well below the objective.
+            Some(objective_us) if is_unusual => 2 * wait_us > objective_us,
             Some(_) => has_missed && !self.node.is_out_of_reach.load(Relaxed),
         };
         own.unshared.all += count;
@@ -305,11 +305,11 @@ mod tests {
     }
 
     #[test]
-    fn an_objective_gives_a_copy_the_room_from_the_usual_waits_to_two_thirds_of_it() {
+    fn an_objective_gives_a_copy_the_room_from_the_usual_waits_to_half_of_it() {
         // Each 10 MB/s delay all requests by a millisecond.
         let wait_us = |number, rate| usual(number) + rate / 10_000;
         let (learned, (megabytes, p99)) = (copy(None, wait_us).0, copy(Some(18_000), wait_us));
-        assert!(megabytes > 5 * learned && p99 < 12_200, "{megabytes} MB against {learned}, {p99} us");
+        assert!(megabytes > 5 * learned && p99 < 9_200, "{megabytes} MB against {learned}, {p99} us");
     }
 
     #[test]
