@@ -290,7 +290,7 @@ fn a_move_between_disks_keeps_its_floor_while_the_objective_is_missed_and_is_qui
     cluster.coreline(&["topic", "create", TOPIC, "-p", "2"]);
     let writers = Writers::start(&mut cluster, TOPIC, 2);
     let (mut client, address) = (Client::new(&cluster.sockets), cluster.address(node));
-    let mut call_move = |cluster: &mut Cluster, during: &dyn Fn(&Cluster)| {
+    let mut call_move = |cluster: &mut Cluster, during: &dyn Fn(&mut Cluster)| {
         let places = |client: &mut Client<_>| -> Vec<String> {
             let described = block_on(client.call(&address, 4, &DescribeLogDirsRequest::default().with_topics(None), PATIENCE)).unwrap();
             let has_it = described.results.into_iter().filter(|dir| dir.topics.iter().any(|topic| topic.name.as_str() == "bulk"));
@@ -307,12 +307,16 @@ fn a_move_between_disks_keeps_its_floor_while_the_objective_is_missed_and_is_qui
     };
     let free = call_move(&mut cluster, &|_| ());
     set_objective(&cluster, 1);
+    // A node that runs alone counts requests only from now on, and paces nothing before the first.
+    writers.wait_for_writes(&mut cluster);
     let paced = call_move(&mut cluster, &|cluster| {
-        let said = cluster.coreline(&["cluster", "latency", "--last", "5s", "--top", "0"]);
-        assert!(said.contains("limits its background work to"), "{said}");
+        cluster.wait_for("the note on the budget", |cluster| {
+            let said = cluster.coreline(&["cluster", "latency", "--last", "5s", "--top", "0"]);
+            if said.contains("limits its background work to") { Ok(()) } else { Err(said) }
+        });
     });
     report(&format!("30 MB move between disks in {free:.1?} without an objective, and in {paced:.1?} with one of 1 ms"));
-    // The budget begins at 16 MB/s, and the floor is 2 MB/s.
+    // A move begins at 8 MB/s, and the floor is 2 MB/s.
     assert!(paced > SECOND);
     judge("a move at its floor", vec![paced], 17 * SECOND);
     writers.finish(&cluster);
