@@ -3,6 +3,7 @@
 import argparse
 import json
 import math
+import os
 import shutil
 import time
 from collections import Counter
@@ -37,6 +38,7 @@ class Move:
 class Trial:
     quiet_p99_ms_of_seconds: list[float]
     moves: list[Move]
+    stolen_s: list[float]
     uploaded_share: float
     compacted_share: float
 
@@ -83,6 +85,7 @@ def show(report: Report, name: str, trial: Trial) -> None:
 
 
 def show_background(report: Report, name: str, trial: Trial) -> None:
+    report.figure(f"{name}: CPU seconds stolen during a move", trial.stolen_s)
     report.figure(f"{name}: share of the tiered bytes that is uploaded", [trial.uploaded_share])
     report.figure(f"{name}: share of the keyed bytes that is removed", [trial.compacted_share])
 
@@ -99,13 +102,16 @@ def measure(site: Site, options: argparse.Namespace, throttles: Sequence[float] 
     if throttles is None:
         site.ask(f"config set broker all latency.objective.ms={objective_ms(quiet)}")
     spans = []
+    stolen = []
     with site.timed_load(options.rate) as file, site.bulk_load(WITH_WORK):
         began = time.time()
         for turn in range(len(throttles) if throttles else options.moves):
             if throttles:
                 site.throttle(throttles[turn] * 1e6)
             time.sleep(PAUSE_S)
+            stolen_before = stolen_s()
             spans.append(site.move())
+            stolen.append(stolen_s() - stolen_before)
         written = (time.time() - began) * BESIDE_BYTES_PER_S
         shares = site.uploaded_bytes() / written, 1 - site.size_bytes("keyed") / written
     site.stage.end_all()
@@ -115,7 +121,12 @@ def measure(site: Site, options: argparse.Namespace, throttles: Sequence[float] 
         seconds = seconds_between(file, began, ended)
         each = [p99_ms([second]) for second in seconds]
         moves.append(Move(megabytes / (ended - began), p99_ms(seconds), each))
-    return Trial(quiet, moves, *shares)
+    return Trial(quiet, moves, stolen, *shares)
+
+
+def stolen_s() -> float:
+    """For how long a hypervisor has kept this machine from its CPUs so far."""
+    return int(Path("/proc/stat").read_text().split()[8]) / os.sysconf("SC_CLK_TCK")
 
 
 def seconds_between(result: Path, began: float, ended: float) -> list[Any]:
