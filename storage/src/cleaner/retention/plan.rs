@@ -77,11 +77,13 @@ pub fn plan(config: &LogConfig, segments: &[SegmentAge], log_start: Offset, high
             };
             // Some records have none, and some are hidden by damage.
             let newest = if (0..i64::MAX).contains(&max) { max } else { segment.last_append_ms };
-            // A segment that compaction has emptied does not stop the search.
-            if segment.size > 0 && now_ms.saturating_sub(newest) <= config.retention_ms {
+            // A young segment that compaction has emptied does not stop the search, but goes only with an expired one after it.
+            // Consumers whose offset is in it would be out of range, and might skip to the end of the log.
+            if now_ms.saturating_sub(newest) > config.retention_ms {
+                gone = index + 1;
+            } else if segment.size > 0 {
                 break;
             }
-            gone = index + 1;
         }
     }
     let Some(last) = gone.checked_sub(1).map(|last| &segments[last]) else { return RetentionPlan::Keep };
@@ -163,6 +165,19 @@ mod tests {
         ] {
             assert_eq!(plan(&config(-1, retention_bytes), &s, Offset::new(0), Offset::new(1000), NOW), expected, "{retention_bytes} bytes");
         }
+    }
+
+    #[test]
+    fn an_emptied_segment_goes_only_when_it_or_a_later_one_has_expired() {
+        let log_start = |retention_ms, second_ms| {
+            let mut s = segments(&[Some(i64::MIN), Some(second_ms), Some(NOW)]);
+            s[0].size = 0;
+            match plan(&config(retention_ms, -1), &s, Offset::new(0), Offset::new(1000), NOW) {
+                RetentionPlan::MoveLogStart { to, .. } => to.get(),
+                _ => 0,
+            }
+        };
+        assert_eq!([log_start(1000, NOW), log_start(49, NOW), log_start(1000, 0)], [0, 10, 20]);
     }
 
     #[test]
