@@ -4,12 +4,14 @@
 //! |---|---|
 //! | `plan.rs` | which part of which log is due, which segments become one; pure |
 //! | `key_map.rs` | the newest offset of each key, in bounded memory |
+//! | `chunks.rs` | which bytes of a segment are read next, and its whole batches; pure |
 //! | `filter.rs` | what stays of a batch; pure |
 //! | `pass.rs` | one pass over a log: reads, filters on pool threads, writes new segment files |
 //! | `swap.rs` | the crash-safe exchange of old files for new ones, also at the next start |
 //!
 //! Nothing here runs on the append path, touches the active segment, or anything at or above the last stable offset and the recovery point.
 
+mod chunks;
 pub mod filter;
 pub mod key_map;
 mod pass;

@@ -10,10 +10,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coreline_wire::ids::Offset;
-use coreline_wire::record::BatchHeader;
-use coreline_wire::record::batch::HEADER_BYTES;
 use hashbrown::{HashMap, HashSet};
 
+use super::chunks::{Chunks, Step};
 use super::filter::{Filtered, Pass, Stop};
 use super::key_map::KeyMap;
 use super::plan::{Dirty, SegmentFacts, groups};
@@ -100,9 +99,9 @@ async fn compact<D: Disk>(
     let store = &cleaner.logs;
     let mut complete = true;
     'learn: for source in sources.iter().filter(|s| s.next_offset > dirty.from) {
-        let mut chunks = Chunks::new(source);
-        while let Some(chunk) = chunks.next(cleaner, log, io).await? {
-            let at = chunks.position;
+        let mut chunks = Chunks::new(source.size, io.read_bytes);
+        while let Some(chunk) = next_chunk(source, &mut chunks, io).await? {
+            let at = chunks.position();
             let (back, learnt) = store
                 .disk
                 .compute(move || {
@@ -161,9 +160,9 @@ async fn compact<D: Disk>(
         let mut new = NewSegment::new(base, last.next_offset, interval);
         let dropped_before = report.records_dropped;
         for source in group {
-            let mut chunks = Chunks::new(source);
-            while let Some(chunk) = chunks.next(cleaner, log, io).await? {
-                let at = chunks.position;
+            let mut chunks = Chunks::new(source.size, io.read_bytes);
+            while let Some(chunk) = next_chunk(source, &mut chunks, io).await? {
+                let at = chunks.position();
                 let (back, filtered) = store
                     .disk
                     .compute(move || {
@@ -209,60 +208,24 @@ fn ended<D: Disk>(log: &LogInner<D>, source: &SegmentFacts, chunk_at: u32, Stop:
     Ended::Failed(StorageError::corrupt(&path, Some(u64::from(chunk_at) + at as u64), why))
 }
 
-/// Whole batches of a segment, some at a time.
-struct Chunks<'a> {
-    source: &'a SegmentFacts,
-    /// Where the last chunk began.
-    position: u32,
-    next: u32,
-}
-
-impl<'a> Chunks<'a> {
-    fn new(source: &'a SegmentFacts) -> Chunks<'a> {
-        Chunks { source, position: 0, next: 0 }
-    }
-
-    async fn next<D: Disk>(&mut self, cleaner: &Cleaner<D>, log: &LogInner<D>, io: &mut Throttle<'_, D>) -> Result<Option<Bytes>, Ended> {
-        let Chunks { source, next: from, .. } = *self;
-        if from >= source.size {
-            return Ok(None);
+/// The next whole batches of a segment.
+async fn next_chunk<D: Disk>(source: &SegmentFacts, chunks: &mut Chunks, io: &mut Throttle<'_, D>) -> Result<Option<Bytes>, Ended> {
+    let Throttle { cleaner, log, .. } = *io;
+    loop {
+        let range = match chunks.step().map_err(|stop| ended(log, source, chunks.position(), stop))? {
+            Step::Read(range) => range,
+            Step::Batches(bytes) => return Ok(Some(bytes)),
+            Step::End => return Ok(None),
+        };
+        // The log may have been deleted, the segment removed by DeleteRecords, the policy changed. A cut waits for the pass.
+        let size = log.state.borrow().segments.get(source.base_offset).map(|s| s.size);
+        if size != Some(source.size) || log.state.borrow().cuts.is_running() || !log.config.borrow().cleanup_policy.compact {
+            return Err(Ended::Gone);
         }
-        let mut to = source.size.min(from.saturating_add(io.read_bytes));
-        loop {
-            // The log may have been deleted, the segment removed by DeleteRecords, the policy changed. A cut waits for the pass.
-            let size = log.state.borrow().segments.get(source.base_offset).map(|s| s.size);
-            if size != Some(source.size) || log.state.borrow().cuts.is_running() || !log.config.borrow().cleanup_policy.compact {
-                return Err(Ended::Gone);
-            }
-            io.spend((to - from) as usize).await?;
-            let Some(bytes) = scan::read_range(&cleaner.logs, log, source.base_offset, from, to).await? else { return Err(Ended::Gone) };
-            cleaner.stats.update(|stats| stats.compaction_bytes_read += bytes.len() as u64);
-            let damaged = |at: usize, why: String| {
-                let path = log.path(&name::log_file(source.base_offset));
-                Ended::Failed(StorageError::corrupt(&path, Some(u64::from(from) + at as u64), why))
-            };
-            let mut whole = 0;
-            let mut needed = 0;
-            while whole + HEADER_BYTES <= bytes.len() {
-                let header = BatchHeader::parse(&bytes[whole..]).map_err(|e| damaged(whole, e.to_string()))?;
-                needed = header.size_bytes();
-                if whole + needed > bytes.len() {
-                    break;
-                }
-                whole += needed;
-            }
-            if whole > 0 {
-                self.position = from;
-                self.next = from + whole as u32;
-                return Ok(Some(bytes.slice(..whole)));
-            }
-            // One batch larger than the window.
-            let end = u32::try_from(needed.max(HEADER_BYTES)).ok().and_then(|n| from.checked_add(n)).filter(|end| *end <= source.size);
-            match end {
-                Some(end) if end > to => to = end,
-                _ => return Err(damaged(0, format!("a batch of {needed} bytes does not fit into the rest of the segment"))),
-            }
-        }
+        io.spend(range.len()).await?;
+        let window = scan::read_range(&cleaner.logs, log, source.base_offset, range.start, range.end).await?.ok_or(Ended::Gone)?;
+        cleaner.stats.update(|stats| stats.compaction_bytes_read += window.len() as u64);
+        chunks.add(&window);
     }
 }
 
