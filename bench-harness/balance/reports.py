@@ -15,7 +15,7 @@ WINDOW_S = 2
 # The balancer plans again for uneven counts after six windows.
 ROUND_S = 6 * WINDOW_S + 3
 TOPIC_PARTITIONS = 5000
-# The log names every task that runs for a millisecond; /metrics would itself cause such pauses.
+# The log names every task that runs for a millisecond.
 PAUSE = re.compile(r"task ran long without yielding.* own_us=(\d+)")
 
 

@@ -133,6 +133,12 @@ pub fn uncounted<T>(work: impl FnOnce() -> T) -> T {
     result
 }
 
+/// The same for each poll of a future, which is on the heap.
+pub(crate) fn uncounted_polls<F: Future>(work: F) -> impl Future<Output = F::Output> {
+    let mut work = uncounted(|| Box::pin(work));
+    std::future::poll_fn(move |context| uncounted(|| work.as_mut().poll(context)))
+}
+
 fn counted() -> MiMalloc {
     ALLOCATIONS.set(ALLOCATIONS.get() + 1);
     MiMalloc

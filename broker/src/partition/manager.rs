@@ -18,6 +18,7 @@ use coreline_storage::journal::FrameCost;
 use coreline_wire::TopicPartition;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{BrokerId, TopicId};
+use futures_util::future::LocalBoxFuture;
 use futures_util::lock::Mutex;
 use hashbrown::{HashMap, HashSet};
 
@@ -51,6 +52,10 @@ pub trait Replicator<D: Disk> {
     fn arrived(&self) {}
     /// Updates the metrics of replication before they are read.
     fn observe(&self);
+    /// The same, and other tasks run in between.
+    fn observe_in_turns(&self) -> LocalBoxFuture<'_, ()> {
+        Box::pin(async { self.observe() })
+    }
 }
 
 /// Maximum number of logs that are opened at the same time. It limits the files and reads in flight.

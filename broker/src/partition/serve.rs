@@ -18,7 +18,11 @@ use super::{PartitionManager, append, delete_records, fetch, import, lookup, wat
 use crate::metadata::{MetadataDelta, MetadataImage};
 use crate::metrics::Gauge;
 use crate::partition::messages::{PartitionReply, PartitionRequest};
+use crate::runtime::yield_budget::in_one_turn;
 use crate::spare::BoxedFuture;
+
+/// Id and bytes of a log, with its log start offset and high watermark.
+type LogEnds = (TopicPartition, u64, std::ops::Range<Offset>);
 
 /// The partitions of a shard as the rest of it sees them, whatever disk they are on. `R` is what a reply becomes on its way.
 pub trait Partitions<R> {
@@ -38,8 +42,12 @@ pub trait Partitions<R> {
     fn sweep_watches(&self);
     /// One partition, for share groups.
     fn led(&self, id: TopicPartition) -> Result<Rc<dyn LedPartition>, ErrorCode>;
-    /// Id and bytes of the log of each, with its log start offset and high watermark.
-    fn ends(&self) -> Vec<(TopicPartition, u64, std::ops::Range<Offset>)>;
+    /// The size and the offsets of each log.
+    fn ends(&self) -> Vec<LogEnds>;
+    /// The same, and other tasks run in between.
+    fn ends_in_turns(&self) -> LocalBoxFuture<'_, Vec<LogEnds>> {
+        Box::pin(std::future::ready(self.ends()))
+    }
     /// The load of each replica, for the balancer.
     fn loads(&self) -> LocalBoxFuture<'_, Vec<ReplicaLoad>>;
     /// Moves a replica to a disk for the balancer, or names the disk for one that is about to come. False if that is refused.
@@ -66,6 +74,10 @@ pub trait Partitions<R> {
 
     /// Brings the metrics of the store up to date, before they are read.
     fn observe(&self);
+    /// The same, and other tasks run in between.
+    fn observe_in_turns(&self) -> LocalBoxFuture<'_, ()> {
+        Box::pin(async { self.observe() })
+    }
 }
 
 impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionManager<D> {
@@ -132,8 +144,20 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
         Ok(self.get(id)?)
     }
 
-    fn ends(&self) -> Vec<(TopicPartition, u64, std::ops::Range<Offset>)> {
-        self.all().iter().map(|one| (one.id, one.log.size_bytes(), one.log_start()..one.high_watermark.get())).collect()
+    fn ends(&self) -> Vec<LogEnds> {
+        in_one_turn(Partitions::<R>::ends_in_turns(self))
+    }
+
+    fn ends_in_turns(&self) -> LocalBoxFuture<'_, Vec<LogEnds>> {
+        Box::pin(async move {
+            // A list that grows is copied in one turn.
+            let mut all = Vec::with_capacity(self.stores().stats().logs);
+            let mut walk = self.walk();
+            while let Some(one) = walk.next().await {
+                all.push((one.id, one.log.size_bytes(), one.log_start()..one.high_watermark.get()));
+            }
+            all
+        })
     }
 
     fn loads(&self) -> LocalBoxFuture<'_, Vec<ReplicaLoad>> {
@@ -153,7 +177,7 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
     }
 
     fn open_since(&self, before_ms: i64) -> Vec<(TopicPartition, LeaderEpoch, ActiveProducer)> {
-        self.all().iter().flat_map(|partition| open_in(partition, before_ms)).collect()
+        in_one_turn(Partitions::<R>::open_since_in_turns(self, before_ms))
     }
 
     fn open_since_in_turns(&self, before_ms: i64) -> LocalBoxFuture<'_, Vec<(TopicPartition, LeaderEpoch, ActiveProducer)>> {
@@ -180,14 +204,20 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
     }
 
     fn observe(&self) {
-        self.metrics().observe_store(&self.stores().stats());
-        self.metrics().set(Gauge::FencedPartitions, self.fenced_count() as i64);
-        if let Some(objective) = self.objective.get() {
-            objective.observe();
-        }
-        if let Some(replicator) = self.replicator() {
-            replicator.observe();
-        }
+        in_one_turn(Partitions::<R>::observe_in_turns(self));
+    }
+
+    fn observe_in_turns(&self) -> LocalBoxFuture<'_, ()> {
+        Box::pin(async move {
+            self.metrics().observe_store(&self.stores().stats());
+            self.metrics().set(Gauge::FencedPartitions, self.fenced_count() as i64);
+            if let Some(objective) = self.objective.get() {
+                objective.observe();
+            }
+            if let Some(replicator) = self.replicator() {
+                replicator.observe_in_turns().await;
+            }
+        })
     }
 }
 

@@ -48,7 +48,6 @@ use futures_lite::future::{or, zip};
 use futures_util::future::LocalBoxFuture;
 use hashbrown::HashMap;
 
-use crate::config::effective;
 use crate::metadata::disks::Disks;
 use crate::metadata::{ConfigResourceKind, MetadataDelta};
 use crate::metrics::Gauge;
@@ -57,6 +56,7 @@ use crate::partition::{Partition, PartitionManager};
 use crate::peer::{Peers, Purpose};
 use crate::purgatory::Watermark;
 use crate::runtime::task_queue::{self, Queue, Task};
+use crate::runtime::yield_budget::{Pace, in_one_turn};
 use crate::runtime::{ShardId, clock};
 use crate::shard::Shard;
 use crate::time;
@@ -204,8 +204,35 @@ impl<D: Disk> Replicas<D> {
         or(stopped, async { Some(work.await) }).await
     }
 
+    async fn set_gauges(&self) {
+        let (mut under_replicated, mut below_min, mut lag) = (0, 0, 0);
+        let mut walk = self.partitions.walk();
+        while let Some(partition) = walk.next().await {
+            partition.as_leader(|leader| {
+                under_replicated += i64::from(leader.in_sync_count() < partition.replica_count());
+                below_min += i64::from(leader.in_sync_count() < leader.min_isr());
+                lag = leader.largest_lag(partition.log.log_end_offset()).max(lag);
+            });
+        }
+        let metrics = &self.shard.metrics;
+        metrics.set(Gauge::UnderReplicated, under_replicated);
+        metrics.set(Gauge::BelowMinIsr, below_min);
+        metrics.set(Gauge::ReplicaLagMax, lag);
+        metrics.set(Gauge::SlowFollowers, self.shard.quotas.objective.slow_followers().len() as i64);
+        if self.shard.id == ShardId::METADATA {
+            let image = self.partitions.image();
+            let mut pace = Pace::new();
+            let mut leaderless = 0;
+            for (_, partition) in image.partitions() {
+                leaderless += i64::from(partition.leader == BrokerId::NONE);
+                pace.step().await;
+            }
+            metrics.set(Gauge::Leaderless, leaderless);
+        }
+    }
+
     fn set_rates(&self) {
-        let settings = effective::broker_settings(&self.shard.config, &self.partitions.image());
+        let settings = self.shard.config.effective(&self.partitions.image());
         self.throttles.set_rates(&settings);
         self.slow.set_return_ms(settings.replica_slow_return_ms);
     }
@@ -292,23 +319,11 @@ impl<D: Disk> Replicator<D> for Replicas<D> {
     }
 
     fn observe(&self) {
-        let (mut under_replicated, mut below_min, mut lag) = (0, 0, 0);
-        for partition in self.partitions.all() {
-            partition.as_leader(|leader| {
-                under_replicated += i64::from(leader.in_sync_count() < partition.replica_count());
-                below_min += i64::from(leader.in_sync_count() < leader.min_isr());
-                lag = leader.largest_lag(partition.log.log_end_offset()).max(lag);
-            });
-        }
-        let metrics = &self.shard.metrics;
-        metrics.set(Gauge::UnderReplicated, under_replicated);
-        metrics.set(Gauge::BelowMinIsr, below_min);
-        metrics.set(Gauge::ReplicaLagMax, lag);
-        metrics.set(Gauge::SlowFollowers, self.shard.quotas.objective.slow_followers().len() as i64);
-        if self.shard.id == ShardId::METADATA {
-            let image = self.partitions.image();
-            metrics.set(Gauge::Leaderless, image.partitions().filter(|(_, partition)| partition.leader == BrokerId::NONE).count() as i64);
-        }
+        in_one_turn(self.set_gauges());
+    }
+
+    fn observe_in_turns(&self) -> LocalBoxFuture<'_, ()> {
+        Box::pin(self.set_gauges())
     }
 }
 

@@ -77,8 +77,7 @@ fn describe_silence((work, silence): (Work, Duration)) -> String {
 /// One shard's part of [`condition`].
 pub(super) async fn of_shard(shard: &Shard) -> Box<Condition> {
     // A scrape must not count as allocations of the requests that it measures.
-    let mut gathering = sys::uncounted(|| Box::pin(async { Box::new(gather(shard).await) }));
-    std::future::poll_fn(|context| sys::uncounted(|| gathering.as_mut().poll(context))).await
+    sys::uncounted_polls(async { Box::new(gather(shard).await) }).await
 }
 
 async fn gather(shard: &Shard) -> Condition {
@@ -232,7 +231,11 @@ async fn add_partitions(facts: &mut Facts, image: &MetadataImage) {
             sorted.insert((&topic.name, index), Placed { name, internal: topic.is_internal(), leader, replicas, in_sync, moving_to });
         }
     }
-    facts.state.partitions = sorted.into_values().collect();
+    facts.state.partitions = Vec::with_capacity(sorted.len());
+    for placed in sorted.into_values() {
+        facts.state.partitions.push(placed);
+        pace.step().await;
+    }
     // The ledger of a migration stays closed between its waves, and no client waits for it.
     facts.closed.retain(|name, _| !name.starts_with(coreline_client::metadata::LEDGER_PREFIX));
 }

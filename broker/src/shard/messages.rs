@@ -225,7 +225,7 @@ pub fn serve(shard: Rc<Shard>, from: ShardId, request: ShardRequest) -> BoxedFut
                 Some(quorum) => ShardReply::Quorum(Box::new(quorum.describe().await)),
                 None => ShardReply::Quorum(Box::default()),
             },
-            ShardRequest::Metrics => ShardReply::Metrics(sys::uncounted(|| Box::new(shard.snapshot()))),
+            ShardRequest::Metrics => ShardReply::Metrics(sys::uncounted_polls(async { Box::new(shard.snapshot_in_turns().await) }).await),
             ShardRequest::Topics => ShardReply::Topics(super::topics::shares(&shard).await),
             ShardRequest::WasWritten(topic) => ShardReply::WasWritten(Box::pin(super::topics::was_written(&shard, topic)).await),
             ShardRequest::Health(listener) => ShardReply::Health(Box::new(Box::pin(super::health::facts(&shard, &listener)).await)),

@@ -37,7 +37,7 @@ use coreline_status::inspect::Files;
 use coreline_storage::StorageError;
 use coreline_storage::disks::{NodeDisks, Trouble};
 use coreline_wire::ids::BrokerId;
-use futures_util::future::LocalBoxFuture;
+use futures_util::future::{LocalBoxFuture, join};
 
 use lifecycle::Lifecycle;
 use producer_ids::ProducerIdBlock;
@@ -45,7 +45,7 @@ use producer_ids::ProducerIdBlock;
 pub use messages::{Mesh, ShardReply, ShardRequest};
 
 use crate::config::live::LiveConfig;
-use crate::config::{Config, Settings, effective};
+use crate::config::{Config, Settings};
 use crate::controller::ControllerClient;
 use crate::coordinator::GroupClient;
 use crate::coordinator::cluster::ClusterChange;
@@ -61,6 +61,7 @@ use crate::random;
 use crate::request::RequestContext;
 use crate::runtime::placement::Layout;
 use crate::runtime::watchdog::Pulse;
+use crate::runtime::yield_budget::in_one_turn;
 use crate::runtime::{ShardId, task_queue};
 use crate::security::authorizer::{Authorizer, Policy};
 use crate::security::gate::Gate;
@@ -197,7 +198,7 @@ impl Shard {
             self.telemetry_version.set(self.telemetry_version.get() + 1);
         }
         if self.id == ShardId::METADATA && publication.delta.configs_changed.iter().any(brokers) {
-            self.net.set_limits(&effective::broker_settings(&self.config, &publication.image));
+            self.net.set_limits(&self.config.effective(&publication.image));
         }
         if publication.delta.configs_changed.iter().any(brokers) {
             self.set_objective(&publication.image);
@@ -233,7 +234,7 @@ impl Shard {
             }
         }
         if self.id == ShardId::METADATA {
-            self.net.set_limits(&effective::broker_settings(&self.config, &self.image()));
+            self.net.set_limits(&self.config.effective(&self.image()));
             cordon::apply(self, &self.image());
             self.settings_changes.advance(self.settings_changes.get() + 1);
         }
@@ -243,7 +244,7 @@ impl Shard {
 
     /// Applies `latency.objective.ms`, from the metadata or the settings of this node.
     pub(crate) fn set_objective(&self, image: &MetadataImage) {
-        let objective_ms = effective::broker_settings(&self.config, image).latency_objective_ms;
+        let objective_ms = self.config.effective(image).latency_objective_ms;
         self.quotas.objective.set(objective_ms.map(|ms| ms.unsigned_abs() * 1_000));
     }
 
@@ -270,14 +271,19 @@ impl Shard {
 
     /// All metrics of this shard, updated first.
     pub fn snapshot(&self) -> ShardSnapshot {
+        in_one_turn(self.snapshot_in_turns())
+    }
+
+    /// The same, and other tasks run while it visits the partitions.
+    pub(crate) async fn snapshot_in_turns(&self) -> ShardSnapshot {
+        // Side by side, because each turn of a busy shard delays the answer.
+        join(transaction::observe(self), self.partitions.observe_in_turns()).await;
         self.net.observe();
         let metrics = &self.metrics;
         task_queue::stalls().observe();
         metrics.total(Counter::Rescues, self.pulse.rescues());
         metrics.total(Counter::AuthorizationRefusals, crate::security::audit::refusals());
         metrics.total(Counter::Allocations, sys::allocations());
-        self.partitions.observe();
-        transaction::observe(self);
         share::observe(self);
         metrics.set(Gauge::FetchSessions, self.sessions.borrow().len() as i64);
         if self.id == ShardId::METADATA {

@@ -188,7 +188,7 @@ async fn metrics(shard: &Rc<Shard>, scope: Scope) -> String {
     let mut snapshots = Vec::new();
     for id in shard.mesh.shards() {
         let snapshot = if id == shard.id {
-            Some(shard.snapshot())
+            Some(shard.snapshot_in_turns().await)
         } else {
             match within_seconds(2, shard.mesh.call(id, ShardRequest::Metrics)).await {
                 Some(Ok(ShardReply::Metrics(snapshot))) => Some(*snapshot),

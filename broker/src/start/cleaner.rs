@@ -15,7 +15,6 @@ use coreline_wire::TopicPartition;
 use futures_lite::future::{or, zip};
 use futures_util::future::join_all;
 
-use crate::config::effective;
 use crate::partition::PartitionManager;
 use crate::runtime::clock;
 use crate::runtime::task_queue::{self, Queue, Task};
@@ -57,8 +56,7 @@ async fn move_logs<D: Disk>(shard: Rc<Shard>, partitions: Rc<PartitionManager<D>
         return;
     }
     let (own, stores) = (Rc::clone(&shard), partitions.stores().clone());
-    let rate =
-        move || effective::broker_settings(&own.config, &own.image()).replica_alter_log_dirs_io_max_bytes_per_second.map(i64::unsigned_abs);
+    let rate = move || own.config.effective(&own.image()).replica_alter_log_dirs_io_max_bytes_per_second.map(i64::unsigned_abs);
     let moving = task_queue::spawn(Queue::Background, "replica_moves", async move { stores.run_moves(&rate).await });
     shard.stopping.at_least(1).await;
     partitions.unless_a_disk_hangs("replica_moves", moving).await;
@@ -84,13 +82,13 @@ async fn retain<D: Disk>(shard: Rc<Shard>, store: Store<D>) {
     // The first round comes early, so that a broker that restarts often also applies retention.
     let mut pause_ms = RETENTION_FIRST_MS;
     loop {
-        let settings = effective::broker_settings(&shard.config, &shard.image());
+        let settings = shard.config.effective(&shard.image());
         if stops_within(&shard, pause_ms.min(settings.log_retention_check_interval_ms)).await {
             return;
         }
         pause_ms = i64::MAX;
         // If the compaction loop is enabled, it applies retention to compacted logs, as in Kafka.
-        let all = !effective::broker_settings(&shard.config, &shard.image()).log_cleaner_enable;
+        let all = !shard.config.effective(&shard.image()).log_cleaner_enable;
         apply_retention(&store, |policy| all || !policy.compact).await;
     }
 }
@@ -107,7 +105,7 @@ async fn compact<D: Disk>(shard: Rc<Shard>, store: Store<D>) {
         if stops_within(&shard, pause_ms).await {
             return;
         }
-        let settings = effective::broker_settings(&shard.config, &shard.image());
+        let settings = shard.config.effective(&shard.image());
         pause_ms = settings.log_cleaner_backoff_ms;
         if !settings.log_cleaner_enable {
             continue;
@@ -141,12 +139,12 @@ async fn scrub<D: Disk>(shard: Rc<Shard>, store: Store<D>) {
     // The first round comes early, so that a broker that restarts often is also scrubbed.
     let mut pause_ms = SCRUB_FIRST_MS;
     loop {
-        let settings = effective::broker_settings(&shard.config, &shard.image());
+        let settings = shard.config.effective(&shard.image());
         if stops_within(&shard, pause_ms.min(settings.log_scrub_interval_ms)).await {
             return;
         }
         pause_ms = i64::MAX;
-        let settings = effective::broker_settings(&shard.config, &shard.image());
+        let settings = shard.config.effective(&shard.image());
         let Some(bytes_per_second) = u64::try_from(settings.log_scrub_bytes_per_second).ok().filter(|bytes| *bytes > 0) else { continue };
         match store.scrub(bytes_per_second / shard.disks.volumes().len() as u64).await {
             Ok(seen) if seen.damaged > 0 => {

@@ -356,10 +356,15 @@ fn requests_over_many_partitions_give_way(broker: &Broker, stream: &mut TcpStrea
         ("CreatePartitions", 37, 0, [&grown[..], &p4(partitions), &p4(-1), &p4(60_000), &[0]].concat(), 10),
         ("DeleteTopics", 20, 1, [&grown[..], &p4(60_000)].concat(), 9),
     ];
+    let yields = || broker.metric("coreline_gave_way_total");
+    // The least of several, because periodic tasks yield too.
+    let of_scrape = [(); 5].map(|()| yields()).windows(2).map(|pair| pair[1] - pair[0]).fold(f64::MAX, f64::min);
+    // It visits each partition for transactions, sizes and health, and a visit has four steps.
+    assert!(of_scrape >= f64::from(3 * (4 * partitions / STEPS_PER_TURN)), "a scrape gave way {of_scrape} times");
     for (name, key, version, body, loops) in kinds {
-        let before = broker.metric("coreline_gave_way_total");
+        let before = yields();
         ask_bytes(stream, key, version, &body);
-        let gave_way = broker.metric("coreline_gave_way_total") - before;
+        let gave_way = yields() - before - of_scrape;
         let least = (loops * (partitions / STEPS_PER_TURN)).max(1);
         assert!(gave_way >= f64::from(least), "{name} over {partitions} partitions gave way {gave_way} times, not {least}");
     }

@@ -2,30 +2,55 @@
 //!
 //! The main thread passes a new configuration to all shards through [`Reloads`]. Each shard switches between two polls of its tasks.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
 use std::ops::Deref;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Poll, Waker};
 
-use crate::config::Config;
+use crate::config::{Config, ConfigMap, Settings, effective};
+use crate::{ConfigResource, MetadataImage};
 
 /// A shard's view of the configuration.
 #[derive(Debug)]
 pub struct LiveConfig {
     start: Arc<Config>,
     reloaded: Cell<Option<&'static Config>>,
+    resolved: RefCell<Option<(Stored, Arc<Settings>)>>,
+}
+
+/// All of the metadata that the settings of a broker depend on.
+#[derive(Debug, PartialEq, Eq)]
+struct Stored {
+    of_broker: Option<Arc<ConfigMap>>,
+    of_all: Option<Arc<ConfigMap>>,
+    /// The default of `min.insync.replicas` follows it.
+    nodes: Option<usize>,
 }
 
 impl LiveConfig {
     /// Uses the initial configuration.
     pub fn new(start: Arc<Config>) -> LiveConfig {
-        LiveConfig { start, reloaded: Cell::new(None) }
+        LiveConfig { start, reloaded: Cell::new(None), resolved: RefCell::new(None) }
     }
 
     /// Replaces the configuration.
     pub fn replace(&self, config: &'static Config) {
         self.reloaded.set(Some(config));
+        self.resolved.take();
+    }
+
+    /// [`effective::broker_settings`], which holds a shard for about half a millisecond, and so is repeated only after a change.
+    pub fn effective(&self, image: &MetadataImage) -> Arc<Settings> {
+        let stored = Stored {
+            of_broker: image.config(&ConfigResource::broker(self.broker_id())).cloned(),
+            of_all: image.config(&ConfigResource::broker_default()).cloned(),
+            nodes: effective::with_topic_overrides(self, image, "", |overrides| overrides.replicas_in_cluster),
+        };
+        let mut resolved = self.resolved.borrow_mut();
+        resolved.take_if(|(known, _)| *known != stored);
+        let (_, settings) = resolved.get_or_insert_with(|| (stored, Arc::new(effective::broker_settings(self, image))));
+        Arc::clone(settings)
     }
 }
 
@@ -100,6 +125,28 @@ mod tests {
     use futures_util::FutureExt;
 
     use super::*;
+    use crate::{ConfigResourceKind, MetadataRecord};
+
+    #[test]
+    fn settings_are_resolved_again_only_when_one_of_their_sources_changes() {
+        const KEY: &str = "log.cleaner.backoff.ms";
+        let with = |ms: i64| Config::with(&["node.id=1", &format!("{KEY}={ms}")]).expect("valid");
+        let live = LiveConfig::new(Arc::new(with(1)));
+        let mut image = MetadataImage::empty();
+        let first = live.effective(&image);
+        let mut after_storing = |node: &str, ms: Option<i64>| {
+            let value = ms.map(|ms| ms.to_string());
+            let record = MetadataRecord::Config { kind: ConfigResourceKind::Broker, resource: node.to_owned(), key: KEY.to_owned(), value };
+            crate::replay::replay_batch(&mut image, &mut Default::default(), &[record]);
+            live.effective(&image)
+        };
+        assert!(Arc::ptr_eq(&first, &after_storing("2", Some(9))), "the setting of another node");
+        for (node, ms, expected) in [("", Some(2), 2), ("1", Some(3), 3), ("1", Some(4), 4), ("1", None, 2), ("", None, 1)] {
+            assert_eq!(after_storing(node, ms).log_cleaner_backoff_ms, expected, "{ms:?} for {node:?}");
+        }
+        live.replace(Box::leak(Box::new(with(5))));
+        assert_eq!(live.effective(&image).log_cleaner_backoff_ms, 5);
+    }
 
     #[test]
     fn every_shard_gets_the_newest_configuration_once() {

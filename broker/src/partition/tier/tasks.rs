@@ -3,6 +3,7 @@
 
 use std::cell::Cell;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use coreline_storage::io::Disk;
@@ -14,7 +15,6 @@ use futures_util::stream::{self, StreamExt};
 use super::expiry::move_local_starts;
 use super::recovery::Need;
 use crate::config::live::LiveConfig;
-use crate::metadata::ConfigResource;
 use crate::metrics::Gauge;
 use crate::partition::{Partition, PartitionManager};
 use crate::runtime::task_queue::{self, Queue, Task};
@@ -203,10 +203,9 @@ async fn retain_locally<D: Disk>((partitions, tiering): (Partitions<D>, Rc<Tieri
         tiering.drop_unused_extents();
         tiering.keep_troubles(|id, duty| still_matters(&partitions, id, duty));
         // Resolving the settings takes long, and each pack of the cluster makes a new image.
-        let stored = [ConfigResource::broker(tiering.broker), ConfigResource::broker_default()].map(|of| image.config(&of).cloned());
-        let sources = Some((std::ptr::from_ref(&**config), stored));
-        if !image.tiers.is_idle() && settings_of != sources {
-            settings_of = sources;
+        let effective = config.effective(&image);
+        if settings_of.as_ref().is_none_or(|known| !Arc::ptr_eq(known, &effective)) && !image.tiers.is_idle() {
+            settings_of = Some(effective);
             tiering.set_settings(TierSettings::of(&config, &image));
         }
         drop(image);

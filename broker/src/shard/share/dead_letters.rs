@@ -96,7 +96,7 @@ async fn write(shard: &Rc<Shard>, queue: &ShareQueue, topic: &str, letters: &[De
 /// The partition that takes the letters of `source`, and its largest batch.
 async fn destination(shard: &Shard, name: &str, source: i32) -> Result<(TopicPartition, usize), Failure> {
     let lasting = |reason: &str| Err(Failure::Lasting(reason.to_owned()));
-    let broker = effective::broker_settings(&shard.config, &shard.image());
+    let broker = shard.config.effective(&shard.image());
     if name.is_empty() || name.starts_with("__") || !name.starts_with(&broker.errors_deadletterqueue_topic_name_prefix) {
         return lasting("the topic's name must start with the broker's errors.deadletterqueue.topic.name.prefix");
     }

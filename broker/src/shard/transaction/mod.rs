@@ -165,9 +165,9 @@ pub async fn producer_after(shard: &Shard, id: &str, step: impl Fn(Option<Produc
 }
 
 /// Updates the metrics of transactions before they are read.
-pub(super) fn observe(shard: &Shard) {
+pub(super) async fn observe(shard: &Shard) {
     let (metrics, now_ms) = (&shard.metrics, time::now_ms());
-    let open = shard.partitions.open_since(now_ms);
+    let open = shard.partitions.open_since_in_turns(now_ms).await;
     let oldest_ms = open.iter().filter_map(|(.., producer)| Some(producer.transaction?.since_ms)).min().unwrap_or(now_ms);
     metrics.set(Gauge::OldestTransaction, now_ms.saturating_sub(oldest_ms));
     let counts = shard.transactions.inspect(TransactionCoordinator::counts);
