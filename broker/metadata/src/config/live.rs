@@ -125,7 +125,8 @@ mod tests {
     use futures_util::FutureExt;
 
     use super::*;
-    use crate::{ConfigResourceKind, MetadataRecord};
+    use crate::ConfigResourceKind;
+    use crate::record::MetadataRecord;
 
     #[test]
     fn settings_are_resolved_again_only_when_one_of_their_sources_changes() {
