@@ -59,7 +59,7 @@ subject! {
     /// Memory for the keys of one compaction, per shard, used only while one runs. A log with more keys needs several passes.
     log_cleaner_dedupe_buffer_size: i64 =
         "log.cleaner.dedupe.buffer.size" => Spec::new("134217728").at_least(1024 * 1024).unit(Unit::Bytes).dynamic();
-    /// Bytes that compaction reads at a time.
+    /// Bytes that compaction reads at a time, rounded up to a multiple of 64 KiB, and at most 8 MiB.
     log_cleaner_io_buffer_size: i32 =
         "log.cleaner.io.buffer.size" => Spec::new("524288").at_least(0).unit(Unit::Bytes).dynamic();
     /// How full the key table of a compaction may become. A fuller table holds more keys and is slower.
