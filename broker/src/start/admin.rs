@@ -22,6 +22,7 @@ use bytes::{Bytes, BytesMut};
 use coreline_reactor::PollableFd;
 use coreline_status::health::Health;
 use coreline_status::inspect::Files;
+use futures_util::future::join_all;
 use socket2::{SockRef, Socket};
 
 pub use guard::Guard;
@@ -185,18 +186,17 @@ async fn cluster_health(shard: &Shard) -> (Status, &'static str, String) {
 
 /// The metrics of all shards in Prometheus format, followed by those of topics, groups and clients.
 async fn metrics(shard: &Rc<Shard>, scope: Scope) -> String {
-    let mut snapshots = Vec::new();
-    for id in shard.mesh.shards() {
-        let snapshot = if id == shard.id {
-            Some(shard.snapshot_in_turns().await)
-        } else {
-            match within_seconds(2, shard.mesh.call(id, ShardRequest::Metrics)).await {
-                Some(Ok(ShardReply::Metrics(snapshot))) => Some(*snapshot),
-                _ => None,
-            }
-        };
-        snapshots.extend(snapshot);
-    }
+    // All at once, because a busy shard with many partitions answers only after many turns.
+    let asked = shard.mesh.shards().map(|id| async move {
+        if id == shard.id {
+            return Some(shard.snapshot_in_turns().await);
+        }
+        match within_seconds(2, shard.mesh.call(id, ShardRequest::Metrics)).await {
+            Some(Ok(ShardReply::Metrics(snapshot))) => Some(*snapshot),
+            _ => None,
+        }
+    });
+    let mut snapshots: Vec<_> = join_all(asked).await.into_iter().flatten().collect();
     if scope == Scope::Node && snapshots.len() < shard.count.into() {
         // A partial sum would look like a counter reset.
         snapshots.clear();
