@@ -2,17 +2,18 @@
 
 import sys
 
-from balance import idle, move, reports
+from balance import disks, idle, move, reports
 from rig.command import Command
 
 command = Command(
     "Measures the latency objective and the balancer on three nodes. Run nothing else meanwhile.",
-    {"move": move.row, "idle": idle.row, "reports": reports.row},
+    {"move": move.row, "disks": disks.row, "idle": idle.row, "reports": reports.row},
 )
 command.size("--megabytes", 2000, "move: size of the replica")
 command.size("--moves", 3, "move: moves in each cluster")
 command.size("--rate", 500, "move: records per second of the producer that is timed")
 command.size("--warm-seconds", 60, "move: Kafka's warm-up under the whole load")
+command.size("--trials", 3, "disks: trials, of eight minutes each")
 command.size("--partitions", 1000, "idle: partitions, each with three replicas")
 command.size("--replicas", 100_000, "reports: partitions, each with one replica")
 command.size("--rounds", 5, "idle and reports: rounds of measuring")

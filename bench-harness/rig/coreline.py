@@ -4,7 +4,8 @@ import contextlib
 import http.client
 import json
 import os
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from pathlib import Path
 
 from rig.stage import HOST, PATIENCE_S, Server, Stage, TrialError, free_port
 
@@ -31,7 +32,12 @@ def start(stage: Stage, name: str, *settings: str, http_port: int | None = None)
     return server
 
 
-def start_cluster(stage: Stage, names: Sequence[str], settings: Sequence[str]) -> list[Server]:
+def start_cluster(
+    stage: Stage,
+    names: Sequence[str],
+    settings: Sequence[str],
+    data_dirs: Mapping[str, Sequence[Path]] | None = None,
+) -> list[Server]:
     """One node of one shard for each name, with ids from 1 on. They take the CPUs in turn."""
     cpus = sorted(os.sched_getaffinity(0))
     peers = [f"{HOST}:{free_port()}" for _ in names]
@@ -41,7 +47,8 @@ def start_cluster(stage: Stage, names: Sequence[str], settings: Sequence[str]) -
         ports = {"listen": port, "admin-listen": free_port(), "console-listen": free_port()}
         options = [f"--{option}={HOST}:{number}" for option, number in ports.items()]
         options += [f"--node-id={node}", f"--cluster-listen={peer}", f"--join={','.join(peers)}"]
-        options += ["--data-dir=data", "--shards=1", f"--set=cpus={cpus[node % len(cpus)]}"]
+        options += [f"--data-dir={one}" for one in (data_dirs[name] if data_dirs else ["data"])]
+        options += ["--shards=1", f"--set=cpus={cpus[node % len(cpus)]}"]
         options += [f"--set={setting}" for setting in settings]
         servers.append(stage.start(name, port, [stage.coreline, "serve", *options]))
     stage.await_cluster(servers)
