@@ -139,11 +139,20 @@ impl<D: Disk> Partition<D> {
         assert!(self.repairing.get(), "partition {}: its log is repaired while it is in use", self.id);
         let is_current = self.leader_to_follow().is_some_and(|(_, current)| current == epoch);
         let repaired = if is_current { self.change_log(epoch, mismatch).await } else { Ok(()) };
+        self.end_repair();
+        repaired
+    }
+
+    /// Ends what [`Partition::begin_repair`] has begun.
+    pub(super) fn end_repair(&self) {
         self.repairing.set(false);
+        // The replica has moved away meanwhile, so its log may be emptied or have another owner.
+        if self.ack_end.is_closed() {
+            return;
+        }
         // A write may have ended meanwhile, also if the log was not changed.
         self.ack_end.advance(self.log.ack_end_offset());
         self.take_role();
-        repaired
     }
 
     async fn change_log(&self, epoch: LeaderEpoch, mismatch: Mismatch) -> Result<(), RepairError> {

@@ -83,9 +83,7 @@ impl<D: Disk> Partition<D> {
         }
         let (partition, topic, log_end) = (self.id, &self.topic, self.log.log_end_offset());
         if let Err(why) = self.keep_what_tier_lacks(&tier.entry).await {
-            self.repairing.set(false);
-            self.ack_end.advance(self.log.ack_end_offset());
-            self.take_role();
+            self.end_repair();
             partitions.assigned(self);
             return Err(why);
         }
@@ -95,9 +93,7 @@ impl<D: Disk> Partition<D> {
             // The others are compared with the new log.
             self.trust.replace(Trust::Unproven);
         }
-        self.repairing.set(false);
-        self.ack_end.advance(self.log.ack_end_offset());
-        self.take_role();
+        self.end_repair();
         partitions.assigned(self);
         outcome.map_err(|error| format!("the log cannot begin at the tier end: {error}"))
     }
