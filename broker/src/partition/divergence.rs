@@ -63,7 +63,7 @@ pub enum Mismatch {
 pub fn compare(log: &impl LogShape, epoch: LeaderEpoch, follower: LogPosition) -> Result<Offset, Mismatch> {
     let leader = log.position();
     if follower.end <= leader.start && follower.start < leader.start {
-        // The log start may lie inside a batch. An empty follower takes that batch with a gap before it, and moves its start afterwards.
+        // The log start may lie inside a batch. An empty follower gets that batch, begins its log there, and moves its start afterwards.
         let takes_gap = follower.start == follower.end && follower.last_epoch == LeaderEpoch::NONE && leader.start < leader.end;
         return if takes_gap { Ok(leader.start) } else { Err(Mismatch::StartAt(leader.start)) };
     }

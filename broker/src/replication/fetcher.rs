@@ -231,8 +231,8 @@ async fn append_all<D: Disk>(
             follower.repairs.repair(Rc::clone(partition), epoch()?, Mismatch::StartAt(base_offset));
             return Err(Failure::NotNow);
         }
-        if is_first && base_offset.min(log_start) > own.end && partition.has_tier() {
-            // If it were elected with a gap before this batch, consumers would skip what the tier has there.
+        if is_first && base_offset.min(log_start) > own.end {
+            // If it were elected with a gap before this batch, consumers would skip what the tier or another replica has there.
             follower.repairs.repair(Rc::clone(partition), epoch()?, Mismatch::StartAt(base_offset.min(log_start)));
             return Err(Failure::NotNow);
         }
