@@ -85,7 +85,8 @@ fn check(image: &MetadataImage, state: &ReplicaState<'_>, sender: (BrokerId, i64
     if !is_current(sender) {
         return refuse(ErrorCode::StaleBrokerEpoch, format!("Broker epoch {} of node {} is not the current one.", sender.1, sender.0));
     }
-    let may_ask = now.leader == sender.0 || change.isr == [sender] && may_take_over(state, sender.0);
+    let is_nomination = matches!(change.isr[..], [(only, _)] if may_nominate(state, sender.0, only));
+    let may_ask = now.leader == sender.0 || is_nomination || change.isr == [sender] && may_take_over(state, sender.0);
     if !may_ask || now.leader_epoch != change.leader_epoch {
         return refuse(ErrorCode::FencedLeaderEpoch, format!("The leader is {} in epoch {}.", now.leader, now.leader_epoch));
     }
@@ -94,7 +95,7 @@ fn check(image: &MetadataImage, state: &ReplicaState<'_>, sender: (BrokerId, i64
     }
     let isr: Vec<BrokerId> = now.replicas.iter().copied().filter(|id| change.isr.iter().any(|(member, _)| member == id)).collect();
     let names_successor = matches!(isr[..], [only] if !now.isr.contains(&only));
-    if isr.len() != change.isr.len() || !(isr.contains(&now.leader) || names_successor) {
+    if isr.len() != change.isr.len() || !(isr.contains(&now.leader) || names_successor || is_nomination) {
         return refuse(ErrorCode::InvalidRequest, format!("The ISR must have the leader and distinct replicas of {:?}.", now.replicas));
     }
     // A member that stays needs no check: fencing or a new registration would have moved the partition epoch.
@@ -110,8 +111,20 @@ fn check(image: &MetadataImage, state: &ReplicaState<'_>, sender: (BrokerId, i64
 
 /// True if a follower has all committed records, and enough replicas are live to take writes without the leader.
 pub(super) fn may_take_over(state: &ReplicaState<'_>, id: BrokerId) -> bool {
+    state.now.elr.contains(&id) && can_replace_leader(state, id)
+}
+
+/// True if a follower outside the ISR may name one inside it as the leader. Only an ISR that takes no writes is given up for that.
+fn may_nominate(state: &ReplicaState<'_>, sender: BrokerId, nominee: BrokerId) -> bool {
+    let now = &state.now;
+    let is_outside = now.replicas.contains(&sender) && !now.isr.contains(&sender) && !now.elr.contains(&sender);
+    let is_short = now.isr.len() < now.min_isr(state.promise.min_insync_replicas);
+    is_outside && is_short && nominee != now.leader && now.isr.contains(&nominee) && can_replace_leader(state, nominee)
+}
+
+fn can_replace_leader(state: &ReplicaState<'_>, id: BrokerId) -> bool {
     let (now, nodes) = (&state.now, state.nodes);
     let is_able = |id: BrokerId| nodes.is_active(id) && nodes.fitness(state.id, id) <= Fitness::Drained;
     let others = now.replicas.iter().filter(|id| **id != now.leader && is_able(**id)).count();
-    now.elr.contains(&id) && is_able(id) && others >= now.min_isr(state.promise.min_insync_replicas)
+    is_able(id) && others >= now.min_isr(state.promise.min_insync_replicas)
 }

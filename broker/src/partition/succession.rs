@@ -1,5 +1,5 @@
 //! The changes of the leader that replicas ask for: a leader hands over to a follower that has more records, and an eligible follower
-//! takes over from a leader that it cannot reach.
+//! takes over from a leader that it cannot reach. One that is not eligible names a follower in sync instead.
 //!
 //! `doubt.rs` decides on the first, and `controller/src/isr.rs` grants both. Callers: `replication/`.
 
@@ -118,6 +118,18 @@ impl<D: Disk> Partition<D> {
     /// The request of this follower for the lead, if it is eligible.
     pub fn takeover(&self, broker_epoch: i64) -> Option<IsrChange> {
         self.assigned.borrow().elr.contains(&self.broker).then(|| self.lead_for((self.broker, broker_epoch)))
+    }
+
+    /// The request of a follower that is not eligible: a follower in sync is to replace a leader that has too few of them. `able` gives the
+    /// broker epoch of a node that can lead.
+    pub(crate) fn nomination(&self, able: impl Fn(BrokerId) -> Option<i64>) -> Option<IsrChange> {
+        let assigned = self.assigned.borrow();
+        let min_isr = assigned.min_isr(self.config().min_insync_replicas);
+        if self.is_electable() || assigned.isr.len() >= min_isr || assigned.replicas.len() <= min_isr {
+            return None;
+        }
+        let mut in_sync = assigned.isr.iter().copied().filter(|id| *id != assigned.leader);
+        in_sync.find_map(|id| Some(self.lead_for((id, able(id)?))))
     }
 
     /// The other replicas that a clean election can choose, with those whose admission to the ISR this leader has asked for.

@@ -1,4 +1,4 @@
-//! Asks for the lead of partitions whose leader is below its minimum of replicas in sync and cannot be reached from here.
+//! Asks for another leader of partitions whose leader is below its minimum of replicas in sync and cannot be reached from here.
 //!
 //! Such a leader may still send heartbeats, so the controller does not replace it. The follower asks and not the leader, because only that
 //! shows that the follower runs. `controller/src/isr.rs` decides.
@@ -47,7 +47,8 @@ pub(super) async fn run<D: Disk>(replicas: Rc<Replicas<D>>) {
                 let count = before.get(&key).map_or(1, |count| LOOKS.min(count + 1));
                 looks.insert(key, count);
                 if count == LOOKS && !asked.contains_key(&partition.id) {
-                    changes.extend(partition.takeover(broker_epoch));
+                    let able = |id| replicas.partitions.image().broker(id).filter(|node| node.is_active()).map(|node| node.epoch);
+                    changes.extend(partition.takeover(broker_epoch).or_else(|| partition.nomination(able)));
                 }
             }
         }
