@@ -1,7 +1,11 @@
 //! Situations of replication, each played step by step: what clients are told, and what the replicas have afterwards.
 
+use std::time::Duration;
+
 use coreline_broker::metadata::node::DRAINED_KEY;
 use coreline_broker::metrics::{Counter, Gauge};
+use coreline_broker::partition::divergence::Mismatch;
+use coreline_broker::runtime::clock;
 use coreline_broker::runtime::simulation::{pause, resume};
 use coreline_broker::time;
 use coreline_storage::data_dir::DataDir;
@@ -203,6 +207,46 @@ fn records_are_deleted_on_all_live_replicas_and_a_new_one_begins_inside_a_batch(
 }
 
 #[test]
+fn a_new_replica_never_starts_below_its_first_batch() {
+    play(&[], &[], async |scene| {
+        let [leader, second, _] = scene.replicas;
+        for _ in 0..3 {
+            scene.send_batch(leader, ALL, &[("key", None); 10]).await;
+        }
+        assert_eq!(delete_records(&scene, leader, 15, 1000).await, ErrorCode::None);
+        let first_start = clock::within(Duration::from_secs(5), async {
+            loop {
+                match scene.replica(scene.outsider).filter(|new| new.log.log_end_offset().get() > 15) {
+                    Some(new) => break new.log.log_start_offset().get(),
+                    None => clock::sleep(Duration::from_micros(10)).await,
+                }
+            }
+        });
+        let target = [leader, second, scene.outsider];
+        let (start, ()) = futures_util::future::join(first_start, scene.reassign(&target)).await;
+        assert!(start >= Some(10), "as a leader it would have a gap after {start:?}");
+        scene.wait_for_isr(&target).await;
+        scene.come_to_rest().await;
+    });
+}
+
+#[test]
+fn a_repair_that_has_waited_until_its_replica_was_moved_away_does_nothing() {
+    play(&[], &[], async |scene| {
+        let [leader, second, third] = scene.replicas;
+        assert_eq!(scene.produce(leader, ALL, 10).await, Ok(0));
+        let replica = scene.replica(third).unwrap();
+        let epoch = replica.leader_epoch();
+        assert!(replica.begin_repair(epoch));
+        scene.reassign(&[leader, second]).await;
+        sleep_ms(1000).await;
+        replica.repair(epoch, Mismatch::StartAt(Offset::new(7))).await.unwrap();
+        assert_eq!(replica.log.log_end_offset(), Offset::ZERO);
+        scene.come_to_rest().await;
+    });
+}
+
+#[test]
 fn a_new_replica_copies_a_compacted_log_and_leads_it() {
     const CONFIGS: &[(&str, &str)] = &[("cleanup.policy", "compact"), ("segment.ms", "100"), ("min.cleanable.dirty.ratio", "0")];
     play(&[], CONFIGS, async |scene| {
@@ -347,6 +391,27 @@ fn followers_that_reach_each_other_take_over_from_a_leader_that_reaches_only_the
         let epoch = scene.replica(new).unwrap().leader_epoch();
         sleep_ms(15_000).await;
         assert_eq!(scene.replica(new).unwrap().leader_epoch(), epoch, "the old leader does not take it back");
+        scene.nodes.network().heal();
+        scene.come_to_rest().await;
+    });
+}
+
+#[test]
+fn followers_that_are_not_eligible_get_a_leader_in_sync_that_they_reach() {
+    play(NO_FENCING, &[], async |scene| {
+        let [old, second, third] = scene.replicas;
+        let all = [old, second, third, scene.outsider];
+        scene.reassign(&all).await;
+        scene.wait_for_isr(&all).await;
+        cut(&scene, old, &[second, third]);
+        assert_eq!(scene.produce(old, ALL, 10).await, Ok(0));
+        sleep_ms(15_000).await;
+        assert_eq!(scene.wait_for_isr(&[old, scene.outsider]).await, old, "it leads while it has enough followers");
+        let began = time::now();
+        scene.set_config(None, "min.insync.replicas", "3").await;
+        assert_eq!(scene.wait_for_isr(&all).await, scene.outsider);
+        assert_eq!(scene.produce(scene.outsider, ALL, 10).await, Ok(1));
+        assert!((time::now() - began).as_secs() < 15, "{:?}", time::now() - began);
         scene.nodes.network().heal();
         scene.come_to_rest().await;
     });
