@@ -114,7 +114,7 @@ pub(super) fn may_take_over(state: &ReplicaState<'_>, id: BrokerId) -> bool {
     state.now.elr.contains(&id) && can_replace_leader(state, id)
 }
 
-/// True if a follower outside the ISR may name one inside it as the leader. Only an ISR that takes no writes is given up for that.
+/// True if a follower outside the ISR may name one inside it as the leader. Only an ISR that commits nothing is given up for that.
 fn may_nominate(state: &ReplicaState<'_>, sender: BrokerId, nominee: BrokerId) -> bool {
     let now = &state.now;
     let is_outside = now.replicas.contains(&sender) && !now.isr.contains(&sender) && !now.elr.contains(&sender);

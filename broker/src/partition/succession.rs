@@ -1,7 +1,7 @@
 //! The changes of the leader that replicas ask for: a leader hands over to a follower that has more records, and an eligible follower
 //! takes over from a leader that it cannot reach. One that is not eligible names a follower in sync instead.
 //!
-//! `doubt.rs` decides on the first, and `controller/src/isr.rs` grants both. Callers: `replication/`.
+//! `doubt.rs` decides on the first, and `controller/src/isr.rs` grants them all. Callers: `replication/`.
 
 use coreline_storage::io::Disk;
 use coreline_wire::ids::{BrokerId, LeaderEpoch, Offset};
