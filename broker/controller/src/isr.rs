@@ -64,11 +64,13 @@ fn alter_if(
                 state.now.partition_epoch += 1;
             }
             let isr = checked?;
-            // After an unclean election, nothing says that a leader that hands over has the committed records of its successor.
-            if !isr.contains(&broker) && state.now.unclean_epoch == state.now.leader_epoch {
-                state.distrust(broker);
+            let is_handover = state.now.leader == broker && !isr.contains(&broker);
+            if is_handover && state.now.unclean_epoch == state.now.leader_epoch {
+                // The election goes on. The successor's log may contradict that of the leader, and of all that have copied from it.
+                state.lead_unclean(isr[0]);
+            } else {
+                state.set_isr(&isr);
             }
-            state.set_isr(&isr);
             Ok(())
         });
         result.unwrap_or_else(|| Err(ApiError::new(ErrorCode::UnknownTopicId, format!("Partition {} does not exist.", change.partition))))

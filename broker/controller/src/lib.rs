@@ -62,6 +62,8 @@ pub mod security_tokens;
 pub mod security_users;
 pub mod shard_moves;
 mod spread;
+#[cfg(test)]
+mod succession_tests;
 #[doc(hidden)]
 pub mod testing;
 pub mod tiers;

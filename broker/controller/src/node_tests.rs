@@ -30,7 +30,7 @@ pub(super) fn state(world: &World) -> (i32, Vec<i32>, Vec<i32>) {
     (now.leader.get(), numbers(&now.isr), numbers(&now.elr))
 }
 
-fn alter_isr(world: &mut World, request: &ControllerRequest) -> Result<(), ErrorCode> {
+pub(super) fn alter_isr(world: &mut World, request: &ControllerRequest) -> Result<(), ErrorCode> {
     let ControllerResponse::AlterPartitions(mut results) = world.submit(request) else { panic!("another answer") };
     world.hand_over();
     results.remove(0).map_err(|error| error.code)

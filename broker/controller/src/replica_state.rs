@@ -231,9 +231,16 @@ impl<'a> ReplicaState<'a> {
         let is_empty = |id: BrokerId| self.nodes.left_behind.contains(&(id, self.id));
         let best_guess = || active.min_by_key(|id| (is_empty(*id), self.now.adding.contains(id), self.nodes.first_epoch(*id)));
         if let Some(id) = last.or_else(best_guess) {
-            (self.now.isr, self.now.elr, self.unclean) = (Arc::from([id]), Arc::default(), true);
-            self.lead(id);
+            self.lead_unclean(id);
         }
+    }
+
+    /// Makes the log of any replica the one that counts. No other replica stays eligible.
+    pub(super) fn lead_unclean(&mut self, id: BrokerId) {
+        self.now.isr = Arc::from([id]);
+        self.now.elr = Arc::default();
+        self.unclean = true;
+        self.lead(id);
     }
 
     /// Starts a reassignment, or replaces the one that runs. Returns false and changes nothing if that would drop the only replicas that
