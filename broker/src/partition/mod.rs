@@ -206,6 +206,8 @@ pub struct Partition<D: Disk> {
     broker: BrokerId,
     role: RefCell<Role>,
     trust: RefCell<Trust>,
+    /// When this replica learnt of the present leader epoch, if the leader was alone in the ISR then.
+    lone_election_us: Cell<Option<u64>>,
     absence: Cell<following::Absence>,
     copy_flush: Cell<new_replica::CopyFlush>,
     /// The partition in the newest metadata.
@@ -268,6 +270,7 @@ impl<D: Disk> Partition<D> {
             broker,
             role: RefCell::new(Role::follower(LeaderEpoch::NONE)),
             trust: RefCell::new(Trust::at_opening(image, broker)),
+            lone_election_us: Cell::new(None),
             absence: Cell::default(),
             copy_flush: Cell::default(),
             assigned: RefCell::new(image.clone()),

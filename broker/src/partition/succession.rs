@@ -21,8 +21,6 @@ use crate::time::monotonic_us;
 pub(super) enum Trust {
     /// It has been in sync in this run, and eligible ever since.
     Proven,
-    /// The same, and it went from the lead straight to the ELR at this time of the monotonic clock.
-    Replaced { at_us: u64 },
     /// It comes from the disk, or has fallen behind.
     Unproven,
     /// It was elected while unproven.
@@ -39,6 +37,9 @@ impl Trust {
 impl<D: Disk> Partition<D> {
     /// Follows the metadata. True if this replica is elected and must not act as the leader yet.
     pub(super) fn update_trust(&self, assigned: &PartitionImage, role: &Role) -> bool {
+        if role.epoch() != assigned.leader_epoch {
+            self.lone_election_us.set((assigned.isr.len() == 1).then(monotonic_us));
+        }
         let has_open_request =
             role.leader().is_some_and(|leader| leader.proposal.is_some() && leader.partition_epoch == assigned.partition_epoch);
         let (trust, is_elected) = (&mut *self.trust.borrow_mut(), assigned.leader == self.broker);
@@ -49,8 +50,7 @@ impl<D: Disk> Partition<D> {
             }
             _ if assigned.isr.contains(&self.broker) => *trust = Trust::Proven,
             _ if !assigned.elr.contains(&self.broker) => *trust = Trust::Unproven,
-            Trust::Proven if role.leader().is_some() => *trust = Trust::Replaced { at_us: monotonic_us() },
-            Trust::Proven | Trust::Replaced { .. } => {}
+            Trust::Proven => {}
             _ => *trust = Trust::Unproven,
         }
         let Trust::InDoubt(doubt) = trust else { return false };
@@ -110,9 +110,9 @@ impl<D: Disk> Partition<D> {
         Some(self.lead_for(successor))
     }
 
-    /// True if another replica has taken the lead from this one less than `time_us` ago.
-    pub fn was_just_replaced(&self, time_us: u64) -> bool {
-        matches!(*self.trust.borrow(), Trust::Replaced { at_us } if monotonic_us().saturating_sub(at_us) < time_us)
+    /// True if the leader was elected without a follower in sync less than `time_us` ago, as far as this replica knows.
+    pub(crate) fn has_new_lone_leader(&self, time_us: u64) -> bool {
+        self.lone_election_us.get().is_some_and(|at_us| monotonic_us().saturating_sub(at_us) < time_us)
     }
 
     /// The request of this follower for the lead, if it is eligible.

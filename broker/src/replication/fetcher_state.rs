@@ -13,8 +13,9 @@ use crate::partition::changes::{Changes, Number};
 use crate::partition::divergence::LogPosition;
 use crate::planted::planted;
 
-/// Pause before a partition is subscribed again. It doubles with each failure, up to the second value.
-const RETRY_US: (u64, u64) = (4_000, 1_000_000);
+/// Pause before a partition is subscribed again. It doubles with each failure, up to the second value. After a leader's wait for
+/// absent replicas, producers wait up to that much longer.
+const RETRY_US: (u64, u64) = (4_000, 500_000);
 /// Answers with so many bytes are confirmed at once.
 const CONFIRMED_BYTES: usize = 64 << 10;
 
@@ -307,6 +308,6 @@ mod tests {
             };
             pauses.push(now_us - failed_us);
         }
-        assert_eq!((pauses[0], pauses[1], pauses[99]), (4_000, 8_000, 1_000_000));
+        assert_eq!((pauses[0], pauses[1], pauses[99]), (4_000, 8_000, 500_000));
     }
 }

@@ -19,6 +19,8 @@ use crate::time;
 const EVERY: Duration = Duration::from_millis(500);
 /// Looks in a row without a connection after which a leader counts as unreachable. A pause of this process is only one of them.
 const LOOKS: u32 = 5;
+/// Time that a new leader gets to bring the followers that it reaches into the ISR.
+const ADMISSION_US: u64 = 2_000_000;
 /// Time between two requests for one partition. It limits how often the lead moves among nodes that all cannot reach each other.
 const AGAIN_AFTER: Duration = Duration::from_secs(10);
 /// The same after a first request that was not granted: another replica may be about to return. It doubles up to `AGAIN_AFTER`.
@@ -39,13 +41,14 @@ pub(super) async fn run<D: Disk>(replicas: Rc<Replicas<D>>) {
                 continue;
             }
             for partition in fetcher.borrow().partitions().filter_map(|id| replicas.partitions.get(id).ok()) {
-                // A successor in doubt waits for this replica before it admits the others.
-                if partition.was_just_replaced(patience_us(&replicas)) {
-                    continue;
-                }
                 let key = (partition.id, partition.leader_epoch());
                 let count = before.get(&key).map_or(1, |count| LOOKS.min(count + 1));
                 looks.insert(key, count);
+                // A leader in doubt waits for this replica before it admits the others. Until then its short ISR does not show which of
+                // the two nodes is cut off.
+                if partition.has_new_lone_leader(patience_us(&replicas) + ADMISSION_US) {
+                    continue;
+                }
                 if count == LOOKS && !asked.contains_key(&partition.id) {
                     let able = |id| replicas.partitions.image().broker(id).filter(|node| node.is_active()).map(|node| node.epoch);
                     changes.extend(partition.takeover(broker_epoch).or_else(|| partition.nomination(able)));
@@ -55,7 +58,7 @@ pub(super) async fn run<D: Disk>(replicas: Rc<Replicas<D>>) {
         for some in changes.chunks(CHANGES_MAX) {
             let is_granted = submit(&replicas, some.to_vec()).await;
             if is_granted {
-                tracing::warn!(partitions = some.len(), "took the lead from a node that its followers cannot reach");
+                tracing::warn!(partitions = some.len(), "replaced a leader that its followers cannot reach");
             }
             let again_at = time::now() + if is_granted { AGAIN_AFTER } else { retry_after };
             asked.extend(some.iter().map(|change| (change.partition, again_at)));

@@ -359,3 +359,21 @@ fn a_leader_that_is_cut_off_leaves_its_restarted_successor_time_to_compare_logs(
         assert_eq!(scene.produce(eligible, ALL, 10).await, Ok(end));
     });
 }
+
+#[test]
+fn writes_resume_after_a_restart_of_all_replicas_whichever_eligible_one_is_cut_off() {
+    for faulty in [0, 1] {
+        play(&["broker.session.timeout.ms=3000"], &[], async move |scene| {
+            let [first, second, third] = scene.replicas;
+            let sound = scene.replicas[1 - faulty];
+            let end = write(&scene, 3).await;
+            kill_in_turn(&scene, &[third, second, first]).await;
+            cut(&scene, scene.replicas[faulty], &[sound, third]);
+            for node in scene.replicas {
+                start_and_wait(&scene, node).await;
+            }
+            sleep_ms(10_000).await;
+            assert_eq!(scene.produce(sound, ALL, 10).await, Ok(end), "replica {faulty} is cut off");
+        });
+    }
+}
