@@ -103,7 +103,10 @@ impl ShareLoad {
                 let is_true = if is_rejected { was_sent(offset(letter), REJECT) } else { letter["delivery.count"] == LIMIT.to_string() };
                 assert!(is_true, "{letter:?} for {:?}", fates.borrow().get(&offset(letter)));
             }
-            let lost = (start..end).find(|at| !was_sent(*at, ACCEPT) && !letters.iter().any(|letter| offset(letter) == *at));
+            // The group skips what its leader has deleted. If the deletion was never confirmed, the next leader may still have that.
+            let may_be_deleted = |offset: &i64| load.history().start(0, offset + 1).is_ok();
+            let mut owed = (start..end).skip_while(may_be_deleted);
+            let lost = owed.find(|at| !was_sent(*at, ACCEPT) && !letters.iter().any(|letter| offset(letter) == *at));
             nodes.add("dead letters", letters.len() as u64);
             lost.map_or(Ok(()), |at| Err(format!("offset {at} is neither accepted nor a dead letter: {:?}", fates.borrow().get(&at))))
         })
