@@ -143,7 +143,8 @@ class Trial:
         for codec in ("none", "gzip", "snappy", "lz4", "zstd"):
             lines = "".join(f"{n}:{random.randbytes(200).hex()}\n" for n in range(2000))
             self.on_source(f"produce old-codecs -K : -z {codec} --batch-bytes 20000", lines)
-        self.on_source("topic create old-gaps --replicas 1")
+        # Only in a compacted topic does the copy pass a gap at the log's end.
+        self.on_source("topic create old-gaps --replicas 1 -c cleanup.policy=compact")
         self.on_source("cluster move old-gaps --to 2 --wait")
         self.on_source("produce old-emptied -p 0", "a\nb\n")
         self.on_source("topic trim old-emptied -p 0 -o 2")
@@ -175,7 +176,7 @@ class Trial:
             time.sleep(0.15)
 
     def kill_leaders(self) -> None:
-        self.on_source("produce old-gaps -v before-a-gap")
+        self.on_source(f"produce old-gaps -k {self.runs} -v before-a-gap")
         # After the restart this empty segment is a gap at the log's end, of more than 2^31 offsets.
         (self.stage.folder / f"kafka2/old-gaps-0/{self.runs << 32:020}.log").touch()
         self.stage.restart("kafka2")

@@ -1,7 +1,7 @@
 //! The metadata log of a node that runs alone: an entry is committed when it is flushed, so no consensus is needed.
 //!
 //! It writes the same votes, entries and snapshots as a quorum of one, so the log can later found a cluster. The consensus library is not
-//! started, because it fills 29 MB of tables for its statistics. Caller: `driver.rs`.
+//! started. Caller: `driver.rs`.
 
 use std::cell::{Cell, OnceCell};
 use std::collections::{BTreeMap, BTreeSet};

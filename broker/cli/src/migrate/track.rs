@@ -9,6 +9,9 @@ use coreline_wire::record::{BatchHeader, Batches};
 
 use crate::client::batches::Chunk;
 
+/// How long a partition comes last in each fetch, after its leader has not returned its records.
+const COMES_LAST_MS: i64 = 60_000;
+
 /// See the module documentation. Times are milliseconds since 1970.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Track {
@@ -30,7 +33,7 @@ pub(super) struct Track {
     pub(super) is_doubt_noted: bool,
     /// The first offset of an open transaction whose marker the source may have removed. The copy cannot go on from here.
     pub(super) lacks_marker_of: Option<i64>,
-    /// When it last got batches. Those that have waited longest come first in a fetch.
+    /// When it last got batches. Those that have waited longest come first in a fetch. A time in the future puts it last.
     pub(super) served_ms: i64,
     /// Why the copy cannot go on.
     pub(super) stopped: Option<String>,
@@ -66,6 +69,11 @@ impl Track {
             ErrorCode::None => {}
             ErrorCode::OffsetOutOfRange => return Step::Locate,
             ErrorCode::UnsupportedForMessageFormat => return Step::Stop(old_format(chunk.offset)),
+            ErrorCode::OffsetNotAvailable => {
+                // A fetch waits up to 10 s for its first partition. If that stayed this one, the others would hardly be copied.
+                self.served_ms = now_ms + COMES_LAST_MS;
+                return Step::Reroute;
+            }
             code if code.is_retriable() && code != ErrorCode::CorruptMessage => return Step::Reroute,
             ErrorCode::TopicAuthorizationFailed | ErrorCode::UnknownServerError => return Step::Reroute,
             code => return Step::Stop(format!("the source answers {code} at offset {}", chunk.offset)),
@@ -200,6 +208,14 @@ mod tests {
             assert!(track.position().is_none() && track.stopped.unwrap().contains(word));
         }
         assert_eq!(track(10).fetched(&chunk(10, Some(9)), 1, 1), Step::Stop(truncated(10)));
+    }
+
+    #[test]
+    fn a_partition_whose_records_are_not_returned_comes_after_those_that_are_served() {
+        let (mut stuck, mut served) = (track(10), track(10));
+        assert_eq!(stuck.fetched(&Chunk { error: ErrorCode::OffsetNotAvailable, ..chunk(10, None) }, 1, 1), Step::Reroute);
+        assert!(matches!(served.fetched(&chunk(10, Some(10)), 30_000, 30_000), Step::Append(_)));
+        assert!(served.served_ms < stuck.served_ms);
     }
 
     #[test]
