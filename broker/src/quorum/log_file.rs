@@ -176,6 +176,9 @@ impl<D: Disk> LogFiles<D> {
             return Ok(());
         }
         let file = self.disk.open(&path, OpenMode::ReadWriteDsync).await?;
+        // A killed process may have left its last frame, or the file's name, unflushed. This run relies on both.
+        file.sync().await?;
+        self.disk.sync_dir(&self.dir).await?;
         let prewritten = (len / BLOCK_BYTES * BLOCK_BYTES) as u64;
         if let Some(why) = &scan.torn {
             tracing::warn!(

@@ -115,6 +115,32 @@ fn a_power_cut_while_several_files_are_removed_leaves_no_gap() {
 }
 
 #[test]
+fn what_a_start_finds_after_a_kill_survives_a_power_cut() {
+    block_on(async {
+        let mut unconfirmed = 0;
+        // The first vote creates the file, and the second extends it.
+        for events in 0..30 {
+            let disk = sim(4);
+            let mut store = open(&disk).await.expect("opens");
+            disk.halt_after(disk.stats().events + events);
+            let voting = async {
+                for term in 1..=2 {
+                    store.save_vote(&Vote::new(term, NODE)).await.expect("voted");
+                }
+            };
+            let mut voting = std::pin::pin!(voting);
+            let is_confirmed = (0..1000).any(|_| block_on(futures_lite::future::poll_once(&mut voting)).is_some());
+            let restarted = disk.kill(events, CrashMode::KeepAll);
+            let found = content(&open(&restarted).await.expect("opens after the kill"));
+            let kept = content(&open(&restarted.crash(events, CrashMode::LoseAll)).await.expect("opens after the power cut"));
+            assert_eq!(kept, found, "killed after {events} events");
+            unconfirmed += usize::from(!is_confirmed && found != LogContent::default());
+        }
+        assert!(unconfirmed > 0, "no kill came during a write");
+    });
+}
+
+#[test]
 fn files_rotate_and_go_with_their_entries() {
     block_on(async {
         let disk = sim(2);
