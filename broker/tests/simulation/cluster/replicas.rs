@@ -12,7 +12,7 @@ use coreline_storage::data_dir::DataDir;
 use coreline_storage::io::SimDisk;
 use coreline_storage::log::ReadSpan;
 use coreline_wire::TopicPartition;
-use coreline_wire::ids::BrokerId;
+use coreline_wire::ids::{BrokerId, Offset};
 use coreline_wire::record::batch::HEADER_BYTES;
 use coreline_wire::record::control::EndTransactionMarker;
 use coreline_wire::record::{Batches, Records};
@@ -102,10 +102,10 @@ pub(super) fn are_led_by_preferred(nodes: &Nodes) -> Verdict {
 type Stored = (i32, Option<Bytes>, Option<Bytes>);
 
 /// Of a compacted log without markers and aborted records, which each replica removes in its own time.
-async fn read(partition: &Partition<SimDisk>) -> BTreeMap<i64, Stored> {
+async fn read(partition: &Partition<SimDisk>, end: Offset) -> BTreeMap<i64, Stored> {
     let (log, mut records) = (&partition.log, BTreeMap::new());
     let (is_compacted, mut open) = (partition.config().log.cleanup_policy.compact, BTreeMap::<i64, Vec<i64>>::new());
-    let (mut next, end) = (log.log_start_offset(), log.log_end_offset());
+    let mut next = log.log_start_offset();
     while next < end {
         let plan = log.read(next, 1 << 20, end, true).await.unwrap_or_else(|error| panic!("{partition:?} at {next}: {error}"));
         assert!(plan.next_offset > next, "{partition:?} has nothing at {next}");
@@ -144,9 +144,11 @@ pub(super) async fn compare(nodes: &Nodes, fates: &Fates) {
             continue;
         }
         let start = replicas.iter().map(|replica| replica.partition.log.log_start_offset().get()).max().unwrap_or(0);
+        // The replicas were equally long, but a coordinator may append while they are read, as when a transaction times out.
+        let end = replicas.iter().map(|replica| replica.partition.log.log_end_offset()).min().unwrap_or(Offset::ZERO);
         let mut logs = Vec::new();
         for Replica { node_id, partition } in &replicas {
-            let mut log = read(partition).await.split_off(&start);
+            let mut log = read(partition, end).await.split_off(&start);
             if is_compacted {
                 let last: BTreeMap<_, _> = log.iter().map(|(offset, (_, key, _))| (key.clone(), *offset)).collect();
                 log.retain(|offset, (_, key, value)| last[key] == *offset && value.is_some());
