@@ -19,7 +19,9 @@ fn each_planted_bug_is_found() {
         // The simulation of a cluster finds that one, and `transactions.rs` those after it.
         .filter(|bug| *bug < Bug::RetentionAboveWatermark)
         // `bulk.rs` and `routes.rs` find these.
-        .filter(|bug| ![Bug::LooseAfterUnshared, Bug::BindingWithoutRoom, Bug::PlacedAfterUnflushed].contains(bug))
+        .filter(|bug| {
+            ![Bug::LooseAfterUnshared, Bug::BindingWithoutRoom, Bug::PlacedAfterUnflushed, Bug::SettledEntriesReleased].contains(bug)
+        })
         .filter(|bug| only.as_ref().is_none_or(|names| names.split(',').any(|name| name == format!("{bug:?}"))))
     {
         plant(Some(bug));

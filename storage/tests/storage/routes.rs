@@ -2,8 +2,11 @@
 //! size was set ahead, after a stop and as older copies.
 #![allow(clippy::unwrap_used)] // what a test takes for granted may panic
 
-use std::path::PathBuf;
+use std::cell::Cell;
+use std::path::{Path, PathBuf};
+use std::pin::pin;
 use std::rc::Rc;
+use std::task::Poll;
 use std::time::Duration;
 
 use coreline_storage::StoreConfig;
@@ -11,11 +14,11 @@ use coreline_storage::config::Bypass;
 use coreline_storage::config::DurabilityClass::{Durable, Replicated};
 use coreline_storage::data_dir::DataDir;
 use coreline_storage::io::sim::{CrashMode, Hang, SimDisk};
-use coreline_storage::io::{Disk, DiskBuffer, DiskFile, OpenMode};
+use coreline_storage::io::{Disk, DiskBuffer, DiskFile, IoOp, OpenMode};
 use coreline_storage::journal::SyncMode;
 use coreline_storage::{Log, LogConfig, Store};
 use coreline_wire::ids::Offset;
-use futures_lite::future::block_on;
+use futures_lite::future::{block_on, or, poll_fn, zip};
 
 use crate::bulk::{BYTES, acked, append, bulk, readable, settle, with_arena};
 use crate::durability::{ROOT, batch, beside, context, disk, of_class, open, tp, until};
@@ -88,6 +91,51 @@ fn so_does_a_stream_across_many_segments_with_the_checkpoints_that_finish_them()
         .await;
         assert_eq!(readable(&disk.crash(0, CrashMode::LoseAll)).await, vec![true; batches]);
     });
+}
+
+#[test]
+fn a_slow_checkpoint_keeps_the_entries_of_batches_that_have_left_the_memory_meanwhile() {
+    // With some seeds the flush ends before it can be held.
+    (0..4).for_each(stream_during_a_checkpoint);
+}
+
+fn stream_during_a_checkpoint(seed: u64) {
+    block_on(async {
+        let disk = disk(seed);
+        let store = open(&disk, bulk()).await;
+        let batches = 2 * store.stats().tail_bytes_max / BYTES;
+        // The checkpoint stands still in its flush of the file system.
+        let is_held = Rc::new(Cell::new(false));
+        let holder = Rc::clone(&is_held);
+        disk.watch(move |op, path, _, _| holder.set(holder.get() || op == IoOp::Sync && path == Path::new("/")));
+        let mut flusher = pin!(store.run_flusher());
+        let flusher = poll_fn(|context| if is_held.get() { Poll::Pending } else { flusher.as_mut().poll(context) });
+        let tasks = async { panic!("the store has ended: {:?}", zip(store.run_journal(), flusher).await) };
+        let writing = async {
+            let log = store.open_log(tp(0), of_class(Durable)).await.unwrap();
+            acked(&store, &log, 1, BYTES).await;
+            until(|| {
+                disk.advance(Duration::from_secs(1));
+                is_held.get()
+            })
+            .await;
+            acked(&store, &log, batches, BYTES).await;
+            is_held.set(false);
+            until(|| store.stats().checkpoints == 1).await;
+        };
+        or(writing, tasks).await;
+        assert_eq!(readable(&disk.crash(0, CrashMode::LoseAll)).await, vec![true; 1 + batches], "seed {seed}");
+    });
+}
+
+/// Random work seldom streams that much during one checkpoint.
+#[cfg(any(feature = "planted-bugs", debug_assertions))]
+#[test]
+fn the_slow_checkpoint_finds_its_planted_bug() {
+    use coreline_storage::planted::{Bug, plant};
+    plant(Some(Bug::SettledEntriesReleased));
+    assert!(std::panic::catch_unwind(a_slow_checkpoint_keeps_the_entries_of_batches_that_have_left_the_memory_meanwhile).is_err());
+    plant(None);
 }
 
 #[test]
