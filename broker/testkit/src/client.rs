@@ -20,6 +20,8 @@ pub trait Network: Clone + 'static {
     type Connection;
     /// How long a client waits before it retries.
     const BACK_OFF: Duration = Duration::from_millis(20);
+    /// A client does not ask for metadata where its last request has timed out. That keeps its own waits out of the time of a failover.
+    const AVOIDS_SILENT_NODE: bool = false;
     /// The addresses of all nodes, running or not.
     fn addresses(&self) -> Vec<String>;
     async fn connect(&self, address: &str) -> Option<Self::Connection>;
@@ -81,6 +83,8 @@ pub struct Client<N: Network> {
     coordinators: BTreeMap<String, i32>,
     /// Counts the requests that any broker may answer, for each API by itself: a loop of several could always end at the same silent node.
     turns: BTreeMap<i16, usize>,
+    /// The node that has not answered the last request in time.
+    silent: Option<String>,
     correlation: i32,
 }
 
@@ -93,7 +97,7 @@ impl<N: Network> Client<N> {
     /// A client that never uses an older leader than the other clients of these routes.
     pub fn sharing(network: &N, routes: &Arc<Mutex<Routes>>) -> Client<N> {
         let (connections, coordinators, turns) = Default::default();
-        Client { network: network.clone(), routes: Arc::clone(routes), connections, coordinators, turns, correlation: 0 }
+        Client { network: network.clone(), routes: Arc::clone(routes), connections, coordinators, turns, silent: None, correlation: 0 }
     }
 
     pub async fn call<R: Request>(&mut self, to: &str, version: i16, request: &R, timeout: Duration) -> Result<R::Response, Failed> {
@@ -103,7 +107,9 @@ impl<N: Network> Client<N> {
         };
         self.correlation += 1;
         let frame = framed("trial", self.correlation, version, request);
-        let response = self.network.exchange(&mut connection, &frame, timeout).await?;
+        let response = self.network.exchange(&mut connection, &frame, timeout).await;
+        self.silent = (response == Err(Failed::TimedOut)).then(|| to.to_owned());
+        let response = response?;
         assert_eq!(correlation_id(&response), self.correlation, "API {}: the response to another request", R::KEY);
         self.connections.insert(to.to_owned(), connection);
         Ok(decoded::<R>(response, version))
@@ -153,7 +159,10 @@ impl<N: Network> Client<N> {
 
     /// Asks the next node for metadata.
     pub async fn refresh(&mut self) {
-        let address = self.next_address(MetadataRequest::KEY);
+        let mut address = self.next_address(MetadataRequest::KEY);
+        if N::AVOIDS_SILENT_NODE && self.silent.as_ref() == Some(&address) {
+            address = self.next_address(MetadataRequest::KEY);
+        }
         let _ = self.metadata(&address).await;
     }
 
