@@ -164,7 +164,8 @@ impl Trial {
                 let fetched = client.fetch_within(topic, 0, next, Duration::from_millis(500)).await?;
                 Some(fetched.records).filter(|records| !records.is_empty()).ok_or(Failed::TimedOut)
             });
-            for record in records {
+            // A response may go on beyond these offsets.
+            for record in records.into_iter().take((offsets.end - next) as usize) {
                 assert_eq!(record, (next, value(next).into()));
                 next += 1;
             }

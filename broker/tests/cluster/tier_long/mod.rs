@@ -132,7 +132,7 @@ fn lose_all_replicas(mut trial: Trial) {
     });
     trial.cluster.wait_until_whole();
     trial.wait_for_offset("t", LATEST, 504);
-    trial.read("t", 0..400);
+    trial.read("t", 0..500);
     let committed = trial.run("consume t -e -X isolation.level=read_committed");
     let expected = String::from_iter((0..500).map(|offset| format!("{offset:0100}\n"))) + "committed\n";
     assert_eq!(committed, expected);
