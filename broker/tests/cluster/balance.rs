@@ -158,7 +158,8 @@ fn a_shard_with_all_the_traffic_gives_partitions_to_its_neighbour() {
         run(&cluster, 0, &format!("cluster drain {id}")).unwrap();
     }
     run(&cluster, 0, &format!("config set broker all balance.window.ms={}", WINDOW.as_millis())).unwrap();
-    run(&cluster, 0, &format!("topic create {TOPIC} -p {PARTITIONS} -r 1 -c durability.class=replicated")).unwrap();
+    // A busy shard passes connections to its neighbour, which alone can make them even. The journal and new segments stay its own work.
+    run(&cluster, 0, &format!("topic create {TOPIC} -p {PARTITIONS} -r 1 -c segment.ms=1000")).unwrap();
     // The partitions of a topic go round over the two shards.
     beside_producers(&mut cluster, &Vec::from_iter((0..PARTITIONS).step_by(2)), Duration::ZERO, |cluster| {
         let settled = converge(cluster, |now| {
