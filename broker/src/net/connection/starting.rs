@@ -1,0 +1,131 @@
+//! Starts a connection's request: reads its header, runs its ordered part, and gives it a task if it has to wait.
+
+use std::panic::AssertUnwindSafe;
+use std::rc::Rc;
+use std::task::Poll;
+
+use bytes::Bytes;
+use coreline_wire::header;
+use futures_util::FutureExt;
+
+use super::{Closing, Reader, panic_text};
+use crate::dispatch::{self, Route};
+use crate::error::HandlerError;
+use crate::metrics::Counter;
+use crate::net::pipeline::Slot;
+use crate::net::throttle;
+use crate::request::turn::RequestKind;
+use crate::request::{Begun, RequestContext, Track};
+use crate::runtime::{busy, stall, task_queue};
+use crate::spare::BoxedFuture;
+use crate::stage::{LONG_WAIT_US, Stage, StageStamps};
+use crate::{limits, time};
+
+impl Reader {
+    /// Reads the header of a request, and returns its context and body.
+    pub(super) fn context(&mut self, frame: &Bytes) -> Result<(RequestContext, Bytes), Closing> {
+        let (header, body) = header::decode_request(frame)
+            .map_err(|error| Closing::Fault { request: None, reason: format!("malformed request header: {error}") })?;
+        let header_bytes = frame.len() - body.len();
+        if header_bytes > limits::REQUEST_HEADER_BYTES_MAX {
+            return Err(Closing::Fault { request: None, reason: format!("a request header of {header_bytes} bytes") });
+        }
+        if self.client_id.as_deref() != header.client_id.as_ref().map(|id| id.as_str()) {
+            self.client_id = header.client_id.as_ref().map(|id| Rc::from(id.as_str()));
+            self.connection.client_id.replace(self.client_id.clone());
+        }
+        let (socket_stage, arrived_us) = self.arrival(frame.len());
+        let ctx = RequestContext {
+            api_key: header.api_key,
+            api_version: header.api_version,
+            correlation_id: header.correlation_id,
+            client_id: self.client_id.clone(),
+            peer: self.connection.state.peer,
+            connection: Rc::clone(&self.connection.state),
+            received_at: time::now(),
+            track: Track::start(arrived_us, Some(self.shard.pulse.work())),
+        };
+        ctx.stamp(|stamps| self.mark_received(stamps, socket_stage, time::monotonic_us_at(ctx.received_at)));
+        if self.frame_us != self.received_us {
+            (self.frame_us, self.unnoticed_us) = (self.received_us, 0);
+        }
+        Ok((ctx, body))
+    }
+
+    /// Divides the time until a request starts among the shard, earlier requests and the client.
+    fn mark_received(&self, stamps: &mut StageStamps, socket_stage: Stage, now_us: u64) {
+        stamps.mark(socket_stage, self.frame_us);
+        if now_us >= self.frame_us + LONG_WAIT_US {
+            busy::mark(stamps, Stage::OrderWait, self.held_until_us);
+            busy::mark(stamps, Stage::Receive, self.received_us);
+            busy::mark(stamps, Stage::OrderWait, busy::resumed_us());
+            // The rest was work for this connection, or a wait for the CPU.
+            stamps.mark(Stage::Decode, now_us);
+        }
+        stamps.mark(Stage::Receive, now_us);
+    }
+
+    /// Starts a request. Its ordered part is complete when this returns.
+    pub(super) async fn start(&mut self, kind: RequestKind, frame: Bytes) -> Result<(), Closing> {
+        let held = self.net.memory.hold(frame.len());
+        let (ctx, body) = self.context(&frame)?;
+        let slot = self.connection.pipeline.borrow_mut().start(kind);
+        let api = match dispatch::route(&ctx) {
+            Route::Serve(api) => api,
+            Route::Answer(outgoing) => {
+                self.connection.finish(slot, outgoing);
+                return Ok(());
+            }
+            Route::Close(reason) => return Err(self.unanswerable(slot, &ctx, reason)),
+        };
+        stall::name_turn(api.spec().name);
+        let timed = self.shard.quotas.times_requests();
+        let mut beginning = std::pin::pin!(AssertUnwindSafe(dispatch::begin(&self.shard, api, ctx.clone(), body)).catch_unwind());
+        let begun = if timed { throttle::timed(Rc::clone(&ctx.track), beginning.as_mut()).await } else { beginning.await };
+        let future = match begun {
+            Ok(Begun::Pending(future)) if timed => BoxedFuture::new(throttle::timed(Rc::clone(&ctx.track), future)),
+            Ok(Begun::Done(Err(HandlerError::Close(reason)))) => return Err(self.unanswerable(slot, &ctx, reason)),
+            Ok(Begun::Done(result)) => {
+                self.connection.conclude(slot, &ctx, result);
+                return Ok(());
+            }
+            Ok(Begun::Pending(future)) => future,
+            Err(panic) => return Err(self.panicked(&ctx, &*panic)),
+        };
+        // Poll it once here: most requests never wait, so they need no task.
+        let mut future = AssertUnwindSafe(future).catch_unwind();
+        match futures_util::poll!(&mut future) {
+            Poll::Ready(Ok(Err(HandlerError::Close(reason)))) => return Err(self.unanswerable(slot, &ctx, reason)),
+            Poll::Ready(Ok(result)) => self.connection.conclude(slot, &ctx, result),
+            Poll::Ready(Err(panic)) => return Err(self.panicked(&ctx, &*panic)),
+            Poll::Pending => {
+                let connection = Rc::clone(&self.connection);
+                let net = Rc::clone(&self.net);
+                let task = task_queue::spawn(dispatch::queue(api), api.spec().name, async move {
+                    match future.await {
+                        Ok(result) => connection.conclude(slot, &ctx, result),
+                        Err(panic) => {
+                            net.metrics.inc(Counter::HandlerPanics);
+                            let reason = format!("panic: {}", panic_text(&*panic));
+                            connection.close(Closing::Fault { request: Some(dispatch::describe(&ctx)), reason });
+                        }
+                    }
+                    drop(held);
+                });
+                self.connection.pipeline.borrow_mut().keep(slot, task);
+            }
+        }
+        Ok(())
+    }
+
+    /// Closes the connection because of a request that gets no response. Earlier requests are still answered.
+    pub(super) fn unanswerable(&self, slot: Slot, ctx: &RequestContext, reason: String) -> Closing {
+        self.connection.pipeline.borrow_mut().withdraw(slot);
+        Closing::Fault { request: Some(dispatch::describe(ctx)), reason }
+    }
+
+    pub(super) fn panicked(&self, ctx: &RequestContext, panic: &(dyn std::any::Any + Send)) -> Closing {
+        self.net.metrics.inc(Counter::HandlerPanics);
+        Closing::Fault { request: Some(dispatch::describe(ctx)), reason: format!("panic: {}", panic_text(panic)) }
+    }
+}
