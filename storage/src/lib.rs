@@ -16,6 +16,14 @@ macro_rules! planted {
     };
 }
 
+/// Counts work on the bytes of records for tests, see `tally.rs`; nothing in a release build.
+macro_rules! tally {
+    ($work:ident, $bytes:expr) => {
+        #[cfg(debug_assertions)]
+        crate::tally::add(|tally| tally.$work += $bytes);
+    };
+}
+
 pub mod checkpoint;
 pub mod cleaner;
 pub mod config;
@@ -35,6 +43,8 @@ pub mod segment;
 pub mod snapshot_file;
 pub mod space;
 pub mod store;
+#[cfg(debug_assertions)]
+pub mod tally;
 pub mod verify;
 
 pub use cleaner::stats::CleanedStats;

@@ -208,7 +208,7 @@ const STORAGE_LAYERS: &[&[&str]] = &[
     &["space"],
     &["data_dir", "snapshot_file"],
     &["io"],
-    &["config", "error", "limits", "notify", "planted"],
+    &["config", "error", "limits", "notify", "planted", "tally"],
 ];
 
 /// Names after `crate::`, also inside `use crate::{a, b::c};` on one or many lines.

@@ -263,6 +263,7 @@ impl Chunk {
         let len = self.len.get();
         let memory = self.block.memory();
         let taken = data.len().min(memory.layout.size() - len);
+        tally!(copied, taken);
         // SAFETY: the target range `len..len + taken` lies within the allocation. It is above the published length, so no slice (`bytes`,
         // `Slice`) covers it and no reader on any thread looks at it; this is the only writer, because `Chunk` is neither `Clone` nor
         // `Sync`. `data` cannot overlap it: a `&[u8]` into this memory lies below the published length.

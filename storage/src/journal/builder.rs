@@ -264,6 +264,7 @@ impl<D: Disk> FrameQueue<D> {
             let capacity = (capacity * 2).max(self.space.padded(end)).min(building.place.len_max);
             let mut larger = FrameBuffer::of_process(disk, self.huge.as_ref(), capacity);
             larger.bytes_mut()[..building.used].copy_from_slice(&building.buffer.bytes()[..building.used]);
+            tally!(copied, building.used);
             building.buffer = larger;
         }
         let bytes = building.buffer.bytes_mut();

@@ -76,6 +76,7 @@ pub(super) fn put_entry(out: &mut [u8], header: &EntryHeader, fragment: Fragment
         let place;
         (place, body) = body.split_at_mut(part.len());
         copy(place, part);
+        tally!(copied, part.len());
     }
     body.fill(0);
 }
@@ -110,11 +111,13 @@ impl EntriesSum {
         let padding = &[0; ENTRY_ALIGNMENT][..len.next_multiple_of(ENTRY_ALIGNMENT) - len];
         for part in [&frame[FRAME_HEADER_BYTES + self.len..], &entry_head(header, fragment, len), data.0[0], data.0[1], padding] {
             hasher.update(part);
+            tally!(hashed, part.len());
         }
         self.len = frame.len() + entry_bytes(len) - FRAME_HEADER_BYTES;
     }
 
     fn of_whole(self, frame: &[u8]) -> u32 {
+        tally!(hashed, frame.len() - self.len);
         let Some(mut entries) = self.hasher else { return crc32fast::hash(&frame[8..]) };
         entries.update(&frame[FRAME_HEADER_BYTES + self.len..]);
         let mut whole = crc32fast::Hasher::new();

@@ -62,6 +62,7 @@ fn for_ring<D: Disk>(disk: &D, frame: FrameBuffer<D>) -> D::Buffer {
         FrameBuffer::Huge(piece) | FrameBuffer::Shared(piece) => {
             let mut buffer = disk.buffer_for_overwrite(piece.len());
             buffer.bytes_mut().copy_from_slice(piece.bytes());
+            tally!(copied, piece.len());
             buffer
         }
     }

@@ -16,7 +16,7 @@ use super::write::early_sums::EarlySums;
 use crate::io::{Chunk, ChunkPool, Slice};
 use crate::journal::{EntryData, Ticket};
 use crate::limits::ALIGNMENT_MIN;
-use crate::segment::sums::SUM_BLOCK_BYTES;
+use crate::segment::sums::{PrefixSum, SUM_BLOCK_BYTES};
 
 /// One batch in memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -152,9 +152,11 @@ impl Tail {
         self.pieces(segment_base, end - 1, end).next()?.0.sums.of_block(block)
     }
 
-    /// The checksum from the start of a block up to `end`, if the log ends there and it was taken.
-    pub(crate) fn early_prefix(&self, segment_base: Offset, end: u32) -> Option<u32> {
-        self.chunks.back().filter(|last| last.segment_base == segment_base)?.sums.up_to(end)
+    /// Of the checksums that were taken of the beginning of one block: the longest that ends after `from`, and at or before `to`.
+    pub(crate) fn early_prefix(&self, segment_base: Offset, from: u32, to: u32) -> Option<PrefixSum> {
+        assert!(to <= (from / SUM_BLOCK_BYTES + 1) * SUM_BLOCK_BYTES, "{from}..{to} is more than one block");
+        let of_chunks = self.pieces(segment_base, from, to).filter_map(|(chunk, ..)| chunk.sums.last_prefix(to));
+        of_chunks.last().filter(|prefix| prefix.at > from)
     }
 
     /// The oldest chunk that counts towards the budget, if it ends at or before this place.
@@ -234,6 +236,7 @@ impl Tail {
             out[at..at + (end - start)].copy_from_slice(&chunk.memory.bytes()[start..end]);
             copied += end - start;
         }
+        tally!(copied, copied);
         copied
     }
 

@@ -134,10 +134,20 @@ impl SegmentSums {
     /// Takes the sum of a block instead of its bytes, if the hashed bytes end in that block and no mark at `boundary` is needed inside it.
     pub fn adopt(&mut self, block: u32, sum: u32, boundary: u32) {
         let here = PrefixSum { at: (block + 1) * SUM_BLOCK_BYTES, sum: 0 };
-        if self.end() / SUM_BLOCK_BYTES == block && !(self.end()..here.at).contains(&boundary) {
+        let lacks_mark = (self.end()..here.at).contains(&boundary) && self.marks.boundary.at != boundary;
+        if self.end() / SUM_BLOCK_BYTES == block && !lacks_mark {
             self.full.push(sum);
             self.marks = SumMarks { end: here, aligned: here, boundary: if boundary == here.at { here } else { self.marks.boundary } };
         }
+    }
+
+    /// Takes a sum instead of its bytes that ends later in the same block. The caller passes no place whose mark it needs.
+    pub(crate) fn adopt_prefix(&mut self, prefix: PrefixSum, alignment: u32, boundary: u32) {
+        let is_in_block = prefix.at > self.end() && prefix.at / SUM_BLOCK_BYTES == self.end() / SUM_BLOCK_BYTES;
+        assert!(is_in_block, "{prefix:?} does not continue the block at {}", self.end());
+        self.marks.end = prefix;
+        // Sets the marks that lie exactly there.
+        self.extend(prefix.at, &[], alignment, boundary);
     }
 
     /// Goes on to `end` without the bytes. `blocks` are the sums of the last whole blocks before it, at least of those not hashed yet.
@@ -303,6 +313,7 @@ pub struct Sidecar {
 
 /// CRC-32 of more bytes after those that gave `sum`.
 pub fn extend_sum(sum: u32, bytes: &[u8]) -> u32 {
+    tally!(hashed, bytes.len());
     let mut hasher = crc32fast::Hasher::new_with_initial(sum);
     hasher.update(bytes);
     hasher.finalize()

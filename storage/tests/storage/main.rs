@@ -10,6 +10,8 @@ mod explorer;
 mod follower;
 mod idle_state;
 mod log_model;
+#[cfg(debug_assertions)]
+mod passes;
 #[cfg(any(feature = "planted-bugs", debug_assertions))]
 mod planted_bugs;
 #[cfg(any(feature = "planted-bugs", debug_assertions))]

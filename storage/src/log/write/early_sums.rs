@@ -1,9 +1,12 @@
 //! `EarlySums`: checksums of a segment's blocks, taken while large batches are still in the CPU's caches. Pure.
 //!
 //! They belong to a chunk of the tail and end with it. The flusher hashes the blocks that have none, at five times the cost.
+//!
+//! A write or a run ends with a batch, or with the last whole page of one. So the sums up to those two places are kept too.
 
 use crate::io::streaming::STREAMED_BYTES_MIN;
 use crate::journal::EntryData;
+use crate::limits::ALIGNMENT_MIN;
 use crate::segment::sums::{PrefixSum, SUM_BLOCK_BYTES, extend_sum};
 
 /// Only a batch that is copied past the caches begins the sum of a block, so that small ones pay nothing before their acknowledgements.
@@ -14,21 +17,41 @@ const LARGE_BATCH_BYTES: usize = STREAMED_BYTES_MIN;
 pub(in crate::log) struct EarlySums {
     /// Number and sum of blocks that end in the chunk.
     whole: Vec<(u32, u32)>,
+    /// Sums that end inside a block, by position: at most two for each batch of the chunk.
+    prefixes: Vec<PrefixSum>,
     begun: Option<PrefixSum>,
 }
 
 impl EarlySums {
     /// For the next chunk of the same segment.
     pub(in crate::log) fn continued(&self) -> EarlySums {
-        EarlySums { whole: Vec::new(), begun: self.begun }
+        EarlySums { whole: Vec::new(), prefixes: Vec::with_capacity(self.prefixes.len()), begun: self.begun }
     }
 
     /// A batch was appended at this position. A loose one is hashed whatever its size, because its entry will need the sums.
     pub(in crate::log) fn extend(&mut self, at: u32, batch: EntryData<'_>, is_loose: bool) {
         let [head, rest] = batch.0;
         let is_large = is_loose || batch.len() >= LARGE_BATCH_BYTES;
+        let rest_at = at + head.len() as u32;
+        let end = rest_at + rest.len() as u32;
+        let (pages, last_page) = rest.split_at(rest.len().saturating_sub(end as usize % ALIGNMENT_MIN));
         self.extend_by_part(at, head, is_large);
-        self.extend_by_part(at + head.len() as u32, rest, is_large);
+        if !pages.is_empty() {
+            self.extend_by_part(rest_at, pages, is_large);
+            self.keep_prefix();
+        }
+        self.extend_by_part(end - last_page.len() as u32, last_page, is_large);
+        if is_large {
+            self.keep_prefix();
+        }
+    }
+
+    fn keep_prefix(&mut self) {
+        if let Some(begun) = self.begun
+            && self.prefixes.last().is_none_or(|last| last.at < begun.at)
+        {
+            self.prefixes.push(begun);
+        }
     }
 
     fn extend_by_part(&mut self, mut at: u32, mut part: &[u8], is_large: bool) {
@@ -45,9 +68,9 @@ impl EarlySums {
         }
     }
 
-    /// The sum of the unfinished last block, if it ends here and was taken.
-    pub(in crate::log) fn up_to(&self, end: u32) -> Option<u32> {
-        self.begun.filter(|begun| begun.at == end).map(|begun| begun.sum)
+    /// The last sum that ends inside a block, at or before this position.
+    pub(in crate::log) fn last_prefix(&self, position: u32) -> Option<PrefixSum> {
+        self.prefixes[..self.prefixes.partition_point(|prefix| prefix.at <= position)].last().copied()
     }
 
     /// The sum of a block, if it was taken.

@@ -11,8 +11,9 @@ use crate::limits::ALIGNMENT_MIN;
 use crate::log::LogInner;
 use crate::log::shard_logs::ShardLogs;
 use crate::log::state::LogState;
+use crate::log::tail::Tail;
 use crate::segment::name;
-use crate::segment::sums::SUM_BLOCK_BYTES;
+use crate::segment::sums::{SUM_BLOCK_BYTES, SegmentSums};
 
 /// Most runs of blocks that a write takes from the tail itself; the rest is copied. The kernel takes 1,024 parts.
 const LENT_RUNS_MAX: usize = 256;
@@ -105,21 +106,31 @@ pub(super) fn sum_up(state: &mut LogState, base: Offset, to: u32, write_end: u32
     let Some(segment) = segments.get_mut(base) else { return };
     let crossing = tail.batches_from_position(base, write_end).next().filter(|(of, _)| *of == base);
     let boundary = crossing.map_or(write_end, |(_, batch)| batch.position.min(write_end));
-    while segment.sums.end() < to {
-        let from = segment.sums.end();
+    sum_from_tail(&mut segment.sums, tail, base, to, alignment, boundary);
+}
+
+/// Hashes only the bytes for which the tail has no early sum. `boundary` is where the last whole batch ends.
+fn sum_from_tail(sums: &mut SegmentSums, tail: &Tail, base: Offset, to: u32, alignment: u32, boundary: u32) {
+    let last_aligned = to - to % alignment;
+    if boundary == sums.end() {
+        sums.extend(boundary, &[], alignment, boundary);
+    }
+    while sums.end() < to {
+        let from = sums.end();
         let block = from / SUM_BLOCK_BYTES;
-        let end = to.min((block + 1) * SUM_BLOCK_BYTES);
-        if end.is_multiple_of(SUM_BLOCK_BYTES)
-            && let Some(sum) = tail.early_sum(base, block)
-        {
-            segment.sums.adopt(block, sum, boundary);
+        // A checkpoint needs the sums at the last two, so no step passes over them.
+        let stops = [to, (block + 1) * SUM_BLOCK_BYTES, boundary, last_aligned];
+        let end = stops.into_iter().filter(|stop| *stop > from).fold(to, u32::min);
+        let whole = if end.is_multiple_of(SUM_BLOCK_BYTES) { tail.early_sum(base, block) } else { None };
+        if let Some(sum) = whole {
+            sums.adopt(block, sum, boundary);
+        } else if let Some(prefix) = tail.early_prefix(base, from, end) {
+            sums.adopt_prefix(prefix, alignment, boundary);
         }
-        if segment.sums.end() == from {
-            for bytes in tail.shares(base, from, end) {
-                segment.sums.extend(segment.sums.end(), bytes.as_ref(), alignment, boundary);
-            }
+        for bytes in tail.shares(base, sums.end(), end) {
+            sums.extend(sums.end(), bytes.as_ref(), alignment, boundary);
         }
-        assert_eq!(segment.sums.end(), end, "bytes of segment {base} left the memory before they were hashed");
+        assert_eq!(sums.end(), end, "bytes of segment {base} left the memory before they were hashed");
     }
 }
 
@@ -211,4 +222,68 @@ pub(crate) async fn give_back<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, 
         segment.extended = size;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::io::ChunkPool;
+    use crate::journal::{EntryData, Ticket};
+    use crate::log::tail::TailBatch;
+
+    /// A tail with batches of these sizes, each loose or not, and the end of each.
+    fn tail_of(pool: &ChunkPool, data: &[u8], batches: &[(u32, bool)]) -> (Tail, Vec<u32>) {
+        let mut tail = Tail::default();
+        let mut ends = Vec::new();
+        for (number, &(size, is_loose)) in (0..).zip(batches) {
+            let position = ends.last().copied().unwrap_or(0);
+            let batch = TailBatch {
+                position,
+                end: position + size,
+                base_offset: Offset::new(number),
+                next_offset: Offset::new(number + 1),
+                max_timestamp_ms: 0,
+                ticket_first: Ticket(0),
+                ticket: if is_loose { Ticket::LOOSE } else { Ticket(0) },
+            };
+            let (head, rest) = data[position as usize..batch.end as usize].split_at(61);
+            tail.reserve(pool, number as u64, Offset::ZERO, position, size as usize, 128 << 10).unwrap();
+            tail.push(batch, EntryData([head, rest]));
+            ends.push(batch.end);
+        }
+        (tail, ends)
+    }
+
+    proptest! {
+        #[test]
+        fn early_sums_give_the_same_sums_and_marks_as_the_bytes(
+            batches in prop::collection::vec((prop_oneof![61u32..3000, 61u32..150_000, Just(4096), Just(65_536)], any::<bool>()), 1..16),
+            writes in prop::collection::vec((1u32..120_000, 0u8..3), 1..24),
+            alignment in prop_oneof![Just(4096u32), Just(16_384)],
+        ) {
+            let size: u32 = batches.iter().map(|(size, _)| size).sum();
+            let data: Vec<u8> = (0..size).map(|at| (at % 251) as u8).collect();
+            let pool = ChunkPool::new(64 << 20);
+            let (tail, ends) = tail_of(&pool, &data, &batches);
+            let last_end = |position: u32| ends.iter().copied().rfind(|end| *end <= position).unwrap_or(0);
+            let mut from_tail = SegmentSums::default();
+            let mut from_bytes = SegmentSums::default();
+            for (step, kind) in writes {
+                let from = from_bytes.end();
+                let batch_end = ends.iter().copied().find(|end| *end >= from + step).unwrap_or(size);
+                let to = match kind {
+                    0 => batch_end,
+                    1 => batch_end - batch_end % alignment,
+                    _ => (from + step).next_multiple_of(alignment).min(size),
+                };
+                if to > from {
+                    sum_from_tail(&mut from_tail, &tail, Offset::ZERO, to, alignment, last_end(to));
+                    from_bytes.extend(from, &data[from as usize..to as usize], alignment, last_end(to));
+                    prop_assert_eq!(&from_tail, &from_bytes);
+                }
+            }
+        }
+    }
 }

@@ -35,14 +35,19 @@ impl Placed {
         for block in run.from / SUM_BLOCK_BYTES..=run.to / SUM_BLOCK_BYTES {
             let (from, to) = (block * SUM_BLOCK_BYTES, (block + 1) * SUM_BLOCK_BYTES);
             let begun = if hashed.at > from { hashed } else { PrefixSum { at: from, sum: 0 } };
-            let hash = || tail.shares(base, begun.at, to.min(run.to)).fold(begun.sum, |sum, bytes| extend_sum(sum, bytes.as_ref()));
-            let early = if to <= run.to { tail.early_sum(base, block) } else { tail.early_prefix(base, run.to) };
+            let end = to.min(run.to);
+            let hash = || {
+                let known = tail.early_prefix(base, begun.at, end).unwrap_or(begun);
+                tail.shares(base, known.at, end).fold(known.sum, |sum, bytes| extend_sum(sum, bytes.as_ref()))
+            };
+            let early = if end == to { tail.early_sum(base, block) } else { None };
             out.put_u32_le(early.unwrap_or_else(hash));
         }
         tail.shares(base, run.to - rest, run.to).for_each(|bytes| out.put_slice(bytes.as_ref()));
         for (_, header, bytes) in tail.whole_batches(base, run.from, run.to) {
             out.put_slice(&bytes.as_ref()[..kept_bytes(&header)]);
         }
+        tally!(copied, out.len());
         out
     }
 

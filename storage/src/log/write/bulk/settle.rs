@@ -68,7 +68,7 @@ impl Settling {
 
 /// The durable end of a log has moved.
 pub(crate) fn settle_if_worthwhile<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>) {
-    // Settling hashes up to two blocks of 64 KiB again, so it waits for several times as much.
+    // Each settling leaves an entry in two queues, so it waits for several runs if they are short.
     settle(store, log, store.config.flush_chunk_bytes as u32 / 2);
 }
 
