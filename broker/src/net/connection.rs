@@ -1,5 +1,5 @@
-//! A connection: one task reads frames and starts the requests in order, another one sends the responses in order. A request that has to
-//! wait runs in a task of its own. `turn` decides which requests may overlap.
+//! A connection: one task reads frames and starts the requests in order, and `writer.rs` sends the responses in order. A request that has
+//! to wait runs in a task of its own. `turn` decides which requests may overlap.
 //!
 //! The frame limit, the connection's in-flight slots and the shard's request memory bound every request. While a request waits for its
 //! turn, the connection is not read. A protocol error, a panicking handler or a missed deadline closes the connection with one log line.
@@ -13,13 +13,16 @@ mod unread;
 mod writer;
 
 use std::cell::{Cell, RefCell};
+use std::future::poll_fn;
 use std::io;
 use std::net::Shutdown;
 use std::panic::AssertUnwindSafe;
+use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use coreline_reactor::RingSocket;
 use coreline_wire::header;
 use futures_util::FutureExt;
 
@@ -40,7 +43,7 @@ use crate::request::turn::RequestKind;
 use crate::request::{ConnectionState, HandlerResult, RequestContext};
 use crate::runtime::credits::WakerCell;
 use crate::runtime::parked::parked;
-use crate::runtime::task_queue::{self, Queue, Task};
+use crate::runtime::task_queue::{self, Task};
 use crate::runtime::{busy, clock, gap, stall};
 use crate::shard::{Shard, share};
 use crate::stage::StageStamps;
@@ -51,8 +54,7 @@ pub struct Connection {
     state: Rc<ConnectionState>,
     transport: Transport,
     pipeline: RefCell<Pipeline<Task<()>>>,
-    /// Wakes the writer when a response may be ready.
-    writer: WakerCell,
+    writer: writer::Writer,
     /// Wakes the reader when the next request may start, or when all requests are answered while draining.
     room: WakerCell,
     progress: sweep::Progress,
@@ -98,7 +100,7 @@ impl Connection {
         Rc::new(Connection {
             transport,
             pipeline: RefCell::default(),
-            writer: WakerCell::default(),
+            writer: writer::Writer::default(),
             room: WakerCell::default(),
             progress: sweep::Progress::new(),
             quotas: Rc::clone(&shard.quotas),
@@ -169,14 +171,14 @@ impl Connection {
         self.pipeline.borrow().in_flight()
     }
 
+    /// Puts a response into its slot. The caller's task has it sent before its turn ends.
     fn finish(&self, slot: Slot, outgoing: Outgoing) {
         let kept = self.pipeline.borrow_mut().finish(slot, outgoing);
         if let Some(task) = kept {
             // The request's own task calls this; dropping its handle would cancel it.
             task.detach();
         }
-        self.progress.active_at.set(time::now());
-        self.writer.wake();
+        self.progress.active_at.set(busy::resumed());
         self.room.wake();
     }
 
@@ -223,7 +225,7 @@ pub async fn serve(
 async fn run(shard: Rc<Shard>, net: Rc<Net>, connection: Rc<Connection>, buffer: ReceiveBuffer) {
     let (state, now_us) = (Rc::clone(&connection.state), monotonic_us());
     net.connections.borrow_mut().insert(state.id, Rc::clone(&connection));
-    let writer = task_queue::spawn(Queue::Net, "send", writer::write_loop(Rc::clone(&connection), Rc::clone(&net.metrics)));
+    let writer = writer::start(&connection, Rc::clone(&net.metrics));
 
     let mut reader = Reader {
         shard,
@@ -239,7 +241,16 @@ async fn run(shard: Rc<Shard>, net: Rc<Net>, connection: Rc<Connection>, buffer:
         held_until_us: 0,
         emptied: Cell::new(false),
     };
-    let ended = AssertUnwindSafe(reader.run(buffer)).catch_unwind().await;
+    let ended = {
+        let mut reading = pin!(AssertUnwindSafe(reader.run(buffer)).catch_unwind());
+        poll_fn(|context| {
+            let polled = reading.poll_unpin(context);
+            // Not after each request, so that the responses of one turn share a system call.
+            connection.send_finished();
+            polled
+        })
+        .await
+    };
     if let Some((departure, buffer)) = reader.departure.take() {
         writer.cancel().await;
         drop(connection);
@@ -369,7 +380,7 @@ impl Reader {
                 Ok(0) => return Closing::Peer,
                 Ok(read) => {
                     self.net.metrics.add(Counter::BytesReceived, read as u64);
-                    self.connection.progress.active_at.set(time::now());
+                    self.connection.progress.active_at.set(busy::resumed());
                     let before_us = std::mem::replace(&mut self.received_us, monotonic_us());
                     if !partial {
                         self.unnoticed_us = busy::unnoticed_us(before_us, self.received_us);
@@ -461,8 +472,13 @@ impl Reader {
             if self.emptied.replace(false) {
                 buffer.shrink();
                 self.connection.wake_from(buffer.awaited_bytes()).map_err(|_| Closing::Peer)?;
-                let arrival = transport.next_bytes(|bytes, emptied| buffer.put(bytes, emptied)).await.map_err(|_| Closing::Peer)?;
-                if let Arrival::Taken { bytes, emptied } = arrival {
+                // The ring would take only the first bytes of a large frame, into memory from which they have to be copied.
+                let arrival = if buffer.expects_more_than(RingSocket::RECEIVE_BYTES) && !transport.is_tls() {
+                    transport.readable().await.map(|()| Arrival::Readable)
+                } else {
+                    transport.next_bytes(|bytes, emptied| buffer.put(bytes, emptied)).await
+                };
+                if let Arrival::Taken { bytes, emptied } = arrival.map_err(|_| Closing::Peer)? {
                     self.emptied.set(emptied);
                     return Ok(bytes);
                 }

@@ -96,6 +96,11 @@ impl ReceiveBuffer {
         if missing < RECEIVE_AWAITED_BYTES_MIN { 1 } else { missing.min(RECEIVE_STEP_BYTES) }
     }
 
+    /// Whether the next frame is probably larger than so many bytes, because recent ones were.
+    pub(super) fn expects_more_than(&self, bytes: usize) -> bool {
+        self.recent_frame_bytes > bytes
+    }
+
     /// Reserves space and returns the buffer to read into, with the most bytes to read.
     pub fn room(&mut self) -> Result<(&mut BytesMut, usize), FrameError> {
         let (have, capacity) = (self.bytes.len(), self.bytes.capacity());
@@ -231,6 +236,20 @@ mod tests {
         drop(frames);
         buffer.shrink();
         assert_eq!(buffer.bytes.capacity(), 0);
+    }
+
+    #[test]
+    fn large_frames_are_expected_after_one_and_until_small_ones_have_followed() {
+        let mut buffer = ReceiveBuffer::new(100_000);
+        let mut expects_large_after = |size: usize| {
+            let frame = [&(size as i32).to_be_bytes()[..], &vec![0; size]].concat();
+            feed(&mut buffer, &frame, || usize::MAX, &mut Vec::new()).unwrap();
+            buffer.shrink();
+            buffer.expects_more_than(8192)
+        };
+        assert!(!expects_large_after(8000));
+        assert!(expects_large_after(65_000));
+        assert_eq!((0..100).filter(|_| expects_large_after(100)).count(), 15);
     }
 
     #[test]

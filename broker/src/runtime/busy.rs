@@ -73,6 +73,11 @@ pub fn resumed_us() -> u64 {
     stall::turn_began().map_or_else(monotonic_us, monotonic_us_at)
 }
 
+/// The same as a moment.
+pub(crate) fn resumed() -> Instant {
+    stall::turn_began().unwrap_or_else(crate::time::now)
+}
+
 /// How long the running task has waited since `from_us`, without the holds.
 pub fn waited_us(from_us: u64) -> u64 {
     let to_us = resumed_us();

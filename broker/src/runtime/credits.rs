@@ -127,6 +127,11 @@ impl WakerCell {
         }
     }
 
+    /// Takes the waker of the waiting task, if one waits and has not been woken.
+    pub(crate) fn take(&self) -> Option<Waker> {
+        self.0.take()
+    }
+
     pub(crate) async fn wait_until(&self, ready: impl Fn() -> bool) {
         std::future::poll_fn(|cx| {
             if ready() {

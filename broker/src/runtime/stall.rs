@@ -9,6 +9,7 @@ use std::cell::{Cell, OnceCell};
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::rc::Rc;
+use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 use super::{busy, gap};
@@ -37,7 +38,13 @@ thread_local! {
 
 /// Whether a task that has more to do should let others run first. Never on other threads than a shard's, nor in a simulation.
 pub fn is_turn_used_up() -> bool {
-    BEGAN.get().is_some_and(|began| began.elapsed() >= limits::TURN)
+    BEGAN.get().is_some_and(|began| began.elapsed() >= turn_limit())
+}
+
+/// A debug build can use up a turn with a single request, so the tests that count polls set `CORELINE_TURN_US`.
+fn turn_limit() -> Duration {
+    static OF_TEST: LazyLock<Option<u64>> = LazyLock::new(|| std::env::var("CORELINE_TURN_US").ok()?.parse().ok());
+    if cfg!(debug_assertions) { OF_TEST.map_or(limits::TURN, Duration::from_micros) } else { limits::TURN }
 }
 
 /// The start of the current poll, on a shard's thread.

@@ -2,16 +2,16 @@
 //!
 //! Each poll of a task is counted for the watchdog. On other threads (in tests), tasks run on the executor's default queue.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::future::Future;
 use std::io;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use coreline_reactor::TaskQueue;
+use coreline_reactor::{Reserved, TaskQueue};
 
 pub use crate::runtime::task::Task;
 
@@ -40,8 +40,17 @@ pub enum Queue {
 const QUEUES: [(Queue, usize, &str); 4] =
     [(Queue::Net, 800, "net"), (Queue::Produce, 800, "produce"), (Queue::Fetch, 800, "fetch"), (Queue::Background, 100, "background")];
 
+impl Queue {
+    /// Its place in [`QUEUES`].
+    fn place(self) -> usize {
+        QUEUES.iter().position(|(queue, ..)| *queue == self).unwrap_or(0)
+    }
+}
+
 struct Local {
     handles: [TaskQueue; 4],
+    /// For each queue the task that the last [`Standby`] did not need.
+    standing_by: [Cell<Option<Reserved<Counted<()>>>>; 4],
     pulse: Arc<Pulse>,
     stalls: Rc<StallDetector>,
 }
@@ -61,7 +70,7 @@ pub fn create(pulse: Arc<Pulse>) -> io::Result<()> {
     });
     coreline_reactor::after_turns(super::gap::turned);
     let handles = QUEUES.map(|(_, shares, name)| TaskQueue::new(shares, name));
-    LOCAL.with(|local| *local.borrow_mut() = Some(Local { handles, pulse, stalls: Rc::default() }));
+    LOCAL.with(|local| *local.borrow_mut() = Some(Local { handles, standing_by: Default::default(), pulse, stalls: Rc::default() }));
     Ok(())
 }
 
@@ -91,7 +100,7 @@ pub fn count(counter: Counter, n: u64) {
 
 /// Starts a task of this shard; its pauses are reported under `name`. Dropping the handle cancels it: keep it, or `detach` it.
 pub fn spawn<T: 'static>(queue: Queue, name: &'static str, future: impl Future<Output = T> + 'static) -> Task<T> {
-    let place = QUEUES.iter().position(|(q, ..)| *q == queue).unwrap_or(0);
+    let place = queue.place();
     let local =
         LOCAL.with(|local| local.borrow().as_ref().map(|local| (local.handles[place], Arc::clone(&local.pulse), Rc::clone(&local.stalls))));
     match local {
@@ -100,6 +109,49 @@ pub fn spawn<T: 'static>(queue: Queue, name: &'static str, future: impl Future<O
             let counted = Counted { pulse, stalls, name, queue, future: BoxedFuture::new(future) };
             Task::Executor(handle.spawn(counted))
         }
+    }
+}
+
+/// A task that stands by for a request, which most often ends in its first poll and needs none.
+///
+/// That poll registers the waker of this task. So a request that has to wait is next polled when it has news.
+pub(crate) struct Standby {
+    queue: Queue,
+    /// `None` on other threads than a shard's, where a task begins with a poll.
+    reserved: Option<Reserved<Counted<()>>>,
+}
+
+impl Standby {
+    pub(crate) fn on(queue: Queue) -> Standby {
+        let place = queue.place();
+        let reserve = |local: &Local| local.standing_by[place].take().unwrap_or_else(|| local.handles[place].reserve());
+        Standby { queue, reserved: LOCAL.with_borrow(|local| local.as_ref().map(reserve)) }
+    }
+
+    /// Polls a future in the caller's turn. If it is pending, [`Standby::take_over`] must follow before the caller yields.
+    pub(crate) fn poll<F: Future + Unpin>(&self, future: &mut F) -> Poll<F::Output> {
+        Pin::new(future).poll(&mut Context::from_waker(self.waker()))
+    }
+
+    pub(crate) fn waker(&self) -> &Waker {
+        self.reserved.as_ref().map_or(Waker::noop(), Reserved::waker)
+    }
+
+    /// As [`spawn`], for a `rest` that begins by awaiting the polled future. It does not run before that future is woken.
+    pub(crate) fn take_over(mut self, name: &'static str, rest: impl Future<Output = ()> + 'static) -> Task<()> {
+        let Some((reserved, pulse)) = self.reserved.take().zip(pulse()) else { return spawn_beside(name, rest) };
+        Task::Executor(reserved.fill(Counted { pulse, stalls: stalls(), name, queue: self.queue, future: BoxedFuture::new(rest) }))
+    }
+}
+
+impl Drop for Standby {
+    fn drop(&mut self) {
+        let Some(reserved) = self.reserved.take() else { return };
+        LOCAL.with_borrow(|local| {
+            if let Some(local) = local {
+                local.standing_by[self.queue.place()].set(Some(reserved));
+            }
+        });
     }
 }
 

@@ -5,6 +5,7 @@
 mod allocations;
 mod causes;
 mod contention;
+mod counts;
 mod latency;
 mod quotas;
 mod storm;

@@ -41,5 +41,5 @@ pub use pollable::PollableFd;
 pub use pool::{Pool, spawn_blocking, tidy_pools_with};
 pub use reactor::{after_turns, around_submissions, last_sleep_limit, turn};
 pub use socket::RingSocket;
-pub use task::{Detached, Task, TaskQueue, spawn};
+pub use task::{Detached, Reserved, Task, TaskQueue, spawn};
 pub use timer::{Timer, sleep};

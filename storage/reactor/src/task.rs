@@ -33,13 +33,41 @@ impl TaskQueue {
 
     /// Starts a task. It first runs after the caller has yielded. A panic in it ends the executor.
     pub fn spawn<F: Future + 'static>(self, future: F) -> Task<F::Output> {
+        let reserved = self.reserve();
+        reserved.slot.wake();
+        reserved.fill(future)
+    }
+
+    /// Sets a task aside whose future comes later.
+    pub fn reserve<F: Future + 'static>(self) -> Reserved<F> {
         let reactor = Reactor::current();
         let idle = reactor.idle_slots.borrow_mut().get_mut(&(TypeId::of::<F>(), self)).and_then(Vec::pop);
         let slot = idle.map_or_else(|| Slot::<F>::new(reactor, self), |slot| slot.downcast().expect("slots are kept by type"));
-        assert_eq!((slot.state.replace(State::Running), slot.has_handle.replace(true)), (State::Ended, false));
-        slot.future.borrow_mut().set(Some(future));
-        slot.wake();
-        Task(Some(Detached(slot)))
+        assert_eq!((slot.state.get(), slot.has_handle.replace(true)), (State::Ended, false));
+        Reserved { handle: Detached(slot.clone()), slot }
+    }
+}
+
+/// A task without a future yet. Dropping it frees its slot.
+///
+/// The caller polls a future itself, with this task's waker. If the future has to wait, it becomes the task's, which then needs no poll
+/// just to register its own waker.
+pub struct Reserved<F: Future> {
+    slot: Rc<Slot<F>>,
+    handle: Detached<F::Output>,
+}
+
+impl<F: Future> Reserved<F> {
+    /// The waker of the task. A wake-up counts for the future if `fill` follows before the caller yields.
+    pub fn waker(&self) -> &Waker {
+        &self.slot.waker
+    }
+
+    /// Gives the task its future, which is not polled before the task is woken.
+    pub fn fill(self, future: F) -> Task<F::Output> {
+        assert_eq!(self.slot.state.replace(State::Running), State::Ended);
+        self.slot.future.borrow_mut().set(Some(future));
+        Task(Some(self.handle))
     }
 }
 
@@ -112,6 +140,7 @@ struct Slot<F: Future> {
     reactor: Rc<Reactor>,
     queue: TaskQueue,
     key: usize,
+    waker: Waker,
     state: Cell<State>,
     future: RefCell<Pin<Box<Option<F>>>>,
     output: Cell<Option<F::Output>>,
@@ -137,6 +166,7 @@ impl<F: Future + 'static> Slot<F> {
             reactor,
             queue,
             key,
+            waker,
             state: Cell::new(State::Ended),
             future: RefCell::new(Box::pin(None)),
             output: Cell::new(None),
@@ -144,7 +174,7 @@ impl<F: Future + 'static> Slot<F> {
             awaited_by: Cell::new(None),
         });
         let served = Rc::clone(&slot);
-        let serving = poll_fn(move |cx| served.serve(cx.waker(), &waker));
+        let serving = poll_fn(move |cx| served.serve(cx.waker()));
         glommio::spawn_local_into(serving, queue.0).expect("the queue belongs to this executor").detach();
         slot
     }
@@ -154,13 +184,14 @@ impl<F: Future + 'static> Slot<F> {
     }
 
     /// One poll by glommio.
-    fn serve(self: &Rc<Self>, in_glommio: &Waker, waker: &Waker) -> Poll<()> {
+    fn serve(self: &Rc<Self>, in_glommio: &Waker) -> Poll<()> {
         let reactor = &self.reactor;
         let is_last = reactor.is_closing() || self.state.get() == State::Retired;
         reactor.ready.poll_begins(self.key, in_glommio);
         reactor.close_on_panic(|| match self.state.get() {
             State::Running if !is_last => {
-                let polled = self.future.borrow_mut().as_mut().as_pin_mut().map(|future| future.poll(&mut Context::from_waker(waker)));
+                let mut context = Context::from_waker(&self.waker);
+                let polled = self.future.borrow_mut().as_mut().as_pin_mut().map(|future| future.poll(&mut context));
                 if let Some(Poll::Ready(output)) = polled {
                     self.end(Some(output));
                 }

@@ -11,15 +11,17 @@ use futures_util::FutureExt;
 use super::{Closing, Reader, panic_text};
 use crate::dispatch::{self, Route};
 use crate::error::HandlerError;
+use crate::limits;
 use crate::metrics::Counter;
 use crate::net::pipeline::Slot;
 use crate::net::throttle;
 use crate::request::turn::RequestKind;
 use crate::request::{Begun, RequestContext, Track};
-use crate::runtime::{busy, stall, task_queue};
+use crate::runtime::task_queue::Standby;
+use crate::runtime::{busy, stall};
 use crate::spare::BoxedFuture;
 use crate::stage::{LONG_WAIT_US, Stage, StageStamps};
-use crate::{limits, time};
+use crate::time;
 
 impl Reader {
     /// Reads the header of a request, and returns its context and body.
@@ -94,14 +96,15 @@ impl Reader {
         };
         // Poll it once here: most requests never wait, so they need no task.
         let mut future = AssertUnwindSafe(future).catch_unwind();
-        match futures_util::poll!(&mut future) {
+        let standby = Standby::on(dispatch::queue(api));
+        match standby.poll(&mut future) {
             Poll::Ready(Ok(Err(HandlerError::Close(reason)))) => return Err(self.unanswerable(slot, &ctx, reason)),
             Poll::Ready(Ok(result)) => self.connection.conclude(slot, &ctx, result),
             Poll::Ready(Err(panic)) => return Err(self.panicked(&ctx, &*panic)),
             Poll::Pending => {
                 let connection = Rc::clone(&self.connection);
                 let net = Rc::clone(&self.net);
-                let task = task_queue::spawn(dispatch::queue(api), api.spec().name, async move {
+                let task = standby.take_over(api.spec().name, async move {
                     match future.await {
                         Ok(result) => connection.conclude(slot, &ctx, result),
                         Err(panic) => {
@@ -111,6 +114,7 @@ impl Reader {
                         }
                     }
                     drop(held);
+                    connection.send_after_wait();
                 });
                 self.connection.pipeline.borrow_mut().keep(slot, task);
             }

@@ -15,7 +15,7 @@ use crate::limits;
 use crate::runtime::credits::{self, Credits, Kind, WakerCell};
 use crate::runtime::link::{NotSent, Receiver, Sender};
 use crate::runtime::parked::parked;
-use crate::runtime::task_queue::{self, Task};
+use crate::runtime::task_queue::{self, Standby, Task};
 use crate::runtime::watchdog::{LaneCount, Pulse};
 use crate::runtime::work::{self, Account};
 use crate::runtime::{ShardId, clock, stall};
@@ -322,7 +322,7 @@ pub(super) async fn receive<Q: MeshRequest, R: Send + 'static>(
                         None => lane.serving.wait_once().await,
                     }
                 };
-                start_request(&lane, peer, &service, id, request, timed).await;
+                start_request(&lane, peer, &service, id, request, timed);
             }
         }
         taken += 1;
@@ -335,7 +335,7 @@ pub(super) async fn receive<Q: MeshRequest, R: Send + 'static>(
 }
 
 /// Runs a request up to its first wait; the rest runs as a separate task.
-async fn start_request<Q: MeshRequest, R: Send + 'static>(
+fn start_request<Q: MeshRequest, R: Send + 'static>(
     lane: &Rc<Lane<Q, R>>,
     peer: ShardId,
     service: &Service<Q, R>,
@@ -359,13 +359,17 @@ async fn start_request<Q: MeshRequest, R: Send + 'static>(
     let owner = Rc::downgrade(lane);
     let future = credits::on_waiting_for_nodes(work::measured(time, future), move || owner.upgrade()?.linger(id));
     let mut future = AssertUnwindSafe(future).catch_unwind();
-    // Poll once here, so that the ordered part is complete before the next request starts and a request without waits needs no task. The
-    // task polls it again and registers its own waker.
-    match futures_util::poll!(&mut future) {
+    // Poll once here, so that the ordered part is complete before the next request starts and a request without waits needs no task.
+    let standby = Standby::on(queue);
+    match standby.poll(&mut future) {
         Poll::Ready(reply) => lane.post(Envelope::Reply { id, reply: reply.ok().map(HeapList::of), worked_ns: worked_ns() }),
         Poll::Pending => {
+            if parks {
+                // `parked` has to put its own waker in between, to tell the watchdog of each wake-up.
+                standby.waker().wake_by_ref();
+            }
             let (owner, pulse) = (Rc::downgrade(lane), Arc::clone(&lane.pulse));
-            let task = task_queue::spawn(queue, "forwarded_request", async move {
+            let task = standby.take_over("forwarded_request", async move {
                 let reply = if parks { parked(pulse, future).await } else { future.await };
                 drop(work);
                 if let Some(lane) = owner.upgrade()

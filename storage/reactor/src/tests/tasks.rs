@@ -43,6 +43,52 @@ fn a_cancelled_task_is_dropped_without_another_poll_and_its_slot_serves_the_next
 }
 
 #[test]
+fn a_reserved_task_is_first_polled_when_its_waker_is_called() {
+    on_each_kernel(async |_| {
+        let queue = TaskQueue::new(100, "reserved");
+        let polls = Rc::new(Cell::new(0));
+        let counting = || {
+            let polls = Rc::clone(&polls);
+            async move { polls.set(polls.get() + 1) }
+        };
+        // A new slot is polled once in any case, so the same one serves all cases.
+        queue.spawn(counting()).await;
+        for is_woken_before in [false, true] {
+            polls.set(0);
+            let reserved = queue.reserve();
+            let waker = reserved.waker().clone();
+            if is_woken_before {
+                waker.wake_by_ref();
+            }
+            let task = reserved.fill(counting());
+            sleep(MS).await;
+            assert_eq!(polls.get(), u32::from(is_woken_before));
+            waker.wake();
+            task.await;
+            assert_eq!(polls.get(), 1);
+        }
+        // The slot's last wake-up has passed after this.
+        sleep(MS).await;
+        assert_eq!(queue.reserve().fill(counting()).cancel().await, None);
+        assert_eq!(Rc::strong_count(&polls), 1);
+        assert_eq!(Reactor::current().ready.tasks(), 1);
+    });
+}
+
+#[test]
+fn a_reserved_task_that_stays_empty_frees_its_slot() {
+    on_each_kernel(async |_| {
+        let queue = TaskQueue::new(100, "reserved");
+        for _ in 0..100 {
+            queue.reserve::<std::future::Ready<u8>>().waker().wake_by_ref();
+            turn().await;
+        }
+        assert_eq!(queue.spawn(std::future::ready(7u8)).await, 7);
+        assert_eq!(Reactor::current().ready.tasks(), 1);
+    });
+}
+
+#[test]
 fn an_old_handle_keeps_its_result_and_cancels_no_other_task() {
     on_each_kernel(async |_| {
         let (first, second) = (spawn(std::future::ready(1)), spawn(std::future::ready(2)));
