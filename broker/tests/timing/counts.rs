@@ -116,7 +116,7 @@ fn check(case: Case, most: Work) {
         series.push(Work::so_far(&broker, case).per_request_since(before));
     }
     eprintln!("{case:?}: {series:.2?}");
-    assert!(series.iter().all(|work| work.polls > 0.5), "polls are not counted: {series:.2?}");
+    assert!(broker.metric("coreline_turn_seconds_count") >= f64::from(REQUESTS_PER_SERIES), "polls are not counted");
 }
 
 #[test]
