@@ -1,7 +1,7 @@
 //! The byte stream of a connection. Framing and sending use this type instead of a socket.
 //!
-//! Calls never block. After `WouldBlock` the caller waits for [`Transport::readable`] or [`Transport::writable`] and tries again. One task
-//! receives and one task sends.
+//! Calls never block. After `WouldBlock` the caller waits for [`Transport::readable`] or [`Transport::writable`] and tries again. At most
+//! one receive and one send are under way at a time.
 
 use std::cell::RefCell;
 use std::io::{self, IoSlice};

@@ -73,7 +73,7 @@ pub fn resumed_us() -> u64 {
     stall::turn_began().map_or_else(monotonic_us, monotonic_us_at)
 }
 
-/// The same as a moment.
+/// As [`resumed_us`], but as an `Instant`.
 pub(crate) fn resumed() -> Instant {
     stall::turn_began().unwrap_or_else(crate::time::now)
 }

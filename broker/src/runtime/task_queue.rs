@@ -1,4 +1,4 @@
-//! The task queues of a shard with their CPU shares, and the function to start tasks on them.
+//! The task queues of a shard with their CPU shares, and the ways to start tasks on them: at once, or when a request has to wait.
 //!
 //! Each poll of a task is counted for the watchdog. On other threads (in tests), tasks run on the executor's default queue.
 

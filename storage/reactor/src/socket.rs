@@ -1,4 +1,6 @@
-//! A connected socket whose receives and short sends share the reactor's system call. One task receives and one task sends.
+//! A connected socket whose receives and short sends share the reactor's system call.
+//!
+//! At most one receive and one send are under way at a time.
 
 #![allow(unsafe_code)]
 

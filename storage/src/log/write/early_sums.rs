@@ -2,7 +2,7 @@
 //!
 //! They belong to a chunk of the tail and end with it. The flusher hashes the blocks that have none, at five times the cost.
 //!
-//! A write or a run ends with a batch, or with the last whole page of one. So the sums up to those two places are kept too.
+//! A run ends with a batch, and its write with that batch's last whole page. So the sums up to those two places are kept too.
 
 use crate::io::streaming::STREAMED_BYTES_MIN;
 use crate::journal::EntryData;
