@@ -105,6 +105,8 @@ pub(crate) struct Member {
     /// How often it was told an assignment.
     pub(crate) assignments: usize,
     pub(crate) owned: BTreeMap<Place, Holding>,
+    /// Behind the last record that it has read of each partition, also of those that it has given up.
+    reached: BTreeMap<Place, i64>,
     pub(crate) commits: usize,
     pub(crate) commit_failures: Vec<String>,
 }
@@ -217,6 +219,7 @@ impl History {
         self.observed.retain(|place, _| place.0 != topic);
         self.commits.retain(|place, _| place.0 != topic);
         self.readers.retain(|(_, place, _), _| place.0 != topic);
+        self.members.iter_mut().for_each(|member| member.reached.retain(|place, _| place.0 != topic));
     }
 
     /// The last acknowledged commit.
@@ -277,6 +280,7 @@ impl History {
             Some(next) => self.faults.push(format!("{name} read {place:?} offset {offset} where {next} was next")),
         }
         self.members[member].owned.insert(place.clone(), Holding { next: Some(offset + 1), ..holding });
+        self.members[member].reached.insert(place.clone(), offset + 1);
         if generation >= 0
             && let Some(other) = self.readers.insert((generation, place.clone(), offset), identity).filter(|other| *other != identity)
         {
@@ -286,11 +290,15 @@ impl History {
     }
 
     /// A new owner begins where the group had committed: not behind it, and not beyond what anybody tried to commit.
+    ///
+    /// kafka-python keeps its position in a partition that an eager rebalance takes and gives back, so a member may also go on where it
+    /// had stopped.
     fn first_read(&mut self, member: usize, place: &Place, since: i64, offset: i64) {
         let all = self.commits.get(place).map(Vec::as_slice).unwrap_or_default();
         let floor = all.iter().filter(|commit| commit.acknowledged && commit.at < since).map(|commit| commit.offset).max().unwrap_or(0);
         let ceiling = all.iter().map(|commit| commit.offset).max().unwrap_or(0);
-        if !(floor..=ceiling).contains(&offset) {
+        let goes_on = self.members[member].reached.get(place) == Some(&offset);
+        if offset < floor || offset > ceiling && !goes_on {
             let name = &self.members[member].name;
             self.faults.push(format!("{name} began {place:?} at offset {offset}; committed was {floor}, tried at most {ceiling}"));
         }
@@ -355,5 +363,14 @@ mod tests {
         expect(&[A_OWNS, A_GIVES, A_READS], "without owning");
         expect(&[A_OWNS, A_READS, A_COMMITS, (1, &sees(14, 3)), (1, &sees(15, -1))], "went back");
         expect(&[A_OWNS, A_READS, A_COMMITS, (1, &sees(16, -1))], "was acknowledged before");
+    }
+
+    #[test]
+    fn only_the_member_that_has_read_so_far_may_begin_beyond_all_commits() {
+        let owns_next = r#"{"event":"assigned","at":20,"generation":2,"partitions":[["t",0]],"owned":[["t",0]]}"#;
+        let reads = |offset: i64| format!(r#"{{"event":"records","generation":2,"topic":"t","partition":0,"offsets":[{offset}]}}"#);
+        assert_eq!(run(&[A_OWNS, A_READS, A_GIVES, (0, owns_next), (0, &reads(3))]), Vec::<String>::new());
+        expect(&[A_OWNS, A_READS, A_GIVES, (0, owns_next), (0, &reads(4))], "began");
+        expect(&[A_OWNS, A_READS, A_GIVES, (1, owns_next), (1, &reads(3))], "began");
     }
 }

@@ -182,10 +182,11 @@ fn prepare(kinds: &[Kind]) -> Option<Programs> {
 fn report(test: &str, start: Instant, results: Vec<Result<String, String>>) {
     let mut failures = Vec::new();
     for result in results {
-        match result {
-            Ok(line) => drop(writeln!(std::io::stderr(), "groups: {test} in {:.1} s: {line}", start.elapsed().as_secs_f32())),
-            Err(reason) => failures.push(reason),
-        }
+        // The first line of a failure too, because a shortened log may lack the full report at the end.
+        let (Ok(text) | Err(text)) = &result;
+        let line = text.lines().next().unwrap_or_default();
+        let _ = writeln!(std::io::stderr(), "groups: {test} in {:.1} s: {line}", start.elapsed().as_secs_f32());
+        failures.extend(result.err());
     }
     let control = match harness::Target::from_env() {
         harness::Target::Coreline => String::new(),

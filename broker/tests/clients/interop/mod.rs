@@ -261,6 +261,8 @@ fn fail(test: &str, seed: Seed, reason: &str) -> ! {
         harness::Target::Coreline => String::new(),
         harness::Target::Kafka { libs } => format!("CORELINE_INTEROP_TARGET=kafka KAFKA_LIBS={} ", libs.display()),
     };
+    // A shortened log may lack the full report at the end.
+    let _ = writeln!(std::io::stderr(), "interop: {test} failed: {}", reason.lines().next().unwrap_or_default());
     panic!(
         "{test}: {reason}\n\nrepeat with: {control}CORELINE_SEED={}:{} cargo test -p coreline-broker --test clients interop::{test} -- --exact --nocapture",
         seed.seed, seed.base_ms
