@@ -100,8 +100,8 @@ pub(crate) struct Slabs {
     /// The slab that is being cut, and how far. Only the pool's shard takes this lock.
     current: Mutex<(Weak<Lease>, usize)>,
     count: AtomicUsize,
-    /// Those of them that `cut` has mapped because none was free.
-    demanded: AtomicUsize,
+    /// The current slab has just become too full for the largest chunk, and the next one might have to be mapped.
+    is_running_out: AtomicBool,
     /// Up to so many bytes, `cut` maps a slab when none is free.
     on_demand_bytes: AtomicUsize,
     on_demand_is_small: AtomicBool,
@@ -124,8 +124,7 @@ impl Slabs {
     pub(crate) fn remove(&self, bytes: usize) -> Vec<Slab> {
         let mut free = lock(&self.free);
         let count = bytes.div_ceil(SLAB_BYTES).min(free.len());
-        let left = self.count.fetch_sub(count, Ordering::Relaxed) - count;
-        self.demanded.fetch_min(left, Ordering::Relaxed);
+        self.count.fetch_sub(count, Ordering::Relaxed);
         free.drain(..count).collect()
     }
 
@@ -134,9 +133,10 @@ impl Slabs {
         self.count.load(Ordering::Relaxed) * SLAB_BYTES
     }
 
-    /// Bytes of those that were mapped on demand.
-    pub(crate) fn demanded_bytes(&self) -> usize {
-        self.demanded.load(Ordering::Relaxed) * SLAB_BYTES
+    /// While the stock grows on demand: true once for each slab, early enough to free another one before it is needed.
+    pub(crate) fn take_running_out(&self) -> bool {
+        // Loaded first, because a swap would cost each append a locked instruction.
+        self.is_running_out.load(Ordering::Relaxed) && self.is_running_out.swap(false, Ordering::Relaxed)
     }
 
     /// Bytes of those without a chunk.
@@ -155,6 +155,9 @@ impl Slabs {
             None => (Arc::new(Lease { slab: Some(self.next_slab()?), stock: Arc::downgrade(self) }), 0),
         };
         *current = (Arc::downgrade(&lease), at + bytes);
+        if (at..at + bytes).contains(&(SLAB_BYTES - CUT_BYTES_MAX)) && self.may_grow() {
+            self.is_running_out.store(true, Ordering::Relaxed);
+        }
         Some((lease.slab.as_ref()?.address(at), lease))
     }
 
@@ -169,7 +172,6 @@ impl Slabs {
         }
         let slab = Slab::map_with(if self.on_demand_is_small.load(Ordering::Relaxed) { Pages::Small } else { Pages::Huge })?;
         self.count.fetch_add(1, Ordering::Relaxed);
-        self.demanded.fetch_add(1, Ordering::Relaxed);
         Some(slab)
     }
 }
@@ -206,10 +208,23 @@ mod tests {
         assert_eq!(slabs_for(4), 0);
         pool.slabs().grow_on_demand(3 * SLAB_BYTES, Pages::Huge);
         assert_eq!([4, 8, 9, 16, 40].map(slabs_for), [1, 1, 2, 2, 3]);
-        pool.slabs().add(Slab::map().unwrap());
-        assert_eq!(pool.slabs().demanded_bytes(), 3 * SLAB_BYTES);
-        pool.slabs().remove(2 * SLAB_BYTES);
-        assert_eq!(pool.slabs().demanded_bytes(), 2 * SLAB_BYTES);
+    }
+
+    #[test]
+    fn each_slab_warns_once_before_another_is_mapped() {
+        for chunk_bytes in [4096, 300_000, 1 << 20, CUT_BYTES_MAX] {
+            let pool = ChunkPool::new(8 * SLAB_BYTES);
+            pool.slabs().grow_on_demand(8 * SLAB_BYTES, Pages::Small);
+            let mut held = Vec::new();
+            let mut slabs_at_warnings = Vec::new();
+            while pool.slabs().bytes() <= 3 * SLAB_BYTES {
+                held.push(pool.chunk(chunk_bytes).unwrap());
+                if pool.slabs().take_running_out() {
+                    slabs_at_warnings.push(pool.slabs().bytes() / SLAB_BYTES);
+                }
+            }
+            assert_eq!(slabs_at_warnings, [1, 2, 3], "chunks of {chunk_bytes} bytes");
+        }
     }
 
     #[test]

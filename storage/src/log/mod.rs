@@ -22,6 +22,8 @@ pub(crate) mod read;
 mod replica;
 pub mod saved;
 pub(crate) mod shard_logs;
+#[cfg(test)]
+mod slab_reuse_tests;
 pub(crate) mod spare;
 mod spare_plan;
 pub mod state;

@@ -95,7 +95,7 @@ async fn supply<D: Disk>(store: &ShardLogs<D>, has_objective: &impl Fn() -> bool
         let needed = Needed::after(arrived, peak, budget);
         let ready = if calm < CALM_ROUNDS { needed.unflushed } else { 0 };
         let working = ready + budget / CACHED_PART;
-        memory.set_cached_max(needed.with_demanded(slabs.demanded_bytes(), budget).cached_within(slabs.bytes(), budget));
+        memory.set_cached_max(needed.cached_within(slabs.bytes(), budget));
         if store.config.tail_spare_bytes.is_none() && (calm == 0 || stake.0 > 0) && next_round >= next_look {
             (host, next_look) = (store.disk.compute(HostMemory::now).await, next_round + LOOK_EVERY);
         }
@@ -111,7 +111,7 @@ async fn supply<D: Disk>(store: &ShardLogs<D>, has_objective: &impl Fn() -> bool
             store.disk.compute(|| drop(surplus)).await;
         }
         while calm == 0 && slabs.free_bytes() < 2 * ready && store.disk.now() < next_round {
-            let is_needed = !is_bulk(arrived) && slabs.bytes() < ready + needed.cached;
+            let is_needed = !is_bulk(arrived) && slabs.free_bytes() < ready && slabs.bytes() < ready + needed.cached;
             let is_affordable = credit.is_left() && is_growth_quiet(last_cost, arrived);
             let is_asked_for = store.config.tail_spare_bytes.is_some_and(|bytes| bytes > 0);
             if slabs.bytes() + SLAB_BYTES > working.saturating_add(spare) || !(is_needed || is_affordable || is_asked_for) {

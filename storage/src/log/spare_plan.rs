@@ -20,7 +20,7 @@ const BULK_BYTES: u64 = 8 << 20;
 
 /// Under a bulk load dear pages count so many times. Each holds up all requests in flight, and those must stay rarer than one in a hundred.
 const DEAR_TIMES: u32 = 8;
-/// Flushed records that a bulk load keeps for its readers in any case.
+/// Flushed records that a bulk load keeps for its readers, unless appends need their slab (`TailMemory::reuse_a_slab`).
 const CACHED_BYTES_MIN: usize = 2 * SLAB_BYTES;
 
 /// The memory that a shard gets whatever it costs, in bytes.
@@ -40,15 +40,6 @@ impl Needed {
         let unflushed = (peak + peak / 4 + SLAB_BYTES).min(budget - cached_max);
         let cached = if is_bulk(appended_bytes) { CACHED_BYTES_MIN.min(cached_max) } else { cached_max };
         Needed { unflushed, cached }
-    }
-
-    /// Corrects the estimate by the slabs that appends had to map themselves.
-    ///
-    /// Partly used slabs can take more than was estimated. If the slab for that counted as room for flushed records, those would fill it,
-    /// and the next round would lack one again: a pause for each huge page, until a quarter of the budget is cached.
-    pub(super) fn with_demanded(self, demanded_bytes: usize, budget: usize) -> Needed {
-        let proven = demanded_bytes.saturating_sub(self.cached).min(budget - budget / CACHED_PART);
-        Needed { unflushed: self.unflushed.max(proven), ..self }
     }
 
     /// The flushed bytes that may stay in the budget, so that new records find room in slabs of this size.
@@ -129,20 +120,6 @@ mod tests {
         assert_eq!([0, 64, 1024].map(|slabs| bulk.cached_within(slabs * MIB, 256 * MIB) / MIB), [16, 36, 64]);
         assert_eq!(Needed::after(1 << 20, MIB, 256 * MIB).cached_within(0, 256 * MIB), 64 * MIB, "a light load");
         assert_eq!(Needed::after(100 << 20, 4 * MIB, 4 * MIB), Needed { unflushed: 3 * MIB, cached: MIB });
-    }
-
-    #[test]
-    fn slabs_that_appends_had_to_map_do_not_make_them_map_more() {
-        const MIB: usize = 1 << 20;
-        let cached =
-            |slabs, demanded| Needed::after(100 << 20, MIB, 256 * MIB).with_demanded(demanded, 256 * MIB).cached_within(slabs, 256 * MIB);
-        let mut slabs = 0;
-        for _round in 0..20 {
-            // The oldest slab is partly freed and the newest partly filled.
-            slabs = (cached(slabs, slabs) + MIB + 2 * SLAB_BYTES).next_multiple_of(SLAB_BYTES).max(slabs);
-        }
-        assert_eq!(slabs, 40 * MIB);
-        assert_eq!(cached(slabs + SLAB_BYTES, slabs), 24 * MIB, "a slab that another thread has touched is room for readers");
     }
 
     #[test]

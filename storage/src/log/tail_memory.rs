@@ -8,6 +8,7 @@ use std::time::Duration;
 use coreline_wire::ids::Offset;
 
 use super::LogInner;
+use crate::io::slabs::SLAB_BYTES;
 use crate::io::{ChunkPool, Disk};
 use crate::notify::Notify;
 
@@ -24,6 +25,8 @@ const HELD_BACK_MAX: Duration = Duration::from_millis(20);
 const PINNED_PART: usize = 16;
 /// Chunks of spare memory that are looked at when bytes settle.
 const TRIMMED_AT_ONCE: usize = 64;
+/// Chunks that are looked at to free a slab. If that is not enough, a new one is mapped.
+const REUSE_SCAN_MAX: usize = 256;
 
 /// Placed bytes that stay in memory for readers.
 struct Cached<D: Disk> {
@@ -54,6 +57,8 @@ pub(crate) struct TailMemory<D: Disk> {
     arrived: Cell<u64>,
     busy: Notify,
     next_chunk: Cell<u64>,
+    /// The value of `next_chunk` when a slab last ran out.
+    first_young_chunk: Cell<u64>,
     unflushed: Cell<u64>,
     /// The flusher is woken when `unflushed` reaches this.
     wake_at: Cell<u64>,
@@ -75,6 +80,7 @@ impl<D: Disk> TailMemory<D> {
             arrived: Cell::new(0),
             busy: Notify::default(),
             next_chunk: Cell::new(0),
+            first_young_chunk: Cell::new(0),
             unflushed: Cell::new(0),
             wake_at: Cell::new(0),
         }
@@ -239,6 +245,32 @@ impl<D: Disk> TailMemory<D> {
             spare.remove(&older);
         }
         state.evict_front(id)
+    }
+
+    /// If appends are about to map a slab, lets the oldest flushed chunks go until one is free. No log's state may be borrowed.
+    ///
+    /// The first use of a huge page can hold the shard for milliseconds. The newest slab's worth of chunks stays for readers in any case.
+    pub(crate) fn reuse_a_slab(&self) {
+        let slabs = self.pool.slabs();
+        if !slabs.take_running_out() {
+            return;
+        }
+        let young = self.first_young_chunk.replace(self.next_chunk.get());
+        self.trim_spare(SLAB_BYTES, REUSE_SCAN_MAX);
+        let mut from = 0;
+        for _ in 0..REUSE_SCAN_MAX {
+            if slabs.free_bytes() > 0 {
+                return;
+            }
+            let oldest = self.chunks.borrow().range(from..young).next().map(|(id, log)| (*id, log.upgrade()));
+            let Some((id, log)) = oldest else { return };
+            if log.is_some_and(|log| !log.state.borrow().deleted && self.release(&log, id).is_some()) {
+                self.chunks.borrow_mut().remove(&id);
+                // It may only have moved to spare memory.
+                self.trim_spare(SLAB_BYTES, TRIMMED_AT_ONCE);
+            }
+            from = id + 1;
+        }
     }
 
     /// Lets flushed chunks go, oldest first over all partitions, until `bytes` of memory would be free. Looks at no more than `scan_max`

@@ -39,6 +39,7 @@ pub(in crate::log) fn append<D: Disk>(
     if ctx.origin.is_replica() || may_widen(batch.size_bytes()) {
         widen_for(log, store, batch.size_bytes());
     }
+    store.memory.reuse_a_slab();
     match try_append(log, store, batch, ctx) {
         Err(Refusal::NoMemory(NoRoom { bytes })) => {
             if bytes > store.memory.pool().budget_bytes() {
