@@ -18,7 +18,7 @@ use crate::request::{Begun, Chunk, RequestContext, Response};
 use crate::runtime::task_queue::Queue;
 use crate::security::rules;
 use crate::shard::Shard;
-use crate::spare::{self, List};
+use crate::spare::{self, BoxedFuture, List};
 use crate::stage::Stage;
 
 /// How to process a request, decided from its header.
@@ -54,7 +54,7 @@ macro_rules! handlers {
     };
     (@handle $module:ident, $shard:ident, $ctx:ident, $body:ident) => {{
         let shard = Rc::clone($shard);
-        Begun::pending(async move { handler::$module::handle(&shard, &$ctx, $body).await })
+        Begun::Pending(BoxedFuture::made_by(move || async move { handler::$module::handle(&shard, &$ctx, $body).await }))
     }};
 }
 

@@ -28,7 +28,7 @@ use crate::runtime::busy;
 use crate::runtime::yield_budget::Pace;
 use crate::security::gate::Gate;
 use crate::shard::{Shard, ask, route};
-use crate::spare::{self, List};
+use crate::spare::{self, BoxedFuture, List};
 use crate::stage::Stage;
 
 /// The client id that may write to internal topics: Kafka's admin client.
@@ -92,7 +92,7 @@ async fn start(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Result<B
     // Earlier appends may have had all credits of the mesh.
     let unsent_us = busy::waited_us(stamps.last_us());
     let (shard, ctx) = (Rc::clone(shard), ctx.clone());
-    Ok(Begun::pending(async move {
+    let rest = move || async move {
         for (at, reply) in asked.answers().await? {
             if let PartitionReply::Produced(answers, stamps) = reply {
                 route::gather(&mut places.outcomes, &at, answers);
@@ -110,7 +110,8 @@ async fn start(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Result<B
             }
         }
         finish(&shard, &ctx, places, acks, &mut pace).await
-    }))
+    };
+    Ok(Begun::Pending(BoxedFuture::made_by(rest)))
 }
 
 /// A transactional batch needs the right on the transactional id, whatever the rest of the request says. A partition takes one batch.

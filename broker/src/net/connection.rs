@@ -46,6 +46,7 @@ use crate::runtime::parked::parked;
 use crate::runtime::task_queue::{self, Task};
 use crate::runtime::{busy, clock, gap, stall};
 use crate::shard::{Shard, share};
+use crate::spare::rarely;
 use crate::stage::StageStamps;
 use crate::time::{self, monotonic_us};
 
@@ -254,7 +255,7 @@ async fn run(shard: Rc<Shard>, net: Rc<Net>, connection: Rc<Connection>, buffer:
     if let Some((departure, buffer)) = reader.departure.take() {
         writer.cancel().await;
         drop(connection);
-        return Box::pin(moving::depart(reader, departure, buffer)).await;
+        return rarely(|| moving::depart(reader, departure, buffer)).await;
     }
     match ended {
         Ok(why) => {
@@ -330,21 +331,22 @@ impl Reader {
                 let kind = dispatch::request_kind(api);
                 self.turn(kind, frame.len()).await;
                 if let Some(to) = self.better_shard(api)
-                    && let Some(departure) = Box::pin(self.prepare_move(to)).await
+                    && let Some(departure) = rarely(|| self.prepare_move(to)).await
                 {
                     buffer.put_back = Some(frame);
                     self.departure = Some((departure, buffer));
                     return Closing::Drained;
                 }
-                self.muted().await;
+                if self.is_muted() {
+                    self.muted().await;
+                }
                 if self.connection.is_closing() || self.connection.draining.get() {
                     return self.drained().await;
                 }
                 arriving.end();
                 let outcome = match self.sasl_turn(&frame) {
                     None => self.start(kind, frame).await,
-                    // Boxed, so that connections without SASL do not carry its size.
-                    Some(next) => Box::pin(self.sasl(next, frame)).await,
+                    Some(next) => rarely(|| self.sasl(next, frame)).await,
                 };
                 if let Err(fault) = outcome {
                     return fault;
@@ -359,9 +361,11 @@ impl Reader {
                 // Let some requests of this shard end first. The client is not responsible for this wait.
                 self.connection.progress.frame_at.set(None);
                 let closing = self.connection.room.wait_until(|| self.connection.is_closing());
-                futures_lite::future::or(Box::pin(arriving.wait(&buffer)), closing).await;
+                futures_lite::future::or(rarely(|| arriving.wait(&buffer)), closing).await;
             }
-            self.muted().await;
+            if self.is_muted() {
+                self.muted().await;
+            }
             self.expect_progress(&buffer);
             if self.emptied.get() {
                 // The wait that follows lets others run.
@@ -418,12 +422,13 @@ impl Reader {
         self.backlog = None;
     }
 
+    fn is_muted(&self) -> bool {
+        self.connection.muted_until.get().is_some()
+    }
+
     /// Waits while the connection is muted, unless it is closing or the broker is stopping.
     async fn muted(&self) {
         let connection = &self.connection;
-        if connection.muted_until.get().is_none() {
-            return;
-        }
         let muted = self.net.metrics.held(Gauge::MutedConnections);
         while let Some(until) = connection.muted_until.get() {
             let left = until.saturating_duration_since(time::now());

@@ -4,8 +4,10 @@
 //! Only the placement is ordered: a request's batches are placed in their order, before those of a later request of the same connection.
 //! Validation and waiting overlap with other requests. Caller: `messages.rs` on the owner shard.
 
+use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -32,7 +34,7 @@ use crate::runtime::planted_delay::planted;
 use crate::runtime::task_queue::{self, Queue, Task};
 use crate::runtime::yield_budget::Pace;
 use crate::runtime::{busy, clock, credits};
-use crate::spare::List;
+use crate::spare::{List, rarely};
 use crate::stage::{Stage, StageStamps};
 use crate::time::{self, monotonic_us};
 
@@ -110,7 +112,7 @@ pub async fn produce<D: Disk>(
     busy::mark(stamps, Stage::JournalWait, partitions.disk_waited_us.get());
     busy::mark(stamps, Stage::Validate, monotonic_us());
     if !waiting.is_empty() {
-        Box::pin(first_batch::place_all(partitions, waiting, &terms, &mut placed)).await;
+        rarely(|| first_batch::place_all(partitions, waiting, &terms, &mut placed)).await;
         busy::mark(stamps, Stage::CoordinatorWait, monotonic_us());
     }
     drop(inside);
@@ -119,7 +121,7 @@ pub async fn produce<D: Disk>(
     if replicator.is_some() && acks == Acks::All {
         credits::waits_for_nodes();
     }
-    clock::within(deadline, wait_all(&placed, acks, appender)).await;
+    clock::within(deadline, pin!(wait_all(&placed, acks, appender))).await;
     if acks != Acks::None {
         charge_wait(stamps, partitions, if replicator.is_some() && acks == Acks::All { &placed[..] } else { &[] });
         for stage in [Stage::JournalWait, Stage::DeviceWrite, Stage::Flush] {
@@ -150,6 +152,11 @@ pub(super) struct AppendDeadline {
 impl AppendDeadline {
     /// Waits for a future. Returns `None` when the time limit ends first.
     pub(super) async fn bound<F: Future>(&self, wait: F) -> Option<F::Output> {
+        let mut wait = pin!(wait);
+        // Most waits are over at once, and then need no reading of the clock.
+        if let Poll::Ready(output) = futures_util::poll!(wait.as_mut()) {
+            return Some(output);
+        }
         match self.limit {
             None => Some(wait.await),
             Some(limit) => clock::within(limit.saturating_sub(Duration::from_micros(monotonic_us() - self.began_us)), wait).await,
@@ -265,7 +272,7 @@ async fn arrive<D: Disk>(
         Validation::Done(batch) => Ok(batch),
         // Later requests in the append queue wait too, which keeps a producer's batches in order. The shard's other tasks continue.
         Validation::Running(validation) => validation.await,
-        Validation::Unsure(unsure) => Box::pin(settle(partitions, unplaced.partition, *unsure, terms.appender)).await,
+        Validation::Unsure(unsure) => rarely(|| settle(partitions, unplaced.partition, *unsure, terms.appender)).await,
     };
     // The partition may have been deleted meanwhile.
     let partition = leading(partitions, unplaced.partition, terms.appender)?;
@@ -311,7 +318,7 @@ pub(super) async fn place<D: Disk>(
         }
         if let Some(left) = held_for(partitions, partition) {
             // Ends when the lead has moved. Later requests in the append queue wait too.
-            clock::within(left, partition.high_watermark.at_least(Offset::MAX)).await;
+            rarely(|| clock::within(left, partition.high_watermark.at_least(Offset::MAX))).await;
             continue;
         }
         if origin == AppendOrigin::Client && partition.is_cut_off() {
@@ -366,7 +373,7 @@ pub(super) async fn place<D: Disk>(
             }
             Err(AppendError::Backpressure) => {
                 // Nothing was placed. Later requests in the append queue wait too, which keeps a producer's batches in order.
-                let waited = deadline.bound(partition.wait_space(batch.size_bytes())).await;
+                let waited = rarely(|| deadline.bound(partition.wait_space(batch.size_bytes()))).await;
                 partitions.disk_waited_us.set(monotonic_us());
                 match waited {
                     None => return Err(refuse(ErrorCode::RequestTimedOut)),
@@ -380,7 +387,7 @@ pub(super) async fn place<D: Disk>(
             }
             // This is the log's first append since the start. Later requests in the append queue wait here too.
             Err(AppendError::NotLoaded) => {
-                let loaded = partition.load_within(LOADING_MAX).await;
+                let loaded = rarely(|| partition.load_within(LOADING_MAX)).await;
                 partitions.disk_waited_us.set(monotonic_us());
                 match loaded {
                     Some(Ok(())) => {}
@@ -535,5 +542,23 @@ fn done(appended: &Appended) -> Produced {
         record_errors: Vec::new(),
         message: None,
         leader: None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use coreline_storage::io::SimDisk;
+
+    use super::*;
+
+    #[test]
+    fn the_future_of_an_append_stays_small_because_each_request_copies_it() {
+        fn size_of_result<A, F>(_: impl FnOnce(A) -> F) -> usize {
+            size_of::<F>()
+        }
+        let bytes = size_of_result(|(partitions, stamps): (&'static PartitionManager<SimDisk>, &'static mut StageStamps)| {
+            produce(partitions, List::default(), Acks::All, 0, Appender::Client { zstd_allowed: true }, None, stamps)
+        });
+        assert!(bytes <= 2048, "{bytes} bytes: wrap the waits of rare paths in `rarely`");
     }
 }

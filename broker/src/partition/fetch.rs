@@ -25,7 +25,7 @@ use crate::purgatory::{WakeOnAny, Watermark};
 use crate::request::{Chunk, FileSpan};
 use crate::runtime::busy;
 use crate::runtime::yield_budget::Pace;
-use crate::spare::{BoxedFuture, List};
+use crate::spare::{BoxedFuture, List, rarely};
 use crate::tier::reads::Wanted;
 
 /// Maximum size of an answer in bytes if the store copies records from files.
@@ -99,7 +99,7 @@ async fn read_all<D: Disk>(
             && let Ok(partition) = partitions.get(part.partition)
             && partition.is_remote(part.want.fetch_offset)
         {
-            fetched = Box::pin(read_remote(partitions, &partition, part, left as i32, nothing_yet, patience)).await;
+            fetched = rarely(|| read_remote(partitions, &partition, part, left as i32, nothing_yet, patience)).await;
         }
         if fetched.error == ErrorCode::CorruptMessage && has_intact_replica(partitions, part.partition) {
             // That one is about to lead (`replication/damage.rs`). After this code the client tries again instead of giving up.

@@ -85,7 +85,7 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
         // A future of its own for each kind: one for all would be as large as the largest, and is copied into its box.
         macro_rules! reply {
             ($reply:expr) => {
-                BoxedFuture::new(async move { $reply.into() })
+                BoxedFuture::made_by(move || async move { $reply.into() })
             };
         }
         match request {

@@ -4,11 +4,14 @@
 //! detect loops without them. Borrows of a shard's cells must not be held across a step.
 
 use std::cell::Cell;
+use std::future::poll_fn;
+use std::task::Poll;
 
 use futures_util::FutureExt;
 
 use crate::metrics::Counter;
 use crate::runtime::task_queue;
+use crate::spare::BoxedFuture;
 
 /// Steps between two yields. A step takes about 100 ns to 2 us, so this is at most half a millisecond.
 pub const STEPS_PER_TURN: usize = 256;
@@ -38,18 +41,29 @@ impl Pace {
     }
 
     /// Reports one step.
-    pub async fn step(&mut self) {
-        self.steps(1).await;
+    #[inline]
+    pub fn step(&mut self) -> impl Future<Output = ()> + use<> {
+        self.steps(1)
     }
 
     /// Reports several steps, or work that took as long; yields once if there were enough.
-    pub async fn steps(&mut self, steps: usize) {
+    // Not an `async fn`, which the compiler would call and drop out of line for every step.
+    #[inline]
+    pub fn steps(&mut self, steps: usize) -> impl Future<Output = ()> + use<> {
         self.steps = self.steps.saturating_add(steps);
-        if self.steps >= STEPS_PER_TURN && YIELDS.get() {
-            self.steps = 0;
-            task_queue::count(Counter::GaveWay, 1);
-            task_queue::reactor_turn().await;
-        }
+        let mut turn = (self.steps >= STEPS_PER_TURN).then(|| self.give_way());
+        poll_fn(move |cx| turn.as_mut().map_or(Poll::Ready(()), |turn| turn.poll_unpin(cx)))
+    }
+
+    #[cold]
+    fn give_way(&mut self) -> BoxedFuture<()> {
+        self.steps = 0;
+        BoxedFuture::new(async {
+            if YIELDS.get() {
+                task_queue::count(Counter::GaveWay, 1);
+                task_queue::reactor_turn().await;
+            }
+        })
     }
 }
 

@@ -190,7 +190,7 @@ pub fn serve(shard: Rc<Shard>, from: ShardId, request: ShardRequest) -> BoxedFut
     if let ShardRequest::Partition(request) = request {
         return Rc::clone(&shard.partitions).serve(request);
     }
-    BoxedFuture::new(async move {
+    BoxedFuture::made_by(move || async move {
         match request {
             ShardRequest::Controller(request) => ShardReply::Controller(shard.controller.submit(*request).await),
             ShardRequest::Group(request) => {

@@ -1,4 +1,6 @@
-//! `BoxedFuture`: a future on the heap whose box is used again for the next future of the same type.
+//! Futures on the heap: a `BoxedFuture`, whose box is used again for the next future of the same type, and those of rare paths.
+//!
+//! A future has room for all that it may ever await, and each move copies the whole of it.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -28,10 +30,32 @@ impl<T> BoxedFuture<T> {
     /// Moves a future into a spare box, or into a new one.
     #[inline]
     pub fn new<F: Future<Output = T> + 'static>(future: F) -> BoxedFuture<T> {
-        let mut place: Pin<Box<Option<F>>> = super::take().unwrap_or_else(|| Box::pin(None));
+        let mut place = super::take().unwrap_or_else(empty_place);
         place.set(Some(future));
         BoxedFuture(Some(place))
     }
+
+    /// The same for a large future, which is then copied only once and takes no room in the caller's stack frame.
+    #[inline(never)]
+    pub(crate) fn made_by<F: Future<Output = T> + 'static>(make: impl FnOnce() -> F) -> BoxedFuture<T> {
+        let mut place = super::take().unwrap_or_else(empty_place);
+        place.set(Some(make()));
+        BoxedFuture(Some(place))
+    }
+}
+
+#[cold]
+fn empty_place<F>() -> Pin<Box<Option<F>>> {
+    Box::pin(None)
+}
+
+/// Allocates the future of a rare path, so that it enlarges neither the caller's future nor its stack frame.
+///
+/// With `Box::pin` it would still be built in the caller's frame, each page of which is touched in every poll.
+#[cold]
+#[inline(never)]
+pub(crate) fn rarely<F: Future>(make: impl FnOnce() -> F) -> Pin<Box<F>> {
+    Box::pin(make())
 }
 
 impl<T> Future for BoxedFuture<T> {

@@ -13,6 +13,7 @@ use hashbrown::HashMap;
 
 pub use buffer::{buffer, keep_buffers_within};
 pub use future::BoxedFuture;
+pub(crate) use future::rarely;
 pub use list::{HeapList, List};
 
 use crate::limits::SPARES_MAX;

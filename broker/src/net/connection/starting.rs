@@ -1,6 +1,7 @@
 //! Starts a connection's request: reads its header, runs its ordered part, and gives it a task if it has to wait.
 
 use std::panic::AssertUnwindSafe;
+use std::pin::pin;
 use std::rc::Rc;
 use std::task::Poll;
 
@@ -82,8 +83,10 @@ impl Reader {
         };
         stall::name_turn(api.spec().name);
         let timed = self.shard.quotas.times_requests();
-        let mut beginning = std::pin::pin!(AssertUnwindSafe(dispatch::begin(&self.shard, api, ctx.clone(), body)).catch_unwind());
-        let begun = if timed { throttle::timed(Rc::clone(&ctx.track), beginning.as_mut()).await } else { beginning.await };
+        // Pinned before it is wrapped, or each wrapper would copy it.
+        let beginning = pin!(dispatch::begin(&self.shard, api, ctx.clone(), body));
+        let beginning = AssertUnwindSafe(beginning).catch_unwind();
+        let begun = if timed { throttle::timed(Rc::clone(&ctx.track), beginning).await } else { beginning.await };
         let future = match begun {
             Ok(Begun::Pending(future)) if timed => BoxedFuture::new(throttle::timed(Rc::clone(&ctx.track), future)),
             Ok(Begun::Done(Err(HandlerError::Close(reason)))) => return Err(self.unanswerable(slot, &ctx, reason)),
