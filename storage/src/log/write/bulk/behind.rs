@@ -7,8 +7,11 @@ const BUSY_BYTES: usize = 128 << 10;
 const WINDOW_MS: i64 = 100;
 /// While the device keeps up, one round is written and the next one collects, each a quarter of the arena.
 const FREE_SHARE: f64 = 0.5;
-/// The rate that is allowed halfway from there to a full arena. It is nine times as high at 55 %, and a ninth at 95 %.
-const HALFWAY_BYTES_PER_S: f64 = 400e6;
+/// Halfway from there to a full arena, producers get the rate of the last round, and at most this one. They get nine times as much at
+/// 55 %, and a ninth at 95 %.
+const HALFWAY_BYTES_PER_S_MAX: f64 = 400e6;
+/// The time of a smaller round says more about the device's latency than about its rate.
+const TIMED_ROUND_BYTES_MIN: usize = 1 << 20;
 /// The longest delay. When the arena is full, an acknowledgement waits for the flush.
 const BRAKE_MAX: Duration = Duration::from_millis(50);
 
@@ -35,21 +38,36 @@ impl Intake {
 
 /// Spaces the acknowledgements of a shard's batches in the arena, so that producers settle at the rate of the device instead of stopping.
 ///
-/// It limits bytes per second. A fixed delay would be too long for producers with few requests in flight, and too short for many.
-#[derive(Clone, Copy, Debug, Default)]
+/// It limits bytes per second. A fixed delay would be too long for producers with few requests in flight, and too short for many. A fixed
+/// rate would be too high for a shard that shares its device with many others.
+#[derive(Clone, Copy, Debug)]
 pub(crate) struct Brake {
     /// When the last of them is due.
     until: Duration,
+    halfway_bytes_per_s: f64,
+}
+
+impl Default for Brake {
+    fn default() -> Brake {
+        Brake { until: Duration::ZERO, halfway_bytes_per_s: HALFWAY_BYTES_PER_S_MAX }
+    }
 }
 
 impl Brake {
+    /// A round has taken so long to write so many bytes from the arena.
+    pub(crate) fn note_round(&mut self, bytes: usize, took: Duration) {
+        if bytes >= TIMED_ROUND_BYTES_MIN {
+            self.halfway_bytes_per_s = (bytes as f64 / took.as_secs_f64()).min(HALFWAY_BYTES_PER_S_MAX);
+        }
+    }
+
     /// When to acknowledge a batch that has filled the arena to this share; `None` means at once.
     pub(crate) fn due(&mut self, used_share: f64, bytes: usize, now: impl FnOnce() -> Duration) -> Option<Duration> {
         if used_share <= FREE_SHARE {
             return None;
         }
         let slowness = (used_share - FREE_SHARE) / (1.0 - used_share).max(f64::EPSILON);
-        let seconds = (bytes as f64 / HALFWAY_BYTES_PER_S * slowness).min(BRAKE_MAX.as_secs_f64());
+        let seconds = (bytes as f64 / self.halfway_bytes_per_s * slowness).min(BRAKE_MAX.as_secs_f64());
         let now = now();
         self.until = (self.until.max(now) + Duration::from_secs_f64(seconds)).min(now + BRAKE_MAX);
         Some(self.until)
@@ -83,5 +101,50 @@ mod tests {
         assert_eq!([0.0, 0.5, 0.55, 0.75, 0.95].map(|share| last_due_us(share, 1)), [None, None, Some(28), Some(250), Some(2250)]);
         assert_eq!([10, 100, 1000].map(|batches| last_due_us(0.75, batches)), [Some(2500), Some(25_000), Some(50_000)]);
         assert_eq!(last_due_us(1.0, 1), Some(50_000));
+    }
+
+    /// The fullest arena, and the share of the time in which the device works, with a producer that is as fast as the brake allows.
+    fn play(device_bytes_per_s: f64) -> (f64, f64) {
+        const ARENA_BYTES: usize = 32 << 20;
+        const BATCH_BYTES: usize = 64 << 10;
+        let time_for = |bytes: usize| Duration::from_secs_f64(bytes as f64 / device_bytes_per_s);
+        let mut brake = Brake::default();
+        let mut now = Duration::ZERO;
+        let (mut round_bytes, mut round_ends) = (0, now);
+        let (mut waiting_bytes, mut written_bytes) = (0, 0);
+        let mut fullest = 0f64;
+        for batch in 0..20_000 {
+            if now >= round_ends {
+                brake.note_round(round_bytes, time_for(round_bytes));
+                written_bytes += round_bytes;
+                round_bytes = if waiting_bytes >= ARENA_BYTES / 4 { std::mem::take(&mut waiting_bytes) } else { 0 };
+                round_ends = now + time_for(round_bytes);
+            }
+            waiting_bytes += BATCH_BYTES;
+            let share = (round_bytes + waiting_bytes) as f64 / ARENA_BYTES as f64;
+            // The first rounds come before any measurement.
+            if batch >= 5_000 {
+                fullest = fullest.max(share);
+            }
+            now = brake.due(share, BATCH_BYTES, || now).unwrap_or(now) + Duration::from_micros(20);
+        }
+        (fullest, time_for(written_bytes).as_secs_f64() / now.as_secs_f64())
+    }
+
+    #[test]
+    fn a_shard_with_any_share_of_a_device_keeps_it_busy_without_filling_the_arena() {
+        for device_bytes_per_s in [20e6, 100e6, 400e6] {
+            let (fullest, busy) = play(device_bytes_per_s);
+            assert!(fullest < 0.93 && busy > 0.9, "{device_bytes_per_s} B/s: filled to {fullest}, busy for {busy}");
+        }
+    }
+
+    #[test]
+    fn small_and_instant_rounds_do_not_slow_producers_down() {
+        let mut brake = Brake::default();
+        brake.note_round(100_000, Duration::from_secs(1));
+        assert_eq!(brake.halfway_bytes_per_s, HALFWAY_BYTES_PER_S_MAX);
+        brake.note_round(8 << 20, Duration::ZERO);
+        assert_eq!(brake.halfway_bytes_per_s, HALFWAY_BYTES_PER_S_MAX);
     }
 }
