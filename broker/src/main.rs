@@ -32,6 +32,10 @@ fn main() -> ExitCode {
     };
     preflight::before_threads();
     logging::init(&config);
+    // Debug builds are for the tests.
+    if env!("CORELINE_BASE_PROFILE") != "release" && !cfg!(debug_assertions) {
+        tracing::warn!("this build is for trying Coreline out: for measurements and for production, build it with `cargo build --release`");
+    }
     if let Err(error) = preflight::named_files::prepare_audit_log(&config).and_then(audit::start) {
         logging::finish();
         eprintln!("coreline: cannot open audit.log.path {}: {error}", config.audit_log_path.as_deref().unwrap_or_default());

@@ -2,8 +2,8 @@
 //!
 //! The convention, by the info string of a fenced block:
 //!
-//! - ```` ```sh tour-broker ````: the first terminal. One command that starts the broker, `cargo run --release -- serve ...`; the test puts
-//!   the binary of this build in the place of `cargo run --release --`, runs it in an empty folder, and goes on when the broker serves.
+//! - ```` ```sh tour-broker ````: the first terminal. One command that starts the broker, `cargo run --profile quick -- serve ...`; the test
+//!   puts the binary of this build in the place of all before `serve`, runs it in an empty folder, and goes on when the broker serves.
 //!   A further such block means Ctrl-C and the command again, in the same folder: the test sends SIGINT and expects status 0.
 //! - ```` ```sh tour ````: the second terminal. Run by `bash -euo pipefail` in an empty folder of its own, which all these blocks
 //!   share, within a minute each; the block has to end with status 0.
@@ -28,6 +28,7 @@ use std::time::{Duration, Instant};
 
 use crate::CORELINE;
 
+const RUN: &str = "cargo run --profile quick -- ";
 const KAFKA_PORT: u16 = 9092;
 const ADMIN_PORT: u16 = 9644;
 /// Ports of the tour of a cluster.
@@ -98,8 +99,7 @@ impl Tour {
 
     fn start_broker(&mut self, text: &str) -> Result<(), String> {
         self.stop_broker()?;
-        let rest =
-            text.trim().strip_prefix("cargo run --release -- ").ok_or("a broker block is one command, `cargo run --release -- ...`")?;
+        let rest = text.trim().strip_prefix(RUN).ok_or_else(|| format!("a broker block is one command, `{RUN}...`"))?;
         let mut words = rest.split_whitespace().map(|word| self.with_ports(word)).collect::<Vec<_>>();
         for (option, default, port) in [("--listen", KAFKA_PORT, self.ports[0]), ("--admin-listen", ADMIN_PORT, self.ports[1])] {
             if port != default && !words.iter().any(|word| word == option) {
@@ -241,10 +241,10 @@ fn matches(wanted: &str, printed: &str) -> bool {
 
 #[test]
 fn only_marked_blocks_are_the_tour() {
-    let readme = "# x\n```sh\nno\n```\n```sh tour-broker\ncargo run --release -- serve\n```\ntext\n```sh tour\nkcat -L\nkcat -P\n```\n```text tour\nout\n```\n";
+    let readme = "# x\n```sh\nno\n```\n```sh tour-broker\ncargo run --profile quick -- serve\n```\ntext\n```sh tour\nkcat -L\nkcat -P\n```\n```text tour\nout\n```\n";
     let kinds: Vec<_> = blocks(readme).into_iter().map(|block| (block.kind, block.line, block.text)).collect();
     let shell = (Kind::Shell, 9, "kcat -L\nkcat -P".to_owned());
-    assert_eq!(kinds, [(Kind::Broker, 5, "cargo run --release -- serve".to_owned()), shell, (Kind::Output, 13, "out".to_owned())]);
+    assert_eq!(kinds, [(Kind::Broker, 5, "cargo run --profile quick -- serve".to_owned()), shell, (Kind::Output, 13, "out".to_owned())]);
 }
 
 #[test]
