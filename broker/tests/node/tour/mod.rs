@@ -2,7 +2,7 @@
 //!
 //! The convention, by the info string of a fenced block:
 //!
-//! - ```` ```sh tour-broker ````: the first terminal. One command that starts the broker, `cargo run --profile quick -- serve ...`; the test
+//! - ```` ```sh tour-broker ````: the first terminal. One command starts the broker: `cargo run --profile quick -- serve ...`. The test
 //!   puts the binary of this build in the place of all before `serve`, runs it in an empty folder, and goes on when the broker serves.
 //!   A further such block means Ctrl-C and the command again, in the same folder: the test sends SIGINT and expects status 0.
 //! - ```` ```sh tour ````: the second terminal. Run by `bash -euo pipefail` in an empty folder of its own, which all these blocks
