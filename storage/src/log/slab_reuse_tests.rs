@@ -10,7 +10,7 @@ use crate::data_dir::{DataDir, JournalId};
 use crate::io::SimDisk;
 use crate::io::slabs::{Pages, SLAB_BYTES};
 use crate::journal::SyncMode;
-use crate::{AppendContext, AppendOrigin, Log, LogConfig, Store, StoreConfig, recover};
+use crate::{AppendContext, AppendOrigin, Log, LogConfig, ReadPlan, ReadSpan, Store, StoreConfig, recover};
 
 const BATCH_BYTES: usize = 250_000;
 const BATCHES_PER_SLAB: usize = SLAB_BYTES / (256 << 10);
@@ -41,8 +41,12 @@ async fn open_log(store: &Store<SimDisk>, partition: i32) -> Log<SimDisk> {
 }
 
 async fn append(log: &Log<SimDisk>, batches: usize, bytes: usize) {
+    append_value(log, batches, &vec![7; bytes]).await;
+}
+
+async fn append_value(log: &Log<SimDisk>, batches: usize, value: &[u8]) {
     let mut builder = BatchBuilder::new();
-    builder.push(1, None, Some(&vec![7; bytes]), &[]);
+    builder.push(1, None, Some(value), &[]);
     let batch = RawBatch::new(builder.build().unwrap()).validate(Origin::Client { zstd_allowed: true }).unwrap();
     for _ in 0..batches {
         let context = AppendContext { now_ms: 1, leader_epoch: LeaderEpoch::new(1), origin: AppendOrigin::Client };
@@ -87,4 +91,29 @@ fn an_unflushed_batch_keeps_its_slab_and_the_others_are_used_again() {
         }
         assert_eq!((slabs(store), batches_in_memory(&quiet)), (4, 1));
     });
+}
+
+fn bytes_of(plan: &ReadPlan) -> Vec<u8> {
+    let mut all = Vec::new();
+    for span in &plan.spans {
+        let ReadSpan::Memory(bytes) = span else { panic!("the batch is not in memory") };
+        all.extend_from_slice(bytes);
+    }
+    all
+}
+
+#[test]
+fn a_response_that_is_not_sent_yet_keeps_its_bytes_while_the_slabs_are_used_again() {
+    for spare_bytes in [0, 1 << 30] {
+        with_store(spare_bytes, async |store| {
+            let log = open_log(store, 0).await;
+            append_value(&log, 1, &vec![1; BATCH_BYTES]).await;
+            let response = log.read(Offset::ZERO, 1, Offset::MAX, true).await.unwrap();
+            let as_read = bytes_of(&response);
+            append(&log, 6 * BATCHES_PER_SLAB, BATCH_BYTES).await;
+            assert!(log.is_only_on_disk(Offset::ZERO));
+            assert!(as_read.len() > BATCH_BYTES && bytes_of(&response) == as_read, "the response has changed");
+            assert_eq!(slabs(store), 4, "the response holds one of them");
+        });
+    }
 }

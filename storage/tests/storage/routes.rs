@@ -334,3 +334,32 @@ fn producers_slow_down_before_the_arena_is_full_and_need_no_disk_for_that() {
         assert_eq!(readable(&disk.kill(0, CrashMode::LoseAll)).await, [true; 12]);
     });
 }
+
+#[test]
+fn an_acknowledgement_that_was_put_off_before_a_cut_does_not_count_for_the_batches_after_it() {
+    block_on(async {
+        let disk = disk(9);
+        let store = open(&disk, StoreConfig { journal_bytes_max: 16 << 20, ..with_arena() }).await;
+        let (acknowledged, killed) = beside(&store, async {
+            let log = store.open_log(tp(0), of_class(Replicated)).await.unwrap();
+            make_busy(&log).await;
+            log.wait_durable(log.log_end_offset()).await.unwrap();
+            disk.set_clock_runs(false);
+            for _ in 0..9 {
+                append(&store, &log, BYTES).await;
+            }
+            assert_eq!((log.ack_end_offset().get(), log.log_end_offset().get()), (8, 12));
+
+            log.truncate(Offset::new(3)).await.unwrap();
+            disk.advance(Duration::from_millis(60));
+            settle().await;
+            for _ in 0..9 {
+                append(&store, &log, BYTES).await;
+            }
+            (log.ack_end_offset().get(), disk.kill(0, CrashMode::LoseAll))
+        })
+        .await;
+        // The shared frames take only two of the new batches.
+        assert_eq!((acknowledged, readable(&killed).await), (5, vec![true; 5]));
+    });
+}
