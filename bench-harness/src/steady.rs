@@ -3,26 +3,10 @@
 /// Seconds in the window.
 pub const SECONDS: usize = 10;
 
-/// Two-sided 95 % quantiles of Student's t for 1 to 30 degrees of freedom.
-const T95: [f64; 30] = [
-    12.706, 4.303, 3.182, 2.776, 2.571, 2.447, 2.365, 2.306, 2.262, 2.228, 2.201, 2.179, 2.160, 2.145, 2.131, 2.120, 2.110, 2.101, 2.093,
-    2.086, 2.080, 2.074, 2.069, 2.064, 2.060, 2.056, 2.052, 2.048, 2.045, 2.042,
-];
-
 /// Slope of `values` over their index with half the width of its 95 % confidence interval; `None` below three values.
 pub fn slope(values: &[f64]) -> Option<(f64, f64)> {
-    let n = values.len();
-    if n < 3 {
-        return None;
-    }
-    let mean_x = (n - 1) as f64 / 2.0;
-    let mean_y = values.iter().sum::<f64>() / n as f64;
-    let sxx: f64 = (0..n).map(|i| (i as f64 - mean_x).powi(2)).sum();
-    let sxy: f64 = values.iter().enumerate().map(|(i, y)| (i as f64 - mean_x) * (y - mean_y)).sum();
-    let slope = sxy / sxx;
-    let residual: f64 = values.iter().enumerate().map(|(i, y)| (y - mean_y - slope * (i as f64 - mean_x)).powi(2)).sum();
-    let t = T95.get(n - 3).copied().unwrap_or(1.96);
-    Some((slope, t * (residual / (n - 2) as f64 / sxx).sqrt()))
+    let points: Vec<(f64, f64)> = values.iter().enumerate().map(|(index, value)| (index as f64, *value)).collect();
+    crate::stats::slope(&points)
 }
 
 /// Whether the series is steady: the interval of its slope contains 0, or the drift over the window is below 1 % of the mean.
