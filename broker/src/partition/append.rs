@@ -91,8 +91,9 @@ pub async fn produce<D: Disk>(
     // Validate before this request's turn, so that batches of different requests are decompressed in parallel.
     let mut unplaced = List::default();
     for part in parts {
-        unplaced.push(UnplacedBatch { partition: part.partition, batch: check_part(partitions, part, acks, appender) });
-        pace.steps(STEPS_OF_AN_APPEND).await;
+        let steps = STEPS_OF_AN_APPEND + part.records.len() / BYTES_PER_STEP;
+        unplaced.push(UnplacedBatch { partition: part.partition, steps, batch: check_part(partitions, part, acks, appender) });
+        pace.steps(steps).await;
     }
     let Some(inside) = terms.deadline.bound(entering).await else {
         stamps.mark(Stage::JournalWait, monotonic_us());
@@ -100,12 +101,15 @@ pub async fn produce<D: Disk>(
     };
     planted(Stage::ShardHop, stamps).await;
     let (mut placed, mut waiting) = (List::default(), Vec::new());
+    let batches = unplaced.len();
     for batch in unplaced {
-        let id = batch.partition;
+        let (id, steps) = (batch.partition, batch.steps);
         let outcome = arrive(partitions, batch, &terms, placed.len(), &mut waiting).await;
         placed.push(outcome.map_err(|refused| with_leader(partitions, id, refused)));
-        // The append queue prevents other requests from placing batches between those of this one.
-        pace.steps(STEPS_OF_AN_APPEND).await;
+        // The append queue prevents other requests from placing batches between those of this one. They need not wait after its last.
+        if placed.len() < batches {
+            pace.steps(steps).await;
+        }
     }
     // Leaves the append queue, which the coordinator and its markers may need.
     let inside = Some(inside).filter(|_| crate::planted::planted!(QueueHeldWhileAsking));
@@ -172,10 +176,14 @@ pub(super) const COPIED_BYTES_MAX: usize = coreline_wire::cluster::frame::FRAME_
 
 /// An append takes about as long as this number of lookups.
 const STEPS_OF_AN_APPEND: usize = 4;
+/// Checking or copying so many bytes takes as long as one more.
+const BYTES_PER_STEP: usize = 2 << 10;
 
 /// A batch that is not placed yet.
 struct UnplacedBatch {
     partition: TopicPartition,
+    /// What its validation counts for the request's pace, and its placement again.
+    steps: usize,
     batch: Result<Validation, Produced>,
 }
 

@@ -371,6 +371,19 @@ fn requests_over_many_partitions_give_way(broker: &Broker, stream: &mut TcpStrea
 }
 
 #[test]
+fn a_request_with_large_batches_gives_way_after_checking_each_and_between_their_appends() {
+    let folder = dir();
+    let broker = Broker::start(CORELINE, folder.path(), &["--shards", "1"]);
+    let mut stream = broker.connect();
+    create(&mut stream, "large", 3);
+    let before = broker.metric("coreline_gave_way_total");
+    produce(&mut stream, "large", 0..3, &batch(1, 600_000));
+    let gave_way = broker.metric("coreline_gave_way_total") - before;
+    assert!(gave_way >= 3.0 + 2.0, "it gave way {gave_way} times");
+    broker.stop();
+}
+
+#[test]
 fn many_partitions_take_little_memory_and_few_descriptors_and_survive_a_kill() {
     const PARTITIONS: i32 = 1000;
     const FILES: f64 = 64.0;
