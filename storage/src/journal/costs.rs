@@ -28,13 +28,26 @@ pub struct JournalCosts {
     pub durable: CostRange,
 }
 
+/// How long the journal has waited for its device, since it was opened.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Waits {
+    /// The frames that are written.
+    pub(crate) frames: u64,
+    /// The times of their writes and flushes, added up.
+    pub(crate) total: Duration,
+    /// Time with a stalled request.
+    pub(crate) stalled: Duration,
+}
+
 /// The samples behind [`JournalCosts`].
 #[derive(Debug, Default)]
 pub(super) struct Costs {
     pub(super) plain: Recent,
     pub(super) durable: Recent,
+    /// The times of all writes and flushes, added up.
+    waited: Duration,
     /// Time with a stalled request, and the end of the last one.
-    pub(super) stalled: Duration,
+    stalled: Duration,
     stalled_until: Duration,
     /// Zeros that were written to prepare files.
     pub(super) zero_bytes: u64,
@@ -42,12 +55,17 @@ pub(super) struct Costs {
 
 impl Costs {
     /// A write or a flush has ended.
-    pub(super) fn note_stall(&mut self, began: Duration, took_ns: u64) {
+    pub(super) fn note_wait(&mut self, began: Duration, took_ns: u64) {
         let took = Duration::from_nanos(took_ns);
+        self.waited += took;
         if took >= STALL_MIN && took >= Duration::from_nanos(self.durable.quantile(0.1)) * STALL_TIMES {
             self.stalled += (began + took).saturating_sub(began.max(self.stalled_until));
             self.stalled_until = began + took;
         }
+    }
+
+    pub(super) fn waits(&self, frames: u64) -> Waits {
+        Waits { frames, total: self.waited, stalled: self.stalled }
     }
 
     pub(super) fn quick_durable_ns(&self) -> u64 {

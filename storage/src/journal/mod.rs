@@ -41,6 +41,7 @@ mod types;
 mod writer;
 
 pub use crate::config::SyncMode;
+pub(crate) use costs::Waits;
 pub use costs::{CostRange, JournalCosts};
 pub use entry_data::EntryData;
 pub use replay::{replay, replay_with_frames};
@@ -394,9 +395,10 @@ impl<D: Disk> Journal<D> {
         self.0.state.borrow().costs.quick_durable_ns()
     }
 
-    /// How long writes and flushes have stalled so far.
-    pub(crate) fn stalled(&self) -> std::time::Duration {
-        self.0.state.borrow().costs.stalled
+    /// How long writes and flushes have taken so far.
+    pub(crate) fn waits(&self) -> Waits {
+        let state = self.0.state.borrow();
+        state.costs.waits(state.stats.frames)
     }
 
     /// Whether frames are built in shared memory.

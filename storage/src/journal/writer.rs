@@ -234,7 +234,7 @@ impl<D: Disk> Inner<D> {
             DurableBy::WriteAndFlush => state.stats.flushes += 1,
             DurableBy::Flush => file.unflushed.set(true),
         }
-        state.costs.note_stall(began, took_ns);
+        state.costs.note_wait(began, took_ns);
         if durable_by != DurableBy::Write {
             state.costs.plain.push(write_ns);
         }
@@ -328,7 +328,7 @@ impl<D: Disk> Inner<D> {
         }
         let flush_ns = self.disk.now().saturating_sub(began).as_nanos() as u64;
         let costs = &mut self.state.borrow_mut().costs;
-        costs.note_stall(began, flush_ns);
+        costs.note_wait(began, flush_ns);
         costs.durable.push(costs.plain.last() + flush_ns);
         Ok(())
     }

@@ -318,7 +318,7 @@ impl<D: Disk> ShardLogs<D> {
     pub(crate) fn observe_device(&self) {
         let mut pace = self.bulk.pace.borrow_mut();
         pace.set_placing_ns(self.volume.placing_ns());
-        pace.observe(self.disk.now(), self.journal.device_bytes() + self.segment_bytes_written(), self.journal.stalled());
+        pace.observe(self.disk.now(), self.journal.device_bytes() + self.segment_bytes_written(), self.journal.waits());
     }
 
     /// Asks for a ticket to become durable; does not wait.

@@ -2,16 +2,19 @@
 //!
 //! Placing saves a write and costs a flush. So a batch must be large compared with the time of that flush, which the start has
 //! measured. If the device's bandwidth is the limit, much smaller ones gain too. No short probe shows that, because caps allow bursts and
-//! shards share the device: it shows when the flusher is busy and slow, or the journal's writes stall.
+//! shards share the device: it shows when the flusher is busy and slow and frames take long, or the journal's writes stall.
 
 use std::time::Duration;
 
 use crate::config::{Bypass, DurabilityClass};
+use crate::journal::Waits;
 
 /// See the module documentation.
 #[derive(Debug)]
 pub(crate) struct Pace {
     setting: Bypass,
+    /// The time of a small durable write into reserved space.
+    placing: Duration,
     /// Size of a large batch while the device keeps up.
     large_bytes: usize,
     last_large: Option<Duration>,
@@ -39,8 +42,8 @@ struct Window {
     began: Duration,
     /// All that the shard had written then.
     written: u64,
-    /// How long its journal had stalled then.
-    stalled: Duration,
+    /// How long its journal had waited then.
+    waits: Waits,
     flusher_time: Duration,
     flusher_bytes: u64,
 }
@@ -50,6 +53,7 @@ impl Pace {
     pub(crate) fn new(setting: Bypass, placing_ns: u64) -> Pace {
         Pace {
             setting,
+            placing: placing_time(placing_ns),
             large_bytes: large_bytes(placing_ns),
             last_large: None,
             flood_until: Duration::ZERO,
@@ -66,6 +70,7 @@ impl Pace {
 
     /// Another store has measured the same device.
     pub(crate) fn set_placing_ns(&mut self, placing_ns: u64) {
+        self.placing = placing_time(placing_ns);
         self.large_bytes = large_bytes(placing_ns);
     }
 
@@ -124,14 +129,14 @@ impl Pace {
         self.window.flusher_bytes += bytes;
     }
 
-    /// Judges the device, to which the shard has `written` so many bytes by now, while its journal has `stalled` for so long.
-    pub(crate) fn observe(&mut self, now: Duration, written: u64, stalled: Duration) {
+    /// Judges the device, to which the shard has `written` so many bytes by now, while its journal has had these `waits`.
+    pub(crate) fn observe(&mut self, now: Duration, written: u64, waits: Waits) {
         let took = now.saturating_sub(self.window.began);
         if took < if self.limit.is_some() { LIMITED_WINDOW } else { WINDOW } {
             return;
         }
         self.count_time(now);
-        let window = std::mem::replace(&mut self.window, Window { began: now, written, stalled, ..Window::default() });
+        let window = std::mem::replace(&mut self.window, Window { began: now, written, waits, ..Window::default() });
         let rate_since = |window: Window| (written - window.written) as f64 / (now - window.began).as_secs_f64();
         let before = self.slow.take();
         let is_slow = |time: Duration, bytes| time >= took / BUSY_PART && bytes >= WINDOW_BYTES_MIN;
@@ -147,7 +152,11 @@ impl Pace {
         if self.fast.0 >= FAST_WINDOWS {
             self.fast.1 = now + FAST_COUNTS_FOR;
         }
-        if now >= self.fast.1 && (is_flusher_slow || is_slow(stalled - window.stalled, written - window.written)) {
+        // A flusher is also slow on a device that is busy with flushes, and placing would add to those.
+        let frames = (waits.frames - window.waits.frames) as f64;
+        let are_frames_slow = waits.total - window.waits.total >= self.placing.mul_f64(frames * PLACINGS_PER_SLOW_FRAME);
+        let has_stalled = is_slow(waits.stalled - window.waits.stalled, written - window.written);
+        if now >= self.fast.1 && ((is_flusher_slow && are_frames_slow) || has_stalled) {
             self.slow = Some(window);
             self.limit = before.map(|before| (now, rate_since(before))).filter(|(_, rate)| *rate < FAST_BYTES_PER_S);
             if self.limit.is_some() {
@@ -172,8 +181,12 @@ impl Pace {
     }
 }
 
+fn placing_time(placing_ns: u64) -> Duration {
+    Duration::from_nanos(if placing_ns == 0 { PLACING_NS_ASSUMED } else { placing_ns })
+}
+
 fn large_bytes(placing_ns: u64) -> usize {
-    let placing_ns = if placing_ns == 0 { PLACING_NS_ASSUMED } else { placing_ns };
+    let placing_ns = placing_time(placing_ns).as_nanos() as u64;
     (placing_ns.saturating_mul(LARGE_BYTES_PER_US) / 1000).clamp(LARGE_BYTES_MIN, LARGE_BYTES_MAX) as usize
 }
 
@@ -200,6 +213,8 @@ const WINDOW: Duration = Duration::from_millis(150);
 const BUSY_PART: u32 = 4;
 const WINDOW_BYTES_MIN: u64 = 1 << 20;
 const SLOW_BYTES_PER_S: f64 = 400e6;
+/// Under load, placing adds about so many times its quickest write to a request. It can win that back only from frames that take longer.
+const PLACINGS_PER_SLOW_FRAME: f64 = 10.0;
 /// It no longer is if the shard writes less than this share of what it did then: at a half, writing twice would do as well.
 const USED_SHARE_MIN: f64 = 0.6;
 const LIMITED_WINDOW: Duration = Duration::from_secs(1);
@@ -217,12 +232,20 @@ mod tests {
 
     /// Plays steps of (ms, ms in the flusher, its MB, all MB) and returns whether 64 KiB are large after each.
     fn play(steps: &[(u64, u64, u64, u64)]) -> Vec<bool> {
+        play_with_frames(Duration::from_millis(20), steps)
+    }
+
+    /// The same with frames that take so long each. Placing takes 1.2 ms.
+    fn play_with_frames(frame: Duration, steps: &[(u64, u64, u64, u64)]) -> Vec<bool> {
         let (mut pace, mut now, mut written) = (Pace::new(Bypass::Auto, 0), Duration::ZERO, 0);
+        let mut waits = Waits::default();
         let step = |&(ms, busy_ms, flushed, all): &(u64, u64, u64, u64)| {
             pace.write_began(now);
             pace.write_ended(now + Duration::from_millis(busy_ms), flushed * 1_000_000);
             (now, written) = (now + Duration::from_millis(ms), written + all * 1_000_000);
-            pace.observe(now, written, Duration::ZERO);
+            waits.frames += 10;
+            waits.total += 10 * frame;
+            pace.observe(now, written, waits);
             assert!(!pace.is_large(DurabilityClass::Replicated, 64 << 10, || now));
             let is_large = pace.is_large(DurabilityClass::Durable, 64 << 10, || now);
             assert_eq!(pace.is_large(DurabilityClass::Replicated, 1 << 20, || now), is_large);
@@ -242,10 +265,20 @@ mod tests {
     }
 
     #[test]
-    fn so_it_is_while_the_journal_stalls_under_load() {
+    fn but_not_while_frames_are_quicker_than_placing_would_be() {
+        let busy = (200, 180, 20, 40);
+        assert_eq!(play_with_frames(Duration::from_millis(11), &[busy; 4]), [false; 4]);
+        assert_eq!(play_with_frames(Duration::from_millis(13), &[busy; 2]), [false, true]);
+    }
+
+    #[test]
+    fn the_device_is_also_the_limit_while_the_journal_stalls_under_load() {
         for (stalled_ms, bytes, expected) in [(120, 40_000_000, true), (20, 40_000_000, false), (120, 50_000, false)] {
             let mut pace = Pace::new(Bypass::Auto, 0);
-            (1..=2).for_each(|n| pace.observe(Duration::from_millis(200 * n), bytes * n, Duration::from_millis(stalled_ms * n)));
+            for n in 1..=2 {
+                let stalled = Duration::from_millis(stalled_ms * n);
+                pace.observe(Duration::from_millis(200 * n), bytes * n, Waits { frames: 100 * n, total: stalled, stalled });
+            }
             assert_eq!(pace.is_large(DurabilityClass::Durable, 64 << 10, || Duration::ZERO), expected, "{stalled_ms} {bytes}");
         }
     }
