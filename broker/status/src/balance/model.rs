@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use coreline_testkit::random::Random;
 use coreline_wire::ids::BrokerId;
 use coreline_wire::{TopicId, TopicPartition};
 
@@ -17,15 +18,16 @@ const TURN: Duration = Duration::from_secs(5);
 /// A follower costs this share of what its leader does.
 const FOLLOWER_SHARE: f64 = 0.3;
 
-/// SplitMix64.
-pub(super) struct Dice(pub(super) u64);
+/// The model's random choices.
+pub(super) struct Dice(Random);
 
 impl Dice {
+    pub(super) fn new(seed: u64) -> Dice {
+        Dice(Random::new(seed))
+    }
+
     pub(super) fn below(&mut self, end: usize) -> usize {
-        self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
-        let mixed = (self.0 ^ self.0 >> 30).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-        let mixed = (mixed ^ mixed >> 27).wrapping_mul(0x94D0_49BB_1331_11EB);
-        ((mixed ^ mixed >> 31) % end as u64) as usize
+        self.0.below(end as u64) as usize
     }
 
     /// A factor around 1.
@@ -124,7 +126,7 @@ fn copies_records(step: &Step) -> bool {
 impl Model {
     pub(super) fn new(seed: u64, nodes: usize, shards: usize, disks: usize) -> Model {
         let mut model = Model {
-            dice: Dice(seed),
+            dice: Dice::new(seed),
             members: Vec::new(),
             machines: Vec::new(),
             parts: Vec::new(),

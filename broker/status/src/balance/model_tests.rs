@@ -63,7 +63,7 @@ fn one_new_node(seed: u64) -> Model {
 /// Four nodes with as many replicas each. Those of the first are large.
 fn one_full_node(seed: u64) -> Model {
     let mut model = Model::new(seed, 4, 1, 1);
-    let mut dice = Dice(seed);
+    let mut dice = Dice::new(seed);
     for part in model.add_topic(120, 1, &[0, 1, 2, 3], 0) {
         part.size_bytes = (if part.leader == id(0) { 27.0 } else { 8.0 } * dice.around(0.3)) as u64 * GB;
     }
@@ -423,7 +423,7 @@ fn every_trap_is_found() {
 
 /// Any nodes, racks, topics, sizes and traffic.
 fn any_cluster(seed: u64) -> Model {
-    let mut dice = Dice(seed);
+    let mut dice = Dice::new(seed);
     let mut model = Model::new(seed, 0, 0, 0);
     let (nodes, racks) = (3 + dice.below(4), dice.below(4));
     for node in 0..nodes {
@@ -476,7 +476,7 @@ fn any_cluster_comes_to_rest_and_its_worst_gets_no_worse() {
 /// Returns the time of the round that plans.
 fn plan_many_partitions(partitions: usize, nodes: usize, topics: usize) -> Duration {
     let mut model = Model::new(1, nodes, 4, 2);
-    let (old, mut dice) = (Vec::from_iter(0..nodes - 1), Dice(1));
+    let (old, mut dice) = (Vec::from_iter(0..nodes - 1), Dice::new(1));
     for _ in 0..topics {
         for part in model.add_topic(partitions / topics, 3, &old, GB / 100) {
             part.busy = nodes as f64 * dice.around(0.5) * if part.leader == id(0) { 2.0 } else { 0.3 } / partitions as f64;
