@@ -19,6 +19,8 @@ pub const JOURNAL_FILE_BYTES_MAX: u64 = 4 * 1024 * 1024 * 1024;
 pub const JOURNAL_FILES_MIN: u64 = 2;
 /// Most journal files.
 pub const JOURNAL_FILES_MAX: u64 = 4096;
+/// Bytes written to a journal since the last checkpoint that make the next one due, so that a start has little to read.
+pub(crate) const RESTART_BYTES: u64 = 32 << 20;
 /// Most frames of one journal that may be in flight.
 pub const JOURNAL_IN_FLIGHT_MAX: usize = 16;
 /// Largest entry that replay gathers from its fragments, in bytes; a larger one is corruption.

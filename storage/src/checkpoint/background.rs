@@ -11,6 +11,7 @@ use super::trickle::Unsaved;
 use crate::error::StorageError;
 use crate::io::Disk;
 use crate::journal::{JournalStats, Ticket};
+use crate::limits::RESTART_BYTES;
 use crate::log::Log;
 use crate::log::shard_logs::ShardLogs;
 use crate::log::write::flusher::{FlushMode, flush_all, has_large_write};
@@ -171,9 +172,7 @@ async fn wait_for_room<D: Disk>(store: &ShardLogs<D>) {
     store.disk.sleep(FULL_RETRY).await;
 }
 
-/// Bytes written to the journal since the last cycle that make the next one due.
-const RESTART_BYTES: u64 = 32 << 20;
-/// The same for placed bytes. A start does not read them, but their first reader has to index them.
+/// Like [`RESTART_BYTES`], for placed bytes. A start does not read them, but their first reader has to index them.
 const PLACED_BYTES: u64 = 256 << 20;
 /// Largest write to a segment while no acknowledgement waits for the device, in chunks.
 const UNAWAITED_CHUNKS: usize = 2;

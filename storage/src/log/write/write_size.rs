@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::config::StoreConfig;
+use crate::limits::RESTART_BYTES;
 
 /// The writes of one flush.
 #[derive(Clone, Copy, Debug)]
@@ -34,12 +35,14 @@ impl WriteSize {
         }
         let backlog = unwritten.sum::<u64>() as usize;
         let each = (backlog / logs.max(1)).clamp(1, self.bytes);
-        ((backlog / BACKLOG_PART).max(config.flush_chunk_bytes) / each).clamp(1, most)
+        // Spread over many logs, all bytes of a checkpoint are unwritten when it begins, although the flusher keeps up.
+        let behind = backlog.saturating_sub(RESTART_BYTES as usize);
+        ((behind / BEHIND_PART).max(config.flush_chunk_bytes) / each).clamp(1, most)
     }
 }
 
-/// This part of the unwritten bytes may be in flight.
-const BACKLOG_PART: usize = 8;
+/// This part of the bytes by which the flusher is behind may be in flight.
+const BEHIND_PART: usize = 4;
 /// With more logs either the writes are small or the backlog is large.
 const COUNTED_LOGS_MAX: usize = 64;
 
@@ -73,7 +76,8 @@ mod tests {
             WriteSize { bytes: 1 << 20, gives_way, waits_for_gap: false }
                 .at_once(&StoreConfig::default(), std::iter::repeat_n(kib << 10, logs))
         };
-        assert_eq!([0, 16, 256, 1024, 4096, 65_536].map(|kib| at_once(true, 8, kib)), [8, 8, 4, 1, 4, 8]);
+        assert_eq!([0, 16, 256, 1024, 6144, 65_536].map(|kib| at_once(true, 8, kib)), [8, 8, 4, 1, 4, 8]);
+        assert_eq!([1024, 1536, 2048].map(|kib| at_once(true, 32, kib)), [1, 4, 8], "an ordinary checkpoint, and two that are late");
         assert_eq!([at_once(false, 8, 1024), at_once(true, 64, 1024), at_once(true, 65, 1024), at_once(true, 0, 0)], [8; 4]);
     }
 }
