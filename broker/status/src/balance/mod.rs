@@ -21,13 +21,13 @@ mod cluster;
 mod forecast;
 mod levels;
 #[cfg(test)]
-mod model;
-#[cfg(test)]
 mod model_tests;
 mod planner;
 mod report;
 mod status;
 mod step;
+#[cfg(test)]
+mod testing;
 mod watch;
 
 pub use balancer::{Ask, Balancer, Mode, Orders, Round, Settings};

@@ -5,7 +5,7 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant};
 
-use super::model::{DISK_BYTES, Dice, GB, Model, Trap, WINDOW, id};
+use super::testing::{DISK_BYTES, Dice, GB, Model, Trap, WINDOW, id};
 use super::*;
 
 fn seeds(default: u64) -> std::ops::Range<u64> {
@@ -198,7 +198,7 @@ fn a_new_node_gets_its_part_of_every_topic_and_of_the_leaders() {
     // The mean is 36, and 33 are within a tenth of it.
     assert_eq!((model.counts(3), started(&model, Kind::Replica)), (vec![37, 37, 37, 33], 33));
     assert_eq!(model.counts(1), [12; 4]);
-    let of_topic = |topic: &[model::Part]| topic.iter().filter(|part| part.replicas.contains(&id(3))).count();
+    let of_topic = |topic: &[testing::Part]| topic.iter().filter(|part| part.replicas.contains(&id(3))).count();
     assert!(model.parts.chunks(16).map(of_topic).all(|count| (10..=12).contains(&count)));
     assert_stands_still(&mut model, 1);
 }
