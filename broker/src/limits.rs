@@ -61,6 +61,8 @@ pub const SEND_PARTS_MAX: usize = 64;
 pub const SEND_STEP_BYTES: usize = 256 * 1024;
 /// Smallest amount that a call counts towards [`SEND_STEP_BYTES`], because each call takes time.
 pub const SEND_CALL_BYTES: usize = 16 * 1024;
+/// Most bytes that one call sends from memory, because the shard cannot yield while the kernel copies. A longer part takes several calls.
+pub const SEND_CALL_BYTES_MAX: usize = 2 * SEND_STEP_BYTES;
 /// The fraction of a big frame that must arrive within [`FRAME_PROGRESS_SECONDS`]: one part in this many, but at least 64 KiB or the whole
 /// frame.
 pub const FRAME_PROGRESS_PARTS: usize = 128;

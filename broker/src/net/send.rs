@@ -11,12 +11,9 @@ use futures_util::future::{Either, ready};
 
 use super::sendfile::{self, Step};
 use super::transport::Transport;
-use crate::limits::{SEND_CALL_BYTES, SEND_PARTS_MAX, SEND_STEP_BYTES, SENDFILE_SHORT_STEP_BYTES};
+use crate::limits::{SEND_CALL_BYTES, SEND_CALL_BYTES_MAX, SEND_PARTS_MAX, SEND_STEP_BYTES, SENDFILE_SHORT_STEP_BYTES};
 use crate::request::Chunk;
 use crate::runtime::{busy, stall, task_queue};
-
-/// The most that one call sends from memory. A single part may have megabytes, and the kernel would hold the shard while it copies them.
-const CALL_BYTES_MAX: usize = 2 * SEND_STEP_BYTES;
 
 /// Sends all parts in order. Calls `progress` with the number of bytes that the transport took in each step. An error ends the connection.
 pub async fn send_all(transport: &Transport, parts: &mut VecDeque<Chunk>, progress: impl FnMut(usize)) -> io::Result<()> {
@@ -43,7 +40,7 @@ pub(super) async fn send_timed(
     sendfile::announce(parts.iter());
     // A piece of old records has megabytes. While the kernel copies it, neither the shard nor its write threads serve a producer.
     let gives_way = parts.iter().any(|part| part.len() >= SEND_STEP_BYTES) && backlog_meets_producers();
-    let call_bytes = if gives_way { SENDFILE_SHORT_STEP_BYTES } else { CALL_BYTES_MAX };
+    let call_bytes = if gives_way { SENDFILE_SHORT_STEP_BYTES } else { SEND_CALL_BYTES_MAX };
     while let Some(front) = parts.front_mut() {
         if front.is_empty() {
             parts.pop_front();
@@ -226,12 +223,12 @@ mod tests {
 
     #[test]
     fn a_part_of_megabytes_takes_several_calls_although_the_socket_has_room() {
-        let (ours, _theirs) = MemorySocket::pair(4 * CALL_BYTES_MAX);
-        let mut parts = VecDeque::from([Chunk::Bytes(vec![0; 2 * CALL_BYTES_MAX + 1].into())]);
+        let (ours, _theirs) = MemorySocket::pair(4 * SEND_CALL_BYTES_MAX);
+        let mut parts = VecDeque::from([Chunk::Bytes(vec![0; 2 * SEND_CALL_BYTES_MAX + 1].into())]);
         let mut calls = Vec::new();
         let sending = async { send_all(&Transport::Memory(ours), &mut parts, |bytes| calls.push(bytes)).await };
         coreline_reactor::Executor::default().run(sending).unwrap().unwrap();
-        assert_eq!(calls, [CALL_BYTES_MAX, CALL_BYTES_MAX, 1]);
+        assert_eq!(calls, [SEND_CALL_BYTES_MAX, SEND_CALL_BYTES_MAX, 1]);
     }
 
     #[test]
