@@ -76,7 +76,7 @@ mod tests {
             WriteSize { bytes: 1 << 20, gives_way, waits_for_gap: false }
                 .at_once(&StoreConfig::default(), std::iter::repeat_n(kib << 10, logs))
         };
-        assert_eq!([0, 16, 256, 1024, 6144, 65_536].map(|kib| at_once(true, 8, kib)), [8, 8, 4, 1, 4, 8]);
+        assert_eq!([0, 16, 256, 1024, 4096, 6144, 65_536].map(|kib| at_once(true, 8, kib)), [8, 8, 4, 1, 1, 4, 8]);
         assert_eq!([1024, 1536, 2048].map(|kib| at_once(true, 32, kib)), [1, 4, 8], "an ordinary checkpoint, and two that are late");
         assert_eq!([at_once(false, 8, 1024), at_once(true, 64, 1024), at_once(true, 65, 1024), at_once(true, 0, 0)], [8; 4]);
     }
