@@ -1,4 +1,5 @@
-//! Recent cost of writing a frame and of making it durable: what the next stronger durability class costs on this host.
+//! What the device costs the journal: the recent times to write a frame and to make it durable, which tell what the next stronger
+//! durability class costs on this host, and the sums of its waits and stalls, by which batches are placed.
 //!
 //! Two small rings hold the latest samples. Until the first frame they hold the samples of the probe at opening.
 
