@@ -1,12 +1,14 @@
 //! Decides whether a checkpoint that is due by the clock can wait, because many logs have only a few records each. Pure.
 //!
 //! A checkpoint writes a whole block and an inode for each log, and the next append puts that block into the journal again. With one
-//! record for each log that is over ten times the records. They are safe in the journal, so they stay there until they fill a block.
+//! record for each log that is over ten times the records. They are safe in the journal, so they stay there until they fill two blocks.
 
 use std::time::Duration;
 
 /// Up to so many logs a checkpoint costs little, whatever they have.
 const FEW_LOGS: usize = 256;
+/// On average. A checkpoint leaves half a block in each log, so with one block the next would be due after only half a block more.
+const BLOCKS_PER_LOG: u64 = 2;
 /// It waits for at most so many flush intervals. That bounds the time for which the logs hold memory, and a start has to redo them.
 const INTERVALS_MAX: u32 = 30;
 
@@ -33,7 +35,7 @@ impl Unsaved {
 
     /// See the head of the file.
     pub(super) fn can_wait(&self, flush_interval: Duration, block_bytes: usize) -> bool {
-        let is_thin = self.has_many_logs() && self.bytes < self.logs as u64 * block_bytes as u64;
+        let is_thin = self.has_many_logs() && self.bytes < self.logs as u64 * BLOCKS_PER_LOG * block_bytes as u64;
         let is_recent = self.age < flush_interval * INTERVALS_MAX && self.silence < flush_interval;
         is_thin && is_recent && self.is_only_appends && !self.is_short_of_memory
     }
@@ -44,10 +46,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_many_logs_with_less_than_a_block_each_wait_and_not_for_ever() {
+    fn only_many_logs_with_less_than_two_blocks_each_wait_and_not_for_ever() {
         let thin = Unsaved {
             logs: 1_000,
-            bytes: 4_095_999,
+            bytes: 8_191_999,
             is_only_appends: true,
             is_short_of_memory: false,
             age: Duration::from_secs(59),
@@ -56,7 +58,8 @@ mod tests {
         let can_wait = |unsaved: Unsaved| unsaved.can_wait(Duration::from_secs(2), 4096);
         assert!(can_wait(thin));
         assert!(!can_wait(Unsaved { logs: 256, bytes: 100, ..thin }));
-        assert!(!can_wait(Unsaved { bytes: 4_096_000, ..thin }));
+        assert!(can_wait(Unsaved { bytes: 4_096_000, ..thin }));
+        assert!(!can_wait(Unsaved { bytes: 8_192_000, ..thin }));
         assert!(!can_wait(Unsaved { is_only_appends: false, ..thin }));
         assert!(!can_wait(Unsaved { is_short_of_memory: true, ..thin }));
         assert!(!can_wait(Unsaved { silence: Duration::from_secs(2), ..thin }));

@@ -65,8 +65,9 @@ fn records_that_trickle_into_many_logs_are_flushed_in_time_and_stay_in_the_journ
 }
 
 #[test]
-fn a_block_for_each_log_or_a_new_segment_ends_that_wait() {
-    for (bytes, segment_bytes, is_soon) in [(1_500, 1 << 20, false), (2_100, 1 << 20, true), (1_500, 2_000, true)] {
+fn two_blocks_for_each_log_or_a_new_segment_end_that_wait() {
+    let cases = [(1_500, 1 << 20, false), (2_100, 1 << 20, false), (4_200, 1 << 20, true), (1_500, 2_000, true)];
+    for (bytes, segment_bytes, is_soon) in cases {
         block_on(async {
             let disk = disk(3);
             let store = open(&disk, with_checkpoints()).await;
