@@ -32,7 +32,7 @@ impl Cumulative {
 pub struct Pauses {
     /// Name of the task, or of the request's API.
     pub task: String,
-    /// `host` if other threads had the CPU for most of the time, otherwise `broker`.
+    /// `broker`; `host` if other threads had the CPU for most of the time; `unknown` if the shard was blocked or a hypervisor had it.
     pub cause: String,
     /// Their number.
     pub count: u64,

@@ -347,7 +347,8 @@ pub const BAND_STAGE_SECONDS: MetricSpec = MetricSpec {
 pub const PAUSE_SECONDS: MetricSpec = MetricSpec {
     name: "coreline_pause_seconds",
     kind: MetricKind::Histogram,
-    help: "Times of 1 ms or more for which a task or request held its shard. The cause is host if other threads had the CPU for most of it.",
+    help: "Times of 1 ms or more for which a task or request held its shard. \
+        By cause: broker; host if other threads had the CPU for most of it; unknown if it was blocked or a hypervisor had the CPU.",
 };
 /// Gauges that clients push.
 pub const CLIENT_METRIC: MetricSpec = MetricSpec {

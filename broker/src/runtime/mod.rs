@@ -9,6 +9,7 @@ pub mod gap;
 mod link;
 pub mod mesh;
 pub mod parked;
+mod pause_cause;
 pub mod planted_delay;
 pub mod simulation;
 pub mod stall;

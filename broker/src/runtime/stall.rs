@@ -1,9 +1,9 @@
 //! The stall detector measures how long each poll of a task blocks its shard, since no other task of the shard runs meanwhile.
 //!
 //! Wall-clock time includes waits for the disk inside the kernel, and time in which the CPU runs another thread. A second distribution
-//! subtracts the latter, using the scheduler's statistics (`RunDelay`): if a poll is long in both distributions, the broker is the cause;
-//! if it is long only in the first, the host is. A poll of a millisecond or more is a pause, which is counted under the name of its
-//! task or request. Polls during start-up are not counted.
+//! subtracts the latter, using the scheduler's statistics (`RunDelay`). Both include the time that a hypervisor takes. A poll of a
+//! millisecond or more is a pause, which is counted under the name of its task or request, and `pause_cause.rs` decides who caused it.
+//! Polls during start-up are not counted.
 
 use std::cell::{Cell, OnceCell};
 use std::fs::File;
@@ -12,7 +12,10 @@ use std::rc::Rc;
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
-use super::{busy, gap};
+use coreline_storage::io::thread_time;
+
+use super::pause_cause::{Cause, LongPoll};
+use super::{busy, gap, standstill_cause};
 use crate::limits;
 use crate::metrics::{Counter, Gauge, ShardMetrics, Timing};
 
@@ -25,7 +28,7 @@ const WINDOW: Duration = Duration::from_secs(30);
 /// A poll at least this long is a pause: the time of other threads is determined, and it is logged at `debug`.
 const LONG: Duration = Duration::from_millis(1);
 /// The scheduler's statistics are read at the start of a poll, after so much time in polls or so much time in all. This limits both the
-/// cost (a system call) and the error for a long poll.
+/// cost (two system calls) and the error for a long poll.
 const READ_AFTER_WORK: Duration = Duration::from_millis(1);
 const READ_AFTER: Duration = Duration::from_millis(20);
 /// For so long after a long wait for the CPU they are read after every gap that could hold another, so that requests learn of it.
@@ -63,6 +66,8 @@ pub struct StallDetector {
     metrics: OnceCell<Rc<ShardMetrics>>,
     longest: Longest,
     others: RunDelay,
+    /// The kernel has counted steal time since its start.
+    has_hypervisor: Cell<bool>,
 }
 
 impl StallDetector {
@@ -71,6 +76,8 @@ impl StallDetector {
         // A second call has no effect: a shard has one set of metrics.
         let _ = self.metrics.set(metrics);
         self.others.of_this_thread();
+        let stolen = standstill_cause::stolen_us(&std::fs::read_to_string("/proc/stat").unwrap_or_default());
+        self.has_hypervisor.set(stolen.iter().any(|(_, us)| *us > 0));
     }
 
     /// Adds to a counter of the shard.
@@ -102,8 +109,10 @@ impl StallDetector {
             own = took.saturating_sub(spent.map_or(Duration::ZERO, |spent| spent.waited));
             let off_cpu = spent.map_or(Duration::ZERO, |spent| own.saturating_sub(spent.ran));
             own -= gap::long_poll(began, took, off_cpu, task == SUBMISSION);
-            metrics.pause(task, if own >= took / 2 { "broker" } else { "host" }, us);
-            tracing::debug!(task, us, own_us = own.as_micros() as u64, "task ran long without yielding");
+            let poll = LongPoll { took, own, ran_at_most: spent.map_or(took, |spent| spent.ran) };
+            let cause = Cause::of(poll, self.has_hypervisor.get()).label();
+            metrics.pause(task, cause, us);
+            tracing::debug!(task, us, own_us = own.as_micros() as u64, cause, "task ran long without yielding");
         } else {
             self.others.worked.set(self.others.worked.get() + took);
         }
@@ -171,7 +180,8 @@ impl RunDelay {
         self.worked.take();
         let mut text = [0; 80];
         let len = self.schedstat.get()?.read_at(&mut text, 0).ok()?;
-        let total = cpu_times(text.get(..len)?)?;
+        // The file's time on the CPU is that of the last tick, which can be 10 ms ago.
+        let total = CpuTimes { ran: thread_time(), ..cpu_times(text.get(..len)?)? };
         let (_, before) = self.read.replace(Some((now, total)))?;
         let waited = total.waited.saturating_sub(before.waited);
         let contended = self.contended_until.get();
@@ -270,5 +280,30 @@ mod tests {
         assert_eq!(turns, Some(2));
         let named = metrics.snapshot().pauses.into_iter().find(|(task, ..)| *task == "compaction");
         assert!(named.is_some_and(|(_, _, times)| times.count == 1 && times.sum_us >= 6_000));
+    }
+
+    #[test]
+    fn only_below_a_hypervisor_is_a_poll_that_sleeps_told_from_one_that_computes() {
+        let length = Duration::from_millis(8);
+        #[allow(clippy::disallowed_methods)] // It stands for a call that blocks a shard.
+        let sleep = || std::thread::sleep(length);
+        let compute = || {
+            let until = thread_time() + length;
+            while thread_time() < until {}
+        };
+        let cases: [(&dyn Fn(), _, _); 3] = [(&sleep, true, "unknown"), (&sleep, false, "broker"), (&compute, true, "broker")];
+        for (work, has_hypervisor, expected) in cases {
+            let (detector, metrics) = (StallDetector::default(), Rc::new(ShardMetrics::new(0)));
+            detector.count_into(Rc::clone(&metrics));
+            detector.has_hypervisor.set(has_hypervisor);
+            // Other programs may take the CPU during any one poll.
+            let is_found = (0..500).any(|_| {
+                let began = detector.turn("compaction");
+                work();
+                detector.turn_over(began);
+                metrics.snapshot().pauses.iter().any(|(_, cause, _)| *cause == expected)
+            });
+            assert!(is_found, "no pause has the cause {expected}: {:?}", metrics.snapshot().pauses);
+        }
     }
 }

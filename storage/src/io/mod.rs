@@ -71,6 +71,7 @@ pub use read_throttle::ReadThrottle;
 pub use send_file::SendFile;
 pub use shared_memory::{Piece, SharedMemory};
 pub use sim::SimDisk;
+pub use slabs::thread_time;
 pub use sleep::{ReactorTurn, Sleep};
 
 /// How to open a file for direct I/O.

@@ -182,7 +182,7 @@ pub(super) fn host_allows_huge_pages() -> bool {
 }
 
 /// The CPU time of the calling thread so far.
-pub(crate) fn thread_time() -> std::time::Duration {
+pub fn thread_time() -> std::time::Duration {
     let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
     // SAFETY: the kernel writes one live `timespec`.
     unsafe { libc::clock_gettime(libc::CLOCK_THREAD_CPUTIME_ID, &raw mut time) };

@@ -246,7 +246,7 @@ pub struct Band {
 pub struct Pause {
     /// The task, or the API of a request.
     pub task: String,
-    /// `host` if other threads had the CPU for most of the time, else `broker`.
+    /// `broker`; `host` if other threads had the CPU for most of the time; `unknown` if the shard was blocked or a hypervisor had it.
     pub cause: String,
     /// How often.
     pub count: u32,
