@@ -501,7 +501,7 @@ pub enum ControllerError {
 }
 
 impl ControllerError {
-    /// The error code for the client, which retries after each of these codes.
+    /// The error code for an admin client, which retries after each of these codes. Some producers do not.
     pub fn code(&self) -> ErrorCode {
         match self {
             ControllerError::Overloaded | ControllerError::TimedOut => ErrorCode::RequestTimedOut,

@@ -19,7 +19,8 @@ pub async fn next(shard: &Shard) -> Result<ProducerId, ErrorCode> {
                 *shard.producer_ids.borrow_mut() = ProducerIdBlock::new(first, len);
             }
             Ok(_) => return Err(ErrorCode::UnknownServerError),
-            Err(error) => return Err(error.code()),
+            // As in Kafka. Some clients give up on the controller's own codes, such as NOT_CONTROLLER during an election.
+            Err(_) => return Err(ErrorCode::CoordinatorLoadInProgress),
         }
     }
 }

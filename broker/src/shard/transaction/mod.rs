@@ -157,8 +157,7 @@ pub async fn producer_after(shard: &Shard, id: &str, step: impl Fn(Option<Produc
     loop {
         match call(shard, Request::Step(id.clone(), step(fresh))).await {
             Response::Producer(producer) => return Ok(producer),
-            // Clients give up on the controller's own codes.
-            Response::NeedsProducerId => fresh = Some(producer_ids::next(shard).await.map_err(|_| ErrorCode::CoordinatorLoadInProgress)?),
+            Response::NeedsProducerId => fresh = Some(producer_ids::next(shard).await?),
             other => return Err(other.error()),
         }
     }

@@ -8,8 +8,9 @@ use coreline_broker::time;
 use coreline_storage::{AppendContext, AppendOrigin};
 use coreline_wire::ErrorCode;
 use coreline_wire::record::{BatchBuilder, Origin, RawBatch};
+use kafka_protocol::messages::{FindCoordinatorRequest, InitProducerIdRequest};
 
-use super::client::{Client, Failed, Network};
+use super::client::{Client, Failed, Network, text};
 use super::nodes::{Nodes, address, number};
 use super::scene::{Scene, TOPIC, play, sleep_ms};
 use super::transaction_requests::{Instance, fetch_committed};
@@ -129,6 +130,29 @@ fn an_old_transaction_is_aborted_only_if_no_coordinator_knows_it() {
 #[test]
 fn the_sequences_of_an_aborted_batch_are_not_acknowledged_again_by_any_leader() {
     reuse_sequences(false);
+}
+
+#[test]
+fn producers_that_start_while_no_controller_answers_get_errors_that_all_clients_retry() {
+    play(SETTINGS, &[], async |scene| {
+        let alone = scene.replicas[0];
+        let others: Vec<usize> = scene.nodes.all().filter(|node| *node != alone).collect();
+        super::replication::cut(&scene, alone, &others);
+        let init = InitProducerIdRequest::default().with_transactional_id(None);
+        // The first request is sent to the last known controller. By the second, none is known.
+        for _ in 0..2 {
+            let refused = scene.call(alone, 4, init.clone()).await;
+            assert_eq!(ErrorCode::from_code(refused.error_code), ErrorCode::CoordinatorLoadInProgress);
+        }
+        // The topics of the coordinators of groups and of transactions do not exist yet.
+        for key_type in [0, 1] {
+            let refused = scene.call(alone, 3, FindCoordinatorRequest::default().with_key(text("first")).with_key_type(key_type)).await;
+            assert_eq!(ErrorCode::from_code(refused.error_code), ErrorCode::CoordinatorNotAvailable, "key type {key_type}");
+        }
+        scene.nodes.network().heal();
+        scene.come_to_rest().await;
+        assert_eq!(scene.call(alone, 4, init).await.error_code, 0);
+    });
 }
 
 #[test]
