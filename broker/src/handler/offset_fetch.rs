@@ -27,7 +27,9 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::codec;
 use crate::coordinator::messages::{FetchAnswer, FetchedOffset, OffsetFetch};
+use crate::coordinator::partition::partition_of;
 use crate::metadata::MetadataImage;
+use crate::metadata::image::GROUP_OFFSETS_TOPIC;
 use crate::request::{HandlerResult, RequestContext, Response};
 use crate::security::gate::Gate;
 use crate::shard::Shard;
@@ -77,12 +79,33 @@ async fn fetch(shard: &Shard, ctx: &RequestContext, gate: &Gate<'_>, asked: Offs
     if names_closed && !super::import_control::is_importer(shard, ctx) {
         return FetchAnswer { error: ErrorCode::CoordinatorLoadInProgress, topics: Vec::new() };
     }
+    let group_id = asked.group_id.clone();
     let mut answer = shard.groups.fetch(asked).await;
+    // After NOT_COORDINATOR, librdkafka never asks for these offsets again, and its consumer reads nothing. It retries the other code.
+    // Other clients keep NOT_COORDINATOR, so that they look for another coordinator if this node is cut off.
+    if answer.error == ErrorCode::NotCoordinator && uses_librdkafka(ctx) && is_named_as_coordinator(shard, &group_id) {
+        answer.error = ErrorCode::CoordinatorLoadInProgress;
+    }
     answer.topics.retain(|(name, _)| is_named || gate.topic(name));
     for (_, partitions) in answer.topics.iter_mut().filter(|(name, _)| is_named && !gate.topic(name)) {
         partitions.iter_mut().for_each(|offset| *offset = FetchedOffset::none(offset.partition));
     }
     answer
+}
+
+/// True if this node's metadata gives the group to this node, although the node may doubt it (`shard/deposed.rs`).
+fn is_named_as_coordinator(shard: &Shard, group_id: &str) -> bool {
+    let image = shard.image();
+    let Some(topic) = image.topic_by_name(GROUP_OFFSETS_TOPIC) else { return false };
+    let partition = topic.partition(partition_of(group_id, topic.partitions.len() as i32));
+    partition.is_some_and(|partition| partition.leader == shard.node_id())
+}
+
+fn uses_librdkafka(ctx: &RequestContext) -> bool {
+    let software = ctx.connection.client_software.borrow();
+    let Some((name, version)) = software.as_ref() else { return false };
+    // Confluent's bindings give their own names. Others may name the library only in their version.
+    name == "librdkafka" || name.starts_with("confluent-kafka-") || version.contains("rdkafka")
 }
 
 async fn handle_by_id(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {

@@ -2,14 +2,18 @@
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
+use std::process::Command;
 
-use coreline_testkit::PATIENCE;
 use coreline_testkit::client::{Client, text};
 use coreline_testkit::nodes::Cluster;
+use coreline_testkit::process::Ended;
+use coreline_testkit::{PATIENCE, needs};
+use coreline_wire::error_code::ErrorCode;
 use futures_lite::future::block_on;
 use kafka_protocol::messages::OffsetFetchRequest;
 use nix::sys::signal::Signal;
 use serde_json::Value;
+use tempfile::NamedTempFile;
 
 use crate::CORELINE;
 use crate::catch_up::catch_up;
@@ -111,8 +115,8 @@ fn a_user_gets_the_whole_verdict_or_none_and_does_not_wait_for_rights() {
     fails_with(run(&cluster, 0, &format!("cluster health {local}")), "no leader for 1 partition (secret:").unwrap();
 }
 
-#[test]
-fn a_coordinator_knows_the_whole_lag_and_tells_offsets_only_while_it_is_sure() {
+/// Four nodes with a partition of `t` each. Every partition has three records, and the group `g` has read the first.
+fn four_nodes_with_a_group() -> Cluster {
     let mut cluster = Cluster::empty(CORELINE);
     cluster.arguments = ["--set", "offsets.topic.replication.factor=2"].map(String::from).into();
     cluster.found(4);
@@ -123,31 +127,74 @@ fn a_coordinator_knows_the_whole_lag_and_tells_offsets_only_while_it_is_sure() {
         cluster.try_coreline(0, &["produce", "t", "-p", &partition.to_string()], "a\nb\nc\n").unwrap();
         run(&cluster, 0, &format!("offsets commit g t:{partition}=1")).unwrap();
     }
+    cluster
+}
+
+#[test]
+fn a_coordinator_knows_the_whole_lag_and_tells_offsets_only_while_it_is_sure() {
+    let mut cluster = four_nodes_with_a_group();
     cluster.wait_for("the sums over all nodes", |cluster| {
         let all = (0..4).map(|node| get(cluster, node, "/metrics")).collect::<Result<String, _>>()?;
         let sum = |name| all.lines().filter_map(|line| line.strip_prefix(name)?.trim().parse::<u32>().ok()).sum::<u32>();
         let sums = ["kafka_consumergroup_lag{consumergroup=\"g\",topic=\"t\"}", "kafka_topic_partitions{topic=\"t\"}"].map(sum);
         if sums == [8, 4] { Ok(()) } else { Err(format!("{sums:?}")) }
     });
+    put_coordinator_in_doubt(&mut cluster);
+}
 
+#[test]
+fn a_librdkafka_consumer_that_starts_while_its_coordinator_is_in_doubt_reads_afterwards() {
+    needs!("kcat");
+    let mut cluster = four_nodes_with_a_group();
+    let leaders = [0, 1, 2, 3].map(|partition| cluster.leader("t", partition));
+    let Doubt { coordinator, paused } = put_coordinator_in_doubt(&mut cluster);
+    let partition = leaders.iter().position(|leader| *leader == coordinator).unwrap();
+    // In one file, a line of the log could land in the middle of a record.
+    let [records, log] = [(); 2].map(|()| NamedTempFile::new().unwrap());
+    let text_of = |file: &NamedTempFile| std::fs::read_to_string(file.path()).unwrap();
+    let arguments = format!("-C -E -u -b {} -t t -p {partition} -o stored -X group.id=g -d protocol", cluster.address(coordinator));
+    let mut kcat = Command::new("kcat");
+    kcat.args(arguments.split(' ')).stdout(records.reopen().unwrap()).stderr(log.reopen().unwrap());
+    let _kcat = Ended(kcat.spawn().unwrap());
+    let has = |file, part| if text_of(file).contains(part) { Ok(()) } else { Err(text_of(&log)) };
+    cluster.wait_for("an answer about the offsets", |_| has(&log, "Received OffsetFetchResponse"));
+    cluster.signal(paused, Signal::SIGCONT);
+    cluster.wait_for("the last record", |_| has(&records, "c\n"));
+    assert_eq!(text_of(&records), "b\nc\n", "kcat must begin at the committed offset");
+}
+
+/// The only nodes that run.
+struct Doubt {
+    coordinator: usize,
+    /// The other replica of the group's offsets.
+    paused: usize,
+}
+
+/// Ends the quorum, after which the coordinator still tells offsets. Then pauses its follower, after which it refuses.
+fn put_coordinator_in_doubt(cluster: &mut Cluster) -> Doubt {
     // The offsets go to the observer and one voter, and the other voters end.
-    let quorum: Value = serde_json::from_str(&run(&cluster, 0, "cluster quorum --json").unwrap()).unwrap();
+    let quorum: Value = serde_json::from_str(&run(cluster, 0, "cluster quorum --json").unwrap()).unwrap();
     let observer = quorum["replicas"].as_array().unwrap().iter().find(|member| member["role"] == "observer").unwrap()["node"].clone();
     let first = (0..4).find(|node| observer == cluster.id(*node)).unwrap();
     let [second, third, fourth] = [1, 2, 3].map(|step| (first + step) % 4);
     let moving = format!("cluster move __consumer_offsets --to {observer},{} --wait", cluster.id(second));
-    run(&cluster, 0, &moving).unwrap();
+    run(cluster, 0, &moving).unwrap();
     cluster.wait_until_whole();
     cluster.kill(&[third, fourth]);
     for node in [first, second] {
         cluster.wait_for("a failing probe", |cluster| fails_with(get(cluster, node, "/ready"), "out of touch"));
     }
-    let tells = |cluster: &Cluster, node| {
+    let error_code = |cluster: &Cluster, node| {
         let request = OffsetFetchRequest::default().with_group_id(text("g").into()).with_topics(None);
-        block_on(Client::new(&cluster.sockets).call(&cluster.address(node), 5, &request, PATIENCE)).unwrap().error_code == 0
+        block_on(Client::new(&cluster.sockets).call(&cluster.address(node), 5, &request, PATIENCE)).unwrap().error_code
     };
-    let coordinator =
-        cluster.wait_for("offsets", |cluster| [first, second].into_iter().find(|node| tells(cluster, *node)).ok_or_else(String::new));
-    cluster.signal(first + second - coordinator, Signal::SIGSTOP);
-    cluster.wait_for("a refusal", |cluster| if tells(cluster, coordinator) { Err("it answers".into()) } else { Ok(()) });
+    let coordinator = cluster
+        .wait_for("offsets", |cluster| [first, second].into_iter().find(|node| error_code(cluster, *node) == 0).ok_or_else(String::new));
+    let paused = first + second - coordinator;
+    cluster.signal(paused, Signal::SIGSTOP);
+    cluster.wait_for("a refusal", |cluster| match error_code(cluster, coordinator) {
+        code if code == ErrorCode::NotCoordinator.code() => Ok(()),
+        code => Err(format!("error code {code}")),
+    });
+    Doubt { coordinator, paused }
 }
