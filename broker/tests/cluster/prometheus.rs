@@ -19,6 +19,9 @@ const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/package/monitoring");
 const DASHBOARD: &str = include_str!("../../package/monitoring/dashboard.json");
 /// The manual's job, and one for `/metrics`.
 const JOBS: [&str; 2] = ["coreline", "shards"];
+/// These judge the machine, which a test shares: one slow produce among a few, or another test's files, raise them for minutes.
+/// `machine_alerts.yml` tries them with given samples.
+const MACHINE_ALERTS: [&str; 3] = ["CorelineSlowProduce", "CorelineDiskFillsUp", "CorelineFrequentElections"];
 
 struct Prometheus {
     address: String,
@@ -48,11 +51,15 @@ impl Prometheus {
         Prometheus { address, _process, _dir: dir }
     }
 
-    /// Succeeds if the query returns a number.
-    fn has(&self, query: &str) -> Result<(), String> {
+    fn ask(&self, query: &str) -> Value {
         let url = format!("http://{}/api/v1/query", self.address);
         let answer = Command::new("curl").args(["-s", "--noproxy", "*", &url, "--data-urlencode", &format!("query={query}")]).output();
-        let answer: Value = serde_json::from_slice(&answer.unwrap().stdout).unwrap_or_default();
+        serde_json::from_slice(&answer.unwrap().stdout).unwrap_or_default()
+    }
+
+    /// Succeeds if the query returns a number.
+    fn has(&self, query: &str) -> Result<(), String> {
+        let answer = self.ask(query);
         if answer["data"]["result"].as_array().is_some_and(|series| series.iter().any(|one| one["value"][1] != "NaN")) {
             return Ok(());
         }
@@ -103,10 +110,13 @@ fn the_dashboard_has_data_and_a_dead_node_fires_alerts() {
         r#"kafka_consumergroup_partition_lag{consumergroup="shop",topic="orders",partition="2"} == 3"#,
         r#"count(kafka_consumergroup_partition_lag{job="coreline"}) == 2 and on () coreline_consumergroup_partition_lags_left_out == 1"#,
         r#"sum(coreline_partitions{job="coreline",shard=""}) == sum(coreline_partitions{job="shards",shard!=""})"#,
-        "absent(ALERTS)",
     ] {
         cluster.wait_for("the metrics of a healthy cluster", |_| prometheus.has(query));
     }
+    let alerts = format!(r#"ALERTS{{alertname!~"{}"}}"#, MACHINE_ALERTS.join("|"));
+    cluster.wait_for("a healthy cluster without alerts", |_| {
+        prometheus.has(&format!("absent({alerts})")).map_err(|_| prometheus.ask(&alerts).to_string())
+    });
     let dead = cluster.leader("lone", 0);
     let (_, metrics) = http(cluster.admin_address(dead).parse().unwrap(), "GET /metrics/node HTTP/1.1");
     cli::run("promtool", "", &["check", "metrics"], metrics).ok();
@@ -125,6 +135,13 @@ fn the_dashboard_has_data_and_a_dead_node_fires_alerts() {
     }
     // A live node that has missed one scrape has a pending alert until the next.
     cluster.wait_for("no alert for a live node", |_| prometheus.has(r#"count(ALERTS{alertname="CorelineNodeDown"}) == 2"#));
+}
+
+#[test]
+fn the_alerts_about_the_machine_fire_only_beyond_their_thresholds() {
+    needs!("promtool");
+    let cases = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cluster/machine_alerts.yml");
+    cli::run("promtool", "", &["test", "rules", cases], "").ok();
 }
 
 #[test]

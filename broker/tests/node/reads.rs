@@ -8,6 +8,7 @@ use std::fs::File;
 use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 use coreline_testkit::frames::{ask_bytes, string};
@@ -17,6 +18,9 @@ use coreline_wire::record::{BatchBuilder, Compression};
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 
 use crate::CORELINE;
+
+/// One time for all records, so that batches can be compared. It is recent, because retention takes old records 30 s after a start.
+static STAMP_MS: LazyLock<i64> = LazyLock::new(coreline_broker::time::now_ms);
 
 /// CreateTopics v2 of one topic.
 pub(crate) fn create(stream: &mut TcpStream, topic: &str, partitions: i32) {
@@ -98,7 +102,7 @@ fn whole(records: &[u8]) -> Option<(i64, usize)> {
 
 pub(crate) fn batch(fill: u8, len: usize) -> Vec<u8> {
     let mut builder = BatchBuilder::new();
-    builder.push(1_700_000_000_000, None, Some(&vec![fill; len]), &[]);
+    builder.push(*STAMP_MS, None, Some(&vec![fill; len]), &[]);
     builder.build().unwrap().to_vec()
 }
 
@@ -144,7 +148,7 @@ fn requests_over_two_shards_do_not_lock_each_other_out() {
         Some(n ^ (n << 17))
     });
     let value: Vec<u8> = noise.map(|n| n as u8).take(100_000).collect();
-    builder.push(1_700_000_000_000, Some(b"k"), Some(&value), &[]);
+    builder.push(*STAMP_MS, Some(b"k"), Some(&value), &[]);
     let batch = builder.build().unwrap();
     assert!(batch.len() > 50_000);
     let began = Instant::now();

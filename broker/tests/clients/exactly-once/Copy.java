@@ -13,7 +13,17 @@ import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
 public final class Copy {
-    public static void main(String[] args) throws Exception {
+    public static void main(String[] args) {
+        try {
+            copy(args);
+        } catch (Exception failure) {
+            // Java's launcher of source files cannot print an exception that another thread has made.
+            failure.printStackTrace();
+            System.exit(1);
+        }
+    }
+
+    private static void copy(String[] args) throws Exception {
         String bootstrap = args[0], name = args[1];
         int hold = Integer.parseInt(args[2]);
         var producer = new KafkaProducer<>(Map.of("bootstrap.servers", bootstrap, "transactional.id", name), new StringSerializer(), new StringSerializer());

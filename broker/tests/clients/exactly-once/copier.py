@@ -16,7 +16,7 @@ def say(line, last=False):
 
 
 def librdkafka():
-    from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
+    from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
 
     # After it has lost all brokers and bootstrapped again, librdkafka 2.16 may never send its next TxnOffsetCommit, with Kafka too.
     producer = Producer({"bootstrap.servers": bootstrap, "transactional.id": name, "metadata.recovery.strategy": "none"})
@@ -27,7 +27,15 @@ def librdkafka():
     for number in itertools.count(1):
         records = []
         while not records:
-            records = [record for record in consumer.consume(10, 0.1) if not record.error()]
+            polled = consumer.consume(10, 0.1)
+            errors = [record.error() for record in polled if record.error()]
+            records = [record for record in polled if not record.error()]
+            for error in errors:
+                print(error, file=sys.stderr, flush=True)
+            # After this answer to its request for the committed offsets it never asks again, and reads nothing.
+            if any(error.code() == KafkaError.NOT_COORDINATOR for error in errors):
+                consumer.assign(consumer.assignment())
+                records = []  # They are read again, from the committed offsets.
         producer.begin_transaction()
         for record in records:
             producer.produce(f"{name}-out", b"copy of " + record.value(), partition=int(record.value()) % 3)

@@ -18,7 +18,10 @@ use coreline_testkit::{process, recipes, toolchain};
 
 use crate::{CORELINE, coreline};
 
+/// The longest wait for one step, or for the next committed copy. The whole run has no limit, because other tests slow it down.
 const LIMIT: Duration = Duration::from_secs(120);
+/// A copier that is silent for this long may be done. Finding out takes a process, whose CPU time the nodes then lack.
+const QUIET: Duration = Duration::from_secs(2);
 /// Records before the broker is killed; as many follow.
 const RECORDS: usize = 300;
 
@@ -129,23 +132,31 @@ impl Copier<'_> {
     /// Waits until the group has committed all of the input, and compares. A library may give up when a broker dies; its application is
     /// then started again, as by a supervisor.
     fn finish(&self, mut instance: Instance) -> Result<String, String> {
-        let (deadline, mut restarts) = (Instant::now() + LIMIT, Vec::new());
+        // Right after its start Kafka knows neither groups nor topics.
+        let lag = || coreline(self.bootstrap, &["group", "describe", self.name, "--json"], "").unwrap_or_else(|said| said);
+        let mut restarts = Vec::new();
+        let mut copied = 0;
+        let mut deadline = Instant::now() + LIMIT;
         loop {
-            match instance.lines.recv_timeout(Duration::from_millis(300)) {
+            match instance.lines.recv_timeout(QUIET) {
                 Ok(_) if Instant::now() < deadline => continue,
                 Err(RecvTimeoutError::Disconnected) if restarts.len() < 3 => {
                     restarts.push(std::mem::replace(&mut instance, self.start(0)?).last_words());
                 }
                 _ => {}
             }
-            // Right after its start Kafka knows neither groups nor topics.
-            let lag = coreline(self.bootstrap, &["group", "describe", self.name, "--json"], "").unwrap_or_else(|said| said);
             let copies = self.copies("committed").map_or(0, |copies| copies.len());
-            if lag.contains("\"total_lag\": 0,") && copies >= 2 * RECORDS {
+            // Doubled copies are no progress, so the wait has an end.
+            if copies > copied && copied < 2 * RECORDS {
+                copied = copies;
+                deadline = Instant::now() + LIMIT;
+            }
+            if copies >= 2 * RECORDS && lag().contains("\"total_lag\": 0,") {
                 break;
             }
             if Instant::now() > deadline {
-                return Err(format!("{copies} copies, {lag}\n{}\n{}", restarts.join("\n"), instance.last_words()));
+                let summary = format!("no progress for {LIMIT:?} at {copied} copies, after {} restarts", restarts.len());
+                return Err(format!("{summary}\n{}\n{}\n{}", lag(), restarts.join("\n"), instance.last_words()));
             }
         }
         let (mut copies, written) = (self.copies("committed")?, self.copies("uncommitted")?.len());

@@ -1,13 +1,15 @@
 //! What one client does against one broker: every operation it has, with restarts and kills between, contents compared byte by byte.
 
+use coreline_testkit::PATIENCE;
 use coreline_testkit::harness::{Broker, PARTITIONS, Target};
+use coreline_testkit::sockets::sleep;
 
 use super::client::{Ack, Client};
 use super::records::{self, Contents, Expected, Got, Record, Seed};
 use crate::CORELINE;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// Shards of the first start and of the four starts that follow: after a SIGTERM, after a kill -9 in the middle of a produce, after
 /// a kill -9 right behind an acknowledged produce, after a SIGTERM.
@@ -65,7 +67,7 @@ impl<'a> Scenario<'a> {
 
         self.step("create", |scenario| {
             client.create(&scenario.broker.bootstrap(), &[topics.as_slice(), bulk.as_slice(), other_acks.as_slice()].concat())?;
-            expect_partitions(client.describe(&scenario.broker, &topics[0])?)
+            scenario.once_known(|| expect_partitions(client.describe(&scenario.broker, &topics[0])?))
         })?;
         for (codec, topic) in codecs.iter().zip(&topics) {
             self.step(&format!("produce {codec}"), |scenario| {
@@ -131,10 +133,10 @@ impl<'a> Scenario<'a> {
         if client.family.able.deletes {
             self.step("delete", |scenario| {
                 client.delete(&scenario.broker.bootstrap(), &topics[..1])?;
-                match client.describe(&scenario.broker, &topics[0]) {
+                scenario.once_known(|| match client.describe(&scenario.broker, &topics[0]) {
                     Ok(partitions) if !partitions.is_empty() => Err(format!("{} still has partitions {partitions:?}", topics[0])),
                     _ => expect_partitions(client.describe(&scenario.broker, &topics[1])?),
-                }
+                })
             })?;
         }
         self.step("SIGTERM", |scenario| scenario.broker.stop())
@@ -326,6 +328,18 @@ impl<'a> Scenario<'a> {
             }
         }
         Ok(())
+    }
+
+    /// Checks a change of the metadata. A single node must show it at once; in a cluster, the client may ask a node that learns it later.
+    fn once_known(&self, check: impl Fn() -> Result<(), String>) -> Result<(), String> {
+        let deadline = Instant::now() + PATIENCE;
+        loop {
+            let outcome = check();
+            if outcome.is_ok() || self.broker.nodes() == 1 || Instant::now() >= deadline {
+                return outcome;
+            }
+            sleep(Duration::from_millis(200));
+        }
     }
 
     fn step(&mut self, name: &str, work: impl FnOnce(&mut Self) -> Result<(), String>) -> Result<(), String> {
