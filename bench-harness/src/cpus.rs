@@ -92,7 +92,7 @@ mod tests {
         // The kernel adds to the time only at a tick or a switch, and this thread may have had neither yet.
         let began = std::time::Instant::now();
         while times(thread_id()).expect("counted").0 == 0 {
-            assert!(began.elapsed().as_secs() < 60, "the time on the CPU stays 0");
+            assert!(began.elapsed() < coreline_testkit::PATIENCE, "the time on the CPU stays 0");
         }
     }
 }

@@ -6,10 +6,8 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use coreline_bench::adapter::{Server, Spec, Surroundings};
+use coreline_testkit::PATIENCE;
 use coreline_testkit::needs;
-
-/// Longest wait for anything that must happen.
-const PATIENCE: Duration = Duration::from_secs(30);
 
 fn surroundings(root: &Path) -> Surroundings {
     Surroundings {

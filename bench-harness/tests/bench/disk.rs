@@ -2,8 +2,8 @@
 
 use std::fs;
 use std::process::Command;
-use std::time::Duration;
 
+use coreline_testkit::PATIENCE;
 use coreline_testkit::{machine, needs, process, turn};
 use serde_json::Value;
 
@@ -24,7 +24,7 @@ fn a_bulk_load_lasts_until_the_page_cache_is_on_the_capped_disk() {
     let mut command = Command::new(bench);
     command.args(line.split(' ')).args(["--target", SERVER]).env("BENCH", bench).env("LOG", &log).current_dir(&dir);
     let mut child = process::Ended::logging_to(&mut command, fs::File::create(&log).expect("a file")).expect("it runs");
-    let code = child.wait(Duration::from_secs(120)).expect("waited for").expect("it ends").code();
+    let code = child.wait(PATIENCE).expect("waited for").expect("it ends").code();
     let said = fs::read_to_string(&log).expect("its output");
     if !nix::unistd::geteuid().is_root() {
         return assert!(code == Some(3) && said.contains("needs root"), "{said}");

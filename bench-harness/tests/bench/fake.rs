@@ -7,6 +7,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes, BytesMut};
+use coreline_testkit::PATIENCE;
 use coreline_wire::header::{decode_request, encode_response_header};
 use coreline_wire::message::fetch::{FetchPartitionResponse, FetchTopicResponse};
 use coreline_wire::message::produce::{ProducePartitionResponse, ProduceTopicResponse};
@@ -196,7 +197,7 @@ impl Fake {
     /// Waits until it has fallen silent; panics when that does not happen.
     #[allow(dead_code)] // Not every test that includes this file asks.
     pub(crate) fn wait_until_silent(&self) {
-        let patience = Duration::from_secs(60);
+        let patience = PATIENCE;
         let waited = self.state.1.wait_timeout_while(self.lock(), patience, |state| !state.mute).unwrap_or_else(PoisonError::into_inner);
         assert!(waited.0.mute, "it was never asked: {:?}", waited.0.fault);
     }

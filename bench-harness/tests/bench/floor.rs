@@ -6,14 +6,15 @@ use std::net::TcpStream;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use coreline_testkit::PATIENCE;
 use coreline_testkit::process::{self, Ended};
+use coreline_testkit::waiting::uninterrupted;
 use coreline_testkit::{needs, turn};
 use serde_json::Value;
 
 use crate::schema_check;
 
 const BENCH: &str = env!("CARGO_BIN_EXE_coreline-bench");
-const PATIENCE: Duration = Duration::from_secs(60);
 
 #[test]
 fn readers_at_the_end_get_every_record_and_the_result_has_its_distance() {
@@ -62,7 +63,7 @@ fn kcat_reads_each_offset_of_a_backlog_once() {
     };
     let mut browser = TcpStream::connect(&address).expect("it listens");
     browser.write_all(b"GET / HTTP/1.1\r\n\r\n").expect("sent");
-    assert_eq!(browser.read(&mut [0]).unwrap_or(0), 0, "only this connection ends");
+    assert_eq!(uninterrupted(|| browser.read(&mut [0])).unwrap_or(0), 0, "only this connection ends");
     let kcat = |line: &str| {
         let out =
             process::run(Command::new("kcat").args(["-b", &address]).args(line.split(' ')).current_dir(&dir), PATIENCE).expect("it ends");

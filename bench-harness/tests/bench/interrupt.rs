@@ -9,6 +9,8 @@ use coreline_bench::interrupt::Flag;
 use coreline_bench::run::run;
 use coreline_bench::scenario::{Overrides, Scenario, load};
 use coreline_bench::target::Address;
+use coreline_testkit::PATIENCE;
+use coreline_testkit::speed::judge;
 use coreline_testkit::turn;
 use coreline_wire::ApiKey;
 use nix::sys::signal::{Signal, kill};
@@ -60,7 +62,7 @@ fn every_wait_of_a_run_ends_soon_with_a_result_that_says_so() {
                 let result = run(&scenario(set), &mut Address(fake.address()), &flag, &mut |_| {});
                 let took = raised.join().expect("raised").elapsed();
                 let result = result.unwrap_or_else(|error| panic!("{moment}: {error}"));
-                assert!(took < SOON, "{moment}: it took {took:?}");
+                judge(&format!("the end after an interruption, {moment}"), vec![took], SOON);
                 assert!(result.interrupted && !result.verdict.valid && result.target.died.is_none(), "{moment}: {:?}", result.verdict);
                 assert_eq!(
                     result.figures.contains_key("create_topics_s"),
@@ -123,7 +125,7 @@ fn every_command_writes_what_it_has_and_ends_with_130() {
                 arguments.push(&address);
                 let (status, took, json, html) = interrupted(dir.path(), &arguments, || fake.wait_until_silent());
                 assert_eq!(status.code(), Some(130), "{kind}");
-                assert!(took < SOON, "{kind}: it took {took:?}");
+                judge(&format!("the end after an interruption, {kind}"), vec![took], SOON);
                 assert_eq!(json["interrupted"], true, "{kind}");
                 schema_check::hold(kind, &json);
                 assert!(kind == "slo" || html.contains("Interrupted: the result is incomplete."), "{kind}");
@@ -149,7 +151,7 @@ fn the_wait_for_a_server_that_is_started_ends_soon_too() {
                     _ => vec!["compare", "end-to-end", "--no-probe", "--keep", "5", "--a", &server, "--b", &server],
                 };
                 let reached = || {
-                    let until = Instant::now() + Duration::from_secs(60);
+                    let until = Instant::now() + PATIENCE;
                     while !mark.exists() {
                         assert!(Instant::now() < until, "the server was never started");
                         std::thread::sleep(Duration::from_millis(5));
@@ -157,7 +159,7 @@ fn the_wait_for_a_server_that_is_started_ends_soon_too() {
                 };
                 let (status, took, json, _) = interrupted(dir.path(), &arguments, reached);
                 assert_eq!((status.code(), &json["interrupted"]), (Some(130), &Value::Bool(true)), "{command}");
-                assert!(took < SOON, "{command}: it took {took:?}");
+                judge(&format!("the end after an interruption, {command}"), vec![took], SOON);
                 schema_check::hold(command, &json);
             });
         }

@@ -7,15 +7,17 @@ use std::process::{Command, Stdio};
 
 use coreline_bench::conclusion::Holds;
 use coreline_bench::result::{Metric, RunResult};
+use coreline_testkit::PATIENCE;
 use coreline_testkit::broker::{self, Broker};
 use coreline_testkit::namespaces::{self, on_own_thread};
 use coreline_testkit::process::Ended;
 use coreline_testkit::turn;
+use coreline_testkit::waiting::wait_until;
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
 
 use crate::schema_check;
-use crate::sshd::{BRIDGE, Hosts, PATIENCE, until};
+use crate::sshd::{BRIDGE, Hosts};
 
 const PASSWORD: &str = "long enough";
 const CLIENT: &str = "security.protocol=SASL_SSL\nssl.truststore.location=ca.pem\nsasl.mechanism=PLAIN\nsasl.username=load\n\
@@ -91,7 +93,7 @@ impl<'a> Leader<'a> {
     }
 
     fn await_measuring(&mut self) {
-        until("the measured phase", || {
+        wait_until("the measured phase", || {
             assert!(matches!(self.process.0.try_wait(), Ok(None)), "{}", self.text("said"));
             self.text("said").lines().any(|line| line == "measured")
         });
@@ -102,7 +104,7 @@ impl<'a> Leader<'a> {
         let status = self.process.wait(PATIENCE).expect("a child");
         let said = self.text("said");
         assert_eq!(status.map(|status| status.code()), Some(code), "{said}");
-        until("the end of every ssh and load tester", || self.hosts.processes().is_empty());
+        wait_until("the end of every ssh and load tester", || self.hosts.processes().is_empty());
         said
     }
 

@@ -4,12 +4,12 @@ use std::fs;
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::time::Duration;
 
 use coreline_bench::result::{Metric, RunResult};
 use coreline_bench::run::run;
 use coreline_bench::scenario::{Overrides, load};
 use coreline_bench::target::Address;
+use coreline_testkit::PATIENCE;
 use coreline_testkit::{process, turn};
 use coreline_wire::record::BatchHeader;
 use serde_json::Value;
@@ -75,7 +75,7 @@ fn a_comparison_of_kept_servers_has_its_rate() {
         "compare neighbour --a floor --b floor:behind --keep 1 --keep-max 1 --pairs 1 --noise-pairs 0 --duration 2 --no-probe --quiet";
     let mut command = Command::new(env!("CARGO_BIN_EXE_coreline-bench"));
     command.args(line.split(' ')).args(["--json", "r.json"]).args(LENIENT.map(|key| format!("--set={key}"))).current_dir(&dir);
-    let out = process::run(&mut command, Duration::from_secs(180)).expect("it ends");
+    let out = process::run(&mut command, PATIENCE).expect("it ends");
     assert!(out.status.success(), "{out:?}");
     let result: Value = serde_json::from_slice(&fs::read(dir.path().join("r.json")).expect("a result")).expect("JSON");
     schema_check::hold("compare", &result);

@@ -3,8 +3,8 @@
 use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::time::Duration;
 
+use coreline_testkit::PATIENCE;
 use coreline_testkit::broker::{self, Broker};
 use coreline_testkit::process;
 use tempfile::TempDir;
@@ -42,7 +42,7 @@ impl Site {
     /// The exit code of the load tester, and what it printed.
     pub(crate) fn bench(&self, line: &str) -> (Option<i32>, String) {
         let mut command = Command::new(self.bench);
-        let out = process::run(command.args(line.split_whitespace()).current_dir(&self.dir), Duration::from_secs(180)).expect("it ends");
+        let out = process::run(command.args(line.split_whitespace()).current_dir(&self.dir), PATIENCE).expect("it ends");
         (out.status.code(), String::from_utf8_lossy(&[out.stdout, out.stderr].concat()).into_owned())
     }
 

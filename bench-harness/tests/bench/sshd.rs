@@ -6,11 +6,11 @@ use std::fs::{self, File};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
 
 use coreline_testkit::machine::{has, skipped};
 use coreline_testkit::namespaces::{self, Namespaces};
 use coreline_testkit::process::Ended;
+use coreline_testkit::waiting::wait_until;
 use nix::unistd::Pid;
 use tempfile::TempDir;
 
@@ -18,7 +18,6 @@ use crate::beside;
 
 /// The leader's address, and the broker's.
 pub(crate) const BRIDGE: &str = "10.77.0.254";
-pub(crate) const PATIENCE: Duration = Duration::from_secs(90);
 const NAMES: [&str; 2] = ["a", "b"];
 /// When `unshare` is killed, all processes of its host end.
 const APART: [&str; 6] = ["--mount", "--pid", "--fork", "--kill-child", "--mount-proc", "--time"];
@@ -103,7 +102,7 @@ impl Hosts {
         // Days apart, so that a start by the wrong clock never comes.
         command.args(APART).arg(format!("--monotonic={}", 100_000 * host)).args(["sh", "-c", BOOT]).arg(self.desk()).current_dir(&home);
         let mut server = Ended::logging_to(&mut command, File::create(home.join("log")).expect("a file")).expect("it runs");
-        until("sshd", || {
+        wait_until("sshd", || {
             assert!(matches!(server.0.try_wait(), Ok(None)), "{:?}", fs::read_to_string(home.join("log")));
             TcpStream::connect((address.as_str(), 22)).is_ok()
         });
@@ -128,14 +127,5 @@ impl Hosts {
     fn has_network(&self, network: &Path) -> bool {
         let holders = self.servers.iter().map(|server| server.0.id().to_string()).chain(["thread-self".to_owned()]);
         holders.filter_map(|holder| fs::read_link(format!("/proc/{holder}/ns/net")).ok()).any(|own| own == network)
-    }
-}
-
-pub(crate) fn until(what: &str, mut is_there: impl FnMut() -> bool) {
-    let began = Instant::now();
-    while !is_there() {
-        assert!(began.elapsed() < PATIENCE, "waited in vain for {what}");
-        #[allow(clippy::disallowed_methods)] // Other processes give no event to wait for.
-        std::thread::sleep(Duration::from_millis(20));
     }
 }

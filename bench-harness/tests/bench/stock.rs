@@ -1,8 +1,8 @@
 //! A stock client as the load, in a series of comparisons with the floor beside them.
 
 use std::process::Command;
-use std::time::Duration;
 
+use coreline_testkit::PATIENCE;
 use coreline_testkit::{needs, process, turn};
 use serde_json::{Value, json};
 
@@ -15,7 +15,7 @@ fn a_series_goes_on_after_a_client_that_fails_and_has_cost_limit_and_floor() {
     let _turn = turn::shared();
     let dir = tempfile::tempdir().expect("a directory");
     let run = |line: String| {
-        let out = process::run(Command::new(bench).args(line.split(' ')).current_dir(&dir), Duration::from_secs(120)).expect("it ends");
+        let out = process::run(Command::new(bench).args(line.split(' ')).current_dir(&dir), PATIENCE).expect("it ends");
         (out.status.code(), String::from_utf8_lossy(&out.stderr).into_owned())
     };
     let row = "kcat-first-read --set preload.bytes=1m --pairs 1 --noise-pairs 0 --no-probe --quiet --a floor --b";

@@ -8,13 +8,14 @@ use std::time::Duration;
 use coreline_bench::floor::Route;
 use coreline_bench::floor::promise::Promise;
 use coreline_bench::result::RunResult;
+use coreline_testkit::PATIENCE;
 use coreline_testkit::process::{self, Ended};
 use coreline_testkit::turn;
+use coreline_testkit::waiting::wait_until;
 use coreline_wire::record::{BatchHeader, Origin, RawBatch};
 use nix::sys::signal::Signal;
 
 use crate::fake::{Fake, Fault};
-use crate::sshd::until;
 use crate::{floor_files, schema_check};
 
 const BENCH: &str = env!("CARGO_BIN_EXE_coreline-bench");
@@ -22,7 +23,7 @@ const SHORT: &str = "--duration 1 --warmup 0 --no-probe --quiet --json r.json --
     --set generator.sent_share_min=0 --set drain_s=60";
 
 fn bench(dir: &Path, line: &str) -> (Option<i32>, String) {
-    let out = process::run(Command::new(BENCH).args(line.split_whitespace()).current_dir(dir), Duration::from_secs(180)).expect("it ends");
+    let out = process::run(Command::new(BENCH).args(line.split_whitespace()).current_dir(dir), PATIENCE).expect("it ends");
     (out.status.code(), String::from_utf8_lossy(&[out.stdout, out.stderr].concat()).into_owned())
 }
 
@@ -59,7 +60,7 @@ fn every_acknowledged_record_is_in_the_files_of_each_route() {
         let mut command = Command::new(BENCH);
         command.args(["floor", "--listen", "127.0.0.1:0", "--dir", "data", "--store", &route.to_string()]).current_dir(&dir);
         let mut floor = Ended::logging_to(&mut command, File::create(&log).expect("a file")).expect("it runs");
-        until("the floor", || {
+        wait_until("the floor", || {
             floor.0.try_wait().is_ok_and(|ended| ended.is_some()) || fs::read(&log).is_ok_and(|said| said.contains(&b';'))
         });
         let said = fs::read_to_string(&log).expect("its log");
@@ -70,7 +71,7 @@ fn every_acknowledged_record_is_in_the_files_of_each_route() {
         assert!(code == Some(0) && delivery.verified && delivery.acked > 0, "{route}: {said}");
         let data = dir.path().join("data");
         if route == Route::Behind {
-            until("the last flush", || records_in(&data, 3) == delivery.acked);
+            wait_until("the last flush", || records_in(&data, 3) == delivery.acked);
         }
         floor.signal(Signal::SIGKILL);
         floor.wait(Duration::from_secs(60)).expect("it ends");

@@ -2,9 +2,9 @@
 
 use std::fs;
 use std::process::Command;
-use std::time::Duration;
 
 use coreline_bench::result::RunResult;
+use coreline_testkit::PATIENCE;
 use coreline_testkit::{process, turn};
 
 use crate::schema_check;
@@ -96,7 +96,7 @@ fn a_million_topics_are_a_workload_and_one_host_says_what_it_would_take() {
     let bench = |line: &str| {
         let mut command = Command::new("sh");
         command.args(["-c", &format!("ulimit -n 1000 && exec \"$0\" {line}"), env!("CARGO_BIN_EXE_coreline-bench")]).current_dir(&dir);
-        let out = process::run(&mut command, Duration::from_secs(60)).expect("it ends");
+        let out = process::run(&mut command, PATIENCE).expect("it ends");
         (out.status.code(), String::from_utf8_lossy(&[out.stdout, out.stderr].concat()).into_owned())
     };
     let (code, said) = bench("show w.yaml");
@@ -112,7 +112,7 @@ fn each_of_more_topics_than_one_request_describes_gets_its_records() {
         --set topic.partitions=1 --set producers.partitioner=round-robin --set producers.value_bytes=32 --set drain_s=100 \
         --set generator.late_limit_us=10000000 --set generator.sent_share_min=0";
     let mut command = Command::new(env!("CARGO_BIN_EXE_coreline-bench"));
-    let out = process::run(command.args(line.split_whitespace()), Duration::from_secs(180)).expect("it ends");
+    let out = process::run(command.args(line.split_whitespace()), PATIENCE).expect("it ends");
     let said = String::from_utf8_lossy(&out.stdout);
     assert!(out.status.success() && said.contains(" 0 lost, 0 duplicates") && said.contains("10,100 topics"), "{out:?}");
 }

@@ -306,9 +306,8 @@ fn through_snapshot(image: &MetadataImage) -> Result<MetadataImage, String> {
 
 #[test]
 fn no_history_elects_a_replica_that_lacks_acknowledged_records_unnoticed() {
-    let seeds = std::env::var("CORELINE_SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(40);
     let mut seen = BTreeSet::new();
-    for seed in 0..seeds {
+    for seed in coreline_testkit::seeds::seeds(40) {
         println!("seed {seed}");
         let world = World::cluster(3 + seed as i32 % 2);
         let mut history =

@@ -210,10 +210,7 @@ fn a_start_takes_milliseconds() {
         for salt in 0..3 {
             let begin = Instant::now();
             let quorum = start(root.path(), QuorumConfig::new(BrokerId::new(1), salt)).await.expect("starts");
-            let took = begin.elapsed();
-            println!("start {salt} took {took:?}");
-            // A start takes a few flushes. The limit is generous because tests share the machine.
-            assert!(took < Duration::from_secs(2), "start {salt} took {took:?}");
+            coreline_testkit::speed::judge("a start of the quorum", vec![begin.elapsed()], Duration::from_secs(2));
             quorum.shutdown().await;
         }
     });

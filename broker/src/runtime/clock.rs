@@ -290,11 +290,11 @@ mod tests {
     #[test]
     fn an_earlier_wait_does_not_wait_for_a_later_one() {
         on_a_shard(async {
-            let late = task_queue::spawn(Queue::Net, "test", sleep(Duration::from_secs(60)));
+            let late = task_queue::spawn(Queue::Net, "test", sleep(2 * coreline_testkit::PATIENCE));
             sleep(millis(5)).await;
             let began = Instant::now();
             sleep(millis(5)).await;
-            assert!(began.elapsed() < Duration::from_secs(30));
+            assert!(began.elapsed() < coreline_testkit::PATIENCE);
             assert_eq!(within(millis(5), std::future::pending::<()>()).await, None);
             assert_eq!(within(Duration::from_secs(60), async { 7 }).await, Some(7));
             assert_eq!(within(Duration::MAX, async { 8 }).await, Some(8));

@@ -270,7 +270,8 @@ mod tests {
         detector.turn_over(Instant::now() - STALL);
         let metrics = Rc::new(ShardMetrics::new(0));
         detector.count_into(Rc::clone(&metrics));
-        detector.turn_over(Instant::now());
+        // It begins in the future, so that no stall of the host makes it long.
+        detector.turn_over(Instant::now() + coreline_testkit::PATIENCE);
         name_turn("compaction");
         detector.turn_over(Instant::now() - 3 * STALL);
         detector.observe();
@@ -283,27 +284,19 @@ mod tests {
     }
 
     #[test]
-    fn only_below_a_hypervisor_is_a_poll_that_sleeps_told_from_one_that_computes() {
-        let length = Duration::from_millis(8);
-        #[allow(clippy::disallowed_methods)] // It stands for a call that blocks a shard.
-        let sleep = || std::thread::sleep(length);
-        let compute = || {
-            let until = thread_time() + length;
-            while thread_time() < until {}
-        };
-        let cases: [(&dyn Fn(), _, _); 3] = [(&sleep, true, "unknown"), (&sleep, false, "broker"), (&compute, true, "broker")];
-        for (work, has_hypervisor, expected) in cases {
-            let (detector, metrics) = (StallDetector::default(), Rc::new(ShardMetrics::new(0)));
+    fn a_poll_that_sleeps_is_not_the_brokers_below_a_hypervisor_and_not_unknown_without_one() {
+        // If another program takes the CPU for most of the poll, the cause is the host in both cases.
+        for (has_hypervisor, expected) in [(true, "unknown"), (false, "broker")] {
+            let detector = StallDetector::default();
+            let metrics = Rc::new(ShardMetrics::new(0));
             detector.count_into(Rc::clone(&metrics));
             detector.has_hypervisor.set(has_hypervisor);
-            // Other programs may take the CPU during any one poll.
-            let is_found = (0..500).any(|_| {
-                let began = detector.turn("compaction");
-                work();
-                detector.turn_over(began);
-                metrics.snapshot().pauses.iter().any(|(_, cause, _)| *cause == expected)
-            });
-            assert!(is_found, "no pause has the cause {expected}: {:?}", metrics.snapshot().pauses);
+            let began = detector.turn("compaction");
+            #[allow(clippy::disallowed_methods)] // It stands for a call that blocks a shard.
+            std::thread::sleep(Duration::from_millis(50));
+            detector.turn_over(began);
+            let causes = Vec::from_iter(metrics.snapshot().pauses.into_iter().map(|(_, cause, _)| cause));
+            assert!(causes == [expected] || causes == ["host"], "{causes:?} instead of {expected}");
         }
     }
 }

@@ -450,7 +450,7 @@ mod tests {
         let until = |what: &dyn Fn() -> bool| {
             let began = Instant::now();
             while !what() {
-                assert!(began.elapsed() < Duration::from_secs(60), "it never comes to rest");
+                assert!(began.elapsed() < coreline_testkit::PATIENCE, "it never comes to rest");
                 std::thread::yield_now();
             }
         };

@@ -78,9 +78,15 @@ async fn remove<D: Disk>(shard: Rc<Shard>, store: Stores<D>, removed: Vec<TopicP
     }
 }
 
+/// Tests that write old timestamps put the first round off with `CORELINE_RETENTION_FIRST_MS`, which only a debug build reads.
+fn retention_first_ms() -> i64 {
+    let of_test = std::env::var("CORELINE_RETENTION_FIRST_MS").ok().and_then(|ms| ms.parse().ok());
+    if cfg!(debug_assertions) { of_test.unwrap_or(RETENTION_FIRST_MS) } else { RETENTION_FIRST_MS }
+}
+
 async fn retain<D: Disk>(shard: Rc<Shard>, store: Store<D>) {
     // The first round comes early, so that a broker that restarts often also applies retention.
-    let mut pause_ms = RETENTION_FIRST_MS;
+    let mut pause_ms = retention_first_ms();
     loop {
         let settings = shard.config.effective(&shard.image());
         if stops_within(&shard, pause_ms.min(settings.log_retention_check_interval_ms)).await {

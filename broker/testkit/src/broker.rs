@@ -13,6 +13,10 @@ use crate::frames::{connect, http};
 use crate::log::{ExpectedErrors, Log};
 use crate::process::{self, Ended};
 
+/// With the default, a start writes 128 MiB of zeros, which also delays the flushes of every other test.
+pub const SMALL_JOURNAL: &str = "journal.file.bytes=4194304";
+const SERVE: [&str; 6] = ["serve", "--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0", "--data-dir"];
+
 /// The program to serve with: `CORELINE_INTEROP_BINARY` if it is set, such as an optimized or an older build, else `own`.
 pub fn chosen(own: &str) -> String {
     std::env::var("CORELINE_INTEROP_BINARY").unwrap_or_else(|_| own.to_owned())
@@ -22,6 +26,8 @@ pub fn chosen(own: &str) -> String {
 pub fn command(program: &str) -> Command {
     let mut command = Command::new(program);
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped()).env("NO_COLOR", "1");
+    // Many tests write records with old timestamps, which an early round of retention would delete on a slow host.
+    command.env("CORELINE_RETENTION_FIRST_MS", i64::MAX.to_string());
     command
 }
 
@@ -51,6 +57,13 @@ impl Broker {
         Broker::start_with(program, data_dir, args, |_| {})
     }
 
+    /// The same without [`SMALL_JOURNAL`], for a test of the defaults.
+    pub fn start_with_defaults(program: &str, data_dir: &Path, args: &[&str]) -> Broker {
+        let mut command = command(program);
+        command.args(SERVE).arg(data_dir).args(args);
+        Broker::run(command)
+    }
+
     /// The same, with a change to the command.
     pub fn start_with(program: &str, data_dir: &Path, args: &[&str], change: impl FnOnce(&mut Command)) -> Broker {
         let mut command = command(program);
@@ -66,7 +79,7 @@ impl Broker {
     }
 
     fn serve(mut command: Command, data_dir: &Path, args: &[&str]) -> Broker {
-        command.args(["serve", "--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0", "--data-dir"]).arg(data_dir).args(args);
+        command.args(SERVE).arg(data_dir).args(["--set", SMALL_JOURNAL]).args(args);
         Broker::run(command)
     }
 

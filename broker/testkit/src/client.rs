@@ -20,6 +20,8 @@ pub trait Network: Clone + 'static {
     type Connection;
     /// How long a client waits before it retries.
     const BACK_OFF: Duration = Duration::from_millis(20);
+    /// How long the final check of a load keeps asking. In virtual time that is a promise of the cluster.
+    const PATIENCE: Duration = Duration::from_secs(60);
     /// A client does not ask for metadata where its last request has timed out. That keeps its own waits out of the time of a failover.
     const AVOIDS_SILENT_NODE: bool = false;
     /// The addresses of all nodes, running or not.

@@ -9,6 +9,7 @@ use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request};
 
 use crate::PATIENCE;
 use crate::client::text;
+use crate::waiting::uninterrupted;
 
 /// A connection that gives up after [`PATIENCE`].
 pub fn connect(addr: SocketAddr) -> TcpStream {
@@ -48,7 +49,7 @@ pub fn read_frame(stream: &mut impl Read) -> Option<Vec<u8>> {
     let mut size = [0; 4];
     let mut have = 0;
     while have < 4 {
-        match stream.read(&mut size[have..]) {
+        match uninterrupted(|| stream.read(&mut size[have..])) {
             Ok(0) => {
                 assert_eq!(have, 0, "the stream ends inside a size");
                 return None;

@@ -8,7 +8,8 @@ use crate::log::ExpectedErrors;
 use crate::nodes::Node;
 use crate::probe::{admin_ready, answers_api_versions};
 use crate::process::Ended;
-use crate::{broker, cli, kafka, toolchain};
+use crate::waiting::wait_for;
+use crate::{PATIENCE, broker, cli, kafka, toolchain};
 use nix::sys::signal::Signal;
 use std::fs::{self, OpenOptions};
 use std::io::Write;
@@ -20,9 +21,6 @@ use std::time::{Duration, Instant};
 
 /// Every topic that a client lets the broker create has this many partitions.
 pub const PARTITIONS: i32 = 3;
-
-const READY_WITHIN: Duration = Duration::from_secs(60);
-const STOP_WITHIN: Duration = Duration::from_secs(30);
 
 /// Which broker the suite talks to.
 #[derive(Clone, Debug)]
@@ -105,7 +103,7 @@ impl Broker {
     pub fn stop(&mut self) -> Result<(), String> {
         self.nodes.iter().for_each(|node| node.signal(Signal::SIGTERM));
         for node in 0..self.nodes.len() {
-            let status = self.nodes[node].ended(STOP_WITHIN)?;
+            let status = self.nodes[node].ended(PATIENCE)?;
             let clean = match self.target {
                 Target::Coreline => status.code() == Some(0),
                 Target::Kafka { .. } => matches!(status.code(), Some(0 | 143)),
@@ -127,7 +125,7 @@ impl Broker {
         let node = self.kills % self.nodes.len();
         self.kills += 1;
         self.nodes[node].signal(Signal::SIGKILL);
-        self.nodes[node].ended(STOP_WITHIN).map(drop)
+        self.nodes[node].ended(PATIENCE).map(drop)
     }
 
     pub fn nodes(&self) -> usize {
@@ -158,15 +156,9 @@ impl Broker {
     /// Waits until all replicas are in sync and the preferred ones lead, so that a kill of any node moves leaders.
     fn wait_healthy(&self) -> Result<(), String> {
         let run = |arguments: &[&str]| cli::run(&self.program, self.bootstrap(), arguments, "").result();
-        run(&["cluster", "health", "--wait=60s"])?;
-        let deadline = Instant::now() + crate::PATIENCE;
+        run(&["cluster", "health", &format!("--wait={}s", PATIENCE.as_secs())])?;
         // A leader gives a handover up if its successor is late, as it may be on a busy machine.
-        while let Err(refused) = run(&["cluster", "elect"]) {
-            if Instant::now() > deadline {
-                return Err(refused);
-            }
-            thread::sleep(Duration::from_millis(100));
-        }
+        wait_for("the preferred leaders", || run(&["cluster", "elect"]));
         Ok(())
     }
 
@@ -174,8 +166,8 @@ impl Broker {
         let mut command = Command::new(&self.program);
         let data_dir = if node == 0 { self.data() } else { self.folder.path().join(format!("data-{node}")) };
         self.nodes[node].serve(&mut command, &data_dir, shards.into());
-        for setting in [format!("num.partitions={PARTITIONS}"), "group.initial.rebalance.delay.ms=0".to_owned()] {
-            command.args(["--set", &setting]);
+        for setting in [&format!("num.partitions={PARTITIONS}"), "group.initial.rebalance.delay.ms=0", broker::SMALL_JOURNAL] {
+            command.args(["--set", setting]);
         }
         for setting in &self.settings {
             command.args(["--set", setting]);
@@ -203,7 +195,7 @@ impl Broker {
 
     fn wait_ready(&mut self, node: usize) -> Result<(), String> {
         let node = &mut self.nodes[node];
-        let deadline = Instant::now() + READY_WITHIN;
+        let deadline = Instant::now() + PATIENCE;
         while Instant::now() < deadline {
             let child = node.process.as_mut().expect("just started");
             if let Ok(Some(status)) = child.0.try_wait() {
@@ -219,7 +211,7 @@ impl Broker {
             }
             thread::sleep(Duration::from_millis(10));
         }
-        Err(format!("the broker was not ready after {READY_WITHIN:?}"))
+        Err(format!("the broker was not ready after {PATIENCE:?}"))
     }
 
     /// The data directory of the first node.

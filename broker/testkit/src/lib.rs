@@ -10,6 +10,9 @@
 //! | a far or narrow network | `relay` |
 //! | a stock client | `toolchain`, `recipes` |
 //! | a tool or a right that the machine may lack | `machine` |
+//! | to wait for something | `waiting` |
+//! | its seeds | `seeds`, `random` |
+//! | a limit on a time, for the measured trials | `speed` |
 //! | the CPUs to itself | `turn` |
 #![allow(missing_docs, async_fn_in_trait, reason = "only this workspace's tests use the crate")]
 #![allow(clippy::new_without_default, clippy::should_implement_trait, reason = "only this workspace's tests use the crate")]
@@ -18,8 +21,11 @@
 pub mod machine;
 pub mod random;
 pub mod relay;
+pub mod seeds;
+pub mod speed;
 pub mod surface;
 pub mod turn;
+pub mod waiting;
 
 #[cfg(feature = "brokers")]
 pub mod broker;
@@ -74,5 +80,4 @@ pub use {
     log::Log,
 };
 
-/// Longest wait for anything that must happen.
-pub const PATIENCE: std::time::Duration = std::time::Duration::from_secs(60);
+pub use waiting::PATIENCE;

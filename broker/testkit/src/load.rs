@@ -105,7 +105,7 @@ impl Load {
     /// Reads every partition completely and compares it with the history. The producers must have ended.
     pub async fn check<N: Network>(&self, network: &N) -> Verdict {
         let mut client = Client::sharing(network, &self.routes);
-        let deadline = network.now() + Duration::from_secs(60);
+        let deadline = network.now() + N::PATIENCE;
         for partition in 0..self.partitions {
             loop {
                 let read = async {

@@ -19,19 +19,15 @@ use crate::log::ExpectedErrors;
 use crate::namespaces::{Namespaces, host};
 use crate::probe::free_port;
 use crate::process::Ended;
-use crate::sockets::{Sockets, sleep};
+pub use crate::seeds::number;
+use crate::sockets::Sockets;
 use crate::turn::{self, Turn};
-use crate::{PATIENCE, broker, cli, kafka};
+use crate::{PATIENCE, broker, cli, kafka, waiting};
 
 /// Lines of each node's log that a failure prints.
 const LOG_LINES: usize = 150;
 /// Settings of every node: less disk space, and groups that form at once.
-const SETTINGS: [&str; 3] = ["journal.file.bytes=4194304", "offsets.topic.num.partitions=4", "group.initial.rebalance.delay.ms=0"];
-
-/// A number from the environment.
-pub fn number(name: &str) -> Option<u64> {
-    std::env::var(name).ok().map(|text| text.parse().unwrap_or_else(|_| panic!("{name}={text} is not a number")))
-}
+const SETTINGS: [&str; 3] = [broker::SMALL_JOURNAL, "offsets.topic.num.partitions=4", "group.initial.rebalance.delay.ms=0"];
 
 /// Prints a result, also if the test harness captures the output.
 pub fn report(line: &str) {
@@ -283,18 +279,13 @@ impl Cluster {
     /// Repeats `attempt` until it succeeds. Fails after [`PATIENCE`], or when a node ends by itself.
     #[track_caller]
     pub fn wait_for<T>(&mut self, what: &str, mut attempt: impl FnMut(&Cluster) -> Result<T, String>) -> T {
-        let deadline = Instant::now() + PATIENCE;
-        loop {
+        waiting::wait_for(what, || {
             for (i, node) in self.nodes.iter_mut().enumerate() {
                 let status = node.process.as_mut().and_then(|process| process.0.try_wait().unwrap());
                 assert_eq!(status, None, "node {i} has ended while the trial waits for {what}");
             }
-            match attempt(self) {
-                Ok(found) => return found,
-                Err(why) => assert!(Instant::now() < deadline, "gave up waiting for {what}: {why}"),
-            }
-            sleep(Duration::from_millis(30));
-        }
+            attempt(self)
+        })
     }
 
     /// Waits until the running nodes are the live brokers, every replica is in sync and the quorum has its voters.

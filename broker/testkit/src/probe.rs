@@ -1,6 +1,6 @@
 //! Small questions to the machine and to a broker: is a tool here, is a port free, does the broker serve.
 
-use crate::process;
+use crate::{PATIENCE, process};
 use socket2::{Domain, Socket, Type};
 use std::collections::VecDeque;
 use std::io::{Read, Write};
@@ -14,7 +14,7 @@ use std::time::Duration;
 
 /// Whether the command runs at all.
 pub fn available(command: &[&str]) -> Result<(), String> {
-    match process::run(Command::new(command[0]).args(&command[1..]), Duration::from_secs(60)) {
+    match process::run(Command::new(command[0]).args(&command[1..]), PATIENCE) {
         Ok(output) if output.status.success() => Ok(()),
         Ok(output) => Err(format!("`{}` ended with {}", command.join(" "), output.status)),
         Err(reason) => Err(format!("`{}`: {reason}", command.join(" "))),

@@ -28,6 +28,7 @@ pub fn sleep(duration: Duration) {
 
 impl Network for Sockets {
     type Connection = TcpStream;
+    const PATIENCE: Duration = crate::PATIENCE;
     const AVOIDS_SILENT_NODE: bool = true;
 
     fn addresses(&self) -> Vec<String> {

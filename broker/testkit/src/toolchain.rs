@@ -5,7 +5,7 @@
 
 use crate::machine::missing;
 use crate::probe::available;
-use crate::process;
+use crate::{PATIENCE, process};
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
 use std::io::Write;
@@ -14,7 +14,7 @@ use std::process::Command;
 use std::sync::{Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
-const BUILD_WITHIN: Duration = Duration::from_secs(15 * 60);
+const BUILD_WITHIN: Duration = PATIENCE.saturating_mul(6);
 /// Flags that shorten the builds. The programs move too few records to need optimization.
 const QUICK_BUILDS: [(&str, &str); 2] =
     [("GOFLAGS", "'-gcflags=all=-N -l -dwarf=false' -ldflags=-s -buildvcs=false"), ("MAVEN_OPTS", "-XX:TieredStopAtLevel=1")];
@@ -87,7 +87,7 @@ fn run_step(step: &[&str], folder: &Path) -> Result<(), String> {
         let name = name.to_string_lossy();
         if name.starts_with("CARGO_PKG_")
             || name.starts_with("CARGO_BIN_")
-            || matches!(&*name, "CARGO_TARGET_DIR" | "CARGO_MANIFEST_DIR" | "CARGO_BUILD_TARGET_DIR")
+            || matches!(&*name, "CARGO_TARGET_DIR" | "CARGO_MANIFEST_DIR" | "CARGO_BUILD_TARGET_DIR" | "CARGO_BUILD_BUILD_DIR")
         {
             command.env_remove(&*name);
         }

@@ -19,7 +19,7 @@ use crate::sockets::Sockets;
 /// How long it waits for one response, as Kafka's clients do.
 const RESPONSE: Duration = Duration::from_secs(30);
 /// How long it repeats a request.
-const RETRIES: Duration = Duration::from_secs(60);
+const RETRIES: Duration = crate::PATIENCE;
 
 /// The receiver of a request.
 #[derive(Clone, Copy)]

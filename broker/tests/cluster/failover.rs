@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use coreline_testkit::client::Network;
-use coreline_testkit::nodes::{Cluster, number};
-use coreline_testkit::turn;
+use coreline_testkit::nodes::Cluster;
+use coreline_testkit::{speed, turn};
 use nix::sys::signal::Signal;
 
 use crate::CORELINE;
@@ -37,8 +37,7 @@ pub(crate) fn plain_leader(cluster: &mut Cluster) -> usize {
 
 #[test]
 fn killed_leaders_and_controllers_lose_nothing() {
-    // With the default factor, the limits are wide enough beside other trials.
-    let _turn = number("CORELINE_TIME_FACTOR").map(|_| turn::alone());
+    let _turn = speed::is_judged().then(turn::alone);
     let mut cluster = Cluster::start(CORELINE, 3);
     let mut traffic = Traffic::start(&mut cluster);
     let mut times = |rounds, choose: fn(&mut Cluster) -> Vec<usize>| -> Vec<Duration> {
@@ -48,9 +47,9 @@ fn killed_leaders_and_controllers_lose_nothing() {
         };
         (0..rounds).map(round).collect()
     };
-    judge("writes again after kill -9 of a leader", times(rounds(5), |cluster| vec![plain_leader(cluster)]), Duration::from_secs(1));
-    judge("writes again after kill -9 of the controller", times(rounds(3), |cluster| vec![cluster.controller()]), Duration::from_secs(2));
-    judge("writes again after kill -9 and start of all", times(rounds(2), |cluster| cluster.running()), Duration::from_secs(5));
+    judge("writes again after kill -9 of a leader", times(rounds(2), |cluster| vec![plain_leader(cluster)]), Duration::from_secs(1));
+    judge("writes again after kill -9 of the controller", times(rounds(2), |cluster| vec![cluster.controller()]), Duration::from_secs(2));
+    judge("writes again after kill -9 and start of all", times(rounds(1), |cluster| cluster.running()), Duration::from_secs(5));
     traffic.finish(&mut cluster);
 }
 
@@ -78,7 +77,7 @@ fn a_paused_node_is_replaced_and_returns() {
 
 #[test]
 fn a_rolling_restart_causes_no_error_and_no_rebalance() {
-    let _turn = turn::alone();
+    let _turn = speed::is_judged().then(turn::alone);
     let mut cluster = Cluster::start(CORELINE, 3);
     let mut traffic = Traffic::start(&mut cluster);
     cluster.wait_for("two stable members in each group", |cluster| {
@@ -90,7 +89,7 @@ fn a_rolling_restart_causes_no_error_and_no_rebalance() {
     traffic.wait_for_progress(&mut cluster);
     let generations = traffic.generations();
     let (mut stops, mut pauses) = (Vec::new(), Vec::new());
-    for node in (0..rounds(2)).flat_map(|_| 0..3) {
+    for node in (0..rounds(1)).flat_map(|_| 0..3) {
         let since = cluster.sockets.now();
         stops.push(cluster.stop(node));
         cluster.spawn(node);

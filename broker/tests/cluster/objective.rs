@@ -106,7 +106,7 @@ impl Site {
     }
 
     fn wait_for_isr(&self, size: usize) {
-        let deadline = Instant::now() + 2 * PATIENCE;
+        let deadline = Instant::now() + PATIENCE;
         while self.in_sync(TOPIC) != [size; 4] {
             assert!(Instant::now() < deadline, "the ISRs have {:?} members instead of {size}", self.in_sync(TOPIC));
             sleep(SECOND / 10);

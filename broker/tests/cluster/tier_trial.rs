@@ -36,7 +36,7 @@ pub(crate) const BATCH: i64 = 100;
 pub(crate) const HOUR_MS: i64 = 3_600_000;
 pub(crate) const LEASE: Duration = Duration::from_millis(300);
 /// How long the client waits for a response.
-pub(crate) const RESPONSE: Duration = Duration::from_secs(15);
+pub(crate) const RESPONSE: Duration = PATIENCE;
 
 const SETTINGS: [&str; 4] = [
     "log.retention.check.interval.ms=50",

@@ -6,11 +6,12 @@ use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use coreline_testkit::client::{Client, Network};
+use coreline_testkit::client::{Client, Failed, Network};
 use coreline_testkit::history::Verdict;
 use coreline_testkit::load::Load;
 use coreline_testkit::member::{GROUPS, consume};
 use coreline_testkit::nodes::{Cluster, report};
+use coreline_wire::ErrorCode;
 use futures_lite::future::block_on;
 
 pub(crate) const TOPIC: &str = "trial";
@@ -29,7 +30,12 @@ pub(crate) struct Traffic {
 impl Traffic {
     /// Creates the topic with the default number of replicas and starts the clients. Returns when all of them make progress.
     pub(crate) fn start(cluster: &mut Cluster) -> Traffic {
-        block_on(Client::new(&cluster.sockets).create_topic(TOPIC, PARTITIONS, -1, &[])).unwrap();
+        let mut client = Client::new(&cluster.sockets);
+        cluster.wait_for("the topic", |_| match block_on(client.create_topic(TOPIC, PARTITIONS, -1, &[])) {
+            // An earlier request may have timed out and still succeeded.
+            Ok(()) | Err(Failed::Refused(ErrorCode::TopicAlreadyExists)) => Ok(()),
+            Err(failed) => Err(format!("{failed:?}")),
+        });
         let (load, seed) = (Load::new(TOPIC, PARTITIONS), cluster.seed);
         // After all nodes were killed, Kafka's coordinator can answer from an old high watermark.
         load.history().old_offsets = coreline_testkit::kafka::is_target().then_some(0);

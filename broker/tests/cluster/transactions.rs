@@ -254,8 +254,8 @@ impl Trial {
     /// Nothing is open, and the reader has exactly the records of the acknowledged commits since the last comparison.
     fn compare(&mut self) {
         let (reader, wanted) = (&mut self.reader, self.committed.len() - self.compared);
-        // The high watermark of a new leader may lag for a moment.
-        let deadline = Instant::now() + PATIENCE / 6;
+        // The high watermark of a new leader may lag. Records that never come are named below, before the wait itself gives up.
+        let deadline = Instant::now() + PATIENCE / 2;
         self.cluster.wait_for("the end of every partition", |_| match reader.poll() {
             true if reader.records.len() >= wanted || Instant::now() > deadline => Ok(()),
             _ => Err("a transaction is open".to_owned()),

@@ -44,7 +44,7 @@ fn a_person_finds_a_record_resets_a_group_and_learns_the_slow_stage() {
         std::env::split_paths(&std::env::var_os("PATH").unwrap()).map(|folder| folder.join(CHROMIUM)).find(|path| path.is_file());
     let mut command = Command::new(&program[0]);
     command.args(&program[1..]).arg(chromium.unwrap()).arg(format!("http://{}", node.visitor().address));
-    let output = process::run(&mut command, 5 * PATIENCE).unwrap();
+    let output = process::run(&mut command, PATIENCE).unwrap();
     assert!(output.status.success(), "{}\n{}", process::tail(&output.stdout), process::tail(&output.stderr));
     assert!(node.run("group describe --all --json", "").contains("\"committed\": 100") && !node.run("topic list", "").contains("orders"));
 }

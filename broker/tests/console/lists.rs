@@ -1,8 +1,7 @@
 //! Sorted lists, the page of a node, the history of rates and lags, and the latency of one topic or client.
 
-use std::time::{Duration, Instant};
-
-use coreline_testkit::{PATIENCE, cli};
+use coreline_testkit::cli;
+use coreline_testkit::waiting::wait_until;
 use serde_json::Value;
 
 use crate::CORELINE;
@@ -10,12 +9,7 @@ use crate::visitor::{Node, Page, SECURED};
 
 #[track_caller]
 pub(crate) fn wait_for(what: &str, mut attempt: impl FnMut() -> Option<()>) {
-    let began = Instant::now();
-    while attempt().is_none() {
-        assert!(began.elapsed() < PATIENCE, "waited in vain for {what}");
-        #[allow(clippy::disallowed_methods, reason = "a test's thread")]
-        std::thread::sleep(Duration::from_millis(250));
-    }
+    wait_until(what, || attempt().is_some());
 }
 
 fn names(page: &Page, path: &str) -> Vec<String> {

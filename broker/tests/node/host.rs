@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use coreline_broker::start::cpu_plan::{Seat, seats};
 use coreline_testkit::frames::string;
+use coreline_testkit::waiting::uninterrupted;
 use coreline_testkit::{Broker, PATIENCE, cli, dir, frame, machine, needs, read_frame, refused};
 use coreline_tuning::snapshot::Snapshot;
 use coreline_tuning::topology::{self, Cpu};
@@ -133,7 +134,7 @@ fn consumers_that_stop_reading_do_not_keep_the_memory_of_producers() {
             [numbers(&[-1, 0, 1, 1 << 20]), vec![0], numbers(&[1]), string("t"), numbers(&[1, 0, 0, stopped.len() as i32, 1 << 20])];
         let mut consumer = broker.connect();
         consumer.write_all(&frame(1, 4, 1, &newest.concat())).unwrap();
-        consumer.peek(&mut [0]).unwrap();
+        uninterrupted(|| consumer.peek(&mut [0])).unwrap();
         stopped.push(consumer);
     }
     produce(&mut producer, "t", 0..1, &records);

@@ -141,7 +141,7 @@ fn wake_ups(broker: &Broker, expected: i64, mut round: impl FnMut()) -> i64 {
             counts[2]
         };
         let count = (0..shards.len()).map(of_shard).sum();
-        if count <= expected || began.elapsed() > 2 * PATIENCE {
+        if count <= expected || began.elapsed() > PATIENCE {
             return count;
         }
     }

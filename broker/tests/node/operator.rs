@@ -5,6 +5,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
+use coreline_testkit::waiting::uninterrupted;
 use coreline_testkit::{Broker, PATIENCE, cli, dir, needs, refused};
 use nix::sys::signal::Signal;
 
@@ -33,7 +34,7 @@ fn a_reload_takes_what_is_dynamic_and_names_the_rest() {
     manager.set_read_timeout(Some(PATIENCE)).unwrap();
     let heard = |expected: &str| {
         let mut message = [0; 100];
-        let len = manager.recv(&mut message).unwrap();
+        let len = uninterrupted(|| manager.recv(&mut message)).unwrap();
         assert_eq!(std::str::from_utf8(&message[..len]), Ok(expected));
     };
     // A session of its own has no terminal, as a service has none.

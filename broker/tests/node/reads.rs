@@ -9,10 +9,11 @@ use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::LazyLock;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use coreline_testkit::frames::{ask_bytes, string};
 use coreline_testkit::machine;
+use coreline_testkit::waiting::wait_until;
 use coreline_testkit::{Broker, PATIENCE, dir, needs};
 use coreline_wire::record::{BatchBuilder, Compression};
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
@@ -106,15 +107,6 @@ pub(crate) fn batch(fill: u8, len: usize) -> Vec<u8> {
     builder.build().unwrap().to_vec()
 }
 
-fn until(what: &str, mut condition: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !condition() {
-        assert!(Instant::now() < deadline, "{what} never came true");
-        #[allow(clippy::disallowed_methods)] // The broker's background has no event to wait for.
-        std::thread::sleep(Duration::from_millis(20));
-    }
-}
-
 /// DeleteRecords v0 of partitions up to their high watermarks.
 pub(crate) fn delete_records(stream: &mut TcpStream, topic: &str, partitions: impl ExactSizeIterator<Item = i32>) {
     let count = partitions.len();
@@ -190,7 +182,7 @@ fn clients_cannot_take_the_descriptors_that_checkpoints_need() {
     let idle: Vec<_> = (0..1_000).map(|_| broker.connect()).collect();
     assert!(broker.log.wait_for("hardly any file descriptors left").is_some());
     let before = broker.metric("coreline_checkpoints_total");
-    until("a checkpoint beside them", || {
+    wait_until("a checkpoint beside them", || {
         produce(&mut stream, "t", std::iter::once(0), &batch(7, 200_000));
         broker.metric("coreline_checkpoints_total") >= before + 3.0
     });
@@ -224,7 +216,7 @@ fn cold_records_come_whole_and_in_order_with_and_without_sendfile() {
     for i in 0..90u8 {
         produce(&mut stream, "cold", 0..2, &batch(i, 120_000));
     }
-    until("everything is flushed", || broker.metric("coreline_unflushed_bytes") == 0.0);
+    wait_until("everything is flushed", || broker.metric("coreline_unflushed_bytes") == 0.0);
     broker.stop();
 
     for sendfile in ["true", "false"] {
@@ -287,10 +279,10 @@ fn recent_records_come_from_spare_memory_and_a_lone_consumer_has_older_ones_read
     let broker = start("tail.spare.bytes=50000000");
     let (mut stream, mut end) = (broker.connect(), 0);
     create(&mut stream, "t", 1);
-    until("records are kept beyond the budget", || {
+    wait_until("records are kept beyond the budget", || {
         (end..end + 100).for_each(|offset| produce(&mut stream, "t", 0..1, &batch(offset as u8, len)));
         end += 100;
-        until("everything is flushed", || end < 800 || broker.metric("coreline_unflushed_bytes") == 0.0);
+        wait_until("everything is flushed", || end < 800 || broker.metric("coreline_unflushed_bytes") == 0.0);
         end >= 800 && broker.metric("coreline_tail_memory_bytes") > 30e6
     });
     assert!(broker.metric("coreline_tail_memory_bytes") < 59e6);
@@ -403,7 +395,7 @@ fn many_partitions_take_little_memory_and_few_descriptors_and_survive_a_kill() {
     for from in (0..PARTITIONS).step_by(100) {
         produce(&mut stream, "many", from..from + 100, &batch(7, 200));
     }
-    until("everything is flushed", || broker.metric("coreline_unflushed_bytes") == 0.0);
+    wait_until("everything is flushed", || broker.metric("coreline_unflushed_bytes") == 0.0);
     let each = (broker.metric("process_resident_memory_bytes") - before) / f64::from(PARTITIONS);
     requests_over_many_partitions_give_way(&broker, &mut stream, "many", PARTITIONS);
     assert!(each < 32.0 * 1024.0, "{each} bytes for each idle partition");

@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use coreline_testkit::frames::{ask_bytes, string};
-use coreline_testkit::{Broker, PATIENCE, dir};
+use coreline_testkit::waiting::wait_until;
+use coreline_testkit::{Broker, dir};
 use coreline_wire::record::validate::records;
 use coreline_wire::record::{BatchBuilder, Batches, Origin};
 
@@ -111,15 +111,6 @@ fn batch(timestamp: i64, key: &str, len: usize) -> Vec<u8> {
     builder.build().unwrap().to_vec()
 }
 
-fn until(what: &str, mut condition: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !condition() {
-        assert!(Instant::now() < deadline, "{what} never came true");
-        #[allow(clippy::disallowed_methods)] // The broker's background has no event to wait for.
-        std::thread::sleep(Duration::from_millis(20));
-    }
-}
-
 /// Directories of partitions.
 fn partitions(data: &Path) -> Vec<PathBuf> {
     std::fs::read_dir(data.join("topics")).unwrap().map(|entry| entry.unwrap().path()).collect()
@@ -153,7 +144,7 @@ fn a_deleted_topic_goes_also_when_the_process_is_killed_and_its_name_is_free_at_
     std::fs::create_dir(&foreign).unwrap();
     std::fs::write(foreign.join("00000000000000000000.log"), b"somebody's data").unwrap();
     let broker = Broker::start(CORELINE, data.path(), &["--shards", "1"]);
-    until("the files of the deleted topics go", || partitions(data.path()).len() == 2);
+    wait_until("the files of the deleted topics go", || partitions(data.path()).len() == 2);
     assert!(broker.log.text().contains("kept the files"), "{}", broker.log.text());
     assert_eq!(std::fs::read(foreign.join("00000000000000000000.log")).unwrap(), b"somebody's data");
     let mut stream = broker.connect();
@@ -176,17 +167,17 @@ fn retention_follows_its_settings_at_once_and_frees_files() {
         produce(&mut stream, "old", &batch(T0 + i, &format!("{i}"), 400_000));
     }
     let folder = partitions(data.path()).remove(0);
-    until("segments are written", || segments(&folder) >= 6);
+    wait_until("segments are written", || segments(&folder) >= 6);
     assert_eq!(list_offset(&mut stream, "old", -2), 0);
     // Two records to a segment: 800 KB.
     alter(&mut stream, "old", "retention.bytes", "2000000");
-    until("the log is short", || list_offset(&mut stream, "old", -2) == 6);
-    until("the files go", || segments(&folder) <= 3);
+    wait_until("the log is short", || list_offset(&mut stream, "old", -2) == 6);
+    wait_until("the files go", || segments(&folder) <= 3);
     assert_eq!(list_offset(&mut stream, "old", T0 + 3), 6, "the first record that is left");
     assert_eq!(list_offset(&mut stream, "old", T0 + 8), 8);
     alter(&mut stream, "old", "retention.ms", "3600000");
-    until("the log is empty", || list_offset(&mut stream, "old", -2) == 12);
-    until("the last file goes", || segments(&folder) <= 1);
+    wait_until("the log is empty", || list_offset(&mut stream, "old", -2) == 12);
+    wait_until("the last file goes", || segments(&folder) <= 1);
     assert_eq!(produce(&mut stream, "old", &batch(T0, "next", 10)), 12);
     broker.kill();
     let broker = Broker::start(CORELINE, data.path(), &[]);
@@ -208,7 +199,7 @@ fn compaction_keeps_the_newest_record_of_each_key() {
         let at = produce(&mut stream, "keys", &batch(T0 + i, &key, 100_000));
         newest.insert(key.into_bytes(), at);
     }
-    until("it is compacted", || broker.metric("coreline_compactions_total") >= 1.0);
+    wait_until("it is compacted", || broker.metric("coreline_compactions_total") >= 1.0);
     let check = |stream: &mut TcpStream| {
         let found = consume(stream, "keys", 0);
         assert!(found.windows(2).all(|w| w[0].0 < w[1].0));
@@ -216,7 +207,7 @@ fn compaction_keeps_the_newest_record_of_each_key() {
         assert_eq!(last, newest, "of every key the newest record is there");
         found.len()
     };
-    until("few are left", || check(&mut stream) < 20);
+    wait_until("few are left", || check(&mut stream) < 20);
     assert!(broker.metric("coreline_compacted_records_total") >= 20.0);
     broker.kill();
     let broker = Broker::start(CORELINE, data.path(), &cleaner);
@@ -227,6 +218,6 @@ fn compaction_keeps_the_newest_record_of_each_key() {
     for i in 0..5 {
         produce(&mut stream, "both", &batch(T0, &format!("{i}"), 100_000));
     }
-    until("old records of a compacted topic go", || list_offset(&mut stream, "both", -2) == 5);
+    wait_until("old records of a compacted topic go", || list_offset(&mut stream, "both", -2) == 5);
     broker.stop();
 }

@@ -6,6 +6,7 @@ use std::process::Command;
 
 use coreline_testkit::broker::{command, spawn};
 use coreline_testkit::process::Ended;
+use coreline_testkit::waiting::uninterrupted;
 use coreline_testkit::{Broker, PATIENCE, cli, dir, machine};
 use libc::{BPF_ABS, BPF_JEQ, BPF_JMP, BPF_JSET, BPF_LD, BPF_RET, SECCOMP_RET_ALLOW, sock_filter};
 use nix::sys::signal::Signal;
@@ -29,7 +30,7 @@ fn systemd_hears_for_whom_a_node_waits_and_that_it_is_ready_only_afterwards() {
     let first = Ended(first);
     let mut heard = std::iter::repeat_with(|| {
         let mut message = [0; 1000];
-        let len = manager.recv(&mut message).unwrap_or_else(|error| panic!("{error}:\n{}", log.text()));
+        let len = uninterrupted(|| manager.recv(&mut message)).unwrap_or_else(|error| panic!("{error}:\n{}", log.text()));
         String::from_utf8_lossy(&message[..len]).into_owned()
     });
     let waiting = heard.next().unwrap();

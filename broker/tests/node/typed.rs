@@ -6,6 +6,7 @@ use std::process::{Command, Stdio};
 
 use coreline_cli::examples::EXAMPLES;
 use coreline_testkit as testkit;
+use coreline_testkit::speed::judge;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
@@ -261,5 +262,5 @@ fn the_tab_key_knows_topics_and_groups() {
     let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
     let started = std::time::Instant::now();
     assert_eq!(complete(&format!("coreline topic describe -b {} o", silent.local_addr().expect("an address"))), "");
-    assert!(started.elapsed() < std::time::Duration::from_secs(5), "{:?}", started.elapsed());
+    judge("a completion beside a silent cluster", vec![started.elapsed()], std::time::Duration::from_secs(5));
 }

@@ -10,16 +10,13 @@ use std::time::{Duration, Instant};
 
 use coreline_broker::runtime::simulation;
 use coreline_broker::time;
+use coreline_testkit::seeds::number;
 use tracing_subscriber::fmt::format::Writer;
 
 use crate::world::{Plan, Ran};
 
 /// A line says how far the search is after so many seeds.
 const PROGRESS_EVERY: u64 = 2_000;
-
-fn number(name: &str) -> Option<u64> {
-    std::env::var(name).ok().map(|text| text.parse().unwrap_or_else(|_| panic!("{name}={text} is not a number")))
-}
 
 /// Runs a seed. The error names the seed.
 pub(crate) fn outcome(run: fn(u64, Plan) -> Ran, seed: u64, plan: Plan) -> Result<Ran, String> {
@@ -36,17 +33,13 @@ fn stamp(line: &mut Writer<'_>) -> fmt::Result {
 
 /// The seeds to run: one, a number of them, or `FROM..TO`.
 pub(crate) fn seeds(default: u64) -> Range<u64> {
-    if let Some(seed) = number("CORELINE_SEED") {
+    if number("CORELINE_SEED").is_some() {
         let level = std::env::var("CORELINE_LOG").map_or(tracing::Level::INFO, |level| level.parse().expect("a log level"));
         let log = tracing_subscriber::fmt().with_writer(std::io::stderr).with_timer(stamp as fn(&mut Writer<'_>) -> fmt::Result);
         // Another test may have set it up already.
         let _ = log.with_max_level(level).with_ansi(false).try_init();
-        return seed..seed + 1;
     }
-    match std::env::var("CORELINE_SEEDS").ok().as_deref().and_then(|text| text.split_once("..")) {
-        Some((from, to)) => from.parse().expect("FROM..TO")..to.parse().expect("FROM..TO"),
-        None => 0..number("CORELINE_SEEDS").unwrap_or(default),
-    }
+    coreline_testkit::seeds::seeds(default)
 }
 
 /// What the seeds have done so far.

@@ -2,9 +2,10 @@
 
 use std::io::Write;
 use std::net::TcpStream;
+use std::time::Instant;
 
 use bytes::{Bytes, BytesMut};
-use coreline_testkit::{Broker, command, dir, frame, read_frame, turn};
+use coreline_testkit::{Broker, PATIENCE, command, dir, frame, read_frame};
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::message::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic};
 use coreline_wire::message::produce::{ProducePartition, ProduceRequest, ProduceResponse, ProduceTopic};
@@ -15,9 +16,8 @@ use crate::CORELINE;
 const ALLOCATIONS: &str = "coreline_foreground_allocations_total";
 /// Each round is one produce and at least one fetch.
 const ROUNDS: u32 = 20;
-/// Now and then a log needs memory to grow, or the journal saves its state. So of this many series of rounds, some must allocate nothing.
-/// A series is short, so that on a busy machine it still fits between two checkpoints.
-const SERIES_MAX: usize = 500;
+/// Now and then a log needs memory to grow, or the journal saves its state. A series is short, so that on a busy machine it still fits
+/// between two checkpoints. One allocation for each request would show in every series.
 const SERIES_WITHOUT: usize = 15;
 
 /// A producer, and a consumer that waits at the end of all partitions with a session.
@@ -112,8 +112,9 @@ fn check(shards: &str, partitions: usize, setting: &str) {
     readings.sort_unstable();
     let of_reading = readings[readings.len() / 2];
     let mut series = Vec::new();
+    let began = Instant::now();
     while series.iter().filter(|allocations| **allocations == 0).count() < SERIES_WITHOUT {
-        assert!(series.len() < SERIES_MAX, "{shards} shards, {setting}: allocations per {ROUNDS} rounds: {series:?}");
+        assert!(began.elapsed() < PATIENCE, "{shards} shards, {setting}: allocations per {ROUNDS} rounds: {series:?}");
         series.push(during(ROUNDS).saturating_sub(of_reading));
     }
     eprintln!("{shards} shards, {setting}: allocations per {ROUNDS} rounds: {series:?}, and {of_reading} to read the metric");
@@ -121,7 +122,6 @@ fn check(shards: &str, partitions: usize, setting: &str) {
 
 #[test]
 fn one_partition_is_served_without_allocations() {
-    let _turn = turn::alone();
     for setting in ["log.durability.class=replicated", "journal.sync.mode=flush", "journal.sync.mode=fua"] {
         check("1", 1, setting);
     }
@@ -129,7 +129,6 @@ fn one_partition_is_served_without_allocations() {
 
 #[test]
 fn partitions_of_two_shards_are_served_without_allocations() {
-    let _turn = turn::alone();
     for setting in ["log.durability.class=replicated", "log.durability.class=durable"] {
         check("2", 6, setting);
     }
@@ -137,6 +136,5 @@ fn partitions_of_two_shards_are_served_without_allocations() {
 
 #[test]
 fn authorization_adds_no_allocation() {
-    let _turn = turn::alone();
     check("2", 6, "authorization.mode=report");
 }

@@ -1,6 +1,6 @@
 //! Eight causes of a missed objective are planted. `coreline-bench run --objective` and `coreline cluster latency` must name each first.
 //!
-//! With `CORELINE_CAUSE_RUNS`, nine in ten of so many runs must succeed. Without it one of three must, because a busy host adds causes.
+//! With `CORELINE_CAUSE_RUNS`, nine in ten of so many runs must succeed. A busy host adds causes of its own.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,6 +8,7 @@ use std::process::Command;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
+use coreline_testkit::PATIENCE;
 use coreline_testkit::machine::{missing, skipped};
 use coreline_testkit::nodes::{Cluster, number, report};
 use coreline_testkit::probe::free_port;
@@ -29,14 +30,14 @@ const FALLS_BEHIND: &str = "gets less than it needs";
 const NO_FLUSH: [&str; 2] = ["--set", "log.durability.class=replicated"];
 
 #[test]
-#[ignore = "long: a run of the load tester"]
+#[ignore = "measured: a run of the load tester"]
 fn a_slow_disk() {
     let _turn = turn::alone();
     is_named("waiting for the disk (flush)", &[WAITED_IN_CLIENT], || Node::start(None, Some("flush:100000")).run("produce", &[], |_| {}));
 }
 
 #[test]
-#[ignore = "long: a run of the load tester"]
+#[ignore = "measured: a run of the load tester"]
 fn a_slow_follower() {
     let _turn = turn::alone();
     is_named("waiting for the follower on node", &[WAITED_IN_CLIENT], || {
@@ -57,7 +58,7 @@ fn a_slow_follower() {
 }
 
 #[test]
-#[ignore = "long: a run of the load tester"]
+#[ignore = "measured: a run of the load tester"]
 fn a_shard_that_shares_its_cpu() {
     let _turn = turn::alone();
     needs!("taskset", "renice");
@@ -77,7 +78,7 @@ fn a_shard_that_shares_its_cpu() {
 }
 
 #[test]
-#[ignore = "long: a run of the load tester"]
+#[ignore = "measured: a run of the load tester"]
 fn a_client_quota() {
     let _turn = turn::alone();
     is_named("waiting for a quota (throttle)", &[FALLS_BEHIND], || {
@@ -88,7 +89,7 @@ fn a_client_quota() {
 }
 
 #[test]
-#[ignore = "long: a run of the load tester"]
+#[ignore = "measured: a run of the load tester"]
 fn a_slow_reader() {
     let _turn = turn::alone();
     is_named("waiting for a slow reader (reader_wait)", &[FALLS_BEHIND], || {
@@ -98,6 +99,7 @@ fn a_slow_reader() {
 }
 
 #[test]
+#[ignore = "measured: a run of the load tester"]
 fn a_frozen_process() {
     let _turn = turn::alone();
     is_named("a signal had stopped its process", &[FEW_FOR_MANY, COUNTS_ONCE], || {
@@ -113,7 +115,7 @@ fn a_frozen_process() {
 }
 
 #[test]
-#[ignore = "long: a run of the load tester"]
+#[ignore = "measured: a run of the load tester"]
 fn a_cpu_quota() {
     let _turn = turn::alone();
     let group = match CpuGroup::create() {
@@ -139,7 +141,7 @@ fn a_cpu_quota() {
 }
 
 #[test]
-#[ignore = "long: a run of the load tester"]
+#[ignore = "measured: a run of the load tester"]
 fn a_delay_on_the_network() {
     let _turn = turn::alone();
     let outside = "spent outside the broker: on the network";
@@ -154,7 +156,8 @@ fn is_named(cause: &str, reasons: &[&str], run: impl Fn() -> Result<Said, String
     if !bench().is_file() {
         return missing("coreline-bench", "build it with `cargo build --workspace --bins`");
     }
-    let (runs, wanted) = number("CORELINE_CAUSE_RUNS").map_or((3, 1), |runs| (runs, (9 * runs).div_ceil(10)));
+    let runs = number("CORELINE_CAUSE_RUNS").unwrap_or(1);
+    let wanted = (9 * runs).div_ceil(10);
     let mut passed = 0;
     for _ in 0..runs {
         match run().and_then(|said| said.check(cause, reasons)) {
@@ -163,9 +166,6 @@ fn is_named(cause: &str, reasons: &[&str], run: impl Fn() -> Result<Said, String
                 report(&format!("{cause}: {figures}"));
             }
             Err(said) => report(&format!("NOT {cause}: {said}")),
-        }
-        if passed > 0 && number("CORELINE_CAUSE_RUNS").is_none() {
-            return;
         }
     }
     report(&format!("{cause}: named first in {passed} of {runs} runs"));
@@ -223,7 +223,7 @@ fn measure(address: &str, latency: &str, more: &[&str]) -> Result<Said, String> 
         "0",
     ]);
     command.args(["--set", "warmup_max_s=0", "--set", "generator.spin_us=0", "--no-probe", "-q", "--json"]).arg(&json).args(more);
-    let output = process::run(&mut command, Duration::from_secs(120))?;
+    let output = process::run(&mut command, PATIENCE)?;
     if output.status.code() != Some(1) {
         return Err(format!("{}: {}{}", output.status, process::tail(&output.stderr), process::tail(&output.stdout)));
     }

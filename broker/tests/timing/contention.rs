@@ -2,7 +2,7 @@
 //!
 //! A shard that is ready to run but waits for its CPU is not stuck: the kernel shares the CPU. Stuck is a time in which both shards sleep
 //! although a message is under way between them: then somebody parked with runnable tasks. The longest such time is measured from outside,
-//! as the state of the two threads, and must stay below the bound although the executors are the real ones and nobody polls.
+//! as the state of the two threads, and is judged in the measured trials. In every run, the watchdog must have rescued no shard.
 
 use std::cell::Cell;
 use std::path::Path;
@@ -17,7 +17,7 @@ use coreline_broker::runtime::task_queue::{self, Queue};
 use coreline_broker::runtime::watchdog::{self, Pulse, Watchdog};
 use coreline_reactor::Executor;
 use coreline_storage::io::{Disk, DiskBuffer, DiskFile, HostDisk, OpenMode};
-use coreline_testkit::turn;
+use coreline_testkit::{PATIENCE, speed, turn};
 use nix::sched::{CpuSet, sched_getaffinity, sched_setaffinity};
 use nix::unistd::Pid;
 
@@ -26,6 +26,8 @@ const STUCK_MAX: Duration = Duration::from_millis(50);
 /// A look at the threads counts for at most this long, so that a late look of the watching thread proves nothing.
 const LOOK_MAX: Duration = Duration::from_millis(5);
 const RUN: Duration = Duration::from_secs(10);
+const ROUND_TRIPS_MIN: u64 = 500;
+const APPENDS_MIN: u64 = 100;
 
 struct Ping(u64);
 
@@ -55,6 +57,12 @@ fn state(tid: i32) -> u8 {
         .unwrap_or(b'?')
 }
 
+/// A measured trial runs for a time. Any other run ends with a count, however long that takes.
+fn is_over(started: Instant, round_trips: u64, appends: u64) -> bool {
+    let has_enough = round_trips >= ROUND_TRIPS_MIN && appends >= APPENDS_MIN;
+    if speed::is_judged() { started.elapsed() >= RUN } else { has_enough || started.elapsed() >= PATIENCE }
+}
+
 fn contend(dir: &Path, preempt: Duration) -> Outcome {
     let allowed = sched_getaffinity(Pid::from_raw(0)).unwrap();
     let cpus: Vec<usize> = (0..CpuSet::count()).filter(|cpu| allowed.is_set(*cpu).unwrap()).cycle().take(2).collect();
@@ -76,7 +84,7 @@ fn contend(dir: &Path, preempt: Duration) -> Outcome {
         .collect();
 
     let pulses = Pulse::for_shards(2);
-    let rescue = Watchdog::start(pulses.clone(), Duration::from_secs(30), |shard| panic!("shard {shard} is dead")).unwrap();
+    let rescue = Watchdog::start(pulses.clone(), PATIENCE, |shard| panic!("shard {shard} is dead")).unwrap();
     let round_trips = Arc::new(AtomicU64::new(0));
     let appends = Arc::new(AtomicU64::new(0));
     let tids: Arc<[AtomicI32; 2]> = Arc::default();
@@ -143,7 +151,7 @@ fn contend(dir: &Path, preempt: Duration) -> Outcome {
     let started = Instant::now();
     let (mut last_look, mut last_count, mut last_change) = (started, 0, started);
     let (mut stuck, mut longest_stuck, mut longest_gap) = (Duration::ZERO, Duration::ZERO, Duration::ZERO);
-    while started.elapsed() < RUN {
+    while !is_over(started, last_count, appends.load(Ordering::Relaxed)) {
         #[allow(clippy::disallowed_methods)] // This thread is the clock that watches the shards.
         std::thread::sleep(Duration::from_millis(1));
         let now = Instant::now();
@@ -195,6 +203,7 @@ fn hold(name: &str, preempt: Duration) {
     let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let outcome = contend(dir.path(), preempt);
     eprintln!("preempt timer {name}: {outcome:?}");
-    assert!(outcome.longest_stuck <= STUCK_MAX && outcome.rescues == 0, "preempt timer {name}: {outcome:?}");
-    assert!(outcome.round_trips > 100 && outcome.appends > 100, "preempt timer {name}: {outcome:?}");
+    assert_eq!(outcome.rescues, 0, "preempt timer {name}: {outcome:?}");
+    speed::judge("both shards asleep with a message under way", vec![outcome.longest_stuck], STUCK_MAX);
+    assert!(outcome.round_trips >= ROUND_TRIPS_MIN && outcome.appends >= APPENDS_MIN, "preempt timer {name}: {outcome:?}");
 }

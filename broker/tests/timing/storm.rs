@@ -287,7 +287,6 @@ fn storm(addr: SocketAddr, pid: Option<i32>, (groups, members): (usize, usize), 
 
 #[test]
 fn a_small_storm_settles() {
-    let _turn = turn::alone();
     let dir = testkit::dir();
     // A member that a stall holds up for longer than this delay misses the first generation.
     let broker = testkit::Broker::start(CORELINE, dir.path(), &["--shards", "2", "--set", "group.initial.rebalance.delay.ms=3000"]);
@@ -297,7 +296,6 @@ fn a_small_storm_settles() {
 
 #[test]
 fn a_small_storm_of_the_consumer_protocol_settles() {
-    let _turn = turn::alone();
     let dir = testkit::dir();
     let often = ["--set", "group.consumer.min.heartbeat.interval.ms=500", "--set", "group.consumer.heartbeat.interval.ms=500"];
     let broker = testkit::Broker::start(CORELINE, dir.path(), &[&["--shards", "2"][..], &often].concat());

@@ -159,7 +159,7 @@ fn a_loop_that_gives_way_lets_reads_of_other_queues_complete() {
         let seen = Rc::clone(&read);
         let looping = async move {
             let began = std::time::Instant::now();
-            while seen.get() < 10 && began.elapsed() < Duration::from_secs(20) {
+            while seen.get() < 10 && began.elapsed() < coreline_testkit::PATIENCE {
                 disk.sleep(Duration::ZERO).await;
             }
             seen.get()

@@ -428,11 +428,7 @@ fn crash(seed: u64, lie: bool) {
 
 #[test]
 fn crashes_leave_what_each_class_promises() {
-    let seeds = match std::env::var("CORELINE_SEED").ok().and_then(|s| s.parse().ok()) {
-        Some(seed) => seed..seed + 1,
-        None => 0..std::env::var("CORELINE_SEEDS").map_or(300u64, |count| count.parse().expect("a number of seeds")),
-    };
-    for seed in seeds {
+    for seed in coreline_testkit::seeds::seeds(300) {
         if let Err(panic) = std::panic::catch_unwind(|| crash(seed, false)) {
             eprintln!("seed {seed} failed: CORELINE_SEED={seed} cargo test -p coreline-storage --test storage durability::");
             std::panic::resume_unwind(panic);

@@ -288,8 +288,7 @@ fn fails(seed: u64) -> bool {
 
 #[test]
 fn readers_of_committed_records_get_what_the_list_says() {
-    let seeds = std::env::var("CORELINE_SEEDS").map_or(40, |seeds| seeds.parse().unwrap());
-    let failed: Vec<u64> = (0..seeds).filter(|seed| fails(*seed)).take(5).collect();
+    let failed: Vec<u64> = coreline_testkit::seeds::seeds(40).filter(|seed| fails(*seed)).take(5).collect();
     assert!(failed.is_empty(), "these seeds fail: {failed:?}");
 }
 

@@ -1,7 +1,7 @@
 //! The fence against `kafka-protocol`: whatever the tables generate, that crate must decode to the last byte and encode back to the same
 //! bytes; every cut and every inflated count must be refused.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use bytes::Bytes;
 use kafka_protocol::messages as kp;
@@ -311,7 +311,7 @@ fn inflated_counts_are_refused_at_once() {
             }
         }
     });
-    assert!(start.elapsed() < Duration::from_secs(60), "counts are refused by looking, not by walking");
+    assert!(start.elapsed() < coreline_testkit::PATIENCE, "counts are refused by looking, not by walking");
 }
 
 #[test]

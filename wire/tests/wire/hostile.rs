@@ -90,7 +90,7 @@ fn produce_and_fetch_refuse_inflated_counts_at_once() {
             assert!(FetchRequest::decode(&body.freeze(), version).is_err(), "v{version} {count:x?}");
         }
     }
-    assert!(start.elapsed() < Duration::from_secs(5));
+    coreline_testkit::speed::judge("refusing all false counts", vec![start.elapsed()], Duration::from_secs(5));
 }
 
 #[test]

@@ -4,6 +4,7 @@
 
 use coreline_cli::embed::Fetched;
 use coreline_testkit::random::Random;
+use coreline_testkit::seeds::seeds;
 
 use super::filter::{Doubt, Filter, Verdict};
 use super::tally::{Claim, Tally};
@@ -245,11 +246,6 @@ fn search_text(random: &mut Random, search: &Search) -> String {
     };
     let space = pick(random, &["", " "]);
     format!("{text}{space}{sign}{space}{value}")
-}
-
-fn seeds(usual: u64) -> std::ops::Range<u64> {
-    let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
-    number("CORELINE_SEED").map_or(0..number("CORELINE_SEEDS").unwrap_or(usual), |seed| seed..seed + 1)
 }
 
 #[test]

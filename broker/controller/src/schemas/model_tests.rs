@@ -33,13 +33,13 @@ struct Model {
 
 #[test]
 fn no_id_gets_a_second_meaning_and_no_version_is_lost_or_incompatible() {
-    let seeds = std::env::var("CORELINE_SEEDS").map_or(60, |seeds| seeds.parse().expect("a number of seeds"));
+    let seeds = coreline_testkit::seeds::seeds(60);
     let mut total = [0, 0];
-    for seed in 0..seeds {
+    for seed in seeds.clone() {
         let [committed, stale] = run(seed).unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
         total = [total[0] + committed, total[1] + stale];
     }
-    assert!(total.iter().all(|count| *count as u64 > seeds), "committed and stale: {total:?}");
+    assert!(total.iter().all(|count| *count as u64 > seeds.end - seeds.start), "committed and stale: {total:?}");
 }
 
 #[test]

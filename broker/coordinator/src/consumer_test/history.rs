@@ -13,10 +13,7 @@ const HISTORIES: u64 = 60;
 
 #[test]
 fn nobody_reads_what_another_has_in_any_history() {
-    let seeds = match std::env::var("CORELINE_SEED") {
-        Ok(seed) => vec![seed.parse().expect("a number")],
-        Err(_) => (0..std::env::var("CORELINE_SEEDS").map_or(HISTORIES, |count| count.parse().expect("a number"))).collect(),
-    };
+    let seeds = coreline_testkit::seeds::seeds(HISTORIES);
     let mut seen = Seen::default();
     for seed in seeds {
         eprintln!("CORELINE_SEED={seed}");

@@ -13,6 +13,7 @@ mod protobuf_pairs;
 
 use coreline_schema::{Direction, Message, Parsers, Payload, Reference, Schema, Style};
 use coreline_testkit::random::Random;
+use coreline_testkit::seeds::seeds;
 
 /// The kinds of the reasons why `reader` cannot read what `writer` wrote.
 fn kinds(reader: &Schema, writer: &Schema) -> Vec<String> {
@@ -35,10 +36,6 @@ fn encode(schema: &Schema, json: &str) -> Result<Payload, String> {
 
 fn decode(schema: &Schema, bytes: &[u8], style: Style) -> Result<String, String> {
     Parsers::new().decode(schema, &[Payload { message: Message::First, bytes: bytes.to_vec() }], style).unwrap().remove(0)
-}
-
-fn seeds(default: u64) -> std::ops::Range<u64> {
-    0..std::env::var("CORELINE_SEEDS").ok().and_then(|count| count.parse().ok()).unwrap_or(default)
 }
 
 /// Choices for two schemas that are much alike: a choice depends on its place, and few places differ between the two.

@@ -14,16 +14,19 @@ const SEEDS_PER_BUG: u64 = 1000;
 
 #[test]
 fn nothing_acknowledged_is_lost_and_all_replicas_come_to_rest() {
-    let seeds = std::env::var("CORELINE_SEEDS").map_or(200, |seeds| seeds.parse().expect("a number of seeds"));
+    let seeds = coreline_testkit::seeds::seeds(200);
     let mut total = world::Seen::default();
-    for seed in 0..seeds {
+    for seed in seeds.clone() {
         match world::run(seed) {
             Ok(seen) => total.add(&seen),
             Err(violation) => panic!("seed {seed}: {violation}"),
         }
     }
     let world::Seen { committed, truncations, resets, isr_changes } = total;
-    assert!([committed / 10, truncations, resets, isr_changes].iter().all(|count| *count >= seeds / 4), "too little happened: {total:?}");
+    assert!(
+        [committed / 10, truncations, resets, isr_changes].iter().all(|count| *count >= (seeds.end - seeds.start) / 4),
+        "too little happened: {total:?}"
+    );
 }
 
 #[test]

@@ -5,12 +5,10 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant};
 
+use coreline_testkit::seeds::seeds;
+
 use super::testing::{DISK_BYTES, Dice, GB, Model, Trap, WINDOW, id};
 use super::*;
-
-fn seeds(default: u64) -> std::ops::Range<u64> {
-    0..std::env::var("CORELINE_SEEDS").ok().and_then(|text| text.parse().ok()).unwrap_or(default)
-}
 
 /// The largest value as a multiple of the mean.
 fn worst(values: impl IntoIterator<Item = f64>) -> f64 {

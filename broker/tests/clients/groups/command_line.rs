@@ -1,10 +1,11 @@
 //! `coreline consume` as a member beside a real client: it gets its share, reads and commits it, and Ctrl-C hands it back at once.
 
-use super::group::{Feed, Group, Kind, LIMIT, PARTITIONS, Programs};
+use super::group::{Feed, Group, Kind, PARTITIONS, Programs};
 use super::history::{Event, Place};
 use super::member::now_ms;
 use super::scenario::{Steps, broker, finish, removals};
 use crate::CORELINE;
+use coreline_testkit::PATIENCE;
 use coreline_testkit::harness::Broker;
 use coreline_testkit::process;
 use nix::sys::signal::{Signal, kill};
@@ -108,7 +109,7 @@ impl Line {
 
     /// The next so many records, offsets by partition.
     fn read(&self, count: usize) -> Result<BTreeMap<i32, Vec<i64>>, String> {
-        let deadline = Instant::now() + LIMIT;
+        let deadline = Instant::now() + PATIENCE;
         let mut read: BTreeMap<i32, Vec<i64>> = BTreeMap::new();
         for n in 0..count {
             let left = deadline.saturating_duration_since(Instant::now());
@@ -122,7 +123,7 @@ impl Line {
     /// Ctrl-C, which ends it well.
     fn interrupt(mut self) -> Result<(), String> {
         let _ = kill(Pid::from_raw(self.child.0.id() as i32), Signal::SIGINT);
-        let status = self.child.wait(LIMIT)?;
+        let status = self.child.wait(PATIENCE)?;
         drop(self.child);
         let stderr = process::tail(&process::joined(self.stderr));
         match (status, self.records.iter().next()) {

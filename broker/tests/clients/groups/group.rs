@@ -1,5 +1,6 @@
 //! One group: its programs, its history, and the waits and checks that scenarios are made of.
 
+use coreline_testkit::PATIENCE;
 use coreline_testkit::harness::Broker;
 use coreline_testkit::process;
 
@@ -11,8 +12,6 @@ use std::process::Command;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::{Duration, Instant};
 
-/// Longer than any wait here may take on a machine that is busy with other things.
-pub(crate) const LIMIT: Duration = Duration::from_secs(120);
 /// Partitions of the topic that a group reads.
 pub(crate) const PARTITIONS: i32 = 6;
 /// The session of a classic member whose end no test waits for. It outlasts a stall, and the new start of a static member's program.
@@ -49,7 +48,7 @@ pub(crate) fn run(programs: &Programs, client: &str, bootstrap: &str, args: &[&s
     let words = &programs[client];
     let mut command = Command::new(&words[0]);
     command.args(&words[1..]).args(["--bootstrap", bootstrap, "--timeout", "30"]).args(args);
-    let output = process::run(&mut command, LIMIT).map_err(|reason| format!("{client} {}: {reason}", args.join(" ")))?;
+    let output = process::run(&mut command, PATIENCE).map_err(|reason| format!("{client} {}: {reason}", args.join(" ")))?;
     if !output.status.success() {
         return Err(format!("{client} {} ended with {}\n{}", args.join(" "), output.status, process::tail(&output.stderr)));
     }
@@ -195,7 +194,7 @@ impl Group {
 
     /// Waits until `done` says so.
     pub(crate) fn until(&mut self, what: &str, done: impl Fn(&History) -> bool) -> Result<(), String> {
-        let deadline = Instant::now() + LIMIT;
+        let deadline = Instant::now() + PATIENCE;
         loop {
             self.check()?;
             if done(&self.history) {
@@ -204,7 +203,7 @@ impl Group {
             let left = deadline.saturating_duration_since(Instant::now());
             match self.events.recv_timeout(left) {
                 Ok((member, event)) => self.history.apply(member, event),
-                Err(_) => return Err(format!("{what}: not within {LIMIT:?}\n{}", self.state())),
+                Err(_) => return Err(format!("{what}: not within {PATIENCE:?}\n{}", self.state())),
             }
         }
     }
@@ -249,7 +248,7 @@ impl Group {
     /// The members commit what they read until all of it is committed: a rebalance may come between, and what was read and not committed
     /// before one may come again. The observer sees it.
     pub(crate) fn commit(&mut self, members: &[usize], feed: &Feed) -> Result<(), String> {
-        let deadline = Instant::now() + LIMIT;
+        let deadline = Instant::now() + PATIENCE;
         let (places, end) = (feed.places(), feed.end);
         loop {
             for member in members {
@@ -259,7 +258,7 @@ impl Group {
                 break;
             }
             if Instant::now() > deadline {
-                return Err(format!("not everything is committed at {end} within {LIMIT:?}\n{}", self.state()));
+                return Err(format!("not everything is committed at {end} within {PATIENCE:?}\n{}", self.state()));
             }
             self.pause(Duration::from_millis(100));
         }

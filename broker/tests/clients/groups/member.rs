@@ -1,6 +1,7 @@
 //! The programs of a group: members and the observer of committed offsets, driven by lines on their stdin, heard line by line.
 
 use super::history::Event;
+use coreline_testkit::PATIENCE;
 use coreline_testkit::process;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -8,10 +9,7 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::process::{Child, ChildStdin, Command, Stdio};
 use std::sync::mpsc::Sender;
 use std::thread::{self, JoinHandle};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
-
-/// How long a program that was asked to end may take.
-const END_WITHIN: Duration = Duration::from_secs(30);
+use std::time::{SystemTime, UNIX_EPOCH};
 
 /// A running program. Dropped, it is killed.
 pub(crate) struct Program {
@@ -53,7 +51,7 @@ impl Program {
     /// Waits until it has ended by itself, with status 0.
     pub(crate) fn end(mut self) -> Result<(), String> {
         self.stdin = None;
-        let status = self.child.wait(END_WITHIN)?;
+        let status = self.child.wait(PATIENCE)?;
         if status.is_none() {
             let _ = self.child.0.kill();
         }
@@ -64,7 +62,7 @@ impl Program {
         match status {
             Some(status) if status.success() => Ok(()),
             Some(status) => Err(format!("ended with {status}\n{stderr}")),
-            None => Err(format!("still ran {END_WITHIN:?} after it was told to leave\n{stderr}")),
+            None => Err(format!("still ran {PATIENCE:?} after it was told to leave\n{stderr}")),
         }
     }
 

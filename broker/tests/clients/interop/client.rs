@@ -2,6 +2,7 @@
 
 use super::kcat;
 use super::records::{Got, Record};
+use coreline_testkit::PATIENCE;
 use coreline_testkit::harness::Broker;
 use coreline_testkit::process::Ended;
 use coreline_testkit::toolchain::Recipe;
@@ -15,7 +16,7 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 /// What a client gives itself for one command, and what it gets on top before it is killed.
-pub(crate) const COMMAND_SECONDS: u64 = 60;
+pub(crate) const COMMAND_SECONDS: u64 = PATIENCE.as_secs();
 const GRACE: Duration = Duration::from_secs(15);
 
 /// One client family: how to get it and what its library can do. Everything it cannot do is left out of its record sets, by name.

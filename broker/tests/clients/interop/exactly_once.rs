@@ -11,6 +11,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
+use coreline_testkit::PATIENCE;
 use coreline_testkit::harness::{Broker, Target};
 use coreline_testkit::process::Ended;
 use coreline_testkit::toolchain::Recipe;
@@ -18,8 +19,6 @@ use coreline_testkit::{process, recipes, toolchain};
 
 use crate::{CORELINE, coreline};
 
-/// The longest wait for one step, or for the next committed copy. The whole run has no limit, because other tests slow it down.
-const LIMIT: Duration = Duration::from_secs(120);
 /// A copier that is silent for this long may be done. Finding out takes a process, whose CPU time the nodes then lack.
 const QUIET: Duration = Duration::from_secs(2);
 /// Records before the broker is killed; as many follow.
@@ -70,7 +69,7 @@ struct Instance {
 impl Instance {
     /// Runs it until it prints a line that begins with one of `words`. An error has the last of what it wrote to stderr.
     fn until(self, words: &[&str]) -> Result<(Instance, String), String> {
-        let deadline = Instant::now() + LIMIT;
+        let deadline = Instant::now() + PATIENCE;
         loop {
             match self.lines.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
                 Ok(line) if words.iter().any(|word| line.starts_with(word)) => return Ok((self, line)),
@@ -136,7 +135,7 @@ impl Copier<'_> {
         let lag = || coreline(self.bootstrap, &["group", "describe", self.name, "--json"], "").unwrap_or_else(|said| said);
         let mut restarts = Vec::new();
         let mut copied = 0;
-        let mut deadline = Instant::now() + LIMIT;
+        let mut deadline = Instant::now() + PATIENCE;
         loop {
             match instance.lines.recv_timeout(QUIET) {
                 Ok(_) if Instant::now() < deadline => continue,
@@ -149,13 +148,13 @@ impl Copier<'_> {
             // Doubled copies are no progress, so the wait has an end.
             if copies > copied && copied < 2 * RECORDS {
                 copied = copies;
-                deadline = Instant::now() + LIMIT;
+                deadline = Instant::now() + PATIENCE;
             }
             if copies >= 2 * RECORDS && lag().contains("\"total_lag\": 0,") {
                 break;
             }
             if Instant::now() > deadline {
-                let summary = format!("no progress for {LIMIT:?} at {copied} copies, after {} restarts", restarts.len());
+                let summary = format!("no progress for {PATIENCE:?} at {copied} copies, after {} restarts", restarts.len());
                 return Err(format!("{summary}\n{}\n{}\n{}", lag(), restarts.join("\n"), instance.last_words()));
             }
         }

@@ -9,8 +9,8 @@
 mod caller;
 
 use std::process::Command;
-use std::time::Duration;
 
+use coreline_testkit::PATIENCE;
 use coreline_testkit::machine::skipped;
 use coreline_testkit::nodes::report;
 use coreline_testkit::toolchain::{Recipe, prepare};
@@ -57,7 +57,7 @@ static GO: Recipe = Recipe {
 fn run(program: &[String], arguments: &[&str]) -> (String, String) {
     let mut command = Command::new(&program[0]);
     command.args(&program[1..]).args(arguments).env("NO_PROXY", "*").env("no_proxy", "*");
-    let output = process::run(&mut command, Duration::from_secs(300)).unwrap();
+    let output = process::run(&mut command, PATIENCE).unwrap();
     let [out, err] = [output.stdout, output.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
     assert!(output.status.success(), "{program:?} {arguments:?}: {out}\n{err}");
     (out, err)

@@ -1,6 +1,7 @@
 //! MirrorMaker 2 as its manual starts it, between two brokers: topics with their settings, records and the offsets of groups arrive.
 //! With `CORELINE_INTEROP_TARGET=kafka` the first one is Apache Kafka.
 
+use coreline_testkit::PATIENCE;
 use coreline_testkit::harness::{Broker, Target};
 use coreline_testkit::process::Ended;
 
@@ -11,8 +12,6 @@ use std::fs::{self, File};
 use std::process::{Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
-
-const LIMIT: Duration = Duration::from_secs(120);
 
 /// `command` is the recipe's of Kafka's tools; its main class is replaced.
 pub(crate) fn copies(command: &[String]) -> Result<String, String> {
@@ -63,7 +62,7 @@ pub(crate) fn copies(command: &[String]) -> Result<String, String> {
 /// Waits for the records, the topic's settings and the group's offset.
 fn arrived(there: &str) -> Result<(), String> {
     let wanted: String = (0..RECORDS).map(|i| format!("0 order {i}\n")).collect();
-    let deadline = Instant::now() + LIMIT;
+    let deadline = Instant::now() + PATIENCE;
     loop {
         let records = coreline(there, &["consume", "here.start-orders", "-e", "-f", "%p %v\\n"]);
         let settings = coreline(there, &["topic", "describe", "here.start-orders", "--json"]);
@@ -75,7 +74,7 @@ fn arrived(there: &str) -> Result<(), String> {
             return Ok(());
         }
         if Instant::now() > deadline {
-            return Err(format!("not copied within {LIMIT:?}: records {records:?}, settings {settings:?}, offsets {offsets:?}"));
+            return Err(format!("not copied within {PATIENCE:?}: records {records:?}, settings {settings:?}, offsets {offsets:?}"));
         }
         thread::sleep(Duration::from_millis(300));
     }

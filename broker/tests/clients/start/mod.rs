@@ -11,6 +11,7 @@ mod mirror;
 mod programs;
 
 use calls::{AT_TIME, COMMITTED, RECORDS, Row, matrix};
+use coreline_testkit::PATIENCE;
 use coreline_testkit::harness::{Broker, Target};
 use coreline_testkit::{process, recipes, toolchain};
 use programs::{PROGRAMS, Program};
@@ -19,11 +20,10 @@ use std::io::Write;
 use std::path::Path;
 use std::process::Command;
 use std::thread;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use crate::CORELINE;
 
-const PROGRAM_WITHIN: Duration = Duration::from_secs(240);
 const TABLE: [&str; 2] = ["<!-- calls-at-start -->\n", "<!-- /calls-at-start -->"];
 
 #[test]
@@ -98,7 +98,7 @@ pub(crate) fn furnish(bootstrap: &str) -> Result<i64, String> {
 /// The command line of this build.
 pub(crate) fn coreline(bootstrap: &str, args: &[&str]) -> Result<String, String> {
     let mut command = Command::new(CORELINE);
-    let output = process::run(command.args(args).args(["--brokers", bootstrap]), Duration::from_secs(60))?;
+    let output = process::run(command.args(args).args(["--brokers", bootstrap]), PATIENCE)?;
     if output.status.success() {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }
@@ -131,8 +131,8 @@ fn calls((program, command): &(&'static Program, Vec<String>), bootstrap: &str, 
     let words = command.iter().map(String::as_str).chain(program.args.iter().copied());
     let words: Vec<String> =
         words.map(|word| values.iter().fold(word.to_owned(), |word, (name, value)| word.replace(name, value))).collect();
-    let output = process::run(Command::new(&words[0]).args(&words[1..]), PROGRAM_WITHIN)
-        .map_err(|reason| format!("{}: {reason}", words.join(" ")))?;
+    let output =
+        process::run(Command::new(&words[0]).args(&words[1..]), PATIENCE).map_err(|reason| format!("{}: {reason}", words.join(" ")))?;
     let said = || format!("{}\n{}\n{}", words.join(" "), process::tail(&output.stdout), process::tail(&output.stderr));
     if !output.status.success() {
         return Err(format!("ended with {}: {}", output.status, said()));

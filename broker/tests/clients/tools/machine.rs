@@ -1,6 +1,7 @@
 //! One Java virtual machine that runs Kafka's tools, one command after the other.
 
 use super::script::Line;
+use coreline_testkit::PATIENCE;
 use coreline_testkit::process;
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Write};
@@ -10,7 +11,7 @@ use std::thread;
 use std::time::Duration;
 
 /// What a command may take before it is ended, and what the machine gets beyond that.
-const COMMAND_SECONDS: u64 = 60;
+const COMMAND_SECONDS: u64 = PATIENCE.as_secs();
 const GRACE: Duration = Duration::from_secs(15);
 
 /// Tool, class, and the option that takes the broker's address.

@@ -13,6 +13,7 @@ mod script;
 mod streams_group;
 mod transactions;
 
+use coreline_testkit::PATIENCE;
 use coreline_testkit::harness::{Broker, Target};
 use coreline_testkit::{recipes, toolchain};
 use machine::{Answer, Machine};
@@ -20,13 +21,12 @@ use script::{Line, normal, parse};
 use std::collections::BTreeMap;
 use std::io::Write;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use crate::CORELINE;
 
 const SCRIPT: &str = include_str!("script.txt");
 const RECORDED: &str = include_str!("recorded.txt");
-const UNTIL_WITHIN: Duration = Duration::from_secs(60);
 
 /// What may differ: how a line of the script begins, and why.
 const ALLOWED: &[(&str, &str)] = &[
@@ -154,7 +154,7 @@ fn run_script(command: &[String], broker: &Broker) -> Result<Vec<(Line, String)>
 
 /// Runs the line once, or until its word is printed.
 fn repeated(machine: &mut Machine, line: &Line) -> Result<Option<Answer>, String> {
-    let deadline = Instant::now() + UNTIL_WITHIN;
+    let deadline = Instant::now() + PATIENCE;
     loop {
         let answer = machine.run(line)?;
         let there = |answer: &Answer, word: &str| answer.out.contains(word) || answer.err.contains(word);

@@ -3,6 +3,7 @@
 use super::machine::Machine;
 use super::script::parse;
 use crate::CORELINE;
+use coreline_testkit::PATIENCE;
 use coreline_testkit::harness::{Broker, Target};
 use coreline_testkit::probe::free_port;
 use coreline_testkit::process::Ended;
@@ -17,8 +18,6 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
-
-const LIMIT: Duration = Duration::from_secs(90);
 
 /// A Java program of the platform; its output goes to a log in the folder.
 pub(crate) struct Platform {
@@ -39,7 +38,7 @@ impl Platform {
 
     pub(crate) fn signal(mut self, signal: Signal) -> Result<(), String> {
         let _ = kill(Pid::from_raw(self.child.0.id() as i32), signal);
-        self.child.wait(LIMIT)?.map(drop).ok_or_else(|| format!("it still runs after {signal}\n{}", self.tail()))
+        self.child.wait(PATIENCE)?.map(drop).ok_or_else(|| format!("it still runs after {signal}\n{}", self.tail()))
     }
 
     fn tail(&self) -> String {
@@ -71,7 +70,7 @@ pub(crate) fn append(path: &Path, lines: std::ops::Range<usize>) -> Result<(), S
 
 /// Waits until the file holds these lines, each at least once and for the first time in this order.
 fn sunk(path: &Path, lines: usize) -> Result<usize, String> {
-    let deadline = Instant::now() + LIMIT;
+    let deadline = Instant::now() + PATIENCE;
     loop {
         let text = fs::read_to_string(path).unwrap_or_default();
         let mut seen = Vec::new();
@@ -135,7 +134,7 @@ fn count_words(command: &[String], broker: &mut Broker, folder: &Path, log: &Pat
         }
         let total: u64 = words.values().sum();
         // The demo tells each new count, so there are as many as words, and the last of each word is its count.
-        let deadline = Instant::now() + LIMIT;
+        let deadline = Instant::now() + PATIENCE;
         loop {
             let out = run(&format!(
                 "console-consumer --topic streams-wordcount-output --from-beginning --max-messages {total} --timeout-ms 30000 --formatter-property \
@@ -194,10 +193,10 @@ fn lagless(description: &str) -> bool {
 }
 
 pub(crate) fn until(mut done: impl FnMut() -> Result<bool, String>, what: &str) -> Result<(), String> {
-    let deadline = Instant::now() + LIMIT;
+    let deadline = Instant::now() + PATIENCE;
     while !done()? {
         if Instant::now() > deadline {
-            return Err(format!("{what}: not within {LIMIT:?}"));
+            return Err(format!("{what}: not within {PATIENCE:?}"));
         }
         thread::sleep(Duration::from_millis(50));
     }
@@ -335,7 +334,7 @@ pub(crate) fn known(body: &Value) -> bool {
 /// One request; status and body, if there was an answer.
 pub(crate) fn http(port: u16, method: &str, path: &str, body: &str) -> Option<(u16, Value)> {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).ok()?;
-    stream.set_read_timeout(Some(Duration::from_secs(30))).ok()?;
+    stream.set_read_timeout(Some(PATIENCE)).ok()?;
     let length = body.len();
     write!(stream, "{method} {path} HTTP/1.1\r\nhost: 127.0.0.1\r\ncontent-type: application/json\r\ncontent-length: {length}\r\nconnection: close\r\n\r\n{body}").ok()?;
     let mut answer = String::new();

@@ -24,12 +24,12 @@ mod transactions;
 mod world;
 
 use std::cmp::Reverse;
-use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Mutex;
 use std::time::Instant;
 
-use coreline_testkit::nodes::{number, report};
+use coreline_testkit::nodes::report;
+use coreline_testkit::seeds::seeds;
 use coreline_testkit::turn;
 
 use self::world::{Counts, World, nodes_of};
@@ -45,7 +45,7 @@ const MANY_SEEDS: u64 = 64;
 
 #[test]
 fn clients_see_what_the_model_says() {
-    let seeds = seeds();
+    let seeds = seeds(SEEDS);
     // The seeds with three nodes take longest. They go first, so that none of them runs alone at the end.
     let mut order = Vec::from_iter(seeds.clone());
     order.sort_by_key(|seed| Reverse(nodes_of(*seed)));
@@ -95,14 +95,4 @@ fn run(seed: u64, planted: Option<&'static str>) -> Result<Counts, String> {
         let text = panic.downcast_ref::<String>().map(String::as_str).or_else(|| panic.downcast_ref::<&str>().copied());
         format!("CORELINE_SEED={seed}: {}", text.unwrap_or_default())
     })
-}
-
-fn seeds() -> Range<u64> {
-    if let Some(seed) = number("CORELINE_SEED") {
-        return seed..seed + 1;
-    }
-    match std::env::var("CORELINE_SEEDS").unwrap_or_default().split_once("..") {
-        Some((from, to)) => from.parse().expect("FROM..TO")..to.parse().expect("FROM..TO"),
-        None => 0..number("CORELINE_SEEDS").unwrap_or(SEEDS),
-    }
 }

@@ -13,7 +13,7 @@ use kafka_protocol::messages::ShareGroupHeartbeatRequest;
 
 use super::groups::{LEAVING, ask, checked_leave, checked_member};
 use super::model::{Fate, Job, Queue};
-use super::site::{SETTLING, Site};
+use super::site::{Site, settling};
 use super::world::World;
 
 /// The share group. It has the default settings, so it begins a new topic at the end.
@@ -127,9 +127,9 @@ impl Site {
             let (leader, _) = client.leader(name, partition.partition)?;
             let mut session = ShareSession::connect(&client.network, &leader, (QUEUE, WORKER), &[partition]).await?;
             // A fetch that is given up may have locked records, and an acknowledgement is not repeated.
-            session.timeout = SETTLING;
+            session.timeout = settling();
             let mut held = Held { session, offsets: BTreeSet::new() };
-            let deadline = Instant::now() + SETTLING;
+            let deadline = Instant::now() + settling();
             let mut empty_fetches = 0;
             while empty_fetches < EMPTY_FETCHES || !waiting.is_subset(&held.offsets) {
                 let skipped = Vec::from_iter(waiting.difference(&held.offsets));

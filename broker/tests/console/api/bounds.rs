@@ -3,6 +3,7 @@
 use std::io::Write;
 use std::time::{Duration, Instant};
 
+use coreline_testkit::PATIENCE;
 use coreline_testkit::machine::allows_open_files;
 use coreline_testkit::sockets::sleep;
 use nix::sys::signal::{Signal, kill};
@@ -20,7 +21,7 @@ fn of_size(number: usize, bytes: usize) -> Value {
 
 #[track_caller]
 fn wait_for_gauge(node: &Node, name: &str, value: usize) {
-    let deadline = Instant::now() + Duration::from_secs(25);
+    let deadline = Instant::now() + PATIENCE;
     while node.broker.metric(name) != value as f64 {
         assert!(Instant::now() < deadline, "{name} is {}, not {value}", node.broker.metric(name));
         sleep(Duration::from_millis(20));
@@ -92,7 +93,7 @@ fn a_killed_parser_fails_one_request_with_42201() {
         let is_stopped = |task: std::fs::DirEntry| std::fs::read_to_string(task.path().join("status")).unwrap().contains("(stopped)");
         let began = Instant::now();
         while !std::fs::read_dir(format!("/proc/{parser}/task")).unwrap().flatten().all(is_stopped) {
-            assert!(began.elapsed() < coreline_testkit::PATIENCE, "the parser does not stop");
+            assert!(began.elapsed() < PATIENCE, "the parser does not stop");
             sleep(Duration::from_millis(10));
         }
         let mut waiting = caller.begin(&format!("POST /subjects/during{number}/versions"), &of_size(number, 1).to_string());

@@ -233,7 +233,7 @@ fn stored(session: &mut Session) {
     session.ask_as("codecs below v10", 9, &request, |_, r| format!("{:?}", r.responses[0].partitions[0].error_code));
     let partition = dr::DeleteRecordsPartition::default().with_partition_index(1).with_offset(2);
     let topic = dr::DeleteRecordsTopic::default().with_name(session.topic("read")).with_partitions(vec![partition]);
-    session.call(2, &DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(5000));
+    session.call(2, &DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(60_000));
     for offset in [0, 1, 2, 3] {
         let request = one(session, "read", 1, offset);
         session.ask_as(&format!("start 2 from {offset}"), 12, &request, tell);
@@ -303,7 +303,7 @@ fn sessions_by_id(session: &mut Session, id: Uuid) {
     session.ask_as("session by id, by name", 12, &ask(number, 2, vec![]), tell_sorted);
     session.ask_as("session by id, after by name", 13, &ask(number, 2, vec![]), tell_sorted);
     let name = session.topic("doomed");
-    session.call(5, &DeleteTopicsRequest::default().with_topic_names(vec![name]).with_timeout_ms(5000));
+    session.call(5, &DeleteTopicsRequest::default().with_topic_names(vec![name]).with_timeout_ms(60_000));
     session.settle();
     session.ask_as("session by id, deleted topic", 13, &ask(number, 3, vec![]), tell_sorted);
     let forgotten = vec![fr::ForgottenTopic::default().with_topic_id(doomed).with_partitions(vec![0])];

@@ -207,7 +207,7 @@ fn fetches(session: &mut Session, id: TopicId) {
 /// A topic's offsets are gone with it, its id is unknown, and a new topic of its name has none.
 fn deleted(session: &mut Session, id: TopicId) {
     let topic = dt::DeleteTopicState::default().with_name(Some(session.topic("by-id")));
-    session.call(6, &DeleteTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(10_000));
+    session.call(6, &DeleteTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(60_000));
     session.settle();
     let one: &[(TopicId, &[i32])] = &[(id, &[0])];
     let request = commit(session, "by-id", vec![self::topic(id, 0, 5, None)]);

@@ -131,7 +131,7 @@ fn delete_records(session: &mut Session) {
     let delete = |session: &Session, topic: &str, index: i32, offset: i64| {
         let partition = dr::DeleteRecordsPartition::default().with_partition_index(index).with_offset(offset);
         let topic = dr::DeleteRecordsTopic::default().with_name(session.topic(topic)).with_partitions(vec![partition]);
-        DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(5000)
+        DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(60_000)
     };
     fn tell(_: &Session, response: &DeleteRecordsResponse) -> String {
         format!("{response:?}")

@@ -115,14 +115,14 @@ fn deletions(session: &mut Session) {
     let by_name = |name: &'static str| dt::DeleteTopicState::default().with_name(Some(TopicName(s(name))));
     let by_id = |id| dt::DeleteTopicState::default().with_name(None).with_topic_id(id);
     for version in [1, 4, 5] {
-        session.ask("unknown name twice", version, &names(&["zq-nowhere", "zq-nowhere"]).with_timeout_ms(5000));
+        session.ask("unknown name twice", version, &names(&["zq-nowhere", "zq-nowhere"]).with_timeout_ms(60_000));
     }
     for (case, topics) in [
         ("unknown name twice", vec![by_name("zq-nowhere"), by_name("zq-nowhere")]),
         ("unknown id twice", vec![by_id(strange), by_id(strange)]),
         ("unknown id and name", vec![by_id(strange), by_name("zq-nowhere")]),
     ] {
-        let request = DeleteTopicsRequest::default().with_topics(topics).with_timeout_ms(5000);
+        let request = DeleteTopicsRequest::default().with_topics(topics).with_timeout_ms(60_000);
         session.ask_as(case, 6, &request, |_, r| {
             let mut told: Vec<_> = r.responses.iter().map(|t| (t.error_code, t.name.clone(), t.topic_id)).collect();
             told.sort();
@@ -198,7 +198,7 @@ fn group_without_topic(session: &mut Session) {
     put(session, "leaving", 0, batch(1).build().unwrap());
     let request: OffsetCommitRequest = commit(session, "left", "leaving", 0, 1, None);
     session.ask("of the topic that goes", 8, &request);
-    let gone = DeleteTopicsRequest::default().with_topic_names(vec![session.topic("leaving")]).with_timeout_ms(5000);
+    let gone = DeleteTopicsRequest::default().with_topic_names(vec![session.topic("leaving")]).with_timeout_ms(60_000);
     assert_eq!(session.call(5, &gone).unwrap().responses[0].error_code, 0);
     session.settle();
     session.ask_as("once the topic is gone", 4, &ListGroupsRequest::default(), |session, r| {

@@ -185,9 +185,8 @@ fn transactions_are_written_read_and_described_as_in_kafka() {
 /// A longer run: record and compare with `CORELINE_SEEDS=500` and `CORELINE_DIFFERENTIAL_OUTPUT`.
 #[test]
 fn random_transactions_end_as_in_kafka() {
-    let seeds = std::env::var("CORELINE_SEEDS").map_or(12, |count| count.parse().expect("CORELINE_SEEDS is a number"));
     let part = Part { file: "kafka-4.4-transaction-histories.txt", allowed: &[], words: Words::Present };
-    check_on(&["2"], &part, |session| (0..seeds).for_each(|seed| txn_history::play(session, seed)));
+    check_on(&["2"], &part, |session| testkit::seeds::seeds(12).for_each(|seed| txn_history::play(session, seed)));
 }
 
 #[test]

@@ -110,7 +110,7 @@ fn counts(session: &mut Session) {
                 .with_name(session.topic("huge"))
                 .with_num_partitions(partitions)
                 .with_replication_factor(replicas);
-            let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(5000).with_validate_only(true);
+            let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(60_000).with_validate_only(true);
             session.ask(case, version, &request);
         }
     }
@@ -119,7 +119,7 @@ fn counts(session: &mut Session) {
             ct::CreatableTopic::default().with_name(session.topic(&format!("many-{i}"))).with_num_partitions(100).with_replication_factor(1)
         })
         .collect();
-    let request = CreateTopicsRequest::default().with_topics(many).with_timeout_ms(5000).with_validate_only(true);
+    let request = CreateTopicsRequest::default().with_topics(many).with_timeout_ms(60_000).with_validate_only(true);
     session.ask_as("many topics", 7, &request, |_, r| {
         let mut codes: Vec<i16> = r.topics.iter().map(|t| t.error_code).collect();
         codes.dedup();
@@ -128,7 +128,7 @@ fn counts(session: &mut Session) {
     session.create("grown", 1, &[]);
     for count in [i32::MAX, i32::MIN, 20_000] {
         let topic = cp::CreatePartitionsTopic::default().with_name(session.topic("grown")).with_count(count).with_assignments(None);
-        let request = CreatePartitionsRequest::default().with_topics(vec![topic]).with_timeout_ms(5000).with_validate_only(true);
+        let request = CreatePartitionsRequest::default().with_topics(vec![topic]).with_timeout_ms(60_000).with_validate_only(true);
         session.ask(&format!("to {count} partitions"), 3, &request);
     }
     for (case, partitions) in [
@@ -142,7 +142,7 @@ fn counts(session: &mut Session) {
         let partitions =
             partitions.into_iter().map(|(p, o)| dr::DeleteRecordsPartition::default().with_partition_index(p).with_offset(o)).collect();
         let topic = dr::DeleteRecordsTopic::default().with_name(session.topic("grown")).with_partitions(partitions);
-        let request = DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(5000);
+        let request = DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(60_000);
         session.ask(case, 2, &request);
     }
 }
@@ -152,13 +152,13 @@ fn internal(session: &mut Session) {
     super::groups::ready(session);
     let offsets = || TopicName(s("__consumer_offsets"));
     let topic = ct::CreatableTopic::default().with_name(offsets()).with_num_partitions(1).with_replication_factor(1);
-    let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(5000).with_validate_only(true);
+    let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(60_000).with_validate_only(true);
     session.ask("internal topic", 7, &request);
     let grown = cp::CreatePartitionsTopic::default().with_name(offsets()).with_count(4).with_assignments(None);
     session.ask(
         "internal topic, fewer",
         3,
-        &CreatePartitionsRequest::default().with_topics(vec![grown]).with_timeout_ms(5000).with_validate_only(true),
+        &CreatePartitionsRequest::default().with_topics(vec![grown]).with_timeout_ms(60_000).with_validate_only(true),
     );
     let topic = md::MetadataRequestTopic::default().with_name(Some(offsets()));
     let request = MetadataRequest::default().with_topics(Some(vec![topic])).with_allow_auto_topic_creation(false);
@@ -175,11 +175,11 @@ fn internal(session: &mut Session) {
     });
     let data = pr::PartitionProduceData::default().with_index(0).with_records(Some(batch(1).build().unwrap()));
     let topic = pr::TopicProduceData::default().with_name(offsets()).with_partition_data(vec![data]);
-    let request = ProduceRequest::default().with_acks(-1).with_timeout_ms(5000).with_topic_data(vec![topic]);
+    let request = ProduceRequest::default().with_acks(-1).with_timeout_ms(60_000).with_topic_data(vec![topic]);
     session.ask_as("internal topic", 9, &request, |_, r| format!("{}", r.responses[0].partition_responses[0].error_code));
     let partition = dr::DeleteRecordsPartition::default().with_partition_index(0).with_offset(0);
     let topic = dr::DeleteRecordsTopic::default().with_name(offsets()).with_partitions(vec![partition]);
-    session.ask("internal topic", 2, &DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(5000));
+    session.ask("internal topic", 2, &DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(60_000));
     let partition = fr::FetchPartition::default().with_partition(0).with_fetch_offset(0).with_partition_max_bytes(1000);
     let topic = fr::FetchTopic::default().with_topic(offsets()).with_partitions(vec![partition]);
     let request = FetchRequest::default().with_replica_id(BrokerId(-1)).with_max_bytes(1000).with_topics(vec![topic]);

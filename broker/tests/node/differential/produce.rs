@@ -25,7 +25,7 @@ pub fn batch(count: i32) -> BatchBuilder {
 pub fn request(session: &Session, topic: &str, partition: i32, records: Option<Bytes>) -> ProduceRequest {
     let data = pr::PartitionProduceData::default().with_index(partition).with_records(records);
     let topic = pr::TopicProduceData::default().with_name(session.topic(topic)).with_partition_data(vec![data]);
-    ProduceRequest::default().with_acks(-1).with_timeout_ms(5000).with_topic_data(vec![topic])
+    ProduceRequest::default().with_acks(-1).with_timeout_ms(60_000).with_topic_data(vec![topic])
 }
 
 /// Produces and expects success.
@@ -89,7 +89,7 @@ fn happy(session: &mut Session) {
     let topic = |id| {
         let data = pr::PartitionProduceData::default().with_index(0).with_records(Some(batch(1).build().unwrap()));
         let topic = pr::TopicProduceData::default().with_topic_id(id).with_partition_data(vec![data]);
-        ProduceRequest::default().with_acks(1).with_timeout_ms(5000).with_topic_data(vec![topic])
+        ProduceRequest::default().with_acks(1).with_timeout_ms(60_000).with_topic_data(vec![topic])
     };
     session.ask_as("by id", 13, &topic(id), tell);
     session.ask_as("unknown id", 13, &topic(Uuid::from_u128(0x1234_5678_1234_5678_1234_5678_1234_5678)), tell);
@@ -117,15 +117,15 @@ fn addressed(session: &mut Session) {
         }
     }
     let empty = pr::TopicProduceData::default().with_name(session.topic("plain"));
-    session.ask_as("no topics", 9, &ProduceRequest::default().with_acks(1).with_timeout_ms(5000), tell);
-    session.ask_as("no partitions", 9, &ProduceRequest::default().with_acks(1).with_timeout_ms(5000).with_topic_data(vec![empty]), tell);
+    session.ask_as("no topics", 9, &ProduceRequest::default().with_acks(1).with_timeout_ms(60_000), tell);
+    session.ask_as("no partitions", 9, &ProduceRequest::default().with_acks(1).with_timeout_ms(60_000).with_topic_data(vec![empty]), tell);
     let good = pr::PartitionProduceData::default().with_index(0).with_records(records());
     let bad = pr::PartitionProduceData::default().with_index(7).with_records(records());
     let topics = vec![
         pr::TopicProduceData::default().with_name(session.topic("nowhere")).with_partition_data(vec![good.clone()]),
         pr::TopicProduceData::default().with_name(session.topic("plain")).with_partition_data(vec![bad, good]),
     ];
-    let mixed = ProduceRequest::default().with_acks(-1).with_timeout_ms(5000).with_topic_data(topics);
+    let mixed = ProduceRequest::default().with_acks(-1).with_timeout_ms(60_000).with_topic_data(topics);
     session.ask_as("good and bad", 9, &mixed, |_, r| {
         let mut r = r.clone();
         r.responses.sort_by(|a, b| a.name.0.cmp(&b.name.0));
@@ -136,7 +136,7 @@ fn addressed(session: &mut Session) {
     let name = kafka_protocol::messages::TopicName(s("__consumer_offsets"));
     let topics = vec![pr::TopicProduceData::default().with_name(name).with_partition_data(vec![internal])];
     super::groups::ready(session);
-    session.ask_as("internal topic", 9, &ProduceRequest::default().with_acks(1).with_timeout_ms(5000).with_topic_data(topics), tell);
+    session.ask_as("internal topic", 9, &ProduceRequest::default().with_acks(1).with_timeout_ms(60_000).with_topic_data(topics), tell);
     for acks in [2, -2, 3] {
         let request = request(session, "plain", 0, records()).with_acks(acks);
         session.ask_as(&format!("acks {acks}"), 9, &request, tell);
@@ -381,7 +381,6 @@ fn unanswered(session: &mut Session) {
     let large = request(session, "small", 0, Some(batch(20).build().unwrap()));
     send(session, "Produce acks 0 too large", large);
     send(session, "Produce acks 0 without topics", ProduceRequest::default().with_timeout_ms(1000));
-    let _ = testkit::PATIENCE;
 }
 
 fn producer_ids(session: &mut Session) {

@@ -18,9 +18,6 @@ use uuid::Uuid;
 /// Every name that a run makes starts with this and the run's own letters, which are masked.
 const PREFIX: &str = "zq";
 
-/// No answer for so long is no answer.
-const SILENCE: Duration = Duration::from_secs(10);
-
 /// One case and what was answered.
 pub struct Answer {
     /// Unique, starts with the API's name.
@@ -168,11 +165,7 @@ impl Session {
 
     fn stream(&mut self) -> &mut TcpStream {
         let addr = self.addr;
-        self.stream.get_or_insert_with(|| {
-            let stream = testkit::connect(addr);
-            stream.set_read_timeout(Some(SILENCE)).unwrap();
-            stream
-        })
+        self.stream.get_or_insert_with(|| testkit::connect(addr))
     }
 
     fn encode<R: Request>(&mut self, version: i16, request: &R) -> Vec<u8> {
@@ -198,7 +191,6 @@ impl Session {
         let started = Instant::now();
         let stream = self.stream();
         let sent = stream.write_all(frame).is_ok();
-        // A broker that neither answers nor closes is told apart by the time that passes.
         let answer = if sent { read_frame(stream) } else { None };
         self.took = started.elapsed();
         if answer.is_none() {
@@ -231,7 +223,7 @@ impl Session {
         self.served.clear();
     }
 
-    /// Sends a request; its answer is not recorded. `None`: closed, silent or not served.
+    /// Sends a request; its answer is not recorded. `None`: closed or not served.
     pub fn call<R: Request>(&mut self, version: i16, request: &R) -> Option<R::Response> {
         if !self.serves(R::KEY, version) {
             return None;
@@ -267,8 +259,7 @@ impl Session {
             return None;
         }
         let response = self.call(version, request);
-        let silent = if self.took >= SILENCE { "silent" } else { "closed" };
-        let text = response.as_ref().map_or(silent.to_string(), |r| tell(self, r));
+        let text = response.as_ref().map_or("closed".to_string(), |r| tell(self, r));
         self.record(&case, &text);
         response
     }
@@ -297,8 +288,7 @@ impl Session {
             assert_eq!(correlation_id, self.correlation_id);
             tell(self, body)
         });
-        let silent = if self.took >= SILENCE { "silent" } else { "closed" };
-        self.record(&case, text.as_deref().unwrap_or(silent));
+        self.record(&case, text.as_deref().unwrap_or("closed"));
     }
 
     /// Records an observation.
@@ -351,7 +341,7 @@ impl Session {
             .with_num_partitions(partitions)
             .with_replication_factor(1)
             .with_configs(configs);
-        let created = self.call(7, &CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(10_000)).unwrap();
+        let created = self.call(7, &CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(60_000)).unwrap();
         assert_eq!(created.topics[0].error_code, 0, "{created:?}");
         self.wait_for_leader(name);
         created.topics[0].topic_id

@@ -152,7 +152,7 @@ fn elections(session: &mut Session) {
         ElectLeadersRequest::default()
             .with_election_type(kind)
             .with_topic_partitions(Some(topics.into_iter().map(topic).collect()))
-            .with_timeout_ms(5000)
+            .with_timeout_ms(60_000)
     };
     for version in all::<ElectLeadersRequest>() {
         let both: &[(&str, &[(&str, &[i32])])] = &[("both", &[("stored", &[0, 1])])];
@@ -164,7 +164,7 @@ fn elections(session: &mut Session) {
                 session.ask_as(&format!("unclean: {case}"), version, &unclean, tell_elected);
             }
         }
-        let all = ElectLeadersRequest::default().with_topic_partitions(None).with_timeout_ms(5000);
+        let all = ElectLeadersRequest::default().with_topic_partitions(None).with_timeout_ms(60_000);
         session.ask_as("all", version, &all, |session, r| {
             let mut r = r.clone();
             r.replica_election_results.retain(|t| t.topic == session.topic("stored"));
@@ -192,7 +192,7 @@ fn reassignments(session: &mut Session) {
         let topic = |(name, partitions): (TopicName, Vec<_>)| {
             ap::ReassignableTopic::default().with_name(name).with_partitions(partitions.into_iter().map(partition).collect())
         };
-        AlterPartitionReassignmentsRequest::default().with_topics(topics.into_iter().map(topic).collect()).with_timeout_ms(5000)
+        AlterPartitionReassignmentsRequest::default().with_topics(topics.into_iter().map(topic).collect()).with_timeout_ms(60_000)
     };
     for version in all::<AlterPartitionReassignmentsRequest>() {
         for (case, name, index, replicas) in [
@@ -233,9 +233,9 @@ fn reassignments(session: &mut Session) {
 fn listed_reassignments(session: &mut Session) {
     let request = |topics: Vec<(TopicName, Vec<i32>)>| {
         let topic = |(name, partitions)| lp::ListPartitionReassignmentsTopics::default().with_name(name).with_partition_indexes(partitions);
-        ListPartitionReassignmentsRequest::default().with_topics(Some(topics.into_iter().map(topic).collect())).with_timeout_ms(5000)
+        ListPartitionReassignmentsRequest::default().with_topics(Some(topics.into_iter().map(topic).collect())).with_timeout_ms(60_000)
     };
-    session.ask("all", 0, &ListPartitionReassignmentsRequest::default().with_topics(None).with_timeout_ms(5000));
+    session.ask("all", 0, &ListPartitionReassignmentsRequest::default().with_topics(None).with_timeout_ms(60_000));
     let both: &[(&str, &[(&str, &[i32])])] = &[("both", &[("stored", &[0, 1])])];
     for (case, topics) in both.iter().chain(WRONG) {
         let request = request(named(session, topics));
@@ -312,7 +312,8 @@ fn features(session: &mut Session) {
                 let update = uf::FeatureUpdateKey::default().with_feature(s(name)).with_max_version_level(*level);
                 if version == 0 { update.with_allow_downgrade(*down) } else { update.with_upgrade_type(*kind) }
             };
-            let request = UpdateFeaturesRequest::default().with_timeout_ms(5000).with_feature_updates(updates.iter().map(update).collect());
+            let request =
+                UpdateFeaturesRequest::default().with_timeout_ms(60_000).with_feature_updates(updates.iter().map(update).collect());
             // Version 0 knows no trial.
             let trials: &[bool] = match version {
                 0 if case.contains("down") => &[],

@@ -29,7 +29,7 @@ fn assigned(session: &Session, name: &str, assignments: &[(i32, &[i32])]) -> ct:
 }
 
 fn create(topics: Vec<ct::CreatableTopic>) -> CreateTopicsRequest {
-    CreateTopicsRequest::default().with_topics(topics).with_timeout_ms(10_000)
+    CreateTopicsRequest::default().with_topics(topics).with_timeout_ms(60_000)
 }
 
 /// Configs are compared on their own (DescribeConfigs): here the topic's own are enough. Topics in order of name: Kafka's order is a hash
@@ -101,7 +101,7 @@ fn creating(session: &mut Session) {
         let name = topic.name.clone();
         let answer = session.ask_as(case, 7, &create(vec![topic.clone()]), tell);
         if answer.is_none_or(|a| a.topics.iter().all(|t| t.error_code == 0)) {
-            session.call(5, &DeleteTopicsRequest::default().with_topic_names(vec![name]).with_timeout_ms(5000));
+            session.call(5, &DeleteTopicsRequest::default().with_topic_names(vec![name]).with_timeout_ms(60_000));
             session.settle();
         }
         session.ask_as(&format!("{case}, validate only"), 6, &create(vec![topic]).with_validate_only(true), tell);
@@ -148,7 +148,7 @@ fn grow(session: &Session, name: &str, count: i32, assignments: Option<&[&[i32]]
 
 fn growing(session: &mut Session) {
     session.create("grow", 2, &[]);
-    let request = |topics| CreatePartitionsRequest::default().with_topics(topics).with_timeout_ms(10_000);
+    let request = |topics| CreatePartitionsRequest::default().with_topics(topics).with_timeout_ms(60_000);
     let cases: Vec<(&str, Vec<cp::CreatePartitionsTopic>)> = vec![
         ("same count", vec![grow(session, "grow", 2, None)]),
         ("fewer", vec![grow(session, "grow", 1, None)]),
@@ -183,12 +183,12 @@ fn growing(session: &mut Session) {
 fn deleting(session: &mut Session) {
     let ids: Vec<Uuid> = (0..4).map(|i| session.create(&format!("gone-{i}"), 1, &[])).collect();
     let by_name = |names: &[&str], session: &Session| {
-        DeleteTopicsRequest::default().with_topic_names(names.iter().map(|n| session.topic(n)).collect()).with_timeout_ms(10_000)
+        DeleteTopicsRequest::default().with_topic_names(names.iter().map(|n| session.topic(n)).collect()).with_timeout_ms(60_000)
     };
     let state = |name: Option<&str>, id: Uuid, session: &Session| {
         dt::DeleteTopicState::default().with_name(name.map(|n| session.topic(n))).with_topic_id(id)
     };
-    let by_state = |topics| DeleteTopicsRequest::default().with_topics(topics).with_timeout_ms(10_000);
+    let by_state = |topics| DeleteTopicsRequest::default().with_topics(topics).with_timeout_ms(60_000);
     let request = by_name(&["nowhere", "no where"], session);
     for version in 1..=5 {
         session.ask_as("unknown", version, &request, |_, r| {

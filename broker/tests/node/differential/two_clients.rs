@@ -146,7 +146,7 @@ fn polls(session: &mut Session) {
     let_arrive();
     session.switch();
     let name = session.topic("parked");
-    session.call(5, &DeleteTopicsRequest::default().with_topic_names(vec![name]).with_timeout_ms(5000));
+    session.call(5, &DeleteTopicsRequest::default().with_topic_names(vec![name]).with_timeout_ms(60_000));
     session.switch();
     told(session, "the topic is deleted", 12);
 }

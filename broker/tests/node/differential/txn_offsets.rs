@@ -163,7 +163,7 @@ fn removed(session: &mut Session) {
             }
             "group" => client.call(2, &DeleteGroupsRequest::default().with_groups_names(vec![group.clone()])).results[0].error_code,
             _ => {
-                client.call(5, &DeleteTopicsRequest::default().with_topic_names(vec![topic]).with_timeout_ms(10_000)).responses[0]
+                client.call(5, &DeleteTopicsRequest::default().with_topic_names(vec![topic]).with_timeout_ms(60_000)).responses[0]
                     .error_code
             }
         };

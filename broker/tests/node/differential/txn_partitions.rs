@@ -120,7 +120,7 @@ fn deleted_topic(session: &mut Session, protocol: Protocol) {
     let mut client = Client::new(session, &format!("deleted-{protocol:?}"), 1);
     let mut producer = client.producer(&format!("bereft-{protocol:?}"));
     client.write(&mut producer, protocol, 0);
-    client.call(5, &DeleteTopicsRequest::default().with_topic_names(vec![client.session.topic(&client.topic)]).with_timeout_ms(10_000));
+    client.call(5, &DeleteTopicsRequest::default().with_topic_names(vec![client.session.topic(&client.topic)]).with_timeout_ms(60_000));
     client.session.settle();
     let (answer, state) = (client.step(&mut producer, protocol.end(true)), client.settled(&producer.name));
     client.record("a commit without its topic", &format!("{answer}, then {state}"));

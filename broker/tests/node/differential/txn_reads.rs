@@ -76,7 +76,7 @@ fn interleaved(session: &mut Session) {
     for offset in [7, 14] {
         let topic = DeleteRecordsTopic::default().with_name(client.session.topic("interleaved"));
         let topic = topic.with_partitions(vec![DeleteRecordsPartition::default().with_offset(offset)]);
-        client.call(2, &DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(10_000));
+        client.call(2, &DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(60_000));
         let (told, latest) = (client.read(0, offset, 1), client.offset_at(7, 0, -1, 1));
         client.record(&format!("deleted before {offset}"), &format!("{told}, latest {latest:?}"));
     }

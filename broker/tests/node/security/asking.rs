@@ -4,7 +4,6 @@
 
 use std::io::Write;
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
-use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use coreline_testkit::{self as testkit, Broker};
@@ -114,15 +113,7 @@ impl Client {
 
 /// Repeats a question until it has an answer.
 pub(crate) fn until<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + testkit::PATIENCE;
-    loop {
-        if let Some(answer) = ask() {
-            return answer;
-        }
-        assert!(Instant::now() < deadline, "waited in vain for {what}");
-        #[allow(clippy::disallowed_methods)] // A client between two questions.
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    testkit::waiting::wait_for(what, || ask().ok_or("no answer"))
 }
 
 /// A rule for the anonymous client at an address. A name that ends with `*` after other characters is a prefix.

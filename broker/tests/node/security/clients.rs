@@ -4,8 +4,8 @@
 //! its last record back. The program prints an array with a text for each: empty, or the client's error.
 
 use std::process::Command;
-use std::time::Duration;
 
+use coreline_testkit::PATIENCE;
 use coreline_testkit::toolchain::Recipe;
 use coreline_testkit::{process, recipes, toolchain};
 use serde::Serialize;
@@ -99,7 +99,7 @@ impl Client {
             .for_each(|(i, case)| case.topic = format!("{}-{i}", self.name));
         let mut command = Command::new(&self.command[0]);
         command.args(&self.command[1..]).arg(serde_json::to_string(&cases).unwrap());
-        let output = process::run(&mut command, Duration::from_secs(240)).unwrap_or_else(|why| panic!("{}: {why}", self.name));
+        let output = process::run(&mut command, PATIENCE).unwrap_or_else(|why| panic!("{}: {why}", self.name));
         let results: Vec<String> = serde_json::from_slice(&output.stdout)
             .unwrap_or_else(|_| panic!("{}: {}\n{}", self.name, process::tail(&output.stdout), process::tail(&output.stderr)));
         assert_eq!(results.len(), cases.len());

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use coreline_testkit::waiting::uninterrupted;
 use coreline_testkit::{Broker, connect, dir, frame, needs, read_frame};
 use nix::sys::signal::Signal;
 
@@ -42,7 +43,7 @@ fn fetch(stream: &mut (impl Read + Write), offset: i32, most: i32) -> Vec<u8> {
 }
 
 fn has_said_goodbye(stream: &mut TlsStream) -> bool {
-    matches!(stream.read(&mut [0]), Ok(0))
+    matches!(uninterrupted(|| stream.read(&mut [0])), Ok(0))
 }
 
 #[test]
@@ -75,7 +76,7 @@ fn old_records_arrive_whole_whoever_encrypts_them() {
     // Its socket is full from now on, which holds up nobody.
     let mut slow = open(&broker, "A");
     ask(&mut slow, 0, 20_000_000);
-    slow.sock.peek(&mut [0]).unwrap();
+    uninterrupted(|| slow.sock.peek(&mut [0])).unwrap();
     for (listener, suite) in SUITES {
         let mut stream = open(&broker, listener);
         assert!(fetch(&mut stream, 0, 400_000) == some && fetch(&mut stream, 0, 400_000) == some, "{suite}");

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::process::Command;
 
 use coreline_broker::peer::{Hello, frame_head};
+use coreline_testkit::waiting::uninterrupted;
 use coreline_testkit::{self as testkit, Broker, connect, dir, needs, probe};
 use coreline_wire::cluster::frame::PREFACE;
 use coreline_wire::ids::BrokerId;
@@ -54,7 +55,10 @@ fn nodes_copy_records_over_tls_and_let_nobody_else_in() {
     let answer = |keystore: Option<&str>| {
         let config = stream::config(&nodes.truststore(), keystore);
         let (mut stream, mut bytes) = (stream::over(connect(ports[0].parse().unwrap()), &config), [0; 500]);
-        stream.write_all(&greeting).and_then(|()| stream.read(&mut bytes)).map(|len| String::from_utf8_lossy(&bytes[..len]).into_owned())
+        stream
+            .write_all(&greeting)
+            .and_then(|()| uninterrupted(|| stream.read(&mut bytes)))
+            .map(|len| String::from_utf8_lossy(&bytes[..len]).into_owned())
     };
     assert!(answer(Some(&keystores[2])).unwrap().contains("says that it is node 2, but has the certificate of node 3"));
     assert!(answer(Some(&nodes.issue("tool", "/CN=tool").keystore)).unwrap().contains("is not one of a node"));

@@ -5,6 +5,7 @@ use std::net::TcpStream;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use coreline_testkit::speed::judge;
 use coreline_testkit::{Broker, connect, dir, needs};
 
 use super::certificates::Authority;
@@ -74,7 +75,7 @@ fn the_last_byte_of_a_big_request_wakes_the_broker() {
         });
         let mut took: Vec<Duration> = took.collect();
         took.sort();
-        assert!(took[10] < Duration::from_millis(900), "{took:?}");
+        judge("the median request in pieces", vec![took[10]], Duration::from_millis(900));
     });
 }
 

@@ -4,6 +4,7 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
+use coreline_testkit::waiting::uninterrupted;
 use coreline_testkit::{PATIENCE, connect, dir, frame, machine, needs, read_frame};
 use socket2::{Domain, Socket, Type};
 
@@ -26,7 +27,7 @@ fn is_answered(stream: &mut (impl Read + Write)) -> bool {
 }
 
 fn is_closed(mut stream: &TcpStream) -> bool {
-    stream.read(&mut [0]).map_or_else(|error| error.kind() == std::io::ErrorKind::ConnectionReset, |read| read == 0)
+    uninterrupted(|| stream.read(&mut [0])).map_or_else(|error| error.kind() == std::io::ErrorKind::ConnectionReset, |read| read == 0)
 }
 
 #[test]

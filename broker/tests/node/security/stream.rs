@@ -55,7 +55,7 @@ pub(crate) fn produce(stream: &mut (impl Read + Write), topic: &str, value: &[u8
 pub(crate) fn coreline(home: &std::path::Path, line: &str) -> Result<String, String> {
     let mut command = Command::new(CORELINE);
     command.args(line.split(' ')).env("XDG_CONFIG_HOME", home).env_remove("CORELINE_BROKERS").env_remove("CORELINE_PROFILE");
-    let output = process::run(&mut command, 2 * PATIENCE).unwrap();
+    let output = process::run(&mut command, PATIENCE).unwrap();
     let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
     if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr) + &text(&output.stdout)) }
 }
@@ -64,7 +64,7 @@ pub(crate) fn coreline(home: &std::path::Path, line: &str) -> Result<String, Str
 pub(crate) fn eventually(what: &str, mut is_so: impl FnMut() -> bool) {
     let began = std::time::Instant::now();
     while !is_so() {
-        assert!(began.elapsed() < 2 * PATIENCE, "it never happened: {what}");
+        assert!(began.elapsed() < PATIENCE, "it never happened: {what}");
         std::thread::sleep(std::time::Duration::from_millis(50));
     }
 }

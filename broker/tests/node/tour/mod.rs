@@ -16,6 +16,7 @@
 
 mod secured_cluster;
 
+use coreline_testkit::PATIENCE;
 use coreline_testkit::process::Ended;
 use coreline_testkit::{probe, process};
 use nix::sys::signal::{Signal, kill};
@@ -34,8 +35,6 @@ const ADMIN_PORT: u16 = 9644;
 /// Ports of the tour of a cluster.
 const NODE_PORTS: [u16; 6] = [19092, 19093, 29092, 29093, 39092, 39093];
 const EPHEMERAL_FROM: u16 = 32768;
-const BLOCK_WITHIN: Duration = Duration::from_secs(60);
-const SERVES_WITHIN: Duration = Duration::from_secs(30);
 
 #[test]
 fn the_tours_work_as_written() {
@@ -112,13 +111,13 @@ impl Tour {
         let mut command = Command::new(CORELINE);
         command.args(words).current_dir(self.folder.path().join("broker")).stdin(Stdio::null()).stdout(log).stderr(also);
         let broker = self.broker.insert(Ended(command.spawn().map_err(|error| error.to_string())?));
-        let deadline = Instant::now() + SERVES_WITHIN;
+        let deadline = Instant::now() + PATIENCE;
         while !(probe::admin_ready(self.ports[1]) && probe::answers_api_versions(self.ports[0])) {
             if let Ok(Some(status)) = broker.0.try_wait() {
                 return Err(format!("the broker ended at its start with {status}"));
             }
             if Instant::now() > deadline {
-                return Err(format!("the broker did not serve within {SERVES_WITHIN:?}"));
+                return Err(format!("the broker did not serve within {PATIENCE:?}"));
             }
             std::thread::sleep(Duration::from_millis(10));
         }
@@ -145,7 +144,7 @@ impl Tour {
         if self.ports[0] != KAFKA_PORT {
             command.env("CORELINE_BROKERS", format!("127.0.0.1:{}", self.ports[0]));
         }
-        let output = process::run(&mut command, BLOCK_WITHIN)?;
+        let output = process::run(&mut command, PATIENCE)?;
         let printed = String::from_utf8_lossy(&output.stdout).into_owned();
         if !output.status.success() {
             return Err(format!("ended with {}\n{printed}\n{}", output.status, process::tail(&output.stderr)));

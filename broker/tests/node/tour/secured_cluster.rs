@@ -5,10 +5,10 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
 
 use coreline_auth::pem::Pem;
 use coreline_auth::trust::Trust;
+use coreline_testkit::PATIENCE;
 use coreline_testkit::needs;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -145,7 +145,7 @@ impl Hosts {
         command.args(["-euo", "pipefail", "-c", &format!("{}\n{script}", include_str!("host.sh"))]).current_dir(&root);
         command.env("HOST", address(host)).env("PATH", format!("{programs}:{}", std::env::var("PATH").unwrap_or_default()));
         command.env("XDG_CONFIG_HOME", &root).env_remove("CORELINE_BROKERS").env_remove("CORELINE_PROFILE");
-        let output = process::run(&mut command, Duration::from_secs(90))?;
+        let output = process::run(&mut command, PATIENCE)?;
         if output.status.success() { Ok(String::from_utf8_lossy(&output.stdout).into_owned()) } else { Err(process::tail(&output.stderr)) }
     }
 }

@@ -281,11 +281,7 @@ fn run_seed(seed: u64) -> (usize, usize, u64) {
 
 #[test]
 fn the_newest_record_of_every_key_stays_and_nothing_else() {
-    let number = |name| std::env::var(name).ok().and_then(|n| n.parse::<u64>().ok());
-    let seeds = match number("CORELINE_SEED") {
-        Some(seed) => seed..seed + 1,
-        None => 0..number("CORELINE_SEEDS").unwrap_or(16),
-    };
+    let seeds = coreline_testkit::seeds::seeds(16);
     let many = seeds.end - seeds.start > 10;
     let (mut passes, mut merged, mut dropped) = (0, 0, 0);
     for seed in seeds {
@@ -378,8 +374,7 @@ fn crash_everywhere(seed: u64, lie: bool) -> Result<usize, String> {
 
 #[test]
 fn a_crash_at_any_event_leaves_each_segment_old_or_new() {
-    let seeds = std::env::var("CORELINE_SEEDS").ok().and_then(|n| n.parse().ok()).unwrap_or(2);
-    let crashes: usize = (0..seeds).map(|seed| crash_everywhere(seed, false).unwrap()).sum();
+    let crashes: usize = coreline_testkit::seeds::seeds(2).map(|seed| crash_everywhere(seed, false).unwrap()).sum();
     eprintln!("{crashes} crashes");
     assert!(crashes > 200);
 }

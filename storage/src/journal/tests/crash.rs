@@ -152,11 +152,7 @@ fn lives(seed: u64, lies: bool) -> Result<(), String> {
 
 #[test]
 fn everything_reported_survives_any_crash() {
-    let seeds = match std::env::var("CORELINE_SEED").ok().and_then(|s| s.parse().ok()) {
-        Some(seed) => seed..seed + 1,
-        None => 0..std::env::var("CORELINE_SEEDS").map_or(600u64, |count| count.parse().expect("a number of seeds")),
-    };
-    for seed in seeds {
+    for seed in coreline_testkit::seeds::seeds(600) {
         if let Err(why) = lives(seed, false) {
             panic!("{why}\nrepeat: CORELINE_SEED={seed} cargo test -p coreline-storage journal::tests::crash");
         }

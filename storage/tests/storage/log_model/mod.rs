@@ -521,11 +521,7 @@ fn followers_are_cut_and_crash() {
 }
 
 fn run_seeds(first: u64, count: u64) {
-    let number = |name| std::env::var(name).ok().and_then(|n| n.parse::<u64>().ok());
-    let seeds = match number("CORELINE_SEED") {
-        Some(seed) => seed..seed + 1,
-        None => first..first + number("CORELINE_SEEDS").unwrap_or(count),
-    };
+    let seeds = coreline_testkit::seeds::seeds_from(first, count);
     let many = seeds.end - seeds.start > 50;
     let mut total = Reached::default();
     for seed in seeds {

@@ -35,10 +35,7 @@ pub(super) const OFFSETS_RETENTION_MS: i64 = 150_000;
 
 #[test]
 fn live_state_is_what_the_log_says_in_every_history() {
-    let seeds = match std::env::var("CORELINE_SEED") {
-        Ok(seed) => vec![seed.parse().expect("a number")],
-        Err(_) => (0..std::env::var("CORELINE_SEEDS").map_or(HISTORIES, |count| count.parse().expect("a number"))).collect(),
-    };
+    let seeds = coreline_testkit::seeds::seeds(HISTORIES);
     let mut seen = Seen::default();
     for seed in seeds {
         eprintln!("CORELINE_SEED={seed}");

@@ -70,11 +70,8 @@ impl Group {
     }
 }
 
-fn seeds() -> Vec<u64> {
-    match std::env::var("CORELINE_SEED") {
-        Ok(seed) => vec![seed.parse().expect("a number")],
-        Err(_) => (0..std::env::var("CORELINE_SEEDS").map_or(400, |count| count.parse().expect("a number of seeds"))).collect(),
-    }
+fn seeds() -> std::ops::Range<u64> {
+    coreline_testkit::seeds::seeds(400)
 }
 
 fn moved(before: &BTreeMap<String, Partitions>, after: &BTreeMap<String, Partitions>, staying: &Group) -> usize {

@@ -148,8 +148,7 @@ fn run(seed: u64) -> Result<(), String> {
 
 #[test]
 fn a_task_has_one_active_owner_and_one_copy_per_process() {
-    let seeds = std::env::var("CORELINE_SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(40);
-    (0..seeds).for_each(|seed| assert_eq!(run(seed), Ok(()), "seed {seed}"));
+    coreline_testkit::seeds::seeds(40).for_each(|seed| assert_eq!(run(seed), Ok(()), "seed {seed}"));
 }
 
 #[test]
