@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coreline_cli::out::harmless;
+use coreline_text::visible::harmless;
 use serde::Serialize;
 
 use crate::adapter::{Server, Watch};

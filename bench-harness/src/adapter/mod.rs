@@ -30,7 +30,7 @@ mod tls;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use coreline_cli::access::Protection;
+use coreline_client::access::Protection;
 pub use local::{Local, Place, Watch};
 pub use secured::Secured;
 pub use spec::{Spec, SpecError};

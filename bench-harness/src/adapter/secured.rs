@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use coreline_cli::access::Protection;
+use coreline_client::access::Protection;
 
 use crate::client::access::Access;
 use crate::error::BenchError;

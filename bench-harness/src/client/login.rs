@@ -3,7 +3,7 @@
 use std::io::{self, ErrorKind};
 
 use bytes::{Bytes, BytesMut};
-use coreline_cli::access::{Dialogue, Step};
+use coreline_client::access::{Dialogue, Step};
 use coreline_wire::ApiKey;
 use kafka_protocol::protocol::Decodable;
 

@@ -3,8 +3,8 @@
 use std::io;
 use std::path::PathBuf;
 
-use coreline_cli::latency::NodeSamples;
-use coreline_cli::latency::samples::{Question, TAG};
+use coreline_status::latency::NodeSamples;
+use coreline_status::latency::samples::{Question, TAG};
 use coreline_wire::ApiKey;
 use kafka_protocol::messages::{DescribeClusterRequest, DescribeLogDirsRequest};
 

@@ -1,8 +1,8 @@
 //! Says where the time of a missed latency went: into a standstill, a stage of the broker, or outside it. Pure.
 
-use coreline_cli::latency::samples::StandstillCause;
-use coreline_cli::latency::{Api, BOUNDS_US, Cause, Report, Samples, StandstillRow, Verdict, analyze, older_nodes, show_share};
-use coreline_cli::out::harmless;
+use coreline_status::latency::samples::StandstillCause;
+use coreline_status::latency::{Api, BOUNDS_US, Cause, Report, Samples, StandstillRow, Verdict, analyze, older_nodes, show_share};
+use coreline_text::visible::harmless;
 
 use super::asked;
 use crate::objective::{Figure, Figures, Latency, show_time};
@@ -276,8 +276,8 @@ fn from_sending(result: &RunResult, figure: Figure) -> Option<f64> {
 
 #[cfg(test)]
 mod tests {
-    use coreline_cli::latency::Missing;
-    use coreline_cli::latency::samples::{Band, Interval, Standstill};
+    use coreline_status::latency::Missing;
+    use coreline_status::latency::samples::{Band, Interval, Standstill};
 
     use super::*;
     use crate::conclusion::decide::tests::{histogram, run};

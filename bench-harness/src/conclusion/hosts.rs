@@ -5,9 +5,10 @@
 
 use std::path::Path;
 
-use coreline_cli::latency::samples::HostFinding;
-use coreline_cli::latency::{NodeSamples, show_share, show_us};
-use coreline_cli::out::{harmless, list};
+use coreline_status::latency::samples::HostFinding;
+use coreline_status::latency::{NodeSamples, show_share, show_us};
+use coreline_text::figures::list;
+use coreline_text::visible::harmless;
 use coreline_tuning::sysfs::Root;
 use coreline_tuning::{Facts, Finding, Severity};
 
@@ -99,7 +100,7 @@ fn without_cpu(node: &NodeSamples) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use coreline_cli::latency::Samples;
+    use coreline_status::latency::Samples;
     use coreline_tuning::snapshot::Snapshot;
 
     use super::*;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::time::Duration;
 
-use coreline_cli::out::harmless;
+use coreline_text::visible::harmless;
 
 use super::carried::{Payload, Secrets};
 use super::clocks::Moment;

@@ -9,7 +9,7 @@ use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
-use coreline_cli::out::harmless;
+use coreline_text::visible::harmless;
 
 use crate::interrupt;
 

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use coreline_cli::out::harmless;
+use coreline_text::visible::harmless;
 
 use super::LoadHost;
 use super::clocks::Reading;

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use coreline_cli::access::Protection;
+use coreline_client::access::Protection;
 use coreline_text::properties;
 
 use super::import::{Import, Named};

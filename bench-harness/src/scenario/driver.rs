@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use coreline_cli::access::Protection;
+use coreline_client::access::Protection;
 
 use super::client_settings::{self, Setting, Side};
 use super::import::{Document, Import, Item};

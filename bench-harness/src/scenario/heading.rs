@@ -163,5 +163,5 @@ fn signal(kill: bool) -> &'static str {
 
 /// Settings of TLS and SASL may hold secrets.
 fn is_harmless(setting: &str) -> bool {
-    !coreline_cli::access::Protection::takes(setting)
+    !coreline_client::access::Protection::takes(setting)
 }

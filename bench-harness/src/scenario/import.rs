@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use coreline_cli::access::Protection;
+use coreline_client::access::Protection;
 use coreline_text::nearest::nearest;
 use coreline_text::text_file;
 

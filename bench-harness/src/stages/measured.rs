@@ -4,8 +4,8 @@
 
 use std::time::Duration;
 
-use coreline_cli::latency::samples::Band as NodeBand;
-use coreline_cli::latency::{Api, BOUNDS_US, INTERVAL_MS, NodeSamples, Samples, Window};
+use coreline_status::latency::samples::Band as NodeBand;
+use coreline_status::latency::{Api, BOUNDS_US, INTERVAL_MS, NodeSamples, Samples, Window};
 
 use super::{ApiStages, Band, api_stages};
 
@@ -70,7 +70,7 @@ pub(crate) fn bands(samples: &Samples, api: Api) -> Vec<Band> {
         let sum = &mut sums[usize::from(*band).min(BOUNDS_US.len())];
         sum.requests += f64::from(*requests);
         for (stage, us) in stage_us {
-            *sum.stage_s.entry(coreline_cli::out::harmless(stage)).or_default() += *us as f64 / 1e6;
+            *sum.stage_s.entry(coreline_text::visible::harmless(stage)).or_default() += *us as f64 / 1e6;
         }
     }
     sums
@@ -83,7 +83,7 @@ pub(crate) fn apis(samples: &Samples) -> Vec<ApiStages> {
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use coreline_cli::latency::samples::{ShardSamples, Standstill, StandstillCause};
+    use coreline_status::latency::samples::{ShardSamples, Standstill, StandstillCause};
 
     use super::*;
 

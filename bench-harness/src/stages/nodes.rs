@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use coreline_cli::latency::samples::Question;
-use coreline_cli::latency::{Missing, NodeSamples, Samples, Window};
+use coreline_status::latency::samples::Question;
+use coreline_status::latency::{Missing, NodeSamples, Samples, Window};
 
 use super::measured;
 use crate::client::admin::{Admin, resolve};

@@ -3,6 +3,7 @@
 use coreline_wire::ErrorCode;
 
 use crate::client::ClientError;
+use crate::client_config::BadSetting;
 
 /// Why a command failed.
 #[derive(Debug, PartialEq, Eq)]
@@ -51,6 +52,12 @@ impl From<std::io::Error> for Failure {
             std::io::ErrorKind::BrokenPipe => Failure::Closed,
             _ => Failure::Failed(format!("cannot write the output: {error}")),
         }
+    }
+}
+
+impl From<BadSetting> for Failure {
+    fn from(bad: BadSetting) -> Failure {
+        Failure::Usage(bad.0)
     }
 }
 

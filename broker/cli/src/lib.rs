@@ -6,8 +6,7 @@
 //!
 //! | file | owns |
 //! |---|---|
-//! | `remote`, `profile`, `client_config` | the selected cluster and the client settings |
-//! | `access` | TLS and SASL of those settings, for the load tester |
+//! | `remote`, `profile` | the selected cluster and the client settings |
 //! | `embed/` | the commands and their data for the web console |
 //! | `out`, `failure` | output and errors |
 //! | `moment`, `range`, `coding` | parsing and printing of times, offsets and bytes |
@@ -32,10 +31,8 @@ macro_rules! note {
     ($($text:tt)*) => { $crate::embed::hosted::note(format!($($text)*)) };
 }
 
-pub mod access;
 mod acl;
 mod backup;
-mod client_config;
 mod cluster;
 pub mod coding;
 pub mod completions;
@@ -78,6 +75,7 @@ mod transaction;
 mod transfer;
 mod user;
 
+pub use client::access;
 pub use client::metadata::LEDGER_PREFIX;
 pub use coreline_auth::{self as tls, scram};
 pub use coreline_http as https;
@@ -87,8 +85,8 @@ pub use coreline_text::{nearest, properties};
 use clap::Subcommand;
 use coreline_client as client;
 
-use crate::client::Partition;
 use crate::client::metadata::Topic;
+use crate::client::{Partition, client_config};
 pub use client::flexible::Own;
 pub use config::command::{ConfigCommand, StoredSettings};
 pub use config::{command as config_command, rows as config_rows};

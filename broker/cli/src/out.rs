@@ -3,6 +3,7 @@
 use std::io::{IsTerminal, Write};
 
 pub use coreline_text::figures::list;
+pub use coreline_text::visible::{harmless, steers};
 use serde::Serialize;
 
 use crate::failure::Failure;
@@ -136,21 +137,7 @@ pub fn table(head: &[&str], rows: &[Vec<String>]) -> Vec<String> {
     lines
 }
 
-/// Escapes characters that could control a terminal, end a line or change the text direction: any client of the cluster can choose names.
-pub fn harmless(text: &str) -> String {
-    if !text.chars().any(steers) {
-        return text.to_string();
-    }
-    let shown = |c: char| if steers(c) || c == '\\' { c.escape_default().to_string() } else { c.to_string() };
-    text.chars().map(shown).collect()
-}
-
-/// Whether a character is invisible and changes how its neighbours are shown.
-pub fn steers(c: char) -> bool {
-    c.is_control() || matches!(c, '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}')
-}
-
-/// The same for JSON text, whose meaning does not change: outside of strings, the only such character in JSON is the line end.
+/// [`harmless`] for JSON text, whose meaning does not change: outside of strings, the only such character in JSON is the line end.
 pub fn harmless_json(text: &str) -> String {
     if !text.chars().any(|c| steers(c) && c != '\n') {
         return text.to_string();

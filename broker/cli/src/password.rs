@@ -3,7 +3,7 @@
 use std::io::{IsTerminal, Read};
 use std::path::Path;
 
-use crate::client::password::{Ask, BYTES_MAX, of_bytes, of_file};
+use crate::client::password::{Ask, BYTES_MAX, ask, of_bytes, of_file};
 
 /// A new password for a user: from the file if there is one, else typed twice at a terminal, else from standard input.
 pub(crate) fn new_one(user: &str, file: Option<&Path>) -> Result<String, String> {
@@ -24,13 +24,5 @@ pub(crate) fn new_one(user: &str, file: Option<&Path>) -> Result<String, String>
 
 /// The way to ask for a missing password, if somebody is there to type it.
 pub(crate) fn prompt() -> Option<Ask> {
-    let has_user = std::io::stderr().is_terminal() && !crate::completions::is_completing();
-    has_user.then_some(ask)
-}
-
-/// Asks at the terminal, without showing what is typed.
-fn ask(prompt: &str) -> Result<String, String> {
-    let typed =
-        rpassword::prompt_password(crate::out::harmless(prompt)).map_err(|error| format!("cannot ask for the password: {error}"))?;
-    if typed.is_empty() { Err("the password is empty".into()) } else { Ok(typed) }
+    crate::client::password::prompt().filter(|_| !crate::completions::is_completing())
 }

@@ -9,7 +9,8 @@
 //! | `stop` | interruption by a signal |
 //! | `security`, `stream` | the settings of TLS; a socket with or without it |
 //! | `sasl`, `dialogue`, `login` | the settings of SASL; its messages; logging in |
-//! | `password` | passwords and tokens in files |
+//! | `client_config`, `access` | the settings of Kafka's clients; their TLS and SASL for a program with its own connections |
+//! | `password` | passwords and tokens in files and at a terminal |
 //! | `local` | the operator socket |
 //! | `connection` | one socket: requests and responses |
 //! | `cluster` | all connections: routing and retries |
@@ -26,10 +27,12 @@
 //! | `transactions` | transactions at their coordinators and in partitions; aborting them |
 //! | `schemas` | the schema registry |
 
+pub mod access;
 pub mod address;
 pub mod assign;
 mod backoff;
 pub mod batches;
+pub mod client_config;
 pub mod cluster;
 pub mod configs;
 mod connection;

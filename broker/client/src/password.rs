@@ -1,14 +1,27 @@
-//! Reads a password or a token from a file, as people save it.
+//! Reads a password or a token from a file, as people save it, or at a terminal.
 
+use std::io::IsTerminal;
 use std::path::Path;
 
 use coreline_text::text_file;
+use coreline_text::visible::harmless;
 
 /// Largest input in bytes; an OAuth token fits.
 pub const BYTES_MAX: usize = 64 * 1024;
 
 /// Shows a prompt and returns the password that the user types.
 pub type Ask = fn(&str) -> Result<String, String>;
+
+/// The way to ask for a missing password, if somebody is there to type it.
+pub fn prompt() -> Option<Ask> {
+    std::io::stderr().is_terminal().then_some(ask)
+}
+
+/// Asks at the terminal, without showing what is typed.
+pub fn ask(prompt: &str) -> Result<String, String> {
+    let typed = rpassword::prompt_password(harmless(prompt)).map_err(|error| format!("cannot ask for the password: {error}"))?;
+    if typed.is_empty() { Err("the password is empty".into()) } else { Ok(typed) }
+}
 
 /// The one line of a file.
 pub fn of_file(path: &Path) -> Result<String, String> {

@@ -47,7 +47,7 @@ const CRATE_TABLE: &[(&str, &[&str])] = &[
             "schema",
         ],
     ),
-    ("bench-harness", &["wire", "text", "tuning", "client", "status", "cli"]),
+    ("bench-harness", &["wire", "text", "tuning", "client", "status"]),
     ("testkit", &["wire", "storage"]),
 ];
 

@@ -27,6 +27,20 @@ pub fn label(text: &str) -> String {
     written(text, Form::Label)
 }
 
+/// Escapes characters that could control a terminal, end a line or change the text direction: any client of the cluster can choose names.
+pub fn harmless(text: &str) -> String {
+    if !text.chars().any(steers) {
+        return text.to_string();
+    }
+    let shown = |c: char| if steers(c) || c == '\\' { c.escape_default().to_string() } else { c.to_string() };
+    text.chars().map(shown).collect()
+}
+
+/// Whether a character is invisible and changes how its neighbours are shown.
+pub fn steers(c: char) -> bool {
+    c.is_control() || matches!(c, '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}')
+}
+
 fn written(text: &str, form: Form) -> String {
     let mut out = String::with_capacity(text.len().min(CHARS_MAX));
     let mut writer = Text::new(&mut out, form);

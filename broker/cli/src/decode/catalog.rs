@@ -214,7 +214,7 @@ pub(crate) fn registry_of(url: Option<&str>, config: &ClientConfig, timeout: Dur
 pub fn other_registry(url: Option<&str>, file: Option<&Path>) -> Result<Option<Arc<Registry>>, String> {
     /// A page waits for it.
     const TIMEOUT: Duration = Duration::from_secs(3);
-    let (config, _) = ClientConfig::read(file, &[]).map_err(|failure| failure.sentence().unwrap_or_default().to_owned())?;
+    let (config, _) = ClientConfig::read(file, &[]).map_err(|bad| bad.0)?;
     match (registry_of(url, &config, TIMEOUT)?, file) {
         (None, Some(file)) => Err(format!("{} has no schema.registry.url", file.display())),
         (registry, _) => Ok(registry),

@@ -408,7 +408,7 @@ fn spread(args: &ProduceArgs, config: &ClientConfig) -> Result<Option<Spread>, F
     };
     match args.partitioner {
         Some(spread) => Ok(Some(spread)),
-        None => config.value(Key::Partitioner, "murmur2_random, consistent_random, random or RoundRobinPartitioner", of_config),
+        None => Ok(config.value(Key::Partitioner, "murmur2_random, consistent_random, random or RoundRobinPartitioner", of_config)?),
     }
 }
 

@@ -1,8 +1,8 @@
 //! `ClientConfig`: client settings under the names that Kafka's Java clients and librdkafka use, from `--command-config FILE` and `-X
 //! NAME=VALUE`.
 //!
-//! Settings with an effect are listed in [`USED`]. Other settings of those clients are ignored, as the clients ignore each other's.
-//! Those of TLS and SASL are collected for `client/src/security.rs`.
+//! Settings with an effect are listed in `USED`. Other settings of those clients are ignored, as the clients ignore each other's.
+//! Those of TLS and SASL are collected for `security.rs`.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -12,16 +12,21 @@ use coreline_text::nearest::nearest;
 use coreline_text::properties;
 use coreline_text::text_file;
 
-use crate::client::sasl;
-use crate::client::security::{PROTOCOL, SecurityProperties};
-use crate::failure::Failure;
+use crate::sasl;
+use crate::security::{PROTOCOL, SecurityProperties};
 
 /// Largest configuration file, in bytes.
 const FILE_BYTES_MAX: usize = 1 << 20;
 
+/// A file or a setting that cannot be used. The text names its place and the cause.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct BadSetting(pub String);
+
 /// What a setting controls.
+#[allow(missing_docs, reason = "`USED` has the names of each")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Key {
+pub enum Key {
     Brokers,
     ClientId,
     /// Longest time for an operation, retries included.
@@ -130,25 +135,25 @@ struct Given {
 
 /// Settings of a client.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct ClientConfig(BTreeMap<Key, Given>, SecurityProperties);
+pub struct ClientConfig(BTreeMap<Key, Given>, SecurityProperties);
 
 impl ClientConfig {
     /// Reads the file, then the options, which override it. Also returns a warning about unknown names in the file.
-    pub(crate) fn read(file: Option<&Path>, options: &[String]) -> Result<(ClientConfig, Option<String>), Failure> {
+    pub fn read(file: Option<&Path>, options: &[String]) -> Result<(ClientConfig, Option<String>), BadSetting> {
         let mut config = ClientConfig::default();
         let mut note = None;
         if let Some(path) = file {
-            let text = text_file::read(path, FILE_BYTES_MAX).map_err(|e| Failure::Usage(format!("{}: {e}", path.display())))?;
-            note = config.take_file(&path.display().to_string(), &text).map_err(Failure::Usage)?;
+            let text = text_file::read(path, FILE_BYTES_MAX).map_err(|e| BadSetting(format!("{}: {e}", path.display())))?;
+            note = config.take_file(&path.display().to_string(), &text).map_err(BadSetting)?;
         }
         let mut of_options = ClientConfig::default();
         for option in options {
             let (name, value) = option
                 .split_once('=')
                 .filter(|(name, _)| !name.trim().is_empty())
-                .ok_or_else(|| Failure::Usage(format!("-X {option}: write NAME=VALUE, such as -X client.id=me")))?;
+                .ok_or_else(|| BadSetting(format!("-X {option}: write NAME=VALUE, such as -X client.id=me")))?;
             let place = format!("-X {}", name.trim());
-            of_options.set(name.trim(), value.trim(), place).map_err(Failure::Usage)?;
+            of_options.set(name.trim(), value.trim(), place).map_err(BadSetting)?;
         }
         config.0.extend(of_options.0);
         sasl::forget_user(&mut config.1, &of_options.1);
@@ -188,28 +193,28 @@ impl ClientConfig {
     }
 
     /// The settings of TLS and SASL.
-    pub(crate) fn security(&self) -> &SecurityProperties {
+    pub fn security(&self) -> &SecurityProperties {
         &self.1
     }
 
     /// The value of a setting, if it is set.
-    pub(crate) fn text(&self, key: Key) -> Option<&str> {
+    pub fn text(&self, key: Key) -> Option<&str> {
         self.0.get(&key).map(|given| given.value.as_str()).filter(|value| !value.is_empty())
     }
 
     /// The parsed value of a setting; `wanted` describes the valid values.
-    pub(crate) fn value<T>(&self, key: Key, wanted: &str, parse: impl FnOnce(&str) -> Option<T>) -> Result<Option<T>, Failure> {
+    pub fn value<T>(&self, key: Key, wanted: &str, parse: impl FnOnce(&str) -> Option<T>) -> Result<Option<T>, BadSetting> {
         let Some(given) = self.0.get(&key).filter(|given| !given.value.is_empty()) else { return Ok(None) };
-        parse(&given.value).map(Some).ok_or_else(|| Failure::Usage(format!("{}={} is not {wanted}", given.place, given.value)))
+        parse(&given.value).map(Some).ok_or_else(|| BadSetting(format!("{}={} is not {wanted}", given.place, given.value)))
     }
 
     /// Milliseconds.
-    pub(crate) fn millis(&self, key: Key) -> Result<Option<Duration>, Failure> {
+    pub fn millis(&self, key: Key) -> Result<Option<Duration>, BadSetting> {
         self.value(key, "a number of milliseconds", |text| text.parse().ok().map(Duration::from_millis))
     }
 
     /// `true` or `false`.
-    pub(crate) fn flag(&self, key: Key) -> Result<Option<bool>, Failure> {
+    pub fn flag(&self, key: Key) -> Result<Option<bool>, BadSetting> {
         self.value(key, "true or false", |text| text.to_ascii_lowercase().parse().ok())
     }
 }
@@ -229,7 +234,7 @@ mod tests {
         let options: Vec<String> = options.iter().map(|o| o.to_string()).collect();
         let plain = |text: &str| text.replace(&file.path().display().to_string(), "F");
         let read = ClientConfig::read(Some(file.path()), &options);
-        read.map(|(config, note)| (config, note.map(|n| plain(&n)))).map_err(|e| plain(e.sentence().unwrap_or_default()))
+        read.map(|(config, note)| (config, note.map(|n| plain(&n)))).map_err(|e| plain(&e.0))
     }
 
     #[test]
@@ -249,6 +254,6 @@ mod tests {
         assert!(read("", &["acks"]).is_err_and(|e| e.contains("write NAME=VALUE")));
         let (config, _) = read("security.protocol=SASL_SSL\n", &["security.protocol=plaintext", "linger.ms=soon"]).expect("read");
         assert_eq!(config.security().get(PROTOCOL), Some("plaintext"));
-        assert_eq!(config.millis(Key::Linger), Err(Failure::Usage("-X linger.ms=soon is not a number of milliseconds".into())));
+        assert_eq!(config.millis(Key::Linger), Err(BadSetting("-X linger.ms=soon is not a number of milliseconds".into())));
     }
 }

@@ -3,10 +3,10 @@
 use std::path::Path;
 use std::sync::Arc;
 
-pub use crate::client::dialogue::{Dialogue, Step};
-use crate::client::sasl::names_user;
-use crate::client::security::{PROTOCOL, Security, SecurityProperties};
 use crate::client_config::ClientConfig;
+pub use crate::dialogue::{Dialogue, Step};
+use crate::sasl::names_user;
+use crate::security::{PROTOCOL, Security, SecurityProperties};
 
 /// What a file of client settings asks of each connection.
 #[derive(Clone, Debug, Default)]
@@ -20,7 +20,7 @@ pub struct Protection {
 impl Protection {
     /// Reads the file and those that it names. Also returns a warning about unknown settings.
     pub fn read(path: &Path) -> Result<(Protection, Option<String>), String> {
-        let (config, warning) = ClientConfig::read(Some(path), &[]).map_err(|failure| failure.sentence().unwrap_or_default().to_owned())?;
+        let (config, warning) = ClientConfig::read(Some(path), &[]).map_err(|bad| bad.0)?;
         Ok((Protection::of(config.security().clone(), path)?, warning))
     }
 
