@@ -49,7 +49,7 @@ want_test_tools() {
   want promtool
   want_sshd
   # Debian has no SeaweedFS. Without micromamba, put `weed` on the PATH.
-  command -v weed >/dev/null || micromamba create -y -q -p "$PWD/target/seaweedfs" -c conda-forge seaweedfs=4.18
+  command -v weed >/dev/null || micromamba create -y -q -p "$(readlink -m target/seaweedfs)" -c conda-forge seaweedfs=4.18
   python3 -c 'import ensurepip, venv' 2>/dev/null || install_packages python3-venv
 }
 

@@ -6,12 +6,14 @@
 //! tidy`.
 
 mod docs;
+mod features;
 mod layers;
 mod origin;
 mod paths;
 mod source;
 mod style;
 mod unread;
+mod waits;
 
 use source::{Source, workspace};
 
@@ -37,6 +39,16 @@ fn the_running_server_does_not_use_the_command_line() {
 #[test]
 fn no_crate_is_patched_or_copied() {
     check(origin::RULE, [each(&source::cargo_files(), origin::cargo_file), each(&workspace(), origin::copied)].concat());
+}
+
+#[test]
+fn no_command_compiles_a_crate_a_second_time() {
+    check(features::RULE, features::compiled_twice());
+}
+
+#[test]
+fn tests_have_no_time_limits_of_their_own() {
+    check(waits::RULE, each(&workspace(), waits::own_limits));
 }
 
 #[test]
