@@ -5,7 +5,7 @@ use std::net::TcpStream;
 use std::time::Instant;
 
 use bytes::{Bytes, BytesMut};
-use coreline_testkit::{Broker, PATIENCE, command, dir, frame, read_frame};
+use coreline_testkit::{Broker, PATIENCE, command, dir, frame, read_frame, turn};
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::message::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic};
 use coreline_wire::message::produce::{ProducePartition, ProduceRequest, ProduceResponse, ProduceTopic};
@@ -15,10 +15,10 @@ use crate::CORELINE;
 
 const ALLOCATIONS: &str = "coreline_foreground_allocations_total";
 /// Each round is one produce and at least one fetch.
-const ROUNDS: u32 = 20;
-/// Now and then a log needs memory to grow, or the journal saves its state. A series is short, so that on a busy machine it still fits
-/// between two checkpoints. One allocation for each request would show in every series.
-const SERIES_WITHOUT: usize = 15;
+const ROUNDS: u32 = 5;
+/// Timers allocate a few times a second, and now and then a log needs memory to grow. A series is short, so that on a busy machine it still
+/// fits between those. One allocation for each request would show in every series.
+const SERIES_WITHOUT: usize = 10;
 
 /// A producer, and a consumer that waits at the end of all partitions with a session.
 struct Clients {
@@ -82,14 +82,13 @@ fn answer(stream: &mut TcpStream) -> Bytes {
 }
 
 fn check(shards: &str, partitions: usize, setting: &str) {
+    // The shorter a series is in time, the sooner one falls between two timers.
+    let _turn = turn::alone();
     let data = dir();
     let partitions_setting = format!("num.partitions={partitions}");
-    // The records have an old timestamp, and retention would take one from the consumer in a slow run.
-    let broker = Broker::start(
-        CORELINE,
-        data.path(),
-        &["--shards", shards, "--set", setting, "--set", "log.retention.ms=-1", "--set", &partitions_setting],
-    );
+    let arguments = ["--shards", shards, "--set", setting, "--set", &partitions_setting];
+    // A request that outlasts its turn goes on in a task of its own. On a busy host every request of a debug build would.
+    let broker = Broker::start_with(CORELINE, data.path(), &arguments, |command| _ = command.env("CORELINE_TURN_US", "1000000"));
     let at_start = broker.metric(ALLOCATIONS);
     assert!(command(CORELINE).args(["topic", "create", "t", "-b", &broker.addr.to_string()]).status().unwrap().success());
     if setting.starts_with("authorization.mode") {
@@ -106,7 +105,7 @@ fn check(shards: &str, partitions: usize, setting: &str) {
         let before = std::mem::replace(&mut count, broker.metric(ALLOCATIONS));
         (count - before) as u64
     };
-    during(5 * ROUNDS);
+    during(100);
     // Reading the metric sometimes takes one allocation less than usual, and more beside a checkpoint, so the median counts.
     let mut readings: Vec<u64> = (0..15).map(|_| during(0)).collect();
     readings.sort_unstable();

@@ -111,7 +111,7 @@ fn a_stop_does_not_wait_for_who_is_muted() {
     set_quota(&mut admin, "client-id", "test", "producer_byte_rate", Some(10.0));
     // An answer that waited for its throttle time would come too late for the socket.
     let throttle = produce(&mut client, 60_000).throttle_time_ms;
-    assert!(throttle > 5_000_000, "{throttle} ms");
+    assert!(throttle as u128 > 2 * PATIENCE.as_millis(), "{throttle} ms");
     broker.stop();
 }
 

@@ -1,7 +1,6 @@
 //! Produce: what is accepted, with which offsets, and how each kind of bad batch is refused. InitProducerId.
 
 use bytes::Bytes;
-use coreline_testkit as testkit;
 use coreline_wire::record::attributes::{Compression, TimestampType};
 use coreline_wire::record::batch::patch_crc;
 use coreline_wire::record::builder::BatchBuilder;
