@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use glommio::{LocalExecutorBuilder, Placement, PoolPlacement};
 
-use crate::crew::Crew;
+use crate::crew::{Crew, run_on_cpus};
 use crate::pages;
 use crate::pool::Pool;
 use crate::reactor::Reactor;
@@ -79,7 +79,11 @@ impl Executor {
             Some(crew) => crew.shared(Path::new(""), || start(crew.threads()))?,
             None => Arc::new(start(self.pool_threads)?),
         };
-        let glommio = LocalExecutorBuilder::new(self.cpu.map_or(Placement::Unbound, Placement::Fixed))
+        // glommio would read the topology of all CPUs for each executor, and fail if the kernel does not know a socket or a node.
+        if let Some(cpu) = self.cpu {
+            run_on_cpus(0, &[cpu]).map_err(|error| io::Error::new(error.kind(), format!("cannot run on CPU {cpu}: {error}")))?;
+        }
+        let glommio = LocalExecutorBuilder::new(Placement::Unbound)
             .io_memory(self.io_memory)
             .ring_depth(IDLE_RING_ENTRIES)
             .preempt_timer(NEVER)
