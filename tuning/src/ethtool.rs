@@ -3,32 +3,14 @@
 //! Pure functions encode and decode the messages. Requests that the kernel or the driver does not support have no files. No external
 //! program is run.
 
-use std::io::{self, IoSlice, IoSliceMut};
-use std::os::fd::{AsRawFd, OwnedFd};
-
-use nix::sys::socket::{
-    AddressFamily, MsgFlags, NetlinkAddr, SockFlag, SockProtocol, SockType, recvmsg, sendmsg, setsockopt, socket, sockopt::ReceiveTimeout,
-};
-use nix::sys::time::TimeVal;
+use std::io;
+use std::time::Instant;
 
 use crate::facts::part;
+use crate::netlink::{ACK, Channel, NESTED, attributes, put};
 use crate::snapshot::Snapshot;
 
-/// Most devices that are read, because `check` must end in time.
-const DEVICES_MAX: usize = 32;
-/// Time limit for a response, microseconds.
-const ANSWER_US_MAX: i64 = 50_000;
-/// Largest response, bytes.
-const ANSWER_BYTES_MAX: usize = 16 * 1024;
-
-const CONTROL_FAMILY: u16 = 16;
-const GET_FAMILY: u8 = 3;
-const FAMILY_ID: u16 = 1;
-const FAMILY_NAME: u16 = 2;
-const REQUEST: u16 = 1;
-const ACK: u16 = 4;
-const ERROR: u16 = 2;
-const NESTED: u16 = 0x8000;
+const FAMILY: &str = "ethtool";
 const HEADER: u16 = 1;
 const DEVICE_NAME: u16 = 2;
 const FEATURES_GET: u8 = 11;
@@ -99,27 +81,32 @@ const QUESTIONS: &[Question] = &[
 ];
 
 /// Adds the values of each device with a driver.
-pub(crate) fn read_into(snapshot: &mut Snapshot) {
-    let devices: Vec<String> =
-        snapshot.matching("/sys/class/net/*/device@").map(|(path, _)| part(path, 4).to_owned()).take(DEVICES_MAX).collect();
-    if devices.is_empty() {
-        return;
-    }
-    let Ok(channel) = Channel::open() else { return };
+pub(crate) fn read_into(snapshot: &mut Snapshot, deadline: Option<Instant>) {
+    let devices: Vec<String> = snapshot.matching("/sys/class/net/*/device@").map(|(path, _)| part(path, 4).to_owned()).collect();
+    let channel = Channel::open(FAMILY);
     for device in devices {
         for question in QUESTIONS {
-            let Ok(answer) = channel.get(question, &device) else { continue };
-            for (name, value) in values(question, &answer) {
-                snapshot.insert(format!("/@ethtool/{device}/{}/{name}", question.folder), value.to_string());
+            if snapshot.is_late(deadline) {
+                return;
+            }
+            let path = |name: &str| format!("/@ethtool/{device}/{}/{name}", question.folder);
+            let answer = channel.as_ref().map(|channel| get(channel, question, &device));
+            match answer.as_ref().map(Result::as_ref) {
+                Ok(Ok(answer)) => values(question, answer).iter().for_each(|(name, value)| snapshot.insert(path(name), value.to_string())),
+                Ok(Err(error)) | Err(&error) => question.values.iter().for_each(|value| snapshot.note(path(value.name), error)),
             }
         }
     }
 }
 
+fn get(channel: &Channel, question: &Question, device: &str) -> io::Result<Vec<u8>> {
+    channel.ask(question.get, 0, &device_header(device))
+}
+
 /// One value.
 pub(crate) fn read(path: &str) -> io::Result<String> {
     let (device, question, attribute) = parse_path(path)?;
-    let answer = Channel::open()?.get(question, device)?;
+    let answer = get(&Channel::open(FAMILY)?, question, device)?;
     let found = values(question, &answer).into_iter().find(|(name, _)| *name == attribute.name);
     found.map(|(_, value)| value.to_string()).ok_or_else(|| io::ErrorKind::NotFound.into())
 }
@@ -135,8 +122,7 @@ pub(crate) fn write(path: &str, text: &str) -> io::Result<()> {
         _ => bytes.to_vec(),
     };
     let setting = if question.is_features() { wanted_switch(attribute.name, value == [1]) } else { put(attribute.id, &value) };
-    let channel = Channel::open()?;
-    channel.ask(&request(channel.family, question.set, REQUEST | ACK, &[device_header(device), setting].concat())).map(drop)
+    Channel::open(FAMILY)?.ask(question.set, ACK, &[device_header(device), setting].concat()).map(drop)
 }
 
 /// A request that changes one feature.
@@ -155,91 +141,10 @@ fn parse_path(path: &str) -> io::Result<(&str, &'static Question, &'static Attri
     Ok((device, question, attribute))
 }
 
-/// A netlink socket with the id of the ethtool family.
-struct Channel {
-    socket: OwnedFd,
-    family: u16,
-}
-
-impl Channel {
-    fn open() -> io::Result<Channel> {
-        let socket = socket(AddressFamily::Netlink, SockType::Raw, SockFlag::SOCK_CLOEXEC, SockProtocol::NetlinkGeneric)?;
-        setsockopt(&socket, ReceiveTimeout, &TimeVal::new(0, ANSWER_US_MAX))?;
-        let mut channel = Channel { socket, family: 0 };
-        let answer = channel.ask(&request(CONTROL_FAMILY, GET_FAMILY, REQUEST, &put(FAMILY_NAME, b"ethtool\0")))?;
-        let id = attributes(&answer)
-            .find(|(id, _)| *id == FAMILY_ID)
-            .and_then(|(_, bytes)| Some(u16::from_ne_bytes(bytes.get(..2)?.try_into().ok()?)));
-        channel.family = id.ok_or_else(|| io::Error::from(io::ErrorKind::Unsupported))?;
-        Ok(channel)
-    }
-
-    fn get(&self, question: &Question, device: &str) -> io::Result<Vec<u8>> {
-        self.ask(&request(self.family, question.get, REQUEST, &device_header(device)))
-    }
-
-    /// Sends a message and returns the attributes of the response.
-    fn ask(&self, message: &[u8]) -> io::Result<Vec<u8>> {
-        let kernel = NetlinkAddr::new(0, 0);
-        sendmsg(self.socket.as_raw_fd(), &[IoSlice::new(message)], &[], MsgFlags::empty(), Some(&kernel))?;
-        let mut buffer = vec![0; ANSWER_BYTES_MAX];
-        let mut parts = [IoSliceMut::new(&mut buffer)];
-        let received = recvmsg::<NetlinkAddr>(self.socket.as_raw_fd(), &mut parts, None, MsgFlags::empty())?.bytes;
-        payload(&buffer[..received])
-    }
-}
-
-/// A whole message.
-fn request(family: u16, command: u8, flags: u16, attributes: &[u8]) -> Vec<u8> {
-    let bytes = 16 + 4 + attributes.len();
-    let mut message = Vec::with_capacity(bytes);
-    message.extend(u32::try_from(bytes).unwrap_or(u32::MAX).to_ne_bytes());
-    message.extend(family.to_ne_bytes());
-    message.extend(flags.to_ne_bytes());
-    message.extend(1_u32.to_ne_bytes());
-    message.extend(0_u32.to_ne_bytes());
-    message.extend([command, 1, 0, 0]);
-    message.extend(attributes);
-    message
-}
-
-/// One attribute, padded to four bytes.
-fn put(id: u16, value: &[u8]) -> Vec<u8> {
-    let mut attribute = Vec::new();
-    attribute.extend(u16::try_from(4 + value.len()).unwrap_or(u16::MAX).to_ne_bytes());
-    attribute.extend(id.to_ne_bytes());
-    attribute.extend(value);
-    attribute.resize(attribute.len().next_multiple_of(4), 0);
-    attribute
-}
-
 fn device_header(device: &str) -> Vec<u8> {
     // The kernel takes names of at most 15 bytes and their end.
     let name: Vec<u8> = device.bytes().take(15).chain([0]).collect();
     put(HEADER | NESTED, &put(DEVICE_NAME, &name))
-}
-
-/// The attributes of a response; empty for an acknowledgement.
-fn payload(message: &[u8]) -> io::Result<Vec<u8>> {
-    let bad = || io::Error::from(io::ErrorKind::InvalidData);
-    let kind = u16::from_ne_bytes(message.get(4..6).and_then(|b| b.try_into().ok()).ok_or_else(bad)?);
-    let bytes = u32::from_ne_bytes(message.get(..4).and_then(|b| b.try_into().ok()).ok_or_else(bad)?) as usize;
-    if kind == ERROR {
-        let code = i32::from_ne_bytes(message.get(16..20).and_then(|b| b.try_into().ok()).ok_or_else(bad)?);
-        return if code == 0 { Ok(Vec::new()) } else { Err(io::Error::from_raw_os_error(code.wrapping_neg())) };
-    }
-    Ok(message.get(20..bytes).ok_or_else(bad)?.to_vec())
-}
-
-/// The attributes of a list: id without flags, and value. Ends at an invalid one.
-fn attributes(mut list: &[u8]) -> impl Iterator<Item = (u16, &[u8])> {
-    std::iter::from_fn(move || {
-        let bytes = usize::from(u16::from_ne_bytes(list.get(..2)?.try_into().ok()?));
-        let id = u16::from_ne_bytes(list.get(2..4)?.try_into().ok()?) & 0x3fff;
-        let value = list.get(4..bytes)?;
-        list = list.get(bytes.next_multiple_of(4)..).unwrap_or(&[]);
-        Some((id, value))
-    })
 }
 
 fn values(question: &Question, answer: &[u8]) -> Vec<(&'static str, u32)> {
@@ -275,6 +180,7 @@ fn switches(question: &Question, answer: &[u8]) -> Vec<(&'static str, u32)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::netlink::{ERROR, payload, request};
 
     fn answer() -> Vec<u8> {
         let list =
@@ -331,9 +237,8 @@ mod tests {
     #[test]
     fn a_real_value_is_read_and_set_to_itself() {
         let root = crate::sysfs::Root::at("/");
-        let mut snapshot =
-            Snapshot::read(&root, ["/sys/class/net/*/device@"], std::time::Instant::now() + std::time::Duration::from_secs(5));
-        read_into(&mut snapshot);
+        let mut snapshot = Snapshot::read_until(&root, ["/sys/class/net/*/device@"], None);
+        read_into(&mut snapshot, None);
         let paths = snapshot.matching("/@ethtool/*/rings/rx").chain(snapshot.matching("/@ethtool/*/features/*"));
         for path in paths.map(|(path, _)| path) {
             let now = read(path).expect("it was read before");

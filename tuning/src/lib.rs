@@ -1,9 +1,9 @@
 //! Host tuning for a low-latency broker: checks, and changes that are planned, recorded in a journal, measured and undone.
 //!
-//! The steps of a change: [`sysfs::Root`] (reads, cannot write) -> [`snapshot::Snapshot`] -> [`Facts`] -> a knob's `look` (pure) ->
-//! [`plan`] (pure) -> [`transaction`] (the only writer, through [`tree::Tree`]) -> [`journal`]. What a knob reads and writes is declared in
-//! its file under `knob/`: nothing else is ever read or written for it. Nothing here knows Kafka. Callers: `coreline-tune`, the broker's
-//! start-up ([`startup`]), the bench harness (facts beside each result).
+//! The steps of a change: [`sysfs::Root`] (reads, cannot write) -> [`snapshot::Snapshot`] -> [`Facts`] -> [`layout`] (pure) -> a
+//! knob's `look` (pure) -> [`plan`] (pure) -> [`transaction`] (the only writer, through [`tree::Tree`]) -> [`journal`]. What a knob writes
+//! is declared in its file under `knob/`: nothing else is ever written for it. Nothing here knows Kafka. Callers: `coreline-tune`, the
+//! broker's start-up ([`startup`]), the bench harness (facts beside each result).
 
 #![forbid(unsafe_code)]
 
@@ -13,7 +13,10 @@ mod ethtool;
 pub mod facts;
 pub mod journal;
 pub mod knob;
+pub mod layout;
 pub mod manual;
+mod netdev;
+mod netlink;
 pub mod persist;
 pub mod plan;
 pub mod platform;
@@ -26,6 +29,7 @@ pub mod sysfs;
 pub mod topology;
 pub mod transaction;
 pub mod tree;
+mod udev;
 pub mod value;
 
 pub use coreline_text::text_file;

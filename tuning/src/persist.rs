@@ -1,21 +1,23 @@
 //! Files that apply the settings at each boot: a oneshot unit, limits and CPUs for the broker's unit, a sysctl file, udev rules and options
 //! for irqbalance.
 //!
-//! The unit applies the whole profile at each boot. The sysctl file and the udev rules set a part of it earlier and for devices that appear
-//! later. Stopping the unit undoes nothing, because that could disturb a running broker. The kernel command line is only printed. Files
-//! without the mark in their first line are neither overwritten nor removed. The broker's unit is extended only if it exists.
+//! The unit applies the whole profile at each boot, when the links are up. The sysctl file and the udev rules set a part of it earlier and
+//! for devices that appear later. Stopping the unit undoes nothing, because that could disturb a running broker. The kernel command line
+//! is only printed. Files without the mark in their first line are neither overwritten nor removed. The broker's unit is extended only if
+//! it exists.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 
-use crate::facts::{Facts, last, part};
+use crate::facts::{DATA_DIR, Facts, HostCpus};
 use crate::journal::{Entry, Stamp};
-use crate::plan;
+use crate::layout::{Layout, Left};
 use crate::profile::Profile;
-use crate::value::date;
+use crate::value::{cpu_list, date, list_of};
+use crate::{plan, udev};
 
 /// First line of every file that `persist` writes.
 const MARK: &str = "# made by coreline-tune persist";
@@ -27,7 +29,7 @@ const SYSCTL: &str = "etc/sysctl.d/90-coreline-tune.conf";
 const UDEV: &str = "etc/udev/rules.d/90-coreline-tune.rules";
 /// Drop-in for the unit of irqbalance, and the variables that it names.
 pub(crate) const IRQBALANCE: &str = "etc/systemd/system/irqbalance.service.d/50-coreline-tune.conf";
-const IRQBALANCE_VARIABLES: &str = "etc/default/irqbalance-coreline";
+pub(crate) const IRQBALANCE_VARIABLES: &str = "etc/default/irqbalance-coreline";
 /// The broker's unit, which the package installs, and the folders of units.
 const BROKER_UNIT: &str = "coreline.service";
 const UNIT_FOLDERS: [&str; 5] =
@@ -72,11 +74,13 @@ pub struct Service<'a> {
     pub has_unit: bool,
     /// The program that the unit for the host's settings starts.
     pub program: String,
+    /// The absolute path of the data directory, as the user names it.
+    pub data_dir: &'a str,
 }
 
 impl Default for Service<'_> {
     fn default() -> Self {
-        Service { cpus: None, has_unit: true, program: PROGRAM.to_owned() }
+        Service { cpus: None, has_unit: true, program: PROGRAM.to_owned(), data_dir: DATA_DIR }
     }
 }
 
@@ -88,7 +92,7 @@ impl<'a> Service<'a> {
         let running = running.filter(|_| !below(PROGRAM.trim_start_matches('/'))).and_then(Path::to_str);
         // A space would end the path for systemd.
         let running = running.filter(|path| !path.contains([' ', '"', '%', '\\']));
-        Service { cpus, has_unit, program: running.unwrap_or(PROGRAM).to_owned() }
+        Service { cpus, has_unit, program: running.unwrap_or(PROGRAM).to_owned(), data_dir: DATA_DIR }
     }
 }
 
@@ -113,25 +117,30 @@ pub enum PersistError {
 
 /// Creates the files for a profile on this host; `in_force` are the entries of active batches, oldest first. Pure.
 pub fn make(facts: &Facts, in_force: &[Entry], profile: &Profile, stamp: &Stamp, service: &Service<'_>) -> Made {
-    let settings = wanted(facts, in_force, profile);
+    let cpus = service.cpus.and_then(cpu_list).map(BTreeSet::from_iter);
+    let facts = &untuned(facts, in_force).reserving(cpus);
+    let steps = plan::plan(facts, profile).steps;
+    let cpus = facts.host_cpus.reserved.as_ref().map(list_of);
+    let cpus = cpus.as_deref();
     let head = head(facts, profile, stamp);
     let file = |path, text: String| OutFile { path, text: format!("{MARK}\n{head}{text}") };
-    let mut files = vec![file(UNIT, unit(profile, &service.program))];
+    let mut files = vec![file(UNIT, unit(facts, profile, cpus, service))];
     if service.has_unit {
-        files.push(file(LIMITS, limits(profile, service.cpus)));
+        files.push(file(LIMITS, limits(profile, cpus)));
         // Its own slice, so that `cpu_partition` can reserve the CPUs.
         let slice = |cpus| file(SLICE, format!("[Slice]\n# cpu_isolation: the shards' CPUs\nAllowedCPUs={cpus}\n"));
-        files.extend(service.cpus.map(slice));
+        files.extend(cpus.map(slice));
     }
-    files.extend([file(SYSCTL, sysctl(&settings)), file(UDEV, udev(&settings))]);
-    if facts.runs_irqbalance() && profile.wishes.contains_key("net_irq") {
-        files.extend([file(IRQBALANCE, irqbalance_unit()), file(IRQBALANCE_VARIABLES, irqbalance_variables(facts))]);
+    files.extend([file(SYSCTL, or_nothing(sysctl(&steps))), file(UDEV, or_nothing(udev::rules(facts, &steps)))]);
+    let drivers = assigned_drivers(facts);
+    if facts.runs_irqbalance() && profile.wishes.contains_key("net_irq") && !drivers.is_empty() {
+        files.extend([file(IRQBALANCE, irqbalance_unit()), file(IRQBALANCE_VARIABLES, irqbalance_variables(facts, drivers))]);
     }
-    Made { files, command_line: command_line(facts, service.cpus) }
+    Made { files, command_line: command_line(&facts.host_cpus) }
 }
 
-/// Knob and value by path: what the profile changes on this host without the active batches.
-fn wanted(facts: &Facts, in_force: &[Entry], profile: &Profile) -> BTreeMap<String, (String, String)> {
+/// The host without the active batches.
+fn untuned(facts: &Facts, in_force: &[Entry]) -> Facts {
     let mut snapshot = facts.snapshot.clone();
     // Newest first, so that the oldest value stays.
     for entry in in_force.iter().rev() {
@@ -141,8 +150,11 @@ fn wanted(facts: &Facts, in_force: &[Entry], profile: &Profile) -> BTreeMap<Stri
             snapshot.insert(entry.path.clone(), before);
         }
     }
-    let before = Facts::of(snapshot, &facts.data_dir);
-    plan::plan(&before, profile).steps.into_iter().map(|s| (s.path, (s.knob, s.new))).collect()
+    Facts::of(snapshot, &facts.data_dir)
+}
+
+fn or_nothing(text: String) -> String {
+    if text.is_empty() { "# nothing for this profile on this host\n".to_owned() } else { text }
 }
 
 fn clean(text: &str) -> String {
@@ -161,18 +173,55 @@ fn head(facts: &Facts, profile: &Profile, stamp: &Stamp) -> String {
     )
 }
 
-fn unit(profile: &Profile, program: &str) -> String {
+fn unit(facts: &Facts, profile: &Profile, cpus: Option<&str>, service: &Service<'_>) -> String {
+    let program = &service.program;
     let built_in = Profile::load(&profile.name).is_ok_and(|known| known.wishes == profile.wishes);
     let knobs: String = profile.wishes.iter().map(|(id, value)| format!(" --with {id}={value}")).collect();
     // A user's profile may move, and the command line may have changed a built-in one: then all values are written out.
-    let choice = if built_in { format!("--profile {}", profile.name) } else { format!("--only{knobs}") };
+    let mut choice = if built_in { format!("--profile {}", profile.name) } else { format!("--only{knobs}") };
+    if let Some(cpus) = cpus {
+        choice += &format!(" --cpus {cpus}");
+    }
+    if service.data_dir != DATA_DIR {
+        choice += &format!(" --data-dir {}", argument(service.data_dir));
+    }
     let slice = if profile.wishes.contains_key("cpu_partition") { "Wants=coreline.slice\nAfter=coreline.slice\n" } else { "" };
+    // The boot does not wait for a mount with `nofail`. Only ordered, so that the host is tuned without that disk too.
+    let mount =
+        facts.data_mount().filter(|mount| mount.point != "/").map(|mount| format!(" {}", mount_unit(&mount.point))).unwrap_or_default();
     format!(
-        "[Unit]\nDescription=Host settings for Coreline\nAfter=systemd-sysctl.service systemd-udevd.service\n{slice}Before=coreline.service\n\
+        "[Unit]\nDescription=Host settings for Coreline\n\
+         # Most drivers request the interrupts of their queues when the link is set up.\nWants=network-online.target\n\
+         After=systemd-sysctl.service systemd-udevd.service network-online.target{mount}\n{slice}Before=coreline.service\n\
          # Skipped if the program was removed.\nConditionFileIsExecutable={program}\n\n\
          [Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart={program} apply {choice} --yes\n\
+         # The broker starts when this unit has ended, also by a failure or by this limit.\nTimeoutStartSec=180\n\
          # No ExecStop: the settings stay when the unit stops. `coreline-tune rollback` restores them.\n\n[Install]\nWantedBy=multi-user.target\n"
     )
+}
+
+/// One word of a command line for systemd (systemd.service(5), systemd.syntax(7)).
+fn argument(text: &str) -> String {
+    if text.chars().all(|c| c.is_ascii_alphanumeric() || "/._-".contains(c)) {
+        return text.to_owned();
+    }
+    let escaped = text.chars().map(|c| match c {
+        '%' | '$' => format!("{c}{c}"),
+        '"' | '\\' => format!("\\{c}"),
+        c if c.is_ascii_control() => format!("\\x{:02x}", u32::from(c)),
+        c => c.to_string(),
+    });
+    format!("\"{}\"", escaped.collect::<String>())
+}
+
+/// The name of a mount point's unit (systemd-escape(1)).
+fn mount_unit(point: &str) -> String {
+    let escaped = point.trim_matches('/').bytes().enumerate().map(|(at, byte)| match char::from(byte) {
+        '/' => "-".to_owned(),
+        c if c.is_ascii_alphanumeric() || c == '_' || c == ':' || (c == '.' && at > 0) => c.to_string(),
+        _ => format!("\\x{byte:02x}"),
+    });
+    escaped.collect::<String>() + ".mount"
 }
 
 fn limits(profile: &Profile, cpus: Option<&str>) -> String {
@@ -187,67 +236,29 @@ fn limits(profile: &Profile, cpus: Option<&str>) -> String {
     }
     match cpus {
         Some(cpus) => text += &format!("# cpu_isolation: the shards' CPUs\nSlice=coreline.slice\nCPUAffinity={cpus}\n"),
-        None => text += "# cpu_isolation: to reserve CPUs, use persist --cpus 2-7\n#CPUAffinity=2-7\n#AllowedCPUs=2-7\n",
+        None => text += "# cpu_isolation: to reserve CPUs, use persist --cpus LIST\n",
     }
     text
 }
 
-fn sysctl(settings: &BTreeMap<String, (String, String)>) -> String {
-    let lines = settings.iter().filter_map(|(path, (knob, value))| {
-        let name = path.strip_prefix("/proc/sys/")?.replace('/', ".");
-        Some(format!("# {knob}\n{name} = {value}\n"))
-    });
-    let text: String = lines.collect();
-    if text.is_empty() { "# nothing for this profile on this host\n".to_owned() } else { text }
-}
-
-fn udev(settings: &BTreeMap<String, (String, String)>) -> String {
-    let mut rules = BTreeSet::new();
-    for (path, (knob, value)) in settings {
-        let name = last(path);
-        let (subsystem, device, attribute) = if let Some(rest) = path.strip_prefix("/sys/block/") {
-            // Partitions have no queue of their own.
-            ("block\", ENV{DEVTYPE}==\"disk", family(part(rest, 0)), format!("queue/{name}"))
-        } else if let Some(rest) = path.strip_prefix("/sys/class/net/") {
-            let (device, attribute) = rest.split_once('/').unwrap_or((rest, ""));
-            ("net", device.to_owned(), attribute.to_owned())
-        } else {
-            continue;
-        };
-        // Attributes of later ranks (queue lengths) come after the scheduler that would reset them.
-        let order = u8::from(name != "scheduler");
-        rules.insert((
-            order,
-            format!(
-                "# {knob}\nACTION==\"add|change\", SUBSYSTEM==\"{subsystem}\", KERNEL==\"{device}\", ATTR{{{attribute}}}=\"{value}\"\n"
-            ),
-        ));
-    }
-    let text: String = rules.into_iter().map(|(_, rule)| rule).collect();
-    if text.is_empty() { "# nothing for this profile on this host\n".to_owned() } else { text }
-}
-
-/// All devices of a kind, because a disk may have another name after a reboot.
-fn family(device: &str) -> String {
-    if device.starts_with("nvme") {
-        return "nvme[0-9]*n[0-9]*".to_owned();
-    }
-    for prefix in ["vd", "xvd", "sd"] {
-        if device.strip_prefix(prefix).is_some_and(|rest| rest.chars().all(|c| c.is_ascii_lowercase())) {
-            return if prefix == "sd" { device.to_owned() } else { format!("{prefix}[a-z]*") };
-        }
-    }
-    device.to_owned()
-}
-
-fn command_line(facts: &Facts, cpus: Option<&str>) -> String {
-    let all = facts.cpus();
-    let set_apart = match cpus {
-        Some(cpus) => cpus.to_owned(),
-        None if all.len() >= 4 => format!("{}-{}", all.len() / 4, all.len() - 1),
-        None => return "none: too few CPUs to isolate some".to_owned(),
+fn sysctl(steps: &[plan::Step]) -> String {
+    let line = |step: &plan::Step| {
+        let name = step.path.strip_prefix("/proc/sys/")?.replace('/', ".");
+        Some(format!("# {}\n{name} = {}\n", step.knob, step.new))
     };
-    format!("isolcpus=managed_irq,domain,{set_apart} nohz_full={set_apart} rcu_nocbs={set_apart} skew_tick=1")
+    steps.iter().filter_map(line).collect()
+}
+
+fn command_line(host: &HostCpus) -> String {
+    match (Layout::to_isolate(host), &host.reserved, Layout::to_reserve(host)) {
+        (Some(cpus), ..) => format!("isolcpus=managed_irq,domain,{0} nohz_full={0} rcu_nocbs={0} skew_tick=1", list_of(&cpus)),
+        (None, Some(_), _) => "none: --cpus leaves no whole core to the kernel".to_owned(),
+        // Isolated CPUs that the unit does not name would stay idle.
+        (None, None, Some(cpus)) => {
+            format!("none without --cpus, which gives the isolated CPUs to the broker: try --cpus {}", list_of(&cpus))
+        }
+        (None, None, None) => "none: too few CPUs to isolate some".to_owned(),
+    }
 }
 
 /// systemd uses the last file that sets a variable, whatever files the unit has.
@@ -255,14 +266,19 @@ fn irqbalance_unit() -> String {
     format!("# irqbalance: ignores the interrupts that net_irq assigns\n[Service]\nEnvironmentFile=/{IRQBALANCE_VARIABLES}\n")
 }
 
+/// The drivers of the cards whose interrupts `net_irq` assigns. The others stay with irqbalance, or nobody would spread them.
+fn assigned_drivers(facts: &Facts) -> BTreeSet<String> {
+    let cards = facts.network.iter().zip(&facts.layout.cards);
+    cards.filter(|(_, card)| matches!(card.left, None | Some(Left::Balanced))).filter_map(|(nic, _)| nic.driver.clone()).collect()
+}
+
 /// The existing options of irqbalance and the exclusions. Distributions use different names for the variable.
-fn irqbalance_variables(facts: &Facts) -> String {
+fn irqbalance_variables(facts: &Facts, mut drivers: BTreeSet<String>) -> String {
     let of_owner = ["/etc/default/irqbalance", "/etc/sysconfig/irqbalance"].iter().filter_map(|path| facts.snapshot.get(path)).next();
     let value = |name: &str| -> String {
         let line = of_owner.unwrap_or("").lines().rev().find_map(|l| l.trim().strip_prefix(name)?.strip_prefix('='));
         line.unwrap_or("").trim().trim_matches(['"', '\'']).to_owned()
     };
-    let mut drivers: BTreeSet<String> = facts.network.iter().filter(|n| n.is_multi_queue()).filter_map(|n| n.driver.clone()).collect();
     if drivers.iter().any(|d| d.starts_with("virtio")) {
         // The interrupts belong to the transport driver.
         drivers.insert("virtio-pci".to_owned());
@@ -305,8 +321,13 @@ fn is_ours(path: &Path) -> bool {
 
 /// Removes the files of `persist` below `out` and returns their paths.
 pub fn remove(out: &str) -> Result<Vec<String>, PersistError> {
+    remove_others(out, &[])
+}
+
+/// Removes the files of an earlier `persist` below `out` that are not among `files`, and returns their paths.
+pub fn remove_others(out: &str, files: &[OutFile]) -> Result<Vec<String>, PersistError> {
     let mut removed = Vec::new();
-    for path in present(out) {
+    for path in present(out).into_iter().filter(|path| !files.iter().any(|file| Path::new(path).ends_with(file.path))) {
         std::fs::remove_file(&path).map_err(|source| PersistError::Io { path: PathBuf::from(&path), source })?;
         removed.push(path);
     }

@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use crate::facts::Facts;
-use crate::knob::{self, Class, Knob};
+use crate::knob::{self, Class, Knob, Look};
+use crate::layout::{Layout, Left, Mode};
 use crate::profile::Profile;
-use crate::value::Format;
+use crate::value::{Format, list_of};
 use crate::{Severity, tree};
 
 /// One setting to be written.
@@ -33,7 +34,7 @@ pub struct Step {
     pub not_writable: Option<String>,
 }
 
-/// A selected knob without a step.
+/// A selected knob, or a device of one, without a step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Skipped {
     /// The knob.
@@ -56,6 +57,8 @@ pub enum Reason {
     NotSeen,
     /// The setting cannot be written on this host.
     NotWritable,
+    /// A device that is left alone, because a change could make it worse.
+    LeftAlone,
 }
 
 /// The steps of `apply`.
@@ -70,18 +73,44 @@ pub struct Plan {
     pub skipped: Vec<Skipped>,
 }
 
+/// The host with the layout that a profile gives it.
+pub fn laid_out(facts: &Facts, profile: &Profile) -> Facts {
+    facts.clone().laid_out(Mode::of(profile.wishes.get("net_irq")))
+}
+
+/// Why no plan for this profile may be shown or carried out on this host.
+pub fn refusal(facts: &Facts, profile: &Profile) -> Option<String> {
+    for knob in knob::ALL.iter().filter(|knob| profile.wishes.contains_key(knob.id)) {
+        if let Some(why) = knob.unread(facts) {
+            return Some(format!("{0}: {why}. Nothing was written; `--without {0}` excludes it", knob.id));
+        }
+    }
+    if Mode::of(profile.wishes.get("net_irq")) != Mode::Dedicated {
+        return None;
+    }
+    let card = Layout::decide(facts, Mode::Dedicated).cards.into_iter().find(|card| card.left == Some(Left::NoCpu))?;
+    let example = Layout::to_reserve(&facts.host_cpus).map(|cpus| format!(", such as {}", list_of(&cpus))).unwrap_or_default();
+    Some(format!(
+        "net_irq=dedicated: each CPU on the node of {} runs a shard or is isolated, so a few shards would take all its interrupts. Leave a \
+         core there out of --cpus{example}, or use net_irq=spread",
+        card.name
+    ))
+}
+
 /// Makes a plan.
 pub fn plan(facts: &Facts, profile: &Profile) -> Plan {
+    let mut facts = laid_out(facts, profile);
     let (mut steps, mut skipped): (Vec<Step>, Vec<Skipped>) = (Vec::new(), Vec::new());
     for knob in knob::ALL {
         let Some(wish) = profile.wishes.get(knob.id) else { continue };
         if knob.class == Class::Never || knob.writes.is_empty() {
-            let why = (knob.look)(facts, wish).remedy.unwrap_or_else(|| "nothing to write".to_owned());
+            let why = (knob.look)(&facts, wish).remedy.unwrap_or_else(|| "nothing to write".to_owned());
             skipped.push(Skipped { knob: knob.id, reason: Reason::Inapplicable, why });
             continue;
         }
-        let look = (knob.look)(facts, wish);
+        let look = knob.unread(&facts).map_or_else(|| (knob.look)(&facts, wish), Look::unseen);
         let mut skip = |reason, why: &str| skipped.push(Skipped { knob: knob.id, reason, why: why.to_owned() });
+        look.left.iter().for_each(|why| skip(Reason::LeftAlone, why));
         match look.severity {
             Severity::Ok => skip(Reason::AsWanted, &look.current),
             Severity::Inapplicable => skip(Reason::Inapplicable, &look.current),
@@ -91,13 +120,17 @@ pub fn plan(facts: &Facts, profile: &Profile) -> Plan {
                 for setting in look.settings {
                     match facts.unwritable(&setting.path) {
                         Some(why) => skip(Reason::NotWritable, &format!("{}: {why}", setting.path)),
-                        None => steps.extend(step(facts, knob, &setting.path, setting.wanted)),
+                        None => steps.extend(step(&facts, knob, &setting.path, setting.wanted)),
                     }
                 }
             }
         }
+        // A leader decides which values its neighbours take, so later knobs see it as written.
+        for step in steps.iter().filter(|step| step.knob == knob.id && !step.resets.is_empty()) {
+            facts.snapshot.insert(step.path.clone(), step.new.clone());
+        }
     }
-    let kept = kept_neighbours(facts, profile, &steps);
+    let kept = kept_neighbours(&facts, profile, &steps);
     steps.extend(kept);
     steps.sort_by(|a, b| (a.rank, &a.path).cmp(&(b.rank, &b.path)));
     steps.dedup_by(|a, b| a.path == b.path);

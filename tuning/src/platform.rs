@@ -233,6 +233,9 @@ pub struct Mount {
     pub kind: String,
     /// Device or other source.
     pub device: String,
+    /// Major and minor number of the device, such as `259:0`.
+    #[serde(skip)]
+    pub number: String,
     /// Options of the mount and of the file system.
     pub options: String,
     /// Mounted read-only here (the file system itself may be writable elsewhere).
@@ -247,7 +250,8 @@ pub fn mounts(text: &str) -> Vec<Mount> {
         let options = format!("{},{}", left.get(5)?, right.get(2).unwrap_or(&""));
         let read_only = left.get(5)?.split(',').any(|o| o == "ro");
         Some(Mount {
-            point: left.get(4)?.replace("\\040", " "),
+            point: left.get(4)?.replace("\\040", " ").replace("\\011", "\t").replace("\\134", "\\"),
+            number: (*left.get(2)?).to_owned(),
             kind: (*right.first()?).to_owned(),
             device: (*right.get(1)?).to_owned(),
             options,

@@ -3,17 +3,19 @@
 //! In a pattern `*` stands for any part of one name. With `@` at the end the value is the last name of a link's target, with `?` only
 //! whether the path exists; both stay part of the key. Names that start with `/@` are not files (free space, ethtool).
 //!
-//! Recorded form: one line per entry, `PATH = TEXT`, `PATH [ro] = TEXT` for a read-only file, `PATH [denied]` for one that may not be read.
-//! `#` starts a comment, `\n` is a line break in a text.
+//! Recorded form: one line per entry, `PATH = TEXT`, `PATH [ro] = TEXT` for a read-only file, `PATH [denied]` for one that may not be read,
+//! `PATH [failed] = ERROR` for one whose read failed. `#` starts a comment, `\n` is a line break in a text.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::time::Instant;
+
+use nix::errno::Errno;
 
 use crate::sysfs::{Root, bracketed};
 
-/// Most entries for one pattern.
-const MATCHES_MAX: usize = 8192;
+/// Most entries for one pattern; with more the pattern counts as unread.
+const MATCHES_MAX: usize = 1 << 18;
 
 /// One setting.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -29,6 +31,8 @@ pub struct Entry {
 pub struct Snapshot {
     entries: BTreeMap<String, Entry>,
     denied: BTreeSet<String>,
+    /// The error by path.
+    failed: BTreeMap<String, String>,
     /// True when time ran out before everything was read.
     pub cut_short: bool,
 }
@@ -42,20 +46,72 @@ pub struct BadRecording {
 }
 
 impl Snapshot {
-    /// Reads everything that fits one of `patterns` below `root`, until `deadline`.
+    /// Reads everything that fits one of `patterns` below `root`. Patterns with `*`, whose cost grows with the host, end at `deadline`.
     pub fn read<'a>(root: &Root, patterns: impl IntoIterator<Item = &'a str>, deadline: Instant) -> Snapshot {
+        Snapshot::read_until(root, patterns, Some(deadline))
+    }
+
+    /// The same; without a deadline it takes as long as the kernel does.
+    pub(crate) fn read_until<'a>(root: &Root, patterns: impl IntoIterator<Item = &'a str>, deadline: Option<Instant>) -> Snapshot {
         let mut snapshot = Snapshot::default();
         let mut listings = BTreeMap::new();
-        for pattern in patterns.into_iter().collect::<BTreeSet<_>>() {
-            for path in expand(root, pattern, &mut listings) {
-                if Instant::now() >= deadline {
-                    snapshot.cut_short = true;
+        let (many, single): (BTreeSet<&str>, BTreeSet<&str>) = patterns.into_iter().partition(|pattern| pattern.contains('*'));
+        for path in single {
+            snapshot.read_one(root, path.to_owned());
+        }
+        for pattern in many {
+            for path in snapshot.expand(root, pattern, &mut listings) {
+                if snapshot.is_late(deadline) {
                     return snapshot;
                 }
                 snapshot.read_one(root, path);
             }
         }
         snapshot
+    }
+
+    /// True from `deadline` on; the snapshot is then cut short.
+    pub(crate) fn is_late(&mut self, deadline: Option<Instant>) -> bool {
+        self.cut_short |= deadline.is_some_and(|deadline| Instant::now() >= deadline);
+        self.cut_short
+    }
+
+    /// The paths that match a pattern; directories are listed only once.
+    fn expand(&mut self, root: &Root, whole: &str, listings: &mut BTreeMap<String, io::Result<Vec<String>>>) -> Vec<String> {
+        let pattern = whole.strip_suffix(['@', '?']).unwrap_or(whole);
+        let mut paths = vec![String::new()];
+        for part in pattern.split('/').skip(1) {
+            let mut next = Vec::new();
+            for path in paths {
+                if !part.contains('*') {
+                    next.push(format!("{path}/{part}"));
+                    continue;
+                }
+                match listings.entry(path.clone()).or_insert_with(|| root.try_list(&path)) {
+                    Ok(names) => next.extend(names.iter().filter(|n| name_fits(part, n)).map(|n| format!("{path}/{n}"))),
+                    Err(error) => self.note(whole.to_owned(), error),
+                }
+            }
+            if next.len() > MATCHES_MAX {
+                self.failed.insert(whole.to_owned(), format!("more than {MATCHES_MAX} files"));
+                next.truncate(MATCHES_MAX);
+            }
+            paths = next;
+        }
+        paths.iter_mut().for_each(|path| path.push_str(&whole[pattern.len()..]));
+        paths
+    }
+
+    /// Remembers why `path` was not read, unless the error says that there is no such setting.
+    pub(crate) fn note(&mut self, path: String, error: &io::Error) {
+        // Also files without a value: the speed of a link that is down (EINVAL), the governor of an offline CPU (EBUSY).
+        const ABSENT: [Errno; 8] =
+            [Errno::ENOENT, Errno::ENOTDIR, Errno::ENODEV, Errno::ENXIO, Errno::ENODATA, Errno::EINVAL, Errno::EOPNOTSUPP, Errno::EBUSY];
+        if error.kind() == ErrorKind::PermissionDenied {
+            self.denied.insert(path);
+        } else if !error.raw_os_error().is_some_and(|code| ABSENT.contains(&Errno::from_raw(code))) {
+            self.failed.insert(path, error.to_string());
+        }
     }
 
     fn read_one(&mut self, root: &Root, path: String) {
@@ -70,9 +126,7 @@ impl Snapshot {
         } else {
             match root.try_read(&path) {
                 Ok((text, read_only)) => drop(self.entries.insert(path, Entry { text, read_only })),
-                Err(error) if error.kind() == ErrorKind::PermissionDenied => drop(self.denied.insert(path)),
-                // Missing, or a file without a value (the speed of a link that is down).
-                Err(_) => {}
+                Err(error) => self.note(path, &error),
             }
         }
     }
@@ -127,6 +181,13 @@ impl Snapshot {
         self.denied.iter().any(|path| fits(pattern, path))
     }
 
+    /// A path of this pattern that exists and could not be read, with the reason.
+    pub fn unread(&self, pattern: &str) -> Option<String> {
+        let denied = self.denied.iter().map(|path| (path, "not readable by this user: run as root"));
+        let failed = self.failed.iter().map(|(path, why)| (path, why.as_str()));
+        denied.chain(failed).find(|(path, _)| fits(pattern, path)).map(|(path, why)| format!("{path}: {why}"))
+    }
+
     /// All entries.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &Entry)> {
         self.entries.iter().map(|(path, entry)| (path.as_str(), entry))
@@ -148,6 +209,10 @@ impl Snapshot {
                 continue;
             }
             let (path, value) = line.split_once(" =").ok_or_else(bad)?;
+            if let Some(path) = path.strip_suffix(" [failed]") {
+                snapshot.failed.insert(path.to_owned(), value.trim().to_owned());
+                continue;
+            }
             let (path, read_only) = path.strip_suffix(" [ro]").map_or((path, false), |p| (p, true));
             snapshot.entries.insert(path.to_owned(), Entry { text: value.trim().replace("\\n", "\n"), read_only });
         }
@@ -163,6 +228,9 @@ impl Snapshot {
         }
         for path in &self.denied {
             text += &format!("{path} [denied]\n");
+        }
+        for (path, why) in &self.failed {
+            text += &format!("{path} [failed] = {why}\n");
         }
         text
     }
@@ -190,30 +258,6 @@ fn name_fits(pattern: &str, name: &str) -> bool {
     rest.char_indices().map(|(i, _)| i).chain([rest.len()]).any(|i| name_fits(after, &rest[i..]))
 }
 
-/// The paths that match a pattern; directories are listed only once.
-fn expand(root: &Root, pattern: &str, listings: &mut BTreeMap<String, Vec<String>>) -> Vec<String> {
-    let (pattern, mark) = match pattern.strip_suffix(['@', '?']) {
-        Some(p) => (p, &pattern[p.len()..]),
-        None => (pattern, ""),
-    };
-    let mut paths = vec![String::new()];
-    for part in pattern.split('/').skip(1) {
-        let mut next = Vec::new();
-        for path in paths {
-            if !part.contains('*') {
-                next.push(format!("{path}/{part}"));
-                continue;
-            }
-            let names = listings.entry(path.clone()).or_insert_with(|| root.list(if path.is_empty() { "/" } else { &path }));
-            next.extend(names.iter().filter(|n| name_fits(part, n)).map(|n| format!("{path}/{n}")));
-        }
-        next.truncate(MATCHES_MAX);
-        paths = next;
-    }
-    paths.iter_mut().for_each(|path| path.push_str(mark));
-    paths
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -229,11 +273,12 @@ mod tests {
 
     #[test]
     fn a_recording_reads_back_as_it_was() {
-        let mut snapshot = Snapshot::parse("# a host\n/a = 1\n/b [ro] = x\\ny\n/c [denied]\n/d =\n").expect("parses");
+        let mut snapshot = Snapshot::parse("# a host\n/a = 1\n/b [ro] = x\\ny\n/c [denied]\n/d =\n/g [failed] = no\n").expect("parses");
         assert_eq!(snapshot.number("/a"), Some(1));
         assert_eq!(snapshot.entry("/b"), Some(&Entry { text: "x\ny".into(), read_only: true }));
         assert_eq!(snapshot.get("/d"), Some(""));
         assert!(snapshot.is_denied("/c"));
+        assert_eq!((snapshot.get("/g"), snapshot.unread("/g").as_deref()), (None, Some("/g: no")));
         snapshot.insert("/e/f", "[on] off");
         assert_eq!(Snapshot::parse(&snapshot.to_recording()), Ok(snapshot.clone()));
         assert_eq!(snapshot.choice("/e/f"), Some("on"));
@@ -251,11 +296,11 @@ mod tests {
         std::os::unix::fs::symlink("../../drivers/virtio_net", dir.path().join("sys/driver")).expect("link");
         let root = Root::at(dir.path());
         let patterns = ["/sys/cpu*/on", "/sys/driver@", "/sys/cpufreq?", "/sys/absent?"];
-        let later = Instant::now() + std::time::Duration::from_secs(60);
-        let snapshot = Snapshot::read(&root, patterns, later);
+        let snapshot = Snapshot::read_until(&root, patterns, None);
         let seen: Vec<_> = snapshot.iter().map(|(p, e)| (p, e.text.as_str())).collect();
         assert_eq!(seen, [("/sys/cpu0/on", "1"), ("/sys/cpu1/on", "0"), ("/sys/cpufreq?", "present"), ("/sys/driver@", "virtio_net")]);
         assert_eq!(snapshot.matching("/sys/cpu*/on").count(), 2);
-        assert!(Snapshot::read(&root, patterns, Instant::now()).cut_short);
+        let late = Snapshot::read(&root, patterns, Instant::now());
+        assert!(late.cut_short && late.get("/sys/cpu0/on").is_none() && late.exists("/sys/cpufreq"), "{late:?}");
     }
 }

@@ -1,5 +1,6 @@
 //! Formats of the kernel's settings (numbers, choices in brackets, words, CPU masks) and how to compare them. Pure.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -72,6 +73,29 @@ pub fn mask_of(cpus: impl IntoIterator<Item = usize>) -> String {
     }
     let digits: String = nibbles.iter().rev().filter_map(|n| char::from_digit(u32::from(*n), 16)).collect();
     Format::Mask.normal(&digits)
+}
+
+/// CPUs by their numbers.
+pub type CpuSet = BTreeSet<usize>;
+
+/// The CPUs of a mask; `None` for anything else.
+pub fn cpus_of_mask(text: &str) -> Option<CpuSet> {
+    let mut cpus = CpuSet::new();
+    for (at, digit) in text.trim().chars().rev().filter(|c| *c != ',').enumerate().take(8192 / 4) {
+        let nibble = digit.to_digit(16)?;
+        cpus.extend((0..4).filter(|bit| nibble >> bit & 1 == 1).map(|bit| at * 4 + bit));
+    }
+    Some(cpus)
+}
+
+/// CPUs as the kernel lists them, such as `0-3,8`.
+pub fn list_of(cpus: &CpuSet) -> String {
+    let cpus = Vec::from_iter(cpus);
+    let runs = cpus.chunk_by(|a, b| **a + 1 == **b).map(|run| match run {
+        [first, .., last] => format!("{first}-{last}"),
+        _ => run[0].to_string(),
+    });
+    runs.collect::<Vec<_>>().join(",")
 }
 
 /// A time in UTC to the minute: `2026-11-22 19:51 UTC`.
@@ -230,6 +254,8 @@ mod tests {
         assert_eq!(mask_of([32]), "1,00000000");
         assert_eq!(mask_of([]), "0");
         assert_eq!(mask_of(cpu_list("0-3,8").expect("list")), "10f");
+        assert_eq!(cpus_of_mask("1,0000010F").as_ref().map(list_of).as_deref(), Some("0-3,8,32"));
+        assert_eq!(cpus_of_mask("x"), None);
         assert_eq!(cpu_list("3-1"), None);
         assert_eq!(cpu_list("0-999999999"), None, "no allocation from forged text");
         assert_eq!(cpu_list(""), Some(vec![]));

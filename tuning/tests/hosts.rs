@@ -251,7 +251,9 @@ fn what_is_persisted_says_where_it_came_from_and_does_not_depend_on_apply() {
         assert!(!file.text.lines().any(|l| l.starts_with("ExecStart=/bin/evil")), "a name does not become a line");
     }
     let text = |end: &str| made.files.iter().find(|f| f.path.ends_with(end)).map(|f| f.text.as_str()).expect("made");
-    assert!(text("coreline-tune.service").contains("ExecStart=/usr/bin/coreline-tune apply --profile production-latency --yes"));
+    assert!(
+        text("coreline-tune.service").contains("ExecStart=/usr/bin/coreline-tune apply --profile production-latency --cpus 8-31 --yes")
+    );
     assert!(text("50-coreline-tune.conf").contains("LimitMEMLOCK=infinity\n") && text("50-coreline-tune.conf").contains("LimitRTPRIO=1\n"));
     assert!(text("50-coreline-tune.conf").contains("CPUAffinity=8-31"));
     assert!(text("sysctl.d/90-coreline-tune.conf").contains("net.ipv4.tcp_slow_start_after_idle = 0"));

@@ -8,16 +8,42 @@ use super::stop::Stopped;
 use super::{Answer, Choice, Common, Failure, table};
 use crate::facts::Facts;
 use crate::journal::{FileLog, Journal, Locked, State, Store};
+use crate::layout::Layout;
+use crate::profile::Profile;
 use crate::transaction::{self, Outcome, Undone};
 use crate::tree::Tree;
-use crate::value::cpu_list;
+use crate::value::list_of;
 use crate::{persist as files, plan as planning};
 
 pub(super) fn plan(common: &Common, choice: &Choice) -> Result<Answer, Failure> {
     let profile = choice.profile()?;
-    let plan = planning::plan(&common.facts(), &profile);
-    let code = u8::from(!plan.steps.is_empty());
-    Ok(Answer { code, text: table::plan(&plan, &common.paint()), json: json!({ "plan": plan }) })
+    let facts = host(common, choice, &profile, Unit::Stays)?;
+    let plan = planning::plan(&facts, &profile);
+    let nodes = facts.layout.tables(&facts.host_cpus);
+    let text = table::layout(&nodes, &common.paint()) + &table::plan(&plan, &common.paint());
+    Ok(Answer { code: u8::from(!plan.steps.is_empty()), text, json: json!({ "plan": plan, "layout": nodes }) })
+}
+
+/// What a command does with the broker's unit.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Unit {
+    /// Its CPUs count, unless `--cpus` names others.
+    Stays,
+    /// Only `--cpus` counts.
+    IsRewritten,
+}
+
+/// The host with its layout; an error if something that the profile depends on was not read.
+fn host(common: &Common, choice: &Choice, profile: &Profile, unit: Unit) -> Result<Facts, Failure> {
+    let mut facts = common.facts();
+    let cpus = choice.cpus(&facts)?;
+    if cpus.is_some() || unit == Unit::IsRewritten {
+        facts = facts.reserving(cpus);
+    }
+    match planning::refusal(&facts, profile) {
+        Some(why) => Err(Failure::Other(why)),
+        None => Ok(planning::laid_out(&facts, profile)),
+    }
 }
 
 /// How long a batch with interrupts is watched if irqbalance runs, seconds; irqbalance checks them every ten.
@@ -25,7 +51,7 @@ const SETTLE_S: u64 = 30;
 
 pub(super) fn apply(common: &Common, choice: &Choice, yes: bool, settle_s: Option<u64>) -> Result<Answer, Failure> {
     let profile = choice.profile()?;
-    let facts = common.facts();
+    let facts = host(common, choice, &profile, Unit::Stays)?;
     let plan = planning::plan(&facts, &profile);
     let mut text = table::plan(&plan, &common.paint());
     if !common.store().is_busy() {
@@ -154,31 +180,22 @@ fn undo(common: &Common, facts: &Facts, locked: &Locked<'_>, number: u64, journa
     Ok(transaction::rollback(journal, &mut common.tree(), &mut log))
 }
 
-pub(super) fn persist(common: &Common, choice: &Choice, out: Option<&str>, cpus: Option<&str>, remove: bool) -> Result<Answer, Failure> {
+pub(super) fn persist(common: &Common, choice: &Choice, out: Option<&str>, remove: bool) -> Result<Answer, Failure> {
     if remove && let Some(out) = out {
         let removed = files::remove(out).map_err(|e| Failure::Other(e.to_string()))?;
         let text = removed.iter().map(|p| format!("removed {p}\n")).collect();
         return Ok(Answer { code: 0, text, json: json!({ "removed": removed }) });
     }
-    if let Some(cpus) = cpus
-        && cpu_list(cpus).is_none_or(|list| list.is_empty())
-    {
-        return Err(Failure::Other(format!("--cpus {cpus:?}: not a list of CPUs such as 2-7,10")));
-    }
     let profile = choice.profile()?;
-    let facts = common.facts();
-    let online = facts.cpus();
-    if let Some(absent) = cpus.and_then(cpu_list).and_then(|list| list.into_iter().find(|cpu| !online.is_empty() && !online.contains(cpu)))
-    {
-        let has = facts.cpus_online.as_deref().unwrap_or("");
-        return Err(Failure::Other(format!("--cpus {}: this host has no CPU {absent}, only {has}", cpus.unwrap_or(""))));
-    }
+    let facts = host(common, choice, &profile, Unit::IsRewritten)?;
     let stamp = common.stamp(&facts, &profile.name);
     let open =
         common.store().load()?.into_iter().filter(|(_, j)| j.state() == State::InForce && Some(&j.stamp.boot_id) == facts.boot_id.as_ref());
     let in_force: Vec<_> = open.flat_map(|(_, j)| j.entries).collect();
     let roots: Vec<&str> = out.into_iter().chain([common.root.as_str()]).collect();
-    let service = files::Service::of(&roots, std::env::current_exe().ok().as_deref(), cpus);
+    let data_dir = common.root().absolute(&common.data_dir);
+    let service = files::Service::of(&roots, std::env::current_exe().ok().as_deref(), choice.cpus.as_deref());
+    let service = files::Service { data_dir: &data_dir, ..service };
     let made = files::make(&facts, &in_force, &profile, &stamp, &service);
     let json = json!({ "files": made.files, "kernel_command_line": made.command_line, "broker_unit": service.has_unit });
     let without = if service.has_unit {
@@ -187,7 +204,10 @@ pub(super) fn persist(common: &Common, choice: &Choice, out: Option<&str>, cpus:
         "coreline.service is not installed, so the broker's limits and CPUs are left out: install the package (or a unit of that name) and \
          run persist again\n"
     };
-    let review = format!("{without}optional kernel command line (not written; needs a reboot):\n  {}\n", made.command_line);
+    let mut review = format!("{without}optional kernel command line (not written; needs a reboot):\n  {}\n", made.command_line);
+    if let Some(idle) = Layout::to_isolate(&facts.host_cpus).map(|cpus| &cpus - &facts.layout.shards).filter(|idle| !idle.is_empty()) {
+        review += &format!("it isolates whole cores: their other threads, {}, stay idle unless --cpus names them too\n", list_of(&idle));
+    }
     match out {
         None => {
             let text: String = made.files.iter().map(|f| format!("==> {} <==\n{}\n", f.path, f.text)).collect();
@@ -195,8 +215,11 @@ pub(super) fn persist(common: &Common, choice: &Choice, out: Option<&str>, cpus:
         }
         Some(out) => {
             let written = files::write(out, &made.files).map_err(|e| Failure::Other(e.to_string()))?;
-            let text: String = written.iter().map(|p| format!("wrote {p}\n")).collect();
-            let restart = if made.tells_irqbalance() { " && systemctl restart irqbalance" } else { "" };
+            let removed = files::remove_others(out, &made.files).map_err(|e| Failure::Other(e.to_string()))?;
+            let mut text: String = written.iter().map(|p| format!("wrote {p}\n")).collect();
+            text.extend(removed.iter().map(|p| format!("removed {p}\n")));
+            let was_told = removed.iter().any(|path| path.ends_with(files::IRQBALANCE));
+            let restart = if made.tells_irqbalance() || was_told { " && systemctl restart irqbalance" } else { "" };
             let next = format!("next: systemctl daemon-reload && systemctl enable coreline-tune && udevadm control --reload{restart}\n");
             Ok(Answer { code: 0, text: text + &next + &review, json })
         }

@@ -177,6 +177,9 @@ pub(super) fn prove(common: &Common, arguments: &Arguments) -> Result<Answer, Fa
     if chosen.wishes.is_empty() {
         return Err(Failure::Other("nothing to measure: add --knob KNOB, --profile NAME or --baseline".to_owned()));
     }
+    if let Some(why) = plan::refusal(&facts, &chosen) {
+        return Err(Failure::Other(why));
+    }
     common.require_root(&facts, "prove")?;
     let names: Vec<&str> = chosen.wishes.keys().copied().collect();
     if !common.confirm(arguments.yes, &format!("{}\n", names.join(" ")), "set and reset these knobs during the measurement?")? {
@@ -197,7 +200,7 @@ pub(super) fn prove(common: &Common, arguments: &Arguments) -> Result<Answer, Fa
         let plan = plan::plan(&facts, &Profile { name, wishes: [(*id, wish.clone())].into(), ..chosen.clone() });
         let holdable = *id == "cpu_dma_latency";
         if plan.steps.is_empty() && !holdable {
-            let why = plan.skipped.first().map_or("nothing to write", |s| s.why.as_str());
+            let why = plan.skipped.last().map_or("nothing to write", |s| s.why.as_str());
             text += &format!("{id}: nothing to measure ({why})\n");
             continue;
         }

@@ -24,6 +24,7 @@ use crate::manual;
 use crate::profile::{Profile, ProfileError};
 use crate::sysfs::Root;
 use crate::tree::HostTree;
+use crate::value::{CpuSet, cpu_list};
 use crate::{report, worst};
 
 /// Directory of the journals.
@@ -74,6 +75,9 @@ struct Choice {
     /// Use only the knobs given with --with.
     #[arg(long, conflicts_with = "profile")]
     only: bool,
+    /// CPUs for the broker's shards, such as 2-7 [default, except for persist: those that persist gave its unit].
+    #[arg(long, value_name = "LIST")]
+    cpus: Option<String>,
 }
 
 #[derive(Subcommand)]
@@ -84,7 +88,7 @@ enum Command {
         #[arg(long)]
         all: bool,
     },
-    /// Shows what `apply` would write.
+    /// Shows the layout of the CPUs and what `apply` would write.
     Plan {
         #[command(flatten)]
         choice: Choice,
@@ -121,9 +125,6 @@ enum Command {
         /// Write the files below this directory (`/` installs them) instead of printing them.
         #[arg(long, value_name = "DIR")]
         out: Option<String>,
-        /// CPUs for the broker's unit, such as 2-7.
-        #[arg(long, value_name = "LIST")]
-        cpus: Option<String>,
         /// Remove the files of an earlier persist below --out.
         #[arg(long, requires = "out")]
         remove: bool,
@@ -229,7 +230,7 @@ fn answer(cli: &Cli) -> Result<Answer, Failure> {
         Command::Rollback { last, yes } => change::rollback(common, *last, *yes),
         Command::Status => status::status(common),
         Command::Prove(arguments) => measure::prove(common, arguments),
-        Command::Persist { choice, out, cpus, remove } => change::persist(common, choice, out.as_deref(), cpus.as_deref(), *remove),
+        Command::Persist { choice, out, remove } => change::persist(common, choice, out.as_deref(), *remove),
         Command::Explain { knob } => explain::explain(common, knob.as_deref()),
         Command::Hold { latency_us } => measure::hold(common, *latency_us),
         Command::Record => Ok(record(common)),
@@ -268,7 +269,7 @@ impl Common {
     }
 
     fn facts(&self) -> Facts {
-        Facts::read_for(&self.root(), &self.data_dir)
+        Facts::read_all(&self.root(), &self.data_dir)
     }
 
     fn tree(&self) -> HostTree {
@@ -336,5 +337,19 @@ impl Choice {
         self.with.iter().try_for_each(|w| profile.add(w))?;
         self.without.iter().try_for_each(|w| profile.remove(w))?;
         Ok(profile)
+    }
+
+    /// The CPUs of `--cpus`.
+    fn cpus(&self, facts: &Facts) -> Result<Option<CpuSet>, Failure> {
+        let Some(text) = &self.cpus else { return Ok(None) };
+        let Some(cpus) = cpu_list(text).filter(|list| !list.is_empty()) else {
+            return Err(Failure::Other(format!("--cpus {text:?}: not a list of CPUs such as 2-7,10")));
+        };
+        let online = &facts.host_cpus.online;
+        if let Some(absent) = cpus.iter().find(|cpu| !online.is_empty() && !online.contains(cpu)) {
+            let has = facts.cpus_online.as_deref().unwrap_or("");
+            return Err(Failure::Other(format!("--cpus {text}: this host has no CPU {absent}, only {has}")));
+        }
+        Ok(Some(CpuSet::from_iter(cpus)))
     }
 }

@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 
 use crate::facts::{Facts, last};
 use crate::knob::GROUPS;
+use crate::layout::NodeTable;
 use crate::plan::{Plan, Reason};
 use crate::transaction::{Outcome, Undone};
 use crate::tree::shown;
@@ -86,7 +87,7 @@ fn tail(facts: &Facts, findings: &[Finding], all: bool, paint: &Paint) -> String
     let mut text = String::new();
     let _ = writeln!(
         text,
-        "\n{} fatal, {} advice, {} ok, {} hints, {} not applicable, {} unreadable",
+        "\n{} fatal, {} advice, {} ok, {} hints, {} not applicable, {} unknown",
         of(Severity::Fatal).count(),
         of(Severity::Advice).count(),
         of(Severity::Ok).count(),
@@ -98,9 +99,6 @@ fn tail(facts: &Facts, findings: &[Finding], all: bool, paint: &Paint) -> String
         let _ =
             writeln!(text, "{} settings are not readable by this user, such as {}: run as root", facts.not_seen.len(), facts.not_seen[0]);
     }
-    if facts.cut_short {
-        let _ = writeln!(text, "reading the settings took too long; the rest counts as unreadable");
-    }
     let hints: Vec<&str> = of(Severity::Hint).map(|f| f.id).collect();
     if !all && !hints.is_empty() {
         let _ =
@@ -109,6 +107,21 @@ fn tail(facts: &Facts, findings: &[Finding], all: bool, paint: &Paint) -> String
     let auto = findings.iter().any(|f| f.severity >= Severity::Advice && f.class == crate::knob::Class::Auto);
     if auto {
         text += "next: coreline-tune plan, then sudo coreline-tune apply\n";
+    }
+    text
+}
+
+/// What runs where, for each NUMA node.
+pub(super) fn layout(nodes: &[NodeTable], paint: &Paint) -> String {
+    let mut text = String::new();
+    for node in nodes {
+        let _ = writeln!(text, "{}", paint.bold(&format!("node {}: CPUs {}", node.node, node.cpus)));
+        let roles = [("shards", &node.shards), ("kernel", &node.kernel), ("isolated", &node.isolated)];
+        let roles = roles.map(|(role, cpus)| (role.to_owned(), cpus));
+        let cards = node.interrupts.iter().map(|(card, cpus)| (format!("interrupts of {card}"), cpus));
+        for (role, cpus) in roles.into_iter().chain(cards) {
+            let _ = writeln!(text, "  {role:<30} {}", if cpus.is_empty() { "-" } else { cpus });
+        }
     }
     text
 }
@@ -133,7 +146,8 @@ pub(super) fn plan(plan: &Plan, paint: &Paint) -> String {
     for (reason, word) in [
         (Reason::AsWanted, "already set"),
         (Reason::Inapplicable, "not applicable"),
-        (Reason::NotSeen, "unreadable"),
+        (Reason::NotSeen, "unknown"),
+        (Reason::LeftAlone, "left alone"),
         (Reason::NotWritable, "not writable"),
     ] {
         for s in plan.skipped.iter().filter(|s| s.reason == reason) {

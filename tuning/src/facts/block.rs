@@ -1,16 +1,22 @@
-//! Block devices that could hold data, with the attributes that decide how they behave. Pure.
+//! Block devices that could hold data, with the attributes that decide how they behave, and the devices below a mount. Pure.
 
 use std::collections::BTreeMap;
 
 use serde::Serialize;
 
 use super::part;
+use crate::platform::Mount;
 use crate::snapshot::Snapshot;
 use crate::sysfs::bracketed;
 
 /// Paths that are read for each device.
-pub(super) const READS: &[&str] = &[
+pub(crate) const READS: &[&str] = &[
+    "/sys/block/*/*/dev",
+    "/sys/block/*/dev",
     "/sys/block/*/device/model",
+    "/sys/block/*/dm/name",
+    "/sys/block/*/md/uuid",
+    "/sys/block/*/mq/0/nr_tags",
     "/sys/block/*/queue/discard_max_bytes",
     "/sys/block/*/queue/fua",
     "/sys/block/*/queue/io_poll",
@@ -24,7 +30,11 @@ pub(super) const READS: &[&str] = &[
     "/sys/block/*/queue/scheduler",
     "/sys/block/*/queue/wbt_lat_usec",
     "/sys/block/*/queue/write_cache",
+    "/sys/block/*/slaves/*?",
 ];
+
+/// Most layers of devices (encryption on LVM on RAID).
+const DEPTH_MAX: usize = 8;
 
 /// The kind of a disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -89,4 +99,44 @@ pub(super) fn disks(snapshot: &Snapshot) -> Vec<Disk> {
         };
     }
     disks.into_values().collect()
+}
+
+/// The device of a mount, as named below `/sys/block`; for a partition its disk.
+pub(super) fn device_of(snapshot: &Snapshot, mount: &Mount) -> Option<String> {
+    let has = |pattern: &'static str, text: &str| {
+        // Beside its partitions a disk has links to other devices, which have numbers too.
+        let is_own = |path: &str| !pattern.ends_with("*/*/dev") || part(path, 4).starts_with(part(path, 3));
+        snapshot.matching(pattern).find(|(path, e)| e.text == text && is_own(path)).map(|(path, _)| part(path, 3).to_owned())
+    };
+    // Btrfs has a number of its own, so the source counts there.
+    has("/sys/block/*/dev", &mount.number)
+        .or_else(|| has("/sys/block/*/*/dev", &mount.number))
+        .or_else(|| has("/sys/block/*/dm/name", mount.device.strip_prefix("/dev/mapper/")?))
+        .or_else(|| whole(snapshot, mount.device.strip_prefix("/dev/")?))
+}
+
+/// The device of this name, or the disk of this partition: `sda` of `sda1`, `md0` of `md0p1`.
+fn whole(snapshot: &Snapshot, name: &str) -> Option<String> {
+    let stem = name.trim_end_matches(|c: char| c.is_ascii_digit());
+    let exists = |disk: &&str| snapshot.matching(&format!("/sys/block/{disk}/queue/*")).next().is_some();
+    [name, stem, stem.strip_suffix('p').unwrap_or(stem)].into_iter().find(exists).map(str::to_owned)
+}
+
+/// The disks at the bottom of a stack of devices; `None` if one of them is unknown.
+pub(super) fn disks_below(snapshot: &Snapshot, device: &str) -> Option<Vec<String>> {
+    let mut disks = Vec::new();
+    let mut layer = vec![device.to_owned()];
+    for _ in 0..DEPTH_MAX {
+        for device in std::mem::take(&mut layer) {
+            let pattern = format!("/sys/block/{device}/slaves/*?");
+            let members = snapshot.matching(&pattern).map(|(path, _)| whole(snapshot, part(path, 5).trim_end_matches('?')));
+            match members.collect::<Option<Vec<_>>>()? {
+                members if members.is_empty() => disks.push(device),
+                members => layer.extend(members),
+            }
+        }
+        layer.sort_unstable();
+        layer.dedup();
+    }
+    layer.is_empty().then_some(disks)
 }

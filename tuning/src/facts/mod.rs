@@ -3,8 +3,10 @@
 //! The named fields are for people and result files. Knobs use the [`Snapshot`] behind them, so that they see exactly the paths that they
 //! declare. Callers: the checks, the bench harness (host section of a result), `coreline-tune check --json`.
 
-mod block;
-mod net;
+pub(crate) mod block;
+pub(crate) mod cpus;
+pub(crate) mod net;
+mod queue_names;
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -12,16 +14,18 @@ use std::time::{Duration, Instant};
 use serde::Serialize;
 
 pub use block::{Disk, DiskKind};
+pub use cpus::HostCpus;
 pub use net::{Interrupt, Nic};
 
 use crate::ballast;
 use crate::knob;
+use crate::layout::{Layout, Mode};
 use crate::platform::{self, Mount, Platform};
 use crate::snapshot::Snapshot;
 use crate::sysfs::{Root, bracketed};
-use crate::value::cpu_list;
+use crate::value::{CpuSet, cpu_list};
 
-/// Time limit for reading a host; the rest is reported as not seen. `check` must end within 0.5 s.
+/// Time limit for callers that only give advice and must not wait, such as a broker that starts. The rest counts as unread.
 const READ_TIME_MAX: Duration = Duration::from_millis(350);
 
 /// The broker's default data directory.
@@ -29,7 +33,7 @@ pub const DATA_DIR: &str = "/var/lib/coreline";
 
 /// Paths that neither the knobs nor the platform declare.
 const READS: &[&str] = &[
-    "/proc/cmdline",
+    "/etc/default/irqbalance-coreline",
     "/proc/meminfo",
     "/proc/pressure/*",
     "/proc/self/cgroup",
@@ -43,10 +47,8 @@ const READS: &[&str] = &[
     "/sys/devices/system/cpu/cpu0/cpuidle/state*/name",
     "/sys/devices/system/cpu/cpufreq/policy*/scaling_driver",
     "/sys/devices/system/cpu/cpufreq/policy*/scaling_governor",
-    "/sys/devices/system/cpu/online",
     "/sys/devices/system/cpu/vulnerabilities/*",
     "/sys/fs/cgroup/cpu.max",
-    "/sys/fs/cgroup/cpuset.cpus.effective",
     "/sys/fs/cgroup/memory.max",
 ];
 
@@ -125,12 +127,21 @@ pub struct Facts {
     pub pressure: BTreeMap<String, String>,
     /// Steal time since boot, clock ticks.
     pub steal_ticks: Option<u64>,
-    /// Data directory for the storage checks.
+    /// Data directory for the storage checks, with its links resolved.
     pub data_dir: String,
     /// Paths that exist but could not be read by this user.
     pub not_seen: Vec<String>,
     /// Reading took too long and was cut short.
     pub cut_short: bool,
+    /// The mount of the data directory, of whatever kind.
+    #[serde(skip)]
+    pub mount: Option<Mount>,
+    /// Cores, nodes, isolated and reserved CPUs.
+    #[serde(skip)]
+    pub host_cpus: HostCpus,
+    /// What runs on which CPUs.
+    #[serde(skip)]
+    pub layout: Layout,
     /// All settings that were read.
     #[serde(skip)]
     pub snapshot: Snapshot,
@@ -142,20 +153,32 @@ impl Facts {
         Facts::read_for(root, DATA_DIR)
     }
 
-    /// Reads the host below `root`, for data in `data_dir`. Opens files for reading only, and ends within half a second.
+    /// Reads the host below `root`, for data in `data_dir`. Opens files for reading only, and is cut short after a third of a second.
     pub fn read_for(root: &Root, data_dir: &str) -> Facts {
-        let patterns = READS.iter().chain(platform::READS).chain(block::READS).chain(net::READS);
+        Facts::read_until(root, data_dir, Some(Instant::now() + READ_TIME_MAX))
+    }
+
+    /// The same without a time limit, for decisions.
+    pub fn read_all(root: &Root, data_dir: &str) -> Facts {
+        Facts::read_until(root, data_dir, None)
+    }
+
+    fn read_until(root: &Root, data_dir: &str, deadline: Option<Instant>) -> Facts {
+        let patterns = READS.iter().chain(platform::READS).chain(block::READS).chain(cpus::READS).chain(net::READS);
         let patterns = patterns.chain(knob::ALL.iter().flat_map(|k| k.reads.iter())).copied();
-        let deadline = Instant::now() + READ_TIME_MAX;
-        let mut snapshot = Snapshot::read(root, patterns, deadline);
+        let mut snapshot = Snapshot::read_until(root, patterns, deadline);
+        let data_dir = &root.resolve(data_dir);
         let ballast_path = ballast::path_in(data_dir);
-        if let Ok(bytes) = ballast::read(root, &ballast_path) {
-            snapshot.insert(ballast_path, bytes);
+        match ballast::read(root, &ballast_path) {
+            Ok(bytes) => snapshot.insert(ballast_path, bytes),
+            Err(error) if error.raw_os_error().is_some() => snapshot.note(ballast_path, &error),
+            Err(_) => {}
         }
         if root.is_host() {
             add_space(&mut snapshot, data_dir);
             add_page_size(&mut snapshot);
-            crate::ethtool::read_into(&mut snapshot);
+            crate::ethtool::read_into(&mut snapshot, deadline);
+            crate::netdev::read_into(&mut snapshot, deadline);
         }
         Facts::of(snapshot, data_dir)
     }
@@ -215,9 +238,24 @@ impl Facts {
             data_dir: data_dir.to_owned(),
             not_seen: snapshot.denied().map(str::to_owned).collect(),
             cut_short: snapshot.cut_short,
+            mount: platform::mount_of(&mounts, data_dir).cloned(),
+            host_cpus: HostCpus::of(&snapshot),
+            layout: Layout::default(),
             snapshot: Snapshot::default(),
         };
-        Facts { snapshot, ..facts }
+        Facts { snapshot, ..facts }.laid_out(Mode::Spread)
+    }
+
+    /// The same host with these CPUs reserved for the broker, whatever its unit says now.
+    pub fn reserving(mut self, cpus: Option<CpuSet>) -> Facts {
+        self.host_cpus.reserved = cpus;
+        self.laid_out(Mode::Spread)
+    }
+
+    /// The same host with the layout for this way to place interrupts.
+    pub fn laid_out(mut self, mode: Mode) -> Facts {
+        self.layout = Layout::decide(&self, mode);
+        self
     }
 
     /// Numbers of the online CPUs.
@@ -227,7 +265,29 @@ impl Facts {
 
     /// The mount with the data directory.
     pub fn data_mount(&self) -> Option<&Mount> {
-        platform::mount_of(&self.mounts, &self.data_dir)
+        self.mount.as_ref()
+    }
+
+    /// The block device of the data directory's file system, as named below `/sys/block`.
+    pub fn data_device(&self) -> Option<String> {
+        block::device_of(&self.snapshot, self.data_mount()?)
+    }
+
+    /// The mount option that keeps flushes of the data directory from its disks, unless those are known to cache no writes.
+    pub fn dropped_flushes(&self) -> Option<&str> {
+        const OPTIONS: [&str; 5] = ["nobarrier", "barrier=0", "fsync_mode=nobarrier", "volatile", "fsync=volatile"];
+        let option = self.data_mount()?.options.split(',').find(|option| OPTIONS.contains(option))?;
+        let disks = self.data_device().and_then(|device| block::disks_below(&self.snapshot, &device));
+        let writes_through = |disk: &String| self.snapshot.get(&format!("/sys/block/{disk}/queue/write_cache")) == Some("write through");
+        (!disks.is_some_and(|disks| disks.iter().all(writes_through))).then_some(option)
+    }
+
+    /// True if irqbalance runs and the files of `persist` do not exclude this device's driver from it.
+    pub fn is_balanced(&self, nic: &Nic) -> bool {
+        let ban = format!("--banmod={}", nic.driver.as_deref().unwrap_or(""));
+        let variables = self.snapshot.get(&format!("/{}", crate::persist::IRQBALANCE_VARIABLES));
+        let is_banned = variables.is_none_or(|text| text.split([' ', '"']).any(|word| word == ban));
+        self.runs_irqbalance() && !(self.snapshot.exists(&format!("/{}", crate::persist::IRQBALANCE)) && is_banned)
     }
 
     /// The size of a memory page; recordings without it are from hosts with 4 KiB.
@@ -333,10 +393,14 @@ mod tests {
     }
 
     #[test]
-    fn this_host_is_read_in_time() {
-        // A busy machine may be late once.
-        let reads: Vec<Facts> = (0..3).map(|_| Facts::read(&Root::at("/"))).collect();
-        assert!(reads[0].kernel_release.is_some() && reads[0].boot_id.is_some());
-        assert!(reads.iter().any(|facts| !facts.cut_short));
+    fn what_was_not_read_in_time_is_neither_fine_nor_inapplicable() {
+        let whole = Facts::read_all(&Root::at("/"), DATA_DIR);
+        assert!(whole.kernel_release.is_some() && whole.boot_id.is_some() && !whole.cut_short);
+        let late = Facts::read_until(&Root::at("/"), DATA_DIR, Some(Instant::now()));
+        assert!(late.cut_short);
+        for (early, late) in crate::report(&whole).iter().zip(crate::report(&late)) {
+            assert!(late.severity == early.severity || late.severity == crate::Severity::Unknown, "{early:?} became {late:?}");
+            assert!(late.id != "cpu_governor" || late.current.contains("not read in time"), "{late:?}");
+        }
     }
 }

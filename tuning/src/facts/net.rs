@@ -4,16 +4,21 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use super::{last, part};
+use super::{last, part, queue_names};
 use crate::snapshot::Snapshot;
 
 /// Paths that are read for each device.
-pub(super) const READS: &[&str] = &[
+pub(crate) const READS: &[&str] = &[
+    "/@netdev/*/*",
+    "/proc/irq/*/node",
     "/proc/irq/*/smp_affinity",
     "/sys/class/net/*/device/driver@",
     "/sys/class/net/*/device@",
     "/sys/class/net/*/device/msi_irqs/*",
     "/sys/class/net/*/device/numa_node",
+    "/sys/class/net/*/ifindex",
+    "/sys/class/net/*/master@",
+    "/sys/class/net/*/bonding/slaves",
     "/sys/class/net/*/mtu",
     "/sys/class/net/*/operstate",
     "/sys/class/net/*/queues/rx-*/rps_cpus",
@@ -29,6 +34,8 @@ pub struct Interrupt {
     pub number: u32,
     /// Its name.
     pub action: String,
+    /// The queue that it serves, if the kernel or its name tells.
+    pub queue: Option<usize>,
     /// The mask of its CPUs, in the kernel's format.
     pub affinity: String,
     /// The kernel assigns it; the mask cannot be written.
@@ -48,13 +55,15 @@ pub struct Nic {
     pub speed_mbit: Option<u64>,
     /// NUMA node; -1 on hosts with one node.
     pub numa_node: Option<i64>,
+    /// The bond, team or bridge that it is a port of.
+    pub master: Option<String>,
     /// Receive queues.
     pub rx_queues: usize,
     /// Send queues.
     pub tx_queues: usize,
     /// Rings, coalescing and channels as ethtool knows them, such as `rings/rx`.
     pub ethtool: BTreeMap<String, String>,
-    /// Interrupts of its queues.
+    /// Its interrupts, except those that are known to carry no traffic.
     pub interrupts: Vec<Interrupt>,
 }
 
@@ -63,17 +72,36 @@ impl Nic {
     pub fn is_multi_queue(&self) -> bool {
         self.rx_queues > 1
     }
+
+    /// True if the link is not up. Most drivers have no interrupts for their queues then.
+    pub fn is_down(&self) -> bool {
+        self.state.as_deref().is_some_and(|state| !matches!(state, "up" | "unknown"))
+    }
 }
 
 pub(super) fn nics(snapshot: &Snapshot) -> Vec<Nic> {
-    let devices = snapshot.matching("/sys/class/net/*/device@");
-    devices.map(|(path, entry)| nic(snapshot, part(path, 4), &entry.text)).collect()
+    let actions =
+        snapshot.matching("/sys/kernel/irq/*/actions").filter_map(|(path, e)| Some((part(path, 4).parse().ok()?, e.text.as_str())));
+    let actions: BTreeMap<u32, &str> = actions.filter(|(_, action)| !action.is_empty()).collect();
+    let devices: Vec<(&str, &str)> =
+        snapshot.matching("/sys/class/net/*/device@").map(|(path, e)| (part(path, 4), e.text.as_str())).collect();
+    let with_interrupts = |(name, device): &(&str, &str)| {
+        let mut nic = nic(snapshot, name);
+        let other_ports: Vec<&str> = devices.iter().filter(|(port, of)| of == device && port != name).map(|(port, _)| *port).collect();
+        nic.interrupts = interrupts(snapshot, &nic, device, &other_ports, &actions);
+        // A virtio device has no node of its own, but its interrupts have that of its slot.
+        let of_interrupt = || snapshot.get(&format!("/proc/irq/{}/node", nic.interrupts.first()?.number))?.parse().ok();
+        nic.numa_node = nic.numa_node.or_else(of_interrupt);
+        nic
+    };
+    devices.iter().map(with_interrupts).collect()
 }
 
-fn nic(snapshot: &Snapshot, name: &str, device: &str) -> Nic {
+fn nic(snapshot: &Snapshot, name: &str) -> Nic {
     let dir = format!("/sys/class/net/{name}");
     let text = |file: &str| snapshot.get(&format!("{dir}/{file}")).map(str::to_owned);
     let prefix = format!("/@ethtool/{name}/");
+    let bond = || snapshot.matching("/sys/class/net/*/bonding/slaves").find(|(_, e)| e.text.split_whitespace().any(|port| port == name));
     Nic {
         name: name.to_owned(),
         driver: text("device/driver@"),
@@ -81,43 +109,64 @@ fn nic(snapshot: &Snapshot, name: &str, device: &str) -> Nic {
         // -1 for a link that is down.
         speed_mbit: text("speed").and_then(|s| s.parse().ok()),
         numa_node: text("device/numa_node").and_then(|s| s.parse().ok()),
+        master: text("master@").or_else(|| bond().map(|(path, _)| part(path, 4).to_owned())),
         rx_queues: snapshot.matching(&format!("{dir}/queues/rx-*/rps_cpus")).count(),
         tx_queues: snapshot.matching(&format!("{dir}/queues/tx-*/tx_timeout")).count(),
         ethtool: snapshot
             .matching(&format!("{prefix}*/*"))
             .filter_map(|(path, e)| Some((path.strip_prefix(&prefix)?.to_owned(), e.text.clone())))
             .collect(),
-        interrupts: interrupts(snapshot, name, device),
+        interrupts: Vec::new(),
     }
 }
 
-/// An interrupt belongs to a device if it is in the device's MSI list or named after the device.
-fn interrupts(snapshot: &Snapshot, nic: &str, device: &str) -> Vec<Interrupt> {
+/// An interrupt belongs to a port if the kernel says so, or if it is in the device's MSI list and not named after another port. Only
+/// without such a list does the name alone count, because an interrupt keeps its name when the port is renamed.
+fn interrupts(snapshot: &Snapshot, nic: &Nic, device: &str, other_ports: &[&str], actions: &BTreeMap<u32, &str>) -> Vec<Interrupt> {
+    let reported = reported_queues(snapshot, &nic.name);
+    let list = format!("/sys/class/net/{}/device/msi_irqs/*", nic.name);
+    let listed: Vec<u32> = snapshot.matching(&list).filter_map(|(path, _)| last(path).parse().ok()).collect();
+    let is_own = |number: &u32, action: &str| match listed.is_empty() {
+        true => names(action, &nic.name) || names(action, device),
+        false => listed.contains(number) && !other_ports.iter().any(|port| names(action, port)),
+    };
+    let own = actions.iter().filter(|(number, action)| reported.contains_key(number) || is_own(number, action));
+    let (numbers, actions): (Vec<u32>, Vec<&str>) = own.unzip();
+    let described = queue_names::Device { driver: nic.driver.as_deref().unwrap_or(""), rx_queues: nic.rx_queues, actions: &actions };
     let mut found = Vec::new();
-    for (path, actions) in snapshot.matching("/sys/kernel/irq/*/actions") {
-        let Ok(number) = part(path, 4).parse::<u32>() else { continue };
-        let listed = snapshot.get(&format!("/sys/class/net/{nic}/device/msi_irqs/{number}")).is_some();
-        let action = actions.text.as_str();
-        // Only queues carry load: not the `config` or `async` vectors of virtio, mlx5 and others.
-        let queue = !["config", "async", "ctrl", "control", "adminq", "mgmnt", "misc"].iter().any(|w| action.contains(w)) && action != nic;
-        let named = names(action, nic) || (names(action, device) && (action.contains("input") || action.contains("output")));
-        if queue && !action.is_empty() && (listed || named) {
-            let affinity = snapshot.entry(&format!("/proc/irq/{number}/smp_affinity"));
-            found.push(Interrupt {
-                number,
-                action: action.to_owned(),
-                affinity: affinity.map(|e| e.text.clone()).unwrap_or_default(),
-                managed: affinity.is_some_and(|e| e.read_only),
-            });
+    for (number, action) in numbers.into_iter().zip(actions.iter().copied()) {
+        let queue = reported.get(&number).copied().or_else(|| queue_names::queue(action, &described));
+        if queue.is_none() && (action == nic.name || queue_names::is_control(action)) {
+            continue;
         }
+        let affinity = snapshot.entry(&format!("/proc/irq/{number}/smp_affinity"));
+        found.push(Interrupt {
+            number,
+            action: action.to_owned(),
+            queue,
+            affinity: affinity.map(|e| e.text.clone()).unwrap_or_default(),
+            managed: affinity.is_some_and(|e| e.read_only),
+        });
     }
-    found.sort_by_key(|i| i.number);
     found
 }
 
-/// `eth1-TxRx-0` is of `eth1` and not of `eth`.
+/// The lowest queue of each interrupt that the kernel reports.
+fn reported_queues(snapshot: &Snapshot, nic: &str) -> BTreeMap<u32, usize> {
+    let mut queues = BTreeMap::new();
+    for (path, entry) in snapshot.matching(&format!("/@netdev/{nic}/*")) {
+        let queue = last(path).split_once('-').and_then(|(_, queue)| queue.parse::<usize>().ok());
+        let (Some(queue), Ok(number)) = (queue, entry.text.parse()) else { continue };
+        let lowest = queues.entry(number).or_insert(queue);
+        *lowest = queue.min(*lowest);
+    }
+    queues
+}
+
+/// `eth1-TxRx-0` and `i40e-eth1-TxRx-0` are of `eth1` and not of `eth`.
 fn names(action: &str, device: &str) -> bool {
-    !device.is_empty() && action.strip_prefix(last(device)).is_some_and(|rest| rest.starts_with(['-', '.', '_', ':']))
+    let begins = |text: &str| text.strip_prefix(device).is_some_and(|rest| rest.starts_with('-'));
+    !device.is_empty() && (begins(action) || action.split_once('-').is_some_and(|(_, rest)| begins(rest)))
 }
 
 #[cfg(test)]
@@ -140,5 +189,26 @@ mod tests {
         assert_eq!(found[0].ethtool.get("rings/rx").map(String::as_str), Some("1024"));
         assert_eq!(found[1].interrupts.iter().map(|i| (i.number, i.managed)).collect::<Vec<_>>(), [(38, true)]);
         assert_eq!((found[1].rx_queues, found[1].speed_mbit, found[1].is_multi_queue()), (1, None, false));
+    }
+
+    #[test]
+    fn the_kernel_overrides_names_and_ports_of_one_device_are_told_apart() {
+        let mut snapshot = Snapshot::default();
+        for (port, device) in [("a", "0000:01:00.0"), ("b", "0000:01:00.0"), ("eth0", "0000:02:00.0")] {
+            snapshot.insert(format!("/sys/class/net/{port}/device@"), device);
+        }
+        // `a` was called eth0 when it requested 11.
+        for (number, action, ports) in
+            [(10, "a-rx-0", "a b"), (11, "eth0-rx-1", "a b"), (12, "b-rx-0", "a b"), (20, "mlx4-9@0:2.0", "eth0")]
+        {
+            snapshot.insert(format!("/sys/kernel/irq/{number}/actions"), action);
+            ports.split(' ').for_each(|port| snapshot.insert(format!("/sys/class/net/{port}/device/msi_irqs/{number}"), "msix"));
+        }
+        snapshot.insert("/@netdev/a/rx-5", "10");
+        snapshot.insert("/@netdev/eth0/rx-2", "20");
+        let found = nics(&snapshot);
+        let queues = |at: usize| found[at].interrupts.iter().map(|i| (i.number, i.queue)).collect::<Vec<_>>();
+        assert_eq!(queues(0), [(10, Some(5)), (11, Some(1))]);
+        assert_eq!(queues(2), [(20, Some(2))]);
     }
 }

@@ -8,7 +8,7 @@ pub(super) const KNOB: Knob = Knob {
     id: "cpu_energy",
     group: "cpu",
     class: Class::OptIn,
-    reads: &["/sys/devices/system/cpu/cpufreq/policy*/energy_performance_preference", "/sys/devices/system/cpu/cpufreq/policy*/scaling_governor", "/sys/devices/system/cpu/cpu*/power/energy_perf_bias", "/sys/devices/system/cpu/intel_pstate/min_perf_pct", "/sys/firmware/acpi/platform_profile", "/sys/firmware/acpi/platform_profile_choices"],
+    reads: &["/sys/devices/system/cpu/cpufreq/policy*/energy_performance_preference", "/sys/devices/system/cpu/cpufreq/policy*/scaling_governor", "/sys/devices/system/cpu/cpu*/power/energy_perf_bias", "/sys/devices/system/cpu/intel_pstate/min_perf_pct", "/sys/devices/system/cpu/intel_pstate/max_perf_pct", "/sys/firmware/acpi/platform_profile", "/sys/firmware/acpi/platform_profile_choices"],
     writes: &[
         Write::plain("/sys/devices/system/cpu/cpufreq/policy*/energy_performance_preference"),
         Write::plain("/sys/devices/system/cpu/cpu*/power/energy_perf_bias"),
@@ -28,9 +28,10 @@ pub(super) const KNOB: Knob = Knob {
 fn look(facts: &Facts, _: &Value) -> Look {
     const EPP: &str = "/sys/devices/system/cpu/cpufreq/policy*/energy_performance_preference";
     const BIAS: &str = "/sys/devices/system/cpu/cpu*/power/energy_perf_bias";
-    let every = |pattern: &'static str, n: usize, wanted: &'static str| {
+    let every = |pattern: &'static str, n: usize, wanted: &str| {
+        let wanted = wanted.to_owned();
         facts.snapshot.matching(pattern).map(move |(path, _)| {
-            (crate::facts::part(path, n).to_owned(), Setting { path: path.to_owned(), wanted: wanted.to_owned() })
+            (crate::facts::part(path, n).to_owned(), Setting { path: path.to_owned(), wanted: wanted.clone() })
         })
     };
     // Under the performance governor the preference is fixed and the kernel refuses to change it.
@@ -38,8 +39,10 @@ fn look(facts: &Facts, _: &Value) -> Look {
         facts.snapshot.get(&setting.path.replace("energy_performance_preference", "scaling_governor")) != Some("performance")
     });
     let profiles = facts.snapshot.get("/sys/firmware/acpi/platform_profile_choices").unwrap_or("");
-    let platform = every("/sys/firmware/acpi/platform_profile", 4, "performance").filter(|_| profiles.contains("performance"));
-    let floor = every("/sys/devices/system/cpu/intel_pstate/min_perf_pct", 6, "100");
+    let platform = every("/sys/firmware/acpi/platform_profile", 4, "performance").filter(|_| profiles.split_whitespace().any(|p| p == "performance"));
+    // The kernel lowers the floor to the ceiling, which a limit of power or heat may have set.
+    let ceiling = facts.snapshot.get("/sys/devices/system/cpu/intel_pstate/max_perf_pct").unwrap_or("100");
+    let floor = every("/sys/devices/system/cpu/intel_pstate/min_perf_pct", 6, ceiling);
     let settings = preference.chain(every(BIAS, 5, "0")).chain(floor).chain(platform);
     Look::each(&facts.snapshot, Format::Plain, settings, "not supported on this host")
 }

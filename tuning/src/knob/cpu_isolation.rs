@@ -2,7 +2,8 @@
 
 use super::{Class, Knob, Look};
 use crate::facts::Facts;
-use crate::value::Value;
+use crate::layout::Layout;
+use crate::value::{Value, list_of};
 
 pub(super) const KNOB: Knob = Knob {
     id: "cpu_isolation",
@@ -17,14 +18,22 @@ pub(super) const KNOB: Knob = Knob {
 };
 
 fn look(facts: &Facts, _: &Value) -> Look {
-    let isolated = facts.snapshot.get("/sys/devices/system/cpu/isolated").unwrap_or("");
-    let partition = facts.snapshot.get("/sys/fs/cgroup/cpuset.cpus.isolated").unwrap_or("");
-    if !isolated.is_empty() || !partition.is_empty() {
-        return Look::ok(format!("isolated: {}", if isolated.is_empty() { partition } else { isolated }));
+    const WANTED: &str = "isolated CPUs for the shards, for the lowest tail latency";
+    let host = &facts.host_cpus;
+    if !host.unscheduled.is_empty() {
+        let isolated = list_of(&host.unscheduled);
+        if facts.layout.shards.is_subset(&host.unscheduled) {
+            return Look::ok(format!("isolated: {isolated}"));
+        }
+        let shards = list_of(&facts.layout.shards);
+        return Look::hint(format!("{isolated} are isolated, but the broker runs on {shards} unless its setting `cpus` names them"), WANTED)
+            .by(format!("coreline-tune persist --cpus {isolated} --out /"));
     }
-    if facts.cpus().len() < 4 {
+    if host.online.len() < 4 {
         return Look::inapplicable("too few CPUs to isolate some");
     }
-    Look::hint("no CPU is isolated", "isolated CPUs for the shards, for the lowest tail latency")
-        .by("coreline-tune persist prints a kernel command line; without a reboot: AllowedCPUs= in the unit")
+    // Without the cores a list could split them.
+    let cpus = host.reserved.clone().or_else(|| Layout::to_reserve(host)).filter(|_| !facts.cut_short);
+    let cpus = cpus.as_ref().map_or("LIST".to_owned(), list_of);
+    Look::hint("no CPU is isolated", WANTED).by(format!("coreline-tune persist --cpus {cpus} reserves them and prints a kernel command line"))
 }

@@ -15,7 +15,7 @@ pub(super) const KNOB: Knob = Knob {
     writes: &[Write::plain("/proc/irq/*/smp_affinity").spelled(Format::Mask)],
     effect: "one CPU handles the disk interrupts of all shards",
     why: "NVMe has a queue for each CPU, and the kernel assigns the interrupts itself. The queues of older controllers can be spread \
-          over the CPUs on request.",
+          over the CPUs of their node that are not isolated, on request.",
     source: "kernel genirq affinity.",
     risk: "More load on other CPUs. If a driver refuses, the batch is undone.",
     undo: "`coreline-tune rollback`, or write the old value back; lost at a reboot.",
@@ -25,7 +25,6 @@ pub(super) const KNOB: Knob = Knob {
 };
 
 fn look(facts: &Facts, _: &Value) -> Look {
-    let cpus = facts.cpus();
     let (mut managed, mut movable) = (0, BTreeMap::<&str, Vec<(&str, String)>>::new());
     for (path, actions) in facts.snapshot.matching("/sys/kernel/irq/*/actions") {
         let action = actions.text.as_str();
@@ -40,8 +39,11 @@ fn look(facts: &Facts, _: &Value) -> Look {
     // A controller with one interrupt has nothing to spread.
     movable.retain(|_, interrupts| interrupts.len() > 1);
     let settings = movable.values().flat_map(|interrupts| {
-        interrupts.iter().zip(cpus.iter().cycle()).map(|((action, path), cpu)| {
-            ((*action).to_owned(), Setting { path: path.clone(), wanted: mask_of([*cpu]) })
+        interrupts.iter().enumerate().filter_map(|(nth, (action, path))| {
+            let node = facts.snapshot.get(&path.replace("smp_affinity", "node")).and_then(|node| node.parse().ok());
+            let cpus = facts.host_cpus.near(node) - &facts.host_cpus.isolated;
+            let cpu = cpus.iter().nth(nth.checked_rem(cpus.len())?)?;
+            Some(((*action).to_owned(), Setting { path: path.clone(), wanted: mask_of([*cpu]) }))
         })
     });
     let look = Look::each(&facts.snapshot, Format::Mask, settings, "no disk interrupt found");

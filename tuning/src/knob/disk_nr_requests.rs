@@ -1,6 +1,6 @@
 //! How many requests for a disk the kernel queues.
 
-use super::{Class, Knob, Look, Write};
+use super::{Class, Knob, Look, Setting, Write};
 use crate::facts::Facts;
 use crate::value::{Format, Param, Value};
 
@@ -21,6 +21,17 @@ pub(super) const KNOB: Knob = Knob {
     ..Knob::BASE
 };
 
+/// Longest queue of a scheduler (`MAX_SCHED_RQ`).
+const SCHEDULED_MAX: u64 = 2048;
+
 fn look(facts: &Facts, wish: &Value) -> Look {
-    Look::disks(facts, |d| d.is_fast(), "nr_requests", &wish.number().to_string(), Format::Plain, "no fast disk found")
+    let settings = facts.disks.iter().filter(|disk| disk.is_fast()).map(|disk| {
+        let most = match facts.snapshot.choice(&disk.attribute("scheduler")) {
+            // The kernel refuses more than the device has tags.
+            Some("none") => facts.snapshot.number(&format!("/sys/block/{}/mq/0/nr_tags", disk.name)).unwrap_or(u64::MAX),
+            _ => SCHEDULED_MAX,
+        };
+        (disk.name.clone(), Setting { path: disk.attribute("nr_requests"), wanted: wish.number().min(most).to_string() })
+    });
+    Look::each(&facts.snapshot, Format::Plain, settings, "no fast disk found")
 }

@@ -18,6 +18,9 @@ pub(super) const KNOB: Knob = Knob {
 };
 
 fn look(facts: &Facts, _: &Value) -> Look {
+    if let Some(option) = facts.dropped_flushes() {
+        return Look::off(format!("no flush reaches the cache: the file system has {option}"), "flushes").by("coreline-tune explain mount_options");
+    }
     let caches: Vec<String> = facts.disks.iter().filter_map(|d| Some(format!("{}: {}", d.name, d.queue.get("write_cache")?))).collect();
     if caches.is_empty() { Look::inapplicable("no disk found") } else { Look::ok(caches.join(", ")).wanting("as the disk reports it") }
 }

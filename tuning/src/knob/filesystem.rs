@@ -17,8 +17,7 @@ pub(super) const KNOB: Knob = Knob {
 };
 
 fn look(facts: &Facts, _: &Value) -> Look {
-    let mounts = crate::platform::mounts(facts.snapshot.get("/proc/self/mountinfo").unwrap_or(""));
-    let Some(mount) = crate::platform::mount_of(&mounts, &facts.data_dir) else { return Look::unseen("mount not found") };
+    let Some(mount) = facts.data_mount() else { return Look::unseen("mount not found") };
     let text = format!("{} at {}", mount.kind, mount.point);
     match mount.kind.as_str() {
         "xfs" | "ext4" => Look::ok(text).wanting("xfs or ext4"),

@@ -8,6 +8,7 @@ pub(super) const KNOB: Knob = Knob {
     id: "io_properties",
     group: "disk",
     class: Class::Check,
+    reads: &["/sys/block/*/queue/rotational"],
     effect: "the cost of a flush on this disk is unknown",
     why: "Each durable acknowledgement takes at least one write and flush. `prove --baseline` measures it, with large and small reads and \
           writes. The broker needs no configuration for it: it measures its journal at start-up.",

@@ -2,7 +2,7 @@
 
 use super::{Class, Knob, Look};
 use crate::facts::Facts;
-use crate::persist::IRQBALANCE;
+use crate::layout::Left;
 use crate::value::Value;
 
 pub(super) const KNOB: Knob = Knob {
@@ -16,6 +16,7 @@ pub(super) const KNOB: Knob = Knob {
         "/etc/systemd/system/irqbalance.service.d/50-coreline-tune.conf?",
         "/etc/default/irqbalance",
         "/etc/sysconfig/irqbalance",
+        "/sys/class/net/*/device@",
     ],
     effect: "irqbalance may change the interrupts that `net_irq` has assigned, every ten seconds",
     why: "`persist` writes a drop-in for its unit (/etc/systemd/system/irqbalance.service.d/50-coreline-tune.conf) that excludes the drivers of \
@@ -28,11 +29,6 @@ pub(super) const KNOB: Knob = Knob {
     ..Knob::BASE
 };
 
-/// True if the drop-in of `persist` exists.
-pub(super) fn is_told(facts: &Facts) -> bool {
-    facts.snapshot.exists(&format!("/{IRQBALANCE}"))
-}
-
 fn look(facts: &Facts, _: &Value) -> Look {
     if !facts.runs_irqbalance() {
         return Look::inapplicable("irqbalance does not run");
@@ -40,7 +36,10 @@ fn look(facts: &Facts, _: &Value) -> Look {
     if !facts.network.iter().any(crate::facts::Nic::is_multi_queue) {
         return Look::inapplicable("no network device with several queues");
     }
-    if is_told(facts) {
+    if facts.layout.cards.iter().all(|card| card.left.is_some_and(|left| left != Left::Balanced)) {
+        return Look::inapplicable("net_irq assigns no interrupts");
+    }
+    if facts.layout.cards.iter().all(|card| card.left != Some(Left::Balanced)) {
         return Look::ok("configured to ignore the network devices");
     }
     Look::off("irqbalance manages the interrupts of the network devices", "network devices excluded").by(

@@ -38,11 +38,13 @@ pub struct Look {
     pub settings: Vec<Setting>,
     /// What to do by hand.
     pub remedy: Option<String>,
+    /// The devices that are left alone, each with the reason.
+    pub left: Vec<String>,
 }
 
 impl Look {
     fn new(severity: Severity, current: impl Into<String>) -> Look {
-        Look { severity, current: current.into(), wanted: String::new(), settings: Vec::new(), remedy: None }
+        Look { severity, current: current.into(), wanted: String::new(), settings: Vec::new(), remedy: None, left: Vec::new() }
     }
 
     /// As wanted.
@@ -83,6 +85,21 @@ impl Look {
     /// Adds what to do by hand.
     pub fn by(self, remedy: impl Into<String>) -> Look {
         Look { remedy: Some(remedy.into()), ..self }
+    }
+
+    /// Adds the devices that are left alone.
+    pub fn leaving(self, left: Vec<String>) -> Look {
+        Look { left, ..self }
+    }
+
+    /// Adds those of which too little is known. Without a setting to write, the knob as a whole cannot tell then.
+    pub fn doubting(mut self, unknown: Vec<String>) -> Look {
+        if !unknown.is_empty() && self.settings.is_empty() {
+            self.severity = Severity::Unknown;
+            "cannot tell".clone_into(&mut self.current);
+        }
+        self.left = [unknown, self.left].concat();
+        self
     }
 
     /// One number in a file.
@@ -129,7 +146,7 @@ impl Look {
 }
 
 /// The first few of many.
-fn summary(items: &[String]) -> String {
+pub(super) fn summary(items: &[String]) -> String {
     const SHOWN: usize = 3;
     let more = items.len().saturating_sub(SHOWN);
     let shown = items[..items.len().min(SHOWN)].join(", ");

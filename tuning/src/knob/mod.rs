@@ -1,8 +1,8 @@
 //! The knobs: one file each with the settings it reads and may write, the reason, the risk and the undo; and the list of all knobs.
 //!
-//! A knob's `look` is pure: it turns facts and a value into a [`Look`]. The paths in `reads` are all it can see, the patterns in `writes`
-//! are all that is ever written for it (`plan` and `tree` both enforce this). To add a knob: a file here, its name in `ALL`, its row in the
-//! README (a test checks it).
+//! A knob's `look` is pure: it turns facts and a value into a [`Look`]. It sees the paths in `reads` and the facts of its devices. The
+//! patterns in `writes` are all that is ever written for it (`plan` and `tree` both enforce this). To add a knob: a file here, its name in
+//! `ALL`, its row in the README (a test checks it).
 
 #![allow(clippy::needless_update, reason = "knobs start from one base, whether or not they set every field")]
 
@@ -12,7 +12,7 @@ use serde::Serialize;
 
 pub use look::{Direction, Look, Setting};
 
-use crate::facts::Facts;
+use crate::facts::{Facts, block, cpus, net};
 use crate::value::{Format, Param, Value};
 use crate::{Finding, Severity};
 
@@ -111,7 +111,7 @@ pub struct Knob {
     pub group: &'static str,
     /// When it is written.
     pub class: Class,
-    /// All paths that it reads.
+    /// The paths that it reads, besides those of CPUs and devices that [`Knob::unread`] adds.
     pub reads: &'static [&'static str],
     /// All paths that may be written for it; empty if there are none.
     pub writes: &'static [Write],
@@ -156,9 +156,9 @@ impl Knob {
 
     /// The finding for a host.
     pub fn finding(&self, facts: &Facts, wish: &Value) -> Finding {
-        let mut look = (self.look)(facts, wish);
-        if look.severity == Severity::Unknown && self.reads.iter().any(|r| facts.snapshot.is_denied(r)) {
-            look.current = "not readable by this user: run as root".to_owned();
+        let mut look = self.unread(facts).map_or_else(|| (self.look)(facts, wish), Look::unseen);
+        if !look.left.is_empty() {
+            look.current += &format!("; left alone: {}", look::summary(&look.left));
         }
         let severity = match (look.severity, self.class) {
             // Settings that are written only on request, or never, are no problem of the host.
@@ -180,6 +180,22 @@ impl Knob {
             effect: self.effect,
             remedy,
         }
+    }
+
+    /// A file that its decision depends on and that was not read, with the reason.
+    pub fn unread(&self, facts: &Facts) -> Option<String> {
+        let of_many = self.reads.iter().any(|pattern| pattern.contains('*'));
+        if facts.cut_short && of_many {
+            return Some("not read in time: run coreline-tune check".to_owned());
+        }
+        let mounts = ["/proc/self/mountinfo"].as_slice();
+        let shared: &[&[&str]] = match self.group {
+            "cpu" => &[cpus::READS],
+            "disk" if of_many => &[cpus::READS, block::READS, mounts],
+            "network" if of_many => &[cpus::READS, net::READS],
+            _ => &[],
+        };
+        shared.iter().copied().flatten().chain(self.reads).find_map(|pattern| facts.snapshot.unread(pattern))
     }
 
     /// The command to set it by hand, for users who do not want to run this program as root.

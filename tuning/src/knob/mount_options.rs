@@ -9,7 +9,7 @@ pub(super) const KNOB: Knob = Knob {
     group: "disk",
     class: Class::Check,
     reads: &["/proc/self/mountinfo"],
-    effect: "reads update timestamps, and deletions may wait for the disk",
+    effect: "reads update timestamps, deletions may wait for the disk, or flushes do not reach it",
     why: "`noatime` and `lazytime` save metadata writes; a scheduled fstrim is better than `discard` at each deletion.",
     source: "mount(8); kernel ext4 and xfs.",
     look,
@@ -18,6 +18,10 @@ pub(super) const KNOB: Knob = Knob {
 
 fn look(facts: &Facts, _: &Value) -> Look {
     let Some(mount) = facts.data_mount() else { return Look::unseen("mount not found") };
+    if let Some(option) = facts.dropped_flushes() {
+        let current = format!("{} is mounted with {option}: flushes do not reach the disk, so a power cut can lose acknowledged records", mount.point);
+        return Look::off(current, format!("no {option}")).by(format!("remove {option} for {} from /etc/fstab and mount it again", mount.point));
+    }
     let has = |option: &str| mount.options.split(',').any(|o| o == option);
     let mut add = Vec::new();
     if !has("noatime") {

@@ -25,7 +25,9 @@ fn look(facts: &Facts, wish: &Value) -> Look {
     let now = facts.snapshot.matching("/@ethtool/*/channels/combined");
     let settings = now.filter_map(|(path, entry)| {
         let most = facts.snapshot.number(&format!("{path}_max"))?;
-        let wanted = wish.number().min(most).min(facts.cpus().len() as u64);
+        let card = facts.layout.cards.iter().find(|card| card.name == crate::facts::part(path, 2));
+        let cpus = card.map_or(facts.layout.kernel.len(), |card| card.choice.len());
+        let wanted = wish.number().min(most).min(cpus as u64);
         let low = entry.text.parse::<u64>().is_ok_and(|n| n < wanted);
         low.then(|| (crate::facts::part(path, 2).to_owned(), Setting { path: path.to_owned(), wanted: wanted.to_string() }))
     });

@@ -23,10 +23,13 @@ pub(super) const KNOB: Knob = Knob {
 
 fn look(facts: &Facts, wish: &Value) -> Look {
     let adaptive = facts.snapshot.matching("/@ethtool/*/coalesce/adaptive_rx").map(|(path, _)| (path, "0".to_owned()));
-    // A shorter delay stays.
-    let slow = |text: &str| text.parse::<u64>().is_ok_and(|now| now > wish.number());
-    let usecs = facts.snapshot.matching("/@ethtool/*/coalesce/rx_usecs");
-    let usecs = usecs.filter(|(_, e)| slow(&e.text)).map(|(path, _)| (path, wish.number().to_string()));
+    let usecs = facts.snapshot.matching("/@ethtool/*/coalesce/rx_usecs").filter_map(|(path, now)| {
+        let driver = facts.snapshot.get(&format!("/sys/class/net/{}/device/driver@", crate::facts::part(path, 2)));
+        // These count in steps of two.
+        let wanted = if matches!(driver, Some("i40e" | "iavf" | "ice")) { wish.number() & !1 } else { wish.number() };
+        // A shorter delay stays.
+        now.text.parse::<u64>().is_ok_and(|now| now > wanted).then(|| (path, wanted.to_string()))
+    });
     let settings = adaptive.chain(usecs).map(|(path, wanted)| (crate::facts::part(path, 2).to_owned(), Setting { path: path.to_owned(), wanted }));
     Look::each(&facts.snapshot, Format::Plain, settings, "no device reports it")
 }

@@ -27,18 +27,22 @@ fn look(facts: &Facts, wish: &Value) -> Look {
     if multi.is_empty() {
         return Look::inapplicable("no network device with several queues");
     }
-    // The table for all, then its part for each queue.
-    let mut settings = vec![("table".to_owned(), Setting { path: TABLE.to_owned(), wanted: wish.number().to_string() })];
+    // The table for all, then its part for each queue. The kernel rounds both up to a power of two.
+    let entries = wish.number().next_power_of_two();
+    let mut settings = vec![("table".to_owned(), Setting { path: TABLE.to_owned(), wanted: entries.to_string() })];
     for nic in multi {
-        let each = (wish.number() / nic.rx_queues as u64).max(1).next_power_of_two();
+        let each = (entries / nic.rx_queues as u64).max(1).next_power_of_two();
         for queue in 0..nic.rx_queues {
             let path = format!("/sys/class/net/{}/queues/rx-{queue}/rps_flow_cnt", nic.name);
             settings.push((format!("{} rx-{queue}", nic.name), Setting { path, wanted: each.to_string() }));
         }
     }
+    if !settings.iter().any(|(_, s)| facts.snapshot.get(&s.path).is_some()) {
+        return Look::inapplicable("not available");
+    }
     settings.retain(|(_, s)| facts.snapshot.number(&s.path).is_some_and(|now| now < s.wanted.parse().unwrap_or(0)));
     if settings.is_empty() {
-        return Look::ok(format!("{} entries or more", wish.number()));
+        return Look::ok(format!("{entries} entries or more"));
     }
-    Look { wanted: format!(">= {} entries", wish.number()), ..Look::each(&facts.snapshot, Format::Plain, settings, "") }
+    Look { wanted: format!(">= {entries} entries"), ..Look::each(&facts.snapshot, Format::Plain, settings, "") }
 }

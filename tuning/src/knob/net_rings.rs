@@ -25,7 +25,8 @@ fn look(facts: &Facts, wish: &Value) -> Look {
     let now = facts.snapshot.matching("/@ethtool/*/rings/rx");
     let settings = now.filter_map(|(path, entry)| {
         let most = facts.snapshot.number(&format!("{path}_max"))?;
-        let wanted = wish.number().min(most);
+        // Drivers round to a power of two, or to a multiple of one.
+        let wanted = wish.number().next_power_of_two().min(most);
         let low = entry.text.parse::<u64>().is_ok_and(|n| n < wanted);
         low.then(|| (crate::facts::part(path, 2).to_owned(), Setting { path: path.to_owned(), wanted: wanted.to_string() }))
     });

@@ -1,8 +1,8 @@
 //! Receive packet steering: more CPUs for a device with fewer queues than CPUs.
 
 use super::{Class, Knob, Look, Setting, Write, DEVICE_TRAFFIC};
-use crate::facts::{Facts, part};
-use crate::value::{Format, Param, Value, mask_of};
+use crate::facts::Facts;
+use crate::value::{Format, Param, Value, cpus_of_mask, mask_of};
 
 pub(super) const KNOB: Knob = Knob {
     id: "net_rps",
@@ -12,8 +12,9 @@ pub(super) const KNOB: Knob = Knob {
     writes: &[Write::plain("/sys/class/net/*/queues/rx-*/rps_cpus").spelled(Format::Mask)],
     param: Param::Word { default: "multi-queue", choices: &["multi-queue", "all"] },
     effect: "only as many CPUs handle packets as the device has queues",
-    why: "The kernel spreads the packets over all CPUs by a hash of the connection. `multi-queue` does this for devices with several \
-          queues, `all` also for devices with one, which mostly belong to small hosts where one CPU is enough.",
+    why: "The kernel spreads the packets by a hash of the connection over the CPUs of the card's node that are neither isolated nor \
+          reserved. `multi-queue` does this for devices with several queues, `all` also for devices with one, which mostly belong to \
+          small hosts where one CPU is enough.",
     risk: "An additional interrupt for each batch of packets; measure `all` before you use it.",
     undo: "`coreline-tune rollback`, or write the old value back; lost at a reboot unless persisted.",
     source: "kernel scaling.rst; perftune.",
@@ -23,14 +24,18 @@ pub(super) const KNOB: Knob = Knob {
 };
 
 fn look(facts: &Facts, wish: &Value) -> Look {
-    let cpus = facts.cpus();
-    let takes = |n: &&crate::facts::Nic| n.rx_queues < cpus.len() && (n.is_multi_queue() || wish.word() == "all");
-    let settings = facts.network.iter().filter(takes).flat_map(|nic| {
-        let files = facts.snapshot.matching("/sys/class/net/*/queues/rx-*/rps_cpus").filter(|(path, _)| part(path, 4) == nic.name);
-        files.map(|(path, _)| {
-            let setting = Setting { path: path.to_owned(), wanted: mask_of(cpus.iter().copied()) };
-            (format!("{} {}", nic.name, part(path, 6)), setting)
-        })
-    });
-    Look::each(&facts.snapshot, Format::Mask, settings, "no device with several queues but fewer queues than CPUs")
+    let mut settings = Vec::new();
+    for (nic, card) in facts.network.iter().zip(&facts.layout.cards) {
+        if nic.rx_queues >= card.steering.len() || !(nic.is_multi_queue() || wish.word() == "all") {
+            continue;
+        }
+        for queue in 0..nic.rx_queues {
+            let path = format!("/sys/class/net/{}/queues/rx-{queue}/rps_cpus", nic.name);
+            // A choice among these CPUs that somebody has made stays.
+            let chosen = facts.snapshot.get(&path).and_then(cpus_of_mask).filter(|now| !now.is_empty() && now.is_subset(&card.steering));
+            let wanted = mask_of(chosen.unwrap_or_else(|| card.steering.clone()));
+            settings.push((format!("{} rx-{queue}", nic.name), Setting { path, wanted }));
+        }
+    }
+    Look::each(&facts.snapshot, Format::Mask, settings, "no device with several queues but fewer queues than CPUs for its packets")
 }

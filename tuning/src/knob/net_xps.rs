@@ -2,6 +2,7 @@
 
 use super::{Class, Knob, Look, Setting, Write, DEVICE_TRAFFIC};
 use crate::facts::Facts;
+use crate::layout::Layout;
 use crate::value::{Format, Value, mask_of};
 
 pub(super) const KNOB: Knob = Knob {
@@ -21,23 +22,23 @@ pub(super) const KNOB: Knob = Knob {
 };
 
 fn look(facts: &Facts, _: &Value) -> Look {
-    let cpus = facts.cpus();
-    let multi = facts.network.iter().filter(|n| n.tx_queues > 1);
-    let mut settings = Vec::new();
-    for nic in multi {
+    let (mut settings, mut left, mut configured) = (Vec::new(), Vec::new(), false);
+    for (nic, card) in facts.network.iter().zip(&facts.layout.cards).filter(|(nic, _)| nic.tx_queues > 1) {
         let path = |queue: usize| format!("/sys/class/net/{}/queues/tx-{queue}/xps_cpus", nic.name);
-        let masks: Vec<String> = (0..nic.tx_queues).filter_map(|q| Some(Format::Mask.normal(facts.snapshot.get(&path(q))?))).collect();
-        // Already configured.
-        if masks.iter().any(|m| m != "0") {
-            continue;
-        }
-        for queue in 0..masks.len().min(cpus.len()) {
-            let own = cpus.iter().copied().enumerate().filter(|(i, _)| i % masks.len() == queue).map(|(_, cpu)| cpu);
-            settings.push((format!("{} tx-{queue}", nic.name), Setting { path: path(queue), wanted: mask_of(own) }));
+        let masks: Vec<String> = (0..nic.tx_queues).map_while(|q| Some(Format::Mask.normal(facts.snapshot.get(&path(q))?))).collect();
+        if masks.iter().any(|mask| mask != "0") {
+            configured = true;
+        } else if nic.is_down() {
+            // Its driver may configure it when the link comes up, and its interrupts are not known before.
+            left.push(format!("{} is down", nic.name));
+        } else {
+            for (queue, cpus) in Layout::senders(&facts.host_cpus, card, masks.len()).into_iter().enumerate() {
+                settings.push((format!("{} tx-{queue}", nic.name), Setting { path: path(queue), wanted: mask_of(cpus) }));
+            }
         }
     }
-    if settings.is_empty() && facts.network.iter().any(|n| n.tx_queues > 1) {
-        return Look::ok("already configured");
+    if settings.is_empty() && configured {
+        return Look::ok("already configured").leaving(left);
     }
-    Look::each(&facts.snapshot, Format::Mask, settings, "no network device with several send queues")
+    Look::each(&facts.snapshot, Format::Mask, settings, "no network device with several send queues").leaving(left)
 }

@@ -22,8 +22,11 @@ pub(super) const KNOB: Knob = Knob {
 };
 
 fn look(facts: &Facts, wish: &Value) -> Look {
+    let look = Look::number(facts, "/proc/sys/vm/swappiness", wish.number(), Direction::AtMost);
     match facts.swap_active {
-        Some(false) => Look::ok("no swap").wanting("<= 1, or no swap"),
-        _ => Look::number(facts, "/proc/sys/vm/swappiness", wish.number(), Direction::AtMost),
+        Some(false) if look.settings.is_empty() => Look::ok("no swap").wanting("<= 1, or no swap"),
+        // No fault today, and written all the same: swap may be switched on after `apply`, also later in the same boot.
+        Some(false) => Look { settings: look.settings, ..Look::hint(format!("{}, but no swap", look.current), look.wanted) },
+        _ => look,
     }
 }

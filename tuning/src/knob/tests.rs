@@ -111,8 +111,8 @@ fn each_knob_is_found_when_it_is_off() {
             Hint,
             "/sys/kernel/irq/50/actions = megasas0-msix1\n/sys/kernel/irq/51/actions = megasas0-msix2\n/proc/irq/50/smp_affinity = ff\n/proc/irq/51/smp_affinity = ff\n",
         ),
-        ("irqbalance", Hint, "/run/irqbalance? = present\n"),
-        ("net_arfs", Advice, "/@ethtool/eth0/features/rx-ntuple-filter = 0\n"),
+        ("irqbalance", Hint, "/run/irqbalance? = present\n/sys/kernel/irq/40/actions = eth0-TxRx-0\n/proc/irq/40/smp_affinity = ff\n"),
+        ("net_arfs", Advice, "/@ethtool/eth0/features/rx-ntuple-filter = 0\n/sys/class/net/eth0/device/driver@ = mlx5_core\n"),
         ("net_offloads", Hint, "/@ethtool/eth0/features/rx-lro = 1\n/@ethtool/eth0/features/rx-gro = 0\n"),
         (
             "huge_pages_collapse",

@@ -2,7 +2,7 @@
 
 use super::{Class, Knob, Look, Setting, Write};
 use crate::facts::Facts;
-use crate::value::{Format, Value, cpu_list, mask_of};
+use crate::value::{Format, Value, cpus_of_mask, mask_of};
 
 pub(super) const KNOB: Knob = Knob {
     id: "workqueue_cpus",
@@ -22,11 +22,12 @@ pub(super) const KNOB: Knob = Knob {
 
 fn look(facts: &Facts, _: &Value) -> Look {
     const PATH: &str = "/sys/devices/virtual/workqueue/cpumask";
-    let isolated = facts.snapshot.get("/sys/devices/system/cpu/isolated").and_then(cpu_list).unwrap_or_default();
-    let others: Vec<usize> = facts.cpus().into_iter().filter(|c| !isolated.contains(c)).collect();
-    if isolated.is_empty() || others.is_empty() {
+    let kernel = &facts.layout.kernel;
+    if kernel.is_empty() || *kernel == facts.host_cpus.online {
         return Look::inapplicable("no CPU is isolated");
     }
-    let setting = Setting { path: PATH.to_owned(), wanted: mask_of(others) };
+    // A choice among these CPUs that somebody has made stays.
+    let chosen = facts.snapshot.get(PATH).and_then(cpus_of_mask).filter(|now| !now.is_empty() && now.is_subset(kernel));
+    let setting = Setting { path: PATH.to_owned(), wanted: mask_of(chosen.unwrap_or_else(|| kernel.clone())) };
     Look::each(&facts.snapshot, Format::Mask, [("workqueues".to_owned(), setting)], "not available")
 }

@@ -55,15 +55,15 @@ pub fn disks_below(dir: &Path, facts: &Facts) -> Option<Vec<String>> {
     Some(disks)
 }
 
-/// Adds the disk of a device, or the disks below it.
+/// Adds the disk of a device, and all devices below it.
 fn add_disks(device: &str, depth: usize, disks: &mut Vec<String>) -> Option<()> {
     // Such as /sys/devices/pci0000:00/.../block/sda/sda1.
     let real = fs::canonicalize(device).ok()?;
     let mut names = real.iter().skip_while(|name| *name != "block").skip(1);
     let disk = names.next()?.to_str()?.to_owned();
     let parts: Vec<_> = fs::read_dir(format!("/sys/block/{disk}/slaves")).into_iter().flatten().flatten().collect();
-    if parts.is_empty() || depth == 0 {
-        disks.push(disk);
+    disks.push(disk);
+    if depth == 0 {
         return Some(());
     }
     parts.iter().try_for_each(|part| add_disks(part.path().to_str()?, depth - 1, disks))

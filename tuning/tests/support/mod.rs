@@ -9,7 +9,13 @@ use std::rc::Rc;
 use coreline_tuning::journal::{Journal, Log, Record, to_line};
 use coreline_tuning::snapshot::Snapshot;
 use coreline_tuning::tree::Tree;
-use coreline_tuning::value::Format;
+use coreline_tuning::value::{Format, cpu_list, mask_of};
+
+/// The CPUs of a mask, read apart from the tuner's own reader.
+pub(crate) fn cpus_of(mask: &str) -> Vec<usize> {
+    let words = mask.rsplit(',').map(|word| u32::from_str_radix(word, 16).expect("a mask")).enumerate();
+    words.flat_map(|(at, word)| (0..32).filter(move |bit| word >> bit & 1 == 1).map(move |bit| at * 32 + bit)).collect()
+}
 
 /// What an operation does instead of its work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -110,6 +116,30 @@ impl Kernel {
                 if text.parse::<u64>().map_or(true, |n| n > most) {
                     return refuse();
                 }
+            }
+            // rps_cpumask_housekeeping in net/core/net-sysfs.c.
+            "rps_cpus" => {
+                let list = |name: &str| settings.get(&format!("/sys/devices/system/cpu/{name}")).and_then(|text| cpu_list(text));
+                let isolated = [list("isolated"), list("nohz_full")].map(Option::unwrap_or_default).concat();
+                let asked = cpus_of(text);
+                let kept: Vec<usize> = asked.iter().copied().filter(|cpu| !isolated.contains(cpu)).collect();
+                if kept.is_empty() && !asked.is_empty() {
+                    return refuse();
+                }
+                settings.insert(path.to_owned(), mask_of(kept));
+                return Ok(());
+            }
+            // rps_sock_flow_sysctl, store_rps_dev_flow_table_cnt, queue_ra_store and store_min_perf_pct.
+            "rps_sock_flow_entries" | "rps_flow_cnt" | "read_ahead_kb" | "min_perf_pct" => {
+                let Ok(asked) = text.parse::<u64>() else { return refuse() };
+                let kept = match name {
+                    "read_ahead_kb" => asked / 4 * 4,
+                    "min_perf_pct" => asked.min(settings.get(&beside("max_perf_pct")).and_then(|most| most.parse().ok()).unwrap_or(100)),
+                    _ if asked == 0 => 0,
+                    _ => asked.next_power_of_two(),
+                };
+                settings.insert(path.to_owned(), kept.to_string());
+                return Ok(());
             }
             // Fixed under the performance governor, as intel_pstate has it.
             "energy_performance_preference" => {
@@ -236,7 +266,12 @@ pub(crate) fn folder() -> tempfile::TempDir {
 /// Makes a recorded host into files below `dir`.
 pub(crate) fn plant(dir: &std::path::Path, host: &str) {
     let text = std::fs::read_to_string(std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/fixture/{host}.tree")));
-    let snapshot = Snapshot::parse(&text.expect("the recorded host is there")).expect("parses");
+    plant_text(dir, &text.expect("the recorded host is there"));
+}
+
+/// The same for the text of a recording.
+pub(crate) fn plant_text(dir: &std::path::Path, recording: &str) {
+    let snapshot = Snapshot::parse(recording).expect("parses");
     // Links first, outer ones before inner ones: files may lie below them. What is below a name that is listed as present comes before it,
     // so that it becomes a folder.
     let order = |path: &str| (!path.ends_with('@'), path.ends_with('?'));
