@@ -56,6 +56,7 @@ put 644 "$here/seccomp.json" usr/share/coreline/seccomp.json
 put 644 "$here/monitoring/alerts.yml" usr/share/coreline/alerts.yml
 put 644 "$here/monitoring/dashboard.json" usr/share/coreline/dashboard.json
 put 644 "$here/coreline.service" usr/lib/systemd/system/coreline.service
+put 644 "$here/coreline.rules" usr/lib/udev/rules.d/60-coreline.rules
 "$programs/coreline" config --example --data-dir /var/lib/coreline | put 644 /dev/stdin etc/coreline/coreline.toml
 put 644 "$here/copyright" usr/share/doc/coreline/copyright
 # The pages keep their paths, so that the links between them work.
@@ -86,7 +87,7 @@ Description: broker that speaks the Kafka protocol
  (coreline-tune) and a service.
 CONTROL
 echo /etc/coreline/coreline.toml >"$root/DEBIAN/conffiles"
-install -m 755 "$here/postinst" "$here/prerm" "$here/postrm" "$root/DEBIAN"
+install -m 755 "$here/preinst" "$here/postinst" "$here/prerm" "$here/postrm" "$root/DEBIAN"
 (cd "$root" && find usr -type f -print0 | sort -z | xargs -0 md5sum >DEBIAN/md5sums)
 find "$root" -newermt "@$SOURCE_DATE_EPOCH" -exec touch --no-dereference --date="@$SOURCE_DATE_EPOCH" {} +
 

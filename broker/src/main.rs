@@ -3,9 +3,11 @@
 use std::process::ExitCode;
 use std::sync::Arc;
 
+use coreline_broker::error::Fatal;
 use coreline_broker::security::audit;
 use coreline_broker::start::cli::{self, Command, EXIT_USAGE};
 use coreline_broker::start::config_stored::MetadataLogs;
+use coreline_broker::start::preflight::sandbox::Sandbox;
 use coreline_broker::start::{bundle, clone, log_tool, logging, preflight, recover, shards};
 use coreline_broker::sys::{self, Allocator};
 
@@ -36,10 +38,18 @@ fn main() -> ExitCode {
     if env!("CORELINE_BASE_PROFILE") != "release" && !cfg!(debug_assertions) {
         tracing::warn!("this build is for trying Coreline out: for measurements and for production, build it with `cargo build --release`");
     }
-    if let Err(error) = preflight::named_files::prepare_audit_log(&config).and_then(audit::start) {
+    let sandbox = Sandbox::read();
+    let fail = |sentence: &str, is_for_good: bool| {
         logging::finish();
-        eprintln!("coreline: cannot open audit.log.path {}: {error}", config.audit_log_path.as_deref().unwrap_or_default());
-        return ExitCode::from(if preflight::trial::of_files(&config).is_empty() { 1 } else { EXIT_USAGE as u8 });
+        eprintln!("coreline: {}", sandbox.explain(sentence));
+        ExitCode::from(if is_for_good { EXIT_USAGE as u8 } else { 1 })
+    };
+    if let Err(fatal) = sandbox.check_settings(&config) {
+        return fail(&fatal.sentence, true);
+    }
+    if let Err(error) = preflight::named_files::prepare_audit_log(&config).and_then(audit::start) {
+        let fatal = Fatal::new(format!("cannot open audit.log.path {}: {error}", config.audit_log_path.as_deref().unwrap_or_default()));
+        return fail(&fatal.sentence, preflight::trial::blames_files(&config, &fatal) || !preflight::trial::of_files(&config).is_empty());
     }
     preflight::set_huge_pages(config.runtime_huge_pages);
     if config.tail_huge_pages && !config.runtime_huge_pages {
@@ -51,9 +61,6 @@ fn main() -> ExitCode {
     logging::finish();
     match ended {
         Ok(()) => ExitCode::SUCCESS,
-        Err(fatal) => {
-            eprintln!("coreline: {fatal}");
-            ExitCode::from(if preflight::trial::blames_files(&config, &fatal) { EXIT_USAGE as u8 } else { 1 })
-        }
+        Err(fatal) => fail(&fatal.sentence, preflight::trial::blames_files(&config, &fatal)),
     }
 }

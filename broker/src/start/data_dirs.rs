@@ -59,6 +59,7 @@ impl DataDirs {
                 continue;
             }
             if index > 0 {
+                data_dir::check_use(volume.dir.root())?;
                 data_dir::check_content(volume.dir.root(), &named_files::in_data_dir(config), false)?;
                 self.reports_residency &= data_dir::prepare_checked(volume.dir.root())?;
             }

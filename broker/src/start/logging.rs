@@ -4,6 +4,7 @@
 //! values, so that each event is one line. A separate thread writes the lines.
 
 mod lines;
+mod priority;
 mod recent;
 mod text;
 
@@ -19,6 +20,7 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::reload::{self, Handle};
 
 use self::lines::Lines;
+use self::priority::Prioritized;
 use self::recent::Remembering;
 pub use self::recent::recent;
 use crate::config::Config;
@@ -41,15 +43,17 @@ pub fn finish() {
 pub fn init(config: &Config) {
     let ansi = std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|v| v.is_empty());
     let levels = Levels::new(level(&config.log_level));
-    let (dispatch, filter) =
-        match Lines::start(Remembering(std::io::stderr()), if config.log_format == "json" { missing_json } else { missing_human }) {
-            Ok(lines) => {
-                let lines = LINES.get_or_init(|| lines);
-                dispatch(&config.log_format, &levels, ansi, || lines.clone())
-            }
-            // Without the thread, shards may block on a log line, but the reason for a failed start is still logged.
-            Err(_) => dispatch(&config.log_format, &levels, ansi, std::io::stderr),
-        };
+    let (dispatch, filter) = match Lines::start(
+        Remembering(Prioritized::new(std::io::stderr())),
+        if config.log_format == "json" { missing_json } else { missing_human },
+    ) {
+        Ok(lines) => {
+            let lines = LINES.get_or_init(|| lines);
+            dispatch(&config.log_format, &levels, ansi, || lines.clone())
+        }
+        // Without the thread, shards may block on a log line, but the reason for a failed start is still logged.
+        Err(_) => dispatch(&config.log_format, &levels, ansi, || Prioritized::new(std::io::stderr())),
+    };
     // An error means that a log is already installed.
     if tracing::dispatcher::set_global_default(dispatch).is_ok() {
         log_level::install(levels, move |levels| {

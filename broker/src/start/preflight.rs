@@ -5,6 +5,7 @@
 
 pub(super) mod data_dir;
 pub mod named_files;
+pub mod sandbox;
 pub mod trial;
 
 use std::fs;

@@ -130,7 +130,13 @@ pub fn run(command: &LogCommand) -> i32 {
 }
 
 fn usage(error: &StorageError) -> Failure {
-    Failure::Usage(judge_storage(error).sentence)
+    Failure::Usage(match error {
+        // The advice for a start, to change the owner, would break the broker that owns the files.
+        StorageError::Io(error) if error.source.kind() == std::io::ErrorKind::PermissionDenied => {
+            format!("{}: permission denied; run this command as the broker's user or as root", error.path.display())
+        }
+        error => judge_storage(error).sentence,
+    })
 }
 
 /// Locks the directory against brokers. Fails without permission to read the files, which would otherwise all look damaged.
@@ -140,8 +146,8 @@ fn lock(dir: &DataDir) -> Result<Option<DataDirLock>, Failure> {
         error => usage(&error),
     })?;
     match block_on(dir.read_meta(&OfflineDisk)) {
-        Err(StorageError::Io(error)) if error.source.kind() == std::io::ErrorKind::PermissionDenied => {
-            Err(Failure::Usage(format!("{}: permission denied; run this command as the broker's user", error.path.display())))
+        Err(error) if matches!(&error, StorageError::Io(io) if io.source.kind() == std::io::ErrorKind::PermissionDenied) => {
+            Err(usage(&error))
         }
         _ => Ok(lock),
     }

@@ -11,8 +11,9 @@ use std::path::{Path, PathBuf};
 use coreline_storage::data_dir;
 use coreline_storage::io::page_cache;
 use coreline_text::nearest::nearest;
-use nix::unistd::{AccessFlags, access, geteuid};
+use nix::unistd::{AccessFlags, User, access, geteuid};
 
+use super::sandbox::Sandbox;
 use crate::error::Fatal;
 use crate::security::oauth::KEPT_KEYS_DIR;
 
@@ -45,6 +46,7 @@ const ENTRIES_SEEN: usize = 1000;
 /// Creates the directory if necessary, and checks its content and that it is writable. Returns whether the kernel reports page cache
 /// residency for its files.
 pub(crate) fn prepare(path: &Path, named: &[String]) -> Result<bool, Fatal> {
+    check_use(path)?;
     check_content(path, named, true)?;
     prepare_checked(path)
 }
@@ -83,7 +85,6 @@ pub(crate) fn check_content(path: &Path, named: &[String], is_only: bool) -> Res
         return Err(Fatal::new(format!("a repair of {} was interrupted: run `coreline log repair` again", path.display())));
     }
     if formatted {
-        warn_root(path);
         return Ok(());
     }
     names.retain(|name| name != KEPT_KEYS_DIR && (!named.contains(name) || is_formatted(&path.join(name))));
@@ -161,13 +162,24 @@ fn absolute(path: &Path) -> PathBuf {
     path.canonicalize().or_else(|_| std::path::absolute(path)).unwrap_or_else(|_| path.to_owned())
 }
 
-/// Warns if root runs the broker on another user's directory: that user could not open the new files at its next start.
-fn warn_root(path: &Path) {
-    let owner = fs::metadata(path).map_or(0, |metadata| metadata.uid());
-    if geteuid().is_root() && owner != 0 {
-        let path = path.display();
-        tracing::warn!("{path} is owned by user id {owner}, who cannot open files that root creates there: run the broker as that user");
-    }
+/// Refuses a start that would lose the directory's records, or keep its own broker from starting again.
+pub(crate) fn check_use(path: &Path) -> Result<(), Fatal> {
+    Sandbox::read().check_kept("log.dirs", path)?;
+    let Some(owner) = geteuid().is_root().then(|| broker_user(path)).flatten() else { return Ok(()) };
+    Err(Fatal::new(format!(
+        "{0} belongs to a broker of user id {owner}, which could not open the files that root creates there: run it as that user (`sudo -u \
+         '#{owner}' ...`), or hand it to root with `chown -R root {0}`",
+        path.display()
+    )))
+}
+
+/// The user, other than root, whose broker has formatted the directory or is the package's and has yet to. The directory's owner alone
+/// says nothing: a container that runs as root may have a volume of any user.
+fn broker_user(path: &Path) -> Option<u32> {
+    let owner = |path: &Path| fs::metadata(path).ok().map(|metadata| metadata.uid());
+    let of_service =
+        || owner(path).filter(|owner| User::from_name("coreline").ok().flatten().is_some_and(|user| user.uid.as_raw() == *owner));
+    ["meta.a", "meta.b"].iter().find_map(|name| owner(&path.join(name))).or_else(of_service).filter(|owner| *owner != 0)
 }
 
 /// With `formatted`, the directory has data, so the message does not suggest to use another one.
@@ -210,6 +222,21 @@ mod tests {
             let sentence = judge(&file, true, &io::Error::from(kind)).sentence;
             assert!(!sentence.contains("--data-dir"), "another one would come up without topics: {sentence}");
         }
+    }
+
+    #[test]
+    fn root_is_refused_the_directory_of_another_users_broker() {
+        if !geteuid().is_root() {
+            return coreline_testkit::machine::skipped("needs root");
+        }
+        let dir = tempfile::tempdir().expect("a folder");
+        let give = |path: &Path| std::os::unix::fs::chown(path, Some(54_321), None).expect("given");
+        give(dir.path());
+        fs::write(dir.path().join("meta.a"), "x").expect("written");
+        prepare(dir.path(), &[]).expect("root's own files, in a volume of another user");
+        give(&dir.path().join("meta.a"));
+        let sentence = prepare(dir.path(), &[]).expect_err("refused").sentence;
+        assert!(sentence.contains("sudo -u '#54321'") && inspect(dir.path(), &[]).is_ok(), "{sentence}");
     }
 
     #[test]

@@ -18,6 +18,10 @@ pub fn in_data_dir(config: &Config) -> Vec<String> {
 /// The path of the audit log. If that is in the data directory, its folder is created.
 pub fn prepare_audit_log(config: &Config) -> io::Result<Option<&Path>> {
     let path = config.audit_log_path.as_deref().map(Path::new);
+    if path.is_some_and(|path| !path.exists()) {
+        // A start that will be refused must not leave a file of root.
+        data_dir::check_use(&config.data_dir()).map_err(|fatal| io::Error::other(fatal.sentence))?;
+    }
     if let Some(folder) = path.filter(|path| below_data_dir(config, path).is_some()).and_then(Path::parent) {
         data_dir::inspect(&config.data_dir(), &in_data_dir(config)).map_err(|fatal| io::Error::other(fatal.sentence))?;
         coreline_storage::data_dir::create(&config.data_dir())?;

@@ -52,8 +52,17 @@ pub fn of_host(config: &Config) -> Vec<String> {
     outcomes.into_iter().chain(binds).filter_map(Result::err).collect()
 }
 
-/// Whether a broker has ended for one of the reasons [`of_files`], so that a service manager need not start it again.
+/// Words of the refusals that only the operator can mend: a data directory or a port that this user or service may not have.
+const FORBIDDEN: [&str; 5] =
+    ["ReadWritePaths=", "PrivateTmp=", "is not writable by this user", "belongs to a broker of user id", "a port above 1023"];
+
+/// Whether a broker has ended for one of the reasons [`of_files`], or was forbidden something, so that a service manager need not start it
+/// again.
 pub fn blames_files(config: &Config, fatal: &Fatal) -> bool {
+    let is_port_denied = fatal.sentence.contains("cannot listen on") && fatal.sentence.contains("Permission denied");
+    if is_port_denied || FORBIDDEN.iter().any(|words| fatal.sentence.contains(words)) {
+        return true;
+    }
     // After any other failure no file is touched, because the disk may hang.
     let is_about = |starts: &[&str]| starts.iter().any(|start| fatal.sentence.starts_with(start));
     let first_user = || config.bootstrap_user_file.as_deref().and_then(|path| first_user::check(path).err());
