@@ -4,9 +4,9 @@ mod support;
 
 use std::path::Path;
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use coreline_testkit::machine;
+use coreline_testkit::{PATIENCE, machine};
 
 fn tune(arguments: &[&str]) -> (i32, String, String) {
     let out = Command::new(env!("CARGO_BIN_EXE_coreline-tune")).args(arguments).output().expect("the binary runs");
@@ -105,7 +105,7 @@ fn a_proof_that_is_interrupted_puts_everything_back() {
     // It has begun when a journal is there.
     let begun = Instant::now();
     while !dir.path().join("var/lib/coreline-tune/000001.journal").exists() {
-        assert!(begun.elapsed() < Duration::from_secs(30) && child.try_wait().expect("asks").is_none(), "it did not begin");
+        assert!(begun.elapsed() < PATIENCE && child.try_wait().expect("asks").is_none(), "it did not begin");
         std::thread::yield_now();
     }
     assert!(tune(&["status", "--root", &root]).1.contains("another coreline-tune is running"));
@@ -133,7 +133,7 @@ fn an_apply_that_is_interrupted_leaves_nothing_behind() {
             .expect("runs");
         let (begun, journal) = (Instant::now(), dir.path().join("var/lib/coreline-tune/000001.journal"));
         while !std::fs::read_to_string(&journal).is_ok_and(|lines| lines.contains(r#""record":"commit""#)) {
-            assert!(begun.elapsed() < Duration::from_secs(60), "it was never written");
+            assert!(begun.elapsed() < PATIENCE, "it was never written");
             std::thread::yield_now();
         }
         assert_ne!(support::planted(dir.path()), before);
@@ -165,7 +165,7 @@ fn a_proof_that_is_killed_is_found_by_status() {
         .expect("runs");
     let begun = Instant::now();
     while !mark.exists() {
-        assert!(begun.elapsed() < Duration::from_secs(30) && child.try_wait().expect("asks").is_none(), "it did not begin");
+        assert!(begun.elapsed() < PATIENCE && child.try_wait().expect("asks").is_none(), "it did not begin");
         std::thread::yield_now();
     }
     child.kill().expect("kills");
@@ -392,7 +392,7 @@ fn a_setting_that_is_moved_back_at_once_undoes_the_batch() {
     let (file, journal) = (dir.path().join("proc/irq/120/smp_affinity"), dir.path().join("var/lib/coreline-tune/000001.journal"));
     let mover = std::thread::spawn(move || {
         let start = Instant::now();
-        while start.elapsed() < Duration::from_secs(60) {
+        while start.elapsed() < PATIENCE {
             // Not sooner: a value that moves before it was read back is refused as one that the kernel did not keep.
             if std::fs::read_to_string(&journal).is_ok_and(|lines| lines.contains(r#""record":"commit""#)) {
                 return std::fs::write(&file, "00000000,00000004\n").is_ok();

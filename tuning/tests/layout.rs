@@ -210,8 +210,7 @@ fn affinity(files: &Snapshot, interrupts: &[u32]) -> Cpus {
 }
 
 fn on_each_host(property: impl Fn(&Host)) {
-    let number = |name: &str| std::env::var(name).ok().map(|text| text.parse::<u64>().expect("a number"));
-    for seed in number("CORELINE_SEED").map_or(0..number("CORELINE_SEEDS").unwrap_or(SEEDS), |seed| seed..seed + 1) {
+    for seed in coreline_testkit::seeds::seeds(SEEDS) {
         let held = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| property(&Host::of(seed))));
         assert!(held.is_ok(), "repeat with: CORELINE_SEED={seed} cargo test -p coreline-tuning --test layout");
     }
