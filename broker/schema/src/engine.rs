@@ -8,9 +8,10 @@ use sha2::{Digest, Sha256};
 
 use crate::avro::Avro;
 use crate::job::{
-    Answer, Checked, Difference, Direction, Error, Fingerprint, Format, Incompatibility, Job, Message, Payload, Schema, Style,
+    Answer, Checked, Difference, Direction, Error, Fingerprint, Format, Incompatibility, Job, Keys, Message, Payload, Schema, Style,
+    TWO_READINGS,
 };
-use crate::json::shorten;
+use crate::json::{Json, shorten};
 use crate::json_schema::JsonSchema;
 use crate::protobuf::Protobuf;
 
@@ -36,7 +37,8 @@ impl Engine {
 
     fn answer(&mut self, job: &Job<'_>) -> Result<Answer, String> {
         Ok(match job {
-            Job::Check(schema) => Answer::Checked(self.parsed(schema)?.check(schema.format)),
+            Job::Check(schema) => Answer::Checked(self.parsed(schema)?.check(schema)),
+            Job::Keys(schema) => Answer::Keys(Box::new(self.parsed(schema)?.keys(schema.format))),
             Job::Compare { new, older, direction } => Answer::Compared(self.compare(new, older, *direction)?),
             Job::Descriptor(schema) => Answer::Text(match &*self.parsed(schema)? {
                 Parsed::Protobuf(protobuf) => protobuf.descriptor(),
@@ -49,9 +51,9 @@ impl Engine {
             Job::Decode { schema, payloads, style, is_frugal } => {
                 Answer::Decoded(self.parsed(schema)?.decode_some(payloads, *style, *is_frugal))
             }
-            Job::Encode { schema, message, texts } => {
+            Job::Encode { schema, message, texts, style } => {
                 let parsed = self.parsed(schema)?;
-                Answer::Encoded(texts.iter().map(|text| parsed.encode(message, text).map_err(brief)).collect())
+                Answer::Encoded(texts.iter().map(|text| parsed.encode(message, text, *style).map_err(brief)).collect())
             }
         })
     }
@@ -117,20 +119,42 @@ impl Parsed {
         })
     }
 
-    fn check(&self, format: Format) -> Checked {
-        let (text, normalized_text, record_names) = match self {
-            Parsed::Avro(avro) => (avro.text(), avro.normalized_text(), avro.record_names()),
-            Parsed::Protobuf(protobuf) => (protobuf.text(), protobuf.normalized_text(), protobuf.record_names()),
-            Parsed::Json(json) => (json.text(), json.normalized_text(), json.record_names()),
+    fn check(&self, schema: &Schema) -> Checked {
+        let (identities, record_names) = match self {
+            Parsed::Avro(avro) => (avro.identities(), avro.record_names()),
+            Parsed::Protobuf(protobuf) => (protobuf.identities(), protobuf.record_names()),
+            Parsed::Json(json) => (json.identities(), json.record_names()),
+        };
+        let [plain, normalized] = identities.each_ref().map(|text| fingerprint(schema.format, text));
+        let [compact, normalized_text] = identities;
+        let (text, normalized_text) = match self {
+            // Java cannot read a byte order mark, and only Java can read comments in JSON.
+            Parsed::Protobuf(protobuf) => {
+                (protobuf.printed().unwrap_or(schema.text.trim_start_matches('\u{feff}')).to_string(), protobuf.normalized_text())
+            }
+            Parsed::Avro(_) if Json::parse(&schema.text).is_err() => (compact, normalized_text),
+            _ => (schema.text.clone(), normalized_text),
         };
         Checked {
-            fingerprint: fingerprint(format, &text),
-            normalized_fingerprint: fingerprint(format, &normalized_text),
             text,
             normalized_text,
+            fingerprint: plain,
+            normalized_fingerprint: normalized,
             record_names,
             invalid_default: if let Parsed::Avro(avro) = self { avro.invalid_default().map(brief) } else { None },
         }
+    }
+
+    fn keys(&self, format: Format) -> Keys {
+        let (texts, numberings) = match self {
+            Parsed::Avro(avro) => (avro.key_texts(), Default::default()),
+            Parsed::Protobuf(protobuf) => (protobuf.key_texts(), protobuf.numberings()),
+            Parsed::Json(json) => (json.key_texts(), Default::default()),
+        };
+        let [parsed, normalized, loose] = texts.map(|text| fingerprint(format, &text));
+        let [numbering, normalized_numbering, compiled_numbering] = numberings.map(|text| fingerprint(format, &text));
+        let has_two_numberings = matches!(self, Parsed::Protobuf(protobuf) if protobuf.has_two_numberings);
+        Keys { parsed, normalized, loose, numbering, normalized_numbering, compiled_numbering, has_two_numberings }
     }
 
     /// Why this schema cannot read the records of `writer`.
@@ -172,17 +196,21 @@ impl Parsed {
         texts
     }
 
-    fn encode(&self, message: &Message, text: &str) -> Result<Payload, String> {
+    fn encode(&self, message: &Message, text: &str, style: Style) -> Result<Payload, String> {
+        let record = Json::parse(text)?;
+        if let Some((name, [one, other])) = record.contradiction() {
+            return Err(format!("the member \"{name}\" {TWO_READINGS}: it is given as {} and as {}", one.excerpt(), other.excerpt()));
+        }
         let bytes = match self {
-            Parsed::Avro(avro) => avro.encode(text)?,
-            Parsed::Protobuf(protobuf) => return protobuf.encode(message, text),
-            Parsed::Json(json) => json.encode(text)?,
+            Parsed::Avro(avro) => avro.encode(&record, style)?,
+            Parsed::Protobuf(protobuf) => return protobuf.encode(message, record),
+            Parsed::Json(json) => json.encode(&record)?,
         };
         Ok(Payload { message: Message::First, bytes })
     }
 }
 
-/// The metadata keeps these, so neither the hash nor the layout of the texts may change without a feature level.
+/// The metadata keeps these, so neither the hash nor the texts of `identities` may change without a feature level.
 fn fingerprint(format: Format, text: &str) -> Fingerprint {
     Sha256::new().chain_update(format.name()).chain_update([0]).chain_update(text).finalize().into()
 }

@@ -70,13 +70,13 @@ pub type Fingerprint = [u8; 32];
 /// What the registry keeps of a valid schema.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Checked {
-    /// The text to store and serve, laid out as Confluent's registry does. Checking it again gives the same answer.
+    /// The text to store and serve: the sender's own, unless that is a descriptor, or Avro with comments.
     pub text: String,
-    /// The text to store if the request said `normalize`. Checking it again gives `normalized_fingerprint` twice.
+    /// The text to store if the request said `normalize`. Check it again for its own fingerprints.
     pub normalized_text: String,
-    /// Of `text`.
+    /// Of the text without its layout and comments.
     pub fingerprint: Fingerprint,
-    /// Of `normalized_text`.
+    /// Of the same with everything sorted whose order has no meaning.
     pub normalized_fingerprint: Fingerprint,
     /// The names that a serializer's record name strategy can use: the full name of an Avro type or of each branch of a union, the full
     /// names of all Protobuf messages in the file's order, or the title of a JSON Schema.
@@ -84,6 +84,28 @@ pub struct Checked {
     /// The first Avro default that does not fit its field. Confluent's registry refuses such a schema only with `normalize`.
     pub invalid_default: Option<String>,
 }
+
+/// Finds the same schema after a client has parsed and printed it. Unlike fingerprints these are never stored, so they can change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Keys {
+    /// Equal whatever the spelling of numbers and options, the place of maps, and whether Avro's references are written out.
+    pub parsed: Fingerprint,
+    /// Also equal whatever `normalize` sorts.
+    pub normalized: Fingerprint,
+    /// Also equal with or without the hints that Java's code generator adds to an Avro schema.
+    pub loose: Fingerprint,
+    /// Of the indexes that records have for the messages of a Protobuf schema. The keys above leave these out.
+    pub numbering: Fingerprint,
+    /// The same for a client that normalizes.
+    pub normalized_numbering: Fingerprint,
+    /// The same for a client that counts the entry of every map.
+    pub compiled_numbering: Fingerprint,
+    /// See [`crate::has_two_numberings`].
+    pub has_two_numberings: bool,
+}
+
+/// Every refusal of a record that could mean two things has these words.
+pub const TWO_READINGS: &str = "has two readings";
 
 /// Who must be able to read whose records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -139,8 +161,8 @@ pub struct Payload {
 /// How a record is written as JSON. Numbers keep every digit in both.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Style {
-    /// For people. Avro: unions without their wrapper, decimals as numbers. Protobuf: fields under their declared names, also those at
-    /// their default, and 64-bit integers as numbers.
+    /// For people. Avro: unions without their wrapper where the value tells the branch, decimals as numbers. Protobuf: fields under their
+    /// declared names, and 64-bit integers as numbers.
     Readable,
     /// The format's own JSON encoding, as in Confluent's REST proxy.
     Standard,
@@ -178,17 +200,19 @@ pub(crate) struct Difference {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Job<'a> {
     Check(Cow<'a, Schema>),
+    Keys(Cow<'a, Schema>),
     Compare { new: Cow<'a, Schema>, older: Cow<'a, [Schema]>, direction: Direction },
     Descriptor(Cow<'a, Schema>),
     Inline(Cow<'a, Schema>),
     Decode { schema: Cow<'a, Schema>, payloads: Cow<'a, [Payload]>, style: Style, is_frugal: bool },
-    Encode { schema: Cow<'a, Schema>, message: Cow<'a, Message>, texts: Cow<'a, [String]> },
+    Encode { schema: Cow<'a, Schema>, message: Cow<'a, Message>, texts: Cow<'a, [String]>, style: Style },
 }
 
 /// The child's answer to a job.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Answer {
     Checked(Checked),
+    Keys(Box<Keys>),
     Compared(Vec<Incompatibility>),
     Text(String),
     /// May be shorter than the job, if the texts are large.

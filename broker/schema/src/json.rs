@@ -2,7 +2,13 @@
 //!
 //! `serde_json` can do both only through features that would change it for the whole program.
 
+use std::collections::BTreeMap;
 use std::fmt::{self, Write};
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+
+use crate::number::Exact;
 
 /// A JSON value. It prints compactly, on one line.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,6 +29,9 @@ pub enum Json {
 
 /// Most arrays and objects inside one another. Everything that walks a value recurses.
 pub(crate) const DEPTH_MAX: usize = 400;
+
+/// The only member of an object that stands for a value without a JSON form.
+const RAW: &str = "@bytes";
 
 impl Json {
     /// Parses one value. The error has the line and column.
@@ -72,7 +81,59 @@ impl Json {
         }
     }
 
-    /// The same for the libraries that take `serde_json`'s values. Long numbers lose digits.
+    /// Gives equal values one spelling, which is no longer JSON. Of two members with one name the last counts, in the place of the first.
+    /// With `is_rounded`, fractions are equal if they are as doubles.
+    pub(crate) fn unify(&mut self, is_rounded: bool) {
+        match self {
+            Json::Number(digits) => {
+                let double = digits.parse::<f64>().ok().filter(|_| is_rounded && digits.contains(['.', 'e', 'E']));
+                let rounded = double.map_or_else(|| digits.clone(), |number| format!("{number:e}"));
+                *digits = Exact::parse(&rounded).map_or(rounded, |number| number.to_string());
+            }
+            Json::Array(items) => items.iter_mut().for_each(|item| item.unify(is_rounded)),
+            Json::Object(members) => {
+                let mut places = BTreeMap::new();
+                for (name, mut value) in std::mem::take(members) {
+                    value.unify(is_rounded);
+                    let place = *places.entry(name.clone()).or_insert(members.len());
+                    match members.get_mut(place) {
+                        Some(earlier) => earlier.1 = value,
+                        None => members.push((name, value)),
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// A name that an object has twice, at any depth, with its two different values.
+    pub(crate) fn contradiction(&self) -> Option<(&str, [&Json; 2])> {
+        let mut members = Vec::from_iter(self.members());
+        members.sort_by_key(|(name, _)| name);
+        let pair = members.windows(2).find(|pair| pair[0].0 == pair[1].0 && pair[0].1 != pair[1].1);
+        let own = pair.map(|pair| (pair[0].0.as_str(), [&pair[0].1, &pair[1].1]));
+        let mut inner = self.as_array().unwrap_or_default().iter().chain(self.members().iter().map(|(_, value)| value));
+        own.or_else(|| inner.find_map(Json::contradiction))
+    }
+
+    pub(crate) fn without(mut self, name: &str) -> Json {
+        if let Json::Object(members) = &mut self {
+            members.retain(|(key, _)| key != name);
+        }
+        self
+    }
+
+    /// Stands for a value that has no JSON form, so that the rest of its record can be shown.
+    pub(crate) fn raw(bytes: &[u8]) -> Json {
+        Json::Object(vec![(RAW.to_string(), Json::String(STANDARD.encode(bytes)))])
+    }
+
+    /// The bytes, if this is what [`Json::raw`] makes.
+    pub(crate) fn as_raw(&self) -> Option<Vec<u8>> {
+        STANDARD.decode(self.get(RAW).filter(|_| self.members().len() == 1)?.as_str()?).ok()
+    }
+
+    /// The value for the libraries that take `serde_json`'s values. Long numbers lose digits.
     pub(crate) fn to_value(&self) -> serde_json::Value {
         use serde_json::Value;
         match self {
@@ -86,6 +147,15 @@ impl Json {
             Json::String(text) => Value::String(text.clone()),
             Json::Array(items) => items.iter().map(Json::to_value).collect(),
             Json::Object(members) => Value::Object(members.iter().map(|(name, value)| (name.clone(), value.to_value())).collect()),
+        }
+    }
+
+    /// For an error that is often thrown away. Printing a large value for each branch of a union would take quadratic time.
+    pub(crate) fn outline(&self) -> String {
+        match self {
+            Json::Array(_) => "an array".to_string(),
+            Json::Object(_) => "an object".to_string(),
+            _ => self.excerpt(),
         }
     }
 

@@ -1,7 +1,7 @@
 //! Avro, Protobuf and JSON Schema: what a schema means, whether two fit, and records as JSON.
 //!
-//! Everything that parses a schema goes through [`Parsers`], which runs it in a child process. [`frame`] and [`json`] are safe to call
-//! anywhere. This crate knows nothing of subjects, versions and ids: its callers resolve the references of a [`Schema`].
+//! Everything that parses a schema goes through [`Parsers`], which runs it in a child process. The rest is safe to call anywhere.
+//! This crate knows nothing of subjects, versions and ids: its callers resolve the references of a [`Schema`].
 
 mod avro;
 mod child;
@@ -10,11 +10,16 @@ pub mod frame;
 mod job;
 pub mod json;
 mod json_schema;
+mod misfit;
+mod number;
 mod parsers;
 mod protobuf;
+mod recognize;
 
 pub use child::{CHILD_COMMAND, serve_if_child};
 pub use job::{
-    Checked, Direction, Error, Fingerprint, Format, Incompatibility, Message, Payload, Reference, Schema, Style, is_built_in_import,
+    Checked, Direction, Error, Fingerprint, Format, Incompatibility, Keys, Message, Payload, Reference, Schema, Style, TWO_READINGS,
+    is_built_in_import,
 };
 pub use parsers::Parsers;
+pub use protobuf::repair::{has_two_numberings, repaired};

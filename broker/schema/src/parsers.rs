@@ -5,7 +5,7 @@ use std::sync::{Mutex, PoisonError};
 
 use crate::child::{self, Child};
 use crate::engine::Engine;
-use crate::job::{Answer, Checked, Direction, Error, Incompatibility, Job, Message, Payload, Schema, Style};
+use crate::job::{Answer, Checked, Direction, Error, Incompatibility, Job, Keys, Message, Payload, Schema, Style};
 
 /// Runs jobs one at a time in a child process of this program, which starts at the first job. Until then it costs no thread and no memory.
 ///
@@ -38,6 +38,14 @@ impl Parsers {
     pub fn check(&self, schema: &Schema) -> Result<Checked, Error> {
         match self.run(&Job::Check(Cow::Borrowed(schema)))? {
             Answer::Checked(checked) => Ok(checked),
+            _ => Err(wrong_answer()),
+        }
+    }
+
+    /// What a lookup compares if no fingerprint is equal.
+    pub fn keys(&self, schema: &Schema) -> Result<Keys, Error> {
+        match self.run(&Job::Keys(Cow::Borrowed(schema)))? {
+            Answer::Keys(keys) => Ok(*keys),
             _ => Err(wrong_answer()),
         }
     }
@@ -102,10 +110,21 @@ impl Parsers {
 
     /// For each JSON text its payload, or where it does not fit the schema. Both [`Style`]s are accepted.
     pub fn encode(&self, schema: &Schema, message: &Message, texts: &[String]) -> Result<Vec<Result<Payload, String>>, Error> {
+        self.encode_as(schema, message, texts, Style::Standard)
+    }
+
+    /// The same for texts that are meant to be in this style. In the readable one, what may be a union's wrapper or a map is refused.
+    pub fn encode_as(
+        &self,
+        schema: &Schema,
+        message: &Message,
+        texts: &[String],
+        style: Style,
+    ) -> Result<Vec<Result<Payload, String>>, Error> {
         let mut encoded = Vec::with_capacity(texts.len());
         while encoded.len() < texts.len() {
             let part = first_job(&texts[encoded.len()..], String::len);
-            let job = Job::Encode { schema: Cow::Borrowed(schema), message: Cow::Borrowed(message), texts: Cow::Borrowed(part) };
+            let job = Job::Encode { schema: Cow::Borrowed(schema), message: Cow::Borrowed(message), texts: Cow::Borrowed(part), style };
             let Answer::Encoded(payloads) = self.run(&job)? else { return Err(wrong_answer()) };
             encoded.extend(payloads);
         }

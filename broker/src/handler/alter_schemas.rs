@@ -13,7 +13,7 @@ use super::describe_schemas::{decode, no_quorum};
 use super::import_control::respond;
 use super::schema_parser;
 use crate::controller::schemas::check::{self, Plan};
-use crate::controller::schemas::{Outcome, SchemaRequest, SchemaResponse, check_feature, subject};
+use crate::controller::schemas::{Outcome, SchemaRequest, SchemaResponse, check_feature, served, subject};
 use crate::controller::{ControllerRequest, ControllerResponse};
 use crate::request::{HandlerResult, RequestContext};
 use crate::runtime::ShardId;
@@ -40,7 +40,10 @@ async fn serve(shard: &Rc<Shard>, ctx: &RequestContext, mut change: Change) -> O
         subject::authorize_change(&shard.gate(ctx), &change)?;
     }
     match change {
-        Change::Register(proposal) => register(shard, ctx, Arc::new(proposal), is_current).await,
+        Change::Register(proposal) => match register(shard, ctx, Arc::new(proposal), is_current).await? {
+            Changed::Version(version) => Ok(Changed::Version(Box::new(served::version(*version, &coreline_schema::repaired)))),
+            _ => Err(wrong_answer()),
+        },
         _ if !is_current => Err(no_quorum()),
         Change::Import { versions, validate_only } => import(shard, ctx, versions, validate_only).await,
         change => decided(ask(shard, ctx, SchemaRequest::Change(change)).await?),

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use coreline_registry::{Answer, Code, Deleted, Listing, Query, REQUEST_BYTES_MAX, RegistryError, SubjectVersion, TextFormat, VersionKey};
+use coreline_schema::repaired;
 use coreline_wire::message::import;
 use serde::de::DeserializeOwned;
 
@@ -14,7 +15,7 @@ use super::import_control::respond;
 use super::schema_parser;
 use crate::controller::schemas::read::{self, Pager};
 use crate::controller::schemas::references::referenced_subjects;
-use crate::controller::schemas::{Outcome, check, check_feature, subject};
+use crate::controller::schemas::{Outcome, check, check_feature, served, subject};
 use crate::error::HandlerError;
 use crate::metadata::schemas::SchemaImage;
 use crate::request::{HandlerResult, RequestContext};
@@ -129,7 +130,7 @@ async fn answer(shard: &Shard, gate: &Gate<'_>, query: Query) -> Outcome<Answer>
     {
         return Err(Code::Forbidden.because("A resolved schema needs the right Describe on every subject that it references"));
     }
-    printed(image, version, format).await.map(|version| Answer::Version(Box::new(version)))
+    printed(image, served::version(version, &repaired), format).await.map(|version| Answer::Version(Box::new(version)))
 }
 
 async fn printed(image: &Arc<SchemaImage>, version: SubjectVersion, format: TextFormat) -> Outcome<SubjectVersion> {
@@ -174,7 +175,12 @@ async fn page(image: &Arc<SchemaImage>, gate: &Gate<'_>, listing: &Listing, afte
         }
         pace.steps(4).await;
     }
-    Ok(Answer::Page(pager.page))
+    let mut page = pager.page;
+    for version in std::mem::take(&mut page.versions) {
+        page.versions.push(served::version(version, &repaired));
+        pace.steps(4).await;
+    }
+    Ok(Answer::Page(page))
 }
 
 async fn sorted_names(image: &Arc<SchemaImage>, prefix: &str, from: &str) -> Vec<Arc<str>> {

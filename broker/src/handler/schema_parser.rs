@@ -2,6 +2,7 @@
 //!
 //! A job can block for seconds. So it runs neither on a shard nor in a shard's pool, on which its disks and large batches depend.
 
+use std::collections::BTreeMap;
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{Mutex, PoisonError};
 
@@ -12,15 +13,21 @@ use nix::sched::{sched_getaffinity, sched_setaffinity};
 use nix::unistd::Pid;
 
 use crate::controller::schemas::Outcome;
-use crate::controller::schemas::check::{Parsed, Parser, Source};
+use crate::controller::schemas::check::{Keys, Parsed, Parser, Source};
+use crate::metadata::schemas::{Digest, digest};
 use crate::runtime::{blocking, simulation};
 
 /// Most jobs that wait. Further requests get [`Code::Unavailable`].
 const WAITING_MAX: usize = 1024;
 
+/// Most schemas whose keys are remembered, at about 300 bytes each. Beyond, the memory starts anew.
+const REMEMBERED_MAX: usize = 16_384;
+
 type Job = Box<dyn FnOnce(&dyn Parser) + Send>;
 
 static QUEUE: Mutex<Option<SyncSender<Job>>> = Mutex::new(None);
+/// By the digest of a text with its references. A new version is compared with all earlier ones, which are then parsed only once.
+static REMEMBERED: Mutex<BTreeMap<Digest, Outcome<Keys>>> = Mutex::new(BTreeMap::new());
 
 /// Runs work that needs a parser.
 pub(super) async fn run<T: Send + 'static>(work: impl FnOnce(&dyn Parser) -> Outcome<T> + Send + 'static) -> Outcome<T> {
@@ -72,6 +79,38 @@ impl Parser for Formats {
             record_names: checked.record_names,
             not_normalizable: checked.invalid_default,
         })
+    }
+
+    fn keys(&self, schema: &Source<'_>) -> Outcome<Keys> {
+        let remembered = || REMEMBERED.lock().unwrap_or_else(PoisonError::into_inner);
+        let name = digest(&(schema.schema_type, schema.text, &schema.references));
+        if let Some(known) = remembered().get(&name) {
+            return known.clone();
+        }
+        let keys = match self.0.keys(&owned(schema)) {
+            Ok(keys) => Ok(Keys {
+                parsed: keys.parsed,
+                normalized: keys.normalized,
+                loose: keys.loose,
+                numbering: keys.numbering,
+                normalized_numbering: keys.normalized_numbering,
+                compiled_numbering: keys.compiled_numbering,
+                has_two_numberings: keys.has_two_numberings,
+            }),
+            Err(error @ Error::Invalid(_)) => Err(refusal(error)),
+            // Another try may succeed.
+            Err(error) => return Err(refusal(error)),
+        };
+        let mut all = remembered();
+        if all.len() >= REMEMBERED_MAX {
+            all.clear();
+        }
+        all.insert(name, keys.clone());
+        keys
+    }
+
+    fn repaired(&self, text: &str) -> Option<String> {
+        coreline_schema::repaired(text)
     }
 
     fn compare(&self, new: &Source<'_>, older: &Source<'_>, level: Compatibility) -> Outcome<Vec<String>> {

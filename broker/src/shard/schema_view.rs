@@ -11,7 +11,7 @@ use coreline_registry::{Query, SubjectVersion};
 use coreline_wire::api::ApiKey;
 
 use super::Shard;
-use crate::controller::schemas::{check_feature, read, subject};
+use crate::controller::schemas::{check_feature, read, served, subject};
 use crate::metadata::access::Who;
 use crate::metadata::client_quota::QuotaKey;
 use crate::metadata::schemas::SchemaImage;
@@ -66,5 +66,5 @@ pub fn look_up(who: Who<'_>, mut query: Query) -> Option<SubjectVersion> {
     };
     let found = read::by_id(&schemas, id, preferred.as_deref(), &sees).ok()?;
     // Another form of the text needs the parser.
-    Some(found).filter(|found| !format.changes(found.schema.schema_type))
+    (!format.changes(found.schema.schema_type)).then(|| served::version(found, &coreline_schema::repaired))
 }

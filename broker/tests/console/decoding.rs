@@ -223,9 +223,28 @@ fn schema_files_decode_records_with_and_without_an_id() {
     assert_eq!(node.visitor().get("/records?topic=cities").values(), [r#"{"name":""}"#, r#"{"name":"a"}"#, r#"{"name":"a"}"#]);
     node.visitor().get("/records?topic=broken").is(200, "Values shown as bytes: broken-value.avsc: ");
     let consume = |options: &str| run(&node, &format!("consume carts -e --schema-file {options}"), "");
-    assert_eq!(consume(&format!("{} --message Cart", path("carts-value.Cart.proto"))).ok(), format!("{cart}\n{cart}\n"));
+    let ran = consume(&format!("{} --message Cart", path("carts-value.Cart.proto")));
+    assert!(ran.err.contains("offset 1: the value names schema id 77"), "{}", ran.err);
+    assert_eq!(ran.ok(), format!("{cart}\n{cart}\n"));
     consume(&format!("{} --message Kart", path("carts-value.Cart.proto"))).fails(2, "no message Kart, only Other, Cart");
     consume(&path("broken-value.avsc")).fails(2, "broken-value.avsc: ");
+}
+
+#[test]
+fn the_schema_that_a_record_names_overrides_a_file_of_another_version() {
+    let files = coreline_testkit::dir();
+    let bill = |one: &str, other: &str| {
+        format!(r#"{{"type":"record","name":"Bill","fields":[{{"name":"{one}","type":"int"}},{{"name":"{other}","type":"int"}}]}}"#)
+    };
+    let newer = files.path().join("bills-value.avsc");
+    std::fs::write(&newer, bill("tax", "net")).unwrap();
+    let node = Node::start(&[&format!("console.schema.dir={}", files.path().display())]);
+    node.run("schema register bills-value -", &bill("net", "tax"));
+    // As an editor on Windows saves it.
+    node.run("produce bills --create --schema bills-value", "\u{feff}{\"net\": 100.0, \"tax\": 19}\r\n\r\n");
+    let record = r#"{"net":100,"tax":19}"#;
+    assert_eq!(node.run(&format!("consume bills -e --schema-file {}", newer.display()), ""), format!("{record}\n"));
+    assert_eq!(node.visitor().get("/records?topic=bills").values(), [record]);
 }
 
 #[test]

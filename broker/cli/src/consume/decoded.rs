@@ -9,7 +9,7 @@ use clap::Args;
 use crate::client::Cluster;
 use crate::client::records::Fetched;
 use crate::client_config::ClientConfig;
-use crate::decode::{Catalog, Decoder, Form, Part, Reading, Readings, Rule, SchemaFile, registry_of};
+use crate::decode::{Catalog, Decoder, Form, Part, Reading, Readings, Rule, SchemaFile, Source, registry_of, show_schema};
 use crate::failure::Failure;
 use crate::out::harmless;
 use crate::topic::show::count;
@@ -28,7 +28,7 @@ pub(super) struct DecodeArgs {
     /// Take schemas from this registry instead of the cluster's own [default: schema.registry.url of -X or -F].
     #[arg(long, value_name = "URL", alias = "schema-registry", help_heading = HEADING)]
     registry: Option<String>,
-    /// Decode values by this .avsc, .proto or .json file, with or without a schema id before them.
+    /// Decode values by this .avsc, .proto or .json file, unless they name a schema that the registry has.
     #[arg(long, value_name = "FILE", alias = "value-schema-file", conflicts_with = "value_as", help_heading = HEADING)]
     schema_file: Option<PathBuf>,
     /// The message of that Protobuf file, for values without a schema id [default: the first].
@@ -84,6 +84,13 @@ impl Decoding {
                 Reading::Failed { why, .. } => format!("the {name} is not decoded: {why}"),
                 Reading::Unknown => {
                     format!("the {name} is not decoded: it is binary and names no schema; use a schema file or --{name}-as")
+                }
+                Reading::Decoded { source: Source::FileInsteadOf(_, id), .. } => format!(
+                    "the {name} names {}, with which it cannot be read here. The file is used, and mixes up fields if it is another version",
+                    show_schema(*id)
+                ),
+                Reading::Decoded { source: Source::Registry(_, id), .. } if self.decoder.has_file(part) => {
+                    format!("the {name} names {}, so it is read with that and not with the file", show_schema(*id))
                 }
                 // Each such key names another id.
                 _ if reading.doubt().is_some() => format!("the {name} names no known schema, so it is read as an integer; see --{name}-as"),

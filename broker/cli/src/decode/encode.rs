@@ -1,7 +1,7 @@
 //! `Encoder`: turns the JSON of a key or value into a record of a registered schema, for `produce --schema`.
 
 use coreline_registry::Version;
-use coreline_schema::{Format, Message, Schema, frame};
+use coreline_schema::{Format, Message, Schema, Style, TWO_READINGS, frame};
 
 use super::{Catalog, PARSERS, message_named};
 
@@ -28,12 +28,14 @@ impl Encoder {
     /// The bytes that a stock serializer writes. A bare word stands for a string, as keys are usually given so.
     pub(crate) fn encode(&self, json: &[u8]) -> Result<Vec<u8>, String> {
         let text = str::from_utf8(json).map_err(|_| "is not UTF-8, so it is no JSON".to_owned())?;
-        let one = |text: String| match PARSERS.encode(&self.schema, &self.message, &[text]) {
+        // Editors on Windows begin a file with it.
+        let text = text.trim_start_matches('\u{feff}');
+        let one = |text: String| match PARSERS.encode_as(&self.schema, &self.message, &[text], Style::Readable) {
             Ok(mut payloads) => payloads.pop().unwrap_or_else(|| Err("the parser gave no answer".to_owned())),
             Err(error) => Err(error.to_string()),
         };
         let is_bare = !text.trim_start().starts_with(['{', '[', '"']);
-        let payload = one(text.to_owned()).or_else(|why| match is_bare {
+        let payload = one(text.to_owned()).or_else(|why| match is_bare && !why.contains(TWO_READINGS) {
             true => one(serde_json::Value::from(text).to_string()).map_err(|_| why),
             false => Err(why),
         });

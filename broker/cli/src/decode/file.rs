@@ -7,6 +7,7 @@ use coreline_schema::{Format, Message, Reference, Schema, is_built_in_import};
 use coreline_text::text_file;
 
 use super::{PARSERS, Part, message_named};
+use crate::schema::saved::schema_in;
 
 const FILE_BYTES_MAX: usize = 1 << 20;
 const IMPORTS_MAX: usize = 200;
@@ -23,7 +24,7 @@ pub struct SchemaFile {
 }
 
 impl SchemaFile {
-    /// Reads and parses a file. Its extension tells the format.
+    /// Reads and parses a file. Its content tells the format, or else its extension.
     pub(crate) fn checked(path: &Path, message: Option<&str>) -> Result<SchemaFile, String> {
         let file = SchemaFile::read(path, message)?;
         let names = PARSERS.check(&file.schema).map_err(|error| format!("{}: {error}", path.display()))?.record_names;
@@ -53,15 +54,8 @@ impl SchemaFile {
 
     fn read(path: &Path, message: Option<&str>) -> Result<SchemaFile, String> {
         let read = |path: &Path| text_file::read(path, FILE_BYTES_MAX).map_err(|error| format!("{}: {error}", path.display()));
-        let text = read(path)?;
-        let format = match path.extension().and_then(|extension| extension.to_str()) {
-            Some("avsc") => Format::Avro,
-            Some("proto") => Format::Protobuf,
-            // Avro's schemas are often saved so too.
-            Some("json") if serde_json::from_str::<serde_json::Value>(&text).is_ok_and(|json| json["type"] == "record") => Format::Avro,
-            Some("json") => Format::Json,
-            _ => return Err(format!("{}: the name of a schema file must end in .avsc, .proto or .json", path.display())),
-        };
+        let saved = schema_in(path, read(path)?, None).map_err(|why| format!("{}: {why}", path.display()))?;
+        let (format, text) = (Format::from_name(saved.schema_type.name()).unwrap_or(Format::Avro), saved.text);
         let mut needed = if format == Format::Protobuf { imports(&text) } else { Vec::new() };
         let mut schema = Schema::new(format, text);
         let mut seen = BTreeSet::new();

@@ -104,6 +104,8 @@ pub enum Source {
     Registry(Format, SchemaId),
     /// A record of the schema in a file.
     File(Format),
+    /// The same, although it names another schema, with which it could not be read. Its fields may be mixed up.
+    FileInsteadOf(Format, SchemaId),
     /// A number of this kind, such as `64-bit integer`.
     Number(&'static str),
     /// A 64-bit integer, although it begins like a record with a schema; that failed for this reason.
@@ -150,6 +152,7 @@ impl fmt::Display for Source {
         match self {
             Source::Registry(format, _) => f.write_str(title(format)),
             Source::File(format) => write!(f, "{}, by a schema file", title(format)),
+            Source::FileInsteadOf(format, id) => write!(f, "{}, by a schema file instead of {}", title(format), show_schema(*id)),
             Source::Number(kind) => f.write_str(kind),
             Source::NumberOrRecord(_) => f.write_str("probably a 64-bit integer"),
             Source::Internal => f.write_str("Kafka's internal format"),
@@ -170,7 +173,7 @@ pub fn show_schema(id: SchemaId) -> String {
 pub struct Rule {
     /// The form that they have.
     pub form: Form,
-    /// With [`Form::Auto`]: their schema, whatever id they name; or why its file cannot be used.
+    /// With [`Form::Auto`]: their schema, unless they name one that the registry has; or why its file cannot be used.
     pub file: Option<Result<Arc<SchemaFile>, String>>,
 }
 
@@ -203,6 +206,11 @@ impl Decoder {
     /// Whether the record may take a call to a parser. Such records are decoded much faster together than one by one.
     pub fn needs_parser(&self, record: &Fetched<'_>) -> bool {
         Part::ALL.into_iter().any(|part| plan::may_have_schema(record, part, &self.rules[part as usize]))
+    }
+
+    /// Whether a schema file was given for this part.
+    pub fn has_file(&self, part: Part) -> bool {
+        self.rules[part as usize].file.is_some()
     }
 
     /// Decodes one record.
@@ -244,7 +252,7 @@ impl Decoder {
             done.extend(self.by_registry(id, part, alike));
         }
         if let Some(Ok(file)) = self.rules[part as usize].file.clone().filter(|_| !by_file.is_empty()) {
-            done.extend(self.by_file(&file, by_file));
+            done.extend(self.by_id_or_file(&file, part, by_file));
         }
         done
     }
@@ -261,11 +269,32 @@ impl Decoder {
         self.parse(&schema, payloads).into_iter().map(|(index, text)| (index, text.map_or_else(failed, decoded))).collect()
     }
 
+    /// Only the writer's schema reads a record rightly. The file may be another version, with the same fields in another order.
+    fn by_id_or_file(&mut self, file: &SchemaFile, part: Part, mut alike: Alike<(&[u8], Option<&[u8]>)>) -> Alike<Reading> {
+        let mut by_schema: BTreeMap<SchemaId, Alike<Framed<'_>>> = BTreeMap::new();
+        for &(index, (data, header)) in &alike {
+            if let Some(framed) = frame::split(data, header).ok().filter(|_| header.is_some() || data.starts_with(&[0, 0])) {
+                by_schema.entry(framed.id).or_default().push((index, framed));
+            }
+        }
+        // An id of another registry may mean anything in this one.
+        let is_read = |reading: &Reading| matches!(reading, Reading::Decoded { source: Source::Registry(format, _), .. } if *format == file.schema.format);
+        let mut done = BTreeMap::new();
+        for (id, framed) in by_schema {
+            done.extend(self.by_registry(id, part, framed).into_iter().filter(|(_, reading)| is_read(reading)));
+        }
+        alike.retain(|(index, _)| !done.contains_key(index));
+        done.into_iter().chain(if alike.is_empty() { Vec::new() } else { self.by_file(file, alike) }).collect()
+    }
+
     /// Producers without a registry write the bare payload, the others put an id before it. Bare Avro may begin like an id: try both.
     fn by_file(&mut self, file: &SchemaFile, alike: Alike<(&[u8], Option<&[u8]>)>) -> Alike<Reading> {
         let format = file.schema.format;
-        let framed = |data: &[u8], header: Option<&[u8]>| frame::split(data, header).and_then(|framed| framed.payload(format)).ok();
-        let bare = |data: &[u8]| Payload { message: file.message.clone(), bytes: data.to_vec() };
+        let framed = |data: &[u8], header: Option<&[u8]>| {
+            let framed = frame::split(data, header).ok()?;
+            Some((framed.payload(format).ok()?, Source::FileInsteadOf(format, framed.id)))
+        };
+        let bare = |data: &[u8]| (Payload { message: file.message.clone(), bytes: data.to_vec() }, Source::File(format));
         // Ids are small numbers, and a bare payload seldom begins with two zeros.
         let tries = |&(data, header): &(&[u8], Option<&[u8]>)| match framed(data, header) {
             Some(payload) if header.is_some() => (payload, None),
@@ -273,18 +302,26 @@ impl Decoder {
             payload => (bare(data), payload),
         };
         let mut second = BTreeMap::new();
-        let mut first = Vec::new();
+        let mut first = BTreeMap::new();
         for (index, given) in &alike {
             let (likely, other) = tries(given);
-            first.push((*index, Ok(likely)));
-            second.extend(other.map(|other| (*index, Ok(other))));
+            first.insert(*index, likely);
+            second.extend(other.map(|other| (*index, other)));
         }
-        let mut texts = BTreeMap::from_iter(self.parse(&file.schema, first));
-        second.retain(|index, _| texts[index].is_err());
-        texts.extend(self.parse(&file.schema, second.into_iter().collect()).into_iter().filter(|(_, text)| text.is_ok()));
+        let mut readings = self.with_file(file, first);
+        second.retain(|index, _| readings[index].text().is_none());
+        readings.extend(self.with_file(file, second).into_iter().filter(|(_, reading)| reading.text().is_some()));
+        readings.into_iter().collect()
+    }
+
+    fn with_file(&mut self, file: &SchemaFile, tries: BTreeMap<usize, (Payload, Source)>) -> BTreeMap<usize, Reading> {
+        let (payloads, sources): (Vec<_>, BTreeMap<_, _>) =
+            tries.into_iter().map(|(index, (payload, source))| ((index, Ok(payload)), (index, source))).unzip();
         let failed = |Unresolved { why, is_passing }| Reading::Failed { why: format!("{}: {why}", file.name), schema: None, is_passing };
-        let decoded = |text| Reading::Decoded { text, source: Source::File(format) };
-        texts.into_iter().map(|(index, text)| (index, text.map_or_else(failed, decoded))).collect()
+        let reading = |(index, text): (usize, Result<String, Unresolved>)| {
+            (index, text.map_or_else(failed, |text| Reading::Decoded { text, source: sources[&index].clone() }))
+        };
+        self.parse(&file.schema, payloads).into_iter().map(reading).collect()
     }
 
     fn parse(&mut self, schema: &coreline_schema::Schema, alike: Alike<Result<Payload, &str>>) -> Alike<Result<String, Unresolved>> {

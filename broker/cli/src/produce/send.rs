@@ -142,11 +142,15 @@ impl Sender {
     /// Adds a record, and sends the collected ones once there are enough.
     pub(crate) fn add(&mut self, session: &mut Session, described: Described) -> Result<(), Failure> {
         let Described { mut record, topic, partition, timestamp, time_note, place } = described;
+        let is_empty_line =
+            self.unit == Some("line") && record.key.is_none() && record.value.as_ref().is_some_and(|value| value.trim_ascii().is_empty());
         record.key = record.key.or_else(|| self.base.key.clone());
         for (part, bytes) in Part::ALL.into_iter().zip([&mut record.key, &mut record.value]) {
             let Some((encoder, bytes)) = self.encoders[part as usize].as_ref().zip(bytes.as_mut()) else { continue };
             match encoder.encode(bytes) {
                 Ok(encoded) => *bytes = encoded,
+                // It is no record, unless the schema is that of a string.
+                Err(_) if is_empty_line && part == Part::Value => return Ok(()),
                 Err(why) => {
                     // As after any mistake in the input, the records before it are sent.
                     self.flush(session)?;

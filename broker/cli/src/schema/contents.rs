@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::client::schemas::Dump;
 
-const FORMAT: &str = "coreline-schemas";
+pub(super) const FORMAT: &str = "coreline-schemas";
 const FORMAT_VERSION: u64 = 1;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -98,13 +98,23 @@ impl Contents {
     }
 }
 
-pub(super) fn version(json: &Value) -> Result<SubjectVersion, String> {
+pub(super) fn schema(json: &Value) -> Result<Schema, String> {
     let references = match &json["references"] {
         Value::Null => &[][..],
         listed => listed.as_array().ok_or("\"references\" is no array")?,
     };
     let reference =
         |json| Ok::<_, String>(Reference { name: text(json, "name")?, subject: text(json, "subject")?, version: number(json, "version")? });
+    Ok(Schema {
+        schema_type: json["schemaType"].as_str().unwrap_or("AVRO").parse().map_err(|error| format!("{error}"))?,
+        text: text(json, "schema")?,
+        references: references.iter().map(reference).collect::<Result<_, _>>()?,
+        metadata: object(json, "metadata"),
+        rule_set: object(json, "ruleSet"),
+    })
+}
+
+pub(super) fn version(json: &Value) -> Result<SubjectVersion, String> {
     let guid = json["guid"].as_str().map(|text| text.parse::<Guid>().map_err(|_| format!("{text} is no GUID")));
     Ok(SubjectVersion {
         subject: text(json, "subject")?,
@@ -113,13 +123,7 @@ pub(super) fn version(json: &Value) -> Result<SubjectVersion, String> {
         guid: guid.transpose()?,
         is_deleted: json["deleted"] == true,
         registered_ms: json["ts"].as_i64().unwrap_or(0),
-        schema: Schema {
-            schema_type: json["schemaType"].as_str().unwrap_or("AVRO").parse().map_err(|error| format!("{error}"))?,
-            text: text(json, "schema")?,
-            references: references.iter().map(reference).collect::<Result<_, _>>()?,
-            metadata: object(json, "metadata"),
-            rule_set: object(json, "ruleSet"),
-        },
+        schema: schema(json)?,
     })
 }
 

@@ -5,13 +5,15 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use coreline_registry::{
-    Config, Deleted, Guid, Listing, Mode, Proposal, Reference, SCHEMA_BYTES_MAX, Schema, SchemaId, SchemaType, SubjectVersion, TextFormat,
+    Code, Config, Deleted, Guid, Listing, Mode, Proposal, Reference, SCHEMA_BYTES_MAX, SchemaId, SchemaType, SubjectVersion, TextFormat,
     Version,
 };
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use super::saved::schema_in;
 use super::{failure, open};
+use crate::client::schemas::SchemaError;
 use crate::failure::Failure;
 use crate::out::{Out, Row, harmless, quoted};
 use crate::pattern::Pattern;
@@ -40,9 +42,9 @@ pub(super) struct Get {
 pub(super) struct Candidate {
     /// The subject: TOPIC-value or TOPIC-key, unless the serializers are set otherwise.
     subject: String,
-    /// The file with the schema, or - for standard input.
+    /// The file with the schema or with a registry's answer, or - for standard input.
     file: PathBuf,
-    /// AVRO, PROTOBUF or JSON [default: PROTOBUF for *.proto, JSON for *.json, else AVRO].
+    /// AVRO, PROTOBUF or JSON [default: by the content; if that does not tell, PROTOBUF for *.proto, JSON for *.json, else AVRO].
     #[arg(long = "type", value_name = "TYPE", value_parser = |text: &str| text.parse::<SchemaType>())]
     schema_type: Option<SchemaType>,
     /// A type, import or $ref that another subject defines; repeatable [default VERSION: the latest].
@@ -116,11 +118,22 @@ pub(super) fn list(remote: &Remote, names: &[String], with_versions: bool, with_
     if let Some(name) = patterns.iter().find(|pattern| !pattern.is_open() && !subjects.iter().any(|subject| pattern.fits(&subject.name))) {
         return Err(Failure::Failed(format!("there is no subject '{}'; list them with `coreline schema list --deleted`", name.text())));
     }
-    if with_versions {
+    let mut versions = Vec::new();
+    if with_versions || subjects.iter().any(|subject| subject.schema_type == SchemaType::Protobuf) {
         let prefix = if let [only] = &subjects[..] { only.name.clone() } else { String::new() };
-        let versions =
-            session.cluster.schemas().list(&Listing { prefix, deleted, ..Listing::default() }, 0, usize::MAX).map_err(failure)?;
-        session.out.rows(&Vec::from_iter(versions.iter().filter(|version| is_wanted(&version.subject)).map(VersionRow::of)))?;
+        versions = session.cluster.schemas().list(&Listing { prefix, deleted, ..Listing::default() }, 0, usize::MAX).map_err(failure)?;
+        versions.retain(|version| is_wanted(&version.subject));
+    }
+    for version in versions.iter().filter(|version| coreline_schema::has_two_numberings(&version.schema.text)) {
+        note!(
+            "subject {}, version {}: clients differ on the indexes of its nested messages, so a record of one may be read as another. \
+             Register a version that declares them before its maps",
+            quoted(&version.subject),
+            version.version
+        );
+    }
+    if with_versions {
+        session.out.rows(&Vec::from_iter(versions.iter().map(VersionRow::of)))?;
     } else {
         session.out.rows(&Vec::from_iter(subjects.into_iter().map(|subject| SubjectRow {
             subject: subject.name,
@@ -163,16 +176,18 @@ pub(super) fn get(remote: &Remote, args: &Get) -> Result<(), Failure> {
 
 pub(super) fn register(remote: &Remote, candidate: &Candidate) -> Result<(), Failure> {
     let proposal = candidate.proposal()?;
+    let refused = candidate.refusal(proposal.schema.schema_type);
     let mut session = open(remote)?;
-    let version = session.cluster.schemas().register(proposal).map_err(failure)?;
+    let version = session.cluster.schemas().register(proposal).map_err(refused)?;
     let line = format!("subject {} has the schema as version {}, with id {}", quoted(&version.subject), version.version, version.id);
     conclude(&mut session.out, &json!(VersionRow::of(&version)), &line)
 }
 
 pub(super) fn test(remote: &Remote, candidate: &Candidate) -> Result<(), Failure> {
     let proposal = candidate.proposal()?;
+    let refused = candidate.refusal(proposal.schema.schema_type);
     let mut session = open(remote)?;
-    let reasons = session.cluster.schemas().test(proposal, None).map_err(failure)?;
+    let reasons = session.cluster.schemas().test(proposal, None).map_err(refused)?;
     let verdict = if reasons.is_empty() { "compatible" } else { "incompatible" };
     conclude(&mut session.out, &json!({ "compatible": reasons.is_empty(), "reasons": reasons }), verdict)?;
     reasons.iter().for_each(|reason| note!("{}", harmless(reason)));
@@ -225,14 +240,24 @@ pub(super) fn mode(remote: &Remote, subject: Option<&str>, set: Option<Mode>, fo
 
 impl Candidate {
     fn proposal(&self) -> Result<Proposal, Failure> {
-        let by_name = match self.file.extension().and_then(|ending| ending.to_str()) {
-            Some("proto") => SchemaType::Protobuf,
-            Some("json") => SchemaType::Json,
-            _ => SchemaType::Avro,
-        };
         let text = read_text(&self.file, SCHEMA_BYTES_MAX as u64)?;
-        let schema = Schema { references: self.references.clone(), ..Schema::new(self.schema_type.unwrap_or(by_name), text) };
+        let unusable = |why| Failure::Usage(format!("{}: {why}. For a single schema, --type names the format", self.file.display()));
+        let mut schema = schema_in(&self.file, text, self.schema_type).map_err(unusable)?;
+        if !self.references.is_empty() {
+            schema.references.clone_from(&self.references);
+        }
         Ok(Proposal { normalize: self.normalize, ..Proposal::new(&self.subject, schema) })
+    }
+
+    /// An invalid schema may only have been taken for the wrong format.
+    fn refusal(&self, read_as: SchemaType) -> impl Fn(SchemaError) -> Failure + use<> {
+        let is_guess = self.schema_type.is_none();
+        move |error| match error {
+            SchemaError::Refused(refusal) if is_guess && refusal.code == Code::InvalidSchema => {
+                Failure::Failed(format!("{} (it was read as {read_as}; --type names another format)", refusal.message))
+            }
+            error => failure(error),
+        }
     }
 }
 

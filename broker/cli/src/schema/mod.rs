@@ -3,6 +3,7 @@
 //! | file | owns |
 //! |---|---|
 //! | `manage` | list, get, register, test, delete, config and mode |
+//! | `saved` | the schema in a file, and its format; pure |
 //! | `contents` | all that a registry has, and its JSON in exports and backups |
 //! | `from_rest`, `from_topic` | reading another registry through its REST API, or from its `_schemas` topic |
 //! | `plan` | what a copy changes in the target; pure |
@@ -16,6 +17,7 @@ mod from_topic;
 mod import;
 mod manage;
 pub(crate) mod plan;
+pub(crate) mod saved;
 
 use std::path::PathBuf;
 

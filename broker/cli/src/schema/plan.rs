@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use coreline_registry::{Mode, SchemaId, Settings, SubjectVersion, VersionKey};
+use coreline_registry::{Mode, Schema, SchemaId, Settings, SubjectVersion, VersionKey};
 
 use super::contents::{Contents, Problem};
 use crate::client::schemas::{Dump, references_first};
@@ -130,9 +130,11 @@ pub(super) fn context_of(subject: &str) -> Option<&str> {
 }
 
 fn is_copy(known: &SubjectVersion, wanted: &SubjectVersion) -> bool {
+    // A source of release 4f4e90a has a text as it is stored, and this registry serves it repaired.
+    let is_repaired = |text: String| known.schema == Schema { text, ..wanted.schema.clone() };
     known.id == wanted.id
         && known.is_deleted == wanted.is_deleted
-        && known.schema == wanted.schema
+        && (known.schema == wanted.schema || coreline_schema::repaired(&wanted.schema.text).is_some_and(is_repaired))
         && wanted.guid.is_none_or(|guid| known.guid == Some(guid))
 }
 
@@ -150,7 +152,7 @@ fn means_the_same(a: &SubjectVersion, b: &SubjectVersion) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use coreline_registry::{Compatibility, Config, Schema, SchemaType, Status};
+    use coreline_registry::{Compatibility, Config, SchemaType, Status};
 
     use super::*;
 

@@ -12,9 +12,11 @@ use super::schemas::{Change, Read};
 pub(super) enum Route {
     SchemaRead(Read),
     SchemaChange(Change),
+    Brokers,
     Topics,
     Topic { topic: String },
     Partitions { topic: String },
+    Partition { partition: Partition },
     Bounds { partition: Partition },
     Produce { topic: String, partition: Option<i32> },
     Consume { partition: Partition },
@@ -37,7 +39,12 @@ impl Route {
     pub(super) fn name(&self) -> &'static str {
         match self {
             Route::SchemaRead(_) | Route::SchemaChange(_) => "schemas",
-            Route::Topics | Route::Topic { .. } | Route::Partitions { .. } | Route::Bounds { .. } => "topics",
+            Route::Brokers
+            | Route::Topics
+            | Route::Topic { .. }
+            | Route::Partitions { .. }
+            | Route::Partition { .. }
+            | Route::Bounds { .. } => "topics",
             Route::Produce { .. } => "produce",
             Route::Consume { .. } => "consume",
             Route::Offsets { .. } | Route::Commit { .. } => "offsets",
@@ -81,7 +88,7 @@ pub(super) fn methods(path: &str) -> String {
 /// The media types of a path, also of an unknown one.
 pub(super) fn media_types(path: &str) -> &'static [&'static str] {
     let first = path.split('/').find(|part| !part.is_empty());
-    if matches!(first, Some("topics" | "groups" | "consumers")) { OF_TOPICS } else { OF_SCHEMAS }
+    if matches!(first, Some("brokers" | "topics" | "groups" | "consumers")) { OF_TOPICS } else { OF_SCHEMAS }
 }
 
 /// Clients that join a base address and a path may send slashes in excess at both ends.
@@ -99,9 +106,11 @@ fn of_parts(method: &str, parts: &[&str]) -> Option<Route> {
     }
     let partition = |topic: &str, number: &str| Some((topic.to_owned(), number.parse().ok()?));
     Some(match (method, parts) {
+        ("GET", ["brokers"]) => Route::Brokers,
         ("GET", ["topics"]) => Route::Topics,
         ("GET", ["topics", topic]) => Route::Topic { topic: (*topic).to_owned() },
         ("GET", ["topics", topic, "partitions"]) => Route::Partitions { topic: (*topic).to_owned() },
+        ("GET", ["topics", topic, "partitions", number]) => Route::Partition { partition: partition(topic, number)? },
         ("GET", ["topics", topic, "partitions", number, "offsets"]) => Route::Bounds { partition: partition(topic, number)? },
         ("GET", ["topics", topic, "partitions", number, "records"]) => Route::Consume { partition: partition(topic, number)? },
         ("POST", ["topics", topic]) => Route::Produce { topic: (*topic).to_owned(), partition: None },

@@ -224,9 +224,11 @@ fn run(call: &mut Call<'_>) -> Result<Answer, Refusal> {
     match &request.route {
         Route::SchemaRead(read) => schemas::read(call, read),
         Route::SchemaChange(change) => schemas::change(call, change),
+        Route::Brokers => topics::brokers(call),
         Route::Topics => topics::list(call),
         Route::Topic { topic } => topics::describe(call, topic),
         Route::Partitions { topic } => topics::partitions(call, topic),
+        Route::Partition { partition } => topics::partition(call, partition),
         Route::Bounds { partition } => topics::bounds(call, partition),
         Route::Produce { topic, partition } => produce::answer(call, topic, *partition),
         Route::Consume { partition } => consume::answer(call, partition),

@@ -1,5 +1,8 @@
-//! Topics and their partitions, as far as a reader needs them. They are created and changed with the command line.
+//! Brokers, topics and their partitions, as far as a reader needs them. They are created and changed with the command line.
 
+use std::collections::BTreeMap;
+
+use coreline_client::configs::{self, Resource};
 use coreline_client::metadata::{Topic, Topics};
 use coreline_client::offsets::{EARLIEST, LATEST};
 use coreline_client::{ClientError, Cluster, Partition};
@@ -9,13 +12,31 @@ use serde_json::{Value, json};
 use super::answer::{Answer, Refusal, shown};
 use super::service::Call;
 
+pub(super) fn brokers(call: &mut Call<'_>) -> Result<Answer, Refusal> {
+    let live = call.cluster.retry(|cluster| cluster.metadata(Topics::None))?.brokers;
+    Ok(Answer::of(&json!({ "brokers": Vec::from_iter(live.iter().map(|broker| broker.id)) })))
+}
+
 pub(super) fn list(call: &mut Call<'_>) -> Result<Answer, Refusal> {
     let all = call.cluster.retry(|cluster| cluster.metadata(Topics::All))?.topics;
     Ok(Answer::of(&all.iter().filter(|topic| !topic.internal).map(|topic| &topic.name).collect::<Vec<_>>()))
 }
 
 pub(super) fn describe(call: &mut Call<'_>, name: &str) -> Result<Answer, Refusal> {
-    Ok(Answer::of(&json!({ "name": name, "partitions": shown_partitions(&existing(call.cluster, name)?) })))
+    let mut topic = json!({ "name": name, "partitions": shown_partitions(&existing(call.cluster, name)?) });
+    match configs::describe(call.cluster, &Resource::Topic(name.to_owned()), None).map_err(Refusal::from) {
+        Ok(rows) => topic["configs"] = json!(BTreeMap::from_iter(rows.into_iter().map(|row| (row.name, row.value)))),
+        // The rest needs only Describe.
+        Err(refusal) if refusal.status() == 403 => {}
+        Err(refusal) => return Err(refusal),
+    }
+    Ok(Answer::of(&topic))
+}
+
+pub(super) fn partition(call: &mut Call<'_>, (name, number): &Partition) -> Result<Answer, Refusal> {
+    let topic = existing(call.cluster, name)?;
+    check_partition(&topic, *number)?;
+    Ok(Answer::of(&shown_partitions(&topic).into_iter().find(|shown| shown["partition"] == *number)))
 }
 
 pub(super) fn partitions(call: &mut Call<'_>, name: &str) -> Result<Answer, Refusal> {

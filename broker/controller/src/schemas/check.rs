@@ -4,17 +4,23 @@
 
 use std::sync::Arc;
 
-use coreline_metadata::schemas::{Fingerprint, SchemaImage, SchemaRecord, StoredSchema, VersionEntry, digest};
-use coreline_registry::{Code, Compatibility, Config, Deleted, Guid, Mode, Proposal, Schema, SubjectVersion, TextFormat, Version};
+use coreline_metadata::schemas::{Fingerprint, SchemaImage, SchemaRecord, StoredSchema, VersionEntry};
+use coreline_registry::{Code, Compatibility, Config, Deleted, Mode, Proposal, Schema, SchemaType, SubjectVersion, TextFormat, Version};
 
 use super::contract::{self, VERSION_PROPERTY};
 pub use super::references::Source;
-use super::{ImportedVersion, Outcome, Registration, references, register, subject, subject_not_found, version_not_found};
+pub use super::reprinted::Keys;
+use super::reprinted::{Found, Purpose, Search};
+use super::{ImportedVersion, Outcome, Registration, references, register, served, subject, subject_not_found, version_not_found};
 
 /// Understands the formats. A schema that it refuses gives [`Code::InvalidSchema`].
 pub trait Parser {
     /// Parses a schema.
     fn parse(&self, schema: &Source<'_>) -> Outcome<Parsed>;
+    /// What a schema is compared by if no fingerprint is equal. It is asked for the same schemas again and again.
+    fn keys(&self, schema: &Source<'_>) -> Outcome<Keys>;
+    /// See [`served::Repair`].
+    fn repaired(&self, text: &str) -> Option<String>;
     /// Why `new` does not fit `older` in the directions of this level; nothing if it does.
     fn compare(&self, new: &Source<'_>, older: &Source<'_>, level: Compatibility) -> Outcome<Vec<String>>;
     /// The text in another form.
@@ -51,9 +57,9 @@ pub enum Plan {
 pub fn exact_version(image: &SchemaImage, proposal: &Proposal) -> Option<SubjectVersion> {
     let Proposal { subject, schema, id, version, .. } = proposal;
     let config = image.config(Some(subject));
-    let latest = latest_schema(image, subject)?;
+    let latest = &latest_schema(image, subject)?.schema;
     let layers = [&latest.metadata, &latest.rule_set, &config.default_metadata, &config.override_metadata];
-    if id.is_some() || version.is_some() || layers.iter().any(|layer| layer.is_some()) {
+    if id.is_some() || version.is_some() || may_renumber(proposal) || layers.iter().any(|layer| layer.is_some()) {
         return None;
     }
     let (number, _) =
@@ -71,19 +77,30 @@ pub fn registration(image: &SchemaImage, parser: &dyn Parser, proposal: &Proposa
     // An import keeps the property as the source had it.
     let wanted = proposal.version.or(asked_version(&schema).filter(|_| !is_import));
     if !is_import {
-        schema = completed(image, proposal, schema, &config)?;
+        schema = completed(image, parser, proposal, schema, &config)?;
     }
     let fits = |number: i32, entry: VersionEntry| {
         !entry.is_deleted && proposal.id.is_none_or(|id| id == entry.id) && wanted.is_none_or(|wanted| wanted == number)
     };
     // This also finds an imported text that the parser refuses.
-    if let Some(known) = find(image, subject, &fits, |known| known.schema == schema) {
+    if let Some(known) = find(image, subject, &fits, |known| known.schema == schema).filter(|_| !may_renumber(proposal)) {
         return Ok(Plan::Known(Box::new(known)));
     }
-    let mut stored = parsed(image, parser, schema, normalize)?;
+    let mut stored = parsed(image, parser, schema.clone(), is_rewritten(image, parser, proposal, &schema, &config)?)?;
     let likenesses: &[Likeness] = if normalize { &[Likeness::Parsed, Likeness::Normalized] } else { &[Likeness::Parsed] };
     if let Some(known) = likenesses.iter().find_map(|likeness| find(image, subject, &fits, |known| likeness.matches(known, &stored))) {
         return Ok(Plan::Known(Box::new(known)));
+    }
+    let search = Search {
+        subject,
+        schema: &schema,
+        metadata: &[schema.metadata.as_deref()],
+        purpose: if normalize { Purpose::NormalizedRegistration } else { Purpose::Registration },
+        is_normalized_by_client: proposal.normalize,
+        fits: &fits,
+    };
+    if let Found::Version(number) = search.run(image, parser)? {
+        return Ok(Plan::Known(Box::new(image.describe(subject, number).ok_or_else(|| version_not_found(number))?)));
     }
     register::check_mode(image, subject, proposal.id.is_some())?;
     if !is_import {
@@ -91,7 +108,7 @@ pub fn registration(image: &SchemaImage, parser: &dyn Parser, proposal: &Proposa
         if contract::property(stored.schema.metadata.as_deref(), VERSION_PROPERTY).is_some() {
             let number = register::next_version(image, subject)?;
             stored.schema.metadata = contract::with_version(stored.schema.metadata.as_deref(), Some(number));
-            stored.guid = Guid(digest(&stored.schema));
+            stored.guid = served::new_guid(&stored.schema);
         }
     }
     stored.schema.check_size()?;
@@ -100,7 +117,7 @@ pub fn registration(image: &SchemaImage, parser: &dyn Parser, proposal: &Proposa
     Ok(Plan::New(Box::new(Registration { subject: subject.to_owned(), schema: stored, normalize, id, version, now_ms, basis })))
 }
 
-/// Answers `POST /subjects/S`: by the exact text, then as parsed, then normalised.
+/// Answers `POST /subjects/S`: by the exact text, then by its two fingerprints, then by its keys.
 pub fn lookup(image: &SchemaImage, parser: &dyn Parser, proposal: &Proposal, deleted: Deleted) -> Outcome<SubjectVersion> {
     let subject = proposal.subject.as_str();
     if !image.versions(subject).any(|(_, entry)| deleted.admits(entry.is_deleted)) {
@@ -109,16 +126,29 @@ pub fn lookup(image: &SchemaImage, parser: &dyn Parser, proposal: &Proposal, del
     let schema = tidied(image, &proposal.schema, Deleted::Included)?;
     let wanted = asked_version(&schema);
     let fits = |number: i32, entry: VersionEntry| deleted.admits(entry.is_deleted) && wanted.is_none_or(|wanted| wanted == number);
-    if let Some(known) = find(image, subject, &fits, |known| known.schema == schema) {
+    if let Some(known) = find(image, subject, &fits, |known| known.schema == schema).filter(|_| !may_renumber(proposal)) {
         return Ok(known);
     }
-    let plain = parsed(image, parser, schema, false)?;
+    let plain = parsed(image, parser, schema.clone(), false)?;
     // A client does not know what the settings have added to its metadata.
     let mut merged = plain.clone();
     merged.schema.metadata = contract::merged(&image.config(Some(subject)), plain.schema.metadata.as_deref())?;
     let tries = [(Likeness::Parsed, &plain), (Likeness::Normalized, &plain), (Likeness::Normalized, &merged)];
     let found = tries.into_iter().find_map(|(likeness, stored)| find(image, subject, &fits, |known| likeness.matches(known, stored)));
-    found.ok_or_else(|| Code::SchemaNotFound.because("Schema not found"))
+    if let Some(known) = found.filter(|_| !may_renumber(proposal)) {
+        return Ok(known);
+    }
+    let metadata = &[schema.metadata.as_deref(), merged.schema.metadata.as_deref()];
+    let is_normalized_by_client = proposal.normalize;
+    let search = Search { subject, schema: &schema, metadata, purpose: Purpose::Lookup, is_normalized_by_client, fits: &fits };
+    match search.run(image, parser)? {
+        Found::Version(number) => image.describe(subject, number).ok_or_else(|| version_not_found(number)),
+        Found::NumberedOtherwise(number) => Err(Code::SchemaNotFound.because(format!(
+            "Schema not found. Version {number} has the same messages under other indexes, because only one of the two counts the entries \
+             of maps, so a record could be read as another message. Declare nested messages before maps, or register this form too"
+        ))),
+        Found::Nothing => Err(Code::SchemaNotFound.because("Schema not found")),
+    }
 }
 
 /// Answers `POST /compatibility/...` with the reasons why the schema is incompatible. Anything fits a subject without versions.
@@ -134,7 +164,7 @@ pub fn test(image: &SchemaImage, parser: &dyn Parser, proposal: &Proposal, again
         }
     }
     let config = image.config(Some(subject));
-    let schema = completed(image, proposal, tidied(image, &proposal.schema, Deleted::Hidden)?, &config)?;
+    let schema = completed(image, parser, proposal, tidied(image, &proposal.schema, Deleted::Hidden)?, &config)?;
     let stored = parsed(image, parser, schema, proposal.normalize || config.normalize == Some(true))?;
     incompatibilities(image, parser, &stored.schema, &earlier, &config)
 }
@@ -165,7 +195,10 @@ pub fn import(
                 continue;
             }
         };
-        let refusal = match references::source(&image, &imported.schema.schema).map(|source| parser.parse(&source)) {
+        // The fingerprints say how records are read, and that follows the text that is served.
+        let repaired = served::repaired(&imported.schema.schema, imported.schema.guid, &|text| parser.repaired(text));
+        let parse = |source: Source<'_>| parser.parse(&Source { text: repaired.as_deref().unwrap_or(source.text), ..source });
+        let refusal = match references::source(&image, &imported.schema.schema).map(parse) {
             Ok(Ok(Parsed { fingerprint, normalized_fingerprint, record_names, .. })) => {
                 imported.schema = StoredSchema { fingerprint, normalized_fingerprint, record_names, ..imported.schema };
                 None
@@ -227,11 +260,12 @@ fn tidied(image: &SchemaImage, proposed: &Schema, referenced: Deleted) -> Outcom
 }
 
 /// What the request leaves out comes from the latest version, so that a plain serializer cannot drop a rule. An empty object drops it.
-fn completed(image: &SchemaImage, proposal: &Proposal, mut schema: Schema, config: &Config) -> Outcome<Schema> {
-    if let Some(latest) = latest_schema(image, &proposal.subject) {
+fn completed(image: &SchemaImage, parser: &dyn Parser, proposal: &Proposal, mut schema: Schema, config: &Config) -> Outcome<Schema> {
+    if let Some(StoredSchema { schema: latest, guid, .. }) = latest_schema(image, &proposal.subject) {
         let given = &proposal.schema;
         if given.text.trim().is_empty() && (given.metadata.is_some() || given.rule_set.is_some()) {
             schema = Schema { metadata: schema.metadata, rule_set: schema.rule_set, ..latest.clone() };
+            schema.text = served::repaired(latest, *guid, &|text| parser.repaired(text)).unwrap_or(schema.text);
         }
         if given.metadata.is_none() {
             schema.metadata.clone_from(&latest.metadata);
@@ -248,17 +282,39 @@ fn parsed(image: &SchemaImage, parser: &dyn Parser, mut schema: Schema, normaliz
     if schema.text.trim().is_empty() {
         return Err(Code::InvalidSchema.because("Empty schema"));
     }
-    let Parsed { text, normalized_text, mut fingerprint, normalized_fingerprint, record_names, not_normalizable } =
-        parser.parse(&references::source(image, &schema)?)?;
-    schema.text = text;
+    let mut found = parser.parse(&references::source(image, &schema)?)?;
     if normalize {
-        not_normalizable.map_or(Ok(()), |why| Err(Code::InvalidSchema.because(format!("Invalid schema: {why}"))))?;
-        schema.text = normalized_text;
+        found.not_normalizable.map_or(Ok(()), |why| Err(Code::InvalidSchema.because(format!("Invalid schema: {why}"))))?;
+        schema.text = found.normalized_text;
         schema.references.sort();
         schema.references.dedup();
-        fingerprint = normalized_fingerprint;
+        // That text may number its messages otherwise.
+        found = parser.parse(&references::source(image, &schema)?)?;
     }
-    Ok(StoredSchema { guid: Guid(digest(&schema)), schema, fingerprint, normalized_fingerprint, record_names })
+    let Parsed { text, fingerprint, normalized_fingerprint, record_names, .. } = found;
+    schema.text = text;
+    Ok(StoredSchema { guid: served::new_guid(&schema), schema, fingerprint, normalized_fingerprint, record_names })
+}
+
+/// Whether the normalized text is stored. The setting alone never changes the indexes of messages, because the client does not know of it.
+fn is_rewritten(image: &SchemaImage, parser: &dyn Parser, proposal: &Proposal, schema: &Schema, config: &Config) -> Outcome<bool> {
+    if proposal.normalize || config.normalize != Some(true) {
+        return Ok(proposal.normalize);
+    }
+    if !spells_out_entries(schema) {
+        return Ok(true);
+    }
+    let keys = parser.keys(&references::source(image, schema)?)?;
+    Ok(keys.numbering == keys.normalized_numbering)
+}
+
+/// With `normalize`, Java does not count the entries of maps that its text spells out. So an equal text may number messages otherwise.
+fn may_renumber(proposal: &Proposal) -> bool {
+    proposal.normalize && spells_out_entries(&proposal.schema)
+}
+
+fn spells_out_entries(schema: &Schema) -> bool {
+    schema.schema_type == SchemaType::Protobuf && schema.text.contains("map_entry")
 }
 
 /// Refuses a schema that may not be the subject's next version.
@@ -321,7 +377,7 @@ fn unparsed(version: SubjectVersion) -> Outcome<ImportedVersion> {
     schema.metadata = contract::metadata(schema.metadata.as_deref())?;
     schema.rule_set = contract::rule_set(schema.rule_set.as_deref())?;
     let mut schema = StoredSchema::unparsed(schema);
-    schema.guid = guid.unwrap_or(schema.guid);
+    schema.guid = guid.unwrap_or_else(|| served::new_guid(&schema.schema));
     Ok(ImportedVersion { subject, number, entry: VersionEntry { id, is_deleted, registered_ms }, schema, has_own_guid: guid.is_some() })
 }
 
@@ -337,9 +393,9 @@ fn find(
     image.describe(subject, number)
 }
 
-fn latest_schema<'a>(image: &'a SchemaImage, subject: &str) -> Option<&'a Schema> {
+fn latest_schema<'a>(image: &'a SchemaImage, subject: &str) -> Option<&'a StoredSchema> {
     let (_, entry) = image.live_versions(subject).next_back()?;
-    Some(&image.schema(entry.id)?.schema)
+    Some(image.schema(entry.id)?)
 }
 
 /// The number that the client's own metadata asks for. 0 leaves it to the registry.

@@ -43,7 +43,7 @@ impl Draft<'_> {
     }
 
     fn delete(&mut self, subject: &str, versions: &[(i32, VersionEntry)], permanent: bool) -> Outcome<Vec<i32>> {
-        versions.iter().try_for_each(|(number, _)| self.check_unreferenced(subject, *number, permanent))?;
+        versions.iter().try_for_each(|(number, _)| self.check_unreferenced(subject, *number, versions, permanent))?;
         for &(number, entry) in versions {
             let subject = subject.to_owned();
             self.write(if permanent {
@@ -60,10 +60,11 @@ impl Draft<'_> {
     }
 
     /// A soft-deleted schema still resolves by its id, so what it references must stay, if only soft-deleted.
-    fn check_unreferenced(&self, subject: &str, number: i32, permanent: bool) -> Outcome<()> {
+    fn check_unreferenced(&self, subject: &str, number: i32, deleted: &[(i32, VersionEntry)], permanent: bool) -> Outcome<()> {
+        let goes_too =
+            |other: &str, version: i32| other == subject && deleted.binary_search_by_key(&version, |(number, _)| *number).is_ok();
         let blocks = |id: i32| {
-            // An import may have brought a version that references itself.
-            let mut others = self.image.versions_of_id(id).filter(|(other, version, _)| (&***other, *version) != (subject, number));
+            let mut others = self.image.versions_of_id(id).filter(|(other, version, _)| !goes_too(other, *version));
             others.any(|(_, _, entry)| permanent || !entry.is_deleted)
         };
         if !self.image.referrers(subject, number).any(blocks) {

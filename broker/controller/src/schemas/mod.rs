@@ -5,6 +5,8 @@
 //! | `subject` | the node | valid names of subjects, aliases, and the rights that a request needs |
 //! | `read` | the node | queries that need no parser |
 //! | `check` | the node | parses, looks up and compares a proposed schema |
+//! | `reprinted` | the node | finds a version that a client has parsed and printed again |
+//! | `served` | the node | the text that clients get |
 //! | `references`, `contract` | the node | resolves references; the JSON of metadata and rules |
 //! | `register`, `delete`, `settings` | the controller | the records of each change |
 //!
@@ -18,6 +20,8 @@ mod model_tests;
 pub mod read;
 pub mod references;
 mod register;
+mod reprinted;
+pub mod served;
 mod settings;
 pub mod subject;
 #[cfg(test)]

@@ -7,7 +7,7 @@ use coreline_registry::{
     Version,
 };
 
-use super::check::{Parsed, Parser, Plan, Source};
+use super::check::{Keys, Parsed, Parser, Plan, Source};
 use super::*;
 use crate::testing::World;
 use crate::{ControllerRequest, ControllerResponse};
@@ -27,6 +27,17 @@ impl Parser for Fields {
         let print = |text: &str| [digest(&text); 2].concat().try_into().unwrap();
         let (fingerprint, normalized_fingerprint) = (print(&text), print(&normalized_text));
         Ok(Parsed { text, normalized_text, fingerprint, normalized_fingerprint, record_names: Vec::new(), not_normalizable: None })
+    }
+
+    fn keys(&self, schema: &Source<'_>) -> Outcome<Keys> {
+        let Parsed { fingerprint, normalized_fingerprint, .. } = self.parse(schema)?;
+        let referenced = digest(&schema.references);
+        let [parsed, normalized] = [fingerprint, normalized_fingerprint].map(|own| [digest(&own), referenced].concat().try_into().unwrap());
+        Ok(Keys { parsed, normalized, loose: normalized, ..Keys::default() })
+    }
+
+    fn repaired(&self, _: &str) -> Option<String> {
+        None
     }
 
     fn compare(&self, new: &Source<'_>, older: &Source<'_>, level: Compatibility) -> Outcome<Vec<String>> {
@@ -260,6 +271,19 @@ fn a_reference_needs_its_version_and_holds_it() {
     assert_eq!(registry.propose(&referencing(proposal("late", "l"), "user", 1)), Err(Code::InvalidSchema));
     assert_eq!(registry.delete("user", None, true), Err(Code::ReferenceExists));
     registry.delete("top", None, true).and_then(|_| registry.delete("user", None, true)).unwrap();
+}
+
+#[test]
+fn versions_that_reference_each_other_are_deleted_together() {
+    let mut registry = Registry::default();
+    registry.add("s", "a").unwrap();
+    let second = referencing(proposal("s", "a,b?"), "s", 1);
+    registry.propose(&second).unwrap();
+    assert_eq!(registry.delete("s", FIRST, false), Err(Code::ReferenceExists));
+    registry.propose(&Proposal { subject: "t".into(), ..second }).unwrap();
+    assert_eq!(registry.delete("s", None, false), Err(Code::ReferenceExists), "another subject has the id of the second");
+    registry.delete("t", None, false).and_then(|_| registry.delete("t", None, true)).unwrap();
+    assert_eq!([registry.delete("s", None, false), registry.delete("s", None, true)], [Ok(vec![1, 2]), Ok(vec![1, 2])]);
 }
 
 #[test]

@@ -1,7 +1,10 @@
 //! Avro's decimals as JSON numbers, with every digit.
 
 use super::{Properties, property};
+use crate::job::TWO_READINGS;
 use crate::json::Json;
+use crate::misfit::Misfit;
+use crate::number::Exact;
 
 /// The logical type: an integer in two's complement, big-endian, that is to be divided by ten to the power of `scale`.
 #[derive(Clone, Copy)]
@@ -46,7 +49,8 @@ impl Decimal {
     /// The shortest bytes of a JSON number, or `size` of them. Nothing is rounded.
     pub(super) fn bytes(self, number: &str, size: Option<usize>) -> Result<Vec<u8>, String> {
         let misfit = || format!("{number} does not fit a decimal of precision {} and scale {}", self.precision, self.scale);
-        let digits = self.unscaled(number.trim_start_matches('-')).ok_or_else(misfit)?;
+        let exact = Exact::parse(number).ok_or_else(misfit)?;
+        let digits = exact.scaled(self.scale, self.precision).ok_or_else(misfit)?;
         let mut bytes = vec![0u8; (digits.len() / 2 + 2).max(size.unwrap_or(0).min(DIGITS_MAX as usize))];
         for digit in digits.bytes() {
             let mut carry = u32::from(digit - b'0');
@@ -56,7 +60,7 @@ impl Decimal {
                 carry >>= 8;
             }
         }
-        if number.starts_with('-') {
+        if exact.is_negative {
             negate(&mut bytes);
         }
         let only_sign = bytes.windows(2).take_while(|pair| matches!(pair, [0, 0..0x80] | [0xff, 0x80..=0xff])).count();
@@ -68,18 +72,22 @@ impl Decimal {
         Ok(bytes.split_off(bytes.len() - length))
     }
 
-    fn unscaled(self, number: &str) -> Option<String> {
-        let (mantissa, exponent) = number.split_once(['e', 'E']).unwrap_or((number, "0"));
-        let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
-        let all = format!("{whole}{fraction}");
-        let significant = all.trim_matches('0');
-        if significant.is_empty() {
-            return Some(String::new());
+    /// In Avro's JSON encoding a string is the raw bytes, but most who send `"12.50"` mean that amount.
+    pub(super) fn check_raw(self, json: &Json, bytes: &[u8]) -> Result<(), Misfit> {
+        let text = json.as_str().unwrap_or_default().trim_matches(' ');
+        let as_bytes = self.text(bytes);
+        let shown = as_bytes.as_deref().unwrap_or("another number");
+        if Exact::parse(&text.replace(',', "")).is_some() {
+            return Err(Misfit::doubt(format!(
+                "{} {TWO_READINGS}: the number {text}, and the raw bytes of {shown}. A number is expected, without quotes",
+                json.excerpt()
+            )));
         }
-        let trailing_zeros = all.len() - all.trim_end_matches('0').len();
-        let zeros = i64::from(exponent.parse::<i32>().ok()?) + (self.scale + trailing_zeros) as i64 - fraction.len() as i64;
-        let zeros = usize::try_from(zeros).ok().filter(|zeros| significant.len() + zeros <= self.precision)?;
-        Some(format!("{significant}{}", "0".repeat(zeros)))
+        if bytes.is_empty() || as_bytes.as_ref().is_some_and(|number| self.bytes(number, None).is_ok()) {
+            return Ok(());
+        }
+        let precision = self.precision;
+        Err(format!("{} is the raw bytes of {shown}, which has more than {precision} digits. A number is expected", json.excerpt()).into())
     }
 }
 

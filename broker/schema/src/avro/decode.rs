@@ -3,10 +3,11 @@
 use std::fmt::Write;
 
 use super::decimal::Decimal;
-use super::{Avro, Body, Misfit, Named, Primitive, Properties, Type};
+use super::{Avro, Body, Named, Primitive, Properties, Type, union};
 use crate::frame::read_zigzag;
 use crate::job::Style;
-use crate::json::{DEPTH_MAX, write_string};
+use crate::json::{DEPTH_MAX, Json, write_string};
+use crate::misfit::Misfit;
 
 pub(super) fn decode(avro: &Avro, bytes: &[u8], style: Style) -> Result<String, String> {
     let mut decoder = Decoder { avro, style, rest: bytes, out: String::new(), out_bytes_max: text_bytes_max(bytes.len()) };
@@ -47,19 +48,23 @@ impl<'a> Decoder<'a> {
             Type::Array(items, _) => self.blocks(items, false, depth),
             Type::Map(values, _) => self.blocks(values, true, depth),
             Type::Named(index) => self.named(&self.avro.named[*index], depth),
-            Type::Union(branches) => {
-                let branch = self.choice(branches, "union branch")?;
-                if self.style == Style::Readable || matches!(branch, Type::Primitive(Primitive::Null, _)) {
-                    return self.value(branch, depth);
-                }
-                self.out.push('{');
-                self.string(self.avro.name_of(branch));
-                self.out.push(':');
-                self.value(branch, depth + 1)?;
-                self.out.push('}');
-                Ok(())
-            }
+            Type::Union(branches) => self.union(branches, depth),
         }
+    }
+
+    fn union(&mut self, branches: &[Type], depth: usize) -> Result<(), Misfit> {
+        let index = self.choice(branches.len(), "union branch")?;
+        let branch = &branches[index];
+        if matches!(branch, Type::Primitive(Primitive::Null, _)) {
+            return self.value(branch, depth);
+        }
+        let start = self.out.len();
+        self.value(branch, depth + usize::from(self.style == Style::Standard))?;
+        if self.style == Style::Standard || !union::is_clear(self.avro, branches, index, &self.out[start..]) {
+            self.out.insert_str(start, &format!("{{{}:", Json::from(self.avro.name_of(branch))));
+            self.out.push('}');
+        }
+        Ok(())
     }
 
     fn primitive(&mut self, primitive: Primitive, properties: &Properties) -> Result<(), Misfit> {
@@ -89,7 +94,14 @@ impl<'a> Decoder<'a> {
                 let length = self.length()?;
                 self.bytes(length, properties)?;
             }
-            Primitive::String => self.text()?,
+            Primitive::String => {
+                let length = self.length()?;
+                let bytes = self.take(length)?;
+                match std::str::from_utf8(bytes) {
+                    Ok(text) => self.string(text),
+                    Err(_) => self.out += &Json::raw(bytes).to_string(),
+                }
+            }
         }
         Ok(())
     }
@@ -107,8 +119,8 @@ impl<'a> Decoder<'a> {
                 self.out.push('}');
             }
             Body::Enum { symbols, .. } => {
-                let symbol = self.choice(symbols, "enum symbol")?;
-                self.string(symbol);
+                let symbol = self.choice(symbols.len(), "enum symbol")?;
+                self.string(&symbols[symbol]);
             }
             Body::Fixed { size } => self.bytes(*size, &named.properties)?,
         }
@@ -130,7 +142,7 @@ impl<'a> Decoder<'a> {
             for _ in 0..count.unsigned_abs() {
                 self.out.push_str(if index == 0 { "" } else { "," });
                 if has_keys {
-                    self.text()?;
+                    self.key()?;
                     self.out.push(':');
                 }
                 self.value(items, depth + 1).map_err(|misfit| misfit.inside(index))?;
@@ -151,9 +163,9 @@ impl<'a> Decoder<'a> {
         Ok(())
     }
 
-    fn text(&mut self) -> Result<(), Misfit> {
+    fn key(&mut self) -> Result<(), Misfit> {
         let length = self.length()?;
-        let text = std::str::from_utf8(self.take(length)?).map_err(|_| "a string is not UTF-8")?;
+        let text = std::str::from_utf8(self.take(length)?).map_err(|_| "the key of a map is not UTF-8")?;
         self.string(text);
         Ok(())
     }
@@ -174,9 +186,9 @@ impl<'a> Decoder<'a> {
         let _ = write_string(&mut self.out, text);
     }
 
-    fn choice<'b, T>(&mut self, among: &'b [T], what: &str) -> Result<&'b T, Misfit> {
+    fn choice(&mut self, count: usize, what: &str) -> Result<usize, Misfit> {
         let index = self.long()?;
-        usize::try_from(index).ok().and_then(|index| among.get(index)).ok_or_else(|| format!("there is no {what} {index}").into())
+        usize::try_from(index).ok().filter(|index| *index < count).ok_or_else(|| format!("there is no {what} {index}").into())
     }
 
     fn length(&mut self) -> Result<usize, Misfit> {

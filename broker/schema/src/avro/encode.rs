@@ -1,23 +1,31 @@
-//! From JSON to Avro's binary encoding. A union may be wrapped, as in Avro's JSON encoding, or plain.
+//! From JSON to Avro's binary encoding. `union` chooses the branches.
+
+use std::collections::BTreeMap;
 
 use super::decimal::Decimal;
-use super::{Avro, Body, Field, Misfit, Primitive, Properties, Type, split_name};
+use super::union::Choice;
+use super::{Avro, Body, Field, Primitive, Properties, Type, default};
 use crate::frame::write_zigzag;
+use crate::job::Style;
 use crate::json::{DEPTH_MAX, Json};
+use crate::misfit::Misfit;
+use crate::number::{self, NOT_FINITE};
 
-pub(super) fn encode(avro: &Avro, of: &Type, json: &Json) -> Result<Vec<u8>, String> {
-    let mut encoder = Encoder { avro, out: Vec::new() };
-    encoder.value(of, json, 0).map_err(Misfit::sentence)?;
-    Ok(encoder.out)
+/// For one record.
+pub(super) struct Encoder<'a> {
+    pub(super) avro: &'a Avro,
+    pub(super) style: Style,
+    pub(super) out: Vec<u8>,
+    /// By the addresses of a union and of a value.
+    pub(super) chosen: BTreeMap<(usize, usize), Result<Choice, Misfit>>,
 }
 
-struct Encoder<'a> {
-    avro: &'a Avro,
-    out: Vec<u8>,
-}
+impl<'a> Encoder<'a> {
+    pub(super) fn new(avro: &'a Avro, style: Style) -> Encoder<'a> {
+        Encoder { avro, style, out: Vec::new(), chosen: BTreeMap::new() }
+    }
 
-impl Encoder<'_> {
-    fn value(&mut self, of: &Type, json: &Json, depth: usize) -> Result<(), Misfit> {
+    pub(super) fn value(&mut self, of: &Type, json: &Json, depth: usize) -> Result<(), Misfit> {
         // The JSON has this bound too, but the default of a recursive record has none.
         if depth > DEPTH_MAX {
             return Err(format!("the record has more than {DEPTH_MAX} levels").into());
@@ -28,7 +36,11 @@ impl Encoder<'_> {
                 self.sized(&bytes);
             }
             (Type::Primitive(primitive, _), _) => self.primitive(*primitive, json).ok_or_else(|| self.expected(of, json))?,
-            (Type::Union(branches), _) => self.union(branches, json, depth)?,
+            (Type::Union(branches), _) => {
+                let choice = self.choose(branches, json, depth)?;
+                write_zigzag(&mut self.out, choice.index as i64);
+                self.value(&branches[choice.index], choice.inner(json), depth)?;
+            }
             (Type::Array(items, _), Json::Array(values)) => {
                 self.block(values.len());
                 for (index, value) in values.iter().enumerate() {
@@ -63,11 +75,12 @@ impl Encoder<'_> {
         match (primitive, json) {
             (Primitive::Null, Json::Null) => {}
             (Primitive::Boolean, Json::Bool(value)) => self.out.push(u8::from(*value)),
-            (Primitive::Int, _) => write_zigzag(&mut self.out, i32::try_from(json.as_i64()?).ok()?.into()),
-            (Primitive::Long, _) => write_zigzag(&mut self.out, json.as_i64()?),
+            (Primitive::Int, Json::Number(digits)) => write_zigzag(&mut self.out, number::whole::<i32>(digits)?.into()),
+            (Primitive::Long, Json::Number(digits)) => write_zigzag(&mut self.out, number::whole(digits)?),
             (Primitive::Float, _) => self.out.extend(float::<f32>(json)?.to_le_bytes()),
             (Primitive::Double, _) => self.out.extend(float::<f64>(json)?.to_le_bytes()),
             (Primitive::String, Json::String(text)) => self.sized(text.as_bytes()),
+            (Primitive::String, _) => self.sized(&json.as_raw()?),
             _ => return None,
         }
         Some(())
@@ -81,44 +94,17 @@ impl Encoder<'_> {
             return Err(format!("the schema has no field \"{name}\"").into());
         }
         for (index, field) in fields.iter().enumerate() {
-            let value = if is_in_order { Some(&members[index].1) } else { json.get(&field.name).or(field.default.as_ref()) };
+            let given = if is_in_order { Some(&members[index].1) } else { json.get(&field.name) };
+            if let Some(bytes) = given.is_none().then(|| default::meant(self.avro, field)).flatten() {
+                self.out.extend(bytes);
+                continue;
+            }
+            // An invalid default may still be a value, as the number 0 is for a decimal.
+            let value = given.or(field.default.as_ref());
             let value = value.ok_or_else(|| format!("the field \"{}\" is missing and has no default", field.name))?;
-            self.value(&field.of, value, depth + 1).map_err(|misfit| misfit.inside(&field.name))?;
+            self.value(&field.of, value, default::deeper(depth, given)).map_err(|misfit| misfit.inside(&field.name))?;
         }
         Ok(())
-    }
-
-    fn union(&mut self, branches: &[Type], json: &Json, depth: usize) -> Result<(), Misfit> {
-        let mut tries: Vec<(usize, &Json)> = (0..branches.len()).map(|index| (index, json)).collect();
-        // A plain value takes the branch that keeps most of it.
-        tries.sort_by_key(|(index, _)| match branches[*index] {
-            Type::Primitive(Primitive::Double | Primitive::Bytes, _) => 1,
-            Type::Primitive(Primitive::Float, _) => 2,
-            _ => 0,
-        });
-        let mut wrapped = None;
-        if let [(name, inner)] = json.members() {
-            let names = || branches.iter().map(|branch| self.avro.name_of(branch));
-            wrapped = names().position(|full| full == name).or_else(|| names().position(|full| split_name(full).1 == name));
-            tries.splice(0..0, wrapped.map(|index| (index, inner)));
-        }
-        let start = self.out.len();
-        let mut misfits = Vec::new();
-        for (index, value) in tries {
-            write_zigzag(&mut self.out, index as i64);
-            match self.value(&branches[index], value, depth) {
-                Ok(()) => return Ok(()),
-                Err(_) if matches!(branches[index], Type::Primitive(Primitive::Null, _)) => {}
-                Err(misfit) => misfits.push(misfit),
-            }
-            self.out.truncate(start);
-        }
-        // If only one branch can be meant, its own complaint says more.
-        if !misfits.is_empty() && (wrapped.is_some() || misfits.len() == 1) {
-            return Err(misfits.swap_remove(0));
-        }
-        let names: Vec<&str> = branches.iter().map(|branch| self.avro.name_of(branch)).collect();
-        Err(format!("{} fits no branch of [{}]", json.excerpt(), names.join(", ")).into())
     }
 
     fn block(&mut self, count: usize) {
@@ -133,33 +119,30 @@ impl Encoder<'_> {
     }
 
     fn expected(&self, of: &Type, json: &Json) -> Misfit {
-        let found = match json {
-            // Printing these for each branch of a union that is tried would take quadratic time.
-            Json::Array(_) => "an array".to_string(),
-            Json::Object(_) => "an object".to_string(),
-            _ => json.excerpt(),
-        };
-        format!("expected {}, found {found}", self.avro.name_of(of)).into()
+        Misfit::expected(self.avro.name_of(of), json)
     }
 }
 
 fn float<T: std::str::FromStr + Into<f64> + Copy>(json: &Json) -> Option<T> {
     match json {
-        Json::Number(digits) => digits.parse::<T>().ok().filter(|number| (*number).into().is_finite()),
-        Json::String(word) if ["NaN", "Infinity", "-Infinity"].contains(&word.as_str()) => word.parse().ok(),
+        Json::Number(digits) => number::float(digits),
+        Json::String(word) if NOT_FINITE.contains(&word.as_str()) => number::float(word),
         _ => None,
     }
 }
 
-fn bytes(json: &Json, properties: &Properties, size: Option<usize>) -> Result<Vec<u8>, String> {
-    let bytes = match (json, Decimal::of(properties)) {
-        (Json::Number(number), Some(decimal)) => return decimal.bytes(number, size),
+fn bytes(json: &Json, properties: &Properties, size: Option<usize>) -> Result<Vec<u8>, Misfit> {
+    let decimal = Decimal::of(properties);
+    let bytes = match (json, decimal) {
+        (Json::Number(number), Some(decimal)) => return Ok(decimal.bytes(number, size)?),
         (Json::String(text), _) => text.chars().map(|c| u8::try_from(c).ok()).collect::<Option<Vec<u8>>>(),
         _ => None,
     };
-    let bytes = bytes.ok_or_else(|| format!("expected bytes as a string of characters up to U+00FF, found {}", json.excerpt()))?;
+    let expected = if decimal.is_some() { "a number" } else { "bytes as a string of characters up to U+00FF" };
+    let bytes = bytes.ok_or_else(|| Misfit::expected(expected, json))?;
+    decimal.map_or(Ok(()), |decimal| decimal.check_raw(json, &bytes))?;
     match size {
-        Some(size) if size != bytes.len() => Err(format!("expected {size} bytes, found {}", bytes.len())),
+        Some(size) if size != bytes.len() => Err(format!("expected {size} bytes, found {}", bytes.len()).into()),
         _ => Ok(bytes),
     }
 }

@@ -1,19 +1,27 @@
 //! An Avro schema as a graph in which every name is resolved.
 //!
-//! `apache-avro` decides whether names, symbols, fields and unions are valid. The graph is ours, because the stored text must be the one
-//! that Java prints, and that crate drops the properties of primitive types and the order of all others.
+//! `apache-avro` decides whether names, symbols, fields and unions are valid. The graph is ours, because that crate drops the properties of
+//! primitive types and the order of all others, which are part of a schema's identity.
 
+mod aliases;
 mod decimal;
 mod decode;
+mod default;
 mod encode;
 mod parse;
 mod print;
 mod resolution;
+mod union;
+
+use std::collections::BTreeSet;
 
 use crate::job::{Difference, Schema, Style};
 use crate::json::Json;
+use crate::misfit::Misfit;
+use encode::Encoder;
 use print::Layout;
 
+#[derive(Clone)]
 pub(crate) struct Avro {
     root: Type,
     /// The records, enums and fixed types, also those of the references.
@@ -23,6 +31,7 @@ pub(crate) struct Avro {
 /// The members of a JSON object that Avro does not define, such as `logicalType`.
 type Properties = Vec<(String, Json)>;
 
+#[derive(Clone)]
 enum Type {
     Primitive(Primitive, Properties),
     Array(Box<Type>, Properties),
@@ -44,6 +53,19 @@ enum Primitive {
     String,
 }
 
+impl Primitive {
+    /// Whether the value is of the kind of JSON that this type is written as.
+    fn has_form_of(self, json: &Json) -> bool {
+        matches!(
+            (self, json),
+            (Primitive::Null, Json::Null)
+                | (Primitive::Boolean, Json::Bool(_))
+                | (Primitive::Int | Primitive::Long | Primitive::Float | Primitive::Double, Json::Number(_))
+                | (Primitive::Bytes | Primitive::String, Json::String(_))
+        )
+    }
+}
+
 const PRIMITIVES: [(&str, Primitive); 8] = [
     ("null", Primitive::Null),
     ("boolean", Primitive::Boolean),
@@ -55,6 +77,7 @@ const PRIMITIVES: [(&str, Primitive); 8] = [
     ("string", Primitive::String),
 ];
 
+#[derive(Clone)]
 struct Named {
     full_name: String,
     /// Full names.
@@ -66,12 +89,21 @@ struct Named {
     reference: Option<usize>,
 }
 
+impl Named {
+    /// None unless it is a record.
+    fn fields(&self) -> &[Field] {
+        if let Body::Record { fields, .. } = &self.body { fields } else { &[] }
+    }
+}
+
+#[derive(Clone)]
 enum Body {
     Record { fields: Vec<Field>, is_error: bool },
     Enum { symbols: Vec<String>, default: Option<String> },
     Fixed { size: usize },
 }
 
+#[derive(Clone)]
 struct Field {
     name: String,
     of: Type,
@@ -90,12 +122,14 @@ impl Avro {
         Ok(avro)
     }
 
-    pub(crate) fn text(&self) -> String {
-        print::print(self, Layout::Stored).to_string()
+    /// The texts of the two fingerprints. The second is the normalized text.
+    pub(crate) fn identities(&self) -> [String; 2] {
+        [Layout::Compact, Layout::Normalized].map(|layout| print::print(self, layout).to_string())
     }
 
-    pub(crate) fn normalized_text(&self) -> String {
-        print::print(self, Layout::Normalized).to_string()
+    /// The texts of the three keys.
+    pub(crate) fn key_texts(&self) -> [String; 3] {
+        [Layout::Key, Layout::SortedKey, Layout::LooseKey].map(|layout| print::print(self, layout).to_string())
     }
 
     pub(crate) fn inlined_text(&self) -> String {
@@ -109,9 +143,8 @@ impl Avro {
 
     pub(crate) fn invalid_default(&self) -> Option<String> {
         self.named.iter().filter(|named| named.reference.is_none()).find_map(|named| {
-            let Body::Record { fields, .. } = &named.body else { return None };
-            fields.iter().find_map(|field| {
-                let why = encode::encode(self, &field.of, field.default.as_ref()?).err()?;
+            named.fields().iter().filter(|field| !default::is_valid(self, field)).find_map(|field| {
+                let why = Encoder::new(self, Style::Standard).value(&field.of, field.default.as_ref()?, 0).err()?.sentence();
                 Some(format!("Invalid default for field {} of {}: {why}", field.name, named.full_name))
             })
         })
@@ -125,9 +158,10 @@ impl Avro {
         decode::decode(self, bytes, style)
     }
 
-    pub(crate) fn encode(&self, text: &str) -> Result<Vec<u8>, String> {
-        let bytes = encode::encode(self, &self.root, &Json::parse(text)?)?;
-        let mut rest = bytes.as_slice();
+    pub(crate) fn encode(&self, json: &Json, style: Style) -> Result<Vec<u8>, String> {
+        let mut encoder = Encoder::new(self, style);
+        encoder.value(&self.root, json, 0).map_err(Misfit::sentence)?;
+        let mut rest = encoder.out.as_slice();
         if self.is_raw() {
             crate::frame::read_zigzag(&mut rest);
         }
@@ -137,6 +171,29 @@ impl Avro {
     /// Confluent's serializers write a record of the schema `"bytes"` as it is, without its length.
     fn is_raw(&self) -> bool {
         matches!(self.root, Type::Primitive(Primitive::Bytes, _))
+    }
+
+    /// The named types and the unions that the root leads to, in the order of the text. A reference may define more.
+    fn used(&self) -> (Vec<usize>, Vec<&[Type]>) {
+        let mut seen = BTreeSet::new();
+        let mut named = Vec::new();
+        let mut unions = Vec::new();
+        let mut due = vec![&self.root];
+        while let Some(of) = due.pop() {
+            match of {
+                Type::Array(inner, _) | Type::Map(inner, _) => due.push(inner),
+                Type::Union(branches) => {
+                    unions.push(branches.as_slice());
+                    due.extend(branches.iter().rev());
+                }
+                Type::Named(index) if seen.insert(*index) => {
+                    named.push(*index);
+                    due.extend(self.named[*index].fields().iter().rev().map(|field| &field.of));
+                }
+                _ => {}
+            }
+        }
+        (named, unions)
     }
 
     /// The name of a type as the branch of a union.
@@ -158,32 +215,4 @@ fn split_name(full_name: &str) -> (&str, &str) {
 
 fn property<'a>(properties: &'a Properties, name: &str) -> Option<&'a Json> {
     properties.iter().find(|(key, _)| key == name).map(|(_, value)| value)
-}
-
-/// Why a record does not fit its schema, and where.
-struct Misfit {
-    why: String,
-    /// The innermost field or index comes first.
-    path: Vec<String>,
-}
-
-impl Misfit {
-    fn inside(mut self, step: impl ToString) -> Misfit {
-        // The path of a recursive record would push the reason out of the message.
-        if self.path.len() < 16 {
-            self.path.push(step.to_string());
-        }
-        self
-    }
-
-    fn sentence(mut self) -> String {
-        self.path.reverse();
-        if self.path.is_empty() { self.why } else { format!("at {}: {}", self.path.join("."), self.why) }
-    }
-}
-
-impl<T: Into<String>> From<T> for Misfit {
-    fn from(why: T) -> Misfit {
-        Misfit { why: why.into(), path: Vec::new() }
-    }
 }

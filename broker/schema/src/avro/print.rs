@@ -4,19 +4,37 @@
 
 use std::collections::BTreeSet;
 
-use super::{Avro, Body, Field, Named, Properties, Type, split_name};
+use super::{Avro, Body, Field, Named, Properties, Type, default, split_name};
 use crate::json::Json;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Layout {
     /// The types of references are only named.
-    Stored,
+    Compact,
     /// The same, with properties and aliases sorted.
     Normalized,
     /// The types of references are written out.
     Inlined,
     /// For `apache-avro`: inlined, and without what it refuses although Java accepts it, such as a hyphen in a namespace.
     Bare,
+    /// Inlined, with what Java's `Schema.equals` compares: no docs and no aliases.
+    Compared,
+    /// Inlined, with each value in one spelling.
+    Key,
+    /// The same, sorted.
+    SortedKey,
+    /// The same, without the hints of Java's code generator.
+    LooseKey,
+}
+
+impl Layout {
+    fn is_sorted(self) -> bool {
+        matches!(self, Layout::Normalized | Layout::Compared | Layout::SortedKey | Layout::LooseKey)
+    }
+
+    fn is_key(self) -> bool {
+        matches!(self, Layout::Key | Layout::SortedKey | Layout::LooseKey)
+    }
 }
 
 pub(super) fn print(avro: &Avro, layout: Layout) -> Json {
@@ -52,7 +70,7 @@ impl<'a> Printer<'a> {
     fn named(&mut self, named: &'a Named, enclosing: &str) -> Json {
         let (namespace, name) = split_name(&named.full_name);
         let bare_namespace = (self.layout == Layout::Bare).then(|| plain_namespace(namespace));
-        let is_elsewhere = named.reference.is_some() && matches!(self.layout, Layout::Stored | Layout::Normalized);
+        let is_elsewhere = named.reference.is_some() && matches!(self.layout, Layout::Compact | Layout::Normalized);
         if is_elsewhere || !self.printed.insert(&named.full_name) {
             return match bare_namespace {
                 Some(namespace) => Json::String(format!("{namespace}.{}", self.name(name))),
@@ -68,7 +86,7 @@ impl<'a> Printer<'a> {
         };
         let mut members = vec![member("type", kind), member("name", Json::String(self.name(name)))];
         members.extend(bare_namespace.as_deref().or((namespace != enclosing).then_some(namespace)).map(|text| member("namespace", text)));
-        members.extend(named.doc.as_deref().map(|doc| member("doc", doc)));
+        members.extend(self.doc(named.doc.as_deref()));
         match &named.body {
             Body::Record { fields, .. } => {
                 members.push(member("fields", Json::Array(fields.iter().map(|field| self.field(field, namespace)).collect())));
@@ -91,12 +109,12 @@ impl<'a> Printer<'a> {
 
     fn field(&mut self, field: &'a Field, namespace: &str) -> Json {
         let mut members = vec![member("name", Json::String(self.name(&field.name))), member("type", self.of(&field.of, namespace))];
-        members.extend(field.doc.as_deref().map(|doc| member("doc", doc)));
-        if let Some(mut default) = field.default.clone().filter(|_| self.layout != Layout::Bare) {
-            if self.layout == Layout::Normalized {
-                default.sort();
-            }
-            members.push(member("default", default));
+        members.extend(self.doc(field.doc.as_deref()));
+        // Java prints the default that it has understood: `"1.50"` of a double as 1.5.
+        if let Some(bytes) = self.layout.is_key().then(|| default::meant(self.avro, field)).flatten() {
+            members.push(member("default bytes", Json::raw(&bytes)));
+        } else if let Some(default) = field.default.clone().filter(|_| self.layout != Layout::Bare) {
+            members.push(member("default", self.spelled(default)));
         }
         members.extend(field.order.as_deref().map(|order| member("order", order)));
         members.extend(self.aliases(field.aliases.clone()));
@@ -110,21 +128,38 @@ impl<'a> Printer<'a> {
         name.chars().map(|c| if is_foreign(c) { format!("_{:x}", u32::from(c)) } else { c.to_string() }).collect()
     }
 
+    fn doc(&self, doc: Option<&str>) -> Option<(String, Json)> {
+        doc.filter(|_| self.layout != Layout::Compared).map(|doc| member("doc", doc))
+    }
+
     fn aliases(&self, mut aliases: Vec<String>) -> Option<(String, Json)> {
-        if self.layout == Layout::Normalized {
+        if self.layout.is_sorted() || self.layout.is_key() {
             aliases.sort();
         }
-        let is_printed = !aliases.is_empty() && self.layout != Layout::Bare;
+        if self.layout.is_key() {
+            aliases.dedup();
+        }
+        let is_printed = !aliases.is_empty() && !matches!(self.layout, Layout::Bare | Layout::Compared);
         is_printed.then(|| member("aliases", Json::Array(aliases.into_iter().map(Json::String).collect())))
     }
 
     fn properties(&self, properties: &Properties) -> Properties {
-        let mut printed = if self.layout == Layout::Bare { Vec::new() } else { properties.clone() };
-        if self.layout == Layout::Normalized {
-            printed.sort_by(|a, b| a.0.cmp(&b.0));
-            printed.iter_mut().for_each(|(_, value)| value.sort());
+        let is_printed = |(name, _): &&(String, Json)| match self.layout {
+            Layout::Bare => false,
+            Layout::LooseKey => name != "avro.java.string",
+            _ => true,
+        };
+        self.spelled(Json::Object(properties.iter().filter(is_printed).cloned().collect())).members().to_vec()
+    }
+
+    fn spelled(&self, mut value: Json) -> Json {
+        if self.layout.is_key() {
+            value.unify(true);
         }
-        printed
+        if self.layout.is_sorted() {
+            value.sort();
+        }
+        value
     }
 }
 

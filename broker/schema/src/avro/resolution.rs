@@ -1,22 +1,28 @@
-//! Whether one Avro schema can read the records of another: the specification's schema resolution, with the verdicts of Java Avro.
+//! Whether one Avro schema can read the records of another: the specification's schema resolution, as Java's reader does it.
 //!
-//! `apache-avro`'s own check compares named types by name alone, gives no path, and calls a union that is only partly readable a success.
+//! Java's own `SchemaCompatibility` calls pairs compatible on which that reader throws. It takes any default, any branch of a union that
+//! fits, and an alias beside a name. `apache-avro`'s check compares named types by name alone, and gives no path.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Avro, Body, Field, Named, Primitive, Type, split_name};
+use super::{Avro, Body, Field, Named, Primitive, Type, aliases, default, split_name};
 use crate::job::Difference;
 
 pub(super) fn differences(reader: &Avro, writer: &Avro) -> Vec<Difference> {
-    let found = Resolver { reader, writer, known: BTreeMap::new() }.compare(&reader.root, &writer.root);
-    let finish = |mut difference: Difference| {
+    let mut found = match aliases::renamed(writer, reader) {
+        Ok(renamed) => Resolver { reader, writer: renamed.as_ref().unwrap_or(writer), known: BTreeMap::new(), thrown: None }.resolve(),
+        Err(why) => {
+            let reason = format!("Java cannot apply the aliases of the {{reader}} schema to the {{writer}} schema: {why}");
+            vec![difference("NAME_MISMATCH", "", reason)]
+        }
+    };
+    for difference in &mut found {
         if difference.path.is_empty() {
             difference.path.push('/');
         }
         difference.reason = difference.reason.replace("{path}", &difference.path);
-        difference
-    };
-    found.into_iter().map(finish).collect()
+    }
+    found
 }
 
 struct Resolver<'a> {
@@ -24,12 +30,20 @@ struct Resolver<'a> {
     writer: &'a Avro,
     /// What was found for pairs of named types. A pair that is still being compared counts as compatible, which ends recursion.
     known: BTreeMap<(usize, usize), Vec<Difference>>,
+    /// A default on which Java throws. It does so also in a branch of a union that it only tries.
+    thrown: Option<Difference>,
 }
 
 impl Resolver<'_> {
+    fn resolve(mut self) -> Vec<Difference> {
+        let found = self.compare(&self.reader.root, &self.writer.root);
+        if found.is_empty() { Vec::from_iter(self.thrown) } else { found }
+    }
+
     /// Paths are relative to the two types.
     fn compare(&mut self, reader: &Type, writer: &Type) -> Vec<Difference> {
         match (reader, writer) {
+            (Type::Union(_), Type::Union(_)) if self.is_alike(reader, writer, &mut BTreeSet::new()) => Vec::new(),
             (_, Type::Union(branches)) => {
                 branches.iter().enumerate().flat_map(|(index, branch)| below(&format!("/{index}"), self.compare(reader, branch))).collect()
             }
@@ -42,19 +56,61 @@ impl Resolver<'_> {
         }
     }
 
+    /// Java reads a union branch by branch if the two differ in nothing but namespaces and defaults.
+    fn is_alike(&self, reader: &Type, writer: &Type, seen: &mut BTreeSet<(usize, usize)>) -> bool {
+        match (reader, writer) {
+            (Type::Primitive(a, _), Type::Primitive(b, _)) => a == b,
+            (Type::Array(a, _), Type::Array(b, _)) | (Type::Map(a, _), Type::Map(b, _)) => self.is_alike(a, b, seen),
+            (Type::Union(a), Type::Union(b)) => a.len() == b.len() && a.iter().zip(b).all(|(a, b)| self.is_alike(a, b, seen)),
+            (Type::Named(a), Type::Named(b)) if !seen.insert((*a, *b)) => true,
+            (Type::Named(a), Type::Named(b)) => match (&self.reader.named[*a], &self.writer.named[*b]) {
+                (a, b) if !are_namesakes(a, b) => false,
+                (a, b) => match (&a.body, &b.body) {
+                    (Body::Record { fields: a, .. }, Body::Record { fields: b, .. }) => {
+                        a.len() == b.len() && a.iter().zip(b).all(|(a, b)| a.name == b.name && self.is_alike(&a.of, &b.of, seen))
+                    }
+                    (Body::Enum { symbols: a, .. }, Body::Enum { symbols: b, .. }) => a == b,
+                    (Body::Fixed { size: a }, Body::Fixed { size: b }) => a == b,
+                    _ => false,
+                },
+            },
+            _ => false,
+        }
+    }
+
     fn find_branch(&mut self, branches: &[Type], writer: &Type) -> Vec<Difference> {
-        let name = self.writer.name_of(writer);
-        let outcomes: Vec<_> = branches.iter().map(|branch| self.compare(branch, writer)).collect();
-        if outcomes.iter().any(Vec::is_empty) {
+        let outcome = self.try_branches(branches, writer);
+        if outcome.as_ref().is_some_and(Vec::is_empty) {
             return Vec::new();
         }
+        let name = self.writer.name_of(writer);
         let reason =
             format!("The union at path '{{path}}' in the {{reader}} schema has no branch that reads {name} of the {{writer}} schema");
-        let mut found = vec![difference("MISSING_UNION_BRANCH", "", reason)];
-        // The branch of the same name says what is really wrong.
-        let namesake = branches.iter().zip(outcomes).find(|(branch, _)| self.reader.name_of(branch) == name);
-        found.extend(namesake.into_iter().flat_map(|(_, outcome)| outcome));
-        found
+        // The branch that Java takes says what is really wrong.
+        std::iter::once(difference("MISSING_UNION_BRANCH", "", reason)).chain(outcome.into_iter().flatten()).collect()
+    }
+
+    /// The differences of the one branch that Java takes: that of the same full name, else a record of another namespace, else a promotion.
+    fn try_branches(&mut self, branches: &[Type], writer: &Type) -> Option<Vec<Difference>> {
+        let mut fallback = None;
+        for branch in branches {
+            match (branch, writer) {
+                _ if self.reader.name_of(branch) == self.writer.name_of(writer) => return Some(self.compare(branch, writer)),
+                (Type::Primitive(read, _), Type::Primitive(written, _)) if promotes(*written, *read) => fallback = Some(Vec::new()),
+                (Type::Named(read), Type::Named(written)) => {
+                    let (a, b) = (&self.reader.named[*read], &self.writer.named[*written]);
+                    if matches!((&a.body, &b.body), (Body::Record { .. }, Body::Record { .. })) {
+                        let found = self.compare_once(*read, *written);
+                        // Java passes over a record for what is wrong with its own fields, but does not look deeper.
+                        if are_namesakes(a, b) && found.iter().all(|difference| difference.path.matches('/').count() > 3) {
+                            fallback = Some(found);
+                        }
+                    }
+                }
+                _ => {}
+            }
+        }
+        fallback
     }
 
     fn compare_once(&mut self, reader: usize, writer: usize) -> Vec<Difference> {
@@ -71,7 +127,7 @@ impl Resolver<'_> {
 
     fn compare_named(&mut self, reader: &Named, writer: &Named) -> Vec<Difference> {
         let mut found = Vec::new();
-        if split_name(&reader.full_name).1 != split_name(&writer.full_name).1 && !reader.aliases.contains(&writer.full_name) {
+        if !are_namesakes(reader, writer) {
             let reason = format!(
                 "The name of the schema has changed (path '{{path}}'): {} in the {{reader}} schema has no alias {}",
                 reader.full_name, writer.full_name
@@ -104,22 +160,37 @@ impl Resolver<'_> {
     fn compare_fields(&mut self, fields: &[Field], written: &[Field]) -> Vec<Difference> {
         let written: BTreeMap<&String, &Field> = written.iter().map(|field| (&field.name, field)).collect();
         let mut found = Vec::new();
+        let mut has_given_up = false;
         for (index, field) in fields.iter().enumerate() {
             let path = format!("/fields/{index}");
-            let mut sources = std::iter::once(&field.name).chain(&field.aliases).filter_map(|name| written.get(name)).peekable();
-            if sources.peek().is_none() && field.default.is_none() {
-                let reason = format!(
-                    "The field '{}' at path '{{path}}' in the {{reader}} schema has no default value and is missing in the {{writer}} schema",
-                    field.name
-                );
-                found.push(difference("READER_FIELD_MISSING_DEFAULT_VALUE", &path, reason));
-            }
-            for source in sources {
+            if let Some(source) = written.get(&field.name) {
                 found.extend(below(&format!("{path}/type"), self.compare(&field.of, &source.of)));
+                continue;
             }
+            let is_thrown = field.default.is_some() && default::fails_java(self.reader, field);
+            let lack = match &field.default {
+                None => "has no default value".to_string(),
+                Some(value) if !default::is_valid(self.reader, field) => format!("has the invalid default {}", value.excerpt()),
+                Some(value) if is_thrown => format!("has the default {}, which Java cannot read as its (first) type,", value.excerpt()),
+                Some(_) => continue,
+            };
+            let reason = |place: &str| {
+                format!("The field '{}' {place} the {{reader}} schema {lack} and is missing in the {{writer}} schema", field.name)
+            };
+            found.push(difference(NO_DEFAULT, &path, reason("at path '{path}' in")));
+            if is_thrown && !has_given_up {
+                self.thrown = Some(difference(NO_DEFAULT, "", reason("of a record in a union of")));
+            }
+            has_given_up |= field.default.is_none();
         }
         found
     }
+}
+
+const NO_DEFAULT: &str = "READER_FIELD_MISSING_DEFAULT_VALUE";
+
+fn are_namesakes(a: &Named, b: &Named) -> bool {
+    split_name(&a.full_name).1 == split_name(&b.full_name).1
 }
 
 fn promotes(writer: Primitive, reader: Primitive) -> bool {

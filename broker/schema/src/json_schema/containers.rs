@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use super::inclusion::{Comparison, Differences, difference};
 use super::node::Node;
+use super::scalars;
 use super::shape::{OBJECT, STRING, Shape};
 
 impl Comparison {
@@ -40,7 +41,8 @@ impl Comparison {
         for name in reader.list("required").iter().filter_map(|name| name.value.as_str()).filter(|name| !required.contains(name)) {
             // As with an Avro field, the reader is expected to fill it in.
             let rule = reader.get("properties").and_then(|properties| properties.member(name));
-            if rule.is_some_and(|rule| rule.parts().iter().chain([&rule]).any(|part| part.member("default").is_some())) {
+            let default = rule.and_then(|rule| std::iter::once(rule).chain(rule.parts()).find_map(|part| part.member("default")));
+            if rule.zip(default).is_some_and(|(rule, default)| self.admits(rule, default.value, 0)) {
                 continue;
             }
             let kind = if written.contains(name) { "REQUIRED_ATTRIBUTE_ADDED" } else { "REQUIRED_PROPERTY_ADDED_TO_UNOPEN_CONTENT_MODEL" };
@@ -70,6 +72,25 @@ impl Comparison {
     /// What the writer can put under a name.
     pub(super) fn property<'a>(&mut self, writer: &Shape<'a>, name: &str) -> Shape<'a> {
         Shape::of(writer.parts.iter().flat_map(|part| self.rules_for(*part, name)))
+    }
+
+    /// Whether a default passes a schema, as far as its own keywords, its branches and its members tell.
+    fn admits(&mut self, rule: Node<'_>, value: &Value, depth: usize) -> bool {
+        const DEPTH_MAX: usize = 32;
+        depth < DEPTH_MAX
+            && rule.parts().into_iter().all(|part| {
+                let has_branch = ["anyOf", "oneOf"]
+                    .map(|keyword| part.list(keyword))
+                    .into_iter()
+                    .all(|branches| branches.is_empty() || branches.into_iter().any(|branch| self.admits(branch, value, depth + 1)));
+                let mut inner = Vec::new();
+                for (name, member) in value.as_object().into_iter().flatten() {
+                    inner.extend(self.rules_for(part, name).into_iter().map(|rule| (rule, member)));
+                }
+                let items = part.get("items").filter(|items| items.value.is_object() && part.get("prefixItems").is_none());
+                inner.extend(value.as_array().into_iter().flatten().filter_map(|item| Some((items?, item))));
+                has_branch && scalars::admits(part, value) && inner.into_iter().all(|(rule, value)| self.admits(rule, value, depth + 1))
+            })
     }
 
     fn rules_for<'a>(&mut self, node: Node<'a>, name: &str) -> Vec<Node<'a>> {
@@ -188,4 +209,5 @@ const ADDED_TO_OPEN: &str = "the {reader} schema restricts a property under whos
 const REMOVED_FROM_CLOSED: &str = "the {writer} schema has a property that the closed content model of the {reader} schema refuses";
 const NOT_COVERED: &str =
     "only one schema lists the property, and the {reader} schema refuses values that the {writer} schema allows for it";
-const NEWLY_REQUIRED: &str = "the {reader} schema requires a property that the {writer} schema can leave out, and has no default for it";
+const NEWLY_REQUIRED: &str =
+    "the {reader} schema requires a property that the {writer} schema can leave out, and has no valid default for it";

@@ -165,7 +165,7 @@ impl Comparison {
 
     /// Whether a name matches a regular expression, as the validator sees it.
     pub(super) fn matches(&mut self, pattern: &str, name: &str) -> bool {
-        let compile = || jsonschema::options().build(&serde_json::json!({ "pattern": pattern })).ok();
+        let compile = || super::relax::runnable(pattern).map(|(_, validator)| validator);
         self.patterns.entry(pattern.to_string()).or_insert_with(compile).as_ref().is_some_and(|validator| validator.is_valid(&name.into()))
     }
 }

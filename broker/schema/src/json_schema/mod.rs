@@ -3,6 +3,7 @@
 mod containers;
 mod inclusion;
 mod node;
+mod relax;
 mod scalars;
 mod shape;
 
@@ -19,6 +20,8 @@ pub(crate) struct JsonSchema {
     written: Json,
     documents: Arc<Documents>,
     validator: Validator,
+    /// A pattern that the validator lacks.
+    unchecked: Option<String>,
 }
 
 impl JsonSchema {
@@ -27,25 +30,30 @@ impl JsonSchema {
         if !matches!(written, Json::Object(_) | Json::Bool(_)) {
             return Err(format!("a JSON Schema is an object or a boolean, not {}", written.excerpt()));
         }
-        let compile = |default_draft| {
+        let compile = |default_draft, is_relaxed: bool| {
             let documents = Arc::new(Documents::new(&written, &schema.references, default_draft)?);
-            let options = jsonschema::options().with_draft(documents.root().draft()).with_retriever(References(Arc::clone(&documents)));
-            let validator = options.build(documents.root().value).map_err(|error| explain(&error))?;
-            Ok::<_, String>((documents, validator))
+            let (checked, unchecked) = if is_relaxed { documents.relaxed() } else { (Arc::clone(&documents), None) };
+            let options = jsonschema::options().with_draft(checked.root().draft()).with_retriever(References(Arc::clone(&checked)));
+            let validator = options.build(checked.root().value).map_err(|error| explain(&error))?;
+            Ok::<_, String>((documents, validator, unchecked))
         };
         // Without `$schema` the draft is 7, as in Confluent's registry. Older schemas often rely on draft 4 without saying so.
-        let (documents, validator) = compile(Draft::Draft7).or_else(|why| compile(Draft::Draft4).map_err(|_| why))?;
-        Ok(JsonSchema { written, documents, validator })
+        let any_draft = |is_relaxed| compile(Draft::Draft7, is_relaxed).or_else(|why| compile(Draft::Draft4, is_relaxed).map_err(|_| why));
+        let (documents, validator, unchecked) = any_draft(false).or_else(|_| any_draft(true))?;
+        Ok(JsonSchema { written, documents, validator, unchecked })
     }
 
-    pub(crate) fn text(&self) -> String {
-        self.written.to_string()
+    /// The texts of the two fingerprints. The second is the normalized text.
+    pub(crate) fn identities(&self) -> [String; 2] {
+        as_is_and_sorted(self.written.clone())
     }
 
-    pub(crate) fn normalized_text(&self) -> String {
-        let mut sorted = self.written.clone();
-        sorted.sort();
-        sorted.to_string()
+    /// The texts of the three keys.
+    pub(crate) fn key_texts(&self) -> [String; 3] {
+        let mut unified = self.written.clone();
+        unified.unify(false);
+        let [parsed, normalized] = as_is_and_sorted(unified);
+        [parsed, normalized.clone(), normalized]
     }
 
     pub(crate) fn record_names(&self) -> Vec<String> {
@@ -62,11 +70,19 @@ impl JsonSchema {
         Ok(Json::parse(text)?.to_string())
     }
 
-    pub(crate) fn encode(&self, text: &str) -> Result<Vec<u8>, String> {
-        let json = Json::parse(text)?;
+    pub(crate) fn encode(&self, json: &Json) -> Result<Vec<u8>, String> {
+        if let Some(pattern) = &self.unchecked {
+            return Err(format!("the record cannot be validated, because only Java can run the pattern {pattern}"));
+        }
         self.validator.validate(&json.to_value()).map_err(|error| explain(&error))?;
         Ok(json.to_string().into_bytes())
     }
+}
+
+fn as_is_and_sorted(mut json: Json) -> [String; 2] {
+    let as_is = json.to_string();
+    json.sort();
+    [as_is, json.to_string()]
 }
 
 fn explain(error: &jsonschema::ValidationError<'_>) -> String {

@@ -1,16 +1,19 @@
 //! A place in a JSON Schema: its keywords as its draft reads them, and where its `$ref` leads.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use jsonschema::Draft;
 use serde_json::Value;
 
+use super::relax::Relaxer;
 use crate::job::Reference;
 use crate::json::Json;
 
 /// A schema, then its references.
 pub(super) struct Documents(Vec<Document>);
 
+#[derive(Clone)]
 struct Document {
     name: String,
     value: Value,
@@ -34,6 +37,15 @@ impl Documents {
             documents.push(Document::new(name, &json, documents[0].draft));
         }
         Ok(Documents(documents))
+    }
+
+    /// The same as the validator takes them, and a pattern that had to be left out.
+    pub(super) fn relaxed(&self) -> (Arc<Documents>, Option<String>) {
+        let mut relaxer = Relaxer::default();
+        let mut documents = self.0.clone();
+        documents.iter().for_each(|document| relaxer.survey(&document.value));
+        documents.iter_mut().for_each(|document| relaxer.relax(&mut document.value));
+        (Arc::new(Documents(documents)), relaxer.unchecked)
     }
 
     pub(super) fn root(&self) -> Node<'_> {

@@ -61,6 +61,15 @@ pub(super) fn differences(writer: &Shape<'_>, reader: Node<'_>, path: &str) -> D
     found
 }
 
+/// Whether a value passes the keywords that have no schemas inside.
+pub(super) fn admits(rule: Node<'_>, value: &Value) -> bool {
+    let limits = LIMITS.iter().flat_map(|limit| [Some(limit.keyword), limit.exclusive]).flatten();
+    let keywords = limits.chain(EXACT.map(|(keyword, ..)| keyword)).chain(["enum", "const", "type", "required"]);
+    let mut schema = Value::Object(keywords.filter_map(|name| Some((name.to_string(), rule.get(name)?.value.clone()))).collect());
+    super::relax::Relaxer::default().relax(&mut schema);
+    rule.value != false && jsonschema::options().with_draft(rule.draft()).build(&schema).is_ok_and(|validator| validator.is_valid(value))
+}
+
 /// Asks the validator about each value of a writer that lists them.
 fn all_pass(values: &[&Value], reader: Node<'_>) -> bool {
     let limits = LIMITS.iter().flat_map(|limit| [Some(limit.keyword), limit.exclusive]).flatten();

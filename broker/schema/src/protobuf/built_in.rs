@@ -8,6 +8,7 @@ pub(super) fn text(path: &str) -> Option<String> {
         ("confluent", "meta") => ("confluent", META),
         // Python's serializer has the second spelling.
         ("confluent/type" | "confluent/types", "decimal") => ("confluent.type", DECIMAL),
+        ("confluent/type" | "confluent/types", "variant") => ("confluent.type", VARIANT),
         ("google/type", _) => ("google.type", GOOGLE_TYPES.iter().find(|(name, _)| *name == file)?.1),
         _ => return None,
     };
@@ -15,7 +16,8 @@ pub(super) fn text(path: &str) -> Option<String> {
 }
 
 const META: &str = r#"import "google/protobuf/descriptor.proto";
-    message Meta { string doc = 1; map<string, string> params = 2; repeated string tags = 3; }
+    message Meta { string doc = 1; map<string, string> params = 2; repeated string tags = 3; repeated Rule rules = 4; }
+    message Rule { string name = 1; string doc = 2; string expr = 3; string sql = 4; }
     extend google.protobuf.FileOptions { Meta file_meta = 1088; }
     extend google.protobuf.MessageOptions { Meta message_meta = 1088; }
     extend google.protobuf.FieldOptions { Meta field_meta = 1088; }
@@ -23,6 +25,8 @@ const META: &str = r#"import "google/protobuf/descriptor.proto";
     extend google.protobuf.EnumValueOptions { Meta enum_value_meta = 1088; }"#;
 
 const DECIMAL: &str = "message Decimal { bytes value = 1; uint32 precision = 2; int32 scale = 3; }";
+
+const VARIANT: &str = "message Variant { bytes metadata = 1; bytes value = 2; }";
 
 const GOOGLE_TYPES: &[(&str, &str)] = &[
     (

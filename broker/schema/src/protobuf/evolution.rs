@@ -1,12 +1,14 @@
 //! Whether one Protobuf file can read the records of another, by the rules of the language guide on updating a message.
 //!
 //! Messages are matched by name, also those of imports that fields use, and fields by number. Enums are integers on the wire.
+//! The type of a field may move to another package or file, because no record has its name.
 
 use std::collections::BTreeSet;
 
 use prost_reflect::{FieldDescriptor, FileDescriptor, Kind, MessageDescriptor, OneofDescriptor};
 
 use super::all_messages;
+use super::relax::declared;
 use crate::job::Difference;
 
 pub(super) fn differences(reader: &FileDescriptor, writer: &FileDescriptor) -> Vec<Difference> {
@@ -56,7 +58,7 @@ impl Comparison {
         for read in reader.fields() {
             let written = writer.get_field(read.number());
             if read.is_required() && !written.as_ref().is_some_and(FieldDescriptor::is_required) {
-                let what = format!("the field '{}' is required in the {{reader}} schema, but not in the {{writer}}", read.name());
+                let what = format!("the field '{}' is required in the {{reader}} schema, but not in the {{writer}}", declared(read.name()));
                 self.report("REQUIRED_FIELD_ADDED", &path(&read), &what);
             }
             if let Some(written) = written {
@@ -64,7 +66,7 @@ impl Comparison {
             }
         }
         for written in writer.fields().filter(|written| reader.get_field(written.number()).is_none()) {
-            let name = written.name();
+            let name = declared(written.name());
             if written.is_required() {
                 let what = format!("the {{reader}} schema lacks the required field '{name}' of the {{writer}} schema");
                 self.report("REQUIRED_FIELD_REMOVED", &path(&written), &what);
@@ -80,15 +82,13 @@ impl Comparison {
 
     fn field(&mut self, read: &FieldDescriptor, written: &FieldDescriptor, path: &str) {
         let changed = || {
-            let (name, read, written) = (read.name(), describe(read), describe(written));
+            let (name, read, written) = (declared(read.name()), describe(read), describe(written));
             format!("the field '{name}' is {read} in the {{reader}} schema, but {written} in the {{writer}}")
         };
         match (read.kind(), written.kind()) {
             _ if read.is_group() != written.is_group() => self.report("FIELD_KIND_CHANGED", path, &changed()),
             // The name of a map's entry follows that of its field, which may change.
-            (Kind::Message(a), Kind::Message(b)) if a.full_name() == b.full_name() || a.is_map_entry() && b.is_map_entry() => {
-                self.queue(a, b)
-            }
+            (Kind::Message(a), Kind::Message(b)) if is_same_type(&a, &b) || a.is_map_entry() && b.is_map_entry() => self.queue(a, b),
             (Kind::Message(_), Kind::Message(_)) => self.report("FIELD_NAMED_TYPE_CHANGED", path, &changed()),
             (Kind::Message(_), _) | (_, Kind::Message(_)) => self.report("FIELD_KIND_CHANGED", path, &changed()),
             (a, b) if encoding(&a) != encoding(&b) => self.report("FIELD_SCALAR_KIND_CHANGED", path, &changed()),
@@ -109,7 +109,7 @@ impl Comparison {
             }
             let was_there = homes.iter().flatten().filter(|home| home.name() == oneof.name()).count();
             let kind = if written.len() - was_there > 1 { "MULTIPLE_FIELDS_MOVED_TO_ONEOF" } else { "FIELD_MOVED_TO_EXISTING_ONEOF" };
-            let names = written.iter().map(FieldDescriptor::name).collect::<Vec<_>>().join(", ");
+            let names = written.iter().map(|field| declared(field.name())).collect::<Vec<_>>().join(", ");
             let what = format!("the fields {names} are in one oneof in the {{reader}} schema, but the {{writer}} can set several of them");
             self.report(kind, &format!("{}/{}", path_of(reader), oneof.name()), &what);
         }
@@ -118,6 +118,10 @@ impl Comparison {
     fn report(&mut self, kind: &'static str, path: &str, what: &str) {
         self.found.push(Difference { kind, path: path.to_string(), reason: format!("At path '{path}', {what}") });
     }
+}
+
+fn is_same_type(a: &MessageDescriptor, b: &MessageDescriptor) -> bool {
+    path_of(a) == path_of(b) || a.name() == b.name() && a.parent_file().name() != b.parent_file().name()
 }
 
 fn oneof_of(field: &FieldDescriptor) -> Option<OneofDescriptor> {

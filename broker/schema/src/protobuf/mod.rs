@@ -2,76 +2,152 @@
 
 mod built_in;
 mod evolution;
+mod from_json;
+mod numbering;
+mod option_values;
 mod options;
 mod print;
 mod record;
+mod relax;
+pub(crate) mod repair;
+mod to_json;
+mod tokens;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use prost_reflect::prost::Message as _;
 use prost_reflect::prost::encoding::{WireType, encode_key, encode_varint};
 use prost_reflect::prost_types::FileDescriptorProto;
-use prost_reflect::{DescriptorError, DescriptorPool, FileDescriptor, MessageDescriptor};
+use prost_reflect::{DescriptorError, DescriptorPool, DynamicMessage, FileDescriptor, MessageDescriptor, Value};
 use protox::file::{File, FileResolver, GoogleFileResolver};
 
-use crate::job::{Difference, Message, Payload, Reference, Schema, Style};
-use print::Layout;
+use crate::job::{Difference, Reference, Schema};
+use numbering::{Counting, Numbering};
+use print::{Entries, Layout};
 
 pub(crate) struct Protobuf {
     file: FileDescriptor,
+    /// The file whose messages records are. It is another one if this only imports that publicly.
+    messages: FileDescriptor,
+    forms: Forms,
+    numbering: Numbering,
+    /// See [`repair::has_two_numberings`].
+    pub(crate) has_two_numberings: bool,
+}
+
+/// A file beside its compiled form.
+struct Forms {
     /// With type names and options as the author wrote them.
     written: FileDescriptorProto,
     /// With full type names, and options in one spelling.
     resolved: FileDescriptorProto,
+    /// Its text, if it came as a descriptor.
+    printed: Option<String>,
+    /// Whether the compiled form has been through [`relax::relaxed`].
+    is_relaxed: bool,
 }
 
 pub(crate) fn is_built_in(path: &str) -> bool {
     GoogleFileResolver::new().open_file(path).is_ok() || built_in::text(path).is_some()
 }
 
+pub(crate) fn begins_like_file(text: &str) -> bool {
+    let first = tokens::significant(text.trim_start_matches('\u{feff}')).next();
+    matches!(first, Some("syntax" | "edition" | "package" | "import" | "option" | "message" | "enum" | "service" | "extend"))
+}
+
 impl Protobuf {
     pub(crate) fn parse(schema: &Schema) -> Result<Protobuf, String> {
-        let mut compiler = Compiler { pool: DescriptorPool::new(), references: &schema.references, importing: Vec::new() };
-        let compiled = compiler.add(FILE_NAME, &schema.text)?;
-        if !is_descriptor(&schema.text) {
-            return Ok(compiled);
-        }
-        // The text is what gets stored, and a descriptor can say things that no text can.
-        let printed = Schema { text: compiled.text(), ..schema.clone() };
-        let mut compiler = Compiler { pool: DescriptorPool::new(), references: &schema.references, importing: Vec::new() };
-        compiler.add_text(FILE_NAME, &printed.text).map_err(|why| format!("the descriptor is no valid Protobuf file: {why}"))
+        let mut compiler = Compiler {
+            pool: DescriptorPool::new(),
+            references: &schema.references,
+            importing: Vec::new(),
+            numbering: Numbering::default(),
+        };
+        let forms = compiler.add(FILE_NAME, &schema.text)?;
+        let file = compiler.file(FILE_NAME)?;
+        let messages = std::iter::successors(Some(file.clone()), wrapped_by).last().unwrap_or_else(|| file.clone());
+        Ok(Protobuf { file, messages, forms, numbering: compiler.numbering, has_two_numberings: repair::has_two_numberings(&schema.text) })
     }
 
-    pub(crate) fn text(&self) -> String {
-        print::print(&self.written, Layout::Stored)
+    /// The text of a schema that came as a descriptor.
+    pub(crate) fn printed(&self) -> Option<&str> {
+        self.forms.printed.as_deref()
     }
 
     pub(crate) fn normalized_text(&self) -> String {
-        let text = print::print(&self.resolved, Layout::Normalized);
-        // The parser respells the values of options that are messages, and a text must not change when it is stored and parsed again.
-        let parsed = text.contains("= {").then(|| File::from_source(FILE_NAME, &text).ok()).flatten();
-        parsed.map_or(text, |file| print::print(file.file_descriptor_proto(), Layout::Stored))
+        // Java leaves out the entries of maps when it normalizes. The clients that send descriptors count them all the same.
+        let entries = if self.forms.printed.is_some() { Entries::Counted } else { Entries::Last };
+        repair::respelled(&print::print(&self.forms.resolved, Layout::Normalized, entries))
+    }
+
+    /// The texts of the two fingerprints. They are those of release 4f4e90a, unless clients can differ on the index of a message.
+    pub(crate) fn identities(&self) -> [String; 2] {
+        let as_written = |file: &FileDescriptorProto| print::print(file, Layout::Written, Entries::InPlace);
+        let normalized = print::print(&self.forms.resolved, Layout::Normalized, Entries::InPlace);
+        // The parser respells the values of options that are messages, and a text must not change when it is parsed again.
+        let parsed = normalized.contains("= {").then(|| File::from_source(FILE_NAME, &normalized).ok()).flatten();
+        let normalized = parsed.map_or(normalized, |file| as_written(file.file_descriptor_proto()));
+        let [declared, bare, compiled] = [Counting::Declared, Counting::Bare, Counting::Compiled].map(|counting| self.listed(counting));
+        // So not even a controller of that release gives one id to two numberings.
+        let numbering = if bare == compiled || self.has_two_numberings { "" } else { &declared };
+        [as_written(&self.forms.written) + numbering, normalized + numbering]
+    }
+
+    /// The texts of the three keys.
+    pub(crate) fn key_texts(&self) -> [String; 3] {
+        let key = |file: &FileDescriptorProto, layout| print::print(&option_values::in_one_spelling(file.clone()), layout, Entries::Last);
+        let normalized = key(&self.forms.resolved, Layout::Normalized);
+        [key(&self.forms.written, Layout::Written), normalized.clone(), normalized]
+    }
+
+    /// The indexes of the messages: in the text, in the normalized text, and with the entry of every map.
+    pub(crate) fn numberings(&self) -> [String; 3] {
+        let normalized = if self.forms.printed.is_some() { Counting::Declared } else { Counting::Bare };
+        [Counting::Declared, normalized, Counting::Compiled].map(|counting| self.listed(counting))
+    }
+
+    fn listed(&self, counting: Counting) -> String {
+        self.numbering.listed(&self.file, counting)
     }
 
     pub(crate) fn descriptor(&self) -> String {
-        STANDARD.encode(options::without_source_info(&self.file))
+        let Forms { resolved, is_relaxed, .. } = &self.forms;
+        let bytes = if *is_relaxed { options::only_for_records(resolved.clone()).encode_to_vec() } else { self.file.encode_to_vec() };
+        let Some(mut file) = options::dynamic(self.file.parent_pool(), &bytes) else { return STANDARD.encode(bytes) };
+        if !self.has_two_numberings {
+            self.put_implicit_last(&mut file, "message_type", self.file.package_name());
+        }
+        STANDARD.encode(file.encode_to_vec())
+    }
+
+    /// A client that reads the descriptor counts all its messages, and must arrive at the indexes of the text.
+    fn put_implicit_last(&self, part: &mut DynamicMessage, list: &str, scope: &str) {
+        let Some(Value::List(messages)) = part.get_field_by_name_mut(list) else { return };
+        let full_name = |message: &Value| {
+            let name = message.as_message().and_then(|message| message.get_field_by_name("name"));
+            let name = name.as_deref().and_then(Value::as_str).unwrap_or_default();
+            if scope.is_empty() { name.to_string() } else { format!("{scope}.{name}") }
+        };
+        messages.sort_by_cached_key(|message| self.numbering.is_implicit(&full_name(message)));
+        for message in messages {
+            let scope = full_name(message);
+            message.as_message_mut().into_iter().for_each(|message| self.put_implicit_last(message, "nested_type", &scope));
+        }
     }
 
     pub(crate) fn record_names(&self) -> Vec<String> {
-        all_messages(&self.file).iter().map(|message| message.full_name().to_string()).collect()
+        all_messages(&self.messages).iter().map(|message| message.full_name().to_string()).collect()
     }
 
     pub(crate) fn differences_from_writer(&self, writer: &Protobuf) -> Vec<Difference> {
-        evolution::differences(&self.file, &writer.file)
+        evolution::differences(&self.messages, &writer.messages)
     }
+}
 
-    pub(crate) fn decode(&self, payload: &Payload, style: Style) -> Result<String, String> {
-        record::decode(&self.file, payload, style)
-    }
-
-    pub(crate) fn encode(&self, message: &Message, text: &str) -> Result<Payload, String> {
-        record::encode(&self.file, message, text)
-    }
+/// The only public import of a file without messages.
+fn wrapped_by(file: &FileDescriptor) -> Option<FileDescriptor> {
+    file.public_dependencies().next().filter(|_| file.messages().len() == 0 && file.public_dependencies().len() == 1)
 }
 
 /// The messages of a file, each before those nested in it, without the entries of maps.
@@ -92,49 +168,63 @@ struct Compiler<'a> {
     references: &'a [Reference],
     /// The chain of imports that leads to the present file.
     importing: Vec<String>,
+    numbering: Numbering,
 }
 
 impl Compiler<'_> {
-    fn add(&mut self, name: &str, text: &str) -> Result<Protobuf, String> {
-        if is_descriptor(text) { self.add_descriptor(name, text) } else { self.add_text(name, text) }
+    fn add(&mut self, name: &str, text: &str) -> Result<Forms, String> {
+        if !is_descriptor(text) {
+            return self.add_text(name, text);
+        }
+        // The text is what gets stored, and a descriptor can say things that no text can.
+        let printed = self.text_of_descriptor(name, text)?;
+        let forms = self.add_text(name, &printed).map_err(|why| format!("the descriptor is no valid Protobuf file: {why}"))?;
+        Ok(Forms { printed: Some(printed), ..forms })
     }
 
-    fn add_text(&mut self, name: &str, text: &str) -> Result<Protobuf, String> {
+    fn add_text(&mut self, name: &str, text: &str) -> Result<Forms, String> {
         if text.trim().is_empty() {
             return Err("the schema is empty".into());
         }
         // Only the `Debug` form of this error has the line and column.
-        let source = File::from_source(name, text.trim_start_matches('\u{feff}')).map_err(|error| placed(name, &format!("{error:?}")))?;
-        let mut written = source.file_descriptor_proto().clone();
+        let mut written = relax::parse(name, text.trim_start_matches('\u{feff}')).map_err(|error| placed(name, &format!("{error:?}")))?;
         self.import_all(&written)?;
-        let mut resolved = if self.pool.add_file_descriptor_proto(written.clone()).is_ok() {
-            options::spelled_out(&self.file(name)?)
-        } else {
+        self.numbering.add(&written);
+        let mut is_relaxed = false;
+        let is_compiled = self.pool.add_file_descriptor_proto(written.clone()).is_ok()
+            || self.pool.add_file_descriptor_proto(options::with_absolute_names(written.clone(), &self.pool)).is_ok();
+        let mut resolved = if is_compiled {
+            options::spelled_out(&self.pool, &self.file(name)?.encode_to_vec())?
+        } else if self.pool.add_file_descriptor_proto(options::without_custom(written.clone())).is_ok() {
             // Confluent's registry does not look custom options up, and Kafka Connect uses its own without importing them.
-            self.pool.add_file_descriptor_proto(options::without_custom(written.clone())).map_err(|error| explain(&error))?;
             options::with_those_of(self.file(name)?.file_descriptor_proto().clone(), &mut written)
+        } else {
+            is_relaxed = true;
+            self.pool.add_file_descriptor_proto(relax::relaxed(&written)).map_err(|error| explain(&error))?;
+            relax::with_types_of(written.clone(), self.file(name)?.file_descriptor_proto().clone())
         };
         resolved.source_code_info = None;
         written.source_code_info = None;
-        Ok(Protobuf { file: self.file(name)?, written, resolved })
+        Ok(Forms { written, resolved, printed: None, is_relaxed })
     }
 
-    fn add_descriptor(&mut self, name: &str, text: &str) -> Result<Protobuf, String> {
+    fn text_of_descriptor(&mut self, name: &str, text: &str) -> Result<String, String> {
         let invalid = |why: String| format!("the schema is neither Protobuf text nor a file descriptor in base64: {why}");
         let mut bytes = STANDARD.decode(text.trim()).map_err(|error| invalid(error.to_string()))?;
         let proto = FileDescriptorProto::decode(bytes.as_slice()).map_err(|error| invalid(error.to_string()))?;
-        if proto.syntax() == "editions" {
-            return Err(NO_EDITIONS.into());
+        match proto.syntax() {
+            "" | "proto2" | "proto3" => self.import_all(&proto)?,
+            _ => return Err(NO_EDITIONS.into()),
         }
-        self.import_all(&proto)?;
         // Of two values of a field the last counts. Encoding `proto` again with this name would lose its custom options.
         encode_key(1, WireType::LengthDelimited, &mut bytes);
         encode_varint(name.len() as u64, &mut bytes);
         bytes.extend(name.as_bytes());
-        self.pool.decode_file_descriptor_proto(bytes.as_slice()).map_err(|error| explain(&error))?;
-        let file = self.file(name)?;
-        let resolved = options::spelled_out(&file);
-        Ok(Protobuf { file, written: resolved.clone(), resolved })
+        // The file may define its own options. If it does not compile, its text says why, or passes where Java is less strict.
+        let mut pool = self.pool.clone();
+        let compiled = pool.decode_file_descriptor_proto(bytes.as_slice()).ok().and_then(|()| pool.get_file_by_name(name));
+        let file = options::spelled_out(&pool, &compiled.map_or(bytes, |file| file.encode_to_vec())).map_err(invalid)?;
+        Ok(repair::respelled(&print::print(&file, Layout::Written, Entries::Counted)))
     }
 
     fn import_all(&mut self, file: &FileDescriptorProto) -> Result<(), String> {

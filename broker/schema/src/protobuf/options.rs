@@ -5,26 +5,46 @@
 use prost_reflect::prost::Message as _;
 use prost_reflect::prost_types::uninterpreted_option::NamePart;
 use prost_reflect::prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorProto, UninterpretedOption};
-use prost_reflect::{DescriptorPool, DynamicMessage, FileDescriptor, Kind, MapKey, Value};
+use prost_reflect::{DescriptorPool, DynamicMessage, Kind, MapKey, Value};
 
-use super::print::quoted;
+use super::print::{is_map_entry, option_name};
+use super::relax;
+use super::tokens::quoted;
 
 type List = Vec<UninterpretedOption>;
 
-/// A compiled file with all its options as lists, each value in one spelling.
-pub(super) fn spelled_out(file: &FileDescriptor) -> FileDescriptorProto {
-    let mut proto = file.file_descriptor_proto().clone();
-    let Some(mut dynamic) = dynamic(file) else { return proto };
+/// An encoded descriptor with all its options as lists, each value in one spelling. The pool has the definitions of custom options.
+pub(super) fn spelled_out(pool: &DescriptorPool, descriptor: &[u8]) -> Result<FileDescriptorProto, String> {
+    let mut dynamic = dynamic(pool, descriptor).ok_or("its options cannot be decoded")?;
     spell_out(&mut dynamic);
-    if let Ok(spelled) = dynamic.transcode_to() {
-        proto = spelled;
-    }
-    proto
+    dynamic.transcode_to().map_err(|error| error.to_string())
 }
 
-/// The encoded descriptor of a compiled file, custom options included.
-pub(super) fn without_source_info(file: &FileDescriptor) -> Vec<u8> {
-    dynamic(file).map_or_else(|| file.encode_to_vec(), |dynamic| dynamic.encode_to_vec())
+/// A parsed file with only the two options on which the bytes of records depend, and those interpreted.
+pub(super) fn only_for_records(mut file: FileDescriptorProto) -> FileDescriptorProto {
+    fn mark_entries(message: &mut DescriptorProto) {
+        if is_map_entry(message) {
+            message.options.get_or_insert_default().map_entry = Some(true);
+        }
+        message.nested_type.iter_mut().for_each(mark_entries);
+    }
+    file.message_type.iter_mut().for_each(mark_entries);
+    for options in relax::fields(&mut file).into_iter().filter_map(|field| field.options.as_mut()) {
+        let packed = options.uninterpreted_option.iter().find(|option| option_name(option) == "packed");
+        options.packed = packed.map(|option| option.identifier_value() == "true");
+    }
+    lists(&mut file).into_iter().for_each(List::clear);
+    file
+}
+
+/// Java prints the full name of a custom option without a dot before it. In the package `io.confluent`, `(confluent.x)` then means nothing.
+pub(super) fn with_absolute_names(mut file: FileDescriptorProto, pool: &DescriptorPool) -> FileDescriptorProto {
+    for part in lists(&mut file).into_iter().flatten().flat_map(|option| &mut option.name) {
+        if part.is_extension && !part.name_part.starts_with('.') && pool.get_extension_by_name(&part.name_part).is_some() {
+            part.name_part.insert(0, '.');
+        }
+    }
+    file
 }
 
 pub(super) fn without_custom(mut file: FileDescriptorProto) -> FileDescriptorProto {
@@ -43,11 +63,11 @@ pub(super) fn with_those_of(mut compiled: FileDescriptorProto, written: &mut Fil
 }
 
 /// The descriptor as a message that knows the extensions of the file's pool.
-fn dynamic(file: &FileDescriptor) -> Option<DynamicMessage> {
+pub(super) fn dynamic(pool: &DescriptorPool, descriptor: &[u8]) -> Option<DynamicMessage> {
     const NAME: &str = "google.protobuf.FileDescriptorProto";
     // A pool lacks the message only if no file of it can define a custom option.
-    let of = file.parent_pool().get_message_by_name(NAME).or_else(|| DescriptorPool::global().get_message_by_name(NAME))?;
-    let mut dynamic = DynamicMessage::decode(of, file.encode_to_vec().as_slice()).ok()?;
+    let of = pool.get_message_by_name(NAME).or_else(|| DescriptorPool::global().get_message_by_name(NAME))?;
+    let mut dynamic = DynamicMessage::decode(of, descriptor).ok()?;
     dynamic.clear_field_by_name("source_code_info");
     Some(dynamic)
 }
@@ -56,7 +76,7 @@ fn spell_out(part: &mut DynamicMessage) {
     for (field, value) in part.fields_mut() {
         match value {
             Value::Message(options) if field.name() == "options" => {
-                // The printer writes `map<..>` instead of this one.
+                // The printer decides how a map is written.
                 let standard = options.fields().filter(|(field, _)| field.name() != "map_entry");
                 let standard = standard.flat_map(|(field, value)| entries(field.name(), false, value, &field.kind()));
                 let custom = options.extensions().flat_map(|(field, value)| entries(field.full_name(), true, value, &field.kind()));
@@ -127,7 +147,7 @@ macro_rules! list {
 }
 
 /// All option lists of a file, in an order that compiling does not change.
-fn lists(file: &mut FileDescriptorProto) -> Vec<&mut List> {
+pub(super) fn lists(file: &mut FileDescriptorProto) -> Vec<&mut List> {
     let mut found = vec![list!(file)];
     file.message_type.iter_mut().for_each(|message| message_lists(message, &mut found));
     file.enum_type.iter_mut().for_each(|of| enum_lists(of, &mut found));

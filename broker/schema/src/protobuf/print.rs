@@ -1,21 +1,31 @@
-//! The text of a Protobuf file, laid out as Confluent's registry serves it, without comments.
+//! The text of a Protobuf file, without comments: for a descriptor, for `normalize`, and for fingerprints.
 //!
-//! Messages are never reordered, because records name them by index. That includes the messages that a `map` or a `group` declares, whose
-//! place among their siblings is that of their field.
-
-use std::fmt::Write;
+//! The messages that the text declares are never reordered, because records name them by index.
 
 use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
 use prost_reflect::prost_types::{
     DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto, ServiceDescriptorProto, UninterpretedOption,
 };
 
+use super::tokens::quoted;
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Layout {
     /// In the author's order.
-    Stored,
+    Written,
     /// Whatever has no meaningful order is sorted.
     Normalized,
+}
+
+/// What becomes of the messages that maps and groups declare.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Entries {
+    /// Their fields stand where they did among the nested messages. Stored fingerprints are of this text, so it never changes.
+    InPlace,
+    /// Their fields follow the nested messages. Then every client gives those the same indexes.
+    Last,
+    /// The same, unless one stands before a nested message: then all are spelled out, and each message keeps its index.
+    Counted,
 }
 
 /// The option list of a part of a file.
@@ -25,9 +35,9 @@ macro_rules! options {
     };
 }
 
-pub(super) fn print(file: &FileDescriptorProto, layout: Layout) -> String {
+pub(super) fn print(file: &FileDescriptorProto, layout: Layout, entries: Entries) -> String {
     let is_proto3 = file.syntax() == "proto3";
-    let printer = Printer { layout, is_proto3 };
+    let printer = Printer { layout, entries, is_proto3 };
     let mut head = format!("syntax = \"{}\";\n", if is_proto3 { "proto3" } else { "proto2" });
     if !file.package().is_empty() {
         head += &format!("package {};\n", file.package());
@@ -36,12 +46,19 @@ pub(super) fn print(file: &FileDescriptorProto, layout: Layout) -> String {
         let is_public = file.public_dependency.contains(&index);
         format!("import {}{};\n", if is_public { "public " } else { "" }, quoted(path.as_bytes()))
     };
-    let imports = printer.sorted((0..).zip(&file.dependency).map(import).collect(), String::clone);
-    let mut nested = Nested::new(&file.message_type, file.extension.iter());
+    let mut imports = printer.sorted((0..).zip(&file.dependency).map(import).collect(), String::clone);
+    // Java prints the public ones last.
+    imports.sort_by_key(|line| entries != Entries::InPlace && line.starts_with("import public"));
+    let mut nested = Nested::new(&file.message_type, file.extension.iter(), entries);
+    let first = printer.messages_first(&mut nested);
     let extensions = printer.extensions(&file.extension, &mut nested);
     let messages = printer.messages_before(file.message_type.len(), &mut nested);
     let enums = printer.enums(&file.enum_type);
-    let types = if nested.is_any_implicit() { [extensions + &messages + &enums, String::new()] } else { [messages + &enums, extensions] };
+    let types = if nested.is_any_implicit() {
+        [first + &extensions + &messages + &enums, String::new()]
+    } else {
+        [first + &messages + &enums, extensions]
+    };
     let services = printer.sorted(file.service.iter().map(|service| printer.service(service)).collect(), String::clone);
     let [types, extensions] = types;
     sections([head, imports.concat(), printer.statements(options!(file)), types, extensions, services.concat()])
@@ -49,6 +66,7 @@ pub(super) fn print(file: &FileDescriptorProto, layout: Layout) -> String {
 
 struct Printer {
     layout: Layout,
+    entries: Entries,
     is_proto3: bool,
 }
 
@@ -58,16 +76,20 @@ struct Nested<'a> {
     /// Whether a field's `map` or `group` declares it.
     is_implicit: Vec<bool>,
     printed: usize,
+    entries: Entries,
+    /// Whether the entries of maps are printed as messages.
+    is_spelled_out: bool,
 }
 
 impl<'a> Nested<'a> {
-    fn new(messages: &'a [DescriptorProto], fields: impl Iterator<Item = &'a FieldDescriptorProto>) -> Nested<'a> {
-        let mut nested = Nested { messages, is_implicit: vec![false; messages.len()], printed: 0 };
+    fn new(messages: &'a [DescriptorProto], fields: impl Iterator<Item = &'a FieldDescriptorProto>, entries: Entries) -> Nested<'a> {
+        let mut nested = Nested { messages, is_implicit: vec![false; messages.len()], printed: 0, entries, is_spelled_out: false };
         for field in fields {
             if let Some(index) = nested.declared_by(field) {
                 nested.is_implicit[index] = true;
             }
         }
+        nested.is_spelled_out = entries == Entries::Counted && nested.is_implicit.windows(2).any(|pair| pair == [true, false]);
         nested
     }
 
@@ -76,7 +98,9 @@ impl<'a> Nested<'a> {
         if field.r#type() == Type::Group {
             return self.messages.iter().position(|message| message.name() == name);
         }
-        if field.label() != Label::Repeated || name != format!("{}Entry", camel_case(field.name(), true)) {
+        // Java's own descriptors call the entry of `labels` "labelsEntry".
+        let is_named_well = self.entries != Entries::InPlace || name == format!("{}Entry", camel_case(field.name(), true));
+        if field.label() != Label::Repeated || !is_named_well || self.is_spelled_out {
             return None;
         }
         self.messages.iter().position(|message| message.name() == name && is_map_entry(message))
@@ -88,13 +112,14 @@ impl<'a> Nested<'a> {
 
     /// Whether the indexes of the messages that records can name depend on the order of the fields.
     fn is_interleaved(&self) -> bool {
-        self.is_implicit.windows(2).any(|pair| pair == [false, true])
+        self.entries == Entries::InPlace && self.is_implicit.windows(2).any(|pair| pair == [false, true])
     }
 }
 
 impl Printer {
     fn message_body(&self, message: &DescriptorProto) -> String {
-        let mut nested = Nested::new(&message.nested_type, message.field.iter().chain(&message.extension));
+        let mut nested = Nested::new(&message.nested_type, message.field.iter().chain(&message.extension), self.entries);
+        let first = self.messages_first(&mut nested);
         let mut fields: Vec<&FieldDescriptorProto> = message.field.iter().collect();
         if !nested.is_interleaved() {
             fields = self.sorted(fields, |field| field.number());
@@ -121,6 +146,7 @@ impl Printer {
         sections([
             self.reserved(reserved.collect(), &message.reserved_name, FIELD_NUMBER_MAX),
             self.message_options(message),
+            first,
             plain,
             oneofs,
             ranges.collect(),
@@ -133,6 +159,23 @@ impl Printer {
         let others: Vec<_> = options!(message).iter().filter(|option| option_name(option) != "map_entry").cloned().collect();
         let map_entry = if is_map_entry(message) { "option map_entry = true;\n" } else { "" };
         format!("{map_entry}{}", self.statements(&others))
+    }
+
+    /// The messages that stand before all fields.
+    fn messages_first(&self, nested: &mut Nested<'_>) -> String {
+        if self.entries == Entries::InPlace || !nested.is_any_implicit() {
+            return String::new();
+        }
+        if !nested.is_spelled_out {
+            return self.messages_before(nested.messages.len(), nested);
+        }
+        nested.printed = nested.messages.len();
+        let one = |(message, is_implicit): (&DescriptorProto, &bool)| match *is_implicit && !is_map_entry(message) {
+            // A group cannot be spelled out, so an empty message holds its index.
+            true => block(&format!("message {}_Place", message.name()), ""),
+            false => block(&format!("message {}", message.name()), &self.message_body(message)),
+        };
+        nested.messages.iter().zip(&nested.is_implicit).map(one).collect()
     }
 
     /// The messages up to an index that are not printed yet, except those that their fields declare.
@@ -231,7 +274,7 @@ impl Printer {
 }
 
 /// Java's serializer writes the entry of a map as a message with this option.
-fn is_map_entry(message: &DescriptorProto) -> bool {
+pub(super) fn is_map_entry(message: &DescriptorProto) -> bool {
     let says_so = |option: &UninterpretedOption| option_name(option) == "map_entry" && option.identifier_value() == "true";
     message.options.as_ref().is_some_and(|options| options.map_entry() || options.uninterpreted_option.iter().any(says_so))
 }
@@ -247,16 +290,17 @@ fn default_value(field: &FieldDescriptorProto) -> Option<String> {
         Type::String => quoted(value.as_bytes()),
         // A descriptor has these escaped already.
         Type::Bytes => format!("\"{value}\""),
-        _ => value.to_string(),
+        // Java cannot parse the plus that `protoc` writes.
+        _ => value.replace("e+", "e"),
     })
 }
 
-fn option_name(option: &UninterpretedOption) -> String {
+pub(super) fn option_name(option: &UninterpretedOption) -> String {
     let parts = option.name.iter().map(|part| if part.is_extension { format!("({})", part.name_part) } else { part.name_part.clone() });
     parts.collect::<Vec<_>>().join(".")
 }
 
-fn option_value(option: &UninterpretedOption) -> String {
+pub(super) fn option_value(option: &UninterpretedOption) -> String {
     let values = [
         option.identifier_value.clone(),
         option.positive_int_value.map(|number| number.to_string()),
@@ -284,25 +328,7 @@ fn without_spaces_before_marks(tokens: &str) -> String {
     text
 }
 
-/// A string literal of Protobuf.
-pub(super) fn quoted(bytes: &[u8]) -> String {
-    let mut text = String::from('"');
-    let escape = |text: &mut String, bytes: &[u8]| bytes.iter().try_for_each(|byte| write!(text, "\\{byte:03o}"));
-    for chunk in bytes.utf8_chunks() {
-        for c in chunk.valid().chars() {
-            let _ = match c {
-                '"' | '\\' => write!(text, "\\{c}"),
-                '\n' => text.write_str("\\n"),
-                _ if c.is_control() => escape(&mut text, c.to_string().as_bytes()),
-                _ => text.write_char(c),
-            };
-        }
-        let _ = escape(&mut text, chunk.invalid());
-    }
-    text + "\""
-}
-
-fn camel_case(name: &str, is_first_upper: bool) -> String {
+pub(super) fn camel_case(name: &str, is_first_upper: bool) -> String {
     let mut is_upper = is_first_upper;
     let letter = |c: char| {
         let was_upper = std::mem::replace(&mut is_upper, c == '_');

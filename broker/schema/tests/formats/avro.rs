@@ -1,6 +1,6 @@
 //! Avro by example: texts, identity, references, compatibility and records.
 
-use coreline_schema::{Direction, Format, Parsers, Schema, Style};
+use coreline_schema::{Direction, Format, Parsers, Schema, Style, TWO_READINGS};
 
 use crate::{decode, encode, kinds, refusal, with};
 
@@ -15,8 +15,9 @@ fn record(name: &str, fields: &str) -> String {
 #[test]
 fn spelling_does_not_count_but_defaults_and_logical_types_do() {
     let check = |text: &str| Parsers::new().check(&avro(text)).unwrap();
-    assert_eq!(check(r#"{ "type": "string" }"#), check(r#""string""#));
+    assert_eq!(check(r#"{ "type": "string" }"#).fingerprint, check(r#""string""#).fingerprint);
     let loose = check(r#"/* c */ {"fields":[{"type":{"type":"int"},"name":"n","default":1}],"name":"a.B","type":"record"}"#);
+    // Only Java reads comments.
     assert_eq!(loose.text, r#"{"type":"record","name":"B","namespace":"a","fields":[{"name":"n","type":"int","default":1}]}"#);
     assert_eq!(loose.record_names, ["a.B"]);
     assert_ne!(loose.normalized_fingerprint, check(&loose.text.replace(":1", ":2")).normalized_fingerprint);
@@ -61,7 +62,7 @@ fn references_stay_names_in_the_text_and_are_compared_by_content() {
         with(avro(&order), &[("shop.Customer", &customer), ("any name", &place)])
     };
     let parsers = Parsers::new();
-    assert!(parsers.check(&version("int")).unwrap().text.ends_with(r#""type":"Customer"}]}"#));
+    assert!(parsers.check(&version("int")).unwrap().normalized_text.ends_with(r#""type":"Customer"}]}"#));
     assert_eq!(kinds(&avro(&parsers.inlined(&version("long")).unwrap()), &version("int")), [""; 0]);
     let found = parsers.incompatibilities(&version("int"), &[version("int"), version("long")], Direction::Full).unwrap();
     assert_eq!((found.len(), found[0].older, found[0].path.as_str()), (1, 1, "/fields/0/type/fields/0/type/fields/0/type"));
@@ -109,6 +110,48 @@ fn records_keep_every_digit_in_both_styles() {
     for length in 0..bytes.len() {
         assert!(decode(&schema, &bytes[..length], Style::Readable).is_err(), "{length}");
     }
+}
+
+#[test]
+fn input_with_two_readings_is_refused_with_both() {
+    const PRICE: &str = r#"{"type":"bytes","logicalType":"decimal","precision":9,"scale":2}"#;
+    let events = format!("[{},{}]", record("Paid", r#"{"name":"n","type":"int"}"#), record("Refunded", r#"{"name":"n","type":"int"}"#));
+    let namesakes = format!("[{},{}]", record("a.R", ""), record("b.R", ""));
+    for (schema, json, readings) in [
+        (PRICE, r#""12.50""#, ["12.50", "2112952865.76"]),
+        (PRICE, r#""7""#, ["number 7", "0.55"]),
+        (&format!(r#"["null",{PRICE}]"#), r#""-1,5""#, ["-1,5", "7581973.01"]),
+        (&events, r#"{"n":1}"#, ["Paid", "Refunded"]),
+        (&namesakes, r#"{"R":{}}"#, ["a.R", "b.R"]),
+        (r#"["string","double"]"#, r#""NaN""#, ["string", "double"]),
+        (r#"[{"type":"int","logicalType":"date"},"long"]"#, "5", ["int", "long"]),
+        (&events, r#"{"Paid":{"n":1,"n":2}}"#, ["as 1", "as 2"]),
+    ] {
+        let why = encode(&avro(schema), json).unwrap_err();
+        assert!(why.contains(TWO_READINGS) && readings.iter().all(|reading| why.contains(reading)), "{json}: {why}");
+    }
+    assert!(encode(&avro(PRICE), r#""$12.50""#).unwrap_err().contains("more than 9 digits"));
+    assert_eq!(decode(&avro(&events), &[2, 2], Style::Readable).unwrap(), r#"{"Refunded":{"n":1}}"#);
+    assert_eq!(encode(&avro(r#""int""#), "1200.0"), encode(&avro(r#""int""#), "1200"));
+    // A default is never a wrapper or an amount.
+    let defaults =
+        record("R", &format!(r#"{{"name":"p","type":{PRICE},"default":"7"}},{{"name":"s","type":["bytes","string"],"default":""}}"#));
+    assert_eq!(encode(&avro(&defaults), "{}").unwrap().bytes, [2, b'7', 0, 0]);
+}
+
+#[test]
+fn a_string_that_is_not_utf_8_hides_no_record() {
+    let schema = avro(&record("R", r#"{"name":"s","type":["null","string"]},{"name":"n","type":"int"}"#));
+    let shown = decode(&schema, &[2, 2, 0xe4, 2], Style::Readable).unwrap();
+    assert_eq!(shown, r#"{"s":{"@bytes":"5A=="},"n":1}"#);
+    assert_eq!(encode(&schema, &shown).unwrap().bytes, [2, 2, 0xe4, 2]);
+}
+
+#[test]
+fn the_hints_of_javas_code_generator_count_only_for_a_registration() {
+    let [file, class] =
+        [r#""string""#, r#"{"type":"string","avro.java.string":"String"}"#].map(|text| Parsers::new().keys(&avro(text)).unwrap());
+    assert!(file.loose == class.loose && file.normalized != class.normalized);
 }
 
 #[test]

@@ -12,9 +12,10 @@ fn json(text: &str) -> Schema {
 }
 
 #[test]
-fn the_text_is_compact_and_normalizing_sorts_it() {
-    let checked = Parsers::new().check(&json("{ 'type': 'number', 'title': 'Price', 'maximum': 0.10000000000000000001 }")).unwrap();
-    assert_eq!(checked.text, r#"{"type":"number","title":"Price","maximum":0.10000000000000000001}"#);
+fn the_text_is_kept_and_normalizing_sorts_it() {
+    let sent = json("{ 'type': 'number', 'title': 'Price', 'maximum': 0.10000000000000000001 }");
+    let checked = Parsers::new().check(&sent).unwrap();
+    assert_eq!(checked.text, sent.text);
     assert_eq!(checked.normalized_text, r#"{"maximum":0.10000000000000000001,"title":"Price","type":"number"}"#);
     assert_eq!(checked.record_names, ["Price"]);
     for fine in ["true", "{'minimum':1,'exclusiveMinimum':true}", "{'$schema':'http://json-schema.org/schema#'}"] {
@@ -23,6 +24,33 @@ fn the_text_is_compact_and_normalizing_sorts_it() {
     for (bad, why) in [("{'type':'bad-object'}", "at /type"), ("'string'", "object or a boolean"), ("{'$ref':'#/nowhere'}", "nowhere")] {
         assert!(refusal(&json(bad)).contains(why), "{}", refusal(&json(bad)));
     }
+}
+
+#[test]
+fn numbers_are_looked_up_by_value() {
+    let keys = |number: &str| Parsers::new().keys(&json(&format!("{{'maximum':{number}}}"))).unwrap();
+    assert_eq!([keys("1e3"), keys("0.0000001")], [keys("1000.0"), keys("1E-7")]);
+    assert_ne!(keys("0.10000000000000000001").loose, keys("0.1").loose);
+}
+
+#[test]
+fn what_java_accepts_is_accepted_and_still_validates() {
+    for (keywords, fitting, unfit) in [
+        (r"'pattern':'^[\\w-.]+$'", "'a-b.c'", "'a b'"),
+        (r"'pattern':'^[+-\\d]\\_$'", "'-_'", "',_'"),
+        ("'pattern':'(?i)^abc$'", "'aBc'", "'abd'"),
+        (r"'pattern':'\\A\\p{Alpha}+\\Q.*\\E\\z'", "'ab.*'", "'ab.x'"),
+        (r"'patternProperties':{'^[\\w-.]+$':{'type':'null'}}", "{'a-b':null}", "{'a-b':1}"),
+        ("'$schema':'http://json-schema.org/draft-04/schema#','required':[],'enum':[1,1]", "1", "2"),
+        ("'properties':{'a':{'required':['id','id'],'examples':5}}", "{'a':{'id':1}}", "{'a':{}}"),
+        ("'$ref':'#/definitions/a «b»','definitions':{'a «b»':{'type':'null'},'unused':{'type':'int'}}", "null", "1"),
+    ] {
+        let schema = json(&format!("{{{keywords}}}"));
+        let passes = [fitting, unfit].map(|record| encode(&schema, &record.replace('\'', "\"")).is_ok());
+        assert_eq!(passes, [true, false], "{keywords}");
+    }
+    refusal(&json("{'pattern':'(a'}"));
+    assert!(encode(&json(r"{'pattern':'\\p{javaLowerCase}'}"), "\"a\"").unwrap_err().contains("only Java"));
 }
 
 #[test]
@@ -94,12 +122,18 @@ fn changes_get_confluents_names() {
 
 #[test]
 fn formats_defaults_and_new_event_types_are_compatible() {
+    const REQUIRED: &[&str] = &["REQUIRED_PROPERTY_ADDED_TO_UNOPEN_CONTENT_MODEL"];
     assert_eq!(kinds(&json("{'format':'email','contentEncoding':'base64'}"), &json("{'format':'uri'}")), [""; 0]);
 
     let closed = |more: &str| json(&format!("{{'additionalProperties':false,'definitions':{{'n':{{'default':1}}}}{more}}}"));
-    for (rule, expected) in
-        [("{'default':1}", &[][..]), ("{'$ref':'#/definitions/n'}", &[]), ("{}", &["REQUIRED_PROPERTY_ADDED_TO_UNOPEN_CONTENT_MODEL"])]
-    {
+    for (rule, expected) in [
+        ("{'default':1}", &[][..]),
+        ("{'$ref':'#/definitions/n'}", &[]),
+        ("{}", REQUIRED),
+        ("{'type':'string','default':null}", REQUIRED),
+        ("{'oneOf':[{'type':'null'},{'type':'string'}],'default':null}", &[]),
+        ("{'properties':{'b':{'minimum':2}},'default':{'b':1}}", REQUIRED),
+    ] {
         assert_eq!(kinds(&closed(&format!(",'required':['a'],'properties':{{'a':{rule}}}")), &closed("")), expected, "{rule}");
     }
 

@@ -1,14 +1,17 @@
 //! The three formats through the crate's public interface: examples, and seeded pairs of schemas.
 //!
-//! `CORELINE_SEEDS` sets the number of pairs. The limits of the child process are tested with a real node, in `broker/tests/cluster`.
+//! `CORELINE_SEEDS` sets the number of seeds, and `CORELINE_SEED` picks one. The limits of the child process are tested with a real node,
+//! in `broker/tests/cluster`.
 
 #![allow(clippy::unwrap_used)]
 
 mod avro;
 mod avro_pairs;
+mod java;
 mod json_pairs;
 mod json_schema;
 mod protobuf;
+mod protobuf_files;
 mod protobuf_pairs;
 
 use coreline_schema::{Direction, Message, Parsers, Payload, Reference, Schema, Style};
@@ -36,6 +39,26 @@ fn encode(schema: &Schema, json: &str) -> Result<Payload, String> {
 
 fn decode(schema: &Schema, bytes: &[u8], style: Style) -> Result<String, String> {
     Parsers::new().decode(schema, &[Payload { message: Message::First, bytes: bytes.to_vec() }], style).unwrap().remove(0)
+}
+
+fn only_seed() -> Option<u64> {
+    coreline_testkit::seeds::number("CORELINE_SEED")
+}
+
+/// Runs a property for each seed. A failure prints the command that repeats it.
+fn for_seeds(default: u64, mut property: impl FnMut(u64)) {
+    for seed in seeds(default) {
+        if let Err(panic) = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| property(seed))) {
+            let test = std::thread::current();
+            eprintln!("repeat it with CORELINE_SEED={seed} cargo test -p coreline-schema {}", test.name().unwrap_or_default());
+            std::panic::resume_unwind(panic);
+        }
+    }
+}
+
+/// Whether at least one seed in so many has reached a case.
+fn is_often(count: u64, default_seeds: u64, one_in: u64) -> bool {
+    only_seed().is_some() || count * one_in >= seeds(default_seeds).count() as u64
 }
 
 /// Choices for two schemas that are much alike: a choice depends on its place, and few places differ between the two.

@@ -1,6 +1,6 @@
 //! Protobuf by example: texts, descriptors, imports, compatibility and records.
 
-use coreline_schema::{Format, Message, Parsers, Payload, Schema, Style};
+use coreline_schema::{Format, Message, Parsers, Payload, Schema, Style, TWO_READINGS, has_two_numberings, repaired};
 
 use crate::{decode, encode, kinds, refusal, with};
 
@@ -8,20 +8,19 @@ fn proto3(body: &str) -> Schema {
     Schema::new(Format::Protobuf, format!("syntax = \"proto3\"; {body}"))
 }
 
-/// The stored text is a fixed point, and the descriptor is the same schema once normalized.
+/// The text is kept, the normalized one is a fixed point, and the descriptor is the same schema once normalized.
 pub(crate) fn check_round_trips(schema: &Schema) {
     let parsers = Parsers::new();
     let again =
         |text: &str| parsers.check(&Schema { text: text.to_string(), ..schema.clone() }).unwrap_or_else(|why| panic!("{why}\n{text}"));
     let checked = again(&schema.text);
-    assert_eq!(again(&checked.text), checked);
-    assert_eq!(again(&checked.normalized_text).text, checked.normalized_text);
+    assert_eq!(checked.text, schema.text);
     assert_eq!(again(&checked.normalized_text).normalized_text, checked.normalized_text);
     assert_eq!(again(&parsers.descriptor(schema).unwrap()).normalized_text, checked.normalized_text);
 }
 
 #[test]
-fn the_text_has_confluents_layout_and_the_authors_order() {
+fn a_descriptor_gets_confluents_layout_and_the_authors_order() {
     let schema = proto3(
         r#"package shop; import "google/protobuf/timestamp.proto"; // a comment
         option java_package = "com.shop";
@@ -30,9 +29,10 @@ fn the_text_has_confluents_layout_and_the_authors_order() {
     );
     let checked = Parsers::new().check(&schema).unwrap();
     let text = "syntax = \"proto3\";\npackage shop;\n\nimport \"google/protobuf/timestamp.proto\";\n\noption java_package = \"com.shop\";\n\n\
-        message Zebra {\n  google.protobuf.Timestamp at = 2;\n  Apple a = 1;\n\n  oneof pay {\n    string card = 3;\n  }\n\n  \
+        message Zebra {\n  .google.protobuf.Timestamp at = 2;\n  .shop.Apple a = 1;\n\n  oneof pay {\n    string card = 3;\n  }\n\n  \
         enum E {\n    X = 0;\n  }\n}\nmessage Apple {}\n";
-    assert_eq!(checked.text, text);
+    let descriptor = Schema::new(Format::Protobuf, Parsers::new().descriptor(&schema).unwrap());
+    assert_eq!(Parsers::new().check(&descriptor).unwrap().text, text);
     assert!(checked.normalized_text.contains("message Zebra {\n  .shop.Apple a = 1;\n  .google.protobuf.Timestamp at = 2;"));
     assert_eq!(checked.record_names, ["shop.Zebra", "shop.Apple"]);
     check_round_trips(&schema);
@@ -67,9 +67,9 @@ fn nested_messages_keep_their_indexes_around_maps() {
     let checked = parsers.check(&schema).unwrap();
     for text in [checked.text, checked.normalized_text, parsers.descriptor(&schema).unwrap()] {
         let encoded = parsers.encode(&Schema::new(Format::Protobuf, text), &Message::Name("M.B".into()), &["{}".into()]).unwrap();
-        assert_eq!(encoded[0].as_ref().unwrap().message, Message::Indexes(vec![0, 2]));
+        assert_eq!(encoded[0].as_ref().unwrap().message, Message::Indexes(vec![0, 1]));
     }
-    // The second is how a serializer that does not count the entries of maps names B.
+    // The first is how a serializer that counts the entries of maps names B.
     let payloads = [vec![0, 2], vec![0, 1], vec![1]].map(|indexes| Payload { message: Message::Indexes(indexes), bytes: vec![8, 7] });
     let missing = Err("the schema has no message with the indexes [1]".to_string());
     assert_eq!(parsers.decode(&schema, &payloads, Style::Readable).unwrap(), [Ok(r#"{"b":7}"#.into()), Ok(r#"{"b":7}"#.into()), missing]);
@@ -130,6 +130,15 @@ fn changes_get_confluents_verdicts() {
         with(proto3(r#"import "n.proto"; message M { N n = 1; }"#), &[("n.proto", &imported)])
     };
     assert_eq!(kinds(&importing("string"), &importing("int32")), ["FIELD_SCALAR_KIND_CHANGED"]);
+    let moved = |of: &str| {
+        with(
+            proto3(r#"import "n.proto"; message M { v1.N n = 1; }"#),
+            &[("n.proto", &format!("package v1; message N {{ optional {of} n = 1; }}"))],
+        )
+    };
+    assert_eq!(kinds(&moved("int64"), &importing("int32")), [""; 0]);
+    assert_eq!(kinds(&moved("string"), &importing("int32")), ["FIELD_SCALAR_KIND_CHANGED"]);
+    assert_eq!(kinds(&proto3("message M { N n = 1; message N { int32 n = 1; } }"), &moved("int32")), [""; 0]);
 }
 
 #[test]
@@ -141,8 +150,112 @@ fn records_keep_every_digit_in_both_styles() {
     let readable = r#"{"order_id":18446744073709551615,"tags":{"a":1,"b":2,"c":3,"d":4},"at":"2026-01-02T03:04:05Z","is_paid":false}"#;
     let bytes = encode(&schema, readable).unwrap().bytes;
     assert_eq!(decode(&schema, &bytes, Style::Readable).unwrap(), readable);
-    let standard = r#"{"orderId":"18446744073709551615","tags":{"a":1,"b":2,"c":3,"d":4},"at":"2026-01-02T03:04:05Z"}"#;
+    let standard = r#"{"orderId":"18446744073709551615","tags":{"a":1,"b":2,"c":3,"d":4},"at":"2026-01-02T03:04:05Z","isPaid":false}"#;
     assert_eq!(decode(&schema, &encode(&schema, standard).unwrap().bytes, Style::Standard).unwrap(), standard);
     assert!(encode(&schema, r#"{"order":1}"#).unwrap_err().contains("order"));
     assert!(decode(&schema, &bytes[..3], Style::Readable).is_err());
+}
+
+#[test]
+fn what_java_accepts_is_accepted_and_its_records_are_read() {
+    for (body, record) in [
+        ("package shop-db.1st.orders; message M { .shop-db.1st.orders.N n = 1; } message N { int32 a = 1; }", r#"{"n":{"a":1}}"#),
+        ("message M { bool deleted = 1; optional string __deleted = 2; }", r#"{"deleted":true,"__deleted":"no"}"#),
+        ("message M { int32 user_id = 1; int32 userId = 2; map<string, int32> by = 3; }", r#"{"user_id":1,"userId":2,"by":{"a":1}}"#),
+        (
+            "message M { A a = 1; B b = 2; B c = 3; } enum A { NONE = 0; X = 1; Y = 1; } enum B { NONE = 1; }",
+            r#"{"a":"NONE","b":"NONE","c":0}"#,
+        ),
+        (r#"message M { reserved 1; oneof o {} int32 a = 1 [default = -5, size = 3, (x) = "\d", (y) = -inf, (z) = a.B]; }"#, r#"{"a":2}"#),
+        (
+            r#"import "confluent/type/variant.proto"; message M { confluent.type.Variant v = 1; }"#,
+            r#"{"v":{"metadata":"AQ==","value":""}}"#,
+        ),
+        (r#"message M { int32 a = 1 [json_name = "b"]; int32 b = 2 [json_name = "a"]; }"#, r#"{"1":1,"2":2}"#),
+    ] {
+        let parsers = Parsers::new();
+        let schema = proto3(body);
+        let normalized = parsers.check(&schema).expect(body).normalized_text;
+        for text in [normalized, parsers.descriptor(&schema).unwrap(), schema.text] {
+            let schema = Schema::new(Format::Protobuf, text);
+            assert_eq!(decode(&schema, &encode(&schema, record).unwrap().bytes, Style::Readable).unwrap(), record, "{}", schema.text);
+        }
+    }
+    refusal(&proto3("message a-b {}"));
+    refusal(&proto3("message M { int32 a = 1; int32 a = 2; }"));
+}
+
+#[test]
+fn input_with_two_readings_is_refused_and_a_record_names_its_message_where_it_must() {
+    let parsers = Parsers::new();
+    let schema = proto3("message Paid { int64 order_id = 1; message Note {} } message Refunded { int64 order_id = 1; message Note {} }");
+    let encode = |message: Message, json: &str| parsers.encode(&schema, &message, &[json.to_string()]).unwrap().remove(0);
+    let refunded = Payload { message: Message::Indexes(vec![1]), bytes: vec![8, 5] };
+    let shown = parsers.decode(&schema, std::slice::from_ref(&refunded), Style::Readable).unwrap().remove(0).unwrap();
+    assert_eq!(encode(Message::First, &shown), Ok(refunded));
+    for (message, json) in [("Paid", shown.as_str()), ("Paid", r#"{"order_id":1,"orderId":2}"#), ("Note", "{}")] {
+        assert!(encode(Message::Name(message.into()), json).unwrap_err().contains(TWO_READINGS), "{json}");
+    }
+    assert_eq!(encode(Message::First, r#"{"order_id":9007199254740993.0}"#), encode(Message::First, r#"{"orderId":"9007199254740993"}"#));
+}
+
+#[test]
+fn a_descriptor_keeps_options_that_the_package_hides_and_large_defaults() {
+    let parsers = Parsers::new();
+    let text = r#"import "confluent/meta.proto"; package io.confluent.shop; option java_multiple_files = false;
+        message M { optional string s = 1 [(.confluent.field_meta).tags = "PII"]; optional double d = 2 [default = -1.5e78]; }"#;
+    let schema = Schema::new(Format::Protobuf, text);
+    let normalized = Schema::new(Format::Protobuf, parsers.check(&schema).unwrap().normalized_text);
+    for sent in [&schema, &normalized] {
+        let descriptor = Schema::new(Format::Protobuf, parsers.descriptor(sent).unwrap());
+        assert_eq!(parsers.keys(&descriptor).unwrap().normalized, parsers.keys(&schema).unwrap().normalized);
+    }
+    // Release 4f4e90a could not parse this itself.
+    let stored = normalized.text.replace("0.0]", "0]");
+    assert_eq!(repaired(&stored), Some(normalized.text));
+    assert!(parsers.check(&Schema::new(Format::Protobuf, stored)).is_ok());
+}
+
+#[test]
+fn a_public_import_lends_its_messages() {
+    let schema = with(proto3(r#"import public "paid.proto";"#), &[("paid.proto", "package shop; message Paid { optional int32 n = 1; }")]);
+    assert_eq!(decode(&schema, &[8, 5], Style::Readable).unwrap(), r#"{"n":5}"#);
+    assert_eq!(Parsers::new().check(&schema).unwrap().record_names, ["shop.Paid"]);
+}
+
+/// As release 4f4e90a has stored it.
+const STORED: &str = r#"syntax = "proto3";
+
+message Event {
+  map<string, string> labels = 1 [(range) = { min: - 90, [ a . b ]: "\xc3\xa4 - c" }];
+
+  message Paid {
+    int64 paid = 1;
+  }
+  message Refunded {
+    int64 refunded = 1;
+    string why = 2;
+  }
+}
+"#;
+
+#[test]
+fn a_text_of_4f4e90a_is_repaired_and_keeps_its_fingerprint_and_its_meaning() {
+    use sha2::{Digest, Sha256};
+    let parsers = Parsers::new();
+    let text = repaired(STORED).unwrap();
+    assert!(text.contains(r#"{ min: -90, [ a.b ]: "ä - c" }"#) && has_two_numberings(&text), "{text}");
+    assert_eq!(repaired(&text), None);
+    assert_eq!(repaired("message M { message A {} map<int32, A> a = 1; } message N { message B {} }"), None);
+    let schema = Schema::new(Format::Protobuf, text);
+    assert_eq!(parsers.check(&schema).unwrap().fingerprint, <[u8; 32]>::from(Sha256::digest(format!("PROTOBUF\0{STORED}"))));
+
+    // That release wrote index 1 for Paid. The last record can only be Java's Refunded.
+    let records = [(1, &[8, 5][..]), (2, &[8, 5]), (0, &[8, 5]), (1, &[8, 5, 18, 0])];
+    let payloads = records.map(|(index, bytes)| Payload { message: Message::Indexes(vec![0, index]), bytes: bytes.to_vec() });
+    let shown = parsers.decode(&schema, &payloads, Style::Readable).unwrap();
+    assert_eq!(Vec::from_iter(shown.iter().map(|text| text.as_ref().unwrap().contains("paid"))), [true, false, true, false]);
+    let encode = |name: &str| parsers.encode(&schema, &Message::Name(name.into()), &["{}".into()]).unwrap().remove(0);
+    assert_eq!(encode("Paid").unwrap().message, Message::Indexes(vec![0, 0]));
+    assert!(encode("Refunded").unwrap_err().contains(TWO_READINGS));
 }

@@ -6,6 +6,7 @@ mod records;
 mod registry;
 mod rights;
 mod speed;
+mod texts;
 
 use serde_json::{Value, json};
 

@@ -19,8 +19,11 @@ fn a_subject_is_registered_read_and_deleted() {
         ("/", json!({})),
         ("/contexts", json!(["."])),
         ("/schemas/types", json!(["JSON", "PROTOBUF", "AVRO"])),
-        ("/schemas/ids/1?subject=", json!({ "schema": first })),
-        ("/schemas/ids/1?fetchMaxId=true", json!({ "schema": first, "maxId": 2 })),
+        ("/schemas/ids/1?subject=", json!({ "subject": "a/b", "version": 1, "guid": guid, "schema": first })),
+        (
+            "/schemas/ids/1?fetchMaxId=true&subject=other",
+            json!({ "subject": "other", "version": 1, "guid": guid, "schema": first, "maxId": 2 }),
+        ),
         ("/schemas/ids/1/schema", serde_json::from_str(&first).unwrap()),
         ("/schemas/ids/1/subjects", json!(["a/b", "other"])),
         ("/schemas/ids/1/versions?offset=1&limit=-1", json!([{ "subject": "other", "version": 1 }])),
@@ -57,6 +60,18 @@ fn a_subject_is_registered_read_and_deleted() {
 }
 
 #[test]
+fn the_cluster_and_a_topic_are_described() {
+    let (node, caller) = start(&[]);
+    node.run("topic create t -p 2 -c retention.ms=5000000", "");
+    let topic = caller.get("/topics/t").ok();
+    assert_eq!(topic["configs"]["retention.ms"], "5000000");
+    assert_eq!(caller.get("/topics/t/partitions/1").ok(), topic["partitions"][1]);
+    caller.get("/topics/t/partitions/2").fails(40402, "has 2");
+    assert_eq!(caller.get("/brokers").ok(), json!({ "brokers": [topic["partitions"][0]["leader"]] }));
+    assert!(caller.get("/v1/metadata/id").ok()["scope"]["clusters"]["kafka-cluster"].is_string());
+}
+
+#[test]
 fn references_metadata_and_rules_are_kept() {
     let (_node, caller) = start(&[]);
     let proto = |text: &str, references: Value| json!({ "schemaType": "PROTOBUF", "schema": format!("syntax = \"proto3\"; {text}"), "references": references });
@@ -64,7 +79,10 @@ fn references_metadata_and_rules_are_kept() {
     let references = json!([{ "name": "inner.proto", "subject": "inner", "version": 1 }]);
     let outer =
         caller.post("/subjects/outer/versions", proto("import \"inner.proto\"; message Outer { Inner a = 1; }", references.clone())).ok();
-    assert_eq!(caller.get("/schemas/ids/2").ok(), json!({ "schemaType": "PROTOBUF", "references": references, "schema": outer["schema"] }));
+    assert_eq!(
+        caller.get("/schemas/ids/2").ok(),
+        json!({ "subject": "outer", "version": 1, "guid": outer["guid"], "schemaType": "PROTOBUF", "references": references, "schema": outer["schema"] })
+    );
     assert_eq!(caller.get("/subjects/inner/versions/1/referencedby").ok(), json!([2]));
     let refused = caller.delete("/subjects/inner").fails(42206, "");
     assert_eq!(refused["message"], "One or more references exist to the schema {magic=1,keytype=SCHEMA,subject=inner,version=1}.");
@@ -76,7 +94,9 @@ fn references_metadata_and_rules_are_kept() {
         json!({ "domainRules": [{ "name": "r", "kind": "CONDITION", "mode": "WRITE", "type": "CEL", "expr": "true", "disabled": false }] });
     let contract = json!({ "schema": record("R", &["a"]), "metadata": { "properties": { "owner": "a b" } }, "ruleSet": rules });
     let id = caller.post("/subjects/s/versions", &contract).ok()["id"].clone();
-    assert_eq!(caller.get(&format!("/schemas/ids/{id}")).ok(), contract);
+    let mut served = caller.get(&format!("/schemas/ids/{id}")).ok();
+    served.as_object_mut().unwrap().retain(|name, _| !["subject", "version", "guid"].contains(&name.as_str()));
+    assert_eq!(served, contract);
     assert_eq!(caller.get("/subjects/s/metadata?deleted=false&&key=owner&value=a%20b").ok()["id"], id);
     assert_ne!(caller.post("/subjects/bare/versions", avro("R", &["a"])).ok()["id"], id);
 }

@@ -71,7 +71,9 @@ pub(super) fn config(body: &[u8]) -> Result<Config, Refusal> {
                     .into());
             }
             "validateFields" | "validateRules" if value.text() != "false" => return Err(refused("is not supported")),
-            "validateNewSchemas" if value.text() != "true" => return Err(refused("is not supported: new schemas are always validated")),
+            "validateNewSchemas" if value.text() != "true" => {
+                return Err(refused("is not supported: names are always validated, and Avro's defaults with normalize"));
+            }
             "compatibilityPolicy" if value.text() != "\"STRICT\"" => return Err(refused("can only be STRICT")),
             "aliasForDeks" => return Err(refused("is not supported")),
             _ => {}

@@ -10,6 +10,7 @@ mod bodies;
 mod paths;
 mod shapes;
 
+use coreline_client::metadata::Topics;
 use coreline_registry::{Deleted, Listing, Query as Question, SchemaType, SubjectVersion, TextFormat, Version};
 use serde_json::json;
 
@@ -31,8 +32,8 @@ pub(super) fn read_known(read: &Read, query: &Query, known: impl Fn(Question) ->
     Page::of(query).ok()?;
     match read {
         Read::ById { id, is_bare } if !query.flag("fetchMaxId") => {
-            let schema = small(Question::ById { id: *id, subject: query.get("subject").and_then(unqualified), format })?.schema;
-            Some(if *is_bare { Answer::of_text(schema.text) } else { shapes::schema(Object::new(), &schema).into() })
+            let found = small(Question::ById { id: *id, subject: query.get("subject").and_then(unqualified), format })?;
+            Some(if *is_bare { Answer::of_text(found.schema.text) } else { shapes::by_id(&found).into() })
         }
         Read::ByGuid(guid) => Some(shapes::version(&small(Question::ByGuid { guid: guid.parse().ok()?, format })?).into()),
         _ => None,
@@ -49,6 +50,12 @@ pub(super) fn read(call: &mut Call<'_>, read: &Read) -> Result<Answer, Refusal> 
     let mut registry = call.cluster.schemas();
     Ok(match read {
         Read::Root => Answer::of(&json!({})),
+        Read::ClusterId => {
+            let id = call.cluster.retry(|cluster| cluster.metadata(Topics::None))?.cluster_id;
+            // The second is the name that Confluent's registry has by default.
+            let clusters = json!({ "kafka-cluster": id, "schema-registry-cluster": "schema-registry" });
+            Answer::of(&json!({ "scope": { "path": [], "clusters": clusters } }))
+        }
         Read::Contexts => page.answer([DEFAULT_CONTEXT]),
         Read::Types => Answer::of(&SchemaType::ALL.map(SchemaType::name)),
         Read::Schemas => list(call, deleted, page)?,
@@ -58,7 +65,7 @@ pub(super) fn read(call: &mut Call<'_>, read: &Read) -> Result<Answer, Refusal> 
                 return Ok(Answer::of_text(found.schema.text));
             }
             let highest = if query.flag("fetchMaxId") { Some(registry.status()?.highest_id) } else { None };
-            shapes::schema(Object::new(), &found.schema).with_some("maxId", highest).into()
+            shapes::by_id(&found).with_some("maxId", highest).into()
         }
         Read::SubjectsOfId(id) => {
             let mut keys = registry.versions_of_id(*id, deleted)?;

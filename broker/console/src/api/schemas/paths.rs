@@ -6,6 +6,7 @@ use coreline_registry::SchemaId;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Read {
     Root,
+    ClusterId,
     Contexts,
     Types,
     Schemas,
@@ -41,6 +42,7 @@ impl Read {
         let text = |part: &&str| (*part).to_owned();
         Some(match (method, parts) {
             ("GET" | "POST", []) => Read::Root,
+            ("GET", ["v1", "metadata", "id"]) => Read::ClusterId,
             ("GET", ["contexts"]) => Read::Contexts,
             ("GET", ["schemas"]) => Read::Schemas,
             ("GET", ["schemas", "types"]) => Read::Types,

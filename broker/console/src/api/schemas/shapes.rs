@@ -15,8 +15,14 @@ pub(super) fn registered(version: &SubjectVersion) -> Object {
     schema(named.with_some("guid", version.guid.map(|guid| guid.to_string())), &version.schema)
 }
 
+/// The answer by id, with one of the versions that have it.
+pub(super) fn by_id(version: &SubjectVersion) -> Object {
+    let named = Object::new().with("subject", &version.subject).with("version", &version.version);
+    schema(named.with_some("guid", version.guid.map(|guid| guid.to_string())), &version.schema)
+}
+
 /// Adds the members of a schema.
-pub(super) fn schema(object: Object, schema: &Schema) -> Object {
+fn schema(object: Object, schema: &Schema) -> Object {
     object
         .with_some("schemaType", (schema.schema_type != SchemaType::Avro).then_some(schema.schema_type.name()))
         .with_some("references", (!schema.references.is_empty()).then_some(&schema.references))

@@ -1,10 +1,10 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- Java Avro's verdicts and texts for pairs of schemas; built by broker/schema/tests/formats/avro_pairs.rs. -->
+<!-- The libraries that Java's serializers stand on, as judges; built by broker/schema/tests/formats/java.rs. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0" xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance"
          xsi:schemaLocation="http://maven.apache.org/POM/4.0.0 http://maven.apache.org/xsd/maven-4.0.0.xsd">
   <modelVersion>4.0.0</modelVersion>
   <groupId>coreline.interop</groupId>
-  <artifactId>interop-avro</artifactId>
+  <artifactId>interop-schemas</artifactId>
   <version>1</version>
   <packaging>jar</packaging>
   <properties>
@@ -15,7 +15,17 @@
     <dependency>
       <groupId>org.apache.avro</groupId>
       <artifactId>avro</artifactId>
-      <version>1.12.0</version>
+      <version>1.12.1</version>
+    </dependency>
+    <dependency>
+      <groupId>com.google.protobuf</groupId>
+      <artifactId>protobuf-java</artifactId>
+      <version>4.33.6</version>
+    </dependency>
+    <dependency>
+      <groupId>com.squareup.wire</groupId>
+      <artifactId>wire-schema-jvm</artifactId>
+      <version>6.4.5</version>
     </dependency>
   </dependencies>
   <build>
@@ -24,6 +34,7 @@
         <groupId>org.apache.maven.plugins</groupId>
         <artifactId>maven-compiler-plugin</artifactId>
         <version>3.13.0</version>
+        <configuration><compilerArgs><arg>-Xlint:all</arg><arg>-Werror</arg></compilerArgs></configuration>
       </plugin>
       <plugin>
         <groupId>org.apache.maven.plugins</groupId>
