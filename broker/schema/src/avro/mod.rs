@@ -173,19 +173,15 @@ impl Avro {
         matches!(self.root, Type::Primitive(Primitive::Bytes, _))
     }
 
-    /// The named types and the unions that the root leads to, in the order of the text. A reference may define more.
-    fn used(&self) -> (Vec<usize>, Vec<&[Type]>) {
+    /// The named types that the root leads to, in the order of the text. A reference may define more.
+    fn used(&self) -> Vec<usize> {
         let mut seen = BTreeSet::new();
         let mut named = Vec::new();
-        let mut unions = Vec::new();
         let mut due = vec![&self.root];
         while let Some(of) = due.pop() {
             match of {
                 Type::Array(inner, _) | Type::Map(inner, _) => due.push(inner),
-                Type::Union(branches) => {
-                    unions.push(branches.as_slice());
-                    due.extend(branches.iter().rev());
-                }
+                Type::Union(branches) => due.extend(branches.iter().rev()),
                 Type::Named(index) if seen.insert(*index) => {
                     named.push(*index);
                     due.extend(self.named[*index].fields().iter().rev().map(|field| &field.of));
@@ -193,7 +189,7 @@ impl Avro {
                 _ => {}
             }
         }
-        (named, unions)
+        named
     }
 
     /// The name of a type as the branch of a union.

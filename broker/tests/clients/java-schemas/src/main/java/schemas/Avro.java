@@ -13,6 +13,7 @@ import org.apache.avro.AvroRuntimeException;
 import org.apache.avro.LogicalTypes;
 import org.apache.avro.Schema;
 import org.apache.avro.SchemaCompatibility;
+import org.apache.avro.generic.GenericData;
 import org.apache.avro.generic.GenericDatumReader;
 import org.apache.avro.generic.GenericDatumWriter;
 import org.apache.avro.io.DecoderFactory;
@@ -57,17 +58,23 @@ final class Avro {
         Schema reader = parse(readerText);
         Schema writer = parse(writerText);
         List<byte[]> records = generate(writer, 60, random);
-        String failure = "";
+        // Each of Avro's two readers has a bug that the other lacks: the fast one throws on the valid default [] of a union, and the
+        // classic one when it skips some recursive records. A pair is unreadable if both fail.
+        String failure = failure(reader, writer, records, true).isEmpty() ? "" : failure(reader, writer, records, false);
+        boolean passesCheck = passesCheck(reader, writer);
+        return Map.of("records", records.size(), "failure", failure, "passesCheck", passesCheck, "isValid", isValid(readerText));
+    }
+
+    private static String failure(Schema reader, Schema writer, List<byte[]> records, boolean isFast) {
         try {
-            GenericDatumReader<Object> resolving = new GenericDatumReader<>(writer, reader);
+            GenericDatumReader<Object> resolving = new GenericDatumReader<>(writer, reader, new GenericData().setFastReaderEnabled(isFast));
             for (byte[] bytes : records) {
                 resolving.read(null, DecoderFactory.get().binaryDecoder(bytes, null));
             }
+            return "";
         } catch (IOException | RuntimeException | StackOverflowError error) {
-            failure = error.toString();
+            return error.toString();
         }
-        boolean passesCheck = passesCheck(reader, writer);
-        return Map.of("records", records.size(), "failure", failure, "passesCheck", passesCheck, "isValid", isValid(readerText));
     }
 
     private static boolean passesCheck(Schema reader, Schema writer) {
