@@ -229,6 +229,16 @@ pub enum ControllerRequest {
     Tier(TierRequest),
     /// Make the balancer's moves between the shards of a node, as far as they still fit. The answer is `Balanced`.
     MoveShards(Vec<super::shard_moves::ShardMove>),
+    /// Note the defaults in a node's file that decide which records stay. Sent only from version 7 of the protocol between nodes on. The
+    /// answer is `Maintained`.
+    ReportDefaults {
+        /// Its node id.
+        id: BrokerId,
+        /// The broker epoch from its registration. A request with another epoch changes nothing.
+        epoch: i64,
+        /// See `coreline_metadata::config::keeping`.
+        report: String,
+    },
 }
 
 /// Reads the request inside `OnBehalf`, and refuses one more inside that: a deep nest would overflow the stack.

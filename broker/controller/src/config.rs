@@ -4,8 +4,8 @@
 //! fall behind is dropped, and a weaker durability class is remembered for the nodes that ran under it.
 
 use coreline_metadata::config::authorization::MODE_KEY;
-use coreline_metadata::config::balance;
 use coreline_metadata::config::promise::{CLUSTER_WIDE_KEYS, Promise};
+use coreline_metadata::config::{balance, keeping};
 use coreline_metadata::disks::{DAMAGED_KEY, FULL_KEY, Hindrance, SLOW_KEY};
 use coreline_metadata::moved_shards::MOVED_SHARDS_KEY;
 use coreline_metadata::node::{DECOMMISSION_KEY, DRAINED_KEY, FormerDurability, VOTERS_KEY};
@@ -24,10 +24,12 @@ use super::former::FORMER_KEY;
 use super::registration::highest_epoch;
 use super::repair_notes::{REPAIRS_KEY, SPARED_KEY};
 use super::replica_state::Nodes;
-use crate::api::{ApiError, ConfigAlteration};
+use super::{disks, liveness};
+use crate::api::{ApiError, ConfigAlteration, ControllerResponse};
 
 /// The settings of a node that hold its own reports. No client changes them.
-const REPORTED_KEYS: [&str; 12] = [
+const REPORTED_KEYS: [&str; 13] = [
+    keeping::REPORT_KEY,
     cordon::REPORT_KEY,
     FULL_KEY,
     SLOW_KEY,
@@ -63,6 +65,12 @@ pub fn alter_configs(image: &MetadataImage, resources: &[ConfigAlteration], vali
         records.extend(follow_promises(image, after, &delta));
     }
     Decision { records, answer }
+}
+
+/// Notes the defaults in a node's file that decide which records stay.
+pub(super) fn report_defaults(image: &MetadataImage, id: BrokerId, epoch: i64, report: &str) -> Decision<ControllerResponse> {
+    let record = liveness::current(image, id, epoch).and_then(|_| disks::set(image, id, keeping::REPORT_KEY, Some(report.to_owned())));
+    Decision { records: Vec::from_iter(record), answer: ControllerResponse::Maintained }
 }
 
 /// Checks the settings of a single node against the cluster.

@@ -1,14 +1,15 @@
 //! What nodes and tools make of the settings that the controller has stored.
 
 use coreline_metadata::ConfigResource;
+use coreline_metadata::config::alter::{self, Scope};
 use coreline_metadata::config::effective::{self, broker_settings, stored_notes};
 use coreline_metadata::config::promise::{MIN_ISR_KEY, Promise};
-use coreline_metadata::config::{Config, Overrides, describe, durability};
+use coreline_metadata::config::{Config, Overrides, Value, describe, durability, keeping};
 use coreline_storage::config::DurabilityClass;
 use coreline_wire::ids::BrokerId;
 
 use crate::testing::World;
-use crate::{ConfigAlteration, ControllerLimits};
+use crate::{ConfigAlteration, ControllerLimits, ControllerRequest};
 
 #[test]
 fn nodes_with_different_files_agree_with_the_controller() {
@@ -92,4 +93,116 @@ fn stored_settings_that_matter_at_a_start_are_named() {
     );
     assert!(notes[1].starts_with("ignored max.connections=0, stored by an earlier version"), "{notes:?}");
     assert_eq!(broker_settings(&config, &world.image).max_connections, 20_000, "nobody is kept out");
+}
+
+/// A cluster whose nodes have these files, and have reported them.
+fn with_files(files: &[&str]) -> (World, Vec<Config>) {
+    let mut world = World::cluster(files.len() as i32);
+    world.create_with_assignment("t", vec![vec![1]]);
+    let configs = Vec::from_iter((1..).zip(files).map(|(id, file)| report(&mut world, id, file)));
+    (world, configs)
+}
+
+fn file_of(id: i32, file: &str) -> Config {
+    Config::with(&Vec::from_iter(file.split_whitespace())).expect("valid").with_node_id(BrokerId::new(id))
+}
+
+fn report(world: &mut World, id: i32, file: &str) -> Config {
+    let config = file_of(id, file);
+    world.submit(&ControllerRequest::ReportDefaults { id: id.into(), epoch: world.epoch(id), report: keeping::report(&config) });
+    config
+}
+
+/// The value of a setting of topic `t` that each node shows.
+fn shown(world: &World, configs: &[Config], name: &str) -> Vec<String> {
+    let of_node = |config: &Config| {
+        let describe = |overrides: &Overrides<'_>| describe::topic(config, "t", overrides, Some(&[name])).remove(0);
+        effective::with_topic_overrides(config, &world.image, "t", describe).value.expect("it has a value")
+    };
+    configs.iter().map(of_node).collect()
+}
+
+#[test]
+fn of_unequal_defaults_every_node_applies_the_one_that_keeps_most() {
+    for (files, name, expected) in [
+        (["log.retention.hours=-1", "", "log.retention.ms=5"], "retention.ms", "-1"),
+        (["log.retention.minutes=1", "log.retention.hours=2", "log.retention.ms=5"], "retention.ms", "7200000"),
+        (["log.retention.hours=1", "log.retention.hours=1", ""], "retention.ms", "604800000"),
+        (["log.retention.bytes=7", "log.retention.bytes=9", "log.retention.bytes=0"], "retention.bytes", "9"),
+        (["log.retention.bytes=7", "", ""], "retention.bytes", "-1"),
+        (["log.cleanup.policy=compact", "log.cleanup.policy=compact", ""], "cleanup.policy", ""),
+        (["log.cleanup.policy=delete,compact", "log.cleanup.policy=compact", "log.cleanup.policy=compact"], "cleanup.policy", "compact"),
+        (["", "log.cleaner.delete.retention.ms=0", ""], "delete.retention.ms", "86400000"),
+        (["", "", "log.cleaner.min.compaction.lag.ms=8"], "min.compaction.lag.ms", "8"),
+        (["log.message.timestamp.type=LogAppendTime", "", ""], "message.timestamp.type", "LogAppendTime"),
+    ] {
+        let (world, configs) = with_files(&files);
+        assert_eq!(shown(&world, &configs, name), [expected; 3], "{files:?}");
+        let differences = keeping::differences(&world.image);
+        assert!(differences.len() == 1 && differences[0].applied == expected, "{files:?}: {differences:?}");
+    }
+    let (world, configs) = with_files(&["log.cleaner.enable=false offsets.retention.minutes=99999", ""]);
+    let lag = |topic| effective::topic_settings(&configs[1], &world.image, topic).min_compaction_lag_ms;
+    assert_eq!([lag("t"), lag("__consumer_offsets")], [i64::MAX, 0]);
+    assert_eq!(keeping::of_cluster(&world.image, keeping::OFFSETS_KEY), Some(Value::Int(99_999)));
+    let (world, _) = with_files(&[
+        "log.retention.hours=1 log.cleanup.policy=compact,delete",
+        "log.retention.minutes=60 log.cleanup.policy=delete,compact",
+    ]);
+    assert_eq!(keeping::differences(&world.image), []);
+}
+
+#[test]
+fn a_shorter_retention_applies_once_it_is_in_every_file_or_set_for_all() {
+    let (mut world, mut configs) = with_files(&["log.retention.ms=9"; 3]);
+    let set = |world: &mut World, resource, key, value| world.set(resource, key, value).expect("set");
+    set(&mut world, ConfigResource::broker(1.into()), keeping::RETENTION_KEY, Some("2"));
+    assert_eq!(shown(&world, &configs, "retention.ms"), ["9"; 3]);
+    set(&mut world, ConfigResource::broker_default(), keeping::RETENTION_KEY, Some("3"));
+    assert_eq!(shown(&world, &configs, "retention.ms"), ["3"; 3]);
+    set(&mut world, ConfigResource::broker_default(), keeping::RETENTION_KEY, None);
+    configs[1] = report(&mut world, 2, "log.retention.ms=4");
+    world.fence(3);
+    assert_eq!(shown(&world, &configs, "retention.ms"), ["9"; 3], "a node that is down counts");
+    world.join(3);
+    configs[2] = report(&mut world, 3, "log.retention.ms=4");
+    assert_eq!(shown(&world, &configs, "retention.ms"), ["4"; 3]);
+    set(&mut world, ConfigResource::topic("t"), "retention.ms", Some("1"));
+    assert_eq!(shown(&world, &configs, "retention.ms"), ["1"; 3]);
+    assert!(world.set(ConfigResource::broker(2.into()), keeping::REPORT_KEY, None).is_err());
+    let of_earlier_run = ControllerRequest::ReportDefaults { id: 3.into(), epoch: world.epoch(3) - 1, report: String::new() };
+    assert_eq!(world.decide(&of_earlier_run).records, []);
+}
+
+#[test]
+fn beside_a_node_of_an_earlier_release_only_a_chosen_retention_applies() {
+    let mut world = World::cluster(2);
+    world.create_with_assignment("t", vec![vec![1]]);
+    let retention = |world: &World, file| effective::topic_settings(&file_of(1, file), &world.image, "t").retention_ms;
+    assert_eq!(["", "log.retention.hours=-1", "log.retention.hours=1"].map(|file| retention(&world, file)), [-1, -1, 3_600_000]);
+    report(&mut world, 2, "");
+    assert_eq!(["", "log.retention.hours=-1"].map(|file| retention(&world, file)), [604_800_000, -1]);
+}
+
+#[test]
+fn a_default_is_refused_if_a_topic_could_not_have_it() {
+    let config = Config::with(&["remote.log.storage.system.enable=true", "remote.log.storage.url=/store"]).expect("valid");
+    let mut world = World::with_topics(&["tiered", "keys"]);
+    for (topic, key, value) in
+        [("tiered", "remote.storage.enable", "true"), ("tiered", "local.retention.ms", "50"), ("keys", "min.compaction.lag.ms", "50")]
+    {
+        world.set(ConfigResource::topic(topic), key, Some(value)).expect("set");
+    }
+    for scope in [Scope::Broker, Scope::Brokers] {
+        for (key, value, refused) in [
+            ("log.cleanup.policy", "compact", Some("'tiered'")),
+            ("log.retention.ms", "49", Some("'tiered'")),
+            ("log.cleaner.max.compaction.lag.ms", "49", Some("'keys'")),
+            ("log.retention.ms", "50", None),
+        ] {
+            let said = alter::check_set(&config, &world.image, scope, &[(key.into(), value.into())].into()).err();
+            assert_eq!(said.is_some(), refused.is_some(), "{key}: {said:?}");
+            assert!(said.zip(refused).is_none_or(|(said, topic)| said.message.contains(topic)), "{key}");
+        }
+    }
 }

@@ -88,6 +88,7 @@ fn decide_allowed(image: &MetadataImage, request: &ControllerRequest, env: &mut 
         ControllerRequest::MoveShards(moves) => shard_moves::move_shards(image, moves).map(ControllerResponse::Balanced),
         ControllerRequest::ReleasePlacements(notes) => balance::release(image, notes),
         ControllerRequest::ReportCordon { id, report } => balance::report_cordon(image, *id, report.as_deref()),
+        ControllerRequest::ReportDefaults { id, epoch, report } => config::report_defaults(image, *id, *epoch, report),
         ControllerRequest::ReportSlow { id, epoch, slow } => disks::report_slow(image, *id, *epoch, *slow),
         ControllerRequest::ReportHindered { id, epoch, changes } => disks::report_hindered(image, (*id, *epoch), changes),
         ControllerRequest::ReportRoom { id, epoch, full } => disks::report_room(image, *id, *epoch, *full),

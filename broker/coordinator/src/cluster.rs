@@ -10,8 +10,8 @@ use std::sync::Arc;
 use coreline_wire::TopicId;
 
 use coreline_metadata::access::authorizer::Sight;
-use coreline_metadata::config::GroupSettings;
 use coreline_metadata::config::group::GroupDefaults;
+use coreline_metadata::config::{GroupSettings, Value, keeping};
 use coreline_metadata::image::GROUP_OFFSETS_TOPIC;
 use coreline_metadata::{ConfigResource, ConfigResourceKind, MetadataImage, Publication};
 
@@ -84,6 +84,14 @@ impl Cluster {
     /// The number of partitions in those of these topics that exist.
     pub fn partition_count<'a>(&self, names: impl IntoIterator<Item = &'a str>) -> usize {
         names.into_iter().filter_map(|name| self.0.topic_by_name(name)).map(|topic| topic.partitions.len()).sum()
+    }
+
+    /// The longest time for which any node keeps the offsets of an empty group.
+    pub fn offsets_retention_ms(&self, own_ms: i64) -> i64 {
+        match keeping::of_cluster(&self.0, keeping::OFFSETS_KEY) {
+            Some(Value::Int(minutes)) => own_ms.max(minutes.saturating_mul(60_000)),
+            _ => own_ms,
+        }
     }
 
     /// A topic's name.

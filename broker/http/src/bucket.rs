@@ -240,13 +240,14 @@ impl Bucket {
                     let kind = match (status, element(&text, "<Code>")) {
                         (404, Some("NoSuchKey")) if self.is_for_server => ErrorKind::NotFound,
                         (416, _) if self.is_for_server => ErrorKind::UnexpectedEof,
+                        _ if self.is_for_server && is_passing(status, &text) => ErrorKind::TimedOut,
                         _ => error.kind(),
                     };
                     (io::Error::new(kind, error.to_string()), !is_passing(status, &text))
                 }
                 Err(error) => match error.get_ref().and_then(|inner| inner.downcast_ref()) {
                     Some(tls) => (io::Error::other(format!("{} (AWS_CA_BUNDLE names an authority)", rustls::Error::to_string(tls))), true),
-                    None if self.is_for_server => (io::Error::other(error.to_string()), false),
+                    None if self.is_for_server => (io::Error::new(ErrorKind::TimedOut, error.to_string()), false),
                     None => (error, false),
                 },
             };

@@ -194,6 +194,16 @@ pub mod bugs {
         TierProducersIgnored,
         /// Uploads get only their share of the objective's budget, however much is produced.
         UploadsStarve,
+        /// A node applies its own defaults of retention, whatever the other nodes keep.
+        OwnDefaultDeletes,
+        /// Local retention trusts the commit of a pack, and does not read the store.
+        CommitTakenForProof,
+        /// A follower of a tiered partition removes what its leader has removed.
+        LeadersLocalStartTrusted,
+        /// A follower that its leader has outrun drops its records without a look at the store.
+        OutrunLogDropped,
+        /// An answer from the tier lists an aborted transaction once for each pack that it has records in.
+        AbortListedPerPack,
     }
 
     thread_local! {

@@ -67,6 +67,10 @@ impl<D: Disk> Node<D> {
         let connecting = async { self.link_to(leader).await };
         let Some(link) = futures_lite::future::or(connecting, replaced(member, leader)).await else { return Some(Reply::NotLeader) };
         let calling = async {
+            // An earlier release could not decode the call, and would close the connection.
+            if matches!(call, Call::Submit(ControllerRequest::ReportDefaults { .. })) && !link.other().takes_defaults() {
+                return Some(Reply::Submitted { answer: Err(ControllerError::TimedOut), index: 0 });
+            }
             // The leader ignores a frame that is not complete.
             if link.send(CONTROL, 0, call, &[]).await.is_err() {
                 return Some(Reply::NotLeader);

@@ -22,7 +22,7 @@ use super::codec;
 use super::codec::ArrayAnswer;
 use crate::config::{Config, ConfigMap, Overrides, describe};
 use crate::controller::{ApiError, ControllerRequest, ControllerResponse, CreatedTopic, NewTopic};
-use crate::metadata::{ConfigResource, MetadataImage};
+use crate::metadata::MetadataImage;
 use crate::request::{HandlerResult, RequestContext};
 use crate::shard::Shard;
 
@@ -130,12 +130,10 @@ fn respond(
 fn settings(config: &Config, image: &MetadataImage, name: &TopicName, created: &CreatedTopic) -> Vec<CreatableTopicConfigs> {
     // Use the topic's settings as decided: the image may not have them (validate_only), or have newer ones.
     let own: ConfigMap = created.configs.iter().map(|(key, value)| (key.as_str().into(), value.as_str().into())).collect();
-    let broker = image.config(&ConfigResource::broker(config.broker_id()));
-    let cluster = image.config(&ConfigResource::broker_default());
     let replicas_in_cluster = usize::try_from(created.replication_factor).ok().filter(|_| image.is_cluster());
-    let overrides =
-        Overrides { topic: Some(&own), broker: broker.map(AsRef::as_ref), cluster: cluster.map(AsRef::as_ref), replicas_in_cluster };
-    let configs = describe::topic(config, name, &overrides, None).into_iter().map(|described| {
+    let describe =
+        |others: &Overrides<'_>| describe::topic(config, name, &Overrides { topic: Some(&own), replicas_in_cluster, ..*others }, None);
+    let configs = crate::config::effective::with_topic_overrides(config, image, "", describe).into_iter().map(|described| {
         CreatableTopicConfigs::default()
             .with_name(described.key.name.into())
             .with_value(text(described.value))

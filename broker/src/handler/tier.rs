@@ -3,8 +3,10 @@
 //! The report needs Describe on the cluster, and has only the topics that the client may describe. A claim needs Alter on the cluster.
 
 use bytes::Bytes;
+use coreline_tier::Flaw;
 use coreline_tier::entry::Entry;
-use coreline_tier::report::{Question, Report, TieredTopic};
+use coreline_tier::report::{Question, Report, SUSPECTS_MAX, TieredTopic};
+use coreline_wire::TopicPartition;
 use coreline_wire::acl::{CLUSTER_NAME, ResourceType};
 use coreline_wire::api::ApiKey;
 use coreline_wire::error_code::ErrorCode;
@@ -22,16 +24,24 @@ pub(super) async fn answer(shard: &Shard, gate: &Gate<'_>, question: &[u8]) -> R
         return Err((ErrorCode::ClusterAuthorizationFailed, "it needs Describe on the cluster".into()));
     }
     let tiering = shard.partitions.tiering();
-    match (question, &tiering) {
-        (Question::Status, _) => {}
+    let refusal = |flaw: Flaw| (ErrorCode::InvalidRequest, flaw.to_string());
+    match (&question, &tiering) {
+        (Question::Status, _) | (Question::Check(_), None) => {}
+        (Question::Check(suspects), Some(tiering)) => {
+            let image = shard.image();
+            for suspect in suspects.iter().take(SUSPECTS_MAX).filter(|suspect| gate.sees(ResourceType::Topic, &suspect.topic)) {
+                let id = image.topic_id(&suspect.topic).map(|topic| TopicPartition { topic, partition: suspect.partition });
+                let is_here = |id: &TopicPartition| image.partition(*id).is_some_and(|now| now.replicas.contains(&shard.node_id()));
+                id.filter(is_here).into_iter().for_each(|id| tiering.node.suspect(id, suspect.offset.into()));
+            }
+        }
         // As a move of replicas does, it needs Alter on the cluster.
-        (Question::Claim, _) if !gate.as_for(ApiKey::AlterReplicaLogDirs).cluster() => {
+        (Question::Claim | Question::ClaimEmpty, _) if !gate.as_for(ApiKey::AlterReplicaLogDirs).cluster() => {
             return Err((ErrorCode::ClusterAuthorizationFailed, "it needs Alter on the cluster".into()));
         }
-        (Question::Claim, None) => return Err((ErrorCode::InvalidRequest, "this node has no remote.log.storage.url".into())),
-        (Question::Claim, Some(tiering)) => {
-            tiering.claim(&shard.image()).await.map_err(|flaw| (ErrorCode::InvalidRequest, flaw.to_string()))?
-        }
+        (_, None) => return Err((ErrorCode::InvalidRequest, "this node has no remote.log.storage.url".into())),
+        (Question::Claim, Some(tiering)) => tiering.claim(&shard.image()).await.map_err(refusal)?,
+        (Question::ClaimEmpty, Some(tiering)) => tiering.claim_empty(&shard.image()).await.map_err(refusal)?,
     }
     let (image, node) = (shard.image(), tiering.as_ref().map(|tiering| &tiering.node));
     let mut report = Report {

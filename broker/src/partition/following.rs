@@ -29,6 +29,9 @@ pub enum RepairError {
         /// This replica's high watermark.
         high_watermark: Offset,
     },
+    /// The leader has removed all of this log's records, and the store may have lost them since.
+    #[error("the store is not known to have the records of this log yet")]
+    AwaitsProof,
     /// The log could not be changed.
     #[error(transparent)]
     Storage(#[from] StorageError),
@@ -120,7 +123,8 @@ impl<D: Disk> Partition<D> {
 
     /// The leader's log start offset, if this log still starts below it and can move there.
     pub fn start_to_adopt(&self) -> Option<Offset> {
-        let start = self.following(self.leader_epoch())?.log_start;
+        let start = Some(self.following(self.leader_epoch())?.log_start).filter(|start| self.log.log_start_offset() < *start)?;
+        let start = self.deleted_below(start);
         (self.log.log_start_offset() < start && start <= self.high_watermark.get()).then_some(start)
     }
 
@@ -160,6 +164,9 @@ impl<D: Disk> Partition<D> {
         assert!(self.as_leader(|_| ()).is_none(), "partition {}: the log of a leader is cut after {mismatch:?}", self.id);
         let repair = Repair::of(&self.log, epoch, high_watermark, mismatch);
         let (partition, topic, end) = (self.id, &self.topic, repair.end());
+        if matches!(mismatch, Mismatch::StartAt(_)) && !self.may_begin_at(end) {
+            return Err(RepairError::AwaitsProof);
+        }
         let loses_records = repair.loses_records(own, high_watermark);
         if !loses_records && end.max(own.start) < own.end && !self.assigned.borrow().isr.contains(&self.broker) {
             // The stored high watermark lags, so a replica that returns cannot know what was committed.

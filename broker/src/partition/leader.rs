@@ -213,6 +213,14 @@ impl LeaderState {
         compared.map_err(Refusal::Mismatch)
     }
 
+    /// Lets a follower whose log begins at `start` join the ISR once that is `needed`. It may keep records that a tier has taken from here.
+    pub(super) fn need_start(&mut self, replica: BrokerId, start: Offset, needed: Offset) {
+        if let Some(follower) = self.followers.iter_mut().find(|follower| follower.id == replica) {
+            follower.log_start = start;
+            follower.start_needed = needed;
+        }
+    }
+
     /// Notes a follower's acknowledged end and log start offset. Reports of an ended subscription do not count.
     pub fn progress(&mut self, who: Subscriber, ack_end: Offset, log_start: Offset, log_end: Offset, now_us: u64) {
         let Some(follower) = self.followers.iter_mut().find(|follower| follower.subscriber == Some(who)) else { return };

@@ -61,7 +61,14 @@ impl<D: Disk> Partition<D> {
 
     /// Starts a follower's subscription, which `changes` is told about from now on. Returns the offset from which it needs records.
     pub fn subscribe(&self, who: Subscriber, epoch: LeaderEpoch, position: LogPosition, changes: &Rc<Changes>) -> Result<Offset, Refusal> {
-        let from = self.lead(|leader| leader.subscribe(who, epoch, position, &self.log, monotonic_us())).ok_or(Refusal::NotLeader)??;
+        // The records of a follower that keeps more than this log may end right at its start. The tier then shows whether they fit.
+        let meets = self.has_tier() && position.end == self.log.log_start_offset() && self.ends_as_tier(position);
+        let compared = if meets { LogPosition { start: position.end, last_epoch: LeaderEpoch::NONE, ..position } } else { position };
+        let from = self.lead(|leader| leader.subscribe(who, epoch, compared, &self.log, monotonic_us())).ok_or(Refusal::NotLeader)??;
+        if self.has_tier() {
+            let deleted_below = self.deleted_below(self.log.log_start_offset());
+            self.lead(|leader| leader.need_start(who.replica, position.start, deleted_below));
+        }
         let mut watchers = self.watchers.borrow_mut();
         if let Some(at) = watchers.iter().position(|watcher| watcher.node == who.replica) {
             // The connection of the replaced subscription has to end it.

@@ -26,6 +26,7 @@ use super::first_batch::{AskCoordinator, AskReplicas};
 use super::messages::CurrentLeader;
 use super::owners::{Owners, Stay};
 use super::{Partition, PartitionConfig};
+use crate::config::keeping;
 use crate::metadata::{ConfigResource, ConfigResourceKind, MetadataDelta, MetadataImage, PartitionImage, TopicImage};
 use crate::metrics::{Counter, ShardMetrics};
 use crate::planted::planted;
@@ -362,7 +363,9 @@ impl<D: Disk> PartitionManager<D> {
     /// Applies changed settings to the partitions of the topics in `delta`, or to all partitions if a broker's settings have changed.
     async fn reconfigure(&self, image: &MetadataImage, delta: &MetadataDelta, configs: &mut TopicConfigs<'_>, pace: &mut Pace) {
         let of_kind = |kind: ConfigResourceKind| delta.configs_changed.iter().filter(move |resource| resource.kind == kind);
-        let concerned: Vec<Rc<Partition<D>>> = if of_kind(ConfigResourceKind::Broker).next().is_some() {
+        // A node whose defaults are not known holds retention back, from its registration to its removal.
+        let has_unknown_node = delta.brokers_changed.iter().any(|id| image.is_cluster() && keeping::reported(image, *id).is_none());
+        let concerned: Vec<Rc<Partition<D>>> = if has_unknown_node || of_kind(ConfigResourceKind::Broker).next().is_some() {
             self.all()
         } else {
             let mut concerned = Vec::new();

@@ -4,7 +4,7 @@ use coreline_wire::ids::BrokerId;
 use serde::{Deserialize, Serialize};
 
 /// The oldest and the newest version of the protocol between nodes that this build speaks.
-const VERSIONS: (u16, u16) = (1, 6);
+const VERSIONS: (u16, u16) = (1, 7);
 
 /// What a connection is for. Each purpose has its own connections, so that records never delay a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -92,6 +92,11 @@ impl Hello {
         self.versions.1 >= 6
     }
 
+    /// True if the node, as the controller, takes reports of the defaults that decide which records stay.
+    pub fn takes_defaults(&self) -> bool {
+        self.versions.1 >= 7
+    }
+
     /// Decides whether this node accepts a connection from `other`.
     ///
     /// # Errors
@@ -147,7 +152,7 @@ mod tests {
     fn each_wrong_identity_has_its_own_sentence() {
         let replica = Hello { purpose: Purpose::Replica, ..node(2) };
         for (other, expected) in [
-            (Hello { versions: (7, 8), ..node(2) }, "n2:9093 speaks 7 to 8"),
+            (Hello { versions: (8, 9), ..node(2) }, "n2:9093 speaks 8 to 9"),
             (Hello { cluster_id: "d".into(), ..node(2) }, "n2:9093 to cluster d"),
             (Hello { directory: [1; 16], ..node(2) }, "copies of one data directory"),
             (Hello { node_id: BrokerId::new(1), ..node(2) }, "both have node id 1"),

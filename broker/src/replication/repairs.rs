@@ -18,6 +18,7 @@ use super::Replicas;
 use crate::metrics::Counter;
 use crate::partition::Partition;
 use crate::partition::divergence::Mismatch;
+use crate::partition::following::RepairError;
 use crate::partition::manager::Replicator;
 use crate::runtime::clock;
 use crate::runtime::credits::WakerCell;
@@ -108,7 +109,8 @@ async fn truncate<D: Disk>(replicas: &Replicas<D>, (partition, epoch, mismatch):
             replicas.shard.metrics.inc(Counter::ReplicaTruncations);
             replicas.assigned(&partition);
         }
-        // Its fetcher subscribes it again after a pause, and gets the same answer.
+        // Its fetcher subscribes it again after a pause, and gets the same answer. Health has the reason if that lasts.
+        Err(RepairError::AwaitsProof) => replicas.keeper.watch(&partition),
         Err(error) => {
             // It may have been elected meanwhile.
             replicas.keeper.watch(&partition);

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coreline_status::health::{self, Condition, Facts, Health, Node, Placed, Report};
+use coreline_status::health::{self, Condition, Facts, Health, Node, Placed, Report, UnequalDefault};
 use coreline_storage::io::in_flight::{self, Work};
 use coreline_wire::TopicPartition;
 use coreline_wire::ids::BrokerId;
@@ -13,8 +13,9 @@ use futures_util::future::{join, join_all};
 
 use super::lifecycle::Phase;
 use super::{Shard, ShardReply, ShardRequest, rebirth};
+use crate::config::keeping::{self, Difference};
 use crate::config::promise::Promise;
-use crate::config::{Config, HostPort};
+use crate::config::{Config, HostPort, effective};
 use crate::metadata::disks::Disks;
 use crate::metadata::{Endpoint, MetadataImage};
 use crate::planted::planted;
@@ -170,6 +171,7 @@ pub async fn facts(shard: &Shard, listener: &str) -> Facts {
     (facts.state.is_coreline, facts.partitions) = (true, image.partition_count());
     add_nodes(&mut facts, &image, listener);
     add_partitions(&mut facts, &image).await;
+    add_defaults(&mut facts, &shard.config, &image).await;
     facts
 }
 
@@ -238,6 +240,24 @@ async fn add_partitions(facts: &mut Facts, image: &MetadataImage) {
     }
     // The ledger of a migration stays closed between its waves, and no client waits for it.
     facts.closed.retain(|name, _| !name.starts_with(coreline_client::metadata::LEDGER_PREFIX));
+}
+
+async fn add_defaults(facts: &mut Facts, config: &Config, image: &MetadataImage) {
+    for Difference { name, applied, nodes } in keeping::differences(image) {
+        let nodes = nodes.into_iter().map(|(value, ids)| (value, ids.into_iter().map(BrokerId::get).collect())).collect();
+        facts.unequal_defaults.push(UnequalDefault { name: name.to_owned(), applied, nodes });
+    }
+    facts.unknown_defaults = keeping::unknown_nodes(image).map(BrokerId::get).collect();
+    if image.tiers.topics.is_empty() || !effective::topic_settings(config, image, "").is_compacted() {
+        return;
+    }
+    let mut pace = Pace::new();
+    for name in image.tiers.topics.keys().filter_map(|id| image.topic_name(*id)) {
+        pace.step().await;
+        if image.topic_config(name).is_none_or(|own| !own.contains_key("cleanup.policy")) {
+            facts.compacted_tiers.push(name.to_string());
+        }
+    }
 }
 
 fn label(image: &MetadataImage, tp: TopicPartition) -> Option<String> {

@@ -8,6 +8,7 @@ pub mod attendance;
 pub mod catch_up;
 pub mod commit_pause;
 pub mod cordon;
+pub mod defaults;
 pub mod deposed;
 pub mod disks;
 pub mod group;

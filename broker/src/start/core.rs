@@ -43,7 +43,7 @@ use crate::shard::messages::{self, Mesh};
 use crate::shard::remote::{MeshController, MeshGroups, MeshPublisher};
 use crate::shard::share::ShareGroups;
 use crate::shard::transaction::{self, hanging, markers, relay};
-use crate::shard::{Connections, Shard, cordon};
+use crate::shard::{Connections, Shard, cordon, defaults};
 use crate::spare::BoxedFuture;
 use crate::start::metadata::{self, Boot, Metadata};
 use crate::start::{cleaner, first_user, maintenance, node, stores};
@@ -296,7 +296,7 @@ impl<D: Disk> Core<D> {
         Ok(Serving { core: self, replication, coordinating, maintaining, cleaning })
     }
 
-    /// Starts the work for transactions, and on the metadata shard the group coordinator and the report of cordoned directories.
+    /// Starts the work for transactions, and on the metadata shard the group coordinator and the reports of the node's settings.
     fn coordinate(&self) -> Vec<Task<()>> {
         let shard = self.shard();
         let mut tasks = vec![task_queue::spawn(Queue::Background, "hanging_transactions", async move { hanging::run(&shard).await })];
@@ -308,6 +308,8 @@ impl<D: Disk> Core<D> {
         tasks.push(task_queue::spawn(Queue::Background, "maintenance", async move { cordon::report(&shard).await }));
         if let Some((peers, _)) = &self.peers {
             transaction_lines::start(&self.shard, peers);
+            let shard = self.shard();
+            tasks.push(task_queue::spawn(Queue::Background, "maintenance", async move { defaults::report(&shard).await }));
         }
         tasks.push(task_queue::spawn(Queue::Background, "coordinator", async move { groups.run().await }));
         tasks

@@ -11,11 +11,13 @@ use coreline_controller::tiers::TierRequest;
 use coreline_storage::data_dir::DataDir;
 use coreline_storage::io::{Disk, IoResult};
 use coreline_tier::Flaw;
-use coreline_tier::lease::{Lease, Standing, UNKNOWN_OWNER, WATCHED_PERIODS};
+use coreline_tier::lease::{Lease, Marker, Standing, UNKNOWN_OWNER, WATCHED_PERIODS};
+use coreline_tier::library::Sighting;
 use coreline_tier::name::{Folder, Id};
 
 use super::{Lane, Tiering, random_id};
 use crate::metadata::MetadataImage;
+use crate::metrics::Counter;
 use crate::runtime::clock;
 use crate::time;
 
@@ -53,6 +55,10 @@ struct Keeper<'a> {
     failed_looks: u32,
     /// Before the first look, a new token may be an old one that this node has only now caught up with.
     has_looked: bool,
+    /// Where this process has last found the cluster's marker.
+    own_place: Option<String>,
+    /// Since when that very place has answered without a marker.
+    emptied_since: Option<Instant>,
 }
 
 /// Runs until the shard stops.
@@ -68,6 +74,8 @@ pub async fn keep<D: Disk>(tiering: Rc<Tiering>, images: Images, disk: D, dir: D
         watched_since: None,
         failed_looks: 0,
         has_looked: false,
+        own_place: None,
+        emptied_since: None,
     };
     let mut next_look = time::now();
     loop {
@@ -125,13 +133,27 @@ impl Keeper<'_> {
     async fn look(&mut self, image: &MetadataImage) -> Result<Look, Flaw> {
         let (tiering, lease) = (self.tiering, image.tiers.lease.as_ref());
         let url = &tiering.node.address.url;
-        let marker = clock::within(ANSWER_WITHIN, tiering.run(Lane::Marker, |library| library.marker())).await;
-        let marker = marker.unwrap_or_else(|| Err(Flaw::Outage(format!("{url} has not answered for {} s", ANSWER_WITHIN.as_secs()))))?;
+        let (marker, place) = self.read_marker().await?;
         self.has_looked = true;
         let age = time::now() - self.token_since;
         let period = tiering.node.lease_period;
+        let is_emptied = marker.is_none() && place.is_some() && place == self.own_place && tiering.node.is_original();
+        self.emptied_since = is_emptied.then(|| self.emptied_since.unwrap_or_else(time::now));
+        let stays_empty = self.emptied_since.is_some_and(|since| time::now() - since >= period * WATCHED_PERIODS);
         match (Standing::of(lease, &image.cluster_id, marker.as_ref()), lease) {
-            (Standing::Foreign(why), _) => return Err(Flaw::Outage(format!("{url} {why}"))),
+            // It is neither another store nor an unmounted one, so the replicas can fill it again.
+            (Standing::Foreign(_), Some(lease)) if stays_empty => {
+                tiering.write_marker(image, lease, true).await?;
+                tracing::warn!("{url} had lost its marker, which is written again; replicas upload again what they still have");
+            }
+            (Standing::Foreign(why), _) => {
+                // The metadata here may lag behind the marker for a moment.
+                if why != UNKNOWN_OWNER || self.failed_looks > 0 {
+                    tiering.node.note_answer(false);
+                    self.own_place.take_if(|_| marker.is_some());
+                }
+                return Err(Flaw::Outage(format!("{url} {why}")));
+            }
             (_, None) => {
                 _ = tiering.commit_lease(None, &Lease { store: random_id()?, founder: tiering.broker, tokens: vec![random_id()?] }).await
             }
@@ -148,9 +170,13 @@ impl Keeper<'_> {
                 return Err(Flaw::Outage(format!("this node's data directory is a copy or was moved, so it only reads {url}")));
             }
             (Standing::Owned { .. }, Some(_)) if self.place == Place::Unknown && age > period * 2 * WATCHED_PERIODS => {
+                tiering.node.note_answer(false);
                 return Err(Flaw::Outage(format!("no node knows that it is not a copy, so none renews the claim to {url}")));
             }
             (Standing::Owned { is_current }, Some(lease)) => {
+                // Also if the renewal fails: a store that is full can still be read.
+                tiering.node.note_answer(true);
+                self.own_place = place;
                 let watched = time::now() - *self.watched_since.get_or_insert_with(time::now);
                 if self.place == Place::Same && watched >= period * WATCHED_PERIODS {
                     tiering.node.prove_original();
@@ -166,6 +192,25 @@ impl Keeper<'_> {
             }
         }
         Ok(Look::Changing)
+    }
+
+    /// The marker, with the place that has answered.
+    async fn read_marker(&self) -> Result<(Option<Marker>, Option<String>), Flaw> {
+        let node = &self.tiering.node;
+        let sighting = clock::within(ANSWER_WITHIN, self.tiering.run(Lane::Marker, |library| Ok(library.sight()))).await;
+        let Sighting { marker, is_silent, place } = sighting.transpose()?.unwrap_or_else(|| {
+            let why = format!("{} has not answered for {} s", node.address.url, ANSWER_WITHIN.as_secs());
+            Sighting { marker: Err(Flaw::Outage(why)), is_silent: true, place: None }
+        });
+        if marker.is_err() {
+            self.tiering.metrics.inc(Counter::TierErrors);
+            match is_silent {
+                false => node.note_answer(false),
+                true if self.failed_looks > 0 => node.note_silence(),
+                true => {}
+            }
+        }
+        Ok((marker?, place))
     }
 
     async fn renew(&self, image: &MetadataImage, lease: &Lease) -> Result<(), Flaw> {
@@ -193,6 +238,18 @@ impl Tiering {
     /// # Errors
     /// If the store is out, or lacks what the metadata say is in it.
     pub async fn claim(&self, image: &Arc<MetadataImage>) -> Result<(), Flaw> {
+        self.take_over(image, false).await
+    }
+
+    /// The same for a store that has lost the packs. The replicas upload again what they still have.
+    ///
+    /// # Errors
+    /// If the store is out.
+    pub async fn claim_empty(&self, image: &Arc<MetadataImage>) -> Result<(), Flaw> {
+        self.take_over(image, true).await
+    }
+
+    async fn take_over(&self, image: &Arc<MetadataImage>, may_be_empty: bool) -> Result<(), Flaw> {
         let tiers = Arc::clone(&image.tiers);
         let store = self.run(Lane::Read, move |library| {
             let found = library.marker().or_else(|flaw| if let Flaw::Damage { .. } = flaw { Ok(None) } else { Err(flaw) })?;
@@ -200,12 +257,11 @@ impl Tiering {
             let entries = tiers.topics.values().flat_map(|tier| tier.entries.iter().map(|(partition, entry)| (tier.id, *partition, entry)));
             let mut packs = entries.filter_map(|(tier, partition, entry)| Some((Folder { tier, partition }, entry.packs?.newest.pack)));
             // An empty directory must not take the place of one that is not mounted.
-            if let Some((folder, pack)) = packs.next().filter(|_| found != tiers.lease.as_ref().map(|lease| lease.store)) {
+            if let Some((folder, pack)) = packs.next().filter(|_| !may_be_empty && found != tiers.lease.as_ref().map(|lease| lease.store)) {
                 let listed = library.list(&folder.to_string())?;
                 if !listed.contains_key(&folder.object(pack.name)) {
-                    return Err(
-                        library.damage(&folder.object(pack.name), "is missing, so this is not the store with the cluster's records")
-                    );
+                    let why = "is missing, so this is not the store with the cluster's records. If that one is lost for good, add --empty";
+                    return Err(library.damage(&folder.object(pack.name), why));
                 }
             }
             Ok(found)

@@ -47,12 +47,15 @@ use crate::runtime::clock;
 use crate::time;
 use coreline_controller::tiers::{TierChange, TierRequest};
 pub use node::NodeTier;
+use node::UploadSlot;
 pub use threads::Lane;
 
 /// Most troubles of partitions that a shard remembers. Further ones are only counted as errors.
 const TROUBLES_MAX: usize = 1_000;
 /// Longest sleep of work that waits for its share, because the share may grow.
 const PACE_PAUSE_MAX: Duration = Duration::from_millis(100);
+/// Time between two looks for a free slot of the node's uploads.
+pub const SLOT_PAUSE: Duration = Duration::from_millis(20);
 
 /// See the head of the file.
 pub struct Tiering {
@@ -71,6 +74,8 @@ pub struct Tiering {
     /// Tells the fetches of a partition that a read has ended.
     pub on_arrival: OnceCell<Box<dyn Fn(TopicPartition)>>,
     troubles: RefCell<BTreeMap<(TopicPartition, Duty), String>>,
+    /// On the metadata shard: why the objects of a deleted tier cannot be removed.
+    pub removal_trouble: RefCell<Option<String>>,
     stopping: Watermark<i64>,
 }
 
@@ -98,8 +103,10 @@ pub enum Duty {
     Retention,
     /// Removing its expired objects.
     Sweep,
-    /// Comparing the listing with the catalog.
+    /// Finding out whether the store still has its packs, and uploading them again.
     Audit,
+    /// Reading records from the store before they leave the disk.
+    Proof,
     /// A read at this offset.
     Read(Offset),
 }
@@ -140,6 +147,7 @@ impl Tiering {
             arrivals: Watermark::new(0),
             on_arrival: OnceCell::new(),
             troubles: RefCell::default(),
+            removal_trouble: RefCell::default(),
             stopping: Watermark::new(0),
         })
     }
@@ -194,6 +202,17 @@ impl Tiering {
         {}
     }
 
+    /// Waits for one of the node's uploads; `None` if the store is out or the shard is stopping.
+    pub async fn upload_slot(&self) -> Option<UploadSlot<'_>> {
+        while self.node.may_upload() {
+            if let Some(slot) = self.node.take_upload_slot() {
+                return Some(slot);
+            }
+            self.sleep(SLOT_PAUSE).await.then_some(())?;
+        }
+        None
+    }
+
     /// Waits; false if the shard is stopping.
     pub async fn sleep(&self, duration: Duration) -> bool {
         self.unless_stopped(clock::sleep(duration)).await.is_some()
@@ -243,6 +262,11 @@ impl Tiering {
     /// Whether this duty has failed at its last try.
     pub fn has_trouble(&self, partition: TopicPartition, duty: Duty) -> bool {
         self.troubles.borrow().contains_key(&(partition, duty))
+    }
+
+    /// Whether a read of the partition has failed at its last try.
+    pub fn has_failed_read(&self, partition: TopicPartition) -> bool {
+        self.troubles.borrow().range((partition, Duty::Read(Offset::MIN))..=(partition, Duty::Read(Offset::MAX))).next().is_some()
     }
 
     /// Forgets the troubles that do not matter any more.

@@ -1,6 +1,7 @@
 //! `NodeTier`: what the shards of a node share of tiered storage, and the check of its settings at the start.
 
 use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
@@ -9,7 +10,11 @@ use std::time::{Duration, Instant};
 
 use coreline_storage::cleaner::pace::Work;
 use coreline_tier::library::Library;
+use coreline_tier::name::Folder;
 use coreline_tier::objects::{Address, Objects};
+use coreline_tier::report::SUSPECTS_MAX;
+use coreline_wire::TopicPartition;
+use coreline_wire::ids::Offset;
 
 use super::shared_disk;
 use super::threads::{Threads, UPLOADERS};
@@ -21,7 +26,8 @@ use crate::time;
 const BURST_US: u64 = 100_000;
 
 thread_local! {
-    static SIMULATED: RefCell<Option<Arc<dyn Objects>>> = const { RefCell::new(None) };
+    /// By address; the empty one stands for all others.
+    static SIMULATED: RefCell<BTreeMap<String, Arc<dyn Objects>>> = const { RefCell::new(BTreeMap::new()) };
 }
 
 /// See the head of the file.
@@ -44,6 +50,20 @@ pub struct NodeTier {
     backlog: Mutex<Option<(u64, Instant)>>,
     has_seen_store: AtomicBool,
     is_original: AtomicBool,
+    sight: Mutex<Sight>,
+    /// See [`NodeTier::suspect`].
+    suspects: Mutex<BTreeSet<(TopicPartition, Offset)>>,
+}
+
+/// What the looks at the marker say about the content of the store.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Sight {
+    /// Its last answer showed that it is this cluster's.
+    pub is_own: bool,
+    /// It has not answered since, for some looks.
+    pub is_silent: bool,
+    /// Counts the times that it has stopped being so. What a replica has seen in the store holds only while this stays the same.
+    pub doubts: u64,
 }
 
 /// One of the node's uploads, which bound their memory.
@@ -51,7 +71,12 @@ pub struct UploadSlot<'a>(&'a NodeTier);
 
 /// Gives the brokers that this thread's simulation starts a store, whatever their settings name.
 pub fn simulate_store(objects: Option<Arc<dyn Objects>>) {
-    SIMULATED.set(objects);
+    SIMULATED.set(objects.map(|objects| (String::new(), objects)).into_iter().collect());
+}
+
+/// After [`simulate_store`]: gives another store to those with this address.
+pub fn simulate_other_store(url: &str, objects: Arc<dyn Objects>) {
+    SIMULATED.with_borrow_mut(|all| all.insert(url.to_owned(), objects));
 }
 
 impl NodeTier {
@@ -67,7 +92,8 @@ impl NodeTier {
             return Ok(None);
         };
         let pacer = shared_disk::pacer(address.directory().map(Path::to_owned).unwrap_or_default(), config.data_dirs());
-        let objects = match SIMULATED.with_borrow(Clone::clone).filter(|_| simulation::is_running()) {
+        let simulated = SIMULATED.with_borrow(|all| all.get(&address.url).or(all.get("")).cloned());
+        let objects = match simulated.filter(|_| simulation::is_running()) {
             Some(simulated) => simulated,
             None => check_place(config, &address)
                 .and_then(|()| address.open_paced(pacer))
@@ -86,6 +112,8 @@ impl NodeTier {
             backlog: Mutex::default(),
             has_seen_store: AtomicBool::new(false),
             is_original: AtomicBool::new(false),
+            sight: Mutex::default(),
+            suspects: Mutex::default(),
         })))
     }
 
@@ -121,7 +149,46 @@ impl NodeTier {
         self.outage.lock().unwrap_or_else(PoisonError::into_inner).take();
     }
 
-    /// True once this process has seen that the store is the one with the uploaded records. Local retention waits for that.
+    /// See [`Sight`].
+    pub fn sight(&self) -> Sight {
+        *self.sight.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The store has answered.
+    pub(super) fn note_answer(&self, is_own: bool) {
+        let mut sight = self.sight.lock().unwrap_or_else(PoisonError::into_inner);
+        *sight = Sight { is_own, is_silent: false, doubts: sight.doubts + u64::from(sight.is_own && !is_own) };
+    }
+
+    pub(super) fn note_silence(&self) {
+        self.sight.lock().unwrap_or_else(PoisonError::into_inner).is_silent = true;
+    }
+
+    /// The store without the indexes in memory.
+    pub fn afresh(&self) -> Arc<Library> {
+        Arc::new(self.library.afresh())
+    }
+
+    /// Drops the indexes of a folder from memory.
+    pub fn forget(&self, folder: Folder) {
+        self.library.forget(folder);
+    }
+
+    /// Asks the shard of a partition to read the pack with this offset. Beyond a bound, earlier requests are dropped.
+    pub fn suspect(&self, partition: TopicPartition, offset: Offset) {
+        let mut suspects = self.suspects.lock().unwrap_or_else(PoisonError::into_inner);
+        if suspects.len() >= SUSPECTS_MAX {
+            suspects.pop_first();
+        }
+        suspects.insert((partition, offset));
+    }
+
+    /// Takes those that concern a shard.
+    pub fn take_suspects(&self, is_own: impl Fn(TopicPartition) -> bool) -> Vec<(TopicPartition, Offset)> {
+        self.suspects.lock().unwrap_or_else(PoisonError::into_inner).extract_if(.., |(partition, _)| is_own(*partition)).collect()
+    }
+
+    /// True once this process has seen that the store is the one with the uploaded records.
     pub fn has_seen_store(&self) -> bool {
         self.has_seen_store.load(Relaxed)
     }

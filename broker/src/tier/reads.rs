@@ -11,6 +11,7 @@ use bytes::Bytes;
 use coreline_storage::cleaner::pace::Work;
 use coreline_storage::log::aborted::Aborted;
 use coreline_tier::Flaw;
+use coreline_tier::aborts::Aborts;
 use coreline_tier::catalog::{Link, Pack};
 use coreline_tier::name::Folder;
 use coreline_tier::pack::{self, EXTENT_BYTES, Extent, Index};
@@ -20,6 +21,7 @@ use coreline_wire::ids::Offset;
 use super::extents::{Content, Extents, Progress, RETRY_AFTER, Slot};
 use super::{Duty, Lane, Tiering};
 use crate::metrics::Counter;
+use crate::planted::planted;
 use crate::runtime::clock;
 use crate::runtime::task_queue::{self, Queue};
 use crate::time;
@@ -231,17 +233,20 @@ struct Window {
 
 /// Takes batches from the extents in memory. Returns them with the offset that follows.
 fn take(extents: &mut Extents, remote: Remote, wanted: Wanted, now: Instant) -> (Offer, Offset) {
-    let (mut pieces, mut aborted) = (Vec::new(), std::collections::BTreeSet::new());
+    let (mut pieces, mut aborted) = (Vec::new(), Aborts::default());
+    let mut per_pack = std::collections::BTreeSet::new();
     let (mut next, mut left) = (wanted.from, wanted.max_bytes as usize);
     while let Some(slot) = extents.with(remote.folder, next)
         && let Content::Batches(bytes) = &slot.content
     {
         let (from, mut taken) = (next, None::<std::ops::Range<usize>>);
+        aborted.turn_to(&slot.index, from..slot.extent.to);
         for (header, positions) in pack::batches(bytes).skip_while(|(header, _)| header.next_offset() <= from.get()) {
             let is_first = next == wanted.from && wanted.at_least_one;
             if header.base_offset >= wanted.upper.get() || positions.len() > left && !is_first {
                 break;
             }
+            aborted.add(&header);
             left = left.saturating_sub(positions.len());
             next = Offset::new(header.next_offset());
             taken = Some(taken.map_or(positions.start, |taken| taken.start)..positions.end);
@@ -249,7 +254,9 @@ fn take(extents: &mut Extents, remote: Remote, wanted: Wanted, now: Instant) -> 
         slot.used_at = now;
         let Some(taken) = taken else { break };
         pieces.push(bytes.slice(taken));
-        aborted.extend(slot.index.aborted_in(from..next));
+        if planted!(AbortListedPerPack) {
+            per_pack.extend(slot.index.aborted_in(from..next));
+        }
         if next < slot.extent.to {
             break;
         }
@@ -257,5 +264,6 @@ fn take(extents: &mut Extents, remote: Remote, wanted: Wanted, now: Instant) -> 
     }
     let as_log =
         |one: pack::Aborted| Aborted { producer_id: one.producer_id, first_offset: one.first_offset, last_offset: one.last_offset };
+    let aborted = if planted!(AbortListedPerPack) { Vec::from_iter(per_pack) } else { aborted.into_list() };
     (Offer::Records(pieces, aborted.into_iter().map(as_log).collect()), next)
 }

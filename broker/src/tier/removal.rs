@@ -48,10 +48,11 @@ impl Tiering {
 }
 
 /// When the folder of a dropped tier is emptied next.
-#[derive(Clone, Copy)]
 struct Pass {
     at: Instant,
     is_last: bool,
+    /// Why the last try has failed.
+    trouble: Option<String>,
 }
 
 /// Empties the folders of dropped tiers while this node is the controller. Runs on the metadata shard until that stops.
@@ -62,20 +63,24 @@ pub async fn empty_dropped(tiering: Rc<Tiering>, images: Images) {
         let image = images();
         passes.retain(|tier, _| image.tiers.dropped.contains_key(tier));
         for (&tier, &partitions) in &image.tiers.dropped {
-            let pass = passes.entry(tier).or_insert(Pass { at: time::now() + tiering.settings().delete_delay, is_last: false });
+            let pass =
+                passes.entry(tier).or_insert(Pass { at: time::now() + tiering.settings().delete_delay, is_last: false, trouble: None });
             let is_in_charge = !image.is_cluster() || image.controller_id == tiering.broker;
+            pass.trouble.take_if(|_| !is_in_charge);
             if !is_in_charge || !tiering.may_remove() || time::now() < pass.at {
                 continue;
             }
             match empty(&tiering, &images, tier, partitions).await {
                 Ok(()) if pass.is_last => _ = tiering.ask(TierRequest::Emptied(tier)).await,
-                Ok(()) => *pass = Pass { at: time::now() + period * SECOND_PASS_PERIODS, is_last: true },
+                Ok(()) => *pass = Pass { at: time::now() + period * SECOND_PASS_PERIODS, is_last: true, trouble: None },
                 Err(flaw) => {
                     tracing::warn!(%tier, "cannot remove the objects of a deleted tier, trying again: {flaw}");
                     pass.at = time::now() + period;
+                    pass.trouble = Some(format!("the objects of a deleted topic cannot be removed: {flaw}"));
                 }
             }
         }
+        tiering.removal_trouble.replace(passes.values().find_map(|pass| pass.trouble.clone()));
     }
 }
 

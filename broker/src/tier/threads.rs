@@ -32,13 +32,15 @@ pub enum Lane {
     Upkeep,
     /// The lease, for which a long wait means an outage.
     Marker,
+    /// Reads that show whether the store still has its packs.
+    Proof,
 }
 
 type Job = Box<dyn FnOnce() + Send>;
 
 /// One pool for each lane.
 #[derive(Default)]
-pub(super) struct Threads([Arc<Pool>; 4]);
+pub(super) struct Threads([Arc<Pool>; 5]);
 
 #[derive(Default)]
 struct Pool {
@@ -60,6 +62,7 @@ impl Lane {
             Lane::Read => ("tier-read", READERS),
             Lane::Upkeep => ("tier-upkeep", KEEPERS),
             Lane::Marker => ("tier-marker", KEEPERS),
+            Lane::Proof => ("tier-proof", READERS),
         }
     }
 }

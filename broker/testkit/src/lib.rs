@@ -7,6 +7,7 @@
 //! | brokers for stock clients, or Apache Kafka in their place | `harness`, `kafka` |
 //! | single requests, or the command line | `frames`, `cli` |
 //! | load with a check of every record, on real or simulated sockets | `client`, `load`, `member`, `transactor`, `history` |
+//! | the committed records of a response, as Java and librdkafka find them | `aborts` |
 //! | a far or narrow network | `relay` |
 //! | a stock client | `toolchain`, `recipes` |
 //! | a tool or a right that the machine may lack | `machine` |
@@ -27,6 +28,8 @@ pub mod surface;
 pub mod turn;
 pub mod waiting;
 
+#[cfg(feature = "brokers")]
+pub mod aborts;
 #[cfg(feature = "brokers")]
 pub mod broker;
 #[cfg(feature = "brokers")]

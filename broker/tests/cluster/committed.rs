@@ -1,11 +1,9 @@
 //! `Reader`: reads the committed records of some partitions as Kafka's consumers do, by the list of aborted transactions and the markers.
 
-use std::collections::BTreeSet;
-
+use coreline_testkit::aborts::Aborts;
 use coreline_testkit::client::{Client, Failed, TIMEOUT, checked, text};
 use coreline_testkit::sockets::Sockets;
 use coreline_wire::record::batch::HEADER_BYTES;
-use coreline_wire::record::control::EndTransactionMarker;
 use coreline_wire::record::{Batches, Records};
 use futures_lite::future::block_on;
 use kafka_protocol::messages::FetchRequest;
@@ -48,16 +46,11 @@ impl Reader {
         checked(response.error_code)?;
         let part = response.responses.remove(0).partitions.remove(0);
         checked(part.error_code)?;
-        let (mut listed, mut aborted) = (part.aborted_transactions.unwrap_or_default(), BTreeSet::new());
+        let mut aborts = Aborts::of(&part);
         // The protocol allows a response to end inside a batch.
         for (header, batch) in Batches::new(part.records.unwrap_or_default()).map_while(Result::ok) {
-            aborted.extend(listed.extract_if(.., |one| one.first_offset <= header.last_offset()).map(|one| *one.producer_id));
-            for record in Records::new(&batch.bytes()[HEADER_BYTES..], header.record_count).unwrap().map(Result::unwrap) {
-                if header.attributes.is_control() {
-                    if EndTransactionMarker::parse(&record).unwrap().is_some_and(|marker| !marker.committed) {
-                        aborted.remove(&header.producer_id);
-                    }
-                } else if !aborted.contains(&header.producer_id) {
+            if !aborts.drops(&header, batch.bytes()) && !header.attributes.is_control() {
+                for record in Records::new(&batch.bytes()[HEADER_BYTES..], header.record_count).unwrap().map(Result::unwrap) {
                     self.records.push((*partition, String::from_utf8_lossy(record.value.unwrap_or_default()).into_owned()));
                 }
             }

@@ -3,7 +3,9 @@
 //! It lists the newest packs one by one, and older ones in groups. The last pack of a group lists the others, so any offset is at most
 //! three indexes away from the metadata, and no object is ever written again.
 
-use coreline_wire::ids::Offset;
+use std::ops::Range;
+
+use coreline_wire::ids::{LeaderEpoch, Offset};
 use serde::{Deserialize, Serialize};
 
 use crate::name::PackName;
@@ -68,6 +70,11 @@ impl Pack {
         self.name.end
     }
 
+    /// True for the stand-in of [`Catalog::unknown`], which names no object.
+    pub fn is_unknown(&self) -> bool {
+        self.index_bytes == 0
+    }
+
     /// The time from which retention counts its age.
     pub fn aged_from_ms(&self) -> i64 {
         if self.newest_ms < 0 { self.written_ms } else { self.newest_ms }
@@ -78,6 +85,14 @@ impl Catalog {
     /// Stands in for a catalog that cannot be read. Its packs are found again when one of the link's two is put back.
     pub fn behind(last: Link, log_start: Offset) -> Catalog {
         Catalog { groups: vec![Group { last, from: log_start, newest_ms: UNKNOWN_MS }], recent: Vec::new() }
+    }
+
+    /// Stands in for the packs of these offsets, whose names are lost. A reader looks for them in the store's listing, so they are found
+    /// again when they are put back. The position and the time are those at their end, by which they expire.
+    pub fn unknown(offsets: Range<Offset>, position: u64, newest_ms: i64) -> Catalog {
+        let name = PackName { end: offsets.end, epoch: LeaderEpoch::ZERO, random: 0 };
+        let pack = Pack { name, from: offsets.start, position, bytes: 0, index_bytes: 0, newest_ms, written_ms: 0 };
+        Catalog::behind(Link { pack, before: None }, offsets.start)
     }
 
     /// The groups that reach above an offset. The catalog of a group names the groups before it again, and its `from` leaves those out.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::hash::{BuildHasher, RandomState};
 use std::io::{self, ErrorKind};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use crate::name::PART_SUFFIX;
@@ -62,6 +63,11 @@ impl Directory {
 impl Objects for Directory {
     fn url(&self) -> String {
         self.root.display().to_string()
+    }
+
+    fn place(&self) -> Option<String> {
+        let root = self.root.metadata().ok()?;
+        Some(format!("{} {} {:?}", root.dev(), root.ino(), root.created().ok()))
     }
 
     fn read(&self, name: &str, position: u64, bytes: usize) -> io::Result<Vec<u8>> {

@@ -10,17 +10,24 @@
 //! | `objects`, `directory`, `memory` | the stores: a bucket, a directory, and one for simulations |
 //! | `library` | reads packs, checks them, and keeps their indexes |
 //! | `search` | finds records by time, and the packs that retention keeps |
+//! | `aborts` | the aborted transactions of one answer; pure |
+//! | `chain`, `proof` | which packs the catalogs list, and what the store lacks of them |
+//! | `mending` | writes a lost or damaged pack again |
 //! | `report` | the questions to a node about its tiers, and the answers; pure |
 
+pub mod aborts;
 pub mod catalog;
+pub mod chain;
 mod directory;
 pub mod entry;
 pub mod lease;
 pub mod library;
 pub mod memory;
+pub mod mending;
 pub mod name;
 pub mod objects;
 pub mod pack;
+pub mod proof;
 pub mod report;
 pub mod search;
 pub mod steps;

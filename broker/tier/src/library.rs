@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
+use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
@@ -14,16 +15,31 @@ use crate::lease::{MARKER, MARKER_BYTES, Marker};
 use crate::name::{Folder, PackName};
 use crate::objects::Objects;
 use crate::pack::{self, Index, PART_BYTES_MAX, Part};
+use crate::proof::Depth;
 
 /// Encoded bytes of the indexes that are kept, which take about twice as much memory. Beyond that the longest unused go.
 const INDEX_BYTES_MAX: u64 = 8 << 20;
 /// What an index counts at least.
 const INDEX_BYTES_MIN: u32 = 1 << 10;
+/// Most packs on each side of an offset whose indexes are tried when no catalog names the one that has it.
+const CANDIDATES_MAX: usize = 8;
+/// Said of an object that the store does not have.
+pub(crate) const MISSING: &str = "is missing";
 
 /// A store with the indexes that were read from it. Threads share it.
 pub struct Library {
-    objects: Arc<dyn Objects>,
+    pub(crate) objects: Arc<dyn Objects>,
     indexes: Mutex<Indexes>,
+}
+
+/// One look at the marker.
+pub struct Sighting {
+    /// The marker, if there is one.
+    pub marker: Result<Option<Marker>, Flaw>,
+    /// The store has not answered, which says nothing of its content.
+    pub is_silent: bool,
+    /// See [`Objects::place`].
+    pub place: Option<String>,
 }
 
 #[derive(Default)]
@@ -45,13 +61,33 @@ impl Library {
         self.objects.url()
     }
 
+    /// The same store without the indexes that were read. An index in memory proves nothing about the store.
+    pub fn afresh(&self) -> Library {
+        Library::new(Arc::clone(&self.objects))
+    }
+
+    /// Drops the indexes of a folder, in which a pack may have been written again.
+    pub fn forget(&self, folder: Folder) {
+        self.indexes().forget(folder);
+    }
+
     /// The marker, if there is one.
     pub fn marker(&self) -> Result<Option<Marker>, Flaw> {
-        match self.objects.read(MARKER, 0, MARKER_BYTES) {
+        self.sight().marker
+    }
+
+    /// The same, with what else the request shows.
+    pub fn sight(&self) -> Sighting {
+        let before = self.objects.place();
+        let read = self.objects.read(MARKER, 0, MARKER_BYTES);
+        let is_silent = read.as_ref().is_err_and(|error| error.kind() == ErrorKind::TimedOut);
+        let marker = match read {
             Ok(bytes) => Marker::decode(&bytes).map(Some).ok_or_else(|| self.damage(MARKER, "is not the marker of a store")),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
             Err(error) => Err(self.failed_read(MARKER, &error)),
-        }
+        };
+        // A volume may have been mounted or unmounted in between.
+        Sighting { marker, is_silent, place: before.filter(|before| self.objects.place().as_ref() == Some(before)) }
     }
 
     /// Writes the marker.
@@ -86,6 +122,9 @@ impl Library {
     pub fn index(&self, folder: Folder, pack: &Pack) -> Result<Arc<Index>, Flaw> {
         if let Some(index) = self.indexes().get(folder, pack) {
             return Ok(index);
+        }
+        if pack.is_unknown() {
+            return Err(self.no_pack(folder, pack.from..pack.end()));
         }
         let index = self.read_index(folder, pack.name, pack.index_bytes)?;
         if index.pack(pack.index_bytes) != *pack {
@@ -131,6 +170,9 @@ impl Library {
 
     /// The packs up to and including the link's.
     pub fn catalog(&self, folder: Folder, link: &Link) -> Result<Catalog, Flaw> {
+        if link.pack.is_unknown() {
+            return self.catalog_by_listing(folder, link.pack);
+        }
         let damage = match self.catalog_up_to(folder, &link.pack) {
             Err(damage @ Flaw::Damage { .. }) => damage,
             catalog => return catalog,
@@ -151,7 +193,8 @@ impl Library {
         }
     }
 
-    fn catalog_up_to(&self, folder: Folder, pack: &Pack) -> Result<Catalog, Flaw> {
+    /// The packs up to and including this one, as its own index has them.
+    pub fn catalog_up_to(&self, folder: Folder, pack: &Pack) -> Result<Catalog, Flaw> {
         let mut catalog = self.index(folder, pack)?.context.earlier.clone();
         catalog.recent.push(*pack);
         Ok(catalog)
@@ -173,10 +216,32 @@ impl Library {
         Ok(catalog)
     }
 
+    /// The packs that the store has in place of a stand-in. What is left of its offsets stays unknown.
+    fn catalog_by_listing(&self, folder: Folder, unknown: Pack) -> Result<Catalog, Flaw> {
+        let listed = self.list(&folder.to_string())?;
+        let names = listed.keys().filter_map(|object| Folder::of_object(object)).map(|(_, name)| name);
+        let mut names = Vec::from_iter(names.filter(|name| name.end > unknown.from));
+        names.sort_unstable();
+        let (below, above) = names.split_at(names.partition_point(|name| name.end < unknown.end()));
+        for name in above.iter().take(CANDIDATES_MAX).chain(below.iter().rev().take(CANDIDATES_MAX)) {
+            let (entry, index) = match self.entry_at(folder, *name) {
+                Err(Flaw::Damage { .. }) => continue,
+                found => found?,
+            };
+            // A pack that begins later may have this very stand-in in its catalog.
+            let Some(last) = entry.packs.map(|packs| packs.newest.pack).filter(|last| last.from < unknown.end()) else { continue };
+            let mut catalog = index.context.earlier;
+            catalog.recent.push(last);
+            catalog.recent.extend(Some(Pack { from: last.end(), ..unknown }).filter(|rest| rest.from < rest.end()));
+            return Ok(catalog);
+        }
+        Ok(Catalog { groups: Vec::new(), recent: vec![unknown] })
+    }
+
     /// The first pack that ends above `offset`, and has a timestamp of at least `since_ms`.
     pub fn find(&self, folder: Folder, newest: &Link, offset: Offset, since_ms: i64) -> Result<Option<Pack>, Flaw> {
         let is_wanted = |pack: &Pack| pack.end() > offset && pack.newest_ms >= since_ms;
-        if offset >= newest.pack.from {
+        if offset >= newest.pack.from && !newest.pack.is_unknown() {
             return Ok(Some(newest.pack).filter(is_wanted));
         }
         let catalog = self.catalog(folder, newest)?;
@@ -210,18 +275,15 @@ impl Library {
 
     /// Checks that the store lists all those packs, which finds what a lifecycle rule has removed.
     pub fn check_listing(&self, folder: Folder, entry: &Entry) -> Result<(), Flaw> {
-        let listed = self.list(&folder.to_string())?;
-        for pack in self.packs(folder, entry)? {
-            let object = folder.object(pack.name);
-            match listed.get(&object) {
-                None => return Err(self.damage(&object, "is missing")),
-                Some(bytes) if *bytes < u64::from(pack.index_bytes) + u64::from(pack.bytes) => {
-                    return Err(self.damage(&object, "is too short"));
-                }
-                Some(_) => {}
-            }
-        }
-        Ok(())
+        let lacks = self.survey(folder, entry, entry.log_start..entry.end, Depth::Listing)?;
+        lacks.into_iter().next().map_or(Ok(()), |lack| Err(lack.flaw))
+    }
+
+    pub(crate) fn no_pack(&self, folder: Folder, offsets: Range<Offset>) -> Flaw {
+        self.damage(
+            &folder.to_string(),
+            &format!("has no pack that is known to have offsets {} to {}", offsets.start, offsets.end.previous()),
+        )
     }
 
     /// The flaw of an object that the store has answered for.
@@ -247,13 +309,13 @@ impl Library {
 
     fn failed_read(&self, object: &str, error: &io::Error) -> Flaw {
         match error.kind() {
-            ErrorKind::NotFound => self.damage(object, "is missing"),
+            ErrorKind::NotFound => self.damage(object, MISSING),
             ErrorKind::UnexpectedEof => self.damage(object, "is too short"),
             _ => self.outage("read", error),
         }
     }
 
-    fn outage(&self, action: &str, error: &io::Error) -> Flaw {
+    pub(crate) fn outage(&self, action: &str, error: &io::Error) -> Flaw {
         Flaw::Outage(format!("{} cannot be {action}: {error}", self.url()))
     }
 
@@ -283,7 +345,6 @@ impl Indexes {
     }
 
     fn keep(&mut self, folder: Folder, pack: &Pack, index: Arc<Index>) {
-        let weight = |pack: &Pack| u64::from(pack.index_bytes.max(INDEX_BYTES_MIN));
         // Another thread has read it meanwhile.
         if self.by_name.contains_key(&(folder, pack.name)) {
             return;
@@ -299,4 +360,15 @@ impl Indexes {
             self.bytes -= weight(&pack);
         }
     }
+
+    fn forget(&mut self, folder: Folder) {
+        for (_, (_, pack)) in self.by_use.extract_if(.., |_, (of, _)| *of == folder) {
+            self.by_name.remove(&(folder, pack.name));
+            self.bytes -= weight(&pack);
+        }
+    }
+}
+
+fn weight(pack: &Pack) -> u64 {
+    u64::from(pack.index_bytes.max(INDEX_BYTES_MIN))
 }

@@ -11,10 +11,15 @@ use coreline_http::Bucket;
 use crate::directory::Directory;
 use crate::steps::Pacer;
 
-/// Named objects that are written whole. A missing one gives `NotFound`, a short one `UnexpectedEof`; any other error is an outage.
+/// Named objects that are written whole. A missing one gives `NotFound`, a short one `UnexpectedEof`; any other error is an outage. A
+/// store that does not answer, or asks for a later try, gives `TimedOut`.
 pub trait Objects: Send + Sync {
     /// The address, for messages.
     fn url(&self) -> String;
+    /// Differs when the address has come to mean another place, as that of a directory does when its volume is unmounted.
+    fn place(&self) -> Option<String> {
+        Some(self.url())
+    }
     /// Reads so many bytes, at least one.
     fn read(&self, name: &str, position: u64, bytes: usize) -> io::Result<Vec<u8>>;
     /// Writes an object durably. With `is_new` it does not replace another one, if the store can check that.

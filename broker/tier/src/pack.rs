@@ -136,6 +136,18 @@ impl Index {
         &self.extents[self.extents.partition_point(|extent| extent.to <= offset)..]
     }
 
+    /// What has to be sound for these offsets: their extents, and with the pack's last offset its producers.
+    pub fn parts_for(&self, offsets: Range<Offset>) -> impl Iterator<Item = Part> {
+        let producers = Some(self.producers).filter(|part| part.bytes > 0 && offsets.end >= self.label.name.end);
+        let extents = self.extents_from(offsets.start).iter().take_while(move |extent| extent.from < offsets.end);
+        extents.map(|extent| extent.part).chain(producers)
+    }
+
+    /// The bytes after the index that the object needs for that.
+    pub fn bytes_for(&self, offsets: Range<Offset>) -> u64 {
+        self.parts_for(offsets).map(|part| u64::from(part.position) + u64::from(part.bytes)).max().unwrap_or(0)
+    }
+
     /// The aborted transactions that a reader of these offsets has to know of.
     pub fn aborted_in(&self, offsets: Range<Offset>) -> impl Iterator<Item = Aborted> {
         self.context.aborted.iter().copied().filter(move |one| one.last_offset >= offsets.start && one.first_offset < offsets.end)
@@ -187,13 +199,18 @@ pub fn encode_into(mut object: Vec<u8>, label: Label, context: Context, pieces: 
     let index_bytes = (HEADER_BYTES + body.len()) as u32;
     object.clear();
     object.reserve_exact(index_bytes as usize + position as usize);
-    object.extend(MAGIC);
-    object.extend([VERSION, index_bytes, crc32fast::hash(&body)].into_iter().flat_map(u32::to_le_bytes));
-    object.extend_from_slice(&body);
+    push_index(&mut object, &body);
     pieces.iter().for_each(|piece| object.extend_from_slice(piece));
     object.extend_from_slice(producers);
     let pack = index.pack(index_bytes);
     (object, index, pack)
+}
+
+/// Adds the header and an encoded index.
+pub(crate) fn push_index(object: &mut Vec<u8>, body: &[u8]) {
+    object.extend(MAGIC);
+    object.extend([VERSION, (HEADER_BYTES + body.len()) as u32, crc32fast::hash(body)].into_iter().flat_map(u32::to_le_bytes));
+    object.extend_from_slice(body);
 }
 
 /// The whole batches at the beginning of these bytes, each with its positions.

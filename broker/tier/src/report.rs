@@ -7,6 +7,8 @@ use crate::name::Id;
 
 /// The tag of that field.
 pub const TAG: i32 = 17_257;
+/// Most offsets of [`Question::Check`] that a node takes.
+pub const SUSPECTS_MAX: usize = 1_024;
 
 /// What a node is asked.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -16,6 +18,22 @@ pub enum Question {
     Status,
     /// To make this cluster the owner of the store, and then report. Needs Alter on the cluster.
     Claim,
+    /// The same for a store that has lost the cluster's packs.
+    ClaimEmpty,
+    /// To read the packs with these offsets itself, since the client has found them damaged, and then report. Needs Describe on the
+    /// cluster.
+    Check(Vec<Suspect>),
+}
+
+/// An offset that could not be read from the store.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Suspect {
+    /// Its topic.
+    pub topic: String,
+    /// Its partition.
+    pub partition: i32,
+    /// The offset.
+    pub offset: i64,
 }
 
 /// What one node knows.

@@ -5,16 +5,19 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use coreline_wire::ids::{BrokerId, LeaderEpoch, Offset};
-use coreline_wire::record::BatchBuilder;
+use coreline_wire::record::control::EndTransactionMarker;
+use coreline_wire::record::{BatchBuilder, BatchHeader};
 
 use crate::Flaw;
+use crate::aborts::Aborts;
 use crate::catalog::{Catalog, Pack};
 use crate::entry::{Change, Entry};
 use crate::lease::{Lease, Marker, Standing};
 use crate::library::Library;
 use crate::memory::{Fate, Memory};
 use crate::name::{Folder, Id, PackName};
-use crate::pack::{self, Context, Label};
+use crate::pack::{self, Aborted, Context, Label};
+use crate::proof::Depth;
 use crate::search::{Found, Retention};
 
 const FOLDER: Folder = Folder { tier: Id([7; 16]), partition: 3 };
@@ -343,4 +346,103 @@ fn a_store_is_owned_only_with_a_known_token() {
         let standing = Standing::of(lease, "ours", marker.as_ref());
         assert!(matches!(&standing, Standing::Foreign(why) if why.contains(words)), "{words}: {standing:?}");
     }
+}
+
+impl Chain {
+    /// Writes a pack again from those of its extents that a replica has.
+    fn mend(&self, pack: &Pack, own: &[Bytes], context: Context) -> Result<(), Flaw> {
+        let library = self.library();
+        let remains = library.remains(FOLDER, pack, own.to_vec())?;
+        library.mend(FOLDER, pack, &remains, (context, PRODUCERS), self.entry.log_start)
+    }
+
+    fn lacks(&self, depth: Depth) -> Vec<Option<Pack>> {
+        let lacks = self.library().survey(FOLDER, &self.entry, self.entry.log_start..self.entry.end, depth).unwrap();
+        lacks.into_iter().map(|lack| lack.pack).collect()
+    }
+}
+
+#[test]
+fn a_pack_is_written_again_from_all_or_some_of_its_batches() {
+    let mut chain = Chain::of(12, 1);
+    let pack = *chain.packs[1..].iter().find(|pack| chain.read(pack).unwrap().len() == 4).unwrap();
+    let (index, parts, sound) = (chain.library().index(FOLDER, &pack).unwrap(), chain.read(&pack).unwrap(), chain.take(&pack));
+    let (context, own, tail) = (|| index.context.clone(), &parts[..3], index.extents[1].from..pack.end());
+    let batches = |chain: &Chain| chain.read(&pack).map(|parts| parts.concat());
+
+    // Settings that have grown give way, those of retention last.
+    let settings = [("a".repeat(200), "1".to_owned()), ("retention.ms".to_owned(), "-1".to_owned())];
+    chain.mend(&pack, own, Context { settings: settings.to_vec(), ..context() }).unwrap();
+    assert_eq!(batches(&chain), Ok(parts.concat()));
+    assert_eq!(chain.library().index(FOLDER, &pack).unwrap().context.settings, settings[1..]);
+    chain.assert_all_packs_are_found();
+
+    // The store still has what the replica lacks.
+    chain.put(&pack, sound[..sound.len() - PRODUCERS.len() - 1].to_vec());
+    assert_eq!(chain.lacks(Depth::Listing), [Some(pack)]);
+    chain.mend(&pack, &own[2..], context()).unwrap();
+    assert_eq!(batches(&chain), Ok(parts.concat()));
+
+    chain.put(&pack, [b"junk", &sound[4..]].concat());
+    assert!(chain.mend(&pack, &own[1..], context()).unwrap_err().to_string().contains("may have records that this replica lacks"));
+    chain.take(&pack);
+    assert!(chain.mend(&pack, &[own[0].clone(), own[2].clone()], context()).unwrap_err().to_string().contains("other batches"));
+
+    // Neither has the first batch.
+    chain.mend(&pack, &own[1..], context()).unwrap();
+    assert_eq!(chain.library().check_bytes(FOLDER, &pack, tail.clone()), Ok(()));
+    assert!(chain.library().check_bytes(FOLDER, &pack, pack.from..tail.start).is_err());
+    assert_eq!([chain.lacks(Depth::Listing), chain.lacks(Depth::Bytes)], [[Some(pack)]; 2]);
+    let partial = chain.take(&pack);
+    chain.put(&pack, partial.clone());
+    chain.mend(&pack, &own[..1], context()).unwrap();
+    assert_eq!(batches(&chain), Ok(parts.concat()), "another replica has had the rest");
+
+    chain.put(&pack, partial);
+    chain.change(&Change::Trim { log_start: tail.start, first: None });
+    assert_eq!([chain.lacks(Depth::Listing), chain.lacks(Depth::Bytes)], [[]; 2]);
+}
+
+#[test]
+fn packs_behind_a_stand_in_are_found_by_the_listing() {
+    let chain = Chain::of(11, 2);
+    let (newest, hidden) = (chain.packs[10], &chain.packs[7..10]);
+    let own = chain.read(&newest).unwrap();
+    let taken = Vec::from_iter(chain.packs[7..].iter().map(|pack| chain.take(pack)));
+    assert!(chain.lacks(Depth::Listing).contains(&None));
+    let earlier = Catalog::unknown(Offset::ZERO..newest.from, newest.position, newest.newest_ms);
+    chain.mend(&newest, &own[..own.len() - 1], Context { earlier, ..Context::default() }).unwrap();
+    let lacks = chain.library().survey(FOLDER, &chain.entry, Offset::ZERO..chain.entry.end, Depth::Bytes).unwrap();
+    assert_eq!(Vec::from_iter(lacks.into_iter().map(|lack| lack.offsets)), Vec::from_iter(std::iter::once(hidden[0].from..newest.from)));
+    hidden.iter().zip(taken).for_each(|(pack, bytes)| chain.put(pack, bytes));
+    chain.assert_all_packs_are_found();
+}
+
+#[test]
+fn an_answer_lists_each_aborted_transaction_once_whatever_its_packs_say() {
+    // Each pack has its list as first and last offsets, and its batches: `d` with records, `m` a marker.
+    let listed = |packs: &[(&[(i64, i64)], &str)]| {
+        let (mut aborts, mut offset) = (Aborts::default(), 0);
+        for (list, batches) in packs {
+            let of_pair =
+                |&(first, last): &(i64, i64)| Aborted { last_offset: last.into(), first_offset: first.into(), producer_id: 7.into() };
+            let context = Context { aborted: list.iter().map(of_pair).collect(), ..Context::default() };
+            let label = Label { folder: FOLDER, name: name(0, 0), from: Offset::ZERO, position: 0, written_ms: 0 };
+            aborts.turn_to(&pack::encode(label, context, &[], &[]).1, offset.into()..Offset::MAX);
+            for kind in batches.chars() {
+                let marker = EndTransactionMarker { committed: false, coordinator_epoch: 0 }.batch(7, 0, 0);
+                let mut bytes = marker.to_vec();
+                // The bit for control batches.
+                bytes[22] &= if kind == 'd' { !0x20 } else { 0xff };
+                aborts.add(&BatchHeader { base_offset: offset, ..BatchHeader::parse(&bytes).unwrap() });
+                offset += 1;
+            }
+        }
+        Vec::from_iter(aborts.into_list().iter().map(|one| (one.first_offset.get(), one.last_offset.get())))
+    };
+    assert_eq!(listed(&[(&[(0, 4)], "dd"), (&[(2, 4)], "ddmdm")]), [(0, 4)], "a log that began inside");
+    assert_eq!(listed(&[(&[(0, 2)], "dd"), (&[], "mdm")]), [(0, 2)], "a log that began at the marker");
+    assert_eq!(listed(&[(&[(0, 4)], "dd"), (&[(3, 4)], "mdm")]), [(0, 2), (3, 4)], "a marker that was written again earlier");
+    assert_eq!(listed(&[(&[(0, 4)], "dd"), (&[], "mdm")]), [(0, 2)], "the same before a committed transaction");
+    assert_eq!(listed(&[(&[(-5, 0), (3, 9)], "mdmd")]), [(-5, 0), (3, 9)], "an answer from a marker into a transaction");
 }

@@ -14,15 +14,20 @@ pub(super) struct Claim {
     /// Take the store over, instead of only saying what that means.
     #[arg(long)]
     execute: bool,
+    /// Take a store that has lost its packs, although the replicas no longer have all of their records.
+    #[arg(long)]
+    empty: bool,
 }
 
 pub(super) fn run(args: &Claim, session: &mut Session) -> Result<(), Failure> {
-    let status = TierStatus::of(&Reports::gather(&mut session.cluster)?);
+    let reports = Reports::gather(&mut session.cluster)?;
+    let status = TierStatus::of(&reports);
     let Some(store) = &status.store else {
         return Err(Failure::Failed("there is no store to claim: no node has remote.log.storage.url".into()));
     };
     if args.execute {
-        let (_, report) = reports::ask(&mut session.cluster, &To::Any, &Question::Claim)?;
+        let question = if args.empty || is_all_local(&reports) { Question::ClaimEmpty } else { Question::Claim };
+        let (_, report) = reports::ask(&mut session.cluster, &To::Any, &question)?;
         report.ok_or_else(|| Failure::Failed(NO_TIERING.into()))?;
     }
     let out = &mut session.out;
@@ -41,4 +46,15 @@ pub(super) fn run(args: &Claim, session: &mut Session) -> Result<(), Failure> {
         note!("nothing was changed; add --execute to take the store over");
     }
     Ok(())
+}
+
+/// True if something is uploaded, and the leaders still have all of it. An empty store then costs no record.
+fn is_all_local(reports: &Reports) -> bool {
+    let (topics, led) = (reports.topics(), reports.led());
+    let entries = topics.values().flat_map(|topic| (0..).zip(&topic.entries).map(|(index, entry)| ((topic.name.clone(), index), entry)));
+    let mut uploaded = entries.filter(|(_, entry)| entry.packs.is_some()).peekable();
+    let sees_all = reports.given.iter().all(|report| !report.hides_topics);
+    sees_all
+        && uploaded.peek().is_some()
+        && uploaded.all(|(name, _)| led.get(&name).is_some_and(|(_, row)| row.local_start <= row.log_start))
 }

@@ -9,13 +9,13 @@ use std::ops::Range;
 
 use coreline_tier::Flaw;
 use coreline_tier::catalog::Pack;
+use coreline_tier::chain::Chain;
 use coreline_tier::entry::Entry;
 use coreline_tier::library::Library;
 use coreline_tier::name::{Folder, Id, PackName, TIERS};
 use coreline_tier::pack::{Context, Index, Open};
 use coreline_wire::ids::Offset;
 
-use super::chain::Chain;
 use super::store::{Listing, check_pack};
 
 /// A store as it was listed.
@@ -96,7 +96,7 @@ impl<'a> Inventory<'a> {
             if pack.end() != reached {
                 break;
             }
-            obstacle = if packs.is_empty() { None } else { self.flaw_of(folder, pack, reads_all)? };
+            obstacle = if packs.is_empty() { None } else { self.flaw_of(folder, pack, entry.log_start, reads_all)? };
             if obstacle.is_some() {
                 break;
             }
@@ -119,7 +119,7 @@ impl<'a> Inventory<'a> {
         for name in self.folders.get(&folder).into_iter().flatten() {
             let found = self.library.entry_at(folder, *name).and_then(|(entry, index)| {
                 if let Some((packs, reads_all)) = entry.packs.zip(check) {
-                    check_pack(self.library, &self.listing, folder, &packs.newest.pack, reads_all)?;
+                    check_pack(self.library, &self.listing, folder, &packs.newest.pack, entry.log_start, reads_all)?;
                 }
                 Ok((entry, index))
             });
@@ -132,12 +132,12 @@ impl<'a> Inventory<'a> {
         Ok(None)
     }
 
-    fn flaw_of(&self, folder: Folder, pack: &Pack, reads_all: bool) -> Result<Option<String>, Flaw> {
+    fn flaw_of(&self, folder: Folder, pack: &Pack, log_start: Offset, reads_all: bool) -> Result<Option<String>, Flaw> {
         let length = self.listing.get(&folder.object(pack.name));
         if !reads_all && length.is_some_and(|length| *length >= u64::from(pack.index_bytes) + u64::from(pack.bytes)) {
             return Ok(None);
         }
-        match check_pack(self.library, &self.listing, folder, pack, reads_all) {
+        match check_pack(self.library, &self.listing, folder, pack, log_start, reads_all) {
             Ok(()) => Ok(None),
             Err(damage @ Flaw::Damage { .. }) => Ok(Some(damage.to_string())),
             Err(outage) => Err(outage),

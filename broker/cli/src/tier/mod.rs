@@ -11,7 +11,6 @@
 //! | `inventory` | the topics and chains of packs that a store has by itself |
 //! | `restore`, `fill` | the checks and the report of a restore; its copy |
 
-mod chain;
 mod claim;
 mod fill;
 mod inventory;

@@ -89,7 +89,7 @@ pub(crate) fn whole_sizes(cluster: &mut Cluster) -> BTreeMap<Partition, u64> {
 /// Asks once. The report is `None` if the broker does not know the question.
 pub(super) fn ask(cluster: &mut Cluster, to: &To, question: &Question) -> Result<(DescribeClusterResponse, Option<Report>), ClientError> {
     const WHAT: &str = "tiered storage";
-    let question = serde_json::to_vec(question).expect("it is only a word");
+    let question = serde_json::to_vec(question).expect("it has only texts and numbers");
     let mut described = cluster.call(to, |version| {
         DescribeClusterRequest::default().with_include_fenced_brokers(version >= 2).with_unknown_tagged_field(TAG, question.into())
     })?;

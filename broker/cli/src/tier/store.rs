@@ -10,6 +10,7 @@ use coreline_tier::catalog::Pack;
 use coreline_tier::library::Library;
 use coreline_tier::name::Folder;
 use coreline_tier::objects::{Address, Addressing, Objects};
+use coreline_wire::ids::Offset;
 
 use crate::backup::sleep;
 use crate::embed::hosted;
@@ -51,17 +52,23 @@ impl Service {
     }
 }
 
-/// Checks that a pack is there with its whole length, and reads its index. With `reads_all` it reads every byte.
-pub(super) fn check_pack(library: &Library, listing: &Listing, folder: Folder, pack: &Pack, reads_all: bool) -> Result<(), Flaw> {
+/// Checks that a pack is there with its records from `log_start` on, and reads its index. With `reads_all` it reads every byte of those.
+pub(super) fn check_pack(
+    library: &Library,
+    listing: &Listing,
+    folder: Folder,
+    pack: &Pack,
+    log_start: Offset,
+    reads_all: bool,
+) -> Result<(), Flaw> {
     let object = folder.object(pack.name);
     let Some(length) = listing.get(&object) else { return Err(library.damage(&object, "is missing")) };
     let index = library.index(folder, pack)?;
-    let expected = u64::from(pack.index_bytes) + u64::from(pack.bytes) + u64::from(index.producers.bytes);
+    let expected = u64::from(pack.index_bytes) + index.bytes_for(log_start..pack.end());
     if *length < expected {
         return Err(library.damage(&object, &format!("is too short: it has {length} of {expected} bytes")));
     }
-    let mut parts = index.extents.iter().map(|extent| extent.part).chain([index.producers]);
-    if reads_all { parts.try_for_each(|part| library.part(folder, pack, part).map(drop)) } else { Ok(()) }
+    if reads_all { library.check_bytes(folder, pack, log_start..pack.end()) } else { Ok(()) }
 }
 
 impl From<Flaw> for Failure {

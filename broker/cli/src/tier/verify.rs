@@ -9,19 +9,20 @@ use std::ops::Range;
 use clap::Args;
 use coreline_text::figures::count;
 use coreline_tier::Flaw;
+use coreline_tier::chain::Chain;
 use coreline_tier::entry::Entry;
 use coreline_tier::lease::MARKER;
 use coreline_tier::library::Library;
 use coreline_tier::name::{Folder, Id, TIERS};
-use coreline_tier::report::TieredTopic;
+use coreline_tier::report::{Question, SUSPECTS_MAX, Suspect, TieredTopic};
 use coreline_wire::ids::Offset;
 use serde::Serialize;
 
-use super::chain::Chain;
-use super::reports::Reports;
+use super::reports::{self, Reports};
 use super::size;
 use super::store::{Listing, Service, check_pack};
 use crate::backup::{Choice, some_of};
+use crate::client::To;
 use crate::failure::Failure;
 use crate::out::{Out, harmless};
 use crate::remote::Session;
@@ -86,6 +87,10 @@ pub(super) fn run(args: &Verify, session: &mut Session) -> Result<(), Failure> {
 
     let later = Reports::gather(&mut session.cluster)?;
     verdict.forget_expired(&known, &later.topics());
+    // Damage in a copy of the store does not concern the nodes.
+    if args.store.is_none() || args.store.as_ref() == later.with_store().and_then(|report| report.url.as_ref()) {
+        verdict.tell_nodes(session, &later);
+    }
     verdict.add_gaps_below_logs(&later);
     if verdict.outage.is_none() {
         let named = verdict.name_strays(&library, &listing, [&reports, &later]);
@@ -149,7 +154,7 @@ impl Verdict {
                 }
                 for pack in &chain.packs {
                     meter.show(self.bytes, total);
-                    match check_pack(library, listing, folder, pack, reads_all) {
+                    match check_pack(library, listing, folder, pack, entry.log_start, reads_all) {
                         Ok(()) => {}
                         Err(damage @ Flaw::Damage { .. }) => {
                             self.add_damage(&topic.name, partition, pack.from..pack.end(), damage.to_string())
@@ -178,6 +183,17 @@ impl Verdict {
             damage.first_offset = damage.first_offset.max(log_start);
             damage.first_offset <= damage.last_offset
         });
+    }
+
+    /// Has the replicas read the damaged packs themselves, so that they upload them again and health names what stays lost.
+    fn tell_nodes(&self, session: &mut Session, reports: &Reports) {
+        let suspect = |damage: &Damage| Suspect { topic: damage.topic.clone(), partition: damage.partition, offset: damage.last_offset };
+        let question = Question::Check(self.damage.iter().take(SUSPECTS_MAX).map(suspect).collect());
+        for node in reports.given.iter().map(|report| report.node).filter(|_| !self.damage.is_empty()) {
+            if let Err(error) = session.cluster.briefly(|cluster| reports::ask(cluster, &To::Node(node), &question)) {
+                note!("warning: node {node} was not told of the damage: {error}");
+            }
+        }
     }
 
     fn add_gaps_below_logs(&mut self, reports: &Reports) {
@@ -235,7 +251,8 @@ impl Verdict {
         let mut failures = Vec::from_iter(marker_flaw.map(|flaw| format!("{flaw}, so the nodes do not use the store")));
         if !self.damage.is_empty() {
             let names = Vec::from_iter(BTreeSet::from_iter(self.damage.iter().map(|damage| &damage.topic)));
-            let next = "put the objects back, or give the records up with `coreline topic trim`";
+            let next = "replicas upload again what they still have. If a later check finds the same, put the objects back, or give the \
+                        records up with `coreline topic trim`";
             failures.push(format!("{} lacks records of {}; {next}", self.store, some_of(&names)));
         }
         failures.extend(self.outage.as_ref().map(|why| format!("cannot tell whether the rest is sound: {why}")));

@@ -38,6 +38,7 @@ impl GroupCoordinator {
 
 impl Slot {
     fn retention(&mut self, ctx: &mut Context<'_>) {
+        let retention_ms = ctx.cluster.offsets_retention_ms(ctx.config.offsets_retention_ms);
         for (id, group) in &mut self.groups {
             let is_in_use = ctx.writes.any_of_group(id) || self.converting.contains(id) || self.image.pending.has_group(id);
             if is_in_use || ctx.writes.len() >= ctx.config.max_pending_writes {
@@ -52,9 +53,7 @@ impl Slot {
                 continue;
             }
             let expiry = match offsets {
-                Some(offsets) => {
-                    group.expire(offsets, |topic| self.image.subscribes(id, topic), ctx.now.wall_ms, ctx.config.offsets_retention_ms)
-                }
+                Some(offsets) => group.expire(offsets, |topic| self.image.subscribes(id, topic), ctx.now.wall_ms, retention_ms),
                 None => Some(Expiry::NOTHING_LEFT),
             };
             let Some(Expiry { expired, all }) = expiry else { continue };

@@ -4,6 +4,7 @@
 //! CreateTopics also validates its configs here. Nothing is written: the controller adds the result to the metadata log.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use coreline_wire::error_code::ErrorCode;
 
@@ -11,9 +12,8 @@ use super::effective::with_topic_overrides;
 use super::key::{Applies, Key, Kind};
 use super::topic::{ConfigMap, Overrides};
 use super::value::{Value, parse_list};
-use super::{Config, kafka_absent, registry, resource_keys};
-use crate::MetadataImage;
-use crate::{objective, protocol_text};
+use super::{Config, TOPIC_KEYS, kafka_absent, registry, resource_keys};
+use crate::{ConfigResource, ConfigResourceKind, MetadataImage, objective, protocol_text};
 
 /// The operation of an IncrementalAlterConfigs entry (KIP-339).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -237,9 +237,41 @@ pub fn check_set(config: &Config, image: &MetadataImage, scope: Scope, set: &Con
     match scope {
         Scope::Group => resource_keys::check_group(config, set),
         Scope::ClientMetrics => resource_keys::check_client_metrics(set),
-        Scope::Topic => compaction_lags_fit(config, image, set).and_then(|()| tiering_fits(config, image, set)),
-        Scope::Broker | Scope::Brokers => somebody_may_connect(config, image, scope, set),
+        Scope::Topic => topic_fits(config, image, set),
+        Scope::Broker | Scope::Brokers => {
+            somebody_may_connect(config, image, scope, set)?;
+            topics_still_fit(config, image, scope, set)
+        }
     }
+}
+
+fn topic_fits(config: &Config, image: &MetadataImage, set: &ConfigMap) -> Result<(), AlterError> {
+    compaction_lags_fit(config, image, set)?;
+    tiering_fits(config, image, set)
+}
+
+/// A new default must not give a topic settings that would be refused for the topic itself.
+fn topics_still_fit(config: &Config, image: &MetadataImage, scope: Scope, set: &ConfigMap) -> Result<(), AlterError> {
+    let resource = if scope == Scope::Broker { ConfigResource::broker(config.broker_id()) } else { ConfigResource::broker_default() };
+    let is_changed = |name: &str| image.config(&resource).and_then(|before| before.get(name)) != set.get(name);
+    if !TOPIC_KEYS.iter().filter_map(Key::synonym).any(is_changed) {
+        return Ok(());
+    }
+    let mut after = image.clone();
+    after.configs.insert(resource, Arc::new(set.clone()));
+    // Many topics have the same settings, and each check takes long.
+    let mut checked = BTreeSet::new();
+    for (topic, own) in image.configs().filter(|(resource, _)| resource.kind == ConfigResourceKind::Topic) {
+        if checked.insert(own)
+            && let Err(error) = topic_fits(config, &after, own)
+            && topic_fits(config, image, own).is_ok()
+        {
+            let message =
+                format!("the default does not suit topic '{}': {}. Give that topic its own value first", topic.name, error.message);
+            return Err(AlterError::new(ErrorCode::InvalidConfig, message));
+        }
+    }
+    Ok(())
 }
 
 /// Kafka accepts a limit of 0 connections per address only if there are overrides for single addresses.

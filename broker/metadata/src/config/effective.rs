@@ -11,7 +11,8 @@ use super::authorization;
 use super::broker_keys::Settings;
 use super::promise::{CLUSTER_WIDE_KEYS, Promise};
 use super::topic::{ConfigSource, Overrides};
-use super::{BROKER_KEYS, Config, Key, Source, TopicSettings, Value, durability, registry};
+use super::{BROKER_KEYS, Config, Key, Source, TopicSettings, Value, durability, keeping, registry};
+use crate::image::is_coordinator_topic;
 use crate::{ConfigResource, MetadataImage};
 
 /// Calls `f` with the dynamic settings that apply to a topic on this node.
@@ -26,6 +27,7 @@ pub fn with_topic_overrides<T>(config: &Config, image: &MetadataImage, topic: &s
             let first = image.topic_by_name(topic).and_then(|topic| topic.partition(0));
             first.map_or_else(|| image.brokers().count(), |partition| partition.origin().len())
         }),
+        other_nodes: image.is_cluster().then_some(image),
     })
 }
 
@@ -35,8 +37,23 @@ pub fn topic_settings(config: &Config, image: &MetadataImage, topic: &str) -> To
     let mut settings = with_topic_overrides(config, image, topic, |overrides| config.topic_settings(overrides));
     if image.is_cluster() {
         settings.min_insync_replicas = Promise::of(image, topic).min_insync_replicas;
+        if awaits_retention_of_others(config, image, topic) {
+            settings.retention_ms = -1;
+        }
+        // The topics of coordinators would otherwise grow without end on all nodes.
+        if !is_coordinator_topic(topic) && keeping::has_node_without_cleaner(image) {
+            settings.min_compaction_lag_ms = i64::MAX;
+        }
     }
     settings
+}
+
+/// True if nobody has chosen the topic's retention, and another node may have a longer one in its file. A value that somebody has chosen
+/// applies meanwhile, because an upgrade may take weeks and the disks are sized for it.
+fn awaits_retention_of_others(config: &Config, image: &MetadataImage, topic: &str) -> bool {
+    let source = |key| with_topic_overrides(config, image, topic, |overrides| config.resolve_topic_key(key, overrides).source);
+    keeping::unknown_nodes(image).any(|id| id != config.broker_id())
+        && registry::topic_key("retention.ms").map(source) == Some(ConfigSource::Default)
 }
 
 /// The effective settings of this broker, including dynamic ones.

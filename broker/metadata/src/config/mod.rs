@@ -25,6 +25,7 @@ pub mod group;
 pub mod kafka_absent;
 mod kafka_file;
 mod kafka_quorum;
+pub mod keeping;
 pub mod key;
 pub mod listener;
 mod mistakes;

@@ -9,7 +9,8 @@ use std::sync::Arc;
 
 use super::key::Key;
 use super::value::Value;
-use super::{Config, Source, TOPIC_KEYS, TopicSettings, promise, registry};
+use super::{Config, Source, TOPIC_KEYS, TopicSettings, keeping, promise, registry};
+use crate::MetadataImage;
 use crate::partition::{MIN_ISR_BY_REPLICAS, min_isr};
 
 /// Dynamic settings of one topic, one broker or all brokers, as the metadata image keeps them.
@@ -53,6 +54,8 @@ pub struct Overrides<'a> {
     pub cluster: Option<&'a ConfigMap>,
     /// In a cluster: the topic's replication factor, or the number of nodes without a topic. See `promise.rs` for what differs there.
     pub replicas_in_cluster: Option<usize>,
+    /// In a cluster: the metadata, which have the defaults of the other nodes. See `keeping.rs`.
+    pub other_nodes: Option<&'a MetadataImage>,
 }
 
 /// One of the levels at which a setting has a value, in order of precedence.
@@ -95,7 +98,7 @@ impl Config {
         if let Some(broker) = key.synonym().and_then(registry::broker_key) {
             self.push_broker_levels(&mut synonyms, broker, overrides);
         }
-        match synonyms.first() {
+        let own = match synonyms.first() {
             Some(first) if first.source != ConfigSource::Default => {
                 Resolved { key, value: first.value.clone(), source: first.source, synonyms }
             }
@@ -103,6 +106,10 @@ impl Config {
                 let (value, source) = self.other_unit(key).unwrap_or((default_value(key, overrides), ConfigSource::Default));
                 Resolved { key, value, source, synonyms }
             }
+        };
+        match overrides.other_nodes {
+            Some(image) => keeping::widen(image, self.broker_id(), own),
+            None => own,
         }
     }
 

@@ -1,5 +1,5 @@
-//! What takes records from a tiered partition: retention over both tiers and DeleteRecords, which commit the new log start first; local
-//! retention, which stays below the committed tier end; and the sweep of packs below the committed log start.
+//! What takes records from a tiered partition: retention over both tiers and DeleteRecords, which commit the new log start first, and the
+//! sweep of packs below the committed log start.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -51,27 +51,6 @@ impl<D: Disk> Partition<D> {
         Ok(Some(self.tier_change(tier, epoch, change.map_err(|flaw| flaw.to_string())?)))
     }
 
-    /// The local start that is due on any replica. Also finds out which records have waited for their upload.
-    pub(super) async fn local_start_due(&self, tiering: &Tiering, tier: &Tier) -> Result<Offset, StorageError> {
-        let expired = async |limits: Limits| match limits {
-            Limits::NONE => Ok(None),
-            _ => self.log.expired_below(limits, FutureRecords::AgeFromAppend, time::now_ms()).await,
-        };
-        let wanted = expired(tier.rules.local).await?.unwrap_or(Offset::ZERO);
-        if let Some(lag) = tier.rules.copy_lag {
-            let ripe_to = expired(lag).await?.unwrap_or(Offset::ZERO);
-            self.tiered.ripe_to.set(ripe_to.max(wanted));
-        }
-        let uploaded = match tiering.node.has_seen_store() && tier.entry.packs.is_some() && !self.contradicts(&tier.entry) {
-            _ if planted!(LocalDeletionBeforeCommit) => wanted,
-            // Only whole segments free any space.
-            true if wanted > tier.entry.end => self.log.segment_start(tier.entry.end),
-            true => wanted,
-            false => Offset::ZERO,
-        };
-        Ok(uploaded.max(tier.entry.log_start))
-    }
-
     /// Removes a leader's packs below the log start, once `file.delete.delay.ms` has passed for readers that are under way.
     pub(super) async fn sweep(&self, partitions: &PartitionManager<D>, tiering: &Tiering) -> Option<TierChange> {
         let (tier, epoch) = self.led_tier()?;
@@ -87,24 +66,6 @@ impl<D: Disk> Partition<D> {
         self.tiered.sweep.set(None);
         Some(self.tier_change(&tier, epoch, Change::Swept(end)))
     }
-}
-
-/// Moves local starts. What a follower has not confirmed or is about to cut stays for the next round.
-pub(super) async fn move_local_starts<D: Disk>(partitions: &PartitionManager<D>, due: &[(Rc<Partition<D>>, Offset)]) {
-    let is_due = |(partition, start): &&(Rc<Partition<D>>, Offset)| {
-        let is_usable = !partition.repairing.get() && !partition.log.is_disk_hung() && !partition.high_watermark.is_closed();
-        is_usable && partition.log.log_start_offset() < *start && *start <= partition.high_watermark.get()
-    };
-    let due: Vec<_> = due.iter().filter(is_due).collect();
-    if due.is_empty() {
-        return;
-    }
-    let moves: Vec<_> = due.iter().map(|(partition, start)| (&partition.log, *start)).collect();
-    match partitions.stores().delete_records_of_many(&moves).await {
-        Ok(_) | Err(StorageError::Closed) => {}
-        Err(error) => tracing::error!(partitions = due.len(), %error, "cannot apply local retention"),
-    }
-    due.iter().for_each(|(partition, _)| partition.tell_watchers());
 }
 
 /// Commits the new log starts of those partitions that have a tier. One that is not committed turns into an error that clients retry.

@@ -6,19 +6,26 @@
 //! |---|---|
 //! | `read.rs` | fetches and searches below the local start |
 //! | `upload.rs` | which records are due, and their way into a pack |
-//! | `expiry.rs` | retention over both tiers and on the disk, DeleteRecords, and the removal of expired packs |
+//! | `expiry.rs` | retention over both tiers, DeleteRecords, and the removal of expired packs |
+//! | `release.rs` | local retention: the proof that the store has records, before they leave this replica |
+//! | `audit.rs` | what a replica has seen in the store, and what it has found missing |
+//! | `mending.rs` | uploads again what the store has lost |
 //! | `recovery.rs` | a log and a tier that do not meet |
 //! | `producers.rs` | a log that lacks the producers of the tier |
 //! | `tasks.rs` | the loops, and what they report |
 
+mod audit;
 pub(super) mod expiry;
+mod mending;
 mod producers;
 pub(super) mod read;
 mod recovery;
+mod release;
 pub mod tasks;
 mod upload;
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, RefCell, RefMut};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -30,6 +37,7 @@ use coreline_tier::name::{Folder, Id};
 use coreline_wire::ids::{LeaderEpoch, Offset};
 
 use super::Partition;
+use super::divergence::LogPosition;
 use crate::config::tiering::TierRules;
 use crate::planted::planted;
 
@@ -50,6 +58,8 @@ pub(super) struct TierState {
     refuses_since: Cell<Option<Instant>>,
     /// The last epoch and the end of the log when it was copied to `lost/`, so that a reset which fails makes no further copies.
     kept: Cell<Option<(LeaderEpoch, Offset)>>,
+    /// From the first use on, so that partitions without a tier stay small.
+    knowledge: RefCell<Option<Box<audit::Knowledge>>>,
 }
 
 /// A partition's tier at one moment.
@@ -91,6 +101,7 @@ impl<D: Disk> Partition<D> {
         let is_same_tier = self.tiered.entry.borrow().as_ref().map(|(id, _)| *id) == entry.as_ref().map(|(id, _)| *id);
         if !is_same_tier {
             self.tiered.sweep.set(None);
+            self.tiered.knowledge.take();
         }
         let before = self.log_start();
         self.tiered.entry.replace(entry);
@@ -98,6 +109,41 @@ impl<D: Disk> Partition<D> {
             // The next fetch tells the new start, also if it relies on a watch.
             self.high_watermark.interrupt();
         }
+        if self.as_leader(|_| ()).is_none() {
+            // A follower may have waited for the commit of its leader's log start.
+            self.tell_watchers();
+        }
+    }
+
+    /// The part of a leader's local start that a follower takes over without a proof of its own: records that are deleted in both tiers.
+    pub(super) fn deleted_below(&self, leaders_start: Offset) -> Offset {
+        if !self.has_tier() || planted!(LeadersLocalStartTrusted) {
+            return leaders_start;
+        }
+        self.tier().map_or(leaders_start, |tier| leaders_start.min(tier.entry.log_start))
+    }
+
+    /// True if the tier has the last record of a follower's log, from the same leader.
+    pub(super) fn ends_as_tier(&self, follower: LogPosition) -> bool {
+        let is_uploaded = self.tier().is_some_and(|tier| tier.entry.log_start < follower.end && follower.end <= tier.entry.end);
+        is_uploaded && follower.last_epoch > LeaderEpoch::NONE && self.epoch_at(follower.end.previous()) == follower.last_epoch
+    }
+
+    fn knowledge(&self) -> RefMut<'_, audit::Knowledge> {
+        RefMut::map(self.tiered.knowledge.borrow_mut(), |known| &mut **known.get_or_insert_default())
+    }
+
+    /// The offsets that both this log and the committed packs have.
+    fn held(&self, entry: &Entry) -> Range<Offset> {
+        let (start, end) = (self.log.log_start_offset().max(entry.log_start), self.log.log_end_offset());
+        let agrees = end >= entry.end && !self.contradicts(entry);
+        let end = if agrees { entry.end } else { entry.agrees_up_to(&self.log.newest_epochs(usize::MAX)).min(end) };
+        start..end.max(start)
+    }
+
+    /// False if the answer of the store is about an earlier tier, or about packs that may have expired meanwhile.
+    fn still_has(&self, tier: &Tier) -> bool {
+        self.tier().is_some_and(|now| now.folder == tier.folder && now.entry.log_start == tier.entry.log_start)
     }
 
     /// True if the log lacks uploaded records or their markers, or has others in their place. It must not lead like that.

@@ -6,7 +6,7 @@
 //! | leads, and begins above the tier end | the metadata adopt the packs in between, if the store has them |
 //! | has begun above the log start | it learns the producers of the records before it (`producers.rs`) |
 //!
-//! Records that the tier contradicts go to `lost/`.
+//! Records that the tier contradicts, or that the store is not known to have, go to `lost/`.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -77,12 +77,13 @@ impl<D: Disk> Partition<D> {
             Err(flaw) if needs_markers => return Err(format!("the leader's log lacks uploaded records, and {flaw}")),
             Err(_) => Default::default(),
         };
+        let is_secured = self.secure_held(partitions, tiering, tier).await;
         let is_same = self.tier().is_some_and(|now| now.entry.end == end && self.recovery_need(&now) == Some(Need::Reset));
         if !is_same || !self.begin_repair(epoch) {
             return Ok(());
         }
         let (partition, topic, log_end) = (self.id, &self.topic, self.log.log_end_offset());
-        if let Err(why) = self.keep_what_tier_lacks(&tier.entry).await {
+        if let Err(why) = self.keep_what_tier_lacks(&tier.entry, is_secured).await {
             self.end_repair();
             partitions.assigned(self);
             return Err(why);
@@ -99,8 +100,9 @@ impl<D: Disk> Partition<D> {
     }
 
     /// Copies the records that the tier is not proven to have to `lost/`.
-    async fn keep_what_tier_lacks(&self, entry: &Entry) -> Result<(), String> {
-        let from = entry.agrees_up_to(&self.log.newest_epochs(usize::MAX)).max(self.log.log_start_offset());
+    async fn keep_what_tier_lacks(&self, entry: &Entry, is_secured: bool) -> Result<(), String> {
+        let from = if is_secured { entry.agrees_up_to(&self.log.newest_epochs(usize::MAX)) } else { entry.log_start };
+        let from = from.max(self.log.log_start_offset());
         let to = self.log.log_end_offset().previous();
         let state = Some((self.log.latest_epoch(), self.log.log_end_offset()));
         if from > to || self.tiered.kept.get() == state {

@@ -12,25 +12,26 @@ use coreline_wire::TopicPartition;
 use coreline_wire::ids::Offset;
 use futures_util::stream::{self, StreamExt};
 
-use super::expiry::move_local_starts;
 use super::recovery::Need;
+use super::release::move_local_starts;
 use crate::config::live::LiveConfig;
 use crate::metrics::Gauge;
 use crate::partition::{Partition, PartitionManager};
 use crate::runtime::task_queue::{self, Queue, Task};
-use crate::runtime::yield_budget::Pace;
+use crate::runtime::yield_budget::{Pace, STEPS_PER_TURN};
 use crate::tier::reads::Wanted;
-use crate::tier::{Duty, Lane, TierSettings, Tiering};
+use crate::tier::{Duty, SLOT_PAUSE, TierSettings, Tiering};
 use crate::time;
 
 /// Longest time between two looks for work that needs no reading.
 const TICK_MAX: Duration = Duration::from_secs(1);
 const TICK_MIN: Duration = Duration::from_millis(10);
-/// Time between two looks for a free slot of the node's uploads.
-const SLOT_PAUSE: Duration = Duration::from_millis(20);
 /// Partitions of a shard that upload, or recover, at the same time.
 const UPLOADS_AT_ONCE: usize = 2;
 const RECOVERIES_AT_ONCE: usize = 16;
+/// The same for those that read records back before they remove them, and for those that look at their packs.
+const PROOFS_AT_ONCE: usize = 8;
+const AUDITS_AT_ONCE: usize = 4;
 /// Most changes in one request to the controller.
 const CHANGES_MAX: usize = 256;
 /// Listing and catalog are compared after so many periods of the lease: a day.
@@ -65,6 +66,8 @@ pub fn start<D: Disk>(partitions: &Partitions<D>, tiering: &Rc<Tiering>, config:
         task_queue::spawn(Queue::Background, "tier_recovery", recover(own())),
         task_queue::spawn(Queue::Background, "tier_retention", retain_locally(own(), config)),
         task_queue::spawn(Queue::Background, "tier_retention", retain_in_tier(own())),
+        task_queue::spawn(Queue::Background, "tier_retention", release(own())),
+        task_queue::spawn(Queue::Background, "tier_retention", audit(own())),
     ]
 }
 
@@ -136,7 +139,10 @@ impl<D: Disk> PartitionManager<D> {
         };
         self.tiered(count).await;
         let troubles = match self.tiering.get() {
-            Some(tiering) => tiering.node.outage().map_or_else(|| tiering.troubles().into_values().collect(), |outage| [outage].into()),
+            Some(tiering) => match tiering.node.outage() {
+                Some(outage) => [outage].into(),
+                None => tiering.troubles().into_values().chain(tiering.removal_trouble.borrow().clone()).collect(),
+            },
             None if self.image().tiers.topics.is_empty() => Default::default(),
             None => ["it has no store: set remote.log.storage.system.enable and remote.log.storage.url".to_owned()].into(),
         };
@@ -153,14 +159,7 @@ async fn upload<D: Disk>((partitions, tiering): (Partitions<D>, Rc<Tiering>)) {
         let round = async move {
             let has_grown = Cell::new(false);
             let one = async |partition: Rc<Partition<D>>| {
-                let _slot = loop {
-                    match tiering.node.take_upload_slot() {
-                        _ if !tiering.node.may_upload() || partition.log.is_disk_hung() => return,
-                        Some(slot) => break slot,
-                        None if tiering.sleep(SLOT_PAUSE).await => {}
-                        None => return,
-                    }
-                };
+                let Some(_slot) = tiering.upload_slot().await.filter(|_| !partition.log.is_disk_hung()) else { return };
                 let outcome = Box::pin(partition.upload(&own, &tiering)).await;
                 tiering.note(partition.id, Duty::Upload, &outcome);
                 has_grown.set(has_grown.get() || outcome == Ok(true));
@@ -222,7 +221,8 @@ async fn retain_locally<D: Disk>((partitions, tiering): (Partitions<D>, Rc<Tieri
             let (mut due, mut pace) = (Vec::new(), Pace::new());
             for partition in own.tiered(|partition| !partition.log.is_disk_hung()).await {
                 let Some(tier) = partition.tier().filter(|_| !tiering.is_stopping()) else { continue };
-                match partition.local_start_due(&tiering, &tier).await {
+                partition.review_outrun(&tiering, &tier);
+                match partition.review_local_retention(&tiering, &tier).await {
                     Ok(start) => due.push((partition, start, tier.rules.id)),
                     Err(error) if partition.should_log_error() => {
                         tracing::error!(partition = %partition.id, %error, "cannot apply local retention")
@@ -239,10 +239,68 @@ async fn retain_locally<D: Disk>((partitions, tiering): (Partitions<D>, Rc<Tieri
     }
 }
 
+/// Applies local retention, as far as the store proves that it has the records.
+async fn release<D: Disk>((partitions, tiering): (Partitions<D>, Rc<Tiering>)) {
+    let mut has_progress = false;
+    while !tiering.is_stopping() && (has_progress || tick(&tiering).await) {
+        let is_due = |partition: &Partition<D>| partition.tier().is_some_and(|tier| partition.proof_due(&tier).is_some());
+        let due = partitions.tiered(|partition| is_due(partition) && !partition.log.is_disk_hung()).await;
+        let (own, tiering) = (Rc::clone(&partitions), Rc::clone(&tiering));
+        let round = async move {
+            let proofs = stream::iter(due).map(|partition| Box::pin(partition.prove(&tiering))).buffer_unordered(PROOFS_AT_ONCE);
+            let (mut proofs, mut has_moved) = (proofs.ready_chunks(CHANGES_MAX), false);
+            while let Some(ready) = proofs.next().await {
+                let moves = Vec::from_iter(ready.into_iter().flatten().filter_map(|proof| proof.into_move(&tiering)));
+                has_moved |= move_local_starts(&own, &moves).await;
+            }
+            has_moved
+        };
+        has_progress = partitions.unless_a_disk_hangs("tier_retention", round).await == Some(true);
+    }
+}
+
+/// Has every replica look at the store in each round, and at once after news of damage.
+async fn audit<D: Disk>((partitions, tiering): (Partitions<D>, Rc<Tiering>)) {
+    let (mut rounds, mut days) = (Rounds(time::now()), Rounds(time::now()));
+    while tick(&tiering).await {
+        let sight = tiering.node.sight();
+        if !sight.is_own || sight.is_silent {
+            continue;
+        }
+        let suspects = tiering.node.take_suspects(|id| partitions.get(id).is_ok());
+        for (id, offset) in &suspects {
+            partitions.get(*id).iter().for_each(|partition| partition.knowledge().suspect(*offset));
+        }
+        let is_new_day = days.is_due(tiering.node.lease_period * AUDIT_PERIODS);
+        let is_round = rounds.is_due(tiering.settings().round) || is_new_day;
+        let is_suspected = |id| suspects.binary_search_by_key(&id, |(id, _)| *id).is_ok();
+        let is_due = |partition: &Partition<D>| is_round || partition.has_fresh_damage() || is_suspected(partition.id);
+        let due = partitions.tiered(|partition| is_due(partition) && !partition.log.is_disk_hung()).await;
+        let (own, tiering) = (Rc::clone(&partitions), Rc::clone(&tiering));
+        let round = async move {
+            let one = async |partition: Rc<Partition<D>>| {
+                if is_new_day {
+                    partition.knowledge().grow_old();
+                }
+                Box::pin(partition.audit(&own, &tiering)).await;
+            };
+            // Most partitions have nothing to look at, and so never wait.
+            for some in due.chunks(STEPS_PER_TURN / STEPS_OF_A_PARTITION) {
+                stream::iter(some).map(Rc::clone).for_each_concurrent(AUDITS_AT_ONCE, &one).await;
+                task_queue::reactor_turn().await;
+            }
+        };
+        partitions.unless_a_disk_hangs("tier_retention", round).await;
+    }
+}
+
 fn still_matters<D: Disk>(partitions: &PartitionManager<D>, id: TopicPartition, duty: Duty) -> bool {
     let Some((tier, partition)) = partitions.get(id).ok().and_then(|partition| Some((partition.tier()?, partition))) else { return false };
     match duty {
         Duty::Recovery => partition.recovery_need(&tier).is_some(),
+        // The audit takes the damage over.
+        Duty::Proof => partition.proof_due(&tier).is_some() || partition.has_fresh_damage(),
+        Duty::Audit if partition.knowledge().has_found_loss() => true,
         _ if partition.led_tier().is_none() => false,
         Duty::Upload => partition.upload_due_to(&tier).is_some(),
         Duty::Read(offset) => tier.entry.packs.is_some_and(|packs| offset >= packs.first.from),
@@ -251,12 +309,11 @@ fn still_matters<D: Disk>(partitions: &PartitionManager<D>, id: TopicPartition, 
 }
 
 async fn retain_in_tier<D: Disk>((partitions, tiering): (Partitions<D>, Rc<Tiering>)) {
-    let (mut rounds, mut audits) = (Rounds(time::now()), Rounds(time::now()));
+    let mut rounds = Rounds(time::now());
     while tick(&tiering).await {
         if !rounds.is_due(tiering.settings().round) {
             continue;
         }
-        let is_audit_due = audits.is_due(tiering.node.lease_period * AUDIT_PERIODS);
         let (own, tiering) = (Rc::clone(&partitions), Rc::clone(&tiering));
         let round = async move {
             let mut pace = Pace::new();
@@ -268,9 +325,6 @@ async fn retain_in_tier<D: Disk>((partitions, tiering): (Partitions<D>, Rc<Tieri
                     tiering.note(partition.id, Duty::Retention, &expired);
                     changes.extend(expired.ok().flatten());
                     changes.extend(partition.sweep(&own, &tiering).await);
-                    if is_audit_due || tiering.has_trouble(partition.id, Duty::Audit) {
-                        audit(partition, &tiering).await;
-                    }
                     pace.steps(STEPS_OF_A_PARTITION).await;
                 }
                 tiering.commit(changes).await;
@@ -278,13 +332,6 @@ async fn retain_in_tier<D: Disk>((partitions, tiering): (Partitions<D>, Rc<Tieri
             read_again(&own, &tiering);
         };
         partitions.unless_a_disk_hangs("tier_retention", round).await;
-    }
-}
-
-async fn audit<D: Disk>(partition: &Partition<D>, tiering: &Tiering) {
-    if let Some(tier) = partition.tier().filter(|_| tiering.node.outage().is_none()) {
-        let (folder, entry) = (tier.folder, tier.entry);
-        tiering.note(partition.id, Duty::Audit, &tiering.run(Lane::Upkeep, move |library| library.check_listing(folder, &entry)).await);
     }
 }
 

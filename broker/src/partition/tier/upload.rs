@@ -40,7 +40,7 @@ const FLOOR_TENTHS: u64 = 11;
 /// Where the next pack begins: the chain so far.
 #[derive(Default)]
 pub(super) struct Head {
-    catalog: Catalog,
+    pub(super) catalog: Catalog,
     /// The producers at the tier end.
     pub(super) producers: ProducerTable,
     /// The transactions that are open there, each with its outcome.
@@ -49,20 +49,20 @@ pub(super) struct Head {
 
 /// The records of the next pack.
 #[derive(Default)]
-struct Range {
-    pieces: Vec<Bytes>,
+pub(super) struct Range {
+    pub(super) pieces: Vec<Bytes>,
     aborted: BTreeSet<Aborted>,
-    end: Offset,
+    pub(super) end: Offset,
 }
 
 /// All that a thread needs to write a pack.
-struct Draft {
-    label: Label,
-    context: Context,
-    head: Head,
-    range: Range,
+pub(super) struct Draft {
+    pub(super) label: Label,
+    pub(super) context: Context,
+    pub(super) head: Head,
+    pub(super) range: Range,
     /// Nothing follows the pack in the log, so no transaction can be open.
-    is_at_log_end: bool,
+    pub(super) is_at_log_end: bool,
     producer_expiration_ms: i64,
     producers_max: usize,
 }
@@ -71,8 +71,14 @@ impl Head {
     /// Reads it. If the newest pack is damaged, the chain goes on without its producers, as if they had expired.
     pub(super) fn read(library: &Library, folder: Folder, entry: &Entry) -> Result<Head, Flaw> {
         let Some(packs) = entry.packs else { return Ok(Head::default()) };
-        let catalog = library.catalog_after(folder, &packs.newest, entry.log_start)?;
-        match read_producers(library, folder, &packs.newest.pack) {
+        // A catalog in memory may name lost packs, whose records a replica has uploaded again under other names.
+        let library = &library.afresh();
+        Head::after(library, folder, &packs.newest.pack, library.catalog_after(folder, &packs.newest, entry.log_start)?)
+    }
+
+    /// The head with this catalog, and the producers of its last pack.
+    pub(super) fn after(library: &Library, folder: Folder, last: &Pack, catalog: Catalog) -> Result<Head, Flaw> {
+        match read_producers(library, folder, last) {
             Ok((producers, open)) => Ok(Head { catalog, producers, open }),
             Err(Flaw::Damage { .. }) => Ok(Head { catalog, ..Head::default() }),
             Err(outage) => Err(outage),
@@ -135,11 +141,15 @@ impl<D: Disk> Partition<D> {
     ) -> Result<Option<Change>, String> {
         let Some(to) = self.upload_due_to(tier) else { return Ok(None) };
         // Taken before anything can fail, so that an outage of the store earns nothing.
-        let credit = self.tiered.credit.take().unwrap_or_else(|| Box::new(Credit::new(self.log.size_bytes(), FLOOR_TENTHS)));
+        let mut credit = self.tiered.credit.take().unwrap_or_else(|| Box::new(Credit::new(self.log.size_bytes(), FLOOR_TENTHS)));
         let (folder, entry, check) = (tier.folder, Arc::clone(&tier.entry), ownership(&partitions.image()));
         let head = tiering.run(Lane::Upload, move |library| check(library).and_then(|()| Head::read(library, folder, &entry)));
         let head = head.await.map_err(|flaw| flaw.to_string())?;
-        let range = self.read_range(tiering, tier.entry.end..to, epoch, credit).await?;
+        let range = self.read_range(tiering, tier.entry.end..to, Some(&mut credit), || self.check_epoch(epoch).is_ok()).await?;
+        // Uploads that keep up begin each pack without credit, and so spread it over time.
+        if self.log.estimate_bytes_from(range.end) >= range.pieces.iter().map(|piece| piece.len() as u64).sum::<u64>() / 2 {
+            self.tiered.credit.replace(Some(credit));
+        }
         if range.pieces.is_empty() || self.check_epoch(epoch).is_err() {
             return Ok(None);
         }
@@ -153,17 +163,18 @@ impl<D: Disk> Partition<D> {
         Ok(Some(change))
     }
 
-    /// Reads up to a pack's worth of batches. It has fewer if the lead is lost or the log changes meanwhile.
-    async fn read_range(
+    /// Reads up to a pack's worth of batches. It has fewer if `goes_on` says so or the log changes meanwhile. Without a credit, it does
+    /// not give way to the latency objective.
+    pub(super) async fn read_range(
         &self,
         tiering: &Tiering,
         due: std::ops::Range<Offset>,
-        epoch: LeaderEpoch,
-        mut credit: Box<Credit>,
+        mut credit: Option<&mut Credit>,
+        goes_on: impl Fn() -> bool,
     ) -> Result<Range, String> {
         let (from, to) = (due.start, due.end);
         let (mut range, mut left) = (Range { end: from, ..Range::default() }, PACK_BYTES);
-        while range.end < to && left > 0 && self.check_epoch(epoch).is_ok() && !tiering.is_stopping() {
+        while range.end < to && left > 0 && goes_on() && !tiering.is_stopping() {
             let request = ReadRequest { offset: range.end, max_bytes: EXTENT_BYTES, upper: to, at_least_one: true };
             let read = self.log.read_committed(Reader::Once, request).await;
             let (plan, aborted) = read.map_err(|error| format!("offset {} of the local log cannot be read: {error}", range.end))?;
@@ -186,18 +197,15 @@ impl<D: Disk> Partition<D> {
             left = left.saturating_sub(bytes);
             // Records in memory are read without a wait, and requests must not queue behind a whole pack.
             task_queue::reactor_turn().await;
-            let is_paid = credit.pays(self.log.size_bytes(), 10 * u64::from(bytes)) && !planted!(UploadsStarve);
+            let is_paid =
+                credit.as_mut().is_none_or(|credit| credit.pays(self.log.size_bytes(), 10 * u64::from(bytes))) && !planted!(UploadsStarve);
             // A full disk would refuse the producers that the objective protects.
             tiering.pace(Work::Upload, bytes.into(), !is_paid && !self.log.is_disk_nearly_full()).await;
-        }
-        // Uploads that keep up begin each pack without credit, and so spread it over time.
-        if self.log.estimate_bytes_from(range.end) >= u64::from(PACK_BYTES - left) / 2 {
-            self.tiered.credit.replace(Some(credit));
         }
         Ok(range)
     }
 
-    fn draft(&self, image: &MetadataImage, tier: &Tier, epoch: LeaderEpoch, head: Head, range: Range) -> Result<Draft, Flaw> {
+    pub(super) fn draft(&self, image: &MetadataImage, tier: &Tier, epoch: LeaderEpoch, head: Head, range: Range) -> Result<Draft, Flaw> {
         let (entry, config) = (&tier.entry, self.config());
         let settings = image.topic_config(&self.topic).into_iter().flat_map(|own| own.iter());
         let label = Label {
@@ -230,7 +238,19 @@ impl<D: Disk> Partition<D> {
 
 impl Draft {
     /// Checks the batches, and writes the pack.
-    fn write(mut self, library: &Library, buffers: &Buffers, after: Option<PackName>) -> Result<Change, Flaw> {
+    pub(super) fn write(mut self, library: &Library, buffers: &Buffers, after: Option<PackName>) -> Result<Change, Flaw> {
+        let (context, producers) = self.conclude()?;
+        let (folder, epochs, has_open_transactions) = (self.label.folder, context.epochs.clone(), !context.open.is_empty());
+        let (object, _, pack) = pack::encode_into(buffers.take_object(), self.label, context, &self.range.pieces, &producers);
+        drop(self.range.pieces);
+        let written = library.write_pack(folder, &pack, &object);
+        buffers.put_object(object);
+        written?;
+        Ok(Change::Add { after, pack, epochs, has_open_transactions })
+    }
+
+    /// Checks the batches, and returns the rest of the index with the producers at the end. Call it once.
+    pub(super) fn conclude(&mut self) -> Result<(Context, Vec<u8>), Flaw> {
         let (end, now_ms) = (self.range.end, self.label.written_ms);
         let mut epochs = Entry { epochs: std::mem::take(&mut self.context.epochs), ..Entry::default() };
         let producers = &mut self.head.producers;
@@ -250,18 +270,10 @@ impl Draft {
         producers.expire(now_ms, self.producer_expiration_ms);
         producers.forget_surplus(now_ms, self.producers_max);
 
-        let open = self.open_at_end();
-        let has_open_transactions = !open.is_empty();
-        let aborted = Vec::from_iter(self.range.aborted);
-        let context = Context { epochs: epochs.epochs.clone(), aborted, open, earlier: self.head.catalog, ..self.context };
-        let folder = self.label.folder;
-        let (object, _, pack) =
-            pack::encode_into(buffers.take_object(), self.label, context, &self.range.pieces, &self.head.producers.encode(end));
-        drop(self.range.pieces);
-        let written = library.write_pack(folder, &pack, &object);
-        buffers.put_object(object);
-        written?;
-        Ok(Change::Add { after, pack, epochs: epochs.epochs, has_open_transactions })
+        let (open, aborted) = (self.open_at_end(), Vec::from_iter(self.range.aborted.iter().copied()));
+        let earlier = std::mem::take(&mut self.head.catalog);
+        let context = Context { epochs: epochs.epochs, aborted, open, earlier, ..std::mem::take(&mut self.context) };
+        Ok((context, self.head.producers.encode(end)))
     }
 
     /// All of them have ended in the log, since the pack lies below the last stable offset.

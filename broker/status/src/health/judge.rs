@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use coreline_text::figures::{count, list, show_bytes};
 
-use super::{Apart, Condition, Facts, Finding, Health, Node, Placed, Report, UnwellRow, closed, finding};
+use super::{Apart, Condition, Facts, Finding, Health, Node, Placed, Report, UnwellRow, closed, defaults, finding};
 use crate::state;
 
 /// Stands for a topic that the client may not describe.
@@ -33,7 +33,8 @@ pub fn judge(facts: &Facts) -> Health {
     }
     let controller = state.controller;
     let closed = closed::judge(facts);
-    let problems = [of_partitions(facts), of_nodes(facts), of_stalls(facts), of_addresses(facts), closed.problems];
+    let problems =
+        [of_partitions(facts), of_nodes(facts), of_stalls(facts), of_addresses(facts), closed.problems, defaults::problems(facts)];
     let problems: Vec<Finding> = of_quorum(facts, controller).into_iter().chain(problems.into_iter().flatten()).collect();
     let silent = state.nodes.iter().filter_map(|node| unseen(facts, node));
     let unknown: Vec<Finding> = facts.unseen.iter().cloned().chain(silent).chain(closed.unknown).collect();
@@ -46,7 +47,7 @@ pub fn judge(facts: &Facts) -> Health {
         problems,
         unknown,
         refused: false,
-        notes: notes(facts).into_iter().chain(closed.notes).chain(of_open(facts)).collect(),
+        notes: notes(facts).into_iter().chain(closed.notes).chain(defaults::notes(facts)).chain(of_open(facts)).collect(),
         moving: state.partitions.iter().filter(|p| p.moving_to.is_some()).count(),
     }
 }
@@ -242,7 +243,7 @@ fn of_tiering(id: i32, own: &Condition) -> Option<Finding> {
         what += &format!(". At the present rate its disk is full in about {} min", seconds / 60);
     }
     let next = "`coreline tier status` names the partitions, and `coreline tier verify` the damaged objects. If the store has another owner \
-                that is gone for good, `coreline tier claim` takes it over";
+                that is gone for good, or was replaced by an empty one, `coreline tier claim` takes it over";
     Some(finding(what, next))
 }
 

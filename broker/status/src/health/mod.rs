@@ -4,6 +4,7 @@
 //! only for Kafka and for releases that do not. What could not be seen makes the verdict "unknown", never "healthy".
 
 mod closed;
+mod defaults;
 mod judge;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -73,6 +74,23 @@ pub struct Facts {
     pub last_run: Run,
     /// Topics that count, but must not be named.
     pub hidden: BTreeSet<String>,
+    /// The defaults that decide which records stay, and in which the nodes differ.
+    pub unequal_defaults: Vec<UnequalDefault>,
+    /// The nodes whose retention is not known.
+    pub unknown_defaults: Vec<i32>,
+    /// Tiered topics that have `compact` from the defaults of the nodes.
+    pub compacted_tiers: Vec<String>,
+}
+
+/// A setting in which the nodes differ.
+#[derive(Debug)]
+pub struct UnequalDefault {
+    /// Its name.
+    pub name: String,
+    /// The value that keeps most.
+    pub applied: String,
+    /// The nodes by their values.
+    pub nodes: BTreeMap<String, Vec<i32>>,
 }
 
 /// The outcome of asking a node about itself.

@@ -1,7 +1,6 @@
 //! Writes records with keys to a site, and reads a partition as a consumer with `read_committed` does.
 
-use std::collections::BTreeSet;
-
+use coreline_testkit::aborts::Aborts;
 use coreline_testkit::client::{Client, Failed, Network, TIMEOUT, checked, text};
 use coreline_testkit::requests::EARLIEST;
 use coreline_testkit::sockets::Sockets;
@@ -98,18 +97,15 @@ async fn fetch(client: &mut Client<Sockets>, topic: &str, partition: i32, offset
 impl Read {
     /// Adds the committed records of a response from `position` on, and returns the next position.
     fn take(&mut self, data: PartitionData, position: i64) -> i64 {
-        let mut aborted = data.aborted_transactions.unwrap_or_default();
-        let mut aborting = BTreeSet::new();
+        let mut aborts = Aborts::of(&data);
         let mut next = position;
         for batch in Batches::new(data.records.unwrap_or_default()) {
             let (header, batch) = batch.unwrap();
             next = next.max(header.next_offset());
-            aborting.extend(aborted.extract_if(.., |begun| begun.first_offset <= header.last_offset()).map(|begun| *begun.producer_id));
             if EndTransactionMarker::of_batch(&header, batch.bytes()).is_some_and(|marker| !marker.committed) {
-                aborting.remove(&header.producer_id);
                 self.last_abort_marker = Some(header.base_offset);
             }
-            if header.attributes.is_control() || (header.attributes.is_transactional() && aborting.contains(&header.producer_id)) {
+            if aborts.drops(&header, batch.bytes()) || header.attributes.is_control() {
                 continue;
             }
             for record in Records::new(&batch.bytes()[HEADER_BYTES..], header.record_count).unwrap() {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coreline_broker::runtime::clock;
-use coreline_cli::health::{ASK_HEALTH, Answer, TAG};
+use coreline_cli::health::{ASK_HEALTH, Answer, Health, TAG};
 use coreline_storage::io::sim::Rng;
 use futures_lite::future::or;
 use kafka_protocol::messages::DescribeClusterRequest;
@@ -71,11 +71,17 @@ pub(super) async fn check(probe: &Probe, node: usize) -> bool {
 }
 
 async fn says_healthy(client: &mut Client<Nodes>, node: usize) -> bool {
-    let request = DescribeClusterRequest::default().with_unknown_tagged_field(TAG, Bytes::from_static(ASK_HEALTH));
-    let address = client.network.addresses().swap_remove(node);
-    let Ok(response) = client.call(&address, 1, &request, VERDICT_WITHIN).await else { return false };
-    let health = serde_json::from_slice::<Answer>(&response.unknown_tagged_fields[&TAG]).unwrap().health.unwrap();
-    tracing::info!("n{} says {health:?}", number(node));
+    let Some(health) = verdict(client, node).await else { return false };
     client.network.count(health.state());
     health.healthy
+}
+
+/// `None` if the node does not answer.
+pub(super) async fn verdict(client: &mut Client<Nodes>, node: usize) -> Option<Health> {
+    let request = DescribeClusterRequest::default().with_unknown_tagged_field(TAG, Bytes::from_static(ASK_HEALTH));
+    let address = client.network.addresses().swap_remove(node);
+    let response = client.call(&address, 1, &request, VERDICT_WITHIN).await.ok()?;
+    let health = serde_json::from_slice::<Answer>(&response.unknown_tagged_fields[&TAG]).unwrap().health.unwrap();
+    tracing::info!("n{} says {health:?}", number(node));
+    Some(health)
 }

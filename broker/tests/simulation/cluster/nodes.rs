@@ -73,6 +73,8 @@ struct Machine {
     member: Cell<Option<u64>>,
     /// What it has lost since then, and the first boot after that.
     loss: Cell<Option<(Loss, u8)>>,
+    /// The settings in which it differs from the others.
+    own_settings: RefCell<Vec<String>>,
 }
 
 impl Machine {
@@ -93,6 +95,7 @@ impl Machine {
             may_be_removed,
             member,
             loss,
+            own_settings: RefCell::default(),
         }
     }
 }
@@ -243,6 +246,11 @@ impl Nodes {
         self.0.rng.borrow_mut().next_u64()
     }
 
+    /// Gives a node further or other settings, from its next start on.
+    pub(super) fn configure(&self, node: usize, settings: &[&str]) {
+        self.0.machines[node].own_settings.replace(settings.iter().map(|setting| (*setting).to_owned()).collect());
+    }
+
     /// Starts a node that is down. It must not end without a reason.
     pub(super) fn start(&self, node: usize) {
         tracing::info!("FAULT: n{} starts", number(node));
@@ -251,8 +259,10 @@ impl Nodes {
         machine.lives.set(machine.lives.get() + 1);
         self.count("starts");
         let listeners = format!("listeners={}:9092", host(node));
+        let own = machine.own_settings.borrow().clone();
+        let common = self.0.settings.iter().filter(|common| own.iter().all(|own| own.split('=').next() != common.split('=').next()));
         let settings: Vec<String> =
-            self.0.settings.iter().chain([&listeners]).map(|setting| setting.replace("{n}", &node.to_string())).collect();
+            common.chain(&own).chain([&listeners]).map(|setting| setting.replace("{n}", &node.to_string())).collect();
         let config = Config::with(&settings.iter().map(String::as_str).collect::<Vec<_>>()).unwrap();
         let (disks, shards, nodes) = (self.all_disks(node), 1 + (self.random() % self.0.shards_max) as u16, self.clone());
         let mut boot_id = [machine.boot_id.get(); 16];

@@ -160,6 +160,11 @@ impl Scene {
         self.alter(node.unwrap_or(self.outsider), (kind, &resource), name, value).await;
     }
 
+    /// Sets a setting of another topic.
+    pub(super) async fn set_topic_config(&self, topic: &str, name: &str, value: &str) {
+        self.alter(self.outsider, (2, topic), name, value).await;
+    }
+
     /// Sets a setting of all brokers.
     pub(super) async fn set_cluster_config(&self, name: &str, value: &str) {
         self.alter(self.outsider, (4, ""), name, value).await;

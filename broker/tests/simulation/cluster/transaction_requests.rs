@@ -1,10 +1,8 @@
 //! The requests of transactional producers and of readers of committed records. Each is sent once.
 
-use std::collections::BTreeSet;
-
 use bytes::Bytes;
+use coreline_testkit::aborts::Aborts;
 use coreline_wire::record::batch::HEADER_BYTES;
-use coreline_wire::record::control::EndTransactionMarker;
 use coreline_wire::record::{BatchBuilder, Batches, Records};
 use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -141,7 +139,7 @@ pub(super) async fn stable_offset(client: &mut Client<Nodes>, group: &str, topic
     checked(partition.error_code).map(|()| partition.committed_offset)
 }
 
-/// Fetches from any replica, and drops aborted records as Kafka's consumer does.
+/// Fetches from any replica, and drops aborted records as stock consumers do.
 pub(super) async fn fetch_committed(
     client: &mut Client<Nodes>,
     address: &str,
@@ -156,20 +154,14 @@ pub(super) async fn fetch_committed(
     checked(response.error_code)?;
     let part = &response.responses[0].partitions[0];
     checked(part.error_code)?;
-    let mut listed: BTreeSet<_> = part.aborted_transactions.iter().flatten().map(|one| (one.first_offset, *one.producer_id)).collect();
-    let (mut aborting, mut records, mut position) = (BTreeSet::new(), Visible::new(), offset);
+    let (mut aborts, mut records, mut position) = (Aborts::of(part), Visible::new(), offset);
     for (header, batch) in Batches::new(part.records.clone().unwrap_or_else(Bytes::new)).map_while(Result::ok) {
         assert!(
             header.last_offset() < part.last_stable_offset,
             "{header:?} is not below the last stable offset {}",
             part.last_stable_offset
         );
-        aborting.extend(listed.extract_if(.., |(first, _)| *first <= header.last_offset()).map(|(_, producer)| producer));
-        if header.attributes.is_control() {
-            if EndTransactionMarker::of_batch(&header, batch.bytes()).is_some_and(|marker| !marker.committed) {
-                aborting.remove(&header.producer_id);
-            }
-        } else if !aborting.contains(&header.producer_id) {
+        if !aborts.drops(&header, batch.bytes()) && !header.attributes.is_control() {
             for record in Records::new(&batch.bytes()[HEADER_BYTES..], header.record_count).unwrap().map(Result::unwrap) {
                 if record.key == Some(super::probe::KEY) {
                     continue;

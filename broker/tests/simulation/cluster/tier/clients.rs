@@ -1,7 +1,6 @@
 //! Producers and consumers of the tiered partition, which note everything in the book.
 
-use std::collections::BTreeSet;
-
+use coreline_testkit::aborts::Aborts;
 use coreline_wire::ErrorCode;
 use coreline_wire::record::batch::HEADER_BYTES;
 use coreline_wire::record::control::EndTransactionMarker;
@@ -173,29 +172,28 @@ impl Reader {
         Ok(part.records.as_ref().map_or(0, |records| records.len()))
     }
 
-    /// Drops aborted records as Kafka's consumer does.
+    /// Drops aborted records as stock consumers do.
     fn take(&mut self, part: &PartitionData) {
-        let mut listed: BTreeSet<_> = part.aborted_transactions.iter().flatten().map(|one| (one.first_offset, *one.producer_id)).collect();
-        let mut aborting = BTreeSet::new();
+        let mut aborts = Aborts::of(part);
         for (header, batch) in Batches::new(part.records.clone().unwrap_or_default()).map_while(Result::ok) {
             assert!(
                 (header.base_offset..header.next_offset()).contains(&self.position),
                 "a gap: {header:?} is given for {}",
                 self.position
             );
-            aborting.extend(listed.extract_if(.., |(first, _)| *first <= header.last_offset()).map(|(_, producer)| producer));
+            let is_dropped = aborts.drops(&header, batch.bytes());
             let marker = EndTransactionMarker::of_batch(&header, batch.bytes());
-            if marker.is_some_and(|marker| !marker.committed) {
-                aborting.remove(&header.producer_id);
-            }
             for record in Records::new(&batch.bytes()[HEADER_BYTES..], header.record_count).unwrap().map(Result::unwrap) {
                 let content = match marker {
                     Some(marker) => Content::Marker { is_commit: marker.committed },
                     None => Content::Value(String::from_utf8(record.value.unwrap().to_vec()).unwrap()),
                 };
                 let seen = Seen { leader_epoch: header.partition_leader_epoch, timestamp_ms: timestamp_of(&header, &record), content };
-                let is_dropped = self.is_committed_only.then(|| aborting.contains(&header.producer_id));
-                self.site.book.saw(header.base_offset + i64::from(record.offset_delta), &seen, is_dropped);
+                self.site.book.saw(
+                    header.base_offset + i64::from(record.offset_delta),
+                    &seen,
+                    self.is_committed_only.then_some(is_dropped),
+                );
             }
             self.position = header.next_offset();
             self.last_epoch = header.partition_leader_epoch;

@@ -1,20 +1,23 @@
 //! Tiered storage in a simulated cluster. `Site` is a scene whose topic has a tier in a store in memory.
 //!
 //! `book.rs` has the promises, `clients.rs` the producers and consumers, and `scenes.rs` single situations. `seeded.rs` has
-//! random faults that lose no record, and `losses.rs` those that do.
+//! random faults that lose no record, and `losses.rs` those that do. `healing.rs` has a store that loses packs, and `unequal.rs`
+//! nodes that differ.
 
 mod book;
 mod clients;
+mod healing;
 mod losses;
 mod scenes;
 mod seeded;
+mod unequal;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use coreline_broker::metadata::MetadataImage;
 use coreline_broker::runtime::simulation::{Simulation, spawn_on};
-use coreline_broker::tier::node::simulate_store;
+use coreline_broker::tier::node::{simulate_other_store, simulate_store};
 use coreline_tier::entry::Entry;
 use coreline_tier::library::Library;
 use coreline_tier::memory::Memory;
@@ -25,9 +28,9 @@ use kafka_protocol::messages::{DeleteRecordsRequest, DeleteTopicsRequest};
 
 use super::client::{Client, Failed, Network, TIMEOUT, checked, text};
 use super::history::Verdict;
-use super::nodes::Nodes;
+use super::nodes::{Loss, Nodes};
 use super::scene::{Scene, TOPIC};
-use super::{replicas, wait_for};
+use super::{health, replicas, wait_for};
 use crate::world::Ran;
 use book::Book;
 
@@ -42,6 +45,8 @@ const SETTINGS: &[&str] = &[
     "transaction.state.log.num.partitions=1",
     super::share_load::SETTINGS[0],
 ];
+/// The setting of a node that has an empty directory in place of the store.
+const UNMOUNTED: &str = "remote.log.storage.url=/unmounted";
 /// A segment has about six batches.
 const CONFIGS: &[(&str, &str)] = &[("remote.storage.enable", "true"), ("internal.segment.bytes", "1024"), ("local.retention.ms", "300")];
 
@@ -56,6 +61,7 @@ struct Site {
 fn run(seed: u64, machines: fn(usize, &[&str], u64) -> Nodes, story: impl AsyncFnOnce(Site) + 'static) -> Ran {
     let (simulation, store) = (Simulation::new(seed), Arc::<Memory>::default());
     simulate_store(Some(store.clone()));
+    simulate_other_store("/unmounted", Arc::<Memory>::default());
     let playing = async move {
         let nodes = machines(5, SETTINGS, seed);
         let scene = if is_movable(seed) { Scene::set_movable(nodes, CONFIGS).await } else { Scene::set(nodes, CONFIGS).await };
@@ -120,6 +126,24 @@ impl Site {
             let partition = self.scene.partition();
             require(partition.adding.is_empty() && partition.removing.is_empty(), &partition)?;
             client.whole(&self.nodes().addresses()).await
+        })
+        .await;
+    }
+
+    /// Starts a node again with these settings of its own.
+    async fn restart(&self, node: usize, settings: &[&str]) {
+        self.nodes().kill(node, Loss::Process);
+        self.nodes().configure(node, settings);
+        self.await_whole().await;
+    }
+
+    /// Waits for a verdict of health with these words among its problems or notes.
+    async fn await_health(&self, is_healthy: bool, words: &str) {
+        let mut client = Client::new(self.nodes());
+        wait_for("the verdict", async || {
+            let health = health::verdict(&mut client, self.scene.outsider).await.ok_or("no answer")?;
+            let mut findings = health.problems.iter().chain(&health.notes);
+            require(health.healthy == is_healthy && (words.is_empty() || findings.any(|found| found.what.contains(words))), &health)
         })
         .await;
     }

@@ -27,7 +27,7 @@ use crate::cluster::wait_for;
 use crate::seeds::seeds;
 
 /// The scene must pass, and fail with each of these bugs in these words.
-fn play(bugs: &[(Bug, &str)], scene: impl AsyncFnOnce(Site) + Copy + 'static) {
+pub(super) fn play(bugs: &[(Bug, &str)], scene: impl AsyncFnOnce(Site) + Copy + 'static) {
     for seed in seeds(1) {
         super::run(seed, Nodes::with_one_shard, scene);
     }
@@ -38,18 +38,18 @@ fn play(bugs: &[(Bug, &str)], scene: impl AsyncFnOnce(Site) + Copy + 'static) {
 
 impl Site {
     /// Further records stay in the active segment, and so out of the tier.
-    async fn keep_local(&self) {
+    pub(super) async fn keep_local(&self) {
         self.scene.set_config(None, "local.retention.ms", "600000").await;
         sleep_ms(200).await;
     }
 
-    async fn move_to(&self, replicas: &[usize]) {
+    pub(super) async fn move_to(&self, replicas: &[usize]) {
         self.scene.reassign(replicas).await;
         self.scene.wait_for_isr(replicas).await;
     }
 
     /// The node must be the only live replica.
-    async fn elect_unclean(&self, node: usize) {
+    pub(super) async fn elect_unclean(&self, node: usize) {
         let partitions = vec![TopicPartitions::default().with_topic(text(TOPIC).into()).with_partitions(vec![0])];
         let (mut client, unclean) = (Client::new(self.nodes()), ElectLeadersRequest::default().with_election_type(1));
         let unclean = unclean.with_topic_partitions(Some(partitions));
@@ -62,7 +62,7 @@ impl Site {
     }
 
     /// The content of the files in a node's `lost/`.
-    fn lost(&self, node: usize) -> Vec<u8> {
+    pub(super) fn lost(&self, node: usize) -> Vec<u8> {
         let disk = self.nodes().disk(node);
         disk.files().iter().filter(|file| file.starts_with("/data/lost")).flat_map(|file| disk.peek(file).unwrap()).collect()
     }
@@ -74,7 +74,7 @@ impl Site {
     }
 
     /// Checks that a consumer at this offset is told to try again.
-    async fn assert_unreadable(&self, offset: i64) {
+    pub(super) async fn assert_unreadable(&self, offset: i64) {
         let mut reader = Reader::new(self, offset, false);
         wait_for("an error of the tier", async || {
             reader.client.refresh().await;
@@ -250,6 +250,32 @@ fn an_open_transaction_stays_out_of_the_tier_and_a_sweep_takes_only_deleted_reco
 }
 
 #[test]
+fn a_transaction_in_the_packs_of_two_leaders_hides_no_later_one() {
+    play(&[(Bug::AbortListedPerPack, "and librdkafka: true")], async |site| {
+        let mut transactor = Transactor::new(&site, "shop").await;
+        transactor.write().await.unwrap();
+        site.await_roll().await;
+        site.keep_local().await;
+        site.scene.set_config(None, "local.retention.bytes", "1").await;
+        for commits in [false, true, false, true] {
+            transactor.write().await.unwrap();
+            transactor.end(commits).await.unwrap();
+            if site.leader() != Some(site.scene.outsider) {
+                let begins_inside = || site.local_logs().iter().all(|log| log.start == 2);
+                wait_for("logs that begin in the transaction", async || require(begins_inside(), site.local_logs())).await;
+                site.move_to(&[site.scene.outsider]).await;
+            }
+        }
+        site.scene.set_config(None, "local.retention.ms", "300").await;
+        let end = site.await_tiered().await;
+        // An answer spans all packs once they are in memory.
+        for from in (0..end).rev() {
+            site.read(from..end, true).await;
+        }
+    });
+}
+
+#[test]
 fn through_an_outage_records_stay_local_and_no_consumer_or_share_group_skips_any() {
     let bugs = [(Bug::LocalDeletionBeforeCommit, "are removed and not uploaded"), (Bug::TierFailureResetsOffset, "OFFSET_OUT_OF_RANGE")];
     play(&bugs, async |site| {
@@ -258,6 +284,8 @@ fn through_an_outage_records_stay_local_and_no_consumer_or_share_group_skips_any
         site.keep_local().await;
         writer.fill(7).await;
         wait_for("the first pack", async || require(site.entry().end.get() == 6, site.entry())).await;
+        // Each replica looks at that pack in its next round.
+        sleep_ms(600).await;
         site.store.decide_with(|_| Fate::Refused);
         site.scene.set_config(None, "local.retention.ms", "300").await;
         writer.fill(13).await;

@@ -2,38 +2,47 @@
 
 use std::ops::Range;
 
-use coreline_tier::Flaw;
-use coreline_tier::catalog::{Link, Pack};
-use coreline_tier::entry::Entry;
-use coreline_tier::library::Library;
-use coreline_tier::name::{Folder, PackName};
 use coreline_wire::ids::Offset;
+
+use crate::Flaw;
+use crate::catalog::{Link, Pack};
+use crate::entry::Entry;
+use crate::library::Library;
+use crate::name::{Folder, PackName};
 
 /// The packs above a log start.
 #[derive(Debug, Default)]
-pub(super) struct Chain {
+pub struct Chain {
     /// Oldest first.
-    pub(super) packs: Vec<Pack>,
+    pub packs: Vec<Pack>,
     /// The offsets whose packs are not known, because the packs that list them are damaged. The last two of those are among `packs`.
-    pub(super) unlisted: Vec<Range<Offset>>,
+    pub unlisted: Vec<Range<Offset>>,
+    /// The packs whose catalogs were needed and could not be read.
+    pub unreadable: Vec<Pack>,
 }
 
 impl Chain {
     /// Fails only in an outage.
-    pub(super) fn of(library: &Library, folder: Folder, entry: &Entry) -> Result<Chain, Flaw> {
+    pub fn of(library: &Library, folder: Folder, entry: &Entry) -> Result<Chain, Flaw> {
+        Chain::within(library, folder, entry, entry.log_start..entry.end)
+    }
+
+    /// Only the packs with some of these offsets.
+    pub fn within(library: &Library, folder: Folder, entry: &Entry, offsets: Range<Offset>) -> Result<Chain, Flaw> {
         let mut chain = Chain::default();
-        let mut open = Vec::from_iter(entry.packs.map(|packs| (packs.newest, entry.log_start)));
+        let mut open = Vec::from_iter(entry.packs.map(|packs| (packs.newest, offsets.start)));
         while let Some((link, from)) = open.pop() {
             match library.catalog(folder, &link) {
                 Ok(catalog) => {
-                    open.extend(catalog.groups_above(from).map(|group| (group.last, group.from.max(from))));
-                    chain.packs.extend(catalog.recent);
+                    let groups = catalog.groups_above(from).filter(|group| group.from < offsets.end);
+                    open.extend(groups.map(|group| (group.last, group.from.max(from))));
+                    chain.packs.extend(catalog.recent.iter().filter(|pack| pack.end() > from));
                 }
                 Err(Flaw::Damage { .. }) => chain.add_unlisted(&link, from),
                 Err(outage) => return Err(outage),
             }
         }
-        chain.packs.retain(|pack| pack.end() > entry.log_start);
+        chain.packs.retain(|pack| pack.end() > offsets.start && pack.from < offsets.end && !pack.is_unknown());
         chain.packs.sort_by_key(Pack::end);
         chain.packs.dedup();
         Ok(chain)
@@ -41,17 +50,18 @@ impl Chain {
 
     fn add_unlisted(&mut self, link: &Link, from: Offset) {
         self.packs.extend(link.before.into_iter().chain([link.pack]));
+        self.unreadable.extend(link.before.into_iter().chain([link.pack]));
         self.unlisted.extend(Some(from..link.before.unwrap_or(link.pack).from).filter(|offsets| !offsets.is_empty()));
     }
 
     /// False if the pack is certain not to belong to it.
-    pub(super) fn may_have(&self, name: PackName) -> bool {
+    pub fn may_have(&self, name: PackName) -> bool {
         let is_listed = self.packs.binary_search_by_key(&name.end, Pack::end).is_ok_and(|at| self.packs[at].name == name);
         is_listed || self.unlisted.iter().any(|offsets| offsets.start < name.end && name.end <= offsets.end)
     }
 
     /// The parts of these offsets that lie in no known pack.
-    pub(super) fn gaps(&self, offsets: Range<Offset>) -> Vec<Range<Offset>> {
+    pub fn gaps(&self, offsets: Range<Offset>) -> Vec<Range<Offset>> {
         let mut gaps = Vec::new();
         let mut reached = offsets.start;
         for pack in &self.packs {
@@ -77,7 +87,7 @@ mod tests {
 
     #[test]
     fn gaps_are_found_at_both_ends_and_between_packs() {
-        let chain = Chain { packs: vec![pack(5, 10), pack(10, 20), pack(25, 30)], unlisted: Vec::new() };
+        let chain = Chain { packs: vec![pack(5, 10), pack(10, 20), pack(25, 30)], ..Chain::default() };
         let gaps = |start, end| {
             Vec::from_iter(chain.gaps(Offset::new(start)..Offset::new(end)).into_iter().map(|gap| (gap.start.get(), gap.end.get())))
         };

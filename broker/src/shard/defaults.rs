@@ -1,0 +1,30 @@
+//! Tells the controller those defaults of this node's file that decide which records stay; see `config/keeping.rs`.
+
+use std::time::Duration;
+
+use super::Shard;
+use crate::config::keeping;
+use crate::controller::ControllerRequest;
+use crate::runtime::clock;
+
+/// Time between two attempts to report. A controller of an earlier release takes none.
+const RETRY: Duration = Duration::from_secs(1);
+
+/// Keeps the node's report in the metadata up to date. It runs on the metadata shard, and sleeps until a setting changes.
+pub async fn report(shard: &Shard) {
+    loop {
+        let (changes, image, id) = (shard.settings_changes.get(), shard.image(), shard.node_id());
+        let report = keeping::report(&shard.config);
+        match image.broker(id).filter(|_| keeping::reported(&image, id) != Some(&report)).map(|node| node.epoch) {
+            None => {
+                drop(image);
+                shard.settings_changes.at_least(changes + 1).await;
+            }
+            Some(epoch) => {
+                // The image tells the outcome.
+                let _ = shard.controller.submit(ControllerRequest::ReportDefaults { id, epoch, report }).await;
+                clock::within(RETRY, shard.settings_changes.at_least(changes + 1)).await;
+            }
+        }
+    }
+}
