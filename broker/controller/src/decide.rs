@@ -83,7 +83,7 @@ fn decide_allowed(image: &MetadataImage, request: &ControllerRequest, env: &mut 
             Decision { records: features::after_upgrade(image, upgraded), answer: ControllerResponse::Maintained }
         }
         ControllerRequest::HandOver { leader, ready } => handover::hand_over(image, *leader, ready),
-        ControllerRequest::Repair(overdue) => repair::repair(image, overdue).map(ControllerResponse::Repair),
+        ControllerRequest::Repair(overdue) => repair::repair(image, overdue, &env.limits.room).map(ControllerResponse::Repair),
         ControllerRequest::Balance(moves) => balance::balance(image, moves).map(ControllerResponse::Balanced),
         ControllerRequest::MoveShards(moves) => shard_moves::move_shards(image, moves).map(ControllerResponse::Balanced),
         ControllerRequest::ReleasePlacements(notes) => balance::release(image, notes),

@@ -54,6 +54,8 @@ pub struct ControllerLimits {
     pub cluster_id: Option<String>,
     /// `schema.registry.max.bytes`.
     pub schema_bytes_max: usize,
+    /// The last measurement of the nodes' disks.
+    pub room: Arc<crate::room::Room>,
 }
 
 impl Default for ControllerLimits {
@@ -71,6 +73,7 @@ impl Default for ControllerLimits {
             policy: Arc::default(),
             cluster_id: None,
             schema_bytes_max: 64 << 20,
+            room: Arc::default(),
         }
     }
 }

@@ -180,7 +180,7 @@ impl Draft {
         };
         if self.topic(id)?.partitions.len() < new.leader_epochs.len() {
             let more = NewPartitions { name: new.name.clone(), count: partitions, assignments: None };
-            let records = partitions::grow(&self.image, &more, 0, self.taken.nodes(&self.image), env.limits)?;
+            let records = partitions::grow(&self.image, &more, 0, self.taken.nodes(&self.image, &env.limits.room), env.limits)?;
             self.extend(records);
         }
         self.raise_epochs(id, &new.leader_epochs).map(|()| id)

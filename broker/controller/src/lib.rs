@@ -54,6 +54,7 @@ mod repair_notes;
 mod repair_tests;
 mod replica_state;
 mod returning;
+pub mod room;
 pub mod rules;
 pub mod schemas;
 pub mod security;

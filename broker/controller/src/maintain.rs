@@ -13,6 +13,7 @@ use super::decision::{ControllerLimits, Decision};
 use super::disks::avoid_bad_disks;
 use super::reassign::Moves;
 use super::replica_state::Nodes;
+use super::room::Room;
 use super::spread::Spread;
 use crate::api::ControllerResponse;
 
@@ -33,6 +34,7 @@ pub(super) fn maintain(
         let leaving: Vec<BrokerId> = image.brokers().map(|broker| broker.id).filter(|id| image.is_decommissioning(*id)).collect();
         move_leaders(&mut changes, if limits.leaders_return { steady } else { &[] });
         avoid_bad_disks(&mut changes);
+        spare_full_disks(&mut changes, &leaving, &limits.room);
         move_replicas(&mut changes, &leaving, limits);
         records = changes.into_records();
         records.extend(super::former::forget_settled(image));
@@ -64,6 +66,19 @@ fn move_leaders(changes: &mut Changes<'_>, steady: &[BrokerId]) {
     }
 }
 
+/// Takes back the copies of a decommission whose targets have run short of space. A later round finds other nodes, or waits.
+fn spare_full_disks(changes: &mut Changes<'_>, leaving: &[BrokerId], room: &Room) {
+    let image = changes.image;
+    let endangered = Vec::from_iter(image.brokers().map(|node| node.id).filter(|id| room.is_endangered(image, *id)));
+    let is_due = |(_, now): &(TopicPartition, &PartitionImage)| {
+        now.removing.iter().any(|id| leaving.contains(id)) && now.adding.iter().any(|id| endangered.contains(id) && !now.isr.contains(id))
+    };
+    let may_have_any = !leaving.is_empty() && !endangered.is_empty();
+    for (tp, now) in image.partitions().take_while(|_| may_have_any).filter(is_due).take(CHANGES_PER_ROUND_MAX) {
+        changes.edit(tp, |state| state.move_to(&now.origin()));
+    }
+}
+
 fn move_replicas(changes: &mut Changes<'_>, leaving: &[BrokerId], limits: &ControllerLimits) {
     let (image, nodes) = (changes.image, changes.nodes);
     let staying = image.brokers().count() - leaving.len();
@@ -80,7 +95,7 @@ fn move_replicas(changes: &mut Changes<'_>, leaving: &[BrokerId], limits: &Contr
     if due.peek().is_none() {
         return;
     }
-    let (mut moves, mut spread, mut topic) = (Moves::of(image), Spread::of(image), None);
+    let (mut moves, mut spread, mut topic) = (Moves::of(image), Spread::of(image, &limits.room), None);
     let end = changes.len() + CHANGES_PER_ROUND_MAX;
     let has_room =
         |moves: &Moves| image.brokers().any(|node| nodes.is_active(node.id) && !leaving.contains(&node.id) && moves.has_room(node.id));
@@ -93,7 +108,7 @@ fn move_replicas(changes: &mut Changes<'_>, leaving: &[BrokerId], limits: &Contr
         }
         let mut target = partition.target().to_vec();
         while let Some(place) = target.iter().position(|id| leaving.contains(id)) {
-            match spread.one_more(tp, &target) {
+            match spread.one_more(tp, &target, &[]).ok() {
                 Some(other) => target[place] = other,
                 // Only the topics of coordinators shrink with the cluster, as they have grown with it.
                 None if own_factor(tp.topic).is_some() && target.len() > staying.max(1) => drop(target.remove(place)),
@@ -101,7 +116,7 @@ fn move_replicas(changes: &mut Changes<'_>, leaving: &[BrokerId], limits: &Contr
             }
         }
         while target.len() < factor_min(tp.topic)
-            && let Some(other) = spread.one_more(tp, &target)
+            && let Ok(other) = spread.one_more(tp, &target, &[])
         {
             target.push(other);
         }

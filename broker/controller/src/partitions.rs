@@ -23,7 +23,7 @@ pub fn create_partitions(
     let duplicates = duplicates(topics.iter().map(|topic| topic.name.as_str()));
     let mut records: Vec<MetadataRecord> = Vec::new();
     let mut answer = Vec::with_capacity(topics.len());
-    let mut nodes = Spread::of(image);
+    let mut nodes = Spread::of(image, &limits.room);
     for request in topics {
         let result = if duplicates.contains(request.name.as_str()) {
             Err(duplicate_name())

@@ -4,6 +4,7 @@
 //! and it never drops a replica that may have records which no other has. The broker's `cluster/absences.rs` keeps the time.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use coreline_metadata::config::balance::BalanceSettings;
 use coreline_metadata::planted::planted;
@@ -16,7 +17,8 @@ use super::decision::Decision;
 use super::reassign::Moves;
 use super::repair_notes::{self, Repairs};
 use super::replica_state::{Fitness, Nodes};
-use super::spread::Spread;
+use super::room::Room;
+use super::spread::{Obstacle, Spread};
 
 /// Most partitions whose repair one round starts.
 const STARTS_PER_ROUND_MAX: usize = 500;
@@ -43,6 +45,8 @@ pub struct RepairRound {
     pub unclean: usize,
     /// No other node can take a replica.
     pub without_node: usize,
+    /// The nodes that could take one lack the room.
+    pub without_room: usize,
 }
 
 impl Overdue {
@@ -78,14 +82,19 @@ pub fn is_due(image: &MetadataImage, overdue: &Overdue) -> bool {
     !overdue.is_empty() || repair_notes::exist(image)
 }
 
+/// True while replicas are being replaced. It reads only those partitions.
+pub fn is_running(image: &MetadataImage) -> bool {
+    !repair_notes::repairs(image).is_empty()
+}
+
 /// Decides one round.
-pub(super) fn repair(image: &MetadataImage, overdue: &Overdue) -> Decision<RepairRound> {
+pub(super) fn repair(image: &MetadataImage, overdue: &Overdue, room: &Arc<Room>) -> Decision<RepairRound> {
     let (nodes, overdue) = (Nodes::of(image), overdue.clone().replaceable(image));
     let mut round = Round { changes: Changes::new(image, &nodes), repairs: nodes.repairs.clone(), counts: RepairRound::default() };
-    round.end_needless();
+    round.end_needless(room);
     let due = round.due(&overdue);
     if !due.is_empty() {
-        round.start(&due, &overdue);
+        round.start(&due, &overdue, room);
     }
     let mut records = round.changes.into_records();
     records.extend(repair_notes::store_repairs(image, &round.repairs));
@@ -101,8 +110,9 @@ struct Round<'a> {
 }
 
 impl Round<'_> {
-    /// Cancels the repairs of replicas that are back in sync or have to be kept, and leaves others to a decommission.
-    fn end_needless(&mut self) {
+    /// Cancels the repairs of replicas that are back in sync or have to be kept, and those whose target has run short of space. Leaves
+    /// others to a decommission.
+    fn end_needless(&mut self, room: &Room) {
         let (image, nodes) = (self.changes.image, self.changes.nodes);
         for (&(partition, absent), &new) in &nodes.repairs {
             let Some(now) = self.changes.get(partition).filter(|now| now.removing.contains(&absent)) else { continue };
@@ -110,7 +120,7 @@ impl Round<'_> {
                 self.repairs.remove(&(partition, absent));
                 // The move may only have waited for the sake of this replica.
                 self.changes.edit(partition, |_| ());
-            } else if now.isr.contains(&absent) || nodes.spared.contains(&(partition, absent)) {
+            } else if now.isr.contains(&absent) || nodes.spared.contains(&(partition, absent)) || !now.isr.contains(&new) && room.is_endangered(image, new) {
                 let target: Vec<BrokerId> = now.target().iter().map(|id| if *id == new { absent } else { *id }).collect();
                 if self.changes.edit(partition, |state| state.move_to(&target)) == Some(true) {
                     self.repairs.remove(&(partition, absent));
@@ -148,9 +158,9 @@ impl Round<'_> {
         !now.planned.is_empty() || now.is_moving() && !is_repair
     }
 
-    fn start(&mut self, due: &[TopicPartition], overdue: &Overdue) {
+    fn start(&mut self, due: &[TopicPartition], overdue: &Overdue, room: &Arc<Room>) {
         let (image, nodes) = (self.changes.image, self.changes.nodes);
-        let (mut moves, mut spread, mut topic) = (Moves::of(image), Spread::of(image), None);
+        let (mut moves, mut spread, mut topic) = (Moves::of(image), Spread::of(image, room), None);
         let takers: Vec<BrokerId> = image.brokers().map(|node| node.id).filter(|id| takes_replicas(image, *id)).collect();
         for &partition in due {
             let are_all_busy = !takers.is_empty() && takers.iter().all(|id| !moves.has_room(*id));
@@ -162,19 +172,24 @@ impl Round<'_> {
                 spread.begin(image, partition.topic);
             }
             let is_lost = |id: BrokerId| overdue.has(nodes, id, partition);
-            let (mut target, mut replaced) = (now.target().to_vec(), Vec::new());
+            let (mut target, mut replaced, mut obstacle) = (now.target().to_vec(), Vec::new(), Obstacle::NoNode);
             for (place, &old) in now.target().iter().enumerate() {
                 if !is_lost(old) || nodes.spared.contains(&(partition, old)) {
                     continue;
                 }
                 // The rack of a lost replica counts as free.
                 let kept: Vec<BrokerId> = target.iter().copied().filter(|id| !is_lost(*id)).collect();
-                if let Some(new) = spread.one_more_of(partition, &kept, |id| takers.contains(&id) && !now.replicas.contains(&id)) {
-                    target[place] = new;
-                    replaced.push((old, new));
+                match spread.one_more(partition, &kept, &now.replicas) {
+                    Ok(new) => {
+                        target[place] = new;
+                        replaced.push((old, new));
+                    }
+                    Err(why) => obstacle = why,
                 }
             }
-            if replaced.is_empty() {
+            if replaced.is_empty() && obstacle == Obstacle::NoRoom {
+                self.counts.without_room += 1;
+            } else if replaced.is_empty() {
                 self.counts.without_node += 1;
             } else if moves.admit(now, &target) && self.changes.edit(partition, |state| state.move_to(&target)) == Some(true) {
                 self.counts.started += 1;

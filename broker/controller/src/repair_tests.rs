@@ -9,6 +9,7 @@ use coreline_wire::ids::BrokerId;
 use super::node_tests::{reassign, set_isr};
 use super::reassign::MOVES_PER_NODE_MAX;
 use super::repair::{Overdue, RepairRound, is_due};
+use super::room::{Room, Space};
 use super::testing::{World, broker_ids};
 use crate::api::*;
 
@@ -183,4 +184,57 @@ fn a_failed_disk_loses_only_its_own_replicas() {
     world.submit(&ControllerRequest::ReportHindered { id, epoch: world.epoch(2), changes: vec![(lost, Some(Hindrance::Offline))] });
     let overdue = Overdue { replicas: [(id, lost), (id, beside)].into(), ..Overdue::default() };
     assert_eq!((round_of(&mut world, overdue).started, replicas(&world)), (1, vec![1, 4, 3, 2]));
+}
+
+/// Gives each node one disk of 100,000 bytes with so many in use, and each replica in sync of `t` this size.
+fn measure(world: &mut World, used: &[(i32, u64)], size: u64) {
+    let disks = used.iter().map(|&(id, used)| (BrokerId::new(id), vec![Space { used, total: 100_000 }])).collect();
+    let replicas = world.image.partitions().flat_map(|(tp, now)| now.isr.iter().map(move |id| ((tp, *id), size))).collect();
+    world.limits.room = Room::of_disks(disks).with_replicas(&world.image, &replicas).into();
+}
+
+fn copies_to(world: &World, id: i32) -> usize {
+    world.image.partitions().filter(|(_, now)| now.adding.contains(&BrokerId::new(id))).count()
+}
+
+#[test]
+fn repair_and_a_decommission_copy_only_what_fits_and_give_up_a_copy_that_endangers_its_target() {
+    let maintain = ControllerRequest::Maintain { steady: Vec::new(), voters: Vec::new() };
+    for is_repair in [true, false] {
+        let mut world = World::cluster(5);
+        world.create_with_assignment("t", vec![vec![1, 2, 3]; 6]);
+        world.fence(2);
+        world.set(node(2), DECOMMISSION_KEY, (!is_repair).then_some("true")).expect("set");
+        let step = |world: &mut World| {
+            let waiting = round(world, &[2]).without_room;
+            world.submit(&maintain);
+            ([4, 5].map(|id| copies_to(world, id)), waiting)
+        };
+        let waiting = |partitions| if is_repair { partitions } else { 0 };
+        // Node 5 does not answer.
+        measure(&mut world, &[(4, 55_000)], 10_000);
+        assert_eq!(step(&mut world), ([2, 0], waiting(4)));
+        assert_eq!(step(&mut world), ([2, 0], waiting(4)), "copies that have begun since the measurement count");
+        measure(&mut world, &[(4, 55_000), (5, 69_000)], 10_000);
+        assert_eq!(step(&mut world), ([2, 1], waiting(3)), "so does what they still have to copy");
+        measure(&mut world, &[(4, 90_000), (5, 69_000)], 10_000);
+        assert_eq!(step(&mut world).0, [0, 1]);
+        assert_eq!(step(&mut world), ([0, 1], waiting(5)));
+        measure(&mut world, &[(4, 89_750), (5, 89_850)], 100);
+        assert_eq!(step(&mut world), ([2, 1], waiting(3)), "small replicas fit up to the second mark");
+    }
+}
+
+#[test]
+fn a_drained_node_and_one_that_is_short_of_space_are_chosen_last() {
+    let mut world = World::cluster(4);
+    world.set(node(4), DRAINED_KEY, Some("true")).expect("set");
+    measure(&mut world, &[(1, 0), (2, 79_000), (3, 80_000), (4, 0)], 0);
+    for (factor, expected) in [(1, &[1, 2][..]), (2, &[1, 2]), (3, &[1, 2, 3]), (4, &[1, 2, 3, 4])] {
+        let name = format!("t{factor}");
+        world.create(NewTopic { partitions: 8, replication_factor: factor, ..NewTopic::with_defaults(&name) }).expect("created");
+        let partitions = &world.image.topic_by_name(&name).expect("created").partitions;
+        let used = std::collections::BTreeSet::from_iter(partitions.iter().flat_map(|now| now.replicas.iter().map(|id| id.get())));
+        assert_eq!(Vec::from_iter(used), expected, "{factor} replicas");
+    }
 }

@@ -3,6 +3,12 @@
 //! A topic is spread over the nodes first, and the load of other topics breaks ties: first on the shard that would own the replica, then
 //! on the whole node. Otherwise a node that has just joined would get every partition of the next topics. The topic id breaks the
 //! remaining ties, so that topics do not all start at the same node.
+//!
+//! | a node that is | gets a new partition | gets a copy, by repair, a decommission or a coordinator's growth |
+//! |---|---|---|
+//! | down or drained | if no other is left | never |
+//! | full, or without room by `room.rs` | if no other is left in a rack that is as free | never |
+//! | cordoned or being decommissioned | never | never |
 
 use std::sync::Arc;
 
@@ -11,18 +17,31 @@ use coreline_wire::ids::{BrokerId, TopicId, TopicPartition};
 use coreline_metadata::MetadataImage;
 use coreline_metadata::placement::Layout;
 
+use crate::room::{Budget, Room};
+
 /// The nodes that take new replicas, by id, with their load.
 pub(super) struct Spread {
     nodes: Vec<Load>,
     /// Where ties are broken for the current topic.
     start: usize,
+    room: Arc<Room>,
+}
+
+/// Why no node gets a copy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Obstacle {
+    NoNode,
+    /// A node could take it if it had the room.
+    NoRoom,
 }
 
 struct Load {
     id: BrokerId,
     rack: Option<Arc<str>>,
     active: bool,
+    drained: bool,
     full: bool,
+    budget: Budget,
     /// All its directories are cordoned, so it is never chosen.
     cordoned: bool,
     layout: Layout,
@@ -35,6 +54,10 @@ struct Load {
 }
 
 impl Load {
+    fn is_short(&self) -> (bool, bool) {
+        (self.full, self.budget.is_short())
+    }
+
     fn shard(&self, tp: TopicPartition) -> usize {
         self.layout.owner(tp).index()
     }
@@ -54,22 +77,29 @@ impl Load {
 
 impl Spread {
     /// Counts the load of all nodes that are not being decommissioned.
-    pub(super) fn of(image: &MetadataImage) -> Spread {
+    pub(super) fn of(image: &MetadataImage, room: &Arc<Room>) -> Spread {
         let staying = image.brokers().filter(|broker| !image.is_decommissioning(broker.id));
         let nodes = staying.map(|broker| Load {
             id: broker.id,
             rack: broker.rack.clone(),
             active: broker.is_active(),
+            drained: image.is_drained(broker.id),
             full: image.is_full(broker.id),
+            budget: room.budget(broker.id),
             cordoned: image.is_cordoned(broker.id),
             layout: image.layout(broker.id).unwrap_or(Layout::round_robin(1)),
             replicas: [0; 2],
             leaders: [0; 2],
             shards: vec![(0, 0); broker.node.as_ref().map_or(1, |node| node.shards.max(1).into())],
         });
-        let mut spread = Spread { nodes: nodes.collect(), start: 0 };
+        let mut spread = Spread { nodes: nodes.collect(), start: 0, room: Arc::clone(room) };
         if spread.nodes.len() > 1 {
             image.partitions().for_each(|(tp, partition)| spread.count(tp, partition.target(), 1..2));
+        }
+        for (tp, partition) in image.partitions().take_while(|_| room.has_replicas()) {
+            for &id in partition.replicas.iter().chain(partition.planned.iter().filter(|id| !partition.replicas.contains(id))) {
+                spread.find(id).into_iter().for_each(|at| spread.nodes[at].budget.take(room.to_come(tp, id)));
+            }
         }
         spread
     }
@@ -99,7 +129,7 @@ impl Spread {
     pub(super) fn partition(&mut self, tp: TopicPartition, factor: usize) -> Option<Vec<BrokerId>> {
         let active = self.in_turn(self.start).filter(|node| node.active);
         let leader =
-            active.min_by_key(|node| (node.full, node.leaders[0], node.replicas[0], node.shards[node.shard(tp)].1, node.leaders[1]))?;
+            active.min_by_key(|node| (node.drained, node.is_short(), node.leaders[0], node.replicas[0], node.shards[node.shard(tp)].1, node.leaders[1]))?;
         let (mut replicas, round) = (vec![leader.id], leader.leaders[1]);
         while replicas.len() < factor
             && let Some(next) = self.best(tp, &replicas, self.start + round, |_| true)
@@ -114,30 +144,25 @@ impl Spread {
         Some(replicas)
     }
 
-    /// An active node for one more replica of an existing partition.
-    pub(super) fn one_more(&mut self, tp: TopicPartition, replicas: &[BrokerId]) -> Option<BrokerId> {
-        self.one_more_of(tp, replicas, |_| true)
-    }
-
-    /// The same among the nodes that pass a test.
-    pub(super) fn one_more_of(
-        &mut self,
-        tp: TopicPartition,
-        replicas: &[BrokerId],
-        is_able: impl Fn(BrokerId) -> bool,
-    ) -> Option<BrokerId> {
-        let id = self.best(tp, replicas, self.start, is_able).filter(|node| node.active)?.id;
-        let at = self.find(id)?;
+    /// A node for a copy of an existing partition beside the replicas that stay. It is none of those that the partition has.
+    pub(super) fn one_more(&mut self, tp: TopicPartition, staying: &[BrokerId], present: &[BrokerId]) -> Result<BrokerId, Obstacle> {
+        let is_free = |node: &Load| node.active && !node.drained && !present.contains(&node.id);
+        self.best(tp, staying, self.start, is_free).ok_or(Obstacle::NoNode)?;
+        let bytes = self.room.size_of(tp).ok_or(Obstacle::NoRoom)?;
+        let has_room = |node: &Load| is_free(node) && !node.full && node.budget.fits(bytes);
+        let id = self.best(tp, staying, self.start, has_room).ok_or(Obstacle::NoRoom)?.id;
+        let at = self.find(id).ok_or(Obstacle::NoNode)?;
         self.nodes[at].add(tp, false, 0..2);
-        Some(id)
+        self.nodes[at].budget.take(bytes);
+        Ok(id)
     }
 
-    fn best(&self, tp: TopicPartition, taken: &[BrokerId], start: usize, is_able: impl Fn(BrokerId) -> bool) -> Option<&Load> {
+    fn best(&self, tp: TopicPartition, taken: &[BrokerId], start: usize, is_able: impl Fn(&Load) -> bool) -> Option<&Load> {
         let racks: Vec<&Arc<str>> = taken.iter().filter_map(|id| self.nodes[self.find(*id)?].rack.as_ref()).collect();
         let in_rack = |node: &Load| racks.iter().filter(|rack| Some(**rack) == node.rack.as_ref()).count();
         self.in_turn(start)
-            .filter(|node| !taken.contains(&node.id) && is_able(node.id))
-            .min_by_key(|node| (!node.active, in_rack(node), node.full, node.replicas[0], node.shards[node.shard(tp)].0, node.replicas[1]))
+            .filter(|node| !taken.contains(&node.id) && is_able(node))
+            .min_by_key(|node| (!node.active, node.drained, in_rack(node), node.is_short(), node.replicas[0], node.shards[node.shard(tp)].0, node.replicas[1]))
     }
 
     fn in_turn(&self, start: usize) -> impl Iterator<Item = &Load> {

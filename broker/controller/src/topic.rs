@@ -31,8 +31,8 @@ pub(super) struct Taken {
 }
 
 impl Taken {
-    pub(super) fn nodes(&mut self, image: &MetadataImage) -> &mut Spread {
-        self.nodes.get_or_insert_with(|| Spread::of(image))
+    pub(super) fn nodes(&mut self, image: &MetadataImage, room: &std::sync::Arc<crate::room::Room>) -> &mut Spread {
+        self.nodes.get_or_insert_with(|| Spread::of(image, room))
     }
 }
 
@@ -165,7 +165,7 @@ fn place(image: &MetadataImage, topic: &NewTopic, id: TopicId, taken: &mut Taken
     }
     let count = usize::try_from(topic.partitions).unwrap_or(limits.partitions_default as usize);
     room(count)?;
-    let nodes = taken.nodes(image);
+    let nodes = taken.nodes(image, &limits.room);
     // The topics of coordinators get further replicas when a cordon ends (`maintain.rs`).
     let staying = if image.is_cluster() { nodes.len() - nodes.cordoned() } else { 1 };
     let default = limits.coordinator_factor(&topic.name, staying).unwrap_or(limits.factor(staying));

@@ -136,7 +136,7 @@ impl<D: Disk> Node<D> {
     }
 
     /// Asks any live node, also this one. The error is a few words.
-    async fn ask_node(&self, image: &MetadataImage, id: BrokerId, inquiry: Inquiry) -> Result<Reply, String> {
+    pub(super) async fn ask_node(&self, image: &MetadataImage, id: BrokerId, inquiry: Inquiry) -> Result<Reply, String> {
         if !image.is_active(id) {
             return Err("it is down".to_owned());
         }

@@ -37,7 +37,7 @@ impl<D: Disk> Node<D> {
         Some(match inquiry {
             Inquiry::Condition => {
                 let (own, lacks_metadata) = join(health::condition(&shard), self.lacks_metadata()).await;
-                Reply::Condition(serde_json::to_string(&Condition { lacks_metadata, ..own }).ok()?)
+                Reply::Condition(serde_json::to_string(&Condition { lacks_metadata, repairs_without_room: self.measured.without_room.get(), ..own }).ok()?)
             }
             Inquiry::LeaderEpoch(partition) => Reply::LeaderEpoch(self.image().partition(partition)?.leader_epoch),
             Inquiry::Reaches(id) => Reply::Reaches(self.reaches(id).await),
@@ -102,7 +102,7 @@ impl<D: Disk> Node<D> {
             };
             facts.reports.insert(id.get(), report);
         }
-        Facts { apart, ..facts }
+        Facts { apart, repairs_without_room: self.measured.without_room.get(), ..facts }
     }
 
     /// Also waits until this node has the metadata that the leader has.

@@ -30,6 +30,7 @@ impl<D: Disk> Node<D> {
         self.spawn(async |node| node.change_members().await);
         self.spawn(async |node| node.maintain().await);
         self.spawn(async |node| node.repair().await);
+        self.spawn(async |node| node.watch_disks().await);
         self.spawn(async |node| node.run_balancer().await);
         self.spawn(async |node| node.lead_from_best_place().await);
     }
@@ -148,7 +149,9 @@ impl<D: Disk> Node<D> {
                 continue;
             }
             let (steady, voters) = (self.sessions.borrow().steady(time::now()), status.voters.into_iter().flatten().collect());
-            let input = (member.quorum.image().position, ControllerRequest::Maintain { steady, voters });
+            let is_emptying = |image: &MetadataImage| image.brokers().any(|node| image.is_decommissioning(node.id));
+            let measured_at = if is_emptying(&member.quorum.image()) { self.measure_replicas(&member).await } else { None };
+            let input = ((member.quorum.image().position, measured_at), ControllerRequest::Maintain { steady, voters });
             // What is not done now is due in the next round.
             if done.as_ref() != Some(&input) && member.controller.client().submit(input.1.clone()).await.is_ok() {
                 done = Some(input);

@@ -6,7 +6,7 @@
 //! | `joining`, `ran_alone`, `node_file`, `further_dirs` | the start: finding the cluster, registering, and what the disks remember |
 //! | `place_file`, `copied_log` | a directory that is a copy: how it is known, and when its metadata log may vote |
 //! | `finding`, `lines`, `calls` | who is where; connections of the quorum; calls between nodes |
-//! | `answering`, `leading`, `reach`, `repairing` | replies to other nodes; what the quorum's leader does by itself |
+//! | `answering`, `leading`, `reach`, `repairing`, `measuring` | replies to other nodes; what the quorum's leader does by itself |
 //! | `balancing`, `balance_view` | the balancer on the quorum's leader, and the metadata as it reads them |
 //! | `succession` | what the leader does before one data directory takes the place of another |
 //! | `inquiring` | questions between any two nodes, for health, lag and coordinators in doubt |
@@ -35,6 +35,7 @@ mod lease;
 mod lines;
 pub mod lives;
 mod living;
+mod measuring;
 pub mod node_file;
 pub(crate) mod place_file;
 mod ran_alone;
@@ -108,6 +109,8 @@ pub struct Node<D: Disk> {
     sessions: RefCell<Sessions>,
     /// Likewise.
     balancing: balancing::Shown,
+    /// Likewise.
+    measured: measuring::Measured,
     /// By address: the latest call to register that is being answered.
     registering: RefCell<BTreeMap<String, Rc<()>>>,
     /// Whoever changes the quorum's members, or gives a directory the place of another, holds a clone. See `Node::take_turn`.
@@ -149,6 +152,7 @@ impl<D: Disk> Node<D> {
             room: OnceCell::new(),
             sessions: RefCell::default(),
             balancing: balancing::Shown::default(),
+            measured: measuring::Measured::default(),
             registering: RefCell::default(),
             turn: Rc::default(),
             idle: RefCell::default(),

@@ -12,6 +12,7 @@ use coreline_wire::ids::BrokerId;
 use super::Node;
 use crate::controller::repair::{self, Overdue, RepairRound};
 use crate::controller::{ControllerRequest, ControllerResponse};
+use crate::metadata::image::ImagePosition;
 use crate::metrics::Counter;
 use crate::quorum::MetadataLog;
 use crate::runtime::clock;
@@ -24,10 +25,13 @@ const EVERY: Duration = Duration::from_secs(1);
 impl<D: Disk> Node<D> {
     /// A round may read all partitions. It is left out if the last one had the same input, and so has found nothing to do.
     pub(super) async fn repair(&self) {
-        let (mut done, mut last, mut was_held_back) = (None, RepairRound::default(), false);
+        let (mut done, mut last, mut was_held_back) = (None::<((ImagePosition, _), Overdue)>, RepairRound::default(), false);
         loop {
             clock::sleep(EVERY).await;
-            let Some((member, _)) = self.leading() else { continue };
+            let Some((member, _)) = self.leading() else {
+                self.measured.without_room.set(0);
+                continue;
+            };
             let image = member.quorum.image();
             let overdue = self.sessions.borrow_mut().absences.review(&image, time::now());
             let is_held_back = !overdue.is_empty() && repair::too_many_absent(&image);
@@ -35,8 +39,18 @@ impl<D: Disk> Node<D> {
                 tracing::warn!("no replicas are replaced while over a third of the nodes are absent: check the network");
             }
             was_held_back = is_held_back;
-            let input = (image.position, overdue.replaceable(&image));
-            if !repair::is_due(&image, &input.1) {
+            let overdue = overdue.replaceable(&image);
+            let is_due = repair::is_due(&image, &overdue);
+            // A round that has only found obstacles other than space needs no new figures.
+            let is_idle = done.as_ref().is_some_and(|((position, _), known)| *position == image.position && *known == overdue)
+                && last.without_room == 0
+                && !repair::is_running(&image);
+            if is_due && is_idle {
+                continue;
+            }
+            let measured_at = if is_due { self.measure_replicas(&member).await } else { None };
+            let input = ((image.position, measured_at), overdue);
+            if !is_due {
                 last = RepairRound::default();
             } else if done.as_ref() != Some(&input)
                 && let Ok(ControllerResponse::Repair(round)) =
@@ -46,6 +60,7 @@ impl<D: Disk> Node<D> {
                 self.record_repairs(&input.1, round);
                 (done, last) = (Some(input), round);
             }
+            self.measured.without_room.set(last.without_room);
         }
     }
 
@@ -88,12 +103,13 @@ fn log(overdue: &Overdue, round: RepairRound, before: RepairRound) {
         );
     }
     if round.cancelled > 0 {
-        tracing::info!(partitions = round.cancelled, "cancelled the replacement of replicas that are back in sync or have to be kept");
+        tracing::info!(partitions = round.cancelled, "cancelled the replacement of replicas that are back in sync or have to be kept, or whose copies lack room");
     }
     let obstacles = [
         (round.leaderless, before.leaderless, "there is no sound leader to copy from"),
         (round.unclean, before.unclean, "they may have records that an unclean election has passed over"),
         (round.without_node, before.without_node, "no other node can take them"),
+        (round.without_room, before.without_room, "no other node has room for them"),
     ];
     for (partitions, _, why) in obstacles.into_iter().filter(|(now, before, _)| *now > 0 && *before == 0) {
         tracing::warn!(?nodes, ?failed_disks_on, partitions, "absent replicas are not replaced: {why}");

@@ -48,7 +48,7 @@ pub struct Controller(Rc<Shared>);
 
 struct Shared {
     log: Rc<dyn MetadataLog>,
-    limits: ControllerLimits,
+    limits: RefCell<ControllerLimits>,
     configs: Box<dyn ConfigValidator>,
     random: RefCell<Box<dyn Randomness>>,
     waiting: RefCell<VecDeque<(ControllerRequest, oneshot::Sender<Answer>)>>,
@@ -72,7 +72,7 @@ impl Controller {
     ) -> Controller {
         Controller(Rc::new(Shared {
             log,
-            limits,
+            limits: RefCell::new(limits),
             configs,
             random: RefCell::new(random),
             waiting: RefCell::new(VecDeque::new()),
@@ -87,6 +87,11 @@ impl Controller {
     /// Creates the controller of a broker with this configuration.
     pub fn of_config(log: Rc<dyn MetadataLog>, config: &Arc<Config>) -> Controller {
         Controller::new(log, ControllerLimits::from_config(config), Box::new(RegisteredConfigs(Arc::clone(config))), Box::new(SystemRandom))
+    }
+
+    /// Gives further decisions a new measurement of the nodes' disks.
+    pub fn set_room(&self, room: Arc<super::room::Room>) {
+        self.0.limits.borrow_mut().room = room;
     }
 
     /// A client for the metadata shard itself.
@@ -198,7 +203,8 @@ impl Controller {
                 }
                 let decision = {
                     let mut random = self.0.random.borrow_mut();
-                    let mut env = Env { limits: &self.0.limits, configs: &*self.0.configs, random: &mut **random };
+                    let limits = self.0.limits.borrow();
+                    let mut env = Env { limits: &limits, configs: &*self.0.configs, random: &mut **random };
                     decide_witnessed::<AuditLog>(&image, &request, &mut env)
                 };
                 trail.add(&request, &image, &decision.records);

@@ -210,6 +210,8 @@ async fn add_partitions(facts: &mut Facts, image: &MetadataImage) {
     let damaged_topics: BTreeSet<&str> = damaged.filter_map(|label| label.split(':').next()).collect();
     let numbers = |ids: &[BrokerId]| ids.iter().map(|id| id.get()).collect::<Vec<i32>>();
     let (mut pace, mut sorted) = (Pace::new(), std::collections::BTreeMap::new());
+    let staying = image.brokers().filter(|node| !image.is_decommissioning(node.id));
+    let racks = BTreeSet::from_iter(staying.filter_map(|node| node.rack.as_deref())).len();
     for topic in image.topics() {
         if let Some(closure) = image.closure(topic.id).filter(|_| !image.is_hidden(topic)) {
             facts.closed.insert(topic.name.to_string(), health::Closed::of(closure));
@@ -217,6 +219,9 @@ async fn add_partitions(facts: &mut Facts, image: &MetadataImage) {
         let (mut promise, is_damaged) = (None, damaged_topics.contains(&*topic.name));
         for (index, p) in (0..).zip(&topic.partitions) {
             pace.step().await;
+            if racks > 1 && is_crowded(image, p.target(), racks) {
+                facts.crowded.get_or_insert_with(|| (0, (image.public_name(topic).to_string(), index))).0 += 1;
+            }
             let (leader, moves) = (Some(p.leader.get()).filter(|id| *id >= 0), p.is_moving() || !p.planned.is_empty());
             let is_short = leader.is_none() || p.isr.len() < p.replicas.len() && !planted!(ShortIsrUnreported);
             if !(is_short || moves || is_damaged || p.replicas.len() == 1 && facts.state.nodes.len() > 1) {
@@ -240,6 +245,13 @@ async fn add_partitions(facts: &mut Facts, image: &MetadataImage) {
     }
     // The ledger of a migration stays closed between its waves, and no client waits for it.
     facts.closed.retain(|name, _| !name.starts_with(coreline_client::metadata::LEDGER_PREFIX));
+}
+
+/// True if two replicas share a rack, although another of so many racks has none. A node without a rack shares it with no other.
+fn is_crowded(image: &MetadataImage, replicas: &[BrokerId], racks: usize) -> bool {
+    let named = || replicas.iter().filter_map(|id| image.broker(*id)?.rack.as_deref());
+    let used = named().enumerate().filter(|(place, rack)| !named().take(*place).any(|earlier| earlier == *rack)).count();
+    used < named().count().min(racks)
 }
 
 async fn add_defaults(facts: &mut Facts, config: &Config, image: &MetadataImage) {

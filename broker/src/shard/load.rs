@@ -41,14 +41,19 @@ pub async fn of_node(shard: &Shard, ask: Ask) -> Option<LoadReport> {
         _ => None,
     };
     let shards = join_all(shard.mesh.shards().map(of_shard)).await.into_iter().collect::<Option<_>>()?;
-    Some(LoadReport { shards, disks: shard.disks.volumes().iter().map(|volume| of_disk(volume)).collect() })
+    let reserve = u64::try_from(shard.config.log_dir_free_min_bytes).unwrap_or(0);
+    Some(LoadReport { shards, disks: shard.disks.volumes().iter().map(|volume| of_disk(volume, reserve)).collect() })
 }
 
-fn of_disk(volume: &Volume) -> DiskLoad {
+/// `reserve` is the free space that is set for a disk to refuse records at.
+fn of_disk(volume: &Volume, reserve: u64) -> DiskLoad {
     let DiskSpace { free, total } = match volume.trouble() {
         Some(Trouble::Hung | Trouble::Offline) => DiskSpace { free: 0, total: 0 },
         Some(Trouble::Full) | None => volume.space(),
     };
+    // The marks for copies leave a tenth of a disk free. A reserve of more than half of that does not count as part of the disk.
+    let reserve = if reserve > total / 20 { reserve.min(total.saturating_sub(1)) } else { 0 };
+    let (free, total) = (free.saturating_sub(reserve), total - reserve);
     DiskLoad { path: volume.dir.absolute(), total_bytes: total, free_bytes: free.min(total), is_cordoned: volume.is_cordoned() }
 }
 

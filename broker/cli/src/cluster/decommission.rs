@@ -134,13 +134,16 @@ fn blocked(state: &State, held: &[&Placed], id: i32) -> Option<String> {
     if let Some(leaderless) = select(&|p| p.leader.is_none()) {
         return Some(format!("there is no leader to copy {} from: see `coreline cluster health`", some_of(&leaderless)));
     }
-    let has_place = |p: &Placed| state.nodes.iter().any(|node| node.takes_replicas() && !p.target().contains(&node.id));
+    let has_place = |p: &Placed| state.nodes.iter().any(|node| node.takes_replicas() && !node.drained && !p.target().contains(&node.id));
     if let Some(homeless) = select(&|p| p.target().contains(&id) && !p.internal && !has_place(p)) {
         return Some(format!("no live node is free for {}: start the nodes that are down, or add one", some_of(&homeless)));
     }
     let is_copied_to = |node: &&Node| held.iter().any(|p| p.target().contains(&node.id) && !p.in_sync.contains(&node.id));
     if let Some(full) = state.nodes.iter().filter(|node| node.full && node.id != id).find(is_copied_to) {
         return Some(format!("the disk of node {} is full: make room there, or add a node and move the replicas to it", full.id));
+    }
+    if held.iter().all(|p| p.target().contains(&id)) && !held.is_empty() {
+        return Some(format!("no copy of {} has begun; if that lasts, no other node has room below 80 % of a disk", some_of(held)));
     }
     let waiting = select(&|p| p.target().iter().any(|other| *other != id && !state.is_live(*other)))?;
     Some(format!("{} may wait for another node that is down: see `coreline cluster health`", some_of(&waiting)))

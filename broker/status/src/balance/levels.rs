@@ -16,9 +16,9 @@ pub(super) const FULL_START: f64 = 0.7;
 /// A shard whose traffic has fallen this far needs no more relief, whatever the mean is.
 pub(super) const BUSY_STOP: f64 = 0.2;
 /// No step fills a disk beyond this.
-pub(super) const TARGET_FULL_MAX: f64 = 0.8;
+pub const TARGET_FULL_MAX: f64 = 0.8;
 /// A move is cancelled when its target is this full.
-pub(super) const CANCEL_FULL: f64 = 0.9;
+pub const CANCEL_FULL: f64 = 0.9;
 
 /// Where a figure is between the marks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

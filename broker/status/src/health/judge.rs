@@ -34,7 +34,7 @@ pub fn judge(facts: &Facts) -> Health {
     let controller = state.controller;
     let closed = closed::judge(facts);
     let problems =
-        [of_partitions(facts), of_nodes(facts), of_stalls(facts), of_addresses(facts), closed.problems, defaults::problems(facts)];
+        [of_partitions(facts), of_nodes(facts), of_stalls(facts), of_repairs(facts), of_addresses(facts), closed.problems, defaults::problems(facts)];
     let problems: Vec<Finding> = of_quorum(facts, controller).into_iter().chain(problems.into_iter().flatten()).collect();
     let silent = state.nodes.iter().filter_map(|node| unseen(facts, node));
     let unknown: Vec<Finding> = facts.unseen.iter().cloned().chain(silent).chain(closed.unknown).collect();
@@ -81,6 +81,13 @@ fn of_stalls(facts: &Facts) -> Vec<Finding> {
     stalled
         .map(|(id, stalled)| finding(format!("writes with acks=all stand still in {} led by node {id}", count(stalled, "partition")), next))
         .collect()
+}
+
+fn of_repairs(facts: &Facts) -> Vec<Finding> {
+    let reported = facts.reports.keys().filter_map(|id| Some(condition(facts, *id)?.repairs_without_room));
+    let waiting = reported.fold(facts.repairs_without_room, usize::max);
+    let what = format!("the repair of {} waits, because no node has room for a copy", count(waiting, "partition"));
+    Vec::from_iter((waiting > 0).then(|| finding(what, "bring the absent replicas back, free or add space, or add a node")))
 }
 
 fn of_addresses(facts: &Facts) -> Vec<Finding> {
@@ -271,6 +278,11 @@ fn notes(facts: &Facts) -> Vec<Finding> {
         } else if node.drained {
             notes.push(finding(format!("node {id} is drained"), format!("`coreline cluster resume {id}` lets it lead again")));
         }
+    }
+    if let Some((number, (topic, index))) = &facts.crowded {
+        let topic = if facts.hidden.contains(topic) { HIDDEN } else { topic };
+        let what = format!("{} could be in more racks, such as {topic}:{index}", count(*number, "partition"));
+        notes.push(finding(what, "`coreline cluster balance` spreads the replicas over the racks"));
     }
     let single: Vec<&Placed> = state.partitions.iter().filter(|p| p.target().len() == 1).collect();
     let staying = state.nodes.iter().filter(|node| !node.leaving).count();

@@ -80,6 +80,10 @@ pub struct Facts {
     pub unknown_defaults: Vec<i32>,
     /// Tiered topics that have `compact` from the defaults of the nodes.
     pub compacted_tiers: Vec<String>,
+    /// See [`Condition::repairs_without_room`]; of the node that judges.
+    pub repairs_without_room: usize,
+    /// The number of partitions that are in fewer racks than they could be, with the first of them.
+    pub crowded: Option<(usize, (String, i32))>,
 }
 
 /// A setting in which the nodes differ.
@@ -135,6 +139,8 @@ pub struct Condition {
     pub is_stamped: bool,
     /// The runs of imports and shrinks whose command has a connection to it. `None` from a release that does not tell.
     pub runs: Option<BTreeSet<Run>>,
+    /// On the controller: the partitions whose repair waits until a node has room.
+    pub repairs_without_room: usize,
     /// It is starting or stopping.
     pub is_not_serving: bool,
     /// Ports whose certificate has expired, or whose new files were refused.

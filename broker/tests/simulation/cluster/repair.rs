@@ -1,8 +1,8 @@
 //! Nodes and disks that stay away, played step by step. Each trap also runs with its bug planted.
 
 use coreline_broker::planted::bugs::Bug;
-use coreline_storage::io::IoOp;
 use coreline_storage::io::sim::Fault;
+use coreline_storage::io::{Disk, IoOp};
 
 use super::client::{Client, Network};
 use super::nodes::{Loss, State};
@@ -168,4 +168,32 @@ fn a_power_cut_at_the_end_of_a_move_takes_nothing_that_the_old_replica_had_flush
         scene();
         finds(Bug::RemovedBeforeFlush, "before the flush", scene);
     }
+}
+
+#[test]
+fn repair_waits_for_a_disk_with_room() {
+    play(AFTER_5_S, &[], async |scene| {
+        let [leader, absent, _] = scene.replicas;
+        for _ in 0..20 {
+            scene.produce(leader, ALL, 50_000).await.unwrap();
+        }
+        let spare = Vec::from_iter(scene.nodes.all().filter(|node| !scene.replicas.contains(node)));
+        for &node in &spare {
+            let disk = scene.nodes.disk(node);
+            // The copy would fit, and leave the disk over four fifths full.
+            disk.set_capacity(Some(24_000_000));
+            disk.write_file("/data/other".as_ref(), &vec![0; (18_800_000 - disk.used_bytes()) as usize]).await.unwrap();
+        }
+        scene.nodes.kill(absent, Loss::Process);
+        let mut client = Client::new(&scene.nodes);
+        wait_for("the verdict", async || {
+            assert_eq!(replicas(&scene), scene.replicas, "a copy has begun");
+            let health = super::health::verdict(&mut client, leader).await.ok_or("no answer")?;
+            health.problems.iter().find(|found| found.what.contains("no node has room")).map(drop).ok_or_else(|| format!("{health:?}"))
+        })
+        .await;
+        scene.nodes.disk(spare[1]).set_capacity(None);
+        wait_until_replaced(&scene, absent).await;
+        assert!(replicas(&scene).contains(&spare[1]));
+    });
 }
