@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::io::{self, ErrorKind, Read};
 use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use base64::Engine;
@@ -45,6 +46,8 @@ pub struct Bucket {
     keys: Keys,
     agent: Agent,
     /// It gives up soon, and tells a missing or short object from other failures by the error's kind.
+    /// By name, the last two versions that [`Bucket::replace`] has written.
+    versions: Mutex<BTreeMap<String, [Option<String>; 2]>>,
     is_for_server: bool,
 }
 
@@ -108,7 +111,7 @@ impl Bucket {
             false => config.timeout_global(seconds(300)),
         };
         let agent = crate::agent::with_reuse(config.timeout_connect(seconds(10)).build(), tls, is_for_server);
-        Ok(Bucket { bucket, prefix: folders.flat_map(|folder| [folder, "/"]).collect(), keys, agent, is_for_server })
+        Ok(Bucket { bucket, prefix: folders.flat_map(|folder| [folder, "/"]).collect(), keys, agent, versions: Mutex::default(), is_for_server })
     }
 
     /// The objects below `folder`, by `FOLDER/NAME`.
@@ -168,6 +171,32 @@ impl Bucket {
 
     /// Writes a whole object. With `is_new` it does not replace another one, if the service can check that.
     pub fn write(&self, name: &str, bytes: &[u8], is_new: bool) -> io::Result<()> {
+        self.write_version(name, bytes, is_new).map(drop)
+    }
+
+    /// Replaces an object that is replaced again and again. In a bucket with versions it removes those that this process has written
+    /// before the present one, since services limit their number.
+    pub fn replace(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
+        let versions = || self.versions.lock().unwrap_or_else(PoisonError::into_inner);
+        let older = versions().get_mut(name).and_then(|[older, _]| older.take());
+        if let Some(version) = older {
+            let (key, keys) = (self.key(name), self.keys()?);
+            let mut action = self.bucket.delete_object(Some(&keys), &key);
+            action.query_mut().insert("versionId", version.as_str());
+            let url = action.sign(VALID);
+            // Keys without that right, or a lock, leave it to a lifecycle rule.
+            let _ = self.send(|_| self.agent.delete(url.as_str()).call(), |_| Ok(()));
+        }
+        let written = self.write_version(name, bytes, false)?;
+        let mut versions = versions();
+        let [older, present] = versions.entry(name.to_owned()).or_default();
+        *older = present.take().filter(|present| Some(present) != written.as_ref());
+        *present = written;
+        Ok(())
+    }
+
+    /// Returns the id of the version, if the bucket keeps versions.
+    fn write_version(&self, name: &str, bytes: &[u8], is_new: bool) -> io::Result<Option<String>> {
         // A bucket with Object Lock takes no object without a checksum.
         let checksum = base64::engine::general_purpose::STANDARD.encode(Md5::digest(bytes));
         let key = self.key(name);
@@ -188,13 +217,18 @@ impl Bucket {
             }
             request.send(bytes)
         };
-        match self.send(request, |_| Ok(())) {
-            Err(error) if is_new && error.kind() == ErrorKind::Unsupported => self.write(name, bytes, false),
+        let version = |answer: &mut Response<Body>| {
+            let id = answer.headers().get("x-amz-version-id").and_then(|id| id.to_str().ok());
+            // While versioning is suspended, every write has this id.
+            Ok(id.filter(|id| *id != "null").map(str::to_owned))
+        };
+        match self.send(request, version) {
+            Err(error) if is_new && error.kind() == ErrorKind::Unsupported => self.write_version(name, bytes, false),
             // The answer to an earlier try may have been lost.
             Err(error) if error.kind() == ErrorKind::AlreadyExists => {
                 let mut stored = vec![0; bytes.len().min(64)];
                 self.read(name, 0, &mut stored)?;
-                if bytes.starts_with(&stored) { Ok(()) } else { Err(io::Error::other("another backup has written it meanwhile")) }
+                if bytes.starts_with(&stored) { Ok(None) } else { Err(io::Error::other("another backup has written it meanwhile")) }
             }
             written => written,
         }

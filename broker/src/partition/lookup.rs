@@ -1,5 +1,6 @@
 //! Read-only lookups on the owner shard: offsets by time and by epoch, log sizes, producers.
 
+use std::rc::Rc;
 use std::time::Instant;
 
 use coreline_storage::TimestampOffset;
@@ -8,13 +9,17 @@ use coreline_storage::log::producer_state::ActiveProducer;
 use coreline_wire::TopicPartition;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{LeaderEpoch, Offset};
+use futures_util::stream::{self, StreamExt};
 
 use super::leader::LeaderState;
 use super::{Partition, PartitionManager};
 use crate::error::storage_error_code;
 use crate::partition::messages::{EpochFound, EpochQuery, LogSize, OffsetFound, OffsetQuery};
-use crate::runtime::yield_budget::Pace;
+use crate::runtime::yield_budget::{Pace, STEPS_PER_TURN};
 use crate::time;
+
+/// Searches in tiers that one request has under way on a shard: as many as the node has threads for.
+const SEARCHES_AT_ONCE: usize = 16;
 
 /// The protocol's negative timestamps.
 pub mod marker {
@@ -35,14 +40,27 @@ pub mod marker {
 /// Answers each query in order.
 pub async fn list_offsets<D: Disk>(partitions: &PartitionManager<D>, queries: &[OffsetQuery]) -> Vec<OffsetFound> {
     let (mut answers, began) = (Vec::with_capacity(queries.len()), time::now());
-    let mut pace = Pace::new();
+    let (mut pace, mut searches) = (Pace::new(), Vec::new());
     for query in queries {
         pace.step().await;
         let found = match partitions.get(query.partition) {
             Err(code) => OffsetFound::failed(code),
+            Ok(partition) if partition.has_tier() && matches!(query.timestamp, marker::MAX_TIMESTAMP | 0..) => {
+                searches.push((answers.len(), partition, query));
+                OffsetFound::failed(ErrorCode::RequestTimedOut)
+            }
             Ok(partition) => list_offset(partitions, &partition, query, began).await,
         };
         answers.push(found);
+    }
+    // These wait for the store, so they do that side by side.
+    for some in searches.chunks(STEPS_PER_TURN) {
+        let search = async |(place, partition, query): &(usize, Rc<Partition<D>>, &OffsetQuery)| {
+            (*place, Box::pin(list_offset(partitions, partition, query, began)).await)
+        };
+        let found: Vec<_> = Box::pin(stream::iter(some).map(&search).buffer_unordered(SEARCHES_AT_ONCE).collect()).await;
+        found.into_iter().for_each(|(place, found)| answers[place] = found);
+        pace.steps(some.len()).await;
     }
     answers
 }

@@ -24,6 +24,8 @@ const PASSED_BYTES: u64 = CACHE_BYTES / 4;
 const EXTENT_BYTES_MIN: u32 = 64 << 10;
 /// An extent goes when nobody has asked for it for so long.
 const UNUSED_FOR: Duration = Duration::from_secs(10);
+/// One that a consumer needs next stays as long as a consumer may take between two polls by default, while memory is not short.
+const NEEDED_FOR: Duration = Duration::from_secs(300);
 /// A failed read is repeated after this time.
 pub(super) const RETRY_AFTER: Duration = Duration::from_secs(1);
 
@@ -40,6 +42,8 @@ pub(super) struct Slot {
     /// How far ahead was read when it was asked for.
     pub(super) window_bytes: u32,
     pub(super) progress: Progress,
+    /// A consumer's next fetch begins in it.
+    pub(super) is_needed: bool,
     pub(super) used_at: Instant,
     pub(super) _room: Room,
 }
@@ -108,10 +112,13 @@ impl Extents {
     }
 
     /// Drops what nobody uses.
-    pub(super) fn drop_unused(&mut self, now: Instant) {
+    pub(super) fn drop_unused(&mut self, node: &AtomicU64, now: Instant) {
         self.0.retain(|_, slot| match slot.content {
             Content::Awaited => true,
-            Content::Batches(_) => now - slot.used_at < UNUSED_FOR,
+            Content::Batches(_) => {
+                let is_kept = slot.is_needed && slot.progress == Progress::Unread && node.load(Relaxed) <= AHEAD_BYTES;
+                now - slot.used_at < if is_kept { NEEDED_FOR } else { UNUSED_FOR }
+            }
             Content::Failed { at } => now - at < RETRY_AFTER,
         });
     }
@@ -141,7 +148,7 @@ mod tests {
         let (_, index, pack) = pack::encode(label, Context::default(), &[], &[]);
         let extent = Extent { from, to, newest_ms: 0, part: Part { bytes, ..Part::default() } };
         let (index, content, progress) = (Arc::new(index), Content::Batches(Bytes::new()), Progress::Unread);
-        extents.insert(FOLDER, Slot { pack, index, extent, content, window_bytes: 0, progress, used_at: now, _room });
+        extents.insert(FOLDER, Slot { pack, index, extent, content, window_bytes: 0, progress, is_needed: is_awaited, used_at: now, _room });
         true
     }
 
@@ -160,7 +167,7 @@ mod tests {
             most = most.max(node.load(Relaxed));
         }
         assert!((AHEAD_BYTES..=CACHE_BYTES + LARGEST).contains(&most), "{most}");
-        shards.iter_mut().for_each(|extents| extents.drop_unused(now + UNUSED_FOR));
+        shards.iter_mut().for_each(|extents| extents.drop_unused(&node, now + NEEDED_FOR));
         assert_eq!(node.load(Relaxed), 0);
     }
 
@@ -170,6 +177,17 @@ mod tests {
         let mut fill = |from: i64, is_awaited| (from..).take_while(|at| add(&mut busy, &node, *at, 1 << 20, is_awaited, now)).count();
         assert_eq!((fill(0, false), fill(1_000, true)), (96, 32));
         assert_eq!([0, 1].map(|offset| add(&mut idle, &node, offset, 1 << 20, true, now)), [true, false]);
+    }
+
+    #[test]
+    fn what_a_slow_consumer_needs_next_stays_while_there_is_room() {
+        let (node, now, mut extents) = (Arc::<AtomicU64>::default(), crate::time::now(), Extents::default());
+        (0..120).for_each(|offset| assert!(add(&mut extents, &node, offset, 1 << 20, offset >= 10, now)));
+        let mut left_after = |time| {
+            extents.drop_unused(&node, now + time);
+            node.load(Relaxed)
+        };
+        assert_eq!([UNUSED_FOR / 2, UNUSED_FOR, NEEDED_FOR / 2, NEEDED_FOR].map(&mut left_after), [120 << 20, AHEAD_BYTES, AHEAD_BYTES, 0]);
     }
 
     #[test]

@@ -5,6 +5,7 @@
 //! | `node.rs` | what the shards of a node share: the store, the right to change it, and the bounds of memory and rates |
 //! | `threads.rs` | the threads that call the store |
 //! | `shared_disk.rs` | lets producers go first where the store is on their disk |
+//! | `backlog.rs` | whether uploads fall behind; pure |
 //! | `buffers.rs` | the memory of uploads |
 //! | `extents.rs` | the extents in memory, and which of them go first; pure |
 //! | `reads.rs` | reads for consumers, and reading ahead |
@@ -13,6 +14,7 @@
 //!
 //! `partition/tier/` decides what is uploaded and what expires.
 
+pub mod backlog;
 pub mod buffers;
 mod extents;
 pub mod lease;
@@ -56,6 +58,8 @@ const TROUBLES_MAX: usize = 1_000;
 const PACE_PAUSE_MAX: Duration = Duration::from_millis(100);
 /// Time between two looks for a free slot of the node's uploads.
 pub const SLOT_PAUSE: Duration = Duration::from_millis(20);
+/// An upload that has waited so long gets a further slot, with its memory.
+const FURTHER_SLOT_AFTER: Duration = Duration::from_millis(300);
 
 /// See the head of the file.
 pub struct Tiering {
@@ -76,6 +80,8 @@ pub struct Tiering {
     troubles: RefCell<BTreeMap<(TopicPartition, Duty), String>>,
     /// On the metadata shard: why the objects of a deleted tier cannot be removed.
     pub removal_trouble: RefCell<Option<String>>,
+    /// Whether its uploads keep up.
+    pub backlog: Cell<backlog::Backlog>,
     stopping: Watermark<i64>,
 }
 
@@ -148,6 +154,7 @@ impl Tiering {
             on_arrival: OnceCell::new(),
             troubles: RefCell::default(),
             removal_trouble: RefCell::default(),
+            backlog: Cell::default(),
             stopping: Watermark::new(0),
         })
     }
@@ -190,11 +197,13 @@ impl Tiering {
 
     /// Waits until these bytes fit the rate that is set for their work, and with `yields` its share of the latency objective's budget.
     pub async fn pace(&self, work: Work, bytes: u64, yields: bool) {
-        let settings = self.settings();
-        let rate = if work == Work::Upload { settings.copy_bytes_per_s } else { settings.fetch_bytes_per_s };
-        let delay = self.node.take_rate(work, bytes, rate, time::monotonic_us());
-        if !delay.is_zero() {
-            self.sleep(delay).await;
+        let rate = || if work == Work::Upload { self.settings().copy_bytes_per_s } else { self.settings().fetch_bytes_per_s };
+        let take = || (rate(), time::now() + self.node.take_rate(work, bytes, rate(), time::monotonic_us()));
+        let (mut limit, mut until) = take();
+        while time::now() < until && self.sleep(until.saturating_duration_since(time::now()).min(PACE_PAUSE_MAX)).await {
+            if limit != rate() {
+                (limit, until) = take();
+            }
         }
         while yields
             && let Err(wait) = self.objective.take(work, bytes)
@@ -204,8 +213,10 @@ impl Tiering {
 
     /// Waits for one of the node's uploads; `None` if the store is out or the shard is stopping.
     pub async fn upload_slot(&self) -> Option<UploadSlot<'_>> {
+        let began = time::now();
         while self.node.may_upload() {
-            if let Some(slot) = self.node.take_upload_slot() {
+            let has_waited = time::now() - began >= FURTHER_SLOT_AFTER;
+            if let Some(slot) = if has_waited { self.node.take_further_slot() } else { self.node.take_upload_slot() } {
                 return Some(slot);
             }
             self.sleep(SLOT_PAUSE).await.then_some(())?;

@@ -17,7 +17,7 @@ use coreline_wire::TopicPartition;
 use coreline_wire::ids::Offset;
 
 use super::shared_disk;
-use super::threads::{Threads, UPLOADERS};
+use super::threads::{Threads, UPLOADERS, UPLOADERS_MAX};
 use crate::config::{Config, tiering};
 use crate::runtime::simulation;
 use crate::time;
@@ -43,8 +43,10 @@ pub struct NodeTier {
     /// Bytes of the extents that the shards have in memory or are reading.
     pub(super) cached_bytes: Arc<AtomicU64>,
     uploads: AtomicUsize,
-    /// When the bytes so far of uploads and of reads have fitted their rates, in microseconds.
-    rates_until_us: [AtomicU64; 2],
+    /// Most uploads at a time, by `remote.log.storage.uploads.max`.
+    pub uploads_max: usize,
+    /// Of uploads and of reads.
+    rates: Mutex<[Rate; 2]>,
     outage: Mutex<Option<String>>,
     /// The bytes that were not uploaded at the first look during an outage, with its time.
     backlog: Mutex<Option<(u64, Instant)>>,
@@ -107,7 +109,8 @@ impl NodeTier {
             threads: Threads::default(),
             cached_bytes: Arc::default(),
             uploads: AtomicUsize::new(0),
-            rates_until_us: Default::default(),
+            uploads_max: uploads_max(config),
+            rates: Mutex::default(),
             outage: Mutex::default(),
             backlog: Mutex::default(),
             has_seen_store: AtomicBool::new(false),
@@ -211,17 +214,40 @@ impl NodeTier {
         self.is_original.store(true, Relaxed);
     }
 
-    /// A slot, unless all are taken.
+    /// One of the usual slots, unless all are taken.
     pub fn take_upload_slot(&self) -> Option<UploadSlot<'_>> {
-        self.uploads.fetch_update(Relaxed, Relaxed, |taken| (taken < UPLOADERS).then_some(taken + 1)).ok().map(|_| UploadSlot(self))
+        self.take_slot_of(UPLOADERS)
+    }
+
+    /// The same for an upload that has waited long, because the store is slower than the producers.
+    pub(super) fn take_further_slot(&self) -> Option<UploadSlot<'_>> {
+        self.take_slot_of(self.uploads_max)
+    }
+
+    fn take_slot_of(&self, slots: usize) -> Option<UploadSlot<'_>> {
+        self.uploads.fetch_update(Relaxed, Relaxed, |taken| (taken < slots).then_some(taken + 1)).ok().map(|_| UploadSlot(self))
     }
 
     /// Counts bytes against a rate, and says how long they have to wait.
     pub(super) fn take_rate(&self, work: Work, bytes: u64, bytes_per_s: u64, now_us: u64) -> Duration {
+        self.rates.lock().unwrap_or_else(PoisonError::into_inner)[usize::from(work != Work::Upload)].take(bytes, bytes_per_s, now_us)
+    }
+}
+
+/// What a limit has let through.
+#[derive(Clone, Copy, Debug, Default)]
+struct Rate {
+    bytes_per_s: u64,
+    /// When the bytes so far have fitted it, in microseconds.
+    until_us: u64,
+}
+
+impl Rate {
+    fn take(&mut self, bytes: u64, bytes_per_s: u64, now_us: u64) -> Duration {
+        // A debt ends with the limit that it was computed from.
+        let before_us = if self.bytes_per_s == bytes_per_s { self.until_us } else { 0 };
         let cost_us = bytes * 1_000_000 / bytes_per_s.max(1);
-        let after = |until_us: u64| until_us.max(now_us.saturating_sub(BURST_US)) + cost_us;
-        let until = &self.rates_until_us[usize::from(work != Work::Upload)];
-        let (Ok(before_us) | Err(before_us)) = until.fetch_update(Relaxed, Relaxed, |until_us| Some(after(until_us)));
+        *self = Rate { bytes_per_s, until_us: before_us.max(now_us.saturating_sub(BURST_US)) + cost_us };
         Duration::from_micros(before_us.saturating_sub(now_us))
     }
 }
@@ -230,6 +256,15 @@ impl Drop for UploadSlot<'_> {
     fn drop(&mut self) {
         self.0.uploads.fetch_sub(1, Relaxed);
     }
+}
+
+/// The default follows `tail.memory.bytes`, which is lowered on a node with little memory.
+fn uploads_max(config: &Config) -> usize {
+    const TAIL_BYTES_PER_UPLOAD: i64 = 20 << 20;
+    const DEFAULT_MAX: i64 = 12;
+    let by_memory = (config.tail_memory_bytes / TAIL_BYTES_PER_UPLOAD).min(DEFAULT_MAX);
+    let wanted = config.remote_log_storage_uploads_max.map_or(by_memory, i64::from);
+    usize::try_from(wanted).unwrap_or(0).clamp(UPLOADERS, UPLOADERS_MAX)
 }
 
 /// A store inside a data directory would be lost with the disk that it is to relieve.
@@ -243,5 +278,23 @@ fn check_place(config: &Config, address: &Address) -> Result<(), String> {
     match config.data_dirs().iter().find(|dir| real(store).starts_with(real(dir))) {
         Some(dir) => Err(format!("{} lies inside the data directory {}", store.display(), dir.display())),
         None => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_debt_ends_with_its_limit() {
+        let mut rate = Rate::default();
+        let waits = [1_000, 1_000, 1_000, 2_000, 2_000].map(|limit| rate.take(10_000, limit, 0).as_secs());
+        assert_eq!(waits, [0, 10, 20, 0, 5]);
+    }
+
+    #[test]
+    fn a_node_with_little_memory_has_few_uploads() {
+        let of = |settings: &[&str]| uploads_max(&Config::with(settings).unwrap());
+        assert_eq!([of(&[]), of(&["tail.memory.bytes=16777216"]), of(&["remote.log.storage.uploads.max=40"])], [12, 2, 40]);
     }
 }

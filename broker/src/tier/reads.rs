@@ -102,6 +102,9 @@ impl Tiering {
         if let Some((from, window_bytes, is_awaited)) = ahead {
             self.read_from(remote, from, Window { bytes: window_bytes, left: window_bytes, is_awaited }, None);
         }
+        if let Some(next) = self.reads.borrow_mut().extents.with(remote.folder, ahead.map_or(wanted.from, |(from, ..)| from)) {
+            next.is_needed = true;
+        }
         offer
     }
 
@@ -128,7 +131,7 @@ impl Tiering {
 
     /// Frees the extents that nobody uses. Call now and then.
     pub fn drop_unused_extents(&self) {
-        self.reads.borrow_mut().extents.drop_unused(time::now());
+        self.reads.borrow_mut().extents.drop_unused(&self.node.cached_bytes, time::now());
     }
 
     /// Starts the reads that a window from this offset on lacks.
@@ -150,7 +153,7 @@ impl Tiering {
             if is_missing {
                 let Some(_room) = extents().make_room(&self.node.cached_bytes, extent.part.bytes, window.is_awaited) else { return };
                 let (index, content, progress) = (Arc::clone(&index), Content::Awaited, Progress::Unread);
-                let slot = Slot { pack, index, extent, content, window_bytes: window.bytes, progress, used_at: time::now(), _room };
+                let slot = Slot { pack, index, extent, content, window_bytes: window.bytes, progress, is_needed: window.is_awaited, used_at: time::now(), _room };
                 extents().insert(remote.folder, slot);
                 self.load(remote, pack, extent);
             }

@@ -11,8 +11,9 @@ use crate::random;
 use crate::runtime::{clock, simulation};
 use crate::sys;
 
-/// Threads that upload.
+/// Uploads at a time while the store keeps up, and the most that can be set.
 pub(super) const UPLOADERS: usize = 2;
+pub(super) const UPLOADERS_MAX: usize = 64;
 /// As many as one consumer has extents read ahead.
 const READERS: usize = 16;
 const KEEPERS: usize = 2;
@@ -58,7 +59,7 @@ struct PoolState {
 impl Lane {
     fn name_and_threads(self) -> (&'static str, usize) {
         match self {
-            Lane::Upload => ("tier-upload", UPLOADERS),
+            Lane::Upload => ("tier-upload", UPLOADERS_MAX),
             Lane::Read => ("tier-read", READERS),
             Lane::Upkeep => ("tier-upkeep", KEEPERS),
             Lane::Marker => ("tier-marker", KEEPERS),

@@ -92,7 +92,9 @@ impl Library {
 
     /// Writes the marker.
     pub fn write_marker(&self, marker: &Marker, is_new: bool) -> Result<(), Flaw> {
-        self.objects.write(MARKER, &marker.encode(), is_new).map_err(|error| self.outage("written", &error))
+        let bytes = marker.encode();
+        let written = if is_new { self.objects.write(MARKER, &bytes, true) } else { self.objects.replace(MARKER, &bytes) };
+        written.map_err(|error| self.outage("written", &error))
     }
 
     /// Writes a pack, and reads its index back.

@@ -24,6 +24,10 @@ pub trait Objects: Send + Sync {
     fn read(&self, name: &str, position: u64, bytes: usize) -> io::Result<Vec<u8>>;
     /// Writes an object durably. With `is_new` it does not replace another one, if the store can check that.
     fn write(&self, name: &str, bytes: &[u8], is_new: bool) -> io::Result<()>;
+    /// Writes an object that is replaced again and again, and removes its old versions if the store keeps any.
+    fn replace(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
+        self.write(name, bytes, false)
+    }
     /// The names and sizes of all objects below a folder.
     fn list(&self, folder: &str) -> io::Result<BTreeMap<String, u64>>;
     /// The same, but it may leave out the names that sort after `bound`.
@@ -81,6 +85,10 @@ impl Objects for Bucket {
 
     fn write(&self, name: &str, bytes: &[u8], is_new: bool) -> io::Result<()> {
         Bucket::write(self, name, bytes, is_new)
+    }
+
+    fn replace(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
+        Bucket::replace(self, name, bytes)
     }
 
     fn list(&self, folder: &str) -> io::Result<BTreeMap<String, u64>> {

@@ -66,13 +66,13 @@ impl Library {
         Ok(Change::Trim { log_start, first: Some(first) })
     }
 
-    /// The first record from the log start on whose timestamp is at least `timestamp_ms`.
+    /// The first record from the log start on whose timestamp is at least `timestamp_ms`. Nothing is read that begins at the entry's end.
     pub fn first_at_or_after(&self, folder: Folder, entry: &Entry, timestamp_ms: i64) -> Result<Option<Found>, Flaw> {
         let Some(packs) = entry.packs else { return Ok(None) };
         let mut from = entry.log_start;
-        while let Some(pack) = self.find(folder, &packs.newest, from, timestamp_ms)? {
+        while let Some(pack) = self.find(folder, &packs.newest, from, timestamp_ms)?.filter(|pack| pack.from < entry.end) {
             let index = self.index(folder, &pack)?;
-            for extent in index.extents_from(from).iter().filter(|extent| extent.newest_ms >= timestamp_ms) {
+            for extent in index.extents_from(from).iter().filter(|extent| extent.newest_ms >= timestamp_ms && extent.from < entry.end) {
                 let mut found = None;
                 self.walk(folder, &pack, extent, (from, timestamp_ms), |record| {
                     found = Some(record);

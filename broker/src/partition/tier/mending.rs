@@ -104,7 +104,8 @@ impl<D: Disk> Partition<D> {
             match known {
                 Some(pack) => write_again(library, draft, pack, entry.log_start, holes),
                 None => {
-                    draft.write(library, &buffers, None).map(|added| if let Change::Add { pack, .. } = added { Some(pack) } else { None })
+                    let (change, written) = draft.write(library, &buffers, None)?;
+                    written.map(|()| if let Change::Add { pack, .. } = change { Some(pack) } else { None })
                 }
             }
         };

@@ -50,6 +50,10 @@ pub(super) struct TierState {
     ripe_to: Cell<Offset>,
     /// A pack that is written, and whose commit has not been answered.
     written: RefCell<Option<Box<TierChange>>>,
+    /// A pack whose write has failed, and which the store may have taken all the same.
+    attempted: RefCell<Option<Box<TierChange>>>,
+    /// The uploads in a row that have failed before the last one, and the time of the next try.
+    failures: Cell<Option<(u32, Instant)>>,
     /// While uploads are behind: what new records have earned for the next pack.
     credit: RefCell<Option<Box<Credit>>>,
     /// The packs up to this offset may be removed at this time.

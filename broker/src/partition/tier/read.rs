@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use coreline_storage::TimestampOffset;
 use coreline_storage::io::Disk;
 use coreline_tier::Flaw;
+use coreline_tier::entry::Entry;
 use coreline_tier::library::Library;
 use coreline_tier::search::Found;
 use coreline_wire::error_code::ErrorCode;
@@ -105,6 +106,8 @@ impl<D: Disk> Partition<D> {
         let local_start = self.log.log_start_offset();
         let Some(Tier { folder, entry, .. }) = self.tier().filter(|_| self.log_start() < local_start) else { return Ok(None) };
         let tiering = tiering.filter(|_| entry.end >= local_start).ok_or(ErrorCode::KafkaStorageError)?;
+        // The log has answered for the records that it has too.
+        let entry = Entry { end: local_start, ..Entry::clone(&entry) };
         let search = move |library: &Library| match timestamp_ms {
             Some(timestamp_ms) => library.first_at_or_after(folder, &entry, timestamp_ms),
             None => library.largest(folder, &entry),

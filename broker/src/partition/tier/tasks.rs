@@ -26,12 +26,13 @@ use crate::time;
 /// Longest time between two looks for work that needs no reading.
 const TICK_MAX: Duration = Duration::from_secs(1);
 const TICK_MIN: Duration = Duration::from_millis(10);
-/// Partitions of a shard that upload, or recover, at the same time.
-const UPLOADS_AT_ONCE: usize = 2;
+/// Partitions of a shard that recover at the same time.
 const RECOVERIES_AT_ONCE: usize = 16;
 /// The same for those that read records back before they remove them, and for those that look at their packs.
 const PROOFS_AT_ONCE: usize = 8;
 const AUDITS_AT_ONCE: usize = 4;
+/// The pause after a failed upload doubles so many times, up to half a minute.
+const DOUBLINGS_MAX: u32 = 5;
 /// Most changes in one request to the controller.
 const CHANGES_MAX: usize = 256;
 /// Listing and catalog are compared after so many periods of the lease: a day.
@@ -141,7 +142,7 @@ impl<D: Disk> PartitionManager<D> {
         let troubles = match self.tiering.get() {
             Some(tiering) => match tiering.node.outage() {
                 Some(outage) => [outage].into(),
-                None => tiering.troubles().into_values().chain(tiering.removal_trouble.borrow().clone()).collect(),
+                None => tiering.troubles().into_values().chain(tiering.removal_trouble.borrow().clone()).chain(tiering.backlog.get().trouble()).collect(),
             },
             None if self.image().tiers.topics.is_empty() => Default::default(),
             None => ["it has no store: set remote.log.storage.system.enable and remote.log.storage.url".to_owned()].into(),
@@ -154,7 +155,8 @@ async fn upload<D: Disk>((partitions, tiering): (Partitions<D>, Rc<Tiering>)) {
     let mut has_progress = false;
     while !tiering.is_stopping() && (has_progress || tick(&tiering).await) {
         let is_due = |partition: &Partition<D>| partition.led_tier().is_some_and(|(tier, _)| partition.upload_due_to(&tier).is_some());
-        let due = if tiering.node.may_upload() { partitions.tiered(is_due).await } else { Vec::new() };
+        let has_paused = |partition: &Partition<D>| partition.tiered.failures.get().is_none_or(|(_, until)| time::now() >= until);
+        let due = if tiering.node.may_upload() { partitions.tiered(|one| is_due(one) && has_paused(one)).await } else { Vec::new() };
         let (own, tiering) = (Rc::clone(&partitions), Rc::clone(&tiering));
         let round = async move {
             let has_grown = Cell::new(false);
@@ -162,9 +164,12 @@ async fn upload<D: Disk>((partitions, tiering): (Partitions<D>, Rc<Tiering>)) {
                 let Some(_slot) = tiering.upload_slot().await.filter(|_| !partition.log.is_disk_hung()) else { return };
                 let outcome = Box::pin(partition.upload(&own, &tiering)).await;
                 tiering.note(partition.id, Duty::Upload, &outcome);
+                let failures = partition.tiered.failures.get().map_or(0, |(failures, _)| failures + 1).min(DOUBLINGS_MAX);
+                let pause = tiering.settings().round.clamp(TICK_MIN, TICK_MAX) * ((1 << failures) - 1);
+                partition.tiered.failures.set(outcome.is_err().then(|| (failures, time::now() + pause)));
                 has_grown.set(has_grown.get() || outcome == Ok(true));
             };
-            stream::iter(due).for_each_concurrent(UPLOADS_AT_ONCE, &one).await;
+            stream::iter(due).for_each_concurrent(tiering.node.uploads_max, &one).await;
             // Other shards wait for the slots too.
             has_grown.get() && tiering.sleep(SLOT_PAUSE * 2).await
         };
@@ -196,7 +201,7 @@ async fn recover<D: Disk>((partitions, tiering): (Partitions<D>, Rc<Tiering>)) {
 
 /// Never waits for the store. Also keeps settings, troubles and metrics up to date.
 async fn retain_locally<D: Disk>((partitions, tiering): (Partitions<D>, Rc<Tiering>), config: Rc<LiveConfig>) {
-    let (mut rounds, mut settings_of) = (Rounds(time::now()), None);
+    let (mut rounds, mut samples, mut settings_of) = (Rounds(time::now()), Rounds(time::now()), None);
     while tick(&tiering).await {
         let image = partitions.image();
         tiering.drop_unused_extents();
@@ -211,7 +216,12 @@ async fn retain_locally<D: Disk>((partitions, tiering): (Partitions<D>, Rc<Tieri
         let led = partitions.tier_report().await;
         tiering.metrics.set(Gauge::TierBytes, led.iter().map(|row| row.tier_bytes as i64).sum());
         tiering.metrics.set(Gauge::TierPendingBytes, led.iter().map(|row| row.pending_bytes as i64).sum());
-        let is_troubled = |row: &&LedPartition| row.trouble.is_some() || tiering.node.outage().is_some();
+        if samples.is_due(tiering.node.lease_period) {
+            let due = partitions.tiered(|partition| partition.led_tier().is_some()).await;
+            tiering.backlog.set(tiering.backlog.get().with(due.iter().map(|partition| partition.bytes_due()).sum()));
+        }
+        let is_behind = tiering.backlog.get().trouble().is_some();
+        let is_troubled = |row: &&LedPartition| row.trouble.is_some() || tiering.node.outage().is_some() || is_behind && row.pending_bytes > 0;
         tiering.metrics.set(Gauge::TierTroubledPartitions, led.iter().filter(is_troubled).count() as i64);
         if !rounds.is_due(tiering.settings().round) {
             continue;

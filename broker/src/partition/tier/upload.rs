@@ -108,6 +108,12 @@ impl<D: Disk> Partition<D> {
         Some(if is_full { upper } else { log.segment_start(upper) }).filter(|to| *to > from)
     }
 
+    /// About the bytes that are due. Reads nothing.
+    pub(super) fn bytes_due(&self) -> u64 {
+        let due = self.tier().and_then(|tier| Some((tier.entry.end, self.upload_due_to(&tier)?)));
+        due.map_or(0, |(from, to)| self.log.estimate_bytes_from(from).saturating_sub(self.log.estimate_bytes_from(to)))
+    }
+
     /// Uploads and commits one pack, if one is due. True if the tier has grown.
     pub(super) async fn upload(&self, partitions: &PartitionManager<D>, tiering: &Rc<Tiering>) -> Result<bool, String> {
         if !self.knows_transactions().await {
@@ -116,6 +122,16 @@ impl<D: Disk> Partition<D> {
         let Some((tier, epoch)) = self.led_tier() else { return Ok(false) };
         let still_fits =
             |one: &TierChange| (one.tier, one.leader_epoch) == (tier.rules.id, epoch) && tier.entry.after(&one.change).is_some();
+        let attempted = self.tiered.attempted.borrow().clone().filter(|attempted| still_fits(attempted));
+        if let Some(Change::Add { pack, .. }) = attempted.as_ref().map(|attempted| attempted.change.clone()) {
+            // Each further write would leave another copy. An object is there whole or not at all.
+            match tiering.run(Lane::Upload, move |library| Ok(library.index(tier.folder, &pack))).await.map_err(|flaw| flaw.to_string())? {
+                Ok(_) => _ = self.tiered.written.replace(attempted),
+                Err(Flaw::Damage { .. }) => {}
+                Err(outage) => return Err(outage.to_string()),
+            }
+        }
+        self.tiered.attempted.take();
         let written = match self.tiered.written.take().filter(|written| still_fits(written)) {
             Some(written) => *written,
             None => match self.write_pack(partitions, tiering, &tier, epoch).await? {
@@ -155,8 +171,13 @@ impl<D: Disk> Partition<D> {
         }
         let draft = self.draft(&partitions.image(), tier, epoch, head, range).map_err(|flaw| flaw.to_string())?;
         let (after, buffers) = (tier.entry.newest(), tiering.node.buffers.clone());
-        let change =
-            tiering.run(Lane::Upload, move |library| draft.write(library, &buffers, after)).await.map_err(|flaw| flaw.to_string())?;
+        let writing = tiering.run(Lane::Upload, move |library| draft.write(library, &buffers, after));
+        let (change, written) = writing.await.map_err(|flaw| flaw.to_string())?;
+        if let Err(flaw) = written {
+            tiering.metrics.inc(Counter::TierErrors);
+            self.tiered.attempted.replace(Some(Box::new(self.tier_change(tier, epoch, change))));
+            return Err(flaw.to_string());
+        }
         if let Change::Add { pack, .. } = &change {
             tiering.metrics.add(Counter::TierBytesUploaded, pack.bytes.into());
         }
@@ -237,16 +258,15 @@ impl<D: Disk> Partition<D> {
 }
 
 impl Draft {
-    /// Checks the batches, and writes the pack.
-    pub(super) fn write(mut self, library: &Library, buffers: &Buffers, after: Option<PackName>) -> Result<Change, Flaw> {
+    /// Checks the batches, and writes the pack. After an error of the write, it is open whether the store has it.
+    pub(super) fn write(mut self, library: &Library, buffers: &Buffers, after: Option<PackName>) -> Result<(Change, Result<(), Flaw>), Flaw> {
         let (context, producers) = self.conclude()?;
         let (folder, epochs, has_open_transactions) = (self.label.folder, context.epochs.clone(), !context.open.is_empty());
         let (object, _, pack) = pack::encode_into(buffers.take_object(), self.label, context, &self.range.pieces, &producers);
         drop(self.range.pieces);
         let written = library.write_pack(folder, &pack, &object);
         buffers.put_object(object);
-        written?;
-        Ok(Change::Add { after, pack, epochs, has_open_transactions })
+        Ok((Change::Add { after, pack, epochs, has_open_transactions }, written))
     }
 
     /// Checks the batches, and returns the rest of the index with the producers at the end. Call it once.

@@ -19,6 +19,9 @@ subject! {
     /// How often the cluster renews its claim to the store. A node that starts removes no object for four times as long. Coreline's own.
     remote_log_storage_lease_ms: i64 = "remote.log.storage.lease.ms" =>
         Spec::new("60000").range(100, 86_400_000).unit(Unit::Ms).only_when_set();
+    /// Most uploads of a node at a time, each with 70 MiB of memory. It uses more than 2 only while they wait for the store. If not set,
+    /// 12, or fewer with a `tail.memory.bytes` below 240 MiB. Coreline's own.
+    remote_log_storage_uploads_max: Option<i32> = "remote.log.storage.uploads.max" => Spec::unset().range(2, 64);
     /// Time between two rounds of retention for tiered topics, unless `log.retention.check.interval.ms` is shorter.
     remote_log_manager_task_interval_ms: i64 = "remote.log.manager.task.interval.ms" => Spec::new("30000").at_least(1).unit(Unit::Ms);
     /// Bytes per second that this node may upload.

@@ -1,5 +1,6 @@
 //! Situations of tiered storage, each played step by step, and again with the planted bugs that it must find.
 
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use coreline_broker::metadata::MetadataImage;
@@ -9,6 +10,7 @@ use coreline_broker::start::simulated;
 use coreline_storage::data_dir::DataDir;
 use coreline_testkit::share::{ShareSession, delivered};
 use coreline_tier::memory::Fate;
+use coreline_tier::name::Folder;
 use coreline_tier::pack::batches;
 use coreline_wire::ids::BrokerId;
 use coreline_wire::record::{Origin, RawBatch};
@@ -414,5 +416,33 @@ fn uploads_keep_up_with_producers_while_the_latency_objective_is_missed() {
         }
         let (tiered, took) = (site.entry().end.get(), site.nodes().now() - began);
         assert!(tiered >= BATCHES / 2, "the tier has only {tiered} of {BATCHES} batches after {took:?}");
+    });
+}
+
+#[test]
+fn writes_whose_answers_are_lost_leave_no_copies_and_a_lifted_limit_ends_its_waits() {
+    play(&[], async |site| {
+        const LIMIT: &str = "remote.log.manager.copy.max.bytes.per.second";
+        let mut writer = Writer::new(&site).await;
+        let asked = std::sync::Arc::new(std::sync::atomic::AtomicU64::new(0));
+        let counted = asked.clone();
+        site.store.decide_with(move |name| {
+            let is_pack = Folder::of_object(name).is_some();
+            counted.fetch_add(is_pack.into(), Relaxed);
+            if is_pack { Fate::Unanswered } else { Fate::Served }
+        });
+        writer.fill(3).await;
+        sleep_ms(4_000).await;
+        assert!((2..=6).contains(&asked.load(Relaxed)), "the pauses do not grow: {asked:?} requests");
+        site.store.decide_with(|_| Fate::Served);
+        assert_eq!((site.await_tiered().await, site.packs().len()), (3, 1));
+
+        site.scene.set_cluster_config(LIMIT, "1").await;
+        sleep_ms(300).await;
+        writer.fill(14).await;
+        sleep_ms(1_000).await;
+        assert!(site.entry().end.get() < 17, "the limit has no effect");
+        site.scene.set_cluster_config(LIMIT, "1000000").await;
+        assert_eq!((site.await_tiered().await, site.read_all().await.0), (17, 0));
     });
 }
