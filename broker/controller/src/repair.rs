@@ -120,7 +120,10 @@ impl Round<'_> {
                 self.repairs.remove(&(partition, absent));
                 // The move may only have waited for the sake of this replica.
                 self.changes.edit(partition, |_| ());
-            } else if now.isr.contains(&absent) || nodes.spared.contains(&(partition, absent)) || !now.isr.contains(&new) && room.is_endangered(image, new) {
+            } else if now.isr.contains(&absent)
+                || nodes.spared.contains(&(partition, absent))
+                || !now.isr.contains(&new) && room.is_endangered(image, new)
+            {
                 let target: Vec<BrokerId> = now.target().iter().map(|id| if *id == new { absent } else { *id }).collect();
                 if self.changes.edit(partition, |state| state.move_to(&target)) == Some(true) {
                     self.repairs.remove(&(partition, absent));

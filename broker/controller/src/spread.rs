@@ -128,8 +128,9 @@ impl Spread {
     /// The replicas of a new partition, at most one per node. Fenced nodes come last. Returns `None` if no node is active.
     pub(super) fn partition(&mut self, tp: TopicPartition, factor: usize) -> Option<Vec<BrokerId>> {
         let active = self.in_turn(self.start).filter(|node| node.active);
-        let leader =
-            active.min_by_key(|node| (node.drained, node.is_short(), node.leaders[0], node.replicas[0], node.shards[node.shard(tp)].1, node.leaders[1]))?;
+        let leader = active.min_by_key(|node| {
+            (node.drained, node.is_short(), node.leaders[0], node.replicas[0], node.shards[node.shard(tp)].1, node.leaders[1])
+        })?;
         let (mut replicas, round) = (vec![leader.id], leader.leaders[1]);
         while replicas.len() < factor
             && let Some(next) = self.best(tp, &replicas, self.start + round, |_| true)
@@ -160,9 +161,9 @@ impl Spread {
     fn best(&self, tp: TopicPartition, taken: &[BrokerId], start: usize, is_able: impl Fn(&Load) -> bool) -> Option<&Load> {
         let racks: Vec<&Arc<str>> = taken.iter().filter_map(|id| self.nodes[self.find(*id)?].rack.as_ref()).collect();
         let in_rack = |node: &Load| racks.iter().filter(|rack| Some(**rack) == node.rack.as_ref()).count();
-        self.in_turn(start)
-            .filter(|node| !taken.contains(&node.id) && is_able(node))
-            .min_by_key(|node| (!node.active, node.drained, in_rack(node), node.is_short(), node.replicas[0], node.shards[node.shard(tp)].0, node.replicas[1]))
+        self.in_turn(start).filter(|node| !taken.contains(&node.id) && is_able(node)).min_by_key(|node| {
+            (!node.active, node.drained, in_rack(node), node.is_short(), node.replicas[0], node.shards[node.shard(tp)].0, node.replicas[1])
+        })
     }
 
     fn in_turn(&self, start: usize) -> impl Iterator<Item = &Load> {

@@ -111,7 +111,14 @@ impl Bucket {
             false => config.timeout_global(seconds(300)),
         };
         let agent = crate::agent::with_reuse(config.timeout_connect(seconds(10)).build(), tls, is_for_server);
-        Ok(Bucket { bucket, prefix: folders.flat_map(|folder| [folder, "/"]).collect(), keys, agent, versions: Mutex::default(), is_for_server })
+        Ok(Bucket {
+            bucket,
+            prefix: folders.flat_map(|folder| [folder, "/"]).collect(),
+            keys,
+            agent,
+            versions: Mutex::default(),
+            is_for_server,
+        })
     }
 
     /// The objects below `folder`, by `FOLDER/NAME`.

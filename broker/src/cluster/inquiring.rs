@@ -37,7 +37,10 @@ impl<D: Disk> Node<D> {
         Some(match inquiry {
             Inquiry::Condition => {
                 let (own, lacks_metadata) = join(health::condition(&shard), self.lacks_metadata()).await;
-                Reply::Condition(serde_json::to_string(&Condition { lacks_metadata, repairs_without_room: self.measured.without_room.get(), ..own }).ok()?)
+                Reply::Condition(
+                    serde_json::to_string(&Condition { lacks_metadata, repairs_without_room: self.measured.without_room.get(), ..own })
+                        .ok()?,
+                )
             }
             Inquiry::LeaderEpoch(partition) => Reply::LeaderEpoch(self.image().partition(partition)?.leader_epoch),
             Inquiry::Reaches(id) => Reply::Reaches(self.reaches(id).await),

@@ -16,6 +16,7 @@ use super::calls::{Encoded, Inquiry, Reply};
 use super::{Member, Node};
 use crate::controller::room::{CANCEL_PERCENT, FILL_PERCENT, Room, Space};
 use crate::metadata::MetadataImage;
+use crate::planted::planted;
 use crate::quorum::MetadataLog;
 use crate::runtime::{blocking, clock};
 use crate::time;
@@ -60,8 +61,8 @@ impl<D: Disk> Node<D> {
 
     async fn measure(&self, member: &Member<D>, with_replicas: bool) {
         let (image, began) = (member.quorum.image(), time::now());
-        // Earlier releases do not report their load.
-        if !image.has_balance() || image.brokers().count() < 2 {
+        // Earlier releases do not report their load. A partition without a leader has no size, which would hide the planted bug.
+        if !image.has_balance() || image.brokers().count() < 2 || planted!(RepairWithoutLeader) {
             return;
         }
         let of_node = async |id: BrokerId| match self.ask_node(&image, id, Inquiry::Load { with_replicas }).await {

@@ -103,7 +103,10 @@ fn log(overdue: &Overdue, round: RepairRound, before: RepairRound) {
         );
     }
     if round.cancelled > 0 {
-        tracing::info!(partitions = round.cancelled, "cancelled the replacement of replicas that are back in sync or have to be kept, or whose copies lack room");
+        tracing::info!(
+            partitions = round.cancelled,
+            "cancelled the replacement of replicas that are back in sync or have to be kept, or whose copies lack room"
+        );
     }
     let obstacles = [
         (round.leaderless, before.leaderless, "there is no sound leader to copy from"),

@@ -93,7 +93,11 @@ async fn own_answer(shard: &Shard, gate: &Gate<'_>, with_health: bool) -> Result
         return Err(HandlerError::Stopping);
     };
     let names = facts.state.partitions.iter().map(|partition| &*partition.name.0).chain(facts.closed.keys().map(String::as_str));
-    facts.hidden = hidden(gate, names.chain(facts.compacted_tiers.iter().chain(facts.crowded.iter().map(|(_, (topic, _))| topic)).map(String::as_str))).await;
+    facts.hidden = hidden(
+        gate,
+        names.chain(facts.compacted_tiers.iter().chain(facts.crowded.iter().map(|(_, (topic, _))| topic)).map(String::as_str)),
+    )
+    .await;
     Ok(health::verdict(*facts, move |health| json(Some(health))).await)
 }
 

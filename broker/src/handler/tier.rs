@@ -25,8 +25,10 @@ pub(super) async fn answer(shard: &Shard, gate: &Gate<'_>, question: &[u8]) -> R
     }
     let tiering = shard.partitions.tiering();
     let refusal = |flaw: Flaw| (ErrorCode::InvalidRequest, flaw.to_string());
+    let (sees, mut newer) = (|topic: &str| gate.sees(ResourceType::Topic, topic), Vec::new());
     match (&question, &tiering) {
-        (Question::Status, _) | (Question::Check(_), None) => {}
+        (Question::Status, _) | (Question::Check(_) | Question::Newer, None) => {}
+        (Question::Newer, Some(tiering)) => newer = tiering.newer(&shard.image(), sees).await.map_err(refusal)?,
         (Question::Check(suspects), Some(tiering)) => {
             let image = shard.image();
             for suspect in suspects.iter().take(SUSPECTS_MAX).filter(|suspect| gate.sees(ResourceType::Topic, &suspect.topic)) {
@@ -36,12 +38,16 @@ pub(super) async fn answer(shard: &Shard, gate: &Gate<'_>, question: &[u8]) -> R
             }
         }
         // As a move of replicas does, it needs Alter on the cluster.
-        (Question::Claim | Question::ClaimEmpty, _) if !gate.as_for(ApiKey::AlterReplicaLogDirs).cluster() => {
+        (Question::Claim | Question::ClaimEmpty | Question::DiscardNewer(_), _) if !gate.as_for(ApiKey::AlterReplicaLogDirs).cluster() => {
             return Err((ErrorCode::ClusterAuthorizationFailed, "it needs Alter on the cluster".into()));
         }
         (_, None) => return Err((ErrorCode::InvalidRequest, "this node has no remote.log.storage.url".into())),
         (Question::Claim, Some(tiering)) => tiering.claim(&shard.image()).await.map_err(refusal)?,
         (Question::ClaimEmpty, Some(tiering)) => tiering.claim_empty(&shard.image()).await.map_err(refusal)?,
+        (Question::DiscardNewer(topics), Some(tiering)) => {
+            let topics = std::collections::BTreeSet::from_iter(topics.iter().map(String::as_str));
+            tiering.discard_newer(&shard.image(), |topic| topics.contains(topic) && sees(topic)).await.map_err(refusal)?;
+        }
     }
     let (image, node) = (shard.image(), tiering.as_ref().map(|tiering| &tiering.node));
     let mut report = Report {
@@ -51,6 +57,7 @@ pub(super) async fn answer(shard: &Shard, gate: &Gate<'_>, question: &[u8]) -> R
         outage: node.and_then(|node| node.outage()),
         may_remove: node.is_some_and(|node| node.may_remove()),
         dropped: image.tiers.dropped.keys().copied().collect(),
+        newer,
         ..Report::default()
     };
     let mut pace = Pace::new();

@@ -324,6 +324,7 @@ impl<D: Disk> Core<D> {
             let images: tier::lease::Images = Rc::new(move || shard.image());
             let lease = tier::lease::keep(Rc::clone(tiering), Rc::clone(&images), disk.clone(), dir.clone());
             tasks.push(task_queue::spawn(Queue::Background, "tier_lease", lease));
+            tasks.push(task_queue::spawn(Queue::Background, "tier_upload", tier::describing::keep(Rc::clone(tiering), Rc::clone(&images))));
             tasks.push(task_queue::spawn(Queue::Background, "tier_retention", tier::removal::empty_dropped(Rc::clone(tiering), images)));
         }
         tasks

@@ -148,7 +148,8 @@ mod tests {
         let (_, index, pack) = pack::encode(label, Context::default(), &[], &[]);
         let extent = Extent { from, to, newest_ms: 0, part: Part { bytes, ..Part::default() } };
         let (index, content, progress) = (Arc::new(index), Content::Batches(Bytes::new()), Progress::Unread);
-        extents.insert(FOLDER, Slot { pack, index, extent, content, window_bytes: 0, progress, is_needed: is_awaited, used_at: now, _room });
+        extents
+            .insert(FOLDER, Slot { pack, index, extent, content, window_bytes: 0, progress, is_needed: is_awaited, used_at: now, _room });
         true
     }
 

@@ -10,14 +10,18 @@
 //! | `extents.rs` | the extents in memory, and which of them go first; pure |
 //! | `reads.rs` | reads for consumers, and reading ahead |
 //! | `lease.rs` | keeps the cluster's claim to the store |
+//! | `newer.rs` | packs that the metadata of a copy do not know |
+//! | `describing.rs` | keeps the topics' settings in the store |
 //! | `removal.rs` | removes objects |
 //!
 //! `partition/tier/` decides what is uploaded and what expires.
 
 pub mod backlog;
 pub mod buffers;
+pub mod describing;
 mod extents;
 pub mod lease;
+mod newer;
 pub mod node;
 pub mod reads;
 pub mod removal;
@@ -79,7 +83,9 @@ pub struct Tiering {
     pub on_arrival: OnceCell<Box<dyn Fn(TopicPartition)>>,
     troubles: RefCell<BTreeMap<(TopicPartition, Duty), String>>,
     /// On the metadata shard: why the objects of a deleted tier cannot be removed.
-    pub removal_trouble: RefCell<Option<String>>,
+    removal_trouble: RefCell<Option<String>>,
+    /// Why the description of a topic cannot be written.
+    describing_trouble: RefCell<Option<String>>,
     /// Whether its uploads keep up.
     pub backlog: Cell<backlog::Backlog>,
     stopping: Watermark<i64>,
@@ -154,6 +160,7 @@ impl Tiering {
             on_arrival: OnceCell::new(),
             troubles: RefCell::default(),
             removal_trouble: RefCell::default(),
+            describing_trouble: RefCell::default(),
             backlog: Cell::default(),
             stopping: Watermark::new(0),
         })
@@ -273,6 +280,18 @@ impl Tiering {
     /// Whether this duty has failed at its last try.
     pub fn has_trouble(&self, partition: TopicPartition, duty: Duty) -> bool {
         self.troubles.borrow().contains_key(&(partition, duty))
+    }
+
+    /// Whether this node does the work that concerns whole topics.
+    fn is_in_charge(&self, image: &MetadataImage) -> bool {
+        !image.is_cluster() || image.controller_id == self.broker
+    }
+
+    /// The troubles of that work, and of the uploads as a whole.
+    pub fn general_troubles(&self) -> impl Iterator<Item = String> {
+        [self.removal_trouble.borrow().clone(), self.describing_trouble.borrow().clone(), self.backlog.get().trouble()]
+            .into_iter()
+            .flatten()
     }
 
     /// Whether a read of the partition has failed at its last try.

@@ -153,7 +153,17 @@ impl Tiering {
             if is_missing {
                 let Some(_room) = extents().make_room(&self.node.cached_bytes, extent.part.bytes, window.is_awaited) else { return };
                 let (index, content, progress) = (Arc::clone(&index), Content::Awaited, Progress::Unread);
-                let slot = Slot { pack, index, extent, content, window_bytes: window.bytes, progress, is_needed: window.is_awaited, used_at: time::now(), _room };
+                let slot = Slot {
+                    pack,
+                    index,
+                    extent,
+                    content,
+                    window_bytes: window.bytes,
+                    progress,
+                    is_needed: window.is_awaited,
+                    used_at: time::now(),
+                    _room,
+                };
                 extents().insert(remote.folder, slot);
                 self.load(remote, pack, extent);
             }

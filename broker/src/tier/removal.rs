@@ -65,7 +65,7 @@ pub async fn empty_dropped(tiering: Rc<Tiering>, images: Images) {
         for (&tier, &partitions) in &image.tiers.dropped {
             let pass =
                 passes.entry(tier).or_insert(Pass { at: time::now() + tiering.settings().delete_delay, is_last: false, trouble: None });
-            let is_in_charge = !image.is_cluster() || image.controller_id == tiering.broker;
+            let is_in_charge = tiering.is_in_charge(&image);
             pass.trouble.take_if(|_| !is_in_charge);
             if !is_in_charge || !tiering.may_remove() || time::now() < pass.at {
                 continue;
@@ -88,5 +88,6 @@ async fn empty(tiering: &Tiering, images: &Images, tier: Id, partitions: i32) ->
     for partition in 0..partitions {
         tiering.sweep(&**images, Folder { tier, partition }, Offset::MAX).await?;
     }
-    Ok(())
+    let check = ownership(&images());
+    tiering.run(Lane::Upkeep, move |library| check(library).and_then(|()| library.remove_description(tier))).await
 }

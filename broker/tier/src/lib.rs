@@ -13,11 +13,14 @@
 //! | `aborts` | the aborted transactions of one answer; pure |
 //! | `chain`, `proof` | which packs the catalogs list, and what the store lacks of them |
 //! | `mending` | writes a lost or damaged pack again |
+//! | `description` | a topic's partitions and settings in the store |
+//! | `newer` | packs that the metadata of a copy do not know |
 //! | `report` | the questions to a node about its tiers, and the answers; pure |
 
 pub mod aborts;
 pub mod catalog;
 pub mod chain;
+pub mod description;
 mod directory;
 pub mod entry;
 pub mod lease;
@@ -25,6 +28,7 @@ pub mod library;
 pub mod memory;
 pub mod mending;
 pub mod name;
+pub mod newer;
 pub mod objects;
 pub mod pack;
 pub mod proof;

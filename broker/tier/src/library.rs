@@ -302,7 +302,7 @@ impl Library {
         Ok(index)
     }
 
-    fn read(&self, object: &str, position: u64, bytes: u32) -> Result<Vec<u8>, Flaw> {
+    pub(crate) fn read(&self, object: &str, position: u64, bytes: u32) -> Result<Vec<u8>, Flaw> {
         if !(1..=PART_BYTES_MAX).contains(&bytes) {
             return Err(self.damage(object, &format!("is said to have a part of {bytes} bytes")));
         }

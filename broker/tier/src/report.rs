@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::entry::Entry;
 use crate::name::Id;
+use crate::newer::Newer;
 
 /// The tag of that field.
 pub const TAG: i32 = 17_257;
@@ -23,6 +24,10 @@ pub enum Question {
     /// To read the packs with these offsets itself, since the client has found them damaged, and then report. Needs Describe on the
     /// cluster.
     Check(Vec<Suspect>),
+    /// Its report with [`Report::newer`]. Needs Describe on the cluster.
+    Newer,
+    /// To remove the newer packs of these topics, and then report. Needs Alter on the cluster.
+    DiscardNewer(Vec<String>),
 }
 
 /// An offset that could not be read from the store.
@@ -58,6 +63,8 @@ pub struct Report {
     pub dropped: Vec<Id>,
     /// The partitions of those topics that this node is elected to lead.
     pub led: Vec<LedPartition>,
+    /// If it was asked for them, and does not own the store.
+    pub newer: Vec<Newer>,
 }
 
 /// A topic with a tier.

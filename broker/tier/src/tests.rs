@@ -11,6 +11,7 @@ use coreline_wire::record::{BatchBuilder, BatchHeader};
 use crate::Flaw;
 use crate::aborts::Aborts;
 use crate::catalog::{Catalog, Pack};
+use crate::description::Description;
 use crate::entry::{Change, Entry};
 use crate::lease::{Lease, Marker, Standing};
 use crate::library::Library;
@@ -18,6 +19,7 @@ use crate::memory::{Fate, Memory};
 use crate::name::{Folder, Id, PackName};
 use crate::pack::{self, Aborted, Context, Label};
 use crate::proof::Depth;
+use crate::report::LedPartition;
 use crate::search::{Found, Retention};
 
 const FOLDER: Folder = Folder { tier: Id([7; 16]), partition: 3 };
@@ -445,4 +447,35 @@ fn an_answer_lists_each_aborted_transaction_once_whatever_its_packs_say() {
     assert_eq!(listed(&[(&[(0, 4)], "dd"), (&[(3, 4)], "mdm")]), [(0, 2), (3, 4)], "a marker that was written again earlier");
     assert_eq!(listed(&[(&[(0, 4)], "dd"), (&[], "mdm")]), [(0, 2)], "the same before a committed transaction");
     assert_eq!(listed(&[(&[(-5, 0), (3, 9)], "mdmd")]), [(-5, 0), (3, 9)], "an answer from a marker into a transaction");
+}
+
+#[test]
+fn newer_packs_count_as_lost_unless_the_leader_has_their_records() {
+    let chain = Chain::of(5, 1);
+    let ends = Vec::from_iter(chain.packs.iter().map(|pack| pack.end().get()));
+    let would_be_lost = |tier_end: i64, log: Option<std::ops::Range<i64>>| {
+        let newer = chain.library().newer("t", FOLDER.tier, |_| Offset::new(tier_end)).unwrap();
+        assert!(newer.iter().all(|one| (one.partition, one.tier_end, one.end) == (FOLDER.partition, tier_end, ends[4])), "{newer:?}");
+        let leader = log.map(|log| LedPartition { local_start: log.start, high_watermark: log.end, ..LedPartition::default() });
+        newer.iter().any(|one| one.would_be_lost(leader.as_ref()))
+    };
+    assert!(!would_be_lost(ends[4], None), "none is newer");
+    assert!(!would_be_lost(ends[3], Some(0..ends[4])), "the last one was not committed");
+    assert!(!would_be_lost(ends[1], Some(ends[2]..ends[4])), "only the metadata are older");
+    assert!(would_be_lost(ends[3], Some(0..ends[4] - 1)), "the log is older too");
+    assert!(would_be_lost(ends[1], Some(0..ends[4] + 9)), "an older log may have taken other records since");
+    assert!(would_be_lost(0, None), "the partition was added later");
+}
+
+#[test]
+fn a_description_is_replaced_and_its_damage_is_found() {
+    let chain = Chain::of(0, 1);
+    let of = |partitions| Description { partitions, settings: vec![("retention.ms".into(), "-1".into())], written_ms: 5 };
+    (2..=3).for_each(|partitions| chain.library().describe(FOLDER.tier, &of(partitions)).unwrap());
+    assert_eq!(chain.library().descriptions(), Ok([(FOLDER.tier, Ok(of(3)))].into()));
+    let object = format!("topics/{}", FOLDER.tier);
+    let mut bytes = chain.library().read(&object, 0, chain.library().list("topics").unwrap()[&object] as u32).unwrap();
+    bytes.iter_mut().filter(|byte| **byte == b'3').take(1).for_each(|byte| *byte = b'4');
+    chain.library().objects.write(&object, &bytes, false).unwrap();
+    assert!(matches!(chain.library().descriptions().unwrap()[&FOLDER.tier], Err(Flaw::Damage { .. })));
 }

@@ -1,12 +1,17 @@
 //! `coreline tier claim`: tells a cluster that no other one uses its store, so that it may write there and remove objects.
 
+use std::collections::BTreeSet;
+
 use clap::Args;
+use coreline_tier::newer::Newer;
 use coreline_tier::report::Question;
 
 use super::reports::{self, NO_TIERING, Reports};
 use super::status::TierStatus;
+use crate::backup::some_of;
 use crate::client::To;
 use crate::failure::Failure;
+use crate::out::harmless;
 use crate::remote::Session;
 
 #[derive(Args, Debug)]
@@ -17,6 +22,9 @@ pub(super) struct Claim {
     /// Take a store that has lost its packs, although the replicas no longer have all of their records.
     #[arg(long)]
     empty: bool,
+    /// Remove the packs whose records this cluster lacks, because it is an older copy. Their offsets are used again.
+    #[arg(long)]
+    discard_newer: bool,
 }
 
 pub(super) fn run(args: &Claim, session: &mut Session) -> Result<(), Failure> {
@@ -25,6 +33,26 @@ pub(super) fn run(args: &Claim, session: &mut Session) -> Result<(), Failure> {
     let Some(store) = &status.store else {
         return Err(Failure::Failed("there is no store to claim: no node has remote.log.storage.url".into()));
     };
+    let lost = match would_be_lost(session, &reports) {
+        // The warnings below name an outage.
+        Err(_) if !args.execute => Vec::new(),
+        lost => lost?,
+    };
+    for Newer { topic, partition, tier_end, end, .. } in &lost {
+        let offsets = format!("offsets {tier_end} to {}", end - 1);
+        note!("warning: the store has {offsets} of topic '{}' partition {partition}, which this cluster has not uploaded", harmless(topic));
+    }
+    let topics = Vec::from_iter(BTreeSet::from_iter(lost.into_iter().map(|newer| newer.topic)));
+    if args.execute && !topics.is_empty() {
+        if !args.discard_newer {
+            return Err(Failure::Failed(format!(
+                "nothing was changed, because a claim would lose the newer records of {} and use their offsets again; copy them with \
+                 `coreline tier restore {store} --topic NAME --as OTHER`, and then add --discard-newer",
+                some_of(&topics)
+            )));
+        }
+        reports::ask(&mut session.cluster, &To::Any, &Question::DiscardNewer(topics))?;
+    }
     if args.execute {
         let question = if args.empty || is_all_local(&reports) { Question::ClaimEmpty } else { Question::Claim };
         let (_, report) = reports::ask(&mut session.cluster, &To::Any, &question)?;
@@ -46,6 +74,20 @@ pub(super) fn run(args: &Claim, session: &mut Session) -> Result<(), Failure> {
         note!("nothing was changed; add --execute to take the store over");
     }
     Ok(())
+}
+
+/// The partitions of which the store has records that a claim would give up.
+fn would_be_lost(session: &mut Session, reports: &Reports) -> Result<Vec<Newer>, Failure> {
+    let newer = match reports::ask(&mut session.cluster, &To::Any, &Question::Newer) {
+        Err(error) if error.to_string().contains("the question is not understood") => {
+            note!("warning: this node's release cannot tell whether the store has newer records than the cluster");
+            Vec::new()
+        }
+        answer => answer?.1.unwrap_or_default().newer,
+    };
+    let led = reports.led();
+    let is_lost = |newer: &Newer| newer.would_be_lost(led.get(&(newer.topic.clone(), newer.partition)).map(|(_, row)| *row));
+    Ok(newer.into_iter().filter(is_lost).collect())
 }
 
 /// True if something is uploaded, and the leaders still have all of it. An empty store then costs no record.

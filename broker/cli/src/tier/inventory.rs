@@ -10,6 +10,7 @@ use std::ops::Range;
 use coreline_tier::Flaw;
 use coreline_tier::catalog::Pack;
 use coreline_tier::chain::Chain;
+use coreline_tier::description::Description;
 use coreline_tier::entry::Entry;
 use coreline_tier::library::Library;
 use coreline_tier::name::{Folder, Id, PackName, TIERS};
@@ -29,9 +30,11 @@ pub(super) struct Inventory<'a> {
 /// The folder of one topic.
 pub(super) struct StoredTopic {
     pub(super) tier: Id,
-    /// That of the pack that was written last, with the topic's name and settings.
+    /// That of the pack that was written last, with the topic's name, and the partitions and settings of a later description.
     pub(super) context: Context,
     pub(super) written_ms: i64,
+    /// Why the settings may be older than the topic's last ones.
+    pub(super) doubt: Option<String>,
 }
 
 /// What can be restored of a partition.
@@ -46,6 +49,8 @@ pub(super) struct StoredLog {
     pub(super) open: Vec<Open>,
     /// Why records before or after those packs are left out, although the store should have them.
     pub(super) damage: Vec<String>,
+    /// Offsets before them that the partition had at its last upload. They are lost, or have expired since.
+    pub(super) absent: Range<i64>,
 }
 
 impl<'a> Inventory<'a> {
@@ -66,7 +71,7 @@ impl<'a> Inventory<'a> {
             let known = by_tier.entry(folder.tier).or_default();
             let Some((_, Index { label, context, .. })) = self.newest(*folder, None, &mut Vec::new())? else { continue };
             let partitions = known.as_ref().map_or(0, |topic| topic.context.partitions).max(context.partitions);
-            let found = StoredTopic { tier: folder.tier, context, written_ms: label.written_ms };
+            let found = StoredTopic { tier: folder.tier, context, written_ms: label.written_ms, doubt: None };
             let mut later = known.take().filter(|topic| topic.written_ms > found.written_ms).unwrap_or(found);
             // The clocks of nodes differ, and a tiered topic only grows.
             later.context.partitions = partitions;
@@ -74,6 +79,14 @@ impl<'a> Inventory<'a> {
         }
         let unreadable = by_tier.iter().filter(|(_, topic)| topic.is_none()).map(|(tier, _)| *tier).collect();
         let mut topics = Vec::from_iter(by_tier.into_values().flatten());
+        let mut descriptions = self.library.descriptions()?;
+        for topic in &mut topics {
+            match descriptions.remove(&topic.tier) {
+                Some(Ok(description)) => topic.follow(description),
+                Some(Err(damage)) => topic.doubt = Some(damage.to_string()),
+                None => {}
+            }
+        }
         topics.sort_by(|a, b| (&a.context.topic, a.written_ms).cmp(&(&b.context.topic, b.written_ms)));
         Ok((topics, unreadable))
     }
@@ -111,7 +124,9 @@ impl<'a> Inventory<'a> {
         }
         packs.reverse();
         let epoch = entry.last_epoch().max(index.label.name.epoch).get();
-        Ok(StoredLog { packs, offsets: reached.max(entry.log_start).get()..entry.end.get(), epoch, open: index.context.open, damage })
+        let start = reached.max(entry.log_start).get();
+        let absent = entry.log_start.get()..start;
+        Ok(StoredLog { packs, offsets: start..entry.end.get(), epoch, open: index.context.open, damage, absent })
     }
 
     /// The newest pack whose index can be read. With `check` it must also be sound, as far as that value of `reads_all` shows.
@@ -141,6 +156,16 @@ impl<'a> Inventory<'a> {
             Ok(()) => Ok(None),
             Err(damage @ Flaw::Damage { .. }) => Ok(Some(damage.to_string())),
             Err(outage) => Err(outage),
+        }
+    }
+}
+
+impl StoredTopic {
+    fn follow(&mut self, description: Description) {
+        self.context.partitions = self.context.partitions.max(description.partitions);
+        // A controller of an earlier release does not keep it up to date.
+        if description.written_ms >= self.written_ms {
+            self.context.settings = description.settings;
         }
     }
 }

@@ -131,9 +131,28 @@ fn choose(args: &Restore, library: &Library) -> Result<Vec<Chosen>, Failure> {
     topics.retain(|topic| is_chosen(&topic.context.topic) && (args.tiers.is_empty() || args.tiers.contains(&topic.tier)));
     let with_logs = |stored: StoredTopic| {
         let name = args.name.clone().unwrap_or_else(|| stored.context.topic.clone());
-        Ok(Chosen { name, logs: inventory.logs(&stored, args.skip_damaged)?, stored })
+        let chosen = Chosen { name, logs: inventory.logs(&stored, args.skip_damaged)?, stored };
+        warn_of_absences(&chosen);
+        Ok(chosen)
     };
     topics.into_iter().map(with_logs).collect()
+}
+
+/// Says what the store lacks where that need not be damage: it cannot tell a lost pack from one that has expired or was never written.
+fn warn_of_absences(topic: &Chosen) {
+    let name = some_of(&[&topic.stored.context.topic]);
+    if let Some(why) = &topic.stored.doubt {
+        note!("warning: topic {name} gets the settings of its last upload, because {}", harmless(why));
+    }
+    let undamaged = || topic.logs.iter().enumerate().filter(|(_, log)| log.damage.is_empty());
+    for (index, log) in undamaged().filter(|(_, log)| !log.absent.is_empty()) {
+        let offsets = format!("offsets {} to {}", log.absent.start, log.absent.end - 1);
+        note!("warning: the store lacks {offsets} of topic {name} partition {index}; they are lost, or were deleted after its last upload");
+    }
+    let empty = Vec::from_iter(undamaged().filter(|(_, log)| log.packs.is_empty()).map(|(index, _)| index.to_string()));
+    if !empty.is_empty() {
+        note!("warning: the store has no pack of these partitions of topic {name}, so they begin empty at offset 0: {}", some_of(&empty));
+    }
 }
 
 fn list(chosen: &[Chosen], out: &mut Out) -> Result<(), Failure> {

@@ -142,7 +142,7 @@ impl<D: Disk> PartitionManager<D> {
         let troubles = match self.tiering.get() {
             Some(tiering) => match tiering.node.outage() {
                 Some(outage) => [outage].into(),
-                None => tiering.troubles().into_values().chain(tiering.removal_trouble.borrow().clone()).chain(tiering.backlog.get().trouble()).collect(),
+                None => tiering.troubles().into_values().chain(tiering.general_troubles()).collect(),
             },
             None if self.image().tiers.topics.is_empty() => Default::default(),
             None => ["it has no store: set remote.log.storage.system.enable and remote.log.storage.url".to_owned()].into(),
@@ -221,7 +221,8 @@ async fn retain_locally<D: Disk>((partitions, tiering): (Partitions<D>, Rc<Tieri
             tiering.backlog.set(tiering.backlog.get().with(due.iter().map(|partition| partition.bytes_due()).sum()));
         }
         let is_behind = tiering.backlog.get().trouble().is_some();
-        let is_troubled = |row: &&LedPartition| row.trouble.is_some() || tiering.node.outage().is_some() || is_behind && row.pending_bytes > 0;
+        let is_troubled =
+            |row: &&LedPartition| row.trouble.is_some() || tiering.node.outage().is_some() || is_behind && row.pending_bytes > 0;
         tiering.metrics.set(Gauge::TierTroubledPartitions, led.iter().filter(is_troubled).count() as i64);
         if !rounds.is_due(tiering.settings().round) {
             continue;

@@ -259,7 +259,12 @@ impl<D: Disk> Partition<D> {
 
 impl Draft {
     /// Checks the batches, and writes the pack. After an error of the write, it is open whether the store has it.
-    pub(super) fn write(mut self, library: &Library, buffers: &Buffers, after: Option<PackName>) -> Result<(Change, Result<(), Flaw>), Flaw> {
+    pub(super) fn write(
+        mut self,
+        library: &Library,
+        buffers: &Buffers,
+        after: Option<PackName>,
+    ) -> Result<(Change, Result<(), Flaw>), Flaw> {
         let (context, producers) = self.conclude()?;
         let (folder, epochs, has_open_transactions) = (self.label.folder, context.epochs.clone(), !context.open.is_empty());
         let (object, _, pack) = pack::encode_into(buffers.take_object(), self.label, context, &self.range.pieces, &producers);

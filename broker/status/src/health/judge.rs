@@ -33,8 +33,15 @@ pub fn judge(facts: &Facts) -> Health {
     }
     let controller = state.controller;
     let closed = closed::judge(facts);
-    let problems =
-        [of_partitions(facts), of_nodes(facts), of_stalls(facts), of_repairs(facts), of_addresses(facts), closed.problems, defaults::problems(facts)];
+    let problems = [
+        of_partitions(facts),
+        of_nodes(facts),
+        of_stalls(facts),
+        of_repairs(facts),
+        of_addresses(facts),
+        closed.problems,
+        defaults::problems(facts),
+    ];
     let problems: Vec<Finding> = of_quorum(facts, controller).into_iter().chain(problems.into_iter().flatten()).collect();
     let silent = state.nodes.iter().filter_map(|node| unseen(facts, node));
     let unknown: Vec<Finding> = facts.unseen.iter().cloned().chain(silent).chain(closed.unknown).collect();

@@ -1,0 +1,62 @@
+//! Writes a tiered topic's partitions and settings to the store when they change, so that a restore does not depend on a later pack.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use coreline_tier::Flaw;
+use coreline_tier::description::Description;
+use coreline_tier::name::Id;
+
+use super::lease::Images;
+use super::{Lane, Tiering, ownership};
+use crate::metadata::image::ConfigMap;
+use crate::runtime::yield_budget::Pace;
+use crate::time;
+
+const TICK_MAX: Duration = Duration::from_secs(1);
+
+/// For each tier, the number of partitions and the settings that this node has written last.
+type Written = BTreeMap<Id, (usize, Option<Arc<ConfigMap>>)>;
+
+/// Acts while this node is the controller. Runs on the metadata shard until that stops.
+pub async fn keep(tiering: Rc<Tiering>, images: Images) {
+    let mut written = Written::new();
+    while tiering.sleep(tiering.node.lease_period.min(TICK_MAX)).await {
+        let outcome = if tiering.is_in_charge(&images()) && tiering.node.may_upload() {
+            write_changed(&tiering, &images, &mut written).await
+        } else {
+            // Another node writes meanwhile, or the store may come back empty.
+            written.clear();
+            Ok(())
+        };
+        tiering.describing_trouble.replace(outcome.err().map(|flaw| format!("the settings of a tiered topic cannot be stored: {flaw}")));
+    }
+}
+
+async fn write_changed(tiering: &Tiering, images: &Images, written: &mut Written) -> Result<(), Flaw> {
+    let (image, mut pace) = (images(), Pace::new());
+    let (mut before, mut outcome) = (std::mem::take(written), Ok(()));
+    // A topic without packs cannot be restored.
+    for (id, tier) in image.tiers.topics.iter().filter(|(_, tier)| !tier.entries.is_empty()) {
+        pace.step().await;
+        let Some(topic) = image.topic(*id) else { continue };
+        let (tier, settings) = (tier.id, image.topic_config(&topic.name));
+        let state = (topic.partitions.len(), settings.cloned());
+        if before.remove(&tier).as_ref() != Some(&state) {
+            if outcome.is_err() || tiering.is_stopping() {
+                continue;
+            }
+            let settings = settings.into_iter().flat_map(|own| own.iter()).map(|(key, value)| (key.to_string(), value.to_string()));
+            let description = Description { partitions: state.0 as i32, settings: settings.collect(), written_ms: time::now_ms() };
+            let check = ownership(&images());
+            outcome = tiering.run(Lane::Upkeep, move |library| check(library).and_then(|()| library.describe(tier, &description))).await;
+            if outcome.is_err() {
+                continue;
+            }
+        }
+        written.insert(tier, state);
+    }
+    outcome
+}
