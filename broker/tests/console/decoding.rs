@@ -239,7 +239,7 @@ fn the_schema_that_a_record_names_overrides_a_file_of_another_version() {
     let newer = files.path().join("bills-value.avsc");
     std::fs::write(&newer, bill("tax", "net")).unwrap();
     let node = Node::start(&[&format!("console.schema.dir={}", files.path().display())]);
-    node.run("schema register bills-value -", &bill("net", "tax"));
+    node.run("schema register bills-value -", bill("net", "tax"));
     // As an editor on Windows saves it.
     node.run("produce bills --create --schema bills-value", "\u{feff}{\"net\": 100.0, \"tax\": 19}\r\n\r\n");
     let record = r#"{"net":100,"tax":19}"#;
