@@ -54,9 +54,14 @@ part_single-files() {
 }
 
 part_examples() {
-  style --config "$examples" broker/examples broker/tests/clients/queue
+  style broker/examples
   types --config-file "$examples" broker/examples
-  types --config-file "$examples" broker/tests/clients/queue
+}
+
+part_queue() {
+  cd broker/tests/clients/queue
+  style --config "$examples" .
+  types --config-file "$examples" .
 }
 
 part_serializers() {
@@ -66,7 +71,7 @@ part_serializers() {
     serializers-python/main.py
 }
 
-[ $# -gt 0 ] || set -- soak migration rig single-files examples serializers
+[ $# -gt 0 ] || set -- soak migration rig single-files examples queue serializers
 for part in tools "$@"; do
   declare -F "part_$part" >/dev/null || { echo "$0 has no part $part" >&2; exit 2; }
   (cd "$root"; "part_$part")
