@@ -13,6 +13,7 @@ use crate::schema_check;
 const DELAY_US: u64 = 60_000;
 
 #[test]
+#[ignore = "measured: a p99 needs 1,000 requests in its four seconds, and a wait for the CPU is a stage too"]
 fn a_planted_slow_stage_is_named() {
     let _turn = turn::alone();
     let Some(bench) = beside::bench() else { return };
