@@ -32,7 +32,8 @@ fn a_unit_that_is_not_there_is_not_extended() {
     let made = |path: &str| std::fs::read_to_string(out.path().join(path)).ok();
     assert_eq!((made(DROP_IN), made("etc/systemd/system/coreline.slice")), (None, None));
     let unit = made("etc/systemd/system/coreline-tune.service").expect("the host's settings do not need the broker");
-    assert!(unit.contains(&format!("ExecStart={} apply", env!("CARGO_BIN_EXE_coreline-tune"))), "the program that is there: {unit}");
+    let program = std::fs::canonicalize(env!("CARGO_BIN_EXE_coreline-tune")).expect("built");
+    assert!(unit.contains(&format!("ExecStart={} apply", program.display())), "the program that is there: {unit}");
 }
 
 #[test]
