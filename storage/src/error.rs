@@ -80,6 +80,11 @@ impl IoError {
         matches!(self.source.raw_os_error(), Some(libc::EMFILE | libc::ENFILE))
     }
 
+    /// True for a lack of descriptors or memory, after which the call can be repeated. A flush cannot: it may have lost data.
+    pub fn is_shortage(&self) -> bool {
+        self.is_out_of_descriptors() || self.source.raw_os_error() == Some(libc::ENOMEM) && self.op != IoOp::Sync
+    }
+
     /// True when the file or directory does not exist.
     pub fn is_not_found(&self) -> bool {
         self.source.kind() == std::io::ErrorKind::NotFound
@@ -203,7 +208,7 @@ impl StorageError {
 
     /// True for bytes that are damaged or that the device cannot read: trying again does not help.
     pub fn is_unreadable(&self) -> bool {
-        matches!(self, StorageError::Corrupt { .. }) || matches!(self, StorageError::Io(e) if e.op == IoOp::Read)
+        matches!(self, StorageError::Corrupt { .. }) || matches!(self, StorageError::Io(e) if e.op == IoOp::Read && !e.is_shortage())
     }
 
     /// Where in its file, for an error that says so.
@@ -249,5 +254,14 @@ mod tests {
         assert_eq!(e.to_string(), "/d/journal/1 is damaged at byte 4096: checksum is 1, not 2");
         let e = StorageError::InUse { path: "/d".into(), pid: Some(7) };
         assert_eq!(e.to_string(), "data directory /d is in use by another process (pid 7)");
+    }
+
+    #[test]
+    fn a_shortage_is_no_damage_and_a_failed_flush_is_no_shortage() {
+        let error = |op, errno| IoError::new(op, Path::new("f"), None, std::io::Error::from_raw_os_error(errno));
+        for errno in [libc::EMFILE, libc::ENFILE, libc::ENOMEM] {
+            assert!(error(IoOp::Open, errno).is_shortage() && !StorageError::from(error(IoOp::Read, errno)).is_unreadable());
+        }
+        assert!(!error(IoOp::Sync, libc::ENOMEM).is_shortage() && StorageError::from(error(IoOp::Read, libc::EIO)).is_unreadable());
     }
 }

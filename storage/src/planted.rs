@@ -139,6 +139,8 @@ BulkDuringCut,
 CutKeepsArena,
     /// Retention removes records above the high watermark. The broker's simulation of a cluster finds this one.
     RetentionAboveWatermark,
+    /// A call that lacks a file descriptor fails instead of waiting. Found like the one before.
+    ShortageIsFailure,
     /// A shard relies on a flush of the file system that began before its writes.
     EarlierSyncCounts,
     /// The copy of a log on another disk counts without a flush.

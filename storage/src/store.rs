@@ -19,7 +19,8 @@ use crate::cleaner::Cleaner;
 use crate::cleaner::compaction::{CompactionConfig, CompactionReport};
 use crate::cleaner::pace::Pacer;
 use crate::cleaner::retention::RetentionReport;
-use crate::cleaner::scrub::ScrubReport;
+use crate::cleaner::scrub::{ScrubReport, ScrubTerms};
+use crate::cleaner::setbacks::{Chore, Setback};
 use crate::cleaner::stats::CleanedStats;
 use crate::config::{CleanupPolicy, LogConfig, StoreConfig};
 use crate::data_dir::{DataDir, JournalId};
@@ -133,6 +134,8 @@ impl<D: Disk> Store<D> {
         let journal_config = JournalConfig { base_table: base.sequence(), ..JournalConfig::of(&config, poison.clone(), claims.clone()) };
         let journal = Journal::open(disk.clone(), dir.journal(journal_id), journal_config).await?;
         let logs = Rc::new(ShardLogs::new(disk, volume, config, journal));
+        let holder = Rc::downgrade(&logs);
+        logs.disk.offer_idle_files(holder);
         let checkpoints = Rc::new(Checkpoints::new(logs.clone(), table, journal_id));
         let cleaner = Cleaner::new(logs.clone(), checkpoints.clone());
         Ok(Store(Rc::new(Parts { logs, checkpoints, cleaner, recovered: RefCell::new(recovered), deferred, listing: RefCell::default() })))
@@ -172,6 +175,7 @@ impl<D: Disk> Store<D> {
             log.update_config(config);
             return Ok(log);
         }
+        self.0.cleaner.forget_setback(Chore::Removal, tp);
         let entry = self.0.recovered.borrow().get(&tp).cloned();
         if self.0.deferred.borrow().contains(&tp) {
             let dir = &self.0.logs.dir;
@@ -310,7 +314,7 @@ impl<D: Disk> Store<D> {
     }
 
     /// Makes one compaction pass over the log that needs it most, as of `now_ms` (wall clock); `None` when none is due. A log that cannot
-    /// be read or written is passed over until the next start; an error is one of the disk or of the process' end.
+    /// be read or written is among the [`Store::setbacks`], and is tried again later.
     pub async fn compact_next(&self, now_ms: i64, config: &CompactionConfig) -> Result<Option<CompactionReport>, StorageError> {
         self.0.cleaner.compact_next(now_ms, config).await
     }
@@ -318,7 +322,23 @@ impl<D: Disk> Store<D> {
     /// One pass of the scrubber over the finished segments of all open logs, at most `bytes_per_second` (at least 64 KiB). Ends early after
     /// `stop_cleaning`; an error only of the device's poison. Damage is in the report, the log and the count of damaged blocks.
     pub async fn scrub(&self, bytes_per_second: u64) -> Result<ScrubReport, StorageError> {
-        self.0.cleaner.scrub(bytes_per_second).await
+        let terms = ScrubTerms { bytes_per_second: bytes_per_second.max(1), interval_ms: 0, now_ms: 0 };
+        Ok(self.scrub_due(&|| terms).await?.0)
+    }
+
+    /// The same for the logs that are due, from where an earlier run has stopped. Also returns the wall clock at which the next one is due.
+    pub async fn scrub_due(&self, terms: &dyn Fn() -> ScrubTerms) -> Result<(ScrubReport, i64), StorageError> {
+        self.0.cleaner.scrub(terms).await
+    }
+
+    /// Brings [`CleanedStats::scrub_pass_seconds`] up to date.
+    pub async fn measure_scrub(&self, terms: ScrubTerms) {
+        self.0.cleaner.measure_scrub(terms).await;
+    }
+
+    /// The background work whose last attempt has failed.
+    pub fn setbacks(&self) -> Vec<Setback> {
+        self.0.cleaner.setbacks()
     }
 
     /// Makes compaction, the scrubber and moves from this disk take their bytes from a budget, within their own limits.

@@ -1,6 +1,7 @@
 //! A file with direct I/O through the ring. An operation that has been polled runs to its end, also if its future is dropped.
 //!
 //! EAGAIN and EINTR are no verdict of the disk, so the operation is submitted again. Only a future that is awaited does that.
+//! The same holds for ENOMEM, without a time limit, but not for a flush.
 
 #![allow(unsafe_code)]
 
@@ -165,7 +166,9 @@ async unsafe fn until_answered(kind: Kind, entry: squeue::Entry, held: Held) -> 
         // SAFETY: the caller has made the same promise, and each attempt holds the memory itself.
         let result = unsafe { Operation::start(kind, entry.clone(), held.clone()) }.await.result();
         attempts += 1;
-        match result.as_ref().err().and_then(|error| pause_before_next(error, attempts)) {
+        let may_wait =
+            |error: &io::Error| error.raw_os_error() == Some(libc::ENOMEM) && entry.get_opcode() != u32::from(opcode::Fsync::CODE);
+        match result.as_ref().err().and_then(|error| pause_before_next(error, attempts).or(may_wait(error).then_some(PAUSE_MAX))) {
             Some(pause) => sleep(pause).await,
             None => return result,
         }

@@ -10,6 +10,7 @@ use super::cycle::{FULL_RETRY, cycle, needless};
 use super::trickle::Unsaved;
 use crate::error::StorageError;
 use crate::io::Disk;
+use crate::io::shortage::IdleFiles;
 use crate::journal::{JournalStats, Ticket};
 use crate::limits::RESTART_BYTES;
 use crate::log::Log;
@@ -40,6 +41,10 @@ pub(crate) async fn run<D: Disk>(checkpoints: &Checkpoints<D>) -> Result<(), Sto
         }
         store.poison.check()?;
         store.pieces.expire(store.disk.now());
+        if store.disk.is_short() {
+            // Another shard may wait for what this one keeps open.
+            store.close_some();
+        }
         store.refresh_space().await;
         store.observe_device();
         let usage = store.journal.usage();

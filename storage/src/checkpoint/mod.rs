@@ -49,7 +49,7 @@ pub(crate) struct Checkpoints<D: Disk> {
     removal_ended: Notify,
     /// Logs that have left this node. The table lists them as empty, or their entries in the base table and the journal would count again.
     departed: RefCell<BTreeMap<TopicPartition, SavedCut>>,
-    /// One of them is in no table yet.
+    /// One of them is in no table yet, or a table is wanted for another reason.
     has_departure: Cell<bool>,
     /// Logs that are about to arrive from another disk, or that pass between two shards, with their entries.
     expected: RefCell<BTreeMap<TopicPartition, table::CheckpointEntry>>,
@@ -113,6 +113,11 @@ impl<D: Disk> Checkpoints<D> {
     pub(crate) fn note_arrival(&self, tp: TopicPartition) {
         self.departed.borrow_mut().remove(&tp);
         self.expected.borrow_mut().remove(&tp);
+    }
+
+    /// No table or journal has a log any more, so later tables need not say that it has left.
+    pub(crate) fn forget_departure(&self, tp: TopicPartition) {
+        self.departed.borrow_mut().remove(&tp);
     }
 
     /// The journal of the logs.

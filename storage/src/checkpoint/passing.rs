@@ -18,6 +18,8 @@ use crate::log::write::write_size::WriteSize;
 
 /// Pause after a checkpoint that has not covered enough of the journal.
 const DRAIN_PAUSE: Duration = Duration::from_millis(1);
+/// Interval for noticing that a checkpoint has been written.
+const COVERED_POLL: Duration = Duration::from_millis(100);
 
 /// What a table says of a partition that its shard has not opened.
 #[derive(Clone, Debug)]
@@ -59,6 +61,24 @@ impl<D: Disk> Checkpoints<D> {
             }
             self.logs.disk.sleep(DRAIN_PAUSE).await;
         }
+    }
+
+    /// Waits until the background task has written a table with which recovery needs nothing of what the journal has now. The wait can be
+    /// dropped at any time.
+    pub(crate) async fn cover_present(&self) -> StorageResult<()> {
+        let (frame, written) = (self.durable_frame().await?, self.written());
+        while self.covered.get() < frame || self.written() == written {
+            self.logs.volume.check()?;
+            if self.logs.is_closing() {
+                return Err(StorageError::Closed);
+            }
+            self.has_departure.set(true);
+            self.logs.wake_background();
+            self.logs.disk.sleep(COVERED_POLL).await;
+        }
+        // `covered` moves before its table is written, which happens under the lock.
+        drop(self.lock_while_open().await?);
+        if self.covered.get() < frame { Err(StorageError::Full) } else { Ok(()) }
     }
 
     /// Makes the next tables say this of a partition.

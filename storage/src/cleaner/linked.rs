@@ -29,7 +29,7 @@ async fn empty<D: Disk>(disk: &D, folder: &Path) -> IoResult<()> {
     for file in files {
         let is_of_log =
             name::parse(&file.name) != FileKind::Other || file.name.starts_with("compaction.") || file.name.contains(".log.cut.");
-        if is_of_log && !file.is_dir {
+        if (is_of_log || file.name == super::scrub_mark::NAME) && !file.is_dir {
             disk.remove_file(&folder.join(&file.name)).await?;
         } else {
             has_others = true;

@@ -7,17 +7,22 @@ pub mod pace;
 mod removal;
 pub mod retention;
 pub mod scrub;
+pub(crate) mod scrub_mark;
+pub mod setbacks;
 pub mod stats;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::rc::Rc;
+use std::time::Duration;
 
 use coreline_wire::ids::TopicPartition;
 
 use crate::checkpoint::Checkpoints;
+use crate::error::StorageError;
 use crate::io::Disk;
 use crate::log::shard_logs::ShardLogs;
+use setbacks::{Chore, Setback, Setbacks};
 use stats::{Cleaned, CleanedStats};
 
 /// The cleaner of one shard's logs.
@@ -33,6 +38,9 @@ pub(crate) struct Cleaner<D: Disk> {
     compacting: Cell<Option<TopicPartition>>,
     /// Logs that compaction has looked at since all that were due had a turn.
     had_their_turn: RefCell<BTreeSet<TopicPartition>>,
+    setbacks: RefCell<Setbacks>,
+    /// When the running pass of the scrubber began.
+    scrubs_since: Cell<Option<Duration>>,
     stopped: Cell<bool>,
     pacer: RefCell<Option<Rc<dyn pace::Pacer>>>,
 }
@@ -48,6 +56,8 @@ impl<D: Disk> Cleaner<D> {
             removing: Cell::new(None),
             compacting: Cell::new(None),
             had_their_turn: RefCell::default(),
+            setbacks: RefCell::default(),
+            scrubs_since: Cell::new(None),
             stopped: Cell::new(false),
             pacer: RefCell::default(),
         }
@@ -56,7 +66,27 @@ impl<D: Disk> Cleaner<D> {
     /// Removes the directory of a deleted log in the background.
     pub(crate) fn remove_directory(&self, tp: TopicPartition) {
         self.deleted.borrow_mut().push(tp);
+        self.had_their_turn.borrow_mut().remove(&tp);
+        [Chore::Compaction, Chore::Retention].into_iter().for_each(|chore| self.forget_setback(chore, tp));
         self.logs.wake_background();
+    }
+
+    /// Logs a failure, and notes it until the work succeeds.
+    fn note_setback(&self, chore: Chore, tp: TopicPartition, error: &StorageError) {
+        let wait = self.setbacks.borrow_mut().note(chore, tp, error, self.logs.disk.now());
+        tracing::error!(partition = %tp, %error, "{} failed, and is tried again after at least {} s", chore.name(), wait.as_secs());
+    }
+
+    pub(crate) fn forget_setback(&self, chore: Chore, tp: TopicPartition) {
+        self.setbacks.borrow_mut().clear(chore, tp);
+    }
+
+    /// The work whose last attempt has failed.
+    pub(crate) fn setbacks(&self) -> Vec<Setback> {
+        let mut setbacks = self.setbacks.borrow_mut();
+        // A log may have moved to another disk or shard.
+        setbacks.retain(|setback| setback.chore == Chore::Removal || self.logs.log(setback.partition).is_some());
+        setbacks.all().cloned().collect()
     }
 
     /// Stops compaction and the scrubber at their next step, permanently: the shard is shutting down.

@@ -6,6 +6,7 @@ use std::time::Duration;
 use coreline_wire::ids::TopicPartition;
 use futures_util::future::select;
 
+use super::setbacks::Chore;
 use super::{Cleaner, linked};
 use crate::error::StorageError;
 use crate::io::Disk;
@@ -22,7 +23,8 @@ impl<D: Disk> Cleaner<D> {
             store.poison.check()?;
             // The one that is being compacted waits for the end of that.
             let next = self.deleted.borrow().iter().position(|tp| self.compacting.get() != Some(*tp));
-            self.removing.set(next.map(|at| self.deleted.borrow_mut().swap_remove(at)));
+            let again = || self.setbacks.borrow().due(Chore::Removal, store.disk.now());
+            self.removing.set(next.map(|at| self.deleted.borrow_mut().swap_remove(at)).or_else(again));
             let Some(tp) = self.removing.get() else {
                 select(pin!(store.work().changed(since)), pin!(store.disk.sleep(CHECK_EVERY))).await;
                 continue;
@@ -31,6 +33,7 @@ impl<D: Disk> Cleaner<D> {
             drop(self.checkpoints.lock().await);
             store.bulk.wait_for_files().await;
             if store.log(tp).is_some() {
+                self.forget_setback(Chore::Removal, tp);
                 continue;
             }
             store.open.files().remove_partition(tp);
@@ -43,14 +46,16 @@ impl<D: Disk> Cleaner<D> {
                 Ok::<_, StorageError>(())
             };
             if let Err(error) = removed.await {
-                tracing::error!(%error, "cannot remove the directory of a deleted partition, the next start retries");
+                self.note_setback(Chore::Removal, tp, &error);
                 continue;
             }
+            self.forget_setback(Chore::Removal, tp);
             self.stats.update(|stats| stats.logs_removed += 1);
         }
     }
 
-    /// Waits until the directory of a deleted log is removed, or that has failed.
+    /// Waits until the directory of a deleted log is removed, or that has failed. It is not tried again then, because the caller
+    /// may use its name.
     pub(crate) async fn wait_removed(&self, tp: TopicPartition) -> Result<(), StorageError> {
         while self.removing.get() == Some(tp) || self.deleted.borrow().contains(&tp) {
             self.logs.poison.check()?;
@@ -59,6 +64,7 @@ impl<D: Disk> Cleaner<D> {
             }
             self.logs.disk.sleep(REMOVED_POLL).await;
         }
+        self.forget_setback(Chore::Removal, tp);
         Ok(())
     }
 }

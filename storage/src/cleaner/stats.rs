@@ -21,6 +21,8 @@ pub struct CleanedStats {
     pub records_compacted: u64,
     /// Bytes of finished segments that the scrubber has looked at.
     pub scrubbed_bytes: u64,
+    /// How long a pass of the scrubber takes, as last measured; 0 while it is off.
+    pub scrub_pass_seconds: u64,
 }
 
 /// The counters behind [`CleanedStats`], without removed segments, which the checkpoints count.

@@ -81,6 +81,8 @@ impl<'a, D: Disk> LogCopy<'a, D> {
             FileKind::OffsetIndex(base) | FileKind::TimeIndex(base) | FileKind::Sums(base) => {
                 segments.get(base).filter(|s| last || s.trimmed).map(|_| file.size_bytes)
             }
+            // The scrubber may be writing it. Without it, the copy is checked in the next pass.
+            FileKind::Other if file.name == crate::cleaner::scrub_mark::NAME => None,
             _ => (last && !file.is_dir).then_some(file.size_bytes),
         }
     }

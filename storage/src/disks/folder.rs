@@ -108,6 +108,7 @@ impl<'a, D: Disk> Folder<'a, D> {
 pub(super) async fn may_have_records<D: Disk>(disk: &D, path: &Path) -> bool {
     // Unknown files include those that recovery has set aside.
     let has_records = |file: &DirEntry| match name::parse(&file.name) {
+        FileKind::Other if file.name == crate::cleaner::scrub_mark::NAME => false,
         FileKind::Log(_) | FileKind::Compacted(..) | FileKind::Kept(_) | FileKind::Other => file.size_bytes > 0 || file.is_dir,
         _ => false,
     };

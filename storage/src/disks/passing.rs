@@ -41,6 +41,8 @@ pub struct Parcel {
     /// The disk to which it shall move.
     wish: Option<usize>,
     trace: Option<Trace>,
+    /// The start has found it.
+    is_old: bool,
 }
 
 impl Parcel {
@@ -68,7 +70,8 @@ impl<D: Disk> Stores<D> {
             store.checkpoints().drain(tp).await?;
             listings.extend(store.checkpoints().departure(tp).map(|listing| (disk, listing)));
         }
-        let mut parcel = Parcel { tp, home, listings, config: None, sent: Vec::new(), wish: None, trace: self.0.remains.of(tp) };
+        let (trace, is_old) = (self.0.remains.of(tp), self.0.remains.is_old(tp));
+        let mut parcel = Parcel { tp, home, listings, config: None, sent: Vec::new(), wish: None, trace, is_old };
         if let Some(((disk, store), log)) = home.zip(self.of(tp)).zip(log) {
             self.close_into(&mut parcel, disk, store, &log).await?;
         }
@@ -137,6 +140,9 @@ impl<D: Disk> Stores<D> {
             if let Listing::Log(entry) = listing {
                 store.know_log(tp, entry.clone());
             }
+        }
+        if parcel.is_old {
+            self.0.remains.note_old(tp);
         }
         if let Some(trace) = parcel.trace {
             self.0.remains.note(tp, trace);

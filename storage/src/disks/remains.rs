@@ -1,9 +1,10 @@
 //! `Remains`: the partitions of a shard that have no open log, although files, tables or journals may still have one of theirs.
 //!
 //! Restore and migration bring topic ids back. A log of an earlier life looks like any other, so all its traces have to go beforehand.
+//! A note is dropped once no disk has anything of its partition, so the notes do not grow with the age of the process.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use coreline_wire::ids::{TopicId, TopicPartition};
 
@@ -12,7 +13,8 @@ use crate::error::{StorageError, StorageResult};
 use crate::io::Disk;
 use crate::recovery::deferred;
 
-/// Most partitions that a shard remembers. After more deletions than that, no topic id may return until the node has restarted.
+/// Most partitions that a shard remembers, which it reaches only while a disk does not work. After more deletions than that, no topic id
+/// may return until the node has restarted.
 const REMAINS_MAX: usize = 1 << 20;
 
 /// What is left of a partition.
@@ -34,6 +36,12 @@ pub(super) enum Trace {
 #[derive(Default)]
 pub(super) struct Remains {
     traces: RefCell<BTreeMap<TopicPartition, Trace>>,
+    /// The partitions that the start has found. The base table has them until the next one, so their notes stay.
+    old: RefCell<BTreeSet<TopicPartition>>,
+    /// The other partitions whose note says that they were removed.
+    droppable: RefCell<BTreeSet<TopicPartition>>,
+    /// Those of them that have not changed since [`Stores::drop_remains`] began.
+    dropping: RefCell<BTreeSet<TopicPartition>>,
     has_forgotten: Cell<bool>,
 }
 
@@ -43,16 +51,37 @@ impl Remains {
     }
 
     pub(super) fn note(&self, tp: TopicPartition, trace: Trace) {
-        let mut traces = self.traces.borrow_mut();
+        let (mut traces, is_removed) = (self.traces.borrow_mut(), matches!(trace, Trace::Removed | Trace::Voided));
         match traces.get(&tp) {
             Some(Trace::Voided) if trace == Trace::Removed => {}
-            None if trace == Trace::Removed && traces.len() >= REMAINS_MAX => self.has_forgotten.set(true),
+            None if trace == Trace::Removed && traces.len() >= REMAINS_MAX => return self.has_forgotten.set(true),
             _ => drop(traces.insert(tp, trace)),
         }
+        self.set_droppable(tp, is_removed && !self.is_old(tp));
     }
 
     pub(super) fn forget(&self, tp: TopicPartition) {
         self.traces.borrow_mut().remove(&tp);
+        self.set_droppable(tp, false);
+    }
+
+    pub(super) fn note_old(&self, tp: TopicPartition) {
+        self.old.borrow_mut().insert(tp);
+        self.set_droppable(tp, false);
+    }
+
+    pub(super) fn is_old(&self, tp: TopicPartition) -> bool {
+        self.old.borrow().contains(&tp)
+    }
+
+    fn set_droppable(&self, tp: TopicPartition, is_droppable: bool) {
+        self.dropping.borrow_mut().remove(&tp);
+        let mut droppable = self.droppable.borrow_mut();
+        if is_droppable {
+            droppable.insert(tp)
+        } else {
+            droppable.remove(&tp)
+        };
     }
 
     fn not_voided(&self, topic: TopicId) -> Vec<TopicPartition> {
@@ -97,6 +126,35 @@ impl<D: Disk> Stores<D> {
             self.0.remains.note(tp, Trace::Voided);
         }
         Ok(())
+    }
+
+    /// Drops the notes of removed partitions, if there are `at_least` so many and all disks work. First it sees to it that no folder, table
+    /// or journal has them any more, which takes checkpoints. Returns their number. Needs `run_journal` and `run_flusher`.
+    pub async fn drop_remains(&self, at_least: usize) -> StorageResult<usize> {
+        let remains = &self.0.remains;
+        if remains.droppable.borrow().len() < at_least || self.node().volumes().iter().any(|volume| volume.trouble().is_some()) {
+            return Ok(0);
+        }
+        let candidates = remains.droppable.borrow().clone();
+        remains.dropping.replace(candidates.clone());
+        for (_, store) in self.each() {
+            let (logs, checkpoints) = (store.logs(), store.checkpoints());
+            for &tp in &candidates {
+                if !logs.disk.list_dir(&logs.dir.partition(tp)).await.is_err_and(|error| error.is_not_found()) {
+                    remains.dropping.borrow_mut().remove(&tp);
+                }
+            }
+            // The first table covers their journal entries, and the second takes the place of the older copy.
+            for _ in 0..2 {
+                checkpoints.cover_present().await?;
+            }
+        }
+        let dropped = remains.dropping.take();
+        for &tp in &dropped {
+            self.each().for_each(|(_, store)| store.checkpoints().forget_departure(tp));
+            remains.forget(tp);
+        }
+        Ok(dropped.len())
     }
 
     /// Before a partition is emptied: moves what the start has found of it to `lost/`.

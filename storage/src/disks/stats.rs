@@ -13,6 +13,7 @@ pub(super) fn add(mut sum: StoreStats, one: StoreStats) -> StoreStats {
     add!(cleaned.segments_removed, cleaned.bytes_removed, cleaned.logs_removed, cleaned.compactions, cleaned.records_compacted);
     add!(cleaned.compaction_bytes_read, cleaned.compaction_bytes_written, cleaned.scrubbed_bytes);
     sum.free_bytes = sum.free_bytes.min(one.free_bytes);
+    sum.cleaned.scrub_pass_seconds = sum.cleaned.scrub_pass_seconds.max(one.cleaned.scrub_pass_seconds);
     sum.space_low |= one.space_low;
     if one.journal_costs.durable.p99_ns > sum.journal_costs.durable.p99_ns {
         sum.journal_costs = one.journal_costs;

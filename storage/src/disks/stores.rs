@@ -14,6 +14,7 @@ use super::remains::{Remains, Trace};
 use super::start::{Inventory, OpenDisks};
 use super::survey::Survey;
 use super::{NodeDisks, Trouble, stats};
+use crate::cleaner::setbacks::Setback;
 use crate::config::{LogConfig, StoreConfig};
 use crate::data_dir::JournalId;
 use crate::error::{StorageError, StorageResult};
@@ -92,6 +93,7 @@ impl<D: Disk> Stores<D> {
                 None => Trace::Foreign,
             };
             stores.0.remains.note(tp, trace);
+            stores.0.remains.note_old(tp);
         }
         if node.are_several() {
             all.homes.iter().filter(|(tp, _)| owns(**tp)).for_each(|(tp, disk)| stores.set_home(*tp, Some(*disk)));
@@ -255,6 +257,9 @@ impl<D: Disk> Stores<D> {
 
     fn forget(&self, tp: TopicPartition) -> Option<&Store<D>> {
         let store = self.of(tp);
+        if self.each().any(|(_, store)| store.has_saved(tp)) {
+            self.0.remains.note_old(tp);
+        }
         self.0.moves.wish(tp, None);
         self.set_home(tp, None);
         self.0.remains.note(tp, Trace::Removed);
@@ -303,6 +308,11 @@ impl<D: Disk> Stores<D> {
     /// Of the disks that work.
     pub fn damaged_logs(&self) -> BTreeSet<TopicPartition> {
         self.each().filter(|(_, store)| !store.logs().poison.is_poisoned()).flat_map(|(_, store)| store.damaged_logs()).collect()
+    }
+
+    /// Of the disks that work.
+    pub fn setbacks(&self) -> Vec<Setback> {
+        self.each().filter(|(_, store)| !store.logs().poison.is_poisoned()).flat_map(|(_, store)| store.setbacks()).collect()
     }
 
     /// True if that holds for any disk that works.

@@ -373,6 +373,11 @@ impl Slice {
     pub fn advance(&mut self, len: usize) {
         self.range.start += len.min(self.range.len());
     }
+
+    /// Keeps only the first `len` bytes.
+    pub fn truncate(&mut self, len: usize) {
+        self.range.end = self.range.start + len.min(self.range.len());
+    }
 }
 
 impl std::fmt::Debug for Slice {

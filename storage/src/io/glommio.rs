@@ -13,7 +13,7 @@ use std::ops::Range;
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -32,6 +32,7 @@ use super::in_flight::Work;
 use super::memory_files::MemoryFiles;
 use super::probe::{DiskProbe, FLUSH_FILE};
 use super::shared_memory::SharedMemory;
+use super::shortage::{self, IdleFiles, Waiting};
 use super::write_threads::WriteThreads;
 use super::{DirEntry, Disk, DiskBuffer, IoError, IoOp, IoResult, OpenMode, Resolved, Sleep, closer, freeing, fresh_write, links, regular};
 
@@ -166,6 +167,20 @@ impl GlommioDisk {
     fn count<T>(&self, result: IoResult<T>, syncs: u64) -> IoResult<T> {
         self.0.count(result, |stats, _| stats.syncs += syncs)
     }
+
+    /// Runs `call` with the path on the pool, and again after a shortage.
+    async fn on_path<T: Send + 'static>(
+        &self,
+        op: IoOp,
+        path: &Path,
+        call: impl Fn(&Path) -> io::Result<T> + Clone + Send + 'static,
+    ) -> IoResult<T> {
+        let attempt = async || {
+            let (owned, call) = (path.to_path_buf(), call.clone());
+            self.0.calls.blocking(op, path, move || call(&owned)).await
+        };
+        shortage::outlast(self, Waiting::begin, attempt).await
+    }
 }
 
 impl Inner {
@@ -223,9 +238,12 @@ impl Disk for GlommioDisk {
             OpenMode::CreateNew => OFlag::O_RDWR | OFlag::O_CREAT | OFlag::O_EXCL,
             OpenMode::ReadWriteDsync => OFlag::O_RDWR | OFlag::O_DSYNC,
         };
-        let watched = self.0.calls.begin(if mode == OpenMode::CreateNew { Work::FileSystem } else { Work::Lookup });
-        let opened = watched.during(DirectFile::open(path, flags, super::blocking::mode_of_new(path))).await;
-        let opened = opened.map_err(|e| IoError::new(IoOp::Open, path, None, e));
+        let attempt = async || {
+            let watched = self.0.calls.begin(if mode == OpenMode::CreateNew { Work::FileSystem } else { Work::Lookup });
+            let opened = watched.during(DirectFile::open(path, flags, super::blocking::mode_of_new(path))).await;
+            opened.map_err(|e| IoError::new(IoOp::Open, path, None, e))
+        };
+        let opened = shortage::outlast(self, Waiting::begin, attempt).await;
         let file = self.count(opened, 0)?;
         Ok(GlommioFile(Rc::new(FileInner { file, path: Arc::from(path), disk: self.0.clone(), removed: Cell::new(false) })))
     }
@@ -274,12 +292,9 @@ impl Disk for GlommioDisk {
     }
 
     async fn read_file(&self, path: &Path, len_max: usize) -> IoResult<Option<Vec<u8>>> {
-        let owned = path.to_path_buf();
         let read = self
-            .0
-            .calls
-            .blocking(IoOp::Read, path, move || {
-                let file = match regular::open(File::options().read(true), &owned) {
+            .on_path(IoOp::Read, path, move |path| {
+                let file = match regular::open(File::options().read(true), path) {
                     Ok(file) => file,
                     Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
                     Err(e) => return Err(e),
@@ -301,53 +316,41 @@ impl Disk for GlommioDisk {
     }
 
     async fn write_file(&self, path: &Path, bytes: &[u8]) -> IoResult<()> {
-        let result = write_small(&self.0.calls, path, bytes, true).await;
+        let result = shortage::outlast(self, Waiting::begin, async || write_small(&self.0.calls, path, bytes, true).await).await;
         self.count(result, 1)
     }
 
     async fn write_file_unsynced(&self, path: &Path, bytes: &[u8]) -> IoResult<()> {
-        let result = write_small(&self.0.calls, path, bytes, false).await;
+        let result = shortage::outlast(self, Waiting::begin, async || write_small(&self.0.calls, path, bytes, false).await).await;
         self.count(result, 0)
     }
 
     async fn rename(&self, from: &Path, to: &Path) -> IoResult<()> {
-        let (source, target) = (from.to_path_buf(), to.to_path_buf());
-        let rename = move || freeing::of_file(&target, || std::fs::rename(source, &target));
-        let result = self.0.calls.blocking(IoOp::Rename, from, rename).await;
+        let target = to.to_path_buf();
+        let result = self.on_path(IoOp::Rename, from, move |from| freeing::of_file(&target, || std::fs::rename(from, &target))).await;
         self.count(result, 0)
     }
 
     async fn remove_file(&self, path: &Path) -> IoResult<()> {
-        let owned = path.to_path_buf();
-        let remove = move || freeing::of_file(&owned, || fine_if_absent(std::fs::remove_file(&owned)));
-        let result = self.0.calls.blocking(IoOp::Remove, path, remove).await;
+        let result = self.on_path(IoOp::Remove, path, |path| freeing::of_file(path, || fine_if_absent(std::fs::remove_file(path)))).await;
         self.count(result, 0)
     }
 
     async fn create_dir(&self, path: &Path) -> IoResult<()> {
-        let owned = path.to_path_buf();
-        let result = self
-            .0
-            .calls
-            .blocking(IoOp::CreateDir, path, move || match std::fs::create_dir(&owned) {
-                Err(e) if e.kind() == io::ErrorKind::AlreadyExists && owned.is_dir() => Ok(()),
-                other => other,
-            })
-            .await;
-        self.count(result, 0)
+        let create = |path: &Path| match std::fs::create_dir(path) {
+            Err(e) if e.kind() == io::ErrorKind::AlreadyExists && path.is_dir() => Ok(()),
+            other => other,
+        };
+        self.count(self.on_path(IoOp::CreateDir, path, create).await, 0)
     }
 
     async fn remove_dir_all(&self, path: &Path) -> IoResult<()> {
-        let owned = path.to_path_buf();
-        let remove = move || freeing::of_folder(&owned, || fine_if_absent(std::fs::remove_dir_all(&owned)));
-        let result = self.0.calls.blocking(IoOp::Remove, path, remove).await;
-        self.count(result, 0)
+        let remove = |path: &Path| freeing::of_folder(path, || fine_if_absent(std::fs::remove_dir_all(path)));
+        self.count(self.on_path(IoOp::Remove, path, remove).await, 0)
     }
 
     async fn list_dir(&self, path: &Path) -> IoResult<Vec<DirEntry>> {
-        let owned = path.to_path_buf();
-        let result = self.0.calls.blocking(IoOp::List, path, move || regular::list(&owned)).await;
-        self.count(result, 0)
+        self.count(self.on_path(IoOp::List, path, regular::list).await, 0)
     }
 
     async fn list_dirs(&self, paths: &[PathBuf]) -> Vec<IoResult<Vec<DirEntry>>> {
@@ -359,21 +362,29 @@ impl Disk for GlommioDisk {
             .blocking(IoOp::List, &self.0.probe.root, move || Ok(owned.iter().map(|path| regular::list(path)).collect::<Vec<_>>()))
             .await;
         let whole = |path: &PathBuf, list: io::Result<_>| self.count(list.map_err(|e| IoError::new(IoOp::List, path, None, e)), 0);
-        match listed {
+        let mut lists: Vec<_> = match listed {
             Ok(lists) => paths.iter().zip(lists).map(|(path, list)| whole(path, list)).collect(),
             Err(error) => paths.iter().map(|path| whole(path, Err(io::Error::other(error.to_string())))).collect(),
+        };
+        for (path, list) in paths.iter().zip(&mut lists).filter(|(_, list)| list.as_ref().is_err_and(IoError::is_shortage)) {
+            *list = self.list_dir(path).await;
         }
+        lists
     }
 
     async fn resolve(&self, path: &Path) -> IoResult<Resolved> {
-        let owned = path.to_path_buf();
-        self.0.calls.blocking(IoOp::List, path, move || links::resolve(&owned)).await
+        self.on_path(IoOp::List, path, links::resolve).await
     }
 
     async fn sync_dir(&self, path: &Path) -> IoResult<()> {
-        let owned = path.to_path_buf();
-        let result = self.0.calls.blocking(IoOp::Sync, path, move || File::open(owned)?.sync_all()).await;
-        self.count(result, 1)
+        // Only the open is repeated.
+        let attempt = async || {
+            let owned = path.to_path_buf();
+            let opened = self.0.calls.blocking(IoOp::Sync, path, move || Ok(File::open(owned).map(|dir| dir.sync_all()))).await?;
+            opened.map_err(|e| IoError::new(IoOp::Open, path, None, e))
+        };
+        let flushed = shortage::outlast(self, Waiting::begin, attempt).await.map_err(|error| error.source).flatten();
+        self.count(flushed.map_err(|e| IoError::new(IoOp::Sync, path, None, e)), 1)
     }
 
     async fn sync_all(&self) -> IoResult<()> {
@@ -398,15 +409,21 @@ impl Disk for GlommioDisk {
     }
 
     async fn modified_ms(&self, path: &Path) -> IoResult<Option<i64>> {
-        let owned = path.to_path_buf();
-        let found = self.0.calls.blocking(IoOp::List, path, move || std::fs::metadata(&owned)?.modified()).await;
+        let found = self.on_path(IoOp::List, path, |path| std::fs::metadata(path)?.modified()).await;
         let since = self.count(found, 0)?.duration_since(std::time::UNIX_EPOCH).ok();
         Ok(since.and_then(|since| i64::try_from(since.as_millis()).ok()))
     }
 
     async fn place_of(&self, file: &Path) -> IoResult<String> {
-        let owned = file.to_path_buf();
-        self.0.calls.blocking(IoOp::List, file, move || super::place::describe(&owned)).await
+        self.on_path(IoOp::List, file, super::place::describe).await
+    }
+
+    fn offer_idle_files(&self, holder: Weak<dyn IdleFiles>) {
+        shortage::enlist(holder);
+    }
+
+    fn is_short(&self) -> bool {
+        shortage::is_waiting()
     }
 
     fn note_full_journal(&self) {

@@ -7,7 +7,7 @@ use std::future::Future;
 use std::ops::Range;
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -44,6 +44,7 @@ mod read_throttle;
 pub(crate) mod regular;
 pub mod send_file;
 pub mod shared_memory;
+pub mod shortage;
 pub mod sim;
 pub(crate) mod slabs;
 mod sleep;
@@ -171,7 +172,7 @@ pub trait DiskFile: Clone + 'static {
     fn will_be_removed(&self) {}
 }
 
-/// A file system below a data directory.
+/// A file system below a data directory. A call that lacks a file descriptor or memory waits for it (`shortage.rs`).
 pub trait Disk: Clone + 'static {
     /// The disk's file type.
     type File: DiskFile<Buffer = Self::Buffer>;
@@ -274,6 +275,12 @@ pub trait Disk: Clone + 'static {
     /// Work on this disk that hangs, and for how long it has. `limit` is the time that a write may take.
     fn silent_work(&self, _limit: Duration) -> Option<(in_flight::Work, Duration)> {
         None
+    }
+    /// Names files that may be closed when a call of this shard lacks a descriptor.
+    fn offer_idle_files(&self, _holder: Weak<dyn shortage::IdleFiles>) {}
+    /// True while a call of this process waits for a descriptor or for memory.
+    fn is_short(&self) -> bool {
+        false
     }
     /// Free and total space of the file system.
     fn space(&self) -> impl Future<Output = IoResult<DiskSpace>>;

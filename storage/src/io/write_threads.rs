@@ -240,7 +240,7 @@ fn write(job: &Job) -> Result<Written, Errno> {
         match pwrite(job.file, job.bytes, job.position) {
             Err(Errno::EINTR) => {}
             // The shard writes what is left through the ring, which waits between its attempts.
-            Err(Errno::EAGAIN) => break 0,
+            Err(Errno::EAGAIN | Errno::ENOMEM) => break 0,
             other => break other?,
         }
     };

@@ -6,7 +6,7 @@ use coreline_wire::ids::{Offset, ProducerId};
 use coreline_wire::record::BatchHeader;
 
 use super::aborted::{Aborted, AbortedIndex};
-use super::producer_state::{ActiveProducer, ProducerVerdict};
+use super::producer_state::{ActiveProducer, ProducerAges, ProducerVerdict};
 use super::read::read_plan::ReadRequest;
 use super::shard_logs::ShardLogs;
 use super::transactions::Transaction;
@@ -48,9 +48,26 @@ impl<D: Disk> Log<D> {
 
     /// Forgets idle producers beyond the configured number, and returns how many. Call now and then.
     pub fn forget_surplus_producers(&self, now_ms: i64) -> usize {
-        // Idle producers must leave room for new ones.
-        let kept = (self.0.config.borrow().producers_max as usize).min(super::producer_state::PRODUCERS_MAX / 2);
-        self.0.state.borrow_mut().producers.forget_surplus(now_ms, kept)
+        self.0.state.borrow_mut().producers.forget_surplus(now_ms, self.producers_kept())
+    }
+
+    /// Idle producers must leave room for new ones.
+    fn producers_kept(&self) -> usize {
+        (self.0.config.borrow().producers_max as usize).min(super::producer_state::PRODUCERS_MAX / 2)
+    }
+
+    /// How old the producers of the committed batches are, for a replica that copies them. `None` until the log knows its producers.
+    pub fn producer_ages(&self, now_ms: i64) -> Option<ProducerAges> {
+        let state = self.0.state.borrow();
+        (!state.producers_missing).then(|| state.producers.ages(now_ms, state.high_watermark))
+    }
+
+    /// Call after a batch was copied from a leader that has told these ages.
+    pub fn backdate_producer(&self, header: &BatchHeader, ages: ProducerAges, now_ms: i64) {
+        if header.base_offset < ages.recent_from.get() {
+            let limits = (self.0.config.borrow().producer_id_expiration_ms, self.producers_kept());
+            self.0.state.borrow_mut().producers.backdate(header, ages, now_ms, limits);
+        }
     }
 
     /// Number of producers with state in this log.

@@ -26,6 +26,7 @@ use super::{Log, LogInner};
 use crate::config::StoreConfig;
 use crate::data_dir::DataDir;
 use crate::error::StorageError;
+use crate::io::shortage::IdleFiles;
 use crate::io::{Disk, Poison};
 use crate::journal::{Journal, Ticket};
 use crate::limits::ALIGNMENT_MIN;
@@ -360,6 +361,14 @@ impl<D: Disk> ShardLogs<D> {
     }
 }
 
+impl<D: Disk> IdleFiles for ShardLogs<D> {
+    fn close_some(&self) {
+        self.open.files().shed(SHED_FILES);
+    }
+}
+
+/// Files closed at once when descriptors are short.
+const SHED_FILES: usize = 16;
 /// Logs processed before other tasks run.
 pub(crate) const LOGS_PER_TURN: usize = 64;
 /// How often an append that waits for memory looks whether readers have given some back.

@@ -87,8 +87,6 @@ pub struct LogState {
     pub read_marks: VecDeque<(Offset, Offset, u32)>,
     /// Compaction has processed every record below this offset; `None` until it is loaded.
     pub cleaned_to: Option<Offset>,
-    /// A compaction failed: no further one until the next start.
-    pub uncompactable: bool,
     /// Its truncations and resets.
     pub cuts: Cuts,
     /// Deleted or shut down: refuses appends.
@@ -122,7 +120,6 @@ impl LogState {
             loose: Loose::default(),
             read_marks: VecDeque::new(),
             cleaned_to: None,
-            uncompactable: false,
             cuts: Cuts::default(),
             closed: false,
             deleted: false,

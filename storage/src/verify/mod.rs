@@ -381,7 +381,7 @@ async fn segments(
     for file in &files {
         match name::parse(&file.name) {
             FileKind::Log(base) => logs.push(LogFile { base, size: file.size_bytes, waits: None }),
-            FileKind::Other if file.name == "compaction.a" || file.name == "compaction.b" => {}
+            FileKind::Other if ["compaction.a", "compaction.b", crate::cleaner::scrub_mark::NAME].contains(&file.name.as_str()) => {}
             FileKind::Other if !file.is_dir => {
                 let why = "unknown file, or one that recovery has set aside".to_string();
                 visitor.item(Item::Finding(Finding { severity: Severity::Note, path: dir.join(&file.name), position: None, why }));

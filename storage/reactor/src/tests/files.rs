@@ -84,6 +84,11 @@ fn each_operation_is_submitted_again_after_eagain_and_eintr_but_not_after_an_err
         file.sync_data().await.unwrap();
         refuse(&passing);
         assert_eq!(file.read_at(0, 3 * BLOCK).await.unwrap().as_bytes(), [[1; BLOCK], [2; BLOCK], [3; BLOCK]].concat());
+        refuse(&[libc::ENOMEM, libc::ENOMEM]);
+        assert_eq!(file.write_at(Rc::new(block(1)), 0).await.unwrap(), BLOCK);
+        // A flush that has failed may have dropped pages, so a second one would prove nothing.
+        refuse(&[libc::ENOMEM]);
+        assert_eq!(file.sync_data().await.unwrap_err().raw_os_error(), Some(libc::ENOMEM));
         refuse(&[libc::EAGAIN, libc::EIO]);
         assert_eq!(file.sync_data().await.unwrap_err().raw_os_error(), Some(libc::EIO));
     });

@@ -24,6 +24,7 @@ use coreline_wire::TopicPartition;
 use coreline_wire::ids::Offset;
 
 use super::Cleaner;
+use super::setbacks::Chore;
 use crate::cleaner::retention::first_timestamp;
 use crate::error::StorageError;
 use crate::io::Disk;
@@ -73,7 +74,7 @@ pub struct CompactionReport {
 
 impl<D: Disk> Cleaner<D> {
     /// Makes one pass over the log that needs it most, as of `now_ms` (wall clock); `None` when none is due. A log that cannot be read or
-    /// written is passed over until the next start; an error is one of the disk or of the process' end.
+    /// written is tried again later (`setbacks.rs`).
     pub(crate) async fn compact_next(&self, now_ms: i64, config: &CompactionConfig) -> Result<Option<CompactionReport>, StorageError> {
         let store = &self.logs;
         let Some((log, dirty, cuts)) = find_dirtiest(self, now_ms).await? else { return Ok(None) };
@@ -89,16 +90,13 @@ impl<D: Disk> Cleaner<D> {
         // Whatever came of it: others that are due go first.
         self.had_their_turn.borrow_mut().insert(log.tp);
         match outcome {
-            Ok(report) => Ok(report),
+            Ok(report) => Ok(report.inspect(|_| self.forget_setback(Chore::Compaction, log.tp))),
             Err(error) if log.state.borrow().closed || self.stopped.get() => {
                 tracing::debug!(partition = %log.tp, %error, "compaction cancelled");
                 Ok(None)
             }
             Err(error) => {
-                if !error.is_disk_full() {
-                    log.state.borrow_mut().uncompactable = true;
-                    tracing::error!(partition = %log.tp, %error, "compaction failed, the log is not compacted again until the next start");
-                }
+                self.note_setback(Chore::Compaction, log.tp, &error);
                 Err(error)
             }
         }
@@ -119,6 +117,10 @@ async fn find_dirtiest<D: Disk>(cleaner: &Cleaner<D>, now_ms: i64) -> Result<Opt
         }
         let log = log.inner();
         if !log.config.borrow().cleanup_policy.compact {
+            cleaner.forget_setback(Chore::Compaction, log.tp);
+            continue;
+        }
+        if cleaner.setbacks.borrow().waits(Chore::Compaction, log.tp, store.disk.now()) {
             continue;
         }
         let cuts = log.state.borrow().cuts;
@@ -126,11 +128,13 @@ async fn find_dirtiest<D: Disk>(cleaner: &Cleaner<D>, now_ms: i64) -> Result<Opt
             _ if !log.state.borrow().cuts.none_since(cuts) => continue,
             Ok(dirty) => dirty,
             Err(error) => {
-                tracing::error!(partition = %log.tp, %error, "cannot check whether the log needs compaction, it is skipped until the next start");
-                log.state.borrow_mut().uncompactable = true;
+                cleaner.note_setback(Chore::Compaction, log.tp, &error);
                 continue;
             }
         };
+        if dirty.is_none_or(|d| !d.due) {
+            cleaner.forget_setback(Chore::Compaction, log.tp);
+        }
         if dirty.is_some_and(|d| d.due) && cleaner.had_their_turn.borrow().contains(&log.tp) {
             others = true;
             continue;
@@ -160,7 +164,7 @@ async fn judge_log<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>, cuts: C
     for _ in 0..SEGMENTS_MAX {
         let judgement = {
             let state = log.state.borrow();
-            if state.closed || state.uncompactable || log.moving.stage() != Stage::Resting {
+            if state.closed || log.moving.stage() != Stage::Resting {
                 return Ok(None);
             }
             let segments = facts(log);

@@ -417,6 +417,32 @@ fn a_full_disk_ends_the_pass_and_nothing_else() {
     });
 }
 
+#[test]
+fn a_failed_pass_is_named_and_tried_again() {
+    use crate::io::IoOp::{Open, Write};
+    for (op, errno) in [(Open, libc::EACCES), (Write, libc::EIO)] {
+        let (mut world, disk, config) = (World::new(7), SimDisk::new(7), CompactionConfig::default());
+        disk.mkdir(ROOT);
+        block_on(async {
+            let store = open(&disk).await;
+            beside(&store, async {
+                let log = store.open_log(TP, log_config(4096)).await.unwrap();
+                world.fill(&store, &log, 60).await;
+                disk.inject(crate::io::sim::Fault { op, path_part: ".compacted.".into(), skip: 0, times: 1, errno });
+                store.compact_next(world.now_ms, &config).await.unwrap_err();
+                assert_eq!(
+                    Vec::from_iter(store.setbacks().iter().map(|failed| (failed.chore.name(), failed.partition))),
+                    [("compaction", TP)]
+                );
+                assert!(store.compact_next(world.now_ms, &config).await.unwrap().is_none(), "it waits, so that other logs get their turn");
+                disk.advance(Duration::from_secs(2));
+                assert!(!compact(&store, world.now_ms, &config).await.is_empty() && store.setbacks().is_empty());
+            })
+            .await;
+        });
+    }
+}
+
 /// The table that says that a segment is finished could not be written: recovery begins in that segment, so no other is put in its place.
 #[test]
 fn what_recovery_may_still_write_into_is_not_exchanged() {

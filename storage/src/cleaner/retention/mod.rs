@@ -12,6 +12,7 @@ use coreline_wire::record::BatchHeader;
 use coreline_wire::record::batch::HEADER_BYTES;
 
 use super::Cleaner;
+use super::setbacks::Chore;
 use crate::checkpoint::log_start::move_log_starts;
 use crate::config::{CleanupPolicy, LogConfig};
 use crate::error::StorageError;
@@ -92,7 +93,7 @@ impl<D: Disk> Cleaner<D> {
                 continue;
             }
             let cuts = log.state.borrow().cuts;
-            match decide(store, &log, None, now_ms).await {
+            match decide(store, &log, None, now_ms).await.inspect(|_| self.forget_setback(Chore::Retention, log.tp)) {
                 Ok(Some((to, segments, bytes))) => {
                     report.logs += 1;
                     report.segments += segments;
@@ -100,7 +101,7 @@ impl<D: Disk> Cleaner<D> {
                     moves.push((log, to, cuts));
                 }
                 Ok(None) => {}
-                Err(error) => tracing::error!(partition = %log.tp, %error, "cannot apply retention to the log"),
+                Err(error) => self.note_setback(Chore::Retention, log.tp, &error),
             }
         }
         if !moves.is_empty() {

@@ -42,7 +42,7 @@ impl Disk for SimDisk {
     }
 
     async fn open(&self, path: &Path, mode: OpenMode) -> IoResult<SimFile> {
-        self.read_only(IoOp::Open, path, None).await?;
+        self.with_descriptor(IoOp::Open, path, async || self.read_only(IoOp::Open, path, None).await).await?;
         let inode = match (self.node(path), mode) {
             (None, OpenMode::CreateNew) => {
                 self.check_parent(path, IoOp::Open)?;
@@ -91,7 +91,7 @@ impl Disk for SimDisk {
     }
 
     async fn read_file(&self, path: &Path, len_max: usize) -> IoResult<Option<Vec<u8>>> {
-        self.read_only(IoOp::Read, path, None).await?;
+        self.with_descriptor(IoOp::Read, path, async || self.read_only(IoOp::Read, path, None).await).await?;
         let bytes = match self.node(path) {
             None => return Ok(None),
             Some(Node::Dir) => return Err(IoError::new(IoOp::Read, path, None, io::Error::from_raw_os_error(libc::EISDIR))),
@@ -105,11 +105,11 @@ impl Disk for SimDisk {
     }
 
     async fn write_file(&self, path: &Path, bytes: &[u8]) -> IoResult<()> {
-        self.write_small(path, bytes, true).await
+        self.with_descriptor(IoOp::Open, path, async || self.write_small(path, bytes, true).await).await
     }
 
     async fn write_file_unsynced(&self, path: &Path, bytes: &[u8]) -> IoResult<()> {
-        self.write_small(path, bytes, false).await
+        self.with_descriptor(IoOp::Open, path, async || self.write_small(path, bytes, false).await).await
     }
 
     fn silent_work(&self, limit: Duration) -> Option<(Work, Duration)> {
@@ -146,6 +146,7 @@ impl Disk for SimDisk {
     }
 
     async fn remove_dir_all(&self, path: &Path) -> IoResult<()> {
+        self.with_descriptor(IoOp::Remove, path, async || Ok(())).await?;
         match self.node(path) {
             None => self.read_only(IoOp::Remove, path, None).await,
             Some(_) => self.perform(Op::RemoveDirAll { path: path.to_path_buf() }, IoOp::Remove, path, None).await,
@@ -153,7 +154,7 @@ impl Disk for SimDisk {
     }
 
     async fn list_dir(&self, path: &Path) -> IoResult<Vec<DirEntry>> {
-        self.read_only(IoOp::List, path, None).await?;
+        self.with_descriptor(IoOp::List, path, async || self.read_only(IoOp::List, path, None).await).await?;
         if self.node(path) != Some(Node::Dir) {
             return Err(not_found(IoOp::List, path));
         }
@@ -171,6 +172,7 @@ impl Disk for SimDisk {
     }
 
     async fn sync_dir(&self, path: &Path) -> IoResult<()> {
+        self.with_descriptor(IoOp::Sync, path, async || Ok(())).await?;
         if self.node(path) != Some(Node::Dir) {
             return Err(not_found(IoOp::Sync, path));
         }
@@ -185,6 +187,10 @@ impl Disk for SimDisk {
         self.read_only(IoOp::List, file, None).await?;
         let Some(Node::File(inode)) = self.node(file) else { return Err(not_found(IoOp::List, file)) };
         Ok(format!("inode {inode}, volume {}\n", self.0.borrow().model.volume))
+    }
+
+    fn is_short(&self) -> bool {
+        self.lacks_descriptors()
     }
 
     fn note_full_journal(&self) {

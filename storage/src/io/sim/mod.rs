@@ -27,6 +27,7 @@ mod hang;
 mod memory;
 mod model;
 mod recording;
+mod shortage;
 #[cfg(test)]
 mod tests;
 
@@ -91,6 +92,8 @@ struct State {
     stats: SimStats,
     halt_after_events: Option<u64>,
     faults: Vec<Fault>,
+    /// Until this time no call gets a file descriptor.
+    short_until: Duration,
     capacity_bytes: Option<u64>,
     clock: Duration,
     clock_runs: bool,
@@ -170,6 +173,7 @@ impl SimDisk {
             stats: SimStats::default(),
             halt_after_events: None,
             faults: Vec::new(),
+            short_until: Duration::ZERO,
             capacity_bytes: None,
             clock: Duration::ZERO,
             clock_runs: true,

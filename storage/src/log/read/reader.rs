@@ -13,6 +13,7 @@ use coreline_wire::record::batch::HEADER_BYTES;
 use super::read_plan::{self, KnownBatch, Prefer, ReadDecision, ReadRequest, ScanHint, SegmentRange};
 use super::{locate, read_size, scan, uncached};
 use crate::error::StorageError;
+use crate::io::shortage::IdleFiles;
 use crate::io::{Disk, IoError, IoOp, Slice, descriptors};
 use crate::limits::READ_AHEAD_BYTES;
 use crate::log::shard_logs::ShardLogs;
@@ -283,7 +284,7 @@ pub(in crate::log) async fn send_file<D: Disk>(
         // Compaction has put another file in its place meanwhile, or it was removed.
         Ok(_) if log.swaps.get() != swaps || log.state.borrow().is_without(base) => Ok(None),
         Ok(fd) if descriptors::is_reserved(&*fd) => {
-            store.open.files().shed(SHED_FILES);
+            store.close_some();
             let error = std::io::Error::from_raw_os_error(libc::EMFILE);
             Err(IoError::new(IoOp::Open, &log.path(&name::log_file(base)), None, error).into())
         }
@@ -296,6 +297,10 @@ pub(in crate::log) async fn send_file<D: Disk>(
             store.open.send_unsupported();
             Ok(None)
         }
+        Err(error) if error.is_out_of_descriptors() => {
+            store.close_some();
+            Err(error.into())
+        }
         // Removed with the log or by compaction.
         Err(error) if error.is_not_found() && (log.swaps.get() != swaps || log.state.borrow().is_without(base)) => Ok(None),
         Err(error) => Err(error.into()),
@@ -304,8 +309,6 @@ pub(in crate::log) async fn send_file<D: Disk>(
 
 /// A shorter read finds its batches in the page cache: the blocks that a scan reads would be a large part of it.
 const CACHED_SCAN_BYTES_MAX: u32 = 192 << 10;
-/// Files closed at once when descriptors are short.
-const SHED_FILES: usize = 16;
 /// Plans made for one read before giving up.
 const ATTEMPTS_MAX: usize = 16;
 /// Bytes of batches looked at beyond the one that contains the offset.
