@@ -7,6 +7,7 @@ use std::fmt;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use coreline_metadata::planted::planted;
 use coreline_wire::TopicId;
 
 use coreline_metadata::access::authorizer::Sight;
@@ -101,8 +102,13 @@ impl Cluster {
 
     /// Whether the topic with this id was deleted. False for an id that never existed.
     pub fn was_removed(&self, id: TopicId) -> bool {
-        // The look-up spares the search through the removed topics.
-        self.name(id).is_none() && self.0.was_removed(id)
+        self.0.was_removed(id)
+    }
+
+    /// Whether no topic has this id, and one may have had it. What is stored under such an id is of a deleted topic, however long ago that
+    /// was, unless these metadata are older than the writer's.
+    pub fn is_gone(&self, id: TopicId) -> bool {
+        if planted!(OldOffsetServed) { self.was_removed(id) } else { id != TopicId::ZERO && self.0.may_have_had(id) }
     }
 
     /// The names of all topics, unordered.

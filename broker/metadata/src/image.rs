@@ -3,7 +3,7 @@
 //! `metadata/src/replay.rs` creates each image from the previous one and a batch of records; unchanged parts are shared. Nodes that applied
 //! the same records have equal images. Every shard reads the current one through an `Arc`.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use coreline_wire::ids::{BrokerId, PartitionIndex, ProducerId, TopicId, TopicPartition};
@@ -12,6 +12,7 @@ use super::client_quota::ClientQuotas;
 use super::import::ImportImage;
 use super::node::{DirectoryEpochs, FormerDurability, NodeFacts};
 pub use super::partition::PartitionImage;
+use super::removed_topics::RemovedTopics;
 use super::schemas::SchemaImage;
 use super::security::SecurityImage;
 use super::shared_map::{BucketKey, SharedMap, fnv1a};
@@ -61,39 +62,8 @@ pub struct MetadataImage {
     /// The weaker classes that topics had before their present ones.
     pub former_durability: Arc<BTreeMap<TopicId, FormerDurability>>,
     pub(crate) partition_count: usize,
-    pub(crate) removed_topics: RemovedTopics,
-}
-
-/// Topics removed in the part of the metadata log that this node has replayed. A broker deletes the files of unknown partitions only for
-/// these topics. Not part of the image's equality, and not in snapshots. The newest [`REMOVED_TOPICS_MAX`] are kept; files of older ones
-/// stay.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct RemovedTopics {
-    newest: Arc<VecDeque<TopicId>>,
-    /// True if older removals were forgotten.
-    has_older: bool,
-}
-
-/// Most removed topics that are kept.
-const REMOVED_TOPICS_MAX: usize = 4096;
-
-impl RemovedTopics {
-    /// Adds a removed topic.
-    pub(crate) fn note(&mut self, id: TopicId) {
-        let topics = Arc::make_mut(&mut self.newest);
-        if topics.len() == REMOVED_TOPICS_MAX {
-            topics.pop_front();
-            self.has_older = true;
-        }
-        topics.push_back(id);
-    }
-}
-
-impl PartialEq for RemovedTopics {
-    /// Always equal: nodes that started from different snapshots know different removals, but their images are equal.
-    fn eq(&self, _: &RemovedTopics) -> bool {
-        true
-    }
+    /// The topics that were deleted.
+    pub removed_topics: RemovedTopics,
 }
 
 /// A registered broker.
@@ -206,19 +176,19 @@ impl MetadataImage {
         Self { position: ImagePosition::default(), controller_id: BrokerId::new(0), ..self.clone() }
     }
 
-    /// True if the replayed part of the metadata log removed this topic, and no import has brought its id back.
+    /// True if this topic was certainly removed, and no import has brought its id back. See also [`MetadataImage::may_have_had`].
     pub fn was_removed(&self, id: TopicId) -> bool {
-        self.removed_topics.newest.contains(&id) && self.topic(id).is_none()
+        self.topic(id).is_none() && self.removed_topics.contains(id)
     }
 
-    /// True if [`MetadataImage::was_removed`] knows every replayed removal. It forgets the oldest ones beyond a limit.
+    /// True if [`MetadataImage::was_removed`] knows every removal. It forgets the oldest ones beyond a limit.
     pub fn knows_all_removed(&self) -> bool {
-        !self.removed_topics.has_older
+        self.removed_topics.is_complete()
     }
 
     /// Marks all earlier removals as unknown.
     pub fn forget_removed(&mut self) {
-        self.removed_topics = RemovedTopics { has_older: true, ..RemovedTopics::default() };
+        self.removed_topics = RemovedTopics::unknown();
     }
 
     /// The image before the first record.
@@ -390,19 +360,4 @@ pub fn is_coordinator_topic(name: &str) -> bool {
 /// True for the names that Kafka marks as internal in Metadata.
 pub fn is_internal_topic(name: &str) -> bool {
     is_coordinator_topic(name)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_image_that_had_to_forget_removals_says_so() {
-        let mut image = MetadataImage::empty();
-        let id = |n: usize| TopicId((n as u128).to_be_bytes());
-        (0..REMOVED_TOPICS_MAX).for_each(|n| image.removed_topics.note(id(n)));
-        assert!(image.knows_all_removed() && image.was_removed(id(0)));
-        image.removed_topics.note(id(REMOVED_TOPICS_MAX));
-        assert!(!image.knows_all_removed() && !image.was_removed(id(0)) && image.was_removed(id(1)));
-    }
 }

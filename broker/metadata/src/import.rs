@@ -81,7 +81,7 @@ impl MetadataImage {
 
     /// True if no topic has this id, and a deleted one may have had it.
     pub fn may_have_had(&self, id: TopicId) -> bool {
-        self.topic(id).is_none() && (self.was_removed(id) || !self.knows_all_removed())
+        self.topic(id).is_none() && self.removed_topics.may_contain(id)
     }
 
     /// The lowest producer id that this cluster has handed out.

@@ -28,6 +28,7 @@ pub mod planted;
 pub mod protocol_text;
 pub mod publish;
 pub mod record;
+pub mod removed_topics;
 pub mod replay;
 pub mod restore;
 pub mod schemas;

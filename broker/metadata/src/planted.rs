@@ -82,6 +82,12 @@ pub mod bugs {
         OldCoordinatorAppends,
         /// A task of a streams group is assigned before its owner has given it up.
         TaskAssignedEarly,
+        /// A snapshot of the metadata forgets the deleted topics, and offsets count unless their topic is known to be deleted.
+        OldOffsetServed,
+        /// A replaced directory stays eligible only for partitions that had no leader at that moment.
+        EligibleDirectoryForgotten,
+        /// A replica takes the producers of all batches that it copies as just seen.
+        CopiedProducersKept,
         /// Health does not ask the leaders whether their writes stand still.
         StallUnreported,
         /// Health overlooks replicas that are out of sync.

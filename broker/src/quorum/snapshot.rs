@@ -8,6 +8,8 @@
 //! records in the same way. Version 4 adds the imports likewise, once there has been one, and version 5 the records of the schema
 //! registry, once it is used. Version 6 adds those of tiered storage.
 //! The bytes name their version themselves, because they also travel between nodes.
+//!
+//! In every version the deleted topics come first, where earlier releases overlook them: rkyv reads from the end.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,11 +24,13 @@ use crate::metadata::client_quota::{QuotaEntity, QuotaEntityType, QuotaValues};
 use crate::metadata::image::{ConfigMap, PartitionImage};
 use crate::metadata::import::ImportImage;
 use crate::metadata::node::DirectoryEpochs;
+use crate::metadata::removed_topics::RemovedTopics;
 use crate::metadata::restore::Restore;
 use crate::metadata::schemas::SchemaRecord;
 use crate::metadata::security::SecurityRecord;
 use crate::metadata::tiers::{self, TierRecord};
 use crate::metadata::{BrokerImage, ConfigResource, ConfigResourceKind, Endpoint, ImagePosition, MetadataImage, TopicImage};
+use crate::planted::planted;
 
 /// Newest version of the content that this build reads and writes.
 pub const CONTENT_VERSION: u32 = 6;
@@ -40,6 +44,10 @@ const IMPORTS_MAGIC: &[u8; 8] = b"CLQSvrs4";
 const SCHEMAS_MAGIC: &[u8; 8] = b"CLQSvrs5";
 /// The end of version 6.
 const TIERS_MAGIC: &[u8; 8] = b"CLQSvrs6";
+/// The start of a snapshot with the deleted topics. Their length as a u64 follows, then they in postcard, then zeros up to [`ALIGNMENT`].
+const REMOVED_MAGIC: &[u8; 8] = b"CLQSgone";
+/// What rkyv needs of the place of its bytes.
+const ALIGNMENT: usize = 16;
 /// Maximum size of a snapshot in bytes, enough for about ten million partitions.
 pub const CONTENT_BYTES_MAX: usize = 1024 * 1024 * 1024;
 
@@ -82,6 +90,8 @@ pub struct SnapshotContent {
     schemas: Vec<SchemaRecord>,
     #[rkyv(with = rkyv::with::Skip)]
     tiers: Vec<TierRecord>,
+    #[rkyv(with = rkyv::with::Skip)]
+    removed: RemovedTopics,
 }
 
 #[derive(Clone, Debug, PartialEq, rkyv::Archive, rkyv::Serialize, rkyv::Deserialize)]
@@ -152,12 +162,16 @@ impl SnapshotContent {
             imports: Arc::clone(&image.imports),
             schemas: image.schemas.records(),
             tiers: image.tiers.records(),
+            removed: if planted!(OldOffsetServed) { RemovedTopics::unknown() } else { image.removed_topics.clone() },
         }
     }
 
     /// Encodes the content. This takes about 300 ns per partition.
     pub fn to_bytes(&self) -> AlignedVec {
-        let mut bytes = rkyv::to_bytes::<rancor::Error>(self).expect("the content is plain data");
+        let (mut bytes, removed) = (AlignedVec::new(), postcard::to_stdvec(&self.removed).expect("the content is plain data"));
+        [REMOVED_MAGIC, &(removed.len() as u64).to_le_bytes(), &removed[..]].iter().for_each(|piece| bytes.extend_from_slice(piece));
+        bytes.resize(bytes.len().next_multiple_of(ALIGNMENT), 0);
+        let mut bytes = rkyv::api::high::to_bytes_in::<_, rancor::Error>(self, bytes).expect("the content is plain data");
         if let Some(cluster) = &self.cluster {
             append_part(&mut bytes, cluster, CLUSTER_MAGIC);
         }
@@ -184,7 +198,8 @@ impl SnapshotContent {
         let (bytes, imports) = take_part(bytes, IMPORTS_MAGIC).map_err(|why| invalid(&format!("its part for imports: {why}")))?;
         let (bytes, security) = take_part(bytes, SECURITY_MAGIC).map_err(|why| invalid(&format!("its part for security: {why}")))?;
         let (bytes, cluster) = take_part(bytes, CLUSTER_MAGIC).map_err(|why| invalid(&format!("its part for the cluster: {why}")))?;
-        let mut aligned = AlignedVec::<16>::with_capacity(bytes.len());
+        let removed = removed_topics(bytes).ok_or_else(|| invalid(&"its part for deleted topics cannot be read"))?;
+        let mut aligned = AlignedVec::<ALIGNMENT>::with_capacity(bytes.len());
         aligned.extend_from_slice(bytes);
         let content = rkyv::from_bytes::<SnapshotContent, rancor::Error>(&aligned).map_err(|error| invalid(&error))?;
         Ok(SnapshotContent {
@@ -193,6 +208,7 @@ impl SnapshotContent {
             imports: Arc::new(imports.unwrap_or_default()),
             schemas: schemas.unwrap_or_default(),
             tiers: tiers.unwrap_or_default(),
+            removed,
             ..content
         })
     }
@@ -224,7 +240,7 @@ impl SnapshotContent {
             restore.add_config(ConfigResource { kind, name: Arc::from(stored.name.as_str()) }, overrides);
         }
         image.imports = Arc::clone(&self.imports);
-        image.forget_removed();
+        image.removed_topics = self.removed.clone();
         if let Some(cluster) = &self.cluster {
             cluster.add_to(&mut image)?;
         }
@@ -246,6 +262,13 @@ fn take_part<'a, T: serde::de::DeserializeOwned>(bytes: &'a [u8], magic: &[u8; 8
     let start = usize::try_from(u64::from_le_bytes(*len)).ok().and_then(|len| rest.len().checked_sub(len));
     let (first, part) = rest.split_at(start.ok_or("it is longer than the whole")?);
     Ok((first, Some(postcard::from_bytes(part).map_err(|error| error.to_string())?)))
+}
+
+/// The deleted topics at the start of the bytes; unknown ones if an earlier release has written them.
+fn removed_topics(bytes: &[u8]) -> Option<RemovedTopics> {
+    let Some(rest) = bytes.strip_prefix(REMOVED_MAGIC) else { return Some(RemovedTopics::unknown()) };
+    let (len, rest) = rest.split_first_chunk()?;
+    postcard::from_bytes(rest.get(..usize::try_from(u64::from_le_bytes(*len)).ok()?)?).ok().filter(RemovedTopics::is_valid)
 }
 
 fn store_broker(broker: &BrokerImage) -> StoredBroker {
@@ -390,6 +413,23 @@ mod tests {
         image.controller_id = loaded.controller_id; // Known from the quorum, not stored.
         assert_eq!(loaded, image);
         assert_eq!(loaded.colliding_topic("b_c").map(|name| name.to_string()), Some("b.c".to_owned()));
+    }
+
+    #[test]
+    fn deleted_topics_survive_a_snapshot_that_earlier_releases_still_read() {
+        let mut image = sample();
+        let (gone, never) = (image.topic_id("d").expect("it exists"), TopicId([7; 16]));
+        let removal = crate::metadata::record::MetadataRecord::RemoveTopic { id: gone.0 };
+        crate::metadata::replay::replay_batch(&mut image, &mut Default::default(), &[removal]);
+        let load = |bytes: &[u8]| SnapshotContent::from_bytes(bytes).and_then(|content| content.to_image()).expect("it is read");
+        let bytes = content(&image).to_bytes();
+        let read = load(&bytes);
+        assert!(read.was_removed(gone) && read.knows_all_removed() && !read.may_have_had(never));
+        // What they read and write in version 1.
+        assert_eq!((version_of(&bytes), rkyv::from_bytes::<SnapshotContent, rancor::Error>(&bytes).ok()), (1, Some(content(&image))));
+        let of_earlier = load(&rkyv::to_bytes::<rancor::Error>(&content(&image)).expect("plain data"));
+        let again = load(&content(&of_earlier).to_bytes());
+        assert!(!again.was_removed(gone) && !again.knows_all_removed() && again.may_have_had(gone) && again.may_have_had(never));
     }
 
     #[test]

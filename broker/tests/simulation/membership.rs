@@ -107,7 +107,7 @@ fn a_node_that_has_missed_many_changes_gets_a_snapshot_and_removes_deleted_topic
         for _ in 0..2 {
             machines.start(&[2], true).await;
             machines.agree().await;
-            assert!(!machines.image(2).was_removed(gone), "it has got a snapshot in place of the entries");
+            assert!(machines.image(2).was_removed(gone), "the snapshot that it has got in place of the entries names the topic");
             assert_eq!(dir.list_partitions(&machines.disks[2]).await.unwrap(), []);
             machines.kill(2);
         }

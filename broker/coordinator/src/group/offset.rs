@@ -45,7 +45,7 @@ impl Slot {
     pub(super) fn fetch(&mut self, ctx: &mut Context<'_>, token: Token, request: OffsetFetch) {
         let known = self.image.offsets.get(&request.group_id);
         // Its tombstone may be in flight, or wait for a transaction. It must not pass for an offset of a new topic with that name.
-        let is_valid = |value: &OffsetValue| value.topic_id == TopicId::ZERO || !ctx.cluster.was_removed(value.topic_id);
+        let is_valid = |value: &OffsetValue| !ctx.cluster.is_gone(value.topic_id);
         let mut topics: Vec<(String, Vec<FetchedOffset>)> = match request.topics {
             Some(topics) => {
                 let fetch = |name: &str, partition| match known.and_then(|topics| topics.get(name)?.get(&partition)) {
@@ -98,7 +98,7 @@ fn commit_records(ctx: &Context<'_>, request: OffsetCommit) -> (Vec<Record>, Com
     for TopicCommit { name: topic, id: topic_id, partitions } in request.topics {
         let mut outcomes = Vec::with_capacity(partitions.len());
         // The topic was deleted or replaced after the handler looked it up. The record would overwrite an offset of its successor.
-        let is_outdated = ctx.cluster.name(topic_id).map_or_else(|| ctx.cluster.was_removed(topic_id), |name| name != topic);
+        let is_outdated = ctx.cluster.name(topic_id).map_or_else(|| ctx.cluster.is_gone(topic_id), |name| name != topic);
         for commit in partitions {
             if is_outdated {
                 outcomes.push((commit.partition, ErrorCode::CoordinatorLoadInProgress));

@@ -160,7 +160,7 @@ async fn import(machines: &mut Machines, logs: &mut [Log], waits: bool) -> Vec<G
         let before = machines.image().imports.clone();
         machines.cut_power(0);
         machines.start().await;
-        assert_eq!((&machines.image().imports, machines.image().knows_all_removed()), (&before, false));
+        assert_eq!((&machines.image().imports, machines.image().knows_all_removed()), (&before, true));
     }
     source::check(machines, logs).await;
     machines.client_id = "early";

@@ -52,7 +52,12 @@ pub(super) fn check_not_held(ctx: &Context<'_>, group: &mut ShareGroup) -> Resul
 /// Changes the list of topics that may have delivery state. Deleted topics drop out.
 pub(super) fn list_topics(cluster: &Cluster, draft: &mut Draft<'_, Share>, add: &[StateTopic], forget: &[TopicId]) {
     let mut all: BTreeMap<TopicId, StateTopic> = BTreeMap::new();
-    for topic in draft.roster.state_topics().chain(add).filter(|topic| !cluster.was_removed(topic.id)) {
+    for topic in draft
+        .roster
+        .state_topics()
+        .filter(|topic| !cluster.is_gone(topic.id))
+        .chain(add.iter().filter(|topic| !cluster.was_removed(topic.id)))
+    {
         all.entry(topic.id).and_modify(|known| known.partitions.extend(&topic.partitions)).or_insert_with(|| topic.clone());
     }
     forget.iter().for_each(|id| drop(all.remove(id)));
