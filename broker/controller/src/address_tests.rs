@@ -148,3 +148,54 @@ fn two_outdated_directories_do_not_put_each_other_out_in_turn() {
     let why = world.start(outdated).expect_err("it waits").message.expect("a reason");
     assert!(why.contains("when t:0, of which n3:9093 may have more, has a leader"), "{why}");
 }
+
+/// Nodes 2 and 3 crash. An empty node takes the place of 3, the follower, while the session of 2 still runs.
+fn replaced_under_a_dead_leader(replicas: &[i32]) -> (World, NodeRegistration) {
+    let mut world = with_topic(replicas);
+    replicas.iter().skip(1).rev().for_each(|id| world.fence(*id));
+    let old = replace(&mut world, 3);
+    assert_eq!(state(&world), (2, vec![2], vec![]));
+    (world, old)
+}
+
+#[test]
+fn an_eligible_replica_is_elected_whenever_the_session_of_the_dead_leader_ends() {
+    for replicas in [&[2, 3][..], &[2, 3, 4]] {
+        for steps in ["fence return", "return fence", "round fence round return", "fence lose return", "again fence lose return"] {
+            let (mut world, old) = replaced_under_a_dead_leader(replicas);
+            for step in steps.split(' ') {
+                match step {
+                    "fence" => world.fence(2),
+                    "lose" => drop(replace(&mut world, 2)),
+                    "round" => drop(maintain(&mut world, &[], &[])),
+                    "again" => world.join(2),
+                    _ => assert_eq!(world.start(old.clone()), Ok(3), "{replicas:?}: {steps}"),
+                }
+            }
+            assert_eq!((state(&world).0, world.partition("t").unclean_epoch), (3, LeaderEpoch::NONE), "{replicas:?}: {steps}");
+        }
+    }
+}
+
+#[test]
+fn it_is_not_elected_if_the_leader_could_acknowledge_meanwhile() {
+    for cause in ["the successor in sync", "another in sync", "a lower min ISR"] {
+        let (mut world, old) = replaced_under_a_dead_leader(&[2, 3, 4]);
+        match cause {
+            "a lower min ISR" => {
+                for min in ["1", "2"] {
+                    world.set(ConfigResource::topic("t"), "min.insync.replicas", Some(min)).expect("set");
+                }
+            }
+            _ => {
+                world.join(4);
+                let other = if cause == "another in sync" { 4 } else { 3 };
+                assert_eq!(set_isr(&mut world, &[2, other]), Ok(()));
+                world.fence(other);
+            }
+        }
+        world.fence(2);
+        let _ = world.start(old);
+        assert_eq!(state(&world).0, -1, "{cause}");
+    }
+}

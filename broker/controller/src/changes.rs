@@ -74,6 +74,7 @@ impl<'a> Changes<'a> {
             self.spared.extend(&self.nodes.spared);
             self.records.extend(repair_notes::store_spared(self.image, &self.spared));
         }
+        self.records.extend(super::former::follow(self.image, &self.changed));
         self.records
     }
 }

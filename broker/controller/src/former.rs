@@ -1,18 +1,22 @@
 //! Remembers what a node's data directory had when another one took its place, for as long as partitions may need it. Pure.
 //!
 //! An empty node cannot know whether the disk of the node whose address it has is lost. If that disk returns, it is as good as it was for
-//! every partition that has had no leader since. The list is a setting of the node that only the controller writes, and that controllers
-//! of earlier releases ignore.
+//! every partition that has had no leader since. It also stays eligible as a member of the ELR does: while the partition has too few
+//! replicas in sync to acknowledge anything. That is so if the leader has died too, and its session has not ended yet.
+//! The list is a setting of the node that only the controller writes, and that controllers of earlier releases ignore.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
+use coreline_metadata::config::promise::Promise;
+use coreline_metadata::planted::planted;
 use coreline_metadata::record::MetadataRecord;
-use coreline_metadata::{BrokerImage, ConfigResource, MetadataImage};
+use coreline_metadata::{BrokerImage, ConfigResource, MetadataImage, PartitionImage};
 use coreline_wire::ids::{BrokerId, LeaderEpoch, TopicId, TopicPartition};
 
 use super::disks;
 
-/// The setting: `DIRECTORY BOOT EPOCH SERVED TOPIC:PARTITION:LEADER_EPOCH:ELIGIBLE ...` for each directory, with commas between them.
+/// The setting: `DIRECTORY BOOT EPOCH SERVED TOPIC:PARTITION:LEADER_EPOCH:ELIGIBLE[:PARTITION_EPOCH] ...` for each directory, with commas
+/// between them.
 pub(super) const FORMER_KEY: &str = "broker.former.directories";
 /// Most directories of one node. A further one is not remembered, and gets back only the partitions that it led last.
 const DIRECTORIES_MAX: usize = 4;
@@ -27,7 +31,7 @@ pub(super) struct FormerDirectory {
     pub(super) epoch: i64,
     /// The last broker epoch in which it was unfenced.
     pub(super) served: i64,
-    /// Its replicas of the partitions that have had no leader since, so that its successor has none of their records.
+    /// Its replicas of the partitions that have acknowledged nothing since, and for which its successor has not been in sync.
     pub(super) replicas: Vec<FormerReplica>,
 }
 
@@ -39,16 +43,15 @@ pub(super) struct FormerReplica {
     leader_epoch: LeaderEpoch,
     /// It was in the ELR, and so has every acknowledged record.
     pub(super) was_eligible: bool,
+    /// Set while the partition has a leader. Every change raises it, so the note ends unless [`follow`] renews it.
+    partition_epoch: Option<i32>,
 }
 
-/// The former directories of a node that still have a part in a partition without a leader.
+/// The former directories of a node that still have a part in a partition.
 pub(super) fn of_node(image: &MetadataImage, id: BrokerId) -> Vec<FormerDirectory> {
     let Some(stored) = image.config(&ConfigResource::broker(id)).and_then(|settings| settings.get(FORMER_KEY)) else { return Vec::new() };
     let present = image.broker(id).and_then(|broker| broker.node.as_ref()).map(|node| node.directory);
-    let still_waits = |replica: &FormerReplica| {
-        let now = image.partition(replica.partition);
-        now.is_some_and(|now| now.leader == BrokerId::NONE && now.leader_epoch == replica.leader_epoch && now.replicas.contains(&id))
-    };
+    let still_waits = |replica: &FormerReplica| image.partition(replica.partition).is_some_and(|now| replica.holds(id, now));
     let mut all: Vec<FormerDirectory> = stored.split(',').filter_map(FormerDirectory::parse).collect();
     all.iter_mut().for_each(|former| former.replicas.retain(still_waits));
     // A controller of an earlier release takes a directory back without changing the list.
@@ -67,24 +70,69 @@ pub(super) fn left_behind(image: &MetadataImage) -> BTreeSet<(BrokerId, TopicPar
     image.brokers().flat_map(|broker| of_one(broker.id)).collect()
 }
 
-/// The record that notes the replacement of the directory of `previous` by `successor`, if the list changes.
-pub(super) fn note_replacement(image: &MetadataImage, previous: &BrokerImage, successor: [u8; 16]) -> Option<MetadataRecord> {
+/// The record that notes the replacement of the directory of `previous` by `successor`, if the list changes. `after` is `image` without
+/// the previous run.
+pub(super) fn note_replacement(
+    image: &MetadataImage,
+    after: &MetadataImage,
+    previous: &BrokerImage,
+    successor: [u8; 16],
+) -> Option<MetadataRecord> {
     let id = previous.id;
     let was = previous.node.as_ref().filter(|was| was.directory != successor)?;
-    let mut all = of_node(image, id);
+    let mut all = of_node(after, id);
     let elsewhere: BTreeSet<TopicPartition> = all.iter().flat_map(|former| &former.replicas).map(|replica| replica.partition).collect();
     // The partition's `last_leader` remembers the directory of an only replica.
     let shared = image.partitions().filter(|(_, now)| now.replicas.len() > 1 && now.replicas.contains(&id));
-    let waiting = shared.filter(|(partition, now)| now.leader == BrokerId::NONE && !elsewhere.contains(partition));
-    let replicas: Vec<FormerReplica> = waiting
-        .map(|(partition, now)| FormerReplica { partition, leader_epoch: now.leader_epoch, was_eligible: now.elr.contains(&id) })
-        .collect();
+    let note = |(partition, now): (TopicPartition, &PartitionImage)| match (now.leader, now.elr.contains(&id)) {
+        (BrokerId::NONE, was_eligible) => {
+            Some(FormerReplica { partition, leader_epoch: now.leader_epoch, was_eligible, partition_epoch: None })
+        }
+        (_, true) if !planted!(EligibleDirectoryForgotten) => still_eligible(after, id, partition, now, after.partition(partition)?),
+        _ => None,
+    };
+    let replicas: Vec<FormerReplica> = shared.filter(|(partition, _)| !elsewhere.contains(partition)).filter_map(note).collect();
     all.retain(|former| former.directory != successor);
     if !replicas.is_empty() && all.len() < DIRECTORIES_MAX {
         let served = previous.directory_epochs.served;
         all.push(FormerDirectory { directory: was.directory, boot_id: was.boot_id, epoch: previous.epoch, served, replicas });
     }
-    store(image, id, &all)
+    store(after, id, &all)
+}
+
+/// The records that keep eligible replicas through these changes of partitions, or end one that a lower min ISR has ended.
+pub(super) fn follow(image: &MetadataImage, changed: &BTreeMap<TopicPartition, PartitionImage>) -> Vec<MetadataRecord> {
+    let of_one = |id: BrokerId| {
+        let (mut all, mut is_due) = (of_node(image, id), false);
+        let mut renew = |replica: &mut FormerReplica| {
+            let Some(before) = image.partition(replica.partition).filter(|_| replica.was_eligible) else { return true };
+            let after = changed.get(&replica.partition).unwrap_or(before);
+            let next = still_eligible(image, id, replica.partition, before, after);
+            // One that has ended by itself is left to `forget_settled`, so that a long list is not written for each change.
+            is_due |= next.map_or(replica.holds(id, after), |next| next != *replica);
+            *replica = next.unwrap_or(*replica);
+            next.is_some()
+        };
+        all.iter_mut().for_each(|former| former.replicas.retain_mut(&mut renew));
+        all.retain(|former| !former.replicas.is_empty());
+        is_due.then(|| store(image, id, &all)).flatten()
+    };
+    image.brokers().filter_map(|broker| of_one(broker.id)).collect()
+}
+
+/// The note for a replica that was eligible `before`, if it still has every acknowledged record and its successor may not.
+fn still_eligible(
+    image: &MetadataImage,
+    id: BrokerId,
+    partition: TopicPartition,
+    before: &PartitionImage,
+    now: &PartitionImage,
+) -> Option<FormerReplica> {
+    let (promise, has_leader) = (Promise::of(image, image.topic_name(partition.topic)?), now.leader != BrokerId::NONE);
+    let acknowledges = has_leader && now.isr.len() >= now.min_isr(promise.min_insync_replicas);
+    let is_eligible = !acknowledges && now.unclean_epoch == before.unclean_epoch && now.replicas.contains(&id) && !now.isr.contains(&id);
+    let partition_epoch = has_leader.then_some(now.partition_epoch);
+    is_eligible.then_some(FormerReplica { partition, leader_epoch: now.leader_epoch, was_eligible: true, partition_epoch })
 }
 
 /// The records that drop what no partition waits for any more.
@@ -100,8 +148,9 @@ fn store(image: &MetadataImage, id: BrokerId, all: &[FormerDirectory]) -> Option
 impl FormerDirectory {
     fn text(&self) -> String {
         let mut words = vec![hex(self.directory), hex(self.boot_id), self.epoch.to_string(), self.served.to_string()];
-        for FormerReplica { partition, leader_epoch, was_eligible } in &self.replicas {
-            words.push(format!("{}:{}:{leader_epoch}:{was_eligible}", hex(partition.topic.0), partition.partition));
+        for FormerReplica { partition, leader_epoch, was_eligible, partition_epoch } in &self.replicas {
+            let rest = partition_epoch.map(|epoch| format!(":{epoch}")).unwrap_or_default();
+            words.push(format!("{}:{}:{leader_epoch}:{was_eligible}{rest}", hex(partition.topic.0), partition.partition));
         }
         words.join(" ")
     }
@@ -119,12 +168,19 @@ impl FormerDirectory {
 }
 
 impl FormerReplica {
+    /// True if the note is about the partition as it is `now`.
+    fn holds(&self, id: BrokerId, now: &PartitionImage) -> bool {
+        let is_unchanged = self.partition_epoch.map_or(now.leader == BrokerId::NONE, |epoch| epoch == now.partition_epoch);
+        is_unchanged && now.leader_epoch == self.leader_epoch && now.replicas.contains(&id)
+    }
+
     fn parse(text: &str) -> Option<FormerReplica> {
         let mut fields = text.split(':');
         Some(FormerReplica {
             partition: TopicPartition { topic: TopicId(from_hex(fields.next()?)?), partition: fields.next()?.parse().ok()? },
             leader_epoch: LeaderEpoch::new(fields.next()?.parse().ok()?),
             was_eligible: fields.next()?.parse().ok()?,
+            partition_epoch: fields.next().map(str::parse).transpose().ok()?,
         })
     }
 }

@@ -36,8 +36,8 @@ pub(super) fn maintain(
         avoid_bad_disks(&mut changes);
         spare_full_disks(&mut changes, &leaving, &limits.room);
         move_replicas(&mut changes, &leaving, limits);
-        records = changes.into_records();
-        records.extend(super::former::forget_settled(image));
+        records = super::former::forget_settled(image);
+        records.extend(changes.into_records());
         let votes =
             |id: BrokerId| image.broker(id).and_then(|broker| broker.node.as_ref()).is_some_and(|node| voters.contains(&node.member));
         for id in leaving.into_iter().filter(|id| !votes(*id)) {

@@ -7,7 +7,7 @@
 //! | is a restored copy, or calls a replica damaged | may lack records |
 //! | is a copy from its last run | may lack records; where none is eligible, the best log leads once all replicas are back |
 //! | replaces a lost one | are empty |
-//! | returns after another one had its place | count as before where nobody has led since; the others may lack records |
+//! | returns after another one had its place | count as before where nothing was acknowledged since; the others may lack records |
 //!
 //! A registration ends the node's previous run: it leaves every ISR, and what it led gets a new leader epoch. Only replicas that have all
 //! records stay eligible as leaders.
@@ -57,8 +57,10 @@ pub(super) fn register(image: &MetadataImage, node: &NodeRegistration, env: &mut
         // The shared settings decide what the previous run has promised.
         let mut image = image.clone();
         replay_batch(&mut image, &mut MetadataDelta::default(), &records);
-        records.extend(end_previous_run(&image, previous, node));
-        records.extend(former::note_replacement(&image, previous, node.facts.directory));
+        let (ended, mut after) = (end_previous_run(&image, previous, node), image.clone());
+        replay_batch(&mut after, &mut MetadataDelta::default(), &ended);
+        records.extend(ended);
+        records.extend(former::note_replacement(&image, &after, previous, node.facts.directory));
         // The files may have been repaired. The new broker epoch voids what leaders know of the node.
         records.extend(disks::set(&image, id, DAMAGED_KEY, None));
     }

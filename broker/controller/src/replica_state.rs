@@ -31,7 +31,7 @@ pub(super) struct Nodes {
     pub(super) disks: Disks,
     pub(super) repairs: Repairs,
     pub(super) spared: Spared,
-    /// The replicas that are empty, because their records are in a directory that their node no longer has.
+    /// The replicas that may be empty, because their records are in a directory that their node no longer has.
     left_behind: BTreeSet<(BrokerId, TopicPartition)>,
 }
 
@@ -157,9 +157,9 @@ impl<'a> ReplicaState<'a> {
         self.now.elr = select(&self.now.elr, |member| member != id);
     }
 
-    /// Puts a replica back into the ELR of a partition that has had no leader since the replica left it.
+    /// Puts a replica back into the ELR of a partition whose high watermark has stood still since the replica left it. If it can move now,
+    /// [`ReplicaState::finish`] empties the ELR.
     pub(super) fn trust_again(&mut self, id: BrokerId) {
-        assert_eq!(self.now.leader, BrokerId::NONE, "the high watermark of {} may have moved without node {id}", self.id);
         self.now.elr = select(&self.now.replicas, |member| member == id || self.now.elr.contains(&member));
     }
 
