@@ -194,6 +194,16 @@ impl SessionCache {
         self.sessions.len()
     }
 
+    /// Number of sessions that a new one cannot replace.
+    pub fn in_use(&self, now_ms: i64) -> usize {
+        self.sessions.values().filter(|session| now_ms - session.last_used_ms < EVICTION_IDLE_MS).count()
+    }
+
+    /// True if a later fetch of the session has begun than the one with this epoch.
+    pub fn has_gone_past(&self, session_id: i32, epoch: i32) -> bool {
+        self.sessions.get(&session_id).is_some_and(|session| session.epoch != next_epoch(epoch))
+    }
+
     /// True if there are no sessions.
     pub fn is_empty(&self) -> bool {
         self.sessions.is_empty()
@@ -521,5 +531,16 @@ mod tests {
         assert_eq!(cache.len(), 1);
         assert_eq!(begin(&mut cache, first, 1, false, vec![], &[], 0).map(|r| r.1.len()), Ok(1));
         assert_eq!(establish(&mut SessionCache::new(0), 1, false, [(key("c", 0), want(0), outcome(0, 0))], 0), 0);
+    }
+
+    #[test]
+    fn a_fetch_is_overtaken_by_the_next_one_of_its_session() {
+        let mut cache = SessionCache::new(1);
+        let id = cache.establish(7, false, 1, 0);
+        cache.begin(id, 1, false, 0).unwrap();
+        assert!(!cache.has_gone_past(id, 1) && cache.begin(id, 5, false, 0).is_err() && !cache.has_gone_past(id, 1));
+        cache.begin(id, 2, false, 0).unwrap();
+        assert!(cache.has_gone_past(id, 1) && !cache.has_gone_past(id, 2));
+        assert_eq!((cache.in_use(0), cache.in_use(EVICTION_IDLE_MS)), (1, 0));
     }
 }

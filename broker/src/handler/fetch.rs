@@ -151,7 +151,7 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
         let session_id = if let FetchContext::Incremental { session_id } = context { session_id } else { 0 };
         return Ok(without_topics(ErrorCode::None, session_id, version));
     }
-    answer(shard, ctx, &image, &mut rows, &context).await
+    answer(shard, ctx, &image, &mut rows, (&context, epoch)).await
 }
 
 /// Lets the partition that has waited longest for the disk, or else has most records, stand for the request.
@@ -277,7 +277,13 @@ fn is_redirected(fetched: &Fetched) -> bool {
     fetched.diverging.is_some() || fetched.preferred_replica.is_some()
 }
 
-async fn answer(shard: &Shard, ctx: &RequestContext, image: &MetadataImage, rows: &mut [Row], context: &FetchContext) -> HandlerResult {
+async fn answer(
+    shard: &Shard,
+    ctx: &RequestContext,
+    image: &MetadataImage,
+    rows: &mut [Row],
+    (context, epoch): (&FetchContext, i32),
+) -> HandlerResult {
     let version = ctx.api_version;
     let mut pace = Pace::new();
     let session_id = match context {
@@ -292,7 +298,9 @@ async fn answer(shard: &Shard, ctx: &RequestContext, image: &MetadataImage, rows
             session_id
         }
     };
-    if shard.count > 1 {
+    // Nobody may read this answer any more, so the session's news stays for its newest fetch.
+    let is_overtaken = matches!(context, FetchContext::Incremental { .. }) && shard.sessions.borrow().has_gone_past(session_id, epoch);
+    if shard.count > 1 && !is_overtaken {
         shard.sessions.borrow_mut().set_connection(session_id, ctx.connection.id);
     }
     // The topics of the response, each with the number of its partitions.
@@ -305,6 +313,7 @@ async fn answer(shard: &Shard, ctx: &RequestContext, image: &MetadataImage, rows
                 let name = topic_name(image, &row.key);
                 shard.sessions.borrow_mut().remember(session_id, &row.key, row.want, outcome(row), name);
             }
+            FetchContext::Incremental { .. } if is_overtaken => {}
             FetchContext::Incremental { .. } => row.is_sent = shard.sessions.borrow_mut().must_send(session_id, &row.key, outcome(row)),
         }
         match topics.last_mut() {

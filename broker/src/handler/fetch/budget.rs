@@ -1,13 +1,15 @@
 //! Divides the `max_bytes` of a fetch among its partitions before their shards read from the disk. Pure.
 //!
-//! Records in memory cost nothing to offer, so every shard offers them, and [`trim`] drops the surplus. A read of the disk needs a grant.
+//! Records in memory cost nothing to offer, so every shard offers them, and [`trim`] cuts the surplus. A read of the disk needs a grant.
 
 use coreline_wire::error_code::ErrorCode;
+use coreline_wire::ids::Offset;
+use coreline_wire::record::BatchHeader;
 
 use super::{Row, is_redirected};
 use crate::partition::fetch::is_sliver;
-use crate::partition::messages::Grant;
-use crate::spare::List;
+use crate::partition::messages::{Fetched, Grant};
+use crate::request::Chunk;
 
 /// Raises the grants of the rows that are about to be read, as far as that is safe without knowing their sizes.
 pub(super) fn grant_unseen(rows: &mut [Row], max_bytes: i32) {
@@ -38,7 +40,7 @@ pub(super) fn grant_rest(rows: &mut [Row], max_bytes: i32) -> bool {
         } else if nothing_yet || found.bytes <= most as u64 {
             found.bytes
         } else {
-            0
+            batches_within(&found.records, most as u64).0
         };
         left -= expected.min(left as u64) as i32;
         has_granted |= row.grant.is_some();
@@ -58,11 +60,43 @@ pub(super) fn grant_all(rows: &mut [Row]) {
 pub(super) fn trim(rows: &mut [Row], max_bytes: i32) {
     let mut taken = 0;
     for Row { fetched, want, .. } in rows {
-        if taken > 0 && fetched.bytes > (max_bytes as u64).saturating_sub(taken).min(want.max_bytes.max(0) as u64) {
-            (fetched.records, fetched.bytes, fetched.limited) = (List::default(), 0, true);
+        let room = (max_bytes as u64).saturating_sub(taken).min(want.max_bytes.max(0) as u64);
+        if taken > 0 && fetched.bytes > room {
+            cut(fetched, room);
         }
         taken += fetched.bytes;
     }
+}
+
+/// Keeps the batches that fit. If all were dropped, a trickle in an earlier partition could starve this one for good.
+fn cut(fetched: &mut Fetched, room: u64) {
+    let (bytes, end) = batches_within(&fetched.records, room);
+    let mut left = bytes as usize;
+    for mut chunk in std::mem::take(&mut fetched.records) {
+        match &mut chunk {
+            Chunk::Bytes(bytes) if left > 0 => bytes.truncate(left),
+            Chunk::Tail(slice) if left > 0 => slice.truncate(left),
+            _ => break,
+        }
+        left -= chunk.len();
+        fetched.records.push(chunk);
+    }
+    fetched.aborted.retain(|aborted| aborted.first_offset < end);
+    (fetched.bytes, fetched.limited) = (bytes, true);
+}
+
+/// The bytes of the first batches in memory that fit into `room`, and the offset after them.
+fn batches_within(records: &[Chunk], room: u64) -> (u64, Offset) {
+    let mut found = (0, Offset::ZERO);
+    for mut rest in records.iter().map_while(Chunk::memory) {
+        while !rest.is_empty() {
+            let fits = |header: &BatchHeader| header.size_bytes() <= rest.len() && found.0 + header.size_bytes() as u64 <= room;
+            let Some(header) = BatchHeader::parse(rest).ok().filter(fits) else { return found };
+            found = (found.0 + header.size_bytes() as u64, Offset::new(header.next_offset()));
+            rest = &rest[header.size_bytes()..];
+        }
+    }
+    found
 }
 
 /// Whether the fetch has no reason to wait.
@@ -81,4 +115,30 @@ pub(super) fn is_enough(rows: &[Row], min_bytes: i32) -> bool {
         }
     }
     min_bytes <= 0 || (bytes > 0 && bytes + withheld >= min_bytes as u64)
+}
+
+#[cfg(test)]
+mod tests {
+    use coreline_storage::log::aborted::Aborted;
+    use coreline_wire::record::BatchBuilder;
+
+    use super::*;
+
+    #[test]
+    fn a_surplus_is_cut_after_the_last_whole_batch_that_fits() {
+        let batch = |offset| {
+            let mut builder = BatchBuilder::new().base_offset(offset);
+            builder.push(0, None, Some(&[7; 100]), &[]);
+            builder.build().expect("it is not compressed")
+        };
+        let (all, size) = ([0, 1, 2, 3, 4].map(batch).concat(), batch(0).len());
+        for (room, kept) in [(0, 0), (size - 1, 0), (size, 1), (2 * size, 2), (4 * size - 1, 3), (5 * size - 1, 4)] {
+            let mut fetched = Fetched { bytes: all.len() as u64, ..Fetched::failed(ErrorCode::None) };
+            fetched.records.extend([&all[..2 * size], &all[2 * size..]].map(|part| Chunk::Bytes(part.to_vec().into())));
+            fetched.aborted = vec![Aborted { producer_id: 1.into(), first_offset: 2.into(), last_offset: 9.into() }];
+            cut(&mut fetched, room as u64);
+            assert_eq!(Vec::from_iter(fetched.records.iter().filter_map(Chunk::memory)).concat(), all[..kept * size]);
+            assert_eq!((fetched.bytes as usize, fetched.limited, fetched.aborted.len()), (kept * size, true, usize::from(kept > 2)));
+        }
+    }
 }
