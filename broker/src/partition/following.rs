@@ -5,6 +5,7 @@
 use std::rc::Rc;
 
 use coreline_storage::io::Disk;
+use coreline_storage::log::producer_state::ProducerAges;
 use coreline_storage::{AppendContext, AppendError, AppendOrigin, StorageError};
 use coreline_wire::ids::{BrokerId, LeaderEpoch, Offset};
 use coreline_wire::record::{BatchHeader, ValidBatch};
@@ -13,6 +14,7 @@ use super::changes::{Changes, Number};
 use super::divergence::{LogPosition, LogShape, Mismatch, Repair};
 use super::role::{FollowerState, Role};
 use super::{Partition, Watcher};
+use crate::planted::planted;
 use crate::time;
 
 /// Why a follower's log was not repaired.
@@ -86,7 +88,16 @@ impl<D: Disk> Partition<D> {
         self.count_copy(batch.size_bytes());
         let origin = if self.uses_reserve() { AppendOrigin::ReplicaOfCoordinator } else { AppendOrigin::Replica };
         let context = AppendContext { now_ms: time::now_ms(), leader_epoch: epoch, origin };
-        Some(self.log.append(batch, context).map(drop))
+        let (now_ms, appended) = (context.now_ms, self.log.append(batch, context).map(drop));
+        if let Some((_, ages)) = self.producer_ages.get().filter(|(told_in, _)| *told_in == epoch && appended.is_ok()) {
+            self.log.backdate_producer(batch.header(), ages, now_ms);
+        }
+        Some(appended)
+    }
+
+    /// Takes over how old the producers are on the leader of `epoch`, so that a copy of its history keeps no more of them than it does.
+    pub fn learn_ages(&self, epoch: LeaderEpoch, ages: ProducerAges) {
+        self.producer_ages.set(Some((epoch, ages)).filter(|_| !planted!(CopiedProducersKept)));
     }
 
     /// True if compaction has removed records between this log and the end of the leader's next batch, and that may matter.

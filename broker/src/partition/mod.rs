@@ -209,6 +209,8 @@ pub struct Partition<D: Disk> {
     /// When this replica learnt of the present leader epoch, if the leader was alone in the ISR then.
     lone_election_us: Cell<Option<u64>>,
     absence: Cell<following::Absence>,
+    /// What the leader of an epoch has told of its producers.
+    producer_ages: Cell<Option<(LeaderEpoch, coreline_storage::log::producer_state::ProducerAges)>>,
     copy_flush: Cell<new_replica::CopyFlush>,
     /// The partition in the newest metadata.
     assigned: RefCell<PartitionImage>,
@@ -272,6 +274,7 @@ impl<D: Disk> Partition<D> {
             trust: RefCell::new(Trust::at_opening(image, broker)),
             lone_election_us: Cell::new(None),
             absence: Cell::default(),
+            producer_ages: Cell::default(),
             copy_flush: Cell::default(),
             assigned: RefCell::new(image.clone()),
             lost_leads: Cell::default(),

@@ -97,6 +97,11 @@ impl Hello {
         self.versions.1 >= 7
     }
 
+    /// True if the node, as a follower, can be told how old the producers of a log are.
+    pub fn takes_producer_ages(&self) -> bool {
+        self.versions.1 >= 7
+    }
+
     /// Decides whether this node accepts a connection from `other`.
     ///
     /// # Errors

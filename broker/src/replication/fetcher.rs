@@ -10,6 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use coreline_storage::AppendError;
 use coreline_storage::io::Disk;
+use coreline_storage::log::producer_state::ProducerAges;
 use coreline_wire::TopicPartition;
 use coreline_wire::ids::{BrokerId, LeaderEpoch, Offset};
 use coreline_wire::record::ValidBatch;
@@ -149,6 +150,13 @@ async fn take_answers<D: Disk>(follower: &Replicas<D>, link: &Link, state: &RefC
                 }
                 News::Records(records) => take_records(follower, state, records, raw.split_to(records.bytes as usize), &mut pace).await,
                 News::Ended { number, why } => take_end(follower, state, number, why),
+                News::Producers { number, known_from, recent_from } => {
+                    if let Some((id, epoch)) = state.borrow().resolve(number)
+                        && let Ok(partition) = follower.partitions.get(id)
+                    {
+                        partition.learn_ages(epoch, ProducerAges { known_from, recent_from });
+                    }
+                }
             }
             pace.step().await;
         }

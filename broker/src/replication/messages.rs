@@ -57,6 +57,8 @@ pub(super) enum News {
     Records(Records),
     /// The subscription is refused or has ended.
     Ended { number: Number, why: Refusal },
+    /// `ProducerAges`, once before committed records. From version 7 of the protocol between nodes.
+    Producers { number: Number, known_from: Offset, recent_from: Offset },
 }
 
 /// Whole batches, and the leader's offsets.

@@ -8,9 +8,11 @@ use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::io;
 use std::rc::Rc;
+use std::time::Duration;
 
 use coreline_storage::io::Disk;
 use coreline_storage::log::Reader;
+use coreline_storage::log::producer_state::ProducerAges;
 use coreline_storage::log::read_plan::ReadRequest;
 use coreline_storage::{ReadError, StorageError};
 use coreline_wire::TopicPartition;
@@ -32,10 +34,12 @@ use crate::partition::leading::Standing;
 use crate::peer::{Link, frame_head};
 use crate::request::Chunk;
 use crate::runtime::yield_budget::Pace;
-use crate::time::monotonic_us;
+use crate::time::{monotonic_us, now_ms};
 
 /// Handling a message takes about as long as this number of lookups.
 const STEPS_OF_A_MESSAGE: usize = 16;
+/// How long an answer waits for the producers of a log.
+const LOAD_WITHIN: Duration = Duration::from_millis(100);
 
 /// Runs until the connection or replication ends.
 pub(super) async fn serve<D: Disk>(replicas: Rc<Replicas<D>>, link: Link, number: u64) {
@@ -100,6 +104,13 @@ async fn send_answers<D: Disk>(leader: &Replicas<D>, link: &Link, state: &RefCel
         // Asked also without a waiting replica, because this answer may find one.
         state.borrow_mut().begin_answer(leader.throttles.sending_allowed_us(now_us), now_us);
         while let Some(step) = { state.borrow_mut().step(leader) } {
+            if let Step::Read(read) = &step
+                && link.other().takes_producer_ages()
+                && state.borrow().owes_ages(read)
+                && let Some(ages) = Box::pin(producer_ages(leader, read.partition)).await
+            {
+                news.extend(state.borrow_mut().tell_ages(read, ages));
+            }
             news.push(match step {
                 Step::Tell(news) => news,
                 Step::Read(read) => add_records(leader, state, &read, &mut chunks).await,
@@ -115,6 +126,16 @@ async fn send_answers<D: Disk>(leader: &Replicas<D>, link: &Link, state: &RefCel
         }
         pace.steps(STEPS_OF_A_MESSAGE).await;
     }
+}
+
+/// `None` while the log is still being loaded, as after a start.
+async fn producer_ages<D: Disk>(leader: &Replicas<D>, id: TopicPartition) -> Option<ProducerAges> {
+    let partition = leader.partitions.get(id).ok()?;
+    if let known @ Some(_) = partition.log.producer_ages(now_ms()) {
+        return known;
+    }
+    partition.load_within(LOAD_WITHIN).await?.ok()?;
+    partition.log.producer_ages(now_ms())
 }
 
 async fn add_records<D: Disk>(leader: &Replicas<D>, state: &RefCell<SessionState>, read: &Read, chunks: &mut VecDeque<Chunk>) -> News {
@@ -142,7 +163,7 @@ async fn add_records<D: Disk>(leader: &Replicas<D>, state: &RefCell<SessionState
         News::Records(records) if read.standing.throttled && partition.is_some_and(|partition| partition.is_throttled_leader()) => {
             leader.throttles.sent(records.bytes, monotonic_us());
         }
-        News::Records(_) => {}
+        News::Records(_) | News::Producers { .. } => {}
     }
     news
 }

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 
+use coreline_storage::log::producer_state::ProducerAges;
 use coreline_wire::TopicPartition;
 use coreline_wire::ids::{BrokerId, LeaderEpoch, Offset};
 
@@ -48,6 +49,8 @@ struct Subscription {
     told: (Offset, Offset),
     /// [`Standing::appended_bytes`] at the last read.
     appended_bytes: Option<u64>,
+    /// It has got [`News::Producers`].
+    knows_ages: bool,
 }
 
 /// The next part of an answer.
@@ -152,8 +155,10 @@ impl SessionState {
                 }
                 match leader.subscribe(partition, self.who(number), epoch, position, &self.changes) {
                     Ok(next) => {
-                        self.subscriptions
-                            .insert(number, Subscription { partition, next, told: (Offset::NONE, Offset::NONE), appended_bytes: None });
+                        self.subscriptions.insert(
+                            number,
+                            Subscription { partition, next, told: (Offset::NONE, Offset::NONE), appended_bytes: None, knows_ages: false },
+                        );
                         self.changes.push(number);
                     }
                     Err(why) => {
@@ -237,7 +242,7 @@ impl SessionState {
     pub(super) fn step(&mut self, leader: &impl LedPartitions) -> Option<Step> {
         // Partitions without news count too, so that one call is short.
         for _ in 0..ENTRIES_MAX {
-            if self.draft.entries == ENTRIES_MAX || self.draft.bytes_left == 0 {
+            if self.draft.entries >= ENTRIES_MAX || self.draft.bytes_left == 0 {
                 break;
             }
             let step = match self.refused.pop_front() {
@@ -257,6 +262,18 @@ impl SessionState {
             }
         }
         None
+    }
+
+    /// True if this read is for a replica that copies history, and has not been told how old its producers are.
+    pub(super) fn owes_ages(&self, read: &Read) -> bool {
+        read.from < read.standing.high_watermark && self.subscriptions.get(&read.number).is_some_and(|known| !known.knows_ages)
+    }
+
+    /// The news that tells it, to go before the records.
+    pub(super) fn tell_ages(&mut self, read: &Read, ProducerAges { known_from, recent_from }: ProducerAges) -> Option<News> {
+        self.subscriptions.get_mut(&read.number)?.knows_ages = true;
+        self.draft.entries += 1;
+        Some(News::Producers { number: read.number, known_from, recent_from })
     }
 
     /// Takes the offset after the records that were read and their bytes, or `None` after an error. The records belong into the answer only

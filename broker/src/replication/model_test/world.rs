@@ -426,7 +426,7 @@ impl World {
 
 /// What `fetcher.rs` and `repairs.rs` do.
 fn take_news(node: &mut Node, fetcher: &mut FetcherState, news: News, records: &[Record], now_us: u64, seen: &mut Seen) -> Checked {
-    let (News::Ended { number, .. } | News::Records(Records { number, .. })) = news;
+    let (News::Ended { number, .. } | News::Producers { number, .. } | News::Records(Records { number, .. })) = news;
     let Some((_, epoch)) = fetcher.resolve(number) else { return Ok(()) };
     match news {
         News::Records(told) => {
@@ -452,6 +452,7 @@ fn take_news(node: &mut Node, fetcher: &mut FetcherState, news: News, records: &
             *node.role.borrow_mut() = Role::follower(epoch);
             fetcher.failed(number, now_us);
         }
+        News::Producers { .. } => {}
         News::Ended { .. } => fetcher.failed(number, now_us),
     }
     Ok(())
