@@ -120,8 +120,7 @@ pub const SASL_MESSAGE_BYTES_MAX: usize = 64 * 1024;
 /// Most connections to the operator socket; further ones are closed immediately.
 pub const OPERATOR_CONNECTIONS_MAX: usize = 64;
 
-/// Most transactional ids of one shard, divided by a quarter of the shards on a larger node; a new one gets
-/// COORDINATOR_NOT_AVAILABLE until others have expired.
+/// The default of `transaction.coordinator.max.ids`.
 pub const TRANSACTIONAL_IDS_MAX: usize = 1_000_000;
 
 /// Most lists, boxes or buffers of one kind that a shard keeps for later requests; further ones are freed.
@@ -131,9 +130,9 @@ pub const SPARE_LIST_BYTES: usize = 64 * 1024;
 /// Most bytes of kept buffers of one size.
 pub const SPARE_BUFFER_BYTES: usize = 4 * 1024 * 1024;
 
-/// Most pairs of share group and partition that a node delivers from at a time, divided among its shards. Fetches for more fail.
+/// The default of `group.share.max.partitions`.
 pub const SHARE_PARTITIONS_MAX: i64 = 100_000;
-/// Such a pair is dropped from memory when nobody has fetched from it for this long.
+/// A pair of share group and partition is dropped from memory when nobody has fetched from it for this long.
 pub const SHARE_IDLE: std::time::Duration = std::time::Duration::from_secs(300);
 /// Share groups whose settings a shard remembers.
 pub const SHARE_GROUPS_CACHED: usize = 2048;

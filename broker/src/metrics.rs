@@ -6,6 +6,7 @@
 //! `recorder.rs`, `history.rs` and `standstills.rs` keep the samples for `coreline cluster latency`.
 
 pub mod history;
+pub mod limits;
 mod node;
 pub mod observe;
 pub mod process;

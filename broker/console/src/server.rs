@@ -56,7 +56,15 @@ pub(crate) fn run(port: std::net::TcpListener, site: Arc<Site>) -> io::Result<()
     let first = port.accept();
     port.set_nonblocking(true)?;
     let mut builder = tokio::runtime::Builder::new_current_thread();
-    let runtime = builder.enable_all().max_blocking_threads(WORKERS).thread_name("console-page").build()?;
+    builder.enable_all().max_blocking_threads(WORKERS).thread_name("console-page");
+    let runtime = loop {
+        match builder.build() {
+            // ENOMEM, ENFILE and EMFILE: the first visitor may come while the process has no descriptor left.
+            #[allow(clippy::disallowed_methods, reason = "this thread has nothing else to do")]
+            Err(error) if matches!(error.raw_os_error(), Some(12 | 23 | 24)) => std::thread::sleep(Duration::from_millis(100)),
+            built => break built?,
+        }
+    };
     let [connections, refusals, workers, searches] =
         [CONNECTIONS_MAX, CONNECTIONS_MAX, WORKERS, SEARCHES_MAX].map(|count| Arc::new(Semaphore::new(count)));
     let downloads = Arc::new(Semaphore::new(DOWNLOADS_MAX));

@@ -46,8 +46,14 @@ pub struct ControllerLimits {
     pub cluster_wide: Vec<(&'static str, String)>,
     /// Maximum number of partitions that one request may create. Larger requests get POLICY_VIOLATION, as in Kafka.
     pub partitions_per_request_max: usize,
-    /// Maximum number of partitions in the cluster. Requests that would exceed it get POLICY_VIOLATION.
+    /// `cluster.max.partitions`. Requests that would exceed it, or one of the next three, get POLICY_VIOLATION.
     pub partitions_max: usize,
+    /// `cluster.max.acls`.
+    pub acls_max: usize,
+    /// `cluster.max.users`.
+    pub users_max: usize,
+    /// `cluster.max.delegation.tokens`.
+    pub tokens_max: usize,
     /// What this node's settings say about authorization.
     pub policy: Arc<Policy>,
     /// `cluster.founding.id`.
@@ -70,6 +76,9 @@ impl Default for ControllerLimits {
             cluster_wide: Vec::new(),
             partitions_per_request_max: 10_000,
             partitions_max: 1_000_000,
+            acls_max: 100_000,
+            users_max: crate::limits::USERS_MAX,
+            tokens_max: crate::limits::TOKENS_MAX,
             policy: Arc::default(),
             cluster_id: None,
             schema_bytes_max: 64 << 20,

@@ -47,6 +47,10 @@ impl ControllerLimits {
             leaders_return: config.auto_leader_rebalance_enable,
             cluster_id: config.cluster_founding_id.clone(),
             schema_bytes_max: usize::try_from(config.schema_registry_max_bytes).unwrap_or(0),
+            partitions_max: usize::try_from(config.cluster_max_partitions).unwrap_or(0),
+            acls_max: usize::try_from(config.cluster_max_acls).unwrap_or(0),
+            users_max: usize::try_from(config.cluster_max_users).unwrap_or(0),
+            tokens_max: usize::try_from(config.cluster_max_delegation_tokens).unwrap_or(0),
             cluster_wide: promise::given(config),
             policy: Arc::new(Policy::of(config)),
             ..ControllerLimits::default()

@@ -56,16 +56,19 @@ pub enum SecurityResponse {
 /// Decides one request.
 pub fn decide(image: &MetadataImage, request: &SecurityRequest, env: &mut Env<'_>) -> Decision<SecurityResponse> {
     match request {
-        SecurityRequest::CreateAcls(acls) => security_acls::create(&image.security.acls, acls).map(SecurityResponse::CreateAcls),
+        SecurityRequest::CreateAcls(acls) => {
+            security_acls::create(&image.security.acls, acls, env.limits.acls_max).map(SecurityResponse::CreateAcls)
+        }
         SecurityRequest::DeleteAcls(filters) => security_acls::delete(&image.security.acls, filters).map(SecurityResponse::DeleteAcls),
         SecurityRequest::AlterCredentials(changes) => {
-            security_users::alter_credentials(&image.security, changes, env.random).map(SecurityResponse::AlterCredentials)
+            security_users::alter_within(&image.security, changes, env.limits.users_max, env.random).map(SecurityResponse::AlterCredentials)
         }
         SecurityRequest::Bootstrap { user, credentials } => {
             Decision { records: security_users::bootstrap(image, user, credentials, env), answer: SecurityResponse::Bootstrapped }
         }
         SecurityRequest::Token { change, user, now_ms } => {
-            security_tokens::change(&image.security, change, user.as_deref(), *now_ms, env.random).map(SecurityResponse::Token)
+            security_tokens::change_within(&image.security, change, user.as_deref(), *now_ms, env.limits.tokens_max, env.random)
+                .map(SecurityResponse::Token)
         }
     }
 }

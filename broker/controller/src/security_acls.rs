@@ -12,8 +12,6 @@ use coreline_wire::error_code::ErrorCode;
 use super::api::{ApiError, ConfigAlteration};
 use super::decision::{ControllerLimits, Decision, Env};
 
-/// Most ACLs of a cluster. Further ones get POLICY_VIOLATION.
-const ACLS_MAX: usize = 100_000;
 /// Most ACLs that one request adds or removes, as in Kafka. Further ones get POLICY_VIOLATION.
 const ACLS_PER_REQUEST_MAX: usize = 10_000;
 /// Most filters of one request, since each may visit all ACLs. Further ones get POLICY_VIOLATION.
@@ -22,14 +20,14 @@ const FILTERS_MAX: usize = 1_000;
 const ACL_BYTES_MAX: usize = 1024;
 
 /// Returns one result per ACL. One that exists already is no error.
-pub(super) fn create(known: &AclIndex, acls: &[Acl]) -> Decision<Vec<Result<(), ApiError>>> {
+pub(super) fn create(known: &AclIndex, acls: &[Acl], most: usize) -> Decision<Vec<Result<(), ApiError>>> {
     let mut new = BTreeSet::new();
     let one = |acl| {
         check(acl).map_err(|message| ApiError::new(ErrorCode::InvalidRequest, message))?;
         match known.contains(acl) || new.contains(acl) {
             true => Ok(()),
             false if new.len() >= ACLS_PER_REQUEST_MAX => Err(too_many(format!("A request can create {ACLS_PER_REQUEST_MAX} ACLs."))),
-            false if known.len() + new.len() >= ACLS_MAX => Err(too_many(format!("A cluster can have {ACLS_MAX} ACLs."))),
+            false if known.len() + new.len() >= most => Err(too_many(format!("A cluster can have {most} ACLs (cluster.max.acls)."))),
             false => Ok(_ = new.insert(acl)),
         }
     };
@@ -56,12 +54,12 @@ pub(super) fn delete(known: &AclIndex, filters: &[AclFilter]) -> Decision<Vec<Re
     Decision { records: gone.into_iter().cloned().map(SecurityRecord::RemoveAcl).map(MetadataRecord::Security).collect(), answer }
 }
 
-/// The records that make a user an administrator; none for the user `*`, whose rules would apply to everybody.
+/// The records that make a user an administrator, also beyond the limit of ACLs; none for the user `*`, whose rules would apply to all.
 pub fn admin_records(image: &MetadataImage, user: &str, env: &Env<'_>) -> Vec<MetadataRecord> {
     if user == WILDCARD {
         return Vec::new();
     }
-    create(&image.security.acls, &admin_acls(user, env.limits.policy.defaults.allows_everyone())).records
+    create(&image.security.acls, &admin_acls(user, env.limits.policy.defaults.allows_everyone()), usize::MAX).records
 }
 
 /// The record that makes this node's mode that of the cluster, if it has none yet. A new cluster whose clients must log in starts with
@@ -131,8 +129,9 @@ mod tests {
             Acl { principal: "a".into(), ..reader("t") },
         ];
         let decision =
-            create(&[reader("old")].into_iter().collect(), &[&invalid[..], &[reader("old"), reader("new"), reader("new")]].concat());
+            create(&[reader("old")].into_iter().collect(), &[&invalid[..], &[reader("old"), reader("new"), reader("new")]].concat(), 2);
         assert_eq!(codes(&decision.answer), [42, 42, 42, 42, 0, 0, 0]);
+        assert_eq!(codes(&create(&[reader("old")].into_iter().collect(), &[reader("a"), reader("b")], 2).answer), [0, 44]);
         assert_eq!(decision.records, [MetadataRecord::Security(SecurityRecord::AddAcl(reader("new")))]);
     }
 

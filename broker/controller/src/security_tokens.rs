@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::api::ApiError;
 use super::decision::{Decision, Randomness};
 use super::security_users::first_secret;
-use crate::limits::{TOKEN_RENEWERS_MAX, TOKENS_MAX, TOKENS_PER_USER_MAX, USER_NAME_BYTES_MAX};
+use crate::limits::{TOKEN_RENEWERS_MAX, TOKENS_MAX, USER_NAME_BYTES_MAX, tokens_per_user};
 
 /// What to do with a token. The caller has applied the settings to the periods, which are milliseconds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,6 +44,18 @@ pub fn change(
     now_ms: i64,
     random: &mut dyn Randomness,
 ) -> Decision<Result<DelegationToken, ApiError>> {
+    change_within(image, change, user, now_ms, TOKENS_MAX, random)
+}
+
+/// The same for a cluster that may have `most` tokens.
+pub(super) fn change_within(
+    image: &SecurityImage,
+    change: &TokenChange,
+    user: Option<&str>,
+    now_ms: i64,
+    most: usize,
+    random: &mut dyn Randomness,
+) -> Decision<Result<DelegationToken, ApiError>> {
     let outcome = match (change, user) {
         (TokenChange::Create { .. }, None) => Err(refusal(ErrorCode::DelegationTokenRequestNotAllowed)),
         (TokenChange::Create { requester_id: Some(id), .. }, Some(user)) if image.users.get(user).is_none_or(|known| known.id != *id) => {
@@ -61,7 +73,7 @@ pub fn change(
                 expires_ms: max_ms.min(now_ms.saturating_add(*period_ms)),
                 max_ms,
             };
-            create(image, token, random)
+            create(image, token, most, random)
         }
         (TokenChange::EndIn { id, period_ms }, _) => end_in(image, id, *period_ms, user, now_ms),
     };
@@ -72,11 +84,16 @@ pub fn change(
 }
 
 /// Also removes the tokens that have expired, so that no timer is needed.
-fn create(image: &SecurityImage, token: DelegationToken, random: &mut dyn Randomness) -> Result<Decision<DelegationToken>, ApiError> {
+fn create(
+    image: &SecurityImage,
+    token: DelegationToken,
+    most: usize,
+    random: &mut dyn Randomness,
+) -> Result<Decision<DelegationToken>, ApiError> {
     let (expired, valid): (Vec<_>, Vec<_>) =
         image.tokens.iter().map(|(_, known)| known).partition(|known| known.is_expired(token.issued_ms));
-    let too_many = valid.len() >= TOKENS_MAX
-        || valid.iter().filter(|known| known.requester == token.requester).count() >= TOKENS_PER_USER_MAX
+    let too_many = valid.len() >= most
+        || valid.iter().filter(|known| known.requester == token.requester).count() >= tokens_per_user(most)
         || token.renewers.len() > TOKEN_RENEWERS_MAX;
     if too_many || token.renewers.iter().chain([&token.owner]).any(|name| name.len() > USER_NAME_BYTES_MAX) {
         return Err(refusal(ErrorCode::PolicyViolation));

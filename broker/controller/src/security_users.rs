@@ -32,8 +32,18 @@ pub fn alter_credentials(
     changes: &[CredentialChange],
     random: &mut dyn Randomness,
 ) -> Decision<Vec<(String, Result<(), ApiError>)>> {
+    alter_within(image, changes, USERS_MAX, random)
+}
+
+/// The same for a cluster that may have `most` users.
+pub(super) fn alter_within(
+    image: &SecurityImage,
+    changes: &[CredentialChange],
+    most: usize,
+    random: &mut dyn Randomness,
+) -> Decision<Vec<(String, Result<(), ApiError>)>> {
     let mut by_user: BTreeMap<&str, Result<SecurityRecord, ApiError>> = BTreeMap::new();
-    let mut room = USERS_MAX.saturating_sub(image.users.len());
+    let mut room = most.saturating_sub(image.users.len());
     for change in changes {
         let outcome = match by_user.get(change.user.as_str()) {
             None => record(image, change, &mut room, random),
@@ -113,7 +123,8 @@ fn record(
         return unacceptable(&format!("A salt has at most {SCRAM_SALT_BYTES_MAX} bytes"));
     }
     if known.is_none() {
-        let full = || ApiError::new(ErrorCode::PolicyViolation, format!("The cluster has {USERS_MAX} users: delete some first"));
+        let full =
+            || ApiError::new(ErrorCode::PolicyViolation, "The cluster has as many users as cluster.max.users allows: delete some first");
         *room = room.checked_sub(1).ok_or_else(full)?;
     }
     let id = id_of(image, &user, random);

@@ -43,7 +43,7 @@ impl DriverConfig {
     }
 }
 
-/// Settings of the group coordinator. Fixed while it runs.
+/// Settings of the group coordinator. Only `max_groups` changes while it runs.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct GroupConfig {
     /// `group.min.session.timeout.ms`: a JoinGroup below it is refused with `INVALID_SESSION_TIMEOUT`. Default 6 s.
@@ -63,7 +63,7 @@ pub struct GroupConfig {
     pub retention_check_interval_ms: i64,
     /// How long the JoinGroup of a member without an id may stay parked. Default 5 min, as in Kafka.
     pub new_member_join_timeout_ms: i32,
-    /// Most groups of this coordinator; new ones beyond it are refused with `COORDINATOR_NOT_AVAILABLE`. Default 100,000.
+    /// `group.coordinator.max.groups`: new groups beyond it are refused with `COORDINATOR_NOT_AVAILABLE`. Default 640,000.
     pub max_groups: usize,
     /// Maximum protocol metadata per member in bytes, over all protocols; more is refused with `INVALID_REQUEST`. Default 1 MiB.
     pub member_metadata_max_bytes: usize,
@@ -109,7 +109,7 @@ impl Default for GroupConfig {
             offsets_retention_ms: 7 * 24 * 3_600_000,
             retention_check_interval_ms: 600_000,
             new_member_join_timeout_ms: 300_000,
-            max_groups: 100_000,
+            max_groups: 640_000,
             member_metadata_max_bytes: 1024 * 1024,
             max_pending_writes: 20_000,
             consumer_session_timeout_ms: 45_000,
@@ -197,6 +197,7 @@ impl From<&Config> for GroupConfig {
             migration: MigrationPolicy::from_name(&config.group_consumer_migration_policy).unwrap_or(MigrationPolicy::Bidirectional),
             share_max_size: usize::try_from(config.group_share_max_size).unwrap_or(1),
             streams_max_size: usize::try_from(config.group_streams_max_size).unwrap_or(1),
+            max_groups: usize::try_from(config.group_coordinator_max_groups).unwrap_or(1),
             defaults: GroupDefaults::of(config),
             ..GroupConfig::default()
         }

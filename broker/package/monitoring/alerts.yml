@@ -137,6 +137,13 @@ groups:
         annotations:
           summary: "A coordinator has lost transactions."
           description: "Read the log of {{ $labels.instance }}."
+      - alert: CorelineNearLimit
+        expr: coreline_limit_used / (coreline_limit_max > 0) >= 0.8
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Node {{ $labels.instance }} uses 80 % or more of its limit of {{ $labels.limit }}."
+          description: "Run `coreline cluster health`, which says what to raise."
       - alert: CorelineCertificateExpires
         expr: coreline_tls_certificate_left_seconds < 14 * 86400
         labels: { severity: warning }

@@ -11,7 +11,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use coreline_status::health::{ASK_CALLER, ASK_HEALTH, Answer, Caller, Health, TAG};
+use coreline_status::health::{ASK_CALLER, ASK_HEALTH, Answer, Caller, Health, Report, TAG};
 use coreline_status::latency::samples;
 use coreline_status::{activity, balance, inspect};
 use coreline_wire::acl::{CLUSTER_NAME, EVERYBODY, ResourceType, WILDCARD};
@@ -93,6 +93,8 @@ async fn own_answer(shard: &Shard, gate: &Gate<'_>, with_health: bool) -> Result
         return Err(HandlerError::Stopping);
     };
     let names = facts.state.partitions.iter().map(|partition| &*partition.name.0).chain(facts.closed.keys().map(String::as_str));
+    let reported = facts.reports.values().filter_map(|report| if let Report::Given(own) = report { Some(&own.setbacks) } else { None });
+    let names = names.chain(reported.flatten().filter_map(|setback| Some(&*setback.partition.as_ref()?.0)));
     facts.hidden = hidden(
         gate,
         names.chain(facts.compacted_tiers.iter().chain(facts.crowded.iter().map(|(_, (topic, _))| topic)).map(String::as_str)),

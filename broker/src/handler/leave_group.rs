@@ -1,4 +1,4 @@
-//! LeaveGroup (key 13, v0-5): members leave a classic group, or are removed from it.
+//! LeaveGroup (key 13, v0-5): members leave a group, or an administrator removes members of the classic or the consumer protocol.
 //!
 //! - v3: several members, group instance ids (KIP-345); earlier versions have one error code for the single member
 //! - v4: flexible

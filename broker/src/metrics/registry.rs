@@ -202,6 +202,8 @@ metrics! {
     pub enum Gauge: Gauge {
         /// Open client connections.
         Connections = "coreline_connections",
+        /// Logs whose last compaction, retention or removal has failed, and is tried again.
+        FailedCleanups = "coreline_failed_cleanups",
         /// 1 if the metadata quorum has a leader that has answered this node within `broker.session.timeout.ms`.
         QuorumHasLeader = "coreline_quorum_has_leader",
         /// Entries of the metadata log that the leader had at this node's last heartbeat, and that this node has not applied.
@@ -560,6 +562,7 @@ pub fn declared() -> Vec<MetricSpec> {
         &OF_TOPICS,
         &of_clients,
         &of_http,
+        &super::limits::SPECS,
         &[CERTIFICATE_DAYS, CERTIFICATE_REFUSED, OPEN_PORTS, CLUSTER_HEALTH],
         &super::seconds::declared(),
     ]

@@ -44,7 +44,7 @@ pub struct ShardMetrics {
     timings: RefCell<Vec<Option<Distribution>>>,
     /// By task and cause, which are fixed names.
     pauses: RefCell<BTreeMap<(&'static str, &'static str), Option<Distribution>>>,
-    /// Traffic by topic. Deleted topics are removed when the metrics are read.
+    /// Traffic by topic. Deleted topics are removed when the metrics are read, and after each deletion.
     topics: RefCell<HashMap<TopicId, Traffic>>,
     recorder: RefCell<Recorder>,
 }
@@ -171,11 +171,15 @@ impl ShardMetrics {
         change(self.topics.borrow_mut().entry(topic).or_default());
     }
 
+    /// Forgets the traffic of deleted topics.
+    pub fn keep_topics(&self, is_there: impl Fn(TopicId) -> bool) {
+        self.topics.borrow_mut().retain(|topic, _| is_there(*topic));
+    }
+
     /// The traffic of each topic for which `is_there` returns true; the others are removed.
     pub fn topics(&self, is_there: impl Fn(TopicId) -> bool) -> Vec<(TopicId, Traffic)> {
-        let mut topics = self.topics.borrow_mut();
-        topics.retain(|topic, _| is_there(*topic));
-        topics.iter().map(|(topic, traffic)| (*topic, *traffic)).collect()
+        self.keep_topics(is_there);
+        self.topics.borrow().iter().map(|(topic, traffic)| (*topic, *traffic)).collect()
     }
 
     /// Records a duration.

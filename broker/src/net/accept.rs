@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use coreline_reactor::PollableFd;
+use coreline_status::health::limits::Uses;
 use coreline_storage::io::{aligned, descriptors};
 use socket2::{Domain, SockRef, Socket, Type};
 
@@ -33,7 +34,7 @@ use crate::runtime::task_queue::{self, Queue, Task};
 use crate::runtime::{ShardId, busy, clock, simulation};
 use crate::security::audit;
 use crate::shard::lifecycle::{Lifecycle, Phase};
-use crate::shard::{Connections, Shard};
+use crate::shard::{Connections, Shard, limit_uses};
 use crate::time::{self, monotonic_us};
 use crate::tls::{Certificates, TlsContext};
 
@@ -100,8 +101,8 @@ impl Net {
 
     /// Closes connections that have been idle or stuck for too long, once a second.
     pub async fn sweep(self: Rc<Self>, shard: ShardId) {
-        let mut waits = aligned::waits_for_readers();
-        loop {
+        let (mut waits, mut warnings) = (aligned::waits_for_readers(), limit_uses::Warnings::default());
+        for round in 1_u64.. {
             let (began, (worked, without_cpu)) = (time::now(), busy::totals());
             clock::sleep(Duration::from_secs(1)).await;
             if let Some(shard) = self.shard.get().and_then(Weak::upgrade) {
@@ -110,6 +111,9 @@ impl Net {
                 let worked = (busy::totals().0 - worked).saturating_sub(busy::totals().1 - without_cpu);
                 let average = self.quota.connections() / usize::from(shard.count);
                 self.surplus.set(affinity::surplus(self.connections.borrow().len(), average, worked, time::now() - began));
+                if round.is_multiple_of(SWEEPS_PER_WARNING) {
+                    warnings.renew(&shard).await;
+                }
             }
             if self.lifecycle.get().is_some_and(|lifecycle| lifecycle.are_clients_shut_out()) {
                 self.connections.borrow().range(..super::operator::FIRST_ID).for_each(|(_, connection)| connection.shut_out());
@@ -174,6 +178,10 @@ impl Connections for Net {
         self.certificates.get().cloned().unwrap_or_default()
     }
 
+    fn note_uses(&self, uses: &mut Uses) {
+        self.quota.note_uses(uses);
+    }
+
     fn observe(&self) {
         let connections = self.connections.borrow();
         let in_flight: usize = connections.values().map(|connection| connection.in_flight()).sum();
@@ -183,6 +191,8 @@ impl Connections for Net {
     }
 }
 
+/// Sweeps between two looks at the limits, for the log.
+const SWEEPS_PER_WARNING: u64 = 10;
 /// Connections that the sweep checks before it yields to other tasks.
 const SWEPT_PER_TURN: usize = 512;
 
@@ -381,7 +391,7 @@ async fn admit(
 ) -> Result<(), String> {
     let Acceptor { shard, net, .. } = acceptor;
     let peer = peer.ok_or("not an internet address")?;
-    if descriptors::is_reserved(&socket) {
+    if net.quota.exceeds_files() || descriptors::is_reserved(&socket) {
         return Err("the process has hardly any file descriptors left: raise the limit (`ulimit -n`) or lower max.connections".to_string());
     }
     if let Err(ms) = shard.quotas.connected(peer.ip()) {
@@ -390,7 +400,7 @@ async fn admit(
     }
     let place = place.of(peer.ip()).map_err(|refusal| refusal.to_string())?;
     // `accept` sets close-on-exec.
-    let prepare = || socket.set_nonblocking(true).and_then(|()| socket.set_tcp_nodelay(true));
+    let prepare = || socket.set_nonblocking(true).and_then(|()| socket.set_tcp_nodelay(true)).and_then(|()| socket.set_keepalive(true));
     prepare().map_err(|error| error.to_string())?;
     let stranger = if listener.protocol == Protocol::Plaintext { Stranger::known() } else { net.stranger(peer.ip()).await? };
     let (shard, net, listener, id) = (Rc::clone(shard), Rc::clone(net), listener.clone(), acceptor.next_id());

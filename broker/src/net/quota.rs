@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Poll, Waker};
 use std::time::{Duration, Instant};
 
+use coreline_status::health::limits::{CONNECTION_FILES, CONNECTIONS, CONNECTIONS_OF_ADDRESS, Uses};
 use hashbrown::HashMap;
 
 use super::strangers::{StrangerLimits, Strangers};
@@ -33,6 +34,10 @@ pub struct ConnectionLimits {
 }
 
 impl ConnectionLimits {
+    fn of_address(&self, address: IpAddr) -> usize {
+        self.overrides.get(&address).copied().unwrap_or(self.per_address)
+    }
+
     /// Reads the limits from the settings.
     pub fn from_settings(settings: &Settings) -> ConnectionLimits {
         let count = |n: i32| usize::try_from(n).unwrap_or(0);
@@ -63,6 +68,8 @@ pub struct ConnectionQuota {
 #[derive(Debug)]
 struct Counts {
     limits: ConnectionLimits,
+    /// The connections that the limit of open files has room for, if that is known.
+    files_max: Option<usize>,
     total: usize,
     /// Wakers of accept tasks with a connection that waits for a place.
     waiting: Vec<Waker>,
@@ -74,7 +81,14 @@ struct Counts {
 impl ConnectionQuota {
     /// Creates the counters without connections.
     pub fn new(limits: ConnectionLimits, window: WindowSpec) -> Arc<Self> {
-        let counts = Mutex::new(Counts { limits, total: 0, waiting: Vec::new(), quietest: HashMap::new(), by_address: HashMap::new() });
+        let counts = Mutex::new(Counts {
+            limits,
+            files_max: None,
+            total: 0,
+            waiting: Vec::new(),
+            quietest: HashMap::new(),
+            by_address: HashMap::new(),
+        });
         Arc::new(ConnectionQuota { counts, window, created: SharedRate::new(window), strangers: Arc::default() })
     }
 
@@ -85,6 +99,27 @@ impl ConnectionQuota {
     /// Changes the limits.
     pub fn set_limits(&self, limits: ConnectionLimits) {
         self.change(|counts| counts.limits = limits);
+    }
+
+    /// Leaves so many file descriptors to connections.
+    pub fn set_files_max(&self, most: usize) {
+        self.counts().files_max = Some(most);
+    }
+
+    /// True if the newest connection has taken a descriptor that the logs may need.
+    pub fn exceeds_files(&self) -> bool {
+        let counts = self.counts();
+        counts.files_max.is_some_and(|most| counts.total > most)
+    }
+
+    /// Notes how much of each limit is used.
+    pub fn note_uses(&self, uses: &mut Uses) {
+        let counts = self.counts();
+        uses.note(&CONNECTIONS, (counts.total, counts.limits.total));
+        counts.files_max.into_iter().for_each(|most| uses.note(&CONNECTION_FILES, (counts.total, most)));
+        let of_addresses = counts.by_address.iter().map(|(address, count)| (*count, counts.limits.of_address(*address)));
+        let fullest = of_addresses.max_by_key(|(count, most)| count * 1000 / most.max(&1));
+        uses.note(&CONNECTIONS_OF_ADDRESS, fullest.unwrap_or((0, counts.limits.per_address)));
     }
 
     /// Whether the shard must close its most idle connection, which was last active at `quietest` (`None` if the shard has no connection).
@@ -176,7 +211,7 @@ impl ConnectionPlace {
         let address = address.to_canonical();
         let mut counts = self.quota.counts();
         let of_address = counts.by_address.get(&address).copied().unwrap_or(0);
-        if of_address >= counts.limits.overrides.get(&address).copied().unwrap_or(counts.limits.per_address) {
+        if of_address >= counts.limits.of_address(address) {
             drop(counts);
             return Err(TooManyOfAddress(of_address));
         }

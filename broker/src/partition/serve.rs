@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coreline_status::balance::ReplicaLoad;
+use coreline_storage::cleaner::setbacks::Setback;
 use coreline_storage::io::Disk;
 use coreline_storage::log::producer_state::ActiveProducer;
 use coreline_storage::{StorageError, StoreStats};
@@ -24,6 +25,21 @@ use crate::spare::BoxedFuture;
 /// Id and bytes of a log, with its log start offset and high watermark.
 type LogEnds = (TopicPartition, u64, std::ops::Range<Offset>);
 
+/// Most setbacks, and most replicas without a leader, that a [`Survey`] names.
+const SETBACKS_MAX: usize = 3;
+const LEADERLESS_MAX: usize = 1_000;
+
+/// What health needs to know of a shard's logs.
+#[derive(Default)]
+pub struct Survey {
+    /// The producers of the log that has most.
+    pub most_producers: usize,
+    /// The end offsets of the replicas without a leader.
+    pub leaderless: Vec<(TopicPartition, Offset)>,
+    /// The background work that has failed.
+    pub setbacks: Vec<Setback>,
+}
+
 /// The partitions of a shard as the rest of it sees them, whatever disk they are on. `R` is what a reply becomes on its way.
 pub trait Partitions<R> {
     /// Answers a request. The part that has to happen in order is over at the first wait.
@@ -32,6 +48,10 @@ pub trait Partitions<R> {
     fn apply<'a>(&'a self, image: &'a Arc<MetadataImage>, delta: &'a MetadataDelta) -> LocalBoxFuture<'a, Result<(), StorageError>>;
     /// The replicas that cannot be opened or read completely, and the state of the store.
     fn condition(&self) -> (Vec<TopicPartition>, StoreStats);
+    /// Looks at all logs, and other tasks run in between.
+    fn survey(&self) -> LocalBoxFuture<'_, Survey> {
+        Box::pin(std::future::ready(Survey::default()))
+    }
     /// True while a disk that works may have a log of a deleted topic whose id has returned.
     fn has_earlier_life(&self) -> bool;
     /// Stamps the node's data directories: no shard has a log of an id that has returned up to this position of the metadata log.
@@ -124,6 +144,20 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
         (self.fenced.borrow().iter().copied().chain(self.stores().damaged_logs()).collect(), self.stores().stats())
     }
 
+    fn survey(&self) -> LocalBoxFuture<'_, Survey> {
+        Box::pin(async move {
+            let mut survey = Survey { setbacks: self.stores().setbacks().into_iter().take(SETBACKS_MAX).collect(), ..Survey::default() };
+            let mut walk = self.walk();
+            while let Some(one) = walk.next().await {
+                survey.most_producers = survey.most_producers.max(one.log.producer_count());
+                if one.assigned.borrow().leader.get() < 0 && survey.leaderless.len() < LEADERLESS_MAX {
+                    survey.leaderless.push((one.id, one.log.log_end_offset()));
+                }
+            }
+            survey
+        })
+    }
+
     fn has_earlier_life(&self) -> bool {
         PartitionManager::has_earlier_life(self)
     }
@@ -210,6 +244,7 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
     fn observe_in_turns(&self) -> LocalBoxFuture<'_, ()> {
         Box::pin(async move {
             self.metrics().observe_store(&self.stores().stats());
+            self.metrics().set(Gauge::FailedCleanups, self.stores().setbacks().len() as i64);
             self.metrics().set(Gauge::FencedPartitions, self.fenced_count() as i64);
             if let Some(objective) = self.objective.get() {
                 objective.observe();

@@ -70,7 +70,8 @@ impl QuorumConfig {
     /// With small files, and by the salt with frequent snapshots, so that a short simulation has several of both.
     pub fn shrunk(self) -> QuorumConfig {
         let log = LogFileConfig { file_bytes_max: 128 * 1024, prewrite_bytes: 16 * 1024 };
-        QuorumConfig { log, snapshot_entries: if self.salt.is_multiple_of(3) { 8 } else { self.snapshot_entries }, ..self }
+        let by_salt = if self.salt.is_multiple_of(3) { 8 } else { self.snapshot_entries };
+        QuorumConfig { log, snapshot_entries: crate::runtime::simulation::snapshot_entries().unwrap_or(by_salt), ..self }
     }
 }
 

@@ -96,6 +96,16 @@ pub fn disk() -> Option<SimDisk> {
     current().and_then(|world| world.disks.borrow().get(&world.node.get()).cloned())
 }
 
+/// Lets the nodes that start from now on take a snapshot of the metadata after so many changes.
+pub fn set_snapshot_entries(entries: u64) {
+    current().into_iter().for_each(|world| world.snapshot_entries.set(Some(entries)));
+}
+
+/// That number, if it was set.
+pub fn snapshot_entries() -> Option<u64> {
+    current()?.snapshot_entries.get()
+}
+
 /// The simulation of this thread; dropping it ends the simulation.
 pub struct Simulation(Rc<World>);
 
@@ -114,6 +124,7 @@ pub(super) struct World {
     /// The speed of the clocks that drift, per mille.
     rates: RefCell<BTreeMap<Node, u64>>,
     disks: RefCell<BTreeMap<Node, SimDisk>>,
+    snapshot_entries: Cell<Option<u64>>,
 }
 
 impl std::fmt::Debug for World {
@@ -172,6 +183,7 @@ impl Simulation {
             paused: RefCell::default(),
             rates: RefCell::default(),
             disks: RefCell::default(),
+            snapshot_entries: Cell::default(),
         });
         CURRENT.with_borrow_mut(|current| *current = Some(Rc::clone(&world)));
         Simulation(world)

@@ -7,12 +7,14 @@ use std::time::Duration;
 
 use coreline_status::health::{self, Condition, Facts, Health, Node, Placed, Report, UnequalDefault};
 use coreline_storage::io::in_flight::{self, Work};
+use coreline_storage::io::{Disk, shortage};
+use coreline_storage::log::producer_state::PRODUCERS_MAX;
 use coreline_wire::TopicPartition;
 use coreline_wire::ids::BrokerId;
-use futures_util::future::{join, join_all};
+use futures_util::future::{join, join_all, join3};
 
 use super::lifecycle::Phase;
-use super::{Shard, ShardReply, ShardRequest, rebirth};
+use super::{Shard, ShardReply, ShardRequest, limit_uses, rebirth};
 use crate::config::keeping::{self, Difference};
 use crate::config::promise::Promise;
 use crate::config::{Config, HostPort, effective};
@@ -82,12 +84,23 @@ pub(super) async fn of_shard(shard: &Shard) -> Box<Condition> {
 }
 
 async fn gather(shard: &Shard) -> Condition {
-    let stalled = if planted!(StallUnreported) { 0 } else { shard.partitions.stalled(STALLED_AFTER).await };
+    let stalled = async { if planted!(StallUnreported) { 0 } else { shard.partitions.stalled(STALLED_AFTER).await } };
+    // Side by side, because each turn of a busy shard delays the answer.
+    let (stalled, survey, mut limits) = join3(stalled, shard.partitions.survey(), limit_uses::measure(shard)).await;
+    limits.note(&health::limits::PRODUCERS, (survey.most_producers, PRODUCERS_MAX));
     let ((damaged, stats), image) = (shard.partitions.condition(), shard.image());
     let damaged = damaged.into_iter().filter_map(|tp| label(&image, tp)).take(DAMAGED_MAX).collect();
     let emptied_to = image.imports.reborn.values().max().copied().filter(|_| has_forgotten_earlier_lives(shard));
     let tier = shard.partitions.tier_condition().await;
+    let setbacks = survey.setbacks.into_iter().map(|failed| health::Setback {
+        work: failed.chore.name().to_owned(),
+        partition: image.topic_name(failed.partition.topic).map(|topic| (topic.to_string(), failed.partition.partition)),
+        error: failed.error,
+    });
     Condition {
+        limits,
+        setbacks: setbacks.collect(),
+        leaderless_ends: survey.leaderless.into_iter().filter_map(|(tp, end)| Some((label(&image, tp)?, end.get()))).collect(),
         tier_troubles: tier.troubles.into_iter().take(TIER_TROUBLES_MAX).collect(),
         tier_pending_bytes: tier.pending_bytes,
         damaged,
@@ -129,6 +142,7 @@ pub async fn condition(shard: &Shard) -> Condition {
         open: shard.config.open_ports().into_iter().map(|port| port.name).collect(),
         has_slow_disk: shard.image().is_slow(shard.node_id()),
         slow_followers: shard.quotas.objective.slow_followers(),
+        is_short: if simulation::is_running() { simulation::disk().is_some_and(|disk| disk.is_short()) } else { shortage::is_waiting() },
         runs: Some(shard.lifecycle.attendance.runs()),
         ..*own
     };
@@ -137,6 +151,9 @@ pub async fn condition(shard: &Shard) -> Condition {
             all.full |= part.full;
             all.damaged.extend(part.damaged);
             all.stalled += part.stalled;
+            all.limits.merge(part.limits);
+            all.setbacks.extend(part.setbacks);
+            all.leaderless_ends.extend(part.leaderless_ends);
             all.tier_troubles.extend(part.tier_troubles);
             all.tier_pending_bytes += part.tier_pending_bytes;
             all.emptied_to = all.emptied_to.min(part.emptied_to);

@@ -16,6 +16,7 @@ pub mod health;
 pub mod host_check;
 pub mod latency;
 pub mod lifecycle;
+pub(crate) mod limit_uses;
 pub mod load;
 pub mod messages;
 pub mod producer_ids;
@@ -34,6 +35,7 @@ use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
+use coreline_status::health::limits::Uses;
 use coreline_status::inspect::Files;
 use coreline_storage::StorageError;
 use coreline_storage::disks::{NodeDisks, Trouble};
@@ -83,6 +85,8 @@ pub trait Connections {
     fn certificates(&self) -> Arc<Certificates>;
     /// Updates the gauges of connections before they are read.
     fn observe(&self);
+    /// Notes how much the node uses of the limits of connections.
+    fn note_uses(&self, _: &mut Uses) {}
 }
 
 /// Everything that one core owns.
@@ -204,9 +208,13 @@ impl Shard {
         if publication.delta.configs_changed.iter().any(brokers) {
             self.set_objective(&publication.image);
         }
+        if !publication.delta.topics_deleted.is_empty() {
+            self.metrics.keep_topics(|id| publication.image.topic(id).is_some());
+        }
         latency::name_topics(self);
         *self.image.borrow_mut() = publication.image.clone();
         if has_settings {
+            self.limit_groups();
             self.settings_changes.advance(self.settings_changes.get() + 1);
         }
         self.renew_authorizer();
@@ -240,7 +248,15 @@ impl Shard {
             self.settings_changes.advance(self.settings_changes.get() + 1);
         }
         self.set_objective(&self.image());
+        self.limit_groups();
         Ok(())
+    }
+
+    fn limit_groups(&self) {
+        if let Some(groups) = &self.coordinator {
+            let most = self.config.effective(&self.image()).group_coordinator_max_groups;
+            groups.send_event(GroupEvent::GroupsMax(usize::try_from(most).unwrap_or(1)));
+        }
     }
 
     /// Applies `latency.objective.ms`, from the metadata or the settings of this node.

@@ -20,7 +20,8 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use coreline_reactor::PollableFd;
-use coreline_status::health::Health;
+use coreline_status::health::limits::Uses;
+use coreline_status::health::{Health, Report};
 use coreline_status::inspect::Files;
 use futures_util::future::join_all;
 use socket2::{SockRef, Socket};
@@ -170,9 +171,14 @@ fn not_ready(source: &Source) -> Option<String> {
     hung_node(&shard).or_else(|| shard.quorum.as_ref()?.not_ready())
 }
 
-/// The verdict on the cluster. A node that is starting or stopping does not know.
-async fn judged<T: Send + 'static>(shard: &Shard, render: fn(Health) -> T) -> T {
-    if shard.lifecycle.phase() == Phase::Serving { verdict(facts(shard, "").await, render).await } else { render(Health::default()) }
+/// The verdict on the cluster, and this node's use of its limits. A node that is starting or stopping does not know.
+async fn judged<T: Send + 'static>(shard: &Shard, render: fn(Health) -> T) -> (T, Uses) {
+    if shard.lifecycle.phase() != Phase::Serving {
+        return (render(Health::default()), Uses::default());
+    }
+    let facts = facts(shard, "").await;
+    let uses = if let Some(Report::Given(own)) = facts.reports.get(&shard.node_id().get()) { own.limits.clone() } else { Uses::default() };
+    (verdict(facts, render).await, uses)
 }
 
 /// What `coreline cluster health --json` prints.
@@ -181,7 +187,7 @@ async fn cluster_health(shard: &Shard) -> (Status, &'static str, String) {
         let json = serde_json::to_string(&health).expect("it has only texts and numbers");
         (if health.healthy { Status::Ok } else { Status::Unavailable }, "application/json", json + "\n")
     };
-    judged(shard, respond).await
+    judged(shard, respond).await.0
 }
 
 /// The metrics of all shards in Prometheus format, followed by those of topics, groups and clients.
@@ -210,7 +216,8 @@ async fn metrics(shard: &Rc<Shard>, scope: Scope) -> String {
     let mut certificates = String::new();
     shard.net.certificates().append_metrics(&mut certificates);
     text += &seconds::with_twins(&certificates, scope == Scope::Shards);
-    let ((), found) = futures_lite::future::zip(topics::append(&mut text, shard), judged(shard, |health| health.state())).await;
+    let ((), (found, uses)) = futures_lite::future::zip(topics::append(&mut text, shard), judged(shard, |health| health.state())).await;
+    crate::metrics::limits::append(&mut text, &uses);
     CLUSTER_HEALTH.append_head(&mut text);
     for state in Health::STATES {
         text += &format!("{}{{state=\"{}\"}} {}\n", CLUSTER_HEALTH.name, state.replace(' ', "_"), u8::from(state == found));

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use coreline_storage::Store;
 use coreline_storage::cleaner::compaction::CompactionConfig;
+use coreline_storage::cleaner::scrub::ScrubTerms;
 use coreline_storage::config::CleanupPolicy;
 use coreline_storage::disks::{Stores, Trouble};
 use coreline_storage::io::Disk;
@@ -92,10 +93,10 @@ async fn retain<D: Disk>(shard: Rc<Shard>, store: Store<D>) {
         if stops_within(&shard, pause_ms.min(settings.log_retention_check_interval_ms)).await {
             return;
         }
-        pause_ms = i64::MAX;
         // If the compaction loop is enabled, it applies retention to compacted logs, as in Kafka.
         let all = !shard.config.effective(&shard.image()).log_cleaner_enable;
         apply_retention(&store, |policy| all || !policy.compact).await;
+        pause_ms = if store.setbacks().is_empty() { i64::MAX } else { RETRY_MS };
     }
 }
 
@@ -129,8 +130,8 @@ async fn compact<D: Disk>(shard: Rc<Shard>, store: Store<D>) {
                 tracing::info!(partition = %done.partition, ?done, "compacted");
                 pause_ms = 0;
             }
-            Ok(None) => {}
-            Err(error) => tracing::error!(%error, "compaction failed"),
+            // The store logs a failure, and lets that log wait for a while.
+            Ok(None) | Err(_) => {}
         }
         // At most once per backoff, not after each of many consecutive compactions.
         let backoff = Duration::from_millis(u64::try_from(settings.log_cleaner_backoff_ms).unwrap_or(0));
@@ -142,30 +143,47 @@ async fn compact<D: Disk>(shard: Rc<Shard>, store: Store<D>) {
 }
 
 async fn scrub<D: Disk>(shard: Rc<Shard>, store: Store<D>) {
-    // The first round comes early, so that a broker that restarts often is also scrubbed.
-    let mut pause_ms = SCRUB_FIRST_MS;
-    loop {
+    let terms = || {
         let settings = shard.config.effective(&shard.image());
-        if stops_within(&shard, pause_ms.min(settings.log_scrub_interval_ms)).await {
-            return;
+        let bytes_per_second = settings.log_scrub_bytes_per_second.unsigned_abs().div_ceil(shard.disks.volumes().len() as u64);
+        ScrubTerms { bytes_per_second, interval_ms: settings.log_scrub_interval_ms, now_ms: time::now_ms() }
+    };
+    let is_stopped = async || stops_within(&shard, terms().interval_ms.min(SCRUB_LOOK_MS)).await;
+    let measuring = async {
+        while !is_stopped().await {
+            store.measure_scrub(terms()).await;
         }
-        pause_ms = i64::MAX;
-        let settings = shard.config.effective(&shard.image());
-        let Some(bytes_per_second) = u64::try_from(settings.log_scrub_bytes_per_second).ok().filter(|bytes| *bytes > 0) else { continue };
-        match store.scrub(bytes_per_second / shard.disks.volumes().len() as u64).await {
-            Ok(seen) if seen.damaged > 0 => {
-                tracing::error!(?seen, "scrub found damage; stop the broker and run `coreline log verify` for details")
+    };
+    let scrubbing = async {
+        // When the next log is due, and by which interval.
+        let mut due: (i64, i64) = (0, 0);
+        while !is_stopped().await {
+            let now = terms();
+            if now.bytes_per_second == 0 || now.interval_ms == due.1 && (due.0.saturating_sub(due.1)..due.0).contains(&now.now_ms) {
+                continue;
             }
-            Ok(seen) => tracing::info!(?seen, "scrub finished: no damage in closed segments"),
-            Err(error) => tracing::error!(%error, "scrub failed"),
+            match store.scrub_due(&terms).await {
+                Ok((seen, next_ms)) => {
+                    due = (next_ms, now.interval_ms);
+                    if seen.damaged > 0 {
+                        tracing::error!(?seen, "scrub found damage; stop the broker and run `coreline log verify` for details");
+                    } else if seen.bytes > 0 {
+                        tracing::info!(?seen, "scrub finished: no damage in closed segments");
+                    }
+                }
+                Err(error) => tracing::error!(%error, "scrub failed"),
+            }
         }
-    }
+    };
+    zip(measuring, scrubbing).await;
 }
 
 /// Delay of the first retention round after a start (`log.initial.task.delay.ms` in Kafka).
 const RETENTION_FIRST_MS: i64 = 30_000;
-/// Longest delay of the first scrub after a start.
-const SCRUB_FIRST_MS: i64 = 3_600_000;
+/// Longest time until failed retention or a failed removal is looked at again.
+const RETRY_MS: i64 = 10_000;
+/// Longest time between two looks whether a log is due for the scrub, and from the start to the first.
+const SCRUB_LOOK_MS: i64 = 300_000;
 /// Time between two looks whether a disk is offline.
 const OFFLINE_NOTICED_MS: i64 = 1_000;
 /// Shortest pause between two rounds, whatever the settings say.

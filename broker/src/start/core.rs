@@ -193,7 +193,7 @@ impl<D: Disk> Core<D> {
             quotas,
             telemetry,
             logins: Logins::new(Arc::clone(&process.providers)),
-            share: ShareGroups::new(Rc::clone(&known)),
+            share: ShareGroups::within(&config, Rc::clone(&known)),
             telemetry_version: Cell::new(0),
             sampling: Default::default(),
             activity: Default::default(),

@@ -1,9 +1,10 @@
-//! Periodic tasks of a shard: expire idle producers, and open partitions that could not be opened for lack of disk space.
+//! Periodic tasks of a shard: forget idle producers and removed partitions, and open partitions that lacked disk space.
 
 use std::rc::Rc;
 use std::time::Duration;
 
 use coreline_storage::io::Disk;
+use futures_util::future::join3;
 
 use crate::metrics::Counter;
 use crate::partition::PartitionManager;
@@ -13,6 +14,8 @@ use crate::time;
 
 /// How often idle producers are expired: at most this long after `producer.id.expiration.ms`.
 const PRODUCERS_EVERY: Duration = Duration::from_secs(60);
+/// The notes of removed partitions are dropped when there are so many, since that takes checkpoints.
+const REMOVED_KEPT: usize = 1024;
 /// How often disk space is checked.
 const ROOM_EVERY: Duration = Duration::from_secs(5);
 
@@ -20,7 +23,7 @@ const ROOM_EVERY: Duration = Duration::from_secs(5);
 pub fn start<D: Disk>(partitions: &Rc<PartitionManager<D>>) -> Task<()> {
     let partitions = Rc::clone(partitions);
     task_queue::spawn(Queue::Background, "maintenance", async move {
-        futures_lite::future::zip(forget_producers(&partitions), open_partitions(&partitions)).await;
+        join3(forget_producers(&partitions), forget_removed(&partitions), open_partitions(&partitions)).await;
     })
 }
 
@@ -33,6 +36,15 @@ async fn forget_producers<D: Disk>(partitions: &PartitionManager<D>) {
             partition.expire_producers(now_ms);
             let forgotten = partition.log.forget_surplus_producers(now_ms);
             partitions.metrics().add(Counter::ProducersForgotten, forgotten as u64);
+        }
+    }
+}
+
+async fn forget_removed<D: Disk>(partitions: &PartitionManager<D>) {
+    loop {
+        clock::sleep(PRODUCERS_EVERY).await;
+        if let Err(error) = partitions.stores().drop_remains(REMOVED_KEPT).await {
+            tracing::warn!(%error, "cannot drop the notes of removed partitions yet");
         }
     }
 }

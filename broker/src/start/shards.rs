@@ -107,6 +107,7 @@ pub fn run(config: Arc<Config>, read_again: impl Fn() -> Result<Config, String>)
 
     let window = WindowSpec::new(config.quota_window_num, config.quota_window_size_seconds);
     let quota = ConnectionQuota::new(ConnectionLimits::from_settings(&config), window);
+    quota.set_files_max(effective::connections_max(&config, plan.descriptors, u64::from(count)));
     let buckets = Arc::new(QuotaRegistry::new(
         window,
         WindowSpec::new(config.controller_quota_window_num, config.controller_quota_window_size_seconds),

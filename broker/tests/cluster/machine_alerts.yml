@@ -38,3 +38,16 @@ tests:
       - expr: count by (alertname, alertstate, job) (ALERTS)
         eval_time: 10m
         exp_samples: [{ labels: '{alertname="CorelineFrequentElections",alertstate="firing",job="beyond"}', value: 1 }]
+  - name: 79 and 80 percent of a limit, and one that is switched off
+    interval: 1m
+    input_series:
+      - { series: 'coreline_limit_used{job="c",limit="within"}', values: 79x10 }
+      - { series: 'coreline_limit_max{job="c",limit="within"}', values: 100x10 }
+      - { series: 'coreline_limit_used{job="c",limit="beyond"}', values: 80x10 }
+      - { series: 'coreline_limit_max{job="c",limit="beyond"}', values: 100x10 }
+      - { series: 'coreline_limit_used{job="c",limit="off"}', values: 1x10 }
+      - { series: 'coreline_limit_max{job="c",limit="off"}', values: 0x10 }
+    promql_expr_test:
+      - expr: count by (alertname, alertstate, limit) (ALERTS)
+        eval_time: 10m
+        exp_samples: [{ labels: '{alertname="CorelineNearLimit",alertstate="firing",limit="beyond"}', value: 1 }]

@@ -12,6 +12,7 @@ mod figures;
 mod finished_jobs;
 mod group_cost;
 mod host;
+mod limits;
 mod listeners;
 mod many_connections;
 mod many_shards;

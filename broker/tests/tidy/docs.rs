@@ -1,7 +1,8 @@
-//! Documents that repeat what the code says: the README's test command, and the tables of APIs, settings and metrics.
+//! Documents that repeat what the code says: the README's test command, and the tables of APIs, settings, metrics and limits.
 
 use coreline_broker::config::{BROKER_KEYS, TOPIC_KEYS, print};
 use coreline_broker::metrics::registry;
+use coreline_status::health::limits;
 use coreline_wire::api;
 
 use crate::source::{documents, root};
@@ -26,6 +27,7 @@ pub(crate) fn check() -> Vec<String> {
     document("broker/README.md", &|text| replaced(text, "api-table", &api_table()));
     document("broker/docs/reference/config.md", &|text| replaced(text, "settings", &print::docs()));
     document("broker/docs/reference/metrics.md", &|text| replaced(text, "metrics", &metric_table()));
+    document("broker/docs/reference/limits.md", &|text| replaced(text, "limits", &limit_table()?));
     let read = |name: &str| std::fs::read_to_string(root().join(name)).unwrap_or_default();
     complaints.extend(own_marks(&read("broker/tests/config/kafka-4.4.tsv")));
     complaints.extend(test_command(&read("README.md"), &read(".ci/run")));
@@ -49,6 +51,29 @@ fn metric_table() -> String {
     all.sort_by_key(|metric| metric.name);
     let rows = all.iter().map(|metric| format!("| `{}` | {} | {} |\n", metric.name, metric.kind.name(), metric.help.trim()));
     std::iter::once("| metric | type | meaning |\n|---|---|---|\n".to_owned()).chain(rows).collect()
+}
+
+fn limit_table() -> Result<String, String> {
+    let mut out = String::from("| `limit` | counts | for each | default | at the limit | what to do |\n|---|---|---|---|---|---|\n");
+    for limit in limits::ALL {
+        let default_of = |name: &&str| {
+            let key =
+                BROKER_KEYS.iter().find(|key| key.name == *name).ok_or(format!("the limit {} names no setting: {name}", limit.name))?;
+            Ok(key.default_value().to_string())
+        };
+        let defaults = limit.settings.iter().map(default_of).collect::<Result<Vec<String>, String>>()?;
+        let default = match limit.name {
+            "connection_files" => "see [sizing](../operate/sizing.md#budgets)".to_owned(),
+            "producers" => coreline_storage::log::producer_state::PRODUCERS_MAX.to_string(),
+            "delegation_tokens_of_user" => "a tenth of the cluster's".to_owned(),
+            "share_partitions" => format!("its share of {}", defaults[0]),
+            "scrub_seconds" => "the interval, a week".to_owned(),
+            _ => Vec::from_iter(defaults.into_iter().filter(|text| !text.is_empty())).join(", "),
+        };
+        let scope = format!("{:?}", limit.scope).to_lowercase();
+        out += &format!("| `{}` | {} | {scope} | {default} | {} | {} |\n", limit.name, limit.counts, limit.beyond, limit.advice());
+    }
+    Ok(out)
 }
 
 /// Names of metrics that the table lacks: a wrong one in an alert, or a declaration that `registry::declared` has missed.

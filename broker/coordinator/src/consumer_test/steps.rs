@@ -13,8 +13,8 @@ use crate::group::record::Record;
 use crate::group::{Action, Event, GroupCoordinator, GroupEvent, Timer};
 use crate::machine::{Machine, Token, WriteId};
 use crate::messages::{
-    ConsumerDescribeAnswer, ConsumerHeartbeat, ConsumerHeartbeatAnswer, GroupRequest, GroupResponse, Heartbeat, JoinGroup, OffsetCommit,
-    OffsetFetch, PartitionCommit, SyncGroup, TopicCommit,
+    ConsumerDescribeAnswer, ConsumerHeartbeat, ConsumerHeartbeatAnswer, GroupRequest, GroupResponse, Heartbeat, JoinGroup, LeaveGroup,
+    LeavingMember, OffsetCommit, OffsetFetch, PartitionCommit, SyncGroup, TopicCommit,
 };
 use crate::{GroupConfig, Now};
 
@@ -429,4 +429,28 @@ fn empty_groups_change_their_protocol_and_keep_their_offsets() {
     group.apply(Event::Expired(Timer::Rebalance(Rc::from("g"))));
     assert_eq!(outcome(&group.beat(join("b"))).1, 2);
     assert_eq!(offsets(group.ask(GroupRequest::Fetch(stored()))), 1);
+}
+
+#[test]
+fn an_administrator_removes_members_of_the_consumer_protocol() {
+    let named = |member: &str, instance: Option<&str>| LeavingMember { member_id: member.into(), instance_id: instance.map(Into::into) };
+    let (fine, unknown) = (ErrorCode::None, ErrorCode::UnknownMemberId);
+    for (members, outcomes, left) in [
+        (vec![named("a", None)], &[fine][..], &["b", "c"][..]),
+        (vec![named("", Some("i-b")), named("x", None)], &[fine, unknown], &["a", "c"]),
+        // A static member that has stepped away still holds its place.
+        (vec![named("", Some("i-c")), named("a", Some("i-b"))], &[fine, ErrorCode::FencedInstanceId], &["a", "b"]),
+        (vec![named("a", None), named("b", Some("i-b")), named("", Some("i-c"))], &[fine; 3], &[]),
+    ] {
+        let mut group = Group::new(GroupConfig { consumer_max_size: 4, ..GroupConfig::default() });
+        let first = group.beat(join("a")).member_epoch;
+        group.beat(ConsumerHeartbeat { instance_id: Some("i-b".into()), ..join("b") });
+        group.beat(ConsumerHeartbeat { instance_id: Some("i-c".into()), ..join("c") });
+        assert_eq!(group.beat(ConsumerHeartbeat { instance_id: Some("i-c".into()), ..beat("c", -2, None) }).error, fine);
+        assert_eq!(group.machine.members_and_limit(), (3, 4));
+        let GroupResponse::Leave(answer) = group.ask(GroupRequest::Leave(LeaveGroup { group_id: "g".into(), members })) else { panic!() };
+        assert!(answer.error == fine && answer.members.iter().map(|(_, outcome)| outcome).eq(outcomes), "{answer:?}");
+        assert!(group.machine.consumer_group("g").unwrap().members.keys().eq(left));
+        assert_eq!(group.beat(beat("a", first, None)).error, if left.contains(&"a") { fine } else { unknown });
+    }
 }

@@ -53,6 +53,10 @@ impl Machine for GroupCoordinator {
             Event::Overdue(write) => self.overdue(write, now),
             Event::Own(GroupEvent::Published(change)) => self.published(change),
             Event::Own(GroupEvent::TopicsDeleted { partition, topics }) => self.topics_deleted(partition, &topics, now),
+            Event::Own(GroupEvent::GroupsMax(most)) => {
+                self.config.max_groups = most;
+                Vec::new()
+            }
             Event::Own(GroupEvent::Search(mut search)) => {
                 if search.step() {
                     return vec![Action::Later(GroupEvent::Search(search))];
@@ -141,7 +145,7 @@ impl GroupCoordinator {
         let pending = slot.into_iter().flat_map(|slot| slot.image.pending.groups().flat_map(|group| slot.image.pending.of(group)));
         let topics = topics.chain(pending.map(|(name, _, value)| (name, value.topic_id)));
         let topics: BTreeSet<(&String, TopicId)> = topics.filter(|(_, id)| *id != TopicId::ZERO).collect();
-        let removed = topics.into_iter().filter(|(_, id)| self.cluster.was_removed(*id));
+        let removed = topics.into_iter().filter(|(_, id)| self.cluster.is_gone(*id));
         removed.map(|(name, id)| Deletion { topic: DeletedTopic { name: name.clone(), id }, seen_ms: None }).collect()
     }
 

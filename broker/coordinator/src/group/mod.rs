@@ -29,6 +29,7 @@ mod retention;
 mod returns;
 pub mod roster;
 pub mod share;
+mod sizes;
 mod state;
 pub mod streams;
 mod subscription;
@@ -121,6 +122,8 @@ pub enum GroupEvent {
     },
     /// The next step of a search of topic names.
     Search(Search),
+    /// The value of `group.coordinator.max.groups` from now on.
+    GroupsMax(usize),
 }
 
 /// An event for the group coordinator.
@@ -141,6 +144,8 @@ pub struct GroupCoordinator {
     writes: Writes,
     cluster: Cluster,
     regexes: Regexes,
+    /// The group that is nearest to its limit of members, as far as requests have shown.
+    fullest: String,
 }
 
 /// One partition of `__consumer_offsets` and its groups.
@@ -220,7 +225,14 @@ impl Context<'_> {
 impl GroupCoordinator {
     /// Creates a coordinator without partitions.
     pub fn new(config: GroupConfig) -> Self {
-        GroupCoordinator { config, slots: Vec::new(), writes: Writes::default(), cluster: Cluster::default(), regexes: Regexes::default() }
+        GroupCoordinator {
+            config,
+            slots: Vec::new(),
+            writes: Writes::default(),
+            cluster: Cluster::default(),
+            regexes: Regexes::default(),
+            fullest: String::new(),
+        }
     }
 
     /// Whether all partitions are loaded.
@@ -303,6 +315,7 @@ impl GroupCoordinator {
         if self.slots.is_empty() {
             return refuse(ErrorCode::NotCoordinator);
         }
+        self.watch_size(&request, group_id);
         let is_full = self.group_count() >= self.config.max_groups;
         let writes_full = self.writes.len() >= self.config.max_pending_writes;
         let Some((slot, mut ctx)) = self.open(self.partition_of(group_id), now) else { return refuse(ErrorCode::NotCoordinator) };

@@ -52,6 +52,8 @@ pub struct ShareCoordinator {
     writes: BTreeMap<WriteId, (i32, Option<(Token, Option<Value>)>)>,
     next_write: u64,
     image: Option<Arc<MetadataImage>>,
+    /// In place of [`STATES_MAX`].
+    states_max: Option<usize>,
 }
 
 #[derive(Debug, Default)]
@@ -84,7 +86,7 @@ impl Machine for ShareCoordinator {
             Event::Loaded { partition } => {
                 self.slots.entry(partition).or_default().is_loaded = true;
                 let image = self.image.clone();
-                let is_gone = |image: &MetadataImage, topic| image.was_removed(topic) || image.imports.reborn.contains_key(&topic);
+                let is_gone = |image: &MetadataImage, topic| image.may_have_had(topic) || image.imports.reborn.contains_key(&topic);
                 return self.forget(partition, |topic| image.as_ref().is_some_and(|image| is_gone(image, topic)));
             }
             Event::Resigned { partition } => {
@@ -122,6 +124,11 @@ impl Machine for ShareCoordinator {
 }
 
 impl ShareCoordinator {
+    /// One that stores at most so many states.
+    pub fn within(states_max: usize) -> ShareCoordinator {
+        ShareCoordinator { states_max: Some(states_max), ..ShareCoordinator::default() }
+    }
+
     /// The number of stored states.
     pub fn count(&self) -> usize {
         self.slots.values().map(|slot| slot.states.len()).sum()
@@ -148,11 +155,12 @@ impl ShareCoordinator {
         if is_new && self.image.as_ref().is_some_and(|image| image.was_removed(key.partition.topic)) {
             return Err(ErrorCode::UnknownTopicId);
         }
-        // It could not be told from the state of an earlier life, for whose removal the import waits.
-        if is_new && self.image.as_ref().is_some_and(|image| image.imports.reborn.contains_key(&key.partition.topic)) {
+        // It could not be told from the state of an earlier life, for whose removal the import waits, or from that of a deleted topic.
+        let is_in_doubt = |image: &MetadataImage, topic| image.imports.reborn.contains_key(&topic) || image.may_have_had(topic);
+        if is_new && self.image.as_ref().is_some_and(|image| is_in_doubt(image, key.partition.topic)) {
             return Err(ErrorCode::CoordinatorLoadInProgress);
         }
-        if slot.is_stuck || self.writes.len() >= WRITES_MAX || is_new && self.count() >= STATES_MAX {
+        if slot.is_stuck || self.writes.len() >= WRITES_MAX || is_new && self.count() >= self.states_max.unwrap_or(STATES_MAX) {
             return Err(ErrorCode::CoordinatorNotAvailable);
         }
         let caller = (token, value.as_ref().filter(|_| loads).cloned());
@@ -207,6 +215,6 @@ pub(super) fn decide(known: Option<&Value>, step: Step, now_ms: i64) -> Response
     Ok(Some(Value { stamp, snapshot, created_ms: known.map_or(now_ms, |known| known.created_ms), written_ms: now_ms }))
 }
 
-/// Most states of one shard, and most writes that wait for its logs. More are refused with `COORDINATOR_NOT_AVAILABLE`.
+/// Most states of one shard by default, and most writes that wait for its logs. More are refused with `COORDINATOR_NOT_AVAILABLE`.
 const STATES_MAX: usize = 1_000_000;
 const WRITES_MAX: usize = 20_000;

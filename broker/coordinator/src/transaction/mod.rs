@@ -208,6 +208,11 @@ impl TransactionCoordinator {
         counts
     }
 
+    /// The number of transactional ids, and its limit.
+    pub fn ids_and_limit(&self) -> (usize, usize) {
+        (self.id_count(), self.config.max_ids)
+    }
+
     fn id_count(&self) -> usize {
         self.slots.iter().flatten().map(|slot| slot.entries.len()).sum()
     }

@@ -78,6 +78,10 @@ pub(super) const DISK_DESCRIPTORS: u64 = 18;
 /// Below this much memory, what each connection can hold is lowered too.
 const SMALL_MEMORY_BYTES: u64 = 2048 * MIB;
 const PROCESS_DESCRIPTORS: u64 = 32;
+/// The limit of groups follows the memory: so many bytes for each, of which an idle one takes a fraction, but not below the least.
+const GROUPS: &str = "group.coordinator.max.groups";
+const BYTES_PER_GROUP: u64 = 12 * 1024;
+const GROUPS_LEAST: u64 = 100_000;
 
 impl Budget {
     /// Divides `resources`.
@@ -152,6 +156,7 @@ impl Budget {
         let level = (0..32).rev().fold(0, |level, bit| if cost(level | 1 << bit) <= share { level | 1 << bit } else { level });
         let mut sizes = Vec::from(USES.each_ref().map(|of| (of.name, size(of, level))));
         sizes.push(("read.ahead.bytes", memory_bytes / 16 / MIB * MIB));
+        sizes.push((GROUPS, (memory_bytes / BYTES_PER_GROUP).max(GROUPS_LEAST)));
         if memory_bytes < SMALL_MEMORY_BYTES {
             sizes.push(("fetch.max.bytes", (memory_bytes / 64).max(MIB)));
             self.socket_buffer_bytes = Some((memory_bytes / 4096).max(MIB / 8) as usize);
@@ -243,8 +248,9 @@ impl Config {
 
     /// The default that a budget has given to a setting.
     pub(super) fn lowered(&self, name: &str) -> Option<&Value> {
-        let (key, entry) =
-            self.entry(name).filter(|(key, entry)| key.spec.unit == super::Unit::Bytes && entry.source == Source::Default)?;
+        let (key, entry) = self
+            .entry(name)
+            .filter(|(key, entry)| (key.spec.unit == super::Unit::Bytes || name == GROUPS) && entry.source == Source::Default)?;
         (entry.value != key.default_value()).then_some(&entry.value)
     }
 

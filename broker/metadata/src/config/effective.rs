@@ -165,10 +165,20 @@ pub fn segment_files_max(config: &Config, descriptors: u64, shards: u64) -> usiz
     if config.segment_files_max > 0 {
         return usize::try_from(config.segment_files_max).unwrap_or(usize::MAX).max(SEGMENT_FILES_MIN);
     }
-    let of_further_disks = (config.data_dirs().len() as u64 - 1) * super::budget::DISK_DESCRIPTORS;
-    let spare = descriptors.saturating_sub(DESCRIPTORS_OF_PROCESS + shards * (DESCRIPTORS_OF_SHARD + of_further_disks));
-    let share = spare / 2 / shards.max(1);
+    let share = spare_descriptors(config, descriptors, shards) / 2 / shards.max(1);
     usize::try_from(share).unwrap_or(usize::MAX).clamp(SEGMENT_FILES_MIN, SEGMENT_FILES_DERIVED_MAX)
+}
+
+/// The connections of clients that fit into `descriptors` files: their half, and what the segments do not need of the other.
+pub fn connections_max(config: &Config, descriptors: u64, shards: u64) -> usize {
+    let spare = spare_descriptors(config, descriptors, shards);
+    let of_segments = (segment_files_max(config, descriptors, shards) as u64).saturating_mul(shards).min(spare / 2);
+    usize::try_from((spare - of_segments).max(descriptors / 4)).unwrap_or(usize::MAX)
+}
+
+fn spare_descriptors(config: &Config, descriptors: u64, shards: u64) -> u64 {
+    let of_further_disks = (config.data_dirs().len() as u64 - 1) * super::budget::DISK_DESCRIPTORS;
+    descriptors.saturating_sub(DESCRIPTORS_OF_PROCESS + shards * (DESCRIPTORS_OF_SHARD + of_further_disks))
 }
 
 /// Fewest segment files kept open: with fewer, every flush would have to reopen its file.
@@ -269,6 +279,15 @@ mod tests {
         }
         let asked = Config::with(&["segment.files.max=20000"]).expect("valid");
         assert_eq!(segment_files_max(&asked, 1024, 2), 20_000, "who asks knows the limit");
+    }
+
+    #[test]
+    fn connections_leave_room_for_segment_files() {
+        let config = Config::default();
+        for (descriptors, shards, expected) in [(128, 1, 32), (1024, 1, 448), (4096, 2, 1952), (65_536, 2, 57_152)] {
+            assert_eq!(connections_max(&config, descriptors, shards), expected, "{descriptors} {shards}");
+        }
+        assert_eq!(connections_max(&Config::with(&["segment.files.max=20000"]).expect("valid"), 1024, 1), 448);
     }
 
     #[test]

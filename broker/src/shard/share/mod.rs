@@ -22,6 +22,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
+use coreline_status::health::limits::{SHARE_PARTITIONS, SHARE_SESSIONS, SHARE_STATES, Uses};
 use coreline_wire::TopicPartition;
 use coreline_wire::error_code::ErrorCode;
 
@@ -72,9 +73,15 @@ pub struct Terms {
 impl ShareGroups {
     /// `shard` may be set later, because nothing is loaded before the driver runs.
     pub fn new(shard: Rc<OnceCell<Weak<Shard>>>) -> ShareGroups {
+        ShareGroups::within(&Config::default(), shard)
+    }
+
+    /// The same with the limits of this configuration.
+    pub fn within(config: &Config, shard: Rc<OnceCell<Weak<Shard>>>) -> ShareGroups {
+        let machine = ShareCoordinator::within(config.share_coordinator_max_states.unsigned_abs() as usize);
         let log = TopicLog::new(shard, SHARE_STATE_TOPIC, new_topic);
         ShareGroups {
-            driver: Driver::new(ShareCoordinator::default(), DriverConfig::default(), log, ShardRuntime),
+            driver: Driver::new(machine, DriverConfig::default(), log, ShardRuntime),
             other_nodes: OnceCell::new(),
             sessions: Default::default(),
             queues: RefCell::default(),
@@ -124,7 +131,7 @@ fn open(shard: &Rc<Shard>, group: &Arc<str>, id: TopicPartition) -> Result<Rc<Sh
     if shard.stopping.get() > 0 || bounds.is_cut_off {
         return Err(ErrorCode::NotLeaderOrFollower);
     }
-    if shard.metrics.gauge(Gauge::SharePartitions) >= limits::SHARE_PARTITIONS_MAX / i64::from(shard.count) {
+    if shard.metrics.gauge(Gauge::SharePartitions) >= partitions_max(shard) {
         // Every client tries again after this code.
         return Err(ErrorCode::KafkaStorageError);
     }
@@ -132,6 +139,19 @@ fn open(shard: &Rc<Shard>, group: &Arc<str>, id: TopicPartition) -> Result<Rc<Sh
     shard.share.queues.borrow_mut().entry(Arc::clone(group)).or_default().insert(id, Rc::clone(&queue));
     task_queue::spawn(Queue::Fetch, "share_partition", keeper::run(Rc::clone(shard), Rc::clone(&queue), bounds)).detach();
     Ok(queue)
+}
+
+/// This shard's part of `group.share.max.partitions`.
+fn partitions_max(shard: &Shard) -> i64 {
+    (i64::from(shard.config.group_share_max_partitions) / i64::from(shard.count)).max(1)
+}
+
+/// Notes how much this shard uses of the limits of share groups.
+pub(super) fn note_uses(shard: &Shard, uses: &mut Uses) {
+    let (config, states) = (&shard.config, shard.share.driver.inspect(ShareCoordinator::count));
+    uses.note(&SHARE_SESSIONS, (shard.share.sessions.count(), config.group_share_max_share_sessions as usize));
+    uses.note(&SHARE_PARTITIONS, (shard.metrics.gauge(Gauge::SharePartitions) as usize, partitions_max(shard) as usize));
+    uses.note(&SHARE_STATES, (states, config.share_coordinator_max_states as usize));
 }
 
 /// The settings of a group.

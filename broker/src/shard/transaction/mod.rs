@@ -57,7 +57,7 @@ pub fn driver_among(config: &Config, shards: u16, shard: Rc<OnceCell<Weak<Shard>
     let machine = TransactionCoordinator::new(TransactionConfig {
         max_timeout_ms: config.transaction_max_timeout_ms,
         id_expiration_ms: config.transactional_id_expiration_ms.into(),
-        max_ids: limits::TRANSACTIONAL_IDS_MAX / sharing.max(1),
+        max_ids: (usize::try_from(config.transaction_coordinator_max_ids).unwrap_or(limits::TRANSACTIONAL_IDS_MAX) / sharing.max(1)).max(1),
     });
     Driver::new(machine, DriverConfig::default(), TopicLog::new(shard, TRANSACTION_STATE_TOPIC, new_topic), ShardRuntime)
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use coreline_text::figures::{count, list, show_bytes};
 
-use super::{Apart, Condition, Facts, Finding, Health, Node, Placed, Report, UnwellRow, closed, defaults, finding};
+use super::{Apart, Condition, Facts, Finding, Health, Node, Placed, Report, UnwellRow, closed, defaults, finding, limits};
 use crate::state;
 
 /// Stands for a topic that the client may not describe.
@@ -33,11 +33,14 @@ pub fn judge(facts: &Facts) -> Health {
     }
     let controller = state.controller;
     let closed = closed::judge(facts);
+    let (reached, near) = limits::judge(facts);
     let problems = [
         of_partitions(facts),
         of_nodes(facts),
         of_stalls(facts),
         of_repairs(facts),
+        of_background(facts),
+        reached,
         of_addresses(facts),
         closed.problems,
         defaults::problems(facts),
@@ -54,7 +57,7 @@ pub fn judge(facts: &Facts) -> Health {
         problems,
         unknown,
         refused: false,
-        notes: notes(facts).into_iter().chain(closed.notes).chain(defaults::notes(facts)).chain(of_open(facts)).collect(),
+        notes: notes(facts).into_iter().chain(near).chain(closed.notes).chain(defaults::notes(facts)).chain(of_open(facts)).collect(),
         moving: state.partitions.iter().filter(|p| p.moving_to.is_some()).count(),
     }
 }
@@ -95,6 +98,37 @@ fn of_repairs(facts: &Facts) -> Vec<Finding> {
     let waiting = reported.fold(facts.repairs_without_room, usize::max);
     let what = format!("the repair of {} waits, because no node has room for a copy", count(waiting, "partition"));
     Vec::from_iter((waiting > 0).then(|| finding(what, "bring the absent replicas back, free or add space, or add a node")))
+}
+
+fn of_background(facts: &Facts) -> Vec<Finding> {
+    let mut found = Vec::new();
+    for (id, own) in facts.reports.keys().filter_map(|id| Some((id, condition(facts, *id)?))) {
+        if own.is_short {
+            let next = "raise its limit of open files (`ulimit -n`, LimitNOFILE) or give it more memory; it goes on by itself";
+            found.push(finding(format!("node {id} waits for a file descriptor or for memory, and cannot open files"), next));
+        }
+        for setback in &own.setbacks {
+            let (partition, why) = match &setback.partition {
+                // The error names a path.
+                Some((topic, index)) if facts.hidden.contains(topic) => (format!("{HIDDEN}:{index}"), "see its log"),
+                Some((topic, index)) => (format!("{topic}:{index}"), &*setback.error),
+                None => ("a deleted partition".to_owned(), "see its log"),
+            };
+            let next = "remove the cause; the node tries again by itself, at least every five minutes";
+            found.push(finding(format!("the {} of {partition} has stopped on node {id}: {why}", setback.work), next));
+        }
+    }
+    found
+}
+
+/// What the live replicas have of the first few of these partitions, so that the operator knows what an election would keep.
+fn holdings(facts: &Facts, partitions: &[&Placed]) -> String {
+    let of_one = |p: &&Placed| {
+        let end = |id: &i32| Some(format!("at offset {} on node {id}", condition(facts, *id)?.leaderless_ends.get(&p.label())?));
+        let ends: Vec<String> = p.replicas.iter().filter_map(end).collect();
+        (!ends.is_empty()).then(|| format!("; {}:{} ends {}", shown(facts, p), p.name.1, ends.join(" and ")))
+    };
+    partitions.iter().filter_map(of_one).take(3).collect()
 }
 
 fn of_addresses(facts: &Facts) -> Vec<Finding> {
@@ -148,7 +182,7 @@ fn of_partitions(facts: &Facts) -> Vec<Finding> {
     }
     let give_up = "`coreline cluster elect --unclean` shows how to go on with the loss of records";
     let leaderless = waiting.into_iter().map(|(nodes, partitions)| {
-        let what = format!("no leader for {}: nobody can read or write there", some_of(facts, &partitions));
+        let what = format!("no leader for {}: nobody can read or write there{}", some_of(facts, &partitions), holdings(facts, &partitions));
         let are_live = nodes.iter().all(|id| condition(facts, *id).is_some_and(|own| !own.directories.is_empty()));
 let nodes: Vec<String> = nodes.iter().map(ToString::to_string).collect();
         match nodes.is_empty() {
@@ -334,6 +368,24 @@ mod tests {
         let expected =
             ["(t:3): nobody can read or write there | start node 2;", "(t:2): producers", "node 2 () is down", "node 3 is live, but"];
         assert!(said.len() == 4 && said.iter().zip(expected).all(|(said, part)| said.contains(part)), "{said:#?}");
+    }
+
+    #[test]
+    fn stopped_work_and_what_replicas_without_a_leader_have_are_named() {
+        let mut facts = seen(State::sample(&["", "", ""], &[&[2, 3]]));
+        (facts.state.partitions[0].leader, facts.state.partitions[0].in_sync) = (None, Vec::new());
+        let setback = crate::health::Setback { work: "compaction".into(), partition: Some(("t".into(), 4)), error: "t-4: EIO".into() };
+        facts.reports.insert(1, Report::Given(Condition { setbacks: vec![setback], is_short: true, ..Condition::default() }));
+        for (id, end) in [(2, 0), (3, 70)] {
+            facts.reports.insert(id, Report::Given(Condition { leaderless_ends: [("t:0".into(), end)].into(), ..Condition::default() }));
+        }
+        let said = |facts: &Facts| Vec::from_iter(judge(facts).problems.into_iter().map(|finding| finding.what)).join("\n");
+        let ends = "t:0 ends at offset 0 on node 2 and at offset 70 on node 3";
+        for part in [ends, "node 1 waits for a file descriptor", "the compaction of t:4 has stopped on node 1: t-4: EIO"] {
+            assert!(said(&facts).contains(part), "{}", said(&facts));
+        }
+        facts.hidden.insert("t".into());
+        assert!(!said(&facts).contains("t:") && !said(&facts).contains("t-4"), "{}", said(&facts));
     }
 
     #[test]

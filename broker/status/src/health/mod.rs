@@ -6,6 +6,7 @@
 mod closed;
 mod defaults;
 mod judge;
+pub mod limits;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -154,6 +155,25 @@ pub struct Condition {
     pub tier_growth_bytes_per_s: Option<u64>,
     /// Listeners that other hosts can use without authentication.
     pub open: Vec<String>,
+    /// How much it uses of each limit.
+    pub limits: limits::Uses,
+    /// Some of the background work that has failed, and waits for its next attempt.
+    pub setbacks: Vec<Setback>,
+    /// Work on files waits for a file descriptor or for memory.
+    pub is_short: bool,
+    /// The end offsets of some of its replicas without a leader, by `TOPIC:PARTITION`.
+    pub leaderless_ends: BTreeMap<String, i64>,
+}
+
+/// Background work that has failed.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Setback {
+    /// Its kind, such as `compaction`.
+    pub work: String,
+    /// Topic and index, unless the partition is deleted.
+    pub partition: Option<(String, i32)>,
+    /// The last error.
+    pub error: String,
 }
 
 /// What is at an address of `cluster.join` instead of a node of this cluster.

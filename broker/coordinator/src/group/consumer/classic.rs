@@ -196,7 +196,7 @@ fn rebalance_timeout_ms(state: &ConsumerState, member_id: &str) -> i32 {
     state.members.get(member_id).map_or(0, |member| member.rebalance_timeout_ms)
 }
 
-/// LeaveGroup: the members to remove, and the outcome for each member.
+/// LeaveGroup: the members to remove, and the outcome for each member. Administrators remove members of both protocols with it.
 pub(super) fn leave(state: &ConsumerState, members: &[LeavingMember]) -> (Vec<String>, Vec<(LeavingMember, ErrorCode)>) {
     let mut gone = Vec::new();
     let mut outcomes = Vec::new();
@@ -223,6 +223,5 @@ fn leaves(state: &ConsumerState, leaving: &LeavingMember) -> Result<String, Erro
             Some(current) => current,
         },
     };
-    let is_classic = state.members.get(id).is_some_and(|member| member.classic.is_some());
-    if is_classic { Ok(id.to_owned()) } else { Err(ErrorCode::UnknownMemberId) }
+    if state.members.contains_key(id) { Ok(id.to_owned()) } else { Err(ErrorCode::UnknownMemberId) }
 }

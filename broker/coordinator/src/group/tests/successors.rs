@@ -28,12 +28,14 @@ struct World {
     now: Now,
     writes: VecDeque<WriteId>,
     answer: Option<GroupResponse>,
+    /// The metadata come from a snapshot that does not name the deleted topics.
+    forgets: bool,
 }
 
 impl World {
     fn new() -> World {
         let machine = GroupCoordinator::new(GroupConfig::default());
-        let mut world = World { machine, now: Now::default(), writes: VecDeque::new(), answer: None };
+        let mut world = World { machine, now: Now::default(), writes: VecDeque::new(), answer: None, forgets: false };
         world.apply(Event::TopicFound { partitions: 1 });
         world.apply(Event::Elected { partition: 0, epoch: EPOCH });
         world.apply(Event::Loaded { partition: 0 });
@@ -60,6 +62,9 @@ impl World {
         assert!(Restore(&mut image).add_topic(topic("t", OLD)));
         replay_batch(&mut image, &mut Default::default(), &[MetadataRecord::RemoveTopic { id: OLD.0 }]);
         topics.iter().for_each(|(name, id)| assert!(Restore(&mut image).add_topic(topic(name, *id))));
+        if self.forgets {
+            image.forget_removed();
+        }
         let deleted = Rc::from_iter(deletes_old.then(|| DeletedTopic { name: "t".into(), id: OLD }));
         let cluster = Cluster::new(image.into());
         let change = ClusterChange { cluster, topics: Default::default(), deleted, names_changed: true, rights_changed: false };
@@ -176,5 +181,33 @@ fn a_late_commit_for_the_old_topic_does_not_overwrite_the_moved_offset() {
         world.commit(OLD, 50, false);
         let Some(GroupResponse::Commit(answer)) = world.answer.take() else { panic!("it is written") };
         assert_eq!((answer.topics[0].1[0].1, world.stored_at_last()), (ErrorCode::CoordinatorLoadInProgress, Some(110)));
+    }
+}
+
+#[test]
+fn an_offset_goes_although_its_coordinator_never_saw_the_deletion() {
+    for (forgets, topics) in [(false, &[("t", NEW)][..]), (true, &[("t", NEW)]), (true, &[])] {
+        let mut world = World { forgets, ..World::new() };
+        world.commit(OLD, 100, false);
+        world.flush();
+        let value = world.machine.images().next().unwrap().offset("g", "t", 0).cloned();
+        world.publish(topics, false);
+        assert_eq!(world.fetched(), None);
+        world.apply(Event::Resigned { partition: 0 });
+        world.apply(Event::Elected { partition: 0, epoch: EPOCH.next() });
+        world.machine.replay(0, &crate::record::Record::Offset { group: "g".into(), topic: "t".into(), partition: 0, value });
+        world.apply(Event::Loaded { partition: 0 });
+        assert_eq!((world.fetched(), world.stored_at_last()), (None, None), "{forgets} {topics:?}");
+    }
+}
+
+#[test]
+fn a_raised_limit_lets_new_groups_in() {
+    let mut world = World::new();
+    for (most, groups) in [(0, 0), (1, 1)] {
+        world.apply(Event::Own(GroupEvent::GroupsMax(most)));
+        world.commit(OLD, 1, false);
+        world.flush();
+        assert_eq!(world.machine.groups_and_limit(), (groups, most));
     }
 }

@@ -162,7 +162,7 @@ fn every_dynamic_broker_key_reaches_topics_or_is_read_anew() {
             || name == "producer.id.expiration.ms"
             || name == "authorization.mode"
             || ["balance.", "remote."].iter().any(|prefix| name.starts_with(prefix))
-            || ["cordoned.log.dirs", "latency.objective.ms", "replica.slow.return.ms"].contains(&name)
+            || ["cordoned.log.dirs", "latency.objective.ms", "replica.slow.return.ms", "group.coordinator.max.groups"].contains(&name)
             || name.ends_with(".assignment.interval.ms")
             || name.ends_with(".replication.throttled.rate")
             || name == "replica.alter.log.dirs.io.max.bytes.per.second"

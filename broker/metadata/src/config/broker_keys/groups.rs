@@ -16,6 +16,9 @@ subject! {
     group_max_session_timeout_ms: i32 = "group.max.session.timeout.ms" => Spec::new("1800000").at_least(0).unit(Unit::Ms);
     /// How long an empty group waits for more members before its first rebalance.
     group_initial_rebalance_delay_ms: i32 = "group.initial.rebalance.delay.ms" => Spec::new("3000").at_least(0).unit(Unit::Ms);
+    /// Most groups of all kinds that a node coordinates, idle ones and those of failed nodes included. New ones are refused beyond it.
+    /// With less than 7.5 GiB of memory the default is lower, but at least 100,000. Coreline's own.
+    group_coordinator_max_groups: i32 = "group.coordinator.max.groups" => Spec::new("640000").at_least(1).dynamic().only_when_set();
     /// Most members of a classic group. Further ones are refused. Diverges: Kafka has no limit by default.
     group_max_size: i32 = "group.max.size" => Spec::new("1000").at_least(1);
     /// A member of a consumer group (KIP-848) that sends no heartbeat for this long is removed. A group's `consumer.session.timeout.ms`

@@ -67,8 +67,8 @@ subject! {
     /// Most bytes that compaction reads and writes per second, per shard.
     log_cleaner_io_max_bytes_per_second: f64 =
         "log.cleaner.io.max.bytes.per.second" => Spec::new("1.7976931348623157E308").dynamic();
-    /// How often closed segments are read and compared with their checksums. The first time is within an hour of the start. Coreline's
-    /// own.
+    /// How often closed segments are read and compared with their checksums. A pass goes on after a restart where it has stopped.
+    /// Coreline's own.
     log_scrub_interval_ms: i64 = "log.scrub.interval.ms" => Spec::new("604800000").at_least(1).unit(Unit::Ms).dynamic();
     /// Most bytes per second that the checks of `log.scrub.interval.ms` read, per shard; 0 disables them. Coreline's own.
     log_scrub_bytes_per_second: i64 =

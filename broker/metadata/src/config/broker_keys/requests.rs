@@ -26,7 +26,7 @@ subject! {
     socket_listen_backlog_size: i32 = "socket.listen.backlog.size" => Spec::new("50").at_least(1);
     /// Most bytes in one fetch response, whatever the client asks for. At least one batch is always returned.
     fetch_max_bytes: i32 = "fetch.max.bytes" => Spec::new("57671680").at_least(1024).unit(Unit::Bytes);
-    /// Most incremental fetch sessions (KIP-227). Further clients are served without a session.
+    /// Most incremental fetch sessions (KIP-227). Further clients are served without a session. Diverges: it counts for each shard.
     max_incremental_fetch_session_cache_slots: i32 =
         "max.incremental.fetch.session.cache.slots" => Spec::new("1000").at_least(0);
     /// Most partitions in one DescribeTopicPartitions response, whatever the client asks for.
@@ -34,7 +34,7 @@ subject! {
     /// Close a connection without requests after this time; -1 never.
     connections_max_idle_ms: i64 = "connections.max.idle.ms" => Spec::new("600000").or_never(1).unit(Unit::Ms);
     /// Most open connections. The next one waits until another ends. If the value is lowered, the connections that are idle longest are
-    /// closed. Diverges: Kafka has no limit by default.
+    /// closed. A low limit of open files allows fewer. Diverges: Kafka has no limit by default.
     max_connections: i32 = "max.connections" => Spec::new("20000").at_least(1).dynamic();
     /// Most open connections from one address. Diverges: Kafka has no limit by default.
     max_connections_per_ip: i32 = "max.connections.per.ip" => Spec::new("2000").at_least(0).dynamic();
@@ -46,6 +46,15 @@ subject! {
 
     /// Largest push of client metrics, both compressed and decompressed (KIP-714).
     telemetry_max_bytes: i32 = "telemetry.max.bytes" => Spec::new("1048576").at_least(1).unit(Unit::Bytes);
+    /// Most partitions of the cluster. The controller's value counts, so give all nodes the same. Coreline's own.
+    cluster_max_partitions: i32 = "cluster.max.partitions" => Spec::new("1000000").range(1, 5_000_000).only_when_set();
+    /// Most ACLs of the cluster. The controller's value counts, so give all nodes the same. Coreline's own.
+    cluster_max_acls: i32 = "cluster.max.acls" => Spec::new("100000").range(1, 500_000).only_when_set();
+    /// Most users with a password. The controller's value counts, so give all nodes the same. Coreline's own.
+    cluster_max_users: i32 = "cluster.max.users" => Spec::new("100000").range(1, 500_000).only_when_set();
+    /// Most delegation tokens that have not expired; one user may ask for a tenth of them. The controller's value counts, so give all
+    /// nodes the same. Coreline's own.
+    cluster_max_delegation_tokens: i32 = "cluster.max.delegation.tokens" => Spec::new("20000").range(10, 200_000).only_when_set();
     /// Most bytes of schemas, versions and settings in the schema registry, which every node keeps in memory. Beyond it, new ones are
     /// refused. The controller's value counts, so give all nodes the same. Coreline's own.
     schema_registry_max_bytes: i64 =

@@ -47,6 +47,8 @@ subject! {
         Spec::new("4000").range(2000, 10_000);
     /// Most members of a share group.
     group_share_max_size: i32 = "group.share.max.size" => Spec::new("200").range(1, 1000);
+    /// Most pairs of share group and partition that a node delivers from at a time, divided among its shards. Coreline's own.
+    group_share_max_partitions: i32 = "group.share.max.partitions" => Spec::new("100000").at_least(1).only_when_set();
     /// Most share sessions of a node.
     group_share_max_share_sessions: i32 = "group.share.max.share.sessions" => Spec::new("2000").at_least(1);
     /// Create missing dead-letter topics.

@@ -9,6 +9,11 @@ subject! {
     transaction_max_timeout_ms: i32 = "transaction.max.timeout.ms" => Spec::new("900000").at_least(1).unit(Unit::Ms);
     /// How long a transactional id is kept after its last transaction.
     transactional_id_expiration_ms: i32 = "transactional.id.expiration.ms" => Spec::new("604800000").at_least(1).unit(Unit::Ms);
+    /// Most transactional ids of a shard. On a node with eight shards or more it is divided by a quarter of their number. New ids are
+    /// refused beyond it. Coreline's own.
+    transaction_coordinator_max_ids: i32 = "transaction.coordinator.max.ids" => Spec::new("1000000").at_least(1).only_when_set();
+    /// Most pairs of share group and partition whose delivery state a shard stores. New ones are refused beyond it. Coreline's own.
+    share_coordinator_max_states: i32 = "share.coordinator.max.states" => Spec::new("1000000").at_least(1).only_when_set();
     /// Partitions of `__share_group_state` at its creation.
     share_coordinator_state_topic_num_partitions: i32 = "share.coordinator.state.topic.num.partitions" => Spec::new("50").range(1, 10_000);
     /// Replicas of `__share_group_state`. Diverges: if it is not set, the topic grows with the cluster up to 3 replicas.
