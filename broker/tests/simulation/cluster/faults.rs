@@ -61,6 +61,8 @@ kinds! {
     SlowDisk = "slow disks",
     FullDisk = "full disks",
     DiskError = "disks with errors",
+    /// Opens fail for a while, because the process has no file descriptor left.
+    NoDescriptors = "shortages of descriptors",
     Wipe = "disks wiped",
     Restore = "disks restored",
     /// A disk goes back to an earlier moment of the same run, mostly while all nodes are down.
@@ -392,6 +394,7 @@ impl Faults {
                 let disk = nodes.ailing_disk(node);
                 disk.set_capacity(Some(disk.used_bytes() + pick(&mut self.rng, &[0, 8_192, 65_536])));
             }
+            Kind::NoDescriptors => nodes.impaired_disk(node).lack_descriptors(self.up_to(Duration::from_millis(1_500))),
             Kind::DiskError if self.may_spoil => {
                 self.spoil(node);
                 self.count_loss();

@@ -2,6 +2,7 @@
 //!
 //! The clients and their checker are those of the trials on real processes.
 
+mod ageing;
 mod balance;
 mod disks;
 mod faults;
@@ -136,6 +137,7 @@ fn run_mixed(seed: u64, has_transactions: bool, has_share_group: bool, has_balan
 
 fn run_shape(simulation: &Simulation, shape: Shape, mut rng: Rng) -> Ran {
     tracing::info!(?shape);
+    shape.snapshot_entries.into_iter().for_each(coreline_broker::runtime::simulation::set_snapshot_entries);
     let (nodes, weak) = (Nodes::new(&shape, rng.next_u64()), Load::new(WEAK, 1));
     let watch = Watch::new(&nodes, &weak);
     let mut watch = if shape.has_balancer { watch.with_owners() } else { watch };

@@ -338,6 +338,7 @@ impl Nodes {
         simulation::resume(number(node));
         let disk = self.disk(node);
         disk.clear_faults();
+        disk.lack_descriptors(Duration::ZERO);
         disk.set_capacity(None);
         disk.set_delay(3);
         self.0.crawling.borrow_mut().remove(&node);

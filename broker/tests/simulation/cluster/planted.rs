@@ -35,7 +35,7 @@ const OF_BROKER: [Bug; 24] = [
     Bug::UnreachableLeaderKept,
     Bug::VoteDialsAnew,
 ];
-const OF_STORAGE: [OfStorage; 7] = [
+const OF_STORAGE: [OfStorage; 8] = [
     OfStorage::CutEntriesRedone,
     OfStorage::OldCompletionCounts,
     OfStorage::ProducersNotCut,
@@ -43,6 +43,7 @@ const OF_STORAGE: [OfStorage; 7] = [
     OfStorage::RetentionAboveWatermark,
     OfStorage::TombstonesAtOnce,
     OfStorage::LostMemoryUnnoticed,
+    OfStorage::ShortageIsFailure,
 ];
 
 /// Searched in seeds that all have transactions. The tests of the storage, of admission and of groups find the other bugs of transactions.

@@ -20,6 +20,8 @@ pub(super) struct Shape {
     pub(super) nodes: usize,
     pub(super) shards_max: u64,
     pub(super) settings: Vec<String>,
+    /// All nodes take a snapshot of the metadata after so many changes, so that one that was away gets a snapshot.
+    pub(super) snapshot_entries: Option<u64>,
     pub(super) latency: Duration,
     /// The clock of each node is wrong by up to this much, per mille.
     pub(super) drift: u64,
@@ -75,6 +77,7 @@ impl Shape {
             nodes: pick(rng, if needs_fourth { &[3, 4, 4, 5] } else { &[3, 3, 3, 3, 4, 5] }),
             shards_max: pick(rng, &[1, 1, 2, 3]),
             settings: settings(rng, is_long, keyed, &kinds),
+            snapshot_entries: rng.percent(25).then(|| 2 + rng.below(5)),
             latency: Duration::from_micros(pick(rng, &[100, 1_000, 1_000, 5_000, 5_000, 20_000])),
             drift: pick(rng, &[0, 0, 10, 100]),
             partitions: pick(rng, &[1, 1, 1, 2]),
