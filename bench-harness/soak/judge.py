@@ -12,7 +12,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator
 from datetime import UTC, datetime
 from pathlib import Path
-from statistics import mean
+from statistics import linear_regression, mean
 from typing import NamedTuple
 
 from events import Event, Events
@@ -28,6 +28,8 @@ FIGURES = {
     "descriptors": (1, 5),
     "threads": (1, 2),
 }
+# The most that memory and metric series may grow over the last third of a run.
+GROWTH_MAX = 0.03
 # Two heartbeats of the group, two polls, and a fetch that the broker may hold for 0.5 s.
 REBALANCE_S = 1.5
 # librdkafka looks this often for a connection on which to ask for a producer id.
@@ -59,6 +61,8 @@ def report(folder: Path) -> int:
         turns = ", ".join(f"{turn['what']} {turn['count']}" for turn in events["turns"])
         print(f"{event['records']} records of lasting topics checked; turns: {turns}")
     faults += levels(events["sample"])
+    faults += last_third("memory", events["sample"])
+    faults += last_third("series", events["series"])
     faults += stalls(folder, events, logs)
     print(*(f"FAILED: {fault}" for fault in faults) if faults else ["passed"], sep="\n")
     return 1 if faults else 0
@@ -76,6 +80,29 @@ def levels(samples: list[Event]) -> Iterator[str]:
             print(f"  {figure:12}{node}", *(f"{third / unit:7.1f}" for third in thirds(values)))
             if not levels_off(values, noise):
                 yield f"{figure} of {node} does not level off"
+
+
+def last_third(figure: str, samples: list[Event]) -> Iterator[str]:
+    if not samples:
+        yield f"there are no samples of {figure}"
+    for node in sorted({sample["node"] for sample in samples}):
+        values = [sample[figure] for sample in samples if sample["node"] == node]
+        last = values[2 * len(values) // 3 :]
+        grown = growth(last)
+        print(f"{figure} of {node} over the last third: about {mean(last):.0f}, {grown:+.1%}")
+        if grown > GROWTH_MAX:
+            yield f"{figure} of {node} grows by more than {GROWTH_MAX:.0%} over the last third"
+
+
+def growth(values: list[float]) -> float:
+    """How much the straight line through the values rises, as a part of their mean.
+
+    >>> [round(growth(values), 2) for values in ([98, 99, 100, 101, 102], [95, 105] * 50, [7])]
+    [0.04, 0.0, 0.0]
+    """
+    if len(values) < 2:
+        return 0.0
+    return linear_regression(range(len(values)), values).slope * (len(values) - 1) / mean(values)
 
 
 def thirds(values: list[float]) -> list[float]:

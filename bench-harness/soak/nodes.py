@@ -25,8 +25,15 @@ SETTINGS = {
     "offsets.topic.num.partitions": 6,
     "transaction.state.log.num.partitions": 6,
     "journal.file.bytes": 4 << 20,
-    # A quarter of it is a cache. With the default that would fill for half an hour and hide a leak.
-    "tail.memory.bytes": 16 << 20,
+    # With the defaults the caches would fill for hours, and hide a leak.
+    "tail.memory.bytes": 8 << 20,
+    "tail.spare.bytes": 0,
+    "index.memory.bytes": 256 << 10,
+    "read.direct.bytes": 1 << 20,
+    "request.memory.bytes": 4 << 20,
+    "journal.memory.bytes": 1 << 20,
+    "log.cleaner.dedupe.buffer.size": 1 << 20,
+    "log.scrub.interval.ms": 60_000,
     "auto.create.topics.enable": "false",
     # With the defaults, every change of a group is a pause of seconds that could hide another.
     "group.initial.rebalance.delay.ms": 0,
@@ -80,11 +87,13 @@ class Node:
             cpu_s=sum(map(int, ticks)) / os.sysconf("SC_CLK_TCK"),
         )
 
-    def keep_metrics(self) -> None:
-        """Appends /metrics to the node's file; of the buckets only that of one second."""
+    def keep_metrics(self, events: Events) -> None:
+        """Counts the series of /metrics, and keeps them; of the buckets only that of one second."""
         direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
         with direct.open(f"http://{self.admin}/metrics", timeout=60) as answer:
-            lines = SAMPLED_METRICS.findall(answer.read())
+            page = answer.read()
+        events.add("series", node=self.name, series=len(re.findall(rb"(?m)^\w", page)))
+        lines = SAMPLED_METRICS.findall(page)
         with gzip.open(self.data.with_suffix(".metrics.gz"), "ab", compresslevel=1) as file:
             file.write(b"# %f\n" % time.time() + b"".join(lines))
 

@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
 """Runs three nodes under mixed load, with clients and topics coming and going, and judges the run.
 
-Exit code 0: every record was right, memory, descriptors and disk levelled off, and every stall
-above 1 s has a cause. 1: otherwise. FOLDER keeps samples, metrics and logs; `judge.py FOLDER`
-judges them again. Needs Python 3.11 and confluent-kafka, which `run` installs.
+Exit code 0: every record was right, memory, metric series, descriptors and disk levelled off, and
+every stall above 1 s has a cause. 1: otherwise. FOLDER keeps samples, metrics and logs;
+`judge.py FOLDER` judges them again. Needs Python 3.11 and confluent-kafka, which `run` installs.
 """
 
 import argparse
@@ -102,7 +102,7 @@ def drive(load: Load, nodes: list[Node], seconds: float, events: Events) -> None
         for node in nodes:
             node.sample(events)
             if samples % SAMPLES_PER_METRICS == 0:
-                node.keep_metrics()
+                node.keep_metrics(events)
         events.add("host", load=os.getloadavg()[0], clients_cpu_s=time.process_time())
         samples += 1
         time.sleep(SAMPLE_PERIOD_S)
@@ -117,7 +117,7 @@ def drive(load: Load, nodes: list[Node], seconds: float, events: Events) -> None
             if thread.is_alive():
                 raise TimeoutError("a client does not end")
     for node in nodes:
-        node.keep_metrics()
+        node.keep_metrics(events)
     events.add("end")
 
 
