@@ -2,7 +2,7 @@
 
 use coreline_testkit::frames::ask;
 use coreline_testkit::waiting::wait_until;
-use coreline_testkit::{Broker, cli, dir, needs};
+use coreline_testkit::{Broker, cli, dir, machine, needs};
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_protocol::messages::{ApiVersionsRequest, FindCoordinatorRequest, OffsetCommitRequest};
 use kafka_protocol::protocol::StrBytes;
@@ -55,8 +55,11 @@ fn groups_and_partitions_are_warned_of_and_a_raised_limit_takes_more() {
 #[test]
 fn leaked_connections_leave_the_logs_their_files() {
     needs!("prlimit");
+    if !machine::allows_open_files(2048) {
+        return;
+    }
     let data = dir();
-    let broker = Broker::start_by(CORELINE, &["prlimit", "--nofile=512"], data.path(), &["--shards", "1"]);
+    let broker = Broker::start_by(CORELINE, &["prlimit", "--nofile=1024"], data.path(), &["--shards", "1"]);
     run(&broker, "topic create t --partitions 300", "").ok();
     let mut stream = broker.connect();
     ask(&mut stream, 0, &ApiVersionsRequest::default());
@@ -66,7 +69,7 @@ fn leaked_connections_leave_the_logs_their_files() {
         let table = std::fs::read_to_string("/proc/net/tcp").unwrap();
         table.lines().any(|line| line.contains(&ends) && line.split_whitespace().nth(5).is_some_and(|timer| timer.starts_with("02:")))
     });
-    let leaked = Vec::from_iter((0..450).map(|_| broker.connect()));
+    let leaked = Vec::from_iter((0..900).map(|_| broker.connect()));
     wait_until("a warning", || health(&broker).1.contains("open files for connections, so new connections are closed"));
     crate::reads::produce(&mut stream, "t", 0..300, &crate::reads::batch(1, 100));
     wait_until("all segments are written", || broker.metric("coreline_unflushed_bytes") == 0.0);

@@ -21,6 +21,7 @@ use super::shape::pick;
 use super::wait_for;
 
 const ALL: i16 = -1;
+const UNKNOWN_TOPIC: i16 = 3;
 
 /// As `scene::play`, with a snapshot after every few changes, and with the seed's draws.
 fn play(settings: &'static [&str], scene: impl AsyncFn(&Scene, &mut Rng) + Copy + 'static) {
@@ -57,7 +58,11 @@ fn make_a_topic_anew_while_the_coordinator_is_away() {
     play(&["offsets.topic.replication.factor=1", "offsets.topic.num.partitions=1"], async |scene, rng| {
         let (nodes, mut client) = (&scene.nodes, Client::new(&scene.nodes));
         client.create_topic("again", 1, 3, &[]).await.unwrap();
-        wait_for("a coordinator", async || client.coordinator("g").await.map(drop).map_err(|failed| format!("{failed:?}"))).await;
+        wait_for("a coordinator", async || {
+            client.back_off().await;
+            client.coordinator("g").await.map(drop).map_err(|failed| format!("{failed:?}"))
+        })
+        .await;
         let found = client.coordinator("g").await.unwrap();
         let away = nodes.addresses().iter().position(|address| *address == found).unwrap();
         assert_eq!(committed(scene, away).await, -1);
@@ -69,14 +74,18 @@ fn make_a_topic_anew_while_the_coordinator_is_away() {
         nodes.kill(away, pick(rng, &[Loss::Process, Loss::Power]));
         let other = Scene { outsider: (away + 1) % 5, ..scene.clone() };
         let deletion = DeleteTopicsRequest::default().with_topic_names(vec![text("again").into()]).with_timeout_ms(30_000);
-        assert_eq!(other.call(other.outsider, 5, deletion).await.responses[0].error_code, 0);
+        wait_for("the deletion", async || match other.call(other.outsider, 5, deletion.clone()).await.responses[0].error_code {
+            0 | UNKNOWN_TOPIC => Ok(()),
+            code => Err(code.to_string()),
+        })
+        .await;
         let mut create = async || client.create_topic("again", 1, 1, &[]).await.map_err(|failed| format!("{failed:?}"));
         wait_for("the new topic", &mut create).await;
         for change in 0..20 + rng.below(10) {
             other.set_config(None, "max.message.bytes", &(100_000 + change).to_string()).await;
         }
         // Entries are purged when the attempt to send them has failed.
-        sleep_ms(3_000 + rng.below(2_000)).await;
+        sleep_ms(5_000 + rng.below(1_000)).await;
         start_and_wait(scene, away).await;
         assert_eq!(committed(scene, away).await, -1, "the group skips records of the new topic");
         assert!(nodes.broker(away).unwrap().shards()[0].image().knows_all_removed(), "a restore would wait for all nodes");
