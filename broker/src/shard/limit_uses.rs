@@ -7,7 +7,8 @@ use coreline_status::health::limits::{self, Uses};
 use super::{Shard, share};
 use crate::runtime::ShardId;
 use crate::runtime::yield_budget::Pace;
-use crate::{sys, time};
+use crate::sys;
+use crate::time;
 
 /// All but the producers, which take a walk through the partitions. The metadata shard measures for the node and the cluster too.
 pub(super) async fn measure(shard: &Shard) -> Uses {
