@@ -61,6 +61,10 @@ fn an_eligible_replica_is_eligible_again_in_any_order() {
             assert_eq!(world.start(intact.expect("node 3 was replaced")), Ok(3), "{stops:?} {replaced:?}");
             assert_eq!(state(&world).0, 3, "{stops:?} {replaced:?}");
             assert_eq!(world.partition("t").unclean_epoch, LeaderEpoch::NONE, "{stops:?} {replaced:?}");
+            if replaced.contains(&2) {
+                // Its directory stays eligible until the partition can acknowledge records again.
+                assert_eq!(set_isr(&mut world, &[2, 3]), Ok(()));
+            }
             maintain(&mut world, &[], &[]);
             let mut settings = (1..=5).filter_map(|id| world.image.config(&ConfigResource::broker(BrokerId::new(id))));
             assert!(settings.all(|settings| !settings.contains_key(FORMER_KEY)), "nothing is left to remember");
