@@ -306,14 +306,18 @@ fn a_deleted_log_does_not_return_when_its_id_is_used_on_another_disk() {
 
 #[test]
 fn nothing_is_kept_of_a_deleted_log_and_it_does_not_return() {
-    for (end, home) in [(End::Stop, 0), (End::Kill, 1), (End::EarlyKill, 1)] {
-        let mut disks = filled(2, end);
+    // The note of a partition that the start has found stays until the next start, so this one is new.
+    for home in 0..2 {
+        let mut disks = Vec::from_iter((0..2).map(new_disk));
         let node = start(&disks);
         let stores = node.of(0);
         disks.iter().for_each(|disk| disk.set_clock_runs(true));
         block_on(node.run(async {
             produce(node.log(0)).await;
             stores.delete_log(tp(0)).await.unwrap();
+            while stores.stats().cleaned.logs_removed == 0 {
+                futures_lite::future::yield_now().await;
+            }
             assert_eq!((stores.drop_remains(2).await.unwrap(), stores.has_remains_of(tp(0).topic)), (0, true));
             assert_eq!((stores.drop_remains(1).await.unwrap(), stores.has_remains_of(tp(0).topic)), (1, false));
             stores.prefer(tp(0), home);
