@@ -6,6 +6,7 @@
 mod avro;
 mod child;
 mod engine;
+mod escape;
 pub mod frame;
 mod job;
 pub mod json;

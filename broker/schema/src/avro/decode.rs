@@ -4,6 +4,7 @@ use std::fmt::Write;
 
 use super::decimal::Decimal;
 use super::{Avro, Body, Named, Primitive, Properties, Type, union};
+use crate::escape::escaped;
 use crate::frame::read_zigzag;
 use crate::job::Style;
 use crate::json::{DEPTH_MAX, Json, write_string};
@@ -165,8 +166,8 @@ impl<'a> Decoder<'a> {
 
     fn key(&mut self) -> Result<(), Misfit> {
         let length = self.length()?;
-        let text = std::str::from_utf8(self.take(length)?).map_err(|_| "the key of a map is not UTF-8")?;
-        self.string(text);
+        let text = escaped(self.take(length)?);
+        self.string(&text);
         Ok(())
     }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use super::decimal::Decimal;
 use super::union::Choice;
 use super::{Avro, Body, Field, Primitive, Properties, Type, default};
+use crate::escape::unescaped;
 use crate::frame::write_zigzag;
 use crate::job::Style;
 use crate::json::{DEPTH_MAX, Json};
@@ -51,7 +52,7 @@ impl<'a> Encoder<'a> {
             (Type::Map(values, _), Json::Object(members)) => {
                 self.block(members.len());
                 for (key, value) in members {
-                    self.sized(key.as_bytes());
+                    self.sized(&unescaped(key));
                     self.value(values, value, depth + 1).map_err(|misfit| misfit.inside(key))?;
                 }
                 self.out.push(0);

@@ -3,11 +3,12 @@
 use base64::Engine;
 use base64::alphabet;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
-use prost_reflect::prost::Message as _;
 use prost_reflect::{DynamicMessage, EnumDescriptor, Kind, MessageDescriptor, Value};
 
 use super::record::{Form, TYPE, field_named, form_of, is_special, packed_in};
 use super::relax::{declared, value_name};
+use super::strings::{from_bytes, to_bytes};
+use crate::escape::escaped;
 use crate::job::TWO_READINGS;
 use crate::json::Json;
 use crate::misfit::Misfit;
@@ -28,7 +29,7 @@ pub(super) fn message(of: &MessageDescriptor, json: &Json) -> Result<DynamicMess
         (Form::Wrapper, _) => fields(of, &[("value".to_string(), json.clone())]),
         (Form::Text, _) => by_library(),
         (Form::Free, _) => match json.as_raw() {
-            Some(bytes) => DynamicMessage::decode(of.clone(), bytes.as_slice()).map_err(|error| error.to_string().into()),
+            Some(bytes) => Ok(from_bytes(of, &bytes)?),
             None => by_library(),
         },
     }
@@ -66,8 +67,8 @@ fn any(of: &MessageDescriptor, json: &Json) -> Result<DynamicMessage, Misfit> {
     let rest = json.clone().without(TYPE);
     let bytes = match (rest.as_raw(), packed_in(of, url), rest.members()) {
         (Some(bytes), ..) => bytes,
-        (None, Some(packed), members) if !is_special(&packed) => fields(&packed, members)?.encode_to_vec(),
-        (None, Some(packed), [(key, value)]) if key == "value" => message(&packed, value)?.encode_to_vec(),
+        (None, Some(packed), members) if !is_special(&packed) => to_bytes(&fields(&packed, members)?)?,
+        (None, Some(packed), [(key, value)]) if key == "value" => to_bytes(&message(&packed, value)?)?,
         (None, Some(_), _) => return Err(format!("an Any of {url} has \"value\" and nothing else").into()),
         (None, None, _) => return Err(format!("the schema does not import {url}, so its value must be \"@bytes\", in base64").into()),
     };
@@ -90,7 +91,11 @@ fn member(kind: &Kind, is_list: bool, is_map: bool, json: &Json) -> Result<Optio
             let (keys, values) = (entry.map_entry_key_field().kind(), entry.map_entry_value_field().kind());
             let mut entries = Vec::new();
             for (name, item) in members {
-                let key = if keys == Kind::Bool { name.parse().ok().map(Value::Bool) } else { scalar(&keys, &name.as_str().into()) };
+                let key = match keys {
+                    Kind::Bool => name.parse().ok().map(Value::Bool),
+                    Kind::String => Some(Value::String(name.clone())),
+                    _ => scalar(&keys, &name.as_str().into()),
+                };
                 let key = key.and_then(Value::into_map_key).ok_or_else(|| format!("\"{name}\" is no key of the type {keys:?}"))?;
                 entries.push((key, value(&values, item).map_err(|misfit| misfit.inside(name))?));
             }
@@ -132,7 +137,8 @@ fn enum_number(of: &EnumDescriptor, json: &Json) -> Option<i32> {
 fn scalar(kind: &Kind, json: &Json) -> Option<Value> {
     Some(match (kind, json) {
         (Kind::Bool, Json::Bool(value)) => Value::Bool(*value),
-        (Kind::String, Json::String(text)) => Value::String(text.clone()),
+        (Kind::String, Json::String(text)) => Value::String(escaped(text.as_bytes()).into_owned()),
+        (Kind::String, Json::Object(_)) => Value::String(escaped(&json.as_raw()?).into_owned()),
         // Both alphabets are allowed.
         (Kind::Bytes, Json::String(text)) => Value::Bytes(BASE64.decode(text.replace('-', "+").replace('_', "/")).ok()?.into()),
         (_, Json::Number(text) | Json::String(text)) => match kind {

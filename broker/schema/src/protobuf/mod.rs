@@ -10,6 +10,7 @@ mod print;
 mod record;
 mod relax;
 pub(crate) mod repair;
+mod strings;
 mod to_json;
 mod tokens;
 

@@ -1,10 +1,9 @@
 //! Protobuf records as JSON and back: the message of a file that a record is, and what both directions agree on.
 
-use prost_reflect::prost::Message as _;
 use prost_reflect::{DynamicMessage, FieldDescriptor, MessageDescriptor, ReflectMessage, Value};
 
 use super::numbering::Counting;
-use super::{Protobuf, all_messages, from_json, to_json};
+use super::{Protobuf, all_messages, from_json, strings, to_json};
 use crate::job::{Message, Payload, Style, TWO_READINGS};
 use crate::json::Json;
 
@@ -60,7 +59,7 @@ impl Protobuf {
                 other.full_name()
             ));
         }
-        Ok(Payload { message, bytes: record.encode_to_vec() })
+        Ok(Payload { message, bytes: strings::to_bytes(&record)? })
     }
 
     fn find(&self, message: &Message) -> Result<MessageDescriptor, String> {
@@ -95,7 +94,7 @@ impl Protobuf {
 }
 
 pub(super) fn read(of: &MessageDescriptor, bytes: &[u8]) -> Result<DynamicMessage, String> {
-    let record = DynamicMessage::decode(of.clone(), bytes).map_err(|error| error.to_string())?;
+    let record = strings::from_bytes(of, bytes)?;
     check_required(&record)?;
     Ok(record)
 }

@@ -8,6 +8,8 @@ use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, MapKey, ReflectMessag
 use super::from_json;
 use super::record::{Form, TYPE, field_named, form_of, is_special, packed_in, read};
 use super::relax::declared;
+use super::strings::to_bytes;
+use crate::escape::unescaped;
 use crate::job::Style;
 use crate::json::Json;
 
@@ -26,10 +28,11 @@ pub(super) fn message(record: &DynamicMessage, style: Style, depth: usize) -> Js
             by_library().filter(|json| from_json::message(&of, json).is_ok_and(|read| read.encode_to_vec() == record.encode_to_vec()))
         }
         Form::Free => {
-            let mut json = by_library().filter(|json| json.as_raw().is_none()).unwrap_or_else(|| Json::raw(&record.encode_to_vec()));
+            let as_bytes = || Some(Json::raw(&to_bytes(record).ok()?));
+            let mut json = by_library().filter(|json| json.as_raw().is_none()).or_else(as_bytes);
             // The library writes maps in random order, and one record should always look the same.
-            json.sort();
-            Some(json)
+            json.iter_mut().for_each(Json::sort);
+            json
         }
     };
     special.unwrap_or_else(|| Json::Object(members(record, style, depth)))
@@ -74,7 +77,10 @@ fn value(of: &Value, kind: &Kind, style: Style, depth: usize) -> Json {
         Value::U64(number) => long(number.to_string()),
         Value::F32(number) => float(*number),
         Value::F64(number) => float(*number),
-        Value::String(text) => text.as_str().into(),
+        Value::String(text) => {
+            let bytes = unescaped(text);
+            str::from_utf8(&bytes).map_or_else(|_| Json::raw(&bytes), Json::from)
+        }
         Value::Bytes(bytes) => Json::String(STANDARD.encode(bytes)),
         Value::EnumNumber(0) if kind.as_enum().is_some_and(|of| of.full_name() == "google.protobuf.NullValue") => Json::Null,
         Value::EnumNumber(number) => {

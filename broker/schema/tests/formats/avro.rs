@@ -145,6 +145,13 @@ fn a_string_that_is_not_utf_8_hides_no_record() {
     let shown = decode(&schema, &[2, 2, 0xe4, 2], Style::Readable).unwrap();
     assert_eq!(shown, r#"{"s":{"@bytes":"5A=="},"n":1}"#);
     assert_eq!(encode(&schema, &shown).unwrap().bytes, [2, 2, 0xe4, 2]);
+
+    let map = avro(r#"{"type":"map","values":"int"}"#);
+    for (key, shown) in [(&b"\xe4"[..], "@bytes:5A=="), (b"@bytes:5A==", "@bytes:QGJ5dGVzOjVBPT0="), (b"@bytes:YQ==", "@bytes:YQ==")] {
+        let (bytes, shown) = ([&[2, 2 * key.len() as u8], key, &[6, 0]].concat(), format!(r#"{{"{shown}":3}}"#));
+        assert_eq!(decode(&map, &bytes, Style::Readable).unwrap(), shown);
+        assert_eq!(encode(&map, &shown).unwrap().bytes, bytes);
+    }
 }
 
 #[test]

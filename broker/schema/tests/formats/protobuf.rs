@@ -259,3 +259,38 @@ fn a_text_of_4f4e90a_is_repaired_and_keeps_its_fingerprint_and_its_meaning() {
     assert_eq!(encode("Paid").unwrap().message, Message::Indexes(vec![0, 0]));
     assert!(encode("Refunded").unwrap_err().contains(TWO_READINGS));
 }
+
+#[test]
+fn a_string_that_is_not_utf_8_hides_no_record() {
+    let schema = Schema::new(
+        Format::Protobuf,
+        r#"syntax = "proto2"; import "google/protobuf/any.proto"; import "google/protobuf/struct.proto";
+        message R {
+            optional string text = 1; repeated R inner = 2; map<string, string> map = 3; optional group G = 4 { optional string text = 1; }
+            optional google.protobuf.Any any = 5; optional google.protobuf.Value free = 6; optional int32 n = 7; extensions 8;
+        }
+        extend R { optional string more = 8; }"#,
+    );
+    let sized = |number: u8, bytes: &[u8]| [&[number << 3 | 2, bytes.len() as u8], bytes].concat();
+    for string in [&b"\xe4"[..], b"a\xff\0b", b"@bytes:5A==", b"@bytes:", b"plain"] {
+        let text = sized(1, string);
+        let places = [
+            text.clone(),
+            sized(2, &sized(2, &text)),
+            sized(3, &[text.clone(), sized(2, string)].concat()),
+            [&[4 << 3 | 3], &text[..], &[4 << 3 | 4]].concat(),
+            sized(5, &[sized(1, b"x/R"), sized(2, &text)].concat()),
+            sized(6, &sized(3, string)),
+        ];
+        let number = [7 << 3, 42];
+        let records = places.iter().map(|place| [&place[..], &number].concat()).chain([[&number[..], &sized(8, string)].concat()]);
+        for (bytes, style) in records.flat_map(|bytes| [(bytes.clone(), Style::Readable), (bytes, Style::Standard)]) {
+            let shown = decode(&schema, &bytes, style).unwrap();
+            assert!(shown.contains(r#""n":42"#), "{shown}");
+            assert_eq!(encode(&schema, &shown).unwrap().bytes, bytes, "{shown}");
+        }
+    }
+    assert!(decode(&schema, &sized(1, b"\xe4"), Style::Readable).unwrap().starts_with(r#"{"text":{"@bytes":"5A=="}"#));
+    assert!(decode(&schema, &sized(1, b"@bytes:5A=="), Style::Readable).unwrap().starts_with(r#"{"text":"@bytes:5A==""#));
+    assert!(decode(&schema, &[1 << 3 | 2, 9, 0xe4], Style::Readable).is_err(), "a cut record is still an error");
+}
