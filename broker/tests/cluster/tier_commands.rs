@@ -128,6 +128,33 @@ fn status_shows_both_tiers_and_the_examples_work() {
 }
 
 #[test]
+fn an_older_copy_claims_its_store_only_with_the_word_to_discard_newer_packs() {
+    let mut cluster = with_store();
+    run(&cluster, &format!("topic create t -p 1 {TIERED}"));
+    write_packs(&mut cluster, "t", 1);
+    let (data, older) = (cluster.data_dir(0), cluster.data_dir(0).with_file_name("older"));
+    cluster.stop(0);
+    assert!(std::process::Command::new("cp").arg("-a").args([&data, &older]).status().unwrap().success());
+    backup::start(&mut cluster);
+    write_round(&cluster, "t");
+    reach(&mut cluster, "t", "tier_end", 11);
+    cluster.stop(0);
+    fs::remove_dir_all(&data).unwrap();
+    fs::rename(&older, &data).unwrap();
+    cluster.expect_errors(&["tiered storage: "]);
+    backup::start(&mut cluster);
+    // The copy writes past the one pack that it lacks.
+    cluster.try_coreline(0, &["produce", "t", "-p", "0"], "d\ne\nf\ng\n").unwrap();
+    write_round(&cluster, "t");
+    ran(&cluster, "tier claim --execute").fails(1, "offsets 7 to 10 of topic 't' partition 0");
+    run(&cluster, "tier claim --execute --discard-newer");
+    reach(&mut cluster, "t", "tier_end", 15);
+    run(&cluster, &format!("tier restore {} --topic t --as restored --keep-local", store(&cluster).display()));
+    assert_eq!(records(&cluster, "restored").len(), 15);
+    assert_eq!(between(&records(&cluster, "restored"), 0, 15), between(&records(&cluster, "t"), 0, 15));
+}
+
+#[test]
 fn verify_and_restore_name_damage_and_pass_over_orphans() {
     let mut cluster = with_store();
     run(&cluster, &format!("topic create t -p 1 {TIERED}"));

@@ -19,9 +19,7 @@ pub struct Newer {
     pub partition: i32,
     /// The tier end in the metadata.
     pub tier_end: i64,
-    /// The first offset of the pack that reaches furthest.
-    pub last_from: i64,
-    /// The offset after that pack.
+    /// The offset after the pack that reaches furthest.
     pub end: i64,
 }
 
@@ -29,10 +27,10 @@ impl Newer {
     /// True if the cluster would give their offsets to other records, or may have done so. `leader` is the partition as it leads it.
     pub fn would_be_lost(&self, leader: Option<&LedPartition>) -> bool {
         let Some(leader) = leader.filter(|leader| self.end <= leader.high_watermark) else { return true };
-        let was_only_not_committed = self.last_from <= self.tier_end;
         // Its records have left the disk, so the metadata once had the packs, and the leader commits them again.
         let is_adopted = leader.local_start > self.tier_end;
-        !was_only_not_committed && !is_adopted
+        // Otherwise the log may have taken other records at those offsets.
+        !is_adopted
     }
 }
 
@@ -54,13 +52,8 @@ impl Library {
         let mut all = Vec::new();
         for (folder, names) in self.packs_beyond(tier, &end_of)? {
             let Some(&last) = names.last() else { continue };
-            let last_from = match self.entry_at(folder, last) {
-                Ok((_, index)) => index.label.from.get(),
-                Err(Flaw::Damage { .. }) => last.end.get(),
-                Err(outage) => return Err(outage),
-            };
             let (partition, end) = (folder.partition, last.end.get());
-            all.push(Newer { topic: topic.to_owned(), partition, tier_end: end_of(partition).get(), last_from, end });
+            all.push(Newer { topic: topic.to_owned(), partition, tier_end: end_of(partition).get(), end });
         }
         Ok(all)
     }

@@ -450,7 +450,7 @@ fn an_answer_lists_each_aborted_transaction_once_whatever_its_packs_say() {
 }
 
 #[test]
-fn newer_packs_count_as_lost_unless_the_leader_has_their_records() {
+fn newer_packs_count_as_lost_unless_the_leader_adopts_them() {
     let chain = Chain::of(5, 1);
     let ends = Vec::from_iter(chain.packs.iter().map(|pack| pack.end().get()));
     let would_be_lost = |tier_end: i64, log: Option<std::ops::Range<i64>>| {
@@ -460,7 +460,7 @@ fn newer_packs_count_as_lost_unless_the_leader_has_their_records() {
         newer.iter().any(|one| one.would_be_lost(leader.as_ref()))
     };
     assert!(!would_be_lost(ends[4], None), "none is newer");
-    assert!(!would_be_lost(ends[3], Some(0..ends[4])), "the last one was not committed");
+    assert!(would_be_lost(ends[3], Some(0..ends[4])), "the log may have other records in place of one pack");
     assert!(!would_be_lost(ends[1], Some(ends[2]..ends[4])), "only the metadata are older");
     assert!(would_be_lost(ends[3], Some(0..ends[4] - 1)), "the log is older too");
     assert!(would_be_lost(ends[1], Some(0..ends[4] + 9)), "an older log may have taken other records since");
