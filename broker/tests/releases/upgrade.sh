@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
 # Upgrades a cluster of an older release to this checkout, node by node and under load: upgrade.sh [COMMIT | PROGRAM]
 #
-# A commit (by default 0c658ce) is built once, below target/releases/. The trial itself is broker/tests/cluster/upgrade.rs.
+# A commit (by default 4f4e90a) is built once, below target/releases/. The trial itself is broker/tests/cluster/upgrade.rs.
 set -euo pipefail
-old=${1:-0c658ce}
+old=${1:-4f4e90a}
 [ ! -f "$old" ] || old=$(realpath "$old")
 cd "$(dirname "$0")/../../.."
 
