@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::thread::spawn;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use coreline_testkit::nodes::Cluster;
 use coreline_testkit::probe::free_port;
@@ -40,6 +40,8 @@ pub(crate) struct Gate {
     pub(crate) is_shut: AtomicBool,
     /// The delay of each request.
     pub(crate) delay_ms: AtomicU64,
+    /// The bytes a second that each request may send and get; 0 for no limit.
+    pub(crate) bytes_per_second: AtomicU64,
     pub(crate) connections: AtomicU64,
     pub(crate) requests: AtomicU64,
     /// The most requests that have waited out their delay at the same time.
@@ -143,13 +145,19 @@ impl Gate {
     fn copy(&self, mut from: TcpStream, mut to: TcpStream, has_requests: bool, is_answered: &AtomicBool) {
         let _ = to.set_nodelay(true);
         let mut buffer = vec![0; 1 << 18];
+        let mut due = Instant::now();
         while let Ok(len @ 1..) = from.read(&mut buffer) {
-            // A request begins with the first bytes after an answer.
-            if is_answered.swap(!has_requests, SeqCst) && has_requests {
+            // A request begins with the first bytes after an answer, and the other way round.
+            let is_first = is_answered.swap(!has_requests, SeqCst) == has_requests;
+            if is_first && has_requests {
                 self.requests.fetch_add(1, SeqCst);
                 self.delayed_max.fetch_max(self.delayed.fetch_add(1, SeqCst) + 1, SeqCst);
                 sleep(Duration::from_millis(self.delay_ms.load(SeqCst)));
                 self.delayed.fetch_sub(1, SeqCst);
+            }
+            if let Some(micros) = (len as u64 * 1_000_000).checked_div(self.bytes_per_second.load(SeqCst)) {
+                due = if is_first { Instant::now() } else { due } + Duration::from_micros(micros);
+                sleep(due.saturating_duration_since(Instant::now()));
             }
             while self.is_shut.load(SeqCst) {
                 sleep(Duration::from_millis(20));

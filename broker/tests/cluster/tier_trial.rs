@@ -129,11 +129,17 @@ impl Trial {
     /// Writes a batch, and returns its offset.
     #[track_caller]
     pub(crate) fn send(&mut self, topic: &str, batch: Bytes) -> i64 {
-        let data = PartitionProduceData::default().with_records(Some(batch));
+        self.send_to(topic, 0, batch)
+    }
+
+    /// The same for any partition.
+    #[track_caller]
+    pub(crate) fn send_to(&mut self, topic: &str, partition: i32, batch: Bytes) -> i64 {
+        let data = PartitionProduceData::default().with_index(partition).with_records(Some(batch));
         let topics = vec![TopicProduceData::default().with_name(text(topic).into()).with_partition_data(vec![data])];
         let request = ProduceRequest::default().with_acks(-1).with_timeout_ms(5000).with_topic_data(topics);
         self.retry(async |client| {
-            let (leader, _) = client.leader(topic, 0)?;
+            let (leader, _) = client.leader(topic, partition)?;
             let response = client.call(&leader, 9, &request, RESPONSE).await?;
             let response = &response.responses[0].partition_responses[0];
             checked(response.error_code).map(|()| response.base_offset)

@@ -201,6 +201,43 @@ fn a_reader_has_many_requests_under_way_to_a_far_store() {
 }
 
 #[test]
+#[ignore = "long: it writes 80 MB/s for a minute"]
+fn uploads_keep_up_with_a_bucket_that_is_slow_for_each_request() {
+    const PARTITIONS: u64 = 12;
+    const MB_PER_SECOND: u64 = 80;
+    const PACK_MB: u64 = 34;
+    needs!("weed", "curl");
+    let mut trial = Trial::start(Store::bucket, 1);
+    trial.create("t", &format!("-c segment.bytes={}", 64 << 20));
+    trial.run("topic alter t --set local.retention.bytes=1");
+    trial.run(&format!("topic add-partitions t --to {PARTITIONS}"));
+    trial.store.gate.delay_ms.store(30, SeqCst);
+    trial.store.gate.bytes_per_second.store(10 * MB, SeqCst);
+    let batch = batch_of(&trial, 100_000);
+    // Otherwise all packs would be due in the same moment, and the bytes that wait would swing by a pack for each partition.
+    for partition in 0..PARTITIONS {
+        (0..partition * PACK_MB / PARTITIONS).for_each(|_| _ = trial.send_to("t", partition as i32, batch.clone()));
+    }
+    let (began, mut samples) = (Instant::now(), Vec::new());
+    for sent in 1..=60 * MB_PER_SECOND {
+        trial.send_to("t", (sent % PARTITIONS) as i32, batch.clone());
+        if sent % MB_PER_SECOND == 0 {
+            let led = report_of(&trial.cluster, 0).unwrap().led;
+            let [pending, local] = [led.iter().map(|one| one.pending_bytes).sum(), led.iter().map(|one| one.local_bytes).sum::<u64>()];
+            samples.push([pending, local, metric(&trial.cluster, 0, "process_resident_memory_bytes")]);
+        }
+        sleep((Duration::from_secs(sent) / MB_PER_SECOND as u32).saturating_sub(began.elapsed()));
+    }
+    let took = began.elapsed();
+    let mean = |seconds: &[[u64; 3]], at: usize| seconds.iter().map(|sample| sample[at]).sum::<u64>() / seconds.len() as u64 / MB;
+    let [middle, last] = [&samples[20..40], &samples[40..]].map(|seconds| [0, 1, 2].map(|at| mean(seconds, at)));
+    report(&format!("{took:.1?}; MB not uploaded, on the disk and resident: {middle:?} in the second third, {last:?} in the last"));
+    judge("a minute of 80 MB/s", vec![took], Duration::from_secs(62));
+    // A node that falls behind by a twentieth would add so much.
+    assert!(middle.into_iter().zip(last).all(|(before, after)| after < before + MB_PER_SECOND), "one of them grows");
+}
+
+#[test]
 #[ignore = "long: it measures for 45 s"]
 fn producers_are_as_fast_while_the_store_hangs() {
     needs!("weed", "curl");
