@@ -1,9 +1,11 @@
 //! Decides the balancer's moves, notes what operators have placed, and notes which nodes are cordoned.
 //!
 //! The balancer plans on an image and on reports that are a moment old. So every move is checked again here, against the image that it
-//! changes. A new order of replicas moves the lead through `maintain.rs`, and a new replica comes by an ordinary reassignment.
+//! changes, and every copy by the rule of `spread.rs`. A new order of replicas moves the lead through `maintain.rs`, and a new replica
+//! comes by an ordinary reassignment.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use coreline_metadata::config::balance::{BalanceMode, BalanceSettings};
 use coreline_metadata::planted::planted;
@@ -14,6 +16,8 @@ use serde::{Deserialize, Serialize};
 use super::changes::Changes;
 use super::decision::Decision;
 use super::replica_state::{Fitness, Nodes};
+use super::room::Room;
+use super::spread::Spread;
 use crate::api::{ControllerRequest, ControllerResponse};
 
 /// A change of one partition's replicas.
@@ -30,14 +34,20 @@ pub struct BalanceMove {
 }
 
 /// Answers for each move whether it was made.
-pub(super) fn balance(image: &MetadataImage, moves: &[BalanceMove]) -> Decision<Vec<bool>> {
+pub(super) fn balance(image: &MetadataImage, moves: &[BalanceMove], room: &Arc<Room>) -> Decision<Vec<bool>> {
     let nodes = Nodes::of(image);
     let mut changes = Changes::new(image, &nodes);
     let mode = if is_whole(image) { BalanceSettings::of(image).mode } else { BalanceMode::Off };
+    // It reads all partitions, so only a copy builds it.
+    let mut spread = None;
     let one = |asked: &BalanceMove| {
         let Some(now) = changes.get(asked.partition).filter(|now| now.partition_epoch == asked.partition_epoch) else { return false };
         let is_allowed = if asked.is_cancel { may_cancel(now, asked) } else { may_begin(image, &nodes, mode, now, asked) };
         if !is_allowed || image.placed(asked.partition.topic).contains(asked.partition.partition) {
+            return false;
+        }
+        let is_copy = !asked.is_cancel && asked.replicas.iter().any(|id| !now.replicas.contains(id));
+        if is_copy && !spread.get_or_insert_with(|| Spread::of(image, room)).admit(asked.partition, &now.replicas, &asked.replicas) {
             return false;
         }
         if planted!(BalancedByElection) && now.isr.contains(&asked.replicas[0]) {

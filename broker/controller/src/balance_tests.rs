@@ -8,10 +8,11 @@ use coreline_metadata::placed::Placed;
 use coreline_metadata::record::MetadataRecord;
 use coreline_metadata::{ConfigResource, cordon};
 use coreline_wire::error_code::ErrorCode;
-use coreline_wire::ids::{BrokerId, TopicId};
+use coreline_wire::ids::{BrokerId, TopicId, TopicPartition};
 
 use super::balance::BalanceMove;
 use crate::api::{ApiError, ControllerRequest, ControllerResponse, NewPartitions, NewTopic, Reassignment, TopicSelector};
+use crate::repair_tests::measure;
 use crate::testing::{World, broker_ids};
 
 /// Four nodes, and the topic `t` on nodes 1 to 3, whose placement is no longer noted.
@@ -191,4 +192,22 @@ fn the_default_factor_leaves_a_cordoned_node_out_and_the_topic_of_groups_grows_a
     set_on_node(&mut world, 3, CORDONED_KEY, "");
     maintain(&mut world);
     assert_eq!(world.partition(GROUP_OFFSETS_TOPIC).adding.to_vec(), broker_ids(&[3]));
+}
+
+#[test]
+fn a_copy_of_the_balancer_needs_the_room_that_a_repair_needs() {
+    let mut world = world();
+    let second = TopicPartition { partition: 1, ..world.first_of("t") };
+    let both = |world: &mut World| {
+        let partition_epoch = world.image.partition(second).expect("created").partition_epoch;
+        let moves = vec![step(world, &[1, 2, 4]), BalanceMove { partition: second, partition_epoch, ..step(world, &[2, 3, 4]) }];
+        world.submit(&ControllerRequest::Balance(moves))
+    };
+    measure(&mut world, &[(1, 0)], 10_000);
+    assert_eq!(both(&mut world), ControllerResponse::Balanced(vec![false, false]), "node 4 has not told its room");
+    measure(&mut world, &[(4, 70_000)], 10_000);
+    assert_eq!(both(&mut world), ControllerResponse::Balanced(vec![false, false]));
+    measure(&mut world, &[(4, 65_000)], 10_000);
+    assert_eq!(both(&mut world), ControllerResponse::Balanced(vec![true, false]), "the first copy counts");
+    assert_eq!(both(&mut world), ControllerResponse::Balanced(vec![false, false]), "also while it runs");
 }

@@ -84,7 +84,7 @@ fn decide_allowed(image: &MetadataImage, request: &ControllerRequest, env: &mut 
         }
         ControllerRequest::HandOver { leader, ready } => handover::hand_over(image, *leader, ready),
         ControllerRequest::Repair(overdue) => repair::repair(image, overdue, &env.limits.room).map(ControllerResponse::Repair),
-        ControllerRequest::Balance(moves) => balance::balance(image, moves).map(ControllerResponse::Balanced),
+        ControllerRequest::Balance(moves) => balance::balance(image, moves, &env.limits.room).map(ControllerResponse::Balanced),
         ControllerRequest::MoveShards(moves) => shard_moves::move_shards(image, moves).map(ControllerResponse::Balanced),
         ControllerRequest::ReleasePlacements(notes) => balance::release(image, notes),
         ControllerRequest::ReportCordon { id, report } => balance::report_cordon(image, *id, report.as_deref()),

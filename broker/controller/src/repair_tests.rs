@@ -187,7 +187,7 @@ fn a_failed_disk_loses_only_its_own_replicas() {
 }
 
 /// Gives each node one disk of 100,000 bytes with so many in use, and each replica in sync of `t` this size.
-fn measure(world: &mut World, used: &[(i32, u64)], size: u64) {
+pub(super) fn measure(world: &mut World, used: &[(i32, u64)], size: u64) {
     let disks = used.iter().map(|&(id, used)| (BrokerId::new(id), vec![Space { used, total: 100_000 }])).collect();
     let replicas = world.image.partitions().flat_map(|(tp, now)| now.isr.iter().map(move |id| ((tp, *id), size))).collect();
     world.limits.room = Room::of_disks(disks).with_replicas(&world.image, &replicas).into();

@@ -1,10 +1,11 @@
 //! `Room`: what the nodes have reported of their disks, and the rule for how full a copy that the cluster begins by itself may make one.
 //!
-//! Pure. The quorum's leader measures it, and nothing of it is stored. `spread.rs` applies it to new topics, repair and decommissions.
+//! Pure. The quorum's leader measures it, and nothing of it is stored. `spread.rs` applies it to every placement.
 
 use std::collections::BTreeMap;
 
 use coreline_metadata::MetadataImage;
+use coreline_metadata::planted::planted;
 use coreline_wire::ids::{BrokerId, TopicPartition};
 
 /// No copy fills a disk to so many percent, together with the copies that run.
@@ -43,9 +44,22 @@ pub(super) enum Budget {
     Disks(Vec<Space>),
 }
 
+/// Who chooses the disk of a copy.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum DiskChoice {
+    /// The node takes the one with the most free space.
+    ByNode,
+    /// The balancer tells the node.
+    Named,
+}
+
 impl Space {
     fn is_below(self, percent: u64, more: u64) -> bool {
         100 * (u128::from(self.used) + u128::from(more)) < u128::from(percent) * u128::from(self.total)
+    }
+
+    fn takes(self, bytes: u64) -> bool {
+        self.is_below(if bytes <= self.total / SMALL_PART { CANCEL_PERCENT } else { FILL_PERCENT }, bytes) || planted!(RoomIgnored)
     }
 
     fn free(self) -> u64 {
@@ -100,16 +114,18 @@ impl Room {
     /// True if the copies to this node have to end.
     pub(super) fn is_endangered(&self, image: &MetadataImage, id: BrokerId) -> bool {
         let are_all_over = |disks: &Vec<Space>| !disks.is_empty() && disks.iter().all(|disk| !disk.is_below(CANCEL_PERCENT, 0));
-        image.is_full(id) || self.disks.get(&id).is_some_and(are_all_over)
+        image.is_full(id) || self.disks.get(&id).is_some_and(are_all_over) && !planted!(RoomIgnored)
     }
 }
 
 impl Budget {
-    /// Whether the node may get a copy of so many bytes. It puts a new replica on the disk with the most free space.
-    pub(super) fn fits(&self, bytes: u64) -> bool {
+    /// Whether the node may get a copy of so many bytes.
+    pub(super) fn fits(&self, bytes: u64, choice: DiskChoice) -> bool {
         let Budget::Disks(disks) = self else { return true };
-        let mark = |disk: &Space| if bytes <= disk.total / SMALL_PART { CANCEL_PERCENT } else { FILL_PERCENT };
-        disks.iter().max_by_key(|disk| disk.free()).is_some_and(|disk| disk.is_below(mark(disk), bytes))
+        match choice {
+            DiskChoice::ByNode => disks.iter().max_by_key(|disk| disk.free()).is_some_and(|disk| disk.takes(bytes)),
+            DiskChoice::Named => disks.iter().any(|disk| disk.takes(bytes)),
+        }
     }
 
     /// True if the node is known to have no disk below the mark. A new partition is empty, but it grows.

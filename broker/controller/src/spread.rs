@@ -4,7 +4,7 @@
 //! on the whole node. Otherwise a node that has just joined would get every partition of the next topics. The topic id breaks the
 //! remaining ties, so that topics do not all start at the same node.
 //!
-//! | a node that is | gets a new partition | gets a copy, by repair, a decommission or a coordinator's growth |
+//! | a node that is | gets a new partition | gets a copy, by repair, the balancer, a decommission or a coordinator's growth |
 //! |---|---|---|
 //! | down or drained | if no other is left | never |
 //! | full, or without room by `room.rs` | if no other is left in a rack that is as free | never |
@@ -17,7 +17,7 @@ use coreline_wire::ids::{BrokerId, TopicId, TopicPartition};
 use coreline_metadata::MetadataImage;
 use coreline_metadata::placement::Layout;
 
-use crate::room::{Budget, Room};
+use crate::room::{Budget, DiskChoice, Room};
 
 /// The nodes that take new replicas, by id, with their load.
 pub(super) struct Spread {
@@ -56,6 +56,14 @@ struct Load {
 impl Load {
     fn is_short(&self) -> (bool, bool) {
         (self.full, self.budget.is_short())
+    }
+
+    fn takes_copies(&self) -> bool {
+        self.active && !self.drained && !self.cordoned
+    }
+
+    fn has_room(&self, bytes: u64, choice: DiskChoice) -> bool {
+        !self.full && self.budget.fits(bytes, choice)
     }
 
     fn shard(&self, tp: TopicPartition) -> usize {
@@ -147,10 +155,10 @@ impl Spread {
 
     /// A node for a copy of an existing partition beside the replicas that stay. It is none of those that the partition has.
     pub(super) fn one_more(&mut self, tp: TopicPartition, staying: &[BrokerId], present: &[BrokerId]) -> Result<BrokerId, Obstacle> {
-        let is_free = |node: &Load| node.active && !node.drained && !present.contains(&node.id);
+        let is_free = |node: &Load| node.takes_copies() && !present.contains(&node.id);
         self.best(tp, staying, self.start, is_free).ok_or(Obstacle::NoNode)?;
         let bytes = self.room.size_of(tp).ok_or(Obstacle::NoRoom)?;
-        let has_room = |node: &Load| is_free(node) && !node.full && node.budget.fits(bytes);
+        let has_room = |node: &Load| is_free(node) && node.has_room(bytes, DiskChoice::ByNode);
         let id = self.best(tp, staying, self.start, has_room).ok_or(Obstacle::NoRoom)?.id;
         let at = self.find(id).ok_or(Obstacle::NoNode)?;
         self.nodes[at].add(tp, false, 0..2);
@@ -158,8 +166,29 @@ impl Spread {
         Ok(id)
     }
 
+    /// Whether the balancer may copy a partition to the nodes that it has chosen. The copies are counted if so.
+    pub(super) fn admit(&mut self, tp: TopicPartition, present: &[BrokerId], target: &[BrokerId]) -> bool {
+        let added: Option<Vec<usize>> = target.iter().filter(|id| !present.contains(id)).map(|id| self.find(*id)).collect();
+        let (Some(added), Some(bytes)) = (added, self.room.size_of(tp)) else { return false };
+        let is_able = |at: &usize| self.nodes[*at].takes_copies() && self.nodes[*at].has_room(bytes, DiskChoice::Named);
+        if !added.iter().all(is_able) || self.pairs_in_a_rack(target) > self.pairs_in_a_rack(present) {
+            return false;
+        }
+        added.into_iter().for_each(|at| self.nodes[at].budget.take(bytes));
+        true
+    }
+
+    fn pairs_in_a_rack(&self, replicas: &[BrokerId]) -> usize {
+        let racks = self.racks_of(replicas);
+        racks.iter().enumerate().map(|(at, rack)| racks[..at].iter().filter(|other| *other == rack).count()).sum()
+    }
+
+    fn racks_of(&self, replicas: &[BrokerId]) -> Vec<&Arc<str>> {
+        replicas.iter().filter_map(|id| self.nodes[self.find(*id)?].rack.as_ref()).collect()
+    }
+
     fn best(&self, tp: TopicPartition, taken: &[BrokerId], start: usize, is_able: impl Fn(&Load) -> bool) -> Option<&Load> {
-        let racks: Vec<&Arc<str>> = taken.iter().filter_map(|id| self.nodes[self.find(*id)?].rack.as_ref()).collect();
+        let racks = self.racks_of(taken);
         let in_rack = |node: &Load| racks.iter().filter(|rack| Some(**rack) == node.rack.as_ref()).count();
         self.in_turn(start).filter(|node| !taken.contains(&node.id) && is_able(node)).min_by_key(|node| {
             (!node.active, node.drained, in_rack(node), node.is_short(), node.replicas[0], node.shards[node.shard(tp)].0, node.replicas[1])

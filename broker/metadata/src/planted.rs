@@ -210,6 +210,8 @@ pub mod bugs {
         OutrunLogDropped,
         /// An answer from the tier lists an aborted transaction once for each pack that it has records in.
         AbortListedPerPack,
+        /// The controller begins copies whatever room their targets have, and cancels them only for a full disk.
+        RoomIgnored,
     }
 
     thread_local! {

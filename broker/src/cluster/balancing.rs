@@ -154,6 +154,9 @@ impl<D: Disk> Node<D> {
         let (on_nodes, in_metadata): (Vec<_>, Vec<_>) = all.partition(|(step, _)| step.kind == Kind::Disk);
         let (of_shards, in_metadata): (Vec<_>, Vec<_>) = in_metadata.into_iter().partition(|(step, _)| step.kind == Kind::Shard);
         let mut outcomes = join_all(on_nodes.iter().map(|(step, is_cancel)| self.name_disk(image, step, *is_cancel))).await;
+        if in_metadata.iter().any(|(step, is_cancel)| step.kind == Kind::Replica && !is_cancel) {
+            self.measure_replicas(member).await;
+        }
         // Only a wish: without it, the node chooses the disk of a new replica by free space.
         let with_choice = in_metadata.iter().filter(|(step, is_cancel)| step.to.path.is_some() && !is_cancel);
         join_all(with_choice.map(|(step, _)| self.name_disk(image, step, false))).await;

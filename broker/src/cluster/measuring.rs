@@ -1,6 +1,6 @@
 //! Measures the nodes' disks on the quorum's leader, so that the controller places replicas only where they fit.
 //!
-//! The sizes of the replicas are asked for only while a repair or a decommission may begin a copy.
+//! The sizes of the replicas are asked for only while a repair, the balancer or a decommission may begin a copy.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -26,7 +26,7 @@ const DISKS_EVERY: Duration = Duration::from_secs(30);
 /// A measurement with the replicas counts for a second, and for one more for each of so many partitions, since it grows with them.
 const PARTITIONS_PER_SECOND: usize = 10_000;
 
-// The balancer plans with figures of its own, and must leave a disk no fuller than repair does.
+// Otherwise the balancer would plan copies that the controller refuses.
 const _: () = assert!((100.0 * balance::TARGET_FULL_MAX) as u64 == FILL_PERCENT && (100.0 * balance::CANCEL_FULL) as u64 == CANCEL_PERCENT);
 
 /// The controller's measurements.

@@ -45,6 +45,10 @@ impl<D: Disk> PartitionManager<D> {
         let mut walk = self.walk();
         while let Some(replica) = walk.next().await {
             let Some(disk) = self.stores().home(replica.id) else { continue };
+            // The balancer moves no partition that lacks a report. A new replica would copy only what the leader has.
+            if self.tiering.get().is_some_and(|tiering| replica.may_have_last_copy(tiering)) {
+                continue;
+            }
             loads.push(ReplicaLoad {
                 partition: replica.id,
                 disk,

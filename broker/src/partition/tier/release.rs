@@ -95,6 +95,13 @@ impl<D: Disk> Partition<D> {
         (held.start < due && due <= self.high_watermark.get()).then_some(due)
     }
 
+    /// True if this follower has records that its leader has removed, and has reason to doubt that the store has them.
+    pub(in crate::partition) fn may_have_last_copy(&self, tiering: &Tiering) -> bool {
+        let (Some(tier), Some(leader)) = (self.tier(), self.following(self.leader_epoch())) else { return false };
+        let held = self.held(&tier.entry);
+        held.start < held.end.min(leader.log_start) && (self.knowledge().is_lacking() || !tiering.node.sight().is_own)
+    }
+
     /// Only whole segments free any space.
     fn whole_segments(&self, wanted: Offset, bound: Offset) -> Offset {
         if wanted > bound { self.log.segment_start(bound) } else { wanted }

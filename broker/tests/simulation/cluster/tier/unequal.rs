@@ -1,10 +1,12 @@
-//! Nodes that differ in their defaults, their racks and their view of the store, with tier, balancer and repair on together.
+//! Nodes that differ in their defaults, disks, racks and view of the store, with tier, balancer and repair on together.
 //!
-//! The invariant: no step of the cluster's own removes the last sound copy of a record that its topic keeps.
+//! The invariant: no step of the cluster's own removes the last sound copy of a record that its topic keeps, or fills a disk.
 
 use std::collections::BTreeMap;
 
 use coreline_broker::planted::bugs::Bug;
+use coreline_broker::runtime::simulation::spawn_on;
+use coreline_storage::io::Disk;
 use coreline_storage::io::sim::Rng;
 use coreline_tier::library::Library;
 use coreline_tier::name::Folder;
@@ -18,7 +20,7 @@ use super::{CONFIGS, Site, UNMOUNTED, insist, require};
 use crate::cluster::client::{Client, Network};
 use crate::cluster::nodes::{Loss, Nodes};
 use crate::cluster::replicas::replicas;
-use crate::cluster::requests::{EARLIEST, Producer};
+use crate::cluster::requests::{EARLIEST, LATEST, Producer};
 use crate::cluster::scene::{finds, sleep_ms};
 use crate::cluster::shape::pick;
 use crate::cluster::wait_for;
@@ -27,13 +29,18 @@ use crate::world::{Plan, Ran};
 
 const FOR_EVER: &str = "log.retention.hours=-1";
 const GONE: &str = "are gone";
+const FILLED: &str = "the cluster has filled";
 const TOPICS: [&str; 2] = ["plain", "tiered"];
 const PARTITIONS: i32 = 3;
+/// A plain partition has so many batches of this size, which are a sixth of the smallest disk.
+const BULK: (usize, usize) = (12, 110_000);
 
 /// Nodes that apply retention often, balance quickly, and soon replace an absent one.
 fn machines(count: usize, settings: &[&str], seed: u64) -> Nodes {
     let more = [FOR_EVER, "log.retention.check.interval.ms=150", "balance.window.ms=1000", "balance.repair.after.ms=1500"];
-    Nodes::with_one_shard(count, &[settings, &more].concat(), seed)
+    // A journal that grows must not take a tenth of a small disk.
+    let small = ["journal.max.bytes=262144", "log.dir.free.min.bytes=65536", "log.dir.free.resume.bytes=131072"];
+    Nodes::with_one_shard(count, &[settings, &more, &small].concat(), seed)
 }
 
 #[test]
@@ -58,14 +65,14 @@ fn a_shorter_retention_in_the_files_applies_only_when_every_node_has_it() {
 
 #[test]
 fn unequal_nodes_keep_every_record() {
-    explore("unequal_nodes_keep", run, 2, &[("harmed packs", 2), ("blind nodes", 4), ("replaced nodes", 4)]);
+    explore("unequal_nodes_keep", run, 2, &[("harmed packs", 2), ("blind nodes", 4), ("replaced nodes", 4), ("small disks", 1)]);
 }
 
 #[test]
 #[ignore = "long: plays a seed for each bug"]
 fn the_seeds_of_unequal_nodes_find_the_planted_bugs() {
-    for bug in [Bug::OwnDefaultDeletes, Bug::CommitTakenForProof] {
-        finds(bug, GONE, || (0..8).for_each(|seed| drop(run(seed, Plan::default()))));
+    for (bug, words) in [(Bug::OwnDefaultDeletes, GONE), (Bug::CommitTakenForProof, GONE), (Bug::RoomIgnored, FILLED)] {
+        finds(bug, words, || (0..16).for_each(|seed| drop(run(seed, Plan::default()))));
     }
 }
 
@@ -74,6 +81,19 @@ fn run(seed: u64, _: Plan) -> Ran {
         let mut world = World { client: Client::new(site.nodes()), site, rng: Rng::new(seed), written: BTreeMap::new(), files: Vec::new() };
         world.live().await;
     })
+}
+
+/// Producers add little after the disks are drawn, so only copies can take one to the mark at which they are cancelled.
+async fn watch_disks(nodes: Nodes, sizes: BTreeMap<usize, u64>) {
+    loop {
+        for (&node, &size) in &sizes {
+            let disk = nodes.disk(node);
+            // A kill replaces the disk by an image without a limit.
+            disk.set_capacity(Some(size));
+            assert!(disk.used_bytes() < size / 10 * 9, "{FILLED} the disk of node {node}: {} of {size} bytes", disk.used_bytes());
+        }
+        sleep_ms(20).await;
+    }
 }
 
 struct World {
@@ -89,15 +109,20 @@ struct World {
 impl World {
     async fn live(&mut self) {
         let site = self.site.clone();
-        for (topic, configs) in TOPICS.into_iter().zip([&CONFIGS[1..2], CONFIGS]) {
+        for (topic, configs) in TOPICS.into_iter().zip([&[("internal.segment.bytes", "500000")], CONFIGS]) {
             self.client.refresh().await;
             self.client.create_topic(topic, PARTITIONS, 3, configs).await.unwrap();
         }
         // The scene's own partition is placed by hand.
         super::delete_topic(site.nodes()).await;
         self.write(7).await;
+        for partition in 0..PARTITIONS {
+            self.write_to(("plain", partition), BULK).await;
+        }
         self.await_released().await;
         self.draw_files().await;
+        let sizes = self.draw_disks().await;
+        let watching = spawn_on(0, watch_disks(site.nodes().clone(), sizes));
         for _ in 0..2 {
             self.set_local_retention("600000").await;
             for _ in 0..1 + self.rng.below(4) {
@@ -107,7 +132,7 @@ impl World {
             self.harm_packs();
             self.set_local_retention("300").await;
             self.lose_a_node().await;
-            self.check_starts().await;
+            self.check_offsets().await;
         }
         for (node, file) in self.files.iter_mut().enumerate().filter(|(_, file)| file.contains(&UNMOUNTED)) {
             file.retain(|setting| *setting != UNMOUNTED);
@@ -116,9 +141,25 @@ impl World {
         }
         self.await_whole().await;
         self.await_released().await;
-        self.check_starts().await;
+        self.check_offsets().await;
         self.check_store();
         site.await_health(true, "the nodes differ in log.retention").await;
+        drop(watching);
+    }
+
+    /// Gives most nodes a small disk of which other files take a part. Returns their sizes.
+    async fn draw_disks(&mut self) -> BTreeMap<usize, u64> {
+        let mut sizes = BTreeMap::new();
+        for node in self.site.nodes().all() {
+            let Some(percent) = pick(&mut self.rng, &[None, Some(50), Some(76), Some(76)]) else { continue };
+            let disk = self.site.nodes().disk(node);
+            let capacity = pick(&mut self.rng, &[8_000_000, 9_000_000]).max(disk.used_bytes() * 100 / percent);
+            let others = (capacity * percent / 100).saturating_sub(disk.used_bytes());
+            disk.write_file("/data/other".as_ref(), &vec![0; others as usize]).await.unwrap();
+            sizes.insert(node, capacity);
+            self.site.nodes().count("small disks");
+        }
+        sizes
     }
 
     /// One node keeps everything, and one may lack the store.
@@ -146,22 +187,27 @@ impl World {
     }
 
     async fn write(&mut self, batches: usize) {
-        for (topic, partition) in TOPICS.into_iter().flat_map(|topic| (0..PARTITIONS).map(move |partition| (topic, partition))) {
-            let mut producer = match self.written.get(&(topic, partition)) {
-                Some(known) => *known,
-                None => insist("a producer id", &mut self.client, async |client| client.producer().await).await,
-            };
+        for partition in 0..PARTITIONS {
             // Only packs need several batches.
-            for _ in 0..if topic == "tiered" { batches } else { 1 } {
-                let values = [self.site.book.new_value().into_bytes()];
-                let send = async |client: &mut Client<Nodes>| client.produce(topic, partition, -1, producer, &values).await;
-                if send(&mut self.client).await.is_err() {
-                    insist("an acknowledgement", &mut self.client, send).await;
-                }
-                producer.sequence += 1;
-            }
-            self.written.insert((topic, partition), producer);
+            self.write_to(("plain", partition), (1, 0)).await;
+            self.write_to(("tiered", partition), (batches, 0)).await;
         }
+    }
+
+    async fn write_to(&mut self, (topic, partition): (&'static str, i32), (batches, padding): (usize, usize)) {
+        let mut producer = match self.written.get(&(topic, partition)) {
+            Some(known) => *known,
+            None => insist("a producer id", &mut self.client, async |client| client.producer().await).await,
+        };
+        for _ in 0..batches {
+            let values = [[self.site.book.new_value().into_bytes(), vec![b' '; padding]].concat()];
+            let send = async |client: &mut Client<Nodes>| client.produce(topic, partition, -1, producer, &values).await;
+            if send(&mut self.client).await.is_err() {
+                insist("an acknowledgement", &mut self.client, send).await;
+            }
+            producer.sequence += 1;
+        }
+        self.written.insert((topic, partition), producer);
     }
 
     async fn set_local_retention(&mut self, ms: &str) {
@@ -215,10 +261,12 @@ impl World {
         self.await_whole().await;
     }
 
-    async fn check_starts(&mut self) {
-        for &(topic, partition) in self.written.keys() {
+    async fn check_offsets(&mut self) {
+        for (&(topic, partition), producer) in &self.written {
             let start = insist("the log start", &mut self.client, async |client| client.offset_of(topic, partition, EARLIEST).await).await;
             assert!(start == 0, "{start} records of {topic}-{partition} {GONE}");
+            let end = insist("the log end", &mut self.client, async |client| client.offset_of(topic, partition, LATEST).await).await;
+            assert!(end == i64::from(producer.sequence), "the records of {topic}-{partition} from {end} on {GONE}");
         }
     }
 
