@@ -195,12 +195,14 @@ fn container(snapshot: &Snapshot, evidence: &mut Vec<String>) -> bool {
             say("root file system", &format!("on {}", root.device), -1);
         }
     }
-    // Container runtimes hide parts of /proc with mounts.
-    if mounts.iter().any(|m| m.point == "/proc/kcore" || m.point == "/proc/acpi" || m.point == "/proc/timer_list") {
-        say("/proc", "has masked parts", 2);
-    }
-    if mounts.iter().any(|m| m.point == "/sys" && m.read_only) {
-        say("/sys", "mounted read-only", 1);
+    // Container runtimes hide parts of /proc with mounts. So does the sandbox of a service; in a container, systemd itself would say so.
+    if !snapshot.exists("/run/systemd/system") {
+        if mounts.iter().any(|m| m.point == "/proc/kcore" || m.point == "/proc/acpi" || m.point == "/proc/timer_list") {
+            say("/proc", "has masked parts", 2);
+        }
+        if mounts.iter().any(|m| m.point == "/sys" && m.read_only) {
+            say("/sys", "mounted read-only", 1);
+        }
     }
     votes >= 2
 }

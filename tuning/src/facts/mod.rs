@@ -312,11 +312,16 @@ impl Facts {
         let depth = |points: &[String]| points.iter().filter(|p| platform::is_below(path, p)).map(String::len).max();
         // The nearest mount above the path decides.
         if depth(&self.read_only) > depth(&self.writable) {
-            return Some("mounted read-only, as in a container: set it on the host");
+            let is_service = self.platform.systemd && self.platform.kind != platform::Kind::Container;
+            return Some(if is_service { SANDBOXED } else { "mounted read-only, as in a container: set it on the host" });
         }
         self.snapshot.entry(path).filter(|e| e.read_only).map(|_| "managed by the kernel: it cannot be written")
     }
 }
+
+/// Why a service of the host cannot write a setting. Root's shell can.
+pub(crate) const SANDBOXED: &str =
+    "mounted read-only, as in a service with ProtectKernelTunables=: set it on the host, outside the service";
 
 /// Soft and hard limit by the name in `/proc/self/limits`; unlimited is `u64::MAX`.
 pub fn limit(snapshot: &Snapshot, name: &str) -> Option<(u64, u64)> {

@@ -200,7 +200,7 @@ impl Knob {
 
     /// The command to set it by hand, for users who do not want to run this program as root.
     fn remedy(&self, facts: &Facts, settings: &[Setting]) -> String {
-        if let Some(why) = settings.iter().find_map(|s| facts.unwritable(&s.path)) {
+        if let Some(why) = settings.iter().filter_map(|s| facts.unwritable(&s.path)).find(|why| *why != crate::facts::SANDBOXED) {
             return why.to_owned();
         }
         let first = &settings[0];
