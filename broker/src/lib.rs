@@ -28,6 +28,7 @@ pub mod random;
 pub mod replication;
 pub mod request;
 pub mod runtime;
+pub mod sandbox;
 pub mod security;
 pub mod shard;
 pub mod spare;

@@ -4,10 +4,10 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use coreline_broker::error::Fatal;
+use coreline_broker::sandbox;
 use coreline_broker::security::audit;
 use coreline_broker::start::cli::{self, Command, EXIT_USAGE};
 use coreline_broker::start::config_stored::MetadataLogs;
-use coreline_broker::start::preflight::sandbox::Sandbox;
 use coreline_broker::start::{bundle, clone, log_tool, logging, preflight, recover, shards};
 use coreline_broker::sys::{self, Allocator};
 
@@ -38,14 +38,13 @@ fn main() -> ExitCode {
     if env!("CORELINE_BASE_PROFILE") != "release" && !cfg!(debug_assertions) {
         tracing::warn!("this build is for trying Coreline out: for measurements and for production, build it with `cargo build --release`");
     }
-    let sandbox = Sandbox::read();
     let fail = |sentence: &str, is_for_good: bool| {
         logging::finish();
-        eprintln!("coreline: {}", sandbox.explain(sentence));
+        eprintln!("coreline: {}", sandbox::explain(sentence));
         ExitCode::from(if is_for_good { EXIT_USAGE as u8 } else { 1 })
     };
-    if let Err(fatal) = sandbox.check_settings(&config) {
-        return fail(&fatal.sentence, true);
+    if let Err(sentence) = preflight::kept_paths::check_settings(&config) {
+        return fail(&sentence, true);
     }
     if let Err(error) = preflight::named_files::prepare_audit_log(&config).and_then(audit::start) {
         let fatal = Fatal::new(format!("cannot open audit.log.path {}: {error}", config.audit_log_path.as_deref().unwrap_or_default()));

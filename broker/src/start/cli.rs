@@ -103,10 +103,14 @@ where
         Action::Config { command: Some(command), .. } => Ok(Command::Config(command)),
         Action::Config { docs: true, .. } => Ok(Command::Print(print::docs())),
         Action::Config { options, example: true, .. } => Ok(Command::Print(example::example(&options.load()?))),
-        Action::Config { options, json, no_check, .. } => {
+        Action::Config { options, json, no_check, files_only, .. } => {
             let config = options.load()?;
             let printed = if json { print::json(&config) } else { print::toml(&config) };
-            let reasons = if no_check { Vec::new() } else { [trial::of_files(&config), trial::of_host(&config)].concat() };
+            let reasons = match (no_check, files_only) {
+                (true, _) => Vec::new(),
+                (_, true) => trial::of_files(&config),
+                _ => [trial::of_files(&config), trial::of_host(&config)].concat(),
+            };
             if !no_check && let Ok(certificates) = crate::tls::Certificates::load(&config) {
                 certificates.missing_names(&config).iter().for_each(|warning| eprintln!("coreline: warning: {warning}"));
             }
@@ -144,7 +148,7 @@ impl std::fmt::Display for CliError {
             CliError::Usage(error) => write!(f, "{error}"),
             CliError::Man(why) => write!(f, "coreline: cannot write man pages: {why}"),
             CliError::NoStart { reasons, .. } => {
-                reasons.iter().try_for_each(|reason| writeln!(f, "coreline: {reason}"))?;
+                reasons.iter().try_for_each(|reason| writeln!(f, "coreline: {}", crate::sandbox::explain(reason)))?;
                 f.write_str("coreline: a start by this user on this host would fail; --no-check only prints the configuration")
             }
             CliError::Config(error) => {
@@ -214,6 +218,9 @@ enum Action {
         /// Do not check files, addresses and this host as a start would.
         #[arg(long)]
         no_check: bool,
+        /// Check only the files that the settings name, such as keys and the audit log.
+        #[arg(long, conflicts_with = "no_check")]
+        files_only: bool,
         /// Print the documentation of every setting instead.
         #[arg(long, conflicts_with = "json")]
         docs: bool,

@@ -18,7 +18,7 @@ use super::preflight::{data_dir, named_files};
 use crate::cluster::node_file::NodeFile;
 use crate::config::Config;
 use crate::error::{Fatal, judge_storage};
-use crate::time;
+use crate::{sandbox, time};
 
 /// One of several disks that has not answered after this time is left out of a start.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(20);
@@ -106,7 +106,10 @@ fn survey(config: &Config, try_out: fn(&Path) -> Result<(), Fatal>) -> Result<Su
         let looking = move || {
             let found = block_on(look(&OfflineDisk, &path, is_clustered)).map_err(|error| judge_storage(&error));
             let found = found.and_then(|found| if matches!(found, Found::Empty) { Ok(found) } else { try_out(&path).map(|()| found) });
-            drop(answer.send((found.unwrap_or_else(|fatal| Found::Unusable(fatal.sentence)), named_files::resolved(&path))));
+            drop(
+                answer
+                    .send((found.unwrap_or_else(|fatal| Found::Unusable(sandbox::explain(&fatal.sentence))), named_files::resolved(&path))),
+            );
         };
         without_signals(|| std::thread::Builder::new().name("disk-check".into()).spawn(looking)).map(|_| answered)
     };

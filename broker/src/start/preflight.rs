@@ -4,8 +4,8 @@
 //! Pure functions decide on the facts that are read here. Each error is one sentence that says what to do. Callers: `main`, `shards`.
 
 pub(super) mod data_dir;
+pub mod kept_paths;
 pub mod named_files;
-pub mod sandbox;
 pub mod trial;
 
 use std::fs;

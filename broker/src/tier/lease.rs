@@ -226,7 +226,7 @@ impl Keeper<'_> {
         self.watched_since = None;
         self.failed_looks += 1;
         if self.failed_looks > 1 && !self.tiering.is_stopping() {
-            self.tiering.node.set_outage(Some(flaw.to_string()));
+            self.tiering.node.set_outage(Some(crate::sandbox::explain(&flaw.to_string())));
         }
         (self.tiering.node.lease_period / 4).min(RETRY_MAX)
     }

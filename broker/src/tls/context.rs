@@ -21,7 +21,7 @@ use rustls::{ClientConfig, ServerConfig};
 
 use super::kernel::KernelTls;
 use super::sources::{NodeRule, Passwords, Source, Sources};
-use crate::time;
+use crate::{sandbox, time};
 
 /// From this many days before its end a certificate is warned of when it is loaded.
 const WARNED_DAYS: f64 = 14.0;
@@ -184,7 +184,8 @@ impl TlsContext {
             fresh.may_follow(&old, time::now_ms() / 1000)?;
             Ok(Arc::new(fresh))
         });
-        let refusal = fresh.as_ref().err().map(|why| format!("listener {} keeps its old certificates: {why}", self.name));
+        let refusal =
+            fresh.as_ref().err().map(|why| format!("listener {} keeps its old certificates: {}", self.name, sandbox::explain(why)));
         *self.current() = Current { loaded: Arc::clone(fresh.as_ref().unwrap_or(&old)), refusal: refusal.clone() };
         match (&fresh, &refusal) {
             (Ok(fresh), _) if !Arc::ptr_eq(fresh, &old) => fresh.log(&self.name, "now uses"),

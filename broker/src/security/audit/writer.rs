@@ -16,7 +16,7 @@ use nix::sys::signal::{SigSet, SigmaskHow};
 
 use super::line::Line;
 use super::tally;
-use crate::time;
+use crate::{sandbox, time};
 
 /// With this many lines waiting, those that may be dropped are dropped and counted.
 const OFFERED_MAX: usize = 4096;
@@ -135,6 +135,7 @@ fn write(path: &Path, file: &mut File, lines: &[Line]) {
     let (mut rest, mut has_failed) = (text.as_bytes(), false);
     while let Err(error) = append(path, file, &mut rest) {
         if !std::mem::replace(&mut has_failed, true) {
+            let error = sandbox::explain(&format!("{}: {error}", path.display()));
             tracing::error!(%error, path = %path.display(), "cannot write the audit log; when its queue is full, changes are refused");
         }
         std::thread::sleep(PAUSE);

@@ -13,7 +13,7 @@ use coreline_storage::io::page_cache;
 use coreline_text::nearest::nearest;
 use nix::unistd::{AccessFlags, User, access, geteuid};
 
-use super::sandbox::Sandbox;
+use super::kept_paths;
 use crate::error::Fatal;
 use crate::security::oauth::KEPT_KEYS_DIR;
 
@@ -164,7 +164,7 @@ fn absolute(path: &Path) -> PathBuf {
 
 /// Refuses a start that would lose the directory's records, or keep its own broker from starting again.
 pub(crate) fn check_use(path: &Path) -> Result<(), Fatal> {
-    Sandbox::read().check_kept("log.dirs", path)?;
+    kept_paths::check("log.dirs", path).map_err(Fatal::new)?;
     let Some(owner) = geteuid().is_root().then(|| broker_user(path)).flatten() else { return Ok(()) };
     Err(Fatal::new(format!(
         "{0} belongs to a broker of user id {owner}, which could not open the files that root creates there: run it as that user (`sudo -u \

@@ -10,7 +10,7 @@ use std::path::Path;
 use nix::unistd::{AccessFlags, access};
 use socket2::{Domain, Socket, Type};
 
-use super::{data_dir, named_files};
+use super::{data_dir, kept_paths, named_files};
 use crate::config::{Config, HostPort};
 use crate::error::Fatal;
 use crate::security::oauth::Providers;
@@ -25,6 +25,7 @@ pub fn of_files(config: &Config) -> Vec<String> {
     let socket =
         |path: &str| may_listen(config, Path::new(path)).map_err(|error| format!("operator.socket {path} cannot be used: {error}"));
     let outcomes = [
+        kept_paths::check_settings(config),
         config.audit_log_path.as_deref().map_or(Ok(()), audit_log),
         Certificates::load(config).map(drop),
         admin::Guard::new(config, None).map(drop),

@@ -37,6 +37,7 @@ fn config_refuses_what_a_start_refuses_and_writes_nothing() {
         let said = run("config");
         assert!(said.contains(part) && said.ends_with("\n2\n") && !authority.path("d").exists(), "{settings}: {said}");
         assert!(sh("cat printed").contains("shards = 1") && run("config --no-check") == "0\n");
+        assert_eq!(run("config --files-only"), if status == 2 { &said } else { "0\n" }, "{settings}");
         let said = run("serve");
         assert!(said.contains(part) && said.ends_with(&format!("\n{status}\n")), "{settings}: {said}");
     }

@@ -1,14 +1,17 @@
-//! What the sandbox of a systemd service does to the paths of the settings, as its mounts show it: folders that are emptied at each stop,
-//! hidden home folders, and a read-only system.
+//! What the sandbox of a systemd service does to paths, as its mounts show it: folders that are emptied at each stop, hidden home folders,
+//! and a read-only system.
 
 use std::path::Path;
 
-use super::named_files::resolved;
-use crate::config::Config;
-use crate::error::Fatal;
-
 /// `ProtectHome=` hides these.
 const HOMES: [&str; 3] = ["/home/", "/root/", "/run/user/"];
+const READ_ONLY: &str = "Read-only file system";
+
+/// The sentence of an error, with the setting of the unit that causes it, if one does. Touches no disk.
+pub fn explain(sentence: &str) -> String {
+    let may_be_cause = HOMES.iter().chain(&[READ_ONLY]).any(|words| sentence.contains(words));
+    if may_be_cause { Sandbox::read().explain(sentence) } else { sentence.to_owned() }
+}
 
 /// The mounts of this process.
 pub struct Sandbox {
@@ -22,6 +25,8 @@ struct Mount<'a> {
     source: &'a str,
     point: &'a str,
     is_read_only: bool,
+    /// The file system is read-only for all processes, as after an error of its disk.
+    is_read_only_for_all: bool,
 }
 
 impl Sandbox {
@@ -30,42 +35,29 @@ impl Sandbox {
         Sandbox { mounts: String::from_utf8_lossy(&std::fs::read("/proc/self/mountinfo").unwrap_or_default()).into_owned() }
     }
 
-    /// Refuses the settings other than `log.dirs` whose files must outlive the process.
-    pub fn check_settings(&self, config: &Config) -> Result<(), Fatal> {
-        self.check_kept("journal.memory.dir", Path::new(&config.journal_memory_dir))?;
-        self.check_kept("audit.log.path", Path::new(config.audit_log_path.as_deref().unwrap_or_default()))?;
-        // Only by its name, because its file system may not answer.
-        let store = &config.remote_log_storage_url;
-        self.refuse_private("remote.log.storage.url", Path::new(store.strip_prefix("file://").unwrap_or(store)))
-    }
-
-    /// Refuses a path that leads into a folder that systemd deletes when the service stops.
-    pub(super) fn check_kept(&self, setting: &str, path: &Path) -> Result<(), Fatal> {
-        resolved(path).map_or(Ok(()), |path| self.refuse_private(setting, &path))
-    }
-
-    fn refuse_private(&self, setting: &str, path: &Path) -> Result<(), Fatal> {
+    /// Refuses a path in a folder that systemd deletes when the service stops. Links are not followed.
+    pub fn refuse_private(&self, setting: &str, path: &Path) -> Result<(), String> {
         let Some(mount) = self.mount_of(path).filter(|mount| mount.source.contains("/systemd-private-")) else { return Ok(()) };
-        Err(Fatal::new(format!(
+        Err(format!(
             "{setting}: {} is in the service's own {} (PrivateTmp=), which systemd deletes at each stop: choose another place",
             path.display(),
             mount.point
-        )))
+        ))
     }
 
-    /// The sentence of a failed start, with the setting of the unit that explains it.
-    pub fn explain(&self, sentence: &str) -> String {
-        let has = |words: &[&str]| words.iter().any(|word| sentence.contains(word));
-        let is_hidden = |home: &&str| self.mount_of(Path::new(home)).is_some_and(|mount| mount.source.ends_with("/inaccessible/dir"));
-        let is_named = |home: &&str| sentence.match_indices(*home).any(|(at, _)| sentence[..at].ends_with([' ', '"', '`', ':', '=']));
-        if has(&["Permission denied", "not writable", "No such file"])
-            && let Some(home) = HOMES.into_iter().filter(is_named).find(is_hidden)
-        {
+    fn explain(&self, sentence: &str) -> String {
+        if ["ProtectHome=", "ReadWritePaths="].iter().any(|setting| sentence.contains(setting)) {
+            return sentence.to_owned();
+        }
+        let paths = || sentence.split([' ', '"', '`', ':', '=']).map(Path::new).filter(|word| word.is_absolute());
+        let is_hidden = |path: &&Path| self.mount_of(path).is_some_and(|mount| mount.source.ends_with("/inaccessible/dir"));
+        if let Some(home) = paths().filter(is_hidden).find_map(|path| HOMES.into_iter().find(|home| path.starts_with(home))) {
             // The owner is not the cause then.
             let what = sentence.split(": change its owner").next().unwrap_or(sentence);
             return format!("{what}; the service cannot see {home} (ProtectHome=): choose another place");
         }
-        if has(&["Read-only file system"]) && self.is_strict() {
+        let is_disks_fault = paths().filter_map(|path| self.mount_of(path)).any(|mount| mount.is_read_only_for_all);
+        if sentence.contains(READ_ONLY) && self.is_strict() && !is_disks_fault {
             return format!("{sentence}; the service may write only where ReadWritePaths= allows it (`systemctl edit coreline`)");
         }
         sentence.to_owned()
@@ -83,8 +75,9 @@ impl Sandbox {
 
     fn all(&self) -> impl Iterator<Item = Mount<'_>> {
         self.mounts.lines().filter_map(|line| {
-            let mut fields = line.split(' ').skip(3);
-            Some(Mount { source: fields.next()?, point: fields.next()?, is_read_only: fields.next()?.starts_with("ro") })
+            let mut fields = line.splitn(4, ' ').nth(3)?.split(' ');
+            let (source, point, own, shared) = (fields.next()?, fields.next()?, fields.next()?, fields.next_back()?);
+            Some(Mount { source, point, is_read_only: own.starts_with("ro"), is_read_only_for_all: shared.starts_with("ro") })
         })
     }
 }
@@ -97,7 +90,8 @@ mod tests {
         let mounts = "1 0 254:0 / / ro,nosuid - ext4 /dev/vda rw\n\
                       2 1 0:22 /systemd/inaccessible/dir /home ro,nosuid - tmpfs tmpfs rw\n\
                       3 1 254:0 /var/tmp/systemd-private-5f-coreline.service-Qx/tmp /var/tmp rw - ext4 /dev/vda rw\n\
-                      4 3 254:16 / /var/tmp/disk rw - ext4 /dev/vdb rw\n";
+                      4 3 254:16 / /var/tmp/disk rw - ext4 /dev/vdb rw\n\
+                      5 1 254:32 / /mnt/failed rw - ext4 /dev/vdc ro,errors=remount-ro\n";
         Sandbox { mounts: mounts.to_owned() }
     }
 
@@ -107,7 +101,7 @@ mod tests {
 
     #[test]
     fn only_a_folder_that_systemd_deletes_is_refused() {
-        let refusal = service().refuse_private("log.dirs", Path::new("/var/tmp/coreline")).expect_err("private").sentence;
+        let refusal = service().refuse_private("log.dirs", Path::new("/var/tmp/coreline")).expect_err("private");
         assert!(refusal.starts_with("log.dirs: /var/tmp/coreline is in the service's own /var/tmp (PrivateTmp=)"), "{refusal}");
         for path in ["/var/tmp/disk/coreline", "/var/tmpfiles", "s3://bucket", ""] {
             assert!(service().refuse_private("log.dirs", Path::new(path)).is_ok(), "{path}");
@@ -121,11 +115,16 @@ mod tests {
             ("cannot read /home/a/key.pem: Permission denied", "(ProtectHome=): choose another place"),
             ("the data directory /home/a is not writable by this user: change its owner", "this user; the service cannot see /home/ (Pro"),
             ("cannot open audit.log.path /var/log/a: Read-only file system", "ReadWritePaths="),
+            ("admin.token.file /home/a/token: there is no such file", "cannot see /home/"),
+            ("file:///home/tier cannot be read: the directory does not exist", "cannot see /home/"),
         ] {
-            assert!(service().explain(sentence).contains(ending), "{}", service().explain(sentence));
+            let explained = service().explain(sentence);
+            assert!(explained.contains(ending), "{explained}");
+            assert_eq!(service().explain(&explained), explained);
             assert_eq!(shell().explain(sentence), sentence);
         }
-        let elsewhere = "cannot read /srv/home/key.pem: Permission denied";
-        assert_eq!(service().explain(elsewhere), elsewhere);
+        for other in ["cannot read /srv/home/key.pem: Permission denied", "/mnt/failed/tier cannot be written: Read-only file system"] {
+            assert_eq!(service().explain(other), other);
+        }
     }
 }
