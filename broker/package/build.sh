@@ -56,6 +56,7 @@ put 644 "$here/seccomp.json" usr/share/coreline/seccomp.json
 put 644 "$here/monitoring/alerts.yml" usr/share/coreline/alerts.yml
 put 644 "$here/monitoring/dashboard.json" usr/share/coreline/dashboard.json
 put 644 "$here/coreline.service" usr/lib/systemd/system/coreline.service
+put 755 "$here/coreline-mounts" usr/lib/systemd/system-generators/coreline-mounts
 put 644 "$here/coreline.rules" usr/lib/udev/rules.d/60-coreline.rules
 "$programs/coreline" config --example --data-dir /var/lib/coreline | put 644 /dev/stdin etc/coreline/coreline.toml
 put 644 "$here/copyright" usr/share/doc/coreline/copyright

@@ -1,7 +1,13 @@
 //! The Debian package's notices and its unit. `package/trial.sh` tries the installed package.
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
 use std::process::Command;
+
+use coreline_testkit::needs;
+
+use crate::CORELINE;
 
 fn notices() -> Command {
     Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/package/notices.sh"))
@@ -43,6 +49,44 @@ fn the_unit_outlasts_outages_and_unknown_system_calls() {
         [(unit, "StartLimitIntervalSec=0"), (service, "SystemCallErrorNumber=ENOSYS"), (service, "LogsDirectory=coreline")]
     {
         assert!(section.lines().any(|line| line == setting), "{setting}");
+    }
+}
+
+/// What systemd reads in place of a drop-in, without the first line.
+fn relaxed(settings: &str, drop_in: &str) -> Option<String> {
+    let home = super::dir();
+    let (etc, early) = (home.path().join("etc"), home.path().join("early"));
+    for (name, text) in [("coreline/coreline.toml", settings), ("systemd/system/coreline.service.d/own.conf", drop_in)] {
+        fs::create_dir_all(etc.join(name).parent().unwrap()).unwrap();
+        fs::write(etc.join(name), text).unwrap();
+        fs::set_permissions(etc.join(name), fs::Permissions::from_mode(0o640)).unwrap();
+    }
+    let path = format!("{}:{}", Path::new(CORELINE).parent().unwrap().display(), std::env::var("PATH").unwrap());
+    let mut generator = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/package/coreline-mounts"));
+    assert!(generator.args([home.path(), &early, home.path(), &etc]).env("PATH", path).status().unwrap().success());
+    let copy = early.join("coreline.service.d/own.conf");
+    let text = fs::read_to_string(&copy).ok()?;
+    assert_eq!(copy.metadata().unwrap().permissions().mode() & 0o777, 0o640);
+    Some(text.split_once('\n').unwrap().1.to_owned())
+}
+
+#[test]
+fn only_further_disks_and_the_tier_stop_being_required() {
+    needs!("systemd-escape");
+    let settings = "log.dirs = '/mnt/a/data, /disk-b/data/'\nremote.log.storage.url = 'file:///mnt/tier'";
+    let wanted = |mount: &str| format!("Wants={mount}.mount\nAfter={mount}.mount\n");
+    for (drop_in, expected) in [
+        ("[Unit]\nRequiresMountsFor=/disk-b/data\n", format!("[Unit]\n{}{}", wanted(r"disk\x2db-data"), wanted(r"disk\x2db"))),
+        ("RequiresMountsFor=/mnt/a /disk-b/", format!("RequiresMountsFor=/mnt/a\n{}", wanted(r"disk\x2db"))),
+        ("ReadWritePaths=\nReadWritePaths=/mnt/tier\nA=\"b\\n\"", "ReadWritePaths=\nReadWritePaths=-/mnt/tier\nA=\"b\\n\"\n".to_owned()),
+    ] {
+        assert_eq!(relaxed(settings, drop_in), Some(expected));
+    }
+    for path in ["/", "/mnt", "/mnt/a/data", "/disk", "/mnt/tier/below", "/var/log/other", "-/mnt/tier", "/mnt/tier \\"] {
+        assert_eq!(relaxed(settings, &format!("ReadWritePaths={path}\nRequiresMountsFor={path}\n")), None, "{path}");
+    }
+    for settings in ["log.dirs = '/disk-b/data'", "log.dirs = '/a,/disk-b/data'\nunknown = 1"] {
+        assert_eq!(relaxed(settings, "RequiresMountsFor=/disk-b/data\n"), None, "{settings}");
     }
 }
 
