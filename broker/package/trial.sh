@@ -1,127 +1,122 @@
 #!/usr/bin/env bash
-# Tries a package in a fresh Debian (debootstrap, as root): broker/package/trial.sh PACKAGE [OLDER]
+# Tries a package under systemd, in emulated machines with a fresh Debian (as root): broker/package/trial.sh PACKAGE [OLDER]
 #
-# Installs OLDER (or PACKAGE), starts it as the unit does, produces and consumes a record, upgrades to PACKAGE, finds the record again, reloads, removes and
-# purges, and finds the data kept. Prints each command; ends at the first that fails. No systemd runs in the root: systemd-analyze checks the unit, and
-# its command, user, folder and limits are taken from it. BASE=FOLDER takes a fresh root that is there already.
+# One machine goes through the life of the service. Three follow secured-cluster.md, and are upgraded while a producer writes. Both begin with
+# OLDER, by default PACKAGE under a lower version. It needs debootstrap, qemu-system-x86 7.2, e2fsprogs and openssl, and prints a line per case.
+#   ONLY            one-host or cluster
+#   SUITE, MIRROR   the release of Debian [default: bookworm], and its source
+#   BASE            a folder that keeps that Debian for later runs
+#   LOGS            a folder for each case's commands, output and journal [default: target/package-trial]
 set -euo pipefail
-[ $# -ge 1 ] && [ "$(id -u)" = 0 ] || { sed -n '2,8s/^# \{0,1\}//p' "$0" >&2; exit 2; }
-new=$(realpath "$1") old=$(realpath "${2:-$1}")
-mirror=${MIRROR:-http://deb.debian.org/debian} suite=${SUITE:-bookworm}
+if [ $# -lt 1 ] || [ "$(id -u)" != 0 ]; then sed -n '2,9s/^# \{0,1\}//p' "$0" >&2; exit 2; fi
+here=$(cd "$(dirname "$0")" && pwd)
+logs=${LOGS:-$here/../../target/package-trial} page=$here/../docs/operate/secured-cluster.md failures=0
+mkdir -p "$logs"
+work=$(mktemp -d /var/tmp/coreline-trial.XXXXXX)
+# shellcheck source=broker/package/trial/machines.sh
+. "$here/trial/machines.sh"
+trap 'power_off "${!emulator[@]}"; rm -rf --one-file-system "$work"' EXIT
 
-root=$(mktemp -d /var/tmp/coreline-trial.XXXXXX)
-# The service is another user.
-chmod 755 "$root"
-pid=
-end() {
-	[ -z "$pid" ] || { kill "$pid" && wait "$pid"; } 2>/dev/null || true
-	umount "$root/proc" "$root/sys" 2>/dev/null || true
-	rm -rf --one-file-system "$root"
+# Packs a package again, without compression, which is slow under emulation.
+repack() { # package, end of its version, new file
+	dpkg-deb --raw-extract "$1" "$work/unpacked"
+	sed -i "/^Version: /s/\$/$2/" "$work/unpacked/DEBIAN/control"
+	dpkg-deb -Znone --build "$work/unpacked" "$3" >/dev/null
+	rm -r "$work/unpacked"
 }
-trap end EXIT
 
-say() { printf '\n$ %s\n' "$*"; }
-run() { say "$@"; chroot "$root" /usr/bin/env -i PATH=/usr/sbin:/usr/bin:/sbin:/bin DEBIAN_FRONTEND=noninteractive LC_ALL=C.UTF-8 "$@"; }
-of_unit() { sed -n "s/^$1=//p" "$root/usr/lib/systemd/system/coreline.service"; }
+# Runs a case and prints its verdict. After a failure, the journals of the machines follow in its log.
+check() { # name, command...
+	local log=$logs/$1.log began=$SECONDS name
+	if "${@:2}" >"$log" 2>&1; then
+		echo "ok      $1 ($((SECONDS - began)) s)"
+	else
+		echo "FAILED  $1: see $log"
+		failures=$((failures + 1))
+		for name in "${!emulator[@]}"; do on "$name" 'journalctl --boot --no-pager --lines 200' >>"$log" || true; done
+		return 1
+	fi
+}
 
-start() {
-	local command limit
-	read -ra command <<<"$(of_unit ExecStart)"
-	say "as $(of_unit User), in $(of_unit WorkingDirectory): ${command[*]}"
-	: >"$root/log"
-	(
-		for limit in memlock nofile rtprio; do
-			wanted=$(of_unit "Limit${limit^^}")
-			prlimit --pid $BASHPID "--$limit=${wanted/infinity/unlimited}" 2>/dev/null || echo "(this host does not grant $limit=$wanted)"
-		done
-		# A service leads a session of its own.
-		exec setsid chroot "$root" /usr/bin/env -i -C "$(of_unit WorkingDirectory)" PATH=/usr/bin:/bin \
-			setpriv --reuid="$(of_unit User)" --regid="$(of_unit Group)" --clear-groups --no-new-privs --bounding-set=-all "${command[@]}" 2>>"$root/log"
-	) &
-	pid=$!
-	for _ in $(seq 300); do
-		! grep -q ' ready' "$root/log" || break
-		kill -0 "$pid" 2>/dev/null || break
-		sleep 0.1
+# At the same time, because a node's start waits for the others.
+on_each() { # commands
+	local name pid pids=() status=0
+	for name in n1 n2 n3; do
+		(on $name "$1" | sed -u "s/^/$name: /") &
+		pids+=($!)
 	done
-	cat "$root/log"
-	grep -q ' ready' "$root/log"
+	for pid in "${pids[@]}"; do wait "$pid" || status=1; done
+	return $status
 }
 
-stop() {
-	say "kill -TERM"
-	kill -TERM "$pid"
-	wait "$pid"
-	pid=
-	tail -1 "$root/log"
+one_host() {
+	local name
+	new_disks n1
+	power_on n1
+	check installation on n1 installation || return 0
+	for name in upgrade reload refused_starts kill_9 removal missing_disks; do
+		check $name on n1 $name || true
+	done
+	check boot_without_other_nodes boot_without_other_nodes || return 0
+	check upgrade_without_other_nodes on n1 upgrade_without_other_nodes || true
 }
 
-expect() { # text, command...
-	local said
-	said=$(run "${@:2}")
-	echo "$said"
-	grep -qF -- "$1" <<<"$said" || { echo "expected: $1" >&2; exit 1; }
+boot_without_other_nodes() {
+	on n1 before_the_boot && reboot_machine n1 && on n1 after_the_boot
 }
 
-echo "== a fresh $suite"
-if [ -n "${BASE:-}" ]; then
-	cp -a "$BASE/." "$root"
-else
-	debootstrap --variant=minbase --include=systemd,procps,man-db "$suite" "$root" "$mirror" >"$root.log" 2>&1 || { tail "$root.log"; exit 1; }
-	rm -f "$root.log"
-fi
-mount -t proc proc "$root/proc"
-mount -t sysfs -o ro sysfs "$root/sys"
-echo "127.0.0.1 localhost" >"$root/etc/hosts"
-cp "$old" "$root/old.deb"
-cp "$new" "$root/new.deb"
+# The commands of a step of the manual, as they stand there.
+follow() { # number
+	local step commands
+	step=$(awk -v number="**$1." '/^\*\*[0-9]/ { is_it = $1 == number } is_it' "$page")
+	commands=$(awk '/^```/ { is_code = !is_code; next } is_code' <<<"$step")
+	case $step in
+	*'```sh each-host'*) on_each "$commands" ;;
+	*'```sh one-host'*) on n1 "$commands" ;;
+	*) echo "step $1 of $page has no commands" && return 1 ;;
+	esac
+}
 
-echo "== installed"
-run apt-get install -qq --no-install-recommends /old.deb
-run dpkg -L coreline | grep -vE '/man1/|/$' | head -40
-run test -s /etc/ssl/certs/ca-certificates.crt
-run id coreline
-run ls -ld /var/lib/coreline
-run systemd-analyze verify coreline.service
-run systemd-analyze security --offline=true --no-pager coreline.service | tail -1
+# Step 4, which the manual leaves to the operator's authority.
+sign_requests() {
+	local name certificate
+	openssl req -x509 -newkey rsa:2048 -nodes -subj '/CN=Trial authority' -keyout "$work/ca.key" -out "$work/ca.pem" || return
+	for name in n1 n2 n3; do
+		certificate=$(on $name 'cat node.csr' | openssl x509 -req -CA "$work/ca.pem" -CAkey "$work/ca.key" -copy_extensions copy) || return
+		on $name "echo '$certificate' >node.crt; echo '$(<"$work/ca.pem")' >ca.pem" || return
+	done
+}
 
-echo "== started, a record produced and consumed"
-start
-run coreline topic create payments -p 2 -c retention.ms=-1
-run coreline produce payments -k alice -v '10 from the older package'
-expect '10 from the older package' coreline consume payments -e
+ten_steps() {
+	follow 2 && follow 3 && sign_requests && follow 5 && follow 6 && on_each lengthen_timeouts && follow 7 && follow 8 && follow 9 && follow 10
+}
 
-echo "== upgraded while it runs"
-sed -i 's/^#message.max.bytes.*/message.max.bytes = 2000000/' "$root/etc/coreline/coreline.toml"
-run apt-get install -qq --no-install-recommends --reinstall --allow-downgrades -o Dpkg::Options::=--force-confold /new.deb
-expect 'message.max.bytes = 2000000' grep '^message.max.bytes' /etc/coreline/coreline.toml
-expect root:coreline:640 stat -c %U:%G:%a /etc/coreline/coreline.toml
-run ls /usr/share/doc/coreline/{broker/README.md,broker/docs/operate/security.md,notices.gz,rust-library.html.gz}
-stop
-start
-expect '10 from the older package' coreline consume payments -e
-run coreline produce payments -k bob -v '20 from the newer package'
+upgrade_node() { # machine
+	on "$1" upgrade_node && on n1 after_a_node
+}
 
-echo "== reloaded"
-sed -i 's/^message.max.bytes.*/message.max.bytes = 3000000/; s/^#num.partitions.*/num.partitions = 3/' "$root/etc/coreline/coreline.toml"
-say "kill -HUP"
-kill -HUP "$pid"
-for _ in $(seq 50); do ! grep -q 'message.max.bytes: 2000000 -> 3000000' "$root/log" || break; sleep 0.1; done
-grep 'configuration reloaded' "$root/log"
-expect 3000000 coreline config get broker 1 message.max.bytes
-stop
+cluster() {
+	local name
+	for name in n1 n2 n3; do
+		new_disks $name
+		power_on $name
+	done
+	check secured_cluster ten_steps && check trickle on n1 start_trickle || return 0
+	for name in n1 n2 n3; do
+		check upgrade_of_$name upgrade_node $name || return 0
+	done
+	check no_record_is_lost on n1 read_trickle || true
+	check no_node_has_crashed on_each has_not_crashed || true
+}
 
-echo "== removed and purged, the data kept"
-run apt-get remove -qq coreline
-[ ! -e "$root/usr/bin/coreline" ] && [ -e "$root/etc/coreline/coreline.toml" ]
-run apt-get purge -qq coreline
-[ ! -e "$root/etc/coreline" ]
-run ls -l /var/lib/coreline
+case ${ONLY:-} in '' | one-host | cluster) ;; *) echo "trial.sh: ONLY is one-host or cluster" >&2 && exit 2 ;; esac
+mkdir "$work/files"
+repack "$1" '' "$work/files/newer.deb"
+if [ $# -ge 2 ]; then repack "$2" '' "$work/files/coreline_older.deb"; else repack "$1" '~older' "$work/files/coreline_older.deb"; fi
+install_debian "${BASE:-$work/debian}"
+make_image "${BASE:-$work/debian}" "$work/files"
 
-echo "== installed again"
-run apt-get install -qq --no-install-recommends /new.deb
-start
-expect '20 from the newer package' coreline consume payments -e
-stop
-echo
-echo "all of it worked"
+[ "${ONLY:-}" = cluster ] || one_host
+power_off "${!emulator[@]}"
+[ "${ONLY:-}" = one-host ] || cluster
+if [ $failures = 0 ]; then echo "all of it worked"; else echo "$failures failed" && exit 1; fi
