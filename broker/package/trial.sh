@@ -17,11 +17,11 @@ work=$(mktemp -d /var/tmp/coreline-trial.XXXXXX)
 . "$here/trial/machines.sh"
 trap 'power_off "${!emulator[@]}"; rm -rf --one-file-system "$work"' EXIT
 
-# Packs a package again, without compression, which is slow under emulation.
+# Packs a package again, with the compression that takes apt the least time under emulation.
 repack() { # package, end of its version, new file
 	dpkg-deb --raw-extract "$1" "$work/unpacked"
 	sed -i "/^Version: /s/\$/$2/" "$work/unpacked/DEBIAN/control"
-	dpkg-deb -Znone --build "$work/unpacked" "$3" >/dev/null
+	dpkg-deb -Zzstd -z1 --build "$work/unpacked" "$3" >/dev/null
 	rm -r "$work/unpacked"
 }
 

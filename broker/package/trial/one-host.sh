@@ -101,9 +101,6 @@ removal() {
 	[ ! -e /usr/bin/coreline ]
 	apt-get -q install ./newer.deb
 	property_is ActiveState active
-	apt-get -q purge coreline
-	[ ! -e /etc/coreline ]
-	apt-get -q install ./newer.deb
 	has_numbers payments 100
 }
 
@@ -183,4 +180,10 @@ after_the_boot() {
 upgrade_without_other_nodes() {
 	install_newer
 	await waits_for_nodes
+	# The end of the service's life: even a purge leaves the data directory as it is.
+	touch /var/lib/coreline/kept
+	apt-get -q purge coreline
+	fails pgrep -x coreline
+	[ ! -e /etc/coreline ]
+	[ -e /var/lib/coreline/kept ]
 }

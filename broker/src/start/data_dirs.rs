@@ -18,7 +18,8 @@ use super::preflight::{data_dir, named_files};
 use crate::cluster::node_file::NodeFile;
 use crate::config::Config;
 use crate::error::{Fatal, judge_storage};
-use crate::{sandbox, time};
+use crate::sandbox;
+use crate::time;
 
 /// One of several disks that has not answered after this time is left out of a start.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(20);

@@ -21,7 +21,8 @@ use rustls::{ClientConfig, ServerConfig};
 
 use super::kernel::KernelTls;
 use super::sources::{NodeRule, Passwords, Source, Sources};
-use crate::{sandbox, time};
+use crate::sandbox;
+use crate::time;
 
 /// From this many days before its end a certificate is warned of when it is loaded.
 const WARNED_DAYS: f64 = 14.0;

@@ -16,7 +16,8 @@ use nix::sys::signal::{SigSet, SigmaskHow};
 
 use super::line::Line;
 use super::tally;
-use crate::{sandbox, time};
+use crate::sandbox;
+use crate::time;
 
 /// With this many lines waiting, those that may be dropped are dropped and counted.
 const OFFERED_MAX: usize = 4096;
