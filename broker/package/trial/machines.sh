@@ -65,7 +65,8 @@ power_on() { # machine
 		timeout "$SILENCE_MAX" sh -c "until [ -S '$work/$1.cable' ]; do sleep 0.1; done"
 		options+=(-netdev "stream,id=card,server=off,addr.type=unix,addr.path=$work/$1.cable")
 	fi
-	local kernel=(root=/dev/vda rw console=ttyS0 quiet panic=-1 "systemd.hostname=$1")
+	# On a busy host the kernel's test of its timer fails, which can end the boot.
+	local kernel=(root=/dev/vda rw console=ttyS0 quiet panic=-1 no_timer_check "systemd.hostname=$1")
 	# An emulator translates a library again for each address that it is loaded at. The other words also save only time.
 	kernel+=(norandmaps mitigations=off init_on_alloc=0 systemd.mask={getty,timers}.target)
 	mkfifo "$work/$1".{in,out}
