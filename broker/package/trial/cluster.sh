@@ -23,12 +23,6 @@ start_trickle() {
 	goes_on
 }
 
-# The numbers in the topic, as another client reads them.
-numbers() {
-	kcat -C -e -q -t orders -m 300 -b n1.example.com,n2.example.com,n3.example.com -X security.protocol=SASL_SSL -X ssl.ca.location=ca.pem \
-		-X sasl.mechanism=SCRAM-SHA-512 -X sasl.username=shop -X sasl.password="$(<shop.password)" | sort -n
-}
-
 # A record that is written from now on arrives.
 goes_on() {
 	timeout 600 coreline consume orders -o end -n 1 --timeout 5m || { cat producer.log && return 1; }
@@ -52,7 +46,7 @@ read_trickle() {
 	await test -s producer.exit
 	cat producer.log
 	[ "$(<producer.exit)" = 0 ]
-	diff <(seq "$(<sent)") <(numbers)
+	diff <(seq "$(<sent)") <(coreline consume orders -e --timeout 5m | sort -n)
 	echo "each of $(<sent) records is there once"
 }
 
