@@ -47,6 +47,8 @@ pub enum Stage {
     Throttle,
     /// Lying in the socket while the shard stood still, see `runtime/gap.rs`.
     SocketWait,
+    /// Records that a reader of committed records may not get while a transaction is open.
+    TransactionWait,
 }
 
 impl Stage {
@@ -69,6 +71,7 @@ impl Stage {
         Stage::ReaderWait,
         Stage::Throttle,
         Stage::SocketWait,
+        Stage::TransactionWait,
     ];
 
     /// Name in metrics and reports.
@@ -91,12 +94,13 @@ impl Stage {
             Stage::ReaderWait => "reader_wait",
             Stage::Throttle => "throttle",
             Stage::SocketWait => "socket_wait",
+            Stage::TransactionWait => "transaction_wait",
         }
     }
 }
 
 /// Number of stages.
-pub const STAGE_COUNT: usize = 17;
+pub const STAGE_COUNT: usize = 18;
 
 /// Time that a request has spent in each stage, in microseconds. Small and `Copy`, since it is sent with the request, also over the mesh.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -135,6 +139,15 @@ impl StageStamps {
         let us = u32::try_from(us).unwrap_or(u32::MAX).min(self.spent_us(from));
         self.spent_us[from as usize] -= us;
         self.spent_us[to as usize] = self.spent_us(to).saturating_add(us);
+    }
+
+    /// Charges a stage the time for which the records of a fetch could not be read. That is a part of its `park`; if it is more, the
+    /// request counts from so much earlier.
+    pub fn backdate(&mut self, stage: Stage, us: u32) {
+        let before_us = u64::from(us.saturating_sub(self.spent_us(Stage::Park))).min(self.start_us);
+        self.shift(Stage::Park, stage, us.into());
+        self.start_us -= before_us;
+        self.spent_us[stage as usize] = self.spent_us(stage).saturating_add(before_us as u32);
     }
 
     /// Call before a request is parked. If it was parked before, it was not ready then, so no wait for its shard has delayed it so far.
@@ -212,6 +225,16 @@ impl StageStamps {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_wait_of_the_records_comes_out_of_the_park_or_from_before_the_request() {
+        for (waited_us, park_us, total_us) in [(300, 700, 1_000), (5_000, 0, 5_000)] {
+            let mut stamps = StageStamps::start(9_000);
+            stamps.mark(Stage::Park, 10_000);
+            stamps.backdate(Stage::ReplicaWait, waited_us);
+            assert_eq!((stamps.active_us(), stamps.spent_us(Stage::Park), stamps.total_us()), (waited_us.into(), park_us, total_us));
+        }
+    }
     use crate::time::monotonic_us;
 
     fn sum(stamps: &StageStamps) -> u64 {

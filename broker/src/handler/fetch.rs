@@ -154,13 +154,19 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
     answer(shard, ctx, &image, &mut rows, (&context, epoch)).await
 }
 
-/// Lets the partition that has waited longest for the disk, or else has most records, stand for the request.
+/// Lets the partition whose records have waited longest, or else has most, stand for the request.
 fn locate_time(shard: &Shard, ctx: &RequestContext, rows: &[Row]) {
     let read = rows.iter().filter_map(|row| Some((row.target.ok()?, &row.fetched)));
-    let Some((partition, _)) = read.clone().max_by_key(|(_, fetched)| (fetched.disk_us, fetched.bytes)) else { return };
+    let waited = |fetched: &Fetched| if fetched.bytes > 0 { fetched.waited } else { Default::default() };
+    let weight = |(_, fetched): &(_, &Fetched)| (fetched.disk_us + waited(fetched).total_us(), fetched.bytes);
+    let Some((partition, fetched)) = read.clone().max_by_key(weight) else { return };
+    let waited = waited(fetched);
     ctx.stamp(|stamps| {
-        stamps.locate(partition, shard.owners.of(partition).0, None);
+        stamps.locate(partition, shard.owners.of(partition).0, waited.follower.filter(|_| waited.follower_us > 0));
         stamps.shift(Stage::Validate, Stage::DiskRead, read.map(|(_, fetched)| fetched.disk_us).sum());
+        stamps.backdate(Stage::JournalWait, waited.disk_us);
+        stamps.backdate(Stage::ReplicaWait, waited.follower_us);
+        stamps.backdate(Stage::TransactionWait, waited.transaction_us);
     });
 }
 

@@ -1,7 +1,7 @@
 //! `History`: a node's samples of latency over the last 15 minutes, and their sum over a window. Pure.
 //!
 //! The samples of all shards are merged, because each shard's requests may count on every other: apart, they would grow with the square of
-//! the shards. Merged they take 76 bytes for each band in use, so at most 1 MB per shard, and 2 MB for the node's slowest requests.
+//! the shards. Merged they take 80 bytes for each band in use, so at most 1 MB per shard, and 2 MB for the node's slowest requests.
 //! Each scope that somebody watches takes at most as much again.
 
 use std::cmp::Reverse;
@@ -281,7 +281,7 @@ mod tests {
         for number in 1..=400 {
             [0, 1, 2, 3, 3].into_iter().for_each(|shard| history.add(&part(shard, number)));
         }
-        assert_eq!((history.samples.values().map(|sample| sample.rows.len()).sum::<usize>(), size_of::<Row<f32>>()), (181 * 4, 76));
+        assert_eq!((history.samples.values().map(|sample| sample.rows.len()).sum::<usize>(), size_of::<Row<f32>>()), (181 * 4, 80));
         let requests = |last_ms, until_ms, now_ms| -> u32 {
             history.sum(Window { last_ms, until_ms }, 4, now_ms).shards[2].bands.iter().map(|band| band.requests).sum()
         };

@@ -150,7 +150,7 @@ metrics! {
         IsrExpands = "coreline_isr_expands_total",
         /// Changes that removed a follower from an ISR because it missed the latency objective.
         SlowEvictions = "coreline_isr_slow_evictions_total",
-        /// Produce requests that took longer than the latency objective; one for partitions of several shards counts on each.
+        /// Produce requests that took longer than the latency objective, from when they reached the host.
         ObjectiveMisses = "coreline_latency_objective_misses_total",
         /// Bytes of batches that were uploaded to tiered storage.
         TierBytesUploaded = "coreline_tier_uploaded_bytes_total",
@@ -352,6 +352,16 @@ pub const PAUSE_SECONDS: MetricSpec = MetricSpec {
     help: "Times of 1 ms or more for which a task or request held its shard. \
         By cause: broker; host if other threads had the CPU for most of it; unknown if it was blocked or a hypervisor had the CPU.",
 };
+/// Standstills.
+pub const STANDSTILL_SECONDS: MetricSpec = MetricSpec {
+    name: "coreline_standstill_seconds_total",
+    kind: MetricKind::Counter,
+    help: "Time in which a shard could not run, by cause: stop, cpu_quota, hypervisor, other_program or unknown. \
+        For a node, that of the shard that lost most.",
+};
+/// The latency objective.
+pub const OBJECTIVE_SECONDS: MetricSpec =
+    MetricSpec { name: "coreline_latency_objective_seconds", kind: MetricKind::Gauge, help: "latency.objective.ms; 0 without one." };
 /// Gauges that clients push.
 pub const CLIENT_METRIC: MetricSpec = MetricSpec {
     name: "coreline_client_metric",
@@ -538,6 +548,8 @@ pub fn all() -> Vec<MetricSpec> {
         BAND_REQUESTS,
         BAND_STAGE_SECONDS,
         PAUSE_SECONDS,
+        STANDSTILL_SECONDS,
+        OBJECTIVE_SECONDS,
         BUILD_INFO,
         PROCESS_CPU,
         PROCESS_RESIDENT,

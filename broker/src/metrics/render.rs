@@ -3,6 +3,8 @@
 
 use std::fmt::Write;
 
+use coreline_status::latency::samples::StandstillCause;
+
 use super::process::ProcessFacts;
 use super::registry::{self, Counter, Gauge, MetricSpec, Timing};
 use super::shard::{BUCKET_BOUNDS_US, Band, Buckets, ShardSnapshot};
@@ -83,6 +85,13 @@ pub fn render(shards: &[ShardSnapshot], process: &ProcessFacts, scope: Scope) ->
             out.histogram(registry::PAUSE_SECONDS.name, &[("shard", &s.shard.to_string()), ("task", task), ("cause", cause)], times);
         }
     }
+    out.head(&registry::STANDSTILL_SECONDS);
+    for s in shards {
+        for (cause, us) in StandstillCause::ALL.iter().zip(s.standstill_us) {
+            out.sample(registry::STANDSTILL_SECONDS.name, &[("shard", &s.shard.to_string()), ("cause", cause.name())], us as f64 / 1e6);
+        }
+    }
+    out.one(&registry::OBJECTIVE_SECONDS, shards.first().map_or(0, |s| s.objective_us) as f64 / 1e6);
     for timing in Timing::ALL {
         out.head(&timing.spec());
         for s in shards {

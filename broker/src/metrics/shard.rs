@@ -4,6 +4,7 @@ use std::cell::{Cell, RefCell, RefMut};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use coreline_status::latency::samples::StandstillCause;
 use coreline_status::latency::{Api, BOUNDS_US};
 use coreline_wire::TopicId;
 use coreline_wire::api::{self, ApiKey};
@@ -222,6 +223,7 @@ impl ShardMetrics {
             errors: errors.filter(|(_, n)| *n > 0).map(|(code, n)| (code.name(), n)).collect(),
             timings: self.timings.borrow().iter().map(distribution).collect(),
             pauses: self.pauses.borrow().iter().filter_map(|(&(task, cause), times)| Some((task, cause, distribution(times)?))).collect(),
+            ..ShardSnapshot::default()
         }
     }
 }
@@ -263,6 +265,10 @@ pub struct ShardSnapshot {
     pub timings: Vec<Option<Buckets>>,
     /// Task, cause and lengths of pauses.
     pub pauses: Vec<(&'static str, &'static str, Buckets)>,
+    /// The time that it stood still, by [`StandstillCause`].
+    pub standstill_us: [u64; StandstillCause::ALL.len()],
+    /// `latency.objective.ms`; 0 without one.
+    pub objective_us: u64,
 }
 
 /// The counts of one API on one shard.

@@ -370,6 +370,9 @@ pub(super) async fn place<D: Disk>(
                     partitions.metrics().appended(partition.id.topic, batch.header().record_count as u64, batch.size_bytes() as u64);
                     partition.count_produce(batch.size_bytes());
                     partition.appended(appended.base_offset, batch.size_bytes());
+                    if acks != Acks::All {
+                        partition.time_unreadable(appended.last_offset.next(), acks == Acks::None);
+                    }
                     if let Some(replicator) = partitions.replicator() {
                         replicator.appended(partition);
                         if acks == Acks::All {

@@ -16,6 +16,7 @@ use coreline_wire::ids::{LeaderEpoch, Offset};
 use futures_util::future::{join, join_all};
 
 use super::tier::read::Patience;
+use super::unreadable::{Timed, Waited};
 use super::{Partition, PartitionManager};
 use crate::error::storage_error_code;
 use crate::fetch_session::Told;
@@ -219,6 +220,7 @@ pub(super) fn inspect<D: Disk>(partition: &Partition<D>, part: &FetchPart) -> Fe
 async fn read_one<D: Disk>(partition: &Partition<D>, part: &FetchPart, grant: Grant, budget: i32, at_least_one: bool) -> Fetched {
     if part.committed_only {
         partition.knows_transactions().await;
+        partition.unreadable.borrow_mut().get_or_insert_default().unstable.get_or_insert_default();
     }
     let (mut answer, want, log) = (inspect(partition, part), &part.want, &partition.log);
     let most = budget.min(want.max_bytes.max(0)) as u32;
@@ -229,6 +231,9 @@ async fn read_one<D: Disk>(partition: &Partition<D>, part: &FetchPart, grant: Gr
     let from = want.fetch_offset;
     if from < log.log_start_offset() {
         return Fetched::failed(ErrorCode::OffsetOutOfRange);
+    }
+    if let Some(unreadable) = &*partition.unreadable.borrow() {
+        answer.waited = unreadable.of_fetch(from, part.committed_only, busy::resumed_us());
     }
     if let Some(next_offset) = log.read_cached(from, most, end, at_least_one, |slice| answer.records.push(Chunk::Tail(slice)))
         && let Some(aborted) = if part.committed_only { log.aborted_cached(from, next_offset) } else { Some(Vec::new()) }
@@ -328,6 +333,38 @@ pub async fn wait<D: Disk>(partitions: &PartitionManager<D>, parts: impl Iterato
     moved.come().await;
     for _ in watched {
         pace.step().await;
+    }
+}
+
+impl<D: Disk> Partition<D> {
+    /// Begins to time the records up to `end`, whose producer does not wait until they can be read.
+    pub(super) fn time_unreadable(&self, end: Offset, counts_disk: bool) {
+        let from = self.high_watermark.get();
+        if from < end && (counts_disk || !self.watchers.borrow().is_empty()) {
+            self.unreadable.borrow_mut().get_or_insert_default().uncommitted.begin(|| {
+                let since_us = busy::resumed_us();
+                Timed { from, end, since_us, follower_wait_us: self.follower_wait.get().read(since_us).0, counts_disk }
+            });
+        }
+    }
+
+    /// Call after each move of the high watermark. The time in which this shard did not run is a stage of the fetch already.
+    pub(super) fn time_readable(&self, high_watermark: Offset) {
+        let Some(unreadable) = &mut *self.unreadable.borrow_mut() else { return };
+        let now_us = busy::resumed_us();
+        let short = |us: u64| u32::try_from(us).unwrap_or(u32::MAX);
+        unreadable.uncommitted.release(high_watermark, now_us, |timed| {
+            let (all_us, (reading_us, follower)) = (busy::waited_us(timed.since_us), self.follower_wait.get().read(now_us));
+            let follower_us = reading_us.saturating_sub(timed.follower_wait_us).min(all_us);
+            let disk_us = if timed.counts_disk { all_us - follower_us } else { 0 };
+            Waited { disk_us: short(disk_us), follower_us: short(follower_us), follower, transaction_us: 0 }
+        });
+        let Some(unstable) = unreadable.unstable.as_mut().filter(|_| self.log.knows_producers()) else { return };
+        let stable = self.last_stable_offset();
+        unstable.release(stable, now_us, |timed| Waited { transaction_us: short(busy::waited_us(timed.since_us)), ..Waited::default() });
+        if stable < high_watermark {
+            unstable.begin(|| Timed { from: stable, end: high_watermark, since_us: now_us, follower_wait_us: 0, counts_disk: false });
+        }
     }
 }
 

@@ -193,6 +193,8 @@ pub struct Fetched {
     pub unread_bytes: u32,
     /// How long the read has waited for the disk.
     pub disk_us: u64,
+    /// How long the records were stored before they could be read.
+    pub waited: super::unreadable::Waited,
 }
 
 impl Fetched {
@@ -212,6 +214,7 @@ impl Fetched {
             limited: false,
             unread_bytes: 0,
             disk_us: 0,
+            waited: Default::default(),
         }
     }
 

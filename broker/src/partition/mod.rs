@@ -44,6 +44,7 @@ pub mod throttled;
 pub mod tier;
 mod tombstone_visit;
 mod transaction;
+pub mod unreadable;
 mod walk;
 pub mod watch;
 
@@ -216,6 +217,8 @@ pub struct Partition<D: Disk> {
     assigned: RefCell<PartitionImage>,
     lost_leads: Cell<LostLeads>,
     follower_wait: Cell<follower_wait::FollowerWait>,
+    /// Set from the first record whose wait for its readers no Produce request shows.
+    unreadable: RefCell<Option<Box<unreadable::Unreadable>>>,
     /// Set from the first append that is timed against a latency objective. It outlasts leader epochs.
     timing: RefCell<Option<Box<eviction::Timing>>>,
     /// On the leader one for each subscribed follower, on a follower its own.
@@ -279,6 +282,7 @@ impl<D: Disk> Partition<D> {
             assigned: RefCell::new(image.clone()),
             lost_leads: Cell::default(),
             follower_wait: Cell::default(),
+            unreadable: RefCell::default(),
             timing: RefCell::default(),
             watchers: RefCell::default(),
             tiered,
@@ -334,6 +338,7 @@ impl<D: Disk> Partition<D> {
         self.tell_watchers();
         if is_new {
             self.watchers.borrow_mut().clear();
+            self.unreadable.take();
         }
         self.check_role();
         self.move_high_watermark();
@@ -372,6 +377,7 @@ impl<D: Disk> Partition<D> {
         if high_watermark > before {
             self.log.set_high_watermark(high_watermark);
             self.high_watermark.advance(high_watermark);
+            self.time_readable(high_watermark);
             if self.stable.waiting() > 0 {
                 self.move_stable();
             }

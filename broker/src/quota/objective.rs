@@ -98,7 +98,12 @@ impl Objective {
 
     /// Counts a client's produce request that has its answer now.
     pub fn produced(&self, began_us: u64, now_us: u64) {
-        if self.count(&mut self.produced.borrow_mut(), &self.node.produced, 1, now_us - began_us, now_us) {
+        self.count(&mut self.produced.borrow_mut(), &self.node.produced, 1, now_us - began_us, now_us);
+    }
+
+    /// Counts a miss by the whole time of a Produce request, with its wait in the socket. The budget cannot shorten that one.
+    pub fn answered(&self, total_us: u64) {
+        if self.us().is_some_and(|objective_us| total_us > objective_us) {
             self.metrics.inc(Counter::ObjectiveMisses);
         }
     }
@@ -108,8 +113,7 @@ impl Objective {
         self.count(&mut self.copied.borrow_mut(), &self.node.copied, appends, now_us - began_us, now_us);
     }
 
-    /// True if these requests have missed the objective.
-    fn count(&self, own: &mut ShardRequests, shared: &SharedRequests, count: u64, wait_us: u64, now_us: u64) -> bool {
+    fn count(&self, own: &mut ShardRequests, shared: &SharedRequests, count: u64, wait_us: u64, now_us: u64) {
         let is_unusual = own.waits.note(wait_us, now_us >= self.node.disturbed_until_us.load(Relaxed), now_us);
         let has_missed = self.us().is_some_and(|objective_us| wait_us > objective_us);
         let is_slow = match self.us() {
@@ -126,7 +130,6 @@ impl Objective {
             self.node.active_until_us.store(now_us + IDLE_US, Relaxed);
             own.share_at_us = now_us + SHARED_EVERY_US;
         }
-        has_missed
     }
 
     /// Counts appends of a leader.

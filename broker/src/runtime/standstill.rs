@@ -3,13 +3,13 @@
 //! A cause takes the kernel's counters from before and after, which are too slow to read on a shard. The watchdog reads them in rounds that
 //! it makes anyway: after a standstill, and after much work. So an idle node reads nothing.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use coreline_status::latency::samples::Standstill;
+use coreline_status::latency::samples::{Standstill, StandstillCause};
 
 use super::stall;
 use super::standstill_cause::{Counters, Evidence, Suspected, stolen_us};
@@ -29,7 +29,11 @@ pub struct Standstills {
     late_came_us: AtomicU64,
     noted: SyncSender<Suspected>,
     judged: Mutex<Judged>,
+    totals: Arc<Totals>,
 }
+
+/// Microseconds since the start, by shard and cause. Shards read them for the metrics, so this lock is never held while a file is read.
+type Totals = Mutex<BTreeMap<(u16, StandstillCause), u64>>;
 
 #[derive(Debug)]
 struct Judged {
@@ -43,6 +47,7 @@ struct Judged {
     /// The polls of all shards at the watchdog's last reading.
     polls: u64,
     sums: StandstillSums,
+    totals: Arc<Totals>,
 }
 
 /// Notes that the process has got SIGCONT.
@@ -53,6 +58,7 @@ pub fn continued() {
 impl Default for Standstills {
     fn default() -> Standstills {
         let (sender, receiver) = sync_channel(NOTED_MAX);
+        let totals = Arc::default();
         let judged = Judged {
             noted: receiver,
             suspected: Vec::new(),
@@ -60,8 +66,9 @@ impl Default for Standstills {
             readings: VecDeque::new(),
             polls: 0,
             sums: StandstillSums::default(),
+            totals: Arc::clone(&totals),
         };
-        Standstills { due_us: 0.into(), late_due_us: 0.into(), late_came_us: 0.into(), noted: sender, judged: Mutex::new(judged) }
+        Standstills { due_us: 0.into(), late_due_us: 0.into(), late_came_us: 0.into(), noted: sender, judged: Mutex::new(judged), totals }
     }
 }
 
@@ -116,6 +123,12 @@ impl Standstills {
         judged.sums.between(from_ms, until_ms)
     }
 
+    /// For how long a shard has stood still since the start, in the order of [`StandstillCause::ALL`].
+    pub fn total_us(&self, shard: u16) -> [u64; StandstillCause::ALL.len()] {
+        let totals = self.totals.lock().unwrap_or_else(PoisonError::into_inner);
+        StandstillCause::ALL.map(|cause| totals.get(&(shard, cause)).copied().unwrap_or(0))
+    }
+
     /// With all that the shards have noted so far.
     fn judged(&self) -> MutexGuard<'_, Judged> {
         let mut judged = self.judged.lock().unwrap_or_else(PoisonError::into_inner);
@@ -149,6 +162,7 @@ impl Judged {
             if let Some(cause) = one.cause(before, after, continued_us) {
                 let ended_ms = now_ms - (after.at_us.saturating_sub(one.ended_us) / 1000) as i64;
                 self.sums.add(ended_ms, one.shard, cause, one.length_us);
+                *self.totals.lock().unwrap_or_else(PoisonError::into_inner).entry((one.shard, cause)).or_default() += one.length_us;
             }
         }
     }

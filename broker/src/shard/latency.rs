@@ -125,8 +125,9 @@ pub async fn of_scope(shard: &Shard, window: Window, scope: Scope) -> Option<Nod
             scoped.is_new = sum.started_ms >= asked_ms;
         }
         sum.shards.iter_mut().zip(&newest).for_each(|(shard, parts)| shard.silent = parts.is_none());
-        sum.standstills = Some(standstills.between(since_ms.unwrap_or(i64::MIN).clamp(sum.from_ms, sum.until_ms), sum.until_ms));
+        sum.standstills = Some(standstills.between(since_ms.map_or(i64::MIN, interval_of).clamp(sum.from_ms, sum.until_ms), sum.until_ms));
         sum
     });
-    Some(NodeSamples { node: shard.node_id().get(), objective: shard.quotas.objective.describe(time::monotonic_us()), ..sum.await })
+    let (objective, version) = (shard.quotas.objective.describe(time::monotonic_us()), Some(env!("CARGO_PKG_VERSION").to_owned()));
+    Some(NodeSamples { node: shard.node_id().get(), objective, version, ..sum.await })
 }

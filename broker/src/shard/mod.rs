@@ -317,6 +317,7 @@ impl Shard {
         if let Some(groups) = &self.coordinator {
             metrics.set(Gauge::Groups, groups.inspect(|machine| machine.group_count()) as i64);
         }
-        metrics.snapshot()
+        let objective_us = self.quotas.objective.us().unwrap_or(0);
+        ShardSnapshot { standstill_us: self.pulse.standstills().total_us(self.id.0), objective_us, ..metrics.snapshot() }
     }
 }

@@ -19,12 +19,14 @@ fn percent(share: f64) -> String {
     format!("{:.2}%", share * 100.0)
 }
 
-pub(super) fn heat_map(map: &HeatMap, chosen: Option<i64>, link: &dyn Fn(i64) -> String) -> Markup {
+pub(super) fn heat_map(map: &HeatMap, objective_us: Option<u64>, chosen: Option<i64>, link: &dyn Fn(i64) -> String) -> Markup {
     let (rows, columns) = (map.bounds_us.len().max(1), map.columns.len().max(1));
     let most = map.columns.iter().flat_map(|column| &column.requests).copied().fold(2, u64::max);
     let bound =
         |row: usize| map.bounds_us.get(row).copied().flatten().map_or_else(|| "> 60 s".to_owned(), |us| format!("≤ {}", show_us(us)));
     let last_used = map.columns.iter().rfind(|column| column.requests.iter().any(|requests| *requests > 0)).map(|column| column.at_ms);
+    // Above the rows whose requests all meet it.
+    let meeting = objective_us.map(|limit| map.bounds_us.iter().filter(|bound| bound.is_some_and(|us| us <= limit)).count());
     html! {
         .heat {
             svg.axis height=(HEIGHT) aria-hidden="true" {
@@ -46,6 +48,7 @@ pub(super) fn heat_map(map: &HeatMap, chosen: Option<i64>, link: &dyn Fn(i64) ->
                         }
                     }
                 }
+                @if let Some(y) = meeting.map(|meeting| rows - meeting) { line.objective x2=(columns) y1=(y) y2=(y) {} }
             }
             .times {
                 @for step in 0..=4 { @if let Some(column) = map.columns.get((columns - 1) * step / 4) { span { (clock(column.at_ms)) } } }
@@ -53,6 +56,7 @@ pub(super) fn heat_map(map: &HeatMap, chosen: Option<i64>, link: &dyn Fn(i64) ->
             .legend {
                 span { "1 " @for shade in 1..=SHADES { b class={ "heat" (shade) } {} } (count(most as usize, "request")) }
                 @if map.columns.iter().any(|column| column.gap) { span { b.gap {} "not counted" } }
+                @if let Some(us) = objective_us { span { b.objective {} "objective: p99 ≤ " (show_us(us)) } }
                 span { "Times are UTC. Choose a column to see only those 5 s." }
             }
         }

@@ -41,7 +41,7 @@ pub(super) fn page(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
         div { @for why in &left_out { (notice("warn", why)) } }
         (summary(shown, !scope(visit).is_everything()))
         @if whole.requests > 0 {
-            (card("Requests by time and latency", charts::heat_map(&whole.heat_map, at, &|at| visit.here(&[("at", &at.to_string())]))))
+            (card("Requests by time and latency", charts::heat_map(&whole.heat_map, whole.objective_us, at, &|at| visit.here(&[("at", &at.to_string())]))))
         }
         @if shown.requests > 0 {
             (card("Where the time went", charts::stacks(&shown.stacks)))
@@ -114,17 +114,19 @@ fn summary(report: &Report, is_narrowed: bool) -> Markup {
         return html! { .card { (empty(&format!("No {} requests {when}", report.api.name()), next)) } };
     };
     let all = report.percentiles;
+    let mut shown = vec![
+        ("Requests", number(report.requests as i64)),
+        ("p50", at_most(all.p50_us)),
+        (if all.p99_us.is_some() { "p99" } else { "p99, from 100 requests" }, at_most(all.p99_us)),
+        (if all.p999_us.is_some() { "p99.9" } else { "p99.9, from 1,000 requests" }, at_most(all.p999_us)),
+        ("Slowest", at_most(all.max_us)),
+    ];
+    shown.extend(report.objective_us.map(|us| ("Objective for the p99", show_us(us))));
     html! {
         // It has a client id, whose backticks must not make something look like a command.
         section.verdict.info { h2 { (bytes::line(verdict.sentence.as_bytes(), 1_000)) } p.muted { "Next: " (sentence(&verdict.next)) } }
         div { @for note in &report.notes { (notice("warn", note)) } }
-        (figures(&[
-            ("Requests", number(report.requests as i64)),
-            ("p50", at_most(all.p50_us)),
-            (if all.p99_us.is_some() { "p99" } else { "p99, from 100 requests" }, at_most(all.p99_us)),
-            (if all.p999_us.is_some() { "p99.9" } else { "p99.9, from 1,000 requests" }, at_most(all.p999_us)),
-            ("Slowest", at_most(all.max_us)),
-        ]))
+        (figures(&shown))
     }
 }
 

@@ -136,7 +136,7 @@ fn moves(visit: &Visit<'_>, state: &State) -> Result<Markup, Trouble> {
         true => empty("No partition is moving", "`coreline cluster balance` spreads replicas evenly over the nodes."),
         false => html! { (table(&["Topic", "#Partition", "From", "To", "In sync"], rows)) (pager) },
     };
-    Ok(card("Moves", html! { (body) p { a.button href="/balance" { "Load and balancing" } } }))
+    Ok(card("Moves", html! { (body) .pager { a.button href="/balance" { "Load and balancing" } } }))
 }
 
 fn unwell(visit: &Visit<'_>, health: &Health) -> Result<Markup, Trouble> {

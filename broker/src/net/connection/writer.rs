@@ -117,6 +117,9 @@ async fn write_loop(connection: Rc<Connection>, metrics: Rc<ShardMetrics>) {
             stamps.spend(Stage::DiskRead, waits.disk_us, now_us);
             busy::mark(&mut stamps, Stage::Send, now_us);
             metrics.request(api, &stamps);
+            if api == ApiKey::Produce {
+                connection.quotas.objective.answered(stamps.total_us());
+            }
             metrics.sample(api, &stamps, || connection.sender());
         }
         connection.is_sending.set(false);

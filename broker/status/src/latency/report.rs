@@ -155,6 +155,12 @@ fn shard_rows(node: &NodeSamples, api: Api) -> impl Iterator<Item = ShardRow> {
     (0..=u16::MAX).zip(&node.shards).map(move |(shard, samples)| {
         let bands: Vec<&Band> = samples.bands.iter().filter(|band| band.api == api).collect();
         let (counts, mut pauses) = (Counts::of(&bands), samples.pauses.clone());
+        pauses.extend(node.standstills.iter().flatten().filter(|one| one.shard == shard).map(|one| Pause {
+            task: format!("standstill: {}", one.cause.name()),
+            cause: "host".to_owned(),
+            count: one.count,
+            longest_us: one.longest_us,
+        }));
         pauses.sort_by_key(|pause| Reverse(pause.longest_us));
         ShardRow {
             node: node.node,

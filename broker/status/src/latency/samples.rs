@@ -27,7 +27,7 @@ pub const BANDS: usize = BOUNDS_US.len() + 1;
 pub enum Api {
     /// Produce requests.
     Produce,
-    /// Fetch requests, without their wait for new records.
+    /// Fetch requests, without their wait for new records, but with the time for which those were stored and could not be read.
     Fetch,
 }
 
@@ -137,6 +137,9 @@ pub struct NodeSamples {
     /// As of now, whatever the window. `None` without `latency.objective.ms`, and from an older release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub objective: Option<NodeObjective>,
+    /// The node's version. `None` from an older release.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub version: Option<String>,
 }
 
 /// What a node does for its latency objective.
@@ -183,6 +186,22 @@ pub enum StandstillCause {
     /// The kernel does not tell, or the cause is one of a newer release.
     #[serde(other)]
     Unknown,
+}
+
+impl StandstillCause {
+    /// All of them.
+    pub const ALL: [StandstillCause; 5] = [Self::Stop, Self::CpuQuota, Self::Hypervisor, Self::OtherProgram, Self::Unknown];
+
+    /// Its name in JSON and metrics.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Stop => "stop",
+            Self::CpuQuota => "cpu_quota",
+            Self::Hypervisor => "hypervisor",
+            Self::OtherProgram => "other_program",
+            Self::Unknown => "unknown",
+        }
+    }
 }
 
 /// A finding of `coreline-tune check` on a node's host.

@@ -90,6 +90,8 @@ fn a_standstill_comes_first_with_its_cause_and_few_requests_stand_for_many() {
     let wanted = "Node 1 stood still in 2 pauses of up to 500 ms, 20 % of the time: a signal had stopped its process. The slowest 1 % took";
     assert!(verdict.sentence.starts_with(wanted) && !verdict.sentence.contains("disk"), "{}", verdict.sentence);
     assert_eq!((verdict.cause, &*verdict.stage, report.percentiles.p99_us), (Cause::Standstill, "socket_wait", Some(1_000)));
+    let longest = |shard: &ShardRow| shard.pauses.first().map(|pause| pause.longest_us);
+    assert_eq!(report.shards.iter().map(longest).collect::<Vec<_>>(), [None, None, Some(500_000), None], "the table agrees");
     let [note] = &report.notes[..] else { panic!("{:?}", report.notes) };
     assert!(note.starts_with("Few requests stand for many: node 1 was slow 20 %") && note.ends_with("up to 500 ms."), "{note}");
 }

@@ -35,6 +35,8 @@ pub enum Cause {
     Other,
     /// A process that did not run: stopped, frozen, out of its CPU quota, or without its virtual CPU.
     Standstill,
+    /// A transaction that keeps records from readers of committed records.
+    OpenTransaction,
 }
 
 impl Cause {
@@ -50,6 +52,7 @@ impl Cause {
             "coordinator_wait" => Cause::Coordinator,
             "order_wait" => Cause::EarlierRequests,
             "socket_wait" => Cause::Standstill,
+            "transaction_wait" => Cause::OpenTransaction,
             _ => Cause::Other,
         }
     }
@@ -67,6 +70,7 @@ impl Cause {
             Cause::EarlierRequests => "earlier requests",
             Cause::Other => "something that this release does not know",
             Cause::Standstill => "a node that stood still",
+            Cause::OpenTransaction => "an open transaction",
         }
     }
 }
@@ -231,6 +235,7 @@ fn next(verdict: &Verdict, shard: &ShardSamples) -> String {
         Cause::Coordinator => "`coreline transaction list` shows the coordinators; check their disks and followers".into(),
         Cause::EarlierRequests => "responses keep their order, so give long polls a connection of their own, or send fewer at once".into(),
         Cause::Standstill => format!("check whether the process or the virtual machine of node {node} was paused"),
+        Cause::OpenTransaction => "`coreline transaction list` shows the open transactions; let their producers commit sooner".into(),
         Cause::Other => "use the `coreline` program of the newest node".into(),
     }
 }
