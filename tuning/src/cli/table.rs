@@ -48,8 +48,7 @@ pub(super) fn findings(facts: &Facts, findings: &[Finding], all: bool, paint: &P
         let of_group: Vec<&Finding> = findings.iter().filter(|f| f.group == *group).collect();
         let shown: Vec<&&Finding> =
             of_group.iter().filter(|f| all || f.severity >= Severity::Advice || f.severity == Severity::Unknown).collect();
-        let fine = of_group.iter().filter(|f| f.severity == Severity::Ok).count();
-        let _ = writeln!(text, "\n{} {}", paint.bold(group), paint.faint(&format!("({fine} of {} ok)", of_group.len())));
+        let _ = writeln!(text, "\n{} {}", paint.bold(group), paint.faint(&format!("({})", tally(&of_group))));
         for f in shown {
             let wanted = if f.wanted.is_empty() { String::new() } else { format!("  (recommended: {})", f.wanted) };
             let _ = writeln!(text, "  {} {:<20} {}{wanted}", paint.severity(f.severity, 7), f.id, f.current);
@@ -60,6 +59,20 @@ pub(super) fn findings(facts: &Facts, findings: &[Finding], all: bool, paint: &P
     }
     text += &tail(facts, findings, all, paint);
     text
+}
+
+/// Counts every finding of a group, also those that are not listed.
+fn tally(group: &[&Finding]) -> String {
+    let kinds = [
+        (Severity::Fatal, "fatal"),
+        (Severity::Advice, "to change"),
+        (Severity::Unknown, "unknown"),
+        (Severity::Ok, "ok"),
+        (Severity::Hint, "optional"),
+        (Severity::Inapplicable, "not applicable"),
+    ];
+    let counts = kinds.map(|(severity, word)| (group.iter().filter(|f| f.severity == severity).count(), word));
+    counts.iter().filter(|(count, _)| *count > 0).map(|(count, word)| format!("{count} {word}")).collect::<Vec<_>>().join(", ")
 }
 
 fn head(facts: &Facts) -> String {
