@@ -13,6 +13,9 @@ const UNORDERED_GAPS_MAX: usize = 10_000;
 /// Ranges of records without acknowledgement remembered per stream.
 pub const NOT_ACKED_MAX: usize = 4096;
 
+/// Most losses that a result lists for a set of consumers.
+pub const LOSSES_MAX: usize = 1_000;
+
 /// Sequence numbers from the first up to, not including, the second.
 pub type Range = (u64, u64);
 
@@ -174,6 +177,28 @@ impl Checker {
         self.overflowed |= other.overflowed;
     }
 
+    /// Whether a stream's record with this number has come, or a later one.
+    pub(crate) fn has_passed(&self, stream: usize, sequence: u64) -> bool {
+        self.streams.get(stream).is_some_and(|s| s.next > sequence)
+    }
+
+    /// The acknowledged records of a stream below `end` that have not come. It forgets those that were skipped.
+    pub(crate) fn take_lost(&mut self, stream: usize, sent: &Sent, end: u64) -> Vec<Range> {
+        let Some(s) = self.streams.get_mut(stream) else { return Vec::new() };
+        let mut lost = Vec::new();
+        for (mut from, to) in s.gaps.iter().copied().chain([(s.next, end)]).map(|gap| (gap.0, gap.1.min(end))) {
+            for excused in &sent.not_acked {
+                lost.push((from, excused.0.min(to)));
+                from = from.max(excused.1);
+            }
+            lost.push((from, to));
+            lost.retain(|range| range.0 < range.1);
+        }
+        s.gaps.iter_mut().for_each(|gap| gap.0 = gap.0.max(end));
+        s.gaps.retain(|gap| gap.0 < gap.1);
+        lost
+    }
+
     /// The result after the set has read to the end. `sent` is by stream.
     pub fn finish(&self, name: &str, sent: &[Sent], caught_up: bool, duplicates_expected: bool) -> ConsumerDelivery {
         let (mut lost, mut expected) = (self.forgotten, 0);
@@ -189,6 +214,7 @@ impl Checker {
             name: name.to_string(),
             received: self.received,
             lost,
+            losses: Vec::new(),
             duplicates: self.duplicates,
             reordered: self.reordered,
             corrupt: self.corrupt,
@@ -211,6 +237,15 @@ fn without(gap: Range, ranges: &[Range]) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_loss_is_listed_once_without_the_records_that_were_not_acknowledged() {
+        let mut checker = Checker::new(1);
+        [0, 7, 8, 12].into_iter().for_each(|sequence| checker.see(0, sequence));
+        let sent = Sent { assigned: 15, not_acked: vec![(3, 5), (14, 15)] };
+        assert_eq!(checker.take_lost(0, &sent, 10), [(1, 3), (5, 7), (9, 10)]);
+        assert_eq!(checker.take_lost(0, &sent, 15), [(10, 12), (13, 14)]);
+    }
 
     fn checked(seen: &[u64], assigned: u64, not_acked: &[Range]) -> ConsumerDelivery {
         let mut checker = Checker::new(1);

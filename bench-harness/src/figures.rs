@@ -2,7 +2,7 @@
 
 use crate::cost::ServerCost;
 use crate::latency::Latency as Histogram;
-use crate::objective::{Figure, Figures, Latency};
+use crate::objective::{Count, Figure, Figures, Latency};
 use crate::result::{Metric, NEIGHBOUR_MB_PER_S, NEIGHBOUR_RECORDS_PER_S, RunResult, Window};
 use crate::stats::Better;
 
@@ -65,6 +65,14 @@ impl Figures for RunResult {
             Figure::Reordered => verified().map(|()| delivered(|c| c.reordered)),
             Figure::RecordsPerSecond => Ok(self.acked_per_s()),
             Figure::BytesPerSecond => Ok(self.acked_bytes_per_s()),
+            Figure::Share(count) => {
+                let all = match count {
+                    Count::Errors => (counts.produce_requests + counts.fetch_responses) as f64,
+                    _ => delivered(|c| c.expected),
+                };
+                // An attempt to connect may fail too, and is no request.
+                self.figure(count.figure()).map(|some| some / all.max(some).max(1.0))
+            }
             Figure::Delivered if counts.scheduled == 0 => Err("nothing was scheduled".into()),
             Figure::Delivered => Ok(counts.acked as f64 / counts.scheduled as f64),
         }

@@ -18,6 +18,7 @@
 //! | [`session`] | one run with these measurements |
 //! | [`objective`], [`stats`], [`history`] | objectives; ratios with intervals; results over time |
 //! | [`conclusion`] | whether a run met its objective, and why not |
+//! | `watch` | a trickle through every node that never ends, judged minute by minute |
 //! | [`error`], [`interrupt`], [`clock`] | errors and exit codes; Ctrl-C; clocks |
 
 pub mod adapter;
@@ -58,3 +59,4 @@ pub mod target;
 mod tool;
 pub mod units;
 pub mod value_pool;
+mod watch;

@@ -7,8 +7,8 @@ use std::ops::Range;
 
 use crate::latency::Latency;
 use crate::result::{
-    ConsumerDelivery, Delivery, GeneratorCheck, Measured, Metric, NEIGHBOUR_MB_PER_S, NEIGHBOUR_RECORDS_PER_S, Phase, RunResult, SCHEMA,
-    Verdict, Window,
+    ByNode, ConsumerDelivery, Delivery, GeneratorCheck, Measured, Metric, NEIGHBOUR_MB_PER_S, NEIGHBOUR_RECORDS_PER_S, Phase, RunResult,
+    SCHEMA, Verdict, Window,
 };
 
 /// Settings whose values add up over the hosts.
@@ -136,6 +136,10 @@ fn common_windows(parts: &[Part]) -> Result<(i64, Vec<Window>), String> {
 
 pub(crate) fn add_histograms(sums: &mut BTreeMap<Metric, Latency>, more: &BTreeMap<Metric, Latency>) {
     more.iter().for_each(|(metric, latency)| sums.entry(*metric).or_default().merge(latency));
+}
+
+pub(crate) fn add_nodes(sums: &mut ByNode, more: &ByNode) {
+    more.iter().for_each(|(node, latency)| add_histograms(sums.entry(*node).or_default(), latency));
 }
 
 fn verdict(parts: &[Part], seconds: f64) -> Verdict {

@@ -67,6 +67,9 @@ pub struct RunResult {
     pub delivery: Delivery,
     /// Errors by kind: Kafka's error names, or `connect`, `disconnect`, `timeout`, `malformed`.
     pub errors: BTreeMap<String, u64>,
+    /// What the failure of one node cost, in a scenario that has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failure: Option<NodeFailure>,
     /// The performance of the load generator.
     pub generator: GeneratorCheck,
     /// Single figures of the scenario's kind, such as `start_to_first_ack_s` or `consumer.cold.mb_per_s`.
@@ -107,7 +110,13 @@ pub struct TargetInfo {
     pub pid: Option<u32>,
     /// Brokers that its metadata names.
     pub brokers: u32,
-    /// Its version, for servers that the harness starts.
+    /// The partitions of the run that each of them led at its start, by the broker's id.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub leaders: BTreeMap<i32, u32>,
+    /// What the run's topics promise, as the server describes them: `replicas`, `min.insync.replicas`, `durability.class` and the like.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub promise: BTreeMap<String, String>,
+    /// Its version, as far as it tells.
     #[serde(default)]
     pub version: Option<String>,
     /// Settings that differ from its defaults, for servers that the harness starts.
@@ -166,8 +175,60 @@ pub struct Measured {
     pub counts: Counts,
     /// Histograms by metric; see [`Metric`].
     pub latency: BTreeMap<Metric, Latency>,
+    /// The same for the records of each node, by its id.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub nodes: ByNode,
     /// CPU seconds of the generator in this phase, user and system together.
     pub generator_cpu_s: f64,
+}
+
+/// Histograms by node and metric.
+pub type ByNode = BTreeMap<i32, BTreeMap<Metric, Latency>>;
+
+/// The failure of one node under load.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct NodeFailure {
+    /// Its id.
+    pub node: i32,
+    /// The signal that it got.
+    pub signal: String,
+    /// The second of the time line in which it did.
+    pub at_s: u32,
+    /// The second in which it was started or continued; `None` if that was after the run.
+    pub back_s: Option<u32>,
+    /// The longest wait of a record for its acknowledgement from then on, seconds.
+    pub pause_s: Option<f64>,
+    /// The same until a consumer had it.
+    pub read_pause_s: Option<f64>,
+    /// The measured seconds before the failure.
+    pub before: Window,
+    /// Until the node is back and the pause is over.
+    pub during: Window,
+    /// The rest.
+    pub after: Window,
+}
+
+/// Acknowledged records that follow each other and never came.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Loss {
+    /// Their partition, counted over all topics of the run.
+    pub partition: u32,
+    /// Their producer; `None` if the end of the log went back.
+    pub producer: Option<u32>,
+    /// The number of the first among that producer's records in the partition; without a producer, its offset.
+    pub first: u64,
+    /// How many they are.
+    pub records: u64,
+}
+
+impl std::fmt::Display for Loss {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let (partition, first, last) = (self.partition, self.first, (self.first + self.records).saturating_sub(1));
+        match self.producer {
+            Some(producer) => write!(f, "partition {partition}: records {first} to {last} of producer {producer}"),
+            None => write!(f, "partition {partition}: offsets {first} to {last}, which had been read"),
+        }
+    }
 }
 
 /// One window of the time line.
@@ -242,6 +303,25 @@ pub struct Counts {
     pub fetch_responses: u64,
     /// Errors of any kind.
     pub errors: u64,
+    /// Bytes of the batches as they were sent, after compression.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub wire_bytes: u64,
+    /// Responses that had a throttle time.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub throttled: u64,
+    /// The sum of those times, milliseconds.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub throttle_ms: u64,
+    /// Acknowledged records, once for each set of consumers that follows the end of the log.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub awaited: u64,
+    /// Records that those sets received.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub arrived: u64,
+}
+
+fn is_zero(count: &u64) -> bool {
+    *count == 0
 }
 
 impl Counts {
@@ -257,6 +337,17 @@ impl Counts {
         self.received_bytes += o.received_bytes;
         self.fetch_responses += o.fetch_responses;
         self.errors += o.errors;
+        self.wire_bytes += o.wire_bytes;
+        self.throttled += o.throttled;
+        self.throttle_ms += o.throttle_ms;
+        self.awaited += o.awaited;
+        self.arrived += o.arrived;
+    }
+
+    /// Counts the throttle time of a response.
+    pub(crate) fn throttle(&mut self, ms: i32) {
+        self.throttled += u64::from(ms > 0);
+        self.throttle_ms += u64::try_from(ms).unwrap_or(0);
     }
 }
 
@@ -286,6 +377,9 @@ pub struct ConsumerDelivery {
     pub received: u64,
     /// Acknowledged records that never came.
     pub lost: u64,
+    /// Which they are; at most [`crate::delivery::LOSSES_MAX`] entries.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub losses: Vec<Loss>,
     /// Records that came more than once.
     pub duplicates: u64,
     /// Records that came after a later one of the same producer and partition.
@@ -386,6 +480,11 @@ impl RunResult {
         counts.acked += in_all(NEIGHBOUR_RECORDS_PER_S, 1.0);
         counts.acked_bytes += in_all(NEIGHBOUR_MB_PER_S, 1e6);
         counts
+    }
+
+    /// Whether records were sent as fast as the server took them, instead of on a schedule.
+    pub(crate) fn is_closed_loop(&self) -> bool {
+        self.settings.get("load.rate").is_some_and(|rate| rate == "max")
     }
 
     /// Errors of the measured phase.

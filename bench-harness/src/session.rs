@@ -1,13 +1,17 @@
 //! One run with its environment: the host, the disk before and after, the cost of the server, the stages of slow requests.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use coreline_status::latency::{Api, Scope, analyze};
 use coreline_text::visible::harmless;
 use serde::Serialize;
 
 use crate::adapter::{Server, Watch};
+use crate::client::promise::version_of;
+use crate::client::topology::Topology;
 use crate::conclusion::conclude;
 use crate::cost::{HostCounts, Moment, ServerCost, SyscallCounter};
 use crate::disk::Layout;
@@ -18,14 +22,17 @@ use crate::interrupt::{self, Flag};
 use crate::objective::Objective;
 use crate::probe::{self, DiskProbes};
 use crate::result::RunResult;
-use crate::run::{self, Cues, Progress};
+use crate::run::{self, Cues, Progress, Spread};
 use crate::scenario::Scenario;
-use crate::stages::nodes::{Asking, Sampled, Unsampled};
+use crate::stages::nodes::{Asking, Sampled, Subject, Unsampled};
 use crate::stages::{Scrape, StageReport, measured};
 use crate::target::Target;
 
 /// How much longer an interrupted run waits for the server's metrics.
 const SCRAPE_GRACE: Duration = Duration::from_millis(200);
+
+/// A shorter standstill gets no note.
+const NOTED_US_MIN: u64 = 50_000;
 
 /// Measurements around a run.
 #[derive(Clone, Debug)]
@@ -125,15 +132,25 @@ pub(crate) fn observe(
         ..Observer::default()
     };
     let count_calls = around.count_calls;
-    let bootstrap = server.target().bootstrap();
-    let access = server.target().tls().cloned();
     // A scenario of starts has no requests to speak of.
     let asks_nodes = around.asks_nodes && scenario.start_up.is_none();
-    let mut asking = None;
-    let outcome = run::run_on_cue(scenario, server.target(), flag, cues, &mut |event| {
+    let spread = match (&around.objective, around.asks_nodes || cues.is_some()) {
+        (_, false) => Spread::Not,
+        (None, true) => Spread::Nodes,
+        (Some(_), true) => Spread::Shards,
+    };
+    let (mut subject, mut asking, mut sampled) = (None, None, None);
+    let outcome = run::run_on_cue(scenario, server.target(), flag, cues, spread, &mut |event| {
         match event {
+            Progress::TopicsReady(topology) if asks_nodes => {
+                let own =
+                    subject.insert(Subject { topology: Arc::new(topology.clone()), scope: scope(scenario, topology, cues.is_some()) });
+                // A node that stands still when the measured phase begins then counts the run's requests already.
+                drop((scenario.warmup_s > 0).then(|| Asking::begin(own.clone())));
+            }
+            Progress::LoadEnded => sampled = asking.take().filter(|_| !interrupt::is_raised(flag)).map(|asking: Asking| asking.end(flag)),
             Progress::PhaseStarted("measured") => {
-                asking = asks_nodes.then(|| Asking::begin(bootstrap.clone(), access.clone()));
+                asking = subject.clone().map(Asking::begin);
                 observer.begin(count_calls);
             }
             Progress::PhaseEnded("measured") => observer.end(),
@@ -163,11 +180,42 @@ pub(crate) fn observe(
         }
     }
     let is_complete = !result.interrupted && result.target.died.is_none();
-    let sampled = asking.filter(|_| is_complete).map_or(Err(Unsampled::NotKept), |asking| asking.end(flag));
+    let mut sampled = sampled.filter(|_| is_complete).unwrap_or(Err(Unsampled::NotKept));
+    if let (Ok(sampled), Some(Subject { topology, scope })) = (&mut sampled, &subject) {
+        // Other load hosts have topics and requests that this one does not know.
+        let produces = Some(result.measured.counts.produce_requests).filter(|_| cues.is_none() && !scenario.is_counted());
+        let topics = cues.is_none().then_some(&topology.topics[..]);
+        let is_alone = scope.is_everything() && scenario.neighbour.is_none();
+        sampled.is_mixed = !is_alone && measured::is_mixed(&sampled.samples, topics, scope.client.as_deref(), produces);
+        let versions: BTreeSet<String> = sampled.samples.nodes.iter().map(|node| version_of(node.version.as_deref())).collect();
+        if result.target.pid.is_none() {
+            result.target.version = Some(Vec::from_iter(versions).join(" and "));
+        }
+    }
+    note_standstills(&mut result, &sampled);
     if asks_nodes {
         add_stages(&mut result, &sampled);
     }
     Ok((result, sampled))
+}
+
+/// The requests of a run, as far as a node can count them apart.
+fn scope(scenario: &Scenario, topology: &Topology, has_other_hosts: bool) -> Scope {
+    if scenario.restart.is_some() {
+        // A node forgets a scope when it restarts. This server has no other clients.
+        return Scope::default();
+    }
+    let topic = topology.topics.first().filter(|_| topology.topics.len() == 1 && !has_other_hosts).cloned();
+    Scope { topic, client: scenario.tool.is_none().then(|| crate::client::client_id().to_owned()) }
+}
+
+/// Names the times in which the server stood still. A closed loop sends next to nothing meanwhile, so its percentiles hide them.
+fn note_standstills(result: &mut RunResult, sampled: &Result<Sampled, Unsampled>) {
+    let rows = sampled.iter().flat_map(|sampled| analyze(&sampled.samples, Api::Produce).standstills);
+    result.verdict.notes.extend(rows.filter(|row| row.times.longest_us >= NOTED_US_MIN).map(|row| row.sentence));
+    if let seconds @ 1.. = crate::figures::stalled_s(result) {
+        result.verdict.notes.push(format!("the server acknowledged nothing in {seconds} of the measured seconds"));
+    }
 }
 
 /// Puts the stages of all nodes in the place of those from one node's metrics.
@@ -176,18 +224,20 @@ fn add_stages(result: &mut RunResult, sampled: &Result<Sampled, Unsampled>) {
     let is_cluster = result.target.brokers > 1;
     let notes = &mut result.verdict.notes;
     match (sampled, of_metrics) {
-        // The metrics of a single node lack nothing, and reach back further than its samples.
-        (_, Some(_)) if !is_cluster => {}
+        // The metrics of a single node that was started for the run lack nothing, and reach back further than its samples.
+        (_, Some(_)) if !is_cluster && result.target.pid.is_some() => {}
         (Ok(sampled), of_metrics) => {
             notes.extend(sampled.samples.missing.iter().map(|it| format!("no stages of node {}: {}", it.node, harmless(&it.why))));
             notes.extend(sampled.inexact.iter().cloned());
             for node in sampled.samples.nodes.iter().filter(|node| node.shards.iter().any(|shard| shard.silent)) {
                 notes.push(format!("the stages of node {} lack the newest requests of a shard that does not respond", node.node));
             }
-            notes.extend(of_metrics.is_some().then(|| "the stages are those of the cluster, the pauses those of one node".to_owned()));
+            notes.extend(sampled.is_mixed.then(|| "the stages include requests of other clients".to_owned()));
+            let has_pauses = is_cluster && of_metrics.is_some();
+            notes.extend(has_pauses.then(|| "the stages are those of the cluster, the pauses those of one node".to_owned()));
             result.stages = json(&StageReport { apis: measured::apis(&sampled.samples), ..of_metrics.unwrap_or_default() });
         }
-        (Err(_), Some(_)) => notes.push("the stages are those of one node only".to_owned()),
+        (Err(_), Some(_)) => notes.extend(is_cluster.then(|| "the stages are those of one node only".to_owned())),
         (Err(Unsampled::Failed(why)), None) => notes.push(format!("no stages: {}", harmless(why))),
         (Err(Unsampled::NotKept), None) => {}
     }

@@ -1,6 +1,9 @@
 //! `Target`: the interface of a server under test. The adapters that start processes implement it.
 
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+
+use nix::sys::signal::Signal;
 
 use crate::client::stream::Tls;
 use crate::error::BenchError;
@@ -35,6 +38,21 @@ pub trait Target {
     /// How it exited, if it did so unexpectedly since the last call; `None` while it runs and for an address.
     fn unasked_end(&mut self) -> Option<String> {
         None
+    }
+
+    /// The nodes that this program has started for it; 0 for a running server.
+    fn nodes(&self) -> usize {
+        self.pid().is_some().into()
+    }
+
+    /// Sends a signal to the node of a cluster that has this address. It stays down until [`Target::revive_node`].
+    fn fail_node(&mut self, _address: SocketAddr, _signal: Signal) -> Result<(), BenchError> {
+        Err(BenchError::target(self.name(), "it is no cluster that this program has started"))
+    }
+
+    /// Lets that node continue or start again. False while it is still shutting down.
+    fn revive_node(&mut self, _address: SocketAddr, _signal: Signal) -> Result<bool, BenchError> {
+        Ok(true)
     }
 
     /// Starts the server with its present data. Returns when the process exists; the server may not be ready yet.

@@ -4,14 +4,14 @@
 # It needs Rust, a C compiler and what every Debian has. Why not cargo-deb: it would have to be installed first, and the configuration file, the man pages
 # and the completions are made by the programs, between building and packing.
 #   --optimize       optimize the broker by a profile of its own work (optimize.sh)
-#   --programs DIR   take the programs from there instead of building them
+#   --programs DIR   take the programs from there instead of building them; without Rust, also the two license files that a build leaves beside them
 #   --out DIR        where the package goes [default: target/debian]
 #   --revision R     behind the version [default: the time of the commit, so that a later one is an upgrade]
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 cd "$here/../.."
 
-programs='' out=target/debian revision='' optimize=''
+programs='' built='' out=target/debian revision='' optimize=''
 while [ $# -gt 0 ]; do
 	case "$1 ${2:+x}" in
 	"--optimize "*) optimize=yes; shift; continue ;;
@@ -29,7 +29,7 @@ if [ -z "$programs" ]; then
 	plain=()
 	[ -n "$optimize" ] || plain=(-p coreline-broker)
 	${CARGO:-cargo} build --release --locked -p coreline-bench -p coreline-tuning "${plain[@]}"
-	programs=${CARGO_TARGET_DIR:-target}/release
+	programs=${CARGO_TARGET_DIR:-target}/release built=yes
 fi
 if [ -n "$optimize" ]; then
 	"$here/optimize.sh" "$programs/coreline-bench" "${CARGO_TARGET_DIR:-target}/optimized"
@@ -57,16 +57,26 @@ put 644 "$here/monitoring/alerts.yml" usr/share/coreline/alerts.yml
 put 644 "$here/monitoring/dashboard.json" usr/share/coreline/dashboard.json
 put 644 "$here/coreline.service" usr/lib/systemd/system/coreline.service
 put 755 "$here/coreline-mounts" usr/lib/systemd/system-generators/coreline-mounts
+put 644 "$here/coreline-watch.service" usr/lib/systemd/system/coreline-watch.service
+put 644 "$here/coreline-watch.default" etc/default/coreline-watch
 put 644 "$here/coreline.rules" usr/lib/udev/rules.d/60-coreline.rules
 "$programs/coreline" config --example --data-dir /var/lib/coreline | put 644 /dev/stdin etc/coreline/coreline.toml
 put 644 "$here/copyright" usr/share/doc/coreline/copyright
 # The pages keep their paths, so that the links between them work.
-for page in README.md bench-harness/{,baseline/}*.md {broker,broker/examples,broker/tests/clients,tuning}/README.md broker/docs/*/*.{md,png} storage/FORMAT.md \
-	broker/examples/*/*.py; do
+for page in README.md bench-harness/{,*/}*.md {broker,broker/examples,broker/tests/clients,tuning}/README.md broker/docs/*/*.{md,png} storage/FORMAT.md \
+	bench-harness/schema/*.json broker/examples/*/*.py; do
 	put 644 "$page" "usr/share/doc/coreline/$page"
 done
-gzip -9n <"$(rustc --print sysroot)/share/doc/rust/COPYRIGHT-library.html" | put 644 /dev/stdin usr/share/doc/coreline/rust-library.html.gz
-"$here/notices.sh" | gzip -9n | put 644 /dev/stdin usr/share/doc/coreline/notices.gz
+if command -v rustc >/dev/null; then
+	gzip -9n <"$(rustc --print sysroot)/share/doc/rust/COPYRIGHT-library.html" | put 644 /dev/stdin usr/share/doc/coreline/rust-library.html.gz
+	"$here/notices.sh" | gzip -9n | put 644 /dev/stdin usr/share/doc/coreline/notices.gz
+	[ -z "$built" ] || cp "$root"/usr/share/doc/coreline/{rust-library.html,notices}.gz "$programs"
+else
+	for file in {rust-library.html,notices}.gz; do
+		[ -s "$programs/$file" ] || { echo "build.sh: $programs has no $file; copy it from where build.sh built the programs, or install Rust" >&2; exit 1; }
+		put 644 "$programs/$file" "usr/share/doc/coreline/$file"
+	done
+fi
 
 # The newest version of the C library that a symbol asks for.
 libc=$(objdump -T "$root"/usr/bin/* | grep -oE 'GLIBC_[0-9.]+' | cut -d_ -f2 | sort -uV | tail -1)
@@ -87,7 +97,7 @@ Description: broker that speaks the Kafka protocol
  command line (coreline), the load tester (coreline-bench), the host tuner
  (coreline-tune) and a service.
 CONTROL
-echo /etc/coreline/coreline.toml >"$root/DEBIAN/conffiles"
+printf '%s\n' /etc/coreline/coreline.toml /etc/default/coreline-watch >"$root/DEBIAN/conffiles"
 install -m 755 "$here/preinst" "$here/postinst" "$here/prerm" "$here/postrm" "$root/DEBIAN"
 (cd "$root" && find usr -type f -print0 | sort -z | xargs -0 md5sum >DEBIAN/md5sums)
 find "$root" -newermt "@$SOURCE_DATE_EPOCH" -exec touch --no-dereference --date="@$SOURCE_DATE_EPOCH" {} +

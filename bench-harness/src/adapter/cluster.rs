@@ -1,6 +1,10 @@
 //! Several nodes of a server on this host as one target (`nodes=N`). They share a process group, so signals and costs cover them all.
 
-use std::fs;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 
 use super::local::{Place, Recipe, free_ports};
 use crate::error::BenchError;
@@ -9,6 +13,19 @@ use crate::error::BenchError;
 pub(super) const NODES: &str = "nodes";
 /// Most nodes of a target.
 pub(super) const NODES_MAX: usize = 9;
+
+/// A shell function that runs a node, whose process id is meanwhile in the file `pid` of its folder. If the node ends while the file `down`
+/// is there, it is started again once that is gone.
+const KEEP_NODE: &str = r#"node() {
+  dir=$1 ending=; shift; trap ending=yes TERM; rm -f "$dir/down"
+  while [ -z "$ending" ]; do
+    "$@" & echo $! >"$dir/pid"
+    wait; wait
+    [ -e "$dir/down" ] || ending=yes
+    rm -f "$dir/pid"
+    while [ -z "$ending" ] && [ -e "$dir/down" ]; do sleep 0.05; done
+  done
+}"#;
 
 type Settings = Vec<(String, String)>;
 
@@ -51,7 +68,7 @@ pub(super) fn recipe(
     }
     let ports = free_ports(3 * count, &[place.port, place.second_port])?;
     let place_of = |index: usize| Place {
-        dir: place.dir.join(format!("node-{index}")),
+        dir: node_dir(place, index),
         data: place.data.join(format!("node-{index}")),
         port: if index == 0 { place.port } else { ports[3 * index] },
         second_port: ports[3 * index + 1],
@@ -67,14 +84,46 @@ pub(super) fn recipe(
         recipes.push(recipe);
     }
     let formats: Option<Vec<String>> = recipes.iter().map(|recipe| recipe.format.as_deref().map(line)).collect();
-    let starts: String = recipes.iter().map(|recipe| format!("{} & ", line(&recipe.argv))).collect();
+    let start = |(index, recipe): (usize, &Recipe)| {
+        format!("node {} {} & ", line(&[place_of(index).dir.display().to_string()]), line(&recipe.argv))
+    };
+    let starts: String = recipes.iter().enumerate().map(start).collect();
     let mut all = recipes.swap_remove(0);
     // SIGTERM interrupts the first `wait`, and the nodes get it too.
-    all.argv = shell(format!("trap : TERM; {starts}wait; wait"));
+    all.argv = shell(format!("{KEEP_NODE}\ntrap : TERM; {starts}wait; wait"));
     all.format = formats.map(|formats| shell(formats.join(" && ")));
     all.other_ports = (1..count).map(|index| place_of(index).port).collect();
     all.settings.extend(option);
     Ok(all)
+}
+
+fn node_dir(place: &Place, index: usize) -> PathBuf {
+    place.dir.join(format!("node-{index}"))
+}
+
+fn pid_of(dir: &Path) -> Option<Pid> {
+    fs::read_to_string(dir.join("pid")).ok()?.trim().parse().ok().filter(|pid| *pid > 1).map(Pid::from_raw)
+}
+
+/// Sends a signal to one node.
+pub(super) fn fail(place: &Place, index: usize, signal: Signal) -> io::Result<()> {
+    let dir = node_dir(place, index);
+    let pid = pid_of(&dir).ok_or_else(|| io::Error::other("it does not run"))?;
+    if signal != Signal::SIGSTOP {
+        fs::write(dir.join("down"), "")?;
+    }
+    Ok(kill(pid, signal)?)
+}
+
+/// Undoes [`fail`]; false while the node is still shutting down.
+pub(super) fn revive(place: &Place, index: usize, signal: Signal) -> io::Result<bool> {
+    let dir = node_dir(place, index);
+    match pid_of(&dir) {
+        Some(pid) if signal == Signal::SIGSTOP => kill(pid, Signal::SIGCONT)?,
+        Some(_) => return Ok(false),
+        None => fs::remove_file(dir.join("down"))?,
+    }
+    Ok(true)
 }
 
 fn shell(command: String) -> Vec<String> {

@@ -239,6 +239,11 @@ impl Local {
         last_lines(&self.place.dir.join("server.log"), LOG_LINES_SHOWN)
     }
 
+    fn index_of(&self, address: SocketAddr) -> Result<usize, BenchError> {
+        let index = std::iter::once(&self.place.port).chain(&self.recipe.other_ports).position(|port| *port == address.port());
+        index.ok_or_else(|| BenchError::target(&self.name, format!("none of its nodes listens on {address}")))
+    }
+
     fn make_data(&mut self) -> Result<(), BenchError> {
         let failed = |error| BenchError::host(format!("making {}", self.place.data.display()), error);
         fs::create_dir_all(&self.place.data).map_err(failed)?;
@@ -321,6 +326,20 @@ impl Target for Local {
 
     fn unasked_end(&mut self) -> Option<String> {
         self.ended(Duration::ZERO)
+    }
+
+    fn nodes(&self) -> usize {
+        1 + self.recipe.other_ports.len()
+    }
+
+    fn fail_node(&mut self, address: SocketAddr, signal: Signal) -> Result<(), BenchError> {
+        let failed = cluster::fail(&self.place, self.index_of(address)?, signal);
+        failed.map_err(|error| self.fault(&format!("sending {signal} to the node at {address}: {error}")))
+    }
+
+    fn revive_node(&mut self, address: SocketAddr, signal: Signal) -> Result<bool, BenchError> {
+        let revived = cluster::revive(&self.place, self.index_of(address)?, signal);
+        revived.map_err(|error| self.fault(&format!("bringing back the node at {address}: {error}")))
     }
 
     fn start(&mut self) -> Result<(), BenchError> {

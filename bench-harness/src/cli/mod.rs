@@ -1,4 +1,4 @@
-//! The command line: `run`, `slo`, `compare`, `merge`, `history` and the smaller commands. Scripts depend on it. Exit codes: `error.rs`.
+//! The command line: `run`, `slo`, `watch`, `compare`, `merge`, `history` and the smaller commands. Scripts depend on it. Exit codes: `error.rs`.
 
 mod compare;
 mod floor;
@@ -10,6 +10,7 @@ mod progress;
 mod run;
 mod series;
 mod slo;
+mod watch;
 
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -50,6 +51,8 @@ enum Command {
     Run(run::Arguments),
     /// Finds the highest rate that meets an objective.
     Slo(slo::Arguments),
+    /// Keeps writing a trickle through every node and reading it back; judges each minute, and serves metrics for Prometheus.
+    Watch(watch::Arguments),
     /// Measures two targets in turns and compares them.
     Compare(compare::Arguments),
     /// Runs several comparisons that share a warm Apache Kafka.
@@ -391,6 +394,7 @@ pub fn main() -> ExitCode {
     let outcome = match Cli::parse().command {
         Command::Run(arguments) => run::run(&arguments),
         Command::Slo(arguments) => slo::run(&arguments),
+        Command::Watch(arguments) => watch::run(&arguments),
         Command::Compare(arguments) => compare::run(&arguments),
         Command::Series(arguments) => series::run(&arguments),
         // With the handlers it outlives a SIGTERM to all processes, and cleans up.

@@ -26,7 +26,7 @@ impl Live {
             Progress::SettingUp(step) => self.passing(step),
             Progress::PhaseStarted(phase) if self.terminal => self.passing(phase),
             Progress::PhaseStarted(phase) => self.line(phase),
-            Progress::PhaseEnded(_) => {}
+            Progress::TopicsReady(_) | Progress::PhaseEnded(_) | Progress::LoadEnded => {}
             Progress::Second(seen) => self.passing(&second(seen)),
         }
     }

@@ -20,7 +20,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
 use socket2::{Domain, Protocol, Socket, Type};
 
-use super::CLIENT_ID;
+use super::client_id;
 use super::login::Login;
 use super::stream::{Stream, Tls};
 use super::topology::{Node, TopicIndex, TopicRef, Topology};
@@ -34,6 +34,8 @@ const ANSWER_WAIT: Duration = Duration::from_secs(60);
 const GREETING_WAIT: Duration = Duration::from_secs(10);
 /// Longest wait for a connection.
 const CONNECT_WAIT: Duration = Duration::from_secs(5);
+/// Time after which another node is asked.
+const BRIEF_WAIT: Duration = Duration::from_secs(2);
 /// Largest accepted response.
 const FRAME_BYTES_MAX: usize = 64 << 20;
 /// First size of the buffer for an answer.
@@ -83,7 +85,7 @@ fn connect(address: SocketAddr, flag: &AtomicBool, wait: Duration) -> io::Result
         _ => {}
     }
     let stream: TcpStream = socket.into();
-    let until = Instant::now() + wait;
+    let begun = Instant::now();
     loop {
         if let Some(error) = stream.take_error()? {
             return Err(error);
@@ -91,8 +93,9 @@ fn connect(address: SocketAddr, flag: &AtomicBool, wait: Duration) -> io::Result
         match stream.peer_addr() {
             Ok(_) => break,
             Err(e) if e.kind() != ErrorKind::NotConnected => return Err(e),
-            Err(_) if Instant::now() > until => return Err(ErrorKind::TimedOut.into()),
-            Err(_) => interrupt::pause(Duration::from_millis(1), flag).map_err(|_| interrupt::as_io())?,
+            Err(_) if begun.elapsed() > wait => return Err(ErrorKind::TimedOut.into()),
+            // A host that is gone may be tried for hours.
+            Err(_) => interrupt::pause((begun.elapsed() / 4).max(Duration::from_millis(1)), flag).map_err(|_| interrupt::as_io())?,
         }
     }
     stream.set_nonblocking(false)?;
@@ -120,6 +123,11 @@ impl Admin {
     /// The same with a time limit for each wait, for use after an interruption.
     pub fn connect_within(address: SocketAddr, tls: Option<&Tls>, wait: Duration) -> io::Result<Admin> {
         Admin::connect_with(address, tls, &Arc::default(), Waits { connect: wait, greeting: wait, answer: wait })
+    }
+
+    /// The same for a node that may stand still while others can be asked instead.
+    pub(crate) fn connect_briefly(address: SocketAddr, tls: Option<&Tls>, flag: &Flag) -> io::Result<Admin> {
+        Admin::connect_with(address, tls, flag, Waits { connect: BRIEF_WAIT, greeting: BRIEF_WAIT, answer: 2 * BRIEF_WAIT })
     }
 
     fn connect_with(address: SocketAddr, tls: Option<&Tls>, flag: &Flag, waits: Waits) -> io::Result<Admin> {
@@ -169,6 +177,12 @@ impl Admin {
         }
     }
 
+    /// The time of a request that a server answers at once.
+    pub(crate) fn round_trip(&mut self) -> io::Result<Duration> {
+        let begun = Instant::now();
+        self.call_at(0, &ApiVersionsRequest::default()).map(|_| begun.elapsed())
+    }
+
     /// The versions in use.
     pub fn versions(&self) -> &Versions {
         &self.versions
@@ -183,7 +197,7 @@ impl Admin {
         self.call_at(self.version(api)?, request)
     }
 
-    fn call_at<R: Request>(&mut self, version: i16, request: &R) -> io::Result<R::Response> {
+    pub(super) fn call_at<R: Request>(&mut self, version: i16, request: &R) -> io::Result<R::Response> {
         self.correlation += 1;
         let frame = encode(R::KEY, version, self.correlation, request)?;
         let mut body = self.exchange(&frame)?;
@@ -301,6 +315,13 @@ impl Admin {
 
     /// Reads the leaders of all partitions; `before` keeps the indices of nodes. `None` while a partition has no leader.
     pub fn topology(&mut self, topics: &[String], partitions: u32, before: &Topology) -> io::Result<Option<Topology>> {
+        let next = self.leaders(topics, partitions, before)?;
+        let is_led = (0..next.count()).all(|number| next.leader(number).is_some() || !next.exists(number));
+        Ok(is_led.then_some(next))
+    }
+
+    /// The same, also if some partitions have none.
+    pub(crate) fn leaders(&mut self, topics: &[String], partitions: u32, before: &Topology) -> io::Result<Topology> {
         let mut next = Topology {
             nodes: before.nodes.clone(),
             topics: topics.to_vec(),
@@ -322,8 +343,7 @@ impl Admin {
             next.versions = next.versions.by_name();
         }
         next.index = TopicIndex::of(topics, &next.ids).map(Arc::new);
-        let is_led = (0..next.count()).all(|number| next.leader(number).is_some() || !next.exists(number));
-        Ok(is_led.then_some(next))
+        Ok(next)
     }
 
     /// Adds the brokers, and the leaders of some topics, which begin at the index `first`.
@@ -432,7 +452,7 @@ pub fn encode<R: Encodable + HeaderVersion>(key: i16, version: i16, correlation:
         .with_request_api_key(key)
         .with_request_api_version(version)
         .with_correlation_id(correlation)
-        .with_client_id(Some(StrBytes::from_static_str(CLIENT_ID)));
+        .with_client_id(Some(StrBytes::from_static_str(client_id())));
     header.encode(&mut frame, R::header_version(version)).map_err(|e| bad(e.to_string()))?;
     request.encode(&mut frame, version).map_err(|e| bad(format!("request of API {key} v{version}: {e}")))?;
     let size = (frame.len() - 4) as i32;

@@ -8,7 +8,7 @@ use coreline_wire::header::encode_request;
 use coreline_wire::primitive::{put_array, put_string};
 use coreline_wire::tagged_field;
 
-use super::CLIENT_ID;
+use super::client_id;
 use super::produce::{count, put_topic, skip_tags, topic_ref};
 use super::topology::{PartitionNumber, TopicRef, Topology};
 use super::versions::TOPIC_IDS_FROM;
@@ -48,7 +48,7 @@ pub fn write(out: &mut Vec<u8>, ask: &Ask<'_>, topology: &Topology, offset: impl
     let v = ask.version;
     out.clear();
     out.i32(0);
-    encode_request(out, ApiKey::Fetch, v, ask.correlation, Some(CLIENT_ID));
+    encode_request(out, ApiKey::Fetch, v, ask.correlation, Some(client_id()));
     if v < 15 {
         out.i32(-1); // a consumer, no replica; later a tagged field
     }
@@ -120,6 +120,8 @@ pub struct Head {
     pub error: i16,
     /// Session it belongs to, 0 for none.
     pub session: i32,
+    /// For how long a quota holds the client back, milliseconds.
+    pub throttle_ms: i32,
 }
 
 /// A partition of a response.
@@ -167,10 +169,9 @@ pub fn read<'a>(body: &'a [u8], version: i16, mut each: impl FnMut(Part<'a>)) ->
     let mut d = Decoder::new(body);
     let flexible = version >= FLEXIBLE_FROM;
     skip_tags(&mut d, flexible)?; // of the header
-    d.i32()?; // throttle time
-    let mut head = Head::default();
+    let mut head = Head { throttle_ms: d.i32()?, ..Head::default() };
     if version >= SESSIONS_FROM {
-        head = Head { error: d.i16()?, session: d.i32()? };
+        head = Head { error: d.i16()?, session: d.i32()?, ..head };
     }
     for _ in 0..count(&mut d, flexible)? {
         let topic = topic_ref(&mut d, version >= TOPIC_IDS_FROM, flexible)?;

@@ -5,6 +5,7 @@
 //! | `admin` | set-up and tear-down over one blocking connection |
 //! | `coordinators` | the part of it that concerns transactional ids, groups and topics that exist already |
 //! | `samples` | the part of it that asks a Coreline node about its latency |
+//! | `promise` | the part of it that asks what topics promise, and gives nodes partitions to lead |
 //! | `versions`, `topology` | common API versions; leaders of the partitions |
 //! | `connection` | a non-blocking connection: bytes out, frames in |
 //! | `access`, `login` | what a server with TLS or SASL needs; logging in |
@@ -21,6 +22,7 @@ pub mod fetch;
 mod login;
 pub mod poll;
 pub mod produce;
+pub(crate) mod promise;
 pub(crate) mod samples;
 mod standstill;
 pub mod stream;
@@ -29,3 +31,15 @@ pub mod versions;
 
 /// The client id.
 pub const CLIENT_ID: &str = "coreline-bench";
+
+static OWN_CLIENT_ID: std::sync::OnceLock<&'static str> = std::sync::OnceLock::new();
+
+/// Gives all requests of this process another client id. Call it before the first.
+pub(crate) fn rename(id: &'static str) {
+    OWN_CLIENT_ID.get_or_init(|| id);
+}
+
+/// The client id of this process.
+pub(crate) fn client_id() -> &'static str {
+    OWN_CLIENT_ID.get().unwrap_or(&CLIENT_ID)
+}

@@ -10,7 +10,7 @@ use coreline_wire::header::encode_request;
 use coreline_wire::primitive::{put_array, put_bytes_len, put_nullable_string, put_string};
 use coreline_wire::{TopicId, tagged_field};
 
-use super::CLIENT_ID;
+use super::client_id;
 use super::topology::TopicRef;
 use super::versions::TOPIC_IDS_FROM;
 
@@ -25,7 +25,7 @@ pub fn head(out: &mut Vec<u8>, version: i16, correlation: i32, acks: i16, timeou
 /// The same for a producer that may have a transactional id.
 pub(crate) fn head_of(id: Option<&str>, out: &mut Vec<u8>, version: i16, correlation: i32, acks: i16, timeout_ms: i32, topics: usize) {
     out.i32(0);
-    encode_request(out, ApiKey::Produce, version, correlation, Some(CLIENT_ID));
+    encode_request(out, ApiKey::Produce, version, correlation, Some(client_id()));
     let flexible = version >= FLEXIBLE_FROM;
     put_nullable_string(out, id, flexible);
     out.i16(acks);
@@ -77,10 +77,12 @@ pub struct Answer<'a> {
     pub partition: i32,
     /// Error code, 0 for none.
     pub error: i16,
+    /// What the server says about the error: untrusted text.
+    pub message: &'a [u8],
 }
 
-/// Reads a response (without size and correlation id) and calls a function for each partition.
-pub fn read<'a>(body: &'a [u8], version: i16, mut each: impl FnMut(Answer<'a>)) -> Result<(), DecodeError> {
+/// Reads a response (without size and correlation id) and calls a function for each partition. Returns its throttle time.
+pub fn read<'a>(body: &'a [u8], version: i16, mut each: impl FnMut(Answer<'a>)) -> Result<i32, DecodeError> {
     let mut d = Decoder::new(body);
     let flexible = version >= FLEXIBLE_FROM;
     skip_tags(&mut d, flexible)?; // of the header
@@ -89,21 +91,23 @@ pub fn read<'a>(body: &'a [u8], version: i16, mut each: impl FnMut(Answer<'a>)) 
         for _ in 0..count(&mut d, flexible)? {
             let (partition, error) = (d.i32()?, d.i16()?);
             d.bytes(if version >= 5 { 24 } else { 16 })?; // base offset, append time, log start offset
+            let mut message = &[][..];
             if version >= 8 {
                 for _ in 0..count(&mut d, flexible)? {
                     d.i32()?;
-                    string(&mut d, flexible)?;
+                    message = string(&mut d, flexible)?;
                     skip_tags(&mut d, flexible)?;
                 }
-                string(&mut d, flexible)?;
+                let of_batch = string(&mut d, flexible)?;
+                message = if message.is_empty() { of_batch } else { message };
             }
             skip_tags(&mut d, flexible)?; // the new leader, which Metadata is asked for
-            each(Answer { topic, partition, error });
+            each(Answer { topic, partition, error, message });
         }
         skip_tags(&mut d, flexible)?;
     }
-    d.i32()?; // throttle time
-    skip_tags(&mut d, flexible)
+    let throttle_ms = d.i32()?;
+    skip_tags(&mut d, flexible).map(|()| throttle_ms)
 }
 
 /// Skips tagged fields, if the version has them.

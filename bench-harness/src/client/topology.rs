@@ -130,6 +130,13 @@ impl Topology {
         (partition < self.partitions_of(index)).then_some(index as u32 * self.partitions + partition)
     }
 
+    /// How many partitions each node leads, by its id.
+    pub(crate) fn led(&self) -> BTreeMap<i32, u32> {
+        let mut led = vec![0; self.nodes.len()];
+        self.leaders.iter().flatten().for_each(|index| led[usize::from(*index)] += 1);
+        self.nodes.iter().map(|node| node.id).zip(led).collect()
+    }
+
     /// The leader's index of a partition.
     pub fn leader(&self, number: PartitionNumber) -> Option<u16> {
         self.leaders.get(number as usize).copied().flatten()

@@ -28,6 +28,12 @@ pub(super) fn longest(result: &RunResult, latency: Latency, unsent_ns: f64) -> O
     waits.into_iter().max_by(|a, b| a.ns.total_cmp(&b.ns))
 }
 
+/// The longest time for which the settings keep acknowledged records from the consumers, seconds.
+pub(super) fn unread_s(result: &RunResult) -> f64 {
+    let sets = result.settings.keys().filter_map(|key| key.strip_prefix("consumers.")?.strip_suffix(".latency"));
+    (transaction_ns(result).unwrap_or(0.0) + sets.filter_map(|set| fetch_ns(result, set)).fold(0.0, f64::max)) / 1e9
+}
+
 /// The share of the measured seconds whose records no server can have acknowledged by their end.
 pub(super) fn undue_share(result: &RunResult) -> f64 {
     number(result, "producers.linger_ms").unwrap_or(0.0) / 1e3 / result.measured.seconds

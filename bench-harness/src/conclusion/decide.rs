@@ -2,13 +2,12 @@
 //!
 //! A late load generator only adds to the measured times. So it cannot fake "met", and it leaves a miss open only if it can account for it.
 
-use super::{Conclusion, Holds, asked};
+use super::{Conclusion, Holds, asked, behind, coverage};
 use crate::figures::metric;
 use crate::latency::{Latency as Histogram, SAMPLES_BEYOND};
-use crate::objective::{Comparison, Figure, Figures, Objective, Term, share_percent, show_time};
+use crate::objective::{Comparison, Figure, Figures, Latency, Objective, Outcome, Term, share_percent, show_time};
 use crate::result::{Metric, RunResult};
 use crate::run::{LATE, UNSENT, is_bound, is_late};
-use crate::stats;
 
 /// Share of the schedule that a run must deliver.
 pub(crate) const DELIVERED_MIN: f64 = 0.995;
@@ -33,7 +32,12 @@ pub(crate) fn decide(result: &RunResult, objective: &Objective) -> Decision {
     let mut missed = Vec::new();
     let is_complete = !result.interrupted && result.target.died.is_none();
     if is_complete {
-        for (term, outcome) in objective.terms.iter().zip(&terms).filter(|(_, outcome)| !outcome.met) {
+        let needs_rate = |(term, outcome): &(&Term, &Outcome)| {
+            let is_open = matches!(term.figure, Figure::Quantile(..)) || outcome.met && term.figure.latency().is_some();
+            is_open && result.is_closed_loop()
+        };
+        doubts.extend(objective.terms.iter().zip(&terms).find(needs_rate).map(|(term, _)| without_rate(result, term)));
+        for (term, outcome) in objective.terms.iter().zip(&terms).filter(|pair| !pair.1.met && !needs_rate(pair)) {
             match outcome.measured {
                 None => doubts.push(too_few(result, term).unwrap_or_else(|| format!("{} was {}", term.figure, outcome.shown))),
                 Some(measured) if was_not_offered(result, term) => {
@@ -60,6 +64,13 @@ pub(crate) fn decide(result: &RunResult, objective: &Objective) -> Decision {
             Some(why) => doubts.push(why),
             None => faults.extend(shortfalls),
         }
+        match consumers_behind(result, objective) {
+            Some(behind) if may_have_held_up(result, behind.seconds) => {
+                doubts.push(format!("{}, but the load generator may have held them up. {ON_TIME}", behind.sentence));
+            }
+            behind => faults.extend(behind.map(|behind| behind.sentence)),
+        }
+        doubts.extend(coverage::doubt(result));
     } else {
         let why = result.target.died.as_ref().map_or("it was interrupted".to_owned(), |why| format!("the target died: {why}"));
         doubts.push(format!("the run is incomplete, because {why}"));
@@ -72,14 +83,38 @@ pub(crate) fn decide(result: &RunResult, objective: &Objective) -> Decision {
         }
         () => (Holds::Met, Vec::new()),
     };
+    let (notes, time, hosts) = (coverage::notes(result, objective, &terms), Vec::new(), Vec::new());
     Decision {
-        conclusion: Conclusion { objective: objective.text.clone(), holds, terms, reasons, time: Vec::new(), hosts: Vec::new() },
+        conclusion: Conclusion { objective: objective.text.clone(), holds, terms, reasons, time, hosts, cause: None, node: None, notes },
         missed_latency: missed.into_iter().find(|term| is_latency_limit(term)).map(|term| term.figure),
     }
 }
 
 fn is_latency_limit(term: &Term) -> bool {
     term.figure.latency().is_some() && matches!(term.comparison, Comparison::AtMost | Comparison::Below)
+}
+
+/// A closed loop sends nothing while the server stands still, so it lacks just the records that would have been slow.
+fn without_rate(result: &RunResult, term: &Term) -> String {
+    let reached = result.acked_per_s();
+    let unit = 10f64.powf((reached / 2.0).max(1.0).log10().floor());
+    format!(
+        "{} needs a rate: at full speed no record is due while the server is slow. This run reached {reached:.0} records/s; try --rate {:.0}",
+        term.figure,
+        (reached / 2.0 / unit).floor().max(1.0) * unit
+    )
+}
+
+/// A closed loop promises no rate, unless the objective names one.
+fn consumers_behind(result: &RunResult, objective: &Objective) -> Option<behind::Behind> {
+    let has_throughput = objective.terms.iter().any(|term| matches!(term.figure, Figure::RecordsPerSecond | Figure::BytesPerSecond));
+    let is_timed = objective.terms.iter().any(|term| is_latency_limit(term) && term.figure.latency() == Some(Latency::E2e));
+    behind::consumers(result, is_timed).filter(|_| has_throughput || !result.is_closed_loop())
+}
+
+/// Whether the load generator can account for consumers that are so many seconds behind.
+fn may_have_held_up(result: &RunResult, seconds: f64) -> bool {
+    is_bound(&result.generator) || result.generator.late_max_us.is_some_and(|us| DELAYS_PER_RECORD * us / 1e6 >= seconds)
 }
 
 /// Whether a term asks for more throughput than a server that kept up has got.
@@ -129,7 +164,7 @@ fn misses_anyway(measured: &Histogram, lateness: &Histogram, quantile: f64, limi
 /// The ways in which the run did not keep its schedule.
 fn shortfalls(result: &RunResult, objective: &Objective) -> Vec<String> {
     let mut all: Vec<String> = result.verdict.reasons.iter().filter(|reason| reason.contains(UNSENT)).cloned().collect();
-    if result.settings.get("load.rate").is_some_and(|rate| rate == "max") {
+    if result.is_closed_loop() {
         return all;
     }
     let delivered = result.figure(Figure::Delivered).unwrap_or(0.0);
@@ -159,16 +194,7 @@ fn generator_fell_behind(result: &RunResult) -> Option<String> {
 
 /// Growth of the backlog (scheduled but not acknowledged) in the measured phase, with half its interval, records per second.
 pub(crate) fn backlog_slope(result: &RunResult) -> Option<(f64, f64)> {
-    let phase = result.phases.iter().find(|phase| phase.name == "measured")?;
-    let mut backlog = 0.0;
-    let windows = result.timeline.iter().filter(|window| window.from_s >= phase.from_s && window.from_s + window.seconds <= phase.to_s);
-    let points: Vec<(f64, f64)> = windows
-        .map(|window| {
-            backlog += window.counts.scheduled as f64 - window.counts.acked as f64 - window.counts.failed as f64;
-            (f64::from(window.from_s + window.seconds), backlog)
-        })
-        .collect();
-    stats::slope(&points)
+    behind::growth(result, |counts| counts.scheduled as f64 - counts.acked as f64 - counts.failed as f64)
 }
 
 #[cfg(test)]
@@ -250,6 +276,54 @@ pub(super) mod tests {
         assert_eq!(holds(OFTEN_LATE, |run| leave_unsent(run, 1_000)), Holds::Missed, "15 ms do not explain a second");
         assert_eq!(holds(&[(9_000, 20), (1_000, 90_000)], |run| leave_unsent(run, 100)), Holds::CannotTell);
         assert_eq!(holds(PUNCTUAL, |run| run.measured.counts.acked = 9_900), Holds::Met, "the last answers came in the drain");
+    }
+
+    #[test]
+    fn a_closed_loop_proves_no_percentile_and_names_a_rate() {
+        let mut result = run(&[(10_000, 900)], PUNCTUAL);
+        result.settings.insert("load.rate".into(), "max".into());
+        for (objective, wanted) in [
+            ("p99(e2e) < 1s", Holds::CannotTell),
+            ("p50(e2e) < 5us", Holds::CannotTell),
+            ("mean(e2e) < 1s", Holds::CannotTell),
+            ("max(e2e) < 500us", Holds::Missed),
+            ("throughput > 900/s", Holds::Met),
+        ] {
+            let conclusion = concluded(&result, objective);
+            assert_eq!(conclusion.holds, wanted, "{objective}");
+            assert!(wanted != Holds::CannotTell || conclusion.reasons[0].ends_with("try --rate 500"), "{conclusion:?}");
+        }
+    }
+
+    #[test]
+    fn consumers_that_fall_behind_miss_an_objective_of_the_producers() {
+        let mut result = run(&[(10_000, 900)], PUNCTUAL);
+        (result.measured.counts.awaited, result.measured.counts.arrived) = (10_000, 5_000);
+        assert_eq!(concluded(&result, "throughput > 900/s").reasons, ["the consumers fall behind: they got 500 of 1,000 records/s"]);
+        result.generator.busiest_thread = Some(0.99);
+        assert_eq!(concluded(&result, "throughput > 900/s").holds, Holds::CannotTell);
+    }
+
+    #[test]
+    fn an_answer_names_the_nodes_that_it_does_not_cover_or_that_miss_alone() {
+        let mut result = run(&[(7_000, 900), (3_000, 200_000)], PUNCTUAL);
+        let of_node = |times| [(Metric::E2eResponse, histogram(times))].into();
+        result.measured.nodes = [(1, of_node(&[(7_000, 900)])), (2, of_node(&[(3_000, 200_000)]))].into();
+        result.target.leaders = [(1, 2), (2, 1), (3, 0)].into();
+        let met = concluded(&result, "p50(e2e) < 5ms");
+        assert!(
+            met.holds == Holds::Met && met.notes[0].contains("not cover node 3") && met.notes[1].contains("node 2 have 200"),
+            "{met:?}"
+        );
+        result.target.leaders.insert(3, 1);
+        assert_eq!(concluded(&result, "p50(e2e) < 5ms").holds, Holds::CannotTell);
+    }
+
+    #[test]
+    fn errors_in_percent_are_those_of_the_requests() {
+        let mut result = run(&[(10_000, 900)], PUNCTUAL);
+        (result.measured.counts.produce_requests, result.measured.counts.errors) = (10_000, 5);
+        assert_eq!(["errors < 0.1%", "errors < 0.01 %"].map(|text| concluded(&result, text).holds), [Holds::Met, Holds::Missed]);
     }
 
     fn leave_unsent(run: &mut RunResult, records: u64) {

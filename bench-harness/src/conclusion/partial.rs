@@ -25,6 +25,7 @@ pub(crate) fn of_part(
         conclusion.reasons = missing.iter().map(|what| format!("{what}. Run it again with all hosts")).collect();
         conclusion.time.clear();
         conclusion.hosts.clear();
+        (conclusion.cause, conclusion.node) = (None, None);
     }
     conclusion
 }
@@ -55,7 +56,7 @@ fn has_best_case(term: &Term, is_planned: bool) -> bool {
         Figure::Errors | Figure::Loss | Figure::Duplicates | Figure::Reordered => {
             is_limit || term.comparison == Comparison::Equals && term.value == 0.0
         }
-        Figure::RecordsPerSecond | Figure::BytesPerSecond | Figure::Delivered => false,
+        Figure::RecordsPerSecond | Figure::BytesPerSecond | Figure::Delivered | Figure::Share(_) => false,
     }
 }
 

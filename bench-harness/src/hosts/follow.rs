@@ -140,7 +140,7 @@ impl Job {
             Progress::Second(seen) => {
                 self.mouth.say(&Report::Second(Second { second: seen.second, counts: seen.counts, latency: seen.latency.clone() }));
             }
-            Progress::SettingUp(_) | Progress::PhaseEnded(_) => {}
+            Progress::SettingUp(_) | Progress::TopicsReady(_) | Progress::PhaseEnded(_) | Progress::LoadEnded => {}
         }
     }
 }

@@ -123,6 +123,8 @@ pub(super) enum Stages {
     Sampled {
         nodes: Vec<NodeSamples>,
         missing: Vec<(i32, String)>,
+        #[serde(default)]
+        is_mixed: bool,
     },
     #[default]
     NotKept,
@@ -132,9 +134,11 @@ pub(super) enum Stages {
 impl From<Result<Sampled, Unsampled>> for Stages {
     fn from(sampled: Result<Sampled, Unsampled>) -> Stages {
         match sampled {
-            Ok(Sampled { samples, .. }) => {
-                Stages::Sampled { nodes: samples.nodes, missing: samples.missing.into_iter().map(|it| (it.node, it.why)).collect() }
-            }
+            Ok(Sampled { samples, is_mixed, .. }) => Stages::Sampled {
+                nodes: samples.nodes,
+                missing: samples.missing.into_iter().map(|it| (it.node, it.why)).collect(),
+                is_mixed,
+            },
             Err(Unsampled::NotKept) => Stages::NotKept,
             Err(Unsampled::Failed(why)) => Stages::Failed(why),
         }
@@ -144,9 +148,9 @@ impl From<Result<Sampled, Unsampled>> for Stages {
 impl From<Stages> for Result<Sampled, Unsampled> {
     fn from(stages: Stages) -> Result<Sampled, Unsampled> {
         match stages {
-            Stages::Sampled { nodes, missing } => {
+            Stages::Sampled { nodes, missing, is_mixed } => {
                 let missing = missing.into_iter().map(|(node, why)| Missing { node, why }).collect();
-                Ok(Sampled { samples: Samples { nodes, missing }, ..Sampled::default() })
+                Ok(Sampled { samples: Samples { nodes, missing }, is_mixed, ..Sampled::default() })
             }
             Stages::NotKept => Err(Unsampled::NotKept),
             Stages::Failed(why) => Err(Unsampled::Failed(why)),

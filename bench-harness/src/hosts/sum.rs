@@ -41,7 +41,10 @@ pub(super) fn sum(scenario: &Scenario, shares: &[Share], members: Vec<Member>, o
         }
         parts.push(Part { name, result: done.result });
     }
+    let partitions = parts.first().and_then(|part| part.result.settings.get("topic.partitions")?.parse().ok());
+    let scenario = &partitions.filter(|_| scenario.topic.may_spread).map_or_else(|| scenario.clone(), |count| scenario.spread_over(count));
     let mut result = add_up(scenario, &parts);
+    result.verdict.notes.extend(scenario.notes.iter().cloned());
     result.title = title(scenario, shares);
     if share::has_common_topics(scenario, shares.len() as u32) && !scenario.consumers.is_empty() {
         let times = shares.len();
@@ -113,6 +116,9 @@ fn add_up(scenario: &Scenario, parts: &[Part]) -> RunResult {
     let results = || parts.iter().map(|part| &part.result);
     let Some(longest) = results().max_by(|a, b| a.measured.seconds.total_cmp(&b.measured.seconds)) else { return all };
     all.target = longest.target.clone();
+    all.target.leaders.clear();
+    // Only the host that asks the nodes may know it.
+    all.target.version = results().find_map(|own| own.target.version.clone());
     all.target.died = results().find_map(|own| own.target.died.clone());
     all.durability.clone_from(&longest.durability);
     all.phases.clone_from(&longest.phases);
@@ -123,6 +129,8 @@ fn add_up(scenario: &Scenario, parts: &[Part]) -> RunResult {
         all.measured.counts.add(&own.measured.counts);
         all.measured.generator_cpu_s += own.measured.generator_cpu_s;
         add_histograms(&mut all.measured.latency, &own.measured.latency);
+        merge::add_nodes(&mut all.measured.nodes, &own.measured.nodes);
+        own.target.leaders.iter().for_each(|(node, led)| *all.target.leaders.entry(*node).or_default() += led);
         for window in &own.timeline {
             let sum =
                 windows.entry(window.from_s).or_insert(Window { from_s: window.from_s, seconds: window.seconds, ..Window::default() });

@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use std::sync::mpsc::Sender;
 
 use crate::latency::{Latency, Recorder};
-use crate::result::{Counts, Metric};
+use crate::result::{ByNode, Counts, Loss, Metric};
 
-/// Seconds kept dense, at most [`Metric::ALL`] x 250 KB each.
+/// Seconds kept dense, at most [`Metric::ALL`] x 250 KB each for each node.
 const LIVE: usize = 4;
 const SECOND: u64 = 1_000_000_000;
 
@@ -22,6 +22,21 @@ pub struct Part {
     pub counts: Counts,
     /// Latencies of the records due then.
     pub latency: Vec<(Metric, Latency)>,
+    /// The same by node, without the lateness.
+    pub nodes: ByNode,
+    /// What went wrong in it.
+    pub trouble: Trouble,
+}
+
+/// The details of errors and losses.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Trouble {
+    /// Errors by kind.
+    pub errors: BTreeMap<&'static str, u64>,
+    /// Records that were given up, by the leader of their partition.
+    pub failed: BTreeMap<i32, u64>,
+    /// Only of a load that never ends; the others are checked at their end.
+    pub losses: Vec<Loss>,
 }
 
 /// Recorder of a thread.
@@ -35,7 +50,11 @@ pub struct Cells {
     second: u32,
     /// Counts of the current second.
     pub counts: Counts,
+    /// Of the current second.
+    pub(super) trouble: Trouble,
     errors: BTreeMap<&'static str, u64>,
+    /// The place of the recorders in use and the id of their node; place 0 is that of no node.
+    node: (usize, i32),
     out: Sender<Part>,
 }
 
@@ -44,7 +63,7 @@ struct Cell {
     from_ns: u64,
     second: u32,
     used: u64,
-    recorders: [Option<Box<Recorder>>; Metric::ALL.len()],
+    recorders: Vec<(i32, [Option<Box<Recorder>>; Metric::ALL.len()])>,
 }
 
 impl Cell {
@@ -52,9 +71,18 @@ impl Cell {
         Cell { from_ns: start_ns + u64::from(second) * SECOND, second, used: 0, recorders: Default::default() }
     }
 
-    fn take(&mut self) -> Vec<(Metric, Latency)> {
-        let taken = Metric::ALL.iter().zip(&mut self.recorders);
-        taken.filter_map(|(metric, recorder)| Some((*metric, recorder.as_mut()?.take()?))).collect()
+    fn take(&mut self) -> Part {
+        let (mut all, mut nodes) = (BTreeMap::<Metric, Latency>::new(), ByNode::new());
+        for (place, (node, recorders)) in self.recorders.iter_mut().enumerate() {
+            let taken = Metric::ALL.iter().zip(recorders).filter_map(|(metric, recorder)| Some((*metric, recorder.as_mut()?.take()?)));
+            for (metric, latency) in taken {
+                all.entry(metric).or_default().merge(&latency);
+                if place > 0 {
+                    nodes.entry(*node).or_default().insert(metric, latency);
+                }
+            }
+        }
+        Part { second: self.second, latency: all.into_iter().collect(), nodes, ..Part::default() }
     }
 }
 
@@ -68,7 +96,9 @@ impl Cells {
             used: 0,
             second: 0,
             counts: Counts::default(),
+            trouble: Trouble::default(),
             errors: BTreeMap::new(),
+            node: (0, -1),
             out,
         }
     }
@@ -83,6 +113,11 @@ impl Cells {
         }
     }
 
+    /// The following samples are of the records of a node, which has this index in the topology.
+    pub(super) fn through(&mut self, index: usize, node: i32) {
+        self.node = (index + 1, node);
+    }
+
     /// Records `count` samples of `ns` for records due at `intended_ns`.
     #[inline]
     pub fn record(&mut self, metric: Metric, intended_ns: u64, ns: u64, count: u64) {
@@ -90,8 +125,13 @@ impl Cells {
         if intended_ns.wrapping_sub(self.live[self.recent].from_ns) >= SECOND {
             self.select(intended_ns);
         }
-        let recorder = &mut self.live[self.recent].recorders[metric as usize];
-        recorder.get_or_insert_with(Box::default).record(ns, count);
+        let (place, node) = if matches!(metric, Metric::Lateness | Metric::LatenessOwn) { (0, -1) } else { self.node };
+        let all = &mut self.live[self.recent].recorders;
+        if all.len() <= place {
+            all.resize_with(place + 1, Default::default);
+        }
+        all[place].0 = node;
+        all[place].1[metric as usize].get_or_insert_with(Box::default).record(ns, count);
     }
 
     /// Records `ns` once for each of the times, which ascend and are mostly in the same second.
@@ -130,17 +170,17 @@ impl Cells {
     }
 
     fn hand_over(&mut self, i: usize) {
-        let cell = &mut self.live[i];
-        let latency = cell.take();
-        if !latency.is_empty() {
+        let part = self.live[i].take();
+        if !part.latency.is_empty() {
             // The receiver exists until the end of the run.
-            let _ = self.out.send(Part { second: cell.second, counts: Counts::default(), latency });
+            let _ = self.out.send(part);
         }
     }
 
     /// Counts an error.
     pub fn error(&mut self, kind: &'static str) {
         *self.errors.entry(kind).or_default() += 1;
+        *self.trouble.errors.entry(kind).or_default() += 1;
         self.counts.errors += 1;
     }
 
@@ -156,9 +196,9 @@ impl Cells {
     /// Sends all data.
     pub fn flush(&mut self) {
         (0..self.live.len()).for_each(|i| self.hand_over(i));
-        let counts = std::mem::take(&mut self.counts);
-        if counts != Counts::default() {
-            let _ = self.out.send(Part { second: self.second, counts, latency: Vec::new() });
+        let (counts, trouble) = (std::mem::take(&mut self.counts), std::mem::take(&mut self.trouble));
+        if counts != Counts::default() || trouble != Trouble::default() {
+            let _ = self.out.send(Part { second: self.second, counts, trouble, ..Part::default() });
         }
     }
 

@@ -10,6 +10,8 @@ use crate::client::topology::Node;
 
 /// Nanoseconds between two attempts to connect.
 const RETRY_NS: u64 = 20_000_000;
+/// The same for a load that never ends, and may have to wait for hours.
+const ENDLESS_RETRY_NS: u64 = 250_000_000;
 /// Timeout of an attempt, nanoseconds.
 const CONNECT_NS: u64 = 5_000_000_000;
 
@@ -87,7 +89,7 @@ impl Link {
             // A node that is down names no other leader.
             c.shared.stale.fetch_or(c.topology.nodes.len() > 1, Ordering::Relaxed);
         }
-        self.at_ns = c.now + RETRY_NS;
+        self.at_ns = c.now + if c.plan.is_endless { ENDLESS_RETRY_NS } else { RETRY_NS };
     }
 
     /// Time of the next attempt; never while it is open.

@@ -8,8 +8,10 @@
 //! | `reader`, `records`, `group`, `share` | readers: fetch loop; check of records; group membership; share groups |
 //! | `group_heartbeat`, `isolation` | the new consumer protocol; what a reader of committed records skips |
 //! | `link`, `idle` | reconnecting connections; idle connections |
+//! | `audit` | the losses of a load that never ends |
 //! | `cells`, `shared` | measurements of a thread; shared state |
 
+mod audit;
 pub mod cells;
 pub mod group;
 mod group_heartbeat;

@@ -5,7 +5,7 @@ use std::ops::{Index, IndexMut, Range};
 use super::producer::{Producer, Stream};
 use super::shared::Context;
 use crate::client::topology::PartitionNumber;
-use crate::scenario::Partitioner;
+use crate::scenario::{Partitioner, Producers};
 
 /// The streams of a producer by partition: of all topics, or of its own.
 #[derive(Debug)]
@@ -42,6 +42,26 @@ impl IndexMut<PartitionNumber> for Streams {
     }
 }
 
+/// What the sticky partitioner has given to its present partition.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Stuck {
+    /// When the first record was due.
+    since_ns: u64,
+    bytes: u64,
+}
+
+/// librdkafka's `sticky.partitioning.linger.ms`, unless twice the linger is more.
+const STUCK_NS_MIN: u64 = 10_000_000;
+
+impl Stuck {
+    /// Java moves on after `batch.size` bytes (KIP-794), librdkafka after a time. Here the first of the two counts. Neither depends on
+    /// when batches are sent, so a slow node attracts no records.
+    fn is_over(self, p: &Producers, intended_ns: u64) -> bool {
+        let longest_ns = ((2e6 * p.linger_ms) as u64).max(STUCK_NS_MIN);
+        self.bytes >= u64::from(p.batch_bytes) || self.bytes > 0 && intended_ns >= self.since_ns + longest_ns
+    }
+}
+
 /// Where a record goes.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Place {
@@ -63,19 +83,25 @@ impl Producer {
         }
     }
 
-    /// A batch is closed: the sticky partitioner moves on.
-    pub(super) fn turn_sticky(&mut self, c: &Context<'_>) {
-        if c.plan.scenario.producers.partitioner == Partitioner::Sticky {
+    /// Counts a record for the sticky partitioner, which also moves on after a full batch.
+    pub(super) fn stick(&mut self, intended_ns: u64, bytes: u64, is_full: bool, c: &Context<'_>) {
+        let since_ns = if self.stuck.bytes == 0 { intended_ns } else { self.stuck.since_ns };
+        self.stuck = Stuck { since_ns, bytes: self.stuck.bytes + bytes };
+        if is_full && c.plan.scenario.producers.partitioner == Partitioner::Sticky {
             self.next_turn(c);
+            self.stuck = Stuck::default();
         }
     }
 
-    pub(super) fn choose(&mut self, c: &Context<'_>) -> Place {
+    pub(super) fn choose(&mut self, intended_ns: u64, c: &Context<'_>) -> Place {
         let p = &c.plan.scenario.producers;
         match p.partitioner {
-            Partitioner::Sticky if c.topology.exists(self.turn) => Place { partition: self.turn, key: None },
+            Partitioner::Sticky if c.topology.exists(self.turn) && !self.stuck.is_over(p, intended_ns) => {
+                Place { partition: self.turn, key: None }
+            }
             Partitioner::Sticky | Partitioner::RoundRobin => {
                 self.next_turn(c);
+                self.stuck = Stuck::default();
                 Place { partition: self.turn, key: None }
             }
             Partitioner::Keyed => {

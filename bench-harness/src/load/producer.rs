@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering;
 use coreline_wire::ErrorCode;
 
 use super::link::Link;
-use super::partitioner::Streams;
+use super::partitioner::{Streams, Stuck};
 use super::producer_answer;
 use super::shared::Context;
 use super::template::{Extent, Intended};
@@ -43,6 +43,7 @@ pub struct Producer {
     /// Pending records: in batches being built, ready, in flight or waiting for a retry.
     pub(super) buffered: u64,
     pub(super) turn: PartitionNumber,
+    pub(super) stuck: Stuck,
     round: u64,
     pub(super) random: u64,
     pub(super) keys_drawn: u64,
@@ -92,6 +93,8 @@ pub(super) struct Lane {
     pub(super) in_flight: VecDeque<InFlight>,
     /// When it was last unblocked.
     pub(super) free_since_ns: u64,
+    /// Nothing is sent again before this time.
+    pub(super) retry_at_ns: u64,
     blocked: bool,
 }
 
@@ -118,6 +121,7 @@ impl Producer {
             buffered: 0,
             // Producers begin on different partitions, spread over all of them; otherwise they would all use the same one at a time.
             turn: (u64::from(index) * u64::from(partitions.max(1)) / u64::from(p.count.max(1))) as u32,
+            stuck: Stuck::default(),
             round: 0,
             random: 0x2545_f491_4f6c_dd1d ^ (u64::from(index) + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15),
             keys_drawn: u64::from(index) * u64::from(p.keys) / u64::from(p.count.max(1)),
@@ -147,6 +151,7 @@ impl Producer {
             retry: VecDeque::new(),
             in_flight: VecDeque::new(),
             free_since_ns: 0,
+            retry_at_ns: 0,
             blocked: true,
         });
     }
@@ -209,7 +214,7 @@ impl Producer {
     /// Adds one record to the batch of its partition.
     fn append(&mut self, intended_ns: u64, c: &mut Context<'_>) {
         let p = &c.plan.scenario.producers;
-        let place = self.choose(c);
+        let place = self.choose(intended_ns, c);
         let partition = place.partition;
         self.records_left -= 1;
         self.buffered += 1;
@@ -225,11 +230,13 @@ impl Producer {
         stream.sent.assigned += 1;
         batch.intended.each.push(intended_ns);
         batch.keys.extend(place.key);
+        let before = batch.extent.payload_bytes;
         c.template.grow(&mut batch.extent, number, batch.first, 1);
-        if batch.extent.is_full {
+        let Extent { payload_bytes, is_full, .. } = batch.extent;
+        if is_full {
             self.lanes[lane].ready.extend(stream.building.take());
-            self.turn_sticky(c);
         }
+        self.stick(intended_ns, payload_bytes - before, is_full, c);
     }
 
     /// Sends through one lane until it is blocked or empty.
@@ -252,7 +259,7 @@ impl Producer {
                 return;
             }
             if !l.retry.is_empty() {
-                if !l.in_flight.is_empty() {
+                if !l.in_flight.is_empty() || c.now < l.retry_at_ns {
                     return;
                 }
                 let batch = l.retry.pop_front();
@@ -274,7 +281,7 @@ impl Producer {
     }
 
     /// Closes batches after their linger time.
-    fn seal_expired(&mut self, lane: usize, c: &mut Context<'_>) {
+    pub(super) fn seal_expired(&mut self, lane: usize, c: &mut Context<'_>) {
         let is_flushing = self.closing || self.transaction.as_ref().is_some_and(Transaction::is_closed);
         while let Some((partition, first, deadline)) = self.lanes[lane].order.front().copied() {
             let building = &mut self.streams[partition].building;
@@ -284,7 +291,6 @@ impl Producer {
                 }
                 let batch = building.take();
                 self.lanes[lane].ready.extend(batch);
-                self.turn_sticky(c);
             }
             self.lanes[lane].order.pop_front();
         }
@@ -381,8 +387,10 @@ impl Producer {
 
     /// Counts batches as acknowledged; `sent_ns` is `None` with acks=0.
     pub(super) fn acked(&mut self, batches: &mut Vec<Batch>, sent_ns: Option<u64>, c: &mut Context<'_>) {
+        let tails = if self.transaction.as_ref().is_some_and(Transaction::is_doomed) { 0 } else { c.plan.tails };
         for batch in batches.drain(..) {
             c.cells.counts.acked += batch.extent.records;
+            c.cells.counts.awaited += tails * batch.extent.records;
             c.cells.counts.acked_bytes += batch.extent.payload_bytes;
             self.buffered -= batch.extent.records;
             if let Some(sent_ns) = sent_ns {
@@ -412,6 +420,9 @@ impl Producer {
         }
         self.streams[batch.partition].sent.not_acked((batch.first, batch.first + batch.extent.records));
         c.cells.counts.failed += batch.extent.records;
+        if let Some(leader) = c.topology.leader(batch.partition) {
+            *c.cells.trouble.failed.entry(c.topology.nodes[usize::from(leader)].id).or_default() += batch.extent.records;
+        }
     }
 
     /// Queues a batch to be sent again, or gives it up.
@@ -444,8 +455,12 @@ impl Producer {
             if self.lanes[lane].in_flight.front().is_some_and(|r| c.now.saturating_sub(r.sent_ns) > timeout) {
                 self.disconnect(lane, "timeout", c);
             }
+            self.leave_silent_node(lane, c);
             for batch in std::mem::take(&mut self.lanes[lane].retry) {
                 self.again(lane, batch, c);
+            }
+            if c.plan.is_endless {
+                self.give_up_unsent(lane, c);
             }
         }
     }
@@ -485,6 +500,7 @@ impl Producer {
             order.into_iter().for_each(|o| self.lanes[to(o.0)].order.push_back(o));
             ready.into_iter().for_each(|b| self.lanes[to(b.partition)].ready.push_back(b));
             retry.into_iter().for_each(|b| self.again(lane, b, c));
+            self.leave_silent_node(lane, c);
         }
     }
 

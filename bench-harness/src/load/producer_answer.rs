@@ -4,18 +4,25 @@ use std::io::{self, ErrorKind};
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use coreline_text::visible::harmless;
 use coreline_wire::{ApiKey, ErrorCode};
 use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
 use kafka_protocol::protocol::{Decodable, HeaderVersion};
 
 use super::producer::{Batch, InFlight, Producer, is_leadership};
-use super::shared::Context;
+use super::shared::{Context, Shared};
 use crate::client::admin::encode;
 use crate::client::produce;
 use crate::clock::now_ns;
 
 /// Attempts after which an out-of-order error is final, because an earlier batch was lost.
 const OUT_OF_ORDER_ATTEMPTS: u32 = 10;
+/// A node that leaves a request unanswered for so long may have failed.
+const SILENT_NS: u64 = 500_000_000;
+/// `retry.backoff.ms` of a load that never ends.
+const BACKOFF_NS: u64 = 100_000_000;
+/// The part of a server's error message that is kept.
+const MESSAGE_BYTES_MAX: usize = 500;
 
 /// Reads and handles all available responses. An error ends the connection.
 pub(super) fn read(producer: &mut Producer, lane: usize, c: &mut Context<'_>) -> io::Result<()> {
@@ -44,14 +51,55 @@ pub(super) fn read(producer: &mut Producer, lane: usize, c: &mut Context<'_>) ->
             let answers = &mut *c.answers;
             let topology = c.topology;
             let hint = topology.split(producer.streams.first).0;
-            produce::read(body, version, |a| answers.push((topology.number(a.topic, a.partition, hint), a.error)))
-                .map_err(|e| bad(&e.to_string()))?;
+            let throttle_ms = produce::read(body, version, |a| {
+                if a.error != 0 {
+                    note_refusal(&a, c.shared);
+                }
+                answers.push((topology.number(a.topic, a.partition, hint), a.error));
+            });
+            c.cells.counts.throttle(throttle_ms.map_err(|e| bad(&e.to_string()))?);
             if let Some(request) = producer.lanes[lane].in_flight.pop_front() {
                 on_answer(producer, lane, request, c);
             }
         }
         if !more {
             return Ok(());
+        }
+    }
+}
+
+/// Keeps the server's words for the first batch that it refuses for good.
+fn note_refusal(answer: &produce::Answer<'_>, shared: &Shared) {
+    use ErrorCode::{DuplicateSequenceNumber, InvalidProducerEpoch, OutOfOrderSequenceNumber, ProducerFenced, UnknownProducerId};
+    let code = ErrorCode::from_code(answer.error);
+    let of_sequence = [DuplicateSequenceNumber, InvalidProducerEpoch, OutOfOrderSequenceNumber, ProducerFenced, UnknownProducerId];
+    if !code.is_retriable() && !of_sequence.contains(&code) {
+        let words = || harmless(&String::from_utf8_lossy(&answer.message[..answer.message.len().min(MESSAGE_BYTES_MAX)]));
+        shared
+            .refusal
+            .get_or_init(|| if answer.message.is_empty() { code.name().to_owned() } else { format!("{}: {}", code.name(), words()) });
+    }
+}
+
+impl Producer {
+    /// A node that stands still closes no connection. Its requests are sent again as soon as another node leads their partitions.
+    pub(super) fn leave_silent_node(&mut self, lane: usize, c: &mut Context<'_>) {
+        let requests = &self.lanes[lane].in_flight;
+        if !c.plan.expects_failures() || requests.front().is_none_or(|oldest| c.now < oldest.sent_ns + SILENT_NS) {
+            return;
+        }
+        c.shared.stale.store(true, Ordering::Relaxed);
+        if requests.iter().flat_map(|request| &request.batches).any(|batch| c.topology.leader(batch.partition) != Some(lane as u16)) {
+            self.disconnect(lane, "timeout", c);
+        }
+    }
+
+    /// Gives up the batches that could not be sent within the delivery timeout.
+    pub(super) fn give_up_unsent(&mut self, lane: usize, c: &mut Context<'_>) {
+        let timeout_ns = u64::from(c.plan.scenario.producers.delivery_timeout_ms) * 1_000_000;
+        self.seal_expired(lane, c);
+        while let Some(batch) = self.lanes[lane].ready.pop_front_if(|batch| c.now > batch.opened_ns + timeout_ns) {
+            self.failed(batch, c);
         }
     }
 }
@@ -85,6 +133,7 @@ fn on_answer(producer: &mut Producer, lane: usize, mut request: InFlight, c: &mu
             c.shared.first_ack_ns.store(c.now, Ordering::Relaxed);
         }
     }
+    c.cells.through(lane, c.topology.nodes[lane].id);
     producer.acked(&mut request.batches, Some(request.sent_ns), c);
     producer.lists.push(request.batches);
     *c.answers = answers;
@@ -92,6 +141,9 @@ fn on_answer(producer: &mut Producer, lane: usize, mut request: InFlight, c: &mu
 
 fn on_error(producer: &mut Producer, lane: usize, batch: Batch, code: ErrorCode, c: &mut Context<'_>) {
     c.cells.error(code.name());
+    if c.plan.is_endless {
+        producer.lanes[lane].retry_at_ns = c.now + BACKOFF_NS;
+    }
     if is_leadership(code) {
         c.shared.stale.store(true, Ordering::Relaxed);
     }

@@ -51,6 +51,7 @@ impl Producer {
                     chosen_keys: &batch.keys,
                 });
                 let bytes = c.template.batch(batch.extent.records as usize).len();
+                c.cells.counts.wire_bytes += bytes as u64;
                 produce::partition(request, version, index, bytes);
                 if batches.len() == 1 && request.len() <= HEAD_ROOM {
                     // A single batch stays where it was built; the head is written in front of it.

@@ -10,6 +10,7 @@ use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListO
 use kafka_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse, TopicName};
 use kafka_protocol::protocol::{Decodable, HeaderVersion, StrBytes};
 
+use super::audit;
 use super::group::Membership;
 use super::isolation::Isolation;
 use super::link::Link;
@@ -43,7 +44,7 @@ pub struct ReaderSet {
     /// When to wake it next, for the thread's timers.
     pub wake_ns: u64,
     pub(super) config: Consumers,
-    checker: Checker,
+    pub(super) checker: Checker,
     isolation: Isolation,
     /// Whether a member went back to an earlier offset, as after a rebalance; only that explains duplicates of a group.
     pub(super) has_gone_back: bool,
@@ -90,6 +91,8 @@ pub struct FetchLane {
     in_flight: Option<(i32, u64, Asked)>,
     /// Partitions whose first offset must be requested.
     lost_place: Vec<PartitionNumber>,
+    /// They are not beyond the end of their logs.
+    is_before_start: bool,
     backoff_ns: u64,
 }
 
@@ -102,7 +105,7 @@ enum Asked {
 }
 
 impl FetchLane {
-    fn new(token: u64) -> FetchLane {
+    pub(super) fn new(token: u64) -> FetchLane {
         FetchLane {
             link: Link::new(token),
             session: (0, 0),
@@ -111,6 +114,7 @@ impl FetchLane {
             forgotten: Vec::new(),
             in_flight: None,
             lost_place: Vec::new(),
+            is_before_start: false,
             backoff_ns: 0,
         }
     }
@@ -354,10 +358,11 @@ impl ReaderSet {
         let l = &mut self.members[m].lanes[lane];
         let Some(connection) = l.link.ready() else { return };
         let correlation = connection.next_correlation();
+        let which = if c.plan.is_endless && !l.is_before_start { -1 } else { -2 };
         let topic = |number: &PartitionNumber| {
             let (topic, partition) = c.topology.split(*number);
             let partition =
-                ListOffsetsPartition::default().with_partition_index(partition).with_current_leader_epoch(-1).with_timestamp(-2);
+                ListOffsetsPartition::default().with_partition_index(partition).with_current_leader_epoch(-1).with_timestamp(which);
             let name = TopicName(StrBytes::from_string(c.topology.topics[topic].clone()));
             ListOffsetsTopic::default().with_name(name).with_partitions(vec![partition])
         };
@@ -376,9 +381,14 @@ impl ReaderSet {
         }
         let answer = ListOffsetsResponse::decode(&mut body, version).map_err(|e| io::Error::new(ErrorKind::InvalidData, e.to_string()))?;
         let l = &mut self.members[m].lanes[lane];
+        let is_of_end = c.plan.is_endless && !std::mem::take(&mut l.is_before_start);
         for topic in &answer.topics {
             for p in topic.partitions.iter().filter(|p| p.error_code == 0) {
                 if let Some(number) = c.topology.number(TopicRef::Name(topic.name.as_bytes()), p.partition_index, 0) {
+                    if is_of_end && !audit::has_lost_its_end(number, self.positions[number as usize], p.offset, c) {
+                        l.is_before_start = true;
+                        continue;
+                    }
                     self.has_gone_back |= p.offset < self.positions[number as usize];
                     self.positions[number as usize] = p.offset;
                     l.lost_place.retain(|n| *n != number);
@@ -409,6 +419,15 @@ impl ReaderSet {
 
     /// A socket is readable: of a lane or of the group connection.
     pub fn on_readable(&mut self, m: usize, lane: usize, c: &mut Context<'_>) {
+        let before = c.cells.counts.received;
+        c.topology.nodes.get(lane).inspect(|node| c.cells.through(lane, node.id));
+        self.take_answers(m, lane, c);
+        if c.plan.scenario.is_tail(&self.config) {
+            c.cells.counts.arrived += c.cells.counts.received - before;
+        }
+    }
+
+    fn take_answers(&mut self, m: usize, lane: usize, c: &mut Context<'_>) {
         if let Some(share) = &mut self.share {
             let before = c.cells.counts.received_bytes;
             share.on_readable(m, lane, &mut self.checker, &mut self.positions, c);
@@ -496,6 +515,7 @@ impl ReaderSet {
             }
         });
         let head = head.map_err(|e| bad(e.to_string()))?;
+        c.cells.counts.throttle(head.throttle_ms);
         self.bytes += c.cells.counts.received_bytes.saturating_sub(before);
         if let Some(group) = &mut self.members[m].group {
             group.has_news |= has_moved;

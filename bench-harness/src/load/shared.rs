@@ -50,6 +50,8 @@ pub struct Shared {
     /// Records sent with acks=0.
     pub(crate) sent_unasked: AtomicU64,
     pub(crate) transactions: TransactionCounts,
+    /// The first error after which records were given up, with the words of the server.
+    pub(crate) refusal: OnceLock<String>,
     topology: Mutex<Arc<Topology>>,
     topology_version: AtomicU64,
 }
@@ -86,6 +88,7 @@ impl Shared {
             builds_backlog: AtomicBool::new(false),
             sent_unasked: AtomicU64::new(0),
             transactions: TransactionCounts::default(),
+            refusal: OnceLock::new(),
             topology: Mutex::new(Arc::new(topology)),
             topology_version: AtomicU64::new(0),
         }
@@ -142,6 +145,10 @@ pub struct Plan {
     pub keys_of: Vec<Vec<u8>>,
     /// The coordinator of each transactional producer.
     pub(crate) transaction_coordinators: Vec<SocketAddr>,
+    /// The sets of consumers that follow the end of the log.
+    pub(super) tails: u64,
+    /// The load of `watch`: it spares the CPU, gives up what has waited too long, takes on new nodes, and reports losses as it goes.
+    pub(crate) is_endless: bool,
 }
 
 impl Plan {
@@ -156,6 +163,8 @@ impl Plan {
             records_max,
             keys: Keys::default(),
             transaction_coordinators: Vec::new(),
+            tails: scenario.consumers.iter().filter(|set| scenario.is_tail(set)).map(|set| u64::from(set.copies)).sum(),
+            is_endless: false,
             keys_of: vec![Vec::new(); partitions as usize],
         };
         if p.key_bytes == 0 {
@@ -171,6 +180,11 @@ impl Plan {
         plan
     }
 
+    /// Whether a node that is silent makes the load ask for new leaders. Otherwise that waits for a timeout, as with a stock client.
+    pub(super) fn expects_failures(&self) -> bool {
+        self.is_endless || self.scenario.restart.is_some_and(|restart| restart.node.is_some())
+    }
+
     /// Streams of a run: producers times the partitions of each.
     pub fn streams(&self) -> usize {
         // A backlog is written by one producer if the scenario has none.
@@ -184,7 +198,7 @@ impl Plan {
     }
 
     /// The partition of a stream.
-    pub(super) fn partition_of(&self, stream: u32) -> PartitionNumber {
+    pub(crate) fn partition_of(&self, stream: u32) -> PartitionNumber {
         let each = self.scenario.partitions_per_producer();
         self.first_partition(stream / each) + stream % each
     }

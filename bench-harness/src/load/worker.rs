@@ -8,12 +8,13 @@ use std::sync::atomic::Ordering;
 use std::sync::mpsc::Sender;
 use std::sync::{Arc, PoisonError};
 
+use super::audit::Audit;
 use super::cells::{Cells, Part};
 use super::group::Membership;
 use super::group_heartbeat::Heartbeats;
 use super::idle::IdleSet;
 use super::producer::Producer;
-use super::reader::ReaderSet;
+use super::reader::{FetchLane, ReaderSet};
 use super::shared::{Context, FAR, Plan, Shared};
 use super::template::Template;
 use crate::client::poll::{Poll, Ready};
@@ -26,6 +27,8 @@ use crate::scenario::{Assignment, GroupProtocol};
 const TICK_NS: u64 = 20_000_000;
 /// Ticks between checks for missing responses.
 const TIMEOUT_TICKS: u64 = 10;
+/// A load that never ends has only the ticks that check for those.
+const ENDLESS_TICK_NS: u64 = TICK_NS * TIMEOUT_TICKS;
 
 /// The owner of a token.
 #[derive(Clone, Copy, Debug)]
@@ -153,6 +156,9 @@ impl Worker {
                 });
                 set.add_member(number, &tokens, group);
             }
+            if plan.is_endless {
+                set.checker.allow_any_order();
+            }
             worker.readers.push(set);
         }
         for i in 0..job.idle as usize {
@@ -168,16 +174,29 @@ impl Worker {
         self.owners.len() as u64 - 1
     }
 
+    /// Connects the producer and the reader of a load that never ends to the nodes that have joined.
+    fn add_lanes(&mut self, nodes: usize) {
+        for lane in self.producers.first().map_or(nodes, |producer| producer.lanes.len())..nodes {
+            let tokens = [Owner::Producer(0, lane), Owner::Reader(0, 0, lane)].map(|owner| self.token(owner));
+            self.producers[0].add_lane(tokens[0]);
+            self.readers[0].members[0].lanes.push(FetchLane::new(tokens[1]));
+        }
+    }
+
     /// Runs until it must stop. Errors are errors of this host.
     pub fn run(mut self) -> io::Result<Report> {
         self.take_place()?;
         let (mut topology, mut version) = self.shared.topology();
         let mut ready: Vec<Ready> = Vec::new();
         let mut ticks = 0u64;
+        let mut audit = self.plan.is_endless.then(Audit::default);
+        let tick_ns = if audit.is_some() { ENDLESS_TICK_NS } else { TICK_NS };
+        audit.iter().for_each(|_| self.add_lanes(topology.nodes.len()));
         self.timers.push(Reverse((0, Actor::Tick)));
         loop {
             if self.shared.topology_version() != version {
                 (topology, version) = self.shared.topology();
+                audit.iter().for_each(|_| self.add_lanes(topology.nodes.len()));
             }
             let start_ns = self.shared.start_ns();
             if start_ns != FAR {
@@ -237,7 +256,7 @@ impl Worker {
                 match actor {
                     Actor::Tick => {
                         tick = true;
-                        self.timers.push(Reverse((c.now + TICK_NS, Actor::Tick)));
+                        self.timers.push(Reverse((c.now + tick_ns, Actor::Tick)));
                     }
                     Actor::Producer(p) if self.producers[p].wake_ns == at => {
                         wake_producer(&mut self.producers[p], p, &mut self.timers, &mut c)
@@ -259,7 +278,7 @@ impl Worker {
                     }
                     break;
                 }
-                let late = ticks.is_multiple_of(TIMEOUT_TICKS);
+                let late = audit.is_some() || ticks.is_multiple_of(TIMEOUT_TICKS);
                 for (i, producer) in self.producers.iter_mut().enumerate() {
                     if late {
                         producer.check_timeouts(&mut c);
@@ -271,6 +290,9 @@ impl Worker {
                         set.check_timeouts(&mut c);
                     }
                     wake_reader(set, i, None, &mut self.timers, &mut c);
+                }
+                if let (Some(audit), [producer], [readers]) = (&mut audit, &mut self.producers[..], &mut self.readers[..]) {
+                    audit.look(producer, readers, &mut c);
                 }
                 self.idle.pump(&mut c);
                 self.report_busy();

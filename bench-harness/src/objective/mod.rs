@@ -8,8 +8,8 @@
 //! | `pQ(service)` | time | quantile of actual send to acknowledgement |
 //! | `pQ(e2e)` | time | quantile of intended send time to receipt by a consumer |
 //! | `mean(X)`, `max(X)` | time | of the same three |
-//! | `errors` | count | produces and fetches that failed |
-//! | `loss`, `duplicates`, `reordered` | count | records, by the payload check |
+//! | `errors` | count, `%` of the requests | produces and fetches that failed |
+//! | `loss`, `duplicates`, `reordered` | count, `%` of the records | records, by the payload check |
 //! | `throughput` | `/s`, `kB/s`, `MB/s`, `GB/s` | acknowledged records or record bytes per second |
 //! | `delivered` | `%` | acknowledged records over scheduled ones |
 //!
@@ -59,6 +59,34 @@ pub enum Figure {
     BytesPerSecond,
     /// Acknowledged over scheduled records, 0 to 1.
     Delivered,
+    /// One of the counts as a share of the requests or records, 0 to 1.
+    Share(Count),
+}
+
+/// A count that may also be limited in percent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Count {
+    /// Of the requests.
+    Errors,
+    /// Of the records.
+    Loss,
+    /// Of the records.
+    Duplicates,
+    /// Of the records.
+    Reordered,
+}
+
+impl Count {
+    /// The count itself.
+    pub fn figure(self) -> Figure {
+        match self {
+            Count::Errors => Figure::Errors,
+            Count::Loss => Figure::Loss,
+            Count::Duplicates => Figure::Duplicates,
+            Count::Reordered => Figure::Reordered,
+        }
+    }
 }
 
 /// A comparison.
@@ -181,6 +209,7 @@ impl Figure {
             Figure::RecordsPerSecond => format!("{}/s", trimmed(value)),
             Figure::BytesPerSecond => format!("{} MB/s", trimmed(value / 1e6)),
             Figure::Delivered => format!("{} %", share_percent(value)),
+            Figure::Share(_) => format!("{} %", percent((value * 1e7).round() / 1e7)),
         }
     }
 }
@@ -207,6 +236,7 @@ impl fmt::Display for Figure {
             Figure::Reordered => f.write_str("reordered"),
             Figure::RecordsPerSecond | Figure::BytesPerSecond => f.write_str("throughput"),
             Figure::Delivered => f.write_str("delivered"),
+            Figure::Share(count) => count.figure().fmt(f),
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::{Comparison, Figure, Latency, Objective, Term};
+use super::{Comparison, Count, Figure, Latency, Objective, Term};
 
 /// Longest text that is read, in bytes.
 const TEXT_BYTES_MAX: usize = 4096;
@@ -112,6 +112,10 @@ impl<'a> Reader<'a> {
             _ => {}
         }
         let quantile = match name.strip_prefix('p').map(str::parse::<f64>) {
+            Some(Ok(quantile)) if quantile > 0.0 && quantile <= 1.0 => {
+                let meant = if quantile < 1.0 { format!("p{}", super::percent(quantile)) } else { "max".to_owned() };
+                return Err((at, format!("`{name}` is a percentile, and would judge only the quickest records; did you mean {meant}?")));
+            }
             Some(Ok(percent)) if percent > 0.0 && percent < 100.0 => Some((percent * 1e9).round() / 1e11),
             Some(Ok(_)) => return Err((at, format!("`{name}`: a percentile must be between 0 and 100; use max(...) for the maximum"))),
             _ if name == "mean" || name == "max" => None,
@@ -168,12 +172,16 @@ impl<'a> Reader<'a> {
         let time = [("ns", 1.0), ("us", 1e3), ("µs", 1e3), ("ms", 1e6), ("s", 1e9)];
         let records = [("/s", 1.0), ("k/s", 1e3), ("M/s", 1e6)];
         let bytes = [("B/s", 1.0), ("kB/s", 1e3), ("MB/s", 1e6), ("GB/s", 1e9)];
+        let counts = [Count::Errors, Count::Loss, Count::Duplicates, Count::Reordered];
+        if let Some(count) = counts.into_iter().find(|count| unit == "%" && count.figure() == figure) {
+            return Ok((Figure::Share(count), number / 100.0));
+        }
         Ok(match figure {
             Figure::Quantile(..) | Figure::Mean(_) | Figure::Max(_) => (figure, scaled(&time, "ns, us, ms and s")?),
             Figure::Errors | Figure::Loss | Figure::Duplicates | Figure::Reordered => {
-                (figure, scaled(&[("", 1.0), ("k", 1e3), ("M", 1e6)], "none, k and M")?)
+                (figure, scaled(&[("", 1.0), ("k", 1e3), ("M", 1e6)], "none, k, M and %")?)
             }
-            Figure::Delivered => (figure, scaled(&[("%", 0.01)], "%")?),
+            Figure::Delivered | Figure::Share(_) => (figure, scaled(&[("%", 0.01)], "%")?),
             Figure::RecordsPerSecond | Figure::BytesPerSecond => match records.iter().find(|(name, _)| *name == unit) {
                 Some((_, scale)) => (Figure::RecordsPerSecond, number * scale),
                 None => (Figure::BytesPerSecond, scaled(&bytes, "/s, k/s, M/s (records), B/s, kB/s, MB/s and GB/s")?),

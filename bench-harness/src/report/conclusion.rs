@@ -13,7 +13,9 @@ use crate::slo::{SloResult, Trial};
 fn lines(conclusion: &Conclusion) -> Vec<(&'static str, String)> {
     let terms = conclusion.terms.iter().map(|term| ("term", format!("{}: {}", term.term, term.shown)));
     let mut lines: Vec<_> = terms.collect();
-    for (label, sentences) in [("why", &conclusion.reasons), ("time", &conclusion.time), ("hosts", &conclusion.hosts)] {
+    for (label, sentences) in
+        [("why", &conclusion.reasons), ("time", &conclusion.time), ("hosts", &conclusion.hosts), ("note", &conclusion.notes)]
+    {
         lines.extend(sentences.iter().map(|sentence| (label, sentence.clone())));
     }
     lines
@@ -35,9 +37,12 @@ pub(super) fn html(conclusion: &Conclusion) -> String {
     let class = if conclusion.holds == Holds::Met { "verdict" } else { "verdict bad" };
     let terms: Vec<String> = conclusion.terms.iter().map(term_line).collect();
     let mut lists = list(&terms);
-    for (heading, sentences) in
-        [("Why", &conclusion.reasons), ("Where the time went", &conclusion.time), ("The nodes' hosts", &conclusion.hosts)]
-    {
+    for (heading, sentences) in [
+        ("Why", &conclusion.reasons),
+        ("Where the time went", &conclusion.time),
+        ("The nodes' hosts", &conclusion.hosts),
+        ("Notes", &conclusion.notes),
+    ] {
         if !sentences.is_empty() {
             let _ = write!(lists, "<b>{heading}</b>{}", list(sentences));
         }

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use super::nodes::{self, Table};
 use super::page::{escape, flat, page, pairs};
-use super::plot::{self, Line};
-use super::{cost_rows, metric_name, number, terminal};
-use crate::objective::{percent, show_time};
+use super::plot::{self, Line, Marks};
+use super::{cost_rows, metric_name, number, terminal, utc};
+use crate::objective::{Figure, Objective, percent, show_time};
 use crate::probe::host_line;
 use crate::result::{Metric, RunResult, Window};
 use crate::stages::StageReport;
@@ -14,17 +15,31 @@ use crate::stages::StageReport;
 pub fn run(result: &RunResult) -> String {
     let mut body = String::new();
     head(&mut body, &result.title, &format!("{}: {}; {}", result.scenario, target(result), result.durability));
+    let facts = terminal::in_force(&result.target).map_or(String::new(), |line| format!("Topic: {line}. "));
+    let began = (result.started_unix_ms > 0).then(|| utc(result.started_unix_ms, "Run on %F at %T UTC."));
+    body.push_str(&format!("<p class=\"soft\">{}{}</p>", escape(&facts), began.unwrap_or_default()));
     body.extend(result.objective.iter().map(super::conclusion::html));
     changed(&mut body, &result.overrides);
     if let Some(host) = &result.host {
-        body.push_str(&format!("<p class=\"soft\">{}</p>", escape(&host_line(host))));
+        let whose = if terminal::is_elsewhere(result) { "Load host" } else { "Host" };
+        body.push_str(&format!("<p class=\"soft\">{whose}: {}</p>", escape(&host_line(host))));
     }
     verdict(&mut body, result.verdict.valid, result.interrupted, &result.verdict.reasons, &result.verdict.notes);
     body.push_str(&figures(result));
     if !result.load_hosts.is_empty() {
         body.push_str(&section("Load hosts", &super::load_hosts::html(&result.load_hosts)));
     }
+    let items =
+        |lines: Vec<String>| format!("<ul>{}</ul>", lines.iter().map(|line| format!("<li>{}</li>", escape(line))).collect::<String>());
+    if let Some(failure) = &result.failure {
+        let table = Table::of_failure(failure).map(|table| table.html()).unwrap_or_default();
+        body.push_str(&section("The failure of a node", &(items(nodes::failure_lines(result, failure)) + &table)));
+    }
+    if nodes::loss_lines(result).next().is_some() {
+        body.push_str(&section("Lost records", &items(nodes::loss_lines(result).collect())));
+    }
     body.push_str(&latency(result));
+    body.extend(Table::by_node(result).map(|table| section("Latency by node", &table.html())));
     body.push_str(&time_lines(result));
     if let Some(stages) = &result.stages {
         body.push_str(&stage_shares(stages));
@@ -38,8 +53,7 @@ pub fn run(result: &RunResult) -> String {
         body.push_str(&section("Distance from the floors", &pairs(rows)));
     }
     if !result.unused.is_empty() {
-        let items: String = result.unused.iter().map(|line| format!("<li>{}</li>", escape(line))).collect();
-        body.push_str(&section("Not used as written", &format!("<ul>{items}</ul>")));
+        body.push_str(&section("Not used as written", &items(result.unused.clone())));
     }
     let delivery = serde_json::to_value(&result.delivery).unwrap_or_default();
     let generator = serde_json::to_value(&result.generator).unwrap_or_default();
@@ -110,8 +124,9 @@ pub(super) fn folded(title: &str, html: &str) -> String {
 }
 
 pub(super) fn around(disk: Option<&serde_json::Value>, host: Option<&serde_json::Value>) -> String {
-    let disk = disk.map_or(String::new(), |disk| folded("Disk probe before and after, microseconds", &pairs(flat(disk))));
-    disk + &host.map_or(String::new(), |host| folded("Host", &pairs(flat(host))))
+    let disk =
+        disk.map_or(String::new(), |disk| folded("The load tester's host: its disk before and after, microseconds", &pairs(flat(disk))));
+    disk + &host.map_or(String::new(), |host| folded("The load tester's host", &pairs(flat(host))))
 }
 
 fn figures(result: &RunResult) -> String {
@@ -126,9 +141,11 @@ fn figures(result: &RunResult) -> String {
         ),
         ("errors".to_string(), result.error_count().to_string()),
     ];
+    rows.extend(terminal::compressed(result).map(|line| ("compressed".to_owned(), line)));
     rows.extend(
         crate::figures::comparable(result)
             .into_iter()
+            .filter(|f| terminal::is_main_figure(result, &f.name))
             .filter(|f| f.unit != "us" && !f.name.starts_with("acknowledged") && !f.name.starts_with("received"))
             .map(|f| (f.name, format!("{} {}", number(f.value), f.unit))),
     );
@@ -157,7 +174,19 @@ fn latency(result: &RunResult) -> String {
         .map(|(metric, latency)| (metric_name(*metric).to_string(), *latency))
         .collect();
     let note = "<p class=\"soft\">Response time counts from when a record was due, service time from when it was sent. Quantiles with too few samples are not shown.</p>";
-    section("Latency by percentile", &(table + note + &plot::percentiles("Latency by percentile", &series)))
+    section("Latency by percentile", &(table + note + &plot::percentiles("Latency by percentile", &series, &marks(result))))
+}
+
+/// The limits of the objective, and the time of day.
+fn marks(result: &RunResult) -> Marks {
+    let objective = result.objective.as_ref().and_then(|conclusion| Objective::parse(&conclusion.objective).ok());
+    let terms = objective.iter().flat_map(|objective| &objective.terms).filter(|term| term.figure.latency().is_some());
+    let limit = |term: &crate::objective::Term| plot::Limit {
+        label: format!("objective: {term}"),
+        ns: term.value,
+        quantile: if let Figure::Quantile(_, quantile) = term.figure { Some(quantile) } else { None },
+    };
+    Marks { limits: terms.map(limit).collect(), start_unix_ms: result.schedule_unix_ms }
 }
 
 fn time_lines(result: &RunResult) -> String {
@@ -189,19 +218,23 @@ fn time_lines(result: &RunResult) -> String {
         for (q, label) in [(0.5, "p50"), (0.99, "p99")] {
             latencies.push(series(&format!("{name} {label}"), &quantile(metric, q)));
         }
+        latencies.push(series(&format!("{name} max"), &|w| w.latency.get(&metric)?.max().map(|ns| ns as f64)));
     }
     latencies.retain(|line| !line.points.is_empty());
-    let mut html = plot::over_time("records per second by seconds of the run", &rates, &shaded, false, number);
+    let marks = marks(result);
+    let clock = Marks { limits: Vec::new(), start_unix_ms: marks.start_unix_ms };
+    let mut html = plot::over_time("records per second by seconds of the run", &rates, &shaded, &clock, false, number);
     if !latencies.is_empty() {
         html.push_str(&plot::over_time(
             "time (logarithmic) by seconds of the run in which records were due",
             &latencies,
             &shaded,
+            &marks,
             true,
             show_time,
         ));
     }
-    section("Over time (grey: warm-up and drain, not measured)", &html)
+    section("Over time (grey: warm-up and drain, not measured; times of day are UTC)", &html)
 }
 
 /// Shares of the stages of a result.

@@ -69,7 +69,7 @@ fn latencies(result: &CompareResult, latency: &BTreeMap<Metric, [Latency; 2]>, a
     for (metric, [a, b]) in latency.iter().filter(|(_, [a, b])| a.count() > 0 && b.count() > 0) {
         let series = [(format!("A {}", result.a.name), a), (format!("B {}", result.b.name), b)];
         let title = format!("Latency by percentile{at}: {}", metric_name(*metric));
-        html.push_str(&section(&title, &plot::percentiles(&title, &series)));
+        html.push_str(&section(&title, &plot::percentiles(&title, &series, &Default::default())));
     }
     html
 }
@@ -146,5 +146,5 @@ fn blocks_over_time(result: &CompareResult) -> String {
     };
     let at = terminal::level_line(result.levels.as_ref(), last).map_or(String::new(), |line| format!(", {line}"));
     let title = format!("Block by block: {figure}{at}");
-    section(&title, &plot::over_time(&title, &[line(Side::A, "A"), line(Side::B, "B")], &[], false, number))
+    section(&title, &plot::over_time(&title, &[line(Side::A, "A"), line(Side::B, "B")], &[], &Default::default(), false, number))
 }

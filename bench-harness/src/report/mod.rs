@@ -8,6 +8,7 @@ pub mod history;
 pub mod html;
 pub mod html_compare;
 mod load_hosts;
+mod nodes;
 pub mod omb;
 pub mod openmetrics;
 mod page;
@@ -26,6 +27,11 @@ pub(crate) fn metric_name(metric: Metric) -> &'static str {
         Metric::Lateness => "generator's lateness",
         Metric::LatenessOwn => "  own part",
     }
+}
+
+/// A time as UTC, in one of chrono's formats.
+pub(crate) fn utc(unix_ms: i64, format: &str) -> String {
+    chrono::DateTime::from_timestamp_millis(unix_ms).map_or_else(String::new, |time| time.format(format).to_string())
 }
 
 /// A number with four significant digits, or all digits of its integer part.

@@ -60,7 +60,7 @@ pub(super) fn flat(value: &serde_json::Value) -> Vec<(String, String)> {
     out
 }
 
-/// Twelve colours that differ on light and dark backgrounds.
+/// Colours that differ on light and dark backgrounds.
 const STYLE: &str = "\
 :root{color-scheme:light dark;--fg:#1a1c20;--bg:#fff;--soft:#5b6270;--rule:#d9dde3;--shade:#eef0f3;--bad:#b3261e;--good:#1e7d3c}\
 @media(prefers-color-scheme:dark){:root{--fg:#e7e9ee;--bg:#15171b;--soft:#9aa3b2;--rule:#343943;--shade:#22262d;--bad:#ff8a80;--good:#7bd88f}}\
@@ -74,9 +74,11 @@ svg{width:100%;height:auto;display:block;font:12px system-ui,sans-serif}svg text
 .grid{stroke:var(--rule);stroke-width:1}.one{stroke:var(--fg);stroke-width:1.5}.shade{fill:var(--shade)}\
 .line{fill:none;stroke-width:2;stroke-linejoin:round}\
 .line.c0{stroke:#2667c9}.line.c1{stroke:#d1600a}.line.c2{stroke:#1e8a57}.line.c3{stroke:#a03fb0}.line.c4{stroke:#b3261e}.line.c5{stroke:#7d8796}\
-.fill.c0,.fill.s0{fill:#2667c9}.fill.c1,.fill.s1{fill:#d1600a}.fill.c2,.fill.s2{fill:#1e8a57}.fill.c3,.fill.s3{fill:#a03fb0}\
-.fill.c4,.fill.s4{fill:#b3261e}.fill.c5,.fill.s5{fill:#7d8796}.fill.s6{fill:#0f7f8c}.fill.s7{fill:#8a6d1b}.fill.s8{fill:#5a4fcf}\
-.fill.s9{fill:#c2337b}.fill.s10{fill:#4b6b3c}.fill.s11{fill:#6b4a3a}\
+.fill.c0{fill:#2667c9}.fill.c1{fill:#d1600a}.fill.c2{fill:#1e8a57}.fill.c3{fill:#a03fb0}.fill.c4{fill:#b3261e}.fill.c5{fill:#7d8796}\
+.s0{fill:#4f8fd6}.s1{fill:#1d3f8f}.s2{fill:#5b74a8}.s3{fill:#0f7fb5}.s4{fill:#2650e0}.s5{fill:#c98545}.s6{fill:#8f4208}.s7{fill:#dd6408}\
+.s8{fill:#a8683f}.s9{fill:#9140c4}.s10{fill:#c42b3c}.s11{fill:#0f8c7e}.s12{fill:#568a22}.s13{fill:#c9408f}.s14{fill:#9c8000}\
+.s15{fill:#6b4a3a}.s16{fill:#7d8796}.s17{fill:#4a4f58}\
+.limit{stroke:var(--fg);stroke-width:1.5;stroke-dasharray:6 4}.point{fill:var(--fg)}.halo{paint-order:stroke;stroke:var(--bg);stroke-width:4}\
 button{font:inherit;padding:4px 12px}";
 
 const SCRIPT: &str = "\

@@ -2,8 +2,8 @@
 
 use std::fmt::Write;
 
-use super::number;
 use super::page::escape;
+use super::{number, utc};
 use crate::latency::{Latency, SAMPLES_BEYOND};
 use crate::objective::show_time;
 use crate::stats::Ratio;
@@ -22,6 +22,42 @@ pub(super) struct Line {
     pub(super) label: String,
     pub(super) points: Vec<(f64, f64)>,
 }
+
+/// What a plot shows beside its lines.
+#[derive(Default)]
+pub(super) struct Marks {
+    pub(super) limits: Vec<Limit>,
+    /// The time of day of second 0.
+    pub(super) start_unix_ms: Option<i64>,
+}
+
+/// A limit of an objective.
+pub(super) struct Limit {
+    pub(super) label: String,
+    pub(super) ns: f64,
+    pub(super) quantile: Option<f64>,
+}
+
+/// The stages in the order of their colours, `s0` and up in the stylesheet. Those of one cause have one hue, as in the console.
+const STAGES: [&str; 17] = [
+    "decode",
+    "shard_hop",
+    "validate",
+    "send",
+    "shard_wait",
+    "journal_wait",
+    "device_write",
+    "flush",
+    "disk_read",
+    "replica_wait",
+    "throttle",
+    "reader_wait",
+    "receive",
+    "coordinator_wait",
+    "socket_wait",
+    "transaction_wait",
+    "order_wait",
+];
 
 /// An axis with its scale and labels.
 struct Axis {
@@ -117,7 +153,20 @@ impl Canvas {
     fn grid_x(&mut self, place: f64, label: &str) {
         let x = x_at(place);
         let _ = write!(self.out, "<line class=\"grid\" x1=\"{x:.1}\" x2=\"{x:.1}\" y1=\"{TOP}\" y2=\"{:.1}\"/>", HEIGHT - BOTTOM);
-        self.text(x, HEIGHT - BOTTOM + 16.0, "middle", label);
+        let half = 3.5 * label.chars().count() as f64;
+        self.text(x.min(WIDTH - half), HEIGHT - BOTTOM + 16.0, "middle", label);
+    }
+
+    fn limits(&mut self, axis: &Axis, limits: &[Limit]) {
+        let mut x = LEFT + 6.0;
+        for limit in limits {
+            let y = y_at(axis.place(limit.ns));
+            let _ = write!(self.out, "<line class=\"limit\" x1=\"{LEFT}\" x2=\"{:.1}\" y1=\"{y:.1}\" y2=\"{y:.1}\"/>", WIDTH - RIGHT);
+            let baseline = if y < TOP + 16.0 { y + 14.0 } else { y - 5.0 };
+            let _ = write!(self.out, "<text class=\"halo\" x=\"{x:.1}\" y=\"{baseline:.1}\">{}</text>", escape(&limit.label));
+            // Side by side, because two limits may be the same.
+            x = LEFT + 6.0 + (x - LEFT + 234.0) % 720.0;
+        }
     }
 
     fn line(&mut self, class: usize, points: impl Iterator<Item = (f64, f64)>) {
@@ -145,10 +194,10 @@ impl Canvas {
 }
 
 /// Latency by percentile; both axes are logarithmic, the percentiles towards 100 %. A line ends where there are too few samples.
-pub(super) fn percentiles(title: &str, series: &[(String, &Latency)]) -> String {
+pub(super) fn percentiles(title: &str, series: &[(String, &Latency)], marks: &Marks) -> String {
     let lines: Vec<Line> =
         series.iter().map(|(label, latency)| Line { label: label.clone(), points: percentile_points(latency) }).collect();
-    let y = Axis::of(lines.iter().flat_map(|line| line.points.iter().map(|p| p.1)), true, false);
+    let y = Axis::of(lines.iter().flat_map(|line| line.points.iter().map(|p| p.1)).chain(marks.limits.iter().map(|l| l.ns)), true, false);
     let nines = lines.iter().flat_map(|line| line.points.iter().map(|p| p.0)).fold(1.0, f64::max);
     let mut canvas = Canvas::new(title);
     canvas.caption("time (logarithmic) by percentile");
@@ -169,6 +218,11 @@ pub(super) fn percentiles(title: &str, series: &[(String, &Latency)]) -> String 
     }
     for (i, line) in lines.iter().enumerate() {
         canvas.line(i, line.points.iter().map(|(x, ns)| (x / nines, y.place(*ns))));
+    }
+    canvas.limits(&y, &marks.limits);
+    // The line must pass below this point.
+    for (at, ns) in marks.limits.iter().filter_map(|limit| Some((-(1.0 - limit.quantile?).log10() / nines, limit.ns))) {
+        let _ = write!(canvas.out, "<circle class=\"point\" cx=\"{:.1}\" cy=\"{:.1}\" r=\"4\"/>", x_at(at.min(1.0)), y_at(y.place(ns)));
     }
     canvas.legend(&lines.iter().map(|line| line.label.as_str()).collect::<Vec<_>>());
     canvas.end()
@@ -200,12 +254,24 @@ fn thinned(points: Vec<(f64, f64)>) -> Vec<(f64, f64)> {
     (0..POINTS_MAX).map(|i| points[(i as f64 * step) as usize]).chain(last).collect()
 }
 
+/// Reduced to the highest point of each stretch, so that no peak is lost.
+fn peaks(points: &[(f64, f64)]) -> impl Iterator<Item = (f64, f64)> {
+    points.chunks(points.len().div_ceil(POINTS_MAX).max(1)).filter_map(|some| some.iter().copied().max_by(|a, b| a.1.total_cmp(&b.1)))
+}
+
 /// Lines over time in seconds; `shaded` parts do not belong to the measured phase.
-pub(super) fn over_time(title: &str, lines: &[Line], shaded: &[(f64, f64)], log: bool, show: impl Fn(f64) -> String) -> String {
+pub(super) fn over_time(
+    title: &str,
+    lines: &[Line],
+    shaded: &[(f64, f64)],
+    marks: &Marks,
+    log: bool,
+    show: impl Fn(f64) -> String,
+) -> String {
     // All plots of a run have the same time axis.
     let ends = shaded.iter().flat_map(|(from, to)| [*from, *to]);
     let x = Axis::of(lines.iter().flat_map(|line| line.points.iter().map(|p| p.0)).chain(ends), false, true);
-    let y = Axis::of(lines.iter().flat_map(|line| line.points.iter().map(|p| p.1)), log, true);
+    let y = Axis::of(lines.iter().flat_map(|line| line.points.iter().map(|p| p.1)).chain(marks.limits.iter().map(|l| l.ns)), log, true);
     let mut canvas = Canvas::new(title);
     canvas.caption(title);
     for (from, to) in shaded {
@@ -219,11 +285,13 @@ pub(super) fn over_time(title: &str, lines: &[Line], shaded: &[(f64, f64)], log:
     }
     canvas.grid_y(&y, show);
     for tick in x.ticks() {
-        canvas.grid_x(x.place(tick), &format!("{} s", number(tick)));
+        let clock = marks.start_unix_ms.map(|ms| utc(ms.saturating_add((tick * 1e3) as i64), " (%T)"));
+        canvas.grid_x(x.place(tick), &format!("{} s{}", number(tick), clock.unwrap_or_default()));
     }
     for (i, line) in lines.iter().enumerate() {
-        canvas.line(i, thinned(line.points.clone()).into_iter().map(|(at, value)| (x.place(at), y.place(value))));
+        canvas.line(i, peaks(&line.points).map(|(at, value)| (x.place(at), y.place(value))));
     }
+    canvas.limits(&y, &marks.limits);
     canvas.legend(&lines.iter().map(|line| line.label.as_str()).collect::<Vec<_>>());
     canvas.end()
 }
@@ -253,14 +321,17 @@ pub(super) fn by_load(title: &str, lines: &[Line]) -> String {
 pub(super) fn shares(title: &str, rows: &[(String, Vec<(String, f64)>)]) -> String {
     const ROW: f64 = 34.0;
     const LABEL: f64 = 270.0;
-    let height = rows.len() as f64 * ROW + 40.0;
+    const LEGEND_COLUMNS: usize = 6;
     let mut names: Vec<&str> = Vec::new();
     for (name, _) in rows.iter().flat_map(|(_, parts)| parts) {
         if !names.contains(&name.as_str()) {
             names.push(name);
         }
     }
-    let class = |name: &str| names.iter().position(|n| *n == name).unwrap_or(0) % 12;
+    let class = |name: &str| STAGES.iter().position(|known| *known == name).unwrap_or(STAGES.len());
+    names.sort_by_key(|name| class(name));
+    let legend_y = rows.len() as f64 * ROW + 20.0;
+    let height = legend_y + names.len().div_ceil(LEGEND_COLUMNS) as f64 * 18.0;
     let title = escape(title);
     let mut canvas =
         Canvas { out: format!("<svg viewBox=\"0 0 {WIDTH} {height}\" role=\"img\" aria-label=\"{title}\"><title>{title}</title>") };
@@ -282,12 +353,10 @@ pub(super) fn shares(title: &str, rows: &[(String, Vec<(String, f64)>)]) -> Stri
             x += width;
         }
     }
-    let mut x = 8.0;
-    for name in &names {
-        let y = height - 8.0;
+    for (i, name) in names.iter().enumerate() {
+        let (x, y) = (8.0 + (i % LEGEND_COLUMNS) as f64 * 140.0, legend_y + (i / LEGEND_COLUMNS) as f64 * 18.0);
         let _ = write!(canvas.out, "<rect class=\"fill s{}\" x=\"{x:.1}\" y=\"{:.1}\" width=\"10\" height=\"10\"/>", class(name), y - 9.0);
         canvas.text(x + 14.0, y, "start", name);
-        x += 26.0 + 7.0 * name.chars().count() as f64;
     }
     canvas.end()
 }
@@ -328,6 +397,25 @@ pub(super) fn ratios(title: &str, rows: &[(String, Ratio, bool)]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_long_time_line_keeps_its_peak_and_shows_the_limit_and_the_time_of_day() {
+        let points: Vec<(f64, f64)> = (0..5_000).map(|second| (f64::from(second), if second == 1_237 { 4e8 } else { 1e6 })).collect();
+        assert!(peaks(&points).count() <= POINTS_MAX && peaks(&points).any(|point| point.1 == 4e8));
+        let marks = Marks { limits: vec![Limit { label: "objective".into(), ns: 5e9, quantile: None }], start_unix_ms: Some(3_600_000) };
+        let svg = over_time("x", &[Line { label: "max".into(), points }], &[], &marks, true, show_time);
+        assert!(svg.contains("class=\"limit\"") && svg.contains(">10 s<") && svg.contains("1,000 s (01:16:40)"), "{svg}");
+    }
+
+    #[test]
+    fn a_stage_has_its_colour_whatever_the_others_are_and_the_legend_has_room_for_all() {
+        let row = |stages: &[&str]| shares("x", &[("p50".to_owned(), stages.iter().map(|stage| (stage.to_string(), 0.05)).collect())]);
+        let colour = |svg: &str| svg.split("<rect class=").find(|rect| rect.contains("<title>flush")).map(|rect| rect[..9].to_owned());
+        assert_eq!(colour(&row(&["flush"])).unwrap(), colour(&row(&STAGES)).unwrap());
+        let all = row(&STAGES);
+        let starts = all.split("<text x=\"").skip(1).map(|text| text.split('"').next().unwrap().parse::<f64>().unwrap());
+        assert!(starts.fold(0.0, f64::max) + 7.0 * "coordinator_wait".len() as f64 <= WIDTH);
+    }
     use crate::latency::Recorder;
 
     #[test]
@@ -356,7 +444,13 @@ mod tests {
 
     #[test]
     fn plots_of_nothing_are_still_plots() {
-        for svg in [percentiles("x", &[]), over_time("x", &[], &[], true, number), shares("x", &[]), ratios("x", &[]), by_load("x", &[])] {
+        for svg in [
+            percentiles("x", &[], &Marks::default()),
+            over_time("x", &[], &[], &Marks::default(), true, number),
+            shares("x", &[]),
+            ratios("x", &[]),
+            by_load("x", &[]),
+        ] {
             assert!(svg.starts_with("<svg ") && svg.ends_with("</svg>") && !svg.contains("NaN"), "{svg}");
         }
     }

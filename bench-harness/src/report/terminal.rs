@@ -3,6 +3,9 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
+use coreline_text::figures::list;
+
+use super::nodes::{self, Table};
 use crate::compare::{CompareResult, Levels};
 use crate::cost::ServerCost;
 use crate::figures::server_cost;
@@ -19,12 +22,50 @@ use crate::stats::{Better, Ratio, Verdict};
 
 const QUANTILES: [(f64, &str); 5] = [(0.5, "p50"), (0.9, "p90"), (0.99, "p99"), (0.999, "p99.9"), (0.9999, "p99.99")];
 
+const DISK: &str = "disk        ";
+
+/// Whether the target is a running server, whose host and disks are not those that were examined.
+pub(super) fn is_elsewhere(result: &RunResult) -> bool {
+    result.target.pid.is_none() && result.target.sha256.is_none()
+}
+
+/// The time for creating topics says something only if they have many partitions, and the failure of a node has its own lines.
+pub(super) fn is_main_figure(result: &RunResult, name: &str) -> bool {
+    let is_quick_set_up = name.starts_with("create_topics_s") && result.figures.get(name).is_some_and(|seconds| *seconds < 1.0);
+    !is_quick_set_up && !name.starts_with("failure.")
+}
+
+/// The replicas and settings of the run's topics, and the nodes that led them.
+pub(super) fn in_force(target: &TargetInfo) -> Option<String> {
+    let settings: Vec<String> = target.promise.iter().map(|(key, value)| format!("{key}={value}")).collect();
+    let leaders: Vec<i32> = target.leaders.iter().filter(|(_, led)| **led > 0).map(|(node, _)| *node).collect();
+    let nodes = if leaders.len() == 1 { "node" } else { "nodes" };
+    (!settings.is_empty())
+        .then(|| format!("{}; led by {nodes} {} in a cluster of {}", settings.join(", "), list(&leaders), target.leaders.len()))
+}
+
+/// All that a latency must be quoted with, in one line.
+pub(crate) fn promise(result: &RunResult) -> String {
+    let more = in_force(&result.target).into_iter().chain(result.target.version.clone());
+    std::iter::once(result.durability.clone()).chain(more).collect::<Vec<_>>().join("; ")
+}
+
+/// The rate on the wire, if batches are compressed.
+pub(super) fn compressed(result: &RunResult) -> Option<String> {
+    let (codec, counts) = (result.settings.get("producers.compression").filter(|codec| *codec != "none")?, result.measured.counts);
+    let rate = number(counts.wire_bytes as f64 / 1e6 / result.measured.seconds);
+    let share = number(100.0 * counts.wire_bytes as f64 / counts.acked_bytes as f64);
+    (counts.wire_bytes > 0 && counts.acked_bytes > 0)
+        .then(|| format!("{rate} MB/s were sent with {codec}, {share} % of the keys and values"))
+}
+
 /// A run's table. Writing to a `String` cannot fail.
 pub fn run(result: &RunResult) -> String {
     let mut out = String::new();
     let measured = &result.measured;
     let _ = writeln!(out, "\n{}: {}", result.scenario, result.title);
     let _ = writeln!(out, "target      {}{}, {}", result.target.name, version(&result.target), result.durability);
+    out.extend(in_force(&result.target).map(|line| format!("topic       {line}\n")));
     if !result.target.settings.is_empty() {
         let settings: Vec<String> = result.target.settings.iter().map(|(key, value)| format!("{key}={value}")).collect();
         let _ = writeln!(out, "            {}", settings.join(", "));
@@ -34,7 +75,7 @@ pub fn run(result: &RunResult) -> String {
         let _ = writeln!(out, "not used    {line}");
     }
     if let Some(host) = &result.host {
-        let _ = writeln!(out, "host        {}", host_line(host));
+        let _ = writeln!(out, "{:<12}{}", if is_elsewhere(result) { "load host" } else { "host" }, host_line(host));
     }
     out.push_str(&super::load_hosts::text(&result.load_hosts));
     let counts = &measured.counts;
@@ -48,8 +89,14 @@ pub fn run(result: &RunResult) -> String {
         number(result.received_bytes_per_s() / 1e6),
         counts.errors
     );
+    out.extend(compressed(result).map(|line| format!("compressed  {line}\n")));
     latencies(&mut out, result);
-    for (name, value) in &result.figures {
+    out.extend(Table::by_node(result).map(|table| table.text()));
+    if let Some(failure) = &result.failure {
+        let _ = writeln!(out, "failure     {}", nodes::failure_lines(result, failure).join("\n            "));
+        out.extend(Table::of_failure(failure).map(|table| table.text()));
+    }
+    for (name, value) in result.figures.iter().filter(|(name, _)| is_main_figure(result, name)) {
         let _ = writeln!(out, "{name:<32} {}", number(*value));
     }
     delivery(&mut out, result);
@@ -83,7 +130,7 @@ pub fn run(result: &RunResult) -> String {
         stage_lines(&mut out, &stages);
     }
     if let Some(disk) = result.disk.clone().and_then(|value| serde_json::from_value::<DiskProbes>(value).ok()) {
-        disk_line(&mut out, &disk);
+        disk_line(&mut out, if is_elsewhere(result) { "load host   its own disk, not the target's: " } else { DISK }, &disk);
     }
     if let Some(limit) = &result.limit {
         let _ = writeln!(out, "limit       {}", limit.line());
@@ -162,6 +209,7 @@ fn delivery(out: &mut String, result: &RunResult) {
             consumer.name, consumer.received, consumer.expected, consumer.lost, consumer.duplicates, consumer.reordered, consumer.corrupt
         );
     }
+    out.extend(nodes::loss_lines(result).map(|line| format!("lost        {line}\n")));
     for (kind, count) in &result.errors {
         let _ = writeln!(out, "errors      {kind}: {count}");
     }
@@ -237,7 +285,7 @@ fn stage_lines(out: &mut String, report: &StageReport) {
     }
 }
 
-fn disk_line(out: &mut String, disk: &DiskProbes) {
+fn disk_line(out: &mut String, whose: &str, disk: &DiskProbes) {
     let spread = |label: &str, probe: &crate::probe::DiskProbe| {
         let p99 = probe.write_flush_4kib.p99.map_or(String::new(), |us| format!(", p99 {} us", number(us)));
         let paced = probe.write_flush_4kib_paced.map_or(String::new(), |paced| format!(" (p50 {} us with pauses)", number(paced.p50)));
@@ -250,7 +298,7 @@ fn disk_line(out: &mut String, disk: &DiskProbes) {
     };
     let after = disk.after.as_ref().map_or(String::new(), |probe| format!("; {}", spread("after", probe)));
     let cached = if disk.before.is_direct { "" } else { " (page cache: no direct I/O on this file system)" };
-    let _ = writeln!(out, "disk        {}{after}{cached}", spread("before", &disk.before));
+    let _ = writeln!(out, "{whose}{}{after}{cached}", spread("before", &disk.before));
 }
 
 fn verdict(out: &mut String, result: &RunResult) {
@@ -341,7 +389,7 @@ pub fn compare(result: &CompareResult) -> String {
         );
     }
     if let Some(disk) = &result.disk {
-        disk_line(&mut out, disk);
+        disk_line(&mut out, DISK, disk);
     }
     for (label, line) in limit_lines(result) {
         let _ = writeln!(out, "{label:<12}{line}");

@@ -1,5 +1,6 @@
 //! Runs the load after the set-up: starts the load threads, then warm-up, measured phase and drain, and stops them.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
@@ -9,6 +10,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use super::backlog::{BacklogWatch, Reading};
+use super::failure::Failing;
 use super::neighbour::{NeighbourLoad, Reached};
 use super::setup;
 use super::timeline::Timeline;
@@ -24,7 +26,7 @@ use crate::load::cells::Part;
 use crate::load::shared::{Plan, Shared};
 use crate::load::worker::{Job, Report, Worker};
 use crate::quiet::Sieve;
-use crate::result::Phase;
+use crate::result::{NodeFailure, Phase};
 use crate::scenario::Restart;
 use crate::steady::{self, is_steady};
 use crate::target::Target;
@@ -36,6 +38,8 @@ const LOOK: Duration = Duration::from_millis(50);
 const STAND_NS: u64 = 60 * SECOND;
 /// That wait is longer by this for each consumer, because a coordinator writes down every group.
 const STAND_EACH_NS: u64 = SECOND / 10;
+/// Seconds after which a run ends if all its records were refused.
+const REFUSED_FOR_S: u32 = 3;
 /// Nanoseconds from the last preparation to the first record.
 const LEAD_NS: u64 = 100_000_000;
 
@@ -67,6 +71,7 @@ pub(super) struct Outcome {
     pub(super) preload_errors: BTreeMap<String, u64>,
     pub(super) backlog: Option<BacklogWatch>,
     pub(super) neighbour: Option<Reached>,
+    pub(super) failure: Option<NodeFailure>,
 }
 
 /// Time in the drain after which the steal of the last second is counted, nanoseconds.
@@ -100,6 +105,10 @@ pub(super) struct Conductor<'a> {
     pub(super) cues: Option<&'a Cues>,
     /// Set if the scenario has one.
     pub(super) neighbour: Option<NeighbourLoad>,
+    /// Set if one node is to go down.
+    pub(super) failing: Option<Failing>,
+    /// The index of the node that has named the leaders last.
+    informant: Cell<usize>,
     parts: Receiver<Part>,
     threads: Vec<JoinHandle<std::io::Result<Report>>>,
     out: Outcome,
@@ -140,6 +149,8 @@ impl<'a> Conductor<'a> {
             shared,
             cues: None,
             neighbour: None,
+            failing: None,
+            informant: Cell::new(0),
             parts,
             threads,
             out,
@@ -167,6 +178,11 @@ impl<'a> Conductor<'a> {
         }
         let reached = self.neighbour.take().map(|neighbour| neighbour.end(self.out.measured)).transpose();
         self.out.neighbour = reached.map_err(|e| BenchError::host("the neighbour's load thread", e))?;
+        if let Some(failing) = &self.failing {
+            self.out.failure = failing.report(&self.out.timeline, self.out.measured);
+            self.out.notes.extend(failing.end(self.target).err().map(|error| error.to_string()));
+        }
+        self.out.notes.extend(self.shared.refusal.get().map(|why| format!("the server refused records with {why}")));
         self.out.down_ns = self.shared.down_ns.load(Ordering::Relaxed);
         self.out.first_ack_ns = self.shared.first_ack_ns.load(Ordering::Relaxed);
         match done {
@@ -310,12 +326,16 @@ impl<'a> Conductor<'a> {
     /// Requests the leaders again. A failure does no harm, because a thread that misses a leader asks again.
     fn refresh(&self, shared: &Shared) {
         let (before, _) = shared.topology();
-        for node in &before.nodes {
-            let Ok(mut admin) = Admin::connect(node.address, before.access(node).as_ref(), self.flag) else { continue };
+        let connect = if before.nodes.len() > 1 { Admin::connect_briefly } else { Admin::connect };
+        let in_turn = before.nodes.iter().enumerate().cycle().skip(self.informant.get()).take(before.nodes.len());
+        // The wait for a node that stands still would be measured as a part of the pause.
+        for (index, node) in in_turn.filter(|(_, node)| !self.failing.as_ref().is_some_and(|failing| failing.has_down(node.id))) {
+            let Ok(mut admin) = connect(node.address, before.access(node).as_ref(), self.flag) else { continue };
             if let Ok(Some(next)) = admin.topology(&before.topics, before.partitions, &before)
                 // New brokers would need new connections; the run uses only the brokers from its beginning.
                 && next.nodes.len() == before.nodes.len()
             {
+                self.informant.set(index);
                 if next.leaders != before.leaders || next.nodes != before.nodes {
                     shared.set_topology(Topology { changes: before.changes + 1, ..next });
                 }
@@ -370,6 +390,7 @@ impl<'a> Conductor<'a> {
         if s.warmup_max_s > 0 {
             self.enter("warmup", 0);
             while go_on && now_ns() < at(from) {
+                self.check_refusal()?;
                 go_on = self.turn();
                 // Decided a second early, so that the measured phase begins with a whole second.
                 if waits && steady.is_none() && self.shown + 1 >= from {
@@ -396,17 +417,22 @@ impl<'a> Conductor<'a> {
         }
         let mut to = from + longest_s;
         if go_on {
+            self.out.timeline.measured_from = Some(from);
             self.enter("measured", from);
             self.cpu_at = own_cpu();
             let threads_at = self.thread_times();
             let host_at = HostCounts::read();
-            let mut restart = s.restart.map(|r| (at(from + r.at_s), r));
+            let mut restart = s.restart.filter(|r| r.node.is_none()).map(|r| (at(from + r.at_s), r));
             while go_on && now_ns() < at(to) {
                 if let Some((when, r)) = restart.filter(|(when, _)| now_ns() >= *when) {
                     restart = None;
                     let _ = when;
                     self.restart(r)?;
                 }
+                if let Some(failing) = &mut self.failing {
+                    failing.step(self.target, from, now_ns().saturating_sub(start))?;
+                }
+                self.check_refusal()?;
                 let shown_before = self.shown;
                 go_on = self.turn();
                 if self.shown > shown_before.max(from) && self.has_just_drained(from) {
@@ -441,6 +467,14 @@ impl<'a> Conductor<'a> {
             self.enter("", now.max(to));
         }
         Ok(())
+    }
+
+    /// Ends a run whose server has taken no record in its first seconds, and says why.
+    fn check_refusal(&self) -> Result<(), BenchError> {
+        match self.shared.refusal.get().filter(|_| self.shown == REFUSED_FOR_S && self.out.timeline.counts(0, u32::MAX).acked == 0) {
+            Some(why) => Err(BenchError::target(self.target.bootstrap(), format!("it refuses every record with {why}"))),
+            None => Ok(()),
+        }
     }
 
     /// Follows the backlog after another second of the measured phase, which began at `from`.

@@ -4,13 +4,16 @@ mod backlog;
 mod conduct;
 mod counted;
 mod cues;
+mod failure;
 mod lasting;
 mod neighbour;
 mod setup;
+mod spread;
 mod start_up;
 mod timeline;
 mod verdict;
 
+use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -19,6 +22,7 @@ use std::time::{Duration, Instant};
 use conduct::{Conductor, Length, Outcome, Places};
 
 use crate::client::admin::Admin;
+use crate::client::promise::CLEANUP;
 use crate::client::topology::Topology;
 use crate::clock::{now_ns, unix_ms};
 use crate::delivery::Sent;
@@ -32,6 +36,7 @@ use crate::scenario::{Acks, Preload, Scenario, Shape};
 use crate::target::Target;
 
 pub(crate) use cues::Cues;
+pub(crate) use spread::Spread;
 pub(crate) use verdict::{LATE, UNSENT, is_bound};
 pub use verdict::{is_late, is_only_late};
 
@@ -43,10 +48,14 @@ const CLEAN_WAIT: Duration = Duration::from_millis(300);
 pub enum Progress<'a> {
     /// A step of the set-up, for people.
     SettingUp(&'a str),
+    /// The topics exist, and have these leaders.
+    TopicsReady(&'a Topology),
     /// A phase begins: `warmup`, `measured`, `drain`. Server-side cost is sampled here, and at [`Progress::PhaseEnded`].
     PhaseStarted(&'static str),
     /// A phase has ended.
     PhaseEnded(&'static str),
+    /// The load has ended. Its topics still exist.
+    LoadEnded,
     /// A second has passed. Its pending records are missing.
     Second(&'a SecondSeen<'a>),
 }
@@ -72,7 +81,7 @@ pub fn run(
     flag: &Flag,
     progress: &mut dyn FnMut(Progress<'_>),
 ) -> Result<RunResult, BenchError> {
-    run_on_cue(scenario, target, flag, None, progress)
+    run_on_cue(scenario, target, flag, None, Spread::Not, progress)
 }
 
 /// An odd number that no recent run is likely to have had.
@@ -86,6 +95,7 @@ pub(crate) fn run_on_cue(
     target: &mut dyn Target,
     flag: &Flag,
     cues: Option<&Cues>,
+    spread: Spread,
     progress: &mut dyn FnMut(Progress<'_>),
 ) -> Result<RunResult, BenchError> {
     let started_unix_ms = unix_ms();
@@ -96,23 +106,28 @@ pub(crate) fn run_on_cue(
         let why = "the scenario restarts the server: choose a target that this program starts, such as coreline or kafka";
         return Err(BenchError::target(target.bootstrap(), why));
     }
+    if scenario.restart.is_some_and(|restart| restart.node.is_some()) && target.nodes() < 2 {
+        let why = "one node of a cluster fails here: choose a target such as coreline,nodes=3 or kafka,nodes=3";
+        return Err(BenchError::Config(format!("{}: {why}", scenario.name)));
+    }
     counted::check(scenario, target)?;
     let fitted = if scenario.topic.existing.is_empty() { None } else { Some(lasting::fit(scenario, target, flag)?) };
     let scenario = fitted.as_ref().unwrap_or(scenario);
+    let widened = OnceCell::new();
     let mut run = Run { scenario, target, flag, cues, progress, run_id, found: Found::default() };
-    let done = run.attempt();
-    let Run { target, found, .. } = run;
+    let done = run.attempt(spread, &widened);
+    let Run { scenario, target, found, .. } = run;
 
     // A dead server would not respond, and the data of a server started for an interrupted run is deleted anyway.
     let died = matches!(&done, Ok((outcome, ..)) if outcome.died.is_some());
     let thrown_away = interrupt::is_raised(flag) && target.pid().is_some();
     let tidied = found.topology.as_ref().filter(|_| !died && !thrown_away).map(|topology| lasting::tidy(scenario, run_id, topology, flag));
-    let cleaned = if scenario.topic.keep || died || thrown_away { Ok(()) } else { clean(target, &found.topics, flag) };
+    let cleaned = if scenario.topic.keep || died || thrown_away { Ok(()) } else { clean(target, &found, flag) };
     let (mut outcome, plan, preload) = match done {
         Err(BenchError::Interrupted) => cut_short(scenario, run_id),
         done => done?,
     };
-    outcome.notes.extend(found.notes);
+    outcome.notes.extend(scenario.notes.iter().cloned().chain(found.notes));
     outcome.notes.extend(tidied.unwrap_or_default());
     outcome.preload_errors = found.preload_errors;
     if let Err(e) = cleaned {
@@ -126,6 +141,9 @@ pub(crate) fn run_on_cue(
         bootstrap: target.bootstrap(),
         pid: target.pid(),
         brokers: found.brokers,
+        leaders: found.topology.as_ref().map(Topology::led).unwrap_or_default(),
+        promise: found.promise,
+        version: found.version,
         died: outcome.died.clone(),
         ..Default::default()
     };
@@ -160,13 +178,14 @@ fn open_files(scenario: &Scenario, brokers: u64) -> u64 {
 }
 
 /// Deletes the topics of a run. After an interruption it does not wait long for the response.
-fn clean(target: &dyn Target, topics: &[String], flag: &Flag) -> Result<(), BenchError> {
+fn clean(target: &dyn Target, found: &Found, flag: &Flag) -> Result<(), BenchError> {
     let fail = |e: std::io::Error| BenchError::target(target.bootstrap(), e.to_string());
+    let topics = &found.topics;
     if topics.is_empty() {
         return Ok(());
     }
     // Retry with a new connection: the server may have been restarted.
-    let address = crate::client::admin::resolve(&target.bootstrap(), flag).map_err(fail)?;
+    let address = found.survivor.map_or_else(|| crate::client::admin::resolve(&target.bootstrap(), flag), Ok).map_err(fail)?;
     let admin = if interrupt::is_raised(flag) {
         Admin::connect_within(address, target.tls(), CLEAN_WAIT)
     } else {
@@ -195,13 +214,17 @@ struct Found {
     /// Topics that were created or requested.
     topics: Vec<String>,
     brokers: u32,
+    promise: BTreeMap<String, String>,
+    version: Option<String>,
+    /// A node other than the one that the scenario takes down.
+    survivor: Option<std::net::SocketAddr>,
     topology: Option<Topology>,
     counted: Option<counted::Counted>,
 }
 
-impl Run<'_> {
-    /// Connects, creates the topics, and measures.
-    fn attempt(&mut self) -> Result<(Outcome, Plan, Vec<Sent>), BenchError> {
+impl<'a> Run<'a> {
+    /// Connects, creates the topics, and measures. `widened` gets the scenario if the topic has more partitions than it says.
+    fn attempt(&mut self, spread: Spread, widened: &'a OnceCell<Scenario>) -> Result<(Outcome, Plan, Vec<Sent>), BenchError> {
         if self.scenario.start_up.is_some() && self.target.pid().is_none() {
             // The scenario starts the server itself.
             self.target.start()?;
@@ -211,15 +234,40 @@ impl Run<'_> {
         let name = self.target.bootstrap();
         lasting::check_apis(self.scenario, &admin, &name)?;
         setup::check_ports(&mut admin, self.scenario, &name, self.flag)?;
+        self.await_nodes(&mut admin)?;
         (self.progress)(Progress::SettingUp("creating topics"));
         let begun = Instant::now();
-        let topology = setup::create_topics(&mut admin, self.scenario, self.run_id, &mut self.found.topics, &name, self.flag)?;
+        let (topology, scenario) = self.create_topics(&mut admin, spread)?;
+        self.scenario = scenario.map_or(self.scenario, |scenario| widened.get_or_init(|| scenario));
         self.found.figures.insert("create_topics_s".to_string(), begun.elapsed().as_secs_f64());
         self.found.brokers = topology.nodes.len() as u32;
         // A consumer connects only to its leaders, so fewer files may be enough.
         let _ = setup::raise_file_limit(open_files(self.scenario, u64::from(self.found.brokers)));
         self.found.topology = Some(topology.clone());
-        self.measure(&mut admin, address, &topology)
+        let failing = self.scenario.restart.and_then(|restart| restart.node);
+        self.found.survivor = failing.and_then(|id| topology.nodes.iter().find(|node| node.id != id)).map(|node| node.address);
+        self.ask_promise(address, &topology)?;
+        (self.progress)(Progress::TopicsReady(&topology));
+        let measured = self.measure(&mut admin, address, &topology)?;
+        (self.progress)(Progress::LoadEnded);
+        Ok(measured)
+    }
+
+    /// Notes what the server tells of itself and of the topics, and refuses records without keys for a compacted one.
+    fn ask_promise(&mut self, address: std::net::SocketAddr, topology: &Topology) -> Result<(), BenchError> {
+        // On a connection of its own, which a server that dislikes these questions may close.
+        if let Ok(mut admin) = Admin::connect(address, self.target.tls(), self.flag) {
+            self.found.promise = admin.promise(&topology.topics).unwrap_or_default();
+            self.found.version = self.target.pid().is_none().then(|| admin.server_version()).flatten();
+        }
+        let (s, p) = (self.scenario, &self.scenario.producers);
+        if self.found.promise.contains_key(CLEANUP) && p.count > 0 && p.key_bytes == 0 && s.tool.is_none() {
+            return Err(BenchError::Config(format!(
+                "a compacted topic ({CLEANUP}) takes only records with keys, and those of {} have none; add --set producers.key_bytes=16",
+                s.name
+            )));
+        }
+        Ok(())
     }
 
     /// Preload, start offsets and load, or starts instead of load. Also returns the records of the preload.
@@ -268,9 +316,11 @@ impl Run<'_> {
             if transactional.is_empty() { self.producer_ids(admin)? } else { transactional.iter().map(|producer| producer.id).collect() };
         (self.progress)(Progress::SettingUp("starting the load"));
         let neighbour = s.neighbour.map(|asked| self.start_neighbour(admin, asked)).transpose()?;
+        let failing = failure::Failing::of(s.restart, topology)?;
         let mut conductor = Conductor::new(plan, topology.clone(), ids, places, self.target, self.flag, self.progress)?;
         conductor.cues = self.cues;
         conductor.neighbour = neighbour;
+        conductor.failing = failing;
         let plan = Arc::clone(&conductor.plan);
         let shared = Arc::clone(&conductor.shared);
         let outcome = conductor.run(Length::Phases)?;
@@ -360,6 +410,11 @@ impl Run<'_> {
         for (name, value) in outcome.neighbour.iter().flat_map(neighbour::Reached::figures) {
             put(name.to_owned(), value);
         }
+        if let Some(failure) = &outcome.failure {
+            for (name, seconds) in [("failure.pause_s", failure.pause_s), ("failure.read_pause_s", failure.read_pause_s)] {
+                seconds.and_then(|seconds| put(name.to_owned(), seconds));
+            }
+        }
         let rebalances: u64 = outcome.reports.iter().map(|r| r.rebalances).sum();
         if rebalances > 0 {
             put("group.rejoins".to_string(), rebalances as f64);
@@ -384,6 +439,7 @@ fn compose(scenario: &Scenario, plan: &Plan, outcome: &mut Outcome, preload: Vec
     let (from, to) = outcome.measured;
     let mut measured = outcome.timeline.between(from, to);
     measured.generator_cpu_s = outcome.cpu_s;
+    measured.nodes.clone_from(&outcome.timeline.nodes);
     let (sent, mut delivery) = verdict::streams(plan, outcome, preload);
     verdict::delivery(plan, outcome, &sent, &mut delivery);
     let generator = verdict::generator(scenario, &measured, outcome, quiet);
@@ -411,6 +467,7 @@ fn compose(scenario: &Scenario, plan: &Plan, outcome: &mut Outcome, preload: Vec
         timeline: outcome.timeline.windows(scenario.window_s),
         delivery,
         errors,
+        failure: outcome.failure.clone(),
         generator,
         ..Default::default()
     }

@@ -4,17 +4,24 @@ use std::collections::BTreeMap;
 
 use crate::latency::Latency;
 use crate::load::cells::Part;
-use crate::result::{Counts, Measured, Metric, Window};
+use crate::result::{ByNode, Counts, Measured, Metric, Window};
 
 /// Seconds by number.
 #[derive(Debug, Default)]
 pub(super) struct Timeline {
     seconds: BTreeMap<u32, (Counts, BTreeMap<Metric, Latency>)>,
+    /// The first measured second, as soon as it is known.
+    pub(super) measured_from: Option<u32>,
+    /// The records of the measured seconds.
+    pub(super) nodes: ByNode,
 }
 
 impl Timeline {
     /// Adds a part.
     pub(super) fn add(&mut self, part: Part) {
+        if self.measured_from.is_some_and(|from| part.second >= from) {
+            crate::merge::add_nodes(&mut self.nodes, &part.nodes);
+        }
         let (counts, latency) = self.seconds.entry(part.second).or_default();
         counts.add(&part.counts);
         for (metric, some) in part.latency {

@@ -11,7 +11,7 @@ use crate::load::reader::ReaderSet;
 use crate::load::shared::Plan;
 use crate::objective::{percent, share_percent};
 use crate::quiet::Quiet;
-use crate::result::{Counts, Delivery, GeneratorCheck, Measured, Metric, Verdict};
+use crate::result::{ConsumerDelivery, Counts, Delivery, GeneratorCheck, Measured, Metric, Verdict};
 use crate::scenario::{Acks, Scenario};
 
 /// A load thread that is busy for a larger share of the time counts as the bottleneck.
@@ -48,7 +48,10 @@ pub(super) fn sets(outcome: &Outcome) -> BTreeMap<&str, Vec<&ReaderSet>> {
 /// The delivery check of every set of readers.
 pub(super) fn delivery(plan: &Plan, outcome: &Outcome, sent: &[Sent], delivery: &mut Delivery) {
     let p = &plan.scenario.producers;
-    let verdict = |parts: Vec<&_>| ReaderSet::finish(&parts, sent, plan.streams(), outcome.ends.as_deref(), p.idempotent || !p.retries);
+    let verdict = |parts: Vec<&_>| {
+        let set = ReaderSet::finish(&parts, sent, plan.streams(), outcome.ends.as_deref(), p.idempotent || !p.retries);
+        ConsumerDelivery { losses: if set.lost > 0 && set.caught_up { ReaderSet::losses(&parts, sent, plan) } else { Vec::new() }, ..set }
+    };
     delivery.consumers = sets(outcome).into_values().map(verdict).collect();
     delivery.verified = p.count > 0 && delivery.consumers.iter().any(|c| c.caught_up);
 }
@@ -183,7 +186,11 @@ pub(super) fn judge(
             "only {} % {UNSENT}, {} % are required; {}",
             share_percent(generator.sent_share),
             share_percent(scenario.generator.sent_share_min),
-            if is_bound(generator) { "the server or the generator did not keep up" } else { "the server did not keep up" }
+            match () {
+                () if measured.counts.throttled > 0 => "a quota of the server throttled the run",
+                () if is_bound(generator) => "the server or the generator did not keep up",
+                () => "the server did not keep up",
+            }
         ));
     }
     if (scenario.load.rate.is_none() || generator.sent_share < scenario.generator.sent_share_min) && is_bound(generator) {
@@ -241,6 +248,9 @@ pub(super) fn judge(
     }
     if p.count > 0 && delivery.consumers.is_empty() {
         v.notes.push("delivery is not verified: the scenario has no consumers of the load tester".to_string());
+    }
+    if let Counts { throttled: responses @ 1.., throttle_ms, .. } = measured.counts {
+        v.notes.push(format!("a quota throttled the run: {responses} responses had a throttle time, of {throttle_ms} ms in all"));
     }
     if !errors.is_empty() {
         let list: Vec<String> = errors.iter().map(|(kind, n)| format!("{kind} {n}")).collect();

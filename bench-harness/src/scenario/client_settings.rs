@@ -94,7 +94,7 @@ const OF_CONSUMERS: &[Rule] = &[
 ];
 const OFFSET_RESET: Rule = rule(&["auto.offset.reset"], "from", START, "earliest");
 const AUTO_COMMIT: Rule = rule(&["enable.auto.commit"], "commit_ms", Kind::Flag, "false");
-const BROKERS: [&str; 2] = ["bootstrap.servers", "metadata.broker.list"];
+pub(super) const BROKERS: [&str; 2] = ["bootstrap.servers", "metadata.broker.list"];
 const COMMIT_INTERVAL: &str = "auto.commit.interval.ms";
 const COMMIT_MS_DEFAULT: i64 = 5_000;
 /// The smallest `producers.batch_bytes`, which like any smaller `batch.size` holds one record.
@@ -290,14 +290,16 @@ impl Applier<'_> {
         ];
         let mut changes = Vec::new();
         for (key, _, fitting) in obstacles.into_iter().filter(|(_, is_in_the_way, _)| *is_in_the_way) {
-            if is_from_file(key) && !is_from_file(KEY) {
+            // The command line overrides a file that asks for it. Without retries a producer may stay idempotent.
+            let is_typed = self.around.changes.contains_key(key) && key != "producers.retries";
+            if is_typed || is_from_file(key) && !is_from_file(KEY) {
                 changes.push((KEY, Scalar::Bool(false), key));
             } else if !is_from_file(key) && is_from_file(KEY) && self.value_of(KEY).as_deref() == Some("true") {
                 changes.push((key, fitting, KEY));
             }
         }
         for (key, value, cause) in changes.into_iter().filter(|(key, ..)| !self.around.changes.contains_key(*key)) {
-            let place = self.import.found.get(cause).and_then(|found| found.place.clone()).unwrap_or_default();
+            let place = self.import.found.get(cause).and_then(|found| found.place.clone()).unwrap_or(cause.to_owned());
             self.import.set(key, value, &place);
             self.import.changed.push(key.to_owned());
         }

@@ -25,6 +25,7 @@ committed![
     "queue",
     "queue-small-polls",
     "restart",
+    "node-failure",
     "idle",
     "start-up",
     "recovery",

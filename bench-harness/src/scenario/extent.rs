@@ -144,6 +144,18 @@ fn check_streams(s: &Scenario) -> Result<(), String> {
 }
 
 impl Scenario {
+    /// The same with so many partitions in its new topic.
+    pub(crate) fn spread_over(&self, partitions: u32) -> Scenario {
+        let mut scenario = self.clone();
+        scenario.topic.partitions = partitions;
+        scenario.settings.insert("topic.partitions".to_owned(), partitions.to_string());
+        let is_made = self.title == self.heading() || self.title.contains(" partition");
+        if partitions != self.topic.partitions && is_made && !self.overrides.contains_key("title") {
+            scenario.title = scenario.heading();
+        }
+        scenario
+    }
+
     /// The same once the partitions of its existing topics are known.
     pub(crate) fn with_partitions(&self, counts: Vec<u32>) -> Result<Scenario, String> {
         let largest = counts.iter().copied().max().unwrap_or(1);

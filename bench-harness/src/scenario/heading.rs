@@ -78,7 +78,10 @@ impl Scenario {
         self.consumer_parts(&mut parts);
         parts.extend(preload.filter(|_| !self.is_bulk).map(|bytes| format!("{bytes} written before")));
         parts.extend(self.backlog.map(|backlog| format!("a backlog of {}", size(backlog.bytes))));
-        parts.extend(self.restart.map(|restart| format!("{} after {} s", signal(restart.kill), restart.at_s)));
+        parts.extend(self.restart.map(|restart| {
+            let whom = restart.node.map_or(String::new(), |node| format!(" to node {node}"));
+            format!("{}{whom} after {} s", restart.signal(), restart.at_s)
+        }));
         for (count, thing) in [(self.background.connections, "idle connection"), (self.background.partitions, "unused partition")] {
             parts.extend((count > 0).then(|| counted(count.into(), thing)));
         }

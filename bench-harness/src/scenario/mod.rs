@@ -4,8 +4,9 @@
 //! their limits, `committed` the built-in scenarios. `heading` says what a scenario runs, and `show` prints it.
 //!
 //! Other files become keys of a scenario (`import`): OpenMessaging Benchmark's `workload` and `driver`, which are `yaml`, and the
-//! `client_settings` of a driver or of `-F`.
+//! `client_settings` of a driver or of `-F`, with the `client_defaults` for what `-F` leaves out.
 
+mod client_defaults;
 mod client_settings;
 mod committed;
 mod driver;
@@ -26,7 +27,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use coreline_wire::record::Compression;
+use nix::sys::signal::Signal;
 
+pub(crate) use client_defaults::NOTE as NOTE_ON_DEFAULTS;
 pub use committed::{COMMITTED, names};
 pub(crate) use driver::protection as driver_protection;
 pub use import::{ClientFiles, Named};
@@ -93,6 +96,8 @@ pub struct Scenario {
     pub overrides: BTreeMap<String, String>,
     /// What the files have and the run does not use as written, each with its place and the reason.
     pub unused: Vec<String>,
+    /// What a reader of the result must know about the settings that those files leave out.
+    pub notes: Vec<String>,
     /// The `bootstrap.servers` of a driver or of `-F`, unless the command line names a target.
     pub brokers: Option<String>,
 }
@@ -106,6 +111,11 @@ impl Scenario {
     /// The partitions that each producer writes to.
     pub(crate) fn partitions_per_producer(&self) -> u32 {
         if self.producers.per_topic { self.topic.partitions } else { self.topic.all_partitions() }
+    }
+
+    /// Whether these consumers follow the end of the log from the first record on.
+    pub(crate) fn is_tail(&self, set: &Consumers) -> bool {
+        set.start_at_s == 0 && !(set.from_start && (self.preload.is_some() || !self.topic.existing.is_empty()))
     }
 
     /// The consumers of all sets.
@@ -208,6 +218,8 @@ pub struct Topic {
     pub count: u32,
     /// Partitions of each; of the largest, if they differ.
     pub partitions: u32,
+    /// Nobody has said how many partitions it has, so `run` and `slo` give each node some to lead.
+    pub may_spread: bool,
     /// Names of topics that exist already and are used instead of new ones.
     pub existing: Vec<String>,
     /// Their partitions, once the server has told them.
@@ -298,7 +310,7 @@ impl Acks {
 /// How records are assigned to partitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Partitioner {
-    /// Fill a batch for one partition, then the next one's.
+    /// A batch of records to one partition, or those of a short time; then the next partition.
     Sticky,
     /// One record each, in turn.
     RoundRobin,
@@ -453,8 +465,23 @@ pub struct Restart {
     pub at_s: u32,
     /// SIGKILL rather than SIGTERM.
     pub kill: bool,
+    /// SIGSTOP rather than either, and later SIGCONT.
+    pub freeze: bool,
+    /// The id of the only node that goes down.
+    pub node: Option<i32>,
     /// Milliseconds until it is started again.
     pub down_ms: u32,
+}
+
+impl Restart {
+    /// What the server gets.
+    pub(crate) fn signal(self) -> Signal {
+        match (self.freeze, self.kill) {
+            (true, _) => Signal::SIGSTOP,
+            (false, true) => Signal::SIGKILL,
+            (false, false) => Signal::SIGTERM,
+        }
+    }
 }
 
 /// Starts of the server.

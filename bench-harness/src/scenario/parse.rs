@@ -11,7 +11,7 @@ use toml::de::{DeTable, DeValue};
 use super::import::{ClientFiles, Import};
 use super::reader::{Found, Reader, Scalar};
 use super::settings::build;
-use super::{COMMITTED, Scenario, client_settings, driver, extent, heading, values, workload};
+use super::{COMMITTED, Scenario, client_defaults, client_settings, driver, extent, heading, values, workload};
 use crate::error::BenchError;
 
 /// Largest scenario file in bytes.
@@ -107,12 +107,15 @@ fn complete(name: &str, file: &str, mut import: Import, overrides: &Overrides, f
     let before = import.found.clone();
     let of_driver = files.driver.as_ref().map_or(Ok(Vec::new()), |path| driver::read(path, &mut import))?;
     let of_properties = files.properties.as_ref().map_or(Ok(Vec::new()), |path| client_settings::read(path, &mut import))?;
-    let settings = client_settings::join(of_driver, of_properties, &mut import);
     // Consumers that only the command line has get the settings too.
     for set in changes.keys().filter_map(|key| key.strip_prefix("consumers.")?.split_once('.')) {
         import.found.entry(format!("consumers.{}", set.0)).or_insert_with(Found::table);
     }
-    client_settings::apply(&settings, &client_settings::Surroundings { changes: &changes, target: files.target }, &mut import)?;
+    let around = client_settings::Surroundings { changes: &changes, target: files.target };
+    let laid = files.properties.as_ref().and_then(|path| client_defaults::lay(path, &of_properties, &around, &mut import));
+    let settings = client_settings::join(of_driver, of_properties, &mut import);
+    client_settings::apply(&settings, &around, &mut import)?;
+    let note = client_defaults::note(laid, &around, &mut import).filter(|_| files.properties.is_some() || files.driver.is_some());
     if overrides.duration_s.is_some() && import.found.keys().chain(changes.keys()).any(|key| key == "backlog.bytes") {
         // Who shortens a run does not expect it to go on for its backlog.
         let duration_s = changes.get("duration_s").cloned().unwrap_or_default();
@@ -140,6 +143,7 @@ fn complete(name: &str, file: &str, mut import: Import, overrides: &Overrides, f
     }
     scenario.overrides = changes;
     scenario.unused = unused;
+    scenario.notes.extend(note);
     scenario.brokers = import.brokers;
     Ok((scenario, reader))
 }

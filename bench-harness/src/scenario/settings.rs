@@ -72,9 +72,17 @@ pub(super) fn build(r: &mut Reader, name: &str, consumers: &[String]) -> Result<
     check_counted(r, tool.as_ref().map(|tool| tool.program), is_bulk, preload_bytes)?;
     let restart_at =
         r.int("restart.at_s", -1, -1..=604_800, "when the server goes down, seconds after the start of the measured phase; -1: never")?;
-    let how = r.choice("restart.how", "kill", &["kill", "stop"], "SIGKILL or SIGTERM")?;
+    let how = r.choice("restart.how", "kill", &["kill", "stop", "freeze"], "SIGKILL, SIGTERM, or for one node SIGSTOP")?;
+    let node = r.int("restart.node", -1, -1..=1_000, "the id of the only node that goes down; -1: all")? as i32;
+    if how == "freeze" && node < 0 {
+        return Err(r.complain("restart.how", "freeze is for one node of a cluster, and needs restart.node"));
+    }
     let down_ms = r.int("restart.down_ms", 500, 0..=600_000, "milliseconds until the server is started again")? as u32;
-    let restart = (restart_at >= 0).then_some(Restart { at_s: restart_at as u32, kill: how == "kill", down_ms });
+    let (kill, freeze, node) = (how == "kill", how == "freeze", (node >= 0).then_some(node));
+    let restart = (restart_at >= 0).then_some(Restart { at_s: restart_at as u32, kill, freeze, node, down_ms });
+    if node.is_some() && restart.is_none() {
+        return Err(r.complain("restart.node", "needs restart.at_s"));
+    }
     if restart_at >= duration_s as i64 {
         return Err(r.complain("restart.at_s", format!("must be less than duration_s ({duration_s})")));
     }
@@ -119,6 +127,7 @@ pub(super) fn build(r: &mut Reader, name: &str, consumers: &[String]) -> Result<
         settings: r.in_force.clone(),
         overrides: BTreeMap::new(),
         unused: Vec::new(),
+        notes: Vec::new(),
         brokers: None,
     };
     extent::check(r, &scenario)?;
@@ -169,7 +178,8 @@ fn check_counted(r: &Reader, program: Option<Program>, is_bulk: bool, preload_by
 
 fn topic(r: &mut Reader) -> Result<Topic, String> {
     let count = r.int("topic.count", 1, 1..=extent::PARTITIONS_MAX as i64, "topics created for the run")? as u32;
-    let partitions = r.int("topic.partitions", 1, 1..=100_000, "partitions of each topic")? as u32;
+    let partitions =
+        r.int("topic.partitions", 1, 1..=100_000, "partitions of each topic; without it, `run` and `slo` let every node lead")? as u32;
     if u64::from(count) * u64::from(partitions) > extent::PARTITIONS_MAX {
         return Err(r.complain("topic.partitions", format!("topics x partitions must not exceed {}", extent::PARTITIONS_MAX)));
     }
@@ -177,6 +187,7 @@ fn topic(r: &mut Reader) -> Result<Topic, String> {
     Ok(Topic {
         count: if existing.is_empty() { count } else { existing.len() as u32 },
         partitions,
+        may_spread: count == 1 && existing.is_empty() && r.given().all(|key| key != "topic.partitions"),
         existing,
         counts: Vec::new(),
         replication: r.int("topic.replication", -1, -1..=100, "replicas; -1: the server's default")? as i16,
@@ -218,7 +229,7 @@ fn producers(r: &mut Reader, topics: u32) -> Result<Producers, String> {
         "producers.partitioner",
         "sticky",
         &["sticky", "round-robin", "keyed"],
-        "sticky: one batch per partition in turn; round-robin: one record per partition in turn; keyed: by hash of the key",
+        "sticky: one batch, or the records of 10 ms or twice the linger, per partition in turn; round-robin: one record per partition in turn; keyed: by hash of the key",
     )?;
     let compression = r.choice("producers.compression", "none", &["none", "gzip", "snappy", "lz4", "zstd"], "codec of the batches")?;
     let count = r.int("producers.count", 1, 0..=100_000, "producers, each with its own connection per broker; 0: none")? as u32;

@@ -198,7 +198,7 @@ pub fn run(
             Err(error) if !trials.is_empty() && !interrupt::is_raised(flag) => break (no_answer(FAILED), false, Some(error.to_string())),
             result => result?,
         };
-        durability.clone_from(&result.durability);
+        durability = crate::report::terminal::promise(&result);
         if result.interrupted || interrupt::is_raised(flag) {
             break (no_answer(INTERRUPTED), true, None);
         }
@@ -250,6 +250,7 @@ pub fn interrupted_before(scenario: &Scenario, objective: &Objective, target: &s
 pub(crate) fn at_rate(scenario: &Scenario, rate: f64, objective: &Objective, plan: &Plan, first: bool) -> Scenario {
     let mut scenario = scenario.clone();
     scenario.load.rate = Some(rate);
+    scenario.settings.insert("load.rate".to_owned(), rate.to_string());
     scenario.load.shape = Shape::Constant;
     scenario.duration_s = f64::from(plan.trial_s).max(seconds_for(objective, rate)).ceil() as u32;
     if !first {

@@ -4,10 +4,13 @@
 
 use std::time::Duration;
 
-use coreline_status::latency::samples::Band as NodeBand;
+use coreline_status::latency::samples::{Band as NodeBand, SlowRequest};
 use coreline_status::latency::{Api, BOUNDS_US, INTERVAL_MS, NodeSamples, Samples, Window};
 
 use super::{ApiStages, Band, api_stages};
+
+/// A quicker request of another client is not taken for a cause.
+const FOREIGN_US_MIN: u64 = 5_000;
 
 /// The window that begins with the same interval as `before`, which the node gave so long ago.
 pub(super) fn window(before: &NodeSamples, elapsed: Duration) -> Window {
@@ -61,6 +64,17 @@ fn leave_out_standstills(samples: &mut NodeSamples, before: &NodeSamples) {
     standstills.retain(|standstill| standstill.count > 0);
 }
 
+/// Whether samples have slow requests that are not the run's: of an older node, which cannot count those apart, or of a client with the same
+/// id. `topics` and `client` are `None` if any may be the run's. The run has sent `produces` requests in the measured seconds.
+pub(crate) fn is_mixed(samples: &Samples, topics: Option<&[String]>, client: Option<&str>, produces: Option<u64>) -> bool {
+    let is_foreign = |slow: &SlowRequest| {
+        let of_other_topic = slow.topic.as_ref().zip(topics).is_some_and(|(topic, own)| !own.contains(topic));
+        slow.total_us >= FOREIGN_US_MIN && (of_other_topic || client.is_some() && slow.client.as_deref() != client)
+    };
+    let counted: f64 = bands(samples, Api::Produce).iter().map(|band| band.requests).sum();
+    samples.nodes.iter().flat_map(|node| &node.slowest).any(is_foreign) || produces.is_some_and(|own| counted > 1.5 * own as f64 + 100.0)
+}
+
 /// The requests of all nodes in every band, also in the empty ones.
 pub(crate) fn bands(samples: &Samples, api: Api) -> Vec<Band> {
     let bounds = BOUNDS_US.iter().map(|us| *us as f64 / 1e6).chain([f64::INFINITY]);
@@ -109,6 +123,32 @@ pub(crate) mod tests {
         assert_eq!(produce.requests, 1_030);
         assert_eq!(produce.quantiles[1].stages[0].stage, "replica_wait");
         assert_eq!(produce.quantiles[1].from_s, 0.003);
+    }
+
+    #[test]
+    fn the_requests_of_others_show_by_their_names_or_by_their_number() {
+        let is_mixed_by = |topic: &str, client: &str, total_us, produces| {
+            let (topic, client) = (Some(topic.to_owned()), Some(client.to_owned()));
+            let (api, stage_us) = (Api::Produce, Default::default());
+            let slow = SlowRequest {
+                api,
+                at_ms: 0,
+                shard: 0,
+                total_us,
+                stage_us,
+                topic,
+                partition: None,
+                follower: None,
+                client,
+                user: None,
+                address: None,
+            };
+            let nodes = vec![NodeSamples { slowest: vec![slow], ..node(1, vec![band(1_000, "send", 100)]) }];
+            is_mixed(&Samples { nodes, missing: Vec::new() }, Some(&["own".to_owned()]), Some("bench"), Some(produces))
+        };
+        assert!(!is_mixed_by("own", "bench", 900_000, 1_000) && !is_mixed_by("other", "shop", 300, 1_000));
+        assert!(is_mixed_by("other", "bench", 900_000, 1_000) && is_mixed_by("own", "shop", 900_000, 1_000));
+        assert!(is_mixed_by("own", "bench", 300, 500));
     }
 
     #[test]

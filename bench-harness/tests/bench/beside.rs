@@ -11,3 +11,8 @@ pub(crate) fn bench() -> Option<&'static Path> {
     coreline_testkit::machine::missing("coreline", "build it with `cargo build -p coreline-broker`");
     None
 }
+
+/// That `coreline`.
+pub(crate) fn coreline() -> Option<String> {
+    Some(bench()?.with_file_name("coreline").display().to_string())
+}

@@ -13,6 +13,7 @@ const SHORT: [&str; 10] =
     ["--duration", "2", "--warmup", "0", "--set", "warmup_max_s=0", "--set", "generator.spin_us=0", "--no-probe", "-q"];
 /// A busy host may leave the last records of so short a run unsent.
 const UNPACED: [&str; 4] = ["--rate", "max", "--set", "producers.batch_bytes=1200"];
+const PACED: [&str; 4] = ["--rate", "200", "--set", "generator.sent_share_min=0"];
 
 struct Ended {
     code: Option<i32>,
@@ -43,13 +44,14 @@ fn bench(arguments: &[&[&str]], planted: Option<&str>) -> Ended {
 #[test]
 fn each_answer_has_its_exit_code_also_with_a_server_that_has_no_stages() {
     let _turn = turn::shared();
-    for (objective, code, answer, why) in [
-        ("p50(e2e) < 60s", 0, "met", "p50(e2e) &lt; 60 s held: measured"),
-        ("p50(e2e) < 1us", 1, "missed", "only Coreline does"),
-        ("p99.99999(e2e) < 60s", 4, "cannot tell", "needs 100000000 records"),
+    for (objective, load, code, answer, why) in [
+        ("p50(e2e) < 60s", PACED, 0, "met", "p50(e2e) &lt; 60 s held: measured"),
+        ("mean(e2e) < 1us", UNPACED, 1, "missed", "only Coreline does"),
+        ("p99.99999(e2e) < 60s", PACED, 4, "cannot tell", "needs 100000000 records"),
+        ("p50(e2e) < 60s", UNPACED, 4, "cannot tell", "needs a rate"),
     ] {
         let fake = Fake::start(Fault::None).address();
-        let ended = bench(&[&["run", "--objective", objective, "-b", &fake], &UNPACED], None);
+        let ended = bench(&[&["run", "--objective", objective, "-b", &fake], &load], None);
         assert_eq!(ended.code, Some(code), "{}", ended.said);
         assert_eq!(ended.said.lines().last(), Some(&*format!("{answer}: {objective}")));
         assert_eq!(ended.json["objective"]["holds"], answer.replace(' ', "-"));

@@ -105,6 +105,24 @@ groups:
         annotations:
           summary: "The p99 of Produce on {{ $labels.instance }} is {{ $value | humanizeDuration }}."
           description: "Run `coreline cluster latency`."
+      - alert: CorelineObjectiveMissed
+        expr: >-
+          sum by (job, instance) (rate(coreline_latency_objective_misses_total[5m]))
+          / sum by (job, instance) (rate(coreline_request_seconds_count{api="Produce"}[5m])) > 0.01
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the Produce requests on {{ $labels.instance }} miss latency.objective.ms."
+          description: "Run `coreline cluster latency`."
+      # Clients hold records back while a node stands still, so the percentiles of its requests hardly show that.
+      - alert: CorelineNodeStoodStill
+        expr: >-
+          max by (job, instance, cause) (increase(coreline_standstill_seconds_total{cause!="other_program"}[5m])) > 0.5
+          or max by (job, instance, cause) (increase(coreline_standstill_seconds_total{cause="other_program"}[5m])) > 3
+        labels: { severity: warning }
+        annotations:
+          summary: "Node {{ $labels.instance }} stood still for {{ $value | humanizeDuration }} in five minutes ({{ $labels.cause }})."
+          description: "Run `coreline cluster latency`."
       - alert: CorelineConsumerFallsBehind
         expr: kafka_consumergroup_lag > 10000 and deriv(kafka_consumergroup_lag[10m]) > 0
         for: 10m
@@ -163,3 +181,46 @@ groups:
         annotations:
           summary: "A port of {{ $labels.instance }} has no authentication."
           description: "Run `coreline cluster health`."
+  # For `coreline-bench watch`, in a job of its own. Without one they never fire.
+  - name: coreline-watch
+    rules:
+      - alert: CorelineWatchDown
+        expr: up == 0 and on (job, instance) (up{job="coreline-watch"} or last_over_time(coreline_watch_lost_records_total[1d]))
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "The watcher {{ $labels.instance }} does not answer."
+          description: "Run `journalctl -u coreline-watch` on its host."
+      - alert: CorelineWatchNodeDown
+        expr: coreline_watch_node_up == 0
+        for: 15s
+        labels: { severity: critical }
+        annotations:
+          summary: "Node {{ $labels.node }} does not serve the watcher {{ $labels.instance }}."
+          description: "Run `coreline cluster health`."
+      - alert: CorelineWatchNodeGetsNoRecords
+        expr: coreline_watch_node_partitions == 0 and coreline_watch_node_up == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The watcher {{ $labels.instance }} does not measure node {{ $labels.node }}."
+          description: "Run `journalctl -u coreline-watch` on its host."
+      - alert: CorelineWatchUnavailable
+        expr: coreline_watch_availability_ratio{window="5m"} < 0.95
+        labels: { severity: critical }
+        annotations:
+          summary: "Only {{ $value | humanizePercentage }} of the records of the watcher {{ $labels.instance }} arrive."
+          description: "Run `coreline cluster health`."
+      - alert: CorelineWatchObjectiveBurns
+        expr: coreline_watch_burn_rate{window="1h"} > 1 and ignoring (window) coreline_watch_burn_rate{window="5m"} > 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.term }} is missed: {{ $value | humanize }} times as many records are slow as it allows."
+          description: "Run `journalctl -u coreline-watch` on {{ $labels.instance }}; it names the node and the cause."
+      - alert: CorelineWatchRecordsLost
+        expr: increase(coreline_watch_lost_records_total[1h]) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "The cluster has lost acknowledged records of the watcher {{ $labels.instance }}."
+          description: "Run `journalctl -u coreline-watch` on its host; it names the partition."

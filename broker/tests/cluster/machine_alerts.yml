@@ -51,3 +51,53 @@ tests:
       - expr: count by (alertname, alertstate, limit) (ALERTS)
         eval_time: 10m
         exp_samples: [{ labels: '{alertname="CorelineNearLimit",alertstate="firing",limit="beyond"}', value: 1 }]
+  - name: a stop of 0.2 s and one of 3 s, and other programs for 0.5 % and 5 % of the time
+    interval: 1m
+    input_series:
+      - { series: 'coreline_standstill_seconds_total{job="c",instance="within",cause="stop"}', values: 0x7 0.2x2 }
+      - { series: 'coreline_standstill_seconds_total{job="c",instance="within",cause="other_program"}', values: 0+0.3x10 }
+      - { series: 'coreline_standstill_seconds_total{job="c",instance="beyond",cause="stop"}', values: 0x7 3x2 }
+      - { series: 'coreline_standstill_seconds_total{job="c",instance="beyond",cause="other_program"}', values: 0+3x10 }
+    promql_expr_test:
+      - expr: count by (alertname, alertstate, instance) (ALERTS)
+        eval_time: 10m
+        exp_samples: [{ labels: '{alertname="CorelineNodeStoodStill",alertstate="firing",instance="beyond"}', value: 2 }]
+  - name: 0.5 % and 2 % of the produce requests miss the objective
+    interval: 1m
+    input_series:
+      - { series: 'coreline_request_seconds_count{job="c",instance="within",api="Produce"}', values: 0+1000x10 }
+      - { series: 'coreline_latency_objective_misses_total{job="c",instance="within"}', values: 0+5x10 }
+      - { series: 'coreline_request_seconds_count{job="c",instance="beyond",api="Produce"}', values: 0+1000x10 }
+      - { series: 'coreline_latency_objective_misses_total{job="c",instance="beyond"}', values: 0+20x10 }
+    promql_expr_test:
+      - expr: count by (alertname, alertstate, instance) (ALERTS)
+        eval_time: 10m
+        exp_samples: [{ labels: '{alertname="CorelineObjectiveMissed",alertstate="firing",instance="beyond"}', value: 1 }]
+  - name: a watcher whose trouble is over, one in trouble, and one that is down
+    interval: 1m
+    input_series:
+      - { series: 'coreline_watch_burn_rate{job="w",instance="within",term="t",window="1h"}', values: 3x15 }
+      - { series: 'coreline_watch_burn_rate{job="w",instance="within",term="t",window="5m"}', values: 0.5x15 }
+      - { series: 'coreline_watch_availability_ratio{job="w",instance="within",window="5m"}', values: 0.99x15 }
+      - { series: 'coreline_watch_lost_records_total{job="w",instance="within"}', values: 7x15 }
+      - { series: 'coreline_watch_node_up{job="w",instance="within",node="1"}', values: 1x15 }
+      - { series: 'coreline_watch_node_partitions{job="w",instance="within",node="1"}', values: 1x15 }
+      - { series: 'coreline_watch_burn_rate{job="w",instance="beyond",term="t",window="1h"}', values: 3x15 }
+      - { series: 'coreline_watch_burn_rate{job="w",instance="beyond",term="t",window="5m"}', values: 3x15 }
+      - { series: 'coreline_watch_availability_ratio{job="w",instance="beyond",window="5m"}', values: 0.6x15 }
+      - { series: 'coreline_watch_lost_records_total{job="w",instance="beyond"}', values: 0x9 2x5 }
+      - { series: 'coreline_watch_node_up{job="w",instance="beyond",node="1"}', values: 0x15 }
+      - { series: 'coreline_watch_node_partitions{job="w",instance="beyond",node="1"}', values: 0x15 }
+      - { series: 'coreline_watch_node_up{job="w",instance="beyond",node="2"}', values: 1x15 }
+      - { series: 'coreline_watch_node_partitions{job="w",instance="beyond",node="2"}', values: 0x15 }
+      - { series: 'up{job="coreline-watch",instance="down"}', values: 0x15 }
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - { labels: '{alertname="CorelineWatchObjectiveBurns",instance="beyond"}', value: 1 }
+          - { labels: '{alertname="CorelineWatchUnavailable",instance="beyond"}', value: 1 }
+          - { labels: '{alertname="CorelineWatchRecordsLost",instance="beyond"}', value: 1 }
+          - { labels: '{alertname="CorelineWatchNodeDown",instance="beyond"}', value: 1 }
+          - { labels: '{alertname="CorelineWatchNodeGetsNoRecords",instance="beyond"}', value: 1 }
+          - { labels: '{alertname="CorelineWatchDown",instance="down"}', value: 1 }

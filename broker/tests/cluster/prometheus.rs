@@ -21,7 +21,9 @@ const DASHBOARD: &str = include_str!("../../package/monitoring/dashboard.json");
 const JOBS: [&str; 2] = ["coreline", "shards"];
 /// These judge the machine, which a test shares: one slow produce among a few, or another test's files, raise them for minutes.
 /// `machine_alerts.yml` tries them with given samples.
-const MACHINE_ALERTS: [&str; 3] = ["CorelineSlowProduce", "CorelineDiskFillsUp", "CorelineFrequentElections"];
+const MACHINE_ALERTS: [&str; 4] = ["CorelineSlowProduce", "CorelineNodeStoodStill", "CorelineDiskFillsUp", "CorelineFrequentElections"];
+/// The metrics of `coreline-bench watch`, whose tests check their names.
+const WATCH: &str = "coreline_watch_";
 
 struct Prometheus {
     address: String,
@@ -74,7 +76,8 @@ fn queries(job: &str) -> Vec<String> {
     let targets = dashboard["panels"].as_array().unwrap().iter().filter(|panel| panel["type"] != "row");
     let targets = targets.flat_map(|panel| panel["targets"].as_array().unwrap());
     // A query must have data of its own.
-    targets.map(|target| target["expr"].as_str().unwrap().replace(" or on () vector(0)", "")).collect()
+    let queries = targets.map(|target| target["expr"].as_str().unwrap().replace(" or on () vector(0)", ""));
+    queries.filter(|query| !query.contains(WATCH)).collect()
 }
 
 #[test]
@@ -148,7 +151,7 @@ fn the_alerts_about_the_machine_fire_only_beyond_their_thresholds() {
 fn the_alerts_name_only_metrics_that_exist() {
     let (rules, declared) = (fs::read_to_string(format!("{FOLDER}/alerts.yml")).unwrap(), registry::declared());
     let words = rules.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
-    for name in words.filter(|word| word.starts_with("coreline_") || word.starts_with("kafka_")) {
-        assert!(declared.iter().any(|metric| metric.name == name.trim_end_matches("_bucket")), "{name}");
+    for name in words.filter(|word| word.starts_with("coreline_") && !word.starts_with(WATCH) || word.starts_with("kafka_")) {
+        assert!(declared.iter().any(|metric| metric.name == name.trim_end_matches("_bucket").trim_end_matches("_count")), "{name}");
     }
 }

@@ -1,0 +1,74 @@
+//! Creates the topic of a run whose scenario names no number of partitions, so that every node leads some.
+
+use std::time::{Duration, Instant};
+
+use coreline_status::latency::Scope;
+
+use super::{Run, setup};
+use crate::client::admin::Admin;
+use crate::client::samples::NOW;
+use crate::client::topology::Topology;
+use crate::error::BenchError;
+use crate::interrupt;
+use crate::scenario::Scenario;
+
+/// Most partitions for each node, however many shards or disks it has.
+const PER_NODE_MAX: usize = 64;
+/// Time limit until all nodes that were started have joined their cluster.
+const JOIN_WAIT: Duration = Duration::from_secs(120);
+
+/// What gets a partition to lead, if the scenario leaves that open.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Spread {
+    /// There is one partition, so that two targets get the same load.
+    Not,
+    Nodes,
+    /// Each node leads as many as it has shards or disks.
+    Shards,
+}
+
+impl Run<'_> {
+    /// Waits until the server lists all nodes that were started for it.
+    pub(super) fn await_nodes(&self, admin: &mut Admin) -> Result<(), BenchError> {
+        let (begun, wanted) = (Instant::now(), self.target.nodes());
+        while wanted > 1 && self.count_nodes(admin)? < wanted {
+            if begun.elapsed() > JOIN_WAIT {
+                return Err(BenchError::target(self.target.name(), format!("not all of its {wanted} nodes have joined")));
+            }
+            interrupt::pause(interrupt::LOOK, self.flag)?;
+        }
+        Ok(())
+    }
+
+    fn count_nodes(&self, admin: &mut Admin) -> Result<usize, BenchError> {
+        let topology = admin.leaders(&[], 1, &Topology::default());
+        Ok(topology.map_err(|error| setup::failed(&self.target.bootstrap(), self.flag, error))?.nodes.len())
+    }
+
+    /// Creates the topics, and returns the scenario too if they have more partitions than it says.
+    pub(super) fn create_topics(&mut self, admin: &mut Admin, spread: Spread) -> Result<(Topology, Option<Scenario>), BenchError> {
+        let (name, s) = (self.target.bootstrap(), self.scenario);
+        if spread == Spread::Not || !s.topic.may_spread || s.is_counted() || s.start_up.is_some() {
+            return Ok((setup::create_topics(admin, s, self.run_id, &mut self.found.topics, &name, self.flag)?, None));
+        }
+        let per_node = if spread == Spread::Shards { shards_or_disks(admin).clamp(1, PER_NODE_MAX) } else { 1 };
+        let mut s = s.spread_over((self.count_nodes(admin)?.max(1) * per_node) as u32);
+        let mut topology = setup::create_topics(admin, &s, self.run_id, &mut self.found.topics, &name, self.flag)?;
+        // A server that evens out all its topics may give some nodes nothing of this one.
+        for (node, _) in topology.led().into_iter().filter(|(_, led)| *led == 0) {
+            let topic = &topology.topics[0];
+            match admin.layout(topic).and_then(|layout| admin.add_partition(topic, &layout, node)) {
+                Ok(()) => s = s.spread_over(s.topic.partitions + 1),
+                Err(error) => self.found.notes.push(format!("node {node} got no partition to lead: {error}")),
+            }
+            topology = setup::await_leaders(admin, &topology.topics, &s.topic, &name, self.flag)?;
+        }
+        Ok((topology, Some(s)))
+    }
+}
+
+/// Of the node that is asked; 0 if it does not tell.
+fn shards_or_disks(admin: &mut Admin) -> usize {
+    let shards = admin.latency_samples(NOW, &Scope::default()).ok().flatten().map_or(0, |described| described.samples.shards.len());
+    shards.max(admin.log_dirs().map_or(0, |dirs| dirs.len()))
+}
