@@ -61,5 +61,5 @@ fn fetch_ns(result: &RunResult, set: &str) -> Option<f64> {
     let bytes_per_record = result.measured.counts.acked_bytes as f64 / result.measured.counts.acked.max(1) as f64;
     let lacking = number(result, &format!("consumers.{set}.min_bytes"))? - bytes_per_record;
     let longest_ns = number(result, &format!("consumers.{set}.max_wait_ms"))? * 1e6;
-    (lacking > 0.0).then(|| longest_ns.min(lacking / bytes_per_s * 1e9))
+    (lacking > 0.0 && bytes_per_s > 0.0).then(|| longest_ns.min(lacking / bytes_per_s * 1e9))
 }

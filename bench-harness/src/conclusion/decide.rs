@@ -83,10 +83,16 @@ pub(crate) fn decide(result: &RunResult, objective: &Objective) -> Decision {
         }
         () => (Holds::Met, Vec::new()),
     };
+    // Records that never came can leave too few for a percentile. Those that came may still show why.
+    let slowest = |term: &Term| Some(Figure::Max(term.figure.latency()?)).filter(|max| result.figure(*max).is_ok_and(|ns| ns > term.value));
+    let unmeasured =
+        objective.terms.iter().filter(|term| holds == Holds::Missed && is_latency_limit(term) && result.figure(term.figure).is_err());
+    let missed_latency =
+        missed.into_iter().filter(|term| is_latency_limit(term)).map(|term| term.figure).chain(unmeasured.filter_map(slowest)).next();
     let (notes, time, hosts) = (coverage::notes(result, objective, &terms), Vec::new(), Vec::new());
     Decision {
         conclusion: Conclusion { objective: objective.text.clone(), holds, terms, reasons, time, hosts, cause: None, node: None, notes },
-        missed_latency: missed.into_iter().find(|term| is_latency_limit(term)).map(|term| term.figure),
+        missed_latency,
     }
 }
 

@@ -167,7 +167,7 @@ fn in_cluster(result: &RunResult, sampled: &Sampled, client: &Client, slow: Opti
     let gap = nodes::gap(result, sampled, samples, client.figure);
     let is_enough = |gap_ns: f64| TRIPS * gap_ns >= client.sent_ns.unwrap_or(client.ns).max(client.ns / TRIPS);
     // A few slow requests do not outweigh a delay that every request has.
-    let is_far = is_enough(gap.usual_ns) && (sampled.is_mixed || gap.usual_ns >= parts[0].ns);
+    let is_far = is_enough(gap.usual_ns) && (sampled.is_mixed || FAR * gap.usual_ns >= parts[0].ns);
     let inside = match (is_far, sampled.is_mixed) {
         (true, _) => None,
         (false, true) => felt_standstill(&parts, client),
@@ -180,6 +180,11 @@ fn in_cluster(result: &RunResult, sampled: &Sampled, client: &Client, slow: Opti
         None if is_far || is_enough(gap.at_figure_ns) => outside(samples, slow, gap.usual_ns.max(gap.at_figure_ns)),
         None => Explanation::of(NOT_EXPLAINED, not_explained(sampled.is_mixed).to_owned()),
     };
+    if let Some(leader) = slow.and_then(|slow| slow.cut_off(result)).filter(|_| explanation.cause == word(Cause::SlowFollower)) {
+        explanation.node = Some(leader);
+        let sentence = format!("The other leaders have the same followers and do not wait: check the network of node {leader} first.");
+        explanation.sentences.push(sentence);
+    }
     let sentences = &mut explanation.sentences;
     sentences.push(format!(
         "The client's {} is {}; in the broker it is about {}.",
@@ -403,7 +408,7 @@ mod tests {
     #[test]
     fn a_stage_is_blamed_only_if_the_broker_saw_the_time() {
         let slow_disk = || cluster(vec![band(9_000, "send", 100), band(1_000, "flush", 4_500)]);
-        let seen = said(6_000, P99, slow_disk());
+        let seen = explain(&far(&[(9_000, 300), (1_000, 6_000)]), P99, &Ok(slow_disk())).sentences.join(" ");
         assert!(seen.contains("the disk (flush), mostly on node 2") && !seen.contains("outside"), "{seen}");
         let frozen = said(455_000, P99, slow_disk());
         assert!(frozen.contains("outside what the broker measures") && !frozen.contains("disk") && !frozen.contains("flush"), "{frozen}");
@@ -510,6 +515,17 @@ mod tests {
         };
         assert!(said(300).contains("(flush)") && said(300).contains("A round trip to node 1 takes 300 ms"), "{}", said(300));
         assert!(!said(10).contains("round trip"));
+    }
+
+    #[test]
+    fn the_only_leader_that_waits_for_followers_is_named_if_the_others_have_the_same_ones() {
+        let named = |replicas: &str| {
+            let mut result = far(&[(10_000, 455_000)]);
+            result.measured.nodes.insert(1, [(Metric::E2eResponse, histogram(&[(10_000, 2_000)]))].into());
+            (result.target.brokers, result.target.promise) = (3, [("replicas".to_owned(), replicas.to_owned())].into());
+            explain(&result, P99, &Ok(cluster(vec![band(10_000, "replica_wait", 450_000)]))).sentences.join(" ")
+        };
+        assert!(named("3").contains("the network of node 2 first") && !named("2").contains("The other leaders"), "{}", named("3"));
     }
 
     #[test]

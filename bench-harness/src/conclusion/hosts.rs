@@ -117,7 +117,7 @@ mod tests {
         told.iter_mut().for_each(|found| found.current.push('\u{1b}'));
         nodes[3].host_check = Some(told);
         let here = [1, 2].map(|node| NodeHere { node, data_dir: "/data".into() }).into();
-        let sampled = Sampled { samples: Samples { nodes, missing: Vec::new() }, here, inexact: Vec::new() };
+        let sampled = Sampled { samples: Samples { nodes, missing: Vec::new() }, here, inexact: Vec::new(), ..Sampled::default() };
         let [waited, found, told, elsewhere] = &sentences(&sampled, &["network"], check)[..] else { panic!("four sentences") };
         assert_eq!(waited, "Node 3: shard 0 waited for its CPU 40 % of the time.");
         assert!(found.starts_with("Nodes 1") && found.contains("2 (this host): tcp_slow_start is 1"), "{found}");

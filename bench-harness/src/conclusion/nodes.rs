@@ -44,6 +44,15 @@ pub(super) struct Slow {
     pub(super) sentence: String,
 }
 
+impl Slow {
+    /// The only slow leader, if every node has every partition. A slow follower would hold up the other leaders too.
+    pub(super) fn cut_off(&self, result: &RunResult) -> Option<i32> {
+        let [leader] = self.nodes[..] else { return None };
+        let is_everywhere = result.target.promise.get("replicas") == Some(&result.target.brokers.to_string());
+        (is_everywhere && result.target.brokers > 2).then_some(leader)
+    }
+}
+
 /// `ns` is the figure of all records.
 pub(super) fn slow(result: &RunResult, figure: Figure, ns: f64) -> Option<Slow> {
     let which = metric(figure.latency()?);

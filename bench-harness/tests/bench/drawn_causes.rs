@@ -2,6 +2,7 @@
 //!
 //! One draw in ten may stay unexplained. A busy host adds causes of its own.
 
+use std::collections::BTreeSet;
 use std::io::Write;
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
@@ -18,10 +19,10 @@ use serde_json::Value;
 use crate::beside;
 use crate::uneven::{self, Uneven};
 
-const DELAY: Duration = Duration::from_secs(1);
+const DELAY: Duration = Duration::from_millis(1_500);
 /// The linger keeps the requests few enough for a debug build.
-const LOAD: &str = "--objective p99(e2e)<600ms --rate 260 --duration 4 --warmup 1 --set warmup_max_s=0 --set generator.spin_us=0 \
-                    --set producers.value_bytes=200 --set producers.linger_ms=60";
+const LOAD: &str = "--objective p99(e2e)<900ms --rate 260 --duration 4 --warmup 1 --set warmup_max_s=0 --set generator.spin_us=0 \
+                    --set producers.value_bytes=200 --set producers.linger_ms=150";
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Cause {
@@ -39,7 +40,7 @@ enum Cause {
 enum Other {
     None,
     OverItsQuota,
-    OnTheSlowDisk,
+    Flushing,
 }
 
 #[derive(Debug)]
@@ -71,7 +72,7 @@ impl Draw {
             cause: one_of(random, &[Cause::None, FarFromClients, FarFromNodes, Stopped, SlowDisk, Quota, Linger]),
             node: one_of(random, &[0, 1, 2]),
             acks: one_of(random, &["0", "1", "all"]),
-            other: one_of(random, &[Other::None, Other::OverItsQuota, Other::OnTheSlowDisk]),
+            other: one_of(random, &[Other::None, Other::OverItsQuota, Other::Flushing]),
         }
     }
 
@@ -98,13 +99,13 @@ impl Draw {
             nodes.is_far_from_clients.store(is_on && self.cause == Cause::FarFromClients, Ordering::Relaxed);
             nodes.is_far_from_nodes.store(is_on && self.cause == Cause::FarFromNodes, Ordering::Relaxed);
             if self.cause == Cause::Quota {
-                let (verb, value) = if is_on { ("set", "=2000") } else { ("unset", "") };
+                let (verb, value) = if is_on { ("set", "=4000") } else { ("unset", "") };
                 nodes.coreline(&format!("quota {verb} --client-id coreline-bench producer_byte_rate{value}"));
             }
         };
         let setting = match self.cause {
             Cause::SlowDisk => "--set topic.config.durability.class=durable",
-            Cause::Linger => "--set producers.linger_ms=1200",
+            Cause::Linger => "--set producers.linger_ms=1600",
             _ => "",
         };
         let line = format!("{LOAD} -b {} --set producers.acks={} {setting}", nodes.address(), self.acks);
@@ -115,7 +116,7 @@ impl Draw {
             scope.spawn(move || other.write(coreline, &address, &ended));
             let (running, ended) = mpsc::channel::<()>();
             let measuring = scope.spawn(move || (uneven::run(&line), drop(running)).0);
-            while self.cause == Cause::Stopped && goes_on(&ended, 2 * DELAY) {
+            while self.cause == Cause::Stopped && goes_on(&ended, DELAY) {
                 nodes.cluster.signal(self.node, Signal::SIGSTOP);
                 goes_on(&ended, DELAY);
                 nodes.cluster.signal(self.node, Signal::SIGCONT);
@@ -140,7 +141,7 @@ impl Other {
         let (topic, client) = match self {
             Other::None => return,
             Other::OverItsQuota => ("rationed", "client.id=rationed"),
-            Other::OnTheSlowDisk => ("flushed", "client.id=flushed"),
+            Other::Flushing => ("flushed", "client.id=flushed"),
         };
         let mut producer = Ended(cli::command(coreline, address, &["produce", topic, "-X", client]).spawn().expect("it starts"));
         let mut input = producer.0.stdin.take().expect("piped");
@@ -157,14 +158,19 @@ fn no_draw_gets_a_wrong_answer_or_cause() {
     let _turn = turn::alone();
     let Some(coreline) = beside::coreline() else { return };
     let draws: Vec<Draw> = seeds(60).map(Draw::of).collect();
-    let lane = |node: usize| {
-        let nodes = Uneven::start(&coreline, node, DELAY);
+    let cluster_of = |draw: &Draw| (draw.node, draw.cause == Cause::SlowDisk);
+    let on_cluster = |(node, has_slow_disk): (usize, bool)| {
+        let nodes = Uneven::start(&coreline, node, DELAY, has_slow_disk);
         nodes.coreline("topic create rationed -p 3");
         nodes.coreline("topic create flushed -p 3 -c durability.class=durable");
         nodes.coreline("quota set --client-id rationed producer_byte_rate=200");
-        draws.iter().filter(|draw| draw.node == node).map(|draw| (draw.seed, draw.run(&coreline, &nodes))).collect::<Vec<_>>()
+        draws
+            .iter()
+            .filter(|draw| cluster_of(draw) == (node, has_slow_disk))
+            .map(|draw| (draw.seed, draw.run(&coreline, &nodes)))
+            .collect::<Vec<_>>()
     };
-    let marks: Vec<(u64, Mark)> = (0..3).filter(|node| draws.iter().any(|draw| draw.node == *node)).flat_map(lane).collect();
+    let marks: Vec<(u64, Mark)> = draws.iter().map(cluster_of).collect::<BTreeSet<_>>().into_iter().flat_map(on_cluster).collect();
     let with = |wanted: Mark| marks.iter().filter(|(_, mark)| *mark == wanted).map(|(seed, _)| *seed).collect::<Vec<_>>();
     let (wrong, open) = (with(Mark::Wrong), with(Mark::NotExplained));
     report(&format!("of {} draws, these are wrong: {wrong:?}; not explained: {open:?}", marks.len()));

@@ -244,6 +244,8 @@ impl Fake {
             }
             // As Kafka does, it ignores the question for samples of latency.
             ApiKey::DescribeCluster => put(&mut out, &kp::DescribeClusterResponse::default(), v),
+            ApiKey::DescribeConfigs => put(&mut out, &kp::DescribeConfigsResponse::default(), v),
+            ApiKey::DescribeLogDirs => put(&mut out, &kp::DescribeLogDirsResponse::default(), v),
             ApiKey::InitProducerId => {
                 let mut state = self.lock();
                 state.next_id += 1;

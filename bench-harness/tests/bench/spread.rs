@@ -19,7 +19,7 @@ const SHORT: &str = "--warmup 0 --set warmup_max_s=0 --set generator.spin_us=0";
 #[test]
 fn every_node_leads_unless_the_partitions_are_given_and_the_report_has_the_promise() {
     let Some(coreline) = beside::coreline() else { return };
-    let nodes = Uneven::start(&coreline, 0, Duration::ZERO);
+    let nodes = Uneven::start(&coreline, 0, Duration::ZERO, false);
     let line = format!("--objective p50(e2e)<60s --rate 100 --duration 2 {SHORT} -b {}", nodes.address());
     let (result, said) = uneven::run(&line);
     assert_eq!(result["target"]["leaders"], json!({"1": 1, "2": 1, "3": 1}), "{said}");
@@ -35,7 +35,7 @@ fn a_slow_node_gets_no_more_records_than_from_stock_clients() {
     needs!("kcat", "java", "mvn");
     let _turn = turn::alone();
     let Some(coreline) = beside::coreline() else { return };
-    let nodes = Uneven::start(&coreline, 2, Duration::from_millis(200));
+    let nodes = Uneven::start(&coreline, 2, Duration::from_millis(200), false);
     nodes.coreline("topic create own librdkafka -p 12");
     nodes.is_far_from_clients.store(true, Ordering::Relaxed);
     let address = nodes.address();

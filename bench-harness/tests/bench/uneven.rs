@@ -1,4 +1,4 @@
-//! `Uneven`: three real nodes, one of which has a slow disk and can be put far from the clients or from the other nodes.
+//! `Uneven`: three real nodes, one of which can have a slow disk, and can be put far from the clients or from the other nodes.
 
 use std::process::Command;
 use std::sync::Arc;
@@ -26,8 +26,8 @@ pub(crate) struct Uneven {
 }
 
 impl Uneven {
-    /// `delay` is that of each flush, and of each round trip while the node is far.
-    pub(crate) fn start(coreline: &str, odd: usize, delay: Duration) -> Uneven {
+    /// `delay` is that of each round trip while the node is far, and of each flush of a slow disk.
+    pub(crate) fn start(coreline: &str, odd: usize, delay: Duration, has_slow_disk: bool) -> Uneven {
         let mut cluster = Cluster::empty(coreline);
         cluster.shards = vec![1; 3];
         let (is_far_from_clients, is_far_from_nodes) = (Arc::default(), Arc::default());
@@ -45,7 +45,9 @@ impl Uneven {
             cluster.environment.clear();
             if node == odd {
                 cluster.arguments.extend(["--advertise".to_owned(), far(cluster.address(node), &is_far_from_clients)]);
-                cluster.environment.push(("CORELINE_PLANTED_DELAY".to_owned(), format!("flush:{}", delay.as_micros())));
+                cluster
+                    .environment
+                    .extend(has_slow_disk.then(|| ("CORELINE_PLANTED_DELAY".to_owned(), format!("flush:{}", delay.as_micros()))));
             }
             cluster.spawn(node);
         }

@@ -97,7 +97,9 @@ fn it_names_a_stopped_node_outlives_the_cluster_and_follows_a_new_node() {
 #[test]
 fn it_finds_a_lost_record_on_a_server_that_is_not_coreline() {
     let _turn = turn::shared();
-    let mut watcher = Watcher::start(&Fake::start(Fault::Lose(3)).address());
+    let fake = Fake::start(Fault::Lose(3));
+    fake.add_topic("coreline-bench-watch", 1);
+    let mut watcher = Watcher::start(&fake.address());
     watcher.logs(&["lost ", "acknowledged records in partition 0"]);
     watcher.exports("lost_records_total", |lost| lost > 0.0);
     watcher.logs(&["missed in"]);
