@@ -167,7 +167,7 @@ fn in_cluster(result: &RunResult, sampled: &Sampled, client: &Client, slow: Opti
     let gap = nodes::gap(result, sampled, samples, client.figure);
     let is_enough = |gap_ns: f64| TRIPS * gap_ns >= client.sent_ns.unwrap_or(client.ns).max(client.ns / TRIPS);
     // A few slow requests do not outweigh a delay that every request has.
-    let is_far = is_enough(gap.usual_ns) && (sampled.is_mixed || FAR * gap.usual_ns >= parts[0].ns);
+    let is_far = is_enough(gap.usual_ns) && (sampled.is_mixed || gap.usual_ns.max(FAR * gap.round_trip_ns) >= parts[0].ns);
     let inside = match (is_far, sampled.is_mixed) {
         (true, _) => None,
         (false, true) => felt_standstill(&parts, client),

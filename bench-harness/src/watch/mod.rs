@@ -55,8 +55,14 @@ const STOOD_STILL_NS: u64 = 2 * SECOND;
 const SILENT_NS: u64 = 5 * SECOND / 2;
 /// After so long it counts as down.
 const DOWN_NS: u64 = 4 * SECOND;
-/// Missed periods that may wait for their explanation. Further ones are logged without it.
-const UNEXPLAINED_MAX: usize = 4;
+/// Periods that may wait for an explanation, their own or an earlier one's. Further ones are logged at once without it.
+const UNEXPLAINED_MAX: usize = 16;
+
+/// The line of a period. They go through one queue, to keep their order.
+enum Line {
+    Ready(String),
+    Missed(Box<Missed>),
+}
 
 /// What to watch, and by which objective.
 #[derive(Debug)]
@@ -96,13 +102,18 @@ pub(crate) fn run(settings: Settings, listener: TcpListener, flag: &Flag) -> Res
     let ledger = Arc::new(Mutex::new(Ledger::new(objective, *rate, *period_s, *timeout_s)));
     let (settings, is_stale) = (Arc::new(settings), Flag::default());
     let (seen, news) = sync_channel(1);
-    let (missed, unexplained) = sync_channel(UNEXPLAINED_MAX);
+    let (lines, unexplained) = sync_channel(UNEXPLAINED_MAX);
     let (keeper, shown, own, own_flag) =
         (Keeper::new(&settings, &is_stale, flag), Arc::clone(&ledger), Arc::clone(&settings), Arc::clone(flag));
     spawn("keeper", move || keeper.run(&seen))?;
     spawn("metrics", move || export::serve(&listener, &shown))?;
-    spawn("judge", move || unexplained.into_iter().for_each(|missed: Missed| log(&missed.explained(&own, &own_flag))))?;
-    let mut watch = Watch::new(settings, ledger, missed);
+    spawn("judge", move || {
+        unexplained.into_iter().for_each(|line| match line {
+            Line::Ready(line) => log(&line),
+            Line::Missed(missed) => log(&missed.explained(&own, &own_flag)),
+        });
+    })?;
+    let mut watch = Watch::new(settings, ledger, lines);
     while !interrupt::is_raised(flag) {
         match news.recv_timeout(TURN) {
             Ok(seen) => watch.follow(seen?)?,
@@ -121,7 +132,7 @@ pub(crate) fn run(settings: Settings, listener: TcpListener, flag: &Flag) -> Res
 struct Watch {
     settings: Arc<Settings>,
     ledger: Arc<Mutex<Ledger>>,
-    missed: SyncSender<Missed>,
+    lines: SyncSender<Line>,
     /// Second 0 of the ledger: that of the first record, or one timeout after the start.
     origin_ns: u64,
     turned_ns: u64,
@@ -141,13 +152,13 @@ struct Watch {
 }
 
 impl Watch {
-    fn new(settings: Arc<Settings>, ledger: Arc<Mutex<Ledger>>, missed: SyncSender<Missed>) -> Watch {
+    fn new(settings: Arc<Settings>, ledger: Arc<Mutex<Ledger>>, lines: SyncSender<Line>) -> Watch {
         let now = now_ns();
         Watch {
             origin_ns: now + u64::from(settings.timeout_s) * SECOND,
             settings,
             ledger,
-            missed,
+            lines,
             turned_ns: now,
             awake_ns: now,
             trickle: None,
@@ -266,13 +277,16 @@ impl Watch {
         locked(&self.ledger).count(conclusion.holds);
         let began_unix_ms = unix_ms() - 1_000 * i64::from(now_s - period.from_s);
         let is_news = self.last_answer.replace(conclusion.holds) != Some(Holds::Met);
-        if conclusion.holds == Holds::Missed {
-            let missed = Missed { began_unix_ms, period, result, asking, members: self.members.len() };
-            if let Err(TrySendError::Full(missed) | TrySendError::Disconnected(missed)) = self.missed.try_send(missed) {
-                log(&missed.line(&self.settings, conclusion));
-            }
-        } else if is_news || conclusion.holds == Holds::CannotTell {
-            log(&format!("{}: {}", judge::head(&conclusion, began_unix_ms, &self.settings), judge::figures(&conclusion)));
+        let line = match conclusion.holds {
+            Holds::Missed => Line::Missed(Box::new(Missed { began_unix_ms, period, result, asking, members: self.members.len() })),
+            Holds::Met if !is_news => return,
+            _ => Line::Ready(format!("{}: {}", judge::head(&conclusion, began_unix_ms, &self.settings), judge::figures(&conclusion))),
+        };
+        if let Err(TrySendError::Full(line) | TrySendError::Disconnected(line)) = self.lines.try_send(line) {
+            log(&match line {
+                Line::Ready(line) => line,
+                Line::Missed(missed) => missed.line(&self.settings, conclusion),
+            });
         }
     }
 }

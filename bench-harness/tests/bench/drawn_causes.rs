@@ -21,7 +21,7 @@ use crate::uneven::{self, Uneven};
 
 const DELAY: Duration = Duration::from_millis(1_500);
 /// The linger keeps the requests few enough for a debug build.
-const LOAD: &str = "--objective p99(e2e)<900ms --rate 260 --duration 4 --warmup 1 --set warmup_max_s=0 --set generator.spin_us=0 \
+const LOAD: &str = "--rate 260 --duration 4 --warmup 1 --set warmup_max_s=0 --set generator.spin_us=0 \
                     --set producers.value_bytes=200 --set producers.linger_ms=150";
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -67,11 +67,12 @@ impl Draw {
     fn of(seed: u64) -> Draw {
         use Cause::{FarFromClients, FarFromNodes, Linger, Quota, SlowDisk, Stopped};
         let random = &mut Random::new(seed);
+        let cause = one_of(random, &[Cause::None, FarFromClients, FarFromNodes, Stopped, SlowDisk, Quota, Linger]);
         Draw {
             seed,
-            cause: one_of(random, &[Cause::None, FarFromClients, FarFromNodes, Stopped, SlowDisk, Quota, Linger]),
+            cause,
             node: one_of(random, &[0, 1, 2]),
-            acks: one_of(random, &["0", "1", "all"]),
+            acks: one_of(random, if cause == SlowDisk { &["1", "all"] } else { &["0", "1", "all"] }),
             other: one_of(random, &[Other::None, Other::OverItsQuota, Other::Flushing]),
         }
     }
@@ -108,7 +109,9 @@ impl Draw {
             Cause::Linger => "--set producers.linger_ms=1600",
             _ => "",
         };
-        let line = format!("{LOAD} -b {} --set producers.acks={} {setting}", nodes.address(), self.acks);
+        // Records can be read before one slow disk has them, so that holds up only acknowledgements.
+        let latency = if self.cause == Cause::SlowDisk { "produce" } else { "e2e" };
+        let line = format!("--objective p99({latency})<900ms {LOAD} -b {} --set producers.acks={} {setting}", nodes.address(), self.acks);
         switch(true);
         let (result, said) = std::thread::scope(|scope| {
             let (_alive, ended) = mpsc::channel();
