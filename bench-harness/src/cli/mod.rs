@@ -1,4 +1,4 @@
-//! The command line: `run`, `slo`, `watch`, `compare`, `merge`, `history` and the smaller commands. Scripts depend on it. Exit codes: `error.rs`.
+//! The command line: `run`, `slo`, `watch`, `compare` and the smaller commands. Scripts depend on it. Exit codes: `error.rs`.
 
 mod compare;
 mod floor;

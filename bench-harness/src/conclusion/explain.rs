@@ -529,6 +529,16 @@ mod tests {
     }
 
     #[test]
+    fn records_that_queue_behind_slow_requests_are_not_outside_if_the_node_is_near() {
+        let cause = |round_trip_ms| {
+            let mut sampled = cluster(vec![band(5_000, "flush", 700_000), band(100, "flush", 3_600_000)]);
+            sampled.round_trips.insert(2, std::time::Duration::from_millis(round_trip_ms));
+            named_first(&far(&[(8_000, 2_600_000), (2_000, 3_900_000)]), Ok(sampled)).0
+        };
+        assert_eq!([cause(10), cause(1_900)], ["slow_disk", "outside"]);
+    }
+
+    #[test]
     fn one_far_node_is_named_whatever_the_others_or_a_few_of_its_own_requests_wait_for() {
         let mut result = far(&[(3_000, 300_000)]);
         let near = [Metric::ProduceService, Metric::E2eResponse].map(|metric| (metric, histogram(&[(6_900, 900), (100, 140_000)])));

@@ -494,6 +494,8 @@ impl Producer {
         self.topology_version = version;
         for lane in 0..self.lanes.len() {
             let l = &mut self.lanes[lane];
+            // Batches that have waited for a new leader were not held up by the generator.
+            l.free_since_ns = c.now;
             let (order, ready, retry) = (std::mem::take(&mut l.order), std::mem::take(&mut l.ready), std::mem::take(&mut l.retry));
             let last = self.lanes.len() - 1;
             let to = |partition| c.topology.leader(partition).map_or(lane, usize::from).min(last);

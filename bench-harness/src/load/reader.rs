@@ -1,5 +1,4 @@
-//! `ReaderSet`: consumers that together read everything once, with their connections, fetch sessions and positions. One request per
-//! connection.
+//! `ReaderSet`: consumers that together read everything once, with their connections (one request each), sessions and positions.
 
 use std::io::{self, ErrorKind};
 use std::sync::atomic::Ordering;

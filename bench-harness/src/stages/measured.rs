@@ -64,8 +64,8 @@ fn leave_out_standstills(samples: &mut NodeSamples, before: &NodeSamples) {
     standstills.retain(|standstill| standstill.count > 0);
 }
 
-/// Whether samples have slow requests that are not the run's: of an older node, which cannot count those apart, or of a client with the same
-/// id. `topics` and `client` are `None` if any may be the run's. The run has sent `produces` requests in the measured seconds.
+/// Whether samples have slow requests that are not the run's: of an older node, which cannot count those apart, or of a client with the
+/// same id. `topics` and `client` are `None` if any may be the run's. The run has sent `produces` requests in the measured seconds.
 pub(crate) fn is_mixed(samples: &Samples, topics: Option<&[String]>, client: Option<&str>, produces: Option<u64>) -> bool {
     let is_foreign = |slow: &SlowRequest| {
         let of_other_topic = slow.topic.as_ref().zip(topics).is_some_and(|(topic, own)| !own.contains(topic));

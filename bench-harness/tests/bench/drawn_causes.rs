@@ -1,4 +1,4 @@
-//! Each seed draws a cause or none, a node of three, `acks` and another client. `run --objective` must give no wrong answer and no wrong cause.
+//! Each seed draws a cause or none, a node of three, `acks` and another client. `run --objective` must get none of them wrong.
 //!
 //! One draw in ten may stay unexplained. A busy host adds causes of its own.
 

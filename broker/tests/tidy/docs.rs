@@ -82,6 +82,8 @@ fn unlisted_metrics(path: &str, text: &str) -> Vec<String> {
     // With the colons, which tell a module's path from a metric.
     let words = text.split(|c: char| !c.is_ascii_alphanumeric() && !"_:".contains(c));
     let named = words.filter(|word| word.strip_prefix("coreline_").is_some_and(|rest| rest.contains('_') && !rest.contains(':')));
+    // The load tester's own test holds these against what `watch` exports.
+    let named = named.filter(|word| !word.starts_with("coreline_watch_"));
     let declared = text.split(" name: \"").skip(1).filter_map(|rest| rest.split('"').next());
     let unlisted = named.chain(declared).filter(|name| all.iter().all(|metric| metric.name != *name));
     unlisted.map(|name| format!("{path}: {name} is not among the metrics of `registry::declared`")).collect()
