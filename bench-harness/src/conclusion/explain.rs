@@ -355,6 +355,10 @@ fn blame(report: &Report, figure: Figure) -> Option<Explanation> {
         sentences.push(format!("Next: {}.", verdict.next));
         (cause, node) = (verdict.cause, verdict.follower.or(Some(verdict.node)));
     }
+    // Requests also lie in the socket of a client that a quota holds back.
+    if cause == Cause::Standstill && report.standstills.iter().all(|row| row.times.cause == StandstillCause::OtherProgram) {
+        return None;
+    }
     let groups: &[&str] = match cause {
         Cause::SlowDisk => &["disk"],
         Cause::SlowFollower | Cause::Coordinator => &["cpu", "disk", "network"],
@@ -536,6 +540,12 @@ mod tests {
             named_first(&far(&[(8_000, 2_600_000), (2_000, 3_900_000)]), Ok(sampled)).0
         };
         assert_eq!([cause(10), cause(1_900)], ["slow_disk", "outside"]);
+    }
+
+    #[test]
+    fn a_wait_in_the_socket_is_no_standstill_unless_the_node_has_noticed_one() {
+        let sampled = cluster(vec![band(10_000, "socket_wait", 450_000)]);
+        assert_eq!(named_first(&far(&[(10_000, 455_000)]), Ok(sampled)).0, NOT_EXPLAINED);
     }
 
     #[test]

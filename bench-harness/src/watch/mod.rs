@@ -19,6 +19,7 @@ mod probe;
 mod trickle;
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::io::{self, Write};
 use std::net::TcpListener;
 use std::sync::atomic::Ordering;
@@ -192,8 +193,8 @@ impl Watch {
         let nodes: Vec<_> = topology.nodes.iter().filter(|node| members.contains(&node.id)).cloned().collect();
         self.probes.retain(|_, probe| nodes.contains(&probe.node));
         for node in &nodes {
-            if !self.probes.contains_key(&node.id) {
-                self.probes.insert(node.id, Probe::start(node, topology.access(node))?);
+            if let Entry::Vacant(new) = self.probes.entry(node.id) {
+                new.insert(Probe::start(node, topology.access(node))?);
             }
         }
         let scope = Scope { topic: Some(self.settings.topic.clone()), client: Some(NAME.to_owned()) };

@@ -199,7 +199,7 @@ fn each_setting_of_a_producer_is_used_or_named() {
         schema.registry.basic.auth=secret\nbatch.size=0\nbootstrap.servers=h:1\nsession.timeout.ms=9000\nisolation.level=read_committed";
     let s = desk.properties("end-to-end", text, "producers.linger_ms=2 topic.partitions=4").expect("sound");
     assert_eq!(s.title, "5,000 records/s of 1 KiB, 4 partitions, 1 producer, acks=1, linger 2 ms, lz4, 1 consumer (read_committed)");
-    assert_eq!((s.producers.idempotent, s.producers.batch_bytes, s.producers.in_flight, s.brokers), (false, 128, 5, None));
+    assert_eq!((s.producers.idempotent, s.producers.batch_bytes, s.producers.in_flight, s.brokers), (false, 128, 1_000, None));
     let unused = [
         "p:2: linger.ms: the command line sets producers.linger_ms",
         "p:4: max.in.flight: the load tester takes only 1 to 1000",
