@@ -64,7 +64,7 @@ mod tests {
 
     #[test]
     fn the_sandbox_of_a_service_is_no_container() {
-        let host = "/proc/sys/net/core/somaxconn = 128\n/run/systemd/system = \n\
+        let host = "/proc/sys/net/core/somaxconn = 128\n/run/systemd/system? = \n\
                     /proc/self/mountinfo = 1 0 254:0 / / ro - ext4 /dev/vda rw\\n2 1 0:5 /sys /proc/sys ro - proc proc rw\\n\
                     3 1 0:6 / /sys ro - sysfs sysfs rw\\n4 1 0:7 /systemd/inaccessible/reg /proc/kcore ro - tmpfs tmpfs rw\n";
         for (more, remedy) in [("", "coreline-tune apply --with accept_backlog"), ("/run/systemd/container = lxc\n", "as in a container")] {

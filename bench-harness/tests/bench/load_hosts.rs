@@ -150,7 +150,7 @@ fn hosts_end_an_open_warm_up_together_and_a_miss_has_the_stages() {
         let Some(site) = Site::new() else { return };
         // Small requests, so that the broker answers the first question for its stages early in the measured phase.
         let mut leader = site.lead(
-            "--objective p50(produce)<1us --rate max --duration 6 --set warmup_s=1 --set warmup_max_s=2 --set producers.in_flight=1 \
+            "--objective p50(produce)<1us --rate 20 --duration 6 --set warmup_s=1 --set warmup_max_s=2 --set producers.in_flight=1 \
              --set producers.batch_bytes=1200",
         );
         let said = leader.end(Some(1));

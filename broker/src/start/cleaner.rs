@@ -124,14 +124,11 @@ async fn compact<D: Disk>(shard: Rc<Shard>, store: Store<D>) {
             read_bytes: u32::try_from(settings.log_cleaner_io_buffer_size).unwrap_or(0),
             bytes_per_second: settings.log_cleaner_io_max_bytes_per_second / disks as f64,
         };
-        match store.compact_next(time::now_ms(), &config).await {
+        // The store logs a failure, and lets that log wait for a while.
+        if let Ok(Some(done)) = store.compact_next(time::now_ms(), &config).await {
+            tracing::info!(partition = %done.partition, ?done, "compacted");
             // More logs may be due: continue without a pause.
-            Ok(Some(done)) => {
-                tracing::info!(partition = %done.partition, ?done, "compacted");
-                pause_ms = 0;
-            }
-            // The store logs a failure, and lets that log wait for a while.
-            Ok(None) | Err(_) => {}
+            pause_ms = 0;
         }
         // At most once per backoff, not after each of many consecutive compactions.
         let backoff = Duration::from_millis(u64::try_from(settings.log_cleaner_backoff_ms).unwrap_or(0));

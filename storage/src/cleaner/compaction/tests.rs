@@ -436,7 +436,12 @@ fn a_failed_pass_is_named_and_tried_again() {
                 );
                 assert!(store.compact_next(world.now_ms, &config).await.unwrap().is_none(), "it waits, so that other logs get their turn");
                 disk.advance(Duration::from_secs(2));
-                assert!(!compact(&store, world.now_ms, &config).await.is_empty() && store.setbacks().is_empty());
+                if errno == libc::EIO {
+                    // An error of the device does not pass: it has failed the whole disk.
+                    assert!(matches!(store.compact_next(world.now_ms, &config).await, Err(StorageError::Poisoned { .. })));
+                } else {
+                    assert!(!compact(&store, world.now_ms, &config).await.is_empty() && store.setbacks().is_empty());
+                }
             })
             .await;
         });
