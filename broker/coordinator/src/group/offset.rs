@@ -1,6 +1,5 @@
 //! OffsetCommit, TxnOffsetCommit and OffsetFetch: checks who may commit, and returns the committed offsets.
 
-use coreline_wire::TopicId;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::LeaderEpoch;
 
@@ -116,9 +115,9 @@ fn commit_records(ctx: &Context<'_>, request: OffsetCommit) -> (Vec<Record>, Com
             outcomes.push((commit.partition, ErrorCode::None));
             let value = OffsetValue {
                 offset: commit.offset,
-                // The record version with an expiry has no fields for epoch and topic id, so do not return them before a restart either.
+                // The record version with an expiry has no field for the epoch, so do not return it before a restart either.
                 leader_epoch: if has_expiry { LeaderEpoch::NONE } else { commit.leader_epoch },
-                topic_id: if has_expiry { TopicId::ZERO } else { topic_id },
+                topic_id,
                 metadata,
                 commit_timestamp_ms,
                 expire_timestamp_ms,

@@ -7,8 +7,8 @@
 //!
 //! Everything is big-endian. Strings have an i16 length and blobs an i32 length; v4 has compact lengths and tagged fields, of which only
 //! the topic id is known. A record without a value is a tombstone. Like Kafka 4.3, this writes offset key v1 with value v4 (v3 without a
-//! topic id, v1 with an individual expiry), and group key v2 with value v3. Records of consumer groups are in `consumer_record`, those of
-//! share groups and streams groups in `roster`. Other key versions are skipped, not refused.
+//! topic id, v1 with an individual expiry), and group key v2 with value v3. Unlike Kafka, it puts the topic id after a value v1. Records of
+//! consumer groups are in `consumer_record`, those of share groups and streams groups in `roster`. Other key versions are skipped.
 //!
 //! Used by the driver for both directions and by `group::image` for replay.
 
@@ -205,6 +205,10 @@ fn encode_offset(value: &OffsetValue) -> Result<Vec<u8>, RecordError> {
         put_text(&mut out, &value.metadata)?;
         out.put_i64(value.commit_timestamp_ms);
         out.put_i64(value.expire_timestamp_ms);
+        // No version has both fields. Kafka's tools and earlier releases ignore what follows the last one.
+        if value.topic_id != TopicId::ZERO {
+            out.put_slice(&value.topic_id.0);
+        }
     } else if value.topic_id != TopicId::ZERO {
         out.put_i16(OFFSET_VALUE_VERSION_WITH_TOPIC_ID);
         out.put_i64(value.offset.get());
@@ -234,7 +238,7 @@ fn decode_offset(mut bytes: &[u8]) -> Result<OffsetValue, RecordError> {
     let metadata = form.text(cursor)?;
     let commit_timestamp_ms = get_i64(cursor)?;
     let expire_timestamp_ms = if version == 1 { get_i64(cursor)? } else { -1 };
-    let mut topic_id = TopicId::ZERO;
+    let mut topic_id = cursor.first_chunk().filter(|_| version == 1).map_or(TopicId::ZERO, |id| TopicId(*id));
     form.tags(cursor, |tag, bytes| {
         if let (TOPIC_ID_TAG, Ok(id)) = (tag, bytes.try_into()) {
             topic_id = TopicId(id);

@@ -155,6 +155,16 @@ fn a_committed_offset_with_an_expiry_of_its_own_is_written_as_value_v1() {
 }
 
 #[test]
+fn the_topic_id_follows_a_value_v1() {
+    let topic_id = TopicId([7; 16]);
+    let record = offset_record(OffsetValue { leader_epoch: LeaderEpoch::NONE, expire_timestamp_ms: 1, topic_id, ..sample_offset() });
+    let (key, value) = record.encode().expect("encodes");
+    let value = value.expect("a value");
+    assert_eq!(value, hex("0001 000000000000002a 0004 6e6f7465 0000018bcfe56800 0000000000000001 07070707070707070707070707070707"));
+    assert_eq!(known(&key, Some(&value)), record);
+}
+
+#[test]
 fn a_group_has_the_bytes_of_key_v2_and_value_v3() {
     let (key, value) = Record::Group { group: "g".into(), value: Some(sample_group()) }.encode().expect("encodes");
     assert_eq!(key, hex("0002 0001 67"));

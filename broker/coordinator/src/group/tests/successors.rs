@@ -30,12 +30,14 @@ struct World {
     answer: Option<GroupResponse>,
     /// The metadata come from a snapshot that does not name the deleted topics.
     forgets: bool,
+    /// What each commit asks for; -1 for the broker's own.
+    retention_ms: i64,
 }
 
 impl World {
     fn new() -> World {
         let machine = GroupCoordinator::new(GroupConfig::default());
-        let mut world = World { machine, now: Now::default(), writes: VecDeque::new(), answer: None, forgets: false };
+        let mut world = World { machine, now: Now::default(), writes: VecDeque::new(), answer: None, forgets: false, retention_ms: -1 };
         world.apply(Event::TopicFound { partitions: 1 });
         world.apply(Event::Elected { partition: 0, epoch: EPOCH });
         world.apply(Event::Loaded { partition: 0 });
@@ -80,7 +82,7 @@ impl World {
         self.send(GroupRequest::Commit(OffsetCommit {
             group_id: "g".into(),
             generation_id: -1,
-            retention_ms: -1,
+            retention_ms: self.retention_ms,
             topics: vec![TopicCommit { name: "t".into(), id, partitions }],
             transaction: in_transaction.then_some((PRODUCER, Permit { moment: Default::default(), leader_epoch: EPOCH })),
             ..Default::default()
@@ -186,8 +188,9 @@ fn a_late_commit_for_the_old_topic_does_not_overwrite_the_moved_offset() {
 
 #[test]
 fn an_offset_goes_although_its_coordinator_never_saw_the_deletion() {
-    for (forgets, topics) in [(false, &[("t", NEW)][..]), (true, &[("t", NEW)]), (true, &[])] {
-        let mut world = World { forgets, ..World::new() };
+    let successor = &[("t", NEW)][..];
+    for (forgets, topics, retention_ms) in [(false, successor, -1), (true, successor, -1), (true, &[], -1), (true, successor, 86_400_000)] {
+        let mut world = World { forgets, retention_ms, ..World::new() };
         world.commit(OLD, 100, false);
         world.flush();
         let value = world.machine.images().next().unwrap().offset("g", "t", 0).cloned();
@@ -197,7 +200,7 @@ fn an_offset_goes_although_its_coordinator_never_saw_the_deletion() {
         world.apply(Event::Elected { partition: 0, epoch: EPOCH.next() });
         world.machine.replay(0, &crate::record::Record::Offset { group: "g".into(), topic: "t".into(), partition: 0, value });
         world.apply(Event::Loaded { partition: 0 });
-        assert_eq!((world.fetched(), world.stored_at_last()), (None, None), "{forgets} {topics:?}");
+        assert_eq!((world.fetched(), world.stored_at_last()), (None, None), "{forgets} {topics:?} {retention_ms}");
     }
 }
 
