@@ -243,6 +243,7 @@ impl Bucket {
 
     /// Deletes an object.
     pub fn remove(&self, name: &str) -> io::Result<()> {
+        self.versions.lock().unwrap_or_else(PoisonError::into_inner).remove(name);
         let url = self.bucket.delete_object(Some(&self.keys()?), &self.key(name)).sign(VALID);
         self.send(|_| self.agent.delete(url.as_str()).call(), |_| Ok(()))
     }

@@ -1,9 +1,10 @@
-//! Writes a tiered topic's partitions and settings to the store when they change, so that a restore does not depend on a later pack.
+//! Writes a tiered topic's partitions, settings and ends to the store when they change. A restore then does not depend on a later pack,
+//! and notices when the newest ones are lost.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use coreline_tier::Flaw;
 use coreline_tier::description::Description;
@@ -16,9 +17,18 @@ use crate::runtime::yield_budget::Pace;
 use crate::time;
 
 const TICK_MAX: Duration = Duration::from_secs(1);
+/// New packs alone cause at most one description of a topic in this time.
+const ENDS_EVERY: Duration = Duration::from_secs(5);
 
-/// For each tier, the number of partitions and the settings that this node has written last.
-type Written = BTreeMap<Id, (usize, Option<Arc<ConfigMap>>)>;
+/// What this node has written last of each tier.
+type Written = BTreeMap<Id, Described>;
+
+struct Described {
+    partitions: usize,
+    settings: Option<Arc<ConfigMap>>,
+    ends: BTreeMap<i32, i64>,
+    at: Instant,
+}
 
 /// Acts while this node is the controller. Runs on the metadata shard until that stops.
 pub async fn keep(tiering: Rc<Tiering>, images: Images) {
@@ -42,21 +52,32 @@ async fn write_changed(tiering: &Tiering, images: &Images, written: &mut Written
     for (id, tier) in image.tiers.topics.iter().filter(|(_, tier)| !tier.entries.is_empty()) {
         pace.step().await;
         let Some(topic) = image.topic(*id) else { continue };
+        let ends = tier.entries.iter().filter(|(_, entry)| entry.packs.is_some()).map(|(partition, entry)| (*partition, entry.end.get()));
         let (tier, settings) = (tier.id, image.topic_config(&topic.name));
-        let state = (topic.partitions.len(), settings.cloned());
-        if before.remove(&tier).as_ref() != Some(&state) {
-            if outcome.is_err() || tiering.is_stopping() {
-                continue;
-            }
-            let settings = settings.into_iter().flat_map(|own| own.iter()).map(|(key, value)| (key.to_string(), value.to_string()));
-            let description = Description { partitions: state.0 as i32, settings: settings.collect(), written_ms: time::now_ms() };
-            let check = ownership(&images());
-            outcome = tiering.run(Lane::Upkeep, move |library| check(library).and_then(|()| library.describe(tier, &description))).await;
-            if outcome.is_err() {
-                continue;
-            }
+        let present = Described { partitions: topic.partitions.len(), settings: settings.cloned(), ends: ends.collect(), at: time::now() };
+        let is_recent = |last: &Described| present.at - last.at < tiering.node.lease_period.min(ENDS_EVERY);
+        let is_up_to_date = |last: &Described| {
+            last.partitions == present.partitions && last.settings == present.settings && (last.ends == present.ends || is_recent(last))
+        };
+        if let Some(last) = before.remove(&tier).filter(is_up_to_date) {
+            written.insert(tier, last);
+            continue;
         }
-        written.insert(tier, state);
+        if outcome.is_err() || tiering.is_stopping() {
+            continue;
+        }
+        let settings = settings.into_iter().flat_map(|own| own.iter()).map(|(key, value)| (key.to_string(), value.to_string()));
+        let description = Description {
+            partitions: present.partitions as i32,
+            settings: settings.collect(),
+            written_ms: time::now_ms(),
+            ends: present.ends.clone(),
+        };
+        let check = ownership(&images());
+        outcome = tiering.run(Lane::Upkeep, move |library| check(library).and_then(|()| library.describe(tier, &description))).await;
+        if outcome.is_ok() {
+            written.insert(tier, present);
+        }
     }
     outcome
 }

@@ -198,6 +198,29 @@ fn verify_and_restore_name_damage_and_pass_over_orphans() {
 }
 
 #[test]
+fn a_restore_names_the_offsets_of_newest_packs_that_are_lost() {
+    let mut cluster = with_store();
+    run(&cluster, &format!("topic create t -p 1 {TIERED}"));
+    write_packs(&mut cluster, "t", 3);
+    let descriptions = store(&cluster).join("topics");
+    let description = cluster.wait_for("a description with the end", |_| {
+        let has_end = |file: &PathBuf| fs::read(file).is_ok_and(|bytes| String::from_utf8_lossy(&bytes).contains(r#""ends":{"0":15}"#));
+        let all = fs::read_dir(&descriptions).map_err(|error| error.to_string())?;
+        let mut named = all.flatten().filter(|entry| entry.file_name().len() == 32).map(|entry| entry.path());
+        named.find(has_end).ok_or("not yet".to_owned())
+    });
+    let (copy, packs) = copy_of(&cluster);
+    let said = || ran(&cluster, &format!("tier restore {} --as restored --dry-run", copy.display())).err;
+    assert!(said().contains("cannot tell whether its newest packs are lost"), "{}", said());
+
+    fs::create_dir(copy.join("topics")).unwrap();
+    fs::copy(&description, copy.join("topics").join(name(&description))).unwrap();
+    assert!(!said().contains("newest packs"), "{}", said());
+    packs[1..].iter().for_each(|pack| fs::remove_file(pack).unwrap());
+    assert!(said().contains("partition 0, so the restore leaves out offsets 7 to 14"), "{}", said());
+}
+
+#[test]
 fn a_new_cluster_gets_the_committed_records_from_the_store_alone() {
     let (mut source, mut target) = (with_store(), with_store());
     run(&source, &format!("topic create t -p 2 {TIERED}"));

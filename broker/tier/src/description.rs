@@ -1,4 +1,4 @@
-//! `Description`: the object `topics/TIER`, with what a restore must know of a topic that has changed since its last pack.
+//! `Description`: the object `topics/TIER`, with what a restore cannot learn from a topic's packs: later changes, and their end.
 
 use std::collections::BTreeMap;
 
@@ -20,6 +20,9 @@ pub struct Description {
     pub settings: Vec<(String, String)>,
     /// By the writer's clock.
     pub written_ms: i64,
+    /// For each partition with packs, the offset after the newest one. It may lag by some seconds.
+    #[serde(default)]
+    pub ends: BTreeMap<i32, i64>,
 }
 
 impl Library {
@@ -27,7 +30,7 @@ impl Library {
     pub fn describe(&self, tier: Id, description: &Description) -> Result<(), Flaw> {
         let mut bytes = serde_json::to_vec(description).expect("it has only texts and numbers");
         bytes.extend(crc32fast::hash(&bytes).to_le_bytes());
-        self.objects.write(&format!("{TOPICS}/{tier}"), &bytes, false).map_err(|error| self.outage("written", &error))
+        self.objects.replace(&format!("{TOPICS}/{tier}"), &bytes).map_err(|error| self.outage("written", &error))
     }
 
     /// Removes it.

@@ -35,6 +35,8 @@ pub(super) struct StoredTopic {
     pub(super) written_ms: i64,
     /// Why the settings may be older than the topic's last ones.
     pub(super) doubt: Option<String>,
+    /// How far its description says that the partitions were uploaded; empty if that is not known.
+    pub(super) ends: BTreeMap<i32, i64>,
 }
 
 /// What can be restored of a partition.
@@ -71,7 +73,7 @@ impl<'a> Inventory<'a> {
             let known = by_tier.entry(folder.tier).or_default();
             let Some((_, Index { label, context, .. })) = self.newest(*folder, None, &mut Vec::new())? else { continue };
             let partitions = known.as_ref().map_or(0, |topic| topic.context.partitions).max(context.partitions);
-            let found = StoredTopic { tier: folder.tier, context, written_ms: label.written_ms, doubt: None };
+            let found = StoredTopic { tier: folder.tier, context, written_ms: label.written_ms, doubt: None, ends: BTreeMap::new() };
             let mut later = known.take().filter(|topic| topic.written_ms > found.written_ms).unwrap_or(found);
             // The clocks of nodes differ, and a tiered topic only grows.
             later.context.partitions = partitions;
@@ -163,6 +165,7 @@ impl<'a> Inventory<'a> {
 impl StoredTopic {
     fn follow(&mut self, description: Description) {
         self.context.partitions = self.context.partitions.max(description.partitions);
+        self.ends = description.ends;
         // A controller of an earlier release does not keep it up to date.
         if description.written_ms >= self.written_ms {
             self.context.settings = description.settings;

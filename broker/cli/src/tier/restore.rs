@@ -149,6 +149,15 @@ fn warn_of_absences(topic: &Chosen) {
         let offsets = format!("offsets {} to {}", log.absent.start, log.absent.end - 1);
         note!("warning: the store lacks {offsets} of topic {name} partition {index}; they are lost, or were deleted after its last upload");
     }
+    for (index, log) in undamaged() {
+        if let Some(end) = topic.stored.ends.get(&(index as i32)).filter(|end| **end > log.offsets.end) {
+            let offsets = format!("offsets {} to {}", log.offsets.end, end - 1);
+            note!("warning: the store lacks the newest packs of topic {name} partition {index}, so the restore leaves out {offsets}");
+        }
+    }
+    if topic.stored.ends.is_empty() {
+        note!("the store does not say where topic {name} ended, so the restore cannot tell whether its newest packs are lost");
+    }
     let empty = Vec::from_iter(undamaged().filter(|(_, log)| log.packs.is_empty()).map(|(index, _)| index.to_string()));
     if !empty.is_empty() {
         note!("warning: the store has no pack of these partitions of topic {name}, so they begin empty at offset 0: {}", some_of(&empty));
