@@ -122,7 +122,7 @@ impl Plan {
         if present.acls.is_none() && self.rules.acls().next().is_some() {
             return Ok(Some("the backup has ACLs, and authorization is off here; see `coreline acl mode`, or add --no-acls".into()));
         }
-        if let Some(why) = rules::acl_obstacle(present, &self.rules.added) {
+        if let Some(why) = rules::acl_obstacle(cluster, present, &self.rules.added) {
             return Ok(Some(format!("this cluster cannot take the ACLs: {why}; add --no-acls")));
         }
         if args.no_acls || args.only_rules {

@@ -55,7 +55,7 @@ impl Wave<'_> {
         }
         let mut plan = rule_plan::for_wave(&sides, &marks, &scope);
         ledger::fitting_note(&plan.marks)?;
-        if let Some(why) = rules::acl_obstacle(&target, &plan.changes) {
+        if let Some(why) = rules::acl_obstacle(&mut clusters.target, &target, &plan.changes) {
             return Err(Trouble::failed(format!("the target cannot take the source's ACLs: {why}; mend that, or add --without-acls")));
         }
         let refused = rules::apply(&mut clusters.target, &plan.changes, true).on_target()?;

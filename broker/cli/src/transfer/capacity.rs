@@ -8,9 +8,10 @@ use coreline_wire::message::import::{ALL_TEXT_BYTES_MAX, ClosedTopic, Control};
 
 use crate::client::Cluster;
 use crate::client::metadata::Topics;
+use crate::config::rows::{self, Resource};
 use crate::failure::Failure;
 
-/// Most partitions of a Coreline cluster. No request tells it, so a test keeps it equal to the controller's limit.
+/// The default of `cluster.max.partitions`. A test keeps it equal to the controller's.
 pub const PARTITIONS_MAX: usize = 1_000_000;
 
 /// What a topic counts towards the limits.
@@ -33,18 +34,27 @@ pub(crate) fn check(target: &mut Cluster, wanted: Shares) -> Result<(), Failure>
     let share =
         |topic: &ClosedTopic| Share { partitions: topic.leaders.len(), text_bytes: topic.state.source.len() + topic.state.note.len() };
     present.extend(target.import_control(&Control::List)?.topics.iter().map(|topic| (topic.name.clone(), share(topic))));
-    excess(present, wanted).map_or(Ok(()), |why| Err(Failure::Failed(format!("nothing was changed, because {why}"))))
+    let most = limit(target, "cluster.max.partitions").unwrap_or(PARTITIONS_MAX);
+    excess(present, wanted, most).map_or(Ok(()), |why| Err(Failure::Failed(format!("nothing was changed, because {why}"))))
 }
 
-fn excess(mut all: Shares, wanted: Shares) -> Option<String> {
+/// A limit that all nodes have alike. `None` if the user may not read settings, or the release has no such setting.
+pub(super) fn limit(target: &mut Cluster, key: &str) -> Option<usize> {
+    let node = target.metadata(Topics::Named(&[])).ok()?.brokers.first()?.id;
+    let rows = rows::describe(target, &Resource::Broker(node), Some(&[key.to_owned()])).ok()?;
+    rows.first()?.value.as_ref()?.parse().ok()
+}
+
+fn excess(mut all: Shares, wanted: Shares, partitions_max: usize) -> Option<String> {
     for (name, share) in wanted {
         let known = all.entry(name).or_default();
         known.partitions = known.partitions.max(share.partitions);
         known.text_bytes = known.text_bytes.max(share.text_bytes);
     }
     let partitions: usize = all.values().map(|share| share.partitions).sum();
-    if partitions > PARTITIONS_MAX {
-        return Some(format!("the cluster would have {partitions} partitions, and its limit is {PARTITIONS_MAX}; leave topics out"));
+    if partitions > partitions_max {
+        let remedy = "leave topics out, or raise cluster.max.partitions";
+        return Some(format!("the cluster would have {partitions} partitions, and its limit is {partitions_max}; {remedy}"));
     }
     let closed = all.values().filter(|share| share.text_bytes > 0);
     let text_bytes: usize = closed.clone().map(|share| share.text_bytes).sum();
@@ -64,6 +74,8 @@ mod tests {
 
     #[test]
     fn the_sum_counts_and_a_topic_that_is_begun_counts_once() {
+        assert_eq!(excess(topics(0..600, 1000, 0), topics(500..1001, 1000, 100), 1_001_000), None);
+        let excess = |present, wanted| excess(present, wanted, PARTITIONS_MAX);
         assert_eq!(excess(topics(0..600, 1000, 0), topics(500..1000, 1000, 100)), None);
         assert!(excess(topics(0..600, 1000, 0), topics(500..1001, 1000, 100)).unwrap().contains("1001000 partitions"));
         assert!(excess(topics(0..1000, 1000, 100), topics(0..1, 1001, 100)).unwrap().contains("1000001 partitions"));

@@ -20,7 +20,7 @@ use crate::config::rows::{self, Resource};
 const GROUP_RESOURCE: i8 = 32;
 const GROUP_SOURCE: i8 = 8;
 
-/// The controller's limits: ACLs of a cluster, and bytes of name, principal and host of one.
+/// The controller's limits: ACLs of a cluster by default, and bytes of name, principal and host of one.
 const ACLS_MAX: usize = 100_000;
 const ACL_BYTES_MAX: usize = 1024;
 
@@ -114,8 +114,14 @@ pub(crate) fn without_authorization(present: &Rules, wanted: &Rules) -> Option<S
     Some(format!("{} ACLs (authorization is off)", acls.len()))
 }
 
-/// Why a Coreline that has `present` would refuse the new ACLs. It cannot be asked, because CreateAcls has no dry run.
-pub(crate) fn acl_obstacle(present: &Rules, changes: &[RuleChange]) -> Option<String> {
+/// Why a Coreline that has `present` would refuse the new ACLs. CreateAcls has no dry run.
+pub(crate) fn acl_obstacle(target: &mut Cluster, present: &Rules, changes: &[RuleChange]) -> Option<String> {
+    let adds_any = changes.iter().any(|change| matches!(change.rule, Rule::Acl(_)) && change.after.is_some());
+    let most = adds_any.then(|| super::capacity::limit(target, "cluster.max.acls"))?;
+    acls_beyond(present, changes, most.unwrap_or(ACLS_MAX))
+}
+
+fn acls_beyond(present: &Rules, changes: &[RuleChange], acls_max: usize) -> Option<String> {
     let mut count = present.acls.as_ref()?.len();
     // The new ones are added before the old ones go.
     for change in changes.iter().filter(|change| change.after.is_some()) {
@@ -128,7 +134,7 @@ pub(crate) fn acl_obstacle(present: &Rules, changes: &[RuleChange]) -> Option<St
         }
         count += 1;
     }
-    (count > ACLS_MAX).then(|| format!("it would have {count} ACLs, and can have {ACLS_MAX}"))
+    (count > acls_max).then(|| format!("it would have {count} ACLs, and can have {acls_max} (cluster.max.acls)"))
 }
 
 /// Makes these changes, or with `dry_run` only asks the cluster. Returns a sentence for each rule that it does not support.
@@ -196,13 +202,14 @@ mod tests {
         let reader = |topic: &str| Acl::allow("User:ann", Operation::Read, ResourceType::Topic, topic);
         let adding = |acl: Acl| RuleChange { rule: Rule::Acl(acl), before: None, after: Some(String::new()) };
         let almost_full = Rules { acls: Some((1..ACLS_MAX).map(|number| reader(&number.to_string())).collect()), ..Rules::default() };
-        assert_eq!(acl_obstacle(&almost_full, &[adding(reader("last"))]), None);
+        assert_eq!(acls_beyond(&almost_full, &[adding(reader("last"))], ACLS_MAX), None);
+        assert_eq!(acls_beyond(&almost_full, &["last", "beyond"].map(reader).map(adding), ACLS_MAX + 1), None);
         for (new, cause) in [
             (vec![reader("last"), reader("beyond")], "100001 ACLs"),
             (vec![reader(&"x".repeat(ACL_BYTES_MAX))], "1024 bytes"),
             (vec![Acl { host: "10.0.0.0/99".into(), ..reader("t") }], "no network"),
         ] {
-            assert!(acl_obstacle(&almost_full, &Vec::from_iter(new.into_iter().map(adding))).unwrap().contains(cause));
+            assert!(acls_beyond(&almost_full, &Vec::from_iter(new.into_iter().map(adding)), ACLS_MAX).unwrap().contains(cause));
         }
     }
 }
