@@ -32,28 +32,32 @@ pub(super) async fn of_shard(shard: &Shard, ask: Ask) -> ShardLoad {
 
 /// The report of the node; `None` if a shard does not respond.
 pub async fn of_node(shard: &Shard, ask: Ask) -> Option<LoadReport> {
-    // Several disks are watched all the time. A look at one that hangs would take one more thread of the pool.
-    if !shard.disks.are_several() && health::hung_disk(&shard.config).is_none() {
-        shard.partitions.look_at_space().await;
-    }
     let of_shard = async |id| match clock::within(SHARD_WITHIN, shard.mesh.call(id, ShardRequest::Load(ask))).await {
         Some(Ok(ShardReply::Load(load))) => Some(load),
         _ => None,
     };
     let shards = join_all(shard.mesh.shards().map(of_shard)).await.into_iter().collect::<Option<_>>()?;
+    // The controller takes the sizes of the replicas for bytes on the disks. So what a running copy writes meanwhile must count twice
+    // rather than not at all: first the replicas, then what waits in memory, and last the file system.
+    let unwritten = Vec::from_iter(shard.disks.volumes().iter().map(|volume| volume.claims.claimed()));
+    // Several disks are watched all the time. A look at one that hangs would take one more thread of the pool.
+    if !shard.disks.are_several() && health::hung_disk(&shard.config).is_none() {
+        shard.partitions.look_at_space().await;
+    }
     let reserve = u64::try_from(shard.config.log_dir_free_min_bytes).unwrap_or(0);
-    Some(LoadReport { shards, disks: shard.disks.volumes().iter().map(|volume| of_disk(volume, reserve)).collect() })
+    let disks = shard.disks.volumes().iter().zip(unwritten).map(|(volume, unwritten)| of_disk(volume, unwritten, reserve));
+    Some(LoadReport { shards, disks: disks.collect() })
 }
 
 /// `reserve` is the free space that is set for a disk to refuse records at.
-fn of_disk(volume: &Volume, reserve: u64) -> DiskLoad {
+fn of_disk(volume: &Volume, unwritten: u64, reserve: u64) -> DiskLoad {
     let DiskSpace { free, total } = match volume.trouble() {
         Some(Trouble::Hung | Trouble::Offline) => DiskSpace { free: 0, total: 0 },
         Some(Trouble::Full) | None => volume.space(),
     };
     // The marks for copies leave a tenth of a disk free. A reserve of more than half of that does not count as part of the disk.
     let reserve = if reserve > total / 20 { reserve.min(total.saturating_sub(1)) } else { 0 };
-    let (free, total) = (free.saturating_sub(reserve), total - reserve);
+    let (free, total) = (free.saturating_sub(unwritten).saturating_sub(reserve), total - reserve);
     DiskLoad { path: volume.dir.absolute(), total_bytes: total, free_bytes: free.min(total), is_cordoned: volume.is_cordoned() }
 }
 

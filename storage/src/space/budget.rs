@@ -57,7 +57,7 @@ impl Claims {
     }
 
     /// All that is claimed, bytes.
-    pub(crate) fn claimed(&self) -> u64 {
+    pub fn claimed(&self) -> u64 {
         self.0.claimed.load(Relaxed)
     }
 

@@ -3,11 +3,12 @@
 //! The invariant: no step of the cluster's own removes the last sound copy of a record that its topic keeps, or fills a disk.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
 use coreline_broker::planted::bugs::Bug;
 use coreline_broker::runtime::simulation::spawn_on;
 use coreline_storage::io::Disk;
-use coreline_storage::io::sim::Rng;
+use coreline_storage::io::sim::{Rng, SimDisk};
 use coreline_tier::library::Library;
 use coreline_tier::name::Folder;
 use coreline_tier::proof::Depth;
@@ -34,12 +35,14 @@ const TOPICS: [&str; 2] = ["plain", "tiered"];
 const PARTITIONS: i32 = 3;
 /// A plain partition has so many batches of this size, which are a sixth of the smallest disk.
 const BULK: (usize, usize) = (12, 110_000);
+/// With less free space a node refuses producers.
+const RESERVE_BYTES: u64 = 65_536;
 
 /// Nodes that apply retention often, balance quickly, and soon replace an absent one.
 fn machines(count: usize, settings: &[&str], seed: u64) -> Nodes {
     let more = [FOR_EVER, "log.retention.check.interval.ms=150", "balance.window.ms=1000", "balance.repair.after.ms=1500"];
-    // A journal that grows must not take a tenth of a small disk.
-    let small = ["journal.max.bytes=262144", "log.dir.free.min.bytes=65536", "log.dir.free.resume.bytes=131072"];
+    let reserve = format!("log.dir.free.min.bytes={RESERVE_BYTES}");
+    let small = ["journal.max.bytes=262144", &reserve, "log.dir.free.resume.bytes=131072"];
     Nodes::with_one_shard(count, &[settings, &more, &small].concat(), seed)
 }
 
@@ -83,17 +86,31 @@ fn run(seed: u64, _: Plan) -> Ran {
     })
 }
 
-/// Producers add little after the disks are drawn, so only copies can take one to the mark at which they are cancelled.
+/// No disk gets full. Producers add little after the disks are drawn, so only copies can take one to the mark at which they are cancelled.
+///
+/// A journal may pass that mark: its smallest file is more than the tenth that the marks leave of these disks.
 async fn watch_disks(nodes: Nodes, sizes: BTreeMap<usize, u64>) {
+    let journals = BTreeMap::from_iter(sizes.keys().map(|&node| (node, journal_bytes(&nodes.disk(node)))));
     loop {
         for (&node, &size) in &sizes {
             let disk = nodes.disk(node);
             // A kill replaces the disk by an image without a limit.
             disk.set_capacity(Some(size));
-            assert!(disk.used_bytes() < size / 10 * 9, "{FILLED} the disk of node {node}: {} of {size} bytes", disk.used_bytes());
+            let (used, mark) = (disk.used_bytes(), size / 10 * 9);
+            let is_within = used < mark || used + journals[&node] < mark + journal_bytes(&disk) && used + RESERVE_BYTES < size;
+            assert!(is_within, "{FILLED} the disk of node {node}: {used} of {size} bytes, with {:?}", large_files(&disk));
         }
         sleep_ms(20).await;
     }
+}
+
+fn large_files(disk: &SimDisk) -> Vec<(PathBuf, u64)> {
+    let sizes = disk.files().into_iter().filter_map(|path| disk.peek(&path).map(|bytes| (path, bytes.len() as u64)));
+    sizes.filter(|(_, size)| *size > 20_000).collect()
+}
+
+fn journal_bytes(disk: &SimDisk) -> u64 {
+    large_files(disk).into_iter().filter(|(path, _)| path.starts_with("/data/journal")).map(|(_, size)| size).sum()
 }
 
 struct World {
