@@ -13,6 +13,7 @@ mod history;
 mod member;
 mod migration;
 mod pattern;
+mod removal;
 mod scenario;
 
 use command_line::command_line;
@@ -131,6 +132,13 @@ fn java_and_librdkafka_subscribe_an_expression() {
             vec![first, other.join().unwrap_or_else(|_| Err("the driver panicked".to_owned()))]
         })
     });
+}
+
+#[test]
+fn an_administrator_removes_members_of_the_consumer_protocol() {
+    let java = consumer("java", None);
+    let Some(programs) = prepare(&[java]) else { return };
+    rounds("an_administrator_removes_members_of_the_consumer_protocol", || vec![removal::removal(&programs, java)]);
 }
 
 /// The command line is a classic member, also of a group of the consumer protocol.

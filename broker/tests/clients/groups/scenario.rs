@@ -46,7 +46,7 @@ pub(crate) fn life(programs: &Programs, kind: Kind) -> Result<String, String> {
 }
 
 /// A static member has to be back before its session is over, also on a machine where its program takes many seconds to start.
-fn lengthen_session(broker: &Broker, group: &str) -> Result<(), String> {
+pub(crate) fn lengthen_session(broker: &Broker, group: &str) -> Result<(), String> {
     let mut command = Command::new(CORELINE);
     command.args(["config", "set", "group", group, "consumer.session.timeout.ms=60000", "--brokers", &broker.bootstrap()]);
     let output = command.output().map_err(|error| format!("coreline config set: {error}"))?;

@@ -92,6 +92,7 @@ public final class Main {
             case "member" -> new Member(this).run();
             case "group-offsets" -> Member.groupOffsets(this);
             case "group-reset" -> Member.groupReset(this);
+            case "group-remove" -> Member.groupRemove(this);
             default -> throw new IllegalArgumentException("unknown command " + words.get(0));
         }
     }

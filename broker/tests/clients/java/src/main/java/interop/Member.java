@@ -18,7 +18,9 @@ import java.util.concurrent.TimeUnit;
 import java.util.regex.Pattern;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.ListOffsetsResult.ListOffsetsResultInfo;
+import org.apache.kafka.clients.admin.MemberToRemove;
 import org.apache.kafka.clients.admin.OffsetSpec;
+import org.apache.kafka.clients.admin.RemoveMembersFromConsumerGroupOptions;
 import org.apache.kafka.clients.consumer.ConsumerRebalanceListener;
 import org.apache.kafka.clients.consumer.ConsumerRecords;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
@@ -185,6 +187,22 @@ final class Member implements ConsumerRebalanceListener {
             partitions(args, admin, args.words.get(1)).forEach(partition -> offsets.put(partition, to));
             admin.alterConsumerGroupOffsets(args.options.get("group"), offsets).all().get(args.timeout(), TimeUnit.SECONDS);
         }
+    }
+
+    static void groupRemove(Main args) throws Exception {
+        String group = args.options.get("group");
+        String instance = args.options.get("instance");
+        RemoveMembersFromConsumerGroupOptions which = instance == null ? new RemoveMembersFromConsumerGroupOptions()
+                : new RemoveMembersFromConsumerGroupOptions(List.of(new MemberToRemove(instance)));
+        try (Admin admin = Admin.create(args.properties())) {
+            int before = members(args, admin, group);
+            admin.removeMembersFromConsumerGroup(group, which).all().get(args.timeout(), TimeUnit.SECONDS);
+            Main.print(Main.JSON.createObjectNode().put("before", before).put("after", members(args, admin, group)));
+        }
+    }
+
+    private static int members(Main args, Admin admin, String group) throws Exception {
+        return admin.describeConsumerGroups(List.of(group)).all().get(args.timeout(), TimeUnit.SECONDS).get(group).members().size();
     }
 
     private static List<TopicPartition> partitions(Main args, Admin admin, String topic) throws Exception {
