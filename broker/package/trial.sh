@@ -54,7 +54,7 @@ one_host() {
 	new_disks n1
 	power_on n1
 	check installation on n1 installation || return 0
-	for name in upgrade reload refused_starts kill_9 removal missing_disks; do
+	for name in upgrade watcher reload refused_starts kill_9 removal missing_disks; do
 		check $name on n1 $name || true
 	done
 	check boot_without_other_nodes boot_without_other_nodes || return 0

@@ -43,6 +43,24 @@ upgrade() {
 	curl --fail --silent --show-error localhost:9644/ready
 }
 
+watcher_says() { # pattern
+	curl --fail --silent localhost:9646/metrics | grep -E -- "$1"
+}
+
+# As in watch.md, with a file of client settings that only root can read.
+watcher() {
+	install -m 600 /dev/stdin /etc/coreline/watch.properties <<<'linger.ms=100'
+	printf '%s\n' '[Service]' LoadCredential=client:/etc/coreline/watch.properties |
+		install -D -m 644 /dev/stdin /etc/systemd/system/coreline-watch.service.d/override.conf
+	printf '%s\n' 'OBJECTIVE="p50(e2e) < 30s"' 'OPTIONS="--rate 2 -F /run/credentials/coreline-watch.service/client"' >>/etc/default/coreline-watch
+	systemctl enable --now coreline-watch
+	await watcher_says '^coreline_watch_records_total.state="received". [1-9]'
+	journalctl --unit coreline-watch --no-pager | grep 'through 1 of 1 nodes'
+	systemctl disable --now coreline-watch
+	rm /etc/coreline/watch.properties
+	[ "$(systemctl show --value --property Result coreline-watch)" = success ]
+}
+
 reload() {
 	configure /var/lib/coreline 'message.max.bytes = 3000000'
 	systemctl reload coreline
