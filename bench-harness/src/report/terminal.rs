@@ -54,8 +54,10 @@ pub(crate) fn promise(result: &RunResult) -> String {
 pub(super) fn compressed(result: &RunResult) -> Option<String> {
     let (codec, counts) = (result.settings.get("producers.compression").filter(|codec| *codec != "none")?, result.measured.counts);
     let rate = number(counts.wire_bytes as f64 / 1e6 / result.measured.seconds);
-    let share = number(100.0 * counts.wire_bytes as f64 / counts.acked_bytes as f64);
-    (counts.wire_bytes > 0 && counts.acked_bytes > 0)
+    // A server that is behind has not acknowledged all that was sent.
+    let sent_bytes = counts.acked_bytes as f64 * counts.sent as f64 / counts.acked as f64;
+    let share = number(100.0 * counts.wire_bytes as f64 / sent_bytes);
+    (counts.wire_bytes > 0 && sent_bytes > 0.0)
         .then(|| format!("{rate} MB/s were sent with {codec}, {share} % of the keys and values"))
 }
 
