@@ -79,10 +79,12 @@ follow() { # number
 
 # Step 4, which the manual leaves to the operator's authority.
 sign_requests() {
-	local name certificate
+	local name request certificate
 	openssl req -x509 -newkey rsa:2048 -nodes -subj '/CN=Trial authority' -keyout "$work/ca.key" -out "$work/ca.pem" || return
 	for name in n1 n2 n3; do
-		certificate=$(on $name 'cat node.csr' | openssl x509 -req -CA "$work/ca.pem" -CAkey "$work/ca.key" -copy_extensions copy) || return
+		# Not through a pipe: openssl would close it before the machine's last line is read.
+		request=$(on $name 'cat node.csr') || return
+		certificate=$(openssl x509 -req -CA "$work/ca.pem" -CAkey "$work/ca.key" -copy_extensions copy <<<"$request") || return
 		on $name "echo '$certificate' >node.crt; echo '$(<"$work/ca.pem")' >ca.pem" || return
 	done
 }
