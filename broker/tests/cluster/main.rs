@@ -53,6 +53,7 @@ mod tier;
 mod tier_commands;
 mod tier_faults;
 mod tier_long;
+mod tier_memory;
 mod tier_pairs;
 mod tier_store;
 mod tier_trial;

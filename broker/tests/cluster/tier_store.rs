@@ -1,4 +1,4 @@
-//! `Store`: a directory or a bucket of SeaweedFS for the trials of tiered storage, and the `Gate` between the nodes and the bucket.
+//! `Store`: a directory, or a bucket of SeaweedFS or in memory, for the trials of tiered storage, and the `Gate` between the nodes and the bucket.
 
 use std::fs::{self, File};
 use std::io::{Read, Write};
@@ -62,18 +62,26 @@ impl Store {
     pub(crate) fn bucket(cluster: &mut Cluster) -> Store {
         let dir = tempfile::tempdir().unwrap();
         let (service, port) = start_seaweedfs(cluster, dir.path(), &KEYS);
+        Store::behind_gate(cluster, dir, "s3://bucket/ü+tier", port, Some(service))
+    }
+
+    pub(crate) fn bucket_in_memory(cluster: &mut Cluster) -> Store {
+        Store::behind_gate(cluster, tempfile::tempdir().unwrap(), "s3://bucket/tier", crate::tier_memory::start(), None)
+    }
+
+    fn behind_gate(cluster: &mut Cluster, dir: TempDir, url: &str, port: u16, service: Option<Ended>) -> Store {
         let address_at = |port: u16, keys_file: &str| {
             let keys_file = dir.path().join(keys_file);
             write_keys(&keys_file, KEYS[0]);
             let endpoint = Some(format!("http://127.0.0.1:{port}"));
-            Address { url: "s3://bucket/ü+tier".to_owned(), endpoint, addressing: None, keys_file: Some(keys_file) }
+            Address { url: url.to_owned(), endpoint, addressing: None, keys_file: Some(keys_file) }
         };
         let objects = address_at(port, "own-keys").open().unwrap();
         // The first object of a bucket waits for its volumes.
         cluster.wait_for("the first object", |_| objects.write("first", &[0; 4096], false).map_err(|error| error.to_string()));
         let gate = Arc::new(Gate::default());
         let address = address_at(Arc::clone(&gate).open_to(port), "keys");
-        Store { address, objects, gate, _service: Some(service), _dir: dir }
+        Store { address, objects, gate, _service: service, _dir: dir }
     }
 
     /// The arguments of a node that uses it.

@@ -201,13 +201,12 @@ fn a_reader_has_many_requests_under_way_to_a_far_store() {
 }
 
 #[test]
-#[ignore = "long: it writes 80 MB/s for a minute"]
+#[ignore = "long: it writes 80 MB/s for a minute, and keeps that in memory"]
 fn uploads_keep_up_with_a_bucket_that_is_slow_for_each_request() {
     const PARTITIONS: u64 = 12;
     const MB_PER_SECOND: u64 = 80;
     const PACK_MB: u64 = 34;
-    needs!("weed", "curl");
-    let mut trial = Trial::start(Store::bucket, 1);
+    let mut trial = Trial::start(Store::bucket_in_memory, 1);
     trial.create("t", &format!("-c segment.bytes={}", 64 << 20));
     trial.run("topic alter t --set local.retention.bytes=1");
     trial.run(&format!("topic add-partitions t --to {PARTITIONS}"));

@@ -162,9 +162,13 @@ async fn wait_for(what: &str, mut attempt: impl AsyncFnMut() -> Verdict) {
 
 /// Starts the nodes that are down or end meanwhile, until all are live and all replicas in sync.
 async fn wait_until_whole(nodes: &Nodes, weak: &Load) {
-    let (mut client, addresses) = (Client::new(nodes), nodes.addresses());
+    let (mut client, addresses, began) = (Client::new(nodes), nodes.addresses(), coreline_broker::time::now());
     wait_for("a whole cluster", async || {
         nodes.start_all();
+        // Not at once, so that a decommission that has other nodes to choose from must get along without the drained ones.
+        if coreline_broker::time::now() - began > Duration::from_secs(30) {
+            operator::resume_for_decommission(&mut client).await;
+        }
         if weak.history().is_excused() {
             operator::give_up_lost_records(&mut client, WEAK).await;
         }

@@ -52,6 +52,18 @@ pub(super) async fn decommission(nodes: Nodes, via: usize, id: coreline_wire::id
     set(&mut Client::new(&nodes), &nodes.addresses()[via], (OF_NODE, &id.to_string()), DECOMMISSION_KEY, "true").await;
 }
 
+/// Resumes the drained nodes while one is being decommissioned, because they take none of its replicas.
+pub(super) async fn resume_for_decommission(client: &mut Client<Nodes>) {
+    let Some(image) = newest_image(&client.network) else { return };
+    let ids = || image.brokers().map(|node| node.id);
+    if ids().any(|id| image.is_decommissioning(id)) {
+        let address = client.network.addresses().swap_remove(0);
+        for id in ids().filter(|id| image.is_drained(*id)) {
+            set(client, &address, (OF_NODE, &id.to_string()), DRAINED_KEY, "false").await;
+        }
+    }
+}
+
 /// Asks once, through the node `via`, to move the first durable partition.
 pub(super) async fn reassign(nodes: Nodes, via: usize, target: Vec<coreline_wire::ids::BrokerId>) {
     let target = target.into_iter().map(|id| id.get().into()).collect();
