@@ -57,8 +57,7 @@ pub(super) fn compressed(result: &RunResult) -> Option<String> {
     // A server that is behind has not acknowledged all that was sent.
     let sent_bytes = counts.acked_bytes as f64 * counts.sent as f64 / counts.acked as f64;
     let share = number(100.0 * counts.wire_bytes as f64 / sent_bytes);
-    (counts.wire_bytes > 0 && sent_bytes > 0.0)
-        .then(|| format!("{rate} MB/s were sent with {codec}, {share} % of the keys and values"))
+    (counts.wire_bytes > 0 && sent_bytes > 0.0).then(|| format!("{rate} MB/s were sent with {codec}, {share} % of the keys and values"))
 }
 
 /// A run's table. Writing to a `String` cannot fail.

@@ -331,9 +331,9 @@ fn more_partitions_than_the_target_may_have_are_refused_by_the_dry_run() {
     source.behave(Manner { boasts: coreline_cli::PARTITIONS_MAX / 1000, ..Manner::default() });
     source.move_to(&target, "--dry-run --timeout 2m").fails(1, "nothing was changed, because the cluster would have 1000005 partitions");
     source.behave(Manner::default());
-    let small = Side::start("--set cluster.max.partitions=2");
+    let small = Side::start("--set cluster.max.partitions=3");
     small.ok("topic create own -p 2");
-    source.move_to(&small, "--dry-run --timeout 2m").fails(1, "its limit is 2");
+    source.move_to(&small, "--dry-run --timeout 2m").fails(1, "its limit is 3");
 }
 
 #[test]

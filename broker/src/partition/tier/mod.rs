@@ -23,6 +23,7 @@ mod recovery;
 mod release;
 pub mod tasks;
 mod upload;
+mod uploading;
 
 use std::cell::{Cell, RefCell, RefMut};
 use std::ops::Range;

@@ -14,13 +14,14 @@ use futures_util::stream::{self, StreamExt};
 
 use super::recovery::Need;
 use super::release::move_local_starts;
+use super::uploading::upload;
 use crate::config::live::LiveConfig;
 use crate::metrics::Gauge;
 use crate::partition::{Partition, PartitionManager};
 use crate::runtime::task_queue::{self, Queue, Task};
 use crate::runtime::yield_budget::{Pace, STEPS_PER_TURN};
 use crate::tier::reads::Wanted;
-use crate::tier::{Duty, SLOT_PAUSE, TierSettings, Tiering};
+use crate::tier::{Duty, TierSettings, Tiering};
 use crate::time;
 
 /// Longest time between two looks for work that needs no reading.
@@ -31,8 +32,6 @@ const RECOVERIES_AT_ONCE: usize = 16;
 /// The same for those that read records back before they remove them, and for those that look at their packs.
 const PROOFS_AT_ONCE: usize = 8;
 const AUDITS_AT_ONCE: usize = 4;
-/// The pause after a failed upload doubles so many times, up to half a minute.
-const DOUBLINGS_MAX: u32 = 5;
 /// Most changes in one request to the controller.
 const CHANGES_MAX: usize = 256;
 /// Listing and catalog are compared after so many periods of the lease: a day.
@@ -40,7 +39,7 @@ const AUDIT_PERIODS: u32 = 1_440;
 /// A partition takes about as long as this number of lookups.
 const STEPS_OF_A_PARTITION: usize = 8;
 
-type Partitions<D> = Rc<PartitionManager<D>>;
+pub(super) type Partitions<D> = Rc<PartitionManager<D>>;
 
 /// A shard's part of the node's health.
 #[derive(Clone, Debug, Default)]
@@ -73,8 +72,12 @@ pub fn start<D: Disk>(partitions: &Partitions<D>, tiering: &Rc<Tiering>, config:
 }
 
 /// Waits for the next look; false if the shard is stopping.
-async fn tick(tiering: &Tiering) -> bool {
-    tiering.sleep(tiering.settings().round.clamp(TICK_MIN, TICK_MAX)).await
+pub(super) async fn tick(tiering: &Tiering) -> bool {
+    tiering.sleep(look_every(tiering)).await
+}
+
+pub(super) fn look_every(tiering: &Tiering) -> Duration {
+    tiering.settings().round.clamp(TICK_MIN, TICK_MAX)
 }
 
 /// Says when a round is due, by the setting of the moment.
@@ -92,7 +95,7 @@ impl Rounds {
 
 impl<D: Disk> PartitionManager<D> {
     /// The partitions that have a tier and pass a test.
-    async fn tiered(&self, is_wanted: impl Fn(&Partition<D>) -> bool) -> Vec<Rc<Partition<D>>> {
+    pub(super) async fn tiered(&self, is_wanted: impl Fn(&Partition<D>) -> bool) -> Vec<Rc<Partition<D>>> {
         if self.image().tiers.topics.is_empty() {
             return Vec::new();
         }
@@ -148,32 +151,6 @@ impl<D: Disk> PartitionManager<D> {
             None => ["it has no store: set remote.log.storage.system.enable and remote.log.storage.url".to_owned()].into(),
         };
         TierCondition { troubles, pending_bytes: pending_bytes.get() }
-    }
-}
-
-async fn upload<D: Disk>((partitions, tiering): (Partitions<D>, Rc<Tiering>)) {
-    let mut has_progress = false;
-    while !tiering.is_stopping() && (has_progress || tick(&tiering).await) {
-        let is_due = |partition: &Partition<D>| partition.led_tier().is_some_and(|(tier, _)| partition.upload_due_to(&tier).is_some());
-        let has_paused = |partition: &Partition<D>| partition.tiered.failures.get().is_none_or(|(_, until)| time::now() >= until);
-        let due = if tiering.node.may_upload() { partitions.tiered(|one| is_due(one) && has_paused(one)).await } else { Vec::new() };
-        let (own, tiering) = (Rc::clone(&partitions), Rc::clone(&tiering));
-        let round = async move {
-            let has_grown = Cell::new(false);
-            let one = async |partition: Rc<Partition<D>>| {
-                let Some(_slot) = tiering.upload_slot().await.filter(|_| !partition.log.is_disk_hung()) else { return };
-                let outcome = Box::pin(partition.upload(&own, &tiering)).await;
-                tiering.note(partition.id, Duty::Upload, &outcome);
-                let failures = partition.tiered.failures.get().map_or(0, |(failures, _)| failures + 1).min(DOUBLINGS_MAX);
-                let pause = tiering.settings().round.clamp(TICK_MIN, TICK_MAX) * ((1 << failures) - 1);
-                partition.tiered.failures.set(outcome.is_err().then(|| (failures, time::now() + pause)));
-                has_grown.set(has_grown.get() || outcome == Ok(true));
-            };
-            stream::iter(due).for_each_concurrent(tiering.node.uploads_max, &one).await;
-            // Other shards wait for the slots too.
-            has_grown.get() && tiering.sleep(SLOT_PAUSE * 2).await
-        };
-        has_progress = partitions.unless_a_disk_hangs("tier_upload", round).await == Some(true);
     }
 }
 

@@ -312,9 +312,11 @@ fn notes(facts: &Facts) -> Vec<Finding> {
             notes.push(finding(format!("node {id} runs an older release, which does not report a disk that hangs"), "upgrade it"));
         }
         if node.leaving {
+            let has_drained = state.nodes.iter().any(|other| other.drained && !other.leaving);
+            let obstacle = if has_drained { "; drained nodes take none of its replicas" } else { "" };
             notes.push(finding(
                 format!("node {id} is being decommissioned"),
-                format!("`coreline cluster decommission {id} --wait` follows it"),
+                format!("`coreline cluster decommission {id} --wait` follows it{obstacle}"),
             ));
         } else if node.drained {
             notes.push(finding(format!("node {id} is drained"), format!("`coreline cluster resume {id}` lets it lead again")));
