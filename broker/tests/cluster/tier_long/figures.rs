@@ -201,11 +201,13 @@ fn a_reader_has_many_requests_under_way_to_a_far_store() {
 }
 
 #[test]
-#[ignore = "long: it writes 80 MB/s for a minute, and keeps that in memory"]
+#[ignore = "long: it writes 80 MB/s for two minutes, and keeps that in memory"]
 fn uploads_keep_up_with_a_bucket_that_is_slow_for_each_request() {
     const PARTITIONS: u64 = 12;
     const MB_PER_SECOND: u64 = 80;
     const PACK_MB: u64 = 34;
+    /// A third of the run, in seconds. In the first one, the packs on their way and the records that are read back reach their level.
+    const THIRD: usize = 40;
     let mut trial = Trial::start(Store::bucket_in_memory, 1);
     trial.create("t", &format!("-c segment.bytes={}", 64 << 20));
     trial.run("topic alter t --set local.retention.bytes=1");
@@ -218,7 +220,7 @@ fn uploads_keep_up_with_a_bucket_that_is_slow_for_each_request() {
         (0..partition * PACK_MB / PARTITIONS).for_each(|_| _ = trial.send_to("t", partition as i32, batch.clone()));
     }
     let (began, mut samples) = (Instant::now(), Vec::new());
-    for sent in 1..=60 * MB_PER_SECOND {
+    for sent in 1..=3 * THIRD as u64 * MB_PER_SECOND {
         trial.send_to("t", (sent % PARTITIONS) as i32, batch.clone());
         if sent % MB_PER_SECOND == 0 {
             let led = report_of(&trial.cluster, 0).unwrap().led;
@@ -229,11 +231,12 @@ fn uploads_keep_up_with_a_bucket_that_is_slow_for_each_request() {
     }
     let took = began.elapsed();
     let mean = |seconds: &[[u64; 3]], at: usize| seconds.iter().map(|sample| sample[at]).sum::<u64>() / seconds.len() as u64 / MB;
-    let [middle, last] = [&samples[20..40], &samples[40..]].map(|seconds| [0, 1, 2].map(|at| mean(seconds, at)));
+    let [middle, last] = [&samples[THIRD..2 * THIRD], &samples[2 * THIRD..]].map(|seconds| [0, 1, 2].map(|at| mean(seconds, at)));
     report(&format!("{took:.1?}; MB not uploaded, on the disk and resident: {middle:?} in the second third, {last:?} in the last"));
-    judge("a minute of 80 MB/s", vec![took], Duration::from_secs(62));
+    judge("two minutes of 80 MB/s", vec![took], Duration::from_secs(124));
     // A node that falls behind by a twentieth would add so much.
-    assert!(middle.into_iter().zip(last).all(|(before, after)| after < before + MB_PER_SECOND), "one of them grows");
+    let growth_mb = THIRD as u64 * MB_PER_SECOND / 20;
+    assert!(middle.into_iter().zip(last).all(|(before, after)| after < before + growth_mb), "one of them grows");
 }
 
 #[test]
