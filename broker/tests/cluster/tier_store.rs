@@ -1,4 +1,4 @@
-//! `Store`: a directory, or a bucket of SeaweedFS or in memory, for the trials of tiered storage, and the `Gate` between the nodes and the bucket.
+//! `Store`: a directory or a bucket for the trials of tiered storage, and the `Gate` between the nodes and the bucket.
 
 use std::fs::{self, File};
 use std::io::{Read, Write};
