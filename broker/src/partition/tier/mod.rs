@@ -12,7 +12,8 @@
 //! | `mending.rs` | uploads again what the store has lost |
 //! | `recovery.rs` | a log and a tier that do not meet |
 //! | `producers.rs` | a log that lacks the producers of the tier |
-//! | `tasks.rs` | the loops, and what they report |
+//! | `uploading.rs` | the loop that begins uploads |
+//! | `tasks.rs` | the other loops, and what they report |
 
 mod audit;
 pub(super) mod expiry;
