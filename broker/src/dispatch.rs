@@ -1,250 +1,121 @@
-//! Maps API keys and versions to handlers, adds response headers, and rejects unsupported APIs and versions.
+//! Maps the APIs that carry no records to their handlers. The data plane calls them through a pointer, because they are above it.
 //!
-//! `coreline_wire::api` declares the versions; a test checks that every API there has a handler here. `metadata/src/access/rules.rs` has
-//! the rights that each needs.
+//! `coreline_wire::api` declares the versions; a test checks that every API there has a handler. `metadata/src/access/rules.rs` has the
+//! rights that each needs.
 
 use std::rc::Rc;
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
-use coreline_wire::api::{self, ApiKey};
-use coreline_wire::error_code::ErrorCode;
-use coreline_wire::header;
+use bytes::Bytes;
+pub use coreline_dataplane::dispatch::*;
+use coreline_wire::api::ApiKey;
 
 use crate::error::HandlerError;
 use crate::handler;
-use crate::request::Outgoing;
-use crate::request::turn::RequestKind;
-use crate::request::{Begun, Chunk, RequestContext, Response};
-use crate::runtime::task_queue::Queue;
+use crate::request::{Begun, RequestContext};
 use crate::security::rules;
 use crate::shard::Shard;
-use crate::spare::{self, BoxedFuture, List};
-use crate::stage::Stage;
-
-/// How to process a request, decided from its header.
-#[derive(Debug)]
-pub enum Route {
-    /// Call the handler.
-    Serve(ApiKey),
-    /// Send this response.
-    Answer(Outgoing),
-    /// Close the connection for this reason.
-    Close(String),
-}
+use crate::spare::BoxedFuture;
 
 macro_rules! handlers {
-    ($($api:ident => $kind:ident $module:ident,)*) => {
+    (in the data plane: $($below:ident),*; $($api:ident => $module:ident,)*) => {
         /// The APIs that have a handler.
-        pub const SERVED: &[ApiKey] = &[$(ApiKey::$api),*];
+        pub const SERVED: &[ApiKey] = &[$(ApiKey::$below,)* $(ApiKey::$api),*];
+        #[cfg(test)]
+        const IN_DATA_PLANE: &[ApiKey] = &[$(ApiKey::$below),*];
 
-        /// Starts a request; when this returns, its ordered part is complete.
-        pub async fn begin(shard: &Rc<Shard>, api: ApiKey, ctx: RequestContext, body: Bytes) -> Begun {
+        /// Starts a request that carries no records.
+        pub(crate) fn begin_other(shard: &Rc<Shard>, api: ApiKey, ctx: RequestContext, body: Bytes) -> Begun {
             if rules::row(api).request.is_some() && !shard.gate(&ctx).admits() {
                 return Begun::Done(handler::refused::answer(api, &ctx, body));
             }
-            match api {
-                $(ApiKey::$api => handlers!(@$kind $module, shard, ctx, body),)*
-                #[allow(unreachable_patterns)]
-                other => Begun::Done(Err(HandlerError::close(format!("{other} has no handler")))),
-            }
+            let shard = Rc::clone(shard);
+            Begun::Pending(match api {
+                $(ApiKey::$api => BoxedFuture::made_by(move || async move { handler::$module::handle(&shard, &ctx, body).await }),)*
+                other => return Begun::Done(Err(HandlerError::close(format!("{other} has no handler")))),
+            })
         }
     };
-    (@begin $module:ident, $shard:ident, $ctx:ident, $body:ident) => {
-        handler::$module::begin($shard, $ctx, $body).await
-    };
-    (@handle $module:ident, $shard:ident, $ctx:ident, $body:ident) => {{
-        let shard = Rc::clone($shard);
-        Begun::Pending(BoxedFuture::made_by(move || async move { handler::$module::handle(&shard, &$ctx, $body).await }))
-    }};
 }
 
-// `begin`: has an ordered part. `handle`: has none.
 handlers! {
-    Produce => begin produce,
-    Fetch => handle fetch,
-    ShareFetch => handle share_fetch,
-    ShareAcknowledge => handle share_acknowledge,
-    ListOffsets => handle list_offsets,
-    Metadata => handle metadata,
-    OffsetCommit => handle offset_commit,
-    OffsetFetch => handle offset_fetch,
-    FindCoordinator => handle find_coordinator,
-    JoinGroup => handle join_group,
-    Heartbeat => handle heartbeat,
-    LeaveGroup => handle leave_group,
-    SyncGroup => handle sync_group,
-    DescribeGroups => handle describe_groups,
-    ListGroups => handle list_groups,
-    ApiVersions => handle api_versions,
-    CreateTopics => handle create_topics,
-    DeleteTopics => handle delete_topics,
-    DeleteRecords => handle delete_records,
-    ImportControl => handle import_control,
-    ImportAppend => handle import_append,
-    DescribeSchemas => handle describe_schemas,
-    AlterSchemas => handle alter_schemas,
-    InitProducerId => handle init_producer_id,
-    OffsetForLeaderEpoch => handle offset_for_leader_epoch,
-    AddOffsetsToTxn => handle add_offsets_to_txn,
-    AddPartitionsToTxn => handle add_partitions_to_txn,
-    DescribeTransactions => handle describe_transactions,
-    EndTxn => handle end_txn,
-    ListTransactions => handle list_transactions,
-    TxnOffsetCommit => handle txn_offset_commit,
-    WriteTxnMarkers => handle write_txn_markers,
-    DescribeAcls => handle describe_acls,
-    CreateAcls => handle create_acls,
-    DeleteAcls => handle delete_acls,
-    DescribeConfigs => handle describe_configs,
-    AlterConfigs => handle alter_configs,
-    AlterReplicaLogDirs => handle alter_replica_log_dirs,
-    DescribeLogDirs => handle describe_log_dirs,
-    CreatePartitions => handle create_partitions,
-    DeleteGroups => handle delete_groups,
-    ElectLeaders => handle elect_leaders,
-    IncrementalAlterConfigs => handle incremental_alter_configs,
-    AlterPartitionReassignments => handle alter_partition_reassignments,
-    ListPartitionReassignments => handle list_partition_reassignments,
-    OffsetDelete => handle offset_delete,
-    DescribeClientQuotas => handle describe_client_quotas,
-    AlterClientQuotas => handle alter_client_quotas,
-    DescribeUserScramCredentials => handle describe_user_scram_credentials,
-    SaslHandshake => handle sasl_handshake,
-    SaslAuthenticate => handle sasl_authenticate,
-    CreateDelegationToken => handle create_delegation_token,
-    RenewDelegationToken => handle renew_delegation_token,
-    ExpireDelegationToken => handle expire_delegation_token,
-    DescribeDelegationToken => handle describe_delegation_token,
-    AlterUserScramCredentials => handle alter_user_scram_credentials,
-    DescribeQuorum => handle describe_quorum,
-    UpdateFeatures => handle update_features,
-    DescribeCluster => handle describe_cluster,
-    DescribeProducers => handle describe_producers,
-    UnregisterBroker => handle unregister_broker,
-    GetTelemetrySubscriptions => handle get_telemetry_subscriptions,
-    PushTelemetry => handle push_telemetry,
-    ListConfigResources => handle list_config_resources,
-    ConsumerGroupHeartbeat => handle consumer_group_heartbeat,
-    ConsumerGroupDescribe => handle consumer_group_describe,
-    ShareGroupHeartbeat => handle share_group_heartbeat,
-    ShareGroupDescribe => handle share_group_describe,
-    StreamsGroupHeartbeat => handle streams_group_heartbeat,
-    StreamsGroupDescribe => handle streams_group_describe,
-    DescribeShareGroupOffsets => handle describe_share_group_offsets,
-    AlterShareGroupOffsets => handle alter_share_group_offsets,
-    DeleteShareGroupOffsets => handle delete_share_group_offsets,
-    DescribeTopicPartitions => handle describe_topic_partitions,
-}
-
-/// The queue that a request runs on after its first wait.
-pub fn queue(api: ApiKey) -> Queue {
-    match api {
-        ApiKey::Produce => Queue::Produce,
-        ApiKey::Fetch | ApiKey::ShareFetch | ApiKey::ShareAcknowledge => Queue::Fetch,
-        _ => Queue::Net,
-    }
-}
-
-/// How a request is ordered with others of its connection; `None` for an unsupported API.
-pub fn request_kind(api: Option<ApiKey>) -> RequestKind {
-    match api {
-        Some(ApiKey::Produce) => RequestKind::Append,
-        // A long poll, a rebalance.
-        Some(ApiKey::Fetch | ApiKey::JoinGroup | ApiKey::SyncGroup | ApiKey::ShareFetch) => RequestKind::LongPoll,
-        _ => RequestKind::Other,
-    }
-}
-
-/// Decides from key and version.
-pub fn route(ctx: &RequestContext) -> Route {
-    match api::find(ctx.api_key) {
-        None => Route::Close(format!("unsupported API key {}", ctx.api_key)),
-        Some(spec) if spec.serves(ctx.api_version) => Route::Serve(spec.key),
-        // KIP-511: a client with a newer version gets the supported versions in a v0 response.
-        Some(spec) if spec.key == ApiKey::ApiVersions => Route::Answer(api_versions_not_supported(ctx.correlation_id)),
-        Some(spec) => Route::Close(format!("unsupported version {}, only {} to {} are supported", ctx.api_version, spec.min, spec.max)),
-    }
-}
-
-/// Describes a request for log lines.
-pub fn describe(ctx: &RequestContext) -> String {
-    match api::find(ctx.api_key) {
-        Some(spec) => format!("{} v{}", spec.name, ctx.api_version),
-        None => format!("API {} v{}", ctx.api_key, ctx.api_version),
-    }
-}
-
-/// Adds size prefix and header to a response body.
-pub fn outgoing(ctx: &RequestContext, response: Response) -> Result<Outgoing, HandlerError> {
-    let api = ApiKey::from_code(ctx.api_key).ok_or_else(|| HandlerError::close("response to an unsupported API"))?;
-    match api {
-        // Their handlers mark their waits.
-        ApiKey::Produce | ApiKey::Fetch => {}
-        ApiKey::InitProducerId | ApiKey::AddPartitionsToTxn | ApiKey::AddOffsetsToTxn | ApiKey::TxnOffsetCommit | ApiKey::EndTxn => {
-            ctx.mark(Stage::CoordinatorWait);
-        }
-        ApiKey::JoinGroup | ApiKey::SyncGroup => ctx.mark(Stage::Park),
-        _ => ctx.mark(Stage::Send),
-    }
-    let request = Some((api, ctx.stamps()));
-    let body_bytes = response.len();
-    let body = match response {
-        Response::None => return Ok(Outgoing { request, ..Outgoing::default() }),
-        Response::Frame(body) => List::of(Chunk::Bytes(body.freeze())),
-        Response::Chunks(chunks) => chunks,
-    };
-    let header_bytes = header::response_header_len(api, ctx.api_version);
-    let size = i32::try_from(header_bytes + body_bytes)
-        .map_err(|_| HandlerError::close(format!("a response of {body_bytes} bytes exceeds the frame size limit")))?;
-    let mut head = spare::buffer(4 + header_bytes);
-    head.put_i32(size);
-    header::encode_response_header(&mut head, api, ctx.api_version, ctx.correlation_id);
-    debug_assert_eq!(head.remaining(), 4 + header_bytes);
-    Ok(Outgoing { head: head.freeze(), chunks: body, bytes: 4 + header_bytes + body_bytes, request })
-}
-
-/// An ApiVersions v0 response with error 35 and a single entry: the supported versions of ApiVersions.
-fn api_versions_not_supported(correlation_id: i32) -> Outgoing {
-    let spec = ApiKey::ApiVersions.spec();
-    let mut frame = BytesMut::with_capacity(20);
-    frame.put_i32(16);
-    frame.put_i32(correlation_id);
-    frame.put_i16(ErrorCode::UnsupportedVersion.code());
-    frame.put_i32(1);
-    frame.put_i16(spec.key.code());
-    frame.put_i16(spec.advertised_min);
-    frame.put_i16(spec.max);
-    Outgoing { bytes: frame.len(), head: frame.freeze(), ..Outgoing::default() }
+    in the data plane: Produce, Fetch, ShareFetch, ShareAcknowledge;
+    ListOffsets => list_offsets,
+    Metadata => metadata,
+    OffsetCommit => offset_commit,
+    OffsetFetch => offset_fetch,
+    FindCoordinator => find_coordinator,
+    JoinGroup => join_group,
+    Heartbeat => heartbeat,
+    LeaveGroup => leave_group,
+    SyncGroup => sync_group,
+    DescribeGroups => describe_groups,
+    ListGroups => list_groups,
+    ApiVersions => api_versions,
+    CreateTopics => create_topics,
+    DeleteTopics => delete_topics,
+    DeleteRecords => delete_records,
+    ImportControl => import_control,
+    ImportAppend => import_append,
+    DescribeSchemas => describe_schemas,
+    AlterSchemas => alter_schemas,
+    InitProducerId => init_producer_id,
+    OffsetForLeaderEpoch => offset_for_leader_epoch,
+    AddOffsetsToTxn => add_offsets_to_txn,
+    AddPartitionsToTxn => add_partitions_to_txn,
+    DescribeTransactions => describe_transactions,
+    EndTxn => end_txn,
+    ListTransactions => list_transactions,
+    TxnOffsetCommit => txn_offset_commit,
+    WriteTxnMarkers => write_txn_markers,
+    DescribeAcls => describe_acls,
+    CreateAcls => create_acls,
+    DeleteAcls => delete_acls,
+    DescribeConfigs => describe_configs,
+    AlterConfigs => alter_configs,
+    AlterReplicaLogDirs => alter_replica_log_dirs,
+    DescribeLogDirs => describe_log_dirs,
+    CreatePartitions => create_partitions,
+    DeleteGroups => delete_groups,
+    ElectLeaders => elect_leaders,
+    IncrementalAlterConfigs => incremental_alter_configs,
+    AlterPartitionReassignments => alter_partition_reassignments,
+    ListPartitionReassignments => list_partition_reassignments,
+    OffsetDelete => offset_delete,
+    DescribeClientQuotas => describe_client_quotas,
+    AlterClientQuotas => alter_client_quotas,
+    DescribeUserScramCredentials => describe_user_scram_credentials,
+    SaslHandshake => sasl_handshake,
+    SaslAuthenticate => sasl_authenticate,
+    CreateDelegationToken => create_delegation_token,
+    RenewDelegationToken => renew_delegation_token,
+    ExpireDelegationToken => expire_delegation_token,
+    DescribeDelegationToken => describe_delegation_token,
+    AlterUserScramCredentials => alter_user_scram_credentials,
+    DescribeQuorum => describe_quorum,
+    UpdateFeatures => update_features,
+    DescribeCluster => describe_cluster,
+    DescribeProducers => describe_producers,
+    UnregisterBroker => unregister_broker,
+    GetTelemetrySubscriptions => get_telemetry_subscriptions,
+    PushTelemetry => push_telemetry,
+    ListConfigResources => list_config_resources,
+    ConsumerGroupHeartbeat => consumer_group_heartbeat,
+    ConsumerGroupDescribe => consumer_group_describe,
+    ShareGroupHeartbeat => share_group_heartbeat,
+    ShareGroupDescribe => share_group_describe,
+    StreamsGroupHeartbeat => streams_group_heartbeat,
+    StreamsGroupDescribe => streams_group_describe,
+    DescribeShareGroupOffsets => describe_share_group_offsets,
+    AlterShareGroupOffsets => alter_share_group_offsets,
+    DeleteShareGroupOffsets => delete_share_group_offsets,
+    DescribeTopicPartitions => describe_topic_partitions,
 }
 
 #[cfg(test)]
 mod tests {
+    use coreline_wire::api;
+
     use super::*;
-    use kafka_protocol::messages::{ApiVersionsResponse, ResponseHeader};
-    use kafka_protocol::protocol::Decodable;
-
-    fn bytes(outgoing: &Outgoing) -> Bytes {
-        let mut all = outgoing.head.to_vec();
-        all.extend(outgoing.chunks.iter().flat_map(|chunk| chunk.memory().unwrap()));
-        assert_eq!(all.len(), outgoing.bytes);
-        all.into()
-    }
-
-    #[test]
-    fn an_unknown_version_of_api_versions_is_answered_in_version_0() {
-        for version in [-1, 6, 99, i16::MAX] {
-            let Route::Answer(outgoing) = route(&RequestContext::for_test(18, version)) else { panic!("version {version}") };
-            let mut frame = bytes(&outgoing);
-            assert_eq!(frame.get_i32() as usize, frame.remaining());
-            assert_eq!(ResponseHeader::decode(&mut frame, 0).unwrap().correlation_id, 1);
-            let body = ApiVersionsResponse::decode(&mut frame, 0).unwrap();
-            assert!(frame.is_empty());
-            assert_eq!(body.error_code, 35);
-            assert_eq!(body.api_keys.len(), 1);
-            let entry = &body.api_keys[0];
-            assert_eq!((entry.api_key, entry.min_version, entry.max_version), (18, 0, 5));
-        }
-    }
 
     #[test]
     fn every_advertised_api_has_a_handler_and_no_other() {
@@ -254,37 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_reads_state_waits_for_its_turn() {
-        let by_kind = |kind: RequestKind| {
-            api::ALL.iter().map(|spec| spec.key).filter(|key| super::request_kind(Some(*key)) == kind).collect::<Vec<_>>()
-        };
-        assert_eq!(by_kind(RequestKind::Append), [ApiKey::Produce]);
-        assert_eq!(by_kind(RequestKind::LongPoll), [ApiKey::Fetch, ApiKey::JoinGroup, ApiKey::SyncGroup, ApiKey::ShareFetch]);
-        assert_eq!(request_kind(None), RequestKind::Other);
-    }
-
-    #[test]
-    fn other_unknown_keys_and_versions_close() {
-        for (key, version) in [(-1, 0), (9999, 0), (4, 1), (0, 2), (0, 99), (1, 3), (3, 14)] {
-            assert!(matches!(route(&RequestContext::for_test(key, version)), Route::Close(_)), "{key} v{version}");
-        }
-        for spec in api::ALL {
-            for version in spec.min..=spec.max {
-                assert!(matches!(route(&RequestContext::for_test(spec.key.code(), version)), Route::Serve(key) if key == spec.key));
-            }
-        }
-    }
-
-    #[test]
-    fn the_size_prefix_and_the_header_come_first() {
-        let body = || Response::Frame(BytesMut::from(&b"body"[..]));
-        // ApiVersions: header v0 at any version. Metadata v9: flexible, one byte of tags.
-        for (key, version, header) in [(18, 4, 4), (3, 9, 5), (3, 8, 4)] {
-            let frame = bytes(&outgoing(&RequestContext::for_test(key, version), body()).unwrap());
-            assert_eq!(frame.len(), 4 + header + 4);
-            assert_eq!(&frame[..8], [&((header + 4) as i32).to_be_bytes()[..], &1i32.to_be_bytes()[..]].concat());
-            assert_eq!(&frame[4 + header..], b"body");
-        }
-        assert_eq!(outgoing(&RequestContext::for_test(0, 9), Response::None).unwrap().bytes, 0);
+    fn the_data_plane_has_no_api_that_needs_a_right_as_a_whole() {
+        assert!(IN_DATA_PLANE.iter().all(|api| rules::row(*api).request.is_none()), "only `begin_other` checks that right");
     }
 }

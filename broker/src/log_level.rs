@@ -31,8 +31,14 @@ pub const LOGGERS: &[&str] = &[
     ROOT,
 ];
 
-/// Crates that log under another name, and that name.
-const CRATE_LOGGERS: [(&str, &str); 3] = [
+/// Crates and their modules that log under another name, and that name. The first that fits counts.
+const CRATE_LOGGERS: [(&str, &str); 9] = [
+    ("coreline_dataplane::handler", "coreline_broker::handler"),
+    ("coreline_dataplane::net", "coreline_broker::net"),
+    ("coreline_dataplane::partition", "coreline_broker::partition"),
+    ("coreline_dataplane::runtime", "coreline_broker::runtime"),
+    ("coreline_dataplane::shard", SHARD),
+    ("coreline_dataplane", "coreline_broker"),
     ("coreline_controller", "coreline_broker::controller"),
     ("coreline_coordinator", "coreline_broker::coordinator"),
     ("coreline_metadata", "coreline_broker::metadata"),
@@ -177,6 +183,19 @@ mod tests {
             assert_eq!(levels.targets().find(|(prefix, _)| path.starts_with(prefix)).map(|(_, level)| level), Some(LevelFilter::TRACE));
             assert_eq!(shown_path(path).0, logger);
         }
+    }
+
+    #[test]
+    fn the_data_plane_logs_under_the_names_of_the_broker() {
+        let module = std::any::type_name::<crate::net::accept::Net>();
+        assert_eq!(<[_; 2]>::from(shown_path(module)).concat(), "coreline_broker::net::accept::Net");
+        let module = std::any::type_name::<crate::tier::Tiering>();
+        assert_eq!(<[_; 2]>::from(shown_path(module)).concat(), "coreline_broker::tier::Tiering");
+        let mut levels = Levels::new(LevelFilter::INFO);
+        assert!(levels.set(SHARD, Some(LevelFilter::TRACE)));
+        let level = |module: &str| levels.targets().find(|(prefix, _)| module.starts_with(prefix)).map(|(_, level)| level);
+        assert_eq!(level(std::any::type_name::<crate::runtime::mesh::MeshError>()), Some(LevelFilter::TRACE));
+        assert_eq!(level(module), Some(LevelFilter::INFO));
     }
 
     #[test]

@@ -26,7 +26,7 @@ mod finding;
 mod forwarding;
 mod founding;
 pub mod further_dirs;
-#[cfg(any(test, debug_assertions))]
+#[cfg(debug_assertions)]
 pub mod fuzz;
 mod inquiring;
 pub mod joining;

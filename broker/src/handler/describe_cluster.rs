@@ -166,7 +166,7 @@ mod tests {
     use super::*;
     use crate::controller::ControllerRequest;
     use crate::controller::testing::World;
-    use crate::security::gate::open_gate;
+    use crate::handler::testing::open_gate;
     use kafka_protocol::protocol::Encodable;
 
     #[test]

@@ -148,7 +148,7 @@ mod tests {
     use super::*;
     use crate::controller::NewTopic;
     use crate::controller::testing::World;
-    use crate::security::gate::open_gate;
+    use crate::handler::testing::open_gate;
     use kafka_protocol::messages::describe_topic_partitions_request::{Cursor as AskedCursor, TopicRequest};
     use kafka_protocol::protocol::Encodable;
 

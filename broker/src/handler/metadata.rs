@@ -292,7 +292,7 @@ pub(super) fn protocol_ids(ids: &[ids::BrokerId]) -> Vec<BrokerId> {
 mod tests {
     use super::*;
     use crate::controller::testing::World;
-    use crate::security::gate::open_gate;
+    use crate::handler::testing::open_gate;
     use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
     use kafka_protocol::protocol::Encodable;
 

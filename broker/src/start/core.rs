@@ -7,6 +7,7 @@ use std::rc::{Rc, Weak};
 use std::sync::{Arc, OnceLock, PoisonError};
 use std::time::Duration;
 
+use coreline_dataplane::record_path::{self, RecordPath};
 use coreline_storage::StorageError;
 use coreline_storage::data_dir::{CleanShutdown, DataDir, JournalId, Meta};
 use coreline_storage::disks::Stores;
@@ -39,12 +40,11 @@ use crate::security::oauth::Providers;
 use crate::shard::deposed::CheckedGroups;
 use crate::shard::group::{self, ShardGroupDriver};
 use crate::shard::lifecycle::{Lifecycle, Phase};
-use crate::shard::messages::{self, Mesh};
+use crate::shard::messages::Mesh;
 use crate::shard::remote::{MeshController, MeshGroups, MeshPublisher};
 use crate::shard::share::ShareGroups;
 use crate::shard::transaction::{self, hanging, markers, relay};
 use crate::shard::{Connections, Shard, cordon, defaults};
-use crate::spare::BoxedFuture;
 use crate::start::metadata::{self, Boot, Metadata};
 use crate::start::{cleaner, first_user, maintenance, node, stores};
 use crate::sys;
@@ -95,6 +95,7 @@ pub(super) struct Core<D: Disk> {
     shard: Rc<Shard>,
     partitions: Rc<PartitionManager<D>>,
     disks: OpenDisks<D>,
+    path: RecordPath<D>,
     boot: Arc<OnceLock<Boot>>,
     metadata: Option<Metadata<D>>,
     /// In a cluster: the connections to other nodes, and the task that accepts them.
@@ -114,7 +115,7 @@ pub(super) struct Serving<D: Disk> {
 
 impl<D: Disk> Core<D> {
     /// Opens the core's part of the store and its partitions; shard 0 opens the metadata first. Returns when all cores answer messages.
-    pub(super) async fn open(process: &Process, place: Place, disks: OpenDisks<D>) -> Result<Core<D>, Fatal> {
+    pub(super) async fn open(process: &Process, place: Place, disks: OpenDisks<D>, path: RecordPath<D>) -> Result<Core<D>, Fatal> {
         let Process { config, lifecycle, endpoints, buckets, telemetry, boot, .. } = process.clone();
         let Place { id, segment_files, sendfile, pulse, mesh, metrics, connections, peers, known } = place;
         let peers = peers.map(|peers| (Rc::clone(&peers), peers.serve()));
@@ -183,7 +184,7 @@ impl<D: Disk> Core<D> {
                 Some(groups) => GroupClient::local(groups),
                 None => GroupClient::new(Rc::new(MeshGroups(mesh.clone()))),
             },
-            partitions: Rc::clone(&partitions) as _,
+            partitions: (path.for_requests)(Rc::clone(&partitions)),
             sessions: RefCell::new(SessionCache::new(usize::try_from(config.max_incremental_fetch_session_cache_slots).unwrap_or(0))),
             image: RefCell::new(Arc::new(MetadataImage::empty())),
             consumers: Rc::default(),
@@ -198,6 +199,7 @@ impl<D: Disk> Core<D> {
             sampling: Default::default(),
             activity: Default::default(),
             inspector: OnceCell::new(),
+            other_requests: crate::dispatch::begin_other,
             mesh,
             pulse,
             config: live,
@@ -227,7 +229,7 @@ impl<D: Disk> Core<D> {
                 (TierSettings::of(&config, &opened.image), Rc::clone(&shard.metrics), Rc::clone(&shard.quotas.objective));
             let _ = partitions.tiering.set(Tiering::new(node, config.broker_id(), settings, shard.controller.clone(), metrics, objective));
         }
-        let mut storing = stores::run(&shard, &partitions);
+        let mut storing = (path.run_stores)(&shard, &partitions);
         if peers.is_some() {
             // Not in the background as on a node that runs alone, because a partition may come back to this node.
             for &gone in opened.removed.iter().filter(|gone| shard.layout.owner(**gone) == id) {
@@ -238,15 +240,10 @@ impl<D: Disk> Core<D> {
         shard.publish(&everything).await.map_err(|error| failed("cannot open the partitions", &error))?;
         partitions.stores().end_start();
         opened.damaged.lock().unwrap_or_else(PoisonError::into_inner).extend(partitions.fenced_ids());
-        // The shard owns the mesh, so the mesh must not keep the shard alive.
-        let serving = Rc::downgrade(&shard);
-        shard.mesh.serve(Rc::new(move |from, request| match serving.upgrade() {
-            Some(shard) => messages::serve(shard, from, request),
-            None => BoxedFuture::new(std::future::pending()),
-        }));
+        record_path::answer_mesh(&shard);
         enter(id, &lifecycle, Phase::Meshed).await;
         storing.extend(stores::watch(&shard, &partitions, &disks));
-        Ok(Core { shard, partitions, disks, boot, metadata, peers, groups, storing })
+        Ok(Core { shard, partitions, disks, path, boot, metadata, peers, groups, storing })
     }
 
     /// The shard that requests use.
@@ -318,7 +315,7 @@ impl<D: Disk> Core<D> {
     /// Starts the work for tiered partitions, and on the metadata shard that for the store as a whole.
     fn keep_tiers(&self) -> Vec<Task<()>> {
         let Some(tiering) = self.partitions.tiering.get() else { return Vec::new() };
-        let mut tasks = crate::partition::tier::tasks::start(&self.partitions, tiering, Rc::clone(&self.shard.config));
+        let mut tasks = (self.path.run_tiers)(&self.partitions, tiering, Rc::clone(&self.shard.config));
         if self.metadata.is_some() {
             let (shard, (disk, dir)) = (self.shard(), self.disks.first());
             let images: tier::lease::Images = Rc::new(move || shard.image());
@@ -350,7 +347,7 @@ impl<D: Disk> Core<D> {
             further_dirs::prepare_heirs(&self.disks).await.map_err(|error| judge_storage(&error))?;
         }
         enter(self.shard.id, &self.shard.lifecycle, Phase::Registered).await;
-        let replication = Replication::start(&self.shard, &self.partitions, Rc::clone(peers));
+        let replication = (self.path.replicate)(&self.shard, &self.partitions, Rc::clone(peers));
         enter(self.shard.id, &self.shard.lifecycle, Phase::Following).await;
         Ok(Some(replication))
     }

@@ -22,6 +22,7 @@ use std::sync::Arc;
 use std::sync::mpsc;
 use std::time::Duration;
 
+use coreline_dataplane::record_path;
 use coreline_reactor::{Crew, Executor, run_on_cpus};
 use socket2::Socket;
 
@@ -411,7 +412,7 @@ async fn shard_main(setup: Setup) -> Result<(), Fatal> {
     task_queue::create(Arc::clone(&pulse)).map_err(|error| failed("cannot create the task queues", &error))?;
     let timekeeping = clock::start();
     let pokes = watchdog::answer_pokes(id, Arc::clone(&pulse));
-    let mesh = mesh.join().await;
+    let mesh = record_path::join_mesh(mesh).await;
     let known = Rc::new(OnceCell::new());
     let admin = match admin {
         Some((listener, guard)) => {
@@ -431,7 +432,7 @@ async fn shard_main(setup: Setup) -> Result<(), Fatal> {
     net.certificates.get_or_init(|| certificates);
     let peers = network.map(|(sockets, identity)| Peers::new(id, identity, Rc::new(sockets)));
     let place = Place { id, segment_files, sendfile, pulse, mesh: mesh.clone(), metrics, connections: net.clone(), peers, known };
-    let core = Core::open(&process, place, disks).await?;
+    let core = Core::open(&process, place, disks, record_path::on_host()).await?;
     let shard = core.shard();
 
     // Who connects at the sight of "ready" must not be refused: from here on the kernel queues connections.

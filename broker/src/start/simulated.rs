@@ -293,7 +293,7 @@ async fn live(
 ) -> Result<(), Fatal> {
     let (id, mesh) = (place.id, place.mesh.clone());
     let drained_within = Duration::from_millis(u64::try_from(process.config.shutdown_drain_ms).unwrap_or(0));
-    let core = Core::open(&process, place, disks).await?;
+    let core = Core::open(&process, place, disks, coreline_dataplane::record_path::RecordPath::compiled_by_caller()).await?;
     opened.get_or_init(|| OpenCore {
         shard: core.shard(),
         partitions: Rc::clone(core.partitions()),

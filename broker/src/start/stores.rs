@@ -1,4 +1,4 @@
-//! Runs and closes the stores of a shard, and watches the disks of a node that has several.
+//! Closes the stores of a shard, and watches the disks of a node that has several.
 //!
 //! A disk that fails goes offline with its partitions. The failure of the last one ends the process.
 
@@ -21,36 +21,6 @@ use crate::shard::{Shard, disks, health};
 
 /// Time between two looks at a disk.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
-
-/// Starts the journal writers and flushers.
-pub(super) fn run<D: Disk>(shard: &Rc<Shard>, partitions: &Rc<PartitionManager<D>>) -> Vec<Task<()>> {
-    let (mut tasks, is_only_disk) = (Vec::new(), !shard.disks.are_several());
-    for (disk, store) in partitions.stores().each() {
-        let (id, lifecycle, volume) = (shard.id, Arc::clone(&shard.lifecycle), Arc::clone(&shard.disks.volumes()[disk]));
-        let fail = move |what: &str, outcome: Result<(), StorageError>| match outcome {
-            Err(error) if is_only_disk => lifecycle.fail(judge_storage(&error).of(format!("shard {id}: {what}"))),
-            Err(error) => volume.poison.set(error),
-            Ok(()) => {}
-        };
-        let (watched, metrics) = (Rc::downgrade(partitions), Rc::clone(&shard.metrics));
-        store.set_on_frame(move |cost| {
-            if let Some(partitions) = watched.upgrade() {
-                partitions.frame_cost.set(cost);
-            }
-            metrics.observe_frame(cost);
-        });
-        let (writing, flushing, failed) = (store.clone(), store.clone(), fail.clone());
-        tasks.push(task_queue::spawn(
-            Queue::Produce,
-            "journal",
-            async move { failed("cannot write the journal", writing.run_journal().await) },
-        ));
-        tasks.push(task_queue::spawn(Queue::Background, "checkpoint", async move {
-            fail("cannot write segments", flushing.run_flusher().await)
-        }));
-    }
-    tasks
-}
 
 /// With several disks: has the shard's partitions follow their state, which the metadata shard finds out.
 pub(super) fn watch<D: Disk>(shard: &Shard, partitions: &Rc<PartitionManager<D>>, disks: &OpenDisks<D>) -> Option<Task<()>> {

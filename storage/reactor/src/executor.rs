@@ -4,7 +4,7 @@ use std::future::poll_fn;
 use std::io;
 use std::panic::resume_unwind;
 use std::path::Path;
-use std::pin::pin;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::thread::JoinHandle;
@@ -73,6 +73,15 @@ impl Executor {
     }
 
     pub(crate) fn run_on<T>(&self, kernel: Kernel, main: impl Future<Output = T>) -> io::Result<T> {
+        let mut output = None;
+        // On the heap, because each move of a large future would touch more of the stack.
+        let main = Box::pin(main);
+        self.run_to_end(kernel, Box::pin(async { output = Some(main.await) }))?;
+        Ok(output.expect("only a panic ends the main future early"))
+    }
+
+    /// Not generic, so that the loop is compiled once, at this crate's level of optimization.
+    fn run_to_end(&self, kernel: Kernel, main: Main<'_>) -> io::Result<()> {
         // Before the thread is pinned. The ring comes after that, so that its memory is on the CPU's NUMA node.
         let start = |threads| Pool::start(threads, |_| std::thread::Builder::new(), || ());
         let pool = match &self.crew {
@@ -91,28 +100,26 @@ impl Executor {
             .blocking_thread_pool_placement(PoolPlacement::Custom(Vec::new()))
             .make()?;
         let reactor = Reactor::start(self, kernel, pool)?;
-        // On the heap, because each move of a large future would touch more of the stack.
-        let main = Box::pin(main);
         // glommio returns when its queues are empty, so after the last turn of each task.
-        let output = glommio.run(root(&reactor, main));
+        glommio.run(root(&reactor, main));
         if let Some(panic) = reactor.finish() {
             resume_unwind(panic);
         }
-        Ok(output.expect("only a panic ends the main future early"))
+        Ok(())
     }
 }
 
-async fn root<T>(reactor: &Reactor, main: impl Future<Output = T>) -> Option<T> {
+type Main<'a> = Pin<Box<dyn Future<Output = ()> + 'a>>;
+
+async fn root(reactor: &Reactor, mut main: Main<'_>) {
     reactor.main_queue.set(TaskQueue::new(1000, "main"));
-    let (mut main, mut output) = (pin!(main), None);
     let waker = reactor.bell.waker(MAIN);
     reactor.ready.wake(MAIN);
     poll_fn(|cx| {
         loop {
             if reactor.ready.take_main() && !reactor.is_closing() {
                 reactor.close_on_panic(|| {
-                    if let Poll::Ready(done) = main.as_mut().poll(&mut Context::from_waker(&waker)) {
-                        output = Some(done);
+                    if main.as_mut().poll(&mut Context::from_waker(&waker)).is_ready() {
                         reactor.close();
                     }
                 });
@@ -121,7 +128,7 @@ async fn root<T>(reactor: &Reactor, main: impl Future<Output = T>) -> Option<T> 
                 crate::reactor::leave_queue();
             }
             if reactor.is_closing() {
-                return Poll::Ready(output.take());
+                return Poll::Ready(());
             }
             if !reactor.ready.is_empty() {
                 reactor.ready.root_waits(cx.waker());

@@ -196,7 +196,7 @@ pub struct ConnectionState {
     /// Who has logged in by SASL. Re-authentication cannot change it.
     pub login: OnceCell<Principal>,
     /// When the token ends with which it has last authenticated, in milliseconds since 1970.
-    pub(crate) login_ends_ms: std::cell::Cell<Option<i64>>,
+    pub login_ends_ms: std::cell::Cell<Option<i64>>,
     /// Name of the listener that it came in by: clients are told the addresses of that one.
     pub listener: Arc<str>,
     /// The protocol of that listener.

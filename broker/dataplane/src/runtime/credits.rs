@@ -117,10 +117,11 @@ pub(crate) fn on_waiting_for_nodes<F: Future + Unpin, T>(mut request: F, then: i
 
 /// A slot for one waiting task of this shard.
 #[derive(Default)]
-pub(crate) struct WakerCell(RefCell<Option<Waker>>);
+pub struct WakerCell(RefCell<Option<Waker>>);
 
 impl WakerCell {
-    pub(crate) fn wake(&self) {
+    /// Wakes the task, if one waits.
+    pub fn wake(&self) {
         let waker = self.0.borrow_mut().take();
         if let Some(waker) = waker {
             waker.wake();
@@ -132,7 +133,8 @@ impl WakerCell {
         self.0.take()
     }
 
-    pub(crate) async fn wait_until(&self, ready: impl Fn() -> bool) {
+    /// Waits until `ready`, which is asked again after each wake.
+    pub async fn wait_until(&self, ready: impl Fn() -> bool) {
         std::future::poll_fn(|cx| {
             if ready() {
                 return Poll::Ready(());

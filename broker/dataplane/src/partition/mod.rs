@@ -45,7 +45,7 @@ pub mod tier;
 mod tombstone_visit;
 mod transaction;
 pub mod unreadable;
-mod walk;
+pub mod walk;
 pub mod watch;
 
 pub use coreline_metadata::claim;

@@ -21,7 +21,7 @@ pub mod load;
 pub mod messages;
 pub mod producer_ids;
 pub mod quorum;
-pub(crate) mod rebirth;
+pub mod rebirth;
 pub mod remote;
 pub mod route;
 pub mod schema_view;
@@ -35,10 +35,12 @@ use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use coreline_status::health::limits::Uses;
 use coreline_status::inspect::Files;
 use coreline_storage::StorageError;
 use coreline_storage::disks::{NodeDisks, Trouble};
+use coreline_wire::api::ApiKey;
 use coreline_wire::ids::BrokerId;
 use futures_util::future::{LocalBoxFuture, join};
 
@@ -61,7 +63,7 @@ use crate::partition::serve::Partitions;
 use crate::purgatory::Watermark;
 use crate::quota::ShardQuotas;
 use crate::random;
-use crate::request::RequestContext;
+use crate::request::{Begun, RequestContext};
 use crate::runtime::placement::Layout;
 use crate::runtime::watchdog::Pulse;
 use crate::runtime::yield_budget::in_one_turn;
@@ -149,6 +151,8 @@ pub struct Shard {
     pub activity: activity::Activity,
     /// Collects the node's files for a debug bundle; only on the shard of the operator socket.
     pub inspector: OnceCell<fn(Rc<Shard>) -> LocalBoxFuture<'static, Files>>,
+    /// Starts the requests that carry no records.
+    pub other_requests: fn(&Rc<Shard>, ApiKey, RequestContext, Bytes) -> Begun,
     /// The phase of the process.
     pub lifecycle: Arc<Lifecycle>,
     /// Connections accepted here.
@@ -260,7 +264,7 @@ impl Shard {
     }
 
     /// Applies `latency.objective.ms`, from the metadata or the settings of this node.
-    pub(crate) fn set_objective(&self, image: &MetadataImage) {
+    pub fn set_objective(&self, image: &MetadataImage) {
         let objective_ms = self.config.effective(image).latency_objective_ms;
         self.quotas.objective.set(objective_ms.map(|ms| ms.unsigned_abs() * 1_000));
     }
@@ -292,7 +296,7 @@ impl Shard {
     }
 
     /// The same, and other tasks run while it visits the partitions.
-    pub(crate) async fn snapshot_in_turns(&self) -> ShardSnapshot {
+    pub async fn snapshot_in_turns(&self) -> ShardSnapshot {
         // Side by side, because each turn of a busy shard delays the answer.
         join(transaction::observe(self), self.partitions.observe_in_turns()).await;
         self.net.observe();

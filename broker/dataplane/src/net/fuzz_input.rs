@@ -7,34 +7,38 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 /// What is left of an input. After its end every choice is 0.
-pub(crate) struct Input<'a>(pub(crate) &'a [u8]);
+pub struct Input<'a>(pub &'a [u8]);
 
 impl<'a> Input<'a> {
-    pub(crate) fn byte(&mut self) -> u8 {
+    /// The next byte.
+    pub fn byte(&mut self) -> u8 {
         self.0.split_off_first().copied().unwrap_or(0)
     }
 
-    pub(crate) fn below(&mut self, bound: usize) -> usize {
+    /// A number below `bound`.
+    pub fn below(&mut self, bound: usize) -> usize {
         let low = self.byte();
         usize::from(u16::from_le_bytes([low, if bound > 256 { self.byte() } else { 0 }])) % bound
     }
 
-    pub(crate) fn pick<T: Copy>(&mut self, all: &[T]) -> T {
+    /// One of `all`.
+    pub fn pick<T: Copy>(&mut self, all: &[T]) -> T {
         all[self.below(all.len())]
     }
 
-    pub(crate) fn bytes(&mut self) -> &'a [u8] {
+    /// Up to 255 bytes.
+    pub fn bytes(&mut self) -> &'a [u8] {
         let len = usize::from(self.byte()).min(self.0.len());
         self.0.split_off(..len).unwrap_or_default()
     }
 
     /// A length, often near the size of a buffer or a record.
-    pub(crate) fn length(&mut self) -> usize {
+    pub fn length(&mut self) -> usize {
         self.pick(&[0, 0, 4094, 16_382, 32_766]) + usize::from(self.byte())
     }
 
     /// The next message, after any bytes that begin none. It must survive another trip between nodes.
-    pub(crate) fn message<M: Serialize + DeserializeOwned>(&mut self) -> Option<M> {
+    pub fn message<M: Serialize + DeserializeOwned>(&mut self) -> Option<M> {
         loop {
             if let Ok((message, rest)) = postcard::take_from_bytes(self.0) {
                 self.0 = rest;
@@ -46,27 +50,26 @@ impl<'a> Input<'a> {
     }
 
     /// Reads all messages of one type.
-    pub(crate) fn count<M: Serialize + DeserializeOwned>(mut self) -> usize {
+    pub fn count<M: Serialize + DeserializeOwned>(mut self) -> usize {
         std::iter::from_fn(|| self.message::<M>()).count()
     }
 }
 
 /// Asserts that the receiver of a message reads what was sent.
-pub(crate) fn travels<M: Serialize + DeserializeOwned>(message: &M) {
+pub fn travels<M: Serialize + DeserializeOwned>(message: &M) {
     let sent = postcard::to_stdvec(message).expect("a message can be written");
     let received: M = postcard::from_bytes(&sent).expect("a written message can be read");
     assert_eq!(postcard::to_stdvec(&received), Ok(sent));
 }
 
 /// Bytes in which a shift shows.
-pub(crate) fn pattern(from: usize, len: usize) -> Vec<u8> {
+pub fn pattern(from: usize, len: usize) -> Vec<u8> {
     let period: Vec<u8> = (0..251).collect();
     period.repeat(len / 251 + 2)[from % 251..][..len].to_vec()
 }
 
 /// Runs a target on inputs of small numbers, extreme ones, names and ids, and adds up its results.
-#[cfg(test)]
-pub(crate) fn seeded(seeds: u64, target: fn(&[u8]) -> usize) -> usize {
+pub fn seeded(seeds: u64, target: fn(&[u8]) -> usize) -> usize {
     use rand::{RngExt, SeedableRng};
     let run = |seed| {
         let (mut random, mut input) = (rand::rngs::StdRng::seed_from_u64(seed), Vec::new());

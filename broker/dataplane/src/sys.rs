@@ -173,7 +173,7 @@ pub fn give_back_memory() {
 }
 
 /// Lets go of this thread's empty pages. The allocator does that only after many allocations, so idle threads would hold megabytes.
-pub(crate) fn release_empty_pages() {
+pub fn release_empty_pages() {
     /// An empty page outlasts so many collections. A forced one would also unmap what the shards are about to use again.
     const ROUNDS: usize = 16;
     for _ in 0..ROUNDS {
@@ -183,7 +183,7 @@ pub(crate) fn release_empty_pages() {
 }
 
 /// Keeps the allocator from asking for huge pages for what it maps from now on. Many threads each touch a little of much address space.
-pub(crate) fn keep_heap_in_small_pages() {
+pub fn keep_heap_in_small_pages() {
     /// `mi_option_allow_thp`, which the bindings do not name.
     const ALLOW_HUGE_PAGES: libmimalloc_sys::mi_option_t = 43;
     const _: () = assert!(libmimalloc_sys::_mi_option_last == 47, "mimalloc's options have changed: look this one up again");
@@ -192,13 +192,13 @@ pub(crate) fn keep_heap_in_small_pages() {
 }
 
 /// Asks the kernel not to use huge pages for these addresses. A failure only costs memory.
-pub(crate) fn advise_small_pages(addresses: std::ops::Range<usize>) {
+pub fn advise_small_pages(addresses: std::ops::Range<usize>) {
     // SAFETY: this advice changes no content and no mapping, and the kernel checks the addresses.
     unsafe { libc::madvise(std::ptr::without_provenance_mut(addresses.start), addresses.len(), libc::MADV_NOHUGEPAGE) };
 }
 
 /// Gives this process huge pages only where it asks for them, whatever the host's default is. False before Linux 6.18.
-pub(crate) fn allow_only_advised_huge_pages() -> bool {
+pub fn allow_only_advised_huge_pages() -> bool {
     const EXCEPT_ADVISED: libc::c_ulong = 2;
     // SAFETY: no pointers.
     unsafe { libc::prctl(libc::PR_SET_THP_DISABLE, 1usize, EXCEPT_ADVISED, 0usize, 0usize) == 0 }
@@ -219,7 +219,7 @@ pub fn probe_io_uring() -> io::Result<()> {
 }
 
 /// Unlocks the buffers that are registered with an io_uring. The kernel refuses any other descriptor, and nothing happens.
-pub(crate) fn unregister_ring_buffers(descriptor: i32) {
+pub fn unregister_ring_buffers(descriptor: i32) {
     const IORING_UNREGISTER_BUFFERS: u32 = 1;
     // SAFETY: no memory is passed, and the kernel keeps a buffer as long as an operation uses it.
     unsafe { libc::syscall(libc::SYS_io_uring_register, descriptor, IORING_UNREGISTER_BUFFERS, 0usize, 0u32) };

@@ -22,7 +22,7 @@ use crate::runtime::{ShardId, clock};
 const STAMPED_WITHIN: Duration = Duration::from_secs(2);
 
 /// Refuses before anything is created, and so in a dry run too, what [`confirm_emptied`] would refuse afterwards.
-pub(crate) async fn check_reach(shard: &Shard, begin: &Begin) -> Result<(), ApiError> {
+pub async fn check_reach(shard: &Shard, begin: &Begin) -> Result<(), ApiError> {
     let image = shard.image();
     let Some(topic) = begin.topics.iter().find(|topic| topic.id.is_some_and(|id| image.may_have_had(id))) else { return Ok(()) };
     if planted!(OldLogsKept) {
@@ -33,7 +33,7 @@ pub(crate) async fn check_reach(shard: &Shard, begin: &Begin) -> Result<(), ApiE
 }
 
 /// Tells the controller if all nodes have cleared away the earlier lives of the reborn ones among these topics.
-pub(crate) async fn confirm_emptied(shard: &Shard, imports: &Imports) -> Result<(), ApiError> {
+pub async fn confirm_emptied(shard: &Shard, imports: &Imports) -> Result<(), ApiError> {
     let image = shard.image();
     let reborn = imports.topics.iter().filter_map(|topic| Some((topic, *image.imports.reborn.get(&topic.id)?)));
     let Some((newest, since)) = reborn.clone().max_by_key(|(_, since)| *since) else { return Ok(()) };

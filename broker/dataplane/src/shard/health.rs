@@ -56,11 +56,12 @@ pub fn hung_files(config: &Config) -> Option<String> {
 }
 
 /// True if what hangs is a read. Readers give up, so its end does not show that the disk answers.
-pub(crate) fn has_hung_read(config: &Config) -> bool {
+pub fn has_hung_read(config: &Config) -> bool {
     silent_for(hung_after(config), [Work::Read, Work::Lookup]).is_some()
 }
 
-pub(crate) fn hung_after(config: &Config) -> Duration {
+/// How long a disk may be silent before it counts as hung.
+pub fn hung_after(config: &Config) -> Duration {
     // A leader has to report its disk before it blames its followers and drops them from the ISR.
     Duration::from_millis(u64::try_from(config.replica_lag_time_max_ms / 2).unwrap_or(0)).max(HUNG_AFTER_MIN)
 }

@@ -14,21 +14,22 @@ use crate::runtime::yield_budget::Pace;
 const STEPS_OF_A_VISIT: usize = 4;
 
 /// Visits in the order of ids, so a partition that is open all the time comes exactly once, whatever is opened or closed meanwhile.
-pub(crate) struct Walk<'a, D: Disk> {
+pub struct Walk<'a, D: Disk> {
     partitions: &'a PartitionManager<D>,
     last: Option<TopicPartition>,
     pace: Pace,
 }
 
 impl<D: Disk> PartitionManager<D> {
-    pub(crate) fn walk(&self) -> Walk<'_, D> {
+    /// Begins before the first partition.
+    pub fn walk(&self) -> Walk<'_, D> {
         Walk { partitions: self, last: None, pace: Pace::new() }
     }
 }
 
 impl<D: Disk> Walk<'_, D> {
     /// The next open partition. No borrow may be held across this call.
-    pub(crate) async fn next(&mut self) -> Option<Rc<Partition<D>>> {
+    pub async fn next(&mut self) -> Option<Rc<Partition<D>>> {
         self.pace.steps(STEPS_OF_A_VISIT).await;
         let partition = self.partitions.first_after(self.last)?;
         self.last = Some(partition.id);

@@ -53,7 +53,7 @@ pub struct Net {
     /// The keys and certificates of the process; not in a simulation.
     pub certificates: OnceCell<Arc<Certificates>>,
     /// Tells the sweep when to close the connections of all clients.
-    pub(crate) lifecycle: OnceCell<Arc<Lifecycle>>,
+    pub lifecycle: OnceCell<Arc<Lifecycle>>,
     /// Woken when a connection has ended.
     pub(crate) ended: WakerCell,
     /// So many of the connections that have moved here are to go back before the next sweep.

@@ -37,7 +37,7 @@ impl<T> BoxedFuture<T> {
 
     /// The same for a large future, which is then copied only once and takes no room in the caller's stack frame.
     #[inline(never)]
-    pub(crate) fn made_by<F: Future<Output = T> + 'static>(make: impl FnOnce() -> F) -> BoxedFuture<T> {
+    pub fn made_by<F: Future<Output = T> + 'static>(make: impl FnOnce() -> F) -> BoxedFuture<T> {
         let mut place = super::take().unwrap_or_else(empty_place);
         place.set(Some(make()));
         BoxedFuture(Some(place))

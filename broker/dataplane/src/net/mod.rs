@@ -3,7 +3,7 @@
 pub mod accept;
 pub mod connection;
 #[cfg(any(test, debug_assertions))]
-pub(crate) mod fuzz_input;
+pub mod fuzz_input;
 pub mod handshake;
 pub mod memory;
 pub mod operator;

@@ -17,10 +17,3 @@ impl Witness for AuditLog {
         audit::refused(who, refusal, verdict);
     }
 }
-
-/// A gate with authorization off, for tests of handlers.
-#[cfg(test)]
-pub fn open_gate(listener: &str) -> Gate<'_> {
-    static NOBODY: access::Principal = access::Principal::ANONYMOUS;
-    Gate::of(Default::default(), &NOBODY, [127, 0, 0, 1].into(), listener, coreline_wire::api::ApiKey::Metadata.code())
-}

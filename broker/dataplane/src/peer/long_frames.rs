@@ -17,7 +17,8 @@ use crate::runtime::task_queue;
 const PIECE_BYTES: usize = 64 << 10;
 
 impl Link {
-    pub(crate) async fn send_long<M: Serialize + Send + 'static>(&self, kind: u16, request: u32, body: M) -> io::Result<()> {
+    /// Sends a message of any length in pieces.
+    pub async fn send_long<M: Serialize + Send + 'static>(&self, kind: u16, request: u32, body: M) -> io::Result<()> {
         let frame = compute(move || frame_head(kind, request, &body, 0)).await;
         for piece in frame.chunks(PIECE_BYTES) {
             self.stream.send(piece, &[]).await?;
@@ -26,7 +27,8 @@ impl Link {
         Ok(())
     }
 
-    pub(crate) async fn receive_long<M: DeserializeOwned + Send + 'static>(&self) -> io::Result<M> {
+    /// Receives one.
+    pub async fn receive_long<M: DeserializeOwned + Send + 'static>(&self) -> io::Result<M> {
         let header = self.stream.peek_header(FRAME_BYTES_MAX).await?;
         let mut pieces: Vec<Bytes> = Vec::new();
         for from in (0..header.frame_bytes()).step_by(PIECE_BYTES) {

@@ -166,10 +166,7 @@ fn prepare(socket: &Socket) -> io::Result<()> {
 mod tests {
     use std::net::{TcpListener, TcpStream};
 
-    use openraft::AsyncRuntime;
-
     use super::*;
-    use crate::quorum::runtime::QuorumRuntime;
 
     #[test]
     fn a_silent_address_does_not_hide_the_next() {
@@ -178,9 +175,10 @@ mod tests {
         // A listener with a full queue does not answer.
         SockRef::from(&silent).listen(0).expect("listens");
         let _queued = TcpStream::connect(addresses[0]).expect("the one place");
-        QuorumRuntime::run(async {
+        let test = async {
             assert!(matches!(clock::within(Duration::from_secs(20), connect_to_any(addresses.into())).await, Some(Ok(_))));
             assert!(connect_to_any(Vec::new()).await.is_err());
-        });
+        };
+        coreline_reactor::Executor::default().run(test).expect("an executor");
     }
 }

@@ -103,10 +103,7 @@ impl Table {
 mod tests {
     use std::sync::Condvar;
 
-    use openraft::AsyncRuntime;
-
     use super::*;
-    use crate::quorum::runtime::QuorumRuntime;
 
     /// The port that the resolver answers with. It fails for 0, and hangs while there is none.
     static ANSWER: (Mutex<Option<u16>>, Condvar) = (Mutex::new(None), Condvar::new());
@@ -128,7 +125,7 @@ mod tests {
     #[test]
     fn the_last_answer_counts_while_the_resolver_hangs_or_fails() {
         let port = async |name: &str| TESTED.resolve(name).await.map(|found| found[0].port()).map_err(|error| error.to_string());
-        QuorumRuntime::run(async {
+        let test = async {
             assert_eq!(clock::within(FRESH_WITHIN, port("a:1")).await, None);
             TESTED.learn("b:1");
             answer(Some(1)).await;
@@ -138,6 +135,7 @@ mod tests {
             answer(Some(0)).await;
             assert_eq!((port("a:1").await, port("b:1").await), (Ok(2), Ok(1)));
             assert_eq!(port("c:1").await, Err("no name server".to_owned()));
-        });
+        };
+        coreline_reactor::Executor::default().run(test).expect("an executor");
     }
 }

@@ -47,7 +47,7 @@ const TOPIC_ID_VERSION_MIN: i16 = 13;
 /// First version with sessions (KIP-227).
 const SESSION_VERSION_MIN: i16 = 7;
 /// The isolation level that hides open and aborted transactions.
-pub(super) const READ_COMMITTED: i8 = 1;
+pub const READ_COMMITTED: i8 = 1;
 /// Fetches of at least this size may get old records past the page cache.
 const DIRECT_FETCH_BYTES_MIN: i32 = 64 << 10;
 /// Enough for the fields of a response, of a topic without its name, or of a partition without an error.

@@ -295,7 +295,7 @@ mod tests {
     fn every_stage_has_a_cause_and_is_in_the_manual() {
         for stage in named(|_| 1).keys() {
             assert_ne!(Cause::of(stage), Cause::Other, "{stage}");
-            assert!(include_str!("../../docs/operate/monitoring.md").contains(&format!("`{stage}`")), "{stage}");
+            assert!(include_str!("../../../docs/operate/monitoring.md").contains(&format!("`{stage}`")), "{stage}");
         }
     }
 }
