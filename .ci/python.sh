@@ -41,8 +41,8 @@ part_migration() {
 
 part_rig() {
   cd bench-harness
-  style --config rig/pyproject.toml rig balance schemas tiers
-  types rig balance schemas tiers
+  style --config rig/pyproject.toml rig balance counts schemas tiers
+  types rig balance counts schemas tiers
   "$tools/bin/python" -B -m doctest rig/figures.py rig/protocol.py
 }
 

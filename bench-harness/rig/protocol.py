@@ -1,5 +1,6 @@
 """Frames and fields of the Kafka protocol, for clients that must cost less than the server."""
 
+import functools
 import socket
 import struct
 from typing import Any
@@ -38,10 +39,15 @@ def crc32c(data: bytes) -> int:
     """
     crc = 0xFFFFFFFF
     for byte in data:
-        crc ^= byte
-        for _ in range(8):
-            crc = crc >> 1 ^ (0x82F63B78 if crc & 1 else 0)
+        crc = crc >> 8 ^ crc_of_byte(crc & 0xFF ^ byte)
     return crc ^ 0xFFFFFFFF
+
+
+@functools.cache
+def crc_of_byte(crc: int) -> int:
+    for _ in range(8):
+        crc = crc >> 1 ^ (0x82F63B78 if crc & 1 else 0)
+    return crc
 
 
 class Fields:
@@ -67,8 +73,14 @@ class Link:
         self.buffer = memoryview(bytearray(ANSWER_BYTES_MAX))
 
     def call(self, frame: bytes) -> Fields:
-        """The answer behind its correlation id, which the next call overwrites."""
+        self.send(frame)
+        return self.answer()
+
+    def send(self, frame: bytes) -> None:
         self.socket.sendall(frame)
+
+    def answer(self) -> Fields:
+        """What follows the correlation id. The next answer overwrites it."""
         length = int.from_bytes(self.receive(4))
         if length > ANSWER_BYTES_MAX:
             raise ConnectionError(f"an answer has {length} bytes, more than {ANSWER_BYTES_MAX}")

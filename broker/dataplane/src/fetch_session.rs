@@ -133,7 +133,8 @@ pub struct SessionCache {
 #[derive(Debug)]
 pub struct MovingSessions(Vec<(i32, Session)>);
 
-fn next_epoch(epoch: i32) -> i32 {
+/// The epoch of the request after one with this epoch.
+pub(crate) fn next_epoch(epoch: i32) -> i32 {
     if epoch < 0 {
         FINAL_EPOCH
     } else if epoch == i32::MAX {
@@ -202,6 +203,11 @@ impl SessionCache {
     /// True if a later fetch of the session has begun than the one with this epoch.
     pub fn has_gone_past(&self, session_id: i32, epoch: i32) -> bool {
         self.sessions.get(&session_id).is_some_and(|session| session.epoch != next_epoch(epoch))
+    }
+
+    /// A number that sorts a partition among those of its session. One that is not there comes last.
+    pub(crate) fn order_of(&self, session_id: i32, key: &FetchKey) -> u64 {
+        self.sessions.get(&session_id).and_then(|session| session.entries.get(key)).map_or(u64::MAX, |entry| entry.order)
     }
 
     /// True if there are no sessions.

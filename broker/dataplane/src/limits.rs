@@ -21,7 +21,7 @@ pub const REQUEST_HEADER_BYTES_MAX: usize = 64 * 1024;
 /// Largest fetch request that may wait for its full `max_wait_ms`; one with 10,000 partitions is smaller. Larger ones wait for at most half
 /// a second, because they hold memory.
 pub const PATIENT_FETCH_BYTES_MAX: usize = 1 << 20;
-/// Most partitions whose ends a connection remembers between fetches; a larger fetch asks all its shards each time.
+/// Most partitions that a connection without a session keeps between fetches; a larger fetch asks all its shards each time.
 pub const WATCHED_PARTITIONS_MAX: usize = 8 * 1024;
 /// Most consumers of a shard whose watches keep their credits of the mesh between fetches; with more, no watch outlasts its fetch.
 pub const WATCHING_CONNECTIONS_MAX: usize = MESH_PARKED_CREDITS / 2;

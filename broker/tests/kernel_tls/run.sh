@@ -21,7 +21,7 @@ cd "$(dirname "$0")/../../.."
 
 cargo test --workspace --no-run --lib --test node --message-format json-render-diagnostics >"$work/built"
 built() { grep "\"name\":\"$1\"" "$work/built" | sed -n 's/.*"executable":"\([^"]*\)".*/\1/p' | grep "$2"; }
-unit=$(built coreline_broker /deps/) security=$(built node /deps/) coreline=$(built coreline '/coreline$')
+unit=$(built coreline_dataplane /deps/) security=$(built node /deps/) coreline=$(built coreline '/coreline$')
 
 # Programs keep their paths, which the tests know.
 root=$work/root modules=$(dirname "$(find "$work/kernel" -name modules.order)")

@@ -32,6 +32,7 @@ mod several_disks;
 mod shrink;
 mod shrink_checks;
 mod stored_settings;
+mod subscriptions;
 mod tool;
 mod tool_files;
 mod tool_records;

@@ -339,7 +339,7 @@ fn requests_over_many_partitions_give_way(broker: &Broker, stream: &mut TcpStrea
     // Name, key, version, body, and how many of its loops look at every partition.
     let kinds: [(&str, i16, i16, Vec<u8>, i32); 13] = [
         ("Fetch", 1, 4, fetch(0, 0), 4),
-        ("Fetch that waits", 1, 4, fetch(end, 20), 6),
+        ("Fetch that waits", 1, 4, fetch(end, 20), 5),
         ("Produce, acks=all", 0, 7, produce(-1), 6),
         ("Produce, acks=1", 0, 7, produce(1), 6),
         ("ListOffsets", 2, 1, [&p4(-1)[..], &of_all(topic, partitions, |p| p_and(p, &1i64.to_be_bytes()))].concat(), 3),

@@ -31,7 +31,7 @@ pub(crate) fn check() -> Vec<String> {
     let read = |name: &str| std::fs::read_to_string(root().join(name)).unwrap_or_default();
     complaints.extend(own_marks(&read("broker/tests/config/kafka-4.4.tsv")));
     complaints.extend(test_command(&read("README.md"), &read(".ci/run")));
-    complaints.extend(unlisted_metrics("metrics/registry.rs", &read("broker/src/metrics/registry.rs")));
+    complaints.extend(unlisted_metrics("metrics/registry.rs", &read("broker/dataplane/src/metrics/registry.rs")));
     complaints.extend(documents().iter().flat_map(|(path, text)| unlisted_metrics(path, text)));
     complaints
 }

@@ -26,7 +26,7 @@ const CRATE_TABLE: &[(&str, &[&str])] = &[
     ("cli", &["wire", "text", "auth", "registry", "tuning", "client", "http", "tier", "status", "schema"]),
     ("console", &["wire", "auth", "registry", "client", "tier", "status", "cli", "schema"]),
     (
-        "broker",
+        "dataplane",
         &[
             "wire",
             "text",
@@ -40,6 +40,26 @@ const CRATE_TABLE: &[(&str, &[&str])] = &[
             "coordinator",
             "client",
             "http",
+            "tier",
+            "status",
+            "schema",
+        ],
+    ),
+    (
+        "broker",
+        &[
+            "dataplane",
+            "wire",
+            "text",
+            "auth",
+            "registry",
+            "tuning",
+            "reactor",
+            "storage",
+            "metadata",
+            "controller",
+            "coordinator",
+            "client",
             "tier",
             "status",
             "cli",
@@ -114,7 +134,7 @@ pub(crate) fn command_line_uses(source: &Source) -> Vec<String> {
     lines.map(|(line, _)| format!("{}:{line}: uses the command line", source.path)).collect()
 }
 
-pub(crate) const MODULE_RULE: &str = "Inside the broker every folder is a layer of its own and uses only those below it: start -> cluster -> replication -> \
+pub(crate) const MODULE_RULE: &str = "Inside the broker every folder is a layer of its own and uses only those below it: start -> cluster -> record_path -> replication -> \
 transaction_lines -> peer -> net -> dispatch -> handler -> shard -> coordinator -> partition -> controller -> quorum -> telemetry -> security -> request -> quota -> tls -> config -> metadata -> runtime -> purgatory -> metrics -> spare -> nouns. There are no \
 exceptions: move what is used down, pass it in, or let the upper layer call.";
 
@@ -123,6 +143,7 @@ const BROKER_LAYERS: &[&[&str]] = &[
     &["main"],
     &["start"],
     &["cluster"],
+    &["record_path"],
     &["replication"],
     &["transaction_lines"],
     &["peer"],
@@ -156,9 +177,9 @@ fn layer_of(layers: &[&[&str]], path: &str) -> Option<usize> {
     fits.filter(|(_, prefix)| depth(prefix)).max_by_key(|(_, prefix)| prefix.len()).map(|(i, _)| i)
 }
 
-/// Checks every use of one module of the broker by another.
+/// Checks every use of one module of the broker by another, in both of its crates.
 pub(crate) fn broker_modules(sources: &[Source]) -> Vec<String> {
-    modules(sources, "broker/src/", BROKER_LAYERS)
+    ["broker/src/", "broker/dataplane/src/"].into_iter().flat_map(|root| modules(sources, root, BROKER_LAYERS)).collect()
 }
 
 /// Checks every use of one module of storage by another.
@@ -250,8 +271,14 @@ bytes as arguments. Think: can the decision be separated from the doing, so that
 to the list.";
 
 /// Files and folders that may name the reactor.
-const REACTOR_HOMES: &[&str] =
-    &["storage/src/io/", "broker/src/net/", "broker/src/peer/sockets.rs", "broker/src/quorum/", "broker/src/runtime/", "broker/src/start/"];
+const REACTOR_HOMES: &[&str] = &[
+    "storage/src/io/",
+    "broker/dataplane/src/net/",
+    "broker/dataplane/src/peer/sockets.rs",
+    "broker/src/quorum/",
+    "broker/dataplane/src/runtime/",
+    "broker/src/start/",
+];
 
 /// Crates without any I/O.
 const PURE_CRATES: &[&str] = &["wire", "status"];
@@ -328,8 +355,8 @@ mod tests {
 
     #[test]
     fn io_outside_the_shells_is_found() {
-        assert_eq!(io_homes(&Source::new("broker/src/partition/append.rs", "use coreline_reactor::sleep;\n")).len(), 1);
-        assert!(io_homes(&Source::new("broker/src/net/accept.rs", "use coreline_reactor::RingSocket;\n")).is_empty());
+        assert_eq!(io_homes(&Source::new("broker/dataplane/src/partition/append.rs", "use coreline_reactor::sleep;\n")).len(), 1);
+        assert!(io_homes(&Source::new("broker/dataplane/src/net/accept.rs", "use coreline_reactor::RingSocket;\n")).is_empty());
         assert_eq!(io_homes(&Source::new("wire/src/frame.rs", "let t = std::time::Instant::now();\n")).len(), 1);
         assert_eq!(io_homes(&Source::new("broker/status/src/plan.rs", "use std::fs;\n")).len(), 1);
     }

@@ -95,8 +95,8 @@ nix, rustix or a safe type already do this?";
 const UNSAFE_HOMES: &[&str] = &[
     "storage/reactor/",
     "storage/src/io/",
-    "broker/src/net/sendfile.rs",
-    "broker/src/sys.rs",
+    "broker/dataplane/src/net/sendfile.rs",
+    "broker/dataplane/src/sys.rs",
     "broker/tests/node/process.rs",
     "broker/tests/node/service.rs",
     "broker/tests/clients/rust-rdkafka/src/member.rs",
@@ -166,9 +166,12 @@ mod tests {
     #[test]
     fn unsafe_is_found_outside_and_unexplained() {
         let found = |path: &str, text: &str| unsafe_homes(&Source::new(path, text)).len();
-        assert_eq!(found("broker/src/net/send.rs", "// SAFETY: fine\nunsafe { f() }\n"), 1);
+        assert_eq!(found("broker/dataplane/src/net/send.rs", "// SAFETY: fine\nunsafe { f() }\n"), 1);
         assert_eq!(found("storage/src/io/aligned.rs", "unsafe { f() }\n"), 1);
         assert_eq!(found("storage/src/io/aligned.rs", "// SAFETY: the length was checked\nunsafe { f() }\n"), 0);
-        assert_eq!(found("broker/src/net/send.rs", "// unsafe would be wrong here\nlet s = \"unsafe\"; #[allow(unsafe_code)]\n"), 0);
+        assert_eq!(
+            found("broker/dataplane/src/net/send.rs", "// unsafe would be wrong here\nlet s = \"unsafe\"; #[allow(unsafe_code)]\n"),
+            0
+        );
     }
 }

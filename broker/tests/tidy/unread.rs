@@ -11,9 +11,9 @@ missing, or the declaration should go. A setting that is only stored and shown s
 /// Checks the declarations against every other file of the broker.
 pub(crate) fn check(sources: &[Source]) -> Vec<String> {
     let outside = |folder: &'static str| {
-        let files = sources
-            .iter()
-            .filter(move |s| ["broker", "metadata", "controller", "coordinator"].contains(&s.krate()) && !s.path.starts_with(folder));
+        let files = sources.iter().filter(move |s| {
+            ["broker", "dataplane", "metadata", "controller", "coordinator"].contains(&s.krate()) && !s.path.starts_with(folder)
+        });
         files.map(Source::code).collect::<Vec<_>>().join("\n")
     };
     let mut complaints = Vec::new();
@@ -45,12 +45,13 @@ pub(crate) fn check(sources: &[Source]) -> Vec<String> {
     for key in TOPIC_KEYS.iter().filter(|key| !key.doc.contains("has no effect") && !reads(&readers, key.name)) {
         complaints.push(format!("the topic setting {} is read nowhere", key.name));
     }
-    let registry = sources.iter().find(|s| s.path == "broker/src/metrics/registry.rs").map_or("", Source::code);
+    let registry = sources.iter().find(|s| s.path == "broker/dataplane/src/metrics/registry.rs").map_or("", Source::code);
     // `observe.rs` copies counters from other parts.
-    let mut counters = outside("broker/src/metrics");
-    counters.extend(sources.iter().filter(|s| s.path == "broker/src/metrics/observe.rs").map(Source::code));
-    for function in
-        ["observe_store(", "observe_frame(", ".appended(", ".fetched("].iter().filter(|f| !outside("broker/src/metrics").contains(**f))
+    let mut counters = outside("broker/dataplane/src/metrics");
+    counters.extend(sources.iter().filter(|s| s.path == "broker/dataplane/src/metrics/observe.rs").map(Source::code));
+    for function in ["observe_store(", "observe_frame(", ".appended(", ".fetched("]
+        .iter()
+        .filter(|f| !outside("broker/dataplane/src/metrics").contains(**f))
     {
         complaints.push(format!("no code calls {function}) of metrics/observe.rs"));
     }
@@ -95,10 +96,10 @@ mod tests {
     fn an_unread_setting_and_an_unused_metric_are_found() {
         let sources = [
             Source::new(
-                "broker/src/metrics/registry.rs",
+                "broker/dataplane/src/metrics/registry.rs",
                 "    pub enum Counter: Counter {\n        Lonely = \"coreline_lonely_total\",\n        Used = \"x\",\n",
             ),
-            Source::new("broker/src/net/accept.rs", "metrics.inc(Counter::Used); config.num_partitions;"),
+            Source::new("broker/dataplane/src/net/accept.rs", "metrics.inc(Counter::Used); config.num_partitions;"),
         ];
         let complaints = check(&sources);
         let about = |name: &str| complaints.iter().any(|c| c.split(' ').any(|word| word == name));

@@ -1,7 +1,7 @@
 //! Quotas and limits on connections of a real process: throttled clients are answered at once and then not read, a fetch above its quota is
 //! empty, mutations and connections above theirs are refused, limits change while the broker runs, a parked request is not idle.
 //!
-//! The arithmetic is tested in virtual time beside the code (`src/quota/`). With real clients: `bench-harness/clients/quotas.sh`.
+//! The arithmetic is tested in virtual time beside the code (`dataplane/src/quota/`). With real clients: `bench-harness/clients/quotas.sh`.
 
 use std::io::Write;
 use std::net::TcpStream;

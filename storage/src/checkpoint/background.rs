@@ -34,13 +34,19 @@ pub(crate) async fn run<D: Disk>(checkpoints: &Checkpoints<D>) -> Result<(), Sto
     let mut last_append = (Ticket(0), last_cycle);
     // The unflushed bytes when the logs were last searched in vain for a large write.
     let mut searched_at = 0;
+    let mut last_freeing = last_cycle;
     loop {
         let since = store.work().generation();
         if store.is_closing() {
             return Ok(());
         }
         store.poison.check()?;
-        store.pieces.expire(store.disk.now());
+        let now = store.disk.now();
+        store.pieces.expire(now);
+        if now >= last_freeing + BLOCKS_KEPT {
+            last_freeing = now;
+            store.memory.pool().free_unused();
+        }
         if store.disk.is_short() {
             // Another shard may wait for what this one keeps open.
             store.close_some();
@@ -177,6 +183,8 @@ async fn wait_for_room<D: Disk>(store: &ShardLogs<D>) {
     store.disk.sleep(FULL_RETRY).await;
 }
 
+/// Free blocks of the tails are kept for reuse at least so long, and at most twice that.
+const BLOCKS_KEPT: std::time::Duration = std::time::Duration::from_secs(30);
 /// Like [`RESTART_BYTES`], for placed bytes. A start does not read them, but their first reader has to index them.
 const PLACED_BYTES: u64 = 256 << 20;
 /// Largest write to a segment while no acknowledgement waits for the device, in chunks.

@@ -109,6 +109,7 @@ fn log_start_moved<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, to: Offset)
     state.high_watermark = state.high_watermark.max(to);
     state.check();
     drop(state);
+    log.on_log_start.borrow().iter().for_each(|moved| moved());
     // The flusher removes what lies below.
     store.mark_dirty(log.tp);
 }

@@ -49,10 +49,18 @@ struct Shared {
     /// Bytes in `free`; changed under its lock.
     free_bytes: AtomicUsize,
     /// Blocks for reuse. Appends and reads never wait for the lock: if another thread has it, they allocate or free the block.
-    free: Mutex<Vec<Memory>>,
+    free: Mutex<Free>,
     /// Bytes of the chunks that were set aside, until their last slices are gone.
     spare_bytes: AtomicUsize,
     slabs: Arc<Slabs>,
+}
+
+#[derive(Default)]
+struct Free {
+    /// In the order in which they came back. The newest that fits is used first.
+    blocks: Vec<Memory>,
+    /// So many of the oldest were here at the last [`ChunkPool::free_unused`].
+    unused: usize,
 }
 
 impl ChunkPool {
@@ -63,7 +71,7 @@ impl ChunkPool {
             used_bytes: AtomicUsize::new(0),
             lent_bytes: AtomicUsize::new(0),
             free_bytes: AtomicUsize::new(0),
-            free: Mutex::new(Vec::new()),
+            free: Mutex::default(),
             spare_bytes: AtomicUsize::new(0),
             slabs: Arc::default(),
         }))
@@ -97,7 +105,16 @@ impl ChunkPool {
     pub fn shrink(&self) {
         let mut free = self.0.free.lock().unwrap_or_else(PoisonError::into_inner);
         self.0.free_bytes.store(0, Ordering::Relaxed);
-        *free = Vec::new();
+        *free = Free::default();
+    }
+
+    /// Frees the blocks that no chunk has needed since the last call: what a burst has left, and sizes that are rare.
+    pub(crate) fn free_unused(&self) {
+        let Ok(mut free) = self.0.free.try_lock() else { return };
+        let unused = free.unused;
+        let bytes = free.blocks.drain(..unused).map(|block| block.layout.size()).sum();
+        self.0.free_bytes.fetch_sub(bytes, Ordering::Relaxed);
+        free.unused = free.blocks.len();
     }
 
     /// The stock from which chunks are cut first.
@@ -161,9 +178,10 @@ impl Shared {
 
     fn take_free(&self, capacity: usize) -> Option<Memory> {
         let mut free = self.free.try_lock().ok()?;
-        let at = free.iter().rposition(|m| m.layout.size() == capacity)?;
+        let at = free.blocks.iter().rposition(|m| m.layout.size() == capacity)?;
         self.free_bytes.fetch_sub(capacity, Ordering::Relaxed);
-        Some(free.swap_remove(at))
+        free.unused -= usize::from(at < free.unused);
+        Some(free.blocks.remove(at))
     }
 
     fn give_back(&self, memory: Memory) {
@@ -172,9 +190,9 @@ impl Shared {
         }
         let Ok(mut free) = self.free.try_lock() else { return };
         let kept = self.free_bytes.load(Ordering::Relaxed) + memory.layout.size();
-        if free.len() < FREE_BLOCKS_MAX && kept + self.slabs.bytes() <= self.budget() / 4 * FREE_QUARTERS {
+        if free.blocks.len() < FREE_BLOCKS_MAX && kept + self.slabs.bytes() <= self.budget() / 4 * FREE_QUARTERS {
             self.free_bytes.store(kept, Ordering::Relaxed);
-            free.push(memory);
+            free.blocks.push(memory);
         }
     }
 }
@@ -481,6 +499,20 @@ mod tests {
         drop((sender, chunk));
         assert_eq!(reader.join().unwrap(), total);
         assert_eq!(pool.used_bytes(), 0);
+    }
+
+    #[test]
+    fn of_the_blocks_of_a_burst_only_those_stay_that_are_used_again() {
+        let pool = ChunkPool::new(1 << 20);
+        let hold = |sizes: &[usize]| drop(Vec::from_iter(sizes.iter().map(|blocks| pool.chunk(blocks * ALIGNMENT_MIN).unwrap())));
+        let kept_after_look = || {
+            pool.free_unused();
+            pool.0.free_bytes.load(Ordering::Relaxed) / ALIGNMENT_MIN
+        };
+        hold(&[1, 1, 7, 1, 2, 1, 1]);
+        assert_eq!(kept_after_look(), 14);
+        (0..10).for_each(|_| hold(&[1, 2, 1]));
+        assert_eq!([kept_after_look(), kept_after_look()], [4, 0]);
     }
 
     #[test]

@@ -175,6 +175,7 @@ pub(crate) struct LogInner<D: Disk> {
     pub(crate) state: RefCell<LogState>,
     pub(crate) config: RefCell<LogConfig>,
     on_ack_end: RefCell<Option<AckEndCallback>>,
+    pub(crate) on_log_start: RefCell<Option<Box<dyn Fn()>>>,
     /// Incremented before and after compaction or a cut replaces segment files: odd while files are being renamed.
     pub(crate) swaps: Cell<u64>,
     /// Compaction has finished replacing files.
@@ -218,6 +219,7 @@ impl<D: Disk> Log<D> {
             state: RefCell::new(state),
             config: RefCell::new(config),
             on_ack_end: RefCell::default(),
+            on_log_start: RefCell::default(),
             swaps: Cell::new(0),
             swapped: Notify::default(),
             durable: Notify::default(),
@@ -316,6 +318,11 @@ impl<D: Disk> Log<D> {
     /// Calls `f` with the new acknowledged end whenever it has advanced. Replaces an earlier one. `f` may append.
     pub fn on_ack_end(&self, f: impl Fn(Offset) + 'static) {
         *self.0.on_ack_end.borrow_mut() = Some(Rc::new(f));
+    }
+
+    /// Calls `f` whenever retention or a deletion of records has moved the log start. Replaces an earlier one. `f` must not use the log.
+    pub fn on_log_start(&self, f: impl Fn() + 'static) {
+        *self.0.on_log_start.borrow_mut() = Some(Box::new(f));
     }
 
     /// Waits until the durable end is at least `offset`, asking for a flush where the class does without. `Poisoned` after a device error,

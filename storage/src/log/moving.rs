@@ -128,6 +128,7 @@ impl<D: Disk> LogInner<D> {
         copy.set_high_watermark(state.high_watermark);
         copy.0.config.replace(self.config.borrow().clone());
         copy.0.on_ack_end.replace(self.on_ack_end.take());
+        copy.0.on_log_start.replace(self.on_log_start.take());
         copy.0.holds_deletions.set(self.holds_deletions.get());
         copy.0.has_tier.set(self.has_tier.get());
         copy.0.deleting_passes.set(self.deleting_passes.get());

@@ -19,6 +19,7 @@ pub mod compression;
 pub mod control;
 pub mod crc32c;
 pub mod excerpt;
+mod glance;
 pub mod iter;
 mod lz4_frame;
 pub mod retain;

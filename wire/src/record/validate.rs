@@ -7,6 +7,7 @@
 use super::attributes::{Compression, TimestampType};
 use super::batch::{BatchHeader, HEADER_BYTES, ValidBatch};
 use super::compression::{self, CompressionError};
+use super::glance::glance;
 use super::iter::{Record, Records};
 use super::scan::Scan;
 use super::unpack::{Source, Unpacker};
@@ -191,16 +192,21 @@ pub fn validate_within(
 }
 
 /// The same with a watcher.
-pub fn validate_watched(
+pub fn validate_watched<W: Watcher>(
     batch: &ValidBatch,
     rules: &RecordRules,
     longest: i32,
     unpacker: &mut Unpacker,
-    watcher: &mut impl Watcher,
+    watcher: &mut W,
 ) -> Result<RecordSummary, RecordsError> {
     let header = batch.header();
     let codec = header.compression().unwrap_or_default();
     if codec == Compression::None {
+        if !W::WATCHES
+            && let Some(summary) = glance(header, rules, batch.payload())
+        {
+            return Ok(summary);
+        }
         return look(header, rules, i32::MAX, &mut batch.payload(), watcher);
     }
     let mut pieces = unpacker.open(codec, batch.payload(), rules.unpacked_bytes_max)?;
@@ -209,7 +215,7 @@ pub fn validate_watched(
 }
 
 /// Looks at the records of a payload.
-fn look(
+pub(super) fn look(
     header: &BatchHeader,
     rules: &RecordRules,
     longest: i32,

@@ -57,9 +57,14 @@ impl ShardMetrics {
 
     /// Counts one partition of a fetch response.
     pub fn fetched(&self, topic: TopicId, bytes: u64) {
+        self.fetched_from(topic, 1, bytes);
+    }
+
+    /// The same for several partitions of a topic.
+    pub(crate) fn fetched_from(&self, topic: TopicId, partitions: u64, bytes: u64) {
         self.add(Counter::BytesFetched, bytes);
         self.traffic(topic, |traffic| {
-            traffic.fetches += 1;
+            traffic.fetches += partitions;
             traffic.bytes_out += bytes;
         });
     }

@@ -31,7 +31,7 @@ pub enum Scope {
 pub fn render(shards: &[ShardSnapshot], process: &ProcessFacts, scope: Scope) -> String {
     let sum = if scope == Scope::Node { super::node::sum(shards) } else { None };
     let shards = sum.as_ref().map_or(shards, std::slice::from_ref);
-    let mut out = Text(String::with_capacity(16 * 1024), scope);
+    let mut out = Text(String::with_capacity(room_for(shards)), scope);
     // The quorum runs on shard 0. A zero of another shard would look like a quorum without a leader.
     let having = |name: &'static str| shards.iter().filter(move |s| s.shard == 0 || !name.starts_with("coreline_quorum_"));
     for counter in Counter::ALL {
@@ -109,7 +109,23 @@ pub fn render(shards: &[ShardSnapshot], process: &ProcessFacts, scope: Scope) ->
     out.one(&registry::PROCESS_START, process.start_seconds);
     out.head(&registry::BUILD_INFO);
     out.sample(registry::BUILD_INFO.name, &[("version", env!("CARGO_PKG_VERSION"))], 1);
-    super::seconds::with_twins(&out.0, scope == Scope::Shards)
+    match scope {
+        Scope::Shards => super::seconds::append_twins(out.0),
+        Scope::Node => super::seconds::with_twins(&out.0, false),
+    }
+}
+
+/// Enough bytes for the page. It has megabytes, and each copy of a string that grows stays in the allocator for a while.
+fn room_for(shards: &[ShardSnapshot]) -> usize {
+    const LINE_BYTES: usize = 128;
+    /// The comments, and what the admin listener adds for a few hundred topics and groups.
+    const OTHER_BYTES: usize = 256 << 10;
+    let lines = |shard: &ShardSnapshot| {
+        let histograms = shard.apis.iter().map(|api| 1 + api.stages.len()).sum::<usize>() + shard.pauses.len() + shard.timings.len();
+        let of_bands = shard.apis.iter().map(|api| api.bands.len() * Stage::ALL.len()).sum::<usize>();
+        histograms * (BUCKET_BOUNDS_US.len() + 3) + of_bands + shard.counters.len() + shard.gauges.len()
+    };
+    OTHER_BYTES + LINE_BYTES * shards.iter().map(lines).sum::<usize>()
 }
 
 /// The text being written. Writing to a `String` cannot fail.

@@ -25,7 +25,20 @@ pub(super) fn declared() -> [MetricSpec; 8] {
 
 /// Metrics in the text format, followed by their twins.
 pub fn with_twins(text: &str, keeps_released: bool) -> String {
-    let (twins, mut kept, mut added) = (twins(), String::with_capacity(text.len()), String::new());
+    let mut kept = String::with_capacity(text.len());
+    let added = twins_of(text, |line, has_twin| kept.extend((keeps_released || !has_twin).then_some(line)));
+    kept + &added
+}
+
+/// The same with the released metrics, and without a copy of the text.
+pub(super) fn append_twins(text: String) -> String {
+    let added = twins_of(&text, |_, _| {});
+    text + &added
+}
+
+/// The twins of the metrics in a text. `each` sees every line, and whether its metric has a twin.
+fn twins_of(text: &str, mut each: impl FnMut(&str, bool)) -> String {
+    let (twins, mut added) = (twins(), String::new());
     let mut twin = None;
     for line in text.split_inclusive('\n') {
         if let Some((name, _)) = line.strip_prefix("# HELP ").and_then(|rest| rest.split_once(' ')) {
@@ -37,9 +50,7 @@ pub fn with_twins(text: &str, keeps_released: bool) -> String {
         {
             let _ = writeln!(added, "{name}{labels} {}", value / per_second);
         }
-        if keeps_released || twin.is_none() {
-            kept += line;
-        }
+        each(line, twin.is_some());
     }
-    kept + &added
+    added
 }

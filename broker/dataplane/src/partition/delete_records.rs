@@ -73,7 +73,7 @@ pub(super) async fn move_starts<D: Disk>(
             Err(code) => failed(*code),
             Ok((partition, before)) => {
                 partition.tell_watchers();
-                // The next fetch tells the new start, also if it relies on a watch.
+                // The next fetch tells the new start, also that of a tier, which the log does not know.
                 partition.high_watermark.interrupt();
                 answer(partition, *before, moved.next())
             }

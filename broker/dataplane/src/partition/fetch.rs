@@ -4,7 +4,6 @@
 
 use std::iter::Peekable;
 use std::rc::Rc;
-use std::task::Waker;
 
 use coreline_storage::io::Disk;
 use coreline_storage::log::ReadPlan;
@@ -308,6 +307,7 @@ pub fn into_chunk(span: ReadSpan) -> Chunk {
 
 /// Waits until one of the partitions reaches the high watermark given for it, gets another leader or is deleted. A reader of
 /// committed records sleeps on while only records of open transactions come.
+#[deprecated(note = "a consumer waits in a watch list")]
 pub async fn wait<D: Disk>(partitions: &PartitionManager<D>, parts: impl Iterator<Item = (FetchPart, Offset)>) {
     let mut pace = Pace::new();
     let moved = WakeOnAny::default();
@@ -369,19 +369,13 @@ impl<D: Disk> Partition<D> {
 }
 
 /// A wait for the high watermark or the last stable offset of a partition. Dropping it ends the wait.
-pub(super) struct Watched<D: Disk> {
+struct Watched<D: Disk> {
     partition: Rc<Partition<D>>,
     committed_only: bool,
     key: u64,
 }
 
 impl<D: Disk> Watched<D> {
-    /// Wakes `waker` when the high watermark moves or its waits are interrupted.
-    pub(super) fn next_move(partition: Rc<Partition<D>>, waker: Waker) -> Self {
-        let key = partition.high_watermark.watch(partition.high_watermark.get().next(), waker);
-        Watched { partition, committed_only: false, key }
-    }
-
     fn mark(&self) -> &Watermark {
         if self.committed_only { &self.partition.stable } else { &self.partition.high_watermark }
     }

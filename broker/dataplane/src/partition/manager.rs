@@ -112,7 +112,7 @@ pub struct PartitionManager<D: Disk> {
     pub(super) changes: Mutex<()>,
     /// Lets one request at a time place its batches.
     pub appends: AppendQueue,
-    pub(super) watches: super::watch::Watches,
+    pub(super) watches: super::watch_list::WatchLists<D>,
     /// Set when the shard exists.
     pub ask_coordinator: OnceCell<AskCoordinator>,
     /// Likewise.

@@ -15,6 +15,7 @@ use coreline_wire::message::import;
 
 use super::claim::Claim;
 use super::watch::Signal;
+use super::watch_list::{Change, ListId};
 use crate::fetch_session::FetchWant;
 use crate::request::Chunk;
 use crate::spare::List;
@@ -354,6 +355,17 @@ pub enum PartitionRequest {
         /// As for `FetchRead`.
         max_bytes: i32,
     },
+    /// The same for a list that outlasts the call, of which only the partitions with news are read.
+    FetchNews {
+        /// Which list.
+        list: Arc<ListId>,
+        /// How it differs from that of the last call.
+        changes: List<Change>,
+        /// Shared with the caller.
+        signal: Arc<Signal>,
+        /// As for `FetchRead`.
+        max_bytes: i32,
+    },
     /// Look offsets up by time.
     ListOffsets(List<OffsetQuery>),
     /// Where epochs end.
@@ -389,6 +401,8 @@ pub enum PartitionReply {
     Produced(List<Produced>, StageStamps),
     /// To `FetchRead`, `FetchGranted` and `FetchWatch`.
     Fetched(List<Fetched>),
+    /// To `FetchNews`: places in the list, and what was read for each.
+    News(List<usize>, List<Fetched>),
     /// To `ListOffsets`.
     Offsets(Vec<OffsetFound>),
     /// To `EpochEnd`.

@@ -47,6 +47,7 @@ mod transaction;
 pub mod unreadable;
 pub mod walk;
 pub mod watch;
+pub mod watch_list;
 
 pub use coreline_metadata::claim;
 
@@ -300,6 +301,8 @@ impl<D: Disk> Partition<D> {
                 partition.local_end(end);
             }
         });
+        let weak = Rc::downgrade(&partition);
+        partition.log.on_log_start(move || weak.upgrade().iter().for_each(|partition| partition.high_watermark.tell_listeners()));
         partition
     }
 

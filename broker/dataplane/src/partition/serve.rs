@@ -122,6 +122,10 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
             PartitionRequest::FetchWatch { parts, signal, max_bytes } => {
                 reply!(PartitionReply::Fetched(watch::watch(&self, &parts, &signal, max_bytes).await))
             }
+            PartitionRequest::FetchNews { list, changes, signal, max_bytes } => reply!({
+                let (places, fetched) = watch::news(&self, &list, changes, &signal, max_bytes).await;
+                PartitionReply::News(places, fetched)
+            }),
             PartitionRequest::ListOffsets(queries) => reply!(PartitionReply::Offsets(lookup::list_offsets(&self, &queries).await)),
             PartitionRequest::EpochEnd(queries) => reply!(PartitionReply::Epochs(lookup::epoch_ends(&self, &queries).await)),
             PartitionRequest::DeleteRecords { parts, timeout_ms } => {

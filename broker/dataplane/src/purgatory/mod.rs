@@ -4,6 +4,7 @@
 //! without polling all of them again. For deadlines, the caller races the wait against a timer.
 
 pub mod append_queue;
+pub(crate) mod marks;
 pub mod wake_on_any;
 pub mod watermark;
 

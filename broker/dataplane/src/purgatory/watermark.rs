@@ -7,11 +7,12 @@ use std::cell::{Cell, RefCell};
 use std::fmt::Display;
 use std::future::Future;
 use std::pin::Pin;
+use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
 use coreline_wire::ids::Offset;
 
-/// The value and its waiters, whose number is limited by the requests in flight (`limits.rs`).
+/// The value and its waiters, whose number is limited by the connections and the requests in flight (`limits.rs`).
 #[derive(Debug)]
 pub struct Watermark<T: Copy = Offset> {
     value: Cell<T>,
@@ -25,7 +26,35 @@ pub struct Watermark<T: Copy = Offset> {
 struct Waiter<T> {
     key: u64,
     at_least: T,
-    waker: Waker,
+    who: Who,
+}
+
+#[derive(Debug)]
+enum Who {
+    Task(Waker),
+    /// With the number that it is told.
+    Listener(Rc<dyn Listener>, usize),
+}
+
+impl Who {
+    fn wake(&self) {
+        match self {
+            Who::Task(waker) => waker.wake_by_ref(),
+            Who::Listener(listener, number) => listener.tell(*number),
+        }
+    }
+}
+
+/// Waits for many watermarks at once, and has to know which of them has moved.
+pub(crate) trait Listener {
+    /// The wait with this number has ended. This must not use the watermark.
+    fn tell(&self, number: usize);
+}
+
+impl std::fmt::Debug for dyn Listener {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Listener")
+    }
 }
 
 /// Why a wait ended.
@@ -75,7 +104,7 @@ impl<T: Copy + Ord + Display> Watermark<T> {
         self.waiters.borrow_mut().retain(|w| {
             let keep = w.at_least > value;
             if !keep {
-                w.waker.wake_by_ref();
+                w.who.wake();
             }
             keep
         });
@@ -97,7 +126,12 @@ impl<T: Copy + Ord + Display> Watermark<T> {
     pub fn interrupt(&self) {
         self.interruptions.set(self.interruptions.get().wrapping_add(1));
         let due: Vec<Waiter<T>> = self.waiters.borrow_mut().drain(..).collect();
-        due.into_iter().for_each(|w| w.waker.wake());
+        due.into_iter().for_each(|w| w.who.wake());
+    }
+
+    /// Ends the waits of listeners only, for a change that concerns no task.
+    pub(crate) fn tell_listeners(&self) {
+        self.waiters.borrow_mut().extract_if(.., |w| matches!(w.who, Who::Listener(..))).for_each(|w| w.who.wake());
     }
 
     /// True once closed.
@@ -114,8 +148,17 @@ impl<T: Copy + Ord + Display> Watermark<T> {
 impl<T: Copy> Watermark<T> {
     /// Wakes `waker` when the value, which is below `at_least`, reaches it. Returns the key for [`Watermark::unwatch`].
     pub fn watch(&self, at_least: T, waker: Waker) -> u64 {
+        self.add(at_least, Who::Task(waker))
+    }
+
+    /// The same for a listener, which is told `number`.
+    pub(crate) fn listen(&self, at_least: T, listener: Rc<dyn Listener>, number: usize) -> u64 {
+        self.add(at_least, Who::Listener(listener, number))
+    }
+
+    fn add(&self, at_least: T, who: Who) -> u64 {
         let key = self.next_key.replace(self.next_key.get() + 1);
-        self.waiters.borrow_mut().push(Waiter { key, at_least, waker });
+        self.waiters.borrow_mut().push(Waiter { key, at_least, who });
         key
     }
 
@@ -154,8 +197,8 @@ impl<T: Copy + Ord + Unpin> Future for AtLeast<'_, T> {
         }
         let mut waiters = w.waiters.borrow_mut();
         match self.key.and_then(|key| waiters.iter_mut().find(|x| x.key == key)) {
-            Some(waiter) => waiter.waker.clone_from(cx.waker()),
-            None => {
+            Some(Waiter { who: Who::Task(waker), .. }) => waker.clone_from(cx.waker()),
+            _ => {
                 drop(waiters);
                 self.key = Some(w.watch(self.at_least, cx.waker().clone()));
             }

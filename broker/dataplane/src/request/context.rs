@@ -205,7 +205,7 @@ pub struct ConnectionState {
     pub copies_files: bool,
     /// The shards that its requests use.
     pub affinity: RefCell<Affinity>,
-    /// When its last fetch began, and what that has left for the next one (`handler/fetch/owners.rs`).
+    /// When its last fetch began, and what that has left for the next one (`handler/fetch/subscription.rs`).
     pub fetched: RefCell<Option<(Instant, Box<dyn Any>)>>,
     /// Name and version of the client library, as told by ApiVersions v3 and later.
     pub client_software: RefCell<Option<(String, String)>>,

@@ -1,11 +1,13 @@
 //! What the HTTP port refuses: requests of other sites, too much at once, and work that ends the parser.
 
 use std::io::Write;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use coreline_testkit::PATIENCE;
 use coreline_testkit::machine::allows_open_files;
 use coreline_testkit::sockets::sleep;
+use coreline_testkit::waiting::wait_until;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::{Value, json};
@@ -82,28 +84,20 @@ fn a_full_registry_names_its_setting_and_still_reads_and_deletes() {
 #[test]
 fn a_killed_parser_fails_one_request_with_42201() {
     let (node, caller) = start(&[]);
-    let refused = (1..20).find_map(|number| {
-        caller.post(&format!("/subjects/before{number}/versions"), of_size(number, 0)).ok();
-        let threads = std::fs::read_dir(format!("/proc/{}/task", node.broker.pid())).unwrap();
-        let children: Vec<String> =
-            threads.filter_map(|thread| std::fs::read_to_string(thread.ok()?.path().join("children")).ok()).collect();
-        let parser = Pid::from_raw(children.concat().trim().parse().expect("the broker has one child"));
-        kill(parser, Signal::SIGSTOP).unwrap();
-        // A thread that has not stopped yet could still answer.
-        let is_stopped = |task: std::fs::DirEntry| std::fs::read_to_string(task.path().join("status")).unwrap().contains("(stopped)");
-        let began = Instant::now();
-        while !std::fs::read_dir(format!("/proc/{parser}/task")).unwrap().flatten().all(is_stopped) {
-            assert!(began.elapsed() < PATIENCE, "the parser does not stop");
-            sleep(Duration::from_millis(10));
-        }
-        let mut waiting = caller.begin(&format!("POST /subjects/during{number}/versions"), &of_size(number, 1).to_string());
-        caller.get("/schemas/ids/1").ok();
-        // A parser that dies before it gets the job is replaced unnoticed. Then the next round waits longer.
-        sleep(Duration::from_millis(100 * number as u64));
-        kill(parser, Signal::SIGKILL).unwrap();
-        Some(Reply::read(&mut waiting)).filter(|reply| reply.status != 200)
-    });
-    refused.unwrap().fails(42201, "parser");
+    caller.post("/subjects/before/versions", of_size(1, 0)).ok();
+    let read = |task: &Path, file: &str| std::fs::read_to_string(task.join(file)).unwrap_or_default();
+    let tasks = |pid: i32| std::fs::read_dir(format!("/proc/{pid}/task")).unwrap().flatten().map(|task| task.path());
+    let caller_of_parser = tasks(node.broker.pid() as i32).find(|task| !read(task, "children").is_empty()).expect("the broker has a child");
+    let parser = Pid::from_raw(read(&caller_of_parser, "children").trim().parse().expect("it has only one"));
+    kill(parser, Signal::SIGSTOP).unwrap();
+    // A thread that has not stopped yet could still answer.
+    wait_until("the parser has stopped", || tasks(parser.as_raw()).all(|task| read(&task, "status").contains("(stopped)")));
+    let mut waiting = caller.begin("POST /subjects/during/versions", &of_size(1, 1).to_string());
+    caller.get("/schemas/ids/1").ok();
+    // A parser that dies before it gets the job is replaced unnoticed.
+    wait_until("the broker waits for the answer", || read(&caller_of_parser, "syscall").starts_with(&format!("{} ", libc::SYS_recvfrom)));
+    kill(parser, Signal::SIGKILL).unwrap();
+    Reply::read(&mut waiting).fails(42201, "parser");
     caller.post("/subjects/after/versions", avro("R", &[])).ok();
 }
 

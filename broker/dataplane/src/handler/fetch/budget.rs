@@ -6,7 +6,8 @@ use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::Offset;
 use coreline_wire::record::BatchHeader;
 
-use super::{Row, is_redirected};
+use super::answer::is_redirected;
+use super::rows::Row;
 use crate::partition::fetch::is_sliver;
 use crate::partition::messages::{Fetched, Grant};
 use crate::request::Chunk;
@@ -15,8 +16,9 @@ use crate::request::Chunk;
 pub(super) fn grant_unseen(rows: &mut [Row], max_bytes: i32) {
     let (mut left, mut first_owner, mut is_leading) = (i64::from(max_bytes), None, true);
     for row in rows.iter_mut().filter(|row| row.target.is_ok()) {
-        // One shard keeps to the limit by itself.
+        // One shard keeps to the limit by itself, but knows nothing of what was found before.
         is_leading &= *first_owner.get_or_insert(row.owner) == row.owner;
+        is_leading &= row.grant.is_some() || row.fetched.bytes == 0;
         left -= row.grant.map_or(row.fetched.bytes as i64, |(_, bytes)| bytes.max(0).into());
         match &mut row.grant {
             Some((grant, _)) if is_leading => *grant = Grant::FirstBatch,
@@ -99,11 +101,11 @@ fn batches_within(records: &[Chunk], room: u64) -> (u64, Offset) {
     found
 }
 
-/// Whether the fetch has no reason to wait.
-pub(super) fn is_enough(rows: &[Row], min_bytes: i32) -> bool {
+/// Whether the fetch has no reason to wait. Partitions that are watched need not have a row.
+pub(super) fn is_enough(rows: &[Row], min_bytes: i32, has_watched: bool) -> bool {
     let (mut bytes, mut withheld) = (0, 0);
     let mut known = rows.iter().filter(|row| row.target.is_ok()).peekable();
-    if known.peek().is_none() {
+    if known.peek().is_none() && !has_watched {
         return true;
     }
     for row in known {

@@ -1,7 +1,7 @@
 //! Gathers the rows of a fetch from their owner shards, and asks only those that may have news.
 //!
-//! A connection remembers where each of its partitions ended, with or without a fetch session. If the next fetch begins there, the rows are
-//! filled from memory, and a watch on the owner (`partition/watch.rs`) vouches for them or corrects them. Watches outlast the fetch.
+//! A fetch begins with rows for the partitions that have to be read. For the others, a watch on each owner (`partition/watch.rs`) vouches
+//! or brings further rows. Watches outlast the fetch.
 
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
@@ -12,15 +12,17 @@ use std::time::Instant;
 
 use futures_util::FutureExt;
 
-use super::{Row, budget};
+use super::budget;
+use super::rows::{Row, Rows};
+use super::subscription::{Owner, Subscription};
 use crate::limits;
 use crate::metrics::Gauge;
-use crate::partition::messages::{Ends, FetchPart, Fetched, Grant, PartitionReply, PartitionRequest};
+use crate::partition::messages::{Grant, PartitionReply, PartitionRequest};
 use crate::partition::watch::{Signal, Verdict};
 use crate::request::RequestContext;
 use crate::runtime::mesh::{Call, MeshError};
 use crate::runtime::yield_budget::Pace;
-use crate::runtime::{ShardId, clock, work};
+use crate::runtime::{clock, work};
 use crate::shard::{Shard, ShardReply, ShardRequest, ask, route};
 use crate::spare::List;
 use crate::stage::Stage;
@@ -28,7 +30,7 @@ use crate::time;
 
 /// Times that the rest of `max_bytes` is divided. Sizes on the disk are upper bounds, so one round may leave some.
 const GRANT_ROUNDS: usize = 3;
-/// With fewer owners a fetch that has not waited leaves no new watch: under load it would cost more messages than it saves.
+/// With fewer owners a fetch leaves no new watch: under load it would cost more messages than it saves.
 const OWNERS_WORTH_WATCHING: usize = 3;
 
 /// When a fetch is answered, and with how much.
@@ -39,312 +41,295 @@ pub(super) struct Terms {
     pub(super) deadline: Instant,
 }
 
-/// What a connection keeps between its fetches.
-struct Owners {
-    /// By number, but the connection's own shard last, so that the others work meanwhile.
-    all: Vec<Owner>,
-    /// The limit that the watches were given.
-    max_bytes: i32,
-    _counted: Rc<()>,
-}
-
-/// The partitions of a fetch that one shard owns.
+/// The call that watches the list of one owner.
 #[derive(Default)]
-struct Owner {
-    shard: ShardId,
-    /// Their rows.
-    places: Vec<usize>,
-    /// Those without an error, by partition. Only their places change while there is a watch.
-    known: Vec<Known>,
-    /// `known` has exactly the rows of `places`.
-    is_whole: bool,
-    rows: RowState,
-    watch: Option<Call<ShardRequest, ShardReply>>,
-    /// That of the last watch, and of the one before it, which the owner has let go by now.
+pub(super) struct Watch {
+    call: Option<Call<ShardRequest, ShardReply>>,
+    /// That of the last call, and of the one before it, which the owner has let go by now.
     signals: [Arc<Signal>; 2],
+    state: ListState,
+    /// The present fetch has records of this owner.
+    has_records: bool,
+    /// The next fetch will probably change the list.
+    is_unsettled: bool,
 }
 
-struct Known {
-    part: FetchPart,
-    ends: Ends,
-    place: Option<usize>,
-}
-
-/// What the rows of an owner are worth.
+/// What the presumed ends of an owner's partitions are worth.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum RowState {
-    /// They lack their records, or everything.
-    #[default]
-    Unread,
+enum ListState {
     /// They are right if the watch says so.
+    #[default]
     Presumed,
-    /// The watch is about to replace them.
+    /// The watch is about to answer.
     Due,
-    /// They were read or confirmed since the last wait.
+    /// They were confirmed or corrected since the last wait.
     Current,
 }
 
+/// How soon a new watch is to answer.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Urgency {
+    /// Not before the next fetch.
+    Later,
+    WithNews,
+    Now,
+}
+
 /// One fetch at work.
-struct Gathering<'a> {
+pub(super) struct Gathering<'a> {
     shard: &'a Rc<Shard>,
-    owners: &'a mut Vec<Owner>,
-    rows: &'a mut [Row],
-    max_bytes: i32,
+    subscription: &'a mut Subscription,
+    rows: &'a mut Rows,
     has_crossed: bool,
-    has_waited: bool,
     pace: Pace,
 }
 
-/// Fills the rows, and waits until there are enough bytes, no reason to wait, or no time left.
-pub(super) async fn gather(shard: &Rc<Shard>, ctx: &RequestContext, rows: &mut [Row], terms: Terms) -> Result<(), MeshError> {
-    let max_bytes = terms.max_bytes;
-    let kept = ctx.connection.fetched.take().and_then(|(_, kept)| kept.downcast::<Owners>().ok());
-    let mut owners = kept.unwrap_or_else(|| Box::new(Owners { all: Vec::new(), max_bytes, _counted: Rc::clone(&shard.consumers) }));
-    if std::mem::replace(&mut owners.max_bytes, max_bytes) != max_bytes {
-        owners.all.iter_mut().for_each(|owner| owner.watch = None);
-    }
-    let mut gathering =
-        Gathering { shard, owners: &mut owners.all, rows, max_bytes, has_crossed: false, has_waited: false, pace: Pace::new() };
-    gathering.recall().await;
-    gathering.long_poll(ctx, terms).await?;
-    gathering.count_use(ctx);
-    if gathering.rows.len() <= limits::WATCHED_PARTITIONS_MAX {
-        gathering.leave_watches().await?;
-        ctx.connection.fetched.replace(Some((ctx.received_at, owners)));
-    }
-    Ok(())
+/// Whether a watch gets its credit of the mesh at once, and may keep it between fetches.
+pub(super) fn has_credits(shard: &Shard) -> bool {
+    Rc::strong_count(&shard.consumers) <= limits::WATCHING_CONNECTIONS_MAX
 }
 
-impl Gathering<'_> {
-    /// Sorts the rows by owner, and fills those that begin where their partitions ended.
-    async fn recall(&mut self) {
-        self.owners.iter_mut().for_each(|owner| owner.places.clear());
-        let rank = |id: ShardId| (id == self.shard.id, id);
-        for (place, row) in self.rows.iter().enumerate().filter(|(_, row)| row.target.is_ok()) {
-            let at = self.owners.binary_search_by_key(&rank(row.owner), |owner| rank(owner.shard)).unwrap_or_else(|at| {
-                self.owners.insert(at, Owner { shard: row.owner, ..Owner::default() });
-                at
-            });
-            self.owners[at].places.push(place);
-        }
-        let may_presume = self.has_credits();
-        for owner in self.owners.iter_mut() {
-            owner.recall(self.rows, may_presume);
-            self.pace.steps(owner.places.len() / 2).await;
-        }
+impl<'a> Gathering<'a> {
+    pub(super) fn new(shard: &'a Rc<Shard>, subscription: &'a mut Subscription, rows: &'a mut Rows) -> Gathering<'a> {
+        Gathering { shard, subscription, rows, has_crossed: false, pace: Pace::new() }
     }
 
-    /// Whether a watch gets its credit of the mesh at once, and may keep it between fetches.
-    fn has_credits(&self) -> bool {
-        Rc::strong_count(&self.shard.consumers) <= limits::WATCHING_CONNECTIONS_MAX
-    }
-
-    async fn long_poll(&mut self, ctx: &RequestContext, terms: Terms) -> Result<(), MeshError> {
-        self.watch(true, |owner| owner.rows == RowState::Presumed).await?;
-        self.read_unread().await?;
-        self.take_answers(|_| true).await?;
-        let mut is_over = false;
+    /// Fills the rows and adds those with news, and waits until there are enough bytes, no reason to wait, or no time left.
+    pub(super) async fn long_poll(&mut self, ctx: &RequestContext, terms: Terms) -> Result<(), MeshError> {
+        let is_same = std::mem::replace(&mut self.subscription.max_bytes, terms.max_bytes) == terms.max_bytes;
+        for owner in &mut self.subscription.owners {
+            let watch = &mut owner.watch;
+            watch.call.take_if(|_| !(is_same && watch.signals[0].set_awaited(true)));
+        }
+        self.presume();
+        let mut must_read = self.rows.all.iter().any(|row| row.is_unread);
+        let mut is_over = time::now() >= terms.deadline;
+        if !must_read {
+            self.watch(Urgency::WithNews, |_| true).await?;
+            self.take_answers(|_, _| true).await?;
+        }
         loop {
-            is_over |= time::now() >= terms.deadline;
-            if is_over || budget::is_enough(self.rows, terms.min_bytes) || self.rows.iter().any(|row| row.fetched.is_withheld()) {
+            if is_over || must_read || self.is_enough(terms) || self.rows.all.iter().any(|row| row.fetched.is_withheld()) {
                 self.complete().await?;
-                is_over |= budget::is_enough(self.rows, terms.min_bytes);
+                is_over |= self.is_enough(terms);
             }
             ctx.mark(Stage::Validate);
             if is_over {
+                self.count_use(ctx);
                 return Ok(());
             }
-            self.has_waited = true;
             self.release().await;
-            is_over = !park(self.shard, ctx, terms.deadline, pin!(self.news())).await?;
+            let has_news = park(self.shard, ctx, terms.deadline, pin!(self.news())).await?;
+            is_over = !has_news || time::now() >= terms.deadline;
+            must_read = false;
         }
     }
 
-    /// Lets go of the records for the time of a wait, because they hold memory and files. Their sizes stay.
-    async fn release(&mut self) {
-        for owner in self.owners.iter_mut() {
-            owner.rows = RowState::Presumed;
-            for &place in &owner.places {
-                if self.rows[place].fetched.bytes > 0 {
-                    (self.rows[place].fetched.records, owner.rows) = (List::default(), RowState::Unread);
-                    self.pace.step().await;
-                }
+    /// Ends the fetch: what the client was told is presumed from now on. Keeps the watches on other shards that still stand.
+    pub(super) async fn settle(&mut self, was_told: bool) -> Result<(), MeshError> {
+        for row in self.rows.all.iter() {
+            if !self.subscription.settle(row.slot, row.fetched.ends().filter(|_| was_told)) && row.target.is_ok() {
+                self.subscription.owner(row.owner).watch.is_unsettled = true;
+            }
+            self.pace.step().await;
+        }
+        let (own, may_keep) = (self.shard.id, has_credits(self.shard));
+        for Owner { shard, watch, .. } in &mut self.subscription.owners {
+            watch.call.take_if(|_| !watch.signals[0].set_awaited(false) || *shard == own || !may_keep);
+        }
+        if may_keep && self.subscription.owners.len() >= OWNERS_WORTH_WATCHING {
+            self.watch(Urgency::Later, |owner| owner.shard != own && !owner.watch.is_unsettled).await?;
+        }
+        let is_charged = work::current().is_some();
+        for owner in &mut self.subscription.owners {
+            owner.watch.is_unsettled = false;
+            owner.watch.call.iter().filter(|_| is_charged).for_each(Call::stop_charging);
+        }
+        Ok(())
+    }
+
+    fn is_enough(&self, terms: Terms) -> bool {
+        budget::is_enough(&self.rows.all, terms.min_bytes, self.subscription.owners.iter().any(|owner| owner.watched > 0))
+    }
+
+    /// From now on only a watch can vouch for an owner, and only one that knows the whole list.
+    fn presume(&mut self) {
+        for owner in &mut self.subscription.owners {
+            owner.watch.state = if owner.watched > 0 { ListState::Presumed } else { ListState::Current };
+            if owner.has_changes() {
+                owner.watch.call = None;
             }
         }
     }
 
-    /// Waits until an owner has replaced its rows.
+    /// Has the rows watched for the time of a wait. Lets go of their records, because they hold memory and files. Their sizes stay.
+    async fn release(&mut self) {
+        for row in self.rows.all.iter_mut().filter(|row| row.target.is_ok()) {
+            match row.fetched.ends() {
+                Some(ends) => self.subscription.watch(row.slot, ends),
+                None => self.subscription.unwatch(row.slot),
+            }
+            row.is_unread |= row.fetched.bytes > 0 || row.fetched.ends().is_none();
+            row.fetched.records = List::default();
+            self.pace.step().await;
+        }
+        self.presume();
+    }
+
+    /// Waits until an owner has answered.
     async fn news(&mut self) -> Result<(), MeshError> {
-        self.watch(true, |_| true).await?;
-        self.take_answers(|owners| owners.iter().any(|owner| owner.rows == RowState::Current)).await
+        self.watch(Urgency::WithNews, |_| true).await?;
+        self.take_answers(|_, has_answer| has_answer).await
     }
 
     /// Brings all rows up to date, reads from the disk what fits, and applies the limits.
     async fn complete(&mut self) -> Result<(), MeshError> {
-        for owner in self.owners.iter_mut().filter(|owner| owner.rows == RowState::Presumed) {
-            owner.rows = match (owner.is_whole && owner.watch.is_some()).then(|| owner.signals[0].hurry()) {
-                Some(Verdict::Unchanged) => RowState::Current,
-                Some(Verdict::Answering) => RowState::Due,
-                Some(Verdict::Outdated) | None => RowState::Unread,
-            };
+        for Owner { watch, .. } in self.subscription.owners.iter_mut().filter(|owner| owner.watch.state == ListState::Presumed) {
+            match watch.call.as_ref().map(|_| watch.signals[0].hurry()) {
+                Some(Verdict::Unchanged) => watch.state = ListState::Current,
+                Some(Verdict::Answering) => watch.state = ListState::Due,
+                Some(Verdict::Outdated) | None => (watch.call, watch.state) = (None, ListState::Due),
+            }
         }
-        self.read_unread().await?;
-        self.take_answers(|owners| owners.iter().all(|owner| owner.rows == RowState::Current)).await?;
+        let is_current = |owners: &[Owner]| owners.iter().all(|owner| owner.watch.state == ListState::Current);
+        if !has_credits(self.shard) {
+            self.read_in_place_of_watches();
+        }
+        if !is_current(&self.subscription.owners) {
+            self.watch(Urgency::Now, |owner| owner.watch.state == ListState::Due).await?;
+            self.take_answers(|_, _| true).await?;
+        }
+        let mut has_unread = false;
+        for row in self.rows.all.iter_mut().filter(|row| row.is_unread) {
+            (row.grant, row.is_unread, has_unread) = (Some((Grant::Memory, row.want.max_bytes)), false, true);
+        }
+        let (max_bytes, is_certain) = (self.subscription.max_bytes, is_current(&self.subscription.owners));
+        if has_unread {
+            self.rows.sort(self.shard, self.subscription);
+            // News that is still to come may take the room of what is read from the disk now.
+            if is_certain {
+                budget::grant_unseen(&mut self.rows.all, max_bytes);
+            }
+            self.read_granted().await?;
+        }
+        if !is_certain {
+            self.take_answers(|owners, _| is_current(owners)).await?;
+        }
+        self.rows.sort(self.shard, self.subscription);
         for round in 0..=GRANT_ROUNDS {
             if round == GRANT_ROUNDS {
-                budget::grant_all(self.rows);
-            } else if !budget::grant_rest(self.rows, self.max_bytes) {
+                budget::grant_all(&mut self.rows.all);
+            } else if !budget::grant_rest(&mut self.rows.all, max_bytes) {
                 break;
             }
             self.read_granted().await?;
         }
-        budget::trim(self.rows, self.max_bytes);
-        self.pace.steps(self.rows.len() / 2).await;
+        budget::trim(&mut self.rows.all, max_bytes);
+        self.pace.steps(self.rows.all.len() / 2).await;
         Ok(())
     }
 
-    async fn read_unread(&mut self) -> Result<(), MeshError> {
-        let mut has_any = false;
-        for owner in self.owners.iter_mut().filter(|owner| owner.rows == RowState::Unread) {
-            (owner.watch, owner.rows) = (None, RowState::Current);
-            has_any |= !owner.places.is_empty();
-            owner.places.iter().for_each(|&place| self.rows[place].grant = Some((Grant::Memory, self.rows[place].want.max_bytes)));
+    /// Has all partitions read whose owner would need a new watch, because that might wait for its credit beyond the deadline.
+    #[cold]
+    fn read_in_place_of_watches(&mut self) {
+        let mut slots = Vec::new();
+        for owner in self.subscription.owners.iter_mut().filter(|owner| owner.watch.state == ListState::Due && owner.watch.call.is_none()) {
+            owner.watch.state = ListState::Current;
+            slots.extend(owner.places.iter().map(|(_, slot)| *slot));
         }
-        if has_any {
-            budget::grant_unseen(self.rows, self.max_bytes);
-            self.read_granted().await?;
+        for slot in slots {
+            self.rows.add_unread(self.subscription, slot);
         }
-        Ok(())
     }
 
     /// Reads the rows that have a grant, on all their shards at once.
     async fn read_granted(&mut self) -> Result<(), MeshError> {
-        let parts = self.rows.iter_mut().enumerate().filter_map(|(place, row)| {
-            let ((grant, bytes), mut part) = (row.grant.take()?, row.part()?);
+        let parts = self.rows.all.iter_mut().enumerate().filter_map(|(place, row)| {
+            let ((grant, bytes), (mut part, _)) = (row.grant.take()?, self.subscription.part(row.slot)?);
             part.want.max_bytes = bytes;
             Some((place, part.partition, (part, grant)))
         });
-        let (shares, max_bytes) = (route::split_among(parts, &self.shard.owners), self.max_bytes);
+        let (shares, max_bytes) = (route::split_among(parts, &self.shard.owners), self.subscription.max_bytes);
         self.has_crossed |= shares.iter().any(|share| share.shard != self.shard.id);
-        self.pace.steps(self.rows.len() / 2).await;
+        self.pace.steps(self.rows.all.len() / 2).await;
         let asked = ask::send(self.shard, shares, |parts| PartitionRequest::FetchGranted { parts, max_bytes }).await?;
         for (places, reply) in asked.answers().await? {
             if let PartitionReply::Fetched(fetched) = reply {
-                places.iter().zip(fetched).for_each(|(&place, fetched)| self.rows[place].fetched = fetched);
+                places.iter().zip(fetched).for_each(|(&place, fetched)| self.rows.all[place].fetched = fetched);
                 self.pace.steps(places.len() / 2).await;
             }
         }
         Ok(())
     }
 
-    /// Gives a watch to each of the chosen owners that has none.
-    async fn watch(&mut self, is_awaited: bool, is_chosen: impl Fn(&Owner) -> bool) -> Result<(), MeshError> {
-        for owner in self.owners.iter_mut().filter(|owner| owner.watch.is_none() && is_chosen(owner)) {
-            owner.remember(self.rows);
-            self.pace.steps(owner.places.len() / 2).await;
-            if !owner.known.is_empty() {
-                let parts = owner.known.iter().map(|known| (known.part, known.ends)).collect();
-                let request = PartitionRequest::FetchWatch { parts, signal: owner.next_signal(is_awaited), max_bytes: self.max_bytes };
-                owner.watch = Some(self.shard.mesh.send(owner.shard, ShardRequest::Partition(request)).await?);
-                self.has_crossed |= owner.shard != self.shard.id;
+    /// Gives a watch to each of the chosen owners that has partitions to watch, and no watch that knows them.
+    async fn watch(&mut self, urgency: Urgency, is_chosen: impl Fn(&Owner) -> bool) -> Result<(), MeshError> {
+        for index in 0..self.subscription.owners.len() {
+            let owner = &mut self.subscription.owners[index];
+            if owner.watched == 0 || !is_chosen(owner) || owner.watch.call.is_some() && !owner.has_changes() {
+                continue;
             }
+            owner.watch.call = None;
+            let (to, list, signal) = (owner.shard, Arc::clone(&owner.list), owner.watch.next_signal(urgency));
+            let changes = self.subscription.changes(index);
+            self.pace.steps(changes.len() / 2).await;
+            let request = PartitionRequest::FetchNews { list, changes, signal, max_bytes: self.subscription.max_bytes };
+            self.subscription.owners[index].watch.call = Some(self.shard.mesh.send(to, ShardRequest::Partition(request)).await?);
+            // Only now, because the deadline of the fetch may end either wait.
+            self.subscription.owners[index].forget_changes();
+            self.has_crossed |= to != self.shard.id;
         }
         Ok(())
     }
 
-    /// Puts the answers of watches into the rows until `is_done`.
-    async fn take_answers(&mut self, is_done: impl Fn(&[Owner]) -> bool) -> Result<(), MeshError> {
+    /// Puts the answers of watches into the rows until `is_done`, which also learns whether there was any.
+    async fn take_answers(&mut self, is_done: impl Fn(&[Owner], bool) -> bool) -> Result<(), MeshError> {
+        let mut has_answer = false;
         poll_fn(|cx| {
-            for owner in self.owners.iter_mut().filter(|owner| owner.rows != RowState::Current) {
-                let Some(Poll::Ready(reply)) = owner.watch.as_mut().map(|watch| watch.poll_unpin(cx)) else { continue };
-                (owner.watch, owner.rows) = (None, RowState::Current);
-                self.has_crossed |= owner.shard != self.shard.id;
-                if let ShardReply::Partition(PartitionReply::Fetched(fetched)) = reply? {
-                    assert_eq!(fetched.len(), owner.known.len(), "a watch answers for all its partitions");
-                    let places = owner.known.iter().filter_map(|known| known.place);
-                    places.zip(fetched).for_each(|(place, fetched)| self.rows[place].fetched = fetched);
+            for index in 0..self.subscription.owners.len() {
+                let Owner { shard, watch, .. } = &mut self.subscription.owners[index];
+                let call = watch.call.as_mut().filter(|_| watch.state != ListState::Current);
+                let Some(Poll::Ready(reply)) = call.map(|call| call.poll_unpin(cx)) else { continue };
+                (watch.call, watch.state, has_answer) = (None, ListState::Current, true);
+                self.has_crossed |= *shard != self.shard.id;
+                let ShardReply::Partition(PartitionReply::News(places, fetched)) = reply? else { continue };
+                for (&place, fetched) in places.iter().zip(fetched) {
+                    let slot = self.subscription.owners[index].places[place];
+                    self.rows.put(self.subscription, slot, fetched);
                 }
             }
-            if is_done(self.owners) { Poll::Ready(Ok(())) } else { Poll::Pending }
+            if is_done(&self.subscription.owners, has_answer) { Poll::Ready(Ok(())) } else { Poll::Pending }
         })
         .await
     }
 
     /// A fetch uses the shards that give it records, or its only one.
-    fn count_use(&self, ctx: &RequestContext) {
-        let asked = || self.owners.iter().filter(|owner| !owner.places.is_empty());
+    fn count_use(&mut self, ctx: &RequestContext) {
+        if self.shard.count == 1 {
+            return;
+        }
+        self.subscription.owners.iter_mut().for_each(|owner| owner.watch.has_records = false);
+        for Row { owner, .. } in self.rows.all.iter().filter(|row| row.fetched.bytes > 0) {
+            self.subscription.owner(*owner).watch.has_records = true;
+        }
+        let asked = || self.subscription.owners.iter().filter(|owner| !owner.places.is_empty());
         let is_alone = asked().count() == 1;
-        let used = asked().filter(|owner| is_alone || owner.places.iter().any(|&place| self.rows[place].fetched.bytes > 0));
+        let used = asked().filter(|owner| is_alone || owner.watch.has_records);
         self.shard.count_use(ctx, used.map(|owner| owner.shard), self.has_crossed);
-    }
-
-    /// Remembers the rows, and keeps the watches on other shards that still stand.
-    async fn leave_watches(&mut self) -> Result<(), MeshError> {
-        let (own, may_keep) = (self.shard.id, self.has_credits());
-        for owner in self.owners.iter_mut() {
-            owner.watch.take_if(|_| !owner.signals[0].set_awaited(false) || owner.shard == own || !may_keep);
-            if owner.shard == own && !self.has_waited {
-                // The next fetch will probably find records too, and here a read costs no message.
-                owner.known.clear();
-            } else if owner.watch.is_none() {
-                owner.remember(self.rows);
-                self.pace.steps(owner.places.len() / 2).await;
-            }
-        }
-        if may_keep && self.owners.len() >= OWNERS_WORTH_WATCHING {
-            let is_idle = |owner: &Owner| owner.is_whole && owner.known.iter().all(|known| known.ends.are_reached_by(&known.part));
-            self.watch(false, |owner| owner.shard != own && is_idle(owner)).await?;
-        }
-        if work::current().is_some() {
-            self.owners.iter().filter_map(|owner| owner.watch.as_ref()).for_each(Call::stop_charging);
-        }
-        Ok(())
     }
 }
 
-impl Owner {
-    /// Finds its rows among the known partitions, and keeps its watch if they ask for the same again.
-    fn recall(&mut self, rows: &mut [Row], may_presume: bool) {
-        self.known.iter_mut().for_each(|known| known.place = None);
-        let (mut is_same, mut is_at_end) = (true, may_presume);
-        self.is_whole = self.known.len() == self.places.len()
-            && self.places.iter().all(|&place| {
-                let Some(part) = rows[place].part() else { return false };
-                let Ok(at) = self.known.binary_search_by_key(&part.partition, |known| known.part.partition) else { return false };
-                let known = &mut self.known[at];
-                is_same &= known.part == part;
-                is_at_end &= known.ends.are_reached_by(&part);
-                rows[place].fetched = Fetched::without_records(known.ends);
-                // A request may name a partition twice.
-                known.place.replace(place).is_none()
-            });
-        self.rows = if self.is_whole && is_at_end { RowState::Presumed } else { RowState::Unread };
-        self.watch.take_if(|_| !(self.rows == RowState::Presumed && is_same && self.signals[0].set_awaited(true)));
-    }
-
-    fn remember(&mut self, rows: &[Row]) {
-        assert!(self.watch.is_none(), "the watch on shard {} would answer for other partitions", self.shard);
-        let of_row = |place: usize| Some(Known { part: rows[place].part()?, ends: rows[place].fetched.ends()?, place: Some(place) });
-        if self.is_whole && self.known.iter_mut().all(|known| known.place.and_then(of_row).map(|now| *known = now).is_some()) {
-            return;
-        }
-        self.known.clear();
-        self.known.extend(self.places.iter().copied().filter_map(of_row));
-        self.is_whole = self.known.len() == self.places.len();
-        if rows.len() <= limits::WATCHED_PARTITIONS_MAX {
-            self.known.sort_unstable_by_key(|known| known.part.partition);
-        }
-        let room = 4 * self.places.len() + 16;
-        self.known.shrink_to(room);
-        self.places.shrink_to(room);
-    }
-
-    fn next_signal(&mut self, is_awaited: bool) -> Arc<Signal> {
+impl Watch {
+    fn next_signal(&mut self, urgency: Urgency) -> Arc<Signal> {
         self.signals.swap(0, 1);
         if Arc::strong_count(&self.signals[0]) > 1 {
             self.signals[0] = Arc::default();
         }
-        Arc::get_mut(&mut self.signals[0]).expect("nobody else has it").reset(is_awaited);
+        let signal = Arc::get_mut(&mut self.signals[0]).expect("nobody else has it");
+        signal.reset(urgency != Urgency::Later);
+        if urgency == Urgency::Now {
+            signal.hurry();
+        }
         Arc::clone(&self.signals[0])
     }
 }

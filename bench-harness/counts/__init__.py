@@ -1,0 +1,1 @@
+"""The instructions of Produce and Fetch under callgrind, beside their budgets."""

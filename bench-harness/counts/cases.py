@@ -1,0 +1,66 @@
+"""The cases and their budgets. Pure."""
+
+from dataclasses import dataclass
+
+CLASSES = ("replicated", "durable")
+
+
+@dataclass(frozen=True)
+class Case:
+    """What one round is. The producer is idempotent, with acks=all and values of 100 bytes."""
+
+    meaning: str
+    # Most instructions of a round, in the order of CLASSES.
+    budgets: tuple[int, int]
+    partitions: int = 1
+    # The first so many partitions get a batch.
+    written: int = 1
+    records: int = 1
+    consumers: int = 0
+    has_session: bool = False
+    is_newest: bool = False
+    shards: int = 1
+    nodes: int = 1
+    is_secured: bool = False
+
+
+CASES = {
+    "single": Case("one record", (10_000, 24_000)),
+    "wide": Case(
+        "one record to each of 32 partitions", (140_000, 160_000), partitions=32, written=32
+    ),
+    "full": Case("a batch of 16 KiB", (50_000, 85_000), records=145),
+    "read": Case("one record, to a waiting consumer", (20_000, 34_000), consumers=1),
+    "fan-out": Case("the same to ten consumers", (100_000, 115_000), consumers=10),
+    "read-100": Case(
+        "to a consumer of 100 partitions, without a session",
+        (120_000, 135_000),
+        partitions=100,
+        consumers=1,
+    ),
+    "session-1000": Case(
+        "to a consumer of 1,000 partitions, with a session",
+        (25_000, 39_000),
+        partitions=1000,
+        consumers=1,
+        has_session=True,
+    ),
+    "newest": Case(
+        "`read` with Produce 13, and Fetch 18 in a session",
+        (1, 1),
+        consumers=1,
+        has_session=True,
+        is_newest=True,
+    ),
+    # With only one partition, the connections would move to its shard.
+    "other-shard": Case(
+        "`read` with a partition on each of two shards",
+        (1, 1),
+        partitions=2,
+        written=2,
+        consumers=1,
+        shards=2,
+    ),
+    "replicas": Case("`single` on three nodes, all counted", (1, 1), nodes=3),
+    "secured": Case("`read` with TLS and ACLs", (1, 1), consumers=1, is_secured=True),
+}

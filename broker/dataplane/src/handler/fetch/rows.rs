@@ -1,0 +1,89 @@
+//! `Rows`: the partitions that one fetch reads or has news of, with what it has found. The others of its subscription have none.
+
+use coreline_wire::TopicPartition;
+use coreline_wire::error_code::ErrorCode;
+
+use super::subscription::Subscription;
+use crate::fetch_session::FetchWant;
+use crate::partition::messages::{Fetched, Grant};
+use crate::runtime::ShardId;
+use crate::runtime::yield_budget::STEPS_PER_TURN;
+use crate::shard::Shard;
+use crate::spare::List;
+
+/// One partition.
+pub(super) struct Row {
+    /// Its entry in the subscription.
+    pub(super) slot: usize,
+    /// Sorts it as the request or the session does; known after [`Rows::sort`].
+    order: u64,
+    pub(super) want: FetchWant,
+    /// The partition, or why it cannot be read.
+    pub(super) target: Result<TopicPartition, ErrorCode>,
+    /// Without meaning if there is no partition.
+    pub(super) owner: ShardId,
+    /// It lacks its records, or everything.
+    pub(super) is_unread: bool,
+    /// Set while it is about to be read, with the most bytes.
+    pub(super) grant: Option<(Grant, i32)>,
+    pub(super) fetched: Fetched,
+}
+
+/// See the head of the file.
+pub(super) struct Rows {
+    pub(super) all: List<Row>,
+    /// So many of the first rows are in their order.
+    sorted: usize,
+    /// The session that has the order. Without one, the request has it.
+    session_id: Option<i32>,
+}
+
+impl Rows {
+    pub(super) fn new(session_id: Option<i32>) -> Rows {
+        Rows { all: List::default(), sorted: 0, session_id }
+    }
+
+    /// Gives an entry a row that is still to be read.
+    pub(super) fn add_unread(&mut self, subscription: &mut Subscription, slot: usize) {
+        let target = subscription.entries[slot].target;
+        self.put(subscription, slot, Fetched::failed(target.err().unwrap_or(ErrorCode::UnknownServerError))).is_unread = target.is_ok();
+    }
+
+    /// Gives an entry a row with this result, or replaces the result in the row that it has.
+    pub(super) fn put(&mut self, subscription: &mut Subscription, slot: usize, fetched: Fetched) -> &mut Row {
+        if let Some(row) = subscription.entries[slot].row {
+            (self.all[row].fetched, self.all[row].is_unread) = (fetched, false);
+            return &mut self.all[row];
+        }
+        let owner = subscription.part(slot).map_or(ShardId::METADATA, |(_, owner)| owner);
+        let entry = &mut subscription.entries[slot];
+        entry.row = Some(self.all.len());
+        self.all.push(Row { slot, order: 0, want: entry.want, target: entry.target, owner, is_unread: false, grant: None, fetched });
+        self.all.last_mut().expect("it was just added")
+    }
+
+    /// Brings the rows into the order of the response, which is also that in which they get its bytes.
+    pub(super) fn sort(&mut self, shard: &Shard, subscription: &mut Subscription) {
+        if self.all.len() <= self.sorted.max(1) {
+            return;
+        }
+        let sessions = shard.sessions.borrow();
+        for row in &mut self.all[self.sorted..] {
+            let entry = &subscription.entries[row.slot];
+            row.order = self.session_id.map_or(entry.position as u64, |id| sessions.order_of(id, &entry.key));
+        }
+        self.sorted = self.all.len();
+        if self.all.is_sorted_by_key(|row| row.order) {
+            return;
+        }
+        // The second way allocates, but moves each row only once.
+        if self.all.len() <= STEPS_PER_TURN {
+            self.all.sort_unstable_by_key(|row| row.order);
+        } else {
+            self.all.sort_by_cached_key(|row| row.order);
+        }
+        for (index, row) in self.all.iter().enumerate() {
+            subscription.entries[row.slot].row = Some(index);
+        }
+    }
+}

@@ -1,0 +1,408 @@
+//! `Subscription`: the partitions that a connection fetches, kept from one fetch to the next. Pure.
+//!
+//! A partition whose consumer is at its end is *watched*: it is in the watch list of its owner shard (`partition/watch_list.rs`), and costs
+//! a fetch nothing until that shard has news of it. All others are *unsettled*, and the next fetch reads them.
+
+use std::rc::{Rc, Weak};
+use std::sync::Arc;
+
+use coreline_storage::log::Reader;
+use coreline_wire::TopicPartition;
+use coreline_wire::error_code::ErrorCode;
+use hashbrown::HashMap;
+use slab::Slab;
+
+use super::owners::Watch;
+use crate::fetch_session::{FetchKey, FetchWant};
+use crate::partition::messages::{Ends, FetchPart, Source};
+use crate::partition::watch_list::{Change, ListId};
+use crate::purgatory::marks::Marks;
+use crate::runtime::ShardId;
+use crate::security::authorizer::Authorizer;
+use crate::spare::List;
+
+/// See the head of the file.
+pub(super) struct Subscription {
+    pub(super) entries: Slab<Entry>,
+    /// Without the second entry of a partition that a request names twice.
+    by_key: HashMap<FetchKey, usize>,
+    /// The entries of the response, in its order.
+    pub(super) listing: Vec<usize>,
+    /// Counts the requests that name all their partitions.
+    listings: u64,
+    unsettled: Marks,
+    /// By number, but the connection's own shard last, so that the others work meanwhile.
+    pub(super) owners: Vec<Owner>,
+    own_shard: ShardId,
+    pub(super) basis: Basis,
+    /// The session that has exactly these partitions, and the epoch of its next request. It was told the ends of the watched ones.
+    pub(super) session: Option<(i32, i32)>,
+    /// The limit that the watches were given.
+    pub(super) max_bytes: i32,
+    _counted: Rc<()>,
+}
+
+/// What the entries were resolved and read by. If any of it changes, all are read again.
+pub(super) struct Basis {
+    /// A shard makes a new one for each metadata image and each reload, so it also stands for leaders, owners and settings.
+    pub(super) authorizer: Weak<Authorizer>,
+    pub(super) rack: String,
+    pub(super) is_follower: bool,
+    pub(super) committed_only: bool,
+    pub(super) reader: Reader,
+}
+
+/// One partition.
+pub(super) struct Entry {
+    pub(super) key: FetchKey,
+    pub(super) want: FetchWant,
+    /// The partition, or why it cannot be read.
+    pub(super) target: Result<TopicPartition, ErrorCode>,
+    source: Source,
+    /// Its owner and its place there, if it has a target.
+    home: Option<(ShardId, usize)>,
+    /// What the last response has said, or the present fetch has found. Without them it is resolved again.
+    pub(super) ends: Option<Ends>,
+    /// Its owner's list has it with `want` and `ends`, or will with the next changes.
+    is_watched: bool,
+    /// Its row in the present fetch.
+    pub(super) row: Option<usize>,
+    /// The number of the last listing that has named it, and its position there.
+    listed_in: u64,
+    pub(super) position: usize,
+}
+
+/// The partitions that one shard owns.
+pub(super) struct Owner {
+    pub(super) shard: ShardId,
+    pub(super) list: Arc<ListId>,
+    /// The entry at each place of the list.
+    pub(super) places: Slab<usize>,
+    /// The places that the owner does not know as they are now.
+    changed: Marks,
+    /// The number of its watched entries.
+    pub(super) watched: usize,
+    pub(super) watch: Watch,
+}
+
+/// Where an entry is read.
+pub(super) struct Location {
+    pub(super) partition: TopicPartition,
+    pub(super) owner: ShardId,
+    pub(super) source: Source,
+}
+
+impl Subscription {
+    /// One without partitions. It holds `counted` for as long as it lives.
+    pub(super) fn new(own_shard: ShardId, counted: Rc<()>) -> Subscription {
+        Subscription {
+            entries: Slab::new(),
+            by_key: HashMap::new(),
+            listing: Vec::new(),
+            listings: 0,
+            unsettled: Marks::default(),
+            owners: Vec::new(),
+            own_shard,
+            basis: Basis {
+                authorizer: Weak::new(),
+                rack: String::new(),
+                is_follower: false,
+                committed_only: false,
+                reader: Reader::Copying,
+            },
+            session: None,
+            max_bytes: 0,
+            _counted: counted,
+        }
+    }
+
+    /// Adds or changes a partition, and returns its entry.
+    pub(super) fn want(&mut self, key: &FetchKey, want: FetchWant) -> usize {
+        match self.by_key.get(key) {
+            Some(&slot) => self.change(slot, want),
+            None => {
+                let slot = self.add(key, want);
+                self.by_key.insert(key.clone(), slot);
+                slot
+            }
+        }
+    }
+
+    /// Removes a partition.
+    pub(super) fn forget(&mut self, key: &FetchKey) {
+        if let Some(&slot) = self.by_key.get(key) {
+            self.remove(slot);
+        }
+    }
+
+    /// Begins a list of all partitions: [`Subscription::list`] for each, then [`Subscription::remove_unlisted`].
+    pub(super) fn begin_listing(&mut self) {
+        self.listings += 1;
+        self.listing.clear();
+        self.session = None;
+    }
+
+    /// The next partition of the list. Returns its entry.
+    pub(super) fn list(&mut self, key: &FetchKey, want: FetchWant) -> usize {
+        let slot = match self.by_key.get(key) {
+            Some(&slot) if self.entries[slot].listed_in == self.listings => self.add(key, want),
+            Some(&slot) => self.change(slot, want),
+            None => self.want(key, want),
+        };
+        let entry = &mut self.entries[slot];
+        entry.listed_in = self.listings;
+        entry.position = self.listing.len();
+        self.listing.push(slot);
+        slot
+    }
+
+    /// Whether entries are left that the list has not named.
+    pub(super) fn has_unlisted(&self) -> bool {
+        self.entries.len() > self.listing.len()
+    }
+
+    /// Removes the entry in a slot, if there is one that the list has not named.
+    pub(super) fn remove_unlisted(&mut self, slot: usize) {
+        if self.entries.get(slot).is_some_and(|entry| entry.listed_in != self.listings) {
+            self.remove(slot);
+        }
+    }
+
+    /// Whether a partition has two entries, which a session would make one.
+    pub(super) fn has_doubles(&self) -> bool {
+        self.entries.len() > self.by_key.len()
+    }
+
+    /// Has an entry resolved and read by the next fetch.
+    pub(super) fn doubt(&mut self, slot: usize) {
+        self.unwatch(slot);
+        self.entries[slot].ends = None;
+        self.unsettled.mark(slot);
+    }
+
+    /// The next entry that a request has changed, or that the last fetch has not left at its end.
+    pub(super) fn next_unsettled(&mut self) -> Option<usize> {
+        self.unsettled.pop()
+    }
+
+    /// Says where an entry that is not watched is read, or why it cannot be.
+    pub(super) fn locate(&mut self, slot: usize, location: Result<Location, ErrorCode>) {
+        let owner = location.as_ref().ok().map(|location| location.owner);
+        if self.entries[slot].home.map(|(shard, _)| shard) != owner {
+            self.leave_home(slot);
+            self.entries[slot].home = owner.map(|shard| (shard, self.owner(shard).places.insert(slot)));
+        }
+        let entry = &mut self.entries[slot];
+        assert!(!entry.is_watched, "a watched partition is located again");
+        entry.source = location.as_ref().map_or(Source::Leader, |location| location.source);
+        entry.target = location.map(|location| location.partition);
+    }
+
+    /// What the owner of an entry is asked, and that owner.
+    pub(super) fn part(&self, slot: usize) -> Option<(FetchPart, ShardId)> {
+        let Entry { want, target, source, home, .. } = self.entries[slot];
+        let Basis { committed_only, reader, .. } = self.basis;
+        Some((FetchPart { partition: target.ok()?, want, source, committed_only, reader }, home?.0))
+    }
+
+    /// The known ends of an entry, if its consumer has nothing to read before them.
+    pub(super) fn reached_ends(&self, slot: usize) -> Option<Ends> {
+        self.entries[slot].ends.filter(|ends| self.part(slot).is_some_and(|(part, _)| ends.are_reached_by(&part)))
+    }
+
+    /// Has the owner of a located entry watch whether these ends are right.
+    pub(super) fn watch(&mut self, slot: usize, ends: Ends) {
+        let entry = &mut self.entries[slot];
+        let was_watched = std::mem::replace(&mut entry.is_watched, true);
+        if entry.ends.replace(ends) != Some(ends) || !was_watched {
+            let (shard, place) = entry.home.expect("only a partition with an owner has ends");
+            let owner = self.owner(shard);
+            owner.watched += usize::from(!was_watched);
+            owner.changed.mark(place);
+        }
+    }
+
+    /// Takes an entry out of its owner's list.
+    pub(super) fn unwatch(&mut self, slot: usize) {
+        let entry = &mut self.entries[slot];
+        if let Some((shard, place)) = entry.home.filter(|_| std::mem::take(&mut entry.is_watched)) {
+            let owner = self.owner(shard);
+            owner.watched -= 1;
+            owner.changed.mark(place);
+        }
+    }
+
+    /// Ends the fetch for an entry with a row. `ends` are those that the client was told. False if the entry stays unsettled.
+    pub(super) fn settle(&mut self, slot: usize, ends: Option<Ends>) -> bool {
+        self.entries[slot].row = None;
+        match ends.filter(|ends| self.part(slot).is_some_and(|(part, _)| ends.are_reached_by(&part))) {
+            Some(ends) => self.watch(slot, ends),
+            None => {
+                self.doubt(slot);
+                self.entries[slot].ends = ends;
+            }
+        }
+        self.entries[slot].is_watched
+    }
+
+    /// The changes that the owner at an index has not been sent yet.
+    pub(super) fn changes(&self, index: usize) -> List<Change> {
+        let owner = &self.owners[index];
+        let entry_at = |place: usize| {
+            let slot = *owner.places.get(place).filter(|slot| self.entries[**slot].is_watched)?;
+            Some((self.part(slot)?.0, self.entries[slot].ends?))
+        };
+        owner.changed.iter().map(|place| Change { place, entry: entry_at(place) }).collect()
+    }
+
+    /// The owner with this number, which is added if it is new.
+    pub(super) fn owner(&mut self, shard: ShardId) -> &mut Owner {
+        let rank = |id: ShardId| (id == self.own_shard, id);
+        let index = self.owners.binary_search_by_key(&rank(shard), |owner| rank(owner.shard)).unwrap_or_else(|index| {
+            let (list, places, changed) = Default::default();
+            self.owners.insert(index, Owner { shard, list, places, changed, watched: 0, watch: Watch::default() });
+            index
+        });
+        &mut self.owners[index]
+    }
+
+    /// Whether most of its memory is for partitions that it no longer has.
+    pub(super) fn is_mostly_empty(&self) -> bool {
+        self.entries.capacity() > 4 * self.entries.len() + 64
+    }
+
+    fn add(&mut self, key: &FetchKey, want: FetchWant) -> usize {
+        let slot = self.entries.insert(Entry {
+            key: key.clone(),
+            want,
+            target: Err(ErrorCode::UnknownServerError),
+            source: Source::Leader,
+            home: None,
+            ends: None,
+            is_watched: false,
+            row: None,
+            listed_in: 0,
+            position: 0,
+        });
+        self.unsettled.mark(slot);
+        slot
+    }
+
+    fn change(&mut self, slot: usize, want: FetchWant) -> usize {
+        if std::mem::replace(&mut self.entries[slot].want, want) != want {
+            self.unwatch(slot);
+            self.unsettled.mark(slot);
+        }
+        slot
+    }
+
+    fn remove(&mut self, slot: usize) {
+        self.unwatch(slot);
+        self.leave_home(slot);
+        self.unsettled.unmark(slot);
+        let key = self.entries.remove(slot).key;
+        if self.by_key.get(&key) == Some(&slot) {
+            self.by_key.remove(&key);
+        }
+    }
+
+    fn leave_home(&mut self, slot: usize) {
+        if let Some((shard, place)) = self.entries[slot].home.take() {
+            self.owner(shard).places.remove(place);
+        }
+    }
+}
+
+impl Owner {
+    /// Whether its list differs from what it should be.
+    pub(super) fn has_changes(&self) -> bool {
+        !self.changed.is_empty()
+    }
+
+    /// Notes that they were sent.
+    pub(super) fn forget_changes(&mut self) {
+        while self.changed.pop().is_some() {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use coreline_wire::TopicId;
+    use coreline_wire::ids::{LeaderEpoch, Offset};
+    use rand::rngs::StdRng;
+    use rand::{RngExt, SeedableRng};
+
+    use super::*;
+    use crate::fetch_session::TopicKey;
+
+    const TOPIC: TopicId = TopicId([1; 16]);
+
+    fn want(offset: i64) -> FetchWant {
+        let none = LeaderEpoch::NONE;
+        FetchWant { fetch_offset: Offset::new(offset), max_bytes: 1, current_leader_epoch: none, last_fetched_epoch: none }
+    }
+
+    /// A request of either kind, and the partitions that the consumer has after it.
+    fn draw_request(random: &mut StdRng, subscription: &mut Subscription, wanted: &mut Vec<(i32, FetchWant)>) {
+        let lists_all = subscription.has_doubles() || random.random_bool(0.3);
+        if lists_all {
+            subscription.begin_listing();
+            wanted.clear();
+        }
+        for _ in 0..random.random_range(0..10) {
+            let (key, want) = ((TopicKey::Id(TOPIC), random.random_range(0..12)), want(random.random_range(0..3)));
+            wanted.retain(|(partition, _)| lists_all || *partition != key.1);
+            if !lists_all && random.random_bool(0.3) {
+                subscription.forget(&key);
+                continue;
+            }
+            wanted.push((key.1, want));
+            if lists_all {
+                subscription.list(&key, want);
+            } else {
+                subscription.want(&key, want);
+            }
+        }
+        if lists_all {
+            (0..subscription.entries.capacity()).for_each(|slot| subscription.remove_unlisted(slot));
+        }
+    }
+
+    #[test]
+    fn each_partition_is_read_or_is_in_the_list_of_its_owner() {
+        let mut all_watched = 0;
+        for seed in 0..300 {
+            let (mut random, mut subscription) = (StdRng::seed_from_u64(seed), Subscription::new(ShardId(1), Rc::default()));
+            let (mut wanted, mut lists) = (Vec::new(), BTreeMap::new());
+            for _ in 0..50 {
+                draw_request(&mut random, &mut subscription, &mut wanted);
+                let read: Vec<usize> = std::iter::from_fn(|| subscription.next_unsettled()).collect();
+                for index in 0..subscription.owners.len() {
+                    let shard = subscription.owners[index].shard;
+                    lists.extend(subscription.changes(index).into_iter().map(|change| ((shard, change.place), change.entry)));
+                    subscription.owners[index].forget_changes();
+                    let listed = lists.iter().filter(|((owner, _), entry)| *owner == shard && entry.is_some()).count();
+                    assert_eq!(subscription.owners[index].watched, listed, "seed {seed}");
+                }
+                let mut covered: Vec<_> = lists.values().flatten().map(|(part, _)| (part.partition.partition, part.want)).collect();
+                all_watched += covered.len();
+                covered.extend(read.iter().map(|slot| (subscription.entries[*slot].key.1, subscription.entries[*slot].want)));
+                for list in [&mut covered, &mut wanted] {
+                    list.sort_by_key(|(partition, want)| (*partition, want.fetch_offset));
+                }
+                assert_eq!(covered, wanted, "seed {seed}");
+                for slot in read {
+                    let partition = TopicPartition { topic: TOPIC, partition: subscription.entries[slot].key.1 };
+                    let location = Location { partition, owner: ShardId(random.random_range(0..3)), source: Source::Leader };
+                    let (end, exists) = (Offset::new(random.random_range(0..3)), random.random_bool(0.9));
+                    subscription.locate(slot, if exists { Ok(location) } else { Err(ErrorCode::UnknownTopicId) });
+                    subscription
+                        .settle(slot, exists.then_some(Ends { high_watermark: end, last_stable_offset: end, log_start_offset: end }));
+                }
+            }
+        }
+        assert!(all_watched > 10_000, "only {all_watched} were watched");
+    }
+}
