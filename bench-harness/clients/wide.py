@@ -22,8 +22,8 @@ import time
 import urllib.request
 
 ROOT = os.path.realpath(os.path.join(os.path.dirname(__file__), "../.."))
-sys.path.insert(0, os.path.join(ROOT, "broker/tests/faults"))
-from protocol import ask, record_batch, string  # noqa: E402
+sys.path.insert(0, os.path.join(ROOT, "bench-harness"))
+from rig.protocol import ask, batch as record_batch, string  # noqa: E402
 
 TARGET = os.environ.get("CARGO_TARGET_DIR", os.path.join(ROOT, "target"))
 # The broker's first shard runs on the first of them, this script on the others.

@@ -1,12 +1,11 @@
 """A producer and a consumer that send one request at a time, and check each answer."""
 
-import functools
 import struct
-import time
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from rig.protocol import Fields, Link, crc32c, request, string, varint
+from rig import protocol
+from rig.protocol import Fields, Link, request, string
 from rig.stage import TrialError
 
 PRODUCE, FETCH, METADATA, INIT_PRODUCER_ID = 0, 1, 3, 22
@@ -55,15 +54,6 @@ def find(link: Link, name: str) -> tuple[bytes, int]:
     return topic_id, leader
 
 
-@functools.cache
-def records(number: int) -> bytes:
-    bodies = (
-        b"\0\0" + varint(index) + varint(-1) + varint(len(VALUE)) + VALUE + varint(0)
-        for index in range(number)
-    )
-    return b"".join(varint(len(body)) + body for body in bodies)
-
-
 class Producer:
     def __init__(self, link: Link, topic: Topic) -> None:
         self.link, self.topic, self.sent = link, topic, 0
@@ -73,7 +63,7 @@ class Producer:
 
     def produce(self, partitions: int, number: int) -> None:
         """Sends so many records to each of the first partitions."""
-        batch = self.batch(number)
+        batch = protocol.batch([VALUE] * number, self.id, self.sent)
         terms = struct.pack(">hi", -1, WAIT_MS)
         if self.topic.id is None:
             parts = [count(index) + count(len(batch)) + batch for index in range(partitions)]
@@ -93,12 +83,6 @@ class Producer:
                 raise TrialError(f"Produce answered offset {offset} instead of {self.sent}")
             answer.take(between)
         self.sent += number
-
-    def batch(self, number: int) -> bytes:
-        now_ms = time.time_ns() // 10**6
-        fields = (0, number - 1, now_ms, now_ms, self.id, 0, self.sent, number)
-        summed = struct.pack(">hiqqqhii", *fields) + records(number)
-        return struct.pack(">qiibI", 0, len(summed) + 9, -1, 2, crc32c(summed)) + summed
 
 
 class Consumer:

@@ -3,10 +3,13 @@
 import functools
 import socket
 import struct
+import time
+from collections.abc import Sequence
 from typing import Any
 
 TIMEOUT_S = 60
 ANSWER_BYTES_MAX = 16 << 20
+SHORT_RECEIVE_BYTES = 64 << 10
 
 
 def request(api: int, version: int, body: bytes) -> bytes:
@@ -31,6 +34,20 @@ def varint(number: int) -> bytes:
     return bytes([*encoded, rest])
 
 
+def batch(values: Sequence[bytes], producer_id: int = -1, sequence: int = -1) -> bytes:
+    """Uncompressed records of this moment, without keys and headers."""
+    records = b""
+    for index, value in enumerate(values):
+        # No attributes, the batch's time, its offset, no key; behind the value no headers.
+        record = b"\0" + varint(0) + varint(index) + varint(-1)
+        record += varint(len(value)) + value + varint(0)
+        records += varint(len(record)) + record
+    now_ms, epoch = time.time_ns() // 10**6, -1 if producer_id < 0 else 0
+    fields = (0, len(values) - 1, now_ms, now_ms, producer_id, epoch, sequence, len(values))
+    summed = struct.pack(">hiqqqhii", *fields) + records
+    return struct.pack(">qiibI", 0, len(summed) + 9, -1, 2, crc32c(summed)) + summed
+
+
 def crc32c(data: bytes) -> int:
     """The checksum of a batch.
 
@@ -48,6 +65,25 @@ def crc_of_byte(crc: int) -> int:
     for _ in range(8):
         crc = crc >> 1 ^ (0x82F63B78 if crc & 1 else 0)
     return crc
+
+
+def ask(stream: socket.socket, api: int, version: int, body: bytes) -> bytearray:
+    """The answer behind its correlation id, in memory of its own."""
+    stream.sendall(request(api, version, body))
+    length = bytearray(4)
+    fill(stream, memoryview(length), 4)
+    answer = bytearray(int.from_bytes(length))
+    # A long call would keep the CPU in the kernel, where the broker's writes wait for it.
+    fill(stream, memoryview(answer), SHORT_RECEIVE_BYTES)
+    return answer[4:]
+
+
+def fill(stream: socket.socket, room: memoryview, most_at_once: int) -> None:
+    while room:
+        received = stream.recv_into(room[:most_at_once])
+        if received == 0:
+            raise ConnectionError("the server closed the connection")
+        room = room[received:]
 
 
 class Fields:
@@ -87,12 +123,7 @@ class Link:
         return Fields(self.receive(length)[4:])
 
     def receive(self, count: int) -> memoryview:
-        received = 0
-        while received < count:
-            more = self.socket.recv_into(self.buffer[received:count])
-            if more == 0:
-                raise ConnectionError("the server closed the connection")
-            received += more
+        fill(self.socket, self.buffer[:count], count)
         return self.buffer[:count]
 
     def close(self) -> None:

@@ -5,7 +5,8 @@ import struct
 import time
 from dataclasses import dataclass
 
-from rig.protocol import Link, crc32c, request, string, varint
+from rig import protocol
+from rig.protocol import Link, request, string
 from rig.stage import HOST, Server, TrialError
 
 PRODUCE = 0
@@ -53,17 +54,6 @@ class Producer:
 
 
 def batch(schema_id: int) -> bytes:
-    records = b""
-    for number in range(RECORDS):
-        prefix = struct.pack(">bi", 0, schema_id)
-        value = prefix + random.randbytes(VALUE_BYTES - len(prefix))
-        # No attributes, the batch's time, its offset, no key; behind the value no headers.
-        record = b"\0" + varint(0) + varint(number) + varint(-1)
-        record += varint(len(value)) + value + varint(0)
-        records += varint(len(record)) + record
-    now_ms = int(time.time() * 1000)
-    # No compression, and no producer id, epoch or sequence.
-    checked = struct.pack(">hiqqqhii", 0, RECORDS - 1, now_ms, now_ms, -1, -1, -1, RECORDS)
-    checked += records
-    after_length = struct.pack(">ibI", -1, 2, crc32c(checked)) + checked
-    return struct.pack(">qi", 0, len(after_length)) + after_length
+    prefix = struct.pack(">bi", 0, schema_id)
+    values = [prefix + random.randbytes(VALUE_BYTES - len(prefix)) for _ in range(RECORDS)]
+    return protocol.batch(values)

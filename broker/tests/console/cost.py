@@ -26,40 +26,29 @@ from multiprocessing.synchronize import Event
 from pathlib import Path
 from statistics import median, quantiles
 
+sys.path.insert(0, str(Path(__file__).resolve().parents[3] / "bench-harness"))
+from rig import protocol
+from rig.protocol import string
+
 TABS = ["/", "/topics", "/groups", "/latency", "/records?topic=load&from=live"]
 SEARCH = "/records?topic=old&from=oldest&q=needle"
 RATE, BLOCK_SECONDS, PAIRS = 1000, 1, 34
 IDLE_MB_MAX, RATIO_MAX = 3, 1.1
 
 
-def string(text: str) -> bytes:
-    return struct.pack(">h", len(text)) + text.encode()
-
-
 def batch(records: int) -> bytes:
-    """At most 64 records of 1,000 bytes."""
-    now = int(time.time() * 1000)
-    body = struct.pack(">hiqqqhii", 0, records - 1, now, now, -1, -1, -1, records)
-    body += b"".join(b"\xde\x0f\0\0" + bytes([2 * n]) + b"\x01\xd0\x0f" + b"some hay, " * 100 + b"\0" for n in range(records))
-    crc = 0xFFFFFFFF
-    for byte in body:
-        crc ^= byte
-        for _ in range(8):
-            crc = crc >> 1 ^ (crc & 1) * 0x82F63B78
-    return struct.pack(">qiibI", 0, len(body) + 9, -1, 2, crc ^ 0xFFFFFFFF) + body
+    """Records of 1,000 bytes."""
+    return protocol.batch([b"some hay, " * 100] * records)
 
 
 class Broker:
     def __init__(self, pid: int, log: str) -> None:
         self.pid = pid
         self.console = "".join(re.findall(r"console on http://(\S+)", log))
-        self.socket = socket.create_connection(("127.0.0.1", int(re.findall(r"listening on \S+:(\d+)", log)[0])))
-        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        self.answers = self.socket.makefile("rb")
+        self.link = protocol.Link("127.0.0.1", int(re.findall(r"listening on \S+:(\d+)", log)[0]))
 
     def call(self, key: int, version: int, body: bytes) -> bytes:
-        self.socket.sendall(struct.pack(">ihhi", len(body) + 14, key, version, 0) + string("cost") + body)
-        return self.answers.read(int.from_bytes(self.answers.read(4), "big"))
+        return bytes(self.link.call(protocol.request(key, version, body)).rest)
 
     def create(self, topics: list[str]) -> None:
         each = b"".join(string(topic) + struct.pack(">ihii", 1, 1, 0, 0) for topic in topics)

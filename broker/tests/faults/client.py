@@ -6,8 +6,11 @@ Raw protocol, standard library only. One record to a batch; its sequence is its 
 import random
 import socket
 import struct
+import sys
+from pathlib import Path
 
-from protocol import ask, crc32c, string, varint
+sys.path.insert(0, str(Path(__file__).resolve().parents[3] / "bench-harness"))
+from rig.protocol import ask, crc32c, string, varint  # noqa: E402
 
 # A broker that does not answer for so long hangs, seconds.
 HANGS_AFTER = 60
