@@ -27,12 +27,8 @@ def one_round(nodes: counted.Counted, producer: Producer, consumers: list[Consum
     nodes.await_rest()
     producer.produce(case.written, case.records)
     for consumer in consumers:
-        # The records of one shard may come before those of the other.
-        while (got := consumer.values()) != case.written * case.records:
-            if not got:
-                raise TrialError("a fetch was answered without records")
-            nodes.await_rest()
-            consumer.ask(offsets, case.written)
+        if (got := consumer.values()) != case.written * case.records:
+            raise TrialError(f"a fetch was answered with {got} records")
 
 
 def count(stage: Stage, name: str, case: Case, durability: str) -> list[Path]:
@@ -98,7 +94,7 @@ def main() -> int:
     with tempfile.TemporaryDirectory(prefix="coreline-counts-") as folder:
         stage = Stage(Path(folder), options.coreline, options.coreline, None)
         classes = [options.durability] if options.durability else CLASSES
-        wanted = [(name, one) for name in options.cases or CASES for one in classes]
+        wanted = [(name, one) for name in dict.fromkeys(options.cases or CASES) for one in classes]
         return max(report(stage, name, one, options.profiles) for name, one in wanted)
 
 

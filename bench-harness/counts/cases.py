@@ -47,20 +47,19 @@ CASES = {
     ),
     "newest": Case(
         "`read` with Produce 13, and Fetch 18 in a session",
-        (1, 1),
+        (33_800, 48_700),
         consumers=1,
         has_session=True,
         is_newest=True,
     ),
-    # With only one partition, the connections would move to its shard.
+    # With only one partition, the connection would move to its shard.
     "other-shard": Case(
-        "`read` with a partition on each of two shards",
-        (1, 1),
+        "one record to each of two partitions on two shards",
+        (31_800, 61_000),
         partitions=2,
         written=2,
-        consumers=1,
         shards=2,
     ),
-    "replicas": Case("`single` on three nodes, all counted", (1, 1), nodes=3),
-    "secured": Case("`read` with TLS and ACLs", (1, 1), consumers=1, is_secured=True),
+    "replicas": Case("`single` on three nodes, all counted", (61_500, 97_300), nodes=3),
+    "secured": Case("`read` with TLS and ACLs", (44_100, 59_100), consumers=1, is_secured=True),
 }

@@ -89,8 +89,9 @@ fn a_closed_terminal_stops_the_broker_cleanly() {
     needs!("script");
     let (data, log) = (dir(), dir());
     let log = log.path().join("log");
+    // If the tests run under `nohup`, the broker would inherit that.
     let broker = format!(
-        "exec {} serve --listen 127.0.0.1:0 --admin-listen 127.0.0.1:0 --data-dir {} 2>{}",
+        "exec env --default-signal=HUP {} serve --listen 127.0.0.1:0 --admin-listen 127.0.0.1:0 --data-dir {} 2>{}",
         CORELINE,
         data.path().display(),
         log.display()

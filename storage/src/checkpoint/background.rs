@@ -43,9 +43,8 @@ pub(crate) async fn run<D: Disk>(checkpoints: &Checkpoints<D>) -> Result<(), Sto
         store.poison.check()?;
         let now = store.disk.now();
         store.pieces.expire(now);
-        if now >= last_freeing + BLOCKS_KEPT {
+        if now >= last_freeing + BLOCKS_KEPT && store.memory.pool().free_unused() {
             last_freeing = now;
-            store.memory.pool().free_unused();
         }
         if store.disk.is_short() {
             // Another shard may wait for what this one keeps open.
@@ -183,7 +182,7 @@ async fn wait_for_room<D: Disk>(store: &ShardLogs<D>) {
     store.disk.sleep(FULL_RETRY).await;
 }
 
-/// Free blocks of the tails are kept for reuse at least so long, and at most twice that.
+/// Free blocks of the tails are kept for reuse for about so long to twice that.
 const BLOCKS_KEPT: std::time::Duration = std::time::Duration::from_secs(30);
 /// Like [`RESTART_BYTES`], for placed bytes. A start does not read them, but their first reader has to index them.
 const PLACED_BYTES: u64 = 256 << 20;

@@ -24,6 +24,8 @@ use crate::limits::ALIGNMENT_MIN;
 
 /// Most blocks that a pool keeps for reuse; further ones are freed.
 const FREE_BLOCKS_MAX: usize = 1024;
+/// Each takes a system call, for which the shard's requests wait.
+const FREED_AT_ONCE: usize = 4;
 /// Quarters of the budget that are kept for reuse at most: what a checkpoint frees of a full pool.
 const FREE_QUARTERS: usize = 3;
 /// Divisor of the budget that gives the lent bytes allowed in addition to it. Lent bytes beyond that count towards the budget.
@@ -59,7 +61,7 @@ struct Shared {
 struct Free {
     /// In the order in which they came back. The newest that fits is used first.
     blocks: Vec<Memory>,
-    /// So many of the oldest were here at the last [`ChunkPool::free_unused`].
+    /// So many of the oldest were here when [`ChunkPool::free_unused`] was last done.
     unused: usize,
 }
 
@@ -108,13 +110,21 @@ impl ChunkPool {
         *free = Free::default();
     }
 
-    /// Frees the blocks that no chunk has needed since the last call: what a burst has left, and sizes that are rare.
-    pub(crate) fn free_unused(&self) {
-        let Ok(mut free) = self.0.free.try_lock() else { return };
-        let unused = free.unused;
-        let bytes = free.blocks.drain(..unused).map(|block| block.layout.size()).sum();
-        self.0.free_bytes.fetch_sub(bytes, Ordering::Relaxed);
-        free.unused = free.blocks.len();
+    /// Frees a few of the blocks that no chunk has needed since this last returned true: what a burst has left, and sizes that are rare.
+    /// True if none of them is left.
+    pub(crate) fn free_unused(&self) -> bool {
+        let Ok(mut free) = self.0.free.try_lock() else { return false };
+        let count = free.unused.min(FREED_AT_ONCE);
+        for block in free.blocks.drain(..count) {
+            self.0.free_bytes.fetch_sub(block.layout.size(), Ordering::Relaxed);
+            block.free_with_pages();
+        }
+        free.unused -= count;
+        let is_done = free.unused == 0;
+        if is_done {
+            free.unused = free.blocks.len();
+        }
+        is_done
     }
 
     /// The stock from which chunks are cut first.
@@ -217,6 +227,16 @@ impl Memory {
         // SAFETY: `capacity` is not zero (callers round up to the alignment), as `alloc` requires.
         let start = NonNull::new(unsafe { std::alloc::alloc(layout) })?;
         Some(Memory { start, layout, lease: None })
+    }
+
+    /// The allocator would keep its pages for as long as any neighbour is in use.
+    fn free_with_pages(self) {
+        // SAFETY: the call only reads a constant of the system.
+        let page = usize::try_from(unsafe { libc::sysconf(libc::_SC_PAGESIZE) }).unwrap_or(usize::MAX);
+        if self.start.addr().get().is_multiple_of(page) && self.layout.size().is_multiple_of(page) {
+            // SAFETY: whole pages of an allocation that nobody else has, and whose content is not read again. A failure only keeps them.
+            unsafe { libc::madvise(self.start.as_ptr().cast(), self.layout.size(), libc::MADV_DONTNEED) };
+        }
     }
 
     fn cut(slabs: &Arc<Slabs>, capacity: usize) -> Option<Memory> {
@@ -506,11 +526,11 @@ mod tests {
         let pool = ChunkPool::new(1 << 20);
         let hold = |sizes: &[usize]| drop(Vec::from_iter(sizes.iter().map(|blocks| pool.chunk(blocks * ALIGNMENT_MIN).unwrap())));
         let kept_after_look = || {
-            pool.free_unused();
+            while !pool.free_unused() {}
             pool.0.free_bytes.load(Ordering::Relaxed) / ALIGNMENT_MIN
         };
-        hold(&[1, 1, 7, 1, 2, 1, 1]);
-        assert_eq!(kept_after_look(), 14);
+        hold(&[1, 1, 7, 1, 2, 1, 1, 1, 1]);
+        assert_eq!(kept_after_look(), 16);
         (0..10).for_each(|_| hold(&[1, 2, 1]));
         assert_eq!([kept_after_look(), kept_after_look()], [4, 0]);
     }

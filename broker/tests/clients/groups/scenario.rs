@@ -270,10 +270,19 @@ pub(crate) fn storm(programs: &Programs, name: &str, kinds: &[Kind]) -> Result<S
 pub(crate) fn finish(done: Result<(), String>, group: Group, broker: &Broker, steps: &Steps) -> Result<String, String> {
     let done = done.and_then(|()| group.check());
     let told = group.history.assignments;
+    let known = if done.is_err() { members_by_broker(broker, &group.name) } else { String::new() };
     let said = group.end(done.is_err());
     match done {
         Ok(()) => Ok(format!("{}, {told} assignments", steps.line())),
-        Err(reason) => Err(format!("{}: {reason}\n{said}\nthe broker's last lines:\n{}", steps.line(), broker.log_tail())),
+        Err(reason) => Err(format!("{}: {reason}\n{said}\n{known}\nthe broker's last lines:\n{}", steps.line(), broker.log_tail())),
+    }
+}
+
+/// What the coordinator has assigned. Beside what the members say, it shows which side is stuck.
+fn members_by_broker(broker: &Broker, group: &str) -> String {
+    match Command::new(CORELINE).args(["group", "members", group, "--json", "--brokers", &broker.bootstrap()]).output() {
+        Ok(output) => format!("the broker's members:\n{}", String::from_utf8_lossy(&[output.stdout, output.stderr].concat())),
+        Err(error) => format!("coreline group members: {error}"),
     }
 }
 

@@ -87,7 +87,7 @@ fn a_killed_parser_fails_one_request_with_42201() {
     caller.post("/subjects/before/versions", of_size(1, 0)).ok();
     let read = |task: &Path, file: &str| std::fs::read_to_string(task.join(file)).unwrap_or_default();
     let tasks = |pid: i32| std::fs::read_dir(format!("/proc/{pid}/task")).unwrap().flatten().map(|task| task.path());
-    let caller_of_parser = tasks(node.broker.pid() as i32).find(|task| !read(task, "children").is_empty()).expect("the broker has a child");
+    let caller_of_parser = tasks(node.broker.pid()).find(|task| !read(task, "children").is_empty()).expect("the broker has a child");
     let parser = Pid::from_raw(read(&caller_of_parser, "children").trim().parse().expect("it has only one"));
     kill(parser, Signal::SIGSTOP).unwrap();
     // A thread that has not stopped yet could still answer.
