@@ -1,4 +1,4 @@
-//! Reads from partitions for fetch requests, and waits for new records.
+//! Reads from partitions for fetch requests. A fetch waits for new records in `watch.rs`.
 //!
 //! Nothing is copied here: an answer is a list of ranges in memory and in files. Caller: `serve.rs`.
 

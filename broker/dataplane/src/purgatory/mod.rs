@@ -1,7 +1,8 @@
 //! Requests that wait for a condition or a deadline; each completes exactly once.
 //!
 //! `watermark` has the waits for a partition's high watermark. `wake_on_any` waits for the first of very many futures
-//! without polling all of them again. For deadlines, the caller races the wait against a timer.
+//! without polling all of them again, and `marks` notes which of many waits have ended. For deadlines, the caller races the wait
+//! against a timer.
 
 pub mod append_queue;
 pub(crate) mod marks;
