@@ -33,6 +33,7 @@ SETTINGS = {
     "request.memory.bytes": 4 << 20,
     "journal.memory.bytes": 1 << 20,
     "log.cleaner.dedupe.buffer.size": 1 << 20,
+    "log.cleaner.io.buffer.size": 64 << 10,
     "log.scrub.interval.ms": 60_000,
     "auto.create.topics.enable": "false",
     # With the defaults, every change of a group is a pause of seconds that could hide another.
