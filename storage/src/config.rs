@@ -50,7 +50,7 @@ pub enum SyncMode {
 /// Which batches are written only to their segments, and not to the journal as well.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Bypass {
-    /// Those for which it is faster on this device under this load.
+    /// Those of a log that gathers long runs.
     Auto,
     /// None.
     Never,

@@ -24,6 +24,7 @@ macro_rules! tally {
     };
 }
 
+mod aside;
 pub mod checkpoint;
 pub mod cleaner;
 pub mod config;

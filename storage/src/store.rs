@@ -61,6 +61,10 @@ pub struct StoreStats {
     pub segment_bytes_written: u64,
     /// Bytes of batches that have bypassed the journal.
     pub placed_bytes: u64,
+    /// Those of them that were acknowledged from the arena, and written behind.
+    pub behind_bytes: u64,
+    /// Bytes of batches that were copied into the journal.
+    pub journaled_bytes: u64,
     /// Open segment files.
     pub open_files: usize,
     /// Appends refused because the journal or the tail budget was full.
@@ -275,7 +279,7 @@ impl<D: Disk> Store<D> {
         };
         let reporting = futures_lite::future::or(logs.acks.report_the_rest(&logs.disk), logs.acks.report_when_due(&logs.disk));
         let reporting = pin!(futures_lite::future::or(reporting, binding));
-        let result = match select(writing, reporting).await {
+        let result = match select(writing, crate::aside::Aside::new(reporting)).await {
             Either::Left((result, _)) => result,
             Either::Right((never, _)) => match never {},
         };
@@ -396,6 +400,8 @@ impl<D: Disk> Store<D> {
             checkpoints: self.0.checkpoints.written(),
             segment_bytes_written: logs.segment_bytes_written(),
             placed_bytes: logs.bulk.placed_bytes(),
+            behind_bytes: logs.bulk.behind_bytes(),
+            journaled_bytes: logs.bulk.journaled_bytes.get(),
             open_files: logs.open.files().len(),
             backpressure: logs.refused_appends(),
             free_bytes: logs.space.free_bytes(),

@@ -120,6 +120,7 @@ impl ApiKey {
     }
 
     /// Its row of the table.
+    #[inline]
     pub fn spec(self) -> &'static ApiSpec {
         find(self.code()).expect("every variant has a row, as a test checks")
     }
@@ -284,6 +285,7 @@ pub fn known_version(api_key: i16, version: i16) -> i16 {
 }
 
 /// The row of the API with this key, if it is served.
+#[inline]
 pub fn find(key: i16) -> Option<&'static ApiSpec> {
     ALL.iter().chain(OWN).find(|spec| spec.key.code() == key)
 }

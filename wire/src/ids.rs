@@ -182,8 +182,16 @@ impl ProducerEpoch {
 }
 
 /// The 128-bit id of a topic (KIP-516). Shown as Kafka shows it: url-safe base64 without padding, 22 characters.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
 pub struct TopicId(pub [u8; 16]);
+
+/// As one number, which costs a third of sixteen bytes with their length.
+impl std::hash::Hash for TopicId {
+    #[inline]
+    fn hash<H: std::hash::Hasher>(&self, state: &mut H) {
+        state.write_u128(u128::from_le_bytes(self.0));
+    }
+}
 
 impl TopicId {
     /// The all-zero id, which the protocol uses for "no id".

@@ -34,12 +34,16 @@ impl WireString {
     }
 
     /// The text's bytes, shared.
+    #[inline]
     pub fn as_bytes(&self) -> &Bytes {
         &self.0
     }
 
     /// The text of a peer: shared when it is UTF-8, else with what is not readable replaced.
     fn of_peer(bytes: Bytes) -> WireString {
+        if bytes.is_ascii() {
+            return WireString(bytes);
+        }
         match readable(&bytes) {
             Cow::Borrowed(_) => WireString(bytes),
             Cow::Owned(text) => WireString::from(text),
@@ -138,6 +142,7 @@ impl Decoder<'_> {
     }
 
     /// Reads a string, null allowed: where its bytes lie in the decoder's input. They need not be UTF-8.
+    #[inline]
     pub(crate) fn nullable_text(&mut self, flexible: bool) -> Result<Option<Range<usize>>, DecodeError> {
         let len = if flexible { self.unsigned_varint()? as i64 - 1 } else { self.i16()? as i64 };
         if len == -1 {
@@ -152,6 +157,7 @@ impl Decoder<'_> {
     }
 
     /// Reads a byte string, null allowed: where its bytes lie in the decoder's input. Record sets are read like this too.
+    #[inline]
     pub fn nullable_bytes(&mut self, flexible: bool) -> Result<Option<Range<usize>>, DecodeError> {
         let len = if flexible { self.unsigned_varint()? as i64 - 1 } else { self.i32()? as i64 };
         if len == -1 {
@@ -166,6 +172,7 @@ impl Decoder<'_> {
     }
 
     /// Reads the count of an array whose elements take at least `min_size` bytes each, null allowed.
+    #[inline]
     pub fn nullable_array(&mut self, flexible: bool, min_size: usize) -> Result<Option<usize>, DecodeError> {
         let count = if flexible { self.unsigned_varint()? as i64 - 1 } else { self.i32()? as i64 };
         match count {

@@ -32,6 +32,14 @@ pub enum Route {
 
 /// Starts a request; when this returns, its ordered part is complete. Only Produce has one.
 pub async fn begin(shard: &Rc<Shard>, api: ApiKey, ctx: RequestContext, body: Bytes) -> Begun {
+    match api {
+        ApiKey::Produce => handler::produce::begin(shard, ctx, body).await,
+        _ => begin_unordered(shard, api, ctx, body),
+    }
+}
+
+/// The same for any other request than Produce.
+pub(crate) fn begin_unordered(shard: &Rc<Shard>, api: ApiKey, ctx: RequestContext, body: Bytes) -> Begun {
     macro_rules! pending {
         ($module:ident) => {{
             let shard = Rc::clone(shard);
@@ -39,7 +47,6 @@ pub async fn begin(shard: &Rc<Shard>, api: ApiKey, ctx: RequestContext, body: By
         }};
     }
     match api {
-        ApiKey::Produce => handler::produce::begin(shard, ctx, body).await,
         ApiKey::Fetch => pending!(fetch),
         ApiKey::ShareFetch => pending!(share_fetch),
         ApiKey::ShareAcknowledge => pending!(share_acknowledge),
@@ -67,6 +74,7 @@ pub fn request_kind(api: Option<ApiKey>) -> RequestKind {
 }
 
 /// Decides from key and version.
+#[inline]
 pub fn route(ctx: &RequestContext) -> Route {
     match api::find(ctx.api_key) {
         None => Route::Close(format!("unsupported API key {}", ctx.api_key)),

@@ -1,8 +1,9 @@
 //! What time it is. The only place of a shard that asks the system, so that a simulation can set the time of its thread.
 
 use std::cell::Cell;
-use std::sync::OnceLock;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
+
+pub use coreline_reactor::Tick;
 
 /// When a simulation begins, milliseconds since 1970.
 const SIMULATION_BEGINS_MS: i64 = 1_750_000_000_000;
@@ -12,35 +13,48 @@ thread_local! {
     static SIMULATED: Cell<Option<Duration>> = const { Cell::new(None) };
 }
 
-/// The first moment that was asked for.
-fn origin() -> Instant {
-    static ORIGIN: OnceLock<Instant> = OnceLock::new();
-    *ORIGIN.get_or_init(Instant::now)
-}
-
 /// This moment on the monotonic clock.
-pub fn now() -> Instant {
+#[inline]
+pub fn tick() -> Tick {
     match SIMULATED.get() {
-        None => Instant::now(),
-        Some(since) => origin() + since,
+        None => Tick::now(),
+        Some(since) => Tick::origin() + since,
     }
 }
 
+/// The same as an `Instant`, which costs more.
+pub fn now() -> Instant {
+    tick().instant()
+}
+
 /// Microseconds on the same clock; near 0 at the first call.
+#[inline]
 pub fn monotonic_us() -> u64 {
-    monotonic_us_at(now())
+    us_at(tick())
 }
 
 /// A moment on the clock of [`monotonic_us`].
-pub fn monotonic_us_at(moment: Instant) -> u64 {
+#[inline]
+pub fn us_at(moment: Tick) -> u64 {
     // One more than the truth, so that a stamp of 0 can mean "never".
-    moment.saturating_duration_since(origin()).as_micros() as u64 + 1
+    moment.us_since(Tick::origin()) + 1
+}
+
+/// The same for an `Instant`.
+pub fn monotonic_us_at(moment: Instant) -> u64 {
+    us_at(moment.into())
+}
+
+/// The first moment at which [`monotonic_us`] gives this value.
+#[inline]
+pub fn tick_at(us: u64) -> Tick {
+    Tick::origin().plus_us(us.saturating_sub(1))
 }
 
 /// Time of day, milliseconds since 1970.
 pub fn now_ms() -> i64 {
     match SIMULATED.get() {
-        None => SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64),
+        None => coreline_reactor::epoch_ms(),
         Some(since) => SIMULATION_BEGINS_MS + since.as_millis() as i64,
     }
 }

@@ -172,7 +172,6 @@ pub(super) async fn open<D: Disk>(
     check_founding_id(config, &image)?;
     disks.clear_earlier_lives(&image.noted_lives()).await.map_err(|error| judge_storage(&error))?;
     disks.enrol(time::now_ms()).await.map_err(|error| judge_storage(&error))?;
-    disks.time_placing().await;
     Ok((
         Boot { config: Arc::clone(config), image, inventory, removed, directory_id, damaged: Mutex::default() },
         Metadata::Alone(controller, running, quorum),

@@ -63,7 +63,6 @@ pub(super) async fn open<D: Disk>(process: &Process, peers: &Rc<Peers>, disks: &
     }
     disks.clear_earlier_lives(&noted_lives).await.map_err(|error| judge_storage(&error))?;
     disks.enrol(time::now_ms()).await.map_err(|error| judge_storage(&error))?;
-    disks.time_placing().await;
     let (own, controller) = (peers.identity().get(), joining.controller());
     controller.wait_for_room();
     let (image, config) = (controller.first_image(), Arc::new(process.config.with_node_id(own.node_id)));

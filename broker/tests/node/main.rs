@@ -21,6 +21,7 @@ mod moved_folders;
 mod offsets_topic;
 mod operator;
 mod process;
+mod producing;
 mod reads;
 mod releases;
 mod requests;

@@ -34,24 +34,24 @@ use crate::CORELINE;
 /// Longer than any test: who waits for its end fails.
 const LONG: Duration = Duration::from_secs(600);
 
-fn name(text: &str) -> TopicName {
+pub(crate) fn name(text: &str) -> TopicName {
     TopicName(StrBytes::from_string(text.to_string()))
 }
 
 /// Creates a topic; its id.
-fn create(stream: &mut TcpStream, topic: &str, partitions: i32) -> Uuid {
+pub(crate) fn create(stream: &mut TcpStream, topic: &str, partitions: i32) -> Uuid {
     let topic = CreatableTopic::default().with_name(name(topic)).with_num_partitions(partitions).with_replication_factor(1);
     let created = ask(stream, 7, &CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(60_000));
     assert_eq!(created.topics[0].error_code, 0, "{created:?}");
     created.topics[0].topic_id
 }
 
-fn delete(stream: &mut TcpStream, topic: &str) {
+pub(crate) fn delete(stream: &mut TcpStream, topic: &str) {
     let deleted = ask(stream, 5, &DeleteTopicsRequest::default().with_topic_names(vec![name(topic)]).with_timeout_ms(60_000));
     assert_eq!(deleted.responses[0].error_code, 0, "{deleted:?}");
 }
 
-fn one_record(topic: &str, partition: i32) -> ProduceRequest {
+pub(crate) fn one_record(topic: &str, partition: i32) -> ProduceRequest {
     let mut batch = BatchBuilder::new();
     batch.push(1_700_000_000_000, None, Some(b"value"), &[]);
     let data = PartitionProduceData::default().with_index(partition).with_records(Some(batch.build().unwrap()));

@@ -229,7 +229,7 @@ const STORAGE_LAYERS: &[&[&str]] = &[
     &["space"],
     &["data_dir", "snapshot_file"],
     &["io"],
-    &["config", "error", "limits", "notify", "planted", "tally"],
+    &["aside", "config", "error", "limits", "notify", "planted", "tally"],
 ];
 
 /// Names after `crate::`, also inside `use crate::{a, b::c};` on one or many lines.
@@ -272,6 +272,7 @@ to the list.";
 
 /// Files and folders that may name the reactor.
 const REACTOR_HOMES: &[&str] = &[
+    "broker/dataplane/src/time.rs",
     "storage/src/io/",
     "broker/dataplane/src/net/",
     "broker/dataplane/src/peer/sockets.rs",

@@ -133,7 +133,7 @@ fn a_request_that_waits_for_nothing_is_answered_in_the_turn_that_received_it() {
 #[ignore = "measured: on a busy host, timers add to the counts"]
 fn a_durable_request_adds_the_journal_and_one_poll_of_its_own() {
     let _turn = turn::alone();
-    check(Case { shards: 1, partitions: 1, class: "durable" }, Work { polls: 6.0, wake_ups: 2.0, hops: 0.0 });
+    check(Case { shards: 1, partitions: 1, class: "durable" }, Work { polls: 5.0, wake_ups: 2.0, hops: 0.0 });
 }
 
 #[test]

@@ -120,10 +120,9 @@ impl Wake for Signal {
     }
 
     fn wake_by_ref(self: &Arc<Self>) {
-        match Reactor::try_current() {
-            Some(reactor) if ptr::eq(Arc::as_ptr(&reactor.bell), self.bell.as_ptr()) => reactor.ready.wake(self.task),
-            _ if self.listed.swap(true, SeqCst) => {}
-            _ => self.bell.upgrade().into_iter().for_each(|bell| bell.add(self)),
+        let here = |reactor: &Reactor| ptr::eq(Arc::as_ptr(&reactor.bell), self.bell.as_ptr()).then(|| reactor.ready.wake(self.task));
+        if Reactor::with_current(here).is_none() && !self.listed.swap(true, SeqCst) {
+            self.bell.upgrade().into_iter().for_each(|bell| bell.add(self));
         }
     }
 }

@@ -130,6 +130,10 @@ async fn root(reactor: &Reactor, mut main: Main<'_>) {
             if reactor.is_closing() {
                 return Poll::Ready(());
             }
+            if let Some(task) = reactor.ready.take_lone() {
+                task.run_alone();
+                continue;
+            }
             if !reactor.ready.is_empty() {
                 reactor.ready.root_waits(cx.waker());
                 return Poll::Pending;

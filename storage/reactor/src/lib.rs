@@ -9,7 +9,9 @@
 //! glommio always has a task to run, so it never enters its own reactor. Its timers, files, sockets, channels and pool would therefore wait
 //! for ever, and no other crate may depend on it.
 //!
-//! Except for [`channel`], [`Pool`] and [`Alarm`], everything here panics outside [`Executor::run`].
+//! A task that is ready alone has nobody to share the CPU with, so the root task polls it without the way through a queue.
+//!
+//! Except for [`channel`], [`Pool`], [`Tick`] and [`Alarm`], everything here panics outside [`Executor::run`].
 
 mod bell;
 pub mod channel;
@@ -29,6 +31,7 @@ mod socket_buffers;
 mod task;
 #[cfg(test)]
 mod tests;
+mod tick;
 mod timer;
 
 pub use bell::Alarm;
@@ -39,7 +42,10 @@ pub use glommio::allocate_dma_buffer;
 pub use glommio::io::DmaBuffer;
 pub use pollable::PollableFd;
 pub use pool::{Pool, spawn_blocking, tidy_pools_with};
-pub use reactor::{after_turns, around_submissions, last_sleep_limit, turn};
+#[allow(deprecated)]
+pub use reactor::after_turns;
+pub use reactor::{after_each_turn, around_submissions, last_sleep_limit, turn};
 pub use socket::RingSocket;
 pub use task::{Detached, Reserved, Task, TaskQueue, spawn};
+pub use tick::{Tick, epoch_ms};
 pub use timer::{Timer, sleep};

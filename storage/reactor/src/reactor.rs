@@ -20,6 +20,7 @@ use crate::pool::Pool;
 use crate::ready::Ready;
 use crate::ring::{Kernel, Ring, Wait};
 use crate::task::{IdleSlots, TaskQueue};
+use crate::tick::Tick;
 use crate::timer::Timers;
 
 /// A busy executor reads the clock after so many polls.
@@ -43,17 +44,19 @@ pub(crate) struct Reactor {
     pub(crate) idle_slots: RefCell<IdleSlots>,
     /// For tasks that the main future starts.
     pub(crate) main_queue: Cell<TaskQueue>,
+    /// That of the task that is being polled.
+    pub(crate) current_queue: Cell<Option<TaskQueue>>,
     /// One waker for each poll of [`turn`] since the last turn.
     yielded: RefCell<VecDeque<Waker>>,
     turns: Cell<u64>,
-    last_turn: Cell<Instant>,
+    last_turn: Cell<Tick>,
     /// How the last turn waited.
     last_wait: Cell<Wait>,
     polls_since_look: Cell<u32>,
     spin: Duration,
     busy_max: Duration,
     around_submissions: Cell<fn(&mut dyn FnMut())>,
-    after_turns: Cell<fn(Instant, Instant)>,
+    after_turns: Cell<AfterTurns>,
     closing: Cell<bool>,
     panic: RefCell<Option<Box<dyn Any + Send>>>,
 }
@@ -78,8 +81,20 @@ pub fn around_submissions(around: fn(&mut dyn FnMut())) {
 }
 
 /// This executor calls `after` with the start and the end of each of its turns. Between two turns it runs tasks and notices no event.
+pub fn after_each_turn(after: fn(Tick, Tick)) {
+    Reactor::current().after_turns.set(AfterTurns::Ticks(after));
+}
+
+/// The same with instants.
+#[deprecated(note = "use `after_each_turn`")]
 pub fn after_turns(after: fn(Instant, Instant)) {
-    Reactor::current().after_turns.set(after);
+    Reactor::current().after_turns.set(AfterTurns::Instants(after));
+}
+
+#[derive(Clone, Copy)]
+enum AfterTurns {
+    Ticks(fn(Tick, Tick)),
+    Instants(fn(Instant, Instant)),
 }
 
 /// For how long the last turn meant to sleep at most. `None` if it did not sleep, or had no limit.
@@ -97,7 +112,7 @@ impl Reactor {
     /// Creates the reactor of this thread. `finish` must follow.
     pub(crate) fn start(settings: &Executor, kernel: Kernel, pool: Arc<Pool<()>>) -> io::Result<Rc<Reactor>> {
         assert!(Reactor::try_current().is_none(), "this thread has an executor already");
-        let (bell, now) = (Bell::new()?, Instant::now());
+        let (bell, now) = (Bell::new()?, Tick::now());
         let reactor = Rc::new(Reactor {
             ring: RefCell::new(Ring::new(settings.ring_entries, kernel, Arc::clone(&bell))?),
             bell,
@@ -108,6 +123,7 @@ impl Reactor {
             crew: settings.crew.clone(),
             idle_slots: RefCell::default(),
             main_queue: Cell::default(),
+            current_queue: Cell::new(None),
             yielded: RefCell::default(),
             turns: Cell::new(0),
             last_turn: Cell::new(now),
@@ -116,7 +132,7 @@ impl Reactor {
             spin: settings.spin,
             busy_max: settings.busy_max,
             around_submissions: Cell::new(|submit| submit()),
-            after_turns: Cell::new(|_, _| ()),
+            after_turns: Cell::new(AfterTurns::Ticks(|_, _| ())),
             closing: Cell::new(false),
             panic: RefCell::new(None),
         });
@@ -128,13 +144,19 @@ impl Reactor {
         Reactor::try_current().expect("this thread runs no executor")
     }
 
+    /// Calls `using` with this thread's reactor, if it has one.
+    #[inline]
+    pub(crate) fn with_current<T>(using: impl FnOnce(&Reactor) -> Option<T>) -> Option<T> {
+        CURRENT.try_with(|current| current.borrow().as_deref().and_then(using)).ok().flatten()
+    }
+
     pub(crate) fn try_current() -> Option<Rc<Reactor>> {
         CURRENT.try_with(|current| current.borrow().clone()).ok().flatten()
     }
 
     /// Takes turns until a task is ready.
     pub(crate) fn wait(&self) {
-        let mut now = Instant::now();
+        let mut now = Tick::now();
         let spin_until = now + self.spin;
         while self.ready.is_empty() {
             let may_sleep = now >= spin_until && self.yielded.borrow().is_empty();
@@ -146,13 +168,13 @@ impl Reactor {
     /// Call after each poll. Tasks that keep each other ready would otherwise never let the root task run.
     pub(crate) fn turn_if_overdue(&self) {
         self.polls_since_look.set((self.polls_since_look.get() + 1) % POLLS_PER_LOOK);
-        if self.polls_since_look.get() == 0 && self.last_turn.get().elapsed() >= self.busy_max && !self.is_closing() {
-            self.turn(Instant::now(), Wait::No);
+        if self.polls_since_look.get() == 0 && Tick::now() >= self.last_turn.get() + self.busy_max && !self.is_closing() {
+            self.turn(Tick::now(), Wait::No);
             leave_queue();
         }
     }
 
-    fn turn(&self, began: Instant, wait: Wait) {
+    fn turn(&self, began: Tick, wait: Wait) {
         let mut entered = false;
         self.last_wait.set(Wait::No);
         if self.ring.borrow().has_file_operations() {
@@ -169,9 +191,12 @@ impl Reactor {
         if !entered {
             self.ring.borrow_mut().enter(Wait::No);
         }
-        let now = Instant::now();
+        let now = Tick::now();
         self.last_turn.set(now);
-        self.after_turns.get()(began, now);
+        match self.after_turns.get() {
+            AfterTurns::Ticks(after) => after(began, now),
+            AfterTurns::Instants(after) => after(began.instant(), now.instant()),
+        }
         self.polls_since_look.set(0);
         self.turns.set(self.turns.get() + 1);
         self.take_completions();

@@ -7,13 +7,14 @@ use std::any::{Any, TypeId};
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
 use std::pin::Pin;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::task::{Context, Poll, Waker};
 
 use glommio::{Latency, Shares, TaskQueueHandle};
 use hashbrown::HashMap;
 
 use crate::reactor::Reactor;
+use crate::ready::Lone;
 
 /// Most idle slots for one type of future in one queue; further ones end.
 pub(crate) const IDLE_SLOTS_MAX: usize = 512;
@@ -73,10 +74,9 @@ impl<F: Future> Reserved<F> {
 
 /// Starts a task in the queue of the current one, see [`TaskQueue::spawn`].
 pub fn spawn<F: Future + 'static>(future: F) -> Task<F::Output> {
-    let current = TaskQueue(glommio::executor().current_task_queue());
+    let reactor = Reactor::current();
     // glommio charges each sleep to the root task's queue, so no other task may be in it.
-    let queue = if current == TaskQueue::default() { Reactor::current().main_queue.get() } else { current };
-    queue.spawn(future)
+    reactor.current_queue.get().unwrap_or(reactor.main_queue.get()).spawn(future)
 }
 
 /// A task. Awaiting it returns its result. Dropping it cancels it: its future is not polled again, and is dropped in its next turn.
@@ -160,18 +160,19 @@ enum State {
 
 impl<F: Future + 'static> Slot<F> {
     fn new(reactor: Rc<Reactor>, queue: TaskQueue) -> Rc<Slot<F>> {
-        let key = reactor.ready.add();
-        let waker = reactor.bell.waker(key);
-        let slot = Rc::new(Slot {
-            reactor,
-            queue,
-            key,
-            waker,
-            state: Cell::new(State::Ended),
-            future: RefCell::new(Box::pin(None)),
-            output: Cell::new(None),
-            has_handle: Cell::new(false),
-            awaited_by: Cell::new(None),
+        let slot = Rc::new_cyclic(|slot: &Weak<Slot<F>>| {
+            let key = reactor.ready.add(slot.clone());
+            Slot {
+                waker: reactor.bell.waker(key),
+                reactor,
+                queue,
+                key,
+                state: Cell::new(State::Ended),
+                future: RefCell::new(Box::pin(None)),
+                output: Cell::new(None),
+                has_handle: Cell::new(false),
+                awaited_by: Cell::new(None),
+            }
         });
         let served = Rc::clone(&slot);
         let serving = poll_fn(move |cx| served.serve(cx.waker()));
@@ -185,9 +186,20 @@ impl<F: Future + 'static> Slot<F> {
 
     /// One poll by glommio.
     fn serve(self: &Rc<Self>, in_glommio: &Waker) -> Poll<()> {
+        let is_last = self.is_at_its_end();
+        self.reactor.ready.poll_begins(self.key, in_glommio);
+        self.run(is_last);
+        self.reactor.ready.poll_ends(self.key, is_last);
+        if is_last { Poll::Ready(()) } else { Poll::Pending }
+    }
+
+    fn is_at_its_end(&self) -> bool {
+        self.reactor.is_closing() || self.state.get() == State::Retired
+    }
+
+    fn run(self: &Rc<Self>, is_last: bool) {
         let reactor = &self.reactor;
-        let is_last = reactor.is_closing() || self.state.get() == State::Retired;
-        reactor.ready.poll_begins(self.key, in_glommio);
+        reactor.current_queue.set(Some(self.queue));
         reactor.close_on_panic(|| match self.state.get() {
             State::Running if !is_last => {
                 let mut context = Context::from_waker(&self.waker);
@@ -199,9 +211,8 @@ impl<F: Future + 'static> Slot<F> {
             State::Running | State::Cancelled => self.end(None),
             State::Ended | State::Retired => {}
         });
+        reactor.current_queue.set(None);
         reactor.turn_if_overdue();
-        reactor.ready.poll_ends(self.key, is_last);
-        if is_last { Poll::Ready(()) } else { Poll::Pending }
     }
 
     fn end(self: &Rc<Self>, output: Option<F::Output>) {
@@ -226,6 +237,13 @@ impl<F: Future + 'static> Slot<F> {
             self.state.set(State::Retired);
             self.wake();
         }
+    }
+}
+
+impl<F: Future + 'static> Lone for Slot<F> {
+    fn run_alone(self: Rc<Self>) {
+        // Only glommio can end its task.
+        if self.is_at_its_end() { self.reactor.ready.wake_in_queue(self.key) } else { self.run(false) }
     }
 }
 

@@ -4,33 +4,34 @@ use std::cell::RefCell;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::deadlines::{DeadlineKey, Deadlines};
 use crate::reactor::Reactor;
 use crate::ring::Wait;
+use crate::tick::Tick;
 
 /// Longer waits end after this time: a hundred years.
 const LONGEST: Duration = Duration::from_secs(100 * 365 * 86_400);
 
 /// The pending timers of an executor.
 pub(crate) struct Timers {
-    origin: Instant,
+    origin: Tick,
     deadlines: RefCell<Deadlines>,
 }
 
 impl Timers {
-    pub(crate) fn new(origin: Instant) -> Timers {
+    pub(crate) fn new(origin: Tick) -> Timers {
         Timers { origin, deadlines: RefCell::default() }
     }
 
     /// Rounded down.
-    fn us_at(&self, time: Instant) -> u64 {
-        time.saturating_duration_since(self.origin).as_micros() as u64
+    fn us_at(&self, time: Tick) -> u64 {
+        time.us_since(self.origin)
     }
 
     /// How long the executor may sleep.
-    pub(crate) fn wait_from(&self, now: Instant) -> Wait {
+    pub(crate) fn wait_from(&self, now: Tick) -> Wait {
         match self.deadlines.borrow().next_us().map(|next_us| next_us.saturating_sub(self.us_at(now))) {
             None => Wait::ForEver,
             Some(0) => Wait::No,
@@ -38,7 +39,7 @@ impl Timers {
         }
     }
 
-    pub(crate) fn wake_due(&self, now: Instant) {
+    pub(crate) fn wake_due(&self, now: Tick) {
         let now_us = self.us_at(now);
         while let Some(waker) = { self.deadlines.borrow_mut().pop_due(now_us) } {
             waker.wake();
@@ -48,13 +49,13 @@ impl Timers {
 
 /// Waits for `duration` from now, and never less.
 pub fn sleep(duration: Duration) -> Timer {
-    Timer { until: Instant::now() + duration.min(LONGEST), set: None }
+    Timer { until: Tick::now() + duration.min(LONGEST), set: None }
 }
 
 /// See [`sleep`]. Dropping it cancels it.
 #[must_use = "a timer does nothing unless awaited"]
 pub struct Timer {
-    until: Instant,
+    until: Tick,
     set: Option<(Rc<Reactor>, DeadlineKey)>,
 }
 
@@ -62,7 +63,7 @@ impl Future for Timer {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
-        if Instant::now() >= self.until {
+        if Tick::now() >= self.until {
             return Poll::Ready(());
         }
         if let Some((reactor, key)) = &self.set {

@@ -51,7 +51,6 @@ pub(crate) async fn run<D: Disk>(checkpoints: &Checkpoints<D>) -> Result<(), Sto
             store.close_some();
         }
         store.refresh_space().await;
-        store.observe_device();
         let usage = store.journal.usage();
         let journal_pressed = usage.bytes_used.saturating_mul(2) >= usage.bytes_limit;
         let memory_pressed = store.memory.unflushed().saturating_mul(2) >= store.config.tail_budget_bytes as u64;

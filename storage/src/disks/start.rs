@@ -320,15 +320,9 @@ impl<D: Disk> OpenDisks<D> {
         if self.has_loss() || is_outdated { unfound } else { Vec::new() }
     }
 
-    /// Measures what placing costs on each disk. Call before the stores open, whose writes would be measured too.
-    pub async fn time_placing(&self) {
-        for (index, disk, dir) in self.online() {
-            if let Some(time) = disk.time_fresh_write().await {
-                tracing::debug!(dir = %dir.root().display(), us = time.as_micros() as u64, "measured a durable write into reserved space");
-                self.node.volumes[index].note_fresh_write_ns(time.as_nanos() as u64);
-            }
-        }
-    }
+    /// Does nothing: the route of a record depends on no measurement.
+    #[deprecated(note = "it need not be called")]
+    pub async fn time_placing(&self) {}
 
     /// Formats the new directories like the first one, unless this start has done so. Returns the list that has them, and the member id
     /// of each directory.

@@ -7,7 +7,16 @@ pub(super) fn add(mut sum: StoreStats, one: StoreStats) -> StoreStats {
         ($($($field:ident).+),+) => { $(sum.$($field).+ += one.$($field).+;)+ };
     }
     add!(logs, dirty_logs, tail_bytes, tail_bytes_max, unflushed_bytes, checkpoints, segment_bytes_written, placed_bytes, open_files);
-    add!(backpressure, damaged_blocks, checked_bytes, sidecars_rebuilt, journal.bytes_used, journal.bytes_limit);
+    add!(
+        behind_bytes,
+        journaled_bytes,
+        backpressure,
+        damaged_blocks,
+        checked_bytes,
+        sidecars_rebuilt,
+        journal.bytes_used,
+        journal.bytes_limit
+    );
     add!(journal_stats.frames, journal_stats.frames_awaited, journal_stats.bytes, journal_stats.entries, journal_stats.data_bytes);
     add!(journal_stats.flushes, journal_stats.files_recycled, journal_stats.files_created, journal_stats.pushes_refused);
     add!(cleaned.segments_removed, cleaned.bytes_removed, cleaned.logs_removed, cleaned.compactions, cleaned.records_compacted);

@@ -67,7 +67,6 @@ impl<D: Disk> Stores<D> {
         };
         for (index, opened) in join_all(disks.online().map(open)).await {
             let Some(store) = disks.judge(index, opened)? else { continue };
-            store.logs().bulk.pace.borrow_mut().is_one_of_several = node.are_several();
             store.know_segments(all.stores.get(&index).map(|(_, segments)| segments.clone()));
             let surplus = Vec::from_iter(all.surplus.iter().filter(|(tp, at)| *at == index && owns(*tp)).map(|(tp, _)| *tp));
             for &tp in &surplus {

@@ -15,10 +15,10 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
-use coreline_reactor::{DirectFile, DmaBuffer};
+use coreline_reactor::{DirectFile, DmaBuffer, Tick};
 use nix::fcntl::{OFlag, PosixFadviseAdvice, posix_fadvise};
 
 use crate::io::DiskSpace;
@@ -34,7 +34,7 @@ use super::probe::{DiskProbe, FLUSH_FILE};
 use super::shared_memory::SharedMemory;
 use super::shortage::{self, IdleFiles, Waiting};
 use super::write_threads::WriteThreads;
-use super::{DirEntry, Disk, DiskBuffer, IoError, IoOp, IoResult, OpenMode, Resolved, Sleep, closer, freeing, fresh_write, links, regular};
+use super::{DirEntry, Disk, DiskBuffer, IoError, IoOp, IoResult, OpenMode, Resolved, Sleep, closer, freeing, links, regular};
 
 /// Largest single read submitted to the ring, in bytes.
 const READ_BYTES_MAX: usize = 1 << 20;
@@ -51,7 +51,7 @@ pub struct GlommioDisk(Rc<Inner>);
 
 struct Inner {
     probe: DiskProbe,
-    started: Instant,
+    started: Tick,
     stats: Cell<DiskStats>,
     /// Opened before the first write, so that `syncfs` reports every write-back error since then.
     root: Arc<File>,
@@ -131,7 +131,7 @@ impl GlommioDisk {
         let write_threads = WriteThreads::of_disk(root, WRITE_THREADS).map_err(no_threads)?;
         Ok(GlommioDisk(Rc::new(Inner {
             probe,
-            started: super::in_flight::start(),
+            started: Tick::origin(),
             stats: Cell::default(),
             root: Arc::new(dir),
             flush_file: Arc::new(flush_file),
@@ -207,11 +207,6 @@ impl Disk for GlommioDisk {
         self.0.probe.durable_write_is_one_request()
     }
 
-    async fn time_fresh_write(&self) -> Option<Duration> {
-        let DiskProbe { root, alignment, .. } = self.0.probe.clone();
-        self.0.calls.blocking(IoOp::Write, &self.0.probe.root, move || fresh_write::quickest(&root, alignment)).await.ok()
-    }
-
     fn reads_backlog(&self) -> bool {
         super::backlog_meets_producers()
     }
@@ -228,7 +223,7 @@ impl Disk for GlommioDisk {
     }
 
     fn now(&self) -> Duration {
-        self.0.started.elapsed()
+        Tick::now().since(self.0.started)
     }
 
     async fn open(&self, path: &Path, mode: OpenMode) -> IoResult<GlommioFile> {

@@ -4,8 +4,10 @@
 //! Work that its caller gives up has not ended.
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{LazyLock, Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use coreline_reactor::Tick;
 
 use super::IoOp;
 
@@ -18,7 +20,6 @@ static LANES: [Lanes; THREADS_MAX] = [const { Lanes::new() }; THREADS_MAX];
 /// On a node with several disks: the counts of each.
 static DEVICES: Mutex<Vec<&Lanes>> = Mutex::new(Vec::new());
 static THREADS: AtomicUsize = AtomicUsize::new(0);
-static START: LazyLock<Instant> = LazyLock::new(Instant::now);
 static IN_FLIGHT: AtomicUsize = AtomicUsize::new(0);
 static BEGUN: AtomicU64 = AtomicU64::new(0);
 
@@ -158,13 +159,8 @@ fn own_lanes() -> &'static Lanes {
     OWN.with(|own| *own)
 }
 
-/// The origin of a clock that all shards share.
-pub(super) fn start() -> Instant {
-    *START
-}
-
 pub(super) fn now_ms() -> u64 {
-    START.elapsed().as_millis() as u64
+    Tick::now().us_since(Tick::origin()) / 1000
 }
 
 /// The counts of one thread and when its journal was last full, in cache lines of their own.

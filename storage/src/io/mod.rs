@@ -22,7 +22,6 @@ mod device;
 pub mod disk_space;
 mod disk_stats;
 mod freeing;
-mod fresh_write;
 mod gathered;
 pub mod glommio;
 #[cfg(test)]
@@ -185,7 +184,8 @@ pub trait Disk: Clone + 'static {
     fn durable_write_is_one_request(&self) -> Option<bool> {
         None
     }
-    /// Measures a small durable write into reserved space; `None` if the file system does not allow that.
+    /// `None`: no disk measures a write into reserved space any more.
+    #[deprecated(note = "the route of a record depends on no measurement")]
     fn time_fresh_write(&self) -> impl Future<Output = Option<Duration>> {
         async { None }
     }

@@ -20,16 +20,18 @@ pub(crate) fn copy(to: &mut [u8], from: &[u8]) {
 /// # Safety
 /// `to` is valid for writes of `from.len()` bytes, which `from` does not overlap.
 pub(super) unsafe fn copy_to(to: *mut u8, from: &[u8]) {
-    let before = if from.len() < STREAMED_BYTES_MIN { from.len() } else { to.addr().wrapping_neg() % LINE_BYTES };
+    if from.len() < STREAMED_BYTES_MIN {
+        // SAFETY: the caller's promise.
+        return unsafe { to.copy_from_nonoverlapping(from.as_ptr(), from.len()) };
+    }
+    let before = to.addr().wrapping_neg() % LINE_BYTES;
     let (head, rest) = from.split_at(before);
     let (lines, tail) = rest.split_at(rest.len() - rest.len() % LINE_BYTES);
     // SAFETY: the three parts fill the caller's range, and `lines` begin at an aligned address of it.
     unsafe {
         to.copy_from_nonoverlapping(head.as_ptr(), head.len());
-        if !rest.is_empty() {
-            to.add(from.len() - tail.len()).copy_from_nonoverlapping(tail.as_ptr(), tail.len());
-            copy_lines(to.add(before), lines);
-        }
+        to.add(from.len() - tail.len()).copy_from_nonoverlapping(tail.as_ptr(), tail.len());
+        copy_lines(to.add(before), lines);
     }
 }
 

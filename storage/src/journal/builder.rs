@@ -152,10 +152,14 @@ impl<D: Disk> FrameQueue<D> {
         self.building.as_mut().filter(|building| due < building.due).map(|building| building.due = due).is_some()
     }
 
-    /// Whether the next frame is to be written now: it is full, or somebody waits for it, or it was open for long enough.
-    pub(super) fn is_due(&self, now: Duration) -> bool {
-        let is_due = |b: &Building<D>| b.durable || b.awaited || b.used >= b.buffer.gathers().1 || now >= b.due;
-        !self.full.is_empty() || self.building.as_ref().is_some_and(is_due)
+    /// Whether the next frame is to be written at once: it is full, or somebody waits for it.
+    pub(super) fn is_awaited(&self) -> bool {
+        !self.full.is_empty() || self.building.as_ref().is_some_and(|b| b.durable || b.awaited || b.used >= b.buffer.gathers().1)
+    }
+
+    /// Whether it is that, or was open for long enough.
+    pub(super) fn is_due(&self, now: impl FnOnce() -> Duration) -> bool {
+        self.is_awaited() || self.building.as_ref().is_some_and(|b| now() >= b.due)
     }
 
     /// When the frame that is kept open is due at the latest.
@@ -268,9 +272,11 @@ impl<D: Disk> FrameQueue<D> {
             building.buffer = larger;
         }
         let bytes = building.buffer.bytes_mut();
-        let copy = if bytes.len() >= COLD_BUFFER_BYTES { streaming::copy } else { <[u8]>::copy_from_slice };
+        let is_streamed = bytes.len() >= COLD_BUFFER_BYTES && data.len() >= STREAMED_BYTES_MIN;
+        let copy = if is_streamed { streaming::copy } else { <[u8]>::copy_from_slice };
         frame::put_entry(&mut bytes[building.used..], header, fragment, data, copy);
-        if data.len() >= STREAMED_BYTES_MIN {
+        // Other entries are still in the caches when the frame is sealed.
+        if is_streamed {
             building.sum.extend(&bytes[..building.used], header, fragment, data);
         }
         building.used = end;

@@ -1,13 +1,8 @@
 //! What the device costs the journal: the recent times to write a frame and to make it durable, which tell what the next stronger
-//! durability class costs on this host, and the sums of its waits and stalls, by which batches are placed.
+//! durability class costs on this host.
 //!
 //! Two small rings hold the latest samples. Until the first frame they hold the samples of the probe at opening.
 
-use std::time::Duration;
-
-/// A request stalls if it takes this long, and so many times as long as the quickest tenth of durable writes.
-const STALL_MIN: Duration = Duration::from_millis(10);
-const STALL_TIMES: u32 = 4;
 /// Samples kept per ring.
 const SAMPLES: usize = 256;
 
@@ -29,50 +24,14 @@ pub struct JournalCosts {
     pub durable: CostRange,
 }
 
-/// How long the journal has waited for its device, since it was opened.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Waits {
-    /// The frames that are written.
-    pub(crate) frames: u64,
-    /// The times of their writes and flushes, added up.
-    pub(crate) total: Duration,
-    /// Time with a stalled request.
-    pub(crate) stalled: Duration,
-}
-
 /// The samples behind [`JournalCosts`].
 #[derive(Debug, Default)]
 pub(super) struct Costs {
     pub(super) plain: Recent,
     pub(super) durable: Recent,
-    /// The times of all writes and flushes, added up.
-    waited: Duration,
-    /// Time with a stalled request, and the end of the last one.
-    stalled: Duration,
-    stalled_until: Duration,
-    /// Zeros that were written to prepare files.
-    pub(super) zero_bytes: u64,
 }
 
 impl Costs {
-    /// A write or a flush has ended.
-    pub(super) fn note_wait(&mut self, began: Duration, took_ns: u64) {
-        let took = Duration::from_nanos(took_ns);
-        self.waited += took;
-        if took >= STALL_MIN && took >= Duration::from_nanos(self.durable.quantile(0.1)) * STALL_TIMES {
-            self.stalled += (began + took).saturating_sub(began.max(self.stalled_until));
-            self.stalled_until = began + took;
-        }
-    }
-
-    pub(super) fn waits(&self, frames: u64) -> Waits {
-        Waits { frames, total: self.waited, stalled: self.stalled }
-    }
-
-    pub(super) fn quick_durable_ns(&self) -> u64 {
-        self.durable.samples.iter().copied().min().unwrap_or(0)
-    }
-
     pub(super) fn summary(&self) -> JournalCosts {
         let range = |samples: &Recent| CostRange { p50_ns: samples.quantile(0.5), p99_ns: samples.quantile(0.99) };
         JournalCosts { written: range(&self.plain), durable: range(&self.durable) }

@@ -34,14 +34,14 @@ impl<D: Disk> Journal<D> {
         }
         assert!(state.find_files_for(data.len()), "no room for {} bytes, although {} are held", data.len(), state.held_bytes);
         let sequence = state.frames.push(&self.0.disk, &header, data.into(), true, state.marks.written());
-        self.0.work.notify();
+        self.0.wake_writer();
         Ok(Ticket(sequence))
     }
 
     /// Ends the hold on room.
     pub(crate) fn give_back(&self, room: usize) {
         self.0.state.borrow_mut().held_bytes -= room;
-        self.0.progress.notify();
+        self.0.wake_callers();
     }
 
     /// Whether there is an arena, in which a batch would outlive the process together with everything before it. The first call has one
@@ -50,7 +50,7 @@ impl<D: Disk> Journal<D> {
         let state = &mut *self.0.state.borrow_mut();
         if self.0.config.arena_bytes > 0 && !std::mem::replace(&mut state.arena_wanted, true) {
             state.shared_memory_wanted = true;
-            self.0.work.notify();
+            self.0.wake_writer();
         }
         state.arena.is_some() && (state.frames.outlives_process(state.marks.written()) || planted!(LooseAfterUnshared))
     }

@@ -41,7 +41,6 @@ mod types;
 mod writer;
 
 pub use crate::config::SyncMode;
-pub(crate) use costs::Waits;
 pub use costs::{CostRange, JournalCosts};
 pub use entry_data::EntryData;
 pub use replay::{replay, replay_with_frames};
@@ -91,10 +90,14 @@ struct Inner<D: Disk> {
     state: RefCell<State<D>>,
     /// The snapshot file with the journal's state; `run` takes it.
     state_file: RefCell<Option<SnapshotFile>>,
-    /// Wakes the writer: frames to write, files to prepare.
+    /// Wakes the writer's idle workers: there may be a frame to take.
+    frames: Signal,
+    /// Wakes the rest of the writer: files to prepare, flushes, timers.
     work: Signal,
     /// Wakes callers: tickets completed, space freed, writer ended.
     progress: Signal,
+    /// Wakes the flusher: room is short, or the writer has ended.
+    pressure: Signal,
     on_frame: RefCell<Option<FrameHook>>,
     on_written: RefCell<Option<WrittenHook>>,
     /// Zeros for the file being prepared.
@@ -184,8 +187,10 @@ impl<D: Disk> Journal<D> {
             identity: opened.identity,
             state: RefCell::new(state),
             state_file: RefCell::new(Some(opened.state_file)),
+            frames: Signal::default(),
             work: Signal::default(),
             progress: Signal::default(),
+            pressure: Signal::default(),
             on_frame: RefCell::new(None),
             on_written: RefCell::new(None),
             zeros: RefCell::new(None),
@@ -217,11 +222,15 @@ impl<D: Disk> Journal<D> {
             state.frames.await_newest();
         }
         let is_hastened = matches!(after, AckAfter::Write(delay) if state.frames.hasten_newest(inner.disk.now() + delay));
-        if sequence > newest || is_hastened || state.frames.is_due(inner.disk.now()) {
-            inner.work.notify();
+        if state.frames.is_awaited() {
+            // The rest of the writer looks when that frame is written, or lacks its file.
+            inner.frames.notify();
+        } else if sequence > newest || is_hastened {
+            // From now on a timer has the frame written.
+            inner.wake_writer();
         }
         if !was_low && inner.is_low(state) {
-            inner.progress.notify();
+            inner.wake_callers();
         }
         Ok(Ticket(sequence))
     }
@@ -272,7 +281,7 @@ impl<D: Disk> Journal<D> {
         if ticket.0 > state.durable_wanted {
             state.durable_wanted = ticket.0;
             drop(state);
-            self.0.work.notify();
+            self.0.wake_writer();
         }
     }
 
@@ -322,15 +331,15 @@ impl<D: Disk> Journal<D> {
         state.frames.release(up_to.0);
         state.space_refused = false;
         state.retire_files();
-        inner.work.notify();
-        inner.progress.notify();
+        inner.wake_writer();
+        inner.wake_callers();
     }
 
     /// Reports that this journal's checkpoint table number `sequence` is durable. The journal's state records it with its next write, at
     /// the latest half a second after the newest frame or table, so that a start can detect an older copy of the table.
     pub fn note_table(&self, sequence: u64) {
         self.0.state.borrow_mut().table = sequence;
-        self.0.work.notify();
+        self.0.wake_writer();
     }
 
     /// Resolves when half of the journal is used or a push was refused for lack of space: the flusher should then make room. Resolves at
@@ -341,7 +350,7 @@ impl<D: Disk> Journal<D> {
             let state = inner.state.borrow();
             if inner.is_low(&state) { Some(Ok(())) } else { inner.check_alive(&state).err().map(Err) }
         };
-        inner.progress.until(look).await
+        inner.pressure.until(look).await
     }
 
     /// How full it is.
@@ -384,23 +393,6 @@ impl<D: Disk> Journal<D> {
         self.0.state.borrow().costs.summary()
     }
 
-    /// Bytes of frames and of zeros that were written so far.
-    pub(crate) fn device_bytes(&self) -> u64 {
-        let state = self.0.state.borrow();
-        state.stats.bytes + state.costs.zero_bytes
-    }
-
-    /// The time of the quickest recent durable write, ns; 0 if none was measured.
-    pub(crate) fn quick_durable_ns(&self) -> u64 {
-        self.0.state.borrow().costs.quick_durable_ns()
-    }
-
-    /// How long writes and flushes have taken so far.
-    pub(crate) fn waits(&self) -> Waits {
-        let state = self.0.state.borrow();
-        state.costs.waits(state.stats.frames)
-    }
-
     /// Whether frames are built in shared memory.
     pub(crate) fn has_shared_frames(&self) -> bool {
         self.0.state.borrow().frames.shared.is_some()
@@ -439,12 +431,30 @@ impl<D: Disk> Journal<D> {
     /// Takes no more pushes; `run` ends when everything pushed is durable.
     pub fn close(&self) {
         self.0.state.borrow_mut().closed = true;
-        self.0.work.notify();
-        self.0.progress.notify();
+        self.0.wake_writer();
+        self.0.wake_callers();
     }
 }
 
 impl<D: Disk> Inner<D> {
+    fn wake_writer(&self) {
+        self.frames.notify();
+        self.work.notify();
+    }
+
+    fn wake_callers(&self) {
+        self.progress.notify();
+        self.pressure.notify();
+    }
+
+    /// The same after a step of a frame, which concerns the flusher only if room is short.
+    fn report_progress(&self) {
+        self.progress.notify();
+        if self.is_low(&self.state.borrow()) {
+            self.pressure.notify();
+        }
+    }
+
     /// Checks that an entry of `bytes` bytes can be taken; claims another file for it if necessary.
     fn check_room(&self, state: &mut State<D>, bytes: usize) -> StorageResult<()> {
         self.config.poison.check()?;
@@ -458,7 +468,7 @@ impl<D: Disk> Inner<D> {
         if !state.find_files_for(bytes) {
             if !state.space_refused {
                 state.space_refused = true;
-                self.progress.notify();
+                self.wake_callers();
             }
             return Err(StorageError::Full);
         }
@@ -480,10 +490,13 @@ impl<D: Disk> Inner<D> {
 impl<D: Disk> State<D> {
     /// Whether the files have room for `bytes`, after more were claimed if necessary.
     fn find_files_for(&mut self, bytes: usize) -> bool {
-        while !self.frames.has_files_for(bytes) && self.files.claim_another() {
+        while !self.frames.has_files_for(bytes) {
+            if !self.files.claim_another() {
+                return false;
+            }
             self.frames.space.set_files_now(self.files.countable());
         }
-        self.frames.has_files_for(bytes)
+        true
     }
 
     /// Releases the files of released slots for reuse.

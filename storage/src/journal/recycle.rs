@@ -423,7 +423,7 @@ impl<D: Disk> Inner<D> {
             };
             self.state.borrow_mut().files.no_room = matches!(&done, Err(error) if error.is_disk_full());
             match done {
-                Ok(()) => self.work.notify(),
+                Ok(()) => self.wake_writer(),
                 Err(e) if e.is_disk_full() => {
                     let now = self.disk.now();
                     if warned_at.is_none_or(|warned_at| now.saturating_sub(warned_at) >= FULL_WARNING_EVERY) {
@@ -451,7 +451,7 @@ impl<D: Disk> Inner<D> {
                 self.disk.sleep(QUIET).await;
                 if unmarked() == Some(newest) {
                     self.state.borrow_mut().files.quiet = true;
-                    self.work.notify();
+                    self.wake_writer();
                 }
             }
         };
@@ -521,7 +521,6 @@ impl<D: Disk> Inner<D> {
         for _ in 0..steps {
             if to < self.config.file_bytes {
                 to = write_step(&self.disk, &self.zeros, &file.plain, to, self.config.file_bytes, &self.config.poison).await?;
-                self.state.borrow_mut().costs.zero_bytes += STEP_BYTES;
             }
         }
         self.config.poison.guard(file.plain.sync().await)?;

@@ -27,7 +27,14 @@ impl Signal {
     }
 
     /// Wakes all waiting tasks.
+    #[inline]
     pub(crate) fn notify(&self) {
+        if !self.wakers.borrow().is_empty() {
+            self.wake_all();
+        }
+    }
+
+    fn wake_all(&self) {
         let mut woken = std::mem::take(&mut *self.wakers.borrow_mut());
         for waker in woken.drain(..) {
             waker.wake();

@@ -14,15 +14,19 @@
 //! requested flush (`Journal::want_durable`); see `marks.rs`.
 
 use std::cell::RefCell;
+use std::future::poll_fn;
 use std::pin::pin;
 use std::rc::Rc;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use futures_util::future::{select, try_join, try_join_all, try_join4};
 
 use super::builder::{FrameBuffer, Sealed};
 use super::recycle::JournalFile;
 use super::{FrameCost, Inner, SyncMode, Ticket};
+use crate::aside::Aside;
 use crate::error::{StorageError, StorageResult};
 use crate::io::{Disk, DiskBuffer, DiskFile, JournalIo, Piece};
 
@@ -41,18 +45,35 @@ pub(super) async fn run<D: Disk>(inner: &Inner<D>, on_complete: impl FnMut(Ticke
         let newest = inner.state.borrow().marks.written();
         inner.make_durable(newest, &on_complete).await?;
         inner.state.borrow_mut().drained = true;
-        inner.work.notify();
+        inner.wake_writer();
         Ok(())
     };
     let memory = try_join(inner.write_what_was_gathered(), inner.provide_shared_memory());
     let beside = try_join4(inner.flush_on_demand(&on_complete), inner.keep_files_ready(&mut state_file), inner.mark_when_quiet(), memory);
     // At the end a file that is being prepared is finished: no write is left in flight after a clean close.
-    let result = try_join(written, beside).await.map(drop);
+    let (written, beside) = (pin!(written), pin!(beside));
+    let (mut written, mut beside) = (Some(written), Some(Aside::new(beside)));
+    let result = poll_fn(|cx| {
+        beside.iter().for_each(Aside::expect);
+        poll_part(&mut written, cx)?;
+        poll_part(&mut beside, cx)?;
+        if written.is_none() && beside.is_none() { Poll::Ready(Ok(())) } else { Poll::Pending }
+    })
+    .await;
     if let Err(e) = &result {
         // No error may leave the writer stopped but the directory usable, even an error that would not poison it otherwise.
         inner.config.poison.set(e);
     }
     result
+}
+
+/// Polls a part of the writer, and removes it at its end.
+fn poll_part<T>(part: &mut Option<impl Future<Output = StorageResult<T>> + Unpin>, cx: &mut Context<'_>) -> StorageResult<()> {
+    if let Some(Poll::Ready(ended)) = part.as_mut().map(|part| part.poll_unpin(cx)) {
+        *part = None;
+        ended?;
+    }
+    Ok(())
 }
 
 /// The frame in a buffer that the shard's ring can write.
@@ -76,8 +97,8 @@ impl<D: Disk> Drop for End<'_, D> {
         let state = &mut *self.0.state.borrow_mut();
         state.ended = true;
         state.running = false;
-        self.0.progress.notify();
-        self.0.work.notify();
+        self.0.wake_callers();
+        self.0.wake_writer();
     }
 }
 
@@ -135,11 +156,11 @@ impl<D: Disk> Inner<D> {
     async fn work_on_frames<F: FnMut(Ticket)>(&self, on_complete: &RefCell<F>) -> StorageResult<()> {
         let mut lent = Lent { own: None, shared: None };
         loop {
-            let next = self.work.until(|| self.take_frame());
+            let next = self.frames.until(|| self.take_frame());
             let Some(Taken { frame, buffer, durable_by }) = next.await? else {
                 return Ok(());
             };
-            self.progress.notify();
+            self.report_progress();
             let mut cost = self.write_frame(&frame, buffer, durable_by, &mut lent).await?;
             // Another task's device error ends acknowledgements too.
             self.config.poison.check()?;
@@ -166,7 +187,7 @@ impl<D: Disk> Inner<D> {
         match state.frames.next_sequence() {
             None => state.closed.then_some(Ok(None)),
             Some(sequence) if sequence > state.marks.written() + self.config.in_flight_max as u64 => None,
-            Some(sequence) if !state.closed && sequence > state.durable_wanted && !state.frames.is_due(self.disk.now()) => None,
+            Some(sequence) if !state.closed && sequence > state.durable_wanted && !state.frames.is_due(|| self.disk.now()) => None,
             Some(_) => {
                 let frame = state.frames.take(self.identity, state.marks.completed(), |slot| state.files.prewritten(slot));
                 // The frame may have been the last one of a slot whose frames are all released.
@@ -193,13 +214,13 @@ impl<D: Disk> Inner<D> {
         durable_by: DurableBy,
         lent: &mut Lent<D>,
     ) -> StorageResult<FrameCost> {
-        let file = self.work.until(|| self.state.borrow_mut().files.bind(frame.place.slot)).await;
+        let file = self.until_provided(|| self.state.borrow_mut().files.bind(frame.place.slot)).await;
         let len = buffer.bytes().len() as u64;
         let end = frame.place.position + len;
         if end > file.prewritten.get() / 2 && !std::mem::replace(&mut self.state.borrow_mut().files.is_nearly_used, true) {
-            self.work.notify();
+            self.wake_writer();
         }
-        self.work.until(|| (file.prewritten.get() >= end).then_some(())).await;
+        self.until_provided(|| (file.prewritten.get() >= end).then_some(())).await;
         let began = self.disk.now();
         let position = frame.place.position;
         let sync = durable_by == DurableBy::WriteAndFlush && !planted!(JournalFlushSkipped);
@@ -234,7 +255,6 @@ impl<D: Disk> Inner<D> {
             DurableBy::WriteAndFlush => state.stats.flushes += 1,
             DurableBy::Flush => file.unflushed.set(true),
         }
-        state.costs.note_wait(began, took_ns);
         if durable_by != DurableBy::Write {
             state.costs.plain.push(write_ns);
         }
@@ -250,6 +270,15 @@ impl<D: Disk> Inner<D> {
         })
     }
 
+    /// Waits for the part of the writer that prepares files, which may not have heard of this frame yet.
+    async fn until_provided<T>(&self, mut look: impl FnMut() -> Option<T>) -> T {
+        if let Some(found) = look() {
+            return found;
+        }
+        self.work.notify();
+        self.work.until(look).await
+    }
+
     /// Has frames written that were kept open for long enough.
     async fn write_what_was_gathered(&self) -> StorageResult<()> {
         loop {
@@ -261,7 +290,7 @@ impl<D: Disk> Inner<D> {
             let wait = due.saturating_sub(self.disk.now());
             if wait.is_zero() {
                 // Due, and perhaps the window of frames in flight is full: something else wakes the writer then.
-                self.work.notify();
+                self.wake_writer();
                 self.work.until(|| (self.state.borrow().frames.gathers_until() != Some(due)).then_some(())).await;
             } else {
                 let sooner = self.work.until(|| self.state.borrow().frames.gathers_until().filter(|next| *next < due));
@@ -328,7 +357,6 @@ impl<D: Disk> Inner<D> {
         }
         let flush_ns = self.disk.now().saturating_sub(began).as_nanos() as u64;
         let costs = &mut self.state.borrow_mut().costs;
-        costs.note_wait(began, flush_ns);
         costs.durable.push(costs.plain.last() + flush_ns);
         Ok(())
     }
@@ -360,8 +388,12 @@ impl<D: Disk> Inner<D> {
             hook(Ticket(ticket));
         }
         if completed.is_some() || written.is_some() {
-            self.progress.notify();
+            self.report_progress();
         }
         self.work.notify();
+        let state = self.state.borrow();
+        if state.closed || state.frames.next_sequence().is_some() {
+            self.frames.notify();
+        }
     }
 }

@@ -184,6 +184,8 @@ pub(crate) struct LogInner<D: Disk> {
     pub(crate) durable: Notify,
     /// Durable (or written) end that is not reported to the log yet; see `acks.rs`.
     pub(crate) completed_end: Cell<Option<Offset>>,
+    /// An append has put it among the dirty logs of its store since the last checkpoint, so the next one need not.
+    pub(crate) is_listed_dirty: Cell<bool>,
     front: Cell<Option<uncached::Front>>,
     /// See [`Log::hold_deletions`].
     pub(crate) holds_deletions: Cell<bool>,
@@ -224,6 +226,7 @@ impl<D: Disk> Log<D> {
             swapped: Notify::default(),
             durable: Notify::default(),
             completed_end: Cell::new(None),
+            is_listed_dirty: Cell::new(false),
             front: Cell::new(None),
             holds_deletions: Cell::new(false),
             has_tier: Cell::new(false),

@@ -309,7 +309,7 @@ impl ProducerTable {
 
     /// The entry of a producer that was just seen with this epoch.
     fn touch(&mut self, id: ProducerId, epoch: ProducerEpoch, now_ms: i64, producers_max: usize) -> &mut Producer {
-        if !self.producers.contains_key(&id) && self.producers.len() >= producers_max {
+        if self.producers.len() >= producers_max && !self.producers.contains_key(&id) {
             self.forget_idlest((self.producers.len() + 1 - producers_max).max(producers_max / 16), i64::MAX);
         }
         let producer = self.producers.entry(id).or_insert_with(|| Producer::new(epoch, now_ms));

@@ -71,13 +71,12 @@ impl<D: Disk> ShardLogs<D> {
     /// A shard without logs.
     pub(crate) fn new(disk: D, volume: Arc<Volume>, config: StoreConfig, journal: Journal<D>) -> ShardLogs<D> {
         let (dir, poison, claims) = (volume.dir.clone(), volume.poison.clone(), volume.claims.clone());
-        volume.note_flush_ns(journal.quick_durable_ns());
         ShardLogs {
             memory: TailMemory::new(config.tail_budget_bytes.next_multiple_of(ALIGNMENT_MIN)),
             pieces: Pieces::new(config.uncached_budget_bytes),
             open: OpenFiles::new(&config, disk.alignment()),
             acks: Acks::default(),
-            bulk: Bulk::new(Pace::new(config.bypass, volume.placing_ns())),
+            bulk: Bulk::new(Pace::new(config.bypass)),
             space: SpaceGuard::new(claims, config.free_bytes_min == Some(0)),
             damage: Damage::default(),
             cuts: CutQueue::default(),
@@ -135,6 +134,7 @@ impl<D: Disk> ShardLogs<D> {
         let log = Rc::make_mut(&mut self.logs.borrow_mut()).remove(&tp);
         let mut bases = Vec::new();
         if let Some(log) = log {
+            log.inner().is_listed_dirty.set(false);
             bases.extend(log.inner().state.borrow().segments.iter().map(|s| s.base_offset));
             let (unflushed, chunks) = log.close();
             chunks.into_iter().for_each(|id| self.memory.forget_chunk(id));
@@ -167,7 +167,11 @@ impl<D: Disk> ShardLogs<D> {
     /// A checkpoint was written: forgets the logs that it covers.
     pub(crate) fn forget_clean(&self) {
         let logs = self.logs.borrow();
-        self.dirty.borrow_mut().retain(|tp| logs.get(tp).is_some_and(|log| log.inner().state.borrow().is_dirty()));
+        let stays = |log: &LogInner<D>| {
+            log.is_listed_dirty.set(false);
+            log.state.borrow().is_dirty()
+        };
+        self.dirty.borrow_mut().retain(|tp| logs.get(tp).is_some_and(|log| stays(log.inner())));
     }
 
     /// Wakes the background tasks.
@@ -216,7 +220,10 @@ impl<D: Disk> ShardLogs<D> {
         if self.memory.appended(bytes as u64) {
             self.work.notify();
         }
-        self.dirty.borrow_mut().insert(log.tp);
+        if !log.is_listed_dirty.replace(true) {
+            self.dirty.borrow_mut().insert(log.tp);
+        }
+        debug_assert!(self.dirty.borrow().contains(&log.tp), "no checkpoint would save {}", log.tp);
         if ticket != Ticket::LOOSE {
             self.acks.push(ticket, log, end_offset, for_write);
         }
@@ -313,13 +320,6 @@ impl<D: Disk> ShardLogs<D> {
             // Memory that readers release does not notify: poll it.
             select(pin!(self.freed.changed(since)), pin!(self.disk.sleep(MEMORY_CHECK_EVERY))).await;
         }
-    }
-
-    /// Lets the pace of bulk data follow the device.
-    pub(crate) fn observe_device(&self) {
-        let mut pace = self.bulk.pace.borrow_mut();
-        pace.set_placing_ns(self.volume.placing_ns());
-        pace.observe(self.disk.now(), self.journal.device_bytes() + self.segment_bytes_written(), self.journal.waits());
     }
 
     /// Asks for a ticket to become durable; does not wait.

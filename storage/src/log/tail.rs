@@ -199,6 +199,11 @@ impl Tail {
 
     /// Batches from the one that contains `offset` (or the first after it) on, each with its segment's base offset.
     pub fn batches_from_offset(&self, offset: Offset) -> impl Iterator<Item = (Offset, &TailBatch)> {
+        // Most readers want the newest batch.
+        let newest = self.chunks.back().and_then(|c| c.batches.last().map(|b| (b.base_offset..b.next_offset, c.batches.len() - 1)));
+        if let Some((_, batch)) = newest.filter(|(offsets, _)| offsets.contains(&offset)) {
+            return self.batches_from(self.chunks.len() - 1, batch);
+        }
         let chunk = self.chunks.partition_point(|c| c.next_offset() <= offset);
         let batch = self.chunks.get(chunk).map_or(0, |c| c.batches.partition_point(|b| b.next_offset <= offset));
         self.batches_from(chunk, batch)
@@ -212,8 +217,18 @@ impl Tail {
         self.batches_from(chunk, batch)
     }
 
-    fn batches_from(&self, chunk: usize, batch: usize) -> impl Iterator<Item = (Offset, &TailBatch)> {
-        self.chunks.range(chunk..).flat_map(|c| c.batches.iter().map(|b| (c.segment_base, b))).skip(batch)
+    fn batches_from(&self, mut chunk: usize, mut batch: usize) -> impl Iterator<Item = (Offset, &TailBatch)> {
+        std::iter::from_fn(move || {
+            loop {
+                let held = self.chunks.get(chunk)?;
+                if let Some(found) = held.batches.get(batch) {
+                    batch += 1;
+                    return Some((held.segment_base, found));
+                }
+                chunk += 1;
+                batch = 0;
+            }
+        })
     }
 
     /// Slices that hold the bytes of a range of positions of a segment, in order. The range must be held in memory; whatever of it is not,
@@ -250,12 +265,19 @@ impl Tail {
     }
 
     fn pieces(&self, segment_base: Offset, from: u32, to: u32) -> impl Iterator<Item = (&TailChunk, usize, usize)> {
-        let first = self.chunks.partition_point(|c| (c.segment_base, c.end()) <= (segment_base, from));
-        self.chunks.range(first..).take_while(move |c| c.segment_base == segment_base && c.start < to).filter_map(move |c| {
-            let start = from.max(c.start);
-            let end = to.min(c.end());
-            (start < end).then(|| (c, (start - c.origin) as usize, (end - c.origin) as usize))
-        })
+        let is_in_newest = self.chunks.back().is_some_and(|c| (c.segment_base, c.start) <= (segment_base, from));
+        let first = if is_in_newest {
+            self.chunks.len() - 1
+        } else {
+            self.chunks.partition_point(|c| (c.segment_base, c.end()) <= (segment_base, from))
+        };
+        (first..).map_while(|at| self.chunks.get(at)).take_while(move |c| c.segment_base == segment_base && c.start < to).filter_map(
+            move |c| {
+                let start = from.max(c.start);
+                let end = to.min(c.end());
+                (start < end).then(|| (c, (start - c.origin) as usize, (end - c.origin) as usize))
+            },
+        )
     }
 }
 

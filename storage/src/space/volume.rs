@@ -27,10 +27,6 @@ pub struct Volume {
     is_cordoned: AtomicBool,
     free: AtomicU64,
     total: AtomicU64,
-    /// The quickest durable write that a store has measured at its opening, ns.
-    flush_ns: AtomicU64,
-    /// The quickest durable write into reserved space, ns; 0 if that was not measured.
-    fresh_write_ns: AtomicU64,
 }
 
 /// Why a volume takes no records.
@@ -47,8 +43,8 @@ pub enum Trouble {
 impl Volume {
     /// A volume whose size is not known yet.
     pub fn new(dir: DataDir, poison: Poison, claims: Claims) -> Volume {
-        let (syncs, hangs, is_cordoned, free, total, fresh_write_ns) = Default::default();
-        Volume { dir, poison, claims, syncs, hangs, is_cordoned, free, total, flush_ns: AtomicU64::new(u64::MAX), fresh_write_ns }
+        let (syncs, hangs, is_cordoned, free, total) = Default::default();
+        Volume { dir, poison, claims, syncs, hangs, is_cordoned, free, total }
     }
 
     /// The gravest one.
@@ -75,29 +71,6 @@ impl Volume {
     /// Notes it. True if that is news.
     pub fn set_cordoned(&self, is_cordoned: bool) -> bool {
         self.is_cordoned.swap(is_cordoned, Relaxed) != is_cordoned
-    }
-
-    /// A store has measured the time of a small durable write, ns. The least counts, because stores open together and delay each other.
-    pub(crate) fn note_flush_ns(&self, ns: u64) {
-        if ns > 0 {
-            self.flush_ns.fetch_min(ns, Relaxed);
-        }
-    }
-
-    /// The start has measured a durable write into reserved space.
-    pub(crate) fn note_fresh_write_ns(&self, ns: u64) {
-        self.fresh_write_ns.store(ns, Relaxed);
-    }
-
-    /// What placing a run costs besides its bytes, ns; 0 if nothing was measured.
-    pub(crate) fn placing_ns(&self) -> u64 {
-        /// Typical of file systems that commit a log for it.
-        const FLUSHES_PER_FRESH_WRITE: u64 = 3;
-        match (self.fresh_write_ns.load(Relaxed), self.flush_ns.load(Relaxed)) {
-            (0, u64::MAX) => 0,
-            (0, flush_ns) => flush_ns.saturating_mul(FLUSHES_PER_FRESH_WRITE),
-            (measured_ns, _) => measured_ns,
-        }
     }
 
     /// As of the last [`Volume::note_space`].

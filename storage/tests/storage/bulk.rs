@@ -70,13 +70,14 @@ pub(crate) async fn readable(disk: &SimDisk) -> Vec<bool> {
 
 #[test]
 fn bulk_data_is_written_once() {
-    for (class, bypass, bytes, expected) in [
-        (Durable, Bypass::Auto, 1_000_000, 1.0..1.15),
-        (Replicated, Bypass::Auto, 64_000, 1.0..1.15),
-        (Memory, Bypass::Auto, 64_000, 1.0..1.15),
-        (Replicated, Bypass::Never, 64_000, 2.0..2.2),
-        (Durable, Bypass::Auto, 64_000, 2.0..2.2),
-        (Durable, Bypass::Never, 1_000_000, 2.0..2.2),
+    for (class, bypass, bytes, is_burst, expected) in [
+        (Durable, Bypass::Auto, 1_000_000, true, 1.0..1.15),
+        (Replicated, Bypass::Auto, 64_000, true, 1.0..1.15),
+        (Memory, Bypass::Auto, 64_000, true, 1.0..1.15),
+        (Replicated, Bypass::Never, 64_000, true, 2.0..2.2),
+        (Durable, Bypass::Auto, 64_000, true, 1.0..1.2),
+        (Durable, Bypass::Auto, 64_000, false, 2.0..2.2),
+        (Durable, Bypass::Never, 1_000_000, true, 2.0..2.2),
     ] {
         block_on(async {
             let disk = disk(1);
@@ -92,6 +93,7 @@ fn bulk_data_is_written_once() {
                 let (written_before, size_before) = (written(), log.size_bytes());
                 for _ in 0..40 {
                     append(&store, &log, bytes).await;
+                    until(|| is_burst || log.ack_end_offset() == log.log_end_offset()).await;
                 }
                 store.shutdown().await.unwrap();
                 let per_byte = (written() - written_before) as f64 / (log.size_bytes() - size_before) as f64;

@@ -7,6 +7,7 @@ use std::future::Future;
 use std::rc::Rc;
 use std::time::Duration;
 
+use coreline_storage::config::Bypass;
 use coreline_storage::data_dir::{DataDir, JournalId, Meta};
 use coreline_storage::io::sim::{CrashMode, Fault, SimDisk};
 use coreline_storage::io::{Disk, IoOp, Poison};
@@ -599,10 +600,15 @@ fn stores_of_one_directory_leave_the_reserve_alone_together() {
 /// what was written of it must be known when there is room again.
 #[test]
 fn a_block_that_did_not_fit_is_written_when_there_is_room_again() {
+    overfill_a_block(StoreConfig { bypass: Bypass::Never, free_bytes_min: Some(0), ..config() });
+    // The burst is loose then, and holds room in the journal in case it has to be copied there.
+    overfill_a_block(StoreConfig { journal_bytes_max: 6 << 20, free_bytes_min: Some(0), ..config() });
+}
+
+fn overfill_a_block(config: StoreConfig) {
     block_on(async {
         let disk = disk();
         recover(&disk, &dir(), &|_| true, 0).await.unwrap();
-        let config = StoreConfig { free_bytes_min: Some(0), ..config() };
         let store = Store::open(disk.clone(), &dir(), JournalId(1), config).await.unwrap();
         beside(&store, async {
             let log = store.open_log(tp(0), LogConfig::default()).await.unwrap();

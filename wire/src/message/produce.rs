@@ -20,7 +20,9 @@
 use bytes::{Bytes, BytesMut};
 
 use super::current_leader::{LeaderIdAndEpoch, NodeEndpoint};
-use super::topic::{Listing, min_topic_size, nested_listing, read_listing, read_topic, skip_tags, write_no_tags, write_topic};
+use super::topic::{
+    Listing, min_topic_size, nested_listing, read_listing, read_topic, skip_tags, write_asked_topic, write_no_tags, write_topic,
+};
 use super::{read_array, served};
 use crate::api::ApiKey;
 use crate::decode::{DecodeError, Decoder};
@@ -268,9 +270,20 @@ impl<'a, W: Sink> ProduceEncoder<'a, W> {
         ProduceEncoder { w, version, flexible }
     }
 
+    /// Goes on with an answer that another encoder has begun.
+    pub fn resume(w: &'a mut W, version: i16) -> Self {
+        ProduceEncoder { w, version, flexible: ApiKey::Produce.spec().is_flexible(version) }
+    }
+
     /// Begins a topic of so many partitions.
     pub fn topic(&mut self, name: &str, topic_id: TopicId, partitions: usize) {
         write_topic(self.w, name, topic_id, self.version, self.flexible);
+        put_array(self.w, partitions, self.flexible);
+    }
+
+    /// The same with the name from a request, which is not checked again.
+    pub fn topic_as_asked(&mut self, name: &WireString, topic_id: TopicId, partitions: usize) {
+        write_asked_topic(self.w, name, topic_id, self.version, self.flexible);
         put_array(self.w, partitions, self.flexible);
     }
 

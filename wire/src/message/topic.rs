@@ -6,7 +6,7 @@ use bytes::Bytes;
 use crate::decode::{DecodeError, DecodeErrorKind, Decoder};
 use crate::encode::Sink;
 use crate::ids::TopicId;
-use crate::primitive::{WireString, put_string};
+use crate::primitive::{MAX_STRING_BYTES, WireString, put_string};
 use crate::tagged_field;
 
 /// First version of either API that names topics by id.
@@ -76,6 +76,21 @@ pub(super) fn write_topic<W: Sink>(w: &mut W, name: &str, topic_id: TopicId, ver
     } else {
         put_string(w, name, flexible);
     }
+}
+
+/// The same for a name that was decoded.
+pub(super) fn write_asked_topic<W: Sink>(w: &mut W, name: &WireString, topic_id: TopicId, version: i16, flexible: bool) {
+    let bytes = name.as_bytes();
+    // Replacing what was unreadable may have made it too long.
+    if version >= FIRST_WITH_ID || bytes.len() > MAX_STRING_BYTES {
+        return write_topic(w, name, topic_id, version, flexible);
+    }
+    if flexible {
+        w.unsigned_varint(bytes.len() as u32 + 1)
+    } else {
+        w.i16(bytes.len() as i16)
+    }
+    w.put(bytes);
 }
 
 /// Smallest encoding of a topic in bytes: name or id, an empty array, tags.

@@ -191,7 +191,14 @@ pub fn validate_within(
     validate_watched(batch, rules, longest, unpacker, &mut ())
 }
 
-/// The same with a watcher.
+/// The summary of a batch that is not compressed and keeps all rules, as nearly all do. `None` is no verdict.
+#[inline]
+pub fn at_a_glance(batch: &ValidBatch, rules: &RecordRules) -> Option<RecordSummary> {
+    let header = batch.header();
+    if header.compression().unwrap_or_default() == Compression::None { glance(header, rules, batch.payload()) } else { None }
+}
+
+/// The same as [`validate_within`] with a watcher.
 pub fn validate_watched<W: Watcher>(
     batch: &ValidBatch,
     rules: &RecordRules,

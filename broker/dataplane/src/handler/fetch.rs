@@ -11,11 +11,11 @@ mod answer;
 mod asked;
 mod budget;
 mod owners;
+mod parking;
 mod rows;
 mod subscription;
 
 use std::rc::Rc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use coreline_wire::error_code::ErrorCode;
@@ -24,6 +24,7 @@ use coreline_wire::message::fetch::FetchRequest;
 use self::answer::without_topics;
 use self::asked::Asking;
 use self::owners::{Gathering, Terms};
+use self::parking::Parking;
 use self::rows::{Row, Rows};
 use self::subscription::Subscription;
 use super::listed::Listed;
@@ -46,6 +47,12 @@ const SESSION_VERSION_MIN: i16 = 7;
 /// The isolation level that hides open and aborted transactions.
 pub const READ_COMMITTED: i8 = 1;
 
+/// What a connection keeps from one fetch to the next.
+struct Kept {
+    subscription: Subscription,
+    parking: Option<Parking>,
+}
+
 /// Handles a fetch request.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
     let version = ctx.api_version;
@@ -67,9 +74,11 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
     };
 
     // Only a fetch that runs to its end puts it back, so it is never found half changed.
-    let kept = ctx.connection.fetched.take().and_then(|(_, kept)| kept.downcast::<Subscription>().ok());
-    let mut subscription = kept.unwrap_or_else(|| Box::new(Subscription::new(shard.id, Rc::clone(&shard.consumers))));
-    let mut asking = Asking::new(shard, ctx, &image, &request, &mut subscription);
+    let kept = ctx.connection.fetched.take().and_then(|(_, kept)| kept.downcast::<Kept>().ok());
+    let new = || Box::new(Kept { subscription: Subscription::new(shard.id, Rc::clone(&shard.consumers)), parking: None });
+    let mut kept = kept.unwrap_or_else(new);
+    let Kept { subscription, parking } = &mut *kept;
+    let mut asking = Asking::new(shard, ctx, &image, &request, subscription);
     if let FetchContext::Incremental { session_id } = context {
         context = match asking.changes((session_id, epoch), &topics, &forgotten).await {
             Ok(context) => context,
@@ -84,28 +93,28 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
     drop((body, request, topics, forgotten));
     let checks_rights = !subscription.basis.is_follower;
     if checks_rights && !gate.is_off() {
-        authorize(&gate, &image, &mut subscription, &mut rows.all).await;
+        authorize(&gate, &image, subscription, &mut rows.all).await;
     }
 
-    Gathering::new(shard, &mut subscription, &mut rows).long_poll(ctx, terms).await?;
-    locate_time(shard, ctx, &subscription, &rows.all);
+    Gathering::new(shard, subscription, &mut rows).long_poll(ctx, terms, parking).await?;
+    locate_time(shard, ctx, subscription, &rows.all);
     // A right may have ended during the wait.
     let now = shard.gate(ctx);
     if checks_rights && now.is_on() && !now.is_same(&gate) {
-        Box::pin(authorize_all(shard, &now, &image, &mut subscription, &mut rows)).await;
+        Box::pin(authorize_all(shard, &now, &image, subscription, &mut rows)).await;
     }
     let is_throttled = shard.quotas.active() && throttled(shard, ctx, &rows.all);
     let response = if is_throttled {
         // No records and no new session; an existing session is not changed.
         without_topics(ErrorCode::None, if let FetchContext::Incremental { session_id } = context { session_id } else { 0 }, version)
     } else {
-        let session_id = answer::tell_session(shard, ctx, &image, &mut subscription, &rows.all, (&context, epoch)).await;
-        answer::encode(shard, ctx, &subscription, &mut rows.all, session_id).await
+        let session_id = answer::tell_session(shard, ctx, &image, subscription, &rows.all, (&context, epoch)).await;
+        answer::encode(shard, ctx, subscription, &mut rows.all, session_id).await
     };
     let is_bounded = subscription.session.is_some_and(|(id, _)| id != 0) || subscription.entries.len() <= limits::WATCHED_PARTITIONS_MAX;
     if is_bounded && !subscription.is_mostly_empty() {
-        Gathering::new(shard, &mut subscription, &mut rows).settle(!is_throttled).await?;
-        ctx.connection.fetched.replace(Some((ctx.received_at, subscription)));
+        Gathering::new(shard, subscription, &mut rows).settle(!is_throttled).await?;
+        ctx.connection.fetched.replace(Some((ctx.received_at, kept)));
     }
     Ok(response)
 }
@@ -125,8 +134,8 @@ fn terms(shard: &Shard, ctx: &RequestContext, request: &FetchRequest) -> Terms {
         let most = shard.quotas.fetch_bytes_max(ctx.quota_client());
         max_bytes = max_bytes.min(i32::try_from(most).unwrap_or(i32::MAX));
     }
-    let deadline = time::now() + Duration::from_millis(request.max_wait_ms.max(0) as u64);
-    Terms { min_bytes: request.min_bytes.min(max_bytes), max_bytes, deadline }
+    let deadline_us = ctx.marked_us() + request.max_wait_ms.max(0) as u64 * 1000;
+    Terms { min_bytes: request.min_bytes.min(max_bytes), max_bytes, deadline_us }
 }
 
 /// Lets the partition whose records have waited longest, or else has most, stand for the request.

@@ -1,7 +1,5 @@
 //! Sends clients to other nodes: to a partition's current leader (KIP-951), and to a follower in their rack (KIP-392).
 
-use std::collections::BTreeSet;
-
 use coreline_wire::TopicPartition;
 use coreline_wire::ids::BrokerId;
 use coreline_wire::message::current_leader::{LeaderIdAndEpoch, NodeEndpoint};
@@ -12,19 +10,29 @@ use crate::partition::messages::{CurrentLeader, Source};
 use crate::request::RequestContext;
 use crate::shard::Shard;
 
-/// The leaders that the partitions of a response name.
+/// The leaders that the partitions of a response name, in the order of their ids.
 #[derive(Debug, Default)]
-pub(super) struct NamedLeaders(BTreeSet<BrokerId>);
+pub(super) struct NamedLeaders(Vec<BrokerId>);
 
 impl NamedLeaders {
     /// Adds a leader and returns the partition's field for it.
     pub(super) fn name(&mut self, leader: CurrentLeader) -> LeaderIdAndEpoch {
-        self.0.insert(leader.id);
+        if let Err(at) = self.0.binary_search(&leader.id) {
+            self.0.insert(at, leader.id);
+        }
         LeaderIdAndEpoch { leader_id: leader.id.get(), leader_epoch: leader.epoch.get() }
     }
 
+    pub(super) fn clear(&mut self) {
+        self.0.clear();
+    }
+
     /// The addresses of those that are other nodes, on the listener that the client uses.
+    #[inline]
     pub(super) fn endpoints(&self, shard: &Shard, ctx: &RequestContext) -> Vec<NodeEndpoint> {
+        if self.0.is_empty() {
+            return Vec::new();
+        }
         let endpoint = |id: &BrokerId| {
             let image = shard.image();
             let broker = image.broker(*id)?;

@@ -1,219 +1,430 @@
 //! Produce (key 0, v3-13): appends record batches. Versions 0 to 2 are advertised for librdkafka but rejected, see `wire/src/api.rs`.
 //!
-//! Resolves topics and sends each batch to its owner shard in the order of the request (the ordered part), then waits until the batches are
+//! Resolves topics and passes each batch to its owner shard in the order of the request (the ordered part), then waits until they are
 //! acknowledged. With acks=0 there is no response, and an error closes the connection, so that the client refreshes its metadata.
 //! The first batch of a transaction in a partition is verified with the coordinator; from v12 on it adds the partition (KIP-890).
+//!
+//! A request is a [`Producing`], not a future. `net/connection/producing.rs` keeps those that wait.
 
+mod shares;
+mod topics;
+
+use std::future::poll_fn;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::task::{Context, Poll, ready};
 
-use bytes::Bytes;
-use coreline_wire::TopicPartition;
-use coreline_wire::acl::ResourceType;
+use bytes::{BufMut, Bytes, BytesMut};
 use coreline_wire::api::ApiKey;
 use coreline_wire::error_code::ErrorCode;
+use coreline_wire::message::Listing;
 use coreline_wire::message::produce::{ProduceEncoder, ProducePartition, ProducePartitionResponse, ProduceRequest, RecordError};
 use coreline_wire::primitive::WireString;
-use coreline_wire::record::BatchHeader;
+use coreline_wire::{TopicId, TopicPartition, header};
+use futures_util::FutureExt;
 
-use super::listed::Listed;
+use self::shares::Shares;
+use super::listed::ListedTopic;
 use super::other_replicas::NamedLeaders;
 use crate::error::HandlerError;
-use crate::metadata::MetadataImage;
-use crate::metadata::image::GROUP_OFFSETS_TOPIC;
+use crate::limits::SPARE_LIST_BYTES;
+use crate::partition::append::Terms;
+use crate::partition::appending::Appends;
 use crate::partition::claim::Claim;
-use crate::partition::messages::{Acks, Appender, PartitionReply, PartitionRequest, ProducePart, Produced};
-use crate::request::{Begun, HandlerResult, RequestContext, Response};
-use crate::runtime::busy;
-use crate::runtime::yield_budget::Pace;
-use crate::security::gate::Gate;
-use crate::shard::{Shard, ask, route};
-use crate::spare::{self, BoxedFuture, List};
+use crate::partition::messages::{Acks, Appender, ProducePart, Produced};
+use crate::request::handles::Writable;
+use crate::request::{Begun, RequestContext, Response};
+use crate::runtime::yield_budget::PolledPace;
+use crate::runtime::{busy, clock, planted_delay};
+use crate::shard::Shard;
+use crate::spare::{self, BoxedFuture};
 use crate::stage::Stage;
+use crate::time::monotonic_us;
 
-/// The client id that may write to internal topics: Kafka's admin client.
-const ADMIN_CLIENT_ID: &str = "__admin_client";
 /// First version with zstd compression (KIP-110).
 const ZSTD_VERSION_MIN: i16 = 7;
 /// First version whose batches add their partitions to the transaction.
 const ADDING_VERSION_MIN: i16 = 12;
-/// First version with topic ids (KIP-516).
-const TOPIC_ID_VERSION_MIN: i16 = 13;
 /// Enough for a topic of a response without its name, or for a partition without an error message.
 const ROW_BYTES: usize = 40;
+/// The size of a response comes before its header.
+const PREFIX_BYTES: usize = 4;
 
-/// The topics and partitions of a request, with the results that are already known.
-struct Places {
-    /// Without their records.
-    listed: Listed<ProducePartition>,
-    outcomes: List<Option<Produced>>,
-}
-
-/// Runs the ordered part, which appends every batch, and returns the rest as a future.
-pub async fn begin(shard: &Rc<Shard>, ctx: RequestContext, body: Bytes) -> Begun {
-    match start(shard, &ctx, body).await {
-        Err(error) => Begun::Done(Err(error)),
-        Ok(begun) => begun,
-    }
-}
-
-async fn start(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Result<Begun, HandlerError> {
-    let version = ctx.api_version;
-    let request_bytes = body.len() as u64;
-    let mut places = Places { listed: Listed::default(), outcomes: List::default() };
-    let request = ProduceRequest::decode_into(&body, version, &mut places.listed)
-        .map_err(|e| HandlerError::close(format!("malformed Produce: {e}")))?;
-    ctx.mark(Stage::Decode);
-    ctx.planted(Stage::Decode).await;
-    let (timeout_ms, wire_acks) = (request.timeout_ms, request.acks);
-    let acks = match wire_acks {
-        0 => Ok(Acks::None),
-        1 => Ok(Acks::Leader),
-        -1 => Ok(Acks::All),
-        _ => Err(ErrorCode::InvalidRequiredAcks),
-    };
-    // Yielding is safe: the connection starts its next request only after this function.
-    let mut pace = Pace::new();
-    let gate = shard.gate(ctx);
-    let refusal = transaction_refusal(&gate, request.transactional_id.as_deref(), &places.listed.partitions).or(acks.err());
-    let parts = resolve(&shard.image(), &gate, &mut places, version, ctx.client_id.as_deref(), refusal, &mut pace).await;
-    let acks = acks.unwrap_or(Acks::All);
-    let appender = Appender::Client { zstd_allowed: version >= ZSTD_VERSION_MIN };
-    let all = parts.len();
-    let shares = route::split_among(parts, &shard.owners);
-    shard.count_use(ctx, shares.iter().map(|share| share.shard), shares.iter().any(|share| share.shard != shard.id));
-    pace.steps(all / 2).await;
-    let stamps = ctx.stamps();
-    let claim = |id: &str| Arc::new(Claim::Client { transactional_id: id.into(), adds: version >= ADDING_VERSION_MIN });
-    let claim = request.transactional_id.as_deref().map(claim);
-    let asked =
-        ask::send(shard, shares, |parts| PartitionRequest::Produce { acks, timeout_ms, appender, claim: claim.clone(), stamps, parts })
-            .await?;
-    // Earlier appends may have had all credits of the mesh.
-    let unsent_us = busy::waited_us(stamps.last_us());
-    let (shard, ctx) = (Rc::clone(shard), ctx.clone());
-    let rest = move || async move {
-        for (at, reply) in asked.answers().await? {
-            if let PartitionReply::Produced(answers, stamps) = reply {
-                route::gather(&mut places.outcomes, &at, answers);
-                ctx.adopt(&stamps);
-                pace.steps(at.len() / 2).await;
-            }
-        }
-        ctx.mark(Stage::ShardHop);
-        ctx.stamp(|stamps| stamps.shift(Stage::ShardHop, Stage::OrderWait, unsent_us));
-        if shard.quotas.active() {
-            ctx.track.throttle(shard.quotas.produced(ctx.quota_client(), request_bytes));
-            if acks == Acks::None {
-                // There is no response to carry a throttle time, so the time is not counted, as in Kafka.
-                ctx.track.take_worked_ns();
-            }
-        }
-        finish(&shard, &ctx, places, acks, &mut pace).await
-    };
-    Ok(Begun::Pending(BoxedFuture::made_by(rest)))
-}
-
-/// A transactional batch needs the right on the transactional id, whatever the rest of the request says. A partition takes one batch.
-fn transaction_refusal(gate: &Gate<'_>, id: Option<&str>, partitions: &[ProducePartition]) -> Option<ErrorCode> {
-    let is_transactional = |records: &Bytes| BatchHeader::parse(records).is_ok_and(|header| header.attributes.is_transactional());
-    if gate.is_off() || !partitions.iter().filter_map(|partition| partition.records.as_ref()).any(is_transactional) {
-        return None;
-    }
-    match id {
-        Some(id) => gate.refusal(ResourceType::TransactionalId, id),
-        None => gate.is_on().then_some(ErrorCode::TransactionalIdAuthorizationFailed),
-    }
-}
-
-/// Whether a client may append to an internal topic. A forged state of transactions would commit or abort those of others.
-fn may_write_internal(gate: &Gate<'_>, topic: &str, client_id: Option<&str>) -> bool {
-    client_id == Some(ADMIN_CLIENT_ID) && topic == GROUP_OFFSETS_TOPIC && gate.cluster()
-}
-
-type Part = (usize, TopicPartition, ProducePart);
-
-async fn resolve(
-    image: &MetadataImage,
-    gate: &Gate<'_>,
-    places: &mut Places,
-    version: i16,
-    client_id: Option<&str>,
+/// One request after another: [`Producing::decode`], [`Producing::poll`] until it is ready, [`Producing::frame`], [`Producing::clear`].
+pub(crate) struct Producing {
+    step: Step,
+    terms: Terms,
+    /// The answer for all its partitions.
     refusal: Option<ErrorCode>,
-    pace: &mut Pace,
-) -> List<Part> {
-    let mut parts = List::default();
-    let mut partitions = places.listed.partitions.iter_mut();
-    for topic in places.listed.topics.iter() {
-        let by_id = version >= TOPIC_ID_VERSION_MIN;
-        let found = if by_id { image.topic(topic.id) } else { image.topic_by_name(&topic.name) };
-        let name = if by_id { found.map(|found| &*found.name) } else { Some(&*topic.name) };
-        let refusal = refusal.or_else(|| gate.topic_refusal(name?, by_id));
-        for partition in partitions.by_ref().take(topic.partitions) {
-            pace.step().await;
-            let records = partition.records.take();
-            let place = places.outcomes.len();
-            let checked = match (refusal, found) {
-                (Some(code), _) => Err((code, None)),
-                (None, None) if by_id => Err((ErrorCode::UnknownTopicId, None)),
-                (None, None) => Err((ErrorCode::UnknownTopicOrPartition, None)),
-                (None, Some(t)) if t.is_internal() && !may_write_internal(gate, &t.name, client_id) => {
-                    Err((ErrorCode::InvalidTopicException, Some(format!("Only the broker writes to the internal topic {}", t.name))))
+    request_bytes: u64,
+    listed: Listed,
+    /// How far the present step has come.
+    cursor: Cursor,
+    /// The topic at the cursor.
+    resolved: Option<Result<Writable, Box<Produced>>>,
+    pace: PolledPace,
+    here: Box<dyn Appends>,
+    /// The batches that this shard owns, and whether they have no answers yet.
+    batches_here: usize,
+    waits_here: bool,
+    shares: Shares,
+    /// How long its messages have waited behind earlier ones.
+    unsent_us: u64,
+    response: BytesMut,
+    leaders: NamedLeaders,
+    delay: Option<BoxedFuture<()>>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Step {
+    Resolving,
+    Sending,
+    Waiting,
+    Answering,
+}
+
+/// Topics without partitions are left out.
+#[derive(Default)]
+struct Listed {
+    topics: Vec<ListedTopic>,
+    rows: Vec<Row>,
+}
+
+struct Row {
+    index: i32,
+    batch: Batch,
+}
+
+/// Where the batch of a row is.
+enum Batch {
+    Unresolved(Option<Bytes>),
+    Refused(Box<Produced>),
+    /// At this place among those of this shard.
+    Here(usize),
+    /// In the share with this number.
+    There(usize),
+}
+
+#[derive(Default)]
+struct Cursor {
+    topic: usize,
+    row: usize,
+    /// The rows of that topic that are behind it.
+    done: usize,
+}
+
+impl Cursor {
+    /// Moves past a row. True if that was the last of its topic.
+    #[inline]
+    fn advance(&mut self, partitions: usize) -> bool {
+        self.row += 1;
+        self.done += 1;
+        let is_last = self.done == partitions;
+        if is_last {
+            self.topic += 1;
+            self.done = 0;
+        }
+        is_last
+    }
+}
+
+impl Listing<ProducePartition> for Listed {
+    #[inline]
+    fn topic(&mut self, name: WireString, id: TopicId, partitions: usize) {
+        if partitions > 0 {
+            self.topics.push(ListedTopic { name, id, partitions });
+        }
+    }
+
+    #[inline]
+    fn partition(&mut self, partition: ProducePartition) {
+        self.rows.push(Row { index: partition.index, batch: Batch::Unresolved(partition.records) });
+    }
+}
+
+impl Producing {
+    pub(crate) fn new(shard: &Shard) -> Producing {
+        Producing {
+            step: Step::Resolving,
+            terms: Terms { acks: Acks::All, timeout_ms: 0, appender: Appender::Client { zstd_allowed: false }, claim: None },
+            refusal: None,
+            request_bytes: 0,
+            listed: Listed::default(),
+            cursor: Cursor::default(),
+            resolved: None,
+            pace: PolledPace::default(),
+            here: Rc::clone(&shard.partitions).appends(),
+            batches_here: 0,
+            waits_here: false,
+            shares: Shares::default(),
+            unsent_us: 0,
+            response: BytesMut::new(),
+            leaders: NamedLeaders::default(),
+            delay: None,
+        }
+    }
+
+    /// Takes the body of a request.
+    pub(crate) fn decode(&mut self, shard: &Shard, ctx: &RequestContext, body: &Bytes) -> Result<(), HandlerError> {
+        let version = ctx.api_version;
+        let request = ProduceRequest::decode_into(body, version, &mut self.listed);
+        let request = request.map_err(|error| HandlerError::close(format!("malformed Produce: {error}")))?;
+        ctx.mark(Stage::Decode);
+        let acks = match request.acks {
+            0 => Ok(Acks::None),
+            1 => Ok(Acks::Leader),
+            -1 => Ok(Acks::All),
+            _ => Err(ErrorCode::InvalidRequiredAcks),
+        };
+        let id = request.transactional_id.as_deref();
+        let batches =
+            self.listed.rows.iter().filter_map(|row| if let Batch::Unresolved(records) = &row.batch { records.as_ref() } else { None });
+        self.refusal = topics::transaction_refusal(shard, ctx, id, batches).or(acks.err());
+        self.request_bytes = body.len() as u64;
+        self.terms = Terms {
+            acks: acks.unwrap_or(Acks::All),
+            timeout_ms: request.timeout_ms,
+            appender: Appender::Client { zstd_allowed: version >= ZSTD_VERSION_MIN },
+            claim: id.map(|id| Arc::new(Claim::Client { transactional_id: id.into(), adds: version >= ADDING_VERSION_MIN })),
+        };
+        if planted_delay::is_planned() {
+            let ctx = ctx.clone();
+            self.delay = Some(BoxedFuture::new(async move { ctx.planted(Stage::Decode).await }));
+        }
+        Ok(())
+    }
+
+    /// Whether its ordered part is over, so that the next request of its connection may start.
+    pub(crate) fn is_in_order(&self) -> bool {
+        self.step >= Step::Waiting
+    }
+
+    /// When it has to be polled without a wake-up, on the clock of `monotonic_us`.
+    pub(crate) fn deadline_us(&self) -> u64 {
+        if self.waits_here { self.here.deadline_us() } else { u64::MAX }
+    }
+
+    /// Goes as far as it can.
+    pub(crate) fn poll(&mut self, shard: &Shard, ctx: &RequestContext, cx: &mut Context<'_>) -> Poll<Result<(), HandlerError>> {
+        if let Some(delay) = &mut self.delay {
+            ready!(delay.poll_unpin(cx));
+            self.delay = None;
+        }
+        if self.step == Step::Resolving {
+            ready!(self.resolve(shard, ctx, cx));
+            let used = self.shares.shards().chain((self.batches_here > 0).then_some(shard.id));
+            shard.count_use(ctx, used, !self.shares.is_empty());
+            self.step = Step::Sending;
+        }
+        if self.step == Step::Sending {
+            if !self.shares.is_empty() {
+                let stamps = ctx.stamps();
+                ready!(self.shares.poll_sent(shard, &self.terms, stamps, cx))?;
+                // Earlier appends may have had all credits of the mesh.
+                self.unsent_us = busy::waited_us(stamps.last_us());
+            }
+            // This shard's batches come last, so that the others work meanwhile.
+            self.here.begin(self.terms.clone());
+            self.waits_here = self.batches_here > 0;
+            self.step = Step::Waiting;
+        }
+        if self.step == Step::Waiting {
+            ready!(self.poll_owners(ctx, cx))?;
+            self.begin_response(shard, ctx);
+            self.step = Step::Answering;
+        }
+        self.answer(shard, ctx.api_version, cx)
+    }
+
+    /// Gives each batch to its owner, or refuses it. Yielding is safe, because the connection starts no other request meanwhile.
+    #[inline]
+    fn resolve(&mut self, shard: &Shard, ctx: &RequestContext, cx: &mut Context<'_>) -> Poll<()> {
+        while let Some(topic) = self.listed.topics.get(self.cursor.topic) {
+            ready!(self.pace.poll(cx));
+            let refuse = |code, why: Option<&str>| Box::new(Produced::failed(code, why.map(str::to_owned)));
+            let resolved = self.resolved.get_or_insert_with(|| match self.refusal {
+                Some(code) => Err(refuse(code, None)),
+                None => topics::resolve(shard, ctx, topic),
+            });
+            let Row { index, batch } = &mut self.listed.rows[self.cursor.row];
+            let Batch::Unresolved(records) = batch else { unreachable!("a row is resolved once") };
+            *batch = match (resolved, records.take()) {
+                (Err(refusal), _) => Batch::Refused(refusal.clone()),
+                (Ok(topic), _) if !usize::try_from(*index).is_ok_and(|index| index < topic.partitions) => {
+                    Batch::Refused(refuse(ErrorCode::UnknownTopicOrPartition, None))
                 }
-                (None, Some(t)) if t.partition(partition.index).is_none() => Err((ErrorCode::UnknownTopicOrPartition, None)),
-                (None, Some(t)) => Ok((TopicPartition { topic: t.id, partition: partition.index }, records)),
+                (Ok(_), None) => Batch::Refused(refuse(ErrorCode::InvalidRecord, Some("no record batch"))),
+                (Ok(topic), Some(records)) => {
+                    let partition = TopicPartition { topic: topic.id, partition: *index };
+                    let owner = shard.owners.of(partition);
+                    if owner == shard.id {
+                        self.here.add(partition, records);
+                        self.batches_here += 1;
+                        Batch::Here(self.batches_here - 1)
+                    } else {
+                        Batch::There(self.shares.add(owner, ProducePart { partition, records }))
+                    }
+                }
             };
-            match checked {
-                Ok((id, Some(records))) => {
-                    places.outcomes.push(None);
-                    parts.push((place, id, ProducePart { partition: id, records }));
+            if self.cursor.advance(topic.partitions) {
+                self.resolved = None;
+            }
+            self.pace.add(1);
+        }
+        self.cursor = Cursor::default();
+        Poll::Ready(())
+    }
+
+    #[inline]
+    fn poll_owners(&mut self, ctx: &RequestContext, cx: &mut Context<'_>) -> Poll<Result<(), HandlerError>> {
+        let stamps = &mut *ctx.stamps_mut();
+        self.waits_here = self.waits_here && self.here.poll(stamps, cx).is_pending();
+        if self.shares.is_empty() {
+            return if self.waits_here { Poll::Pending } else { Poll::Ready(Ok(())) };
+        }
+        if self.shares.poll_answered(stamps, cx)?.is_pending() || self.waits_here {
+            return Poll::Pending;
+        }
+        busy::mark(stamps, Stage::ShardHop, monotonic_us());
+        stamps.shift(Stage::ShardHop, Stage::OrderWait, self.unsent_us);
+        Poll::Ready(Ok(()))
+    }
+
+    #[inline]
+    fn begin_response(&mut self, shard: &Shard, ctx: &RequestContext) {
+        if shard.quotas.active() {
+            ctx.track.throttle(shard.quotas.produced(ctx.quota_client(), self.request_bytes));
+        }
+        if self.terms.acks != Acks::None {
+            let topics = &self.listed.topics;
+            let names: usize = topics.iter().map(|topic| topic.name.as_bytes().len()).sum();
+            self.response = spare::buffer(names + (1 + topics.len() + self.listed.rows.len()) * ROW_BYTES);
+            self.response.put_i32(0);
+            header::encode_response_header(&mut self.response, ApiKey::Produce, ctx.api_version, ctx.correlation_id);
+            ProduceEncoder::begin(&mut self.response, ctx.api_version, topics.len());
+        }
+    }
+
+    /// Writes the rows of the response.
+    #[inline]
+    fn answer(&mut self, shard: &Shard, version: i16, cx: &mut Context<'_>) -> Poll<Result<(), HandlerError>> {
+        let mut encoder = ProduceEncoder::resume(&mut self.response, version);
+        while let Some(topic) = self.listed.topics.get(self.cursor.topic) {
+            ready!(self.pace.poll(cx));
+            let row = &self.listed.rows[self.cursor.row];
+            let outcome = match &row.batch {
+                Batch::Here(at) => self.here.take_answer(*at),
+                Batch::There(share) => {
+                    self.shares.next_answer(*share).unwrap_or_else(|| Produced::failed(ErrorCode::UnknownServerError, None))
                 }
-                Ok((_, None)) => places.outcomes.push(Some(Produced::failed(ErrorCode::InvalidRecord, Some("no record batch".into())))),
-                Err((code, message)) => places.outcomes.push(Some(Produced::failed(code, message))),
+                Batch::Refused(refusal) => Produced::clone(refusal),
+                Batch::Unresolved(_) => unreachable!("all rows are resolved"),
+            };
+            shard.metrics.error(outcome.error.code());
+            let is_first = self.cursor.done == 0;
+            let is_last = self.cursor.advance(topic.partitions);
+            self.pace.add(1);
+            if self.terms.acks == Acks::None {
+                match outcome.error {
+                    ErrorCode::None => continue,
+                    error => return Poll::Ready(Err(HandlerError::close(format!("produce with acks=0 failed: {}", error.name())))),
+                }
+            }
+            if is_first {
+                encoder.topic_as_asked(&topic.name, topic.id, topic.partitions);
+            }
+            encoder.partition(&partition_answer(row.index, outcome, version, &mut self.leaders));
+            if is_last {
+                encoder.topic_end();
             }
         }
+        Poll::Ready(Ok(()))
     }
-    parts
-}
 
-async fn finish(shard: &Shard, ctx: &RequestContext, places: Places, acks: Acks, pace: &mut Pace) -> HandlerResult {
-    let lost = || Produced::failed(ErrorCode::UnknownServerError, None);
-    let mut outcomes = places.outcomes.into_iter().map(|o| o.unwrap_or_else(lost)).inspect(|o| shard.metrics.error(o.error.code()));
-    if acks == Acks::None {
-        return match outcomes.find(|o| o.error != ErrorCode::None) {
-            Some(failed) => Err(HandlerError::close(format!("produce with acks=0 failed: {}", failed.error.name()))),
-            None => Ok(Response::None),
-        };
+    /// Whether the client gets a response.
+    pub(crate) fn is_answered(&self) -> bool {
+        self.terms.acks != Acks::None
     }
-    let listed = &places.listed;
-    let mut out = spare::buffer(listed.topics.iter().map(|topic| topic.name.len() + (1 + topic.partitions) * ROW_BYTES).sum());
-    let mut encoder = ProduceEncoder::begin(&mut out, ctx.api_version, listed.topics.len());
-    let mut leaders = NamedLeaders::default();
-    for (topic, partitions) in listed.by_topic() {
-        encoder.topic(&topic.name, topic.id, partitions.len());
-        for partition in partitions {
-            pace.step().await;
-            encoder.partition(&answer(partition.index, outcomes.next().unwrap_or_else(lost), ctx.api_version, &mut leaders));
+
+    /// The whole response with its size and header; empty if there is none.
+    #[inline]
+    pub(crate) fn frame(&mut self, shard: &Shard, ctx: &RequestContext, throttle_ms: u64) -> Result<BytesMut, HandlerError> {
+        let mut frame = std::mem::take(&mut self.response);
+        if self.is_answered() {
+            let throttle_ms = i32::try_from(throttle_ms).unwrap_or(i32::MAX);
+            ProduceEncoder::resume(&mut frame, ctx.api_version).end(throttle_ms, &self.leaders.endpoints(shard, ctx));
+            let bytes = frame.len() - PREFIX_BYTES;
+            let size = i32::try_from(bytes)
+                .map_err(|_| HandlerError::close(format!("a response of {bytes} bytes exceeds the frame size limit")))?;
+            frame[..PREFIX_BYTES].copy_from_slice(&size.to_be_bytes());
         }
-        encoder.topic_end();
+        Ok(frame)
     }
-    encoder.end(0, &leaders.endpoints(shard, ctx));
-    Ok(Response::Frame(out))
+
+    /// Ends the request at any step, and keeps only memory for the next one.
+    #[inline]
+    pub(crate) fn clear(&mut self) {
+        self.listed.topics.clear();
+        self.listed.rows.clear();
+        self.listed.topics.shrink_to(SPARE_LIST_BYTES / size_of::<ListedTopic>());
+        self.listed.rows.shrink_to(SPARE_LIST_BYTES / size_of::<Row>());
+        self.here.clear();
+        self.shares.clear();
+        self.leaders.clear();
+        self.step = Step::Resolving;
+        self.terms.claim = None;
+        self.cursor = Cursor::default();
+        self.resolved = None;
+        self.pace = PolledPace::default();
+        self.batches_here = 0;
+        self.waits_here = false;
+        self.response = BytesMut::new();
+        self.delay = None;
+    }
 }
 
-fn answer(index: i32, outcome: Produced, version: i16, leaders: &mut NamedLeaders) -> ProducePartitionResponse {
+#[inline]
+fn partition_answer(index: i32, outcome: Produced, version: i16, leaders: &mut NamedLeaders) -> ProducePartitionResponse {
+    let record_error = |(batch_index, message)| RecordError { batch_index, message: Some(WireString::from(message)) };
     ProducePartitionResponse {
         index,
         error_code: outcome.error.for_version(ApiKey::Produce, version),
         base_offset: outcome.base_offset.get(),
         log_append_time_ms: outcome.log_append_time_ms,
         log_start_offset: outcome.log_start_offset.get(),
-        record_errors: outcome
-            .record_errors
-            .into_iter()
-            .map(|(batch_index, message)| RecordError { batch_index, message: Some(WireString::from(message)) })
-            .collect(),
+        record_errors: if outcome.record_errors.is_empty() {
+            Vec::new()
+        } else {
+            outcome.record_errors.into_iter().map(record_error).collect()
+        },
         error_message: outcome.message.map(WireString::from),
         current_leader: outcome.leader.map(|leader| leaders.name(leader)),
     }
+}
+
+/// Runs the ordered part, which appends every batch, and returns the rest as a future. It is for callers without a connection.
+pub async fn begin(shard: &Rc<Shard>, ctx: RequestContext, body: Bytes) -> Begun {
+    let (shard, mut producing) = (Rc::clone(shard), Box::new(Producing::new(shard)));
+    if let Err(error) = producing.decode(&shard, &ctx, &body) {
+        return Begun::Done(Err(error));
+    }
+    let ordered = poll_fn(|cx| match producing.poll(&shard, &ctx, cx) {
+        Poll::Pending if producing.is_in_order() => Poll::Ready(Ok(())),
+        polled => polled,
+    });
+    if let Err(error) = ordered.await {
+        return Begun::Done(Err(error));
+    }
+    Begun::pending(async move {
+        let mut alarm = clock::Alarm::default();
+        let rest = poll_fn(|cx| {
+            let polled = producing.poll(&shard, &ctx, cx);
+            alarm.wake_by(producing.deadline_us(), cx.waker());
+            polled
+        });
+        rest.await?;
+        let mut frame = producing.frame(&shard, &ctx, 0)?;
+        let head = PREFIX_BYTES + header::response_header_len(ApiKey::Produce, ctx.api_version);
+        Ok(if frame.is_empty() { Response::None } else { Response::Frame(frame.split_off(head)) })
+    })
 }

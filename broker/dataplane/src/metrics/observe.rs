@@ -18,6 +18,9 @@ impl ShardMetrics {
         self.total(Counter::Checkpoints, stats.checkpoints);
         self.total(Counter::SegmentBytes, stats.segment_bytes_written);
         self.total(Counter::BypassedBytes, stats.placed_bytes);
+        self.total(Counter::JournalRouteBytes, stats.journaled_bytes);
+        self.total(Counter::PlacedRouteBytes, stats.placed_bytes - stats.behind_bytes);
+        self.total(Counter::BehindRouteBytes, stats.behind_bytes);
         self.total(Counter::DamagedBlocks, stats.damaged_blocks);
         self.total(Counter::CheckedBytes, stats.checked_bytes);
         self.total(Counter::ChecksumsRebuilt, stats.sidecars_rebuilt);

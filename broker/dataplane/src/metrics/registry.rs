@@ -98,6 +98,12 @@ metrics! {
         SegmentBytes = "coreline_segment_written_bytes_total",
         /// Bytes of records that were written only to segments.
         BypassedBytes = "coreline_journal_bypassed_bytes_total",
+        /// Bytes of records that took the route through the journal, and are written twice.
+        JournalRouteBytes = "coreline_route_journal_bytes_total",
+        /// Bytes of records that were placed in their segments before their acknowledgement.
+        PlacedRouteBytes = "coreline_route_placed_bytes_total",
+        /// Bytes of records that were acknowledged from shared memory, and written behind.
+        BehindRouteBytes = "coreline_route_behind_bytes_total",
         /// Appends that waited because the journal or the tail memory was full.
         AppendWaits = "coreline_append_waits_total",
         /// Tasks that ran for 2 ms or longer without yielding the shard.

@@ -2,11 +2,13 @@
 //! shards.
 
 use std::fmt::Write;
+use std::sync::LazyLock;
 
 use coreline_status::latency::samples::StandstillCause;
 
 use super::process::ProcessFacts;
 use super::registry::{self, Counter, Gauge, MetricSpec, Timing};
+use super::shard::PAUSE_US_MIN;
 use super::shard::{BUCKET_BOUNDS_US, Band, Buckets, ShardSnapshot};
 use crate::stage::Stage;
 
@@ -82,7 +84,12 @@ pub fn render(shards: &[ShardSnapshot], process: &ProcessFacts, scope: Scope) ->
     out.head(&registry::PAUSE_SECONDS);
     for s in shards {
         for (task, cause, times) in &s.pauses {
-            out.histogram(registry::PAUSE_SECONDS.name, &[("shard", &s.shard.to_string()), ("task", task), ("cause", cause)], times);
+            out.histogram_from(
+                PAUSE_US_MIN,
+                registry::PAUSE_SECONDS.name,
+                &[("shard", &s.shard.to_string()), ("task", task), ("cause", cause)],
+                times,
+            );
         }
     }
     out.head(&registry::STANDSTILL_SECONDS);
@@ -172,12 +179,18 @@ impl Text {
     }
 
     fn histogram(&mut self, name: &str, labels: &[(&str, &str)], buckets: &Buckets) {
-        let bucket = format!("{name}_bucket");
-        for (bound_us, n) in BUCKET_BOUNDS_US.iter().zip(&buckets.cumulative) {
-            let le = seconds(*bound_us);
-            self.sample(&bucket, &[labels, &[("le", &le)]].concat(), n);
+        self.histogram_from(0, name, labels, buckets);
+    }
+
+    /// Without the buckets below the least value that there can be.
+    fn histogram_from(&mut self, least_us: u64, name: &str, labels: &[(&str, &str)], buckets: &Buckets) {
+        static BOUNDS: LazyLock<[String; BUCKET_BOUNDS_US.len()]> = LazyLock::new(|| BUCKET_BOUNDS_US.map(seconds));
+        let (bucket, mut of_bucket) = (format!("{name}_bucket"), [labels, &[("le", "+Inf")]].concat());
+        let all = BOUNDS.iter().map(String::as_str).zip(&buckets.cumulative).chain([("+Inf", &buckets.count)]);
+        for (le, n) in all.skip(BUCKET_BOUNDS_US.partition_point(|bound_us| *bound_us < least_us)) {
+            of_bucket[labels.len()].1 = le;
+            self.sample(&bucket, &of_bucket, n);
         }
-        self.sample(&bucket, &[labels, &[("le", "+Inf")]].concat(), buckets.count);
         self.sample(&format!("{name}_sum"), labels, buckets.sum_us as f64 / 1e6);
         self.sample(&format!("{name}_count"), labels, buckets.count);
     }

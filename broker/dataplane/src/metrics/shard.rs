@@ -21,6 +21,9 @@ use crate::stage::{STAGE_COUNT, Stage, StageStamps};
 /// Upper bounds of the exported histogram buckets, microseconds, inclusive: six per decade from 10 us to 10 s, then a minute.
 pub const BUCKET_BOUNDS_US: [u64; 38] = BOUNDS_US;
 
+/// The shortest pause, microseconds.
+pub(crate) const PAUSE_US_MIN: u64 = 1_000;
+
 /// Precision of Produce and Fetch: 64 buckets per doubling (1.6 %), 13.5 KiB each.
 const PRECISE: u8 = 6;
 /// Precision of everything else: 16 buckets per doubling (6 %), 3.6 KiB each.
@@ -194,10 +197,23 @@ impl ShardMetrics {
         self.recorder().pause(Pause { name: (task, cause), count: 1, longest_us: us });
     }
 
+    /// Gives these tasks, and the APIs that were called, an empty distribution for each cause. A series that appeared with its first pause
+    /// would hide that one from `increase()`, and their number would creep up for weeks.
+    pub(crate) fn expect_pauses(&self, tasks: impl Iterator<Item = &'static str>, causes: &[&'static str]) {
+        let apis = api::ALL.iter().chain(api::OWN).filter(|spec| self.requests[api_slot(spec.key)].get() > 0);
+        let mut pauses = self.pauses.borrow_mut();
+        for task in tasks.chain(apis.map(|spec| spec.name)) {
+            for cause in causes {
+                pauses.entry((task, cause)).or_default();
+            }
+        }
+    }
+
     /// A copy that can be sent to other shards.
     pub fn snapshot(&self) -> ShardSnapshot {
         let stages = self.stages.borrow();
         let distribution = |slot: &Option<Distribution>| slot.as_ref().map(Distribution::export);
+        let none = || Buckets { cumulative: vec![0; BUCKET_BOUNDS_US.len()], count: 0, sum_us: 0 };
         let apis = api::ALL
             .iter()
             .chain(api::OWN)
@@ -222,7 +238,12 @@ impl ShardMetrics {
             apis,
             errors: errors.filter(|(_, n)| *n > 0).map(|(code, n)| (code.name(), n)).collect(),
             timings: self.timings.borrow().iter().map(distribution).collect(),
-            pauses: self.pauses.borrow().iter().filter_map(|(&(task, cause), times)| Some((task, cause, distribution(times)?))).collect(),
+            pauses: self
+                .pauses
+                .borrow()
+                .iter()
+                .map(|(&(task, cause), times)| (task, cause, distribution(times).unwrap_or_else(none)))
+                .collect(),
             ..ShardSnapshot::default()
         }
     }

@@ -58,6 +58,8 @@ pub struct Net {
     pub(crate) ended: WakerCell,
     /// So many of the connections that have moved here are to go back before the next sweep.
     pub(super) surplus: Cell<usize>,
+    #[allow(clippy::vec_box, reason = "an entry is large, and is not copied when a request takes it")]
+    pub(super) spare_entries: RefCell<Vec<Box<super::connection::producing::Entry>>>,
     shard: OnceCell<Weak<Shard>>,
     quota: Arc<ConnectionQuota>,
 }
@@ -72,6 +74,7 @@ impl Net {
             memory: RequestMemory::new(usize::try_from(config.request_memory_bytes).unwrap_or(usize::MAX)),
             metrics,
             certificates: OnceCell::new(),
+            spare_entries: RefCell::default(),
             lifecycle: OnceCell::new(),
             ended: WakerCell::default(),
             surplus: Cell::new(0),

@@ -1,5 +1,5 @@
 //! A connection: one task reads frames and starts the requests in order, and `writer.rs` sends the responses in order. A request that has
-//! to wait runs in a task of its own. `turn` decides which requests may overlap.
+//! to wait runs in a task of its own, except for Produce (`producing.rs`). `turn` decides which requests may overlap.
 //!
 //! The frame limit, the connection's in-flight slots and the shard's request memory bound every request. While a request waits for its
 //! turn, the connection is not read. A protocol error, a panicking handler or a missed deadline closes the connection with one log line.
@@ -7,6 +7,7 @@
 mod backlog;
 mod login;
 pub(super) mod moving;
+pub(super) mod producing;
 mod starting;
 mod sweep;
 mod unread;
@@ -36,7 +37,7 @@ use super::transport::{Arrival, Transport};
 use crate::dispatch;
 use crate::error::HandlerError;
 use crate::limits;
-use crate::metrics::{Counter, Gauge};
+use crate::metrics::{Counter, Gauge, ShardMetrics};
 use crate::quota::ShardQuotas;
 use crate::request::Outgoing;
 use crate::request::turn::RequestKind;
@@ -60,6 +61,7 @@ pub struct Connection {
     room: WakerCell,
     progress: sweep::Progress,
     quotas: Rc<ShardQuotas>,
+    metrics: Rc<ShardMetrics>,
     /// The connection's share of `max.connections`.
     place: RefCell<Option<ConnectionPlace>>,
     /// The limits that hold until the client has logged in.
@@ -105,6 +107,7 @@ impl Connection {
             room: WakerCell::default(),
             progress: sweep::Progress::new(),
             quotas: Rc::clone(&shard.quotas),
+            metrics: Rc::clone(&shard.metrics),
             place: RefCell::new(Some(place)),
             stranger,
             login: state.protocol.is_sasl().then(|| login::Login::new(shard)),
@@ -146,7 +149,7 @@ impl Connection {
 
     /// Time of the last byte received or sent, or of the last response.
     pub fn active_at(&self) -> Instant {
-        self.progress.active_at.get()
+        self.progress.active_at.get().instant()
     }
 
     /// Closes the connection because there are too many, and frees its place in `max.connections` at once.
@@ -173,6 +176,7 @@ impl Connection {
     }
 
     /// Puts a response into its slot. The caller's task has it sent before its turn ends.
+    #[inline]
     fn finish(&self, slot: Slot, outgoing: Outgoing) {
         let kept = self.pipeline.borrow_mut().finish(slot, outgoing);
         if let Some(task) = kept {
@@ -183,8 +187,9 @@ impl Connection {
         self.room.wake();
     }
 
-    /// Stops reading for `ms` milliseconds.
-    fn mute(&self, ms: u64) {
+    /// Stops reading for the throttle time of a request.
+    fn throttle(&self, ctx: &RequestContext, ms: u64) {
+        ctx.stamp(|stamps| stamps.throttle(ms));
         if ms > 0 {
             let until = time::now() + Duration::from_millis(ms);
             self.muted_until.set(self.muted_until.get().max(Some(until)));
@@ -196,14 +201,19 @@ impl Connection {
         if self.quotas.active()
             && let Ok(response) = &mut result
         {
-            let ms = throttle::settle(&self.quotas, ctx, response);
-            ctx.stamp(|stamps| stamps.throttle(ms));
-            self.mute(ms);
+            self.throttle(ctx, throttle::settle(&self.quotas, ctx, response));
         }
         match result.and_then(|response| dispatch::outgoing(ctx, response)) {
             Ok(outgoing) => self.finish(slot, outgoing),
-            Err(HandlerError::Stopping) => self.close(Closing::Drained),
-            Err(HandlerError::Close(reason)) => self.close(Closing::Fault { request: Some(dispatch::describe(ctx)), reason }),
+            Err(error) => self.fail(ctx, error),
+        }
+    }
+
+    /// Closes the connection because a request gets no response.
+    fn fail(&self, ctx: &RequestContext, error: HandlerError) {
+        match error {
+            HandlerError::Stopping => self.close(Closing::Drained),
+            HandlerError::Close(reason) => self.close(Closing::Fault { request: Some(dispatch::describe(ctx)), reason }),
         }
     }
 }
@@ -226,7 +236,7 @@ pub async fn serve(
 async fn run(shard: Rc<Shard>, net: Rc<Net>, connection: Rc<Connection>, buffer: ReceiveBuffer) {
     let (state, now_us) = (Rc::clone(&connection.state), monotonic_us());
     net.connections.borrow_mut().insert(state.id, Rc::clone(&connection));
-    let writer = writer::start(&connection, Rc::clone(&net.metrics));
+    let writer = writer::start(&connection);
 
     let mut reader = Reader {
         shard,
@@ -235,6 +245,7 @@ async fn run(shard: Rc<Shard>, net: Rc<Net>, connection: Rc<Connection>, buffer:
         client_id: None,
         traffic: moving::Traffic::NoRecords,
         departure: None,
+        waiting: None,
         frame_us: now_us,
         received_us: now_us,
         unnoticed_us: 0,
@@ -253,6 +264,7 @@ async fn run(shard: Rc<Shard>, net: Rc<Net>, connection: Rc<Connection>, buffer:
         .await
     };
     if let Some((departure, buffer)) = reader.departure.take() {
+        reader.end_waiting().await;
         writer.cancel().await;
         drop(connection);
         return rarely(|| moving::depart(reader, departure, buffer)).await;
@@ -273,6 +285,7 @@ async fn run(shard: Rc<Shard>, net: Rc<Net>, connection: Rc<Connection>, buffer:
     // Nobody reads the responses any more: cancel the requests that still run, including long polls.
     let running = connection.pipeline.borrow_mut().abandon();
     drop(running);
+    reader.end_waiting().await;
     share::session::disconnected(&reader.shard, state.id);
     writer.cancel().await;
     net.connections.borrow_mut().remove(&state.id);
@@ -301,6 +314,8 @@ struct Reader {
     traffic: moving::Traffic,
     /// Set if the reader has ended for a move.
     departure: Option<(moving::Departure, ReceiveBuffer)>,
+    /// Set from the first Produce request that has to wait.
+    waiting: Option<producing::Waiting>,
     /// Arrival time of the first byte of the current frame, and of the last bytes received.
     frame_us: u64,
     received_us: u64,
@@ -329,7 +344,9 @@ impl Reader {
                 self.connection.progress.frame_at.set(None);
                 let api = header::api_of(&frame);
                 let kind = dispatch::request_kind(api);
-                self.turn(kind, frame.len()).await;
+                if !self.connection.pipeline.borrow().may_start(kind) {
+                    self.turn(kind, frame.len()).await;
+                }
                 if let Some(to) = self.better_shard(api)
                     && let Some(departure) = rarely(|| self.prepare_move(to)).await
                 {
@@ -345,14 +362,19 @@ impl Reader {
                 }
                 arriving.end();
                 let outcome = match self.sasl_turn(&frame) {
-                    None => self.start(kind, frame).await,
+                    None => match self.start(kind, frame) {
+                        Ok(Some(unordered)) => rarely(|| self.order_produce(unordered)).await,
+                        started => started.map(drop),
+                    },
                     Some(next) => rarely(|| self.sasl(next, frame)).await,
                 };
                 if let Err(fault) = outcome {
                     return fault;
                 }
                 started += 1;
-                if started >= limits::REQUESTS_PER_TURN || stall::is_turn_used_up() {
+                // Otherwise the wait for the next bytes lets others run.
+                let has_more = buffer.pending_bytes() > 0 || !self.emptied.get();
+                if has_more && (started >= limits::REQUESTS_PER_TURN || stall::is_turn_used_up()) {
                     started = 0;
                     task_queue::reactor_turn().await;
                 }
@@ -422,6 +444,12 @@ impl Reader {
         self.backlog = None;
     }
 
+    async fn end_waiting(&mut self) {
+        if let Some(waiting) = self.waiting.take() {
+            waiting.end().await;
+        }
+    }
+
     fn is_muted(&self) -> bool {
         self.connection.muted_until.get().is_some()
     }
@@ -444,7 +472,7 @@ impl Reader {
             }
         }
         drop(muted);
-        connection.progress.active_at.set(time::now());
+        connection.progress.active_at.set(time::tick());
     }
 
     /// Waits until all requests are answered.

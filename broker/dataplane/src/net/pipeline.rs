@@ -83,19 +83,18 @@ impl<T> Pipeline<T> {
     }
 
     /// Stores a request's response and returns the value kept for it. Called exactly once per slot.
+    #[inline]
     pub fn finish(&mut self, slot: Slot, outgoing: Outgoing) -> Option<T> {
         self.pending_bytes += outgoing.bytes;
         let state = self.state(slot)?;
-        match std::mem::replace(state, State::Done(outgoing)) {
-            State::Running(kind, kept) => {
-                self.unanswered.answered(kind);
-                kept
-            }
-            State::Done(_) => {
-                debug_assert!(false, "two answers in {slot:?}");
-                None
-            }
-        }
+        let State::Running(kind, kept) = state else {
+            debug_assert!(false, "two answers in {slot:?}");
+            return None;
+        };
+        let (kind, kept) = (*kind, kept.take());
+        *state = State::Done(outgoing);
+        self.unanswered.answered(kind);
+        kept
     }
 
     /// Removes the newest slot, whose request gets no response.
@@ -108,17 +107,11 @@ impl<T> Pipeline<T> {
     }
 
     /// Takes the oldest response, if it is finished.
+    #[inline]
     pub fn take_ready(&mut self) -> Option<Outgoing> {
-        match self.slots.pop_front()? {
-            State::Done(outgoing) => {
-                self.first += 1;
-                Some(outgoing)
-            }
-            running => {
-                self.slots.push_front(running);
-                None
-            }
-        }
+        let State::Done(outgoing) = self.slots.pop_front_if(|state| matches!(state, State::Done(_)))? else { return None };
+        self.first += 1;
+        Some(outgoing)
     }
 
     /// Counts bytes of taken responses that the kernel has accepted.

@@ -20,6 +20,37 @@ pub async fn send_all(transport: &Transport, parts: &mut VecDeque<Chunk>, progre
     send_timed(transport, parts, &mut Waits::default(), progress).await
 }
 
+/// Most parts and bytes for [`at_once`].
+const AT_ONCE_PARTS_MAX: usize = 16;
+const AT_ONCE_BYTES_MAX: usize = 64 * 1024;
+
+/// What [`at_once`] has done.
+pub(super) enum AtOnce {
+    /// It has made the call, as [`Transport::send`].
+    Called(io::Result<usize>),
+    /// The reactor makes it, see [`Transport::poll_sent`].
+    InRing,
+    /// Nothing: the parts are none, too many or too large, or in files.
+    Unsuited,
+}
+
+/// Tries to send short responses with one call.
+#[inline]
+pub(super) fn at_once(transport: &Transport, parts: &VecDeque<Chunk>) -> AtOnce {
+    let mut slices = [IoSlice::new(&[]); AT_ONCE_PARTS_MAX];
+    let Some(slices) = slices.get_mut(..parts.len()) else { return AtOnce::Unsuited };
+    let mut bytes = 0;
+    for (slice, part) in slices.iter_mut().zip(parts) {
+        let Some(part) = part.memory() else { return AtOnce::Unsuited };
+        *slice = IoSlice::new(part);
+        bytes += part.len();
+    }
+    if !(1..=AT_ONCE_BYTES_MAX).contains(&bytes) {
+        return AtOnce::Unsuited;
+    }
+    if transport.send_with_others(slices).is_some() { AtOnce::InRing } else { AtOnce::Called(transport.send(slices, false)) }
+}
+
 /// What sending has waited for.
 #[derive(Debug, Default)]
 pub(super) struct Waits {
@@ -121,20 +152,17 @@ fn start_send<'a>(
     }
 }
 
-fn remove_sent(parts: &mut VecDeque<Chunk>, sent: usize) {
+pub(super) fn remove_sent(parts: &mut VecDeque<Chunk>, sent: usize) {
     let mut left = sent;
     while let Some(front) = parts.front_mut() {
-        let taken = left.min(front.len());
-        match front {
-            Chunk::Bytes(bytes) => bytes.advance(taken),
-            Chunk::Tail(slice) => slice.advance(taken),
-            Chunk::File(_) => debug_assert_eq!(taken, 0),
-        }
-        left -= taken;
-        // Stop at the first part that is not completely sent.
-        if !front.is_empty() {
-            break;
-        }
+        let Some(rest) = left.checked_sub(front.len()) else {
+            return match front {
+                Chunk::Bytes(bytes) => bytes.advance(left),
+                Chunk::Tail(slice) => slice.advance(left),
+                Chunk::File(_) => debug_assert_eq!(left, 0),
+            };
+        };
+        left = rest;
         parts.pop_front();
     }
 }

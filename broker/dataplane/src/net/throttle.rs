@@ -20,13 +20,18 @@ pub fn timed<F: Future + Unpin>(track: Rc<Track>, future: F) -> impl Future<Outp
 /// Charges the request's time to its quota and writes the throttle time into the response. Returns the milliseconds for which the
 /// connection must be muted.
 pub fn settle(quotas: &ShardQuotas, ctx: &RequestContext, response: &mut Response) -> u64 {
-    let worked_ns = ctx.track.take_worked_ns();
-    let worked = if worked_ns > 0 { quotas.worked(ctx.quota_client(), worked_ns) } else { 0 };
-    let throttle_ms = worked.max(ctx.track.throttle_ms());
+    let throttle_ms = charge(quotas, ctx);
     if throttle_ms > 0 {
         write_throttle_time(ctx.api_key, ctx.api_version, response, throttle_ms);
     }
     throttle_ms
+}
+
+/// The same without a response.
+pub(super) fn charge(quotas: &ShardQuotas, ctx: &RequestContext) -> u64 {
+    let worked_ns = ctx.track.take_worked_ns();
+    let worked = if worked_ns > 0 { quotas.worked(ctx.quota_client(), worked_ns) } else { 0 };
+    worked.max(ctx.track.throttle_ms())
 }
 
 /// Writes the throttle time into an encoded response; does nothing if the response has no such field.

@@ -7,6 +7,8 @@ use std::cell::RefCell;
 use std::io::{self, IoSlice};
 use std::net::Shutdown;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::pin::pin;
+use std::task::{Context, Poll};
 
 use bytes::BytesMut;
 use coreline_reactor::RingSocket;
@@ -119,6 +121,12 @@ impl Transport {
             Transport::Plain(socket) => socket.send_with_others(slices).then(|| socket.sent()),
             Transport::Tls(_) | Transport::Memory(_) => None,
         }
+    }
+
+    /// The result of [`Transport::send_with_others`], for a caller that has dropped the future.
+    pub(super) fn poll_sent(&self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
+        let Transport::Plain(socket) = self else { unreachable!("only a plain socket sends with others") };
+        pin!(socket.sent()).poll(cx)
     }
 
     /// Sends from the start of the slices and returns the number of bytes taken. `more_follows` announces further bytes of the same

@@ -35,7 +35,7 @@ const READS_AT_ONCE: usize = 30;
 
 /// Reads the parts in order until `max_bytes` are found. The first batch is returned even if it is larger (KIP-74).
 pub async fn read<D: Disk>(partitions: &PartitionManager<D>, parts: impl Iterator<Item = &FetchPart>, max_bytes: i32) -> List<Fetched> {
-    read_all(partitions, parts.map(|part| (part, Grant::FirstBatch)), max_bytes, Patience::Waits).await
+    read_all(partitions, parts.map(|part| (part, Grant::FirstBatch)), Room::new(partitions, max_bytes), Patience::Waits).await
 }
 
 /// Whether the rest of a response that is half full is too small for a partition. The disk is read in blocks, so it is left unused.
@@ -49,33 +49,88 @@ pub fn read_granted<'a, D: Disk>(
     parts: impl Iterator<Item = (&'a FetchPart, Grant)>,
     max_bytes: i32,
 ) -> impl Future<Output = List<Fetched>> {
-    read_all(partitions, parts, max_bytes, Patience::Watches)
+    Room::new(partitions, max_bytes).read_granted(partitions, parts)
+}
+
+/// What is left of the bytes of an answer.
+pub(super) struct Room {
+    max_bytes: i32,
+    left: i32,
+    nothing_yet: bool,
+}
+
+impl Room {
+    pub(super) fn new<D: Disk>(partitions: &PartitionManager<D>, max_bytes: i32) -> Room {
+        // Copied records use memory until the client has received them.
+        let copied_max = if partitions.stores().copies_reads() { COPIED_BYTES_MAX } else { i32::MAX };
+        let max_bytes = max_bytes.clamp(0, copied_max);
+        Room { max_bytes, left: max_bytes, nothing_yet: true }
+    }
+
+    /// [`read_granted`] for the rest of the answer.
+    pub(super) fn read_granted<'a, D: Disk>(
+        self,
+        partitions: &PartitionManager<D>,
+        parts: impl Iterator<Item = (&'a FetchPart, Grant)>,
+    ) -> impl Future<Output = List<Fetched>> {
+        read_all(partitions, parts, self, Patience::Watches)
+    }
+
+    /// The same for one part that may read only from memory. `None`, before anything is done, if that would have to wait.
+    #[inline]
+    pub(super) fn read_at_once<D: Disk>(&mut self, partitions: &PartitionManager<D>, part: &FetchPart) -> Option<Fetched> {
+        let mut fetched = match partitions.get(part.partition) {
+            Err(code) => Fetched::failed(code),
+            Ok(partition) if part.committed_only && !partition.log.knows_producers() => return None,
+            Ok(partition) if partition.is_remote(part.want.fetch_offset) => return None,
+            Ok(partition) => read_memory(&partition, part, self.left, self.nothing_yet),
+        };
+        if self.is_sliver(part) {
+            fetched.unread_bytes = 0;
+        }
+        self.take(partitions, part, &mut fetched);
+        Some(fetched)
+    }
+
+    fn is_sliver(&self, part: &FetchPart) -> bool {
+        is_sliver(self.left, self.max_bytes, part.want.max_bytes)
+    }
+
+    /// Completes the answer of a part, and counts its bytes.
+    #[inline]
+    fn take<D: Disk>(&mut self, partitions: &PartitionManager<D>, part: &FetchPart, fetched: &mut Fetched) {
+        if fetched.error == ErrorCode::CorruptMessage && has_intact_replica(partitions, part.partition) {
+            // That one is about to lead (`replication/damage.rs`). After this code the client tries again instead of giving up.
+            fetched.error = ErrorCode::KafkaStorageError;
+        }
+        if fetched.error != ErrorCode::None {
+            fetched.leader = partitions.leader_for(part.partition, fetched.error);
+        }
+        self.left -= fetched.bytes.min(self.left as u64) as i32;
+        self.nothing_yet &= fetched.bytes == 0;
+    }
 }
 
 async fn read_all<D: Disk>(
     partitions: &PartitionManager<D>,
     parts: impl Iterator<Item = (&FetchPart, Grant)>,
-    max_bytes: i32,
+    mut room: Room,
     patience: Patience,
 ) -> List<Fetched> {
-    // Copied records use memory until the client has received them.
-    let copied_max = if partitions.stores().copies_reads() { COPIED_BYTES_MAX } else { i32::MAX };
-    let max_bytes = max_bytes.clamp(0, copied_max);
-    let mut left = i64::from(max_bytes);
-    let mut nothing_yet = true;
     partitions.metrics().keep_sampling();
     let mut answers = List::default();
     let mut pace = Pace::new();
     let (mut parts, mut early) = (parts.peekable(), Vec::new().into_iter());
     while let Some(((part, grant), read)) = early.next().or_else(|| Some((parts.next()?, None::<Fetched>))) {
         pace.step().await;
+        let Room { left, nothing_yet, .. } = room;
         // An early read did not know what the parts before it would take.
-        let read = read.filter(|read| read.error == ErrorCode::None && (1..=left).contains(&(read.bytes as i64)));
+        let read = read.filter(|read| read.error == ErrorCode::None && (1..=left as u64).contains(&read.bytes));
         let mut fetched = match (partitions.get(part.partition), read) {
             (Err(code), _) => Fetched::failed(code),
             (Ok(_), Some(read)) => read,
-            (Ok(partition), None) if is_sliver(left as i32, max_bytes, part.want.max_bytes) => {
-                Fetched { unread_bytes: 0, ..read_one(&partition, part, Grant::Memory, left as i32, nothing_yet).await }
+            (Ok(partition), None) if room.is_sliver(part) => {
+                Fetched { unread_bytes: 0, ..read_one(&partition, part, Grant::Memory, left, nothing_yet).await }
             }
             (Ok(partition), None)
                 if left > 0
@@ -84,32 +139,23 @@ async fn read_all<D: Disk>(
                     && parts.peek().is_some()
                     && partition.log.is_only_on_disk(part.want.fetch_offset) =>
             {
-                let room = left - i64::from(part.want.max_bytes.max(0));
-                let both = async {
-                    join(read_one(&partition, part, grant, left as i32, nothing_yet), read_early(partitions, &mut parts, room)).await
-                };
+                let rest = i64::from(left) - i64::from(part.want.max_bytes.max(0));
+                let both =
+                    async { join(read_one(&partition, part, grant, left, nothing_yet), read_early(partitions, &mut parts, rest)).await };
                 let (first, others) = Box::pin(both).await;
                 early = others.into_iter();
                 first
             }
-            (Ok(partition), None) => read_one(&partition, part, grant, left as i32, nothing_yet).await,
+            (Ok(partition), None) => read_one(&partition, part, grant, left, nothing_yet).await,
         };
         // The log has no such offset, or has lost it to local retention during the read.
         if fetched.error == ErrorCode::OffsetOutOfRange
             && let Ok(partition) = partitions.get(part.partition)
             && partition.is_remote(part.want.fetch_offset)
         {
-            fetched = rarely(|| read_remote(partitions, &partition, part, left as i32, nothing_yet, patience)).await;
+            fetched = rarely(|| read_remote(partitions, &partition, part, left, nothing_yet, patience)).await;
         }
-        if fetched.error == ErrorCode::CorruptMessage && has_intact_replica(partitions, part.partition) {
-            // That one is about to lead (`replication/damage.rs`). After this code the client tries again instead of giving up.
-            fetched.error = ErrorCode::KafkaStorageError;
-        }
-        if fetched.error != ErrorCode::None {
-            fetched.leader = partitions.leader_for(part.partition, fetched.error);
-        }
-        left = (left - fetched.bytes as i64).max(0);
-        nothing_yet &= fetched.bytes == 0;
+        room.take(partitions, part, &mut fetched);
         answers.push(fetched);
     }
     answers
@@ -216,9 +262,9 @@ pub(super) fn inspect<D: Disk>(partition: &Partition<D>, part: &FetchPart) -> Fe
     if !answer.limited && partition.is_cut_off() { Fetched::failed(ErrorCode::NotLeaderOrFollower) } else { answer }
 }
 
-async fn read_one<D: Disk>(partition: &Partition<D>, part: &FetchPart, grant: Grant, budget: i32, at_least_one: bool) -> Fetched {
+/// The records that are in memory. Of others it gives the size, as `unread_bytes`.
+fn read_memory<D: Disk>(partition: &Partition<D>, part: &FetchPart, budget: i32, at_least_one: bool) -> Fetched {
     if part.committed_only {
-        partition.knows_transactions().await;
         partition.unreadable.borrow_mut().get_or_insert_default().unstable.get_or_insert_default();
     }
     let (mut answer, want, log) = (inspect(partition, part), &part.want, &partition.log);
@@ -242,9 +288,21 @@ async fn read_one<D: Disk>(partition: &Partition<D>, part: &FetchPart, grant: Gr
         partition.count_fetch(answer.bytes);
         return answer;
     }
-    if grant == Grant::Memory {
-        return Fetched { records: List::default(), unread_bytes: log.file_bytes_from(from).max(1), ..answer };
+    answer.records = List::default();
+    answer.unread_bytes = log.file_bytes_from(from).max(1);
+    answer
+}
+
+async fn read_one<D: Disk>(partition: &Partition<D>, part: &FetchPart, grant: Grant, budget: i32, at_least_one: bool) -> Fetched {
+    if part.committed_only {
+        partition.knows_transactions().await;
     }
+    let (mut answer, want, log) = (read_memory(partition, part, budget, at_least_one), &part.want, &partition.log);
+    if grant == Grant::Memory || std::mem::take(&mut answer.unread_bytes) == 0 {
+        return answer;
+    }
+    let (from, most) = (want.fetch_offset, budget.min(want.max_bytes.max(0)) as u32);
+    let end = if part.committed_only { answer.last_stable_offset } else { answer.high_watermark };
     let at_least_one = at_least_one && grant == Grant::FirstBatch;
     // Boxed, because this future is large and most reads do not need it.
     let (log, committed_only, reader) = (log.clone(), part.committed_only, part.reader);

@@ -1,7 +1,7 @@
 //! The first batch of a transaction in a partition: waits for the coordinator's word, and is appended then.
 //!
 //! Never inside the append queue of the shard, because the coordinator's own appends and the markers that it waits for may need that
-//! queue. The batch keeps its place in the line of its producer instead. Caller: `append.rs`.
+//! queue. The batch keeps its place in the line of its producer instead. Caller: `appending.rs`.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -14,13 +14,14 @@ use coreline_wire::record::ValidBatch;
 use futures_util::future::{LocalBoxFuture, join_all};
 
 use super::admission::Admission;
-use super::append::{Outcome, Terms, place};
+use super::append::{Placed, Placement, Terms, place};
 use super::claim::{Claim, Membership, Permit, Producer, Question};
 use super::messages::Produced;
 use super::transaction::Turn;
 use super::{Partition, PartitionManager};
 use crate::purgatory::append_queue::Enter;
 use crate::runtime::credits;
+use crate::time;
 
 /// Takes a question to the coordinator of its transactional id, on whichever node that is.
 pub type AskCoordinator = Box<dyn Fn(Question) -> LocalBoxFuture<'static, Membership>>;
@@ -40,13 +41,15 @@ pub(super) struct Waiting<D: Disk> {
     pub(super) turn: Enter,
 }
 
-/// Appends the waiting batches of one request, or refuses them. Those whose time runs out keep the outcome that they have.
+/// Appends the waiting batches of a request that came at `began_us`, or refuses them. `settle` is not told of those whose time runs out.
 pub(super) async fn place_all<D: Disk>(
     partitions: &PartitionManager<D>,
     mut waiting: Vec<Waiting<D>>,
-    terms: &Terms<'_>,
-    outcomes: &mut [Outcome<D>],
+    terms: &Terms,
+    began_us: u64,
+    mut settle: impl FnMut(&Waiting<D>, Result<Placed, Produced>),
 ) {
+    let deadline = terms.deadline(began_us);
     // The coordinator's appends need credits of the mesh too.
     credits::waits_for_nodes();
     let asking = async {
@@ -58,18 +61,25 @@ pub(super) async fn place_all<D: Disk>(
                 first.insert((&mut one.turn).await);
             }
         }
-        let mut permits = ask(partitions, &waiting, terms.claim).await;
+        let mut permits = ask(partitions, &waiting, terms.claim.as_deref()).await;
         confirm_retries(partitions, &waiting, &mut permits).await;
         (firsts, permits, partitions.appends.enter().await)
     };
-    let Some((_firsts, permits, _inside)) = terms.deadline.bound(asking).await else { return };
+    let Some((_firsts, permits, _inside)) = deadline.bound(asking).await else { return };
     for (one, permit) in waiting.iter().zip(permits) {
-        let placed = match permit {
-            Ok(permit) => place(partitions, &one.partition, &one.batch, terms, Turn::First(permit)).await,
-            Err(code) => Err(Produced::failed(code, None)),
+        let placing = async {
+            let refuse = |code| Produced::failed(code, None);
+            let turn = Turn::First(permit.map_err(refuse)?);
+            loop {
+                match place(partitions, &one.partition, &one.batch, terms, turn, (began_us, time::now_ms()))? {
+                    Placement::Done(placed) => return Ok(placed),
+                    // Without a permit, and a marker has come meanwhile.
+                    Placement::Unadmitted => return Err(refuse(TRY_AGAIN)),
+                    Placement::Hindered(hindrance) => hindrance.wait(partitions, &one.partition, &deadline).await.map_err(refuse)?,
+                }
+            }
         };
-        // Without a permit, and a marker has come meanwhile.
-        outcomes[one.at] = placed.and_then(|placed| placed.ok_or_else(|| Produced::failed(TRY_AGAIN, None)));
+        settle(one, placing.await);
     }
 }
 

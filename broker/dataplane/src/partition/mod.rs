@@ -6,6 +6,7 @@
 
 mod admission;
 pub mod append;
+pub mod appending;
 pub mod changes;
 pub mod closed;
 pub mod delete_records;
@@ -45,6 +46,7 @@ pub mod tier;
 mod tombstone_visit;
 mod transaction;
 pub mod unreadable;
+mod validation;
 pub mod walk;
 pub mod watch;
 pub mod watch_list;

@@ -4,7 +4,7 @@
 //! the maximum timestamp, attributes that only the broker sets, and the codec if the topic has one for all batches.
 //!
 //! As in Kafka, compressed batches are decompressed for this, because an unreadable batch would stop every consumer of the partition. A
-//! batch keeps its bytes unless it has to be corrected. Pure. Caller: `append.rs`, which moves long validations to another thread.
+//! batch keeps its bytes unless it has to be corrected. Pure. Caller: `validation.rs`, which moves long validations to another thread.
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use coreline_wire::record::attributes::{Attributes, Compression, TimestampType a
 use coreline_wire::record::batch::{Origin, RawBatch, ValidBatch, patch_marks};
 use coreline_wire::record::builder::BatchBuilder;
 use coreline_wire::record::compression::CompressionError;
-use coreline_wire::record::validate::{self, Fault, MAX_FAULTS, RecordRules, RecordsError, TimestampBounds};
+use coreline_wire::record::validate::{self, Fault, MAX_FAULTS, RecordRules, RecordSummary, RecordsError, TimestampBounds};
 use coreline_wire::record::{BatchHeader, Unpacker};
 
 use super::PartitionConfig;
@@ -61,21 +61,45 @@ pub enum ReadHere {
     TakesLong(Unread),
 }
 
+/// The codec that the topic wants in place of the batch's own.
+#[inline]
+fn other_codec(batch: &ValidBatch, config: &PartitionConfig) -> Option<Compression> {
+    config.compression.filter(|&codec| batch.header().compression() != Some(codec))
+}
+
+#[inline]
+fn rules(batch: &ValidBatch, config: &PartitionConfig, now_ms: i64) -> RecordRules {
+    let log = &config.log;
+    let bounds = TimestampBounds { now_ms, before_max_ms: log.timestamp_before_max_ms, after_max_ms: log.timestamp_after_max_ms };
+    RecordRules {
+        unpacked_bytes_max: UNPACKED_BYTES_MAX.max(log.max_message_bytes as usize),
+        // As in Kafka: uncompressed batches may have any offsets, and recompression assigns new ones.
+        offsets_in_order: batch.header().compression() != Some(Compression::None) && other_codec(batch, config).is_none(),
+        keys_required: log.cleanup_policy.compact,
+        timestamps: (log.timestamp_type == TimestampType::CreateTime).then_some(bounds),
+    }
+}
+
+/// Whether a batch is seen at once to need neither a refusal nor a correction, apart from its schemas. Otherwise [`Unread`] decides.
+#[inline]
+pub(super) fn is_plainly_right(batch: &ValidBatch, config: &PartitionConfig, now_ms: i64) -> bool {
+    let needs_none = |summary: RecordSummary| !needs_correction(batch.header(), summary.max_timestamp, config.log.timestamp_type);
+    batch.size_bytes() <= PLAIN_HERE_MAX
+        && other_codec(batch, config).is_none()
+        && validate::at_a_glance(batch, &rules(batch, config, now_ms)).is_some_and(needs_none)
+}
+
+#[inline]
+fn needs_correction(header: &BatchHeader, max_timestamp: i64, timestamp_type: TimestampType) -> bool {
+    let is_stamped = timestamp_type == TimestampType::LogAppendTime;
+    clients(header.attributes) != header.attributes || !is_stamped && max_timestamp != header.max_timestamp
+}
+
 impl Unread {
     /// Creates the rules for a batch from the configuration of its partition.
     pub fn new(batch: ValidBatch, config: &PartitionConfig, partition: (Arc<str>, i32), now_ms: i64) -> Unread {
         let timestamp_type = config.log.timestamp_type;
-        let bounds =
-            TimestampBounds { now_ms, before_max_ms: config.log.timestamp_before_max_ms, after_max_ms: config.log.timestamp_after_max_ms };
-        let is_compressed = batch.header().compression() != Some(Compression::None);
-        let codec = config.compression.filter(|&codec| batch.header().compression() != Some(codec));
-        let rules = RecordRules {
-            unpacked_bytes_max: UNPACKED_BYTES_MAX.max(config.log.max_message_bytes as usize),
-            // As in Kafka: uncompressed batches may have any offsets, and recompression assigns new ones.
-            offsets_in_order: is_compressed && codec.is_none(),
-            keys_required: config.log.cleanup_policy.compact,
-            timestamps: (timestamp_type == TimestampType::CreateTime).then_some(bounds),
-        };
+        let (codec, rules) = (other_codec(&batch, config), rules(&batch, config, now_ms));
         Unread {
             batch,
             rules,
@@ -191,14 +215,11 @@ fn clients(attributes: Attributes) -> Attributes {
 
 /// Corrects the maximum timestamp and the attributes. Some producers send a wrong maximum timestamp, and lookups by time depend on it.
 fn put_right(batch: ValidBatch, max_timestamp: i64, timestamp_type: TimestampType) -> Result<ValidBatch, Produced> {
-    let header = batch.header();
-    let attributes = clients(header.attributes);
-    let is_stamped = timestamp_type == TimestampType::LogAppendTime;
-    if attributes == header.attributes && (is_stamped || max_timestamp == header.max_timestamp) {
+    if !needs_correction(batch.header(), max_timestamp, timestamp_type) {
         return Ok(batch);
     }
     let mut bytes = BytesMut::from(&batch.bytes()[..]);
-    patch_marks(&mut bytes, attributes, max_timestamp);
+    patch_marks(&mut bytes, clients(batch.header().attributes), max_timestamp);
     revalidate(bytes.freeze())
 }
 

@@ -7,7 +7,7 @@ use coreline_storage::io::Disk;
 use coreline_wire::ids::Offset;
 
 use super::Partition;
-use super::divergence::{LogPosition, LogShape};
+use super::divergence::LogShape;
 use super::leader::{Follower, LeaderState};
 use super::role::Role;
 use super::succession::Trust;
@@ -20,9 +20,13 @@ impl<D: Disk> Partition<D> {
             return;
         }
         let (id, high_watermark, announced) = (self.id, self.high_watermark.get(), self.ack_end.get());
-        let log @ LogPosition { start, ack_end, end, .. } = self.log.position();
-        assert!([start, high_watermark, ack_end, end].is_sorted(), "partition {id}: high watermark {high_watermark} in {log:?}");
-        assert!(announced <= ack_end, "partition {id}: acks=1 is answered up to {announced} in {log:?}");
+        let (start, ack_end, end) = (self.log.log_start_offset(), self.log.ack_end_offset(), self.log.log_end_offset());
+        assert!(
+            [start, high_watermark, ack_end, end].is_sorted(),
+            "partition {id}: high watermark {high_watermark} in {:?}",
+            self.log.position()
+        );
+        assert!(announced <= ack_end, "partition {id}: acks=1 is answered up to {announced} in {:?}", self.log.position());
         if let Some(leader) = role.leader() {
             assert_eq!(leader.high_watermark(), high_watermark, "partition {id}: the leader's high watermark is not the readers'");
             assert!(leader.epoch_start <= end, "partition {id}: the log of a leader has shrunk from {} to {end}", leader.epoch_start);

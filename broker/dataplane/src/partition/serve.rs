@@ -2,6 +2,7 @@
 
 use std::rc::Rc;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use coreline_status::balance::ReplicaLoad;
@@ -14,13 +15,17 @@ use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{LeaderEpoch, Offset};
 use futures_util::future::LocalBoxFuture;
 
+use super::append::Terms;
+use super::appending::{Appending, Appends, OnShard};
 use super::led::LedPartition;
-use super::{PartitionManager, append, delete_records, fetch, import, lookup, watch};
+use super::watch::{Signal, Watching};
+use super::watch_list::{Change, ListId};
+use super::{PartitionManager, delete_records, fetch, import, lookup, watch};
 use crate::metadata::{MetadataDelta, MetadataImage};
 use crate::metrics::Gauge;
-use crate::partition::messages::{PartitionReply, PartitionRequest};
+use crate::partition::messages::{Fetched, PartitionReply, PartitionRequest};
 use crate::runtime::yield_budget::in_one_turn;
-use crate::spare::BoxedFuture;
+use crate::spare::{BoxedFuture, List};
 
 /// Id and bytes of a log, with its log start offset and high watermark.
 type LogEnds = (TopicPartition, u64, std::ops::Range<Offset>);
@@ -44,6 +49,12 @@ pub struct Survey {
 pub trait Partitions<R> {
     /// Answers a request. The part that has to happen in order is over at the first wait.
     fn serve(self: Rc<Self>, request: PartitionRequest) -> BoxedFuture<R>;
+    /// Something that takes the batches of this shard's own connections, one request after another.
+    fn appends(self: Rc<Self>) -> Box<dyn Appends>;
+    /// Begins what `FetchNews` does, for a connection of this shard.
+    fn watch(&self, list: Arc<ListId>, changes: List<Change>, signal: Arc<Signal>, max_bytes: i32) -> Watching;
+    /// Goes on with it, and gives each place of the answer to `put`.
+    fn poll_watch(self: Rc<Self>, watching: &mut Watching, cx: &mut Context<'_>, put: &mut dyn FnMut(usize, Fetched)) -> Poll<()>;
     /// Brings the partitions to what `image` says, looking only at what `delta` names.
     fn apply<'a>(&'a self, image: &'a Arc<MetadataImage>, delta: &'a MetadataDelta) -> LocalBoxFuture<'a, Result<(), StorageError>>;
     /// The replicas that cannot be opened or read completely, and the state of the store.
@@ -109,10 +120,13 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
             };
         }
         match request {
-            PartitionRequest::Produce { acks, timeout_ms, appender, claim, mut stamps, parts } => reply!({
-                let produced = append::produce(&self, parts, acks, timeout_ms, appender, claim.as_deref(), &mut stamps).await;
-                PartitionReply::Produced(produced, stamps)
-            }),
+            PartitionRequest::Produce { acks, timeout_ms, appender, claim, stamps, parts } => {
+                let appending = Appending::of(Terms { acks, timeout_ms, appender, claim }, &stamps, parts);
+                reply!({
+                    let (produced, stamps) = appending.run(&self).await;
+                    PartitionReply::Produced(produced, stamps)
+                })
+            }
             PartitionRequest::FetchRead { parts, max_bytes } => {
                 reply!(PartitionReply::Fetched(fetch::read(&self, parts.iter(), max_bytes).await))
             }
@@ -123,7 +137,7 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
                 reply!(PartitionReply::Fetched(watch::watch(&self, &parts, &signal, max_bytes).await))
             }
             PartitionRequest::FetchNews { list, changes, signal, max_bytes } => reply!({
-                let (places, fetched) = watch::news(&self, &list, changes, &signal, max_bytes).await;
+                let (places, fetched) = watch::news(&self, Watching::begin(&self, list, changes, signal, max_bytes)).await;
                 PartitionReply::News(places, fetched)
             }),
             PartitionRequest::ListOffsets(queries) => reply!(PartitionReply::Offsets(lookup::list_offsets(&self, &queries).await)),
@@ -138,6 +152,18 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
             PartitionRequest::LogSizes(parts) => reply!(PartitionReply::LogSizes(lookup::log_sizes(&self, &parts).await)),
             PartitionRequest::Producers(parts) => reply!(PartitionReply::Producers(lookup::producers(&self, &parts).await)),
         }
+    }
+
+    fn appends(self: Rc<Self>) -> Box<dyn Appends> {
+        Box::new(OnShard::new(&self))
+    }
+
+    fn watch(&self, list: Arc<ListId>, changes: List<Change>, signal: Arc<Signal>, max_bytes: i32) -> Watching {
+        Watching::begin(self, list, changes, signal, max_bytes)
+    }
+
+    fn poll_watch(self: Rc<Self>, watching: &mut Watching, cx: &mut Context<'_>, put: &mut dyn FnMut(usize, Fetched)) -> Poll<()> {
+        watching.poll(&self, cx, put)
     }
 
     fn apply<'a>(&'a self, image: &'a Arc<MetadataImage>, delta: &'a MetadataDelta) -> LocalBoxFuture<'a, Result<(), StorageError>> {

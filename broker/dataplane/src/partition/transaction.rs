@@ -1,6 +1,6 @@
 //! The transactional producers of a partition: what its leader remembers of them, their waiting batches, and the last stable offset.
 //!
-//! `admission.rs` decides. Callers: `append.rs`, `first_batch.rs`, `fetch.rs`, `lookup.rs`.
+//! `admission.rs` decides. Callers: `append.rs`, `appending.rs`, `first_batch.rs`, `fetch.rs`, `lookup.rs`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

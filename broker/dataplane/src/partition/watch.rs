@@ -4,19 +4,22 @@
 //! Both shards share a [`Signal`], which turns stale in the moment that a high watermark moves. So a fetch that relies on a standing watch
 //! misses no record that was acknowledged before it. Caller: `serve.rs`, for `handler/fetch/owners.rs`.
 
-use std::future::{pending, poll_fn};
+use std::future::poll_fn;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
-use std::task::{Poll, Wake};
+use std::task::{Context, Poll, Wake, ready};
 
 use coreline_storage::io::Disk;
+use futures_util::FutureExt;
 use futures_util::task::AtomicWaker;
 
+use super::fetch::Room;
 use super::messages::{Ends, FetchPart, Fetched, Grant};
 use super::watch_list::{Change, Finding, ListId};
 use super::{PartitionManager, fetch};
-use crate::runtime::yield_budget::Pace;
-use crate::spare::List;
+use crate::runtime::yield_budget::{PolledPace, STEPS_PER_TURN};
+use crate::spare::{BoxedFuture, List};
 
 /// Set by the owner: it has found the offsets right.
 const STANDS: u8 = 1;
@@ -83,16 +86,14 @@ impl Signal {
         self.task.wake();
     }
 
-    pub(super) fn forget_task(&self) {
-        self.task.take();
-    }
-
-    /// Waits until there is something to compare.
-    fn moved(&self) -> impl Future<Output = ()> {
-        poll_fn(|cx| {
-            self.task.register(cx.waker());
-            if self.clear(MOVED) & MOVED == 0 { Poll::Pending } else { Poll::Ready(()) }
-        })
+    /// Whether there is something to compare. If not, the task is woken then.
+    fn has_moved(&self, cx: &Context<'_>) -> bool {
+        if self.clear(MOVED) & MOVED != 0 {
+            return true;
+        }
+        // Only this thread sets the bit, so it cannot come in between.
+        self.task.register(cx.waker());
+        false
     }
 
     fn set(&self, bit: u8) -> u8 {
@@ -115,39 +116,118 @@ impl Wake for Signal {
     }
 }
 
-/// Applies the changes to a list and waits for news. Returns the places whose offsets are wrong, and their records that are in memory.
-/// Never ends if the news come between two fetches.
-pub(super) async fn news<D: Disk>(
-    partitions: &PartitionManager<D>,
-    id: &Arc<ListId>,
-    changes: List<Change>,
-    signal: &Arc<Signal>,
+/// A call of a watch list, on its owner shard.
+pub struct Watching {
+    list: Arc<ListId>,
+    signal: Arc<Signal>,
     max_bytes: i32,
-) -> (List<usize>, List<Fetched>) {
-    let list = partitions.watches.get(id);
-    let _attending = list.attend(signal, changes);
-    partitions.metrics().keep_sampling();
-    let (mut pace, mut worst) = (Pace::new(), Finding::Right);
-    loop {
-        while let Some(finding) = list.compare_next(partitions) {
-            worst = worst.max(finding);
-            pace.step().await;
-        }
-        if worst == Finding::Right && signal.set(STANDS) & (STALE | HURRIED) == 0 {
-            signal.moved().await;
-            continue;
-        }
-        if signal.set(STALE) & AWAITED == 0 {
-            return pending().await;
-        }
-        if worst != Finding::Hidden || signal.set(LINGERS) & HURRIED != 0 {
-            break;
-        }
-        signal.moved().await;
+    worst: Finding,
+    pace: PolledPace,
+    step: Step,
+}
+
+enum Step {
+    Comparing,
+    /// Until a partition moves.
+    Waiting,
+    /// The news have come between two fetches, so nobody wants the answer.
+    Outdated,
+    /// The places whose read takes long.
+    Reading(BoxedFuture<(List<usize>, List<Fetched>)>),
+}
+
+impl Watching {
+    /// Applies the changes to a list, and replaces its last call.
+    pub(super) fn begin<D: Disk>(
+        partitions: &PartitionManager<D>,
+        list: Arc<ListId>,
+        changes: List<Change>,
+        signal: Arc<Signal>,
+        max_bytes: i32,
+    ) -> Watching {
+        partitions.watches.get(&list).attend(&signal, changes);
+        partitions.metrics().keep_sampling();
+        Watching { list, signal, max_bytes, worst: Finding::Right, pace: PolledPace::default(), step: Step::Comparing }
     }
-    let wrong = list.wrong();
-    let fetched = fetch::read_granted(partitions, wrong.iter().map(|(_, part)| (part, Grant::Memory)), max_bytes).await;
-    (wrong.iter().map(|(place, _)| *place).collect(), fetched)
+
+    /// Waits for news. Then `put` gets the places whose offsets are wrong, and their records that are in memory. Never ends if the news
+    /// come between two fetches.
+    pub(super) fn poll<D: Disk>(
+        &mut self,
+        partitions: &Rc<PartitionManager<D>>,
+        cx: &mut Context<'_>,
+        put: &mut dyn FnMut(usize, Fetched),
+    ) -> Poll<()> {
+        if !matches!(self.step, Step::Reading(_)) {
+            let wrong = ready!(self.poll_news(partitions, cx));
+            let mut room = Room::new(partitions, self.max_bytes);
+            let mut read = 0;
+            while let Some((place, part)) = wrong.get(read).filter(|_| wrong.len() < STEPS_PER_TURN)
+                && let Some(fetched) = room.read_at_once(partitions, part)
+            {
+                put(*place, fetched);
+                read += 1;
+            }
+            if read == wrong.len() {
+                return Poll::Ready(());
+            }
+            let partitions = Rc::clone(partitions);
+            self.step = Step::Reading(BoxedFuture::made_by(|| async move {
+                let fetched = room.read_granted(&partitions, wrong[read..].iter().map(|(_, part)| (part, Grant::Memory))).await;
+                (wrong[read..].iter().map(|(place, _)| *place).collect(), fetched)
+            }));
+        }
+        if let Step::Reading(reading) = &mut self.step {
+            let (places, fetched) = ready!(reading.poll_unpin(cx));
+            places.iter().zip(fetched).for_each(|(&place, fetched)| put(place, fetched));
+        }
+        Poll::Ready(())
+    }
+
+    /// The entries that are wrong, when the consumer has to hear of them.
+    fn poll_news<D: Disk>(&mut self, partitions: &PartitionManager<D>, cx: &mut Context<'_>) -> Poll<List<(usize, FetchPart)>> {
+        let signal = &self.signal;
+        loop {
+            match self.step {
+                Step::Comparing => {}
+                Step::Waiting if signal.has_moved(cx) => self.step = Step::Comparing,
+                _ => return Poll::Pending,
+            }
+            let list = partitions.watches.get(&self.list);
+            loop {
+                ready!(self.pace.poll(cx));
+                let Some(finding) = list.compare_next(partitions) else { break };
+                self.worst = self.worst.max(finding);
+                self.pace.add(1);
+            }
+            self.step = if self.worst == Finding::Right && signal.set(STANDS) & (STALE | HURRIED) == 0 {
+                Step::Waiting
+            } else if signal.set(STALE) & AWAITED == 0 {
+                Step::Outdated
+            } else if self.worst == Finding::Hidden && signal.set(LINGERS) & HURRIED == 0 {
+                Step::Waiting
+            } else {
+                return Poll::Ready(list.wrong());
+            };
+        }
+    }
+}
+
+impl Drop for Watching {
+    fn drop(&mut self) {
+        self.signal.task.take();
+    }
+}
+
+/// The whole call, for another shard.
+pub(super) async fn news<D: Disk>(partitions: &Rc<PartitionManager<D>>, mut watching: Watching) -> (List<usize>, List<Fetched>) {
+    let (mut places, mut all) = (List::default(), List::default());
+    let mut put = |place, fetched| {
+        places.push(place);
+        all.push(fetched);
+    };
+    poll_fn(|cx| watching.poll(partitions, cx, &mut put)).await;
+    (places, all)
 }
 
 /// Waits for news, and returns the records of all parts that are in memory. Never ends if the news come between two fetches.
@@ -158,7 +238,8 @@ pub async fn watch<D: Disk>(
     max_bytes: i32,
 ) -> List<Fetched> {
     let changes = parts.iter().enumerate().map(|(place, entry)| Change { place, entry: Some(*entry) }).collect();
-    news(partitions, &Arc::default(), changes, signal, 0).await;
+    let mut watching = Watching::begin(partitions, Arc::default(), changes, Arc::clone(signal), 0);
+    poll_fn(|cx| watching.poll_news(partitions, cx)).await;
     fetch::read_granted(partitions, parts.iter().map(|(part, _)| (part, Grant::Memory)), max_bytes).await
 }
 

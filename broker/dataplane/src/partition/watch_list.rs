@@ -73,7 +73,7 @@ struct Entry<D: Disk> {
 #[derive(Default)]
 struct Suspects {
     places: RefCell<Marks>,
-    /// That of the present call.
+    /// That of the last call.
     signal: RefCell<Option<Arc<Signal>>>,
 }
 
@@ -86,7 +86,7 @@ impl Listener for Suspects {
 
 impl<D: Disk> WatchList<D> {
     /// Begins a call, which replaces the one before.
-    pub(super) fn attend(&self, signal: &Arc<Signal>, changes: List<Change>) -> Attending<'_, D> {
+    pub(super) fn attend(&self, signal: &Arc<Signal>, changes: List<Change>) {
         self.suspects.signal.replace(Some(Arc::clone(signal)));
         while let Some(place) = self.wrong.borrow_mut().pop() {
             self.suspects.places.borrow_mut().mark(place);
@@ -94,7 +94,6 @@ impl<D: Disk> WatchList<D> {
         if !changes.is_empty() {
             self.changes.borrow_mut().push_back(changes.into_iter());
         }
-        Attending { list: self, signal: Arc::as_ptr(signal) }
     }
 
     /// Compares one entry that may be wrong. `None` if there is none left.
@@ -112,7 +111,11 @@ impl<D: Disk> WatchList<D> {
     /// The entries that the present call has found wrong, with their places.
     pub(super) fn wrong(&self) -> List<(usize, FetchPart)> {
         let entries = self.entries.borrow();
-        self.wrong.borrow().iter().filter_map(|place| Some((place, entries[place].as_ref()?.part))).collect()
+        let mut wrong = List::default();
+        for place in self.wrong.borrow().iter() {
+            entries[place].iter().for_each(|entry| wrong.push((place, entry.part)));
+        }
+        wrong
     }
 
     fn apply_next(&self) -> Option<usize> {
@@ -138,28 +141,13 @@ impl<D: Disk> WatchList<D> {
     }
 }
 
-/// A call of a list, until it is dropped.
-pub(super) struct Attending<'a, D: Disk> {
-    list: &'a WatchList<D>,
-    /// Only compared.
-    signal: *const Signal,
-}
-
-impl<D: Disk> Drop for Attending<'_, D> {
-    fn drop(&mut self) {
-        // A cancelled call may be dropped after the next one has begun.
-        if let Some(signal) = self.list.suspects.signal.borrow_mut().take_if(|present| Arc::as_ptr(present) == self.signal) {
-            signal.forget_task();
-        }
-    }
-}
-
 impl<D: Disk> Entry<D> {
     /// Unless there is news, the entry waits for its partition from this moment on.
     fn compare(&mut self, partitions: &PartitionManager<D>, suspects: &Rc<Suspects>, place: usize) -> Finding {
         self.wait = None;
         let Ok(partition) = partitions.get(self.part.partition) else { return Finding::News };
-        if partition.has_remote_answer(partitions.tiering.get(), self.part.want.fetch_offset) {
+        let has_moved = !self.part.committed_only && partition.high_watermark.get() != self.presumed.high_watermark;
+        if has_moved || partition.has_remote_answer(partitions.tiering.get(), self.part.want.fetch_offset) {
             return Finding::News;
         }
         let finding = match fetch::inspect(&partition, &self.part).ends() {

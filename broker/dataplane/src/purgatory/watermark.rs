@@ -100,6 +100,9 @@ impl<T: Copy + Ord + Display> Watermark<T> {
             return;
         }
         self.value.set(value);
+        if self.waiters.borrow().is_empty() {
+            return;
+        }
         // Waking only schedules a task, so nobody else uses the waiters meanwhile.
         self.waiters.borrow_mut().retain(|w| {
             let keep = w.at_least > value;

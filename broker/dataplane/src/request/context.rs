@@ -1,7 +1,7 @@
 //! What a handler knows about a request beside its body, and what is measured of it while it runs.
 
 use std::any::Any;
-use std::cell::{Cell, OnceCell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell, RefMut};
 use std::future::Future;
 use std::net::SocketAddr;
 use std::rc::Rc;
@@ -11,13 +11,14 @@ use std::time::Instant;
 use coreline_metadata::access::{Origin, Who};
 
 use super::affinity::Affinity;
+use super::handles::Handles;
 use super::principal::Principal;
 use crate::config::Protocol;
 use crate::quota::shard::{QuotaClient, ResolvedCell};
 use crate::runtime::busy;
 use crate::runtime::parked::parked;
 use crate::runtime::planted_delay;
-use crate::runtime::watchdog::WorkGuard;
+use crate::runtime::watchdog::{Pulse, WorkGuard};
 use crate::runtime::work::Account;
 use crate::spare;
 use crate::stage::{Stage, StageStamps};
@@ -65,6 +66,11 @@ impl RequestContext {
         change(&mut self.track.stamps.borrow_mut());
     }
 
+    /// The stamps, for a step that ends several stages.
+    pub(crate) fn stamps_mut(&self) -> RefMut<'_, StageStamps> {
+        self.track.stamps.borrow_mut()
+    }
+
     /// Who sent the request.
     pub fn principal(&self) -> &Principal {
         self.connection.principal()
@@ -96,19 +102,30 @@ impl RequestContext {
     /// Waits for something that may take long and is nobody's fault (a long poll, a rebalance): meanwhile the request is not work that
     /// the watchdog expects to progress (until it is woken), and its time is charged to the park stage.
     pub async fn parked<T>(&self, wait: impl Future<Output = T>) -> T {
-        self.stamp(StageStamps::park_again);
-        let released = self.track.work.borrow_mut().take();
-        let out = match released.as_ref().map(WorkGuard::pulse) {
+        let released = self.begin_park();
+        let out = match &released {
             None => wait.await,
-            Some(pulse) => {
-                drop(released);
-                let out = parked(Arc::clone(&pulse), wait).await;
-                *self.track.work.borrow_mut() = Some(pulse.work());
-                out
-            }
+            Some(pulse) => parked(Arc::clone(pulse), wait).await,
         };
-        self.mark(Stage::Park);
+        self.end_park(released);
         out
+    }
+
+    /// The first half of that, for a caller that tells the watchdog of wake-ups itself. Returns the pulse of the request's shard.
+    pub(crate) fn begin_park(&self) -> Option<Arc<Pulse>> {
+        self.stamp(StageStamps::park_again);
+        self.track.work.take().as_ref().map(WorkGuard::pulse)
+    }
+
+    /// The second half.
+    pub(crate) fn end_park(&self, released: Option<Arc<Pulse>>) {
+        self.track.work.replace(released.map(|pulse| pulse.work()));
+        self.mark(Stage::Park);
+    }
+
+    /// When its last stage ended, on the clock of [`monotonic_us`].
+    pub(crate) fn marked_us(&self) -> u64 {
+        self.track.stamps.borrow().last_us()
     }
 
     /// A context as a client on this host would have, for tests of handlers.
@@ -207,6 +224,8 @@ pub struct ConnectionState {
     pub affinity: RefCell<Affinity>,
     /// When its last fetch began, and what that has left for the next one (`handler/fetch/subscription.rs`).
     pub fetched: RefCell<Option<(Instant, Box<dyn Any>)>>,
+    /// The topics that it has produced to.
+    pub(crate) written: RefCell<Handles>,
     /// Name and version of the client library, as told by ApiVersions v3 and later.
     pub client_software: RefCell<Option<(String, String)>>,
     /// The quotas that bind its client.
@@ -231,6 +250,7 @@ impl ConnectionState {
             copies_files: false,
             affinity: RefCell::default(),
             fetched: RefCell::new(None),
+            written: RefCell::default(),
             audited_run: Cell::new(0),
             attended_run: RefCell::new(None),
             client_software: RefCell::new(None),

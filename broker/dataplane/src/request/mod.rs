@@ -3,6 +3,7 @@
 pub mod affinity;
 pub mod answer;
 pub mod context;
+pub(crate) mod handles;
 pub mod turn;
 
 pub use coreline_metadata::access::principal;

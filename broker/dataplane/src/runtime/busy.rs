@@ -5,11 +5,11 @@
 //! within it count. Without holds, as in a simulation, that stage stays empty.
 
 use std::cell::Cell;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use super::stall;
 use crate::stage::{LONG_WAIT_US, Stage, StageStamps};
-use crate::time::{monotonic_us, monotonic_us_at};
+use crate::time::{self, Tick, us_at};
 
 /// The shortest hold.
 pub(super) const HOLD_MIN: Duration = Duration::from_micros(LONG_WAIT_US);
@@ -19,7 +19,7 @@ const HOLDS_KEPT: usize = 4;
 const SLEEPLESS_US: u64 = 300;
 
 thread_local! {
-    static LAST_TURN: Cell<Option<Instant>> = const { Cell::new(None) };
+    static LAST_TURN: Cell<Option<Tick>> = const { Cell::new(None) };
     static HOLDS: Cell<Holds> = const { Cell::new(Holds::NONE) };
     /// The last wait for the CPU since the last turn. Among tasks it is part of their hold; inside the next turn it is one of its own.
     static PREEMPTED: Cell<Option<(u64, u64)>> = const { Cell::new(None) };
@@ -28,12 +28,12 @@ thread_local! {
 }
 
 /// Notes a turn of the reactor, and returns the end of the one before.
-pub(super) fn turned(began: Instant, ended: Instant) -> Option<Instant> {
+pub(super) fn turned(began: Tick, ended: Tick) -> Option<Tick> {
     let before = LAST_TURN.replace(Some(ended))?;
-    let worked = began.saturating_duration_since(before);
+    let worked = began.since(before);
     WORKED.set(WORKED.get() + worked);
     if worked >= HOLD_MIN {
-        HOLDS.set(HOLDS.get().and(monotonic_us_at(before), monotonic_us_at(began)));
+        HOLDS.set(HOLDS.get().and(us_at(before), us_at(began)));
     }
     if let Some((from_us, to_us)) = PREEMPTED.take() {
         HOLDS.set(HOLDS.get().and(from_us, to_us));
@@ -52,11 +52,11 @@ pub(super) fn held_since_us(to_us: u64) -> u64 {
 }
 
 /// Notes a wait for the CPU, with its end if that is known.
-pub(super) fn waited_for_cpu(time: Duration, ended: Option<Instant>) {
+pub(super) fn waited_for_cpu(time: Duration, ended: Option<Tick>) {
     WITHOUT_CPU.set(WITHOUT_CPU.get() + time);
-    let Some(ended_us) = ended.filter(|_| time >= HOLD_MIN).map(monotonic_us_at) else { return };
+    let Some(ended_us) = ended.filter(|_| time >= HOLD_MIN).map(us_at) else { return };
     let began_us = ended_us.saturating_sub(time.as_micros() as u64);
-    if LAST_TURN.get().is_some_and(|turn| began_us < monotonic_us_at(turn)) {
+    if LAST_TURN.get().is_some_and(|turn| began_us < us_at(turn)) {
         HOLDS.set(HOLDS.get().and(began_us, ended_us));
     } else {
         PREEMPTED.set(Some((began_us, ended_us)));
@@ -70,12 +70,12 @@ pub fn totals() -> (Duration, Duration) {
 
 /// When the running task was last resumed. On a shard this reads no clock.
 pub fn resumed_us() -> u64 {
-    stall::turn_began().map_or_else(monotonic_us, monotonic_us_at)
+    us_at(resumed())
 }
 
-/// As [`resumed_us`], but as an `Instant`.
-pub(crate) fn resumed() -> Instant {
-    stall::turn_began().unwrap_or_else(crate::time::now)
+/// As [`resumed_us`], but as a tick.
+pub(crate) fn resumed() -> Tick {
+    stall::turn_began().unwrap_or_else(time::tick)
 }
 
 /// How long the running task has waited since `from_us`, without the holds.
@@ -93,19 +93,23 @@ pub async fn timed<F: Future>(sum_us: &mut u64, future: impl FnOnce() -> F) -> F
 }
 
 /// Ends a stage that may have waited; the holds in it count as `shard_wait`.
+#[inline]
 pub fn mark(stamps: &mut StageStamps, stage: Stage, now_us: u64) {
     mark_holds(stamps, now_us);
     stamps.mark(stage, now_us);
 }
 
 /// Charges only the holds since the last mark.
+#[inline]
 pub fn mark_holds(stamps: &mut StageStamps, now_us: u64) {
-    stamps.spend(Stage::ShardWait, held_us(stamps.last_us(), now_us), now_us);
+    if now_us >= stamps.last_us() + LONG_WAIT_US {
+        stamps.spend(Stage::ShardWait, held_us(stamps.last_us(), now_us), now_us);
+    }
 }
 
 /// How long bytes that are received now have probably lain in their socket, which was last read at `read_us`.
 pub fn unnoticed_us(read_us: u64, now_us: u64) -> u64 {
-    let Some(turn_us) = LAST_TURN.get().filter(|_| now_us >= read_us + LONG_WAIT_US).map(monotonic_us_at) else { return 0 };
+    let Some(turn_us) = LAST_TURN.get().filter(|_| now_us >= read_us + LONG_WAIT_US).map(us_at) else { return 0 };
     held_us(HOLDS.get().arrival_us(turn_us).max(read_us), now_us)
 }
 
@@ -114,7 +118,7 @@ pub(super) fn held_us(from_us: u64, to_us: u64) -> u64 {
     let Some(turn) = LAST_TURN.get().filter(|_| to_us >= from_us + LONG_WAIT_US) else { return 0 };
     // The tasks that have run since the last turn hold it too, but not the running one: its work has a stage of its own.
     let resumed_us = resumed_us();
-    HOLDS.get().and(monotonic_us_at(turn), resumed_us).within(from_us, to_us.min(resumed_us))
+    HOLDS.get().and(us_at(turn), resumed_us).within(from_us, to_us.min(resumed_us))
 }
 
 /// Start and end of the last holds, the newest first. They do not overlap.
@@ -183,7 +187,7 @@ mod tests {
 
     #[test]
     fn waits_for_the_cpu_count_once_among_tasks_in_a_submission_and_after_a_wake_up() {
-        let (_origin, start, ms) = (monotonic_us(), Instant::now(), Duration::from_millis);
+        let (_origin, start, ms) = (Tick::origin(), Tick::now(), Duration::from_millis);
         turned(start, start);
         (1..10).for_each(|n| waited_for_cpu(ms(1), Some(start + ms(2 * n))));
         waited_for_cpu(ms(5), Some(start + ms(27)));

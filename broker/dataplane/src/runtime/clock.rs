@@ -8,14 +8,15 @@ use std::future::Future;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use coreline_reactor::Timer;
 
+use crate::runtime::busy;
 use crate::runtime::deadlines::{DeadlineKey, Deadlines};
 use crate::runtime::simulation::{self, World};
 use crate::runtime::task_queue::{self, Queue, Task};
-use crate::time;
+use crate::time::{self, Tick};
 
 /// Added to each timer: deadlines within this time share one wake-up.
 const TIMER_SLACK: Duration = Duration::from_millis(1);
@@ -25,7 +26,7 @@ const WAKES_PER_TURN: usize = 256;
 /// State shared by the waits of one shard.
 #[derive(Debug)]
 struct ShardClock {
-    origin: Instant,
+    origin: Tick,
     deadlines: RefCell<Deadlines>,
     /// Deadline of the executor's timer; an earlier one wakes the driver to set it again.
     armed_us: Cell<Option<u64>>,
@@ -39,7 +40,7 @@ thread_local! {
 /// Makes this thread's waits share one timer until the task is cancelled. Call once per shard, after `task_queue::create`.
 pub fn start() -> Task<()> {
     let clock =
-        Rc::new(ShardClock { origin: time::now(), deadlines: RefCell::default(), armed_us: Cell::new(None), driver: RefCell::new(None) });
+        Rc::new(ShardClock { origin: time::tick(), deadlines: RefCell::default(), armed_us: Cell::new(None), driver: RefCell::new(None) });
     CLOCK.with(|place| *place.borrow_mut() = Some(Rc::clone(&clock)));
     task_queue::spawn(Queue::Net, "timers", Driver { clock, timer: None })
 }
@@ -51,7 +52,7 @@ pub fn waiting() -> usize {
 
 impl ShardClock {
     fn now_us(&self) -> u64 {
-        u64::try_from(self.origin.elapsed().as_micros()).unwrap_or(u64::MAX)
+        time::tick().us_since(self.origin)
     }
 
     fn rouse(&self) {
@@ -128,7 +129,7 @@ impl Drop for Driver {
 #[derive(Debug)]
 #[must_use = "a wait does nothing unless awaited"]
 pub struct Sleep {
-    until: Instant,
+    until: Tick,
     set: Registered,
 }
 
@@ -142,8 +143,7 @@ enum Registered {
 
 /// Waits this long. Durations beyond the range of the clock never end.
 pub fn sleep(duration: Duration) -> Sleep {
-    let now = time::now();
-    Sleep { until: now.checked_add(duration).unwrap_or_else(|| now + FAR), set: Registered::Not }
+    Sleep { until: time::tick() + duration.min(FAR), set: Registered::Not }
 }
 
 /// Longer than any process runs: a hundred years.
@@ -164,7 +164,7 @@ impl Future for Sleep {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
-        let now = time::now();
+        let now = time::tick();
         if now >= self.until {
             self.unset();
             return Poll::Ready(());
@@ -179,9 +179,8 @@ impl Future for Sleep {
         self.unset();
         match shared {
             Some(clock) => {
-                let until = self.until.saturating_duration_since(clock.origin);
                 // Rounded up, so that it is never early.
-                let at_us = u64::try_from(until.as_nanos().div_ceil(1000)).unwrap_or(u64::MAX);
+                let at_us = self.until.ns_since(clock.origin).div_ceil(1000);
                 let key = clock.deadlines.borrow_mut().set(at_us, cx.waker().clone());
                 if clock.armed_us.get().is_none_or(|armed_us| at_us < armed_us) {
                     clock.rouse();
@@ -189,11 +188,11 @@ impl Future for Sleep {
                 self.set = Registered::Shared(clock, key);
             }
             None if let Some(world) = simulation::current() => {
-                let key = world.wait(self.until, cx.waker());
+                let key = world.wait(self.until.instant(), cx.waker());
                 self.set = Registered::Simulated(world, key);
             }
             None => {
-                let mut timer = coreline_reactor::sleep(self.until - now + TIMER_SLACK);
+                let mut timer = coreline_reactor::sleep(self.until.since(now) + TIMER_SLACK);
                 if Pin::new(&mut timer).poll(cx).is_ready() {
                     return Poll::Ready(());
                 }
@@ -207,6 +206,36 @@ impl Future for Sleep {
 impl Drop for Sleep {
     fn drop(&mut self) {
         self.unset();
+    }
+}
+
+/// The timer of one request after another. It stays set when a request ends, because a wake-up too many costs less than a timer for each.
+#[derive(Debug, Default)]
+pub(crate) struct Alarm {
+    /// With the waker that it has.
+    set: Option<(Sleep, Waker)>,
+}
+
+impl Alarm {
+    /// Has `waker` woken at `at_us` of [`time::monotonic_us`] or before; `u64::MAX` is never. Call again after each wake-up.
+    #[inline]
+    pub(crate) fn wake_by(&mut self, at_us: u64, waker: &Waker) {
+        if at_us == u64::MAX {
+            return;
+        }
+        let at = time::tick_at(at_us);
+        // A timer that has fired did so before this poll began.
+        if !self.set.as_ref().is_some_and(|(sleep, known)| sleep.until <= at && busy::resumed() < sleep.until && known.will_wake(waker)) {
+            self.set_anew(at, waker);
+        }
+    }
+
+    fn set_anew(&mut self, until: Tick, waker: &Waker) {
+        let (sleep, _) = self.set.insert((Sleep { until, set: Registered::Not }, waker.clone()));
+        if Pin::new(sleep).poll(&mut Context::from_waker(waker)).is_ready() {
+            self.set = None;
+            waker.wake_by_ref();
+        }
     }
 }
 
@@ -228,6 +257,8 @@ pub async fn within<F: Future>(limit: Duration, future: F) -> Option<F::Output> 
 
 #[cfg(test)]
 mod tests {
+    use std::time::Instant;
+
     use super::*;
     use crate::runtime::watchdog::Pulse;
 
@@ -300,6 +331,34 @@ mod tests {
             assert_eq!(within(Duration::MAX, async { 8 }).await, Some(8));
             late.cancel().await;
             assert_eq!(waiting(), 0);
+        });
+    }
+
+    #[test]
+    fn an_alarm_keeps_one_timer_and_misses_no_deadline_earlier_or_later_than_it() {
+        let waits = async {
+            let mut alarm = Alarm::default();
+            for ms in [3_600_000, 2, 0, 5, 3] {
+                let at_us = time::monotonic_us() + ms * 1000;
+                let mut wait = std::future::poll_fn(|cx| {
+                    if time::monotonic_us() >= at_us {
+                        return Poll::Ready(());
+                    }
+                    alarm.wake_by(at_us, cx.waker());
+                    Poll::Pending
+                });
+                // As requests that are answered before their deadline.
+                if [3_600_000, 5].contains(&ms) {
+                    let _ = futures_util::poll!(&mut wait);
+                } else {
+                    wait.await;
+                }
+                assert!(waiting() <= 2, "{} timers, with that of the test", waiting());
+            }
+        };
+        on_a_shard(async {
+            let task = task_queue::spawn(Queue::Net, "test", waits);
+            assert_eq!(within(coreline_testkit::PATIENCE, task).await, Some(()));
         });
     }
 

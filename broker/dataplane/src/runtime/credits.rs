@@ -37,12 +37,15 @@ impl Credits {
         Credits { available: Cell::new(available), waiters: RefCell::default(), open: Cell::new(false) }
     }
 
+    /// Takes a permit if that needs no wait.
+    pub(crate) fn try_take(&self) -> bool {
+        let is_free = !self.open.get() && self.available.get() > 0 && self.waiters.borrow().is_empty();
+        self.available.set(self.available.get() - usize::from(is_free));
+        is_free || self.open.get()
+    }
+
     pub(crate) async fn take(&self) {
-        if self.open.get() {
-            return;
-        }
-        if self.available.get() > 0 && self.waiters.borrow().is_empty() {
-            self.available.set(self.available.get() - 1);
+        if self.try_take() {
             return;
         }
         let waiter = Rc::new(CreditWaiter::default());
@@ -126,6 +129,11 @@ impl WakerCell {
         if let Some(waker) = waker {
             waker.wake();
         }
+    }
+
+    /// Has this task woken by the next `wake`.
+    pub(crate) fn set(&self, waker: &Waker) {
+        self.0.replace(Some(waker.clone()));
     }
 
     /// Takes the waker of the waiting task, if one waits and has not been woken.

@@ -4,13 +4,13 @@
 //! that bytes arrived long ago. All that is looked at only after a gap, so a shard under load makes no system call for it.
 
 use std::cell::Cell;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use super::standstill_cause::{Evidence, Suspected};
 use super::{busy, task_queue, watchdog};
 use crate::stage::Stage;
 use crate::sys;
-use crate::time::{self, monotonic_us_at};
+use crate::time::{self, Tick, us_at};
 
 /// The shortest gap. The kernel's time of arrival is too coarse for shorter waits, which `busy.rs` estimates.
 pub const GAP_MIN_US: u64 = 10_000;
@@ -81,7 +81,7 @@ pub struct Arrivals {
 }
 
 /// Notes a turn of the reactor.
-pub(super) fn turned(began: Instant, ended: Instant) {
+pub(super) fn turned(began: Tick, ended: Tick) {
     TURNS_SINCE.set(TURNS_SINCE.get().saturating_add(1));
     let before = busy::turned(began, ended);
     // No task has run in between.
@@ -90,7 +90,7 @@ pub(super) fn turned(began: Instant, ended: Instant) {
     }
     if let Some(before) = before.filter(|before| ended >= *before + GAP_MIN) {
         TURNS_SINCE.set(0);
-        let (from_us, to_us) = (monotonic_us_at(before), monotonic_us_at(ended));
+        let (from_us, to_us) = (us_at(before), us_at(ended));
         let stood_still = look_for_standstill(from_us, began, ended).is_some();
         LAST.set(Gap { from_us, to_us, questions_left: (to_us - from_us) / US_PER_QUESTION, stood_still, was_interrupted: false });
     }
@@ -99,11 +99,11 @@ pub(super) fn turned(began: Instant, ended: Instant) {
 
 /// Looks at the two timers, and notes the standstill if one of them shows one.
 #[cold]
-fn look_for_standstill(from_us: u64, turn_began: Instant, ended: Instant) -> Option<()> {
-    let to_us = monotonic_us_at(ended);
-    let timer_us = coreline_reactor::last_sleep_limit().and_then(|limit| turn_began.checked_add(limit)).map(monotonic_us_at);
+fn look_for_standstill(from_us: u64, turn_began: Tick, ended: Tick) -> Option<()> {
+    let to_us = us_at(ended);
+    let timer_us = coreline_reactor::last_sleep_limit().map(|limit| us_at(turn_began + limit));
     let own = timer_us.filter(|due_us| to_us >= due_us + GAP_MIN_US);
-    let own = own.map(|due_us| (start_us(monotonic_us_at(turn_began), due_us, to_us), to_us));
+    let own = own.map(|due_us| (start_us(us_at(turn_began), due_us, to_us), to_us));
     let of_watchdog = task_queue::pulse()?.standstills().watchdog_overdue(from_us, to_us);
     let of_watchdog = of_watchdog.map(|(due_us, until_us)| (start_us(from_us, due_us, until_us), until_us));
     let (began_us, ended_us) = own.into_iter().chain(of_watchdog).reduce(|a, b| (a.0.min(b.0), a.1.max(b.1)))?;
@@ -123,8 +123,8 @@ fn start_us(alive_us: u64, due_us: u64, ended_us: u64) -> u64 {
 }
 
 /// Notes a long poll that spent `off_cpu` neither running nor waiting for the CPU. Returns how much of that the whole process stood still.
-pub(super) fn long_poll(began: Instant, took: Duration, off_cpu: Duration, is_submission: bool) -> Duration {
-    let (from_us, to_us) = (monotonic_us_at(began), monotonic_us_at(began + took));
+pub(super) fn long_poll(began: Tick, took: Duration, off_cpu: Duration, is_submission: bool) -> Duration {
+    let (from_us, to_us) = (us_at(began), us_at(began + took));
     if is_submission && took >= GAP_MIN / 2 {
         SUBMITTED_US.set(to_us);
     }
@@ -143,8 +143,8 @@ pub(super) fn long_poll(began: Instant, took: Duration, off_cpu: Duration, is_su
 }
 
 /// Notes a long wait for the CPU.
-pub(super) fn waited_for_cpu(time: Duration, ended: Instant) {
-    note(monotonic_us_at(ended), time.as_micros() as u64, Evidence::RunQueue);
+pub(super) fn waited_for_cpu(time: Duration, ended: Tick) {
+    note(us_at(ended), time.as_micros() as u64, Evidence::RunQueue);
 }
 
 fn note(ended_us: u64, length_us: u64, evidence: Evidence) {
@@ -200,7 +200,7 @@ fn note_if_overslept(came_us: u64, woke_us: u64) -> bool {
     let unexplained_us = || woke_us.saturating_sub(came_us).saturating_sub(busy::held_us(came_us, woke_us));
     let is_long = || unexplained_us() >= GAP_MIN_US + sys::tick_us();
     // Twice, because a wait for the CPU may explain it.
-    let has_overslept = is_long() && task_queue::stalls().look_at_cpu(time::now()) && is_long();
+    let has_overslept = is_long() && task_queue::stalls().look_at_cpu(time::tick()) && is_long();
     if has_overslept {
         note(woke_us, unexplained_us(), Evidence::Overslept);
         busy::stood_still(came_us, woke_us);

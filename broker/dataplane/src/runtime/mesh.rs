@@ -176,6 +176,13 @@ impl<Q: MeshRequest, R: Send + 'static> Mesh<Q, R> {
         lane.open(request, kind).map(|id| Call(CallKind::Remote { lane: Rc::clone(lane), id }))
     }
 
+    /// Sends a request to another shard if there is a credit for it at once. Otherwise `request` is not called.
+    pub(crate) fn send_at_once(&self, to: ShardId, kind: Kind, request: impl FnOnce() -> Q) -> Option<Result<Call<Q, R>, MeshError>> {
+        let Some(lane) = self.inner.lanes.get(to.index()).and_then(Option::as_ref) else { return Some(Err(MeshError::Gone)) };
+        lane.post_cancellations();
+        lane.credits(kind).try_take().then(|| lane.open(request(), kind).map(|id| Call(CallKind::Remote { lane: Rc::clone(lane), id })))
+    }
+
     /// Number of open requests to other shards, and of requests that this shard is serving: (sent, serving).
     pub fn open_requests(&self) -> (usize, usize) {
         self.inner

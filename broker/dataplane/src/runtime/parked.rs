@@ -3,11 +3,11 @@
 //!
 //! The future is polled with a wrapper around its waker that records wake-ups.
 
-use std::future::Future;
-use std::pin::{Pin, pin};
+use std::future::{Future, poll_fn};
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::task::{Context, Poll, Wake, Waker};
+use std::task::{Context, Wake, Waker};
 
 use futures_util::task::AtomicWaker;
 
@@ -17,10 +17,13 @@ use crate::spare;
 /// Waits for a future; counts as pending work of the shard from each wake-up to the next poll.
 pub async fn parked<T>(pulse: Arc<Pulse>, wait: impl Future<Output = T>) -> T {
     // A spare one that some waker still refers to cannot be used.
-    let spare = spare::take::<Arc<Noted>>().filter(|noted| Arc::strong_count(noted) == 1 && Arc::ptr_eq(&noted.pulse, &pulse));
-    let noted = spare.unwrap_or_else(|| Arc::new(Noted { pulse, woken: AtomicBool::new(false), task: AtomicWaker::new() }));
-    noted.woken.store(false, Ordering::Release);
-    Parked { waker: Waker::from(Arc::clone(&noted)), noted, wait: pin!(wait) }.await
+    let spare = spare::take::<Spot>().filter(|spot| Arc::strong_count(&spot.noted) == 2 && Arc::ptr_eq(&spot.noted.pulse, &pulse));
+    let spot = spare.unwrap_or_else(|| Spot::new(pulse));
+    let (taken, mut wait) = (spot.take(), pin!(wait));
+    let output = poll_fn(|cx| wait.as_mut().poll(&mut taken.context(cx))).await;
+    drop(taken);
+    spare::keep(spot);
+    output
 }
 
 struct Noted {
@@ -51,36 +54,55 @@ impl Wake for Noted {
     }
 }
 
-struct Parked<'a, F> {
+/// A place for one such wait after another. Between them its waker does nothing.
+pub(crate) struct Spot {
     noted: Arc<Noted>,
     waker: Waker,
-    wait: Pin<&'a mut F>,
 }
 
-impl<F: Future> Future for Parked<'_, F> {
-    type Output = F::Output;
+/// A wait, until it is dropped.
+pub(crate) struct Taken<'a>(&'a Spot);
 
-    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
-        self.noted.task.register(cx.waker());
-        self.noted.answered();
-        let this = &mut *self;
-        this.wait.as_mut().poll(&mut Context::from_waker(&this.waker))
+impl Spot {
+    pub(crate) fn new(pulse: Arc<Pulse>) -> Spot {
+        let noted = Arc::new(Noted { pulse, woken: AtomicBool::new(true), task: AtomicWaker::new() });
+        Spot { waker: Waker::from(Arc::clone(&noted)), noted }
+    }
+
+    pub(crate) fn waker(&self) -> &Waker {
+        &self.waker
+    }
+
+    pub(crate) fn take(&self) -> Taken<'_> {
+        self.noted.woken.store(false, Ordering::Release);
+        Taken(self)
     }
 }
 
-impl<F> Drop for Parked<'_, F> {
+impl Taken<'_> {
+    /// Begins a poll, and returns the context for it.
+    pub(crate) fn context(&self, of_task: &Context<'_>) -> Context<'_> {
+        self.0.noted.task.register(of_task.waker());
+        self.0.noted.answered();
+        Context::from_waker(&self.0.waker)
+    }
+}
+
+impl Drop for Taken<'_> {
     fn drop(&mut self) {
         // A later wake-up finds no task, and must not add pending work that never ends.
-        self.noted.task.take();
-        if self.noted.woken.swap(true, Ordering::AcqRel) {
-            self.noted.pulse.end_work();
+        let noted = &self.0.noted;
+        noted.task.take();
+        if noted.woken.swap(true, Ordering::AcqRel) {
+            noted.pulse.end_work();
         }
-        spare::keep(Arc::clone(&self.noted));
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::task::Poll;
+
     use futures_channel::oneshot;
 
     use super::*;

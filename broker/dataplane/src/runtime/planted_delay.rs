@@ -6,11 +6,24 @@
 
 use crate::stage::{Stage, StageStamps};
 
+/// Whether any stage has a delay.
+#[inline]
+pub(crate) fn is_planned() -> bool {
+    plan().is_some()
+}
+
 /// Sleeps if this stage has a delay, and charges it to the stage. Call directly after marking the stage.
-#[cfg(any(debug_assertions, feature = "planted-delay"))]
 pub async fn planted(stage: Stage, stamps: &mut StageStamps) {
+    if let Some((_, delay)) = plan().filter(|(at, _)| *at == stage) {
+        crate::runtime::clock::sleep(delay).await;
+        stamps.mark(stage, crate::time::monotonic_us());
+    }
+}
+
+#[cfg(any(debug_assertions, feature = "planted-delay"))]
+fn plan() -> Option<(Stage, std::time::Duration)> {
     static PLAN: std::sync::OnceLock<Option<(Stage, std::time::Duration)>> = std::sync::OnceLock::new();
-    let plan = PLAN.get_or_init(|| {
+    *PLAN.get_or_init(|| {
         let text = std::env::var("CORELINE_PLANTED_DELAY").ok()?;
         let plan = parse(&text);
         match &plan {
@@ -18,16 +31,15 @@ pub async fn planted(stage: Stage, stamps: &mut StageStamps) {
             None => tracing::error!("CORELINE_PLANTED_DELAY is {text:?}, not STAGE:MICROSECONDS; no delay is added"),
         }
         plan
-    });
-    if let Some((_, delay)) = plan.filter(|(at, _)| *at == stage) {
-        crate::runtime::clock::sleep(delay).await;
-        stamps.mark(stage, crate::time::monotonic_us());
-    }
+    })
 }
 
 /// This build adds no delays.
 #[cfg(not(any(debug_assertions, feature = "planted-delay")))]
-pub async fn planted(_: Stage, _: &mut StageStamps) {}
+#[inline]
+fn plan() -> Option<(Stage, std::time::Duration)> {
+    None
+}
 
 #[cfg(any(debug_assertions, feature = "planted-delay"))]
 fn parse(text: &str) -> Option<(Stage, std::time::Duration)> {

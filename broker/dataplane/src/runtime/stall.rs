@@ -5,7 +5,8 @@
 //! millisecond or more is a pause, which is counted under the name of its task or request, and `pause_cause.rs` decides who caused it.
 //! Polls during start-up are not counted.
 
-use std::cell::{Cell, OnceCell};
+use std::cell::{Cell, OnceCell, RefCell};
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::rc::Rc;
@@ -17,16 +18,20 @@ use coreline_storage::io::thread_time;
 use super::pause_cause::{Cause, LongPoll};
 use super::{busy, gap, standstill_cause};
 use crate::limits;
+use crate::metrics::shard::PAUSE_US_MIN;
 use crate::metrics::{Counter, Gauge, ShardMetrics, Timing};
+use crate::time::Tick;
 
 /// A poll at least this long is counted as a stall.
 pub const STALL: Duration = Duration::from_millis(2);
 /// The name of the time in which the reactor submits operations on files.
 pub(super) const SUBMISSION: &str = "io_submit";
+/// That of a request from another shard after its first wait.
+pub(super) const FORWARDED: &str = "forwarded_request";
 /// The longest poll is taken over the last one or two of these windows, so that it reflects the current state.
 const WINDOW: Duration = Duration::from_secs(30);
 /// A poll at least this long is a pause: the time of other threads is determined, and it is logged at `debug`.
-const LONG: Duration = Duration::from_millis(1);
+const LONG: Duration = Duration::from_micros(PAUSE_US_MIN);
 /// The scheduler's statistics are read at the start of a poll, after so much time in polls or so much time in all. This limits both the
 /// cost (two system calls) and the error for a long poll.
 const READ_AFTER_WORK: Duration = Duration::from_millis(1);
@@ -36,12 +41,12 @@ const CONTENDED_FOR: Duration = Duration::from_secs(1);
 
 thread_local! {
     static NAME: Cell<&'static str> = const { Cell::new("") };
-    static BEGAN: Cell<Option<Instant>> = const { Cell::new(None) };
+    static BEGAN: Cell<Option<Tick>> = const { Cell::new(None) };
 }
 
 /// Whether a task that has more to do should let others run first. Never on other threads than a shard's, nor in a simulation.
 pub fn is_turn_used_up() -> bool {
-    BEGAN.get().is_some_and(|began| began.elapsed() >= turn_limit())
+    BEGAN.get().is_some_and(|began| Tick::now() >= began + turn_limit())
 }
 
 /// A debug build can use up a turn with a single request, so the tests that count polls set `CORELINE_TURN_US`.
@@ -51,7 +56,7 @@ fn turn_limit() -> Duration {
 }
 
 /// The start of the current poll, on a shard's thread.
-pub(super) fn turn_began() -> Option<Instant> {
+pub(super) fn turn_began() -> Option<Tick> {
     BEGAN.get()
 }
 
@@ -68,6 +73,8 @@ pub struct StallDetector {
     others: RunDelay,
     /// The kernel has counted steal time since its start.
     has_hypervisor: Cell<bool>,
+    /// The names of the tasks that the shard has had, which are fixed.
+    tasks: RefCell<BTreeSet<&'static str>>,
 }
 
 impl StallDetector {
@@ -80,6 +87,11 @@ impl StallDetector {
         self.has_hypervisor.set(stolen.iter().any(|(_, us)| *us > 0));
     }
 
+    /// Notes that the shard has a task of this name.
+    pub(super) fn expect(&self, task: &'static str) {
+        self.tasks.borrow_mut().insert(task);
+    }
+
     /// Adds to a counter of the shard.
     pub fn count(&self, counter: Counter, n: u64) {
         if let Some(metrics) = self.metrics.get() {
@@ -89,18 +101,26 @@ impl StallDetector {
 
     /// Call at the start of a poll; returns the time.
     pub fn turn(&self, name: &'static str) -> Instant {
+        self.poll_begins(name).instant()
+    }
+
+    /// Call at the end of a poll that began at `began`.
+    pub fn turn_over(&self, began: Instant) {
+        self.poll_ends(began.into());
+    }
+
+    pub(super) fn poll_begins(&self, name: &'static str) -> Tick {
         name_turn(name);
-        let began = Instant::now();
+        let began = Tick::now();
         BEGAN.set(Some(began));
         self.others.turn(began);
         began
     }
 
-    /// Call at the end of a poll that began at `began`.
-    pub fn turn_over(&self, began: Instant) {
+    pub(super) fn poll_ends(&self, began: Tick) {
         BEGAN.set(None);
         let Some(metrics) = self.metrics.get() else { return };
-        let took = began.elapsed();
+        let took = Tick::now().since(began);
         let mut own = took;
         if took >= LONG {
             let (task, us) = (NAME.get(), took.as_micros() as u64);
@@ -126,15 +146,18 @@ impl StallDetector {
     }
 
     /// Reads the scheduler's statistics now, because the shard has lost time that may have been a wait for its CPU. False during start-up.
-    pub(super) fn look_at_cpu(&self, now: Instant) -> bool {
+    pub(super) fn look_at_cpu(&self, now: Tick) -> bool {
         self.others.read_at(now, true);
         self.metrics.get().is_some()
     }
 
-    /// Updates the gauge; called before a snapshot.
+    /// Updates the gauge, and gives each task its series of pauses; called before a snapshot.
     pub fn observe(&self) {
         if let Some(metrics) = self.metrics.get() {
-            metrics.set(Gauge::LongestTurn, self.longest.get(Instant::now()).as_micros() as i64);
+            metrics.set(Gauge::LongestTurn, self.longest.get(Tick::now()).as_micros() as i64);
+            let causes = [Cause::Broker, Cause::Host, Cause::Unknown].map(Cause::label);
+            let causes = &causes[..2 + usize::from(self.has_hypervisor.get())];
+            metrics.expect_pauses(self.tasks.borrow().iter().copied().chain([SUBMISSION, FORWARDED]), causes);
         }
     }
 }
@@ -145,11 +168,11 @@ impl StallDetector {
 struct RunDelay {
     schedstat: OnceCell<File>,
     /// Time and totals of the last reading.
-    read: Cell<Option<(Instant, CpuTimes)>>,
+    read: Cell<Option<(Tick, CpuTimes)>>,
     /// Time in polls since then.
     worked: Cell<Duration>,
     /// See [`CONTENDED_FOR`].
-    contended_until: Cell<Option<Instant>>,
+    contended_until: Cell<Option<Tick>>,
 }
 
 /// How long a thread has run, and how long it has waited for its CPU.
@@ -168,15 +191,15 @@ impl RunDelay {
     }
 
     /// Call at the start of a poll; reads the statistics if the last reading is old.
-    fn turn(&self, now: Instant) {
+    fn turn(&self, now: Tick) {
         let after = if self.contended_until.get().is_some() { busy::HOLD_MIN } else { READ_AFTER };
-        if self.worked.get() >= READ_AFTER_WORK || self.read.get().is_none_or(|(at, _)| now.saturating_duration_since(at) >= after) {
+        if self.worked.get() >= READ_AFTER_WORK || self.read.get().is_none_or(|(at, _)| now.since(at) >= after) {
             self.read_at(now, false);
         }
     }
 
     /// Returns the times since the last reading. `has_just_ended`: a wait in them is known to have lasted until now.
-    fn read_at(&self, now: Instant, has_just_ended: bool) -> Option<CpuTimes> {
+    fn read_at(&self, now: Tick, has_just_ended: bool) -> Option<CpuTimes> {
         self.worked.take();
         let mut text = [0; 80];
         let len = self.schedstat.get()?.read_at(&mut text, 0).ok()?;
@@ -198,20 +221,29 @@ impl RunDelay {
 
 /// Three numbers: nanoseconds on the CPU, nanoseconds waiting for it, number of time slices.
 pub(super) fn cpu_times(schedstat: &[u8]) -> Option<CpuTimes> {
-    let mut numbers = std::str::from_utf8(schedstat).ok()?.split_ascii_whitespace().map(|ns| ns.parse().ok().map(Duration::from_nanos));
-    Some(CpuTimes { ran: numbers.next()??, waited: numbers.next()?? })
+    let mut rest = schedstat;
+    let mut number = || {
+        let (mut ns, mut digits) = (0u64, 0);
+        while let Some(digit @ 0..10) = rest.get(digits).map(|byte| byte.wrapping_sub(b'0')) {
+            ns = ns.wrapping_mul(10).wrapping_add(digit.into());
+            digits += 1;
+        }
+        rest = rest.get(digits + 1..).unwrap_or_default();
+        (digits > 0).then(|| Duration::from_nanos(ns))
+    };
+    Some(CpuTimes { ran: number()?, waited: number()? })
 }
 
 /// The longest recent poll: in the current and the previous window.
 #[derive(Default)]
 struct Longest {
-    window: Cell<Option<Instant>>,
+    window: Cell<Option<Tick>>,
     now: Cell<Duration>,
     before: Cell<Duration>,
 }
 
 impl Longest {
-    fn add(&self, at: Instant, took: Duration) {
+    fn add(&self, at: Tick, took: Duration) {
         // Nearly all polls are short and cost one comparison.
         if took > self.now.get() || self.window.get().is_none() {
             self.turn_to(at);
@@ -219,15 +251,15 @@ impl Longest {
         }
     }
 
-    fn get(&self, at: Instant) -> Duration {
+    fn get(&self, at: Tick) -> Duration {
         self.turn_to(at);
         self.now.get().max(self.before.get())
     }
 
     /// Advances to the window of `at`.
-    fn turn_to(&self, at: Instant) {
+    fn turn_to(&self, at: Tick) {
         let Some(began) = self.window.get() else { return self.window.set(Some(at)) };
-        let age = at.saturating_duration_since(began);
+        let age = at.since(began);
         if age >= WINDOW {
             self.before.set(if age < 2 * WINDOW { self.now.get() } else { Duration::ZERO });
             self.now.set(Duration::ZERO);
@@ -243,7 +275,7 @@ mod tests {
     #[test]
     fn the_longest_turn_is_that_of_the_last_two_windows() {
         let longest = Longest::default();
-        let start = Instant::now();
+        let start = Tick::now();
         let ms = Duration::from_millis;
         longest.add(start, ms(3));
         longest.add(start + ms(1), ms(9));
@@ -262,6 +294,24 @@ mod tests {
         let delay_ns = |text: &[u8]| cpu_times(text).map(|times| times.waited.as_nanos());
         assert_eq!(delay_ns(b"47479429 60340473 88\n"), Some(60_340_473));
         assert_eq!((delay_ns(b""), delay_ns(b"12"), delay_ns(b"1 x 2")), (None, None, None));
+    }
+
+    #[test]
+    fn a_task_and_an_api_have_their_series_before_their_first_pause_and_that_adds_none() {
+        let (detector, metrics) = (StallDetector::default(), Rc::new(ShardMetrics::new(0)));
+        detector.expect("compaction");
+        detector.count_into(Rc::clone(&metrics));
+        metrics.request(coreline_wire::api::ApiKey::Fetch, &crate::stage::StageStamps::start(1));
+        let series = || {
+            detector.observe();
+            Vec::from_iter(metrics.snapshot().pauses.into_iter().map(|(task, cause, times)| (task, cause, times.count)))
+        };
+        let before = series();
+        assert!(before.contains(&("compaction", "host", 0)) && before.contains(&("Fetch", "broker", 0)), "{before:?}");
+        name_turn("compaction");
+        detector.turn_over(Instant::now() - STALL);
+        let after = series();
+        assert_eq!((after.len(), after.iter().map(|(.., count)| count).sum::<u64>()), (before.len(), 1), "{after:?}");
     }
 
     #[test]

@@ -64,11 +64,11 @@ pub fn create(pulse: Arc<Pulse>) -> io::Result<()> {
     pulse.on_this_thread();
     coreline_reactor::around_submissions(|submit| {
         let stalls = stalls();
-        let began = stalls.turn(stall::SUBMISSION);
+        let began = stalls.poll_begins(stall::SUBMISSION);
         submit();
-        stalls.turn_over(began);
+        stalls.poll_ends(began);
     });
-    coreline_reactor::after_turns(super::gap::turned);
+    coreline_reactor::after_each_turn(super::gap::turned);
     let handles = QUEUES.map(|(_, shares, name)| TaskQueue::new(shares, name));
     LOCAL.with(|local| *local.borrow_mut() = Some(Local { handles, standing_by: Default::default(), pulse, stalls: Rc::default() }));
     Ok(())
@@ -106,6 +106,7 @@ pub fn spawn<T: 'static>(queue: Queue, name: &'static str, future: impl Future<O
     match local {
         None => spawn_beside(name, future),
         Some((handle, pulse, stalls)) => {
+            stalls.expect(name);
             let counted = Counted { pulse, stalls, name, queue, future: BoxedFuture::new(future) };
             Task::Executor(handle.spawn(counted))
         }
@@ -162,7 +163,9 @@ pub fn spawn_beside<T: 'static>(name: &'static str, future: impl Future<Output =
         (Some(world), _) => Task::Simulated(world.spawn(future)),
         (None, None) => Task::Executor(coreline_reactor::spawn(future)),
         (None, Some(pulse)) => {
-            let counted = Counted { pulse, stalls: stalls(), name, queue: Queue::Background, future };
+            let stalls = stalls();
+            stalls.expect(name);
+            let counted = Counted { pulse, stalls, name, queue: Queue::Background, future };
             Task::Executor(coreline_reactor::spawn(counted))
         }
     }
@@ -194,12 +197,12 @@ impl<T> Future for Counted<T> {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<T> {
         self.pulse.turn_begins();
-        let began = self.stalls.turn(self.name);
+        let began = self.stalls.poll_begins(self.name);
         let polled = match self.queue {
             Queue::Background => sys::uncounted(|| Pin::new(&mut self.future).poll(cx)),
             _ => Pin::new(&mut self.future).poll(cx),
         };
-        self.stalls.turn_over(began);
+        self.stalls.poll_ends(began);
         self.pulse.turn_ends();
         polled
     }

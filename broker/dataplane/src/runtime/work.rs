@@ -7,9 +7,8 @@ use std::cell::{Cell, RefCell};
 use std::future::{Future, poll_fn};
 use std::pin::Pin;
 use std::rc::Rc;
-use std::time::Instant;
 
-use crate::time;
+use crate::time::{self, Tick};
 
 /// Receives the charged time.
 pub trait Account {
@@ -29,41 +28,48 @@ pub fn current() -> Option<Rc<dyn Account>> {
 /// Polls a future and charges the time of each poll to the account.
 pub fn charged<F: Future + Unpin>(account: Rc<dyn Account>, mut future: F) -> impl Future<Output = F::Output> + Unpin {
     poll_fn(move |cx| {
-        let outer = Outer(CURRENT.replace(Some(Rc::clone(&account))));
-        let began = time::now();
-        let polled = Pin::new(&mut future).poll(cx);
-        account.charge(nanoseconds(began));
-        drop(outer);
-        polled
+        let _charging = Charging::begin(Rc::clone(&account));
+        Pin::new(&mut future).poll(cx)
     })
+}
+
+/// Charges an account until it is dropped, which must be in the same poll. Then it restores the previous account, also after a panic.
+pub(crate) struct Charging {
+    outer: Option<Rc<dyn Account>>,
+    began: Tick,
+}
+
+impl Charging {
+    pub(crate) fn begin(account: Rc<dyn Account>) -> Charging {
+        Charging { outer: CURRENT.replace(Some(account)), began: time::tick() }
+    }
+}
+
+impl Drop for Charging {
+    fn drop(&mut self) {
+        CURRENT.replace(self.outer.take()).iter().for_each(|account| account.charge(nanoseconds(self.began)));
+    }
 }
 
 /// Polls a future and adds the time of each poll to `into`, if it is set.
 pub fn measured<F: Future + Unpin>(into: Option<Rc<Cell<u64>>>, mut future: F) -> impl Future<Output = F::Output> + Unpin {
     poll_fn(move |cx| {
         let Some(into) = &into else { return Pin::new(&mut future).poll(cx) };
-        let began = time::now();
+        let began = time::tick();
         let polled = Pin::new(&mut future).poll(cx);
         into.set(into.get().saturating_add(nanoseconds(began)));
         polled
     })
 }
 
-fn nanoseconds(began: Instant) -> u64 {
-    u64::try_from(began.elapsed().as_nanos()).unwrap_or(u64::MAX)
-}
-
-/// Restores the previous account, also if a poll panics.
-struct Outer(Option<Rc<dyn Account>>);
-
-impl Drop for Outer {
-    fn drop(&mut self) {
-        CURRENT.set(self.0.take());
-    }
+fn nanoseconds(began: Tick) -> u64 {
+    time::tick().ns_since(began)
 }
 
 #[cfg(test)]
 mod tests {
+    use std::time::Instant;
+
     use std::panic::{AssertUnwindSafe, catch_unwind};
 
     use futures_util::FutureExt;

@@ -5,7 +5,7 @@
 
 use std::cell::Cell;
 use std::future::poll_fn;
-use std::task::Poll;
+use std::task::{Context, Poll, ready};
 
 use futures_util::FutureExt;
 
@@ -64,6 +64,33 @@ impl Pace {
                 task_queue::reactor_turn().await;
             }
         })
+    }
+}
+
+/// The same for a loop in a plain function, which returns `Pending` at a yield and is called again.
+#[derive(Default)]
+pub(crate) struct PolledPace {
+    pace: Pace,
+    turn: Option<BoxedFuture<()>>,
+}
+
+impl PolledPace {
+    #[inline]
+    pub(crate) fn add(&mut self, steps: usize) {
+        self.pace.steps += steps;
+    }
+
+    /// Call before a step.
+    #[inline]
+    pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        if self.pace.steps < STEPS_PER_TURN { Poll::Ready(()) } else { self.poll_turn(cx) }
+    }
+
+    #[cold]
+    fn poll_turn(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        ready!(self.turn.get_or_insert_with(|| Pace::new().give_way()).poll_unpin(cx));
+        *self = PolledPace::default();
+        Poll::Ready(())
     }
 }
 

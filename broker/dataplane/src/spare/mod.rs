@@ -8,6 +8,7 @@ mod list;
 
 use std::any::{Any, TypeId};
 use std::cell::RefCell;
+use std::hash::{BuildHasherDefault, Hasher};
 
 use hashbrown::HashMap;
 
@@ -19,15 +20,47 @@ pub use list::{HeapList, List};
 use crate::limits::SPARES_MAX;
 
 thread_local! {
-    static STORES: RefCell<HashMap<TypeId, Box<dyn Any>>> = RefCell::default();
+    static STORES: RefCell<Stores> = const { RefCell::new(HashMap::with_hasher(BuildHasherDefault::new())) };
+}
+
+type Stores = HashMap<TypeId, Box<dyn Any>, BuildHasherDefault<AsItIs>>;
+
+/// The id of a type is a hash already.
+#[derive(Default)]
+struct AsItIs(u64);
+
+impl Hasher for AsItIs {
+    fn write(&mut self, bytes: &[u8]) {
+        self.0 = bytes.iter().fold(self.0, |hash, byte| hash.rotate_left(8) ^ u64::from(*byte));
+    }
+
+    #[inline]
+    fn write_u64(&mut self, hash: u64) {
+        self.0 ^= hash;
+    }
+
+    #[inline]
+    fn finish(&self) -> u64 {
+        self.0
+    }
 }
 
 /// Uses this thread's store of a type; `None` while the thread ends.
 fn with_store<S: Default + 'static, R>(using: impl FnOnce(&mut S) -> R) -> Option<R> {
-    let using = |stores: &RefCell<HashMap<TypeId, Box<dyn Any>>>| {
-        stores.borrow_mut().entry(TypeId::of::<S>()).or_insert_with(|| Box::new(S::default())).downcast_mut().map(using)
+    let using = |stores: &RefCell<Stores>| {
+        let stores = &mut *stores.borrow_mut();
+        let store = match stores.get_mut(&TypeId::of::<S>()) {
+            Some(store) => store,
+            None => add_store(stores, TypeId::of::<S>(), Box::new(S::default())),
+        };
+        store.downcast_mut().map(using)
     };
     STORES.try_with(using).ok().flatten()
+}
+
+#[cold]
+fn add_store(stores: &mut Stores, id: TypeId, store: Box<dyn Any>) -> &mut Box<dyn Any> {
+    stores.entry(id).or_insert(store)
 }
 
 /// The value of this type that was kept last.

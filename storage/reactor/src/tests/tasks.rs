@@ -160,7 +160,7 @@ fn timers_are_never_early_and_a_dropped_one_leaves_nothing() {
             assert!(began.elapsed() >= wait);
         }
         drop(endless);
-        assert_eq!(Reactor::current().timers.wait_from(Instant::now()), Wait::ForEver);
+        assert_eq!(Reactor::current().timers.wait_from(crate::Tick::now()), Wait::ForEver);
     });
 }
 

@@ -179,6 +179,10 @@ impl<D: Disk> Pending<D> {
     /// some are left.
     fn report_some(&self, report: impl Fn(&Rc<LogInner<D>>, Offset)) -> bool {
         let reached = self.reached.get();
+        let has_some = || self.queue.borrow().front().is_some_and(|front| front.ticket <= reached);
+        if !has_some() {
+            return false;
+        }
         let mut advanced = self.advanced.take();
         {
             let mut queue = self.queue.borrow_mut();
@@ -198,7 +202,7 @@ impl<D: Disk> Pending<D> {
             }
         }
         self.advanced.set(advanced);
-        self.queue.borrow().front().is_some_and(|front| front.ticket <= reached)
+        has_some()
     }
 
     /// Forgets all appends.

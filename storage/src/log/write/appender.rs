@@ -12,6 +12,7 @@ use coreline_wire::record::{BatchHeader, ValidBatch};
 
 use super::append_plan::{self, AppendPlan, AppendView, Placement};
 use super::bulk::loose::Run;
+use super::bulk::pace::Arrival;
 use crate::config::{DurabilityClass, LogConfig};
 use crate::error::StorageError;
 use crate::io::Disk;
@@ -265,13 +266,21 @@ fn is_loose<D: Disk>(store: &ShardLogs<D>, state: &mut LogState, class: Durabili
     let mut pace = store.bulk.pace.borrow_mut();
     // A larger batch would often find no room, and then wait for two flushes.
     let fits_arena = bytes <= store.config.arena_bytes / 4;
-    let is_behind = class != DurabilityClass::Durable
-        && pace.suits_arena(class, bytes, state.loose.intake.is_busy_with(bytes, now_ms) && fits_arena)
-        && store.journal.ask_for_arena();
-    // Also for a batch that goes behind, because it counts the batches.
-    let is_bulk = pace.is_large(class, bytes, || store.disk.now()) || is_behind;
+    let is_busy = state.loose.intake.is_busy_with(bytes, now_ms);
+    let is_behind =
+        class != DurabilityClass::Durable && pace.suits_arena(class, bytes, is_busy && fits_arena) && store.journal.ask_for_arena();
+    let arrival = Arrival { class, bytes, waiting_bytes: if is_busy && !is_behind { waiting_bytes(state) } else { 0 } };
+    // Also for a batch that goes behind, because an announced run counts for one batch.
+    let is_bulk = pace.is_for_placing(arrival, &mut state.loose.streak, || store.disk.now()) || is_behind;
     let follows_loose = state.last_ticket == Ticket::LOOSE && !planted!(CopySkipsLoose);
     follows_loose || is_bulk && !state.loose.is_barred && store.journal.can_hold(store.journal_bytes(bytes))
+}
+
+/// The bytes of the active segment that are not acknowledged yet.
+fn waiting_bytes(state: &LogState) -> usize {
+    let (active, ack_end) = (state.segments.active(), state.ack_progress.ack_end());
+    let first = (ack_end < active.next_offset).then(|| state.tail.batches_from_offset(ack_end.max(active.base_offset)).next());
+    first.flatten().map_or(0, |(_, batch)| active.size.saturating_sub(batch.position) as usize)
 }
 
 /// Pushes the batch to the journal.
@@ -284,6 +293,7 @@ fn push<D: Disk>(
 ) -> Result<Pushed, StorageError> {
     let image = push_image(store, state, entry, after)?;
     let ticket = store.journal.push_as(entry, data, after)?;
+    store.bulk.journaled_bytes.update(|all| all + data.len() as u64);
     let is_safe = class == DurabilityClass::Replicated && !matches!(after, AckAfter::Write(_)) && store.journal.outlives_process(ticket);
     Ok(Pushed { ticket_first: image.unwrap_or(ticket), ticket, class, is_safe })
 }

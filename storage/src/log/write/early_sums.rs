@@ -32,6 +32,9 @@ impl EarlySums {
     pub(in crate::log) fn extend(&mut self, at: u32, batch: EntryData<'_>, is_loose: bool) {
         let [head, rest] = batch.0;
         let is_large = is_loose || batch.len() >= LARGE_BATCH_BYTES;
+        if !is_large && self.begun.is_none() {
+            return;
+        }
         let rest_at = at + head.len() as u32;
         let end = rest_at + rest.len() as u32;
         let (pages, last_page) = rest.split_at(rest.len().saturating_sub(end as usize % ALIGNMENT_MIN));

@@ -227,11 +227,7 @@ async fn write_step<D: Disk>(
 ) -> Result<(), StorageError> {
     let file = segment_file(store, log, step.segment_base).await?;
     reserve_space(store, log, &file, step, Ahead::Space).await;
-    store.bulk.pace.borrow_mut().write_began(store.disk.now());
-    let written = write_to(store, &file, step.from, bytes, Until::Written).await;
-    store.bulk.pace.borrow_mut().write_ended(store.disk.now(), u64::from(step.to - step.from));
-    store.observe_device();
-    written
+    write_to(store, &file, step.from, bytes, Until::Written).await
 }
 
 /// Hashes what a write adds to its segment. Others run after each chunk.

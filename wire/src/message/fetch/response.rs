@@ -140,6 +140,7 @@ const FIELD_BLOCK_BYTES: usize = 8 * 1024;
 const FIRST_BLOCK_BYTES: usize = 256;
 
 impl Sink for BlockSink<'_> {
+    #[inline]
     fn put(&mut self, bytes: &[u8]) {
         if self.0.capacity() - self.0.len() < bytes.len() {
             self.0.reserve(bytes.len().max(FIELD_BLOCK_BYTES));

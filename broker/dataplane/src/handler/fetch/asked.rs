@@ -53,7 +53,7 @@ impl<'a> Asking<'a> {
         let (basis, authorizer) = (&mut subscription.basis, shard.authorizer.borrow());
         let is_same = basis.authorizer.as_ptr() == Rc::as_ptr(&authorizer)
             && (basis.is_follower, basis.committed_only, basis.reader) == (is_follower, committed_only, reader)
-            && basis.rack == request.rack_id.as_str();
+            && request.rack_id == *basis.rack;
         if !is_same {
             let rack = request.rack_id.as_str().to_owned();
             *basis = Basis { authorizer: Rc::downgrade(&authorizer), rack, is_follower, committed_only, reader };

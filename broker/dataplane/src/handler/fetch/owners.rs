@@ -4,29 +4,27 @@
 //! or brings further rows. Watches outlast the fetch.
 
 use std::future::poll_fn;
-use std::pin::{Pin, pin};
+use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::task::Poll;
-use std::time::Instant;
 
 use futures_util::FutureExt;
 
 use super::budget;
+use super::parking::Parking;
 use super::rows::{Row, Rows};
 use super::subscription::{Owner, Subscription};
 use crate::limits;
-use crate::metrics::Gauge;
 use crate::partition::messages::{Grant, PartitionReply, PartitionRequest};
-use crate::partition::watch::{Signal, Verdict};
+use crate::partition::watch::{Signal, Verdict, Watching};
 use crate::request::RequestContext;
 use crate::runtime::mesh::{Call, MeshError};
+use crate::runtime::work;
 use crate::runtime::yield_budget::Pace;
-use crate::runtime::{clock, work};
 use crate::shard::{Shard, ShardReply, ShardRequest, ask, route};
 use crate::spare::List;
 use crate::stage::Stage;
-use crate::time;
 
 /// Times that the rest of `max_bytes` is divided. Sizes on the disk are upper bounds, so one round may leave some.
 const GRANT_ROUNDS: usize = 3;
@@ -38,13 +36,14 @@ const OWNERS_WORTH_WATCHING: usize = 3;
 pub(super) struct Terms {
     pub(super) min_bytes: i32,
     pub(super) max_bytes: i32,
-    pub(super) deadline: Instant,
+    /// On the clock of the request's stages.
+    pub(super) deadline_us: u64,
 }
 
 /// The call that watches the list of one owner.
 #[derive(Default)]
 pub(super) struct Watch {
-    call: Option<Call<ShardRequest, ShardReply>>,
+    call: Option<Calling>,
     /// That of the last call, and of the one before it, which the owner has let go by now.
     signals: [Arc<Signal>; 2],
     state: ListState,
@@ -52,6 +51,13 @@ pub(super) struct Watch {
     has_records: bool,
     /// The next fetch will probably change the list.
     is_unsettled: bool,
+}
+
+/// A call that is not answered yet.
+enum Calling {
+    /// The connection's own shard needs no message.
+    Here(Watching),
+    There(Call<ShardRequest, ShardReply>),
 }
 
 /// What the presumed ends of an owner's partitions are worth.
@@ -95,7 +101,7 @@ impl<'a> Gathering<'a> {
     }
 
     /// Fills the rows and adds those with news, and waits until there are enough bytes, no reason to wait, or no time left.
-    pub(super) async fn long_poll(&mut self, ctx: &RequestContext, terms: Terms) -> Result<(), MeshError> {
+    pub(super) async fn long_poll(&mut self, ctx: &RequestContext, terms: Terms, parking: &mut Option<Parking>) -> Result<(), MeshError> {
         let is_same = std::mem::replace(&mut self.subscription.max_bytes, terms.max_bytes) == terms.max_bytes;
         for owner in &mut self.subscription.owners {
             let watch = &mut owner.watch;
@@ -103,8 +109,9 @@ impl<'a> Gathering<'a> {
         }
         self.presume();
         let mut must_read = self.rows.all.iter().any(|row| row.is_unread);
-        let mut is_over = time::now() >= terms.deadline;
-        if !must_read {
+        let mut is_over = ctx.marked_us() >= terms.deadline_us;
+        // Otherwise the wait begins with the same.
+        if !must_read && (is_over || self.is_enough(terms)) {
             self.watch(Urgency::WithNews, |_| true).await?;
             self.take_answers(|_, _| true).await?;
         }
@@ -119,8 +126,9 @@ impl<'a> Gathering<'a> {
                 return Ok(());
             }
             self.release().await;
-            let has_news = park(self.shard, ctx, terms.deadline, pin!(self.news())).await?;
-            is_over = !has_news || time::now() >= terms.deadline;
+            let parking = parking.get_or_insert_with(|| Parking::new(self.shard));
+            let news = parking.wait(self.shard, ctx, terms.deadline_us, pin!(self.news())).await.transpose()?;
+            is_over = news.is_none() || ctx.marked_us() >= terms.deadline_us;
             must_read = false;
         }
     }
@@ -143,7 +151,9 @@ impl<'a> Gathering<'a> {
         let is_charged = work::current().is_some();
         for owner in &mut self.subscription.owners {
             owner.watch.is_unsettled = false;
-            owner.watch.call.iter().filter(|_| is_charged).for_each(Call::stop_charging);
+            if let Some(Calling::There(call)) = owner.watch.call.as_ref().filter(|_| is_charged) {
+                call.stop_charging();
+            }
         }
         Ok(())
     }
@@ -273,8 +283,13 @@ impl<'a> Gathering<'a> {
             let (to, list, signal) = (owner.shard, Arc::clone(&owner.list), owner.watch.next_signal(urgency));
             let changes = self.subscription.changes(index);
             self.pace.steps(changes.len() / 2).await;
-            let request = PartitionRequest::FetchNews { list, changes, signal, max_bytes: self.subscription.max_bytes };
-            self.subscription.owners[index].watch.call = Some(self.shard.mesh.send(to, ShardRequest::Partition(request)).await?);
+            let max_bytes = self.subscription.max_bytes;
+            self.subscription.owners[index].watch.call = Some(if to == self.shard.id {
+                Calling::Here(self.shard.partitions.watch(list, changes, signal, max_bytes))
+            } else {
+                let request = ShardRequest::Partition(PartitionRequest::FetchNews { list, changes, signal, max_bytes });
+                Calling::There(self.shard.mesh.send(to, request).await?)
+            });
             // Only now, because the deadline of the fetch may end either wait.
             self.subscription.owners[index].forget_changes();
             self.has_crossed |= to != self.shard.id;
@@ -287,15 +302,29 @@ impl<'a> Gathering<'a> {
         let mut has_answer = false;
         poll_fn(|cx| {
             for index in 0..self.subscription.owners.len() {
-                let Owner { shard, watch, .. } = &mut self.subscription.owners[index];
-                let call = watch.call.as_mut().filter(|_| watch.state != ListState::Current);
-                let Some(Poll::Ready(reply)) = call.map(|call| call.poll_unpin(cx)) else { continue };
-                (watch.call, watch.state, has_answer) = (None, ListState::Current, true);
-                self.has_crossed |= *shard != self.shard.id;
-                let ShardReply::Partition(PartitionReply::News(places, fetched)) = reply? else { continue };
-                for (&place, fetched) in places.iter().zip(fetched) {
+                let watch = &mut self.subscription.owners[index].watch;
+                // Taken out, because its answers change the subscription.
+                let is_open = watch.state != ListState::Current;
+                let Some(mut call) = watch.call.take_if(|_| is_open) else { continue };
+                let mut put = |place: usize, fetched| {
                     let slot = self.subscription.owners[index].places[place];
                     self.rows.put(self.subscription, slot, fetched);
+                };
+                let polled = match &mut call {
+                    Calling::Here(watching) => Rc::clone(&self.shard.partitions).poll_watch(watching, cx, &mut put),
+                    Calling::There(call) => call.poll_unpin(cx)?.map(|reply| {
+                        self.has_crossed = true;
+                        if let ShardReply::Partition(PartitionReply::News(places, fetched)) = reply {
+                            places.iter().zip(fetched).for_each(|(&place, fetched)| put(place, fetched));
+                        }
+                    }),
+                };
+                let watch = &mut self.subscription.owners[index].watch;
+                if polled.is_ready() {
+                    watch.state = ListState::Current;
+                    has_answer = true;
+                } else {
+                    watch.call = Some(call);
                 }
             }
             if is_done(&self.subscription.owners, has_answer) { Poll::Ready(Ok(())) } else { Poll::Pending }
@@ -332,22 +361,4 @@ impl Watch {
         }
         Arc::clone(&self.signals[0])
     }
-}
-
-/// Waits for news; false at the deadline or when the broker stops. They come pinned, because each function that takes a future by value
-/// holds another copy of it.
-async fn park(
-    shard: &Shard,
-    ctx: &RequestContext,
-    deadline: Instant,
-    news: Pin<&mut impl Future<Output = Result<(), MeshError>>>,
-) -> Result<bool, MeshError> {
-    let stopping = async {
-        shard.stopping.at_least(1).await;
-        Ok(false)
-    };
-    let left = deadline.saturating_duration_since(time::now());
-    let waited = pin!(clock::within(left, futures_lite::future::or(async { news.await.map(|()| true) }, stopping)));
-    let _parked = shard.metrics.held(Gauge::DelayedOperations);
-    ctx.parked(waited).await.unwrap_or(Ok(false))
 }

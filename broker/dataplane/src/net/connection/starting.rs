@@ -1,31 +1,34 @@
 //! Starts a connection's request: reads its header, runs its ordered part, and gives it a task if it has to wait.
 
-use std::panic::AssertUnwindSafe;
-use std::pin::pin;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
 use std::task::Poll;
 
 use bytes::Bytes;
+use coreline_wire::api::ApiKey;
 use coreline_wire::header;
 use futures_util::FutureExt;
 
+use super::producing::Request;
 use super::{Closing, Reader, panic_text};
 use crate::dispatch::{self, Route};
 use crate::error::HandlerError;
 use crate::limits;
 use crate::metrics::Counter;
 use crate::net::pipeline::Slot;
+use crate::net::request_memory::HeldMemory;
 use crate::net::throttle;
 use crate::request::turn::RequestKind;
 use crate::request::{Begun, RequestContext, Track};
 use crate::runtime::task_queue::Standby;
-use crate::runtime::{busy, stall};
+use crate::runtime::{busy, stall, work};
 use crate::spare::BoxedFuture;
 use crate::stage::{LONG_WAIT_US, Stage, StageStamps};
 use crate::time;
 
 impl Reader {
     /// Reads the header of a request, and returns its context and body.
+    #[inline]
     pub(super) fn context(&mut self, frame: &Bytes) -> Result<(RequestContext, Bytes), Closing> {
         let (header, body) = header::decode_request(frame)
             .map_err(|error| Closing::Fault { request: None, reason: format!("malformed request header: {error}") })?;
@@ -33,11 +36,12 @@ impl Reader {
         if header_bytes > limits::REQUEST_HEADER_BYTES_MAX {
             return Err(Closing::Fault { request: None, reason: format!("a request header of {header_bytes} bytes") });
         }
-        if self.client_id.as_deref() != header.client_id.as_ref().map(|id| id.as_str()) {
+        if self.client_id.as_deref().map(str::as_bytes) != header.client_id.as_ref().map(|id| &id.as_bytes()[..]) {
             self.client_id = header.client_id.as_ref().map(|id| Rc::from(id.as_str()));
             self.connection.client_id.replace(self.client_id.clone());
         }
         let (socket_stage, arrived_us) = self.arrival(frame.len());
+        let now = time::tick();
         let ctx = RequestContext {
             api_key: header.api_key,
             api_version: header.api_version,
@@ -45,10 +49,10 @@ impl Reader {
             client_id: self.client_id.clone(),
             peer: self.connection.state.peer,
             connection: Rc::clone(&self.connection.state),
-            received_at: time::now(),
+            received_at: now.instant(),
             track: Track::start(arrived_us, Some(self.shard.pulse.work())),
         };
-        ctx.stamp(|stamps| self.mark_received(stamps, socket_stage, time::monotonic_us_at(ctx.received_at)));
+        ctx.stamp(|stamps| self.mark_received(stamps, socket_stage, time::us_at(now)));
         if self.frame_us != self.received_us {
             (self.frame_us, self.unnoticed_us) = (self.received_us, 0);
         }
@@ -68,8 +72,8 @@ impl Reader {
         stamps.mark(Stage::Receive, now_us);
     }
 
-    /// Starts a request. Its ordered part is complete when this returns.
-    pub(super) async fn start(&mut self, kind: RequestKind, frame: Bytes) -> Result<(), Closing> {
+    /// Starts a request. Its ordered part is complete, unless it is returned for [`Reader::order_produce`].
+    pub(super) fn start(&mut self, kind: RequestKind, frame: Bytes) -> Result<Option<Box<Request>>, Closing> {
         let held = self.net.memory.hold(frame.len());
         let (ctx, body) = self.context(&frame)?;
         let slot = self.connection.pipeline.borrow_mut().start(kind);
@@ -77,16 +81,23 @@ impl Reader {
             Route::Serve(api) => api,
             Route::Answer(outgoing) => {
                 self.connection.finish(slot, outgoing);
-                return Ok(());
+                return Ok(None);
             }
             Route::Close(reason) => return Err(self.unanswerable(slot, &ctx, reason)),
         };
         stall::name_turn(api.spec().name);
+        match api {
+            ApiKey::Produce => self.start_produce(slot, ctx, body, held),
+            _ => self.start_other(api, slot, ctx, body, held).map(|()| None),
+        }
+    }
+
+    #[inline(never)]
+    fn start_other(&mut self, api: ApiKey, slot: Slot, ctx: RequestContext, body: Bytes, held: HeldMemory) -> Result<(), Closing> {
         let timed = self.shard.quotas.times_requests();
-        // Pinned before it is wrapped, or each wrapper would copy it.
-        let beginning = pin!(dispatch::begin(&self.shard, api, ctx.clone(), body));
-        let beginning = AssertUnwindSafe(beginning).catch_unwind();
-        let begun = if timed { throttle::timed(Rc::clone(&ctx.track), beginning).await } else { beginning.await };
+        let charging = timed.then(|| work::Charging::begin(Rc::clone(&ctx.track) as _));
+        let begun = catch_unwind(AssertUnwindSafe(|| dispatch::begin_unordered(&self.shard, api, ctx.clone(), body)));
+        drop(charging);
         let future = match begun {
             Ok(Begun::Pending(future)) if timed => BoxedFuture::new(throttle::timed(Rc::clone(&ctx.track), future)),
             Ok(Begun::Done(Err(HandlerError::Close(reason)))) => return Err(self.unanswerable(slot, &ctx, reason)),

@@ -6,12 +6,12 @@ use std::time::Instant;
 
 use super::{Closing, Connection};
 use crate::limits;
-use crate::time;
+use crate::time::{self, Tick};
 
 /// The state that the sweeper checks.
 pub(super) struct Progress {
     /// Time of the last byte received or sent, or of the last response.
-    pub(super) active_at: Cell<Instant>,
+    pub(super) active_at: Cell<Tick>,
     /// Start of the current deadline of a partial frame, and the bytes that must have arrived by its end.
     pub(super) frame_at: Cell<Option<Instant>>,
     pub(super) frame_due_bytes: Cell<usize>,
@@ -24,7 +24,7 @@ pub(super) struct Progress {
 impl Progress {
     pub(super) fn new() -> Progress {
         Progress {
-            active_at: Cell::new(time::now()),
+            active_at: Cell::new(time::tick()),
             frame_at: Cell::new(None),
             frame_due_bytes: Cell::new(0),
             awaits_many: Cell::new(false),
@@ -44,7 +44,7 @@ impl Connection {
         // A slow client has until the next sweep to show what it has sent.
         let is_unread = self.progress.awaits_many.get() && self.wake_from(1).is_ok();
         // The reader of a mute that has just ended may not have run yet.
-        let active_at = self.progress.active_at.get();
+        let active_at = self.active_at();
         let quiet = now.saturating_duration_since(self.muted_until.get().map_or(active_at, |until| until.max(active_at)));
         let is_idle = idle_ms >= 0 && quiet.as_millis() as i64 >= idle_ms && !is_unread;
         if let Some(since) = self.progress.frame_at.get()

@@ -1,142 +1,211 @@
-//! The sending side of a connection: a loop that sends finished responses in order.
+//! The sending side of a connection: sends finished responses in order, and counts their requests.
 //!
-//! The loop belongs to a task, but the task that has finished a response polls it in its own turn, with the waker of the loop's task. So a
-//! response that the socket takes at once wakes nobody, and whatever the loop has to wait for wakes its own task.
+//! It has a task, but the task that has finished a response sends it in its own turn, with the waker of the writer's task. So a response
+//! that the socket takes at once wakes nobody, and whatever the writer has to wait for wakes its own task.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::io;
 use std::rc::Rc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use coreline_wire::api::ApiKey;
-use futures_util::future::LocalBoxFuture;
+use futures_util::FutureExt;
 
 use super::{Closing, Connection};
-use crate::metrics::{Counter, ShardMetrics};
-use crate::net::send;
+use crate::metrics::Counter;
+use crate::net::send::{self, AtOnce, Waits};
 use crate::request::Chunk;
 use crate::runtime::credits::WakerCell;
 use crate::runtime::task_queue::{self, Queue, Task};
 use crate::runtime::{busy, stall};
+use crate::spare::BoxedFuture;
 use crate::stage::{LONG_WAIT_US, Stage, StageStamps};
 use crate::time::monotonic_us;
 
-/// The loop of one connection.
+/// That of one connection.
 #[derive(Default)]
 pub(super) struct Writer {
-    /// `None` once it has ended. It holds the connection until then.
-    sending: RefCell<Option<LocalBoxFuture<'static, ()>>>,
+    sending: RefCell<Sending>,
     /// Has the waker of its task while it waits for the next response.
     idle: WakerCell,
 }
 
-impl Writer {
-    fn poll(&self, context: &mut Context<'_>) -> Poll<()> {
-        let mut sending = self.sending.borrow_mut();
-        let polled = sending.as_mut().map_or(Poll::Ready(()), |sending| sending.as_mut().poll(context));
-        if polled.is_ready() {
-            *sending = None;
-        }
-        polled
-    }
+/// The responses that are sent together.
+#[derive(Default)]
+struct Sending {
+    parts: VecDeque<Chunk>,
+    answered: Vec<(ApiKey, StageStamps)>,
+    state: State,
 }
 
-/// Ends the loop with its task, also if that is cancelled before its first poll.
-struct EndsLoop(Rc<Connection>);
+#[derive(Default)]
+enum State {
+    #[default]
+    Idle,
+    /// The reactor sends them with those of other connections.
+    InRing,
+    /// They take several calls, or wait for the socket or the disk. The future has the parts and the connection until it ends.
+    InSteps(BoxedFuture<(VecDeque<Chunk>, Waits, io::Result<()>)>),
+    Ended,
+}
 
-impl Drop for EndsLoop {
+/// Ends the writer with its task, also if that is cancelled before its first poll.
+struct EndsWriter(Rc<Connection>);
+
+impl Drop for EndsWriter {
     fn drop(&mut self) {
-        self.0.writer.sending.take();
+        self.0.writer.sending.replace(Sending { state: State::Ended, ..Sending::default() });
     }
 }
 
-/// Starts the loop and its task, which runs until sending fails or it is cancelled.
-pub(super) fn start(connection: &Rc<Connection>, metrics: Rc<ShardMetrics>) -> Task<()> {
-    connection.writer.sending.replace(Some(Box::pin(write_loop(Rc::clone(connection), metrics))));
-    let owner = EndsLoop(Rc::clone(connection));
-    task_queue::spawn(Queue::Net, "send", poll_fn(move |context| owner.0.writer.poll(context)))
+/// Starts the task, which runs until sending fails or it is cancelled.
+pub(super) fn start(connection: &Rc<Connection>) -> Task<()> {
+    let owner = EndsWriter(Rc::clone(connection));
+    task_queue::spawn(Queue::Net, "send", poll_fn(move |context| owner.0.poll_writer(context)))
 }
 
 impl Connection {
     /// Sends the responses that are next in order: in the caller's turn, unless that is used up.
-    pub(super) fn send_finished(&self) {
+    pub(super) fn send_finished(self: &Rc<Self>) {
         if !self.pipeline.borrow().front_is_done() {
             return;
         }
-        // Without a waker the loop is under way, and comes to these responses by itself.
+        // Without a waker the writer is under way, and comes to these responses by itself.
         let Some(waker) = self.writer.idle.take() else { return };
-        if stall::is_turn_used_up() || self.writer.poll(&mut Context::from_waker(&waker)).is_ready() {
+        if stall::is_turn_used_up() || self.poll_writer(&mut Context::from_waker(&waker)).is_ready() {
             waker.wake();
         }
     }
 
     /// The same for a request that has waited in a task of its own.
-    pub(super) fn send_after_wait(&self) {
+    pub(super) fn send_after_wait(self: &Rc<Self>) {
         if self.in_flight() == 1 {
             self.send_finished();
         } else if self.pipeline.borrow().front_is_done() {
-            // The same flush may have ended the waits of the others. They run before the loop's task, which sends for all at once.
+            // The waits of others may have ended too. They run before the writer's task, which sends for all at once.
             self.writer.idle.wake();
         }
     }
-}
 
-async fn write_loop(connection: Rc<Connection>, metrics: Rc<ShardMetrics>) {
-    let mut parts = VecDeque::new();
-    let mut answered: Vec<(ApiKey, StageStamps)> = Vec::new();
-    loop {
-        {
-            let pipeline = &connection.pipeline;
-            connection.writer.idle.wait_until(|| pipeline.borrow().front_is_done()).await;
+    /// Ready when nothing can be sent any more.
+    fn poll_writer(self: &Rc<Self>, cx: &mut Context<'_>) -> Poll<()> {
+        let sending = &mut *self.writer.sending.borrow_mut();
+        loop {
+            let first_call = match &mut sending.state {
+                State::Ended => return Poll::Ready(()),
+                State::Idle if !self.pipeline.borrow().front_is_done() => {
+                    self.writer.idle.set(cx.waker());
+                    return Poll::Pending;
+                }
+                State::Idle => {
+                    self.take_finished(sending);
+                    match send::at_once(&self.transport, &sending.parts) {
+                        AtOnce::Called(result) => result,
+                        AtOnce::Unsuited => Ok(0),
+                        AtOnce::InRing => {
+                            sending.state = State::InRing;
+                            continue;
+                        }
+                    }
+                }
+                State::InRing => ready!(self.transport.poll_sent(cx)),
+                State::InSteps(steps) => {
+                    let (parts, waits, result) = ready!(steps.poll_unpin(cx));
+                    sending.parts = parts;
+                    self.end_sending(sending, &waits, result);
+                    continue;
+                }
+            };
+            match first_call {
+                Ok(0) => {}
+                Ok(bytes) => {
+                    send::remove_sent(&mut sending.parts, bytes);
+                    self.count_sent(bytes);
+                }
+                Err(error) if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) => {}
+                Err(error) => {
+                    self.end_sending(sending, &Waits::default(), Err(error));
+                    continue;
+                }
+            }
+            if sending.parts.is_empty() {
+                self.end_sending(sending, &Waits::default(), Ok(()));
+            } else {
+                sending.state = State::InSteps(Rc::clone(self).send_in_steps(std::mem::take(&mut sending.parts)));
+            }
         }
-        connection.is_sending.set(true);
-        let (resumed_us, mut waits) = (busy::resumed_us(), send::Waits::default());
-        while let Some(outgoing) = { connection.pipeline.borrow_mut().take_ready() } {
-            parts.push_back(Chunk::Bytes(outgoing.head));
-            parts.extend(outgoing.chunks);
+    }
+
+    #[inline]
+    fn take_finished(&self, sending: &mut Sending) {
+        self.is_sending.set(true);
+        let resumed_us = busy::resumed_us();
+        while let Some(outgoing) = { self.pipeline.borrow_mut().take_ready() } {
+            if !outgoing.head.is_empty() {
+                sending.parts.push_back(Chunk::Bytes(outgoing.head));
+            }
+            if !outgoing.chunks.is_empty() {
+                sending.parts.extend(outgoing.chunks);
+            }
             if let Some((api, mut stamps)) = outgoing.request {
                 if resumed_us >= stamps.last_us() + LONG_WAIT_US {
                     busy::mark(&mut stamps, Stage::OrderWait, resumed_us);
                 }
-                connection.watch_reader(api, &stamps, outgoing.bytes);
-                answered.push((api, stamps));
+                self.watch_reader(api, &stamps, outgoing.bytes);
+                sending.answered.push((api, stamps));
             }
-        }
-        let sent = send::send_timed(&connection.transport, &mut parts, &mut waits, |bytes| {
-            metrics.add(Counter::BytesSent, bytes as u64);
-            connection.pipeline.borrow_mut().sent(bytes);
-            connection.progress.active_at.set(busy::resumed());
-            connection.room.wake();
-        })
-        .await;
-        let now_us = monotonic_us();
-        for (api, mut stamps) in answered.drain(..) {
-            stamps.spend(Stage::ReaderWait, waits.reader_us, now_us);
-            stamps.spend(Stage::DiskRead, waits.disk_us, now_us);
-            busy::mark(&mut stamps, Stage::Send, now_us);
-            metrics.request(api, &stamps);
-            if api == ApiKey::Produce {
-                connection.quotas.objective.answered(stamps.total_us());
-            }
-            metrics.sample(api, &stamps, || connection.sender());
-        }
-        connection.is_sending.set(false);
-        // A request without a response frees its slot too.
-        connection.room.wake();
-        if let Err(error) = sent {
-            let gone =
-                matches!(error.kind(), io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset | io::ErrorKind::ConnectionAborted);
-            connection.close(match gone {
-                true => Closing::Peer,
-                false => Closing::Fault { request: None, reason: format!("sending an answer: {error}") },
-            });
-            return;
-        }
-        if connection.transport.is_spent() && !connection.draining.get() {
-            tracing::info!(peer = %connection.state.peer, "closing a connection after its answers, because TLS 1.2 or the kernel cannot change its key");
-            connection.drain();
         }
     }
+
+    fn send_in_steps(self: Rc<Self>, mut parts: VecDeque<Chunk>) -> BoxedFuture<(VecDeque<Chunk>, Waits, io::Result<()>)> {
+        BoxedFuture::made_by(|| async move {
+            let mut waits = Waits::default();
+            let result = send::send_timed(&self.transport, &mut parts, &mut waits, |bytes| self.count_sent(bytes)).await;
+            (parts, waits, result)
+        })
+    }
+
+    #[inline]
+    fn count_sent(&self, bytes: usize) {
+        self.metrics.add(Counter::BytesSent, bytes as u64);
+        self.pipeline.borrow_mut().sent(bytes);
+        self.progress.active_at.set(busy::resumed());
+        self.room.wake();
+    }
+
+    fn end_sending(&self, sending: &mut Sending, waits: &Waits, result: io::Result<()>) {
+        let now_us = monotonic_us();
+        for (api, stamps) in &mut sending.answered {
+            if waits.reader_us > 0 || waits.disk_us > 0 {
+                stamps.spend(Stage::ReaderWait, waits.reader_us, now_us);
+                stamps.spend(Stage::DiskRead, waits.disk_us, now_us);
+            }
+            busy::mark(stamps, Stage::Send, now_us);
+            self.metrics.request(*api, stamps);
+            if *api == ApiKey::Produce {
+                self.quotas.objective.answered(stamps.total_us());
+            }
+            self.metrics.sample(*api, stamps, || self.sender());
+        }
+        sending.answered.clear();
+        self.is_sending.set(false);
+        // A request without a response frees its slot too.
+        self.room.wake();
+        sending.state = if result.is_ok() { State::Idle } else { State::Ended };
+        match result {
+            Err(error) if is_gone(&error) => self.close(Closing::Peer),
+            Err(error) => self.close(Closing::Fault { request: None, reason: format!("sending an answer: {error}") }),
+            Ok(()) if self.transport.is_spent() && !self.draining.get() => {
+                tracing::info!(peer = %self.state.peer, "closing a connection after its answers, because TLS 1.2 or the kernel cannot change its key");
+                self.drain();
+            }
+            Ok(()) => {}
+        }
+    }
+}
+
+fn is_gone(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset | io::ErrorKind::ConnectionAborted)
 }

@@ -86,6 +86,9 @@ impl<D: Disk> Partition<D> {
     /// The first offset that clients may read, in either tier.
     pub fn log_start(&self) -> Offset {
         let local_start = self.log.log_start_offset();
+        if !self.has_tier() {
+            return local_start;
+        }
         // A new leader's high watermark may not have reached the committed start yet.
         self.tier().map_or(local_start, |tier| tier.entry.start_with(local_start).min(self.high_watermark.get().max(local_start)))
     }

@@ -369,7 +369,7 @@ fn start_request<Q: MeshRequest, R: Send + 'static>(
                 standby.waker().wake_by_ref();
             }
             let (owner, pulse) = (Rc::downgrade(lane), Arc::clone(&lane.pulse));
-            let task = standby.take_over("forwarded_request", async move {
+            let task = standby.take_over(stall::FORWARDED, async move {
                 let reply = if parks { parked(pulse, future).await } else { future.await };
                 drop(work);
                 if let Some(lane) = owner.upgrade()

@@ -23,7 +23,7 @@ subject! {
     journal_memory_bytes: i64 =
         "journal.memory.bytes" => Spec::new("8388608").range(0, 1024 * 1024 * 1024).unit(Unit::Bytes);
     /// Batches of at least this size are written only to their segment, not to the journal too, and are acknowledged after its flush.
-    /// -1 chooses by the disk's speed and load; 0 means none. Coreline's own.
+    /// -1 chooses by the bytes that wait in a partition; 0 means none. Coreline's own.
     journal_bypass_bytes: i64 = "journal.bypass.bytes" => Spec::new("-1").range(-1, 1024 * 1024 * 1024).unit(Unit::Bytes);
     /// More memory per shard in `journal.memory.dir`, in which the records of busy `replicated` and `memory` partitions wait for their
     /// segment, without the journal. They are acknowledged at once and flushed within about 100 ms. The memory is taken when the first

@@ -15,6 +15,7 @@ use futures_util::future::select;
 use futures_util::stream::{self, StreamExt};
 
 use super::loose::Run;
+use super::pace::Streak;
 use super::placed::Placed;
 use super::settle::BoundRun;
 use crate::error::StorageError;
@@ -44,7 +45,6 @@ pub(crate) async fn run<D: Disk>(store: &ShardLogs<D>) -> Result<Infallible, Sto
         let awaited_frame = Box::pin(round(store)).await?;
         bulk.rounds_done.set(bulk.rounds_begun.get());
         bulk.progress.notify();
-        store.observe_device();
         if bulk.placed_bytes() / SPACE_LOOK_BYTES > placed_before / SPACE_LOOK_BYTES {
             // That task looks at the free space, for which no round should wait.
             store.wake_background();
@@ -95,7 +95,7 @@ async fn round<D: Disk>(store: &ShardLogs<D>) -> Result<Option<Ticket>, StorageE
 /// The `Placed` entry of a run, if placing it pays.
 fn describe<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, run: &Run) -> Option<Vec<u8>> {
     let (state, bytes, alignment) = (log.state.borrow(), (run.to - run.from) as usize, store.disk.alignment());
-    if state.deleted || bytes < store.bulk.pace.borrow().run_bytes_min(run.is_in_arena) || bytes <= run.to as usize % alignment {
+    if state.deleted || bytes < store.bulk.pace.borrow().run_bytes_min() || bytes <= run.to as usize % alignment {
         return None;
     }
     let hashed = state.segments.get(run.segment_base)?.sums.marks().end;
@@ -163,8 +163,16 @@ fn bind<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>, run: &Run, placed:
         state.loose.anchored(ticket);
         let file_end = run.to - run.to % store.disk.alignment() as u32;
         state.loose.settling.add(BoundRun { segment_base: run.segment_base, file_end, next_offset: Offset::new(last.next_offset()) });
-        store.bulk.placed_bytes.set(store.bulk.placed_bytes() + u64::from(run.to - run.from));
+        let bytes = run.to - run.from;
+        store.bulk.placed_bytes.set(store.bulk.placed_bytes() + u64::from(bytes));
+        if run.is_in_arena {
+            store.bulk.behind_bytes.set(store.bulk.behind_bytes() + u64::from(bytes));
+        } else {
+            state.loose.streak = Streak::after(bytes as usize, store.disk.now());
+        }
     } else {
+        state.loose.streak = Streak::default();
+        store.bulk.journaled_bytes.update(|all| all + u64::from(run.to - run.from));
         for (position, header, bytes) in &batches {
             let ticket = store.journal.push_held(entry(EntryKind::Batch, *position, header, header), bytes.as_ref())?;
             state.tail.bind(run.segment_base, *position, position + header.size_bytes() as u32, ticket);

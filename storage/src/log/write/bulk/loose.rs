@@ -6,6 +6,7 @@
 use coreline_wire::ids::Offset;
 
 use super::behind::Intake;
+use super::pace::Streak;
 use super::settle::Settling;
 use crate::journal::Ticket;
 
@@ -37,6 +38,7 @@ pub(crate) struct Loose {
     /// What has become of earlier runs.
     pub(crate) settling: Settling,
     pub(crate) intake: Intake,
+    pub(crate) streak: Streak,
 }
 
 impl Loose {

@@ -1,4 +1,4 @@
-//! Bulk data is written once: large batches go to their segments, and the journal gets only a description of them.
+//! Bulk data is written once: long runs of batches go to their segments, and the journal gets only a description of them.
 //!
 //! A batch without a journal entry is *loose*, and so are all later batches of its log. The binder *binds* them in rounds: it *places* a
 //! long run (makes its whole blocks durable in the segment, then pushes a `Placed` entry) and copies a short one into the journal. A
@@ -8,7 +8,7 @@
 //! | file | owns |
 //! |---|---|
 //! | `loose.rs` | the loose batches of one log, and its anchor; pure |
-//! | `pace.rs` | the size from which a batch is large, by what the device does; pure |
+//! | `pace.rs` | which batches are worth placing, by the run that their log gathers; pure |
 //! | `behind.rs` | which logs are written behind, and how their producers slow down; pure |
 //! | `binder.rs` | the rounds |
 //! | `placed.rs` | the bytes of a `Placed` entry; pure |
@@ -46,6 +46,9 @@ pub(crate) struct Bulk<D: Disk> {
     /// The current round has begun to use files.
     uses_files: Cell<bool>,
     placed_bytes: Cell<u64>,
+    behind_bytes: Cell<u64>,
+    /// Bytes of batches that were copied into the journal, at once or by a round.
+    pub(crate) journaled_bytes: Cell<u64>,
     work: Notify,
     /// A round or a write has ended, or the store has failed.
     pub(in crate::log) progress: Notify,
@@ -63,6 +66,8 @@ impl<D: Disk> Bulk<D> {
             rounds_done: Cell::new(0),
             uses_files: Cell::new(false),
             placed_bytes: Cell::new(0),
+            behind_bytes: Cell::new(0),
+            journaled_bytes: Cell::new(0),
             work: Notify::default(),
             progress: Notify::default(),
         }
@@ -99,6 +104,11 @@ impl<D: Disk> Bulk<D> {
     /// Bytes of batches that were placed so far.
     pub(crate) fn placed_bytes(&self) -> u64 {
         self.placed_bytes.get()
+    }
+
+    /// Those of them that came from the arena.
+    pub(crate) fn behind_bytes(&self) -> u64 {
+        self.behind_bytes.get()
     }
 
     /// Sets a flag for as long as the result lives.

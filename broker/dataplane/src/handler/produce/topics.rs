@@ -1,0 +1,78 @@
+//! Decides which batches of a Produce request a client may send, and keeps that verdict for the next requests of its connection.
+
+use bytes::Bytes;
+use coreline_wire::acl::ResourceType;
+use coreline_wire::error_code::ErrorCode;
+use coreline_wire::record::BatchHeader;
+
+use crate::config::authorization::Mode;
+use crate::handler::listed::ListedTopic;
+use crate::metadata::image::GROUP_OFFSETS_TOPIC;
+use crate::partition::messages::Produced;
+use crate::request::RequestContext;
+use crate::request::handles::{Handles, Writable};
+use crate::security::gate::Gate;
+use crate::shard::Shard;
+
+/// The client id that may write to internal topics: Kafka's admin client.
+const ADMIN_CLIENT_ID: &str = "__admin_client";
+/// First version with topic ids (KIP-516).
+const TOPIC_ID_VERSION_MIN: i16 = 13;
+
+/// The topic of a request, or the answer for all its partitions.
+#[inline]
+pub(super) fn resolve(shard: &Shard, ctx: &RequestContext, topic: &ListedTopic) -> Result<Writable, Box<Produced>> {
+    let mut handles = ctx.connection.written.borrow_mut();
+    handles.follow(&shard.authorizer.borrow());
+    let by_id = ctx.api_version >= TOPIC_ID_VERSION_MIN;
+    match handles.find(|name, id| if by_id { id == topic.id } else { topic.name == name }) {
+        Some(known) => Ok(known),
+        None => look_up(shard, ctx, topic, &mut handles),
+    }
+}
+
+fn look_up(shard: &Shard, ctx: &RequestContext, topic: &ListedTopic, handles: &mut Handles) -> Result<Writable, Box<Produced>> {
+    let (image, gate, by_id) = (shard.image(), shard.gate(ctx), ctx.api_version >= TOPIC_ID_VERSION_MIN);
+    let refuse = |code| Box::new(Produced::failed(code, None));
+    let found = if by_id { image.topic(topic.id) } else { image.topic_by_name(&topic.name) };
+    let name = if by_id { &*found.ok_or_else(|| refuse(ErrorCode::UnknownTopicId))?.name } else { &*topic.name };
+    if let Some(code) = gate.topic_refusal(name, by_id) {
+        return Err(refuse(code));
+    }
+    let found = found.ok_or_else(|| refuse(ErrorCode::UnknownTopicOrPartition))?;
+    let writable = Writable { id: found.id, partitions: found.partitions.len() };
+    if found.is_internal() {
+        let why = || Some(format!("Only the broker writes to the internal topic {}", found.name));
+        let may_write = may_write_internal(&gate, &found.name, ctx.client_id.as_deref());
+        return if may_write { Ok(writable) } else { Err(Box::new(Produced::failed(ErrorCode::InvalidTopicException, why()))) };
+    }
+    // In the mode between these two, a request may have passed that has to be reported each time.
+    if gate.is_off() || gate.is_on() {
+        handles.keep(&found.name, writable);
+    }
+    Ok(writable)
+}
+
+/// A transactional batch needs the right on the transactional id, whatever the rest of the request says. A partition takes one batch.
+#[inline]
+pub(super) fn transaction_refusal<'a>(
+    shard: &Shard,
+    ctx: &RequestContext,
+    id: Option<&str>,
+    mut batches: impl Iterator<Item = &'a Bytes>,
+) -> Option<ErrorCode> {
+    let is_transactional = |records: &Bytes| BatchHeader::parse(records).is_ok_and(|header| header.attributes.is_transactional());
+    if shard.authorizer.borrow().mode == Mode::Off || !batches.any(is_transactional) {
+        return None;
+    }
+    let gate = shard.gate(ctx);
+    match id {
+        Some(id) => gate.refusal(ResourceType::TransactionalId, id),
+        None => gate.is_on().then_some(ErrorCode::TransactionalIdAuthorizationFailed),
+    }
+}
+
+/// Whether a client may append to an internal topic. A forged state of transactions would commit or abort those of others.
+fn may_write_internal(gate: &Gate<'_>, topic: &str, client_id: Option<&str>) -> bool {
+    client_id == Some(ADMIN_CLIENT_ID) && topic == GROUP_OFFSETS_TOPIC && gate.cluster()
+}

@@ -1,0 +1,160 @@
+//! Validates a batch for its partition: on the shard's thread, on one of the pool, or twice if it names a schema that is new here.
+//!
+//! Caller: `appending.rs`. `recode.rs` has the rules for the records.
+
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Instant;
+
+use bytes::Bytes;
+use coreline_storage::AppendError;
+use coreline_storage::io::Disk;
+use coreline_wire::TopicPartition;
+use coreline_wire::record::batch::{BatchHeader, Origin, RawBatch, ValidBatch};
+
+use super::append::{in_log, not_appended};
+use super::messages::{Appender, Produced};
+use super::recode::{self, ReadHere, Unread};
+use super::schema_check::{SchemaCheck, UNSURE};
+use super::{Partition, PartitionConfig, PartitionManager};
+use crate::runtime::blocking::compute;
+use crate::runtime::task_queue::{self, Queue, Task};
+use crate::time;
+
+/// State of a batch's validation.
+pub(super) enum Validation {
+    Done(ValidBatch),
+    /// The validation runs on a thread of the pool.
+    Running(Task<Result<ValidBatch, Produced>>),
+    /// The batch may name a schema that this node has not heard of yet. Its records are kept for a second validation.
+    Unsure(Box<(Result<Validation, Produced>, Bytes, Instant)>),
+}
+
+/// The partition, if this node leads it, and in the epoch that the appender expects.
+#[inline]
+pub(super) fn leading<D: Disk>(
+    partitions: &PartitionManager<D>,
+    id: TopicPartition,
+    appender: Appender,
+) -> Result<Rc<Partition<D>>, Produced> {
+    let partition = partitions.get(id);
+    let partition = partition.and_then(|partition| partition.check_epoch(appender.leader_epoch()).map(|()| partition));
+    partition.map_err(|code| Produced::failed(code, None))
+}
+
+/// Begins a validation. One that takes long continues on another thread.
+#[inline]
+pub(super) fn begin<D: Disk>(
+    partitions: &PartitionManager<D>,
+    partition: &Partition<D>,
+    records: Bytes,
+    appender: Appender,
+    now_ms: i64,
+) -> Result<Validation, Produced> {
+    let config = partition.config();
+    if config.schemas.is_none() {
+        return validate(partition, records, &config, appender, None, now_ms);
+    }
+    let schemas = schema_check(partitions, &config, false);
+    match validate(partition, records.clone(), &config, appender, schemas, now_ms) {
+        Ok(Validation::Done(batch)) => Ok(Validation::Done(batch)),
+        Err(refused) if refused.error != UNSURE => Err(refused),
+        first => Ok(Validation::Unsure(Box::new((first, records, time::now())))),
+    }
+}
+
+/// Waits for the end of a validation.
+pub(super) async fn end<D: Disk>(
+    partitions: &PartitionManager<D>,
+    id: TopicPartition,
+    validation: Validation,
+    appender: Appender,
+) -> Result<ValidBatch, Produced> {
+    match validation {
+        Validation::Done(batch) => Ok(batch),
+        Validation::Running(validation) => validation.await,
+        Validation::Unsure(unsure) => Box::pin(settle(partitions, id, *unsure, appender)).await,
+    }
+}
+
+fn schema_check<D: Disk>(partitions: &PartitionManager<D>, config: &PartitionConfig, is_current: bool) -> Option<SchemaCheck> {
+    config.schemas.map(|rules| SchemaCheck { rules, image: Arc::clone(&partitions.image().schemas), is_current })
+}
+
+/// Finishes a validation. After an unknown schema id it catches up with the controller, and validates again.
+async fn settle<D: Disk>(
+    partitions: &PartitionManager<D>,
+    id: TopicPartition,
+    (first, records, arrived): (Result<Validation, Produced>, Bytes, Instant),
+    appender: Appender,
+) -> Result<ValidBatch, Produced> {
+    let finish = async |validation: Result<Validation, Produced>| match validation? {
+        Validation::Done(batch) => Ok(batch),
+        Validation::Running(validation) => validation.await,
+        Validation::Unsure(_) => Err(Produced::failed(UNSURE, None)),
+    };
+    let again = async |is_current: bool| {
+        let partition = leading(partitions, id, appender)?;
+        let config = partition.config();
+        finish(validate(&partition, records.clone(), &config, appender, schema_check(partitions, &config, is_current), time::now_ms()))
+            .await
+    };
+    let is_unsure = |outcome: &Result<ValidBatch, Produced>| outcome.as_ref().is_err_and(|refused| refused.error == UNSURE);
+    let mut outcome = finish(first).await;
+    // A batch before this one in the queue may have waited for the same schema.
+    if is_unsure(&outcome) {
+        outcome = again(false).await;
+    }
+    match partitions.catch_up.get() {
+        Some(catch_up) if is_unsure(&outcome) && catch_up(arrived).await => again(true).await,
+        _ => outcome,
+    }
+}
+
+fn validate<D: Disk>(
+    partition: &Partition<D>,
+    records: Bytes,
+    config: &PartitionConfig,
+    appender: Appender,
+    schemas: Option<SchemaCheck>,
+    now_ms: i64,
+) -> Result<Validation, Produced> {
+    let origin = match appender {
+        Appender::Client { zstd_allowed } => Origin::Client { zstd_allowed },
+        Appender::Coordinator { .. } => Origin::Broker,
+    };
+    let (bytes, most) = (records.len(), config.log.max_message_bytes as usize);
+    if origin != Origin::Broker && bytes > most && BatchHeader::parse(&records).is_ok_and(|header| header.size_bytes() == bytes) {
+        // Refuse it before any other check and before decompression. The log refuses a batch that becomes too large later.
+        return Err(not_appended(&AppendError::TooLarge { bytes, bytes_max: most }));
+    }
+    let batch = RawBatch::new(records).validate(origin).map_err(|error| {
+        let refused = Produced::failed(error.error_code(), Some(error.to_string()));
+        if error.is_before_log() { refused } else { in_log(partition, refused) }
+    })?;
+    if origin == Origin::Broker {
+        // The topic's settings do not apply to the coordinator's batches, so that groups always work.
+        return Ok(Validation::Done(batch));
+    }
+    if schemas.is_none() && recode::is_plainly_right(&batch, config, now_ms) {
+        return Ok(Validation::Done(batch));
+    }
+    read(partition, batch, config, schemas, now_ms)
+}
+
+#[inline(never)]
+fn read<D: Disk>(
+    partition: &Partition<D>,
+    batch: ValidBatch,
+    config: &PartitionConfig,
+    schemas: Option<SchemaCheck>,
+    now_ms: i64,
+) -> Result<Validation, Produced> {
+    let unread = Unread::new(batch, config, (Arc::clone(&partition.topic), partition.id.partition), now_ms).with_schemas(schemas);
+    match unread.read_here() {
+        ReadHere::Read(read) => read.map(Validation::Done).map_err(|refused| in_log(partition, refused)),
+        ReadHere::TakesLong(unread) => {
+            Ok(Validation::Running(task_queue::spawn(Queue::Produce, "validation", compute(move || unread.read()))))
+        }
+    }
+}
