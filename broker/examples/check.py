@@ -1,6 +1,7 @@
 """Runs each application through kill -9 of the broker and of itself, and checks every result."""
 
 import json
+import random
 import signal
 import socket
 import subprocess
@@ -17,6 +18,9 @@ from pathlib import Path
 
 from kit.broker import Broker
 from kit.kafka import Kafka, Record, header, text
+
+# Below the ports that the kernel gives out, which another trial could get meanwhile.
+PORTS = random.sample(range(12000, 20000), 100)
 
 
 class Trial:
@@ -190,9 +194,11 @@ def event_driven(trial: Trial) -> str:
 
 
 def free_port(kind: socket.SocketKind) -> int:
-    with socket.socket(type=kind) as probe:
-        probe.bind(("127.0.0.1", 0))
-        return int(probe.getsockname()[1])
+    while True:
+        port = PORTS.pop()
+        with suppress(OSError), socket.socket(type=kind) as probe:
+            probe.bind(("127.0.0.1", port))
+            return port
 
 
 def run(scenario: Callable[[Trial], str]) -> None:
