@@ -15,7 +15,7 @@ style() {
 }
 
 types() {
-  "$tools/bin/mypy" --strict --cache-dir "$tools/cache-$part" "$@"
+  MYPYPATH=$root/bench-harness "$tools/bin/mypy" --strict --cache-dir "$tools/cache-$part" "$@"
 }
 
 part_tools() {
@@ -50,7 +50,7 @@ part_single-files() {
   local trace=bench-harness/baseline/trace cost=broker/tests/console/cost.py
   style --line-length 140 --target-version py311 --config 'lint.select = ["B", "E", "F", "I", "RUF", "SIM", "UP"]' $trace
   style --line-length 140 --config bench-harness/soak/pyproject.toml $cost
-  MYPYPATH=bench-harness types $trace $cost
+  types $trace $cost
   style --line-length 140 --target-version py311 --config 'lint.select = ["E4", "E9", "F", "I", "UP"]' broker/tests/faults/{proxy,sessions}.py
 }
 

@@ -1,17 +1,18 @@
 """Transactions with Coreline and Apache Kafka in one run, in alternating blocks; transactions.sh starts it and says what it measures."""
 
 import argparse
-import contextlib
-import socket
 import statistics
 import subprocess
 import sys
-import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import confluent_kafka
+
+import rig.coreline
+import rig.kafka
+import rig.stage
 
 options = argparse.ArgumentParser(description=__doc__)
 options.add_argument("libs", help="the folder with the jars of Kafka and Streams")
@@ -25,53 +26,18 @@ options.add_argument("--shards", default="1", help="of Coreline (1)")
 options.add_argument("--work", default=".", help="the data go to a temporary folder below this one, which must be on a disk")
 options = options.parse_args()
 
-CLASSES = ["-Dorg.slf4j.simpleLogger.defaultLogLevel=error", "-cp", f"{Path(options.libs).resolve()}/*"]
+LIBS = Path(options.libs).resolve()
+NO_DELAY = "group.initial.rebalance.delay.ms=0"
+KAFKA = ["transaction.state.log.replication.factor=1", "transaction.state.log.min.isr=1"]
+KAFKA += ["log.segment.delete.delay.ms=0", NO_DELAY]
 GUARANTEES = ["at_least_once", "exactly_once_v2"]
 FLUSHING = "Kafka, flushing"
 # It runs in the client's process, stores nothing and never makes a client back off.
 MOCK = "librdkafka's mock"
 
 
-def free_port():
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        return listener.getsockname()[1]
-
-
-def coreline(address, *arguments, check=True):
-    done = subprocess.run([options.coreline, *arguments, "-b", address], capture_output=True, text=True)
-    if check and done.returncode:
-        sys.exit(f"coreline {' '.join(arguments)}: {done.stderr}")
-    return done.returncode == 0
-
-
-def start(stack, command, work, **streams):
-    process = subprocess.Popen(command, cwd=work, text=True, **streams)
-    stack.callback(process.wait)
-    stack.callback(process.kill)
-    return process
-
-
-def start_broker(stack, work, name):
-    address, controller, log = f"127.0.0.1:{free_port()}", f"127.0.0.1:{free_port()}", work / f"{name}.log"
-    if name == "Kafka":
-        (work / "server.properties").write_text(
-            f"process.roles=broker,controller\nnode.id=1\ncontroller.quorum.voters=1@{controller}\ncontroller.listener.names=CONTROLLER\n"
-            f"listeners=PLAINTEXT://{address},CONTROLLER://{controller}\nlog.dirs=kafka\ngroup.initial.rebalance.delay.ms=0\n"
-            "offsets.topic.replication.factor=1\ntransaction.state.log.replication.factor=1\ntransaction.state.log.min.isr=1\n"
-            "log.segment.delete.delay.ms=0\n")
-        format_it = ["kafka.tools.StorageTool", "format", "-t", "7HrZhZ2pQjS0lbcSgkBQ3w", "-c", "server.properties"]
-        subprocess.run(["java", *CLASSES, *format_it], cwd=work, check=True, stdout=subprocess.DEVNULL)
-        command = ["java", "-Xmx1g", "-Xms1g", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", *CLASSES, "kafka.Kafka", "server.properties"]
-    else:
-        command = [options.coreline, "serve", "--listen", address, "--admin-listen", "127.0.0.1:0", "--shards", options.shards,
-                   "--set", "group.initial.rebalance.delay.ms=0"]
-    process = start(stack, command, work, stdout=stack.enter_context(log.open("w")), stderr=subprocess.STDOUT)
-    while not coreline(address, "topic", "create", "single", "--if-not-exists", check=False):
-        if process.poll() is not None:
-            sys.exit(f"{name} has ended:\n{log.read_text()}")
-        time.sleep(0.5)
-    coreline(address, "topic", "create", "input", "-p", "4")
-    return address
+def coreline(address, *arguments):
+    rig.stage.run([options.coreline, *arguments, "-b", address])
 
 
 def librdkafka(address, seconds, producers):
@@ -181,10 +147,19 @@ def show(blocks, rates, failures):
     print("\nJava producers that failed and were replaced, warm-up included:", ", ".join(f"{name} {n}" for name, n in failures.items()))
 
 
-with contextlib.ExitStack() as stack:
-    work = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="transactions-", dir=options.work))).resolve()
-    brokers = {name: start_broker(stack, work, name) for name in ["Kafka", "Coreline"]}
+with rig.stage.staged(options.coreline, options.work, kafka_libs=LIBS) as stage:
+    kafka = rig.kafka.start(stage, KAFKA)
+    ours = rig.coreline.start(stage, "coreline", f"shards={options.shards}", NO_DELAY)
+    brokers = {"Kafka": kafka.address, "Coreline": ours.address}
+    for address in brokers.values():
+        coreline(address, "topic", "create", "single")
+        coreline(address, "topic", "create", "input", "-p", "4")
     print(brokers, file=sys.stderr)
     source = Path(__file__).resolve().with_name("Transactions.java")
-    java = start(stack, ["java", "-Xmx1g", "-XX:+UseParallelGC", *CLASSES, source], work, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
-    show(*measure(brokers, java))
+    line = ["java", "-Xmx1g", "-XX:+UseParallelGC", rig.kafka.QUIET, "-cp", f"{LIBS}/*", source]
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
+    with subprocess.Popen(line, cwd=stage.folder, text=True, **pipes) as java:
+        try:
+            show(*measure(brokers, java))
+        finally:
+            java.kill()

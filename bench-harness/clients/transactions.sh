@@ -18,4 +18,4 @@ if ! "$venv/bin/python" -c 'import confluent_kafka' 2>/dev/null; then
   python3 -m venv "$venv"
   "$venv/bin/pip" install -q --only-binary :all: --require-hashes -r "$tests/start-python/requirements.txt"
 fi
-exec "$venv/bin/python" -B "$here/transactions.py" "$libs" --work "$target" "$@"
+PYTHONPATH=$here/.. exec "$venv/bin/python" -B "$here/transactions.py" "$libs" --work "$target" "$@"

@@ -12,18 +12,17 @@ programs take of the CPU is not. `own` leaves out that time as the broker counts
 import argparse
 import os
 import re
-import shutil
-import signal
 import socket
 import struct
-import subprocess
 import sys
 import time
-import urllib.request
+from pathlib import Path
 
 ROOT = os.path.realpath(os.path.join(os.path.dirname(__file__), "../.."))
 sys.path.insert(0, os.path.join(ROOT, "bench-harness"))
+from rig import coreline  # noqa: E402
 from rig.protocol import ask, batch as record_batch, string  # noqa: E402
+from rig.stage import staged  # noqa: E402
 
 TARGET = os.environ.get("CARGO_TARGET_DIR", os.path.join(ROOT, "target"))
 # The broker's first shard runs on the first of them, this script on the others.
@@ -41,17 +40,15 @@ def main():
     parser.add_argument("--work", default=os.path.join(TARGET, "wide-measure"))
     parser.add_argument("--set", action="append", default=[])
     args = parser.parse_args()
-    shutil.rmtree(args.work, ignore_errors=True)
-    os.makedirs(args.work)
+    os.makedirs(args.work, exist_ok=True)
     args.set += ["group.initial.rebalance.delay.ms=0"]
-    broker = Broker(args)
-    try:
-        pin_this()
-        broker.start()
+    args.set += [f"shards={args.shards}"] if args.shards else []
+    with staged(Path(args.coreline).resolve(), args.work) as stage:
+        broker = coreline.start(stage, "wide", *args.set)
+        stage.create_topic(broker, "first", 1)
+        # Only now, so that the broker sees all CPUs.
+        os.sched_setaffinity(0, CPUS[1:] or CPUS)
         worst = measure(broker, args)
-    finally:
-        broker.kill()
-        shutil.rmtree(args.work, ignore_errors=True)
     print(f"longest turn of all: {worst:g} ms, bound {args.limit:g} ms: {'met' if worst <= args.limit else 'NOT MET'}")
     sys.exit(worst > args.limit)
 
@@ -61,7 +58,7 @@ def measure(broker, args):
     print(f"{'request':<44} {'answer, B':>10} {'own, ms':>9} {'wall, ms':>9} {'turns':>7}")
     with connect(broker.port) as stream:
         group_ready(stream)
-        before = broker.metrics()
+        before = metrics_of(broker)
         for name, rounds, key, version, bodies in requests(args.partitions, args.rounds):
             if not name.startswith(args.only) and not name.startswith("CreateTopics 1"):
                 continue
@@ -69,7 +66,7 @@ def measure(broker, args):
             for body in bodies if rounds is None else [bodies] * rounds:
                 answer = ask(stream, key, version, body() if callable(body) else body)
                 size = len(answer)
-                after = broker.metrics()
+                after = metrics_of(broker)
                 own.append(longest(after, before, "coreline_turn_own_seconds"))
                 wall.append(longest(after, before, "coreline_turn_seconds"))
                 turns.append(int(total(after, "coreline_turn_seconds_count") - total(before, "coreline_turn_seconds_count")))
@@ -105,75 +102,16 @@ def longest(after, before, name):
 # The broker ----------------------------------------------------------------------------------------------------------------------
 
 
-class Broker:
-    def __init__(self, args):
-        self.args = args
-        self.data = os.path.join(args.work, "data")
-        self.log_path = os.path.join(args.work, "log")
-        self.port, self.admin = free_port(), free_port()
-        self.process = None
-
-    def start(self):
-        """Returns when a produce request with acks=all is acknowledged."""
-        command = [self.args.coreline, "serve", "--data-dir", self.data, "--listen", f"127.0.0.1:{self.port}",
-                   "--admin-listen", f"127.0.0.1:{self.admin}"]
-        command += ["--shards", str(self.args.shards)] if self.args.shards else []
-        for setting in self.args.set:
-            command += ["--set", setting]
-        environment = dict(os.environ, NO_COLOR="1")
-        with open(self.log_path, "ab") as log:
-            start = time.monotonic()
-            # Whatever this process keeps to: the broker sees all CPUs, and its first shard takes the first of them.
-            def begin():
-                os.sched_setaffinity(0, CPUS)
-
-            self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, preexec_fn=begin, env=environment)
-        while not accepted(self.port):
-            if self.process.poll() is not None or time.monotonic() - start > 120:
-                with open(self.log_path, encoding="utf-8", errors="replace") as log:
-                    sys.exit(f"the broker does not serve, status {self.process.returncode}:\n{log.read()[-3000:]}")
-            time.sleep(0.001)
-
-    def kill(self):
-        if self.process is not None and self.process.poll() is None:
-            self.process.send_signal(signal.SIGKILL)
-            self.process.wait()
-
-    def metrics(self):
-        with urllib.request.urlopen(f"http://127.0.0.1:{self.admin}/metrics", timeout=30) as answer:
-            lines = answer.read().decode().splitlines()
-        return {line.rsplit(" ", 1)[0]: float(line.rsplit(" ", 1)[1]) for line in lines if not line.startswith("#")}
-
-
-def accepted(port):
-    """Whether a record of a topic of its own is accepted."""
-    topic = string("first")
-    try:
-        with socket.create_connection(("127.0.0.1", port), timeout=60) as stream:
-            ask(stream, 3, 4, struct.pack(">i", 1) + topic + b"\x01")
-            batch = record_batch([b"first"])
-            body = struct.pack(">hhi", -1, -1, 10_000) + struct.pack(">i", 1) + topic + struct.pack(">iii", 1, 0, len(batch)) + batch
-            answer = ask(stream, 0, 7, body)
-            return struct.unpack_from(">h", answer, 4 + len(topic) + 4 + 4)[0] == 0
-    except (OSError, struct.error):
-        return False
+def metrics_of(broker):
+    lines = coreline.exchange(broker.admin_port, "/metrics")[1].splitlines()
+    samples = (line.rsplit(" ", 1) for line in lines if not line.startswith("#"))
+    return {series: float(value) for series, value in samples}
 
 
 def connect(port):
     stream = socket.create_connection(("127.0.0.1", port), timeout=120)
     stream.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     return stream
-
-
-def free_port():
-    with socket.socket() as free:
-        free.bind(("127.0.0.1", 0))
-        return free.getsockname()[1]
-
-
-def pin_this():
-    """Takes this process, and what it starts from now on, off the first CPU; where there is only one, it stays."""
-    os.sched_setaffinity(0, CPUS[1:] or CPUS)
 
 
 def grow(sums, after, before):

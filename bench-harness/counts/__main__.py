@@ -3,16 +3,14 @@
 import argparse
 import contextlib
 import shutil
-import signal
 import sys
-import tempfile
 from pathlib import Path
 
 from counts import counted
 from counts.cases import CASES, CLASSES, Case
 from counts.clients import Consumer, Producer, Topic, find
 from rig.command import directory, program
-from rig.stage import Stage, TrialError
+from rig.stage import Stage, TrialError, staged
 
 WARM_ROUNDS, COUNTED_ROUNDS = 100, 400
 EXIT_CODES = "exit codes: 0 all are within budget, 1 one is not, 2 wrong command line, 3 one failed"
@@ -88,11 +86,8 @@ def main() -> int:
         counted.check_valgrind()
     except TrialError as error:
         parser.error(str(error))
-    # Unwinds as Ctrl-C does, so that no server is left behind.
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
     print(f"{'case':<14}{'class':<12}{'instructions':>12}{'budget':>10}{'ratio':>8}")
-    with tempfile.TemporaryDirectory(prefix="coreline-counts-") as folder:
-        stage = Stage(Path(folder), options.coreline, options.coreline, None)
+    with staged(options.coreline) as stage:
         classes = [options.durability] if options.durability else CLASSES
         wanted = [(name, one) for name in dict.fromkeys(options.cases or CASES) for one in classes]
         return max(report(stage, name, one, options.profiles) for name, one in wanted)

@@ -14,8 +14,10 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from confluent_kafka import Consumer, Producer, TopicPartition
+from rig.kafka import CLUSTER_ID
+from rig.stage import free_address
 
-from stage import CLUSTER_ID, SMALL_JAVA, TOOLS, Relay, Stage, free_address, staged, until
+from stage import SMALL_JAVA, TOOLS, Relay, Stage, staged, until
 
 PAUSE_MAX = 15
 CLIENTS = {

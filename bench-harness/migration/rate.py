@@ -12,8 +12,9 @@ import time
 from pathlib import Path
 
 from confluent_kafka import Consumer, Producer, TopicPartition
+from rig.stage import free_address
 
-from stage import TOOLS, Stage, free_address, staged, until
+from stage import TOOLS, Stage, staged, until
 
 PARTITIONS = 6
 RECORD_BYTES = 1024

@@ -2,7 +2,6 @@
 
 import contextlib
 import os
-import random
 import shutil
 import socket
 import subprocess
@@ -12,20 +11,13 @@ import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
+from rig.kafka import CLUSTER_ID
+from rig.stage import free_address
+
 TOOLS = Path(os.environ["MIGRATION_TOOLS"])
-CLUSTER_ID = "MkU3OEVBNTcwNTJENDM2Qg"
 JAVA = ["java", "-cp", f"{TOOLS}/kafka/*:{TOOLS}"]
 # For programs whose speed is not measured.
 SMALL_JAVA = [*JAVA, "-Xmx512m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
-# Below the ports of outgoing connections.
-PORTS = random.sample(range(12000, 20000), 500)
-
-
-def free_address() -> str:
-    while True:
-        port = PORTS.pop()
-        with contextlib.suppress(OSError), socket.create_server(("127.0.0.1", port)):
-            return f"127.0.0.1:{port}"
 
 
 def until(what: str, is_so: Callable[[], object], seconds: float = 120) -> None:

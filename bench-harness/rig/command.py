@@ -2,17 +2,14 @@
 
 import argparse
 import os
-import shutil
-import signal
 import subprocess
 import sys
-import tempfile
 import time
 from collections.abc import Callable, Mapping
 from pathlib import Path
 
 from rig.report import Report
-from rig.stage import Stage, TrialError
+from rig.stage import Stage, TrialError, staged
 
 Row = Callable[[Stage, argparse.Namespace, Report], None]
 EXIT_CODES = """\
@@ -65,18 +62,13 @@ class Command:
         for name in options.rows:
             if name not in self.rows:
                 self.parser.error(f"unknown row '{name}'; there are {', '.join(self.rows)}")
-        # Unwinds as Ctrl-C does, so that no server is left behind.
-        for number in (signal.SIGTERM, signal.SIGHUP):
-            signal.signal(number, signal.default_int_handler)
-        folder = Path(tempfile.mkdtemp(prefix="coreline-rig-", dir=options.data_root))
-        stage = Stage(folder, options.coreline, options.bench, options.kafka_libs)
         try:
-            return self.measure(stage, options)
+            with staged(
+                options.coreline, options.data_root, options.bench, options.kafka_libs
+            ) as stage:
+                return self.measure(stage, options)
         except KeyboardInterrupt:
             return 130
-        finally:
-            stage.end_all()
-            shutil.rmtree(folder)
 
     def measure(self, stage: Stage, options: argparse.Namespace) -> int:
         report, began, has_failed = Report(), time.monotonic(), False

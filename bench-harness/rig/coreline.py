@@ -7,21 +7,24 @@ import os
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from rig.stage import HOST, PATIENCE_S, Server, Stage, TrialError, free_port
+from rig.stage import HOST, PATIENCE_S, Server, Stage, TrialError, free_address, free_port
 
 # Kafka's promise: a record is acknowledged before it is flushed.
 REPLICATED = "log.durability.class=replicated"
 
 
-def start(stage: Stage, name: str, *settings: str, http_port: int | None = None) -> Server:
+def start(
+    stage: Stage, name: str, *settings: str, http_port: int | None = None, has_console: bool = True
+) -> Server:
     """Returns within milliseconds of the node being ready. It keeps the data of that name."""
-    port, admin = free_port(), free_port()
-    ports = {"listen": port, "admin-listen": admin, "console-listen": free_port()}
+    port, admin, console = free_port(), free_port(), free_port()
+    options = [f"--listen={HOST}:{port}", f"--admin-listen={HOST}:{admin}"]
+    options.append(f"--console-listen={HOST}:{console}" if has_console else "--console-listen=off")
     if http_port:
-        ports["http-listen"] = http_port
-    options = [f"--{option}={HOST}:{number}" for option, number in ports.items()]
+        options.append(f"--http-listen={HOST}:{http_port}")
     options += [f"--set={setting}" for setting in settings]
-    server = stage.start(name, port, [stage.coreline, "serve", "--data-dir=data", *options])
+    command: list[str | Path] = [stage.coreline, "serve", "--data-dir=data", *options]
+    server = stage.start(name, port, command, admin_port=admin, console_port=console)
 
     def is_ready() -> bool:
         with contextlib.suppress(OSError):
@@ -40,7 +43,7 @@ def start_cluster(
 ) -> list[Server]:
     """One node of one shard for each name, with ids from 1 on. They take the CPUs in turn."""
     cpus = sorted(os.sched_getaffinity(0))
-    peers = [f"{HOST}:{free_port()}" for _ in names]
+    peers = [free_address() for _ in names]
     servers = []
     for node, (name, peer) in enumerate(zip(names, peers, strict=True), start=1):
         port = free_port()

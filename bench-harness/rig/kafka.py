@@ -10,6 +10,8 @@ from rig.stage import HOST, Server, Stage, TrialError, free_port, run
 POM = Path(__file__).parents[1] / "kafka/pom.xml"
 CLUSTER_ID = "MkU3OEVBNTcwNTJENDM2Qg"
 JVM = "-Xms1g -Xmx1g -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -XX:InitiatingHeapOccupancyPercent=35"
+# Some sets of jars have this logger, which would write every step at the level INFO.
+QUIET = "-Dorg.slf4j.simpleLogger.defaultLogLevel=error"
 PROPERTIES = """
 process.roles=broker,controller
 node.id={node}
@@ -33,7 +35,7 @@ def start_cluster(
     """One node for each name, with ids from 1 on."""
     quorum_ports = {node: free_port() for node in range(1, len(names) + 1)}
     voters = ",".join(f"{node}@{HOST}:{port}" for node, port in quorum_ports.items())
-    java = ["java", "-cp", ":".join(map(str, [jars(stage) / "*", *plugins]))]
+    java = ["java", QUIET, "-cp", ":".join(map(str, [jars(stage) / "*", *plugins]))]
     tool = ["-XX:TieredStopAtLevel=1", "kafka.tools.StorageTool"]
     servers = []
     for name, (node, quorum) in zip(names, quorum_ports.items(), strict=True):

@@ -7,6 +7,7 @@ import shutil
 import signal
 import socket
 import subprocess
+import tempfile
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -31,6 +32,8 @@ class Server:
     folder: Path
     process: subprocess.Popen[bytes]
     port: int
+    admin_port: int = 0
+    console_port: int = 0
 
     @property
     def address(self) -> str:
@@ -68,13 +71,13 @@ class Stage:
         (self.folder / name).mkdir(exist_ok=True)
         return self.folder / name
 
-    def start(self, name: str, port: int, command: Sequence[str | Path]) -> Server:
+    def start(self, name: str, port: int, command: Sequence[str | Path], **ports: int) -> Server:
         home = self.home(name)
         with (home / "log").open("a") as log:
             process = subprocess.Popen(
                 command, cwd=home, stdin=subprocess.DEVNULL, stdout=log, stderr=log
             )
-        self.servers[name] = Server(name, home, process, port)
+        self.servers[name] = Server(name, home, process, port, **ports)
         return self.servers[name]
 
     def switch_to(self, wanted: Server | None) -> None:
@@ -118,6 +121,25 @@ class Stage:
         self.ask(server, "topic", "create", name, "-p", str(partitions), *options)
 
 
+@contextlib.contextmanager
+def staged(
+    coreline: Path,
+    parent: Path | None = None,
+    bench: Path = Path("coreline-bench"),
+    kafka_libs: Path | None = None,
+) -> Iterator[Stage]:
+    """A stage in a temporary folder. Its servers and the folder end with the block."""
+    # Unwinds as Ctrl-C does, so that no server is left behind.
+    for number in (signal.SIGTERM, signal.SIGHUP):
+        signal.signal(number, signal.default_int_handler)
+    with tempfile.TemporaryDirectory(prefix="coreline-rig-", dir=parent) as folder:
+        stage = Stage(Path(folder).resolve(), coreline, bench, kafka_libs)
+        try:
+            yield stage
+        finally:
+            stage.end_all()
+
+
 def run(command: Sequence[str | Path], good_codes: Sequence[int] = (0,)) -> str:
     ran = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True)
     if ran.returncode not in good_codes:
@@ -131,6 +153,10 @@ def free_port() -> int:
         port = PORTS.pop()
         with contextlib.suppress(OSError), socket.create_server((HOST, port)):
             return port
+
+
+def free_address() -> str:
+    return f"{HOST}:{free_port()}"
 
 
 def in_turns(sides: Mapping[Side, Callable[[], Result]], rounds: int) -> dict[Side, list[Result]]:

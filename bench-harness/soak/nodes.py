@@ -3,12 +3,11 @@
 import gzip
 import os
 import re
-import socket
 import subprocess
 import time
 import urllib.request
 from collections import Counter
-from contextlib import ExitStack, suppress
+from contextlib import suppress
 from pathlib import Path
 
 from events import Events
@@ -42,12 +41,6 @@ SETTINGS = {
     "group.consumer.heartbeat.interval.ms": 300,
 }
 SAMPLED_METRICS = re.compile(rb'^(?:\w++(?<!_bucket)[{ ].*|.*le="1"} .*)\n', re.MULTILINE)
-
-
-def free_addresses(count: int) -> list[str]:
-    with ExitStack() as stack:
-        bound = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(count)]
-        return [f"127.0.0.1:{one.getsockname()[1]}" for one in bound]
 
 
 class Node:

@@ -21,11 +21,13 @@ from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 
+from rig.stage import free_address
+
 import judge
 import probes
 from events import Events
 from load import Load
-from nodes import Node, free_addresses
+from nodes import Node
 
 SAMPLE_PERIOD_S = 10
 SAMPLES_PER_METRICS = 3
@@ -70,7 +72,7 @@ def cpus_of_shards() -> list[int]:
 def run(program: Path, seconds: float, folder: Path, events: Events) -> None:
     with ExitStack() as stack:
         memory = stack.enter_context(tempfile.TemporaryDirectory(prefix="soak-", dir="/dev/shm"))
-        addresses, nodes = free_addresses(9), []
+        addresses, nodes = [free_address() for _ in range(9)], []
         for index in range(3):
             nodes.append(Node(program, folder, memory, index, addresses))
             stack.callback(nodes[-1].stop, events)

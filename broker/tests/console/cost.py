@@ -15,20 +15,17 @@ import random
 import re
 import socket
 import struct
-import subprocess
 import sys
-import tempfile
 import threading
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager
 from multiprocessing.synchronize import Event
 from pathlib import Path
 from statistics import median, quantiles
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[3] / "bench-harness"))
-from rig import protocol
+from rig import coreline, protocol
 from rig.protocol import string
+from rig.stage import HOST, Stage, staged
 
 TABS = ["/", "/topics", "/groups", "/latency", "/records?topic=load&from=live"]
 SEARCH = "/records?topic=old&from=oldest&q=needle"
@@ -42,10 +39,12 @@ def batch(records: int) -> bytes:
 
 
 class Broker:
-    def __init__(self, pid: int, log: str) -> None:
-        self.pid = pid
-        self.console = "".join(re.findall(r"console on http://(\S+)", log))
-        self.link = protocol.Link("127.0.0.1", int(re.findall(r"listening on \S+:(\d+)", log)[0]))
+    def __init__(self, stage: Stage, settings: list[str], has_console: bool = True) -> None:
+        name = "on" if has_console else "off"
+        server = coreline.start(stage, name, *settings, has_console=has_console)
+        self.pid = server.process.pid
+        self.console = f"{HOST}:{server.console_port}"
+        self.link = protocol.Link(HOST, server.port)
 
     def call(self, key: int, version: int, body: bytes) -> bytes:
         return bytes(self.link.call(protocol.request(key, version, body)).rest)
@@ -78,20 +77,6 @@ class Broker:
         return sum(int((task / "schedstat").read_text().split()[0]) for task in tasks) / 1e6
 
 
-@contextmanager
-def serve(command: list[str], console: str = "127.0.0.1:0") -> Iterator[Broker]:
-    with tempfile.TemporaryDirectory() as folder, Path(folder, "log").open("w") as log:
-        ports = ["--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0", "--console-listen", console]
-        with subprocess.Popen([*command, *ports, "--data-dir", f"{folder}/data"], stderr=log) as process:
-            try:
-                while " ready" not in (text := Path(log.name).read_text()):
-                    assert process.poll() is None, text
-                    time.sleep(0.05)
-                yield Broker(process.pid, text)
-            finally:
-                process.terminate()
-
-
 def get(console: str, path: str) -> str:
     """Without an HTTP library, whose CPU time would count as the console's."""
     with socket.socket() as connection:
@@ -102,16 +87,16 @@ def get(console: str, path: str) -> str:
     return page
 
 
-def idle(command: list[str]) -> bool:
-    with serve(command) as on, serve(command, "off") as off:
-        time.sleep(2)
-        meters = [(on, "console"), (on, ""), (off, "")]
-        before = [broker.cpu_ms(threads) for broker, threads in meters]
-        time.sleep(5)
-        own, cpu_on, cpu_off = (broker.cpu_ms(threads) - start for (broker, threads), start in zip(meters, before, strict=True))
-        print(f"idle: CPU in 5 s {cpu_on:.2f} ms on ({own:.2f} ms by the console), {cpu_off:.2f} ms off")
-        print(f"idle: memory {on.megabytes():.1f} MB on, {off.megabytes():.1f} MB off")
-        return own == 0 and on.megabytes() - off.megabytes() <= IDLE_MB_MAX
+def idle(stage: Stage, settings: list[str]) -> bool:
+    on, off = Broker(stage, settings), Broker(stage, settings, has_console=False)
+    time.sleep(2)
+    meters = [(on, "console"), (on, ""), (off, "")]
+    before = [broker.cpu_ms(threads) for broker, threads in meters]
+    time.sleep(5)
+    own, cpu_on, cpu_off = (broker.cpu_ms(threads) - start for (broker, threads), start in zip(meters, before, strict=True))
+    print(f"idle: CPU in 5 s {cpu_on:.2f} ms on ({own:.2f} ms by the console), {cpu_off:.2f} ms off")
+    print(f"idle: memory {on.megabytes():.1f} MB on, {off.megabytes():.1f} MB off")
+    return own == 0 and on.megabytes() - off.megabytes() <= IDLE_MB_MAX
 
 
 def browse(console: str, is_open: Event) -> None:
@@ -155,17 +140,17 @@ def block(broker: Broker, *, is_watched: bool) -> list[float]:
     return times
 
 
-def producer(command: list[str]) -> bool:
-    with serve(command) as broker:
-        broker.create(["load", "old"])
-        records = batch(16)
-        for _ in range(4000):
-            broker.produce("old", records)
-        broker.commit("readers", "load")
-        block(broker, is_watched=True)
-        blocks: dict[bool, list[list[float]]] = {False: [], True: []}
-        for is_watched in [False, True, True, False] * (PAIRS // 2):
-            blocks[is_watched].append(quantiles(block(broker, is_watched=is_watched), n=100))
+def producer(stage: Stage, settings: list[str]) -> bool:
+    broker = Broker(stage, settings)
+    broker.create(["load", "old"])
+    records = batch(16)
+    for _ in range(4000):
+        broker.produce("old", records)
+    broker.commit("readers", "load")
+    block(broker, is_watched=True)
+    blocks: dict[bool, list[list[float]]] = {False: [], True: []}
+    for is_watched in [False, True, True, False] * (PAIRS // 2):
+        blocks[is_watched].append(quantiles(block(broker, is_watched=is_watched), n=100))
     for is_watched, found in blocks.items():
         p50, p99 = (median(one[place] for one in found) for place in (49, 98))
         print(f"producer {'with' if is_watched else 'without'} tabs and search: p50 {p50:.0f} us, p99 {p99:.0f} us (medians of blocks)")
@@ -174,22 +159,22 @@ def producer(command: list[str]) -> bool:
     return bool(ratio < RATIO_MAX)
 
 
-def pages(command: list[str]) -> bool:
-    with serve(command) as broker:
-        for first in range(0, 10_000, 500):
-            broker.create([f"t{n}" for n in range(first, first + 500)])
-        record, slowest = batch(1), 0.0
-        for n in range(2000):
-            broker.produce(f"t{n}", record)
-            broker.commit(f"g{n}", f"t{n}")
-        of_topic = [f"{path}?topic=t7" for path in ["/records", "/topic/partitions", "/topic/readers", "/topic/settings"]]
-        for path in [*TABS[:4], "/topics?page=200", "/topics?q=t99", "/groups?page=40", "/group?group=g7", "/access", *of_topic]:
-            began = time.perf_counter()
-            get(broker.console, path)
-            took = time.perf_counter() - began
-            slowest = max(slowest, took)
-            print(f"pages: {took * 1000:4.0f} ms  {path}")
-        return slowest < 1
+def pages(stage: Stage, settings: list[str]) -> bool:
+    broker = Broker(stage, settings)
+    for first in range(0, 10_000, 500):
+        broker.create([f"t{n}" for n in range(first, first + 500)])
+    record, slowest = batch(1), 0.0
+    for n in range(2000):
+        broker.produce(f"t{n}", record)
+        broker.commit(f"g{n}", f"t{n}")
+    of_topic = [f"{path}?topic=t7" for path in ["/records", "/topic/partitions", "/topic/readers", "/topic/settings"]]
+    for path in [*TABS[:4], "/topics?page=200", "/topics?q=t99", "/groups?page=40", "/group?group=g7", "/access", *of_topic]:
+        began = time.perf_counter()
+        get(broker.console, path)
+        took = time.perf_counter() - began
+        slowest = max(slowest, took)
+        print(f"pages: {took * 1000:4.0f} ms  {path}")
+    return slowest < 1
 
 
 def main() -> None:
@@ -199,8 +184,11 @@ def main() -> None:
     parser.add_argument("--only", choices=parts)
     parser.add_argument("--set", action="append", default=[], metavar="KEY=VALUE", help="a setting of the broker")
     arguments = parser.parse_args()
-    command = [arguments.program, "serve", *(f"--set={setting}" for setting in arguments.set)]
-    missed = [name for name, part in parts.items() if arguments.only in (None, name) and not part(command)]
+    missed = []
+    for name in [arguments.only] if arguments.only else parts:
+        with staged(Path(arguments.program).resolve()) as stage:
+            if not parts[name](stage, arguments.set):
+                missed.append(name)
     sys.exit(f"missed: {', '.join(missed)}" if missed else 0)
 
 
