@@ -1,4 +1,4 @@
-"""The row `move`: a producer's latency while a replica moves, beside compaction and uploads."""
+"""The rows `move` and `fill`: a producer's latency while replicas move."""
 
 import argparse
 import json
@@ -14,17 +14,19 @@ from pathlib import Path
 from statistics import median
 from typing import Any
 
-from balance.site import BESIDE_BYTES_PER_S, PLAIN, WITH_WORK, Site
-from rig import coreline
+from balance.site import BESIDE_BYTES_PER_S, NODES, PLAIN, WITH_WORK, Cluster, Site
+from rig import coreline, load
 from rig.figures import Goal, histogram_quantile
 from rig.report import Report
-from rig.stage import Stage
+from rig.stage import Stage, TrialError
 
 PROMISES = {"coreline": [], "replicated": [coreline.REPLICATED]}
 WARM_S = 5
 QUIET_S = 20
 # For the old replica to be deleted.
 PAUSE_S = 8
+NEW_NODE = 4
+FILL_STEPS = 4
 
 
 @dataclass(frozen=True)
@@ -92,13 +94,16 @@ def show_background(report: Report, name: str, trial: Trial) -> None:
 
 def measure(site: Site, options: argparse.Namespace, throttles: Sequence[float] | None) -> Trial:
     """Kafka gets a throttle in MB/s for each move, and Coreline an objective."""
-    site.fill(options.megabytes)
-    megabytes = site.size_bytes("bulk") / 1e6
+    site.fill("bulk", options.megabytes)
+    megabytes = sum(site.sizes_bytes("bulk")) / 1e6
     with site.timed_load(options.rate) as file, site.bulk_load(PLAIN):
         time.sleep(WARM_S if throttles is None else options.warm_seconds)
         began = time.time()
         time.sleep(QUIET_S)
-    quiet = [p99_ms([second]) for second in seconds_between(file, began, began + QUIET_S)]
+    quiet = [
+        quantile_ms([second], 0.99) for second in seconds_between(file, began, began + QUIET_S)
+    ]
+    acknowledged = json.loads(file.read_text())["delivery"]["acked"]
     if throttles is None:
         site.ask(f"config set broker all latency.objective.ms={objective_ms(quiet)}")
     spans = []
@@ -113,15 +118,62 @@ def measure(site: Site, options: argparse.Namespace, throttles: Sequence[float] 
             spans.append(site.move())
             stolen.append(stolen_s() - stolen_before)
         written = (time.time() - began) * BESIDE_BYTES_PER_S
-        shares = site.uploaded_bytes() / written, 1 - site.size_bytes("keyed") / written
+        shares = site.uploaded_bytes() / written, 1 - max(site.sizes_bytes("keyed")) / written
+    acknowledged += json.loads(file.read_text())["delivery"]["acked"]
+    read = site.ask("consume orders -e -f %p\\n").count("\n")
+    if read < acknowledged:
+        raise TrialError(f"{site.server.name}: {acknowledged} records acknowledged, {read} read")
     site.stage.end_all()
     shutil.rmtree(site.store)
     moves = []
     for began, ended in spans:
         seconds = seconds_between(file, began, ended)
-        each = [p99_ms([second]) for second in seconds]
-        moves.append(Move(megabytes / (ended - began), p99_ms(seconds), each))
+        each = [quantile_ms([second], 0.99) for second in seconds]
+        moves.append(Move(megabytes / (ended - began), quantile_ms(seconds, 0.99), each))
     return Trial(quiet, moves, stolen, *shares)
+
+
+def fill_row(stage: Stage, options: argparse.Namespace, report: Report) -> None:
+    """a producer's latency while a fourth node is filled, without an objective or a throttle"""
+    names = [f"node-{node}" for node in (*NODES, NEW_NODE)]
+    nodes = coreline.start_cluster(stage, names, ["balance.mode=off", *options.set])
+    cluster = Cluster(stage, nodes[0])
+    topics = [f"old-{step}" for step in range(FILL_STEPS)]
+    for topic in topics:
+        cluster.ask(f"topic create {topic} -p {len(NODES)} -r 1")
+        for partition, node in enumerate(NODES):
+            cluster.ask(f"cluster move {topic}:{partition} --to {node} --wait")
+        cluster.fill(topic, options.gigabytes * 1000 / FILL_STEPS)
+    cluster.ask("topic create orders -p 4 -r 3")
+    quiet, moves, mb_per_s, stolen = [], [], [], []
+    timed = [f"--rate={options.rate}", *load.timed_options()]
+    with load.running(stage, nodes[0], "orders", "end-to-end", *timed) as file:
+        for topic in topics:
+            megabytes = sum(cluster.sizes_bytes(topic)) / 1e6
+            time.sleep(PAUSE_S + QUIET_S)
+            began, stolen_before = time.time(), stolen_s()
+            cluster.ask(f"cluster move {topic} --to {NEW_NODE} --wait=30m")
+            ended = time.time()
+            # The second in which the move begins counts for the move, so a short one has a figure.
+            quiet.append((began - QUIET_S, began - 1))
+            moves.append((began - 1, ended))
+            mb_per_s.append(megabytes / (ended - began))
+            stolen.append(stolen_s() - stolen_before)
+    report.figure("MB/s", mb_per_s)
+    for name, quantile in (("p50", 0.5), ("p99", 0.99)):
+        before = [quantile_ms(seconds_between(file, *span), quantile) for span in quiet]
+        meanwhile = [quantile_ms(seconds_between(file, *span), quantile) for span in moves]
+        report.figure(f"{name} ms before a step", before)
+        report.figure(f"{name} ms during it", meanwhile)
+        report.ratio(f"{name}, during / before", meanwhile, before)
+    report.figure("CPU seconds stolen during a step", stolen)
+    print(f"  errors at the clients: {json.loads(file.read_text())['errors'] or 'none'}")
+    if options.logs:
+        options.logs.mkdir(parents=True, exist_ok=True)
+        shutil.copy(file, options.logs / "load.json")
+        for server in nodes:
+            shutil.copy(server.folder / "log", options.logs / f"{server.name}.log")
+    stage.end_all()
 
 
 def stolen_s() -> float:
@@ -137,7 +189,7 @@ def seconds_between(result: Path, began: float, ended: float) -> list[Any]:
     return [one["latency"].get("produce_response") for one in seconds]
 
 
-def p99_ms(histograms: Sequence[Any]) -> float:
+def quantile_ms(histograms: Sequence[Any], quantile: float) -> float:
     """Endless if no record was acknowledged."""
     counts: Counter[int] = Counter()
     filled = [one for one in histograms if one and one["gap_count"]]
@@ -149,4 +201,4 @@ def p99_ms(histograms: Sequence[Any]) -> float:
     merged = []
     for before, bucket in pairwise([0, *sorted(counts)]):
         merged += [bucket - before, counts[bucket]]
-    return histogram_quantile(filled[0]["grouping_power"], merged, 0.99) / 1e6
+    return histogram_quantile(filled[0]["grouping_power"], merged, quantile) / 1e6

@@ -23,9 +23,30 @@ SHARED = [TIERING, *PROMPT, "log.cleaner.backoff.ms=1000", "default.replication.
 TIMED = ["--set=producers.acks=all", "--set=producers.idempotent=true"]
 
 
-class Site:
-    def __init__(self, stage: Stage, name: str, *settings: str) -> None:
+class Cluster:
+    def __init__(self, stage: Stage, server: Server) -> None:
         self.stage = stage
+        self.server = server
+
+    def ask(self, line: str) -> str:
+        return self.stage.ask(self.server, *line.split())
+
+    def fill(self, topic: str, megabytes: float) -> None:
+        while (missing := megabytes * 1e6 - sum(self.sizes_bytes(topic))) > 0:
+            seconds = math.ceil(missing / FILL_BYTES_PER_S)
+            rate = math.ceil(missing / seconds / load.RECORD_BYTES)
+            options = [f"--rate={rate}", f"--duration={seconds}", "--warmup=0"]
+            load.produce(self.stage, self.server, topic, "produce-only", *options)
+        os.sync()
+
+    def sizes_bytes(self, topic: str) -> list[int]:
+        """What each node has of it."""
+        directories = json.loads(self.ask(f"cluster logdirs --topic {topic} --json"))
+        return [int(directory["bytes"]) for directory in directories]
+
+
+class Site(Cluster):
+    def __init__(self, stage: Stage, name: str, *settings: str) -> None:
         self.store = stage.home(f"{name}-store")
         names, shared = [f"{name}-{node}" for node in NODES], [*SHARED, *settings]
         if name == "kafka":
@@ -35,7 +56,7 @@ class Site:
             # The balancer would move the replica back.
             own = [f"remote.log.storage.url={self.store}", "balance.mode=off"]
             nodes = coreline.start_cluster(stage, names, shared + own)
-        self.server: Server = nodes[0]
+        super().__init__(stage, nodes[0])
         stage.create_topic(self.server, "orders", 6)
         compacted = ["cleanup.policy=compact", "min.cleanable.dirty.ratio=0.1"]
         stage.create_topic(self.server, "keyed", 1, SEGMENT, *compacted)
@@ -47,22 +68,6 @@ class Site:
         self.holder = NODES[0]
         # Kafka's nodes learn of a topic only after its creation was answered.
         stage.ask_until_done(self.server, *f"cluster move bulk --to {self.holder} --wait".split())
-
-    def ask(self, line: str) -> str:
-        return self.stage.ask(self.server, *line.split())
-
-    def fill(self, megabytes: int) -> None:
-        while (missing := megabytes * 1e6 - self.size_bytes("bulk")) > 0:
-            seconds = math.ceil(missing / FILL_BYTES_PER_S)
-            rate = math.ceil(missing / seconds / load.RECORD_BYTES)
-            options = [f"--rate={rate}", f"--duration={seconds}", "--warmup=0"]
-            load.produce(self.stage, self.server, "bulk", "produce-only", *options)
-        os.sync()
-
-    def size_bytes(self, topic: str) -> int:
-        """On the node that has the most of it."""
-        directories = json.loads(self.ask(f"cluster logdirs --topic {topic} --json"))
-        return max(int(directory["bytes"]) for directory in directories)
 
     def uploaded_bytes(self) -> int:
         total = 0

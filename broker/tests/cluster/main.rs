@@ -34,7 +34,6 @@ mod migrate;
 mod migrate_gaps;
 mod migrate_sources;
 mod migrate_waves;
-mod move_beside;
 mod objective;
 mod one_cluster;
 mod operate;
