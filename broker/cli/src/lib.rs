@@ -3,16 +3,15 @@
 //! Exit codes: 0 success, 1 the cluster is unreachable or returned an error, or the requested thing does not exist, 2 wrong usage. Every
 //! command prints a table, or JSON with `--json`; `cli.md` documents fields and formats.
 //! The Kafka client is in `coreline_client`, and the rules of health, latency and placement are in `coreline_status`.
+//! What the console shows too, such as decoded records and the rows that are read from a cluster, is in `coreline_view`.
 //!
 //! | file | owns |
 //! |---|---|
 //! | `remote`, `profile` | the selected cluster and the client settings |
-//! | `embed/` | the commands and their data for the web console |
-//! | `out`, `failure` | output and errors |
-//! | `moment`, `range`, `coding` | parsing and printing of times, offsets and bytes |
-//! | `template/`, `record_json`, `record_input`, `console_property` | parsing and printing of records and their formats |
+//! | `embed/` | running a command for the web console |
+//! | `out` | output |
+//! | `template/`, `record_input`, `console_property` | parsing and printing of records and their formats |
 //! | `pattern`, `kafka_words` | name patterns and options of Kafka's own tools |
-//! | `decode/` | records with a schema, integers and internal topics as JSON, and back |
 //! | `input` | the input of `produce` |
 //! | `topic/`, `group/`, `transaction/`, `offsets/`, `config/`, `quota`, `acl/`, `cluster/`, `produce/`, `consume/` | the commands |
 //! | `user`, `token`, `password`, `local` | users and tokens, their secrets, and the operator socket |
@@ -21,28 +20,25 @@
 //! | `tier/` | tiered storage |
 //! | `schema/` | the schema registry, and copies of registries |
 //! | `shrink/` | fewer partitions, also for the simulation |
-//! | `latency/` | the latency samples of all nodes, also for the console |
+//! | `latency/` | the latency samples of all nodes |
 //! | `inspect` | what a running broker adds to a debug bundle |
 //! | `outcome` | the result of each item that a command changes |
 //! | `help`, `examples`, `completions` | help, examples, shell completion and man pages |
 
 /// Tells the user something beside a command's output: on standard error, or through the program that runs the command.
 macro_rules! note {
-    ($($text:tt)*) => { $crate::embed::hosted::note(format!($($text)*)) };
+    ($($text:tt)*) => { coreline_view::notes::note(format!($($text)*)) };
 }
 
 mod acl;
 mod backup;
 mod cluster;
-pub mod coding;
 pub mod completions;
 mod config;
 mod console_property;
 mod consume;
-pub mod decode;
 pub mod embed;
 pub mod examples;
-pub mod failure;
 mod group;
 pub mod help;
 mod input;
@@ -51,7 +47,6 @@ pub mod kafka_words;
 pub mod latency;
 pub mod local;
 mod migrate;
-mod moment;
 mod offsets;
 pub mod out;
 mod outcome;
@@ -61,9 +56,7 @@ mod planted;
 mod produce;
 mod profile;
 mod quota;
-mod range;
 mod record_input;
-mod record_json;
 mod remote;
 mod schema;
 pub mod shrink;
@@ -81,9 +74,12 @@ pub use coreline_auth::{self as tls, scram};
 pub use coreline_http as https;
 pub use coreline_status::{activity, balance, health, lag};
 pub use coreline_text::{nearest, properties};
+pub use coreline_view::{coding, decode, failure, now_ms, partition_list};
 
 use clap::Subcommand;
 use coreline_client as client;
+use coreline_view::notes::notify;
+use coreline_view::{moment, range, record_json};
 
 use crate::client::metadata::Topic;
 use crate::client::{Partition, client_config};
@@ -188,17 +184,6 @@ pub fn exit_code(result: Result<(), Failure>) -> i32 {
     }
 }
 
-/// Passes a notice of the Kafka client on to the user.
-fn notify(text: &str) {
-    note!("{}", out::harmless(text));
-}
-
-/// Milliseconds since 1970.
-pub fn now_ms() -> i64 {
-    let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
-    since.map_or(0, |d| i64::try_from(d.as_millis()).unwrap_or(i64::MAX))
-}
-
 /// Parses `KEY=VALUE`.
 fn key_value(text: &str) -> Result<(String, String), Failure> {
     match text.split_once('=') {
@@ -228,36 +213,15 @@ fn choose_partitions(topics: &[Topic], only: Option<&[i32]>) -> Result<Vec<Parti
     Ok(chosen)
 }
 
-/// Parses a partition list: `0`, `0,2`, `0-3,7`.
-pub fn partition_list(text: &str) -> Result<Vec<i32>, String> {
-    let wrong = || format!("'{text}' is not a partition list; use for example 0,2 or 0-3");
-    let mut all = Vec::new();
-    for part in text.split(',') {
-        let number = |s: &str| s.parse::<i32>().ok().filter(|n| *n >= 0).ok_or_else(wrong);
-        match part.split_once('-') {
-            Some((first, last)) => {
-                let (first, last) = (number(first)?, number(last)?);
-                if first > last || last - first > 1_000_000 {
-                    return Err(wrong());
-                }
-                all.extend(first..=last);
-            }
-            None => all.push(number(part)?),
-        }
-    }
-    all.sort_unstable();
-    all.dedup();
-    Ok(all)
-}
+#[cfg(test)]
+mod record_json_tests;
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn lists_and_pairs_are_read() {
-        assert_eq!(partition_list("7,0-2,1"), Ok(vec![0, 1, 2, 7]));
-        assert!(["", "x", "-1", "3-1", "1,", "0-99999999"].iter().all(|t| partition_list(t).is_err()));
+    fn pairs_are_read() {
         assert_eq!(key_value("a=b=c"), Ok(("a".into(), "b=c".into())));
         assert!(key_value("a").is_err() && key_value("=b").is_err());
     }

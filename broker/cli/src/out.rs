@@ -3,7 +3,7 @@
 use std::io::{IsTerminal, Write};
 
 pub use coreline_text::figures::list;
-pub use coreline_text::visible::{harmless, steers};
+pub use coreline_text::visible::{harmless, quoted, steers};
 use serde::Serialize;
 
 use crate::failure::Failure;
@@ -143,12 +143,6 @@ pub fn harmless_json(text: &str) -> String {
         return text.to_string();
     }
     text.chars().map(|c| if steers(c) && c != '\n' { format!("\\u{:04x}", u32::from(c)) } else { c.to_string() }).collect()
-}
-
-/// Quotes a name for a shell, for commands that can be copied.
-pub fn quoted(name: &str) -> String {
-    let plain = !name.is_empty() && name.chars().all(|c| c.is_alphanumeric() || "._-:@".contains(c));
-    if plain { name.to_string() } else { format!("'{}'", name.replace('\'', r"'\''")) }
 }
 
 /// The value, or `-` for none.

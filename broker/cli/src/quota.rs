@@ -1,13 +1,12 @@
 //! `coreline quota list|set|unset`: client quotas by user, client id and IP address.
 
 use clap::{Args, Subcommand};
+use coreline_view::quota::{QuotaRow, describe};
 use coreline_wire::ErrorCode;
+use kafka_protocol::messages::AlterClientQuotasRequest;
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
-use kafka_protocol::messages::describe_client_quotas_request::ComponentData;
-use kafka_protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
-use serde::Serialize;
 
-use crate::client::{ClientError, Cluster, To, text};
+use crate::client::{ClientError, To, text};
 use crate::failure::Failure;
 use crate::out::Row;
 use crate::outcome::{Outcome, report};
@@ -57,7 +56,7 @@ enum QuotaCommand {
 
 /// The entity of a quota.
 #[derive(Args, Clone, Debug, Default)]
-pub(crate) struct Entity {
+struct Entity {
     /// User.
     #[arg(long, value_name = "NAME", conflicts_with = "user_default")]
     user: Option<String>,
@@ -105,20 +104,6 @@ impl Entity {
     }
 }
 
-#[derive(Serialize)]
-#[allow(missing_docs)]
-pub struct QuotaRow {
-    /// Null for the default; absent if it is not part of the entity.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub user: Option<Option<String>>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub client_id: Option<Option<String>>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub ip: Option<Option<String>>,
-    pub quota: String,
-    pub value: f64,
-}
-
 impl Row for QuotaRow {
     const HEAD: &'static [&'static str] = &["USER", "CLIENT-ID", "IP", "QUOTA", "VALUE"];
     fn cells(&self) -> Vec<String> {
@@ -153,40 +138,8 @@ pub(crate) fn run(args: &QuotaArgs) -> Result<(), Failure> {
 
 fn list(remote: &Remote, entity: &Entity) -> Result<(), Failure> {
     let mut session = remote.open()?;
-    session.out.rows(&describe(&mut session.cluster, entity)?)?;
+    session.out.rows(&describe(&mut session.cluster, &entity.parts())?)?;
     session.out.flush()
-}
-
-pub(crate) fn describe(cluster: &mut Cluster, entity: &Entity) -> Result<Vec<QuotaRow>, ClientError> {
-    let make = |_| {
-        let component = |(kind, name): (&str, Option<String>)| {
-            ComponentData::default()
-                .with_entity_type(text(kind))
-                .with_match_type(i8::from(name.is_none()))
-                .with_match(name.as_deref().map(text))
-        };
-        DescribeClientQuotasRequest::default().with_components(entity.parts().into_iter().map(component).collect())
-    };
-    let mut rows = cluster.ask(&To::Any, make, |answer| {
-        ClientError::check(answer.error_code, answer.error_message.as_deref(), || "client quotas".into())?;
-        let mut rows = Vec::new();
-        for entry in answer.entries.unwrap_or_default() {
-            let part = |kind: &str| {
-                let found = entry.entity.iter().find(|e| *e.entity_type == *kind)?;
-                Some(found.entity_name.as_ref().map(|n| n.to_string()))
-            };
-            rows.extend(entry.values.iter().map(|value| QuotaRow {
-                user: part("user"),
-                client_id: part("client-id"),
-                ip: part("ip"),
-                quota: value.key.to_string(),
-                value: value.value,
-            }));
-        }
-        Ok(rows)
-    })?;
-    rows.sort_by(|a, b| (&a.user, &a.client_id, &a.ip, &a.quota).cmp(&(&b.user, &b.client_id, &b.ip, &b.quota)));
-    Ok(rows)
 }
 
 fn alter(remote: &Remote, entity: &[(&str, Option<String>)], ops: &[(String, Option<f64>)], dry_run: bool) -> Result<(), Failure> {

@@ -1,15 +1,14 @@
 //! `coreline user list|create|password|delete`: users who log in with a password. Passwords are salted here and never sent.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use coreline_auth::scram::{self, Hash};
+use coreline_auth::scram;
+pub(crate) use coreline_view::user::describe;
+use coreline_view::user::{MECHANISMS, UserRow};
 use coreline_wire::ErrorCode;
+use kafka_protocol::messages::AlterUserScramCredentialsRequest;
 use kafka_protocol::messages::alter_user_scram_credentials_request::{ScramCredentialDeletion, ScramCredentialUpsertion};
-use kafka_protocol::messages::describe_user_scram_credentials_request::UserName;
-use kafka_protocol::messages::{AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest};
-use serde::Serialize;
 
 use crate::acl::rights;
 use crate::client::{ClientError, Cluster, To, text};
@@ -19,9 +18,6 @@ use crate::out::{Row, harmless, quoted};
 use crate::outcome::{self, Outcome, report};
 use crate::remote::Session;
 use crate::{acl, password};
-
-/// The mechanisms with Kafka's codes. A password is set for both, so that it works with every client.
-const MECHANISMS: [(i8, Hash); 2] = [(1, Hash::Sha256), (2, Hash::Sha512)];
 
 /// Manage users.
 #[derive(Args, Debug)]
@@ -76,14 +72,6 @@ pub(crate) fn name(text: &str) -> Result<String, String> {
         "" => Err("the name is empty".into()),
         name => Ok(name.to_owned()),
     }
-}
-
-#[derive(Serialize)]
-#[allow(missing_docs)]
-pub struct UserRow {
-    pub name: String,
-    /// Iterations by mechanism.
-    pub mechanisms: BTreeMap<&'static str, i32>,
 }
 
 impl Row for UserRow {
@@ -194,22 +182,4 @@ pub(crate) fn unknown(cluster: &mut Cluster, principal: &str) -> Option<String> 
     let near = coreline_text::nearest::nearest(name, users.iter().map(|user| user.name.as_str()));
     let hint = near.map(|near| format!("; did you mean {near}?")).unwrap_or_default();
     Some(format!("there is no user {name}: the rules apply once it is created, or to a certificate or OAuth token of that name{hint}"))
-}
-
-/// All users by name, or this one if it exists.
-pub(crate) fn describe(cluster: &mut Cluster, only: Option<&str>) -> Result<Vec<UserRow>, ClientError> {
-    let users = only.map(|user| vec![UserName::default().with_name(text(user))]);
-    let make = |_| DescribeUserScramCredentialsRequest::default().with_users(users.clone());
-    cluster.ask(&To::Any, make, |answer| {
-        ClientError::check(answer.error_code, answer.error_message.as_deref(), || "users".into())?;
-        let mut rows = Vec::new();
-        for found in answer.results.iter().filter(|found| found.error_code != ErrorCode::ResourceNotFound.code()) {
-            ClientError::check(found.error_code, found.error_message.as_deref(), || format!("user '{}'", found.user))?;
-            let iterations = |code| found.credential_infos.iter().find(|info| info.mechanism == code).map(|info| info.iterations);
-            let mechanisms = MECHANISMS.into_iter().filter_map(|(code, hash)| Some((hash.mechanism(), iterations(code)?)));
-            rows.push(UserRow { name: found.user.to_string(), mechanisms: mechanisms.collect() });
-        }
-        rows.sort_by(|a, b| a.name.cmp(&b.name));
-        Ok(rows)
-    })
 }

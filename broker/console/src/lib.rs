@@ -1,7 +1,8 @@
 //! The web console: pages for topics, records, schemas, groups, latency and access, served from the broker's process.
 //!
 //! It is a Kafka client with its user's own login, so ACLs, quotas and the audit log apply as to any client. It reads through
-//! `coreline_cli::embed`, and makes each change by running the command that it shows. Of the broker it knows only [`Process`].
+//! `coreline_view::embed`, and makes each change by running the command that it shows. Of the broker and the command line it knows only
+//! [`Process`].
 //!
 //! | file, in the order of a request | owns |
 //! |---|---|
@@ -38,8 +39,8 @@ mod stream;
 use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use coreline_cli::embed::Route;
 use coreline_registry::{Query, SubjectVersion};
+use coreline_view::embed::{Command, Ran, Route};
 
 pub use records::sieve::Schemas;
 
@@ -79,6 +80,10 @@ pub trait Process: Send + Sync {
     fn lower_thread(&self, work: Work);
     /// Returns the memory that the calling thread has freed to the system.
     fn give_back_memory(&self);
+    /// Runs a command of the command line on the calling thread. Without that, the console changes nothing.
+    fn run(&self, _command: Command<'_>) -> Ran {
+        Ran { code: 1, notes: vec!["this program runs no commands; use the command line".into()], ..Ran::default() }
+    }
     /// A number that grows whenever the broker may have stopped accepting a login.
     fn changes(&self) -> u64 {
         0

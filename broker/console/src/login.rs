@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use coreline_cli::embed::Login;
+use coreline_view::embed::Login;
 use maud::html;
 
 use crate::guard::own_address;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 
-use coreline_cli::embed::Room;
+use coreline_view::embed::Room;
 
 use crate::limits::MEMORY_BYTES_MAX;
 use crate::reply::Trouble;

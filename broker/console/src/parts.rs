@@ -1,6 +1,6 @@
 //! The parts that pages are made of: tables, cards, notices, menus, and numbers as people read them.
 
-use coreline_cli::embed::show_time;
+use coreline_view::embed::show_time;
 use maud::{Markup, html};
 
 use crate::limits::ROWS;

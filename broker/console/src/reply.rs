@@ -1,6 +1,6 @@
 //! `Reply`: a response before its common headers, and `Trouble`, the reason for an error page.
 
-use coreline_cli::failure::Failure;
+use coreline_view::failure::Failure;
 use maud::Markup;
 
 use crate::outlet::Chunks;

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use coreline_auth::secret::Secret;
-use coreline_cli::embed::Login;
+use coreline_view::embed::Login;
 use maud::Markup;
 
 use crate::limits::{FAILURES_COUNT_FOR, FAILURES_MAX, FAILURES_OF_ADDRESS_MAX, SESSION_IDLE_MAX, SESSIONS_MAX, SESSIONS_OF_USER_MAX};

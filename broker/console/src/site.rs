@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use coreline_auth::secret::Secret;
-use coreline_cli::embed::{Client, Login, NoClient, Ran};
-use coreline_cli::health::Caller;
+use coreline_status::health::Caller;
+use coreline_view::embed::{Client, Login, NoClient, Ran};
 
 use crate::guard::{self, Claims};
 use crate::layout::{Page, Section};
@@ -90,7 +90,7 @@ pub(crate) struct Visit<'a> {
 pub(crate) fn random_token() -> io::Result<String> {
     let mut bytes = [0; 32];
     getrandom::fill(&mut bytes).map_err(|error| io::Error::other(format!("the system gives no random numbers: {error}")))?;
-    Ok(coreline_cli::coding::hex(&bytes))
+    Ok(coreline_view::coding::hex(&bytes))
 }
 
 impl Site {
@@ -236,7 +236,7 @@ impl Visit<'_> {
 
     /// Runs a command as the user.
     pub(crate) fn run(&mut self, words: &[String], input: Vec<u8>) -> Result<Ran, Trouble> {
-        Ok(self.take_link()?.client.run(words, input))
+        Ok(self.site.process.run(self.take_link()?.client.command(words, input)))
     }
 
     /// This page with some fields changed.

@@ -1,4 +1,4 @@
-//! Starts the web console and the HTTP API: binds their ports, and gives them the way to a listener, the certificates and the audit log.
+//! Starts the web console and the HTTP API: binds their ports, and gives them the way to a listener, certificates, commands and the audit log.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 use std::sync::{Arc, OnceLock};
@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use coreline_auth::pem::Pem;
 use coreline_auth::trust::Trust;
 use coreline_auth::{client_config, system_trust};
-use coreline_cli::embed::{OwnNode, Route};
+use coreline_cli::embed::{self, Command, OwnNode, Ran, Route};
 use coreline_console::{Options, Process, Schemas, Work, api};
 use coreline_registry::{Query, SubjectVersion};
 use rustls::ServerConfig;
@@ -209,6 +209,10 @@ impl Process for Broker {
 
     fn login_failed(&self, user: Option<&str>, browser: IpAddr, reason: &str) {
         audit::login_failed(user, browser, self.port_name, if user.is_some() { "password" } else { "OAUTHBEARER" }, reason);
+    }
+
+    fn run(&self, command: Command<'_>) -> Ran {
+        embed::run(command)
     }
 
     fn changes(&self) -> u64 {

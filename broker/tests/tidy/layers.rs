@@ -23,8 +23,9 @@ const CRATE_TABLE: &[(&str, &[&str])] = &[
     ("http", &["auth", "registry"]),
     ("tier", &["wire", "http"]),
     ("status", &["wire", "text"]),
-    ("cli", &["wire", "text", "auth", "registry", "tuning", "client", "http", "tier", "status", "schema"]),
-    ("console", &["wire", "auth", "registry", "client", "tier", "status", "cli", "schema"]),
+    ("view", &["wire", "text", "auth", "registry", "client", "http", "tier", "status", "schema"]),
+    ("cli", &["wire", "text", "auth", "registry", "tuning", "client", "http", "tier", "status", "schema", "view"]),
+    ("console", &["wire", "text", "auth", "registry", "client", "http", "tier", "status", "schema", "view"]),
     (
         "dataplane",
         &[
@@ -121,6 +122,15 @@ pub(crate) fn crate_uses(source: &Source) -> Vec<String> {
 
 pub(crate) const COMMAND_LINE_RULE: &str = "The running server does not use the command line: only `main.rs` and `start/` do. Think: what both \
 need belongs below them, in broker/status (rules and messages), broker/client (Kafka requests) or broker/http.";
+
+pub(crate) const COMMAND_LINE_CRATE_RULE: &str = "Only the broker's crate depends on the command line, so that the console and the load tester \
+are built without it. Think: what they share with it belongs in broker/view or below, and the console runs commands through `Process`.";
+
+/// Checks that the table lets no other crate use the command line.
+pub(crate) fn command_line_dependents() -> Vec<String> {
+    let others = CRATE_TABLE.iter().filter(|(krate, allowed)| *krate != "broker" && allowed.contains(&"cli"));
+    others.map(|(krate, _)| format!("CRATE_TABLE lets {krate} use the command line")).collect()
+}
 
 /// Checks who in the broker names the command line, also in tests and comments.
 pub(crate) fn command_line_uses(source: &Source) -> Vec<String> {
@@ -312,6 +322,8 @@ mod tests {
             Vec::<String>::new()
         );
         assert_eq!(manifest("storage", "glommio.workspace = true\n").len(), 1);
+        assert_eq!(manifest("console", "coreline-cli.workspace = true\n").len(), 1);
+        assert_eq!(manifest("bench-harness", "coreline-cli.workspace = true\n").len(), 1);
         assert_eq!(manifest("wire", "coreline-storage.workspace = true\n").len(), 1);
         assert_eq!(manifest("bench-harness", "coreline-broker = { path = \"../broker\" }\n").len(), 1);
         assert_eq!(crate_uses(&Source::new("tuning/src/a.rs", "use coreline_wire::api;\n")).len(), 1);

@@ -37,6 +37,11 @@ fn the_running_server_does_not_use_the_command_line() {
 }
 
 #[test]
+fn the_console_and_the_load_tester_do_not_depend_on_the_command_line() {
+    check(layers::COMMAND_LINE_CRATE_RULE, layers::command_line_dependents());
+}
+
+#[test]
 fn no_crate_is_patched_or_copied() {
     check(origin::RULE, [each(&source::cargo_files(), origin::cargo_file), each(&workspace(), origin::copied)].concat());
 }

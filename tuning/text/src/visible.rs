@@ -103,6 +103,12 @@ impl Write for Text<'_> {
     }
 }
 
+/// Quotes a name for a shell, for commands that can be copied.
+pub fn quoted(name: &str) -> String {
+    let plain = !name.is_empty() && name.chars().all(|c| c.is_alphanumeric() || "._-:@".contains(c));
+    if plain { name.to_string() } else { format!("'{}'", name.replace('\'', r"'\''")) }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,11 +1,11 @@
 //! `coreline acl list|add|remove|check|mode`: access rules, and whether they are enforced.
 
-pub(crate) mod rights;
 mod words;
 
 use std::net::IpAddr;
 
 use clap::{Args, Subcommand, ValueEnum};
+pub(crate) use coreline_view::rights;
 use coreline_wire::acl::{Acl, AclIndex, CLUSTER_NAME, Operation, ResourceType, Verdict, WILDCARD, admin_acls};
 use serde::Serialize;
 

@@ -1,11 +1,10 @@
 //! `coreline cluster balance --status`: the load that the controller measures, its moves with their reasons, and why nothing moves.
 
 use clap::Args;
-use coreline_status::balance::{DiskStatus, MoveStatus, NodeStatus, Status, TAG, percent};
-use kafka_protocol::messages::DescribeClusterRequest;
+use coreline_status::balance::{DiskStatus, MoveStatus, NodeStatus, percent};
+use coreline_view::cluster::balance::fetch;
 
 use super::moves::{self, PlanArgs};
-use crate::client::{ClientError, Cluster, To};
 use crate::failure::Failure;
 use crate::moment::show_bytes;
 use crate::out::{Row, or_dash};
@@ -73,21 +72,4 @@ pub(super) fn balance(session: &mut Session, args: &BalanceArgs) -> Result<(), F
         out.table(&status.moves)?;
     }
     Ok(())
-}
-
-/// Any node answers for the controller.
-pub(crate) fn fetch(cluster: &mut Cluster) -> Result<Status, Failure> {
-    let json = cluster.retry(|cluster| {
-        if !cluster.supports::<DescribeClusterRequest>(&To::Any)? {
-            return Ok(None);
-        }
-        let mut described =
-            cluster.call(&To::Any, |_| DescribeClusterRequest::default().with_unknown_tagged_field(TAG, Default::default()))?;
-        ClientError::check(described.error_code, described.error_message.as_deref(), || "the status of balancing".into())?;
-        Ok(described.unknown_tagged_fields.remove(&TAG))
-    })?;
-    let json = json
-        .ok_or_else(|| Failure::Failed("the broker has no balancer; only Coreline does, and an older release needs an upgrade".into()))?;
-    Ok(serde_json::from_slice(&json)
-        .map_err(|error| ClientError::Protocol { at: "the status of balancing".into(), why: error.to_string() })?)
 }

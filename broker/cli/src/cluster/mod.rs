@@ -1,21 +1,19 @@
 //! `coreline cluster`: its commands, and those that only list: info, brokers, features, logdirs, metadata.
 
-pub(crate) mod balance;
+mod balance;
 mod decommission;
 mod elect;
-mod exposure;
-mod facts;
 pub(crate) mod health;
 pub(crate) mod moves;
 pub(crate) mod nodes;
 mod quorum;
 mod reassignment_file;
-pub(crate) mod state;
 mod wait;
 
 use std::collections::BTreeMap;
 
 use clap::{Args, Subcommand};
+pub(crate) use coreline_view::cluster::state;
 use kafka_protocol::messages::{DescribeClusterRequest, DescribeLogDirsRequest};
 use serde::Serialize;
 

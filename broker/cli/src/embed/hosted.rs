@@ -7,6 +7,8 @@ use std::cell::RefCell;
 use std::io::{self, Write};
 
 use clap::{FromArgMatches, Subcommand};
+use coreline_view::embed::{Command, Ran};
+use coreline_view::notes::kept_during;
 
 use crate::ToolCommand;
 use crate::client::produce::NewRecord;
@@ -15,34 +17,23 @@ use crate::failure::Failure;
 use crate::out::Out;
 use crate::remote::Session;
 
-/// What a command did.
-#[derive(Debug, Default)]
-pub struct Ran {
-    /// Its exit code.
-    pub code: i32,
-    /// What it prints with `--json`.
-    pub output: serde_json::Value,
-    /// What it says on standard error; the reason for a failure is among it.
-    pub notes: Vec<String>,
-}
-
 #[derive(Default)]
 struct Terminal {
     cluster: Option<Cluster>,
     input: Vec<u8>,
     record: Option<NewRecord>,
     output: Vec<u8>,
-    notes: Vec<String>,
 }
 
 thread_local! {
     static TERMINAL: RefCell<Option<Terminal>> = const { RefCell::new(None) };
 }
 
-pub(super) fn run(cluster: Cluster, words: &[String], input: Vec<u8>, record: Option<NewRecord>) -> Ran {
+/// Runs a command on the calling thread.
+pub fn run(Command { cluster, words, input, record }: Command<'_>) -> Ran {
     TERMINAL.set(Some(Terminal { cluster: Some(cluster), input, record, ..Terminal::default() }));
-    let failure = parse(words).and_then(|command| crate::carry_out(&command)).err();
-    let Terminal { output, mut notes, .. } = TERMINAL.take().unwrap_or_default();
+    let (failure, mut notes) = kept_during(|| parse(words).and_then(|command| crate::carry_out(&command)).err());
+    let Terminal { output, .. } = TERMINAL.take().unwrap_or_default();
     notes.extend(failure.as_ref().and_then(Failure::sentence).map(str::to_owned));
     Ran { code: failure.map_or(0, |failure| failure.exit_code()), output: serde_json::from_slice(&output).unwrap_or_default(), notes }
 }
@@ -74,13 +65,6 @@ pub(crate) fn input() -> Option<Vec<u8>> {
 /// The one record to produce, if the host gives that instead of an input.
 pub(crate) fn record() -> Option<NewRecord> {
     TERMINAL.with_borrow_mut(|terminal| terminal.as_mut()?.record.take())
-}
-
-pub(crate) fn note(text: String) {
-    TERMINAL.with_borrow_mut(|terminal| match terminal {
-        Some(terminal) => terminal.notes.push(text),
-        None => eprintln!("coreline: {text}"),
-    });
 }
 
 struct Output;

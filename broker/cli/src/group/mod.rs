@@ -1,6 +1,5 @@
 //! `coreline group`: the arguments of list, describe, lag, members, delete and reset, and the delete command.
 
-mod partitions;
 mod reset;
 pub(crate) mod show;
 

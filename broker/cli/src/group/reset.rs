@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use coreline_view::group::partitions::Partitions;
 use serde::Serialize;
 
-use super::partitions::Partitions;
 use crate::client::Partition;
 use crate::client::offsets::Committed;
 use crate::failure::Failure;

@@ -1,19 +1,14 @@
 //! `coreline group list`, `describe`, `lag` and `members`.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use coreline_view::group::lag::{GroupDetail, LagRow, details};
 use serde::Serialize;
 
-use super::partitions::Partitions;
-use crate::client::groups::{Described, DescribedMember, Listed, Tasks};
-use crate::client::share_groups::ShareStanding;
-use crate::client::{Cluster, Partition};
+use crate::client::Partition;
+use crate::client::groups::{DescribedMember, Listed, Tasks};
 use crate::failure::Failure;
 use crate::group::no_group;
-use crate::lag::lag;
 use crate::out::{Row, harmless, list as numbers, or_dash};
 use crate::pattern::Pattern;
-use crate::range::{Bounds, bounds};
 use crate::remote::Session;
 use crate::topic::show::count;
 
@@ -75,22 +70,6 @@ fn chosen(session: &mut Session, patterns: &[Pattern]) -> Result<Vec<Listed>, Fa
     Ok(all)
 }
 
-#[derive(Clone, Serialize)]
-#[allow(missing_docs)]
-pub struct LagRow {
-    pub topic: String,
-    pub partition: i32,
-    /// Null if the group has committed no offset. For a share group its start offset.
-    pub committed: Option<i64>,
-    pub start: Option<i64>,
-    pub end: Option<i64>,
-    /// See [`lag`]. Null if it is not known.
-    pub lag: Option<i64>,
-    pub member: Option<String>,
-    pub client_id: Option<String>,
-    pub host: Option<String>,
-}
-
 impl Row for LagRow {
     const HEAD: &'static [&'static str] = &["TOPIC", "PARTITION", "COMMITTED", "START", "END", "LAG", "CLIENT-ID", "HOST"];
     fn cells(&self) -> Vec<String> {
@@ -107,127 +86,17 @@ impl Row for LagRow {
     }
 }
 
-#[derive(Serialize)]
-#[allow(missing_docs)]
-pub struct GroupDetail {
-    pub group: String,
-    pub state: String,
-    #[serde(rename = "type")]
-    pub kind: &'static str,
-    pub assignor: String,
-    pub coordinator: i32,
-    pub members: usize,
-    /// The sum of the lags that are known.
-    pub total_lag: i64,
-    pub partitions: Vec<LagRow>,
-}
-
-impl GroupDetail {
-    /// The number of partitions whose lag is not known, so that a sum is only a lower bound.
-    pub fn unknown_lags(&self) -> usize {
-        self.partitions.iter().filter(|row| row.lag.is_none()).count()
-    }
-
-    /// The total with what a reader must know about it.
-    fn total_in_words(&self) -> String {
-        let mut text = match self.unknown_lags() {
-            0 => self.total_lag.to_string(),
-            unknown => format!("at least {}, not known in {}", self.total_lag, count(unknown, "partition")),
-        };
-        let without_offset = self.partitions.iter().filter(|row| row.has_no_offset_yet()).count();
-        if without_offset > 0 {
-            text += &format!(", no offset yet in {}", count(without_offset, "partition"));
-        }
-        text
-    }
-}
-
-impl LagRow {
-    /// Whether the group is known to have no offset here, so that the lag is the whole log.
-    pub fn has_no_offset_yet(&self) -> bool {
-        self.committed.is_none() && self.lag.is_some()
-    }
-}
-
-/// Progress of groups in every partition of their topics. Requests cover all groups at once.
-pub(crate) fn details(cluster: &mut Cluster, groups: &[Listed]) -> Result<Vec<GroupDetail>, Failure> {
-    let mut surveyed = Vec::new();
-    for (described, committed) in cluster.survey(groups)? {
-        let shared = if described.is_share() { cluster.share_standings(&described.group)? } else { BTreeMap::new() };
-        let offsets = committed.into_iter().map(|(partition, committed)| (partition, committed.offset)).collect();
-        surveyed.push(Surveyed { described, offsets, shared });
-    }
-    let partitions = Partitions::of(cluster, surveyed.iter().flat_map(Surveyed::topics))?;
-    let bounds = bounds(cluster, &Vec::from_iter(partitions.all().filter(|partition| partitions.is_led(partition))), false)?;
-    Ok(surveyed.into_iter().map(|group| group.detail(&partitions, &bounds)).collect())
-}
-
-/// What its coordinator says about a group.
-struct Surveyed {
-    described: Described,
-    offsets: BTreeMap<Partition, i64>,
-    /// Only of a share group.
-    shared: BTreeMap<Partition, ShareStanding>,
-}
-
-impl Surveyed {
-    fn topics(&self) -> BTreeSet<&String> {
-        let assigned = self.described.members.iter().flat_map(|member| &member.partitions);
-        self.offsets.keys().chain(self.shared.keys()).chain(assigned).map(|(topic, _)| topic).collect()
-    }
-
-    fn detail(self, partitions: &Partitions, bounds: &BTreeMap<Partition, Bounds>) -> GroupDetail {
-        let others = self.topics().into_iter().flat_map(|topic| partitions.of_topic(topic)).chain(self.shared.keys().cloned());
-        let mut rows = rows(&self.described, &self.offsets, others, bounds);
-        for row in rows.iter_mut().filter(|_| !self.shared.is_empty()) {
-            match self.shared.get(&(row.topic.clone(), row.partition)) {
-                Some(ShareStanding::Started(at)) => {
-                    row.committed = Some(at.start_offset);
-                    // A share group finishes records out of order, so the broker counts, if its release can.
-                    row.lag = at.lag.or_else(|| Some(lag(row.committed, row.start?..row.end?)));
-                }
-                Some(ShareStanding::Unavailable) => row.lag = None,
-                Some(ShareStanding::NotStarted) | None => {}
-            }
-        }
-        GroupDetail {
-            group: self.described.group,
-            state: self.described.state,
-            kind: self.described.kind,
-            assignor: self.described.assignor,
-            coordinator: self.described.coordinator,
-            members: self.described.members.len(),
-            total_lag: rows.iter().filter_map(|row| row.lag).sum(),
-            partitions: rows,
-        }
-    }
-}
-
-/// A row for each partition with an offset or a member, and for the `others`. It names one of the members that read the partition.
-fn rows(
-    described: &Described,
-    committed: &BTreeMap<Partition, i64>,
-    others: impl IntoIterator<Item = Partition>,
-    bounds: &BTreeMap<Partition, Bounds>,
-) -> Vec<LagRow> {
-    let mut owners: BTreeMap<Partition, Option<&DescribedMember>> = committed.keys().cloned().chain(others).map(|p| (p, None)).collect();
-    owners.extend(described.members.iter().flat_map(|m| m.partitions.iter().map(move |p| (p.clone(), Some(m)))));
-    let row = |(p, owner): (Partition, Option<&DescribedMember>)| {
-        let committed = committed.get(&p).copied();
-        let bounds = bounds.get(&p);
-        LagRow {
-            topic: p.0,
-            partition: p.1,
-            committed,
-            start: bounds.map(|b| b.start),
-            end: bounds.map(|b| b.end),
-            lag: bounds.map(|b| lag(committed, b.start..b.end)),
-            member: owner.map(|m| m.id.clone()),
-            client_id: owner.map(|m| m.client_id.clone()),
-            host: owner.map(|m| m.host.clone()),
-        }
+/// The total with what a reader must know about it.
+fn total_in_words(detail: &GroupDetail) -> String {
+    let mut text = match detail.unknown_lags() {
+        0 => detail.total_lag.to_string(),
+        unknown => format!("at least {}, not known in {}", detail.total_lag, count(unknown, "partition")),
     };
-    owners.into_iter().map(row).collect()
+    let without_offset = detail.partitions.iter().filter(|row| row.has_no_offset_yet()).count();
+    if without_offset > 0 {
+        text += &format!(", no offset yet in {}", count(without_offset, "partition"));
+    }
+    text
 }
 
 /// Prints groups with their partitions.
@@ -249,7 +118,7 @@ pub(crate) fn describe(session: &mut Session, patterns: &[Pattern]) -> Result<()
                 detail.kind,
                 count(detail.members, "member"),
                 detail.coordinator,
-                detail.total_in_words()
+                total_in_words(detail)
             ))?;
             session.out.table(&detail.partitions)?;
         }
@@ -390,32 +259,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lag_counts_from_where_the_group_would_go_on() {
+    fn partitions_are_listed_by_topic() {
         let p = |index| ("t".to_string(), index);
-        let member = DescribedMember {
-            id: "m".into(),
-            instance: None,
-            client_id: "c".into(),
-            host: "/h".into(),
-            partitions: vec![p(1)],
-            tasks: None,
-        };
-        let described = Described {
-            group: "g".into(),
-            state: "Stable".into(),
-            kind: "classic",
-            assignor: "range".into(),
-            coordinator: 1,
-            members: vec![member],
-        };
-        let committed = BTreeMap::from([(p(0), 7), (p(2), 3), (p(3), 5)]);
-        let bounds = [0, 1, 2, 4].into_iter().map(|index| (p(index), Bounds { start: 5, end: 10 })).collect();
-        let rows = rows(&described, &committed, [p(4)], &bounds);
-        let shown: Vec<_> = rows.iter().map(|r| (r.committed, r.lag, r.client_id.as_deref())).collect();
-        assert_eq!(
-            shown,
-            [(Some(7), Some(3), None), (None, Some(5), Some("c")), (Some(3), Some(5), None), (Some(5), None, None), (None, Some(5), None)]
-        );
         assert_eq!((short(&[p(0), p(2), ("u".into(), 1)]), short(&[])), ("t:0,2 u:1".into(), "-".into()));
     }
 

@@ -3,26 +3,23 @@
 //! | file | owns |
 //! |---|---|
 //! | `manage` | list, get, register, test, delete, config and mode |
-//! | `saved` | the schema in a file, and its format; pure |
-//! | `contents` | all that a registry has, and its JSON in exports and backups |
 //! | `from_rest`, `from_topic` | reading another registry through its REST API, or from its `_schemas` topic |
 //! | `plan` | what a copy changes in the target; pure |
 //! | `copy` | carrying that out, for an import, a migration and a restore |
 //! | `import` | the commands `import` and `export` |
 
-pub(crate) mod contents;
 pub(crate) mod copy;
 pub(crate) mod from_rest;
 mod from_topic;
 mod import;
 mod manage;
 pub(crate) mod plan;
-pub(crate) mod saved;
 
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use coreline_registry::{Compatibility, Mode, Version};
+pub(crate) use coreline_view::schema::{contents, saved};
 
 use crate::client::schemas::SchemaError;
 use crate::embed::hosted;

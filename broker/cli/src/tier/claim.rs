@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use clap::Args;
 use coreline_tier::newer::Newer;
 use coreline_tier::report::Question;
+use coreline_view::tier::status::TierStatus;
 
 use super::reports::{self, NO_TIERING, Reports};
-use super::status::TierStatus;
 use crate::backup::some_of;
 use crate::client::To;
 use crate::failure::Failure;

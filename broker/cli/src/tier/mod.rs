@@ -2,7 +2,6 @@
 //!
 //! | file | owns |
 //! |---|---|
-//! | `reports` | asking the nodes |
 //! | `status` | their answers by topic and partition, also for the console |
 //! | `claim` | taking a store over |
 //! | `store` | reading a store, which no command changes |
@@ -14,13 +13,13 @@
 mod claim;
 mod fill;
 mod inventory;
-pub(crate) mod reports;
 mod restore;
-pub(crate) mod status;
+mod status;
 mod store;
 mod verify;
 
 use clap::{Args, Subcommand};
+pub(crate) use coreline_view::tier::reports;
 
 use crate::failure::Failure;
 use crate::moment::show_bytes;

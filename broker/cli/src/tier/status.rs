@@ -1,13 +1,8 @@
 //! `coreline tier status`: the store, and the bytes, offsets and troubles of tiered topics. The console shows the same.
 
-use std::collections::BTreeSet;
-
 use clap::Args;
-use coreline_status::latency::Missing;
 use coreline_text::figures::count;
-use coreline_tier::entry::Entry;
-use coreline_tier::report::{LedPartition, Report};
-use serde::Serialize;
+use coreline_view::tier::status::{TierPartition, TierStatus, TierTopic};
 
 use super::reports::Reports;
 use super::size;
@@ -15,9 +10,6 @@ use crate::failure::Failure;
 use crate::out::{Out, Row, list, or_dash};
 use crate::pattern::Pattern;
 use crate::remote::Session;
-
-/// The trouble of a partition whose leader has given no report.
-const UNTOLD: &str = "cannot tell: no leader answers";
 
 #[derive(Args, Debug)]
 pub(super) struct StatusArgs {
@@ -29,83 +21,6 @@ pub(super) struct StatusArgs {
     partitions: bool,
 }
 
-/// Tiered storage in a whole cluster.
-#[derive(Debug, Serialize)]
-pub struct TierStatus {
-    /// `remote.log.storage.url`; `None` if no node that answers has one.
-    pub store: Option<String>,
-    /// The nodes that have answered.
-    pub nodes: Vec<TierNode>,
-    /// The others.
-    pub missing: Vec<Missing>,
-    /// The tiered topics that the user may describe, by name.
-    pub topics: Vec<TierTopic>,
-    /// There are others.
-    pub hides_topics: bool,
-    /// Tiers of deleted topics whose objects are still to be removed.
-    pub dropped: usize,
-}
-
-/// How a node stands with its store.
-#[derive(Debug, Serialize)]
-pub struct TierNode {
-    /// Its id.
-    pub node: i32,
-    /// Its store.
-    pub store: Option<String>,
-    /// Why it cannot use the store, or must only read it.
-    pub outage: Option<String>,
-    /// Whether it removes expired objects.
-    pub may_remove: bool,
-}
-
-/// A tiered topic. A sum is `None` if one of its parts is.
-#[derive(Debug, Serialize)]
-pub struct TierTopic {
-    /// Its name.
-    pub name: String,
-    /// The name of its folder in the store.
-    pub tier: String,
-    /// Bytes in the tier.
-    pub tier_bytes: u64,
-    /// Bytes on the leaders' disks.
-    pub local_bytes: Option<u64>,
-    /// About so many of them are not uploaded.
-    pub pending_bytes: Option<u64>,
-    /// The first trouble of its partitions.
-    pub trouble: Option<String>,
-    /// Its partitions.
-    pub partitions: Vec<TierPartition>,
-}
-
-/// A partition of such a topic. What only its leader knows is `None` if that has not answered.
-#[derive(Debug, Serialize)]
-pub struct TierPartition {
-    /// Its topic.
-    #[serde(skip)]
-    pub topic: String,
-    /// Its number.
-    pub partition: i32,
-    /// The node that has reported on it.
-    pub leader: Option<i32>,
-    /// The first offset in either tier.
-    pub log_start: i64,
-    /// The first offset on the leader's disk.
-    pub local_start: Option<i64>,
-    /// The offset after the last uploaded record.
-    pub tier_end: i64,
-    /// The high watermark.
-    pub end: Option<i64>,
-    /// Bytes in the tier.
-    pub tier_bytes: u64,
-    /// Bytes on the leader's disk.
-    pub local_bytes: Option<u64>,
-    /// About so many of them are not uploaded.
-    pub pending_bytes: Option<u64>,
-    /// What is wrong, or that this cannot be told.
-    pub trouble: Option<String>,
-}
-
 pub(super) fn run(args: &StatusArgs, session: &mut Session) -> Result<(), Failure> {
     let patterns = Pattern::parse_all(&args.topics, false)?;
     let mut status = TierStatus::of(&Reports::gather(&mut session.cluster)?);
@@ -114,113 +29,31 @@ pub(super) fn run(args: &StatusArgs, session: &mut Session) -> Result<(), Failur
     }
     status.topics.retain(|topic| patterns.is_empty() || patterns.iter().any(|pattern| pattern.fits(&topic.name)));
     let out = &mut session.out;
-    if out.json { out.value(&status) } else { status.print(out, args.partitions) }?;
+    if out.json { out.value(&status) } else { print(&status, out, args.partitions) }?;
     out.flush()
 }
 
-impl TierStatus {
-    pub(crate) fn of(reports: &Reports) -> TierStatus {
-        let led = reports.led();
-        let topics = reports.topics().into_values().map(|topic| {
-            let row = |(index, entry)| TierPartition::of(&topic.name, index, entry, led.get(&(topic.name.clone(), index)).copied());
-            let partitions = Vec::from_iter((0..).zip(&topic.entries).map(row));
-            TierTopic::of(topic.name, topic.tier.to_string(), partitions)
-        });
-        let node = |report: &Report| TierNode {
-            node: report.node,
-            store: report.url.clone(),
-            outage: report.outage.clone(),
-            may_remove: report.may_remove,
-        };
-        TierStatus {
-            store: reports.with_store().and_then(|report| report.url.clone()),
-            nodes: reports.given.iter().map(node).collect(),
-            missing: reports.missing.clone(),
-            topics: topics.collect(),
-            hides_topics: reports.given.iter().any(|report| report.hides_topics),
-            dropped: BTreeSet::from_iter(reports.given.iter().flat_map(|report| &report.dropped)).len(),
-        }
+fn print(status: &TierStatus, out: &mut Out, by_partition: bool) -> Result<(), Failure> {
+    out.title(&match &status.store {
+        Some(store) => format!("store {store}: {}", count(status.topics.len(), "tiered topic")),
+        None => "no store: tiered storage needs remote.log.storage.system.enable and remote.log.storage.url on all nodes".to_owned(),
+    })?;
+    status.warnings().iter().try_for_each(|warning| out.line(warning))?;
+    let watching = status.nodes.iter().filter(|node| node.store.is_some() && node.outage.is_none() && !node.may_remove);
+    let watching = Vec::from_iter(watching.map(|node| node.node));
+    if !watching.is_empty() && (!status.topics.is_empty() || status.dropped > 0) {
+        out.line(&format!("note: no objects are removed yet by node {}, until the store's owner is certain", list(&watching)))?;
     }
-
-    /// A sentence for each node that is out of order, or has not answered.
-    pub fn warnings(&self) -> Vec<String> {
-        let mut all = Vec::new();
-        for TierNode { node, store, outage, .. } in &self.nodes {
-            if *store != self.store {
-                all.push(store.as_ref().map_or(format!("node {node} has no store"), |own| format!("node {node} has another store: {own}")));
-            }
-            all.extend(outage.as_ref().map(|why| format!("outage on node {node}: {why}")));
-        }
-        all.extend(self.missing.iter().map(|Missing { node, why }| format!("cannot tell for node {node}: {why}")));
-        all
+    if status.dropped > 0 {
+        out.line(&format!("note: the objects of {} are being removed", count(status.dropped, "deleted tier")))?;
     }
-
-    fn print(&self, out: &mut Out, by_partition: bool) -> Result<(), Failure> {
-        out.title(&match &self.store {
-            Some(store) => format!("store {store}: {}", count(self.topics.len(), "tiered topic")),
-            None => "no store: tiered storage needs remote.log.storage.system.enable and remote.log.storage.url on all nodes".to_owned(),
-        })?;
-        self.warnings().iter().try_for_each(|warning| out.line(warning))?;
-        let watching = self.nodes.iter().filter(|node| node.store.is_some() && node.outage.is_none() && !node.may_remove);
-        let watching = Vec::from_iter(watching.map(|node| node.node));
-        if !watching.is_empty() && (!self.topics.is_empty() || self.dropped > 0) {
-            out.line(&format!("note: no objects are removed yet by node {}, until the store's owner is certain", list(&watching)))?;
-        }
-        if self.dropped > 0 {
-            out.line(&format!("note: the objects of {} are being removed", count(self.dropped, "deleted tier")))?;
-        }
-        if self.hides_topics {
-            out.line("note: there are further tiered topics, which this user may not describe")?;
-        }
-        if by_partition {
-            out.table(&Vec::from_iter(self.topics.iter().flat_map(|topic| &topic.partitions)))
-        } else {
-            out.table(&self.topics)
-        }
+    if status.hides_topics {
+        out.line("note: there are further tiered topics, which this user may not describe")?;
     }
-}
-
-impl TierTopic {
-    fn of(name: String, tier: String, partitions: Vec<TierPartition>) -> TierTopic {
-        let mut troubled = partitions.iter().filter_map(|row| Some((row.partition, row.trouble.as_ref()?)));
-        let trouble = troubled.next().map(|(partition, why)| match troubled.count() {
-            0 => format!("partition {partition}: {why}"),
-            more => format!("partition {partition} and {more} more: {why}"),
-        });
-        TierTopic {
-            name,
-            tier,
-            tier_bytes: partitions.iter().map(|row| row.tier_bytes).sum(),
-            local_bytes: partitions.iter().map(|row| row.local_bytes).sum(),
-            pending_bytes: partitions.iter().map(|row| row.pending_bytes).sum(),
-            trouble,
-            partitions,
-        }
-    }
-}
-
-impl TierPartition {
-    fn of(topic: &str, partition: i32, entry: &Entry, led: Option<(&Report, &LedPartition)>) -> TierPartition {
-        let (report, row) = led.unzip();
-        let trouble = match led {
-            Some((report, row)) => {
-                row.trouble.clone().or_else(|| report.outage.as_ref().map(|_| format!("outage on node {}", report.node)))
-            }
-            None => Some(UNTOLD.to_owned()),
-        };
-        TierPartition {
-            topic: topic.to_owned(),
-            partition,
-            leader: report.map(|report| report.node),
-            log_start: row.map_or(entry.log_start.get(), |row| row.log_start),
-            local_start: row.map(|row| row.local_start),
-            tier_end: row.map_or(entry.end.get(), |row| row.tier_end),
-            end: row.map(|row| row.high_watermark),
-            tier_bytes: row.map_or(entry.bytes(), |row| row.tier_bytes),
-            local_bytes: row.map(|row| row.local_bytes),
-            pending_bytes: row.map(|row| row.pending_bytes),
-            trouble,
-        }
+    if by_partition {
+        out.table(&Vec::from_iter(status.topics.iter().flat_map(|topic| &topic.partitions)))
+    } else {
+        out.table(&status.topics)
     }
 }
 
@@ -257,31 +90,5 @@ impl Row for &TierPartition {
             or_dash(self.pending_bytes.map(size)),
             or_dash(self.trouble.as_ref()),
         ]
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use coreline_tier::report::TieredTopic;
-    use coreline_wire::ids::Offset;
-
-    use super::*;
-
-    #[test]
-    fn a_partition_without_a_report_has_the_newest_entry_and_no_verdict() {
-        let report = |node, end: i64, led| {
-            let entry = Entry { log_start: Offset::new(end), end: Offset::new(end), ..Entry::default() };
-            let topics = vec![TieredTopic { name: "t".into(), entries: vec![entry; 2], ..TieredTopic::default() }];
-            Report { node, url: Some("/store".into()), topics, led, ..Report::default() }
-        };
-        let row = |high_watermark| LedPartition { topic: "t".into(), high_watermark, local_bytes: 9, ..LedPartition::default() };
-        let given = vec![report(1, 5, vec![row(20)]), report(2, 7, vec![row(10)])];
-        let status = TierStatus::of(&Reports { given, missing: vec![Missing { node: 3, why: "it is down".into() }] });
-        let [led, untold] = &status.topics[0].partitions[..] else { panic!("{status:?}") };
-        assert_eq!((led.leader, led.local_bytes, &led.trouble), (Some(1), Some(9), &None));
-        assert_eq!((untold.leader, untold.tier_end, untold.local_start), (None, 7, None));
-        assert_eq!(status.topics[0].local_bytes, None);
-        assert_eq!(status.topics[0].trouble.as_deref(), Some("partition 1: cannot tell: no leader answers"));
-        assert_eq!(status.warnings(), ["cannot tell for node 3: it is down"]);
     }
 }

@@ -71,12 +71,6 @@ pub(super) fn check_pack(
     if reads_all { library.check_bytes(folder, pack, log_start..pack.end()) } else { Ok(()) }
 }
 
-impl From<Flaw> for Failure {
-    fn from(flaw: Flaw) -> Failure {
-        Failure::Failed(flaw.to_string())
-    }
-}
-
 fn absolute(path: &str) -> Result<String, Failure> {
     let whole = std::path::absolute(path).map_err(|error| Failure::Usage(format!("'{path}' is not a directory: {error}")))?;
     Ok(whole.components().collect::<std::path::PathBuf>().display().to_string())

@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use coreline_auth::scram::Hash;
-use coreline_cli::coding::from_base64;
-use coreline_cli::embed::Login;
+use coreline_view::coding::from_base64;
+use coreline_view::embed::Login;
 use tokio::sync::Semaphore;
 
 use super::answer::Refusal;

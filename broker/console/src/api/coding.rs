@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
-use coreline_cli::coding::{base64, from_base64};
 use coreline_registry::{self as registry, Deleted, Guid, Proposal, SchemaType, SubjectVersion, TextFormat};
 use coreline_schema::frame::{self, Framed, SchemaId};
 use coreline_schema::{Message, Reference, Schema, Style};
+use coreline_view::coding::{base64, from_base64};
 
 use super::answer::Refusal;
 use super::limits::PARSED_WITHIN;

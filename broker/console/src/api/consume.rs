@@ -4,11 +4,11 @@
 
 use std::time::{Duration, Instant};
 
-use coreline_cli::coding::base64;
 use coreline_client::Partition;
 use coreline_client::offsets::{EARLIEST, LATEST};
 use coreline_client::poll::{Poll, Polled};
 use coreline_client::records::{Fetched, Want};
+use coreline_view::coding::base64;
 
 use super::answer::{Answer, Refusal, shown};
 use super::coding::{Decoder, Side, Stored};

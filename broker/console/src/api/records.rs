@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use coreline_cli::coding::from_base64;
+use coreline_view::coding::from_base64;
 
 use super::answer::{Refusal, shown};
 use super::limits::ITEMS_MAX;

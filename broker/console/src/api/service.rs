@@ -6,10 +6,10 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
-use coreline_cli::embed::{Client, Login, NoClient, Room};
 use coreline_client::Cluster;
 use coreline_client::produce::Producer;
 use coreline_schema::Parsers;
+use coreline_view::embed::{Client, Login, NoClient, Room};
 
 use super::accounts::{Account, Accounts, Credentials, Recognition, Verdict};
 use super::answer::{Answer, Refusal};

@@ -1,7 +1,7 @@
 //! Draws the form of a change, and what its command has printed.
 
-use coreline_cli::embed::Ran;
-use coreline_cli::out::harmless;
+use coreline_text::visible::harmless;
+use coreline_view::embed::Ran;
 use maud::{Markup, html};
 use serde_json::Value;
 

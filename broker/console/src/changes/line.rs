@@ -1,6 +1,6 @@
 //! `Line`: a `coreline` command, as words to run and as text for a shell. What a user has typed can never become an option. Pure.
 
-use coreline_cli::out::steers;
+use coreline_text::visible::steers;
 
 #[derive(Clone, Default)]
 pub(crate) struct Line {
@@ -61,7 +61,7 @@ pub(crate) fn quoted(word: &str) -> String {
     match () {
         () if word.contains(steers) => format!("$'{}'", word.as_bytes().escape_ascii()),
         () if !word.is_empty() && word.chars().all(|c| c.is_ascii_alphanumeric() || "._-:@=,+/".contains(c)) => word.to_owned(),
-        () => coreline_cli::out::quoted(word),
+        () => coreline_text::visible::quoted(word),
     }
 }
 

@@ -9,7 +9,7 @@ pub(crate) mod line;
 mod resend;
 mod topics;
 
-use coreline_cli::out::harmless;
+use coreline_text::visible::harmless;
 use maud::{Markup, html};
 
 use self::line::Line;

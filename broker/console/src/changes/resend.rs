@@ -1,6 +1,6 @@
 //! Gives a stored record to `coreline produce`, within the console's memory.
 
-use coreline_cli::embed::{Copied, Fetched, Ran, Room, show_bytes};
+use coreline_view::embed::{Copied, Fetched, Ran, Room, show_bytes};
 
 use crate::limits::{MEMORY_BYTES_MAX, PAGE_BYTES};
 use crate::pages::record;
@@ -26,7 +26,8 @@ pub(super) fn run(visit: &mut Visit<'_>, words: &[String]) -> Result<Ran, Troubl
         copied = Some(Copied::from(record));
         Ok(())
     })?;
-    let ran = client.produce(words, copied.expect("the reader fails unless it has passed the record"));
+    let copied = copied.expect("the reader fails unless it has passed the record");
+    let ran = visit.site.process.run(client.produce_command(words, copied));
     if lease.is_large() {
         visit.site.process.give_back_memory();
     }

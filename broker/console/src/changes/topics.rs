@@ -1,6 +1,6 @@
 //! The changes of topics and their records.
 
-use coreline_cli::coding::{base64, from_hex};
+use coreline_view::coding::{base64, from_hex};
 use serde_json::json;
 
 use super::Kind::{Check, Fixed, Lines, Menu, Number, Optional, Required};

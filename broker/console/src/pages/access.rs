@@ -1,6 +1,6 @@
 //! Users, ACLs and quotas, and which rule decides a request.
 
-use coreline_cli::embed::show_bytes;
+use coreline_view::embed::show_bytes;
 use coreline_wire::acl::{Acl, PatternType, Permission, WILDCARD};
 use maud::{Markup, html};
 

@@ -1,7 +1,7 @@
 //! What `coreline cluster balance --status` shows: the load of the nodes, the balancer's moves with their reasons, and why nothing moves.
 
-use coreline_cli::balance::{MoveStatus, NodeStatus, percent};
-use coreline_cli::embed::show_bytes;
+use coreline_status::balance::{MoveStatus, NodeStatus, percent};
+use coreline_view::embed::show_bytes;
 use maud::{Markup, html};
 
 use crate::layout::{Page, Section};

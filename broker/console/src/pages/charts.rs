@@ -1,6 +1,6 @@
 //! The charts of the latency page as SVG. Widths are percentages and colours are classes, so the stylesheet decides about both. Pure.
 
-use coreline_cli::latency::{Column, HeatMap, Stack, StageShare, show_share, show_us};
+use coreline_view::latency::{Column, HeatMap, Stack, StageShare, show_share, show_us};
 use maud::{Markup, html};
 
 use crate::parts::{count, time};

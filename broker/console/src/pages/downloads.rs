@@ -4,8 +4,8 @@ use std::io::Write;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use coreline_cli::decode::{Reading, Readings};
-use coreline_cli::embed::{Fetched, Partition, Peek, Topic};
+use coreline_view::decode::{Reading, Readings};
+use coreline_view::embed::{Fetched, Partition, Peek, Topic};
 
 use super::{record, records, topics};
 use crate::Work;
@@ -69,7 +69,7 @@ fn selected(visit: &mut Visit<'_>, topic: &Topic, file: &mut File<'_>) -> Result
         return Err(Trouble::new(409, format!("The download would be incomplete. {why}")));
     }
     let bounds = visit.kafka()?.bounds(&partitions, committed)?;
-    let starts = visit.kafka()?.resolve(records::start(params)?.unwrap_or(coreline_cli::embed::Point::Earliest), &bounds)?;
+    let starts = visit.kafka()?.resolve(records::start(params)?.unwrap_or(coreline_view::embed::Point::Earliest), &bounds)?;
     let decoder = sieve::decoder(visit, &topic.name, filter.is_some())?;
     let mut sieve = Sieve { filter, decoder, memory: &visit.site.memory };
     let mut export = Export { committed, file, records: 0, flushed: Instant::now(), is_lowered: false };

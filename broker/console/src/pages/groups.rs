@@ -3,9 +3,9 @@
 use std::cmp::Reverse;
 use std::time::{Duration, Instant};
 
-use coreline_cli::activity::Subject;
-use coreline_cli::embed::{DescribedMember, GroupDetail, LagRow, Listed, Peek};
-use coreline_cli::now_ms;
+use coreline_status::activity::Subject;
+use coreline_view::embed::{DescribedMember, GroupDetail, LagRow, Listed, Peek};
+use coreline_view::now_ms;
 use maud::{Markup, html};
 
 use super::trends;
@@ -270,7 +270,7 @@ impl Ages {
     fn read(&mut self, visit: &mut Visit<'_>, row: &LagRow, mut peek: Peek) -> Option<i64> {
         let (client, mut time) = (visit.kafka().ok()?, None);
         for _ in 0..3 {
-            let mut first = |record: &coreline_cli::embed::Fetched<'_>| {
+            let mut first = |record: &coreline_view::embed::Fetched<'_>| {
                 time = Some(record.timestamp);
                 false
             };

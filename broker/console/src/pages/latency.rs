@@ -1,10 +1,10 @@
 //! Why requests are slow: the report of `coreline cluster latency` with its heat map, stages, shards and slowest requests.
 
-use coreline_cli::embed::show_time;
-use coreline_cli::latency::{
+use coreline_view::embed::show_time;
+use coreline_view::latency::{
     Api, INTERVAL_MS, KEPT_MS, Report, Scope, ShardRow, SlowRow, Window, analyze, scope_note, show_share, show_us,
 };
-use coreline_cli::now_ms;
+use coreline_view::now_ms;
 use maud::{Markup, html};
 
 use super::charts::{self, clock};

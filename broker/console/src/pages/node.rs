@@ -1,10 +1,10 @@
 //! One node: its state, version, disk and traffic, the partitions that it holds, and its settings.
 
-use coreline_cli::activity::Subject;
-use coreline_cli::embed::{NodeRow, show_bytes};
-use coreline_cli::health::State;
-use coreline_cli::now_ms;
-use coreline_cli::out::list;
+use coreline_status::activity::Subject;
+use coreline_status::health::State;
+use coreline_text::figures::list;
+use coreline_view::embed::{NodeRow, show_bytes};
+use coreline_view::now_ms;
 use maud::{Markup, html};
 
 use super::{overview, topics, trends};

@@ -1,10 +1,10 @@
 //! The first page: the cluster's health with next steps, its nodes and disks, moves, and open transactions.
 
-use coreline_cli::activity::Subject;
-use coreline_cli::embed::{NodeRow, show_bytes};
-use coreline_cli::health::{Health, State};
-use coreline_cli::now_ms;
-use coreline_cli::out::list;
+use coreline_status::activity::Subject;
+use coreline_status::health::{Health, State};
+use coreline_text::figures::list;
+use coreline_view::embed::{NodeRow, show_bytes};
+use coreline_view::now_ms;
 use maud::{Markup, html};
 
 use super::trends;

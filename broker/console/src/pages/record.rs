@@ -2,8 +2,8 @@
 
 use std::io::Write;
 
-use coreline_cli::decode::{Reading, Readings, show_schema};
-use coreline_cli::embed::{Fetched, Partition, Topic, show_bytes, write_json};
+use coreline_view::decode::{Reading, Readings, show_schema};
+use coreline_view::embed::{Fetched, Partition, Topic, show_bytes, write_json};
 use maud::{Markup, html};
 
 use super::{schemas, topics};

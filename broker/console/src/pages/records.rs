@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use coreline_cli::coding::hex;
-use coreline_cli::decode::{SchemaId, show_schema};
-use coreline_cli::embed::{KeyHome, Partition, Point, Topic, parse_point, show_bytes};
-use coreline_cli::{now_ms, partition_list};
+use coreline_view::coding::hex;
+use coreline_view::decode::{SchemaId, show_schema};
+use coreline_view::embed::{KeyHome, Partition, Point, Topic, parse_point, show_bytes};
+use coreline_view::{now_ms, partition_list};
 use maud::{Markup, html};
 
 use super::search::{self, NO_PROGRESS, Progress};

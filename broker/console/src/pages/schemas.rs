@@ -1,8 +1,8 @@
 //! The cluster's schema registry: its subjects, those of a topic, and one version with its text, references and changes.
 
-use coreline_cli::decode::SchemaId;
-use coreline_cli::embed::SchemaError;
 use coreline_registry::{Deleted, Guid, SchemaType, Subject, SubjectVersion, TextFormat, Version};
+use coreline_view::decode::SchemaId;
+use coreline_view::embed::SchemaError;
 use maud::{Markup, PreEscaped, html};
 
 use super::diff::{self, Line};

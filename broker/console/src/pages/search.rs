@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use coreline_cli::embed::{KeyHome, Partition, Topic};
-use coreline_cli::out::list;
-use coreline_cli::partition_list;
+use coreline_text::figures::list;
+use coreline_view::embed::{KeyHome, Partition, Topic};
+use coreline_view::partition_list;
 use maud::{Markup, html};
 
 use super::records::{places, show_places};

@@ -1,6 +1,6 @@
 //! What `coreline tier status` shows of one topic: its bytes and offsets in the store and on the leaders' disks, and their troubles.
 
-use coreline_cli::embed::{TierPartition, TierStatus, TierTopic, show_bytes};
+use coreline_view::embed::{TierPartition, TierStatus, TierTopic, show_bytes};
 use maud::{Markup, html};
 
 use super::topics;

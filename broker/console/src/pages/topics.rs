@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use coreline_cli::activity::{Activity, Rates, Subject};
-use coreline_cli::config_rows::ConfigRow;
-use coreline_cli::embed::{Partition, Topic, TopicPartition, show_bytes};
+use coreline_client::configs::ConfigRow;
+use coreline_status::activity::{Activity, Rates, Subject};
+use coreline_view::embed::{Partition, Topic, TopicPartition, show_bytes};
 use maud::{Markup, html};
 
 use super::trends::{self, bytes_rate, records_rate};

@@ -1,8 +1,8 @@
 //! The charts of the last 30 minutes: the traffic of a topic, a node or the cluster, and the lag of a group.
 
-use coreline_cli::activity::{Activity, KEPT_MS, Rates, STEP_MS};
-use coreline_cli::embed::{LagRow, show_bytes};
-use coreline_cli::now_ms;
+use coreline_status::activity::{Activity, KEPT_MS, Rates, STEP_MS};
+use coreline_view::embed::{LagRow, show_bytes};
+use coreline_view::now_ms;
 use maud::{Markup, html};
 
 use super::charts::clock;

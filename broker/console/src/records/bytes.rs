@@ -1,8 +1,8 @@
 //! Shows bytes from clients exactly: as text in which everything invisible or invalid is a marked escape, or as a hex dump. Pure.
 
-use coreline_cli::coding::hex;
-pub(crate) use coreline_cli::decode::is_binary;
-use coreline_cli::out::steers;
+use coreline_text::visible::steers;
+use coreline_view::coding::hex;
+pub(crate) use coreline_view::decode::is_binary;
 use maud::{Markup, html};
 
 /// Line ends and tabs stay what they are.

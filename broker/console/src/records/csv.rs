@@ -2,8 +2,8 @@
 
 use std::io::{self, Write};
 
-use coreline_cli::coding::base64;
-use coreline_cli::embed::{Fetched, show_time};
+use coreline_view::coding::base64;
+use coreline_view::embed::{Fetched, show_time};
 
 use super::bytes::is_binary;
 
@@ -22,7 +22,7 @@ pub(crate) fn write(record: &Fetched<'_>, out: &mut dyn Write) -> io::Result<()>
     out.write_all(b",")?;
     if !record.headers.is_empty() {
         out.write_all(b"\"")?;
-        coreline_cli::embed::write_headers(record, &mut Quoted(out))?;
+        coreline_view::embed::write_headers(record, &mut Quoted(out))?;
         out.write_all(b"\"")?;
     }
     write!(out, ",{key_encoding},{value_encoding}\r\n")

@@ -5,8 +5,8 @@
 
 use std::borrow::Cow;
 
-use coreline_cli::decode::{Part, Readings};
-use coreline_cli::embed::Fetched;
+use coreline_view::decode::{Part, Readings};
+use coreline_view::embed::Fetched;
 
 use super::bytes::is_binary;
 use super::fields::{self, Root, Strictness};

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use coreline_cli::out::steers;
+use coreline_text::visible::steers;
 use maud::{Markup, html};
 
 use super::bytes;

@@ -11,7 +11,7 @@
 
 use std::cmp::Ordering;
 
-use coreline_cli::embed::{Point, parse_point};
+use coreline_view::embed::{Point, parse_point};
 
 use super::json;
 use super::number::Number;

@@ -3,8 +3,8 @@
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use coreline_cli::decode::{Part, Reading, SchemaId};
-use coreline_cli::embed::{Client, Fetched, Partition, Peek};
+use coreline_view::decode::{Part, Reading, SchemaId};
+use coreline_view::embed::{Client, Fetched, Partition, Peek};
 
 use super::filter::{Doubt, Verdict};
 use super::scan::{Log, Seen};

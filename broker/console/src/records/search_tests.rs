@@ -2,9 +2,9 @@
 //!
 //! `CORELINE_SEED=N` runs one seed, `CORELINE_SEEDS=N` that many.
 
-use coreline_cli::embed::Fetched;
 use coreline_testkit::random::Random;
 use coreline_testkit::seeds::seeds;
+use coreline_view::embed::Fetched;
 
 use super::filter::{Doubt, Filter, Verdict};
 use super::tally::{Claim, Tally};

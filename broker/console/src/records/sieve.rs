@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
-use coreline_cli::decode::{Cache, Decoder, Form, Part, Readings, Rule, SchemaFile};
-use coreline_cli::embed::{Client, Fetched, Partition, Peek, Peeked};
-use coreline_cli::https::Registry;
+use coreline_http::Registry;
+use coreline_view::decode::{Cache, Decoder, Form, Part, Readings, Rule, SchemaFile};
+use coreline_view::embed::{Client, Fetched, Partition, Peek, Peeked};
 
 use super::filter::{COPIES_MAX, Filter, Judged, Verdict};
 use super::reader::size;
@@ -37,7 +37,7 @@ impl Schemas {
                 "console.schema.registry.url has a login; put basic.auth.user.info into the file of console.schema.registry.config".into(),
             );
         }
-        let registry = coreline_cli::decode::other_registry(url, settings.map(AsRef::as_ref));
+        let registry = coreline_view::decode::other_registry(url, settings.map(AsRef::as_ref));
         let registry = registry.map_err(|why| format!("console.schema.registry.url and console.schema.registry.config: {why}"))?;
         if let Some(directory) = directory {
             std::fs::read_dir(directory).map_err(|error| format!("console.schema.dir: {directory}: {error}"))?;

@@ -123,7 +123,7 @@ fn binary_spellings(text: &str) -> Vec<String> {
     let mut spellings = Vec::new();
     let digits: String = text.trim().trim_start_matches("0x").split_whitespace().collect();
     // One or two bytes occur by chance in most binary data.
-    if let Some(bytes) = coreline_cli::coding::from_hex(digits.as_bytes()).filter(|bytes| !bytes.is_empty()) {
+    if let Some(bytes) = coreline_view::coding::from_hex(digits.as_bytes()).filter(|bytes| !bytes.is_empty()) {
         spellings.push(if bytes.len() > 2 { exactly(&bytes) } else { format!("^{}$", exactly(&bytes)) });
     }
     if text.contains("\\x") {

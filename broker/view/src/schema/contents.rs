@@ -10,38 +10,43 @@ use crate::client::schemas::Dump;
 pub(super) const FORMAT: &str = "coreline-schemas";
 const FORMAT_VERSION: u64 = 1;
 
+/// All that a registry has.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Contents {
+pub struct Contents {
     /// Also the soft-deleted ones.
-    pub(crate) versions: Vec<SubjectVersion>,
-    pub(crate) settings: Vec<Settings>,
+    pub versions: Vec<SubjectVersion>,
+    /// Those of the registry and of its subjects.
+    pub settings: Vec<Settings>,
     /// The highest id that the registry has given out or reserved, as far as it tells; else 0.
-    pub(crate) highest_id: SchemaId,
+    pub highest_id: SchemaId,
     /// What could not be read.
-    pub(crate) problems: Vec<Problem>,
+    pub problems: Vec<Problem>,
 }
 
 /// Something of a source that cannot be copied.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize)]
-pub(crate) struct Problem {
+pub struct Problem {
     /// By which the operator can skip it.
-    pub(crate) name: String,
-    pub(crate) why: String,
+    pub name: String,
+    /// The reason.
+    pub why: String,
 }
 
 impl Contents {
-    pub(crate) fn of(dump: Dump) -> Contents {
+    /// The contents of a cluster's own registry.
+    pub fn of(dump: Dump) -> Contents {
         // After a jump the next id lies far above the highest, and the registry may give it out after this copy was made.
         let highest_id = if dump.status.highest_id > 0 { dump.status.highest_id.max(dump.status.next_id - 1) } else { 0 };
         Contents { versions: dump.versions, settings: dump.settings, highest_id, problems: Vec::new() }
     }
 
     /// Whether the registry was never used.
-    pub(crate) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.versions.is_empty() && self.highest_id == 0 && self.settings.iter().all(|one| one.config.is_empty() && one.mode.is_none())
     }
 
-    pub(crate) fn to_json(&self) -> Value {
+    /// As an export holds it.
+    pub fn to_json(&self) -> Value {
         json!({
             "format": FORMAT,
             "formatVersion": FORMAT_VERSION,
@@ -52,7 +57,7 @@ impl Contents {
     }
 
     /// Also takes the answer to `GET /schemas`.
-    pub(crate) fn from_json(json: &Value) -> Result<Contents, String> {
+    pub fn from_json(json: &Value) -> Result<Contents, String> {
         if !json.is_array() && json["format"] != FORMAT {
             return Err("it is neither an export nor an array of versions".into());
         }
@@ -73,7 +78,7 @@ impl Contents {
     }
 
     /// Takes the answers to `GET /config` and `GET /mode`, of which either may be null.
-    pub(super) fn add_settings(&mut self, subject: Option<&str>, config: &Value, mode: &Value) {
+    pub fn add_settings(&mut self, subject: Option<&str>, config: &Value, mode: &Value) {
         let mut refuse = |why: String| self.problems.push(Problem { name: format!("settings:{}", subject.unwrap_or_default()), why });
         // Clients run these rules, so dropping one without a word could switch off encryption.
         for key in ["defaultRuleSet", "overrideRuleSet"].into_iter().filter(|key| object(config, key).is_some()) {
@@ -114,7 +119,8 @@ pub(super) fn schema(json: &Value) -> Result<Schema, String> {
     })
 }
 
-pub(super) fn version(json: &Value) -> Result<SubjectVersion, String> {
+/// Reads a version.
+pub fn version(json: &Value) -> Result<SubjectVersion, String> {
     let guid = json["guid"].as_str().map(|text| text.parse::<Guid>().map_err(|_| format!("{text} is no GUID")));
     Ok(SubjectVersion {
         subject: text(json, "subject")?,
@@ -127,7 +133,8 @@ pub(super) fn version(json: &Value) -> Result<SubjectVersion, String> {
     })
 }
 
-pub(super) fn version_json(version: &SubjectVersion) -> Value {
+/// Writes a version, without the fields that are null.
+pub fn version_json(version: &SubjectVersion) -> Value {
     let Schema { schema_type, text, references, metadata, rule_set } = &version.schema;
     without_nulls(json!({
         "subject": version.subject,
@@ -161,7 +168,8 @@ fn text(json: &Value, key: &str) -> Result<String, String> {
     json[key].as_str().map(str::to_owned).ok_or_else(|| format!("\"{key}\" is missing or no string"))
 }
 
-pub(super) fn number(json: &Value, key: &str) -> Result<i32, String> {
+/// Reads a field with a 32-bit integer.
+pub fn number(json: &Value, key: &str) -> Result<i32, String> {
     json[key].as_i64().and_then(|number| i32::try_from(number).ok()).ok_or_else(|| format!("\"{key}\" is missing or no 32-bit integer"))
 }
 

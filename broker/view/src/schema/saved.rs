@@ -46,7 +46,7 @@ const OF_JSON_SCHEMA: [&str; 16] = [
 ];
 
 /// The schema in a file. Its format is `given`, or else the one that the content tells, or else that of the extension.
-pub(crate) fn schema_in(path: &Path, text: String, given: Option<SchemaType>) -> Result<Schema, String> {
+pub fn schema_in(path: &Path, text: String, given: Option<SchemaType>) -> Result<Schema, String> {
     let json: Value = serde_json::from_str(&text).unwrap_or_default();
     if json["format"] == contents::FORMAT || json[0]["subject"].is_string() {
         return Err("it holds several schemas; `coreline schema import` reads such a file".into());

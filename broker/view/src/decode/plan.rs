@@ -6,21 +6,22 @@ use super::{Part, Reading, Rule, Source, internal};
 use crate::client::records::Fetched;
 
 /// What keys or values are read as.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[cfg_attr(feature = "clap", derive(clap::ValueEnum))]
 pub enum Form {
     /// By the schema that they name, as records of an internal topic, or as integers if they look like it.
     #[default]
     Auto,
     /// As they are stored.
-    #[value(aliases = ["string", "text"])]
+    #[cfg_attr(feature = "clap", value(aliases = ["string", "text"]))]
     Bytes,
     /// Big-endian integers of 1, 2, 4 or 8 bytes, as Kafka's serializers write them.
-    #[value(aliases = ["integer", "long", "short"])]
+    #[cfg_attr(feature = "clap", value(aliases = ["integer", "long", "short"]))]
     Int,
     /// The same without a sign.
     Uint,
     /// Big-endian floating-point numbers of 4 or 8 bytes.
-    #[value(alias = "double")]
+    #[cfg_attr(feature = "clap", value(alias = "double"))]
     Float,
 }
 

@@ -6,7 +6,7 @@ use chrono::{DateTime, Local, NaiveDate, NaiveDateTime, NaiveTime, TimeZone};
 pub use coreline_text::figures::show_bytes;
 
 /// Parses a duration: a number with `ms`, `s`, `m`, `h` or `d`, in seconds without a unit, or in the form of Kafka's tools, `P1DT2H`.
-pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
+pub fn parse_duration(text: &str) -> Result<Duration, String> {
     if let Some((days, time)) = text.strip_prefix('P').map(|iso| iso.split_once('T').unwrap_or((iso, ""))) {
         let parts = days.split_inclusive(char::is_alphabetic).chain(time.split_inclusive(char::is_alphabetic));
         let mut parts = parts.map(|part| parse_duration(&part.to_lowercase()));
@@ -34,7 +34,7 @@ pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
 
 /// Parses a point in time into milliseconds since 1970: milliseconds (11 digits or more), seconds (fewer), a date, a date with time (UTC
 /// without a zone, see [`zone_note`]), or a duration before now (`-2h`).
-pub(crate) fn parse_time(text: &str, now_ms: i64) -> Result<i64, String> {
+pub fn parse_time(text: &str, now_ms: i64) -> Result<i64, String> {
     let wrong = || {
         format!(
             "'{text}' is not a time; use 2026-11-22, 2026-11-22T10:00:00Z, '2026-11-22 10:00 local', milliseconds since 1970, or -2h for two \
@@ -60,7 +60,7 @@ pub(crate) fn parse_time(text: &str, now_ms: i64) -> Result<i64, String> {
 }
 
 /// The note for a time without a zone, alone or in a range of offsets (`@2026-11-22:end`).
-pub(crate) fn zone_note(text: &str) -> Option<String> {
+pub fn zone_note(text: &str) -> Option<String> {
     let note = |part: &str| {
         // A colon may separate the time from the end of the range.
         let ends = std::iter::once(part.len()).chain(part.rmatch_indices(':').map(|(at, _)| at));
@@ -72,9 +72,9 @@ pub(crate) fn zone_note(text: &str) -> Option<String> {
 }
 
 /// Prints that note to standard error.
-pub(crate) fn say_zone(text: &str) {
+pub fn say_zone(text: &str) {
     if let Some(note) = zone_note(text) {
-        note!("{note}");
+        crate::notes::note(note);
     }
 }
 

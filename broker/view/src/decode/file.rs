@@ -25,7 +25,7 @@ pub struct SchemaFile {
 
 impl SchemaFile {
     /// Reads and parses a file. Its content tells the format, or else its extension.
-    pub(crate) fn checked(path: &Path, message: Option<&str>) -> Result<SchemaFile, String> {
+    pub fn checked(path: &Path, message: Option<&str>) -> Result<SchemaFile, String> {
         let file = SchemaFile::read(path, message)?;
         let names = PARSERS.check(&file.schema).map_err(|error| format!("{}: {error}", path.display()))?.record_names;
         let is_known = |name: &str| names.iter().any(|full| full == name || full.ends_with(&format!(".{name}")));

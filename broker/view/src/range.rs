@@ -27,13 +27,15 @@ pub enum Point {
 
 /// A start and an optional end, which is exclusive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Range {
-    pub(crate) from: Point,
-    pub(crate) to: Option<Point>,
+pub struct Range {
+    /// The start.
+    pub from: Point,
+    /// The end.
+    pub to: Option<Point>,
 }
 
 /// Parses a position from the command line, and prints a note if a time is read as UTC.
-pub(crate) fn point(text: &str) -> Result<Point, Failure> {
+pub fn point(text: &str) -> Result<Point, Failure> {
     let point = parse_point(text, now_ms()).map_err(Failure::Usage)?;
     say_zone(text);
     Ok(point)
@@ -58,7 +60,7 @@ pub fn parse_point(text: &str, now_ms: i64) -> Result<Point, String> {
 }
 
 /// Parses a position, or `START:END` where either can be omitted. Times also contain colons: the split whose parts are both valid is used.
-pub(crate) fn parse_range(text: &str, now_ms: i64) -> Result<Range, String> {
+pub fn parse_range(text: &str, now_ms: i64) -> Result<Range, String> {
     let whole = match parse_point(text, now_ms) {
         Ok(from) => return Ok(Range { from, to: None }),
         Err(why) => why,
@@ -105,7 +107,7 @@ pub(crate) fn offset_of(point: Point, bounds: Bounds, at_time: Option<OffsetAt>)
 }
 
 /// First offset and end of partitions.
-pub(crate) fn bounds(cluster: &mut Cluster, partitions: &[Partition], committed: bool) -> Result<BTreeMap<Partition, Bounds>, ClientError> {
+pub fn bounds(cluster: &mut Cluster, partitions: &[Partition], committed: bool) -> Result<BTreeMap<Partition, Bounds>, ClientError> {
     let start = cluster.offsets_at(partitions, EARLIEST, committed)?;
     let end = cluster.offsets_at(partitions, LATEST, committed)?;
     let of = |all: &BTreeMap<Partition, OffsetAt>, p: &Partition| all.get(p).map_or(0, |at| at.offset);
@@ -113,7 +115,7 @@ pub(crate) fn bounds(cluster: &mut Cluster, partitions: &[Partition], committed:
 }
 
 /// Converts a position to offsets; asks the cluster where necessary.
-pub(crate) fn resolve(
+pub fn resolve(
     cluster: &mut Cluster,
     point: Point,
     bounds: &BTreeMap<Partition, Bounds>,

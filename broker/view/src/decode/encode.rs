@@ -7,7 +7,7 @@ use super::{Catalog, PARSERS, message_named};
 
 /// See the head of the file.
 #[derive(Debug)]
-pub(crate) struct Encoder {
+pub struct Encoder {
     subject: String,
     id: i32,
     schema: Schema,
@@ -16,7 +16,7 @@ pub(crate) struct Encoder {
 
 impl Encoder {
     /// Looks up the version once, so that all records of a run have one schema.
-    pub(crate) fn new(catalog: &mut Catalog, subject: &str, version: Option<i32>, message: Option<&str>) -> Result<Encoder, String> {
+    pub fn new(catalog: &mut Catalog, subject: &str, version: Option<i32>, message: Option<&str>) -> Result<Encoder, String> {
         let found = catalog.by_subject(subject, version.map_or(Version::Latest, Version::Number));
         let (id, schema) = found.map_err(|why| format!("subject '{subject}': {why}"))?;
         if message.is_some() && schema.format != Format::Protobuf {
@@ -26,7 +26,7 @@ impl Encoder {
     }
 
     /// The bytes that a stock serializer writes. A bare word stands for a string, as keys are usually given so.
-    pub(crate) fn encode(&self, json: &[u8]) -> Result<Vec<u8>, String> {
+    pub fn encode(&self, json: &[u8]) -> Result<Vec<u8>, String> {
         let text = str::from_utf8(json).map_err(|_| "is not UTF-8, so it is no JSON".to_owned())?;
         // Editors on Windows begin a file with it.
         let text = text.trim_start_matches('\u{feff}');

@@ -73,7 +73,7 @@ struct Entry {
 impl Catalog {
     /// Asks `other` if there is one, and only that: two registries give one id different meanings. Otherwise it opens its own connection
     /// to the cluster when it needs one, because the caller's is busy with a fetch.
-    pub(crate) fn new(cluster: &Cluster, other: Option<Arc<Registry>>) -> Catalog {
+    pub fn new(cluster: &Cluster, other: Option<Arc<Registry>>) -> Catalog {
         let place = other.map_or_else(|| Place::Own(Box::new(cluster.sibling())), Place::Other);
         Catalog { place, cache: Arc::default(), user: String::new(), misses: [None; 2], outage: None }
     }
@@ -196,7 +196,7 @@ fn entry(answer: &Value) -> Option<Entry> {
 }
 
 /// The registry at `url`, or else at `schema.registry.url` of the settings, with the login and the certificates of those.
-pub(crate) fn registry_of(url: Option<&str>, config: &ClientConfig, timeout: Duration) -> Result<Option<Arc<Registry>>, String> {
+pub fn registry_of(url: Option<&str>, config: &ClientConfig, timeout: Duration) -> Result<Option<Arc<Registry>>, String> {
     let Some(url) = url.or(config.text(Key::RegistryUrl)) else { return Ok(None) };
     let settings = RegistrySettings {
         user_info: config.text(Key::RegistryLogin).map(Secret::new),

@@ -12,7 +12,7 @@
 
 mod cache;
 mod catalog;
-pub(crate) mod encode;
+pub mod encode;
 mod file;
 mod internal;
 mod layouts;
@@ -28,7 +28,7 @@ use coreline_schema::{Error, Format, Message, Parsers, Payload, Style};
 
 pub use self::cache::Cache;
 use self::catalog::Unresolved;
-pub(crate) use self::catalog::registry_of;
+pub use self::catalog::registry_of;
 pub use self::catalog::{Catalog, other_registry};
 pub use self::file::SchemaFile;
 use self::plan::Plan;

@@ -10,19 +10,20 @@ use crate::client::{ClientError, Cluster, Partition, To};
 use crate::failure::Failure;
 
 /// The answer of a broker that ignores the question.
-pub(super) const NO_TIERING: &str = "the broker does not report tiered storage; only Coreline does, and an older release needs an upgrade";
+pub const NO_TIERING: &str = "the broker does not report tiered storage; only Coreline does, and an older release needs an upgrade";
 
 /// The answers of the nodes, each from a slightly different moment.
 #[derive(Debug, Default)]
-pub(crate) struct Reports {
+pub struct Reports {
     /// By node.
-    pub(super) given: Vec<Report>,
-    pub(super) missing: Vec<Missing>,
+    pub given: Vec<Report>,
+    /// The nodes that gave no report.
+    pub missing: Vec<Missing>,
 }
 
 impl Reports {
     /// Fails only if the node that is asked first does.
-    pub(crate) fn gather(cluster: &mut Cluster) -> Result<Reports, Failure> {
+    pub fn gather(cluster: &mut Cluster) -> Result<Reports, Failure> {
         let first = cluster.retry(|cluster| match cluster.supports::<DescribeClusterRequest>(&To::Any)? {
             true => ask(cluster, &To::Any, &Question::Status).map(Some),
             false => Ok(None),
@@ -44,12 +45,12 @@ impl Reports {
     }
 
     /// The report of the first node that has a store.
-    pub(super) fn with_store(&self) -> Option<&Report> {
+    pub fn with_store(&self) -> Option<&Report> {
         self.given.iter().find(|report| report.url.is_some())
     }
 
     /// The tiered topics by name, each partition with the newest entry that a node has. Neither end of an entry ever goes back.
-    pub(super) fn topics(&self) -> BTreeMap<String, TieredTopic> {
+    pub fn topics(&self) -> BTreeMap<String, TieredTopic> {
         let mut all: BTreeMap<String, TieredTopic> = BTreeMap::new();
         let is_dropped = |topic: &TieredTopic| self.given.iter().any(|report| report.dropped.contains(&topic.tier));
         for topic in self.given.iter().flat_map(|report| &report.topics).filter(|topic| !is_dropped(topic)) {
@@ -69,7 +70,7 @@ impl Reports {
     }
 
     /// Each partition whose leader has answered, with that node's report. Of two that claim to lead, the one that is further counts.
-    pub(super) fn led(&self) -> BTreeMap<Partition, (&Report, &LedPartition)> {
+    pub fn led(&self) -> BTreeMap<Partition, (&Report, &LedPartition)> {
         let mut rows = Vec::from_iter(self.given.iter().flat_map(|report| report.led.iter().map(move |row| (report, row))));
         rows.sort_by_key(|(_, row)| (row.tier_end, row.high_watermark));
         let mut all = BTreeMap::new();
@@ -81,13 +82,13 @@ impl Reports {
 }
 
 /// The bytes of tiered partitions in both tiers, as far as the cluster tells them. They serve estimates, so an error gives none.
-pub(crate) fn whole_sizes(cluster: &mut Cluster) -> BTreeMap<Partition, u64> {
+pub fn whole_sizes(cluster: &mut Cluster) -> BTreeMap<Partition, u64> {
     let reports = Reports::gather(cluster).unwrap_or_default();
     reports.led().into_iter().map(|(partition, (_, row))| (partition, row.local_bytes.max(row.tier_bytes + row.pending_bytes))).collect()
 }
 
 /// Asks once. The report is `None` if the broker does not know the question.
-pub(super) fn ask(cluster: &mut Cluster, to: &To, question: &Question) -> Result<(DescribeClusterResponse, Option<Report>), ClientError> {
+pub fn ask(cluster: &mut Cluster, to: &To, question: &Question) -> Result<(DescribeClusterResponse, Option<Report>), ClientError> {
     const WHAT: &str = "tiered storage";
     let question = serde_json::to_vec(question).expect("it has only texts and numbers");
     let mut described = cluster.call(to, |version| {

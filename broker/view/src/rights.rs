@@ -11,12 +11,12 @@ use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use kafka_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
 
+use crate::client::configs::{self as rows, Resource};
 use crate::client::metadata::Topics;
 use crate::client::{ClientError, Cluster, To, text};
-use crate::config::rows::{self, Resource};
 
 /// The setting that says whether rules are enforced.
-pub(crate) const MODE_KEY: &str = "authorization.mode";
+pub const MODE_KEY: &str = "authorization.mode";
 /// Most rules of one request.
 const AT_ONCE: usize = 500;
 /// A user that no rule names.
@@ -24,23 +24,26 @@ const STRANGER: &str = "User:";
 
 /// The settings of a broker that concern rules.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Rules {
+pub struct Rules {
     /// `off`, `report` or `on`.
-    pub(crate) mode: String,
-    pub(crate) defaults: Defaults,
+    pub mode: String,
+    /// Who is allowed without a rule.
+    pub defaults: Defaults,
     has_super_users: bool,
 }
 
 /// See the module documentation.
 #[derive(Clone, Debug)]
-pub(crate) struct Rights {
-    pub(crate) rules: Rules,
-    pub(crate) acls: AclIndex,
+pub struct Rights {
+    /// The settings.
+    pub rules: Rules,
+    /// The rules.
+    pub acls: AclIndex,
 }
 
 impl Rules {
     /// Reads them from one broker.
-    pub(crate) fn settings(cluster: &mut Cluster) -> Result<Rules, ClientError> {
+    pub fn settings(cluster: &mut Cluster) -> Result<Rules, ClientError> {
         let metadata = cluster.metadata(Topics::None)?;
         let broker = metadata.controller.or(metadata.brokers.first().map(|broker| broker.id));
         let names = [MODE_KEY, "authorizer.class.name", "super.users", "allow.everyone.if.no.acl.found"].map(str::to_owned);
@@ -57,7 +60,7 @@ impl Rules {
 
 impl Rights {
     /// Reads them. Whoever may change rules need not be allowed to read settings: unless they are `needed`, their defaults are assumed.
-    pub(crate) fn read(cluster: &mut Cluster, needed: bool) -> Result<Rights, ClientError> {
+    pub fn read(cluster: &mut Cluster, needed: bool) -> Result<Rights, ClientError> {
         let acls = describe(cluster)?;
         match Rules::settings(cluster) {
             Err(ClientError::Kafka { code: ErrorCode::ClusterAuthorizationFailed, .. }) if !needed => {
@@ -68,19 +71,19 @@ impl Rights {
     }
 
     /// The same settings with other rules.
-    pub(crate) fn with(&self, acls: AclIndex) -> Rights {
+    pub fn with(&self, acls: AclIndex) -> Rights {
         Rights { rules: self.rules.clone(), acls }
     }
 
     /// What a broker decides. Without an address, rules for single addresses do not apply.
-    pub(crate) fn decide(&self, principal: &str, host: Option<IpAddr>, asked: (Operation, ResourceType, &str)) -> Verdict<'_> {
+    pub fn decide(&self, principal: &str, host: Option<IpAddr>, asked: (Operation, ResourceType, &str)) -> Verdict<'_> {
         let (kind, name) = principal.split_once(':').unwrap_or(("User", principal));
         let asker = Asker { kind, name, address: host.unwrap_or(Ipv4Addr::UNSPECIFIED.into()) };
         self.acls.decide(&self.rules.defaults, asker, asked.0, asked.1, asked.2)
     }
 
     /// Whether any user may change rules.
-    pub(crate) fn has_administrator(&self) -> bool {
+    pub fn has_administrator(&self) -> bool {
         let named = self
             .acls
             .iter()
@@ -91,7 +94,7 @@ impl Rights {
     }
 
     /// What follows from adding or removing these rules that their author may not expect. `self` is the state afterwards.
-    pub(crate) fn surprises(&self, before: &Rights, changed: &[Acl]) -> BTreeSet<String> {
+    pub fn surprises(&self, before: &Rights, changed: &[Acl]) -> BTreeSet<String> {
         let mut notes = BTreeSet::new();
         for acl in changed {
             let (user, host, asked) =
@@ -122,7 +125,7 @@ impl Rights {
 }
 
 /// All rules of the cluster, except those with codes that this release does not know.
-pub(crate) fn describe(cluster: &mut Cluster) -> Result<AclIndex, ClientError> {
+pub fn describe(cluster: &mut Cluster) -> Result<AclIndex, ClientError> {
     let make = |_| {
         let request = DescribeAclsRequest::default().with_resource_name_filter(None).with_principal_filter(None).with_host_filter(None);
         request
@@ -150,7 +153,7 @@ pub(crate) fn describe(cluster: &mut Cluster) -> Result<AclIndex, ClientError> {
 }
 
 /// Adds rules.
-pub(crate) fn create(cluster: &mut Cluster, acls: &[Acl]) -> Result<(), ClientError> {
+pub fn create(cluster: &mut Cluster, acls: &[Acl]) -> Result<(), ClientError> {
     let creation = |acl: &Acl| {
         AclCreation::default()
             .with_resource_type(acl.resource.code())
@@ -168,7 +171,7 @@ pub(crate) fn create(cluster: &mut Cluster, acls: &[Acl]) -> Result<(), ClientEr
 }
 
 /// Removes exactly these rules: no filter has a field that selects more than one value.
-pub(crate) fn delete(cluster: &mut Cluster, acls: &[Acl]) -> Result<(), ClientError> {
+pub fn delete(cluster: &mut Cluster, acls: &[Acl]) -> Result<(), ClientError> {
     let filter = |acl: &Acl| {
         DeleteAclsFilter::default()
             .with_resource_type_filter(acl.resource.code())

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-pub(crate) use coreline_status::state::{Node, Placed, State, some_of};
+pub use coreline_status::state::{Node, Placed, State, some_of};
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_topic_partitions_request::{Cursor, TopicRequest};
 use kafka_protocol::messages::{
@@ -10,16 +10,16 @@ use kafka_protocol::messages::{
     DescribeTopicPartitionsRequest, ListPartitionReassignmentsRequest,
 };
 
+use crate::client::configs as rows;
 use crate::client::metadata::Topics;
 use crate::client::{ClientError, Cluster, Partition, To, address, text, topic_name};
-use crate::config::rows;
 use crate::failure::Failure;
 use crate::health::{ASK_NODE, Answer, TAG};
 
 /// The setting of a node that keeps leaders off it.
-pub(crate) const DRAINED: &str = "broker.drained";
+pub const DRAINED: &str = "broker.drained";
 /// The setting of a node that decommissions it.
-pub(crate) const LEAVING: &str = "broker.leaving";
+pub const LEAVING: &str = "broker.leaving";
 /// The setting of a node whose disk is full.
 const FULL: &str = "broker.disk.full";
 /// The setting that lists the damaged replicas of a node.
@@ -31,14 +31,17 @@ const OWN_SETTING: &str = "log.durability.class";
 
 /// What a node reports about its data directory.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Disk {
-    pub(crate) free_bytes: Option<i64>,
-    pub(crate) total_bytes: Option<i64>,
-    pub(crate) bytes: BTreeMap<Partition, i64>,
+pub struct Disk {
+    /// Of the volume with the most free space.
+    pub free_bytes: Option<i64>,
+    /// Of the largest volume.
+    pub total_bytes: Option<i64>,
+    /// The size of each partition.
+    pub bytes: BTreeMap<Partition, i64>,
 }
 
 /// Reads the state, and retries if the node that answers fails.
-pub(crate) fn read(cluster: &mut Cluster) -> Result<State, ClientError> {
+pub fn read(cluster: &mut Cluster) -> Result<State, ClientError> {
     cluster.retry(|cluster| {
         // Reassignments first: one that ends in between then still shows its target.
         let mut moves = reassignments(cluster)?;
@@ -65,7 +68,7 @@ pub(crate) fn read(cluster: &mut Cluster) -> Result<State, ClientError> {
 }
 
 /// The same for a plan or a verdict that would be wrong without some of the partitions.
-pub(crate) fn read_whole(cluster: &mut Cluster) -> Result<State, Failure> {
+pub fn read_whole(cluster: &mut Cluster) -> Result<State, Failure> {
     if hides_topics(cluster)? {
         return Err(Failure::Failed("this command must see every partition, but this user may not describe all topics".into()));
     }
@@ -73,23 +76,23 @@ pub(crate) fn read_whole(cluster: &mut Cluster) -> Result<State, Failure> {
 }
 
 /// True if a state lacks the topics that this user may not describe.
-pub(crate) fn hides_topics(cluster: &mut Cluster) -> Result<bool, ClientError> {
+pub fn hides_topics(cluster: &mut Cluster) -> Result<bool, ClientError> {
     let answer = cluster.retry(|cluster| ask_coreline(cluster, &To::Any, ASK_NODE))?;
     Ok(matches!(answer, Some((_, Some(Answer { hides_topics: true, .. })))))
 }
 
 /// A node that the user has named.
-pub(crate) fn named_node(state: &State, id: i32) -> Result<&Node, Failure> {
+pub fn named_node(state: &State, id: i32) -> Result<&Node, Failure> {
     state.find(id).ok_or_else(|| Failure::Failed(format!("there is no node {id}; `coreline cluster nodes` lists them")))
 }
 
 /// The receiver of changes. Coreline's nodes answer when they show the change themselves, so the next look sees it.
-pub(crate) fn receiver(state: &State) -> To {
+pub fn receiver(state: &State) -> To {
     if state.is_coreline { To::Any } else { To::Controller }
 }
 
 /// The partitions of `TOPIC` or `TOPIC:LIST`.
-pub(crate) fn select<'a>(state: &'a State, (topic, only): &Selection) -> Result<Vec<&'a Placed>, Failure> {
+pub fn select<'a>(state: &'a State, (topic, only): &Selection) -> Result<Vec<&'a Placed>, Failure> {
     let all: Vec<&Placed> = state.partitions.iter().filter(|p| p.name.0 == *topic).collect();
     let Some(last) = all.last().map(|p| p.name.1) else { return Err(ClientError::NoTopic { topic: topic.clone() }.into()) };
     match only.iter().flatten().find(|index| **index > last) {
@@ -99,7 +102,7 @@ pub(crate) fn select<'a>(state: &'a State, (topic, only): &Selection) -> Result<
 }
 
 /// The disks of the live nodes, or why a node cannot tell. Sizes of partitions are read only if `sizes` is set.
-pub(crate) fn disks(state: &State, cluster: &mut Cluster, sizes: bool) -> BTreeMap<i32, Result<Disk, ClientError>> {
+pub fn disks(state: &State, cluster: &mut Cluster, sizes: bool) -> BTreeMap<i32, Result<Disk, ClientError>> {
     let read = |cluster: &mut Cluster, id: i32| {
         let answer = cluster.call(&To::Node(id), |_| DescribeLogDirsRequest::default().with_topics((!sizes).then(Vec::new)))?;
         let mut disk = Disk::default();
@@ -133,10 +136,10 @@ pub(crate) fn ask_coreline(
 }
 
 /// A topic, and the sorted numbers of some of its partitions.
-pub(crate) type Selection = (String, Option<Vec<i32>>);
+pub type Selection = (String, Option<Vec<i32>>);
 
 /// Parses `TOPIC` or `TOPIC:LIST`.
-pub(crate) fn selection(text: &str) -> Result<Selection, Failure> {
+pub fn selection(text: &str) -> Result<Selection, Failure> {
     match text.split_once(':') {
         None => Ok((text.to_string(), None)),
         Some((topic, list)) => Ok((topic.to_string(), Some(crate::partition_list(list).map_err(Failure::Usage)?))),
@@ -144,7 +147,7 @@ pub(crate) fn selection(text: &str) -> Result<Selection, Failure> {
 }
 
 /// The size of a partition on one node, if that node reports it.
-pub(crate) fn size(disks: &BTreeMap<i32, Result<Disk, ClientError>>, node: Option<i32>, partition: &Partition) -> Option<i64> {
+pub fn size(disks: &BTreeMap<i32, Result<Disk, ClientError>>, node: Option<i32>, partition: &Partition) -> Option<i64> {
     disks.get(&node?)?.as_ref().ok()?.bytes.get(partition).copied()
 }
 
@@ -194,14 +197,14 @@ fn topics_of(partitions: &[&Placed]) -> Vec<String> {
 }
 
 /// The in-sync replicas that each of these partitions needs for `acks=all`.
-pub(crate) fn min_isr(cluster: &mut Cluster, partitions: &[&Placed]) -> Result<BTreeMap<Partition, usize>, ClientError> {
+pub fn min_isr(cluster: &mut Cluster, partitions: &[&Placed]) -> Result<BTreeMap<Partition, usize>, ClientError> {
     let settings = rows::of_topics(cluster, &topics_of(partitions))?;
     let of = |p: &Placed| settings.get(&p.name.0)?.iter().find(|row| row.name == "min.insync.replicas")?.value.as_ref()?.parse().ok();
     Ok(partitions.iter().map(|p| (p.name.clone(), of(p).unwrap_or(1).min(p.replicas.len()))).collect())
 }
 
 /// The nodes that each of these partitions without a leader waits for: its eligible replicas, or else its last leader.
-pub(crate) fn awaited(cluster: &mut Cluster, partitions: &[&Placed]) -> Result<BTreeMap<Partition, Vec<i32>>, ClientError> {
+pub fn awaited(cluster: &mut Cluster, partitions: &[&Placed]) -> Result<BTreeMap<Partition, Vec<i32>>, ClientError> {
     let mut found: BTreeMap<Partition, Vec<i32>> = partitions.iter().map(|p| (p.name.clone(), p.in_sync.clone())).collect();
     if partitions.is_empty() || !cluster.supports::<DescribeTopicPartitionsRequest>(&To::Any)? {
         return Ok(found);

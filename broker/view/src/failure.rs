@@ -1,5 +1,6 @@
 //! `Failure`: why a command failed, as a message with advice, and its exit code.
 
+use coreline_tier::Flaw;
 use coreline_wire::ErrorCode;
 
 use crate::client::ClientError;
@@ -58,6 +59,12 @@ impl From<std::io::Error> for Failure {
 impl From<BadSetting> for Failure {
     fn from(bad: BadSetting) -> Failure {
         Failure::Usage(bad.0)
+    }
+}
+
+impl From<Flaw> for Failure {
+    fn from(flaw: Flaw) -> Failure {
+        Failure::Failed(flaw.to_string())
     }
 }
 

@@ -1,0 +1,9 @@
+//! A cluster as a whole: its nodes, partitions, quorum, health and balancing.
+
+pub mod balance;
+mod exposure;
+mod facts;
+pub mod health;
+pub mod nodes;
+pub mod quorum;
+pub mod state;
