@@ -174,6 +174,24 @@ fn a_partition_is_given_when_its_owner_has_confirmed_that_it_gave_it_up() {
     assert_eq!(group.written, []);
 }
 
+/// librdkafka gives up on a heartbeat after one interval, and goes on as if it had not been sent.
+#[test]
+fn a_change_within_an_epoch_is_repeated_until_the_member_reports_it() {
+    let mut group = Group::new(GroupConfig::default());
+    group.beat(join("a"));
+    group.beat(join("b"));
+    for (member, epoch, old, new) in [("a", 2, &[0, 1, 2, 3][..], [0, 1]), ("b", 3, &[][..], [2, 3])] {
+        let told = (ErrorCode::None, epoch, Some(part(&new)));
+        assert_eq!(outcome(&group.beat(beat(member, epoch, None))), told);
+        assert_eq!(outcome(&group.beat(beat(member, epoch, None))), told, "the first answer may be lost");
+        assert_eq!(group.written, []);
+        group.beat(beat(member, epoch, Some(old)));
+        assert_eq!(outcome(&group.beat(beat(member, epoch, None))), told, "it has reported the assignment before");
+        assert_eq!(outcome(&group.beat(beat(member, epoch, Some(&new)))), (ErrorCode::None, 3, None));
+        assert_eq!(outcome(&group.beat(beat(member, 3, None))), (ErrorCode::None, 3, None));
+    }
+}
+
 #[test]
 fn epochs_fence_members_commits_and_fetches() {
     let mut group = Group::new(GroupConfig::default());

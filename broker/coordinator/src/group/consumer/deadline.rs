@@ -10,10 +10,10 @@ use crate::group::{Context, Group, Slot, Timer};
 
 impl Slot {
     pub(super) fn set_deadlines(&mut self, ctx: &mut Context<'_>, group_id: &Rc<str>, deadlines: Vec<Deadline>) {
-        let mut forgotten = Default::default();
-        let rejoining = match self.groups.get_mut(group_id) {
-            Some(Group::Consumer(group)) => &mut group.rejoining,
-            _ => &mut forgotten,
+        let mut forgotten = (Default::default(), Default::default());
+        let (rejoining, unconfirmed) = match self.groups.get_mut(group_id) {
+            Some(Group::Consumer(group)) => (&mut group.rejoining, &mut group.unconfirmed),
+            _ => (&mut forgotten.0, &mut forgotten.1),
         };
         let name = |member: &str| (group_id.clone(), Rc::<str>::from(member));
         let mut set = |timer: Timer, after_ms: Option<i32>| match after_ms {
@@ -29,6 +29,12 @@ impl Slot {
                 Deadline::Reconcile(id, after_ms) => {
                     let (group, member) = name(&id);
                     set(Timer::Reconcile { group, member }, after_ms);
+                }
+                Deadline::Confirm(id, true) => {
+                    unconfirmed.insert(id);
+                }
+                Deadline::Confirm(id, false) => {
+                    unconfirmed.remove(&id);
                 }
                 Deadline::Rejoin(id, after_ms) => {
                     let (group, member) = name(&id);
@@ -47,6 +53,7 @@ impl Slot {
                 }
                 Deadline::None(id) => {
                     rejoining.remove(&id);
+                    unconfirmed.remove(&id);
                     let (group, member) = name(&id);
                     set(Timer::Session { group: group.clone(), member: member.clone() }, None);
                     set(Timer::Reconcile { group: group.clone(), member: member.clone() }, None);
@@ -74,6 +81,10 @@ impl Slot {
         let (Some(Group::Consumer(group)), Some(member)) = (self.groups.get_mut(&group_id), member) else { return Some(timer) };
         if matches!(timer, Timer::Rejoin { .. }) {
             group.rejoining.remove(&member);
+        }
+        // The former id of a static member ends only with its session.
+        if matches!(timer, Timer::Session { .. }) {
+            group.unconfirmed.remove(&member);
         }
         if ctx.writes.any_state_of_group(&group_id) {
             self.wait(ctx, &group_id, Waiting::Expired(timer));

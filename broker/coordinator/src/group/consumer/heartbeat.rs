@@ -87,7 +87,16 @@ pub(super) fn heartbeat(
         joins || request.rebalance_timeout_ms != -1 && (request.topics.is_some() || request.regex.is_some()) && request.owned.is_some();
     // A member that sends its previous epoch has missed a response, which may have contained an assignment.
     let missed = request.member_epoch != before.epoch;
-    let assignment = (is_full || missed || now.assigned != before.assigned).then(|| without_epochs(&now.assigned));
+    let is_new = now.assigned != before.assigned;
+    // No epoch shows that a change within an epoch was missed, and librdkafka sends no full heartbeat after a timeout. So such a change is
+    // repeated to a member that does not say what it owns, until it has reported it.
+    let is_reported = || request.owned.as_ref().is_some_and(|owned| *owned == without_epochs(&now.assigned));
+    let is_unconfirmed = (view.is_unconfirmed || is_new && now.epoch == before.epoch) && !is_full && !is_reported();
+    if is_unconfirmed != view.is_unconfirmed {
+        deadlines.push(Deadline::Confirm(member_id.to_owned(), is_unconfirmed));
+    }
+    let repeats = is_unconfirmed && request.owned.is_none();
+    let assignment = (is_full || missed || is_new || repeats).then(|| without_epochs(&now.assigned));
     Ok(ConsumerHeartbeatAnswer {
         error: ErrorCode::None,
         message: None,

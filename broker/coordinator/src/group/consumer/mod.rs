@@ -51,6 +51,8 @@ pub struct ConsumerGroup {
     pub(super) stale: bool,
     /// Classic members that must rejoin and have a deadline for it.
     pub(super) rejoining: BTreeSet<String>,
+    /// Members whose assignment has changed within their epoch, and that have not yet reported it as theirs.
+    unconfirmed: BTreeSet<String>,
     pacing: Pacing,
     sweep: Sweep,
 }
@@ -58,7 +60,8 @@ pub struct ConsumerGroup {
 impl ConsumerGroup {
     /// Creates the live data for a new or loaded group.
     pub(super) fn new(id: Rc<str>) -> Self {
-        ConsumerGroup { id, stale: true, rejoining: BTreeSet::new(), pacing: Pacing::default(), sweep: Sweep::default() }
+        let (rejoining, unconfirmed) = Default::default();
+        ConsumerGroup { id, stale: true, rejoining, unconfirmed, pacing: Pacing::default(), sweep: Sweep::default() }
     }
 }
 
@@ -71,6 +74,8 @@ struct View<'a> {
     group_id: &'a str,
     /// See [`ConsumerGroup::stale`].
     stale: bool,
+    /// The member that asks is among [`ConsumerGroup::unconfirmed`].
+    is_unconfirmed: bool,
     pacing: Pacing,
 }
 
@@ -84,6 +89,7 @@ impl<'a> View<'a> {
             regexes: ctx.regexes,
             group_id,
             stale: false,
+            is_unconfirmed: false,
             pacing: Pacing::default(),
         }
     }
@@ -134,6 +140,8 @@ enum Deadline {
     Session(String, i32),
     /// The member must give up partitions.
     Reconcile(String, Option<i32>),
+    /// Whether the member has yet to report its assignment as owned. This has no time limit.
+    Confirm(String, bool),
     /// A classic member must send JoinGroup. Does not extend an existing deadline.
     Rejoin(String, Option<i32>),
     /// A classic member must send SyncGroup.

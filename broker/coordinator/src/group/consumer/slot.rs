@@ -184,11 +184,14 @@ impl Slot {
 
     fn decide(&mut self, ctx: &mut Context<'_>, group_id: &Rc<str>, request: &GroupRequest, nonce: [u8; 16]) -> Result<Decision, Verdict> {
         let (stale, searched) = self.check_topics(ctx, group_id);
-        let pacing = match self.groups.get(group_id) {
-            Some(Group::Consumer(group)) => group.pacing.clone(),
-            _ => Pacing::default(),
+        let (pacing, is_unconfirmed) = match (self.groups.get(group_id), request) {
+            (Some(Group::Consumer(group)), GroupRequest::ConsumerHeartbeat(asked)) => {
+                (group.pacing.clone(), group.unconfirmed.contains(&asked.member_id))
+            }
+            (Some(Group::Consumer(group)), _) => (group.pacing.clone(), false),
+            _ => (Pacing::default(), false),
         };
-        let view = View { stale, pacing, ..View::of(ctx, group_id) };
+        let view = View { stale, is_unconfirmed, pacing, ..View::of(ctx, group_id) };
         let mut draft = Draft::new(group_id, self.image.consumer.get_mut(&**group_id));
         let mut deadlines = Vec::new();
         match request {
