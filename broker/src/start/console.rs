@@ -230,6 +230,10 @@ impl Process for Broker {
     }
 
     fn lower_thread(&self, work: Work) {
+        // At idle priority a search starves on a busy host, so tests turn that off. Only a debug build reads the variable.
+        if cfg!(debug_assertions) && work == Work::Search && std::env::var_os("CORELINE_SEARCH_NOT_IDLE").is_some() {
+            return;
+        }
         sys::lower_this_thread();
         sys::give_way(work == Work::Search);
     }

@@ -28,6 +28,8 @@ pub fn command(program: &str) -> Command {
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped()).env("NO_COLOR", "1");
     // Many tests write records with old timestamps, which an early round of retention would delete on a slow host.
     command.env("CORELINE_RETENTION_FIRST_MS", i64::MAX.to_string());
+    // Beside busy programs, a search of the console would get too little CPU time to end within its limits.
+    command.env("CORELINE_SEARCH_NOT_IDLE", "1");
     command
 }
 
