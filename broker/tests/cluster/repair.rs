@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use coreline_testkit::client::{Client, Network, TIMEOUT, text};
 use coreline_testkit::nodes::{Cluster, report};
+use coreline_testkit::waiting::wait_until;
 use coreline_wire::record::BatchBuilder;
 use futures_lite::future::block_on;
 use kafka_protocol::messages::ProduceRequest;
@@ -46,13 +47,6 @@ async fn write(mut client: Client<impl Network>, writer: usize, is_over: &Atomic
     acknowledged
 }
 
-/// Any node may be asked, and may not know the new leader yet.
-#[allow(clippy::disallowed_methods)] // The test's own thread, which is no shard.
-fn has_moved(cluster: &mut Cluster, old: usize) -> bool {
-    std::thread::sleep(Duration::from_millis(20));
-    cluster.leader(TOPIC, 0) != old
-}
-
 /// Stops the writers also if the trial fails.
 struct Over<'a>(&'a AtomicBool);
 
@@ -84,7 +78,8 @@ fn planned_changes_of_leader_lose_no_record_with_acks_1() {
             let last = if change % 2 == 0 { ids[old] } else { fourth };
             run(&cluster, &format!("cluster move {TOPIC}:0 --to {next},{third},{last} --wait")).unwrap();
             cluster.wait_for("the election", |cluster| run(cluster, &format!("cluster elect {TOPIC}")));
-            assert!((0..500).any(|_| has_moved(&mut cluster, old)), "node {} still leads", ids[old]);
+            // Any node may be asked, and may not know the new leader yet.
+            wait_until("another leader", || cluster.leader(TOPIC, 0) != old);
         }
         drop(over);
         writers.into_iter().flat_map(|writer| writer.join().unwrap()).collect()

@@ -38,7 +38,7 @@ depmod -b "$root" "${modules##*/}" 2>/dev/null
 cat >"$root/init" <<END
 #!/bin/busybox sh
 /bin/busybox --install -s /bin && ln -s /bin/busybox /sbin/modprobe
-export PATH=/usr/bin:/bin TMPDIR=/disk
+export PATH=/usr/bin:/bin TMPDIR=/disk CORELINE_TIME_FACTOR=5
 mount -t devtmpfs dev /dev && mount -t proc proc /proc && mount -t sysfs sys /sys && ip link set lo up
 echo 127.0.0.1 localhost >/etc/hosts
 modprobe virtio_pci; modprobe virtio_blk; modprobe aesni-intel

@@ -47,7 +47,8 @@ pub(crate) const HELPER: &str = "librdkafka";
 pub(crate) fn run(programs: &Programs, client: &str, bootstrap: &str, args: &[&str]) -> Result<Vec<serde_json::Value>, String> {
     let words = &programs[client];
     let mut command = Command::new(&words[0]);
-    command.args(&words[1..]).args(["--bootstrap", bootstrap, "--timeout", "30"]).args(args);
+    // The program gives up first, so that it can say why.
+    command.args(&words[1..]).args(["--bootstrap", bootstrap, "--timeout", &(PATIENCE.as_secs() / 2).to_string()]).args(args);
     let output = process::run(&mut command, PATIENCE).map_err(|reason| format!("{client} {}: {reason}", args.join(" ")))?;
     if !output.status.success() {
         return Err(format!("{client} {} ended with {}\n{}", args.join(" "), output.status, process::tail(&output.stderr)));

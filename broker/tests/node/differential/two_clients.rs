@@ -11,6 +11,9 @@ use super::produce::{batch, put};
 use super::session::Session;
 use crate::security::asking::until;
 
+/// The wait of a fetch that something else must end.
+const LONG_POLL: Duration = Duration::from_secs(coreline_testkit::PATIENCE.as_secs() / 2);
+
 /// All of this file.
 pub fn cases(session: &mut Session) {
     rebalance(session);
@@ -104,7 +107,7 @@ fn rebalance(session: &mut Session) {
 fn told(session: &mut Session, case: &str, version: i16) {
     let started = std::time::Instant::now();
     let answer = session.receive::<FetchRequest>(version).unwrap();
-    let at_once = started.elapsed() < Duration::from_secs(6);
+    let at_once = started.elapsed() < LONG_POLL / 2;
     let partition = &answer.responses[0].partitions[0];
     let bytes = partition.records.as_ref().map_or(0, |r| r.len());
     let text = format!("at once {at_once}, error {}, high watermark {}, bytes {bytes}", partition.error_code, partition.high_watermark);
@@ -113,7 +116,7 @@ fn told(session: &mut Session, case: &str, version: i16) {
 
 fn polls(session: &mut Session) {
     session.create("parked", 1, &[]);
-    let wait = |request: FetchRequest| request.with_max_wait_ms(8000);
+    let wait = |request: FetchRequest| request.with_max_wait_ms(LONG_POLL.as_millis() as i32);
     let request = wait(one(session, "parked", 0, 0));
     session.send(12, &request);
     let_arrive();

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use coreline_testkit::speed::judge;
 use coreline_testkit::waiting::uninterrupted;
 use coreline_testkit::{Broker, connect, dir, frame, needs, read_frame};
 use nix::sys::signal::Signal;
@@ -152,18 +153,26 @@ fn waits_in_socket(broker: &Broker, stream: &mut (impl Read + Write)) {
         Duration::from_secs_f64(of_stage.map(|line| line.rsplit(' ').next().unwrap().parse::<f64>().unwrap()).fold(0.0, |sum, s| sum + s))
     };
     fetch(stream, 1, 1);
-    // On a busy host the stop may hit a shard that waits for its CPU, which is another stage.
-    eventually("a wait in the socket", || {
-        let before = counted();
-        broker.signal(Signal::SIGSTOP);
-        sleep(HALF_STOP);
-        let sent = Instant::now();
-        ask(stream, 1, 1);
-        sleep(HALF_STOP);
-        broker.signal(Signal::SIGCONT);
-        read_frame(stream).expect("an answer");
-        let waited = counted().saturating_sub(before);
-        assert!(waited <= sent.elapsed() + INEXACT, "{waited:?} in the socket, of {:?}", sent.elapsed());
-        waited >= HALF_STOP - INEXACT
-    });
+    let before = counted();
+    // A stop in the middle of a task would be counted for that task.
+    eventually("a broker that sleeps", || all_threads_are(broker, 'S'));
+    broker.signal(Signal::SIGSTOP);
+    eventually("the stop of all threads", || all_threads_are(broker, 'T'));
+    sleep(HALF_STOP);
+    let sent = Instant::now();
+    ask(stream, 1, 1);
+    sleep(HALF_STOP);
+    broker.signal(Signal::SIGCONT);
+    read_frame(stream).expect("an answer");
+    let waited = counted().saturating_sub(before);
+    assert!(waited <= sent.elapsed() + INEXACT, "{waited:?} in the socket, of {:?}", sent.elapsed());
+    // On a busy host the stop may still hit a shard that waits for its CPU, which is another stage.
+    judge("the part of a wait in the socket that is not counted", vec![HALF_STOP.saturating_sub(waited)], INEXACT);
+}
+
+/// Whether all threads are in this state of `/proc/PID/stat`.
+fn all_threads_are(broker: &Broker, state: char) -> bool {
+    let threads = std::fs::read_dir(format!("/proc/{}/task", broker.pid())).unwrap();
+    let mut stats = threads.filter_map(|thread| std::fs::read_to_string(thread.ok()?.path().join("stat")).ok());
+    stats.all(|stat| stat.rsplit_once(") ").is_some_and(|(_, fields)| fields.starts_with(state)))
 }

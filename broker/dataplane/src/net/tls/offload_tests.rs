@@ -4,7 +4,6 @@
 use std::io::{ErrorKind, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::os::fd::AsFd;
-use std::time::Duration;
 
 use bytes::BytesMut;
 use nix::sys::sendfile::sendfile64;
@@ -33,7 +32,7 @@ impl Ends {
     fn new(kernel: KernelTls, suite: SupportedCipherSuite) -> Ends {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let (theirs, mut ours) = (TcpStream::connect(listener.local_addr().unwrap()).unwrap(), listener.accept().unwrap().0);
-        theirs.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
+        theirs.set_read_timeout(Some(coreline_testkit::PATIENCE)).unwrap();
         ours.set_nodelay(true).and_then(|()| ours.set_nonblocking(true)).unwrap();
         socket2::SockRef::from(&ours).set_send_buffer_size(64 * 1024).unwrap();
         let (client, mut server) = with_rustls(suite, b"");
