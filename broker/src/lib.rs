@@ -13,6 +13,7 @@ pub mod cluster;
 pub mod controller;
 pub mod dispatch;
 pub mod handler;
+mod join;
 pub mod log_level;
 pub mod quorum;
 pub mod start;

@@ -8,7 +8,6 @@ use std::time::Duration;
 use coreline_status::balance::{Ask, Balancer, Kind, LoadReport, Metadata, Mode, Orders, Round, Settings, Status, Step};
 use coreline_storage::io::Disk;
 use coreline_wire::ids::BrokerId;
-use futures_util::future::join_all;
 
 use super::balance_view::{Placements, View};
 use super::calls::{Encoded, Inquiry, Reply};
@@ -18,6 +17,7 @@ use crate::config::balance::{BalanceMode, BalanceSettings};
 use crate::controller::balance::BalanceMove;
 use crate::controller::shard_moves::ShardMove;
 use crate::controller::{ControllerError, ControllerRequest, ControllerResponse};
+use crate::join::join_all;
 use crate::metadata::MetadataImage;
 use crate::metrics::{Counter, Gauge, ShardMetrics};
 use crate::quorum::MetadataLog;

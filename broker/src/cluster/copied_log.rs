@@ -8,13 +8,13 @@ use std::sync::Arc;
 
 use coreline_storage::io::Disk;
 use futures_util::StreamExt;
-use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 
 use super::Node;
 use super::calls::{Call, Reply, exchange};
 use super::describing::node_of;
 use super::finding::REPLY_WITHIN;
+use crate::join::join_all;
 use crate::metadata::MetadataImage;
 use crate::peer::{Hello, Purpose};
 use crate::quorum::rename::NO_ADDRESS;

@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use coreline_storage::io::Disk;
 use futures_util::StreamExt;
-use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 
 use super::calls::{Call, Reply, Whereabouts, exchange};
 use super::{Node, TICK, voters};
+use crate::join::join_all;
 use crate::peer::{Hello, Link, PeerError, Peers, Purpose};
 use crate::quorum::rename::NO_ADDRESS;
 use crate::runtime::clock;

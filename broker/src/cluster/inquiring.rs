@@ -9,10 +9,11 @@ use coreline_status::health::{Apart, Condition, Facts, Report, finding};
 use coreline_storage::io::Disk;
 use coreline_wire::TopicPartition;
 use coreline_wire::ids::{BrokerId, LeaderEpoch};
-use futures_util::future::{join, join_all, join3};
+use futures_util::future::{join, join3};
 
 use super::calls::{Call, Inquiry, Reply, exchange};
 use super::{Node, balancing, ran_alone};
+use crate::join::join_all;
 use crate::metadata::MetadataImage;
 use crate::metrics::topics::TopicShare;
 use crate::peer::{PeerError, Purpose};

@@ -20,7 +20,7 @@ use coreline_storage::io::Disk;
 use coreline_wire::TopicPartition;
 use coreline_wire::ids::BrokerId;
 use futures_util::StreamExt;
-use futures_util::future::{join, join_all};
+use futures_util::future::join;
 use futures_util::stream::FuturesUnordered;
 
 use super::calls::{Admission, Call, Reply, exchange};
@@ -35,6 +35,7 @@ use crate::config::Config;
 use crate::controller::Controller;
 use crate::controller::api::NodeRegistration;
 use crate::error::{Fatal, judge_metadata_log, judge_storage};
+use crate::join::join_all;
 use crate::metadata::{Endpoint, MetadataImage, NodeFacts};
 use crate::peer::{Peers, Purpose};
 use crate::planted::planted;

@@ -10,11 +10,11 @@ use std::time::{Duration, Instant};
 use coreline_status::balance::{self, LoadReport};
 use coreline_storage::io::Disk;
 use coreline_wire::ids::BrokerId;
-use futures_util::future::join_all;
 
 use super::calls::{Encoded, Inquiry, Reply};
 use super::{Member, Node};
 use crate::controller::room::{CANCEL_PERCENT, FILL_PERCENT, Room, Space};
+use crate::join::join_all;
 use crate::metadata::MetadataImage;
 use crate::planted::planted;
 use crate::quorum::MetadataLog;

@@ -6,13 +6,13 @@
 use coreline_storage::data_dir::DataDir;
 use coreline_storage::error::StorageResult;
 use coreline_storage::io::Disk;
-use futures_util::future::join_all;
 
 use super::Node;
 use super::joining::OLD_LOG;
 use crate::config::Config;
 use crate::config::authorization::{MODE_KEY, Mode};
 use crate::error::Fatal;
+use crate::join::join_all;
 use crate::metadata::MetadataImage;
 use crate::peer::{PeerError, Purpose};
 

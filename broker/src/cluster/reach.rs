@@ -8,11 +8,12 @@ use std::time::Duration;
 
 use coreline_storage::io::Disk;
 use coreline_wire::ids::BrokerId;
-use futures_util::future::{join_all, try_join};
+use futures_util::future::try_join;
 
 use super::calls::{Inquiry, Reply};
 use super::describing::node_of;
 use super::{Node, TICK, voters};
+use crate::join::join_all;
 use crate::metadata::{BrokerImage, MetadataImage};
 use crate::peer::{PeerError, Purpose};
 use crate::planted::planted;

@@ -9,7 +9,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use coreline_storage::io::Disk;
-use futures_util::future::join_all;
 
 use super::describing::node_of;
 use super::vacancy::{self, Census, Vacancy};
@@ -17,6 +16,7 @@ use super::voters::{self, Relief};
 use super::{Member, Node};
 use crate::controller::api::NodeRegistration;
 use crate::controller::ousted_member;
+use crate::join::join_all;
 use crate::peer::{Hello, Purpose};
 use crate::quorum::MetadataLog;
 use crate::quorum::member::MemberChange;

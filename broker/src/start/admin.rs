@@ -23,13 +23,13 @@ use coreline_reactor::PollableFd;
 use coreline_status::health::limits::Uses;
 use coreline_status::health::{Health, Report};
 use coreline_status::inspect::Files;
-use futures_util::future::join_all;
 use socket2::{SockRef, Socket};
 
 pub use guard::Guard;
 pub use trends::record_trends;
 
 use crate::config::print;
+use crate::join::join_all;
 use crate::limits;
 use crate::metrics::registry::{CLUSTER_HEALTH, OPEN_PORTS};
 use crate::metrics::render::{Scope, render};

@@ -14,8 +14,8 @@ use coreline_storage::disks::{Stores, Trouble};
 use coreline_storage::io::Disk;
 use coreline_wire::TopicPartition;
 use futures_lite::future::{or, zip};
-use futures_util::future::join_all;
 
+use crate::join::join_all;
 use crate::partition::PartitionManager;
 use crate::runtime::clock;
 use crate::runtime::task_queue::{self, Queue, Task};

@@ -18,7 +18,6 @@ use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 
 use super::config_stored::{check_owner, node_of};
 use super::log_tool::metadata::{self, Found};
-use futures_util::future::join_all;
 
 use crate::cluster::joining::{OLD_LOG, new_member_id};
 use crate::cluster::leader_among;
@@ -28,6 +27,7 @@ use crate::controller::decision::Env;
 use crate::controller::rules::RegisteredConfigs;
 use crate::controller::{ControllerLimits, ControllerRequest, SystemRandom, schemas};
 use crate::error::{Fatal, judge_storage};
+use crate::join::join_all;
 use crate::metadata::record::MetadataRecord;
 use crate::metadata::replay::replay_batch;
 use crate::metadata::{MetadataDelta, MetadataImage, PartitionImage};

@@ -10,9 +10,9 @@ use coreline_storage::StorageError;
 use coreline_storage::disks::Volume;
 use coreline_storage::disks::start::OpenDisks;
 use coreline_storage::io::Disk;
-use futures_util::future::join_all;
 
 use crate::error::{Fatal, judge_storage};
+use crate::join::join_all;
 use crate::partition::PartitionManager;
 use crate::quorum::QuorumHandle;
 use crate::runtime::task_queue::{self, Queue, Task};
