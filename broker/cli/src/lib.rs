@@ -73,6 +73,7 @@ pub use client::metadata::LEDGER_PREFIX;
 pub use coreline_auth::{self as tls, scram};
 pub use coreline_http as https;
 pub use coreline_status::{activity, balance, health, lag};
+use coreline_text::order::Order;
 pub use coreline_text::{nearest, properties};
 pub use coreline_view::{coding, decode, failure, now_ms, partition_list};
 
@@ -209,7 +210,7 @@ fn choose_partitions(topics: &[Topic], only: Option<&[i32]>) -> Result<Vec<Parti
             }
         }
     }
-    chosen.sort();
+    chosen.order();
     Ok(chosen)
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use coreline_text::order::Order;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
@@ -162,7 +163,7 @@ pub fn describe(cluster: &mut Cluster, resource: &Resource, names: Option<&[Stri
         ClientError::check(result.error_code, result.error_message.as_deref(), || format!("settings of {resource}"))?;
         Ok(result.configs.iter().map(row).collect::<Vec<_>>())
     })?;
-    rows.sort_by(|a, b| a.name.cmp(&b.name));
+    rows.order_by(|a, b| a.name.cmp(&b.name));
     Ok(rows)
 }
 
@@ -185,7 +186,7 @@ pub fn of_topics(cluster: &mut Cluster, topics: &[String]) -> Result<BTreeMap<St
                 let name = result.resource_name.to_string();
                 ClientError::check(result.error_code, result.error_message.as_deref(), || format!("settings of topic '{name}'"))?;
                 let mut rows: Vec<ConfigRow> = result.configs.iter().map(row).collect();
-                rows.sort_by(|a, b| a.name.cmp(&b.name));
+                rows.order_by(|a, b| a.name.cmp(&b.name));
                 all.push((name, rows));
             }
             Ok(all)
@@ -206,7 +207,7 @@ pub fn names(cluster: &mut Cluster, kind: i8) -> Result<Vec<String>, ClientError
         let of_kind = answer.config_resources.iter().filter(|r| r.resource_type == kind);
         Ok(of_kind.map(|r| r.resource_name.to_string()).collect::<Vec<_>>())
     })?;
-    names.sort();
+    names.order();
     Ok(names)
 }
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
+use coreline_text::order::IntoTree;
 use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, RequestHeader, ResponseHeader, SaslHandshakeRequest};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request};
 
@@ -150,7 +151,7 @@ impl Connection {
             version = range.map_or(0, |k| k.max_version).clamp(0, version - 1);
         };
         ClientError::check(answer.error_code, None, || format!("{}: ApiVersions", self.at))?;
-        self.versions = Versions(answer.api_keys.iter().map(|k| (k.api_key, (k.min_version, k.max_version))).collect());
+        self.versions = Versions(answer.api_keys.iter().map(|k| (k.api_key, (k.min_version, k.max_version))).into_tree());
         // Coreline does not list its own APIs; a feature stands for each pair.
         for spec in coreline_wire::api::OWN {
             let is_for_schemas = matches!(spec.key, coreline_wire::ApiKey::DescribeSchemas | coreline_wire::ApiKey::AlterSchemas);

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use coreline_text::order::{IntoTree, Order};
 use coreline_wire::ErrorCode;
 use coreline_wire::acl::{self, Permission, ResourceType};
 use kafka_protocol::messages::describe_producers_request::TopicRequest;
@@ -83,7 +84,7 @@ impl Cluster {
                     ClientError::check(one.error_code, None, || format!("transactional id '{id}'"))?;
                     let partitions = one.topics.iter().flat_map(|t| t.partitions.iter().map(|index| (t.topic.to_string(), *index)));
                     let mut partitions: Vec<Partition> = partitions.collect();
-                    partitions.sort();
+                    partitions.order();
                     all.push(Transaction {
                         started_ms: (state == "Ongoing" || state.starts_with("Prepare")).then_some(one.transaction_start_time_ms),
                         last_started_ms: one.transaction_start_time_ms,
@@ -98,7 +99,7 @@ impl Cluster {
                 }
             }
         }
-        all.sort_by(|a, b| a.id.cmp(&b.id));
+        all.order_by(|a, b| a.id.cmp(&b.id));
         // An id that moves meanwhile may be listed by two brokers.
         all.dedup_by(|a, b| a.id == b.id);
         Ok(all)
@@ -129,7 +130,7 @@ impl Cluster {
                 }
             }
         }
-        all.sort_by(|a, b| (&a.partition, a.first_offset).cmp(&(&b.partition, b.first_offset)));
+        all.order_by(|a, b| (&a.partition, a.first_offset).cmp(&(&b.partition, b.first_offset)));
         Ok(all)
     }
 
@@ -180,7 +181,7 @@ impl Cluster {
     /// Leader and leader epoch of each partition of the coordinators. An error while one has no leader: nobody lists its transactions.
     pub fn coordinator_epochs(&mut self) -> Result<BTreeMap<i32, (i32, i32)>, ClientError> {
         match self.topics(&[STATE_TOPIC.to_string()], false) {
-            Ok(topics) => Ok(topics.iter().flat_map(|t| &t.partitions).map(|p| (p.index, (p.leader, p.leader_epoch))).collect()),
+            Ok(topics) => Ok(topics.iter().flat_map(|t| &t.partitions).map(|p| (p.index, (p.leader, p.leader_epoch))).into_tree()),
             Err(ClientError::NoTopic { .. }) => Ok(BTreeMap::new()),
             Err(error) => Err(error),
         }

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use coreline_text::order::IntoTree;
+
 use crate::client::offsets::{EARLIEST, LATEST, OffsetAt};
 use crate::client::{ClientError, Cluster, Partition};
 use crate::failure::Failure;
@@ -111,7 +113,7 @@ pub fn bounds(cluster: &mut Cluster, partitions: &[Partition], committed: bool) 
     let start = cluster.offsets_at(partitions, EARLIEST, committed)?;
     let end = cluster.offsets_at(partitions, LATEST, committed)?;
     let of = |all: &BTreeMap<Partition, OffsetAt>, p: &Partition| all.get(p).map_or(0, |at| at.offset);
-    Ok(partitions.iter().map(|p| (p.clone(), Bounds { start: of(&start, p), end: of(&end, p) })).collect())
+    Ok(partitions.iter().map(|p| (p.clone(), Bounds { start: of(&start, p), end: of(&end, p) })).into_tree())
 }
 
 /// Converts a position to offsets; asks the cluster where necessary.
@@ -126,7 +128,7 @@ pub fn resolve(
         Point::Time(time) => cluster.offsets_at(&partitions, time, committed)?,
         _ => BTreeMap::new(),
     };
-    Ok(bounds.iter().map(|(p, b)| (p.clone(), offset_of(point, *b, times.get(p).copied()))).collect())
+    Ok(bounds.iter().map(|(p, b)| (p.clone(), offset_of(point, *b, times.get(p).copied()))).into_tree())
 }
 
 #[cfg(test)]

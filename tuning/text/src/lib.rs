@@ -3,6 +3,7 @@
 pub mod cpu_list;
 pub mod figures;
 pub mod nearest;
+pub mod order;
 pub mod properties;
 pub mod text_file;
 pub mod visible;

@@ -5,6 +5,7 @@ mod words;
 use std::net::IpAddr;
 
 use clap::{Args, Subcommand, ValueEnum};
+use coreline_text::order::Order;
 pub(crate) use coreline_view::rights;
 use coreline_wire::acl::{Acl, AclIndex, CLUSTER_NAME, Operation, ResourceType, Verdict, WILDCARD, admin_acls};
 use serde::Serialize;
@@ -192,7 +193,7 @@ fn list(session: &mut Session, principal: Option<String>, covered: Option<(Resou
         |acl: &&Acl| principal.as_ref().is_none_or(|user| acl.principal == *user || acl.principal == coreline_wire::acl::EVERYBODY);
     let covers = |acl: &&Acl| covered.is_none_or(|(resource, name)| acl.resource == resource && acl.covers(name));
     let mut rows: Vec<AclRow> = acls.iter().filter(of_user).filter(covers).map(AclRow::from).collect();
-    rows.sort_by(|a, b| a.principal.cmp(&b.principal));
+    rows.order_by(|a, b| a.principal.cmp(&b.principal));
     session.out.rows(&rows)?;
     session.out.flush()
 }

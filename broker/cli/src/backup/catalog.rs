@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use coreline_http::Entry;
+use coreline_text::order::IntoTree;
 
 use super::flaw::Flaw;
 use super::manifest::{self, Manifest, Pack};
@@ -39,7 +40,7 @@ fn number_of(name: &str, ending: &str) -> Option<u32> {
 impl<'a> Catalog<'a> {
     pub(super) fn read(place: &'a Place) -> Result<Catalog<'a>, Failure> {
         let mut files = place.list("backups")?;
-        let finished = files.keys().filter_map(|name| number_of(name, FINISHED)).collect();
+        let finished = files.keys().filter_map(|name| number_of(name, FINISHED)).into_tree();
         files.append(&mut place.list("packs")?);
         Ok(Catalog { place, files, finished })
     }
@@ -123,10 +124,15 @@ impl<'a> Catalog<'a> {
     /// After `new` was added to these files: removes all but `keep` backups, and the files that none of the others needs.
     /// Only backups that can be read count as kept, and only those of the same cluster are removed.
     pub(super) fn prune(&self, new: &Manifest, keep: Option<u32>) -> Result<(), Failure> {
-        let mut unused = BTreeSet::from_iter(self.files.keys().map(String::as_str).filter(|name| {
-            let of_pack = number_of(name, ".pack").filter(|number| keep.is_some() || *number == new.number);
-            of_pack.or(number_of(name, PARTIAL)).is_some_and(|number| number <= new.number)
-        }));
+        let mut unused: BTreeSet<_> = self
+            .files
+            .keys()
+            .map(String::as_str)
+            .filter(|name| {
+                let of_pack = number_of(name, ".pack").filter(|number| keep.is_some() || *number == new.number);
+                of_pack.or(number_of(name, PARTIAL)).is_some_and(|number| number <= new.number)
+            })
+            .into_tree();
         let spare = |unused: &mut BTreeSet<&str>, manifest: &Manifest| {
             manifest.packs.iter().for_each(|pack| _ = unused.remove(pack.name.as_str()));
         };

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Instant;
 
+use coreline_text::order::IntoTree;
 use coreline_wire::ErrorCode;
 use coreline_wire::message::import::{ClosedTopic, Control, Purpose};
 
@@ -29,7 +30,7 @@ pub(super) fn importing(cluster: &mut Cluster, is_chosen: Filter<'_>) -> Result<
             Some(_) => sleep(100),
             None => {
                 closed.retain(|topic| matches!(topic.state.purpose, Purpose::Import { .. }));
-                return Ok(Some(closed.into_iter().map(|topic| topic.name).collect()));
+                return Ok(Some(closed.into_iter().map(|topic| topic.name).into_tree()));
             }
         }
     }

@@ -10,6 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+use coreline_text::order::IntoTree;
 use coreline_wire::ErrorCode;
 use coreline_wire::message::import::{Control, PAUSE_MS_MAX};
 use kafka_protocol::messages::OffsetForLeaderEpochRequest;
@@ -95,7 +96,7 @@ impl<'a> Prelude<'a> {
     /// In this order, a shrink has either moved its group offsets before they are read, or gives its topic another id than `ids` has.
     fn read(cluster: &mut Cluster, is_chosen: Filter<'a>) -> Result<Prelude<'a>, ClientError> {
         let topics = cluster.retry(|cluster| cluster.metadata(Topics::All))?.topics;
-        let ids = topics.into_iter().map(|topic| (topic.name, topic.id)).collect();
+        let ids = topics.into_iter().map(|topic| (topic.name, topic.id)).into_tree();
         let importing = match closed::importing(cluster, is_chosen)? {
             Some(importing) => importing,
             // No leader names the end of a topic that is being filled.
@@ -152,7 +153,7 @@ fn pause(
     ms: u32,
     pauses: &mut BTreeMap<i32, u64>,
 ) -> Result<bool, ClientError> {
-    for node in BTreeSet::from_iter(coordinators.values().map(|(node, _)| *node)) {
+    for node in coordinators.values().map(|(node, _)| *node).into_tree::<BTreeSet<_>>() {
         match cluster.import_control_at(node, &Control::PauseCommits { ms }) {
             Ok(answer) => _ = pauses.insert(node, answer.run),
             Err(ClientError::Unsupported { .. } | ClientError::Kafka { code: ErrorCode::ClusterAuthorizationFailed, .. }) => {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use coreline_text::order::IntoTree;
 use coreline_wire::ids::TopicId;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -106,7 +107,7 @@ impl Manifest {
     }
 
     pub(super) fn starts(&self) -> Cursors {
-        Cursors(self.logs().map(|(.., log)| (log.id, log.start)).collect())
+        Cursors(self.logs().map(|(.., log)| (log.id, log.start)).into_tree())
     }
 }
 

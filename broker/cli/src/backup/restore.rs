@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use clap::Args;
+use coreline_text::order::IntoTree;
 use coreline_wire::acl::{Acl, ResourceType};
 use coreline_wire::ids::{TopicId, TopicPartition};
 use coreline_wire::message::import::{Begin, ClosedTopic, Control, LogState, NewTopic, Part, Producers, Purpose, Run};
@@ -139,7 +140,7 @@ fn follows_import(next: Run, closed: &[ClosedTopic]) -> bool {
 fn check_capacity(cluster: &mut Cluster, begin: &Begin) -> Result<(), Failure> {
     let text_bytes = begin.source.len() + Progress::default().note().len();
     let share = |topic: &NewTopic| (topic.name.clone(), Share { partitions: topic.leader_epochs.len(), text_bytes });
-    capacity::check(cluster, begin.topics.iter().map(share).collect())
+    capacity::check(cluster, begin.topics.iter().map(share).into_tree())
 }
 
 /// The closed topics of a run.
@@ -151,7 +152,7 @@ struct Held {
 fn survey(cluster: &mut Cluster, manifest: &Manifest) -> Result<Survey, Failure> {
     let mut imports = cluster.import_control(&Control::List)?;
     let metadata = cluster.retry(|cluster| cluster.metadata(Topics::All))?;
-    let mut open = BTreeSet::from_iter(metadata.topics.iter().filter(|topic| !topic.internal).map(|topic| topic.name.clone()));
+    let mut open: BTreeSet<_> = metadata.topics.iter().filter(|topic| !topic.internal).map(|topic| topic.name.clone()).into_tree();
     // A topic that is being shrunk has had its clients.
     for topic in imports.topics.iter().filter(|topic| matches!(topic.state.purpose, Purpose::Import { .. })) {
         open.remove(&topic.name);
@@ -197,7 +198,7 @@ fn check_complete(manifest: &Manifest, findings: &Findings) -> Result<(), Failur
 /// The part of a backup that the arguments ask for, as it will be in the cluster.
 fn chosen(args: &Restore, mut manifest: Manifest) -> Result<Chosen, Failure> {
     let is_chosen = args.choice.filter(&Vec::from_iter(manifest.topics.keys().cloned()), &format!("backup {}", manifest.number))?;
-    let others = manifest.topics.keys().filter(|name| !is_chosen(name)).cloned().collect();
+    let others = manifest.topics.keys().filter(|name| !is_chosen(name)).cloned().into_tree();
     manifest.topics.retain(|name, _| is_chosen(name));
     let excluded = Pattern::parse_all(&args.exclude_group, false)?;
     let topics = &manifest.topics;
@@ -214,14 +215,14 @@ fn chosen(args: &Restore, mut manifest: Manifest) -> Result<Chosen, Failure> {
     if !args.choice.topics.is_empty() && !args.with_rules && !args.only_rules {
         manifest.users.clear();
     }
-    let originals = manifest.topics.keys().map(|was| (args.name.as_ref().unwrap_or(was).clone(), was.clone())).collect();
+    let originals = manifest.topics.keys().map(|was| (args.name.as_ref().unwrap_or(was).clone(), was.clone())).into_tree();
     if let Some(name) = &args.name {
         if manifest.topics.len() != 1 {
             return Err(Failure::Usage(format!("--as needs exactly one topic, and {} are chosen", manifest.topics.len())));
         }
-        manifest.topics = manifest.topics.into_values().map(|topic| (name.clone(), topic)).collect();
+        manifest.topics = manifest.topics.into_values().map(|topic| (name.clone(), topic)).into_tree();
         for group in manifest.groups.values_mut() {
-            group.topics = std::mem::take(&mut group.topics).into_values().map(|offsets| (name.clone(), offsets)).collect();
+            group.topics = std::mem::take(&mut group.topics).into_values().map(|offsets| (name.clone(), offsets)).into_tree();
         }
     }
     for config in &args.common.configs {
@@ -242,7 +243,7 @@ fn prepare(args: &Restore, cluster: &mut Cluster, manifest: &Manifest, survey: &
         let how = if other.state.source.starts_with(RESTORE_SOURCE) { "; continue that with --backup, or use --cancel" } else { "" };
         return Err(refusal(format!("topic '{}' is being filled from {}{how}", other.name, other.state.source)));
     }
-    let begun = BTreeMap::from_iter(closed.iter().map(|topic| (&topic.name, topic.id)));
+    let begun: BTreeMap<_, _> = closed.iter().map(|topic| (&topic.name, topic.id)).into_tree();
     let taken = Vec::from_iter(manifest.topics.keys().filter(|name| metadata.topic(name).is_some() && !begun.contains_key(name)));
     if !taken.is_empty() {
         return Err(refusal(format!(

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use coreline_text::order::IntoTree;
 use coreline_wire::acl::{Permission, ResourceType};
 use coreline_wire::message::import::{ClosedTopic, Imports};
 use serde::{Deserialize, Serialize};
@@ -168,7 +169,7 @@ impl Plan {
 
     /// Without a rule that denies, a wider one that allows may reach the restored records.
     fn warn_of_denials(&self, chosen: &Chosen, wanted: &Rules, present: &Rules) {
-        let after = BTreeSet::from_iter(present.acls.iter().flatten().chain(self.rules.acls()));
+        let after: BTreeSet<_> = present.acls.iter().flatten().chain(self.rules.acls()).into_tree();
         let denials = wanted.acls.iter().flatten().filter(|acl| acl.permission == Permission::Deny && acl.resource == ResourceType::Topic);
         for acl in denials {
             let is_kept = after.contains(acl);
@@ -181,7 +182,7 @@ impl Plan {
     }
 
     fn name_missing_users(&self, cluster: &mut Cluster, manifest: &Manifest) -> Result<(), Failure> {
-        let present = BTreeSet::from_iter(crate::user::describe(cluster, None)?.into_iter().map(|user| user.name));
+        let present: BTreeSet<_> = crate::user::describe(cluster, None)?.into_iter().map(|user| user.name).into_tree();
         // A cluster in use lacks the users that its operator has deleted.
         let is_named = |user: &str| self.rules.acls().any(|acl| acl.principal.strip_prefix("User:") == Some(user));
         let missing = manifest.users.iter().filter(|user| !present.contains(*user) && (!self.progress.is_in_use || is_named(user)));
@@ -218,7 +219,8 @@ fn scope(args: &Restore, chosen: &Chosen, survey: &Survey, progress: Progress) -
     } else {
         is_narrow.then_some("only some topics are restored")
     };
-    let named = || Named { topics: chosen.originals.keys().cloned().collect(), groups: chosen.manifest.groups.keys().cloned().collect() };
+    let named =
+        || Named { topics: chosen.originals.keys().cloned().into_tree(), groups: chosen.manifest.groups.keys().cloned().into_tree() };
     let spared = if args.only_rules { chosen.others.clone() } else { survey.open.clone() };
     Scope { refusal, only: is_narrow.then(named), spared }
 }

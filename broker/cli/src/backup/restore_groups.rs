@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use coreline_text::order::IntoTree;
 use coreline_wire::ErrorCode;
 
 use crate::client::groups::Listed;
@@ -82,7 +83,7 @@ impl Facts {
             metadata_max = rows.iter().filter_map(|row| row.value.as_ref()?.parse().ok()).fold(metadata_max, usize::min);
         }
         Ok(Facts {
-            present: cluster.list_groups()?.into_iter().map(|listed| (listed.group.clone(), listed)).collect(),
+            present: cluster.list_groups()?.into_iter().map(|listed| (listed.group.clone(), listed)).into_tree(),
             has_share_groups: queues::are_offered(cluster)?,
             metadata_max,
         })

@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use coreline_text::order::Order;
 use coreline_wire::acl::{Acl, Permission, ResourceType};
 use serde::Serialize;
 
@@ -132,7 +133,7 @@ impl RulePlan {
         self.give_up(refused);
         let mut late = Vec::from_iter(self.acls().filter(|acl| is_late(acl)).cloned());
         // In this order nobody has a right in between that the backup does not give.
-        late.sort_by_key(|acl| acl.permission == Permission::Allow);
+        late.order_by_key(|acl| acl.permission == Permission::Allow);
         Ok(late)
     }
 

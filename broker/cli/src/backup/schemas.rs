@@ -1,6 +1,7 @@
 //! The schema registry in a backup. It is read after the records, so that it has every id that they carry, and restored before them.
 
 use coreline_registry::{Code, Deleted, Listing, Mode};
+use coreline_text::order::IntoTree;
 use serde_json::Value;
 
 use super::manifest::Manifest;
@@ -50,7 +51,7 @@ impl Restore {
         let mut copy = RegistryCopy::prepare(cluster, &contents, &[]).map_err(|error| refused(&error.to_string()))?;
         if !copy.plan.is_takeover {
             let present = cluster.schemas().dump().map_err(failure)?.versions;
-            let states = std::collections::BTreeMap::from_iter(present.iter().map(|version| (version.key(), version.is_deleted)));
+            let states: std::collections::BTreeMap<_, _> = present.iter().map(|version| (version.key(), version.is_deleted)).into_tree();
             for version in &mut copy.plan.versions {
                 // What the backup's own cluster lacks was deleted on purpose. Its id must resolve, but it must not be listed again.
                 version.is_deleted = states.get(&version.key()).copied().unwrap_or(version.is_deleted || is_own_cluster);

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
+use coreline_text::order::IntoTree;
 
 use super::Summary;
 use super::catalog::Catalog;
@@ -117,7 +118,7 @@ fn look(catalog: &Catalog<'_>, manifest: &Manifest) -> Findings {
 
 /// Reads the batches after the cursors, or with `reads_all` every byte, and reports damage.
 pub(super) fn read(catalog: &Catalog<'_>, manifest: &Manifest, mut cursors: Cursors, reads_all: bool) -> Findings {
-    let names = BTreeMap::from_iter(manifest.logs().map(|(topic, index, log)| (log.id, (topic, index))));
+    let names: BTreeMap<_, _> = manifest.logs().map(|(topic, index, log)| (log.id, (topic, index))).into_tree();
     let (mut findings, mut meter, mut done) = (Findings::default(), Meter::new("verified"), 0);
     let total = manifest.packs.iter().map(|pack| pack.bytes).sum();
     for pack in &manifest.packs {
@@ -153,7 +154,7 @@ pub(super) fn read(catalog: &Catalog<'_>, manifest: &Manifest, mut cursors: Curs
     }
     meter.end();
     findings.incomplete =
-        manifest.logs().filter(|(.., log)| cursors.is_before((log.id, log.end))).map(|(topic, ..)| topic.to_owned()).collect();
+        manifest.logs().filter(|(.., log)| cursors.is_before((log.id, log.end))).map(|(topic, ..)| topic.to_owned()).into_tree();
     findings
 }
 

@@ -13,6 +13,7 @@ mod wait;
 use std::collections::BTreeMap;
 
 use clap::{Args, Subcommand};
+use coreline_text::order::Order;
 pub(crate) use coreline_view::cluster::state;
 use kafka_protocol::messages::{DescribeClusterRequest, DescribeLogDirsRequest};
 use serde::Serialize;
@@ -225,7 +226,7 @@ fn brokers(session: &mut Session) -> Result<(), Failure> {
                 fenced: Some(b.is_fenced),
             })
             .collect();
-        rows.sort_by_key(|b| b.id);
+        rows.order_by_key(|b| b.id);
     }
     session.out.rows(&rows)
 }
@@ -289,7 +290,7 @@ fn apis(session: &mut Session) -> Result<(), Failure> {
         max: k.max_version,
     };
     let mut rows: Vec<ApiRow> = about.api_keys.iter().map(row).collect();
-    rows.sort_by_key(|r| r.key);
+    rows.order_by_key(|r| r.key);
     session.out.rows(&rows)
 }
 
@@ -385,7 +386,7 @@ fn logdirs(session: &mut Session, broker: Option<i32>, topics: &[String], every:
             });
         }
     }
-    logs.sort_by(|a, b| (a.broker, &a.directory, &a.topic, a.partition).cmp(&(b.broker, &b.directory, &b.topic, b.partition)));
+    logs.order_by(|a, b| (a.broker, &a.directory, &a.topic, a.partition).cmp(&(b.broker, &b.directory, &b.topic, b.partition)));
     if every { session.out.rows(&logs) } else { session.out.rows(&directories) }
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::io::Read;
 use std::path::Path;
 
+use coreline_text::order::IntoTree;
 use serde::Deserialize;
 
 use crate::failure::Failure;
@@ -56,7 +57,7 @@ fn parse(source: impl Read) -> Result<Vec<Reassignment>, String> {
             "is no partition"
         } else if one.replicas.is_empty() {
             "has no replicas"
-        } else if one.replicas.iter().collect::<BTreeSet<_>>().len() < one.replicas.len() {
+        } else if one.replicas.iter().into_tree::<BTreeSet<_>>().len() < one.replicas.len() {
             "names a node twice"
         } else if one.log_dirs.iter().any(|directory| directory != "any") {
             "names a directory in \"log_dirs\"; this command moves between nodes, and kafka-reassign-partitions.sh also between disks"

@@ -8,6 +8,7 @@ mod share;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
+use coreline_text::order::Order;
 
 use self::decoded::{DecodeArgs, Decoding};
 use crate::client::metadata::Topics;
@@ -251,7 +252,7 @@ fn topics(session: &mut Session, given: &[Pattern]) -> Result<Vec<String>, Failu
             }
         }
     }
-    names.sort();
+    names.order();
     names.dedup();
     Ok(names)
 }

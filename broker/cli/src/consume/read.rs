@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
+use coreline_text::order::IntoTree;
+
 use crate::client::fetch::{Fetcher, OutOfRange, PollError, Reading};
 use crate::client::records::Want;
 use crate::client::{ClientError, Partition};
@@ -32,7 +34,7 @@ pub(crate) fn run(session: &mut Session, plan: &Plan, printer: &mut Printer) -> 
     let out_of_range = if bounds.len() == 1 { OutOfRange::Fail } else { OutOfRange::Earliest };
     let mut fetcher = Fetcher::new(Reading { committed: plan.committed, wait: plan.wait, out_of_range });
     let ends = |p: &Partition| to.as_ref().and_then(|to| to.get(p)).copied().unwrap_or(i64::MAX);
-    let positions: BTreeMap<Partition, i64> = from.into_iter().filter(|(p, offset)| *offset < ends(p)).collect();
+    let positions: BTreeMap<Partition, i64> = from.into_iter().filter(|(p, offset)| *offset < ends(p)).into_tree();
     fetcher.assign(positions);
     let mut progress = Progress::new(session.out.terminal);
     let (mut seen, mut last) = (0, Instant::now());

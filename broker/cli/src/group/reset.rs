@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use coreline_text::order::{IntoTree, Order};
 use coreline_view::group::partitions::Partitions;
 use serde::Serialize;
 
@@ -64,7 +65,7 @@ pub(crate) fn run(session: &mut Session, args: &ResetArgs, target: &Target) -> R
         return Err(Failure::Failed(format!("group '{}' exists and is not a share group", args.group)));
     }
     let committed: BTreeMap<Partition, i64> =
-        session.cluster.positions(&args.group, is_share)?.into_iter().map(|(p, c)| (p, c.offset)).collect();
+        session.cluster.positions(&args.group, is_share)?.into_iter().map(|(p, c)| (p, c.offset)).into_tree();
     let in_file = if let Target::Offsets(offsets) = target { Some(offsets) } else { None };
     let known = Partitions::of(&mut session.cluster, in_file.unwrap_or(&committed).keys().map(|(topic, _)| topic))?;
     let partitions = chosen(session, args, target, &committed, &known)?;
@@ -87,7 +88,7 @@ pub(crate) fn run(session: &mut Session, args: &ResetArgs, target: &Target) -> R
     }
     if args.execute {
         let offsets =
-            rows.iter().map(|r| ((r.topic.clone(), r.partition), Committed { offset: r.after, metadata: String::new() })).collect();
+            rows.iter().map(|r| ((r.topic.clone(), r.partition), Committed { offset: r.after, metadata: String::new() })).into_tree();
         session.cluster.set_positions(&args.group, is_share, &offsets)?;
     }
     if args.export {
@@ -143,7 +144,7 @@ fn chosen(
         let topics = session.cluster.topics(&[topic.to_string()], false)?;
         all.extend(crate::choose_partitions(&topics, only.as_deref())?);
     }
-    all.sort();
+    all.order();
     all.dedup();
     Ok(all)
 }

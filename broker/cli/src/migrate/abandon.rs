@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use coreline_text::order::IntoTree;
 use coreline_wire::message::import::{Begin, ClosedTopic, Control, NewTopic, Part, Producers, Run};
 use coreline_wire::record::batch::{patch_base_offset, patch_leader_epoch};
 use coreline_wire::record::control::EndTransactionMarker;
@@ -46,7 +47,7 @@ pub(super) fn run(
     let closed = target.import_control(&Control::List).on_target()?.topics;
     let mut all = closed.clone();
     all.retain(|topic| topic.state.source.starts_with(LABEL));
-    let addresses = BTreeSet::from_iter(all.iter().map(|topic| format!("; there is one from {}", Memo::of(topic).from.join(","))));
+    let addresses: BTreeSet<_> = all.iter().map(|topic| format!("; there is one from {}", Memo::of(topic).from.join(","))).into_tree();
     let by_id = source.as_ref().map(|(metadata, _)| survey::label(metadata));
     let is_named = |topic: &&ClosedTopic| {
         Some(&topic.state.source) == by_id.as_ref() || Memo::of(topic).from.iter().any(|address| from.brokers.contains(address))
@@ -121,7 +122,7 @@ fn take_back(target: &mut Cluster, ledger: &mut Ledger, listed: &[RuleChange]) -
     ledger.take(target)?;
     let present = rule_changes::entries(&rules::read(target).on_target()?);
     let stored = ledger.marks(true)?;
-    let listed = BTreeSet::from_iter(listed.iter().map(|change| &change.rule));
+    let listed: BTreeSet<_> = listed.iter().map(|change| &change.rule).into_tree();
     let mut removed = rule_plan::for_cancel(&present, &stored);
     removed.retain(|change| listed.contains(&change.rule));
     // Saved first, so that after a crash no rule that this command has removed counts as removed by the operator.

@@ -8,6 +8,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use coreline_text::order::{IntoTree, Order};
 use coreline_wire::ErrorCode;
 use coreline_wire::message::import::{LogState, Part, Refusal, Run};
 use coreline_wire::record::BatchHeader;
@@ -200,7 +201,7 @@ impl Worker<'_> {
         let unchecked = |(partition, track): (&Partition, &Track)| {
             Some((partition.clone(), (track.copy.filter(|_| track.position().is_none())?, track.leader_epoch)))
         };
-        let copies = BTreeMap::from_iter(self.shared.board().led_by(node).filter_map(unchecked));
+        let copies: BTreeMap<_, _> = self.shared.board().led_by(node).filter_map(unchecked).into_tree();
         let epochs = |partition: &Partition| (copies[partition].0.last_epoch.max(0), copies[partition].1);
         let mut outcome = Ok(());
         for (partition, found) in epoch_ends(&mut self.source, node, &Vec::from_iter(copies.keys().cloned()), epochs).on_source()? {
@@ -310,10 +311,10 @@ impl Worker<'_> {
 
     /// Sends a fetch that continues behind the chunks that are about to be appended.
     fn ask(&mut self, node: i32, pending: &[Chunk], wait: Duration) -> Outcome<Option<Fetch>> {
-        let pending = BTreeMap::from_iter(pending.iter().map(|chunk| (&chunk.partition, chunk.next_offset)));
+        let pending: BTreeMap<_, _> = pending.iter().map(|chunk| (&chunk.partition, chunk.next_offset)).into_tree();
         let board = self.shared.board();
         let mut led = Vec::from_iter(board.led_by(node).filter(|(_, track)| !track.is_held_back()));
-        led.sort_by_key(|(_, track)| track.served_ms);
+        led.order_by_key(|(_, track)| track.served_ms);
         let positions = Vec::from_iter(led.into_iter().filter_map(|(partition, track)| {
             let (offset, topic_id) = (*pending.get(partition).unwrap_or(&track.position()?), Uuid::from_bytes(track.address.topic.0));
             Some(Position { partition: partition.clone(), offset, topic_id, leader_epoch: track.leader_epoch })
@@ -323,7 +324,8 @@ impl Worker<'_> {
         if positions.is_empty() {
             return Ok(None);
         }
-        let (asked_ms, epochs) = (now_ms(), positions.iter().map(|position| (position.partition.clone(), position.leader_epoch)).collect());
+        let (asked_ms, epochs) =
+            (now_ms(), positions.iter().map(|position| (position.partition.clone(), position.leader_epoch)).into_tree());
         let asked = self.source.ask_batches(node, positions, bytes, wait).inspect_err(|_| self.shared.board().distrust(node));
         Ok(Some(Fetch { asked: asked.on_source()?, asked_ms, epochs }))
     }
@@ -413,7 +415,7 @@ pub(super) fn epoch_ends(
     let topics = by_topic(partitions, one, |name, all| OffsetForLeaderTopic::default().with_topic(topic_name(name)).with_partitions(all));
     let answer =
         cluster.call(&To::Node(node), |_| OffsetForLeaderEpochRequest::default().with_replica_id((-1).into()).with_topics(topics))?;
-    let asked = BTreeSet::from_iter(partitions);
+    let asked: BTreeSet<_> = partitions.iter().into_tree();
     let all = answer.topics.iter().flat_map(|topic| topic.partitions.iter().map(|p| ((topic.topic.to_string(), p.partition), p.clone())));
     Ok(all.filter(|(partition, _)| asked.contains(partition)).collect())
 }

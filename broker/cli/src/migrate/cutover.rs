@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use coreline_text::order::IntoTree;
 use coreline_wire::message::import::{Control, Part};
 use kafka_protocol::messages::ListTransactionsRequest;
 
@@ -337,7 +338,7 @@ pub(super) fn after_the_fact(args: &MigrateArgs, clusters: &mut Clusters, survey
         drop_ledger(clusters, &mut survey.ledger.clone());
     }
     let epochs = survey.opened.iter().flat_map(|topic| &topic.partitions).map(|p| p.leader_epoch);
-    let epochs = BTreeMap::from_iter(partitions(&survey.opened).into_iter().zip(epochs));
+    let epochs: BTreeMap<_, _> = partitions(&survey.opened).into_iter().zip(epochs).into_tree();
     let ends = clusters.target.retry(|target| {
         let (mut ends, mut both) = (Offsets::new(), partitions(&target.metadata(Topics::Named(&names))?.topics));
         both.retain(|partition| epochs.contains_key(partition));

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use coreline_text::order::IntoTree;
 use coreline_wire::message::import::{Begin, Producers, Run};
 
 use super::copier::Copier;
@@ -294,7 +295,7 @@ impl<'a> Migration<'a> {
         let sizes = checks::sizes_if_told(source).on_source()?.unwrap_or_default().partitions;
         let starts = offsets(source, &partitions, EARLIEST, false).on_source()?;
         let ends = offsets(source, &partitions, LATEST, false).on_source()?;
-        self.extents = partitions.iter().map(|p| (p.clone(), (sizes.get(p).copied().unwrap_or(0), starts[p], ends[p]))).collect();
+        self.extents = partitions.iter().map(|p| (p.clone(), (sizes.get(p).copied().unwrap_or(0), starts[p], ends[p]))).into_tree();
         Ok(())
     }
 

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
+use coreline_text::order::IntoTree;
 use coreline_wire::record::crc32c::crc32c;
 use serde::{Deserialize, Serialize};
 
@@ -57,7 +58,7 @@ impl Marks {
     /// The first marks of a ledger. `added` are those that earlier releases kept in the notes of the copied topics.
     pub(super) fn first(added: impl Iterator<Item = Mark>, follows_unmarked_wave: bool) -> Marks {
         Marks {
-            rules: added.map(|mark| (mark, Agreed { origin: Origin::Writing, value: None })).collect(),
+            rules: added.map(|mark| (mark, Agreed { origin: Origin::Writing, value: None })).into_tree(),
             moved: BTreeMap::new(),
             follows_unmarked_wave,
             lacks_acls: follows_unmarked_wave,

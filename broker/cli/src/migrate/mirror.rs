@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use coreline_text::order::IntoTree;
 use coreline_wire::message::import::{Control, REQUEST_BYTES_MAX};
 
 use super::follow::Migration;
@@ -84,7 +85,7 @@ impl Migration<'_> {
         })?;
         // If the ledger is missing from now on, somebody has deleted it.
         self.mirror.had_imports |= self.survey.ledger.exists();
-        let differences = BTreeSet::from_iter(outlook.differences());
+        let differences: BTreeSet<_> = outlook.differences().into_iter().into_tree();
         for difference in differences.difference(&self.mirror.differences) {
             self.meter.end();
             note!("{}", harmless(difference));

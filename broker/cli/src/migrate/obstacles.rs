@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use coreline_text::order::IntoTree;
 use coreline_wire::ErrorCode;
 
 use super::named;
@@ -77,7 +78,7 @@ pub(super) fn of_copies(clusters: &mut Clusters, survey: &Survey) -> Outcome<Vec
         }
     }
     // Old formats are the oldest records of a log, or the newest after a downgrade of its format. Only a copy reads all between them.
-    let mut last: Offsets = next.keys().map(|partition| (partition.clone(), ends[partition] - 1)).collect();
+    let mut last: Offsets = next.keys().map(|partition| (partition.clone(), ends[partition] - 1)).into_tree();
     for partition in in_old_format(clusters, &next)? {
         stopped.push(format!("{} cannot be copied: {}", named(&partition), old_format(next[&partition])));
         last.remove(&partition);

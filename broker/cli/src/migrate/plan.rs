@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use coreline_text::order::IntoTree;
 use coreline_wire::ErrorCode;
 use coreline_wire::acl::{Operation, ResourceType};
 use coreline_wire::message::import::{Begin, Control, Imports, NewTopic, Producers};
@@ -145,7 +146,7 @@ fn check_capacity(clusters: &mut Clusters, survey: &Survey) -> Outcome<()> {
     let text_bytes = survey.label.len() + memo.note().len();
     let copies = survey.copied.iter().map(|topic| (topic.name.clone(), Share { partitions: topic.partitions.len(), text_bytes }));
     let ledger = (survey.ledger.topic_name(), Share { partitions: 1, text_bytes });
-    Ok(capacity::check(&mut clusters.target, copies.chain([ledger]).collect())?)
+    Ok(capacity::check(&mut clusters.target, copies.chain([ledger]).into_tree())?)
 }
 
 impl Plan {
@@ -201,7 +202,7 @@ impl Plan {
         self.warnings.extend(outlook.warnings.iter().cloned());
         let users = |cluster| match crate::user::describe(cluster, None) {
             Err(error) if rules::is_withheld(&error) => Ok(BTreeSet::new()),
-            users => users.map(|users| BTreeSet::from_iter(users.into_iter().map(|user| user.name))),
+            users => users.map(|users| users.into_iter().map(|user| user.name).into_tree::<BTreeSet<_>>()),
         };
         let mut known = users(source).on_source()?;
         let principals = rules.acls.iter().flatten().filter_map(|acl| acl.principal.strip_prefix("User:"));

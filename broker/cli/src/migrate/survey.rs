@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use coreline_text::order::IntoTree;
 use coreline_wire::ErrorCode;
 use coreline_wire::ids::{TopicId, TopicPartition};
 use coreline_wire::message::import::{ClosedTopic, Control};
@@ -106,8 +107,8 @@ impl Survey {
         let mut survey = Survey { label: label(&source), ..Survey::default() };
         survey.ledger = Ledger::new(&survey.label, &target, &closed);
         let marks = survey.ledger.stored()?.unwrap_or_default();
-        let mut closed = BTreeMap::from_iter(closed.into_iter().map(|topic| (topic.name.clone(), topic)));
-        let ids = BTreeMap::from_iter(target.topics.iter().map(|topic| (&topic.name, topic.id)));
+        let mut closed: BTreeMap<_, _> = closed.into_iter().map(|topic| (topic.name.clone(), topic)).into_tree();
+        let ids: BTreeMap<_, _> = target.topics.iter().map(|topic| (&topic.name, topic.id)).into_tree();
         for topic in source.topics.iter().filter(|topic| !topic.internal && selection.has(&topic.name)) {
             let name = &topic.name;
             if name == TIERING_TOPIC && !selection.names(name) && !closed.contains_key(name) {

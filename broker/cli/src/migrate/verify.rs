@@ -13,6 +13,7 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use coreline_text::order::IntoTree;
 use coreline_wire::ErrorCode;
 use coreline_wire::record::{BatchHeader, Batches, validate};
 
@@ -88,7 +89,7 @@ impl Verifier {
 
     /// The first difference of each partition.
     pub(super) fn compare(&mut self, clusters: &mut Clusters, partitions: &[Partition]) -> Outcome<Vec<String>> {
-        let names = Vec::from_iter(BTreeSet::from_iter(partitions.iter().map(|partition| partition.0.clone())));
+        let names = Vec::from_iter(partitions.iter().map(|partition| partition.0.clone()).into_tree::<BTreeSet<_>>());
         let settings = settings::read(&mut clusters.source, &names).on_source()?;
         let sizes = checks::sizes_if_told(&mut clusters.source).on_source()?.unwrap_or_default().partitions;
         let stable = offsets(&mut clusters.source, partitions, LATEST, true).on_source()?;

@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use coreline_registry::{SchemaId, SubjectVersion, VersionKey};
+use coreline_text::order::IntoTree;
 use serde_json::Value;
 
 use super::contents::{self, Contents, Problem};
@@ -116,7 +117,7 @@ impl Replay {
     }
 
     fn finish(mut self) -> Contents {
-        let ids: BTreeSet<SchemaId> = self.versions.values().map(|(_, version)| version.id).collect();
+        let ids: BTreeSet<SchemaId> = self.versions.values().map(|(_, version)| version.id).into_tree();
         for (offset, lost) in std::mem::take(&mut self.overwritten).into_iter().filter(|(_, lost)| !ids.contains(&lost.id)) {
             let why =
                 format!("a later record has replaced version {} of '{}', so no version has id {}", lost.version, lost.subject, lost.id);

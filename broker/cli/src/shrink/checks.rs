@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use coreline_text::order::IntoTree;
 use coreline_wire::ErrorCode;
 use coreline_wire::acl::{Operation, ResourceType};
 
@@ -121,7 +122,7 @@ pub(super) fn offset_metadata(cluster: &mut Cluster, groups: &[GroupOffsets]) ->
 
 /// A sentence that names those of these share groups that have members, if any has. Their offsets cannot be set.
 pub(super) fn busy_queues(cluster: &mut Cluster, queues: &[GroupOffsets]) -> Result<Option<String>, ClientError> {
-    let names = BTreeSet::from_iter(queues.iter().map(|queue| &queue.name));
+    let names: BTreeSet<_> = queues.iter().map(|queue| &queue.name).into_tree();
     let mut listed = cluster.list_groups()?;
     listed.retain(|group| names.contains(&group.group) && !matches!(group.state.as_str(), "Empty" | "Dead"));
     let running = Vec::from_iter(listed.iter().map(|group| format!("group '{}' has members", group.group)));

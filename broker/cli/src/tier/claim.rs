@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use clap::Args;
+use coreline_text::order::IntoTree;
 use coreline_tier::newer::Newer;
 use coreline_tier::report::Question;
 use coreline_view::tier::status::TierStatus;
@@ -42,7 +43,7 @@ pub(super) fn run(args: &Claim, session: &mut Session) -> Result<(), Failure> {
         let offsets = format!("offsets {tier_end} to {}", end - 1);
         note!("warning: the store has {offsets} of topic '{}' partition {partition}, which this cluster has not uploaded", harmless(topic));
     }
-    let topics = Vec::from_iter(BTreeSet::from_iter(lost.into_iter().map(|newer| newer.topic)));
+    let topics = Vec::from_iter(lost.into_iter().map(|newer| newer.topic).into_tree::<BTreeSet<_>>());
     if args.execute && !topics.is_empty() {
         if !args.discard_newer {
             return Err(Failure::Failed(format!(

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use clap::Args;
 use coreline_status::health::TIER_RESTORE_SOURCE;
 use coreline_text::figures::count;
+use coreline_text::order::IntoTree;
 use coreline_tier::library::Library;
 use coreline_tier::name::{Folder, Id, TIERS};
 use coreline_wire::acl::ResourceType;
@@ -224,7 +225,7 @@ fn prepare(args: &Restore, cluster: &mut Cluster, library: &Library, chosen: &[C
         begins.push(Begin { run: None, source: topic.source(), producers: Producers::Retire, topics: vec![new], validate_only: true });
     }
     let share = |topic: &Chosen| (topic.name.clone(), Share { partitions: topic.logs.len(), text_bytes: topic.source().len() });
-    capacity::check(cluster, chosen.iter().map(share).collect())?;
+    capacity::check(cluster, chosen.iter().map(share).into_tree())?;
     checks::space(&sizes, stored, largest)?;
     for begin in &begins {
         cluster.import_control(&Control::Begin(begin.clone()))?;
@@ -254,7 +255,7 @@ fn begun(cluster: &mut Cluster, chosen: &[Chosen]) -> Result<BTreeMap<Partition,
     if !taken.is_empty() {
         return Err(refusal(format!("these topics exist already: {}; use --exclude, or --topic with --as", some_of(&taken))));
     }
-    Ok(cluster.offsets_at(&partitions, LATEST, false)?.into_iter().map(|(partition, at)| (partition, at.offset)).collect())
+    Ok(cluster.offsets_at(&partitions, LATEST, false)?.into_iter().map(|(partition, at)| (partition, at.offset)).into_tree())
 }
 
 /// True if the cluster is set up with this very store, which another cluster owns. It uploads nothing then.
@@ -280,7 +281,7 @@ fn new_topic(
     topic: &Chosen,
 ) -> Result<(NewTopic, settings::Values), Failure> {
     let configs = args.common.configs.iter().map(|config| crate::key_value(config)).collect::<Result<Vec<_>, _>>()?;
-    let own = topic.stored.context.settings.iter().chain(&configs).cloned().collect();
+    let own = topic.stored.context.settings.iter().chain(&configs).cloned().into_tree();
     // A pack has only the topic's own settings, and not the defaults of its cluster.
     let wanted = settings::Settings { topic: own, default: defaults.values.clone(), ..settings::Settings::default() };
     let mut fitted = tiering::fit(defaults, cluster, &wanted, args.common.keep_local)?;
@@ -296,7 +297,7 @@ fn new_topic(
         replicas: args.replicas.unwrap_or(-1),
         settings: fitted.values.clone().into_iter().collect(),
     };
-    Ok((new, defaults.values.clone().into_iter().chain(fitted.values).collect()))
+    Ok((new, defaults.values.clone().into_iter().chain(fitted.values).into_tree()))
 }
 
 fn warn_of_retention(topic: &Chosen, effective: &settings::Values) {

@@ -8,6 +8,7 @@ use std::ops::Range;
 
 use clap::Args;
 use coreline_text::figures::count;
+use coreline_text::order::IntoTree;
 use coreline_tier::Flaw;
 use coreline_tier::chain::Chain;
 use coreline_tier::entry::Entry;
@@ -208,10 +209,10 @@ impl Verdict {
     /// Sorts the listed objects that no catalog has, by the reports from before and after the listing.
     fn name_strays(&mut self, library: &Library, listing: &Listing, reports: [&Reports; 2]) -> Result<(), Flaw> {
         let now = reports[1].topics();
-        let topics = BTreeMap::from_iter(now.values().map(|topic| (topic.tier, topic)));
+        let topics: BTreeMap<_, _> = now.values().map(|topic| (topic.tier, topic)).into_tree();
         let given = reports.iter().flat_map(|reports| &reports.given);
         let own = given.flat_map(|report| report.topics.iter().map(|topic| topic.tier).chain(report.dropped.iter().copied()));
-        let own = BTreeSet::<Id>::from_iter(own);
+        let own: BTreeSet<Id> = own.into_iter().into_tree();
         // A listing has the objects of a folder in a row.
         let mut last: Option<(Folder, Chain)> = None;
         for object in listing.keys() {
@@ -250,7 +251,7 @@ impl Verdict {
         }
         let mut failures = Vec::from_iter(marker_flaw.map(|flaw| format!("{flaw}, so the nodes do not use the store")));
         if !self.damage.is_empty() {
-            let names = Vec::from_iter(BTreeSet::from_iter(self.damage.iter().map(|damage| &damage.topic)));
+            let names = Vec::from_iter(self.damage.iter().map(|damage| &damage.topic).into_tree::<BTreeSet<_>>());
             let next = "replicas upload again what they still have. If a later check finds the same, put the objects back, or give the \
                         records up with `coreline topic trim`";
             failures.push(format!("{} lacks records of {}; {next}", self.store, some_of(&names)));

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use coreline_text::order::IntoTree;
 use coreline_wire::message::import::{ALL_TEXT_BYTES_MAX, ClosedTopic, Control};
 
 use crate::client::Cluster;
@@ -28,8 +29,8 @@ pub(crate) type Shares = BTreeMap<String, Share>;
 /// Fails unless the target can have these topics beside its others.
 pub(crate) fn check(target: &mut Cluster, wanted: Shares) -> Result<(), Failure> {
     let topics = target.retry(|target| target.metadata(Topics::All))?.topics;
-    let mut present =
-        Shares::from_iter(topics.into_iter().map(|topic| (topic.name, Share { partitions: topic.partitions.len(), text_bytes: 0 })));
+    let mut present: Shares =
+        topics.into_iter().map(|topic| (topic.name, Share { partitions: topic.partitions.len(), text_bytes: 0 })).into_tree();
     // These include the hidden topics of shrinks.
     let share =
         |topic: &ClosedTopic| Share { partitions: topic.leaders.len(), text_bytes: topic.state.source.len() + topic.state.note.len() };

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use coreline_text::order::Order;
 use coreline_wire::ErrorCode;
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
@@ -130,7 +131,7 @@ fn read_with(
     let mut groups = cluster.retry(|cluster| {
         let mut groups = Groups::new();
         let mut listed = list(cluster)?;
-        listed.sort_by_key(|group| (group.coordinator, group.kind == "share"));
+        listed.order_by_key(|group| (group.coordinator, group.kind == "share"));
         for alike in listed.chunk_by(|a, b| (a.coordinator, a.kind == "share") == (b.coordinator, b.kind == "share")) {
             let (to, names) = (To::Node(alike[0].coordinator), Vec::from_iter(alike.iter().map(|group| GroupId(text(&group.group)))));
             if alike[0].kind == "share" {

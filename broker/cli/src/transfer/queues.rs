@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use coreline_text::order::IntoTree;
 use coreline_wire::ErrorCode;
 use coreline_wire::message::describe_share_group_offsets::{
     AskedGroup, DescribeShareGroupOffsetsRequest, FINISHED_TAG, FinishedRange, GroupOffsets, PartitionOffset,
@@ -42,7 +43,7 @@ pub(super) struct Asked<'a> {
 
 /// The state as the cluster stores it.
 pub(super) fn stored(cluster: &mut Cluster, asked: &Asked<'_>) -> Result<Groups, ClientError> {
-    Ok(describe(cluster, asked)?.iter().map(|found| (found.group_id.clone(), group_of(found, &BTreeMap::new()))).collect())
+    Ok(describe(cluster, asked)?.iter().map(|found| (found.group_id.clone(), group_of(found, &BTreeMap::new()))).into_tree())
 }
 
 /// The state from which the groups continue in a copy.
@@ -50,7 +51,7 @@ pub(super) fn to_copy(cluster: &mut Cluster, asked: &Asked<'_>) -> Result<Groups
     let mut described = describe(cluster, asked)?;
     let mut logs = BTreeMap::new();
     let by_lag = described.iter().filter(|group| !group.tells_finished).flat_map(started_partitions);
-    let by_lag = Vec::from_iter(BTreeSet::from_iter(by_lag));
+    let by_lag = Vec::from_iter(by_lag.into_iter().into_tree::<BTreeSet<_>>());
     if !by_lag.is_empty() {
         let ends_before = offsets(cluster, &by_lag, LATEST)?;
         described = describe(cluster, asked)?;
@@ -61,14 +62,14 @@ pub(super) fn to_copy(cluster: &mut Cluster, asked: &Asked<'_>) -> Result<Groups
             Some((partition, log))
         }));
     }
-    let names = BTreeSet::from_iter(described.iter().flat_map(|group| &group.topics).map(|topic| topic.name.clone()));
+    let names: BTreeSet<_> = described.iter().flat_map(|group| &group.topics).map(|topic| topic.name.clone()).into_tree();
     let counts = partition_counts(cluster, &Vec::from_iter(names))?;
     let complete = |found: &GroupOffsets| {
         let mut group = group_of(found, &logs);
         add_unstarted(&mut group, found, &counts);
         (found.group_id.clone(), group)
     };
-    Ok(described.iter().map(complete).collect())
+    Ok(described.iter().map(complete).into_tree())
 }
 
 /// Fits the share groups of a backup to its logs. `ends_of` gives the end offsets of a topic's partitions.
@@ -209,12 +210,12 @@ fn partition_counts(cluster: &mut Cluster, names: &[String]) -> Result<BTreeMap<
     for topic in topics.iter().filter(|topic| topic.error != ErrorCode::UnknownTopicOrPartition) {
         ClientError::check(topic.error.code(), None, || format!("topic '{}'", topic.name))?;
     }
-    Ok(topics.into_iter().map(|topic| (topic.name, topic.partitions.len() as i32)).collect())
+    Ok(topics.into_iter().map(|topic| (topic.name, topic.partitions.len() as i32)).into_tree())
 }
 
 fn offsets(cluster: &mut Cluster, partitions: &[Partition], time: i64) -> Result<BTreeMap<Partition, i64>, ClientError> {
     match cluster.offsets_at(partitions, time, false) {
-        Ok(found) => Ok(found.into_iter().map(|(partition, at)| (partition, at.offset)).collect()),
+        Ok(found) => Ok(found.into_iter().map(|(partition, at)| (partition, at.offset)).into_tree()),
         // The next try does not list a topic that was deleted meanwhile.
         Err(ClientError::NoTopic { topic }) => {
             Err(ClientError::kafka(ErrorCode::RequestTimedOut.code(), Some("it was deleted"), format!("topic '{topic}'")))

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use coreline_text::order::IntoTree;
 use coreline_wire::ErrorCode;
 use kafka_protocol::messages::CreateTopicsRequest;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
@@ -68,7 +69,7 @@ impl Settings {
         // Unset, min.insync.replicas depends on the number of replicas.
         let of_broker = self.broker.iter().filter(|(name, value)| defaults.get(*name) != Some(value) || *name == "min.insync.replicas");
         let all = of_default.chain(of_broker).chain(&self.topic).filter(|(name, _)| !OF_PLACEMENT.contains(&name.as_str()));
-        all.map(|(name, value)| (name.clone(), value.clone())).collect()
+        all.map(|(name, value)| (name.clone(), value.clone())).into_tree()
     }
 }
 

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::time::{Duration, Instant};
 
 use coreline_status::activity::Subject;
+use coreline_text::order::Order;
 use coreline_view::embed::{DescribedMember, GroupDetail, LagRow, Listed, Peek};
 use coreline_view::now_ms;
 use maud::{Markup, html};
@@ -235,7 +236,7 @@ impl Ages {
 
     fn of_group(&mut self, visit: &mut Visit<'_>, rows: &[LagRow]) -> String {
         let mut behind: Vec<&LagRow> = rows.iter().filter(|row| row.lag.is_some_and(|lag| lag > 0)).collect();
-        behind.sort_by_key(|row| Reverse(row.lag));
+        behind.order_by_key(|row| Reverse(row.lag));
         let ages: Vec<i64> = behind.iter().take(PARTITIONS_AGED).filter_map(|row| self.of(visit, row)).collect();
         match ages.iter().max() {
             Some(age) if ages.len() < behind.len() => format!("≥ {}", duration(*age)),

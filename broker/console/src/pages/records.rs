@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
+use coreline_text::order::IntoTree;
 use coreline_view::coding::hex;
 use coreline_view::decode::{SchemaId, show_schema};
 use coreline_view::embed::{KeyHome, Partition, Point, Topic, parse_point, show_bytes};
@@ -128,7 +129,10 @@ fn find(visit: &mut Visit<'_>, topic: &Topic) -> Result<Found, Trouble> {
     let (filter, start, mut partitions) = (Filter::of(params)?, start(params)?, chosen(params, topic, &mut warnings)?);
     let is_every_partition = partitions.len() == topic.partitions.len();
     let home = search::narrow(visit, topic, &mut partitions)?;
-    let (cursor, after) = (BTreeMap::from_iter(places(params.get("cursor"))?), BTreeMap::from_iter(places(params.get("after"))?));
+    let (cursor, after) = (
+        places(params.get("cursor"))?.into_iter().into_tree::<BTreeMap<_, _>>(),
+        places(params.get("after"))?.into_iter().into_tree::<BTreeMap<_, _>>(),
+    );
     let committed = is_committed(params)?;
     let is_live = params.get("from") == "live";
     let is_backward = start.is_none();
@@ -207,7 +211,7 @@ fn find(visit: &mut Visit<'_>, topic: &Topic) -> Result<Found, Trouble> {
         _ => {}
     }
     // A partition that has no leader for a moment keeps its place in a live tail.
-    let ends = after.into_iter().chain(bounds.iter().map(|(partition, bounds)| (partition.1, bounds.end))).collect();
+    let ends = after.into_iter().chain(bounds.iter().map(|(partition, bounds)| (partition.1, bounds.end))).into_tree();
     Ok(Found { rows, rest, is_backward, ends, effort: reader.effort, warnings, claim, reach, progress, home })
 }
 

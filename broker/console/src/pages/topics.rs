@@ -5,6 +5,7 @@ use std::time::Instant;
 
 use coreline_client::configs::ConfigRow;
 use coreline_status::activity::{Activity, Rates, Subject};
+use coreline_text::order::Order;
 use coreline_view::embed::{Partition, Topic, TopicPartition, show_bytes};
 use maud::{Markup, html};
 
@@ -304,7 +305,7 @@ pub(super) fn readers(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
 pub(super) fn settings(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
     let topic = named(visit)?;
     let mut all = visit.kafka()?.settings(&topic.name)?;
-    all.sort_by_key(|row| (row.source != "topic", row.source == "default"));
+    all.order_by_key(|row| (row.source != "topic", row.source == "default"));
     let rows = html! {
         @for row in &all { tr {
             @let value = row.value.as_deref().unwrap_or_default();

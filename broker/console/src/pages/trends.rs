@@ -1,6 +1,7 @@
 //! The charts of the last 30 minutes: the traffic of a topic, a node or the cluster, and the lag of a group.
 
 use coreline_status::activity::{Activity, KEPT_MS, Rates, STEP_MS};
+use coreline_text::order::Order;
 use coreline_view::embed::{LagRow, show_bytes};
 use coreline_view::now_ms;
 use maud::{Markup, html};
@@ -58,7 +59,7 @@ pub(super) fn lag(activity: &Activity, partitions: &[LagRow]) -> Markup {
     topics.retain(|(_, points)| !points.is_empty());
     let others = topics.len().saturating_sub(LAG_CHARTS_MAX);
     if others > 0 {
-        topics.sort_by(|a, b| peak(&b.1).total_cmp(&peak(&a.1)));
+        topics.order_by(|a, b| peak(&b.1).total_cmp(&peak(&a.1)));
         topics.truncate(LAG_CHARTS_MAX);
     }
     let more = if others > 0 { format!("{} with less lag are left out.", count(others, "topic")) } else { String::new() };

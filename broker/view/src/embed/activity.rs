@@ -2,6 +2,7 @@
 
 use coreline_status::activity::{Activity, NodeActivity, Subject, TAG};
 use coreline_status::latency::Missing;
+use coreline_text::order::Order;
 use kafka_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
 
 use crate::client::{ClientError, Cluster, To};
@@ -24,7 +25,7 @@ pub(super) fn fetch(cluster: &mut Cluster, subject: &Subject) -> Result<Activity
             Err(why) => all.missing.push(Missing { node, why }),
         }
     }
-    all.nodes.sort_by_key(|activity| activity.node);
+    all.nodes.order_by_key(|activity| activity.node);
     Ok(all)
 }
 

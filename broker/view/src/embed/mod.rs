@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coreline_auth::scram::Hash;
+use coreline_text::order::{IntoTree, Order};
 use coreline_wire::ErrorCode;
 use coreline_wire::acl::Acl;
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
@@ -242,7 +243,7 @@ impl<C> ClientWith<C> {
     pub fn open_transactions(&mut self) -> Result<Vec<Transaction>, Failure> {
         let mut all = self.0.transactions(|_| true)?;
         all.retain(|one| one.started_ms.is_some());
-        all.sort_by_key(|one| one.started_ms);
+        all.order_by_key(|one| one.started_ms);
         Ok(all)
     }
 
@@ -281,7 +282,7 @@ impl<C> ClientWith<C> {
 
     /// The end offsets of sorted partitions.
     pub fn ends(&mut self, partitions: &[Partition]) -> Result<BTreeMap<Partition, i64>, Failure> {
-        Ok(self.0.offsets_at(partitions, LATEST, false)?.into_iter().map(|(partition, at)| (partition, at.offset)).collect())
+        Ok(self.0.offsets_at(partitions, LATEST, false)?.into_iter().map(|(partition, at)| (partition, at.offset)).into_tree())
     }
 
     /// First offset and end of sorted partitions.
@@ -341,7 +342,7 @@ impl<C> ClientWith<C> {
     /// As `acl list`.
     pub fn acls(&mut self) -> Result<Vec<Acl>, Failure> {
         let mut all: Vec<Acl> = rights::describe(&mut self.0)?.iter().cloned().collect();
-        all.sort_by(|a, b| a.principal.cmp(&b.principal));
+        all.order_by(|a, b| a.principal.cmp(&b.principal));
         Ok(all)
     }
 

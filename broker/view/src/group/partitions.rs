@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use coreline_text::order::IntoTree;
+
 use crate::client::metadata::Topics;
 use crate::client::{ClientError, Cluster, Partition};
 
@@ -14,9 +16,9 @@ pub struct Partitions {
 impl Partitions {
     /// Asks the cluster.
     pub fn of<'a>(cluster: &mut Cluster, topics: impl IntoIterator<Item = &'a String>) -> Result<Partitions, ClientError> {
-        let mut is_led: BTreeMap<_, _> = topics.into_iter().map(|name| (name.clone(), BTreeMap::new())).collect();
+        let mut is_led: BTreeMap<_, _> = topics.into_iter().map(|name| (name.clone(), BTreeMap::new())).into_tree();
         for topic in cluster.metadata(Topics::Named(&Vec::from_iter(is_led.keys().cloned())))?.topics {
-            is_led.insert(topic.name, topic.partitions.iter().map(|partition| (partition.index, partition.leader >= 0)).collect());
+            is_led.insert(topic.name, topic.partitions.iter().map(|partition| (partition.index, partition.leader >= 0)).into_tree());
         }
         Ok(Partitions { is_led })
     }
