@@ -1,4 +1,4 @@
-//! Starts the web console and the HTTP API: binds their ports, and gives them the way to a listener, certificates, commands and the audit log.
+//! Starts the web console and the HTTP API: binds their ports, and gives them a listener, certificates, commands and the audit log.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 use std::sync::{Arc, OnceLock};
