@@ -35,11 +35,31 @@ pub(crate) fn plain_leader(cluster: &mut Cluster) -> usize {
     leaders.find(|leader| *leader != controller).expect("the preferred leaders are on all nodes")
 }
 
+/// A paused leader or controller is replaced, and returns.
+fn pause_and_continue(cluster: &mut Cluster, traffic: &mut Traffic) {
+    let (mut writes, mut whole) = (Vec::new(), Vec::new());
+    for round in 0..rounds(2) {
+        let node = if round % 2 == 0 { plain_leader(cluster) } else { cluster.controller() };
+        cluster.signal(node, Signal::SIGSTOP);
+        let since = cluster.sockets.now();
+        // The signal takes a moment, and a write may pass before it.
+        writes.push(traffic.wait_for_writes(cluster, since + Duration::from_millis(100)) + Duration::from_millis(100));
+        traffic.wait_for_progress(cluster);
+        cluster.signal(node, Signal::SIGCONT);
+        let since = cluster.sockets.now();
+        cluster.wait_until_whole();
+        whole.push(cluster.sockets.now() - since);
+    }
+    judge("writes again after SIGSTOP", writes, Duration::from_secs(6));
+    judge("whole again after SIGCONT", whole, Duration::from_secs(10));
+}
+
 #[test]
-fn killed_leaders_and_controllers_lose_nothing() {
+fn paused_and_killed_leaders_and_controllers_lose_nothing() {
     let _turn = speed::is_judged().then(turn::alone);
     let mut cluster = Cluster::start(CORELINE, 3);
     let mut traffic = Traffic::start(&mut cluster);
+    pause_and_continue(&mut cluster, &mut traffic);
     let mut times = |rounds, choose: fn(&mut Cluster) -> Vec<usize>| -> Vec<Duration> {
         let round = |_| {
             let nodes = choose(&mut cluster);
@@ -50,28 +70,6 @@ fn killed_leaders_and_controllers_lose_nothing() {
     judge("writes again after kill -9 of a leader", times(rounds(2), |cluster| vec![plain_leader(cluster)]), Duration::from_secs(1));
     judge("writes again after kill -9 of the controller", times(rounds(2), |cluster| vec![cluster.controller()]), Duration::from_secs(2));
     judge("writes again after kill -9 and start of all", times(rounds(1), |cluster| cluster.running()), Duration::from_secs(5));
-    traffic.finish(&mut cluster);
-}
-
-#[test]
-fn a_paused_node_is_replaced_and_returns() {
-    let mut cluster = Cluster::start(CORELINE, 3);
-    let mut traffic = Traffic::start(&mut cluster);
-    let (mut writes, mut whole) = (Vec::new(), Vec::new());
-    for round in 0..rounds(2) {
-        let node = if round % 2 == 0 { plain_leader(&mut cluster) } else { cluster.controller() };
-        cluster.signal(node, Signal::SIGSTOP);
-        let since = cluster.sockets.now();
-        // The signal takes a moment, and a write may pass before it.
-        writes.push(traffic.wait_for_writes(&mut cluster, since + Duration::from_millis(100)) + Duration::from_millis(100));
-        traffic.wait_for_progress(&mut cluster);
-        cluster.signal(node, Signal::SIGCONT);
-        let since = cluster.sockets.now();
-        cluster.wait_until_whole();
-        whole.push(cluster.sockets.now() - since);
-    }
-    judge("writes again after SIGSTOP", writes, Duration::from_secs(6));
-    judge("whole again after SIGCONT", whole, Duration::from_secs(10));
     traffic.finish(&mut cluster);
 }
 

@@ -139,15 +139,11 @@ fn a_coordinator_knows_the_whole_lag_and_tells_offsets_only_while_it_is_sure() {
         let sums = ["kafka_consumergroup_lag{consumergroup=\"g\",topic=\"t\"}", "kafka_topic_partitions{topic=\"t\"}"].map(sum);
         if sums == [8, 4] { Ok(()) } else { Err(format!("{sums:?}")) }
     });
-    put_coordinator_in_doubt(&mut cluster);
-}
-
-#[test]
-fn a_librdkafka_consumer_that_starts_while_its_coordinator_is_in_doubt_reads_afterwards() {
-    needs!("kcat");
-    let mut cluster = four_nodes_with_a_group();
     let leaders = [0, 1, 2, 3].map(|partition| cluster.leader("t", partition));
     let Doubt { coordinator, paused } = put_coordinator_in_doubt(&mut cluster);
+
+    // A consumer of librdkafka that starts during the doubt reads afterwards.
+    needs!("kcat");
     let partition = leaders.iter().position(|leader| *leader == coordinator).unwrap();
     // In one file, a line of the log could land in the middle of a record.
     let [records, log] = [(); 2].map(|()| NamedTempFile::new().unwrap());
