@@ -5,7 +5,7 @@
 //! `STORM_HOLD_S` (10: heartbeats of all members every 3 s for so long) change it; `STORM_TARGET=HOST:PORT` and `STORM_PID` let another
 //! broker take the storm, Apache Kafka for one; `STORM_PROTOCOL=consumer` is the storm in the consumer protocol (KIP-848), whose members
 //! beat at once when their assignment changed and else when the broker told them to. One connection per member; a thread per group sends
-//! for all its members, then reads for all.
+//! for all its members, then reads for all. With `CORELINE_TIME_FACTOR=1` the time is judged.
 #![allow(clippy::print_stdout)]
 
 use std::net::{SocketAddr, TcpStream};
@@ -320,5 +320,5 @@ fn a_large_storm_settles_within_ten_seconds() {
     let took = storm(broker.addr, Some(broker.pid()), (groups, members), consumers, hold);
     broker.stop();
     // In the consumer protocol whoever came first gives up with its second heartbeat what the others have with their third at the latest.
-    assert!(took <= Duration::from_secs(if consumers { 15 } else { 10 }), "{took:?}");
+    testkit::speed::judge("a large storm settles", vec![took], Duration::from_secs(if consumers { 15 } else { 10 }));
 }
