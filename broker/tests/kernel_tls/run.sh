@@ -4,9 +4,9 @@
 #   broker/tests/kernel_tls/run.sh [KERNEL.deb ...]
 #
 # The packages are those of one Debian kernel for amd64; by default this release's linux-image-cloud-amd64 is downloaded.
-# It needs the packages qemu-system-x86, busybox-static, kmod, cpio, xz-utils and e2fsprogs, and takes about a minute.
+# It needs the packages qemu-system-x86, busybox-static, kmod, cpio, xz-utils and e2fsprogs, and takes some minutes.
 # FILTER (kernel_tls) chooses other tests of broker/tests/node/security/ that need no program but openssl,
-# and SECONDS_MAX (300) is their time.
+# and SECONDS_MAX (1800) ends a hang.
 # Those of a cluster need CORELINE_INTEROP_BINARY, the absolute path of an optimized broker.
 set -euo pipefail
 PATH=$PATH:/usr/sbin:/sbin
@@ -51,7 +51,7 @@ chmod +x "$root/init"
 truncate -s 4G "$work/disk" && mkfs.ext4 -q "$work/disk"
 
 # With a thread for each processor, QEMU can crash a kernel that patches its own code, as it does when it loads a module.
-timeout "${SECONDS_MAX:-300}" qemu-system-x86_64 -accel tcg,thread=single -cpu Westmere -smp 2 -m 3G -display none -serial stdio -no-reboot -nic none \
+timeout "${SECONDS_MAX:-1800}" qemu-system-x86_64 -accel tcg,thread=single -cpu Westmere -smp 2 -m 3G -display none -serial stdio -no-reboot -nic none \
   -kernel "$(find "$work/kernel" -name 'vmlinuz*' -type f)" -initrd "$work/initrd" -append 'console=ttyS0 quiet panic=-1 mitigations=off' \
   -drive "file=$work/disk,format=raw,if=virtio,cache=unsafe" </dev/null | tr -d '\r' | tee "$work/console"
 grep -q '^ALL PASSED' "$work/console" && ! grep -q 'SKIPPED' "$work/console"
