@@ -43,7 +43,7 @@ mount -t devtmpfs dev /dev && mount -t proc proc /proc && mount -t sysfs sys /sy
 echo 127.0.0.1 localhost >/etc/hosts
 modprobe virtio_pci; modprobe virtio_blk; modprobe aesni-intel
 mkdir /disk && mount /dev/vda /disk
-uname -r && modprobe tls && "$unit" --nocapture offload_tests && "$security" --nocapture ${FILTER:-kernel_tls} && echo ALL PASSED
+uname -r && modprobe tls && "$unit" --nocapture offload_tests && "$security" --nocapture --test-threads 1 ${FILTER:-kernel_tls} && echo ALL PASSED
 poweroff -f
 END
 chmod +x "$root/init"
