@@ -38,12 +38,21 @@ struct Gap {
     questions_left: u64,
     /// The shard neither ran nor waited for its CPU, although it should have.
     stood_still: bool,
+    /// The end of the last standstill before it. The work that is overdue after one can be a gap of its own, before any socket is read.
+    earlier_standstill_us: u64,
     /// It was a sleep that ended without news, as when a signal or the freezer interrupts it.
     was_interrupted: bool,
 }
 
 impl Gap {
-    const NONE: Gap = Gap { from_us: 0, to_us: 0, questions_left: 0, stood_still: false, was_interrupted: false };
+    const NONE: Gap = Gap { from_us: 0, to_us: 0, questions_left: 0, stood_still: false, earlier_standstill_us: 0, was_interrupted: false };
+
+    /// The gap after this one.
+    fn next(&self, from_us: u64, to_us: u64, stood_still: bool) -> Gap {
+        let earlier_standstill_us = if self.stood_still { self.to_us } else { self.earlier_standstill_us };
+        let questions_left = (to_us - from_us) / US_PER_QUESTION;
+        Gap { from_us, to_us, questions_left, stood_still, earlier_standstill_us, was_interrupted: false }
+    }
 
     fn is_in_submission(&self) -> bool {
         (self.from_us..=self.to_us).contains(&SUBMITTED_US.get())
@@ -92,7 +101,7 @@ pub(super) fn turned(began: Tick, ended: Tick) {
         TURNS_SINCE.set(0);
         let (from_us, to_us) = (us_at(before), us_at(ended));
         let stood_still = look_for_standstill(from_us, began, ended).is_some();
-        LAST.set(Gap { from_us, to_us, questions_left: (to_us - from_us) / US_PER_QUESTION, stood_still, was_interrupted: false });
+        LAST.set(LAST.get().next(from_us, to_us, stood_still));
     }
     WITHOUT_CPU.set(busy::totals().1);
 }
@@ -160,7 +169,8 @@ pub fn arrivals(read: Read, age_us: impl FnOnce() -> Option<u64>) -> Option<Arri
     let has_just_ended = TURNS_SINCE.get() < TURNS_THAT_FIND;
     // After a long hold, many sockets may take many turns.
     let catches_up = || read.now_us < gap.to_us + (gap.to_us - busy::held_since_us(gap.to_us));
-    let follows_gap = read.previous_us < gap.to_us && gap.questions_left > 0 && (has_just_ended || catches_up()) && gap.is_suspect();
+    let is_suspect = || gap.is_suspect() || read.previous_us < gap.earlier_standstill_us;
+    let follows_gap = read.previous_us < gap.to_us && gap.questions_left > 0 && (has_just_ended || catches_up()) && is_suspect();
     let was_held_up = read.ready_us >= read.previous_us + GAP_MIN_US;
     if !follows_gap && !was_held_up {
         return None;
@@ -177,7 +187,7 @@ pub fn arrivals(read: Read, age_us: impl FnOnce() -> Option<u64>) -> Option<Arri
     // The kernel keeps only the last arrival. Any earlier one would have woken the shard, so it came while the shard was held.
     let first_us = if has_just_ended { busy::held_since_us(gap.to_us).max(read.previous_us).min(last_us) } else { last_us };
     let stage = match () {
-        () if gap.stood_still => Stage::SocketWait,
+        () if gap.stood_still || last_us < gap.earlier_standstill_us => Stage::SocketWait,
         () if gap.is_in_submission() => stage_of_wait(first_us, read.now_us, Stage::JournalWait),
         () if was_held_up => stage_of_wait(first_us, read.now_us, Stage::OrderWait),
         () => Stage::ShardWait,
@@ -222,6 +232,14 @@ mod tests {
     fn an_idle_time_before_a_standstill_is_not_counted() {
         assert_eq!([990_000, 300_000].map(|alive_us| start_us(alive_us, 1_000_000, 1_500_000)), [990_000, 1_000_000]);
         assert_eq!(start_us(960_000, 1_000_000, 1_012_000), 1_000_000);
+    }
+
+    #[test]
+    fn bytes_of_a_standstill_have_waited_in_the_socket_although_another_gap_came_before_their_read() {
+        LAST.set(Gap::NONE.next(100_000, 500_000, true).next(500_000, 515_000, false).next(515_000, 530_000, false));
+        let read = Read { previous_us: 1_000, ready_us: 1_000, now_us: 530_100, estimate_us: 0 };
+        let stage = |age_us| arrivals(read, || Some(age_us)).map(|arrivals| arrivals.stage);
+        assert_eq!([200_000, 0].map(stage), [Some(Stage::SocketWait), Some(Stage::ShardWait)]);
     }
 
     #[test]
