@@ -193,6 +193,22 @@ fn a_change_within_an_epoch_is_repeated_until_the_member_reports_it() {
 }
 
 #[test]
+fn a_member_that_has_missed_its_epoch_keeps_its_partitions_unless_the_group_has_changed_again() {
+    let mut group = Group::new(GroupConfig::default());
+    group.beat(join("a"));
+    group.beat(join("b"));
+    group.beat(beat("a", 2, None));
+    group.beat(beat("a", 2, Some(&[0, 1])));
+    group.beat(beat("b", -1, None));
+    let told = (ErrorCode::None, 4, Some(part(&[0, 1, 2, 3])));
+    assert_eq!(outcome(&group.beat(beat("a", 3, None))), told);
+    assert_eq!(outcome(&group.beat(beat("a", 3, None))), told, "the first answer may be lost");
+    assert_eq!(outcome(&group.beat(beat("a", 2, None))).0, ErrorCode::FencedMemberEpoch);
+    group.beat(join("c"));
+    assert_eq!(outcome(&group.beat(beat("a", 3, None))).0, ErrorCode::FencedMemberEpoch);
+}
+
+#[test]
 fn epochs_fence_members_commits_and_fetches() {
     let mut group = Group::new(GroupConfig::default());
     assert_eq!(outcome(&group.beat(beat("a", 2, None))).0, ErrorCode::GroupIdNotFound);

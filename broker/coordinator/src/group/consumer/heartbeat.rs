@@ -7,7 +7,7 @@ use coreline_wire::error_code::ErrorCode;
 use super::assignor::Assignor;
 use super::draft::Draft;
 use super::reconcile::{Fenced, reconcile};
-use super::state::{LEAVE_EPOCH, STATIC_LEAVE_EPOCH};
+use super::state::{ConsumerState, LEAVE_EPOCH, STATIC_LEAVE_EPOCH};
 use super::target::{assignor_of, follow_epoch, is_within, raise_epoch};
 use super::{Deadline, Verdict, View, regex};
 use crate::group::consumer::record::{CurrentValue, MemberState, MemberValue, RegexValue};
@@ -112,7 +112,7 @@ fn admit(draft: &mut Draft<'_>, request: &ConsumerHeartbeat, member_id: &str) ->
     let joins = request.member_epoch == 0;
     let Some(instance) = request.instance_id.as_deref() else {
         return match draft.state().members.contains_key(member_id) {
-            true => validate_epoch(&draft.state().current_of(member_id), request),
+            true => validate_epoch(draft.state(), member_id, request),
             false if joins => Ok(()),
             false => unknown(member_id),
         };
@@ -133,7 +133,7 @@ fn admit(draft: &mut Draft<'_>, request: &ConsumerHeartbeat, member_id: &str) ->
         Some(old) if old != member_id => {
             Verdict::refuse(ErrorCode::FencedInstanceId, format!("instance id {instance} is that of member {old} now"))
         }
-        Some(_) => validate_epoch(&draft.state().current_of(member_id), request),
+        Some(_) => validate_epoch(draft.state(), member_id, request),
     }
 }
 
@@ -149,10 +149,15 @@ pub(super) fn replace_static(draft: &mut Draft<'_>, old: &str, new: &str) {
 }
 
 /// Checks the member's epoch. The previous epoch is valid too if the response with the new one may have been lost.
-fn validate_epoch(current: &CurrentValue, request: &ConsumerHeartbeat) -> Result<(), Verdict> {
-    let asked = request.member_epoch;
-    let repeats = || asked == current.previous_epoch && request.owned.as_ref().is_some_and(|owned| is_within(owned, &current.assigned));
-    if asked == 0 || asked == current.epoch || asked < current.epoch && repeats() {
+fn validate_epoch(state: &ConsumerState, member_id: &str, request: &ConsumerHeartbeat) -> Result<(), Verdict> {
+    let (asked, current) = (request.member_epoch, state.current_of(member_id));
+    let owns_no_more = || match &request.owned {
+        Some(owned) => is_within(owned, &current.assigned),
+        // librdkafka does not say after a timeout. A member gets an epoch only when it has nothing to give up, and until the group's next
+        // epoch nothing is taken from it.
+        None => current.epoch == state.group_epoch() && current.revoking.is_empty(),
+    };
+    if asked == 0 || asked == current.epoch || asked < current.epoch && asked == current.previous_epoch && owns_no_more() {
         return Ok(());
     }
     Verdict::refuse(ErrorCode::FencedMemberEpoch, format!("the member is at epoch {}, not {asked}; it must rejoin", current.epoch))
