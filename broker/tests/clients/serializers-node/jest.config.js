@@ -9,5 +9,6 @@ module.exports = {
   haste: { retainAllFiles: true },
   transform: {},
   moduleNameMapper: { '^@confluentinc/kafka-javascript$': '<rootDir>/transport.js' },
+  setupFilesAfterEnv: ['<rootDir>/by-id.js'],
   testTimeout: 60000,
 };

@@ -131,15 +131,20 @@ fn the_end_to_end_tests_of_confluents_javascript_package_pass() {
             return skipped(&format!("this machine allows no network namespaces: {error}"));
         }
         namespaces::run(Command::new("ip").args(["link", "set", "lo", "up"])).unwrap();
-        let (data, mut command) = (testkit::dir(), testkit::command(CORELINE));
-        command
-            .current_dir(&data)
-            .args(["serve", "--shards", "1", "--http-listen", "127.0.0.1:8081", "--set", "journal.memory.dir="])
-            .args(QUICK_GROUPS);
-        let _broker = Broker::run(command);
-        let (_, said) = run(&jest, &[]);
-        let summary = said.lines().find(|line| line.starts_with("Tests:")).unwrap();
-        assert!(summary.contains("passed") && !summary.contains("skipped"), "{said}");
-        report(summary);
+        let (files, _) = run(&jest, &["--listTests"]);
+        assert!(files.lines().count() >= 3, "{files}");
+        // Each has a registry of its own. Two of them send one schema in different layouts, and the first would be served to both.
+        for file in files.lines() {
+            let (data, mut command) = (testkit::dir(), testkit::command(CORELINE));
+            command
+                .current_dir(&data)
+                .args(["serve", "--shards", "1", "--http-listen", "127.0.0.1:8081", "--set", "journal.memory.dir="])
+                .args(QUICK_GROUPS);
+            let _broker = Broker::run(command);
+            let (_, said) = run(&jest, &["--runTestsByPath", file]);
+            let summary = said.lines().find(|line| line.starts_with("Tests:")).unwrap();
+            assert!(summary.contains("passed") && !summary.contains("skipped"), "{said}");
+            report(summary);
+        }
     });
 }
