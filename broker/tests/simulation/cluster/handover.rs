@@ -92,6 +92,7 @@ fn a_planned_change_of_leader_loses_and_repeats_no_record_with_acks_1() {
         change_leader(plan);
         finds(Bug::LeadMovedAtOnce, LOST, || change_leader(plan));
     }
+    finds(Bug::AppendAfterLostLead, LOST, || change_leader(Plan::Election));
 }
 
 #[test]

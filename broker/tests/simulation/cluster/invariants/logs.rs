@@ -52,6 +52,8 @@ pub(super) struct Logs {
     /// The partition in the newest metadata of any node.
     newest: PartitionImage,
     leaders: BTreeMap<LeaderEpoch, BrokerId>,
+    /// How far the log of each epoch's leader has come.
+    led_ends: BTreeMap<LeaderEpoch, Offset>,
     /// The highest high watermark of a leader since the last unclean election.
     committed: Offset,
     /// Leader epochs of records below a high watermark.
@@ -66,8 +68,8 @@ pub(super) struct Logs {
 
 impl Logs {
     pub(super) fn new(name: String, newest: &PartitionImage) -> Logs {
-        let (leaders, epochs, settled, rewound, last) = Default::default();
-        Logs { name, newest: newest.clone(), leaders, committed: Offset::ZERO, epochs, settled, rewound, last }
+        let (leaders, led_ends, epochs, settled, rewound, last) = Default::default();
+        Logs { name, newest: newest.clone(), leaders, led_ends, committed: Offset::ZERO, epochs, settled, rewound, last }
     }
 
     pub(super) fn metadata_changed(&mut self, newest: &PartitionImage) {
@@ -97,6 +99,7 @@ impl Logs {
         if let Some((in_sync, is_below_min)) = look.led {
             assert!(look.start <= look.high_watermark, "{name}: the leader has deleted records above its high watermark: {look:?}");
             assert_eq!(*self.leaders.entry(look.epoch).or_insert(id), id, "{name}: two leaders in epoch {}", look.epoch);
+            self.led_ends.entry(look.epoch).and_modify(|end| *end = look.end.max(*end)).or_insert(look.end);
             match leading {
                 None => note(nodes, Moment::Elected, node, "elections of partitions"),
                 Some(before) => {
@@ -125,6 +128,8 @@ impl Logs {
             }
         } else if before.is_some_and(|before| look.end > before.end) {
             nodes.moments().note(Moment::Appended, node);
+            let is_copied = last_epoch != look.epoch || self.led_ends.get(&look.epoch).is_some_and(|end| look.end <= *end);
+            assert!(is_copied || look.start == look.end, "{name} on node {id}: it has records that its leader never had: {look:?}");
         }
         if look.settled >= self.committed {
             self.rewound.remove(&id);
