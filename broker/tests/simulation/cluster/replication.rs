@@ -370,7 +370,8 @@ fn a_leader_of_the_quorum_follows_its_successor_after_its_disk_has_stalled() {
         sleep_ms(100).await;
         drop(asked);
         scene.nodes.disk(stalled).set_delay(3);
-        sleep_ms(40_000).await;
+        // The node turns its clients away until it has noticed the end of that write.
+        sleep_ms(45_000).await;
         scene.set_config(None, "retention.ms", "1000000").await;
         assert_eq!(scene.produce(leader, ALL, 10).await, Ok(0));
         scene.come_to_rest().await;
