@@ -15,7 +15,7 @@ const HISTORIES: u64 = 60;
 fn nobody_reads_what_another_has_in_any_history() {
     let seeds = coreline_testkit::seeds::seeds(HISTORIES);
     let mut seen = Seen::default();
-    for seed in seeds {
+    for seed in seeds.clone() {
         eprintln!("CORELINE_SEED={seed}");
         let mut world = World::new(seed);
         for n in 0..STEPS {
@@ -28,8 +28,8 @@ fn nobody_reads_what_another_has_in_any_history() {
         seen.add(&world.seen);
     }
     eprintln!("{seen:?}");
-    // A test without progress proves nothing.
-    if std::env::var_os("CORELINE_SEED").is_none() {
+    // A test without progress proves nothing. The counts are those of the usual number of seeds.
+    if seeds.end - seeds.start >= HISTORIES {
         assert!(seen.granted > 500 && seen.revoked > 200 && seen.fenced > 50 && seen.failed > 100 && seen.restarts > 20, "{seen:?}");
         assert!(seen.upgrades > 5 && seen.downgrades > 5 && seen.committed > 50 && seen.late > 50 && seen.settled > 30, "{seen:?}");
     }

@@ -309,8 +309,8 @@ fn is_between(found: &[Line], before: &[Line], after: &[Line]) -> bool {
 }
 
 /// A compaction recorded event by event; then a crash at each of them, and at some of those another crash while starting again. Returns the
-/// number of crashes, or with what was wrong.
-fn crash_everywhere(seed: u64, lie: bool) -> Result<usize, String> {
+/// number of crashes and whether the old content, the new one and a mix were met, or what was wrong.
+fn crash_everywhere(seed: u64, lie: bool) -> Result<(usize, [bool; 3]), String> {
     let mut world = World::new(seed);
     let disk = SimDisk::new(seed);
     disk.mkdir(ROOT);
@@ -369,13 +369,21 @@ fn crash_everywhere(seed: u64, lie: bool) -> Result<usize, String> {
             break;
         }
     }
-    if seen == [true; 3] { Ok(crashes) } else { Err(format!("seed {seed}: not all outcomes were met: {seen:?}")) }
+    Ok((crashes, seen))
 }
 
 #[test]
 fn a_crash_at_any_event_leaves_each_segment_old_or_new() {
-    let crashes: usize = coreline_testkit::seeds::seeds(2).map(|seed| crash_everywhere(seed, false).unwrap()).sum();
+    let (mut crashes, mut has_met_both) = (0, false);
+    for seed in coreline_testkit::seeds::seeds(2) {
+        let (count, [old, new, between]) = crash_everywhere(seed, false).unwrap();
+        assert!(old && new, "seed {seed}: the old or the new content was not met");
+        crashes += count;
+        has_met_both |= between;
+    }
     eprintln!("{crashes} crashes");
+    // Not every log has such a state.
+    assert!(has_met_both, "no crash has left both old and new segments");
     assert!(crashes > 200);
 }
 

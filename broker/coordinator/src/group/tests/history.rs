@@ -37,7 +37,7 @@ pub(super) const OFFSETS_RETENTION_MS: i64 = 150_000;
 fn live_state_is_what_the_log_says_in_every_history() {
     let seeds = coreline_testkit::seeds::seeds(HISTORIES);
     let mut seen = Seen::default();
-    for seed in seeds {
+    for seed in seeds.clone() {
         eprintln!("CORELINE_SEED={seed}");
         let mut world = World::new(seed);
         for n in 0..STEPS {
@@ -50,8 +50,8 @@ fn live_state_is_what_the_log_says_in_every_history() {
         seen.add(&world.seen);
     }
     eprintln!("{seen:?}");
-    // A test without progress proves nothing.
-    if std::env::var_os("CORELINE_SEED").is_none() {
+    // A test without progress proves nothing. The counts are those of the usual number of seeds.
+    if seeds.end - seeds.start >= HISTORIES {
         assert!(
             seen.assigned > 250 && seen.committed > 500 && seen.static_returns > 20 && seen.failed > 500 && seen.restarts > 50,
             "{seen:?}"
