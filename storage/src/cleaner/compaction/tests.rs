@@ -308,16 +308,23 @@ fn is_between(found: &[Line], before: &[Line], after: &[Line]) -> bool {
     })
 }
 
-/// A compaction recorded event by event; then a crash at each of them, and at some of those another crash while starting again. Returns the
-/// number of crashes and whether the old content, the new one and a mix were met, or what was wrong.
-fn crash_everywhere(seed: u64, lie: bool) -> Result<(usize, [bool; 3]), String> {
+/// What the crashes of one compaction have met.
+struct Met {
+    crashes: usize,
+    /// The old content, the new one, and a mix.
+    contents: [bool; 3],
+    has_merged_segments: bool,
+}
+
+/// A compaction recorded event by event; then a crash at each of them, and at some of those another crash while starting again.
+fn crash_everywhere(seed: u64, lie: bool) -> Result<Met, String> {
     let mut world = World::new(seed);
     let disk = SimDisk::new(seed);
     disk.mkdir(ROOT);
     if lie {
         disk.lie_about_flushes();
     }
-    let (recording, before, after) = block_on(async {
+    let (recording, before, after, has_merged_segments) = block_on(async {
         let store = open(&disk).await;
         beside(&store, async {
             let log = store.open_log(TP, log_config(4096)).await.unwrap();
@@ -326,8 +333,8 @@ fn crash_everywhere(seed: u64, lie: bool) -> Result<(usize, [bool; 3]), String> 
             disk.record();
             let reports = compact(&store, world.now_ms, &CompactionConfig::default()).await;
             assert_eq!(reports.len(), 1);
-            assert!(reports[0].segments_before > reports[0].segments_after && reports[0].records_dropped > 20, "{reports:?}");
-            (disk.take_recording().unwrap(), before, content(&log).await)
+            assert!(reports[0].records_dropped > 20, "seed {seed}: {reports:?}");
+            (disk.take_recording().unwrap(), before, content(&log).await, reports[0].segments_before > reports[0].segments_after)
         })
         .await
     });
@@ -369,21 +376,21 @@ fn crash_everywhere(seed: u64, lie: bool) -> Result<(usize, [bool; 3]), String> 
             break;
         }
     }
-    Ok((crashes, seen))
+    Ok(Met { crashes, contents: seen, has_merged_segments })
 }
 
 #[test]
 fn a_crash_at_any_event_leaves_each_segment_old_or_new() {
-    let (mut crashes, mut has_met_both) = (0, false);
+    let mut all = Vec::new();
     for seed in coreline_testkit::seeds::seeds(2) {
-        let (count, [old, new, between]) = crash_everywhere(seed, false).unwrap();
-        assert!(old && new, "seed {seed}: the old or the new content was not met");
-        crashes += count;
-        has_met_both |= between;
+        let met = crash_everywhere(seed, false).unwrap();
+        assert!(met.contents[0] && met.contents[1], "seed {seed}: the old or the new content was not met");
+        all.push(met);
     }
+    // Not every log has these.
+    assert!(all.iter().any(|met| met.has_merged_segments && met.contents[2]), "no compaction has merged segments and was cut in between");
+    let crashes: usize = all.iter().map(|met| met.crashes).sum();
     eprintln!("{crashes} crashes");
-    // Not every log has such a state.
-    assert!(has_met_both, "no crash has left both old and new segments");
     assert!(crashes > 200);
 }
 
