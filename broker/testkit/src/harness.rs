@@ -169,8 +169,10 @@ impl Broker {
         for setting in [&format!("num.partitions={PARTITIONS}"), "group.initial.rebalance.delay.ms=0", broker::SMALL_JOURNAL] {
             command.args(["--set", setting]);
         }
-        // Each election is a step at which some client gives up, and a busy host holds a debug build for longer than the default allows.
-        command.args(["--set", "cluster.election.timeout.ms=1200"]);
+        if self.nodes.len() > 1 {
+            // A busy host holds a debug build for longer than the default allows, and requests to the controller fail at each election.
+            command.args(["--set", "cluster.election.timeout.ms=1200"]);
+        }
         for setting in &self.settings {
             command.args(["--set", setting]);
         }
