@@ -1,4 +1,5 @@
-// Runs the end-to-end tests in the package @confluentinc/schemaregistry as they are. They expect localhost:8081 and localhost:9092.
+// Runs the end-to-end tests in the package @confluentinc/schemaregistry, with one looser comparison (by-id.js).
+// They expect localhost:8081 and localhost:9092.
 'use strict';
 
 /** @type {import('jest').Config} */
