@@ -4,6 +4,7 @@
 //! behind, and `NAME.state.zst` everything in it. `docs/internals/testing.md` says how to add a release.
 
 mod backup;
+mod filled;
 mod nodes;
 mod package;
 mod state;
