@@ -41,8 +41,8 @@ part_migration() {
 
 part_rig() {
   cd bench-harness
-  style --config rig/pyproject.toml rig balance counts schemas tiers
-  types rig balance counts schemas tiers
+  style --config rig/pyproject.toml rig balance counts schemas tiers baseline/chart.py
+  types rig balance counts schemas tiers baseline/chart.py
   "$tools/bin/python" -B -m doctest rig/figures.py rig/protocol.py
 }
 
