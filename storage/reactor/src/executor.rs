@@ -118,6 +118,7 @@ async fn root(reactor: &Reactor, mut main: Main<'_>) {
     poll_fn(|cx| {
         loop {
             if reactor.ready.take_main() && !reactor.is_closing() {
+                crate::readings::poll_begins();
                 reactor.close_on_panic(|| {
                     if main.as_mut().poll(&mut Context::from_waker(&waker)).is_ready() {
                         reactor.close();

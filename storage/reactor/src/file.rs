@@ -88,6 +88,14 @@ impl DirectFile {
         unsafe { self.run(entry, Some(buffer)) }.await
     }
 
+    /// The same for the bytes that `of` finds in their owner.
+    pub async fn write_bytes_at<T: 'static>(&self, owner: Rc<T>, of: fn(&T) -> &[u8], position: u64) -> io::Result<usize> {
+        let bytes = of(&owner);
+        let entry = opcode::Write::new(self.number(), bytes.as_ptr(), length(bytes.len())?).offset(position).build();
+        // SAFETY: the owner is held. It stays shared, so what was borrowed from it stays valid.
+        unsafe { self.run(entry, Some(owner)) }.await
+    }
+
     /// Writes up to 1,024 parts as one, and returns the number of bytes written.
     pub async fn write_parts_at(&self, owner: Rc<dyn Parts>, position: u64) -> io::Result<usize> {
         self.write_parts(owner, position, 0).await

@@ -9,7 +9,7 @@
 //! glommio always has a task to run, so it never enters its own reactor. Its timers, files, sockets, channels and pool would therefore wait
 //! for ever, and no other crate may depend on it.
 //!
-//! A task that is ready alone has nobody to share the CPU with, so the root task polls it without the way through a queue.
+//! While all ready tasks are of one queue, there are no shares to keep, so the root task polls them in their order without glommio.
 //!
 //! Except for [`channel`], [`Pool`], [`Tick`] and [`Alarm`], everything here panics outside [`Executor::run`].
 
@@ -24,6 +24,7 @@ mod pages;
 mod pollable;
 mod pool;
 mod reactor;
+mod readings;
 mod ready;
 mod ring;
 mod socket;
@@ -45,6 +46,7 @@ pub use pool::{Pool, spawn_blocking, tidy_pools_with};
 #[allow(deprecated)]
 pub use reactor::after_turns;
 pub use reactor::{after_each_turn, around_submissions, last_sleep_limit, turn};
+pub use readings::{poll_began, poll_ends};
 pub use socket::RingSocket;
 pub use task::{Detached, Reserved, Task, TaskQueue, spawn};
 pub use tick::{Tick, epoch_ms};

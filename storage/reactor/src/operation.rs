@@ -25,7 +25,7 @@ impl Operation {
     pub(crate) unsafe fn start(kind: Kind, entry: squeue::Entry, held: Held) -> Operation {
         let reactor = Reactor::current();
         // SAFETY: the caller has made the same promise.
-        let key = unsafe { reactor.ring.borrow_mut().start(kind, entry, held) };
+        let key = unsafe { reactor.ring.borrow_mut().start(kind, entry, held, None) };
         Operation { reactor, key: Some(key) }
     }
 }

@@ -28,6 +28,7 @@ impl Pages {
     }
 
     /// The address of `len` bytes at `position`, which must lie within the pages.
+    #[inline]
     pub(crate) fn at(&self, position: usize, len: usize) -> *mut u8 {
         assert!(position + len <= self.layout.size(), "{len} bytes at {position} are outside of {}", self.layout.size());
         self.start.wrapping_add(position)

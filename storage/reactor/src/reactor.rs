@@ -17,6 +17,7 @@ use crate::bell::Bell;
 use crate::crew::Crew;
 use crate::executor::Executor;
 use crate::pool::Pool;
+use crate::readings;
 use crate::ready::Ready;
 use crate::ring::{Kernel, Ring, Wait};
 use crate::task::{IdleSlots, TaskQueue};
@@ -156,7 +157,7 @@ impl Reactor {
 
     /// Takes turns until a task is ready.
     pub(crate) fn wait(&self) {
-        let mut now = Tick::now();
+        let mut now = readings::between_polls();
         let spin_until = now + self.spin;
         while self.ready.is_empty() {
             let may_sleep = now >= spin_until && self.yielded.borrow().is_empty();
@@ -166,10 +167,18 @@ impl Reactor {
     }
 
     /// Call after each poll. Tasks that keep each other ready would otherwise never let the root task run.
+    #[inline]
     pub(crate) fn turn_if_overdue(&self) {
         self.polls_since_look.set((self.polls_since_look.get() + 1) % POLLS_PER_LOOK);
-        if self.polls_since_look.get() == 0 && Tick::now() >= self.last_turn.get() + self.busy_max && !self.is_closing() {
-            self.turn(Tick::now(), Wait::No);
+        if self.polls_since_look.get() == 0 {
+            self.look_at_clock();
+        }
+    }
+
+    fn look_at_clock(&self) {
+        let now = readings::between_polls();
+        if now >= self.last_turn.get() + self.busy_max && !self.is_closing() {
+            self.turn(now, Wait::No);
             leave_queue();
         }
     }
@@ -178,6 +187,7 @@ impl Reactor {
         let mut entered = false;
         self.last_wait.set(Wait::No);
         if self.ring.borrow().has_file_operations() {
+            readings::poll_begins();
             self.around_submissions.get()(&mut || self.ring.borrow_mut().enter(Wait::No));
             entered = true;
         } else if wait != Wait::No {
@@ -191,7 +201,7 @@ impl Reactor {
         if !entered {
             self.ring.borrow_mut().enter(Wait::No);
         }
-        let now = Tick::now();
+        let now = readings::poll_ends();
         self.last_turn.set(now);
         match self.after_turns.get() {
             AfterTurns::Ticks(after) => after(began, now),
@@ -210,7 +220,9 @@ impl Reactor {
     fn take_completions(&self) {
         while let Some((waker, held)) = { self.ring.borrow_mut().next_completion() } {
             drop(held);
-            waker.into_iter().for_each(Waker::wake);
+            if let Some(waker) = waker {
+                waker.wake();
+            }
         }
     }
 
@@ -221,11 +233,13 @@ impl Reactor {
         self.ready.wake_all();
     }
 
+    #[inline]
     pub(crate) fn is_closing(&self) -> bool {
         self.closing.get()
     }
 
     /// A panic must not pass through glommio, which would leave the other tasks and their descriptors behind.
+    #[inline]
     pub(crate) fn close_on_panic(&self, work: impl FnOnce()) {
         if let Err(panic) = catch_unwind(AssertUnwindSafe(work)) {
             self.panic.borrow_mut().get_or_insert(panic);

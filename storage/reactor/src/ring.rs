@@ -87,6 +87,7 @@ pub(crate) struct Outcome {
 }
 
 impl Outcome {
+    #[inline]
     pub(crate) fn result(self) -> io::Result<usize> {
         usize::try_from(self.result).map_err(|_| io::Error::from_raw_os_error(-self.result))
     }
@@ -172,20 +173,22 @@ impl Ring {
     ///
     /// # Safety
     /// `held` or this ring's buffers keep the entry's descriptor and memory valid. Only an entry that opens a file has `Kind::Open`.
-    pub(crate) unsafe fn start(&mut self, kind: Kind, entry: squeue::Entry, held: Held) -> usize {
+    #[inline(always)]
+    pub(crate) unsafe fn start(&mut self, kind: Kind, entry: squeue::Entry, held: Held, waker: Option<Waker>) -> usize {
         #[cfg(test)]
         if kind.is_on_file()
             && let Some(error) = self.refusals.pop_front()
         {
             return self.operations.insert(InFlight { kind, held, state: State::Complete(Outcome { result: -error, buffer: None }) });
         }
-        let key = self.operations.insert(InFlight { kind, held, state: State::Awaited(None) });
+        let key = self.operations.insert(InFlight { kind, held, state: State::Awaited(waker) });
         self.queued.push_back(entry.user_data(key as u64));
         self.has_file_operations |= kind.is_on_file();
         self.on_files += usize::from(kind.is_on_file());
         key
     }
 
+    #[inline(always)]
     pub(crate) fn poll(&mut self, key: usize, waker: &Waker) -> Poll<Outcome> {
         match &mut self.operations[key].state {
             State::Awaited(Some(known)) => known.clone_from(waker),
@@ -268,6 +271,7 @@ impl Ring {
     }
 
     /// Records the next completion of an operation. Returns whom to wake and what to release.
+    #[inline]
     pub(crate) fn next_completion(&mut self) -> Option<(Option<Waker>, Held)> {
         loop {
             let completion = self.uring.completion().next()?;
@@ -283,6 +287,7 @@ impl Ring {
         }
     }
 
+    #[inline(always)]
     fn complete(&mut self, key: usize, outcome: Outcome) -> (Option<Waker>, Held) {
         let operation = &mut self.operations[key];
         self.on_files -= usize::from(operation.kind.is_on_file());

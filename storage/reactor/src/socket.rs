@@ -4,20 +4,19 @@
 
 #![allow(unsafe_code)]
 
-use std::cell::RefCell;
+use std::cell::Cell;
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::rc::Rc;
+use std::task::{Context, Poll, Waker, ready};
 
-use futures_util::FutureExt;
 use io_uring::{opcode, squeue};
 
-use crate::operation::Operation;
 use crate::pollable::PollableFd;
 use crate::reactor::Reactor;
-use crate::ring::{Kind, Outcome};
-use crate::socket_buffers::{BUFFER_BYTES, BUFFER_GROUP, SocketBuffers};
+use crate::ring::{Kind, Outcome, Ring};
+use crate::socket_buffers::{BUFFER_BYTES, BUFFER_GROUP};
 
 /// `IORING_RECVSEND_POLL_FIRST`: the socket is known to be empty.
 const POLL_FIRST: u16 = 1;
@@ -26,9 +25,9 @@ const POLL_FIRST: u16 = 1;
 pub struct RingSocket {
     fd: PollableFd,
     reactor: Rc<Reactor>,
-    /// Kept here and not in the future, so that no bytes are lost if a task stops waiting.
-    receive: RefCell<Option<Operation>>,
-    send: RefCell<Option<Operation>>,
+    /// The keys of its operations. Kept here and not in a future, so that no bytes are lost if a task stops waiting.
+    receive: Cell<Option<(usize, Kind)>>,
+    send: Cell<Option<usize>>,
 }
 
 impl RingSocket {
@@ -37,48 +36,101 @@ impl RingSocket {
 
     /// Takes a connected socket, which belongs to this thread's executor from now on.
     pub fn new(fd: OwnedFd) -> RingSocket {
-        RingSocket { fd: PollableFd::new(fd), reactor: Reactor::current(), receive: RefCell::new(None), send: RefCell::new(None) }
+        RingSocket { fd: PollableFd::new(fd), reactor: Reactor::current(), receive: Cell::new(None), send: Cell::new(None) }
     }
 
     /// Waits for bytes, passes them to `take` and returns their number, 0 at the end of the stream. `None`: the socket is readable, and the
     /// caller has to read it. If the future is dropped, the next call gets its bytes.
     pub async fn receive(&self, take: impl FnOnce(&[u8])) -> io::Result<Option<usize>> {
-        if self.with_buffers(|_| ()).is_none() {
-            return self.readable().await.map(|()| None);
-        }
-        self.receive.borrow_mut().get_or_insert_with(|| {
-            let receive = opcode::Recv::new(self.fd.number(), std::ptr::null_mut(), BUFFER_BYTES as u32);
-            let entry = receive.buf_group(BUFFER_GROUP).ioprio(POLL_FIRST).build().flags(squeue::Flags::BUFFER_SELECT);
-            // SAFETY: the descriptor is held, and the kernel chooses one of the ring's own buffers.
-            unsafe { Operation::start(Kind::Receive, entry, self.fd.held()) }
-        });
-        let outcome = outcome_of(&self.receive).await;
-        if let Some(buffer) = outcome.buffer
-            && let Some(start) = self.with_buffers(|buffers| buffers.address(buffer))
-        {
+        let mut take = Some(take);
+        poll_fn(|cx| self.poll_receive(cx, |bytes| take.take().expect("bytes end the wait")(bytes))).await
+    }
+
+    /// The same without a future.
+    #[inline]
+    pub fn poll_receive(&self, cx: &mut Context<'_>, take: impl FnOnce(&[u8])) -> Poll<io::Result<Option<usize>>> {
+        let Some((key, kind)) = self.receive.get() else {
+            self.start_receive(cx.waker());
+            return Poll::Pending;
+        };
+        let (outcome, start) = ready!(self.poll_received(key, cx.waker()));
+        if let Some((buffer, start)) = outcome.buffer.zip(start) {
             // SAFETY: the kernel has filled the buffer this far, and does not touch it before it is provided again.
             take(unsafe { std::slice::from_raw_parts(start, outcome.result().unwrap_or(0)) });
-            self.with_buffers(|buffers| buffers.provide(buffer));
+            self.ring().buffers.iter_mut().for_each(|buffers| buffers.provide(buffer));
         }
-        match outcome.result().map_err(|error| error.raw_os_error()) {
-            Err(Some(libc::ENOBUFS | libc::EAGAIN | libc::EINTR | libc::ECANCELED)) => self.readable().await.map(|()| None),
-            _ => outcome.result().map(Some),
+        match outcome.result() {
+            result if kind == Kind::Poll => Poll::Ready(result.map(|_| None)),
+            Err(error) if matches!(error.raw_os_error(), Some(libc::ENOBUFS | libc::EAGAIN | libc::EINTR | libc::ECANCELED)) => {
+                self.start_poll(cx.waker());
+                Poll::Pending
+            }
+            result => Poll::Ready(result.map(Some)),
         }
+    }
+
+    /// Has the next `poll_receive` only wait until the socket is readable, unless a receive is under way.
+    pub fn expect_readable(&self, waker: &Waker) {
+        if self.receive.get().is_none() {
+            self.start_poll(waker);
+        }
+    }
+
+    fn start_receive(&self, waker: &Waker) {
+        let mut ring = self.ring();
+        if ring.buffers.is_none() {
+            drop(ring);
+            return self.start_poll(waker);
+        }
+        let receive = opcode::Recv::new(self.fd.number(), std::ptr::null_mut(), BUFFER_BYTES as u32);
+        let entry = receive.buf_group(BUFFER_GROUP).ioprio(POLL_FIRST).build().flags(squeue::Flags::BUFFER_SELECT);
+        // SAFETY: the descriptor is held, and the kernel chooses one of the ring's own buffers.
+        let key = unsafe { ring.start(Kind::Receive, entry, self.fd.held(), Some(waker.clone())) };
+        self.receive.set(Some((key, Kind::Receive)));
+    }
+
+    fn start_poll(&self, waker: &Waker) {
+        let entry = opcode::PollAdd::new(self.fd.number(), libc::POLLIN as u32).build();
+        // SAFETY: the entry names only the descriptor, which is held.
+        let key = unsafe { self.ring().start(Kind::Poll, entry, self.fd.held(), Some(waker.clone())) };
+        self.receive.set(Some((key, Kind::Poll)));
+    }
+
+    /// The outcome, and the address of its buffer.
+    #[inline]
+    fn poll_received(&self, key: usize, waker: &Waker) -> Poll<(Outcome, Option<*const u8>)> {
+        let mut ring = self.ring();
+        let outcome = ready!(ring.poll(key, waker));
+        self.receive.set(None);
+        Poll::Ready((outcome, ring.buffers.as_ref().zip(outcome.buffer).map(|(buffers, buffer)| buffers.address(buffer))))
     }
 
     /// Sends a copy of the bytes in the reactor's next turn, if it is busy and they are few. `sent` must follow if this returns true.
     pub fn send_with_others(&self, slices: &[IoSlice<'_>]) -> bool {
-        let Some((start, len)) = self.with_buffers(|buffers| buffers.collect(slices)).flatten() else { return false };
+        let mut ring = self.ring();
+        let Some((start, len)) = ring.buffers.as_mut().and_then(|buffers| buffers.collect(slices)) else { return false };
         // It never waits, so a client that does not read holds none of the shard's memory.
         let entry = opcode::Send::new(self.fd.number(), start, len).flags(libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL).build();
         // SAFETY: the descriptor is held, and the ring's buffers keep the bytes until the send has completed.
-        self.send.replace(Some(unsafe { Operation::start(Kind::Send, entry, self.fd.held()) }));
+        let key = unsafe { ring.start(Kind::Send, entry, self.fd.held(), None) };
+        if let Some(unawaited) = self.send.replace(Some(key)) {
+            ring.abandon(unawaited);
+        }
         true
     }
 
     /// The result of `send_with_others`, as that of a `send` that does not block.
     pub async fn sent(&self) -> io::Result<usize> {
-        outcome_of(&self.send).await.result()
+        poll_fn(|cx| self.poll_sent(cx)).await
+    }
+
+    /// The same without a future.
+    #[inline]
+    pub fn poll_sent(&self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
+        let key = self.send.get().expect("one task waits for what it has started");
+        let outcome = ready!(self.reactor.ring.borrow_mut().poll(key, cx.waker()));
+        self.send.set(None);
+        Poll::Ready(outcome.result())
     }
 
     /// Waits for bytes, the end of the stream, or an error.
@@ -91,17 +143,19 @@ impl RingSocket {
         self.fd.writable().await
     }
 
-    fn with_buffers<T>(&self, using: impl FnOnce(&mut SocketBuffers) -> T) -> Option<T> {
-        // Operations go to the thread's present ring, which must be the one with these buffers.
+    #[inline]
+    fn ring(&self) -> std::cell::RefMut<'_, Ring> {
         assert!(!self.reactor.is_closing(), "a socket is used after the end of its executor");
-        self.reactor.ring.borrow_mut().buffers.as_mut().map(using)
+        self.reactor.ring.borrow_mut()
     }
 }
 
-async fn outcome_of(operation: &RefCell<Option<Operation>>) -> Outcome {
-    let outcome = poll_fn(|cx| operation.borrow_mut().as_mut().expect("one task waits for what it has started").poll_unpin(cx)).await;
-    operation.take();
-    outcome
+impl Drop for RingSocket {
+    fn drop(&mut self) {
+        for key in self.receive.get().map(|(key, _)| key).into_iter().chain(self.send.get()) {
+            self.reactor.ring.borrow_mut().abandon(key);
+        }
+    }
 }
 
 impl AsFd for RingSocket {

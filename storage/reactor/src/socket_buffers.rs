@@ -55,6 +55,7 @@ impl SocketBuffers {
     }
 
     /// Gives the kernel a buffer that it does not have.
+    #[inline]
     pub(crate) fn provide(&mut self, buffer: u16) {
         let entries = self.list.at(0, LIST_BYTES).cast::<BufRingEntry>();
         // SAFETY: the index is within the list. There are as many entries as buffers, so the kernel has consumed this one.
@@ -67,6 +68,7 @@ impl SocketBuffers {
         unsafe { AtomicU16::from_ptr(BufRingEntry::tail(entries).cast_mut()) }.store(self.tail, Ordering::Release);
     }
 
+    #[inline]
     pub(crate) fn address(&self, buffer: u16) -> *const u8 {
         self.incoming.at(usize::from(buffer) * BUFFER_BYTES, BUFFER_BYTES)
     }

@@ -14,6 +14,7 @@ use glommio::{Latency, Shares, TaskQueueHandle};
 use hashbrown::HashMap;
 
 use crate::reactor::Reactor;
+use crate::readings;
 use crate::ready::Lone;
 
 /// Most idle slots for one type of future in one queue; further ones end.
@@ -161,7 +162,7 @@ enum State {
 impl<F: Future + 'static> Slot<F> {
     fn new(reactor: Rc<Reactor>, queue: TaskQueue) -> Rc<Slot<F>> {
         let slot = Rc::new_cyclic(|slot: &Weak<Slot<F>>| {
-            let key = reactor.ready.add(slot.clone());
+            let key = reactor.ready.add(slot.clone(), queue);
             Slot {
                 waker: reactor.bell.waker(key),
                 reactor,
@@ -197,8 +198,10 @@ impl<F: Future + 'static> Slot<F> {
         self.reactor.is_closing() || self.state.get() == State::Retired
     }
 
+    #[inline(always)]
     fn run(self: &Rc<Self>, is_last: bool) {
         let reactor = &self.reactor;
+        readings::poll_begins();
         reactor.current_queue.set(Some(self.queue));
         reactor.close_on_panic(|| match self.state.get() {
             State::Running if !is_last => {
@@ -215,6 +218,7 @@ impl<F: Future + 'static> Slot<F> {
         reactor.turn_if_overdue();
     }
 
+    #[inline(never)]
     fn end(self: &Rc<Self>, output: Option<F::Output>) {
         // First, because the future may own its handle.
         self.future.borrow_mut().set(None);
