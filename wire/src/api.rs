@@ -19,6 +19,7 @@ macro_rules! api_keys {
 
         impl ApiKey {
             /// The served API with this key.
+            #[inline]
             pub const fn from_code(key: i16) -> Option<ApiKey> {
                 match key {
                     $($key => Some(ApiKey::$variant),)*
@@ -120,9 +121,13 @@ impl ApiKey {
     }
 
     /// Its row of the table.
-    #[inline]
+    #[inline(always)]
     pub fn spec(self) -> &'static ApiSpec {
-        find(self.code()).expect("every variant has a row, as a test checks")
+        match self {
+            ApiKey::Produce => &ALL[0],
+            ApiKey::Fetch => &ALL[1],
+            _ => find(self.code()).expect("every variant has a row, as a test checks"),
+        }
     }
 }
 
@@ -287,7 +292,9 @@ pub fn known_version(api_key: i16, version: i16) -> i16 {
 /// The row of the API with this key, if it is served.
 #[inline]
 pub fn find(key: i16) -> Option<&'static ApiSpec> {
-    ALL.iter().chain(OWN).find(|spec| spec.key.code() == key)
+    // The first rows are in the place of their key, and Produce and Fetch are among them.
+    let in_its_place = ALL.get(key as usize).filter(|spec| spec.key.code() == key);
+    in_its_place.or_else(|| ALL.iter().chain(OWN).find(|spec| spec.key.code() == key))
 }
 
 #[cfg(test)]

@@ -109,6 +109,7 @@ impl<'a> Decoder<'a> {
     pub const MAX_ELEMENTS: usize = 1_000_000;
 
     /// A decoder at the start of `buf`.
+    #[inline]
     pub fn new(buf: &'a [u8]) -> Self {
         Decoder { buf, at: 0, elements_left: Self::MAX_ELEMENTS }
     }

@@ -96,6 +96,18 @@ impl Sink for Vec<u8> {
     }
 }
 
+/// Joins fields of a fixed size, so that a sink checks its room only once. Their sizes must add up to `N`.
+#[inline(always)]
+pub(crate) fn joined<const N: usize>(fields: &[&[u8]]) -> [u8; N] {
+    let (mut all, mut at) = ([0; N], 0);
+    for field in fields {
+        all[at..at + field.len()].copy_from_slice(field);
+        at += field.len();
+    }
+    assert!(at == N, "the fields have {at} bytes");
+    all
+}
+
 /// A sink that only counts.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Counter {

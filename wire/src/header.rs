@@ -6,6 +6,8 @@
 //!
 //! Callers: the broker's connection and dispatch, the bench client.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 
 use crate::api::{self, ApiKey};
@@ -28,6 +30,7 @@ pub struct RequestHeader {
 }
 
 /// The API that a request frame (without its size prefix) asks for, if it is served.
+#[inline]
 pub fn api_of(frame: &[u8]) -> Option<ApiKey> {
     frame.first_chunk().and_then(|key| ApiKey::from_code(i16::from_be_bytes(*key)))
 }
@@ -37,16 +40,38 @@ pub fn api_of(frame: &[u8]) -> Option<ApiKey> {
 /// An API or a version that we do not know yet is read up to its client id, since the rest may have changed (KIP-511 answers it all the
 /// same); whether API and version are served is for the caller to check before it reads the body.
 pub fn decode_request(frame: &Bytes) -> Result<(RequestHeader, Bytes), DecodeError> {
+    let HeaderInPlace { api_key, api_version, correlation_id, client_id, len } = read_request(frame)?;
+    let client_id = client_id.map(|place| WireString::of_peer(frame.slice(place)));
+    Ok((RequestHeader { api_key, api_version, correlation_id, client_id }, frame.slice(len..)))
+}
+
+/// The header of a request, for a caller that has its frame.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct HeaderInPlace {
+    /// As in [`RequestHeader`].
+    pub api_key: i16,
+    /// As in [`RequestHeader`].
+    pub api_version: i16,
+    /// As in [`RequestHeader`].
+    pub correlation_id: i32,
+    /// Where the client's name lies in the frame. It need not be UTF-8.
+    pub client_id: Option<Range<usize>>,
+    /// Bytes of the header; the body follows.
+    pub len: usize,
+}
+
+/// As [`decode_request`], without handles on the frame.
+#[inline]
+pub fn read_request(frame: &[u8]) -> Result<HeaderInPlace, DecodeError> {
     let mut d = Decoder::new(frame);
     let api_key = d.i16()?;
     let api_version = d.i16()?;
     let correlation_id = d.i32()?;
-    let client_id = d.nullable_string(frame, false)?;
+    let client_id = d.nullable_text(false)?;
     if api::find(api_key).is_some_and(|spec| spec.is_flexible(api_version) && api_version <= spec.max) {
         tagged_field::skip(&mut d)?;
     }
-    let body = frame.slice(d.position()..);
-    Ok((RequestHeader { api_key, api_version, correlation_id, client_id }, body))
+    Ok(HeaderInPlace { api_key, api_version, correlation_id, client_id, len: d.position() })
 }
 
 /// Writes a request header in the version that goes with the API and version.
@@ -61,11 +86,13 @@ pub fn encode_request<W: Sink>(w: &mut W, api: ApiKey, version: i16, correlation
 }
 
 /// Bytes of the response header that goes with the API and version: 4 or 5.
+#[inline]
 pub fn response_header_len(api: ApiKey, version: i16) -> usize {
     4 + api.spec().response_header_version(version) as usize
 }
 
 /// Writes a response header in the version that goes with the API and version.
+#[inline]
 pub fn encode_response_header<W: Sink>(w: &mut W, api: ApiKey, version: i16, correlation_id: i32) {
     w.i32(correlation_id);
     if api.spec().response_header_version(version) >= 1 {

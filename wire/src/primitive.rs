@@ -40,7 +40,7 @@ impl WireString {
     }
 
     /// The text of a peer: shared when it is UTF-8, else with what is not readable replaced.
-    fn of_peer(bytes: Bytes) -> WireString {
+    pub(crate) fn of_peer(bytes: Bytes) -> WireString {
         if bytes.is_ascii() {
             return WireString(bytes);
         }
@@ -104,7 +104,7 @@ impl PartialEq<&str> for WireString {
 
 /// What Kafka reads from the bytes of a string: U+FFFD stands for each beginning of a character that does not go on, and once for a
 /// surrogate in three bytes, which Java takes for one character.
-pub(crate) fn readable(bytes: &[u8]) -> Cow<'_, str> {
+pub fn readable(bytes: &[u8]) -> Cow<'_, str> {
     if let Ok(text) = std::str::from_utf8(bytes) {
         return Cow::Borrowed(text);
     }
@@ -129,11 +129,13 @@ pub(crate) fn readable(bytes: &[u8]) -> Cow<'_, str> {
 
 impl Decoder<'_> {
     /// Reads a string of the message `whole`, on which this decoder was made; null allowed.
+    #[inline]
     pub fn nullable_string(&mut self, whole: &Bytes, flexible: bool) -> Result<Option<WireString>, DecodeError> {
         Ok(self.nullable_text(flexible)?.map(|range| WireString::of_peer(whole.slice(range))))
     }
 
     /// Reads a string of the message `whole`, on which this decoder was made.
+    #[inline]
     pub fn string(&mut self, whole: &Bytes, flexible: bool) -> Result<WireString, DecodeError> {
         match self.nullable_string(whole, flexible)? {
             Some(s) => Ok(s),
@@ -142,7 +144,7 @@ impl Decoder<'_> {
     }
 
     /// Reads a string, null allowed: where its bytes lie in the decoder's input. They need not be UTF-8.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn nullable_text(&mut self, flexible: bool) -> Result<Option<Range<usize>>, DecodeError> {
         let len = if flexible { self.unsigned_varint()? as i64 - 1 } else { self.i16()? as i64 };
         if len == -1 {
@@ -203,6 +205,7 @@ pub fn put_string<W: Sink + ?Sized>(w: &mut W, s: &str, flexible: bool) {
 }
 
 /// Writes a string or null.
+#[inline]
 pub fn put_nullable_string<W: Sink + ?Sized>(w: &mut W, s: Option<&str>, flexible: bool) {
     match s {
         Some(s) => put_string(w, s, flexible),
@@ -212,6 +215,7 @@ pub fn put_nullable_string<W: Sink + ?Sized>(w: &mut W, s: Option<&str>, flexibl
 }
 
 /// Writes the length of a byte string; the bytes follow by other means.
+#[inline]
 pub fn put_bytes_len<W: Sink + ?Sized>(w: &mut W, len: usize, flexible: bool) {
     debug_assert!(len <= i32::MAX as usize, "{len} bytes do not fit a protocol byte string");
     if flexible {
@@ -233,11 +237,13 @@ pub fn put_nullable_bytes<W: Sink + ?Sized>(w: &mut W, bytes: Option<&[u8]>, fle
 }
 
 /// Writes the count of an array; the elements follow.
+#[inline]
 pub fn put_array<W: Sink + ?Sized>(w: &mut W, count: usize, flexible: bool) {
     put_bytes_len(w, count, flexible);
 }
 
 /// Writes a null array.
+#[inline]
 pub fn put_null_array<W: Sink + ?Sized>(w: &mut W, flexible: bool) {
     if flexible {
         w.unsigned_varint(0);

@@ -57,8 +57,9 @@ pub fn read<'a>(
 }
 
 /// Skips a section of which no tag is known.
+#[inline]
 pub fn skip(d: &mut Decoder<'_>) -> Result<(), DecodeError> {
-    read(d, |_, _, _| Ok(false))
+    if d.rest().first() == Some(&0) { d.u8().map(drop) } else { read(d, |_, _, _| Ok(false)) }
 }
 
 /// Writes an empty section.

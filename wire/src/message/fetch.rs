@@ -26,5 +26,5 @@ mod response;
 
 pub use request::{FetchPartition, FetchRequest, FetchTopic, ForgottenTopic};
 pub use response::{
-    AbortedTransaction, EpochEndOffset, FetchEncoder, FetchPartitionResponse, FetchResponse, FetchTopicResponse, SnapshotId,
+    AbortedTransaction, EpochEndOffset, FetchEncoder, FetchFields, FetchPartitionResponse, FetchResponse, FetchTopicResponse, SnapshotId,
 };

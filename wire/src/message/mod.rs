@@ -25,13 +25,14 @@ pub use fetch::{FetchRequest, FetchResponse};
 pub use offset_commit::{OffsetCommitRequest, OffsetCommitResponse};
 pub use offset_fetch::{OffsetFetchRequest, OffsetFetchResponse};
 pub use produce::{ProduceRequest, ProduceResponse};
-pub use topic::Listing;
+pub use topic::{Listing, ListingInPlace};
 pub use write_txn_markers::WriteTxnMarkersRequest;
 
 use crate::api::{ApiKey, ApiSpec};
 use crate::decode::{DecodeError, DecodeErrorKind, Decoder};
 
 /// The table row of an API, if it serves the version.
+#[inline]
 fn served(api: ApiKey, version: i16) -> Result<&'static ApiSpec, DecodeError> {
     let spec = api.spec();
     if spec.serves(version) {

@@ -21,12 +21,13 @@ use bytes::{Bytes, BytesMut};
 
 use super::current_leader::{LeaderIdAndEpoch, NodeEndpoint};
 use super::topic::{
-    Listing, min_topic_size, nested_listing, read_listing, read_topic, skip_tags, write_asked_topic, write_no_tags, write_topic,
+    Listing, ListingInPlace, min_topic_size, nested_listing, read_listing, read_topic, skip_tags, write_asked_topic, write_no_tags,
+    write_topic,
 };
 use super::{read_array, served};
 use crate::api::ApiKey;
 use crate::decode::{DecodeError, Decoder};
-use crate::encode::{Sink, measure};
+use crate::encode::{Sink, joined, measure};
 use crate::error_code::ErrorCode;
 use crate::ids::{PartitionIndex, TopicId};
 use crate::primitive::{WireString, put_array, put_bytes_len, put_null_array, put_nullable_string};
@@ -149,7 +150,12 @@ impl ProduceRequest {
     }
 
     /// As `decode`, without allocating: the topics go to `topics` instead of the result.
-    pub fn decode_into(body: &Bytes, version: i16, topics: &mut impl Listing<ProducePartition>) -> Result<ProduceRequest, DecodeError> {
+    #[inline]
+    pub fn decode_into(
+        body: &Bytes,
+        version: i16,
+        topics: &mut impl ListingInPlace<ProducePartition>,
+    ) -> Result<ProduceRequest, DecodeError> {
         let flexible = served(ApiKey::Produce, version)?.is_flexible(version);
         let mut d = Decoder::new(body);
         let transactional_id = d.nullable_string(body, flexible)?;
@@ -262,6 +268,7 @@ pub struct ProduceEncoder<'a, W> {
 
 impl<'a, W: Sink> ProduceEncoder<'a, W> {
     /// Begins an answer of so many topics. `version` must be a served one.
+    #[inline]
     pub fn begin(w: &'a mut W, version: i16, topics: usize) -> Self {
         let spec = ApiKey::Produce.spec();
         assert!(spec.serves(version), "Produce v{version} is not served");
@@ -271,6 +278,7 @@ impl<'a, W: Sink> ProduceEncoder<'a, W> {
     }
 
     /// Goes on with an answer that another encoder has begun.
+    #[inline]
     pub fn resume(w: &'a mut W, version: i16) -> Self {
         ProduceEncoder { w, version, flexible: ApiKey::Produce.spec().is_flexible(version) }
     }
@@ -282,22 +290,26 @@ impl<'a, W: Sink> ProduceEncoder<'a, W> {
     }
 
     /// The same with the name from a request, which is not checked again.
-    pub fn topic_as_asked(&mut self, name: &WireString, topic_id: TopicId, partitions: usize) {
+    #[inline]
+    pub fn topic_as_asked(&mut self, name: &[u8], topic_id: TopicId, partitions: usize) {
         write_asked_topic(self.w, name, topic_id, self.version, self.flexible);
         put_array(self.w, partitions, self.flexible);
     }
 
     /// A partition of the topic.
+    #[inline(always)]
     pub fn partition(&mut self, partition: &ProducePartitionResponse) {
         partition.write(self.w, self.version, self.flexible);
     }
 
     /// Ends a topic, after its last partition.
+    #[inline]
     pub fn topic_end(&mut self) {
         write_no_tags(self.w, self.flexible);
     }
 
     /// Ends the answer.
+    #[inline]
     pub fn end(self, throttle_time_ms: i32, node_endpoints: &[NodeEndpoint]) {
         let ProduceEncoder { w, version, flexible } = self;
         w.i32(throttle_time_ms);
@@ -345,11 +357,14 @@ impl ProducePartitionResponse {
         Ok(out)
     }
 
+    #[inline(always)]
     fn write<W: Sink>(&self, w: &mut W, version: i16, flexible: bool) {
-        w.i32(self.index);
-        w.i16(self.error_code.code());
-        w.i64(self.base_offset);
-        w.i64(self.log_append_time_ms);
+        w.put(&joined::<22>(&[
+            &self.index.to_be_bytes(),
+            &self.error_code.code().to_be_bytes(),
+            &self.base_offset.to_be_bytes(),
+            &self.log_append_time_ms.to_be_bytes(),
+        ]));
         if version >= 5 {
             w.i64(self.log_start_offset);
         }

@@ -1,12 +1,14 @@
 //! How topics are named: Produce and Fetch by name up to v12 and by id from v13 on (KIP-516), others by id; and the tag section behind most
 //! structures.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 
 use crate::decode::{DecodeError, DecodeErrorKind, Decoder};
 use crate::encode::Sink;
 use crate::ids::TopicId;
-use crate::primitive::{MAX_STRING_BYTES, WireString, put_string};
+use crate::primitive::{MAX_STRING_BYTES, WireString, put_string, readable};
 use crate::tagged_field;
 
 /// First version of either API that names topics by id.
@@ -23,6 +25,24 @@ pub trait Listing<P> {
     fn topic(&mut self, name: WireString, topic_id: TopicId, partitions: usize);
     /// The next partition of the last topic.
     fn partition(&mut self, partition: P);
+}
+
+/// The same for a caller that keeps the body, and so needs no handle on each name.
+pub trait ListingInPlace<P> {
+    /// The next topic, by id or by a name at this place of the body; so many partitions follow. The name need not be UTF-8.
+    fn next_topic(&mut self, body: &Bytes, name: Range<usize>, topic_id: TopicId, partitions: usize);
+    /// The next partition of the last topic.
+    fn next_partition(&mut self, partition: P);
+}
+
+impl<P, L: Listing<P>> ListingInPlace<P> for L {
+    fn next_topic(&mut self, body: &Bytes, name: Range<usize>, topic_id: TopicId, partitions: usize) {
+        self.topic(WireString::of_peer(body.slice(name)), topic_id, partitions);
+    }
+
+    fn next_partition(&mut self, partition: P) {
+        self.partition(partition);
+    }
 }
 
 /// Implements [`Listing`] for a vector of topics that each hold their partitions.
@@ -43,21 +63,26 @@ macro_rules! nested_listing {
 pub(super) use nested_listing;
 
 /// Reads an array of topics whose partitions have at least `min_size` bytes each.
+#[inline]
 pub(super) fn read_listing<'a, P>(
     d: &mut Decoder<'a>,
     body: &Bytes,
     (version, flexible): (i16, bool),
     min_size: usize,
-    into: &mut impl Listing<P>,
+    into: &mut impl ListingInPlace<P>,
     mut partition: impl FnMut(&mut Decoder<'a>) -> Result<P, DecodeError>,
 ) -> Result<(), DecodeError> {
     let count = |d: &mut Decoder<'a>, size| d.nullable_array(flexible, size)?.ok_or_else(|| d.error(DecodeErrorKind::UnexpectedNull));
     for _ in 0..count(d, min_topic_size(version, flexible))? {
-        let (name, topic_id) = read_topic(d, body, version, flexible)?;
+        let (name, topic_id) = if version >= FIRST_WITH_ID {
+            (0..0, TopicId(d.uuid()?))
+        } else {
+            (d.nullable_text(flexible)?.ok_or_else(|| d.error(DecodeErrorKind::UnexpectedNull))?, TopicId::ZERO)
+        };
         let partitions = count(d, min_size)?;
-        into.topic(name, topic_id, partitions);
+        into.next_topic(body, name, topic_id, partitions);
         for _ in 0..partitions {
-            into.partition(partition(d)?);
+            into.next_partition(partition(d)?);
         }
         skip_tags(d, flexible)?;
     }
@@ -70,6 +95,7 @@ pub(super) fn read_id(d: &mut Decoder<'_>) -> Result<TopicId, DecodeError> {
 }
 
 /// Writes the name or the id of a topic, whichever the version carries.
+#[inline]
 pub(super) fn write_topic<W: Sink>(w: &mut W, name: &str, topic_id: TopicId, version: i16, flexible: bool) {
     if version >= FIRST_WITH_ID {
         w.put(&topic_id.0);
@@ -78,12 +104,14 @@ pub(super) fn write_topic<W: Sink>(w: &mut W, name: &str, topic_id: TopicId, ver
     }
 }
 
-/// The same for a name that was decoded.
-pub(super) fn write_asked_topic<W: Sink>(w: &mut W, name: &WireString, topic_id: TopicId, version: i16, flexible: bool) {
-    let bytes = name.as_bytes();
-    // Replacing what was unreadable may have made it too long.
-    if version >= FIRST_WITH_ID || bytes.len() > MAX_STRING_BYTES {
-        return write_topic(w, name, topic_id, version, flexible);
+/// The same for a name as a peer has sent it.
+#[inline]
+pub(super) fn write_asked_topic<W: Sink>(w: &mut W, bytes: &[u8], topic_id: TopicId, version: i16, flexible: bool) {
+    if version >= FIRST_WITH_ID {
+        return w.put(&topic_id.0);
+    }
+    if !bytes.is_ascii() || bytes.len() > MAX_STRING_BYTES {
+        return put_string(w, &readable(bytes), flexible);
     }
     if flexible {
         w.unsigned_varint(bytes.len() as u32 + 1)
@@ -94,6 +122,7 @@ pub(super) fn write_asked_topic<W: Sink>(w: &mut W, name: &WireString, topic_id:
 }
 
 /// Smallest encoding of a topic in bytes: name or id, an empty array, tags.
+#[inline]
 pub(super) fn min_topic_size(version: i16, flexible: bool) -> usize {
     match (version >= FIRST_WITH_ID, flexible) {
         (true, _) => 16 + 1 + 1,
@@ -103,11 +132,13 @@ pub(super) fn min_topic_size(version: i16, flexible: bool) -> usize {
 }
 
 /// Skips the tag section where there is one.
+#[inline]
 pub(super) fn skip_tags(d: &mut Decoder<'_>, flexible: bool) -> Result<(), DecodeError> {
     if flexible { tagged_field::skip(d) } else { Ok(()) }
 }
 
 /// Writes an empty tag section where there is one.
+#[inline]
 pub(super) fn write_no_tags<W: Sink>(w: &mut W, flexible: bool) {
     if flexible {
         tagged_field::write_none(w);

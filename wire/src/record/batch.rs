@@ -161,6 +161,7 @@ pub struct BatchHeader {
 
 impl BatchHeader {
     /// Reads the header at the front of `bytes`, which need not hold the whole batch. Checks magic and the lower bound of the length.
+    #[inline(always)]
     pub fn parse(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
         let Some(raw) = bytes.first_chunk::<HEADER_BYTES>() else {
             return Err(BatchError::Truncated { needed: HEADER_BYTES, left: bytes.len() });
@@ -208,26 +209,31 @@ impl BatchHeader {
     }
 
     /// Size of the whole batch in bytes.
+    #[inline]
     pub fn size_bytes(&self) -> usize {
         LOG_OVERHEAD_BYTES + self.batch_length as usize
     }
 
     /// Offset of the last record.
+    #[inline]
     pub fn last_offset(&self) -> i64 {
         self.base_offset.saturating_add(self.last_offset_delta as i64)
     }
 
     /// The offset behind the last record.
+    #[inline]
     pub fn next_offset(&self) -> i64 {
         self.last_offset().saturating_add(1)
     }
 
     /// The codec; `None` for a number that stands for none.
+    #[inline]
     pub fn compression(&self) -> Option<Compression> {
         self.attributes.compression()
     }
 
     /// True when an idempotent or transactional producer sent it.
+    #[inline]
     pub fn has_producer_id(&self) -> bool {
         self.producer_id >= 0
     }
@@ -279,11 +285,12 @@ impl RawBatch {
     }
 
     /// Checks that the bytes are exactly one sound batch for its origin, checksum included. Records are not looked into: see `validate`.
+    #[inline]
     pub fn validate(self, origin: Origin) -> Result<ValidBatch, BatchError> {
         if self.bytes.is_empty() {
             return Err(BatchError::Empty);
         }
-        let header = self.header()?;
+        let header = BatchHeader::parse(&self.bytes)?;
         let size = header.size_bytes();
         if size > self.bytes.len() {
             return Err(BatchError::Truncated { needed: size, left: self.bytes.len() });
@@ -307,6 +314,7 @@ impl RawBatch {
 }
 
 /// The rules for anything that gets its offsets here.
+#[inline]
 fn check_appended(header: &BatchHeader, needs_sequence: bool) -> Result<(), BatchError> {
     if header.base_offset != 0 {
         return Err(BatchError::BaseOffset(header.base_offset));
@@ -334,6 +342,7 @@ fn check_appended(header: &BatchHeader, needs_sequence: bool) -> Result<(), Batc
     Ok(())
 }
 
+#[inline]
 fn check_client(header: &BatchHeader, zstd_allowed: bool) -> Result<(), BatchError> {
     if header.attributes.is_control() {
         return Err(BatchError::Control);
@@ -392,6 +401,7 @@ impl ValidBatch {
     }
 
     /// Size in bytes, which is what `max.message.bytes` is compared with.
+    #[inline]
     pub fn size_bytes(&self) -> usize {
         self.bytes.len()
     }
@@ -440,11 +450,13 @@ impl Iterator for Batches {
 }
 
 /// Sets the base offset of the batch at the front of `batch`. The checksum does not cover it.
+#[inline]
 pub fn patch_base_offset(batch: &mut [u8], base_offset: i64) {
     put(batch, 0, base_offset.to_be_bytes());
 }
 
 /// Sets the partition leader epoch of the batch at the front of `batch`. The checksum does not cover it.
+#[inline]
 pub fn patch_leader_epoch(batch: &mut [u8], leader_epoch: i32) {
     put(batch, LEADER_EPOCH_AT, leader_epoch.to_be_bytes());
 }

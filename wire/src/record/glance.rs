@@ -8,37 +8,79 @@ use crate::varint;
 
 /// The summary of a payload whose records keep all rules. `None` is no verdict.
 pub(super) fn glance(header: &BatchHeader, rules: &RecordRules, payload: &[u8]) -> Option<RecordSummary> {
-    let mut rest = Rest(payload);
+    let (mut rest, mut index) = (Rest(payload), 0);
     let (mut earliest, mut latest, mut has_all_keys) = (i64::MAX, i64::MIN, true);
-    for index in 0..header.record_count {
-        let mut record = rest.record()?;
-        let _attributes = record.take(1)?;
-        let timestamp = header.base_timestamp.wrapping_add(varint::zigzag_i64(record.long()?));
+    let mut note = |record: Record| {
+        let timestamp = header.base_timestamp.wrapping_add(varint::zigzag_i64(record.zigzag_time));
         earliest = earliest.min(timestamp);
         latest = latest.max(timestamp);
-        if record.length()? != index as usize {
-            return None;
-        }
-        has_all_keys &= record.nullable()?;
-        record.nullable()?;
-        for _ in 0..record.length()? {
-            let name_bytes = record.length()?;
-            record.take(name_bytes)?;
-            record.nullable()?;
-        }
-        if !record.0.is_empty() {
-            return None;
-        }
+        has_all_keys &= record.has_key;
+    };
+    // The records of a batch are alike, so after the first other one none is tried as a usual one.
+    while index < header.record_count
+        && let Some(record) = rest.usual_record(index as usize)
+    {
+        note(record);
+        index += 1;
+    }
+    for index in index..header.record_count {
+        note(rest.any_record(index as usize)?);
     }
     let is_timely = rules.timestamps.map(|bounds| bounds.range()).is_none_or(|(first, last)| first <= earliest && latest <= last);
     let is_sound = rest.0.is_empty() && is_timely && (has_all_keys || !rules.keys_required);
     is_sound.then_some(RecordSummary { max_timestamp: latest })
 }
 
+/// What the rules ask of a record that is well formed.
+struct Record {
+    zigzag_time: u64,
+    has_key: bool,
+}
+
+/// -1 in zig-zag form.
+const NULL: u32 = 1;
+
 /// The bytes that are not read yet.
 struct Rest<'a>(&'a [u8]);
 
 impl<'a> Rest<'a> {
+    /// Takes a record with a value, without headers, and with integers of up to two bytes. One check of the bounds covers its head.
+    #[inline(always)]
+    fn usual_record(&mut self, index: usize) -> Option<Record> {
+        let head = self.0.first_chunk::<11>()?;
+        let (length, start) = short_at(head, 0)?;
+        let (time, at) = short_at(head, start + 1)?;
+        let (offset, at) = short_at(head, at)?;
+        let (key, at) = short_at(head, at)?;
+        let (value, at) = match key {
+            NULL => short_at(head, at)?,
+            _ => short_at(self.0, at + not_negative(key)?)?,
+        };
+        let header_count_at = at + (value as usize >> 1);
+        let is_whole = (length | value) & 1 == 0 && header_count_at + 1 == start + (length as usize >> 1);
+        let [0, after @ ..] = self.0.get(header_count_at..).filter(|_| is_whole && offset as usize == 2 * index)? else { return None };
+        self.0 = after;
+        Some(Record { zigzag_time: time.into(), has_key: key != NULL })
+    }
+
+    #[inline(always)]
+    fn any_record(&mut self, index: usize) -> Option<Record> {
+        let mut record = self.record()?;
+        let _attributes = record.take(1)?;
+        let zigzag_time = record.long()?;
+        if record.length()? != index {
+            return None;
+        }
+        let has_key = record.nullable()?;
+        record.nullable()?;
+        for _ in 0..record.length()? {
+            let name_bytes = record.length()?;
+            record.take(name_bytes)?;
+            record.nullable()?;
+        }
+        record.0.is_empty().then_some(Record { zigzag_time, has_key })
+    }
+
     #[inline(always)]
     fn record(&mut self) -> Option<Rest<'a>> {
         let bytes = self.length()?;
@@ -53,8 +95,6 @@ impl<'a> Rest<'a> {
     /// Passes over bytes with their length in front; false for null.
     #[inline(always)]
     fn nullable(&mut self) -> Option<bool> {
-        /// -1 in zig-zag form.
-        const NULL: u32 = 1;
         match self.unsigned()? {
             NULL => Some(false),
             zigzag => self.take(not_negative(zigzag)?).map(|_| true),
@@ -80,14 +120,8 @@ impl<'a> Rest<'a> {
     /// An integer of one or two bytes.
     #[inline(always)]
     fn short(&mut self) -> Option<u32> {
-        let (&low, after) = self.0.split_first()?;
-        if low < 0x80 {
-            self.0 = after;
-            return Some(low.into());
-        }
-        let (&high, after) = after.split_first().filter(|(high, _)| **high < 0x80)?;
-        self.0 = after;
-        Some(u32::from(low - 0x80) | u32::from(high) << 7)
+        let (value, bytes) = short_at(self.0, 0)?;
+        self.take(bytes).map(|_| value)
     }
 
     #[inline(always)]
@@ -96,6 +130,17 @@ impl<'a> Rest<'a> {
         let (value, bytes) = read(self.0).ok()?;
         self.take(bytes).map(|_| value)
     }
+}
+
+/// The integer of one or two bytes at a position, and the position after it.
+#[inline(always)]
+fn short_at(bytes: &[u8], at: usize) -> Option<(u32, usize)> {
+    let low = u32::from(*bytes.get(at)?);
+    if low < 0x80 {
+        return Some((low, at + 1));
+    }
+    let high = u32::from(*bytes.get(at + 1)?);
+    (high < 0x80).then_some((low - 0x80 + (high << 7), at + 2))
 }
 
 /// In zig-zag form the lowest bit is the sign.

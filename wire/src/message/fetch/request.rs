@@ -7,7 +7,7 @@ use crate::decode::{DecodeError, Decoder};
 use crate::encode::{Sink, measure};
 use crate::ids::{PartitionIndex, TopicId};
 use crate::message::served;
-use crate::message::topic::{Listing, nested_listing, read_listing, write_no_tags, write_topic};
+use crate::message::topic::{Listing, ListingInPlace, nested_listing, read_listing, write_no_tags, write_topic};
 use crate::primitive::{WireString, put_array, put_nullable_string, put_string};
 use crate::tagged_field;
 
@@ -41,6 +41,7 @@ pub struct FetchRequest {
 }
 
 impl Default for FetchRequest {
+    #[inline]
     fn default() -> Self {
         FetchRequest {
             cluster_id: None,
@@ -92,6 +93,7 @@ pub struct FetchPartition {
 }
 
 impl Default for FetchPartition {
+    #[inline]
     fn default() -> Self {
         FetchPartition {
             partition: 0,
@@ -129,11 +131,12 @@ impl FetchRequest {
     }
 
     /// As `decode`, without allocating: the topics go to `topics` and `forgotten` instead of the result.
+    #[inline]
     pub fn decode_into(
         body: &Bytes,
         version: i16,
-        topics: &mut impl Listing<FetchPartition>,
-        forgotten: &mut impl Listing<PartitionIndex>,
+        topics: &mut impl ListingInPlace<FetchPartition>,
+        forgotten: &mut impl ListingInPlace<PartitionIndex>,
     ) -> Result<FetchRequest, DecodeError> {
         let flexible = served(ApiKey::Fetch, version)?.is_flexible(version);
         let mut d = Decoder::new(body);
@@ -241,6 +244,7 @@ impl FetchRequest {
 }
 
 impl FetchPartition {
+    #[inline]
     fn decode(d: &mut Decoder<'_>, version: i16, flexible: bool) -> Result<Self, DecodeError> {
         let mut out = FetchPartition { partition: d.i32()?, ..Default::default() };
         if version >= 9 {

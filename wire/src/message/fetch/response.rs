@@ -4,7 +4,7 @@ use bytes::{Bytes, BytesMut};
 
 use crate::api::ApiKey;
 use crate::decode::{DecodeError, Decoder};
-use crate::encode::Sink;
+use crate::encode::{Sink, joined};
 use crate::error_code::ErrorCode;
 use crate::ids::{PartitionIndex, TopicId};
 use crate::message::chunk::{Chunk, SpanLen};
@@ -130,7 +130,6 @@ pub struct AbortedTransaction {
 #[derive(Debug)]
 pub struct FetchEncoder {
     version: i16,
-    flexible: bool,
     fields: BytesMut,
 }
 
@@ -151,62 +150,107 @@ impl Sink for BlockSink<'_> {
 
 struct BlockSink<'a>(&'a mut BytesMut);
 
+/// Writes the fields of an answer to any sink, in the order that [`FetchEncoder`] describes. It has no state but the sink.
+#[derive(Debug)]
+pub struct FetchFields<'a, W> {
+    w: &'a mut W,
+    version: i16,
+    flexible: bool,
+}
+
+impl<'a, W: Sink> FetchFields<'a, W> {
+    /// Goes on wherever the answer in `w` has got to. `version` must be a served one.
+    #[inline]
+    pub fn new(w: &'a mut W, version: i16) -> Self {
+        FetchFields { w, version, flexible: ApiKey::Fetch.spec().is_flexible(version) }
+    }
+
+    /// The head of an answer of so many topics.
+    #[inline(always)]
+    pub fn head(&mut self, throttle_time_ms: i32, error_code: ErrorCode, session_id: i32, topics: usize) {
+        assert!(ApiKey::Fetch.spec().serves(self.version), "Fetch v{} is not served", self.version);
+        self.w.i32(throttle_time_ms);
+        if self.version >= 7 {
+            self.w.i16(error_code.code());
+            self.w.i32(session_id);
+        }
+        put_array(self.w, topics, self.flexible);
+    }
+
+    /// Begins a topic of so many partitions.
+    #[inline]
+    pub fn topic(&mut self, name: &str, topic_id: TopicId, partitions: usize) {
+        write_topic(self.w, name, topic_id, self.version, self.flexible);
+        put_array(self.w, partitions, self.flexible);
+    }
+
+    /// The fields of a partition that come before its `records_len` bytes of records.
+    #[inline(always)]
+    pub fn before_records<S: SpanLen>(&mut self, partition: &FetchPartitionResponse<S>, records_len: usize) {
+        partition.write_before_records(self.w, self.version, self.flexible);
+        put_bytes_len(self.w, records_len, self.flexible);
+    }
+
+    /// Those that come after them.
+    #[inline(always)]
+    pub fn after_records<S>(&mut self, partition: &FetchPartitionResponse<S>) {
+        if self.flexible {
+            write_tags(self.w, partition.diverging_epoch, partition.current_leader, partition.snapshot_id);
+        }
+    }
+
+    /// Ends a topic, behind its last partition.
+    #[inline]
+    pub fn topic_end(&mut self) {
+        write_no_tags(self.w, self.flexible);
+    }
+
+    /// Ends the answer.
+    #[inline]
+    pub fn end(self, node_endpoints: &[NodeEndpoint]) {
+        if !self.flexible {
+            return;
+        }
+        if self.version >= 16 && !node_endpoints.is_empty() {
+            self.w.unsigned_varint(1);
+            tagged_field::write_field(self.w, 0, |w| NodeEndpoint::write_array(node_endpoints, w));
+        } else {
+            tagged_field::write_none(self.w);
+        }
+    }
+}
+
 impl FetchEncoder {
     /// Begins an answer of so many topics in the empty buffer `fields`. `version` must be a served one.
     pub fn begin(fields: BytesMut, version: i16, throttle_time_ms: i32, error_code: ErrorCode, session_id: i32, topics: usize) -> Self {
-        let spec = ApiKey::Fetch.spec();
-        assert!(spec.serves(version), "Fetch v{version} is not served");
-        let mut encoder = FetchEncoder { version, flexible: spec.is_flexible(version), fields };
-        let flexible = encoder.flexible;
-        let w = &mut encoder.sink();
-        w.i32(throttle_time_ms);
-        if version >= 7 {
-            w.i16(error_code.code());
-            w.i32(session_id);
-        }
-        put_array(w, topics, flexible);
+        let mut encoder = FetchEncoder { version, fields };
+        FetchFields::new(&mut encoder.sink(), version).head(throttle_time_ms, error_code, session_id, topics);
         encoder
     }
 
     /// Begins a topic of so many partitions.
     pub fn topic(&mut self, name: &str, topic_id: TopicId, partitions: usize) {
-        let (version, flexible) = (self.version, self.flexible);
-        let w = &mut self.sink();
-        write_topic(w, name, topic_id, version, flexible);
-        put_array(w, partitions, flexible);
+        FetchFields::new(&mut BlockSink(&mut self.fields), self.version).topic(name, topic_id, partitions);
     }
 
     /// A partition of the topic with `records_len` bytes of records, which the caller sends itself. If there are any, returns the fields
     /// that come before them.
     pub fn partition<S: SpanLen>(&mut self, partition: &FetchPartitionResponse<S>, records_len: usize) -> Option<Bytes> {
-        let (version, flexible) = (self.version, self.flexible);
-        partition.write_before_records(&mut self.sink(), version, flexible);
-        put_bytes_len(&mut self.sink(), records_len, flexible);
+        let version = self.version;
+        FetchFields::new(&mut self.sink(), version).before_records(partition, records_len);
         let before = (records_len > 0).then(|| self.fields.split().freeze());
-        if flexible {
-            write_tags(&mut self.sink(), partition.diverging_epoch, partition.current_leader, partition.snapshot_id);
-        }
+        FetchFields::new(&mut self.sink(), version).after_records(partition);
         before
     }
 
     /// Ends a topic, behind its last partition.
     pub fn topic_end(&mut self) {
-        let flexible = self.flexible;
-        write_no_tags(&mut self.sink(), flexible);
+        FetchFields::new(&mut BlockSink(&mut self.fields), self.version).topic_end();
     }
 
     /// Ends the answer. Returns the fields after the last records, if there are any.
     pub fn end(mut self, node_endpoints: &[NodeEndpoint]) -> Option<Bytes> {
-        if self.flexible {
-            let with_endpoints = self.version >= 16 && !node_endpoints.is_empty();
-            let w = &mut self.sink();
-            if with_endpoints {
-                w.unsigned_varint(1);
-                tagged_field::write_field(w, 0, |w| NodeEndpoint::write_array(node_endpoints, w));
-            } else {
-                tagged_field::write_none(w);
-            }
-        }
+        FetchFields::new(&mut BlockSink(&mut self.fields), self.version).end(node_endpoints);
         (!self.fields.is_empty()).then(|| self.fields.freeze())
     }
 
@@ -240,11 +284,14 @@ impl<S: SpanLen> FetchPartitionResponse<S> {
         self.records.iter().map(SpanLen::span_len).sum()
     }
 
+    #[inline(always)]
     fn write_before_records<W: Sink>(&self, w: &mut W, version: i16, flexible: bool) {
-        w.i32(self.partition);
-        w.i16(self.error_code.code());
-        w.i64(self.high_watermark);
-        w.i64(self.last_stable_offset);
+        w.put(&joined::<22>(&[
+            &self.partition.to_be_bytes(),
+            &self.error_code.code().to_be_bytes(),
+            &self.high_watermark.to_be_bytes(),
+            &self.last_stable_offset.to_be_bytes(),
+        ]));
         if version >= 5 {
             w.i64(self.log_start_offset);
         }
@@ -265,6 +312,7 @@ impl<S: SpanLen> FetchPartitionResponse<S> {
     }
 }
 
+#[inline]
 fn write_tags<W: Sink>(w: &mut W, diverging: Option<EpochEndOffset>, leader: Option<LeaderIdAndEpoch>, snapshot: Option<SnapshotId>) {
     let leader = leader.filter(|leader| *leader != LeaderIdAndEpoch::UNKNOWN);
     let count = diverging.is_some() as u32 + leader.is_some() as u32 + snapshot.is_some() as u32;
