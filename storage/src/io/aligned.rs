@@ -171,12 +171,14 @@ impl ChunkPool {
     }
 
     /// The budget in bytes.
+    #[inline]
     pub fn budget_bytes(&self) -> usize {
         self.0.budget()
     }
 }
 
 impl Shared {
+    #[inline]
     fn budget(&self) -> usize {
         self.budget_bytes.load(Ordering::Relaxed)
     }
@@ -267,6 +269,7 @@ struct Block {
 }
 
 impl Block {
+    #[inline]
     fn memory(&self) -> &Memory {
         self.memory.as_ref().expect("taken only in drop")
     }
@@ -297,6 +300,7 @@ pub struct Chunk {
 impl Chunk {
     /// Copies as much of `data` as fits after the published bytes and publishes it. Returns the number of bytes copied. Many bytes
     /// go past the CPU's caches, so whoever needs them again at once reads `data`.
+    #[inline]
     pub fn append(&self, data: &[u8]) -> usize {
         let len = self.len.get();
         let memory = self.block.memory();
@@ -341,6 +345,7 @@ impl Chunk {
     }
 
     /// Published bytes.
+    #[inline]
     pub fn len(&self) -> usize {
         self.len.get()
     }
@@ -351,11 +356,13 @@ impl Chunk {
     }
 
     /// Total size in bytes, a multiple of the alignment.
+    #[inline]
     pub fn capacity(&self) -> usize {
         self.block.memory().layout.size()
     }
 
     /// Bytes that still fit.
+    #[inline]
     pub fn remaining(&self) -> usize {
         self.capacity() - self.len()
     }
@@ -371,6 +378,7 @@ impl Chunk {
     ///
     /// # Panics
     /// When `range` is not within the published bytes.
+    #[inline]
     pub fn share(&self, range: Range<usize>) -> Slice {
         assert!(range.start <= range.end && range.end <= self.len(), "slice {range:?} of a chunk with {} published bytes", self.len());
         Slice { block: self.block.clone(), range }
@@ -425,6 +433,7 @@ impl std::fmt::Debug for Slice {
 }
 
 impl AsRef<[u8]> for Slice {
+    #[inline]
     fn as_ref(&self) -> &[u8] {
         // SAFETY: `range` was within the published bytes when the slice was made. They were written before that by the thread that made it,
         // so whoever received the slice sees them; they never change again: the writer only touches bytes above the published length, which

@@ -24,6 +24,7 @@ impl Poison {
     }
 
     /// Fails with `Poisoned` and the first failure, if there was one.
+    #[inline]
     pub fn check(&self) -> StorageResult<()> {
         match self.0.get() {
             None => Ok(()),

@@ -237,6 +237,7 @@ impl Piece {
     }
 
     /// The bytes.
+    #[inline]
     pub fn bytes(&self) -> &[u8] {
         // SAFETY: within the memory that `region` keeps. `SharedMemory::take` gives no byte to two pieces, so only `&mut self` can write
         // there.
@@ -244,6 +245,7 @@ impl Piece {
     }
 
     /// The bytes, for writing.
+    #[inline]
     pub fn bytes_mut(&mut self) -> &mut [u8] {
         // SAFETY: as in `bytes`, and `&mut self` is the only access to this piece.
         unsafe { std::slice::from_raw_parts_mut(self.region.start.as_ptr().add(self.range.start), self.range.len()) }
@@ -268,12 +270,6 @@ impl Piece {
     pub fn release(&mut self) {
         self.region.lent.borrow_mut().retain(|lent| lent.start != self.range.start);
         self.range = 0..0;
-    }
-}
-
-impl coreline_reactor::Parts for Piece {
-    fn parts(&self) -> Vec<&[u8]> {
-        vec![self.bytes()]
     }
 }
 

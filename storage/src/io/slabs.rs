@@ -134,6 +134,7 @@ impl Slabs {
     }
 
     /// While the stock grows on demand: true once for each slab, early enough to free another one before it is needed.
+    #[inline]
     pub(crate) fn take_running_out(&self) -> bool {
         // Loaded first, because a swap would cost each append a locked instruction.
         self.is_running_out.load(Ordering::Relaxed) && self.is_running_out.swap(false, Ordering::Relaxed)

@@ -19,11 +19,19 @@ pub(crate) fn copy(to: &mut [u8], from: &[u8]) {
 ///
 /// # Safety
 /// `to` is valid for writes of `from.len()` bytes, which `from` does not overlap.
+#[inline]
 pub(super) unsafe fn copy_to(to: *mut u8, from: &[u8]) {
     if from.len() < STREAMED_BYTES_MIN {
         // SAFETY: the caller's promise.
         return unsafe { to.copy_from_nonoverlapping(from.as_ptr(), from.len()) };
     }
+    // SAFETY: the caller's promise.
+    unsafe { copy_many(to, from) }
+}
+
+/// # Safety
+/// As `copy_to`, for at least [`STREAMED_BYTES_MIN`].
+unsafe fn copy_many(to: *mut u8, from: &[u8]) {
     let before = to.addr().wrapping_neg() % LINE_BYTES;
     let (head, rest) = from.split_at(before);
     let (lines, tail) = rest.split_at(rest.len() - rest.len() % LINE_BYTES);

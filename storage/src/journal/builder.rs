@@ -45,6 +45,8 @@ pub(super) struct FrameQueue<D: Disk> {
     unshared: u64,
     /// Huge pages for the large ones of those, while the shard is busy.
     pub(super) huge: Option<PrivateMemory>,
+    /// The buffer of a written frame of one block, and the bytes that it used. The rest is zero, so it serves as the next one's padding.
+    pub(super) spare: Option<(D::Buffer, usize)>,
 }
 
 /// The memory of a frame.
@@ -92,6 +94,8 @@ impl<D: Disk> FrameBuffer<D> {
 struct Building<D: Disk> {
     buffer: FrameBuffer<D>,
     used: usize,
+    /// Beyond this position and `used`, the buffer has only zeros.
+    stale_until: usize,
     sum: EntriesSum,
     place: Place,
     sequence: u64,
@@ -110,6 +114,8 @@ struct Building<D: Disk> {
 pub(super) struct Sealed {
     pub(super) sequence: u64,
     pub(super) place: Place,
+    /// Its bytes before the padding.
+    pub(super) used: usize,
     pub(super) entries: u32,
     pub(super) data_bytes: u64,
     /// The frame holds an entry that is acknowledged only when it is durable.
@@ -132,6 +138,7 @@ impl<D: Disk> FrameQueue<D> {
             shared: None,
             unshared: 0,
             huge: None,
+            spare: None,
         }
     }
 
@@ -153,6 +160,7 @@ impl<D: Disk> FrameQueue<D> {
     }
 
     /// Whether the next frame is to be written at once: it is full, or somebody waits for it.
+    #[inline]
     pub(super) fn is_awaited(&self) -> bool {
         !self.full.is_empty() || self.building.as_ref().is_some_and(|b| b.durable || b.awaited || b.used >= b.buffer.gathers().1)
     }
@@ -172,7 +180,14 @@ impl<D: Disk> FrameQueue<D> {
         self.space.entry_bytes_max().min(crate::limits::JOURNAL_ENTRY_BYTES_MAX)
     }
 
+    /// Whether the frame that is being built has room for an entry of `len` bytes.
+    #[inline]
+    pub(super) fn has_open_frame_for(&self, len: usize) -> bool {
+        self.building.as_ref().is_some_and(|building| building.fits(len))
+    }
+
     /// Whether the files have room for an entry of `len` bytes.
+    #[inline]
     pub(super) fn has_files_for(&self, len: usize) -> bool {
         match &self.building {
             Some(building) if building.fits(len) => true,
@@ -183,6 +198,7 @@ impl<D: Disk> FrameQueue<D> {
 
     /// Whether the queue in memory has room for an entry of `len` bytes. An entry larger than the whole queue is taken while the queue
     /// holds at most one block image, because a batch is pushed right after the image of its block.
+    #[inline]
     pub(super) fn has_queue_for(&self, len: usize) -> bool {
         let pending = self.full_bytes + self.building.as_ref().map_or(0, |b| b.used);
         let is_alone = pending <= 2 * ALIGNMENT_MAX && entry_bytes(len) + 2 * ALIGNMENT_MAX > self.pending_bytes_max;
@@ -192,15 +208,21 @@ impl<D: Disk> FrameQueue<D> {
     /// Puts an entry, for which there is room, into the frame being built, or into frames of its own when it is longer than a frame.
     /// Returns the frame that holds its end. Frames with a `durable` entry in them are made durable at once. Frames up to `written` are on
     /// the device.
+    #[inline]
     pub(super) fn push(&mut self, disk: &D, header: &EntryHeader, data: EntryData<'_>, durable: bool, written: u64) -> u64 {
         let total = data.len() as u32;
         if self.space.fragments(data.len()) == 1 {
-            if !self.building.as_ref().is_some_and(|b| b.fits(data.len())) {
+            if !self.has_open_frame_for(data.len()) {
                 self.begin(disk, FRAME_HEADER_BYTES + entry_bytes(data.len()), written);
             }
             return self.put(disk, header, Fragment { at: 0, total }, data, durable);
         }
-        let first = self.newest() + 1;
+        self.push_fragments(disk, header, data, durable, written)
+    }
+
+    #[cold]
+    fn push_fragments(&mut self, disk: &D, header: &EntryHeader, data: EntryData<'_>, durable: bool, written: u64) -> u64 {
+        let (total, first) = (data.len() as u32, self.newest() + 1);
         let mut at = 0;
         let mut sequence = 0;
         while at < data.len() {
@@ -234,9 +256,14 @@ impl<D: Disk> FrameQueue<D> {
         let mut place = self.space.place(len_min).expect("room was checked");
         let sequence = self.space.last_sequence() + 1;
         let piece = self.shared.as_mut().and_then(|shared| shared.begin(sequence, len_min, place.len_max, written));
+        let mut stale_until = usize::MAX;
         let buffer = if let Some(piece) = piece {
             place.len_max = piece.len();
             FrameBuffer::Shared(piece)
+        } else if let Some((spare, used)) = self.spare.take().filter(|(spare, _)| spare.bytes().len() == len_min) {
+            self.unshared = sequence;
+            stale_until = used;
+            FrameBuffer::Own(spare)
         } else {
             self.unshared = sequence;
             let capacity = self.buffer_hint.next_power_of_two().max(len_min).min(place.len_max);
@@ -247,6 +274,7 @@ impl<D: Disk> FrameQueue<D> {
             due: began + buffer.gathers().0,
             buffer,
             used: FRAME_HEADER_BYTES,
+            stale_until,
             sum: EntriesSum::default(),
             place,
             sequence,
@@ -259,21 +287,23 @@ impl<D: Disk> FrameQueue<D> {
         place
     }
 
+    #[inline]
     fn put(&mut self, disk: &D, header: &EntryHeader, fragment: Fragment, data: EntryData<'_>, durable: bool) -> u64 {
         let building = self.building.as_mut().expect("a frame is being built");
         let end = building.used + entry_bytes(data.len());
         assert!(end <= building.place.len_max, "an entry ends at {end}, the frame at {}", building.place.len_max);
         let capacity = building.buffer.bytes().len();
         if end > capacity {
-            let capacity = (capacity * 2).max(self.space.padded(end)).min(building.place.len_max);
+            let capacity = (capacity * 2).max(self.buffer_hint.next_power_of_two()).max(self.space.padded(end)).min(building.place.len_max);
             let mut larger = FrameBuffer::of_process(disk, self.huge.as_ref(), capacity);
             larger.bytes_mut()[..building.used].copy_from_slice(&building.buffer.bytes()[..building.used]);
             tally!(copied, building.used);
             building.buffer = larger;
+            building.stale_until = usize::MAX;
         }
         let bytes = building.buffer.bytes_mut();
         let is_streamed = bytes.len() >= COLD_BUFFER_BYTES && data.len() >= STREAMED_BYTES_MIN;
-        let copy = if is_streamed { streaming::copy } else { <[u8]>::copy_from_slice };
+        let copy = |to: &mut [u8], from: &[u8]| if is_streamed { streaming::copy(to, from) } else { to.copy_from_slice(from) };
         frame::put_entry(&mut bytes[building.used..], header, fragment, data, copy);
         // Other entries are still in the caches when the frame is sealed.
         if is_streamed {
@@ -321,7 +351,8 @@ impl<D: Disk> FrameQueue<D> {
         self.full_bytes -= building.used;
         let len = self.space.padded(building.used);
         building.buffer.shorten(len);
-        building.buffer.bytes_mut()[building.used..].fill(0);
+        building.buffer.bytes_mut()[building.used..building.stale_until.clamp(building.used, len)].fill(0);
+        debug_assert!(is_zero(&building.buffer.bytes()[building.used..]), "the padding has bytes of an earlier frame");
         let header = FrameHeader {
             journal: identity.journal,
             generation: identity.generation,
@@ -337,6 +368,7 @@ impl<D: Disk> FrameQueue<D> {
         let sealed = Sealed {
             sequence: building.sequence,
             place: building.place,
+            used: building.used,
             entries: building.entries,
             data_bytes: building.data_bytes,
             durable: building.durable,
@@ -347,7 +379,12 @@ impl<D: Disk> FrameQueue<D> {
     }
 }
 
+fn is_zero(bytes: &[u8]) -> bool {
+    bytes.chunks(512).all(|chunk| chunk == &[0; 512][..chunk.len()])
+}
+
 impl<D: Disk> Building<D> {
+    #[inline]
     fn fits(&self, len: usize) -> bool {
         self.used + entry_bytes(len) <= self.place.len_max
     }

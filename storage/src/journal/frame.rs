@@ -59,6 +59,7 @@ pub(super) struct Fragment {
 }
 
 /// Bytes that an entry with `len` bytes of data takes in a frame.
+#[inline]
 pub(super) fn entry_bytes(len: usize) -> usize {
     ENTRY_HEADER_BYTES + len.next_multiple_of(ENTRY_ALIGNMENT)
 }
@@ -69,8 +70,12 @@ pub(super) fn fragment_bytes_max(frame_bytes_max: usize) -> usize {
 }
 
 /// Writes an entry or a fragment at the start of `out`, which has room for `entry_bytes(data.len())`. `copy` moves its data.
-pub(super) fn put_entry(out: &mut [u8], header: &EntryHeader, fragment: Fragment, data: EntryData<'_>, copy: fn(&mut [u8], &[u8])) {
-    let (head, mut body) = out[..entry_bytes(data.len())].split_at_mut(ENTRY_HEADER_BYTES);
+#[inline(always)]
+pub(super) fn put_entry(out: &mut [u8], header: &EntryHeader, fragment: Fragment, data: EntryData<'_>, copy: impl Fn(&mut [u8], &[u8])) {
+    let entry = &mut out[..entry_bytes(data.len())];
+    // The padding is in the last word. What follows overwrites the rest of that.
+    *entry.last_chunk_mut().expect("it has a header") = [0; ENTRY_ALIGNMENT];
+    let (head, mut body) = entry.split_at_mut(ENTRY_HEADER_BYTES);
     head.copy_from_slice(&entry_head(header, fragment, data.len()));
     for part in data.0 {
         let place;
@@ -78,9 +83,9 @@ pub(super) fn put_entry(out: &mut [u8], header: &EntryHeader, fragment: Fragment
         copy(place, part);
         tally!(copied, part.len());
     }
-    body.fill(0);
 }
 
+#[inline]
 fn entry_head(header: &EntryHeader, fragment: Fragment, len: usize) -> [u8; ENTRY_HEADER_BYTES] {
     let mut head = [0; ENTRY_HEADER_BYTES];
     head[0..16].copy_from_slice(&header.partition.topic.0);

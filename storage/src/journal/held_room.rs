@@ -85,6 +85,7 @@ impl<D: Disk> Journal<D> {
 
 impl<D: Disk> Inner<D> {
     /// As `check_room`, but leaves the held room alone.
+    #[inline(always)]
     pub(super) fn check_free_room(&self, state: &mut State<D>, bytes: usize) -> StorageResult<()> {
         self.check_room(state, bytes)?;
         let held = if planted!(BindingWithoutRoom) { 0 } else { state.held_bytes };

@@ -236,6 +236,7 @@ impl<D: Disk> Journal<D> {
     }
 
     /// Whether a push of `bytes` bytes of data would succeed at this moment. Reserves nothing.
+    #[inline]
     pub fn try_reserve(&self, bytes: usize) -> bool {
         self.0.check_free_room(&mut self.0.state.borrow_mut(), bytes).is_ok()
     }
@@ -268,6 +269,7 @@ impl<D: Disk> Journal<D> {
     }
 
     /// Whether what was pushed under `ticket`, and all before it, is there after the end of this process.
+    #[inline]
     pub fn outlives_process(&self, ticket: Ticket) -> bool {
         let state = self.0.state.borrow();
         let written = state.marks.written();
@@ -456,11 +458,19 @@ impl<D: Disk> Inner<D> {
     }
 
     /// Checks that an entry of `bytes` bytes can be taken; claims another file for it if necessary.
+    #[inline(always)]
     fn check_room(&self, state: &mut State<D>, bytes: usize) -> StorageResult<()> {
         self.config.poison.check()?;
         if state.closed || state.ended {
             return Err(StorageError::Closed);
         }
+        if !state.frames.has_open_frame_for(bytes) {
+            self.check_files(state, bytes)?;
+        }
+        if state.frames.has_queue_for(bytes) { Ok(()) } else { Err(StorageError::Full) }
+    }
+
+    fn check_files(&self, state: &mut State<D>, bytes: usize) -> StorageResult<()> {
         let bytes_max = state.frames.entry_bytes_max();
         if bytes as u64 > bytes_max {
             return Err(StorageError::EntryTooLarge { bytes: bytes as u64, bytes_max });
@@ -472,7 +482,7 @@ impl<D: Disk> Inner<D> {
             }
             return Err(StorageError::Full);
         }
-        if state.frames.has_queue_for(bytes) { Ok(()) } else { Err(StorageError::Full) }
+        Ok(())
     }
 
     fn check_alive(&self, state: &State<D>) -> StorageResult<()> {
@@ -481,6 +491,7 @@ impl<D: Disk> Inner<D> {
     }
 
     /// Whether the flusher should make room.
+    #[inline]
     fn is_low(&self, state: &State<D>) -> bool {
         let space = &state.frames.space;
         state.space_refused || space.bytes_used() * 2 >= space.bytes_limit()

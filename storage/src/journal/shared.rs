@@ -96,6 +96,7 @@ impl SharedFrames {
     }
 
     /// The first `used` bytes of the newest frame hold `entries` entries: from now on they outlive the process.
+    #[inline]
     pub(super) fn publish(&self, sequence: u64, used: usize, entries: u32) {
         debug_assert_eq!(self.frames.back().map(|frame| frame.sequence), Some(sequence));
         self.memory.word(word_of(sequence) + 2).store((used as u64) << 32 | u64::from(entries), Ordering::Release);

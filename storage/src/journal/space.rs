@@ -85,11 +85,13 @@ impl Space {
     }
 
     /// Bytes on the disk of a frame with `used` bytes of header and entries.
+    #[inline]
     pub(super) fn padded(&self, used: usize) -> usize {
         used.next_multiple_of(self.alignment)
     }
 
     /// Number of frames for an entry of `len` bytes. With 1, the entry shares a frame with others.
+    #[inline]
     pub(super) fn fragments(&self, len: usize) -> usize {
         if FRAME_HEADER_BYTES + entry_bytes(len) <= self.frame_bytes_max {
             1
@@ -171,6 +173,7 @@ impl Space {
         self.head_slot * self.file_bytes + self.head_position
     }
 
+    #[inline]
     pub(super) fn bytes_used(&self) -> u64 {
         self.position() - self.released_position
     }

@@ -76,19 +76,6 @@ fn poll_part<T>(part: &mut Option<impl Future<Output = StorageResult<T>> + Unpin
     Ok(())
 }
 
-/// The frame in a buffer that the shard's ring can write.
-fn for_ring<D: Disk>(disk: &D, frame: FrameBuffer<D>) -> D::Buffer {
-    match frame {
-        FrameBuffer::Own(buffer) => buffer,
-        FrameBuffer::Huge(piece) | FrameBuffer::Shared(piece) => {
-            let mut buffer = disk.buffer_for_overwrite(piece.len());
-            buffer.bytes_mut().copy_from_slice(piece.bytes());
-            tally!(copied, piece.len());
-            buffer
-        }
-    }
-}
-
 /// Tells everybody that nothing completes any more, also when the writer's future is dropped.
 struct End<'a, D: Disk>(&'a Inner<D>);
 
@@ -112,14 +99,13 @@ struct Taken<D: Disk> {
 /// The counted references through which a worker lends frames to the disk. They are kept, so that a small frame costs no allocation.
 struct Lent<D: Disk> {
     own: Option<Rc<D::Buffer>>,
+    /// The bytes of `own` before its padding.
+    own_used: usize,
     shared: Option<Rc<Piece>>,
 }
 
-/// A small frame costs less to copy than to hand to a write thread, and its buffer is kept until the next frame.
+/// A small frame is not worth a write thread, and its buffer is kept until the next frame.
 const SMALL_FRAME_BYTES: usize = 64 * 1024;
-
-/// Up to this size a copy costs less than the allocations of a write from a `Piece`.
-const COPIED_FRAME_BYTES: usize = 16 * 1024;
 
 impl<D: Disk> Lent<D> {
     fn release(&mut self) {
@@ -131,14 +117,15 @@ impl<D: Disk> Lent<D> {
     }
 }
 
-fn lend<T>(kept: &mut Option<Rc<T>>, value: T) -> Rc<T> {
+/// Also returns the value before, if nobody else has it.
+fn lend<T>(kept: &mut Option<Rc<T>>, value: T) -> (Rc<T>, Option<T>) {
     if let Some(counted) = kept
         && let Some(place) = Rc::get_mut(counted)
     {
-        *place = value;
-        return Rc::clone(counted);
+        let last = std::mem::replace(place, value);
+        return (Rc::clone(counted), Some(last));
     }
-    Rc::clone(kept.insert(Rc::new(value)))
+    (Rc::clone(kept.insert(Rc::new(value))), None)
 }
 
 /// How a frame becomes durable.
@@ -154,7 +141,7 @@ enum DurableBy {
 
 impl<D: Disk> Inner<D> {
     async fn work_on_frames<F: FnMut(Ticket)>(&self, on_complete: &RefCell<F>) -> StorageResult<()> {
-        let mut lent = Lent { own: None, shared: None };
+        let mut lent = Lent { own: None, own_used: 0, shared: None };
         loop {
             let next = self.frames.until(|| self.take_frame());
             let Some(Taken { frame, buffer, durable_by }) = next.await? else {
@@ -227,21 +214,22 @@ impl<D: Disk> Inner<D> {
         let in_flight = JournalIo::begin();
         let target = if durable_by == DurableBy::Write { &file.frames } else { &file.plain };
         // The ring saves the way to another thread. But a kernel worker completes its writes, and waits for a CPU behind those who read.
-        let by_ring = durable_by == DurableBy::Write && !self.disk.reads_backlog();
-        let write = match (durable_by, buffer) {
-            (_, FrameBuffer::Huge(piece) | FrameBuffer::Shared(piece)) if by_ring && piece.len() > COPIED_FRAME_BYTES => {
-                file.frames.write_piece_at(lend(&mut lent.shared, piece), position).await.map(|()| Duration::ZERO)
-            }
-            (_, buffer) if by_ring => {
-                file.frames.write_at(lend(&mut lent.own, for_ring(&self.disk, buffer)), position).await.map(|()| Duration::ZERO)
-            }
+        let by_ring = match durable_by {
+            DurableBy::Write => !self.disk.reads_backlog(),
             // Nobody waits for it, and a write thread would take the CPU from the shard twice.
-            (DurableBy::Flush, buffer) if !frame.durable && !frame.awaited && len <= SMALL_FRAME_BYTES as u64 => {
-                file.plain.write_at(lend(&mut lent.own, for_ring(&self.disk, buffer)), position).await.map(|()| Duration::ZERO)
+            DurableBy::Flush => !frame.durable && !frame.awaited && len <= SMALL_FRAME_BYTES as u64,
+            DurableBy::WriteAndFlush => false,
+        };
+        let write = match buffer {
+            FrameBuffer::Own(buffer) if by_ring => {
+                target.write_at(self.lend_own(lent, frame, buffer), position).await.map(|()| Duration::ZERO)
             }
-            (_, FrameBuffer::Own(buffer)) => target.write_now(lend(&mut lent.own, buffer), position, sync).await,
-            (_, FrameBuffer::Huge(piece) | FrameBuffer::Shared(piece)) => {
-                target.write_piece_now(lend(&mut lent.shared, piece), position, sync).await
+            FrameBuffer::Own(buffer) => target.write_now(self.lend_own(lent, frame, buffer), position, sync).await,
+            FrameBuffer::Huge(piece) | FrameBuffer::Shared(piece) if by_ring => {
+                target.write_piece_at(lend(&mut lent.shared, piece).0, position).await.map(|()| Duration::ZERO)
+            }
+            FrameBuffer::Huge(piece) | FrameBuffer::Shared(piece) => {
+                target.write_piece_now(lend(&mut lent.shared, piece).0, position, sync).await
             }
         };
         drop(in_flight);
@@ -268,6 +256,14 @@ impl<D: Disk> Inner<D> {
             write_ns,
             flush_ns,
         })
+    }
+
+    /// Leaves the buffer of the worker's last frame to the next one that is built, if it had a single block.
+    fn lend_own(&self, lent: &mut Lent<D>, frame: &Sealed, buffer: D::Buffer) -> Rc<D::Buffer> {
+        let used = std::mem::replace(&mut lent.own_used, frame.used);
+        let (counted, last) = lend(&mut lent.own, buffer);
+        self.state.borrow_mut().frames.spare = last.filter(|last| last.bytes().len() == self.disk.alignment()).map(|last| (last, used));
+        counted
     }
 
     /// Waits for the part of the writer that prepares files, which may not have heard of this frame yet.

@@ -34,16 +34,22 @@ impl LeaderEpochs {
     }
 
     /// Epoch of the newest entry, -1 when there is none.
+    #[inline]
     pub fn latest(&self) -> LeaderEpoch {
         self.entries.last().map_or(LeaderEpoch::NONE, |e| e.epoch)
     }
 
     /// Notes that a batch at `offset` has `epoch`. Epochs that are not newer than the latest change nothing (batches without an
     /// epoch have -1).
+    #[inline(always)]
     pub fn observe(&mut self, epoch: LeaderEpoch, offset: Offset) {
-        if epoch <= self.latest() {
-            return;
+        if epoch > self.latest() {
+            self.begin(epoch, offset);
         }
+    }
+
+    #[cold]
+    fn begin(&mut self, epoch: LeaderEpoch, offset: Offset) {
         // An epoch without records is replaced by the next one that starts at the same offset.
         while self.entries.last().is_some_and(|e| e.start_offset >= offset) {
             self.entries.pop();

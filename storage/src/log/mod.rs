@@ -261,10 +261,11 @@ impl<D: Disk> Log<D> {
     /// The synchronous, ordered part: checks, assigns offsets, puts the bytes into the tail and the journal's frame. On an error nothing
     /// was written.
     pub fn append(&self, batch: &ValidBatch, ctx: AppendContext) -> Result<Appended, AppendError> {
-        let store = self.0.store()?;
-        let appended = appender::append(&self.0, &store, batch, &ctx)?;
-        if self.0.config.borrow().durability != DurabilityClass::Durable {
-            self.0.advance_ack_end();
+        let log = &*self.0;
+        let store = log.store()?;
+        let appended = appender::append(log, &store, batch, &ctx)?;
+        if log.config.borrow().durability != DurabilityClass::Durable {
+            log.advance_ack_end();
         }
         Ok(appended)
     }
@@ -285,11 +286,13 @@ impl<D: Disk> Log<D> {
     }
 
     /// First offset a client may read.
+    #[inline]
     pub fn log_start_offset(&self) -> Offset {
         self.0.state.borrow().log_start
     }
 
     /// Offset after the last batch.
+    #[inline]
     pub fn log_end_offset(&self) -> Offset {
         self.0.state.borrow().log_end()
     }
@@ -305,6 +308,13 @@ impl<D: Disk> Log<D> {
         self.0.state.borrow().ack_progress.ack_end()
     }
 
+    /// The log start, the acknowledged end and the log end.
+    #[inline]
+    pub fn offsets(&self) -> (Offset, Offset, Offset) {
+        let state = self.0.state.borrow();
+        (state.log_start, state.ack_progress.ack_end(), state.log_end())
+    }
+
     /// The high watermark as of the last checkpoint, never below the log start; what the broker starts from.
     pub fn recovered_high_watermark(&self) -> Offset {
         let state = self.0.state.borrow();
@@ -312,6 +322,7 @@ impl<D: Disk> Log<D> {
     }
 
     /// Sets the high watermark that the next checkpoint saves. Reads return the batches above it as memory, never as file spans.
+    #[inline]
     pub fn set_high_watermark(&self, offset: Offset) {
         let mut state = self.0.state.borrow_mut();
         state.high_watermark = offset;
@@ -437,6 +448,7 @@ impl<D: Disk> Log<D> {
 
 impl<D: Disk> LogInner<D> {
     /// The store, while it lives.
+    #[inline]
     pub(crate) fn store(&self) -> Result<Rc<ShardLogs<D>>, StorageError> {
         self.store.upgrade().ok_or(StorageError::Closed)
     }
@@ -472,6 +484,7 @@ impl<D: Disk> LogInner<D> {
     }
 
     /// Moves the acknowledged end as far as it may go and reports it to the callback.
+    #[inline]
     fn advance_ack_end(&self) {
         let advanced = {
             let mut state = self.state.borrow_mut();
@@ -485,6 +498,7 @@ impl<D: Disk> LogInner<D> {
         }
     }
 
+    #[inline]
     fn report_ack_end(&self, end: Offset) {
         let callback = self.on_ack_end.borrow().clone();
         if let Some(callback) = callback {

@@ -174,6 +174,7 @@ impl ProducerTable {
     }
 
     /// Notes the high watermark.
+    #[inline]
     pub fn settle(&mut self, high_watermark: Offset) {
         if let Some(transactions) = &mut self.transactions {
             transactions.settle(high_watermark);
@@ -181,6 +182,7 @@ impl ProducerTable {
     }
 
     /// The open transaction of a producer.
+    #[inline]
     pub fn open_transaction(&self, id: ProducerId) -> Option<Transaction> {
         self.transactions.as_ref()?.open_of(id)
     }
@@ -214,6 +216,7 @@ impl ProducerTable {
     }
 
     /// Whether a batch of this producer can be recorded without forgetting another producer.
+    #[inline]
     pub fn has_room_for(&self, id: ProducerId) -> bool {
         self.producers.len() < PRODUCERS_MAX || self.producers.contains_key(&id)
     }
@@ -224,6 +227,7 @@ impl ProducerTable {
     }
 
     /// Decides about any batch of a client.
+    #[inline]
     pub fn check_as(&self, batch: &ProducerBatch, is_transactional: bool) -> Result<ProducerVerdict, ProducerError> {
         // KIP-360: a producer without state (new, expired, deleted) may start with any sequence.
         let Some(producer) = self.producers.get(&batch.producer_id) else { return Ok(ProducerVerdict::Append) };
@@ -266,6 +270,7 @@ impl ProducerTable {
 
     /// Records any batch of the log, with the content of a marker; never refuses. `header` has the offset and the time that the batch has
     /// in the log. True if the table has changed.
+    #[inline]
     pub fn observe(&mut self, header: &BatchHeader, marker: Option<EndTransactionMarker>, now_ms: i64, producers_max: usize) -> bool {
         let (base_offset, batch) = (Offset::new(header.base_offset), producer_batch(header));
         if let Some(batch) = &batch {
@@ -308,6 +313,7 @@ impl ProducerTable {
     }
 
     /// The entry of a producer that was just seen with this epoch.
+    #[inline(always)]
     fn touch(&mut self, id: ProducerId, epoch: ProducerEpoch, now_ms: i64, producers_max: usize) -> &mut Producer {
         if self.producers.len() >= producers_max && !self.producers.contains_key(&id) {
             self.forget_idlest((self.producers.len() + 1 - producers_max).max(producers_max / 16), i64::MAX);
@@ -323,6 +329,7 @@ impl ProducerTable {
 
     /// Records the sequences of an appended batch, whose greatest timestamp is `timestamp_ms`; never refuses. `producers_max` bounds the
     /// table: beyond it the longest idle sixteenth of those without an open transaction is forgotten.
+    #[inline]
     pub fn apply(&mut self, batch: &ProducerBatch, base_offset: Offset, timestamp_ms: i64, now_ms: i64, producers_max: usize) {
         let producer = self.touch(batch.producer_id, batch.epoch, now_ms, producers_max);
         if producer.marks.len() == BATCHES_KEPT {

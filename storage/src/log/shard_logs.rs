@@ -215,6 +215,7 @@ impl<D: Disk> ShardLogs<D> {
     }
 
     /// Notes an append: its log is dirty and waits for its ticket; with `for_write` the acknowledgement waits until the frame is written.
+    #[inline]
     pub(crate) fn note_append(&self, log: &Rc<LogInner<D>>, ticket: Ticket, end_offset: Offset, bytes: usize, for_write: bool) {
         self.space.accepted(bytes as u64);
         if self.memory.appended(bytes as u64) {

@@ -134,6 +134,7 @@ impl LogState {
     }
 
     /// Offset after the last batch.
+    #[inline]
     pub fn log_end(&self) -> Offset {
         self.segments.active().next_offset
     }
@@ -178,6 +179,7 @@ impl LogState {
     }
 
     /// The last stable offset with this high watermark.
+    #[inline]
     pub fn stable_below(&self, high_watermark: Offset) -> Offset {
         let Some(first) = self.producers.transactions().and_then(|all| all.first_unstable()) else { return high_watermark };
         let first = if planted!(StableOffsetOneTooHigh) { first.next() } else { first };
@@ -293,6 +295,7 @@ impl LogState {
     }
 
     /// Moves the acknowledged end as far as the marks allow; returns it if it has moved.
+    #[inline]
     pub fn advance_ack_end(&mut self) -> Option<Offset> {
         let (durable_end, log_end) = (self.durable_end, self.log_end());
         self.ack_progress.advance(durable_end, log_end)

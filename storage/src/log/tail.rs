@@ -54,6 +54,7 @@ pub struct TailChunk {
 
 impl TailChunk {
     /// Position after its last batch.
+    #[inline]
     pub fn end(&self) -> u32 {
         self.origin + self.memory.len() as u32
     }
@@ -82,6 +83,7 @@ pub struct Tail {
 impl Tail {
     /// Makes sure that the newest chunk takes `bytes` at `position` of the segment. `Ok(true)` when a chunk was added (with `id`), `Err`
     /// when the budget has no room for one.
+    #[inline]
     pub fn reserve(
         &mut self,
         pool: &ChunkPool,
@@ -98,6 +100,17 @@ impl Tail {
         {
             return Ok(false);
         }
+        self.add_chunk(pool, id, (segment_base, position), bytes, chunk_bytes_max).map(|()| true)
+    }
+
+    fn add_chunk(
+        &mut self,
+        pool: &ChunkPool,
+        id: u64,
+        (segment_base, position): (Offset, u32),
+        bytes: usize,
+        chunk_bytes_max: usize,
+    ) -> Result<(), NoRoom> {
         let doubled = self.chunks.back().map_or(CHUNK_BYTES_MIN, |last| last.memory.capacity().saturating_mul(2));
         let usual = doubled.min(chunk_bytes_max);
         let lead = if usual.max(bytes) >= LARGE_CHUNK_BYTES { position as usize % ALIGNMENT_MIN } else { 0 };
@@ -111,10 +124,11 @@ impl Tail {
         let sums =
             self.chunks.back().filter(|last| last.segment_base == segment_base).map(|last| last.sums.continued()).unwrap_or_default();
         self.chunks.push_back(TailChunk { id, segment_base, start: position, origin: position - lead as u32, batches, memory, sums });
-        Ok(true)
+        Ok(())
     }
 
     /// Copies a batch after those of the newest chunk. `reserve` has made the room.
+    #[inline]
     pub fn push(&mut self, batch: TailBatch, bytes: EntryData<'_>) {
         let chunk = self.chunks.back_mut().expect("reserved before");
         for part in bytes.0 {
@@ -188,6 +202,7 @@ impl Tail {
     }
 
     /// First offset held.
+    #[inline]
     pub fn first_offset(&self) -> Option<Offset> {
         self.chunks.front().and_then(|c| c.batches.first()).map(|b| b.base_offset)
     }
@@ -198,6 +213,7 @@ impl Tail {
     }
 
     /// Batches from the one that contains `offset` (or the first after it) on, each with its segment's base offset.
+    #[inline]
     pub fn batches_from_offset(&self, offset: Offset) -> impl Iterator<Item = (Offset, &TailBatch)> {
         // Most readers want the newest batch.
         let newest = self.chunks.back().and_then(|c| c.batches.last().map(|b| (b.base_offset..b.next_offset, c.batches.len() - 1)));
@@ -217,6 +233,7 @@ impl Tail {
         self.batches_from(chunk, batch)
     }
 
+    #[inline]
     fn batches_from(&self, mut chunk: usize, mut batch: usize) -> impl Iterator<Item = (Offset, &TailBatch)> {
         std::iter::from_fn(move || {
             loop {
@@ -238,6 +255,7 @@ impl Tail {
     }
 
     /// As `slices`, without allocating.
+    #[inline]
     pub fn shares(&self, segment_base: Offset, from: u32, to: u32) -> impl Iterator<Item = Slice> {
         self.pieces(segment_base, from, to).map(|(chunk, start, end)| chunk.memory.share(start..end))
     }
@@ -264,6 +282,7 @@ impl Tail {
         })
     }
 
+    #[inline]
     fn pieces(&self, segment_base: Offset, from: u32, to: u32) -> impl Iterator<Item = (&TailChunk, usize, usize)> {
         let is_in_newest = self.chunks.back().is_some_and(|c| (c.segment_base, c.start) <= (segment_base, from));
         let first = if is_in_newest {

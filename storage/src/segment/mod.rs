@@ -126,6 +126,7 @@ impl Segment {
     }
 
     /// Notes a batch put at the end.
+    #[inline]
     pub fn add_batch(
         &mut self,
         bytes: u32,
@@ -195,6 +196,7 @@ impl SegmentIndex {
     }
 
     /// Notes a batch that starts at `at`.
+    #[inline]
     pub fn add_batch(&mut self, at: OffsetEntry, bytes: u32, base_offset: Offset, max_timestamp_ms: i64, interval_bytes: u32) {
         // Only a batch after a huge gap is beyond 31 bits. It is alone in its segment and is found without an entry.
         let fits = at.relative_offset <= i32::MAX as u32;

@@ -28,11 +28,13 @@ impl SegmentSet {
     }
 
     /// The segment that is appended to.
+    #[inline]
     pub fn active(&self) -> &Segment {
         self.segments.back().expect("a set is never empty")
     }
 
     /// The segment that is appended to.
+    #[inline]
     pub fn active_mut(&mut self) -> &mut Segment {
         self.segments.back_mut().expect("a set is never empty")
     }

@@ -101,6 +101,7 @@ impl SpaceGuard {
     }
 
     /// Whether a client's append of this many bytes may be taken, beside `unflushed` bytes that were.
+    #[inline]
     pub(crate) fn admits(&self, bytes: u64, unflushed: u64) -> bool {
         if self.refused.get() {
             return false;
@@ -120,6 +121,7 @@ impl SpaceGuard {
     }
 
     /// An append was taken.
+    #[inline]
     pub(crate) fn accepted(&self, bytes: u64) {
         self.budget.set(self.budget.get().saturating_sub(bytes));
     }

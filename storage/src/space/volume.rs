@@ -104,6 +104,7 @@ impl Volume {
     }
 
     /// Fails while it is offline or hangs.
+    #[inline]
     pub fn check(&self) -> StorageResult<()> {
         self.poison.check()?;
         if self.hangs() {

@@ -203,7 +203,7 @@ impl DiskFile for GlommioFile {
     async fn write_piece_at(&self, piece: Rc<Piece>, position: u64) -> IoResult<()> {
         let _watched = self.0.disk.calls.begin(Work::Write);
         self.0.check_aligned(IoOp::Write, position, piece.len())?;
-        let written = self.0.file.write_parts_at(piece.clone(), position).await;
+        let written = self.0.file.write_bytes_at(Rc::clone(&piece), Piece::bytes, position).await;
         self.count_write(match written {
             Ok(done) => self.0.write_rest(piece.bytes(), position, done).await,
             Err(error) => Err(self.0.error(IoOp::Write, Some(position), error)),

@@ -118,6 +118,7 @@ pub fn plan(state: &LogState, request: &ReadRequest, hint: Option<&ScanHint>, pr
 }
 
 /// Whether the log has this offset and a read of it is answered from the tail.
+#[inline]
 pub(in crate::log) fn is_from_memory(state: &LogState, offset: Offset, prefer: Prefer) -> bool {
     let is_held =
         !state.deleted && state.tail.first_offset().is_some_and(|first| (first.max(state.log_start)..state.log_end()).contains(&offset));
@@ -134,6 +135,7 @@ fn is_flushed(state: &LogState, offset: Offset) -> bool {
 }
 
 /// Passes the ranges of the answer to `found`, in order and one per segment. Returns the offset after them.
+#[inline]
 pub(in crate::log) fn from_memory(state: &LogState, request: &ReadRequest, mut found: impl FnMut(SegmentRange)) -> Offset {
     let mut range: Option<SegmentRange> = None;
     let mut next_offset = request.offset;

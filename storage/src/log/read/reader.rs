@@ -33,6 +33,7 @@ pub enum Reader {
 }
 
 /// Reads without waiting, when the answer is in memory.
+#[inline]
 pub(in crate::log) fn read_cached<D: Disk>(log: &Rc<LogInner<D>>, request: ReadRequest, mut found: impl FnMut(Slice)) -> Option<Offset> {
     let prefer = prefer(&*log.store().ok()?);
     let state = log.state.borrow();

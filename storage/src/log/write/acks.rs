@@ -61,6 +61,7 @@ impl<D: Disk> Default for Acks<D> {
 
 impl<D: Disk> Acks<D> {
     /// Adds an append that ends at `end_offset` and waits for the frame `ticket` to be durable, and with `for_write` to be written.
+    #[inline]
     pub(crate) fn push(&self, ticket: Ticket, log: &Rc<LogInner<D>>, end_offset: Offset, for_write: bool) {
         self.durable.push(ticket, log, end_offset);
         if for_write {
@@ -162,6 +163,7 @@ impl<D: Disk> Default for Pending<D> {
 
 impl<D: Disk> Pending<D> {
     /// Adds an append that ends at `end_offset` and waits for the frame `ticket`.
+    #[inline]
     fn push(&self, ticket: Ticket, log: &Rc<LogInner<D>>, end_offset: Offset) {
         let mut queue = self.queue.borrow_mut();
         match queue.back_mut() {

@@ -54,6 +54,7 @@ pub struct Placement {
 }
 
 /// Makes the decision.
+#[inline]
 pub fn plan(view: &AppendView<'_>, header: &BatchHeader, ctx: &AppendContext) -> Result<AppendPlan, AppendError> {
     let bytes = header.size_bytes();
     let config = view.config;
@@ -112,6 +113,7 @@ pub fn plan(view: &AppendView<'_>, header: &BatchHeader, ctx: &AppendContext) ->
 }
 
 /// The sequence numbers of an idempotent producer's batch; control batches have none.
+#[inline]
 pub fn producer_batch(header: &BatchHeader) -> Option<ProducerBatch> {
     let idempotent = header.producer_id >= 0 && header.base_sequence >= 0 && !header.attributes.is_control();
     idempotent.then_some(ProducerBatch {
@@ -130,6 +132,7 @@ struct RollQuestion {
     now_ms: i64,
 }
 
+#[inline]
 fn must_roll(view: &AppendView<'_>, batch: &RollQuestion) -> bool {
     let (config, active) = (view.config, view.active);
     if active.size == 0 {
@@ -150,6 +153,7 @@ fn must_roll(view: &AppendView<'_>, batch: &RollQuestion) -> bool {
 }
 
 /// The amount by which a segment's age limit is reduced: evenly spread over `0..segment.jitter.ms`, always the same for one segment.
+#[inline]
 fn jitter_ms(config: &LogConfig, salt: u64, base_offset: Offset) -> i64 {
     let most = config.segment_jitter_ms.min(config.roll_ms());
     if most == 0 {
@@ -163,6 +167,7 @@ fn jitter_ms(config: &LogConfig, salt: u64, base_offset: Offset) -> i64 {
 }
 
 /// Looks at the header's base and max timestamps: the records in between are not looked at without decompressing.
+#[inline]
 fn check_timestamps(config: &LogConfig, header: &BatchHeader, now_ms: i64) -> Result<(), AppendError> {
     let min_ms = now_ms.saturating_sub(config.timestamp_before_max_ms);
     let max_ms = now_ms.saturating_add(config.timestamp_after_max_ms);

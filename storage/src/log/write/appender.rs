@@ -37,7 +37,8 @@ pub(in crate::log) fn append<D: Disk>(
 ) -> Result<Appended, AppendError> {
     store.volume.check()?;
     let may_widen = |bytes| bytes <= store.config.widening_bytes_max && bytes <= log.config.borrow().max_message_bytes as usize;
-    if ctx.origin.is_replica() || may_widen(batch.size_bytes()) {
+    // Every bound takes a block.
+    if batch.size_bytes() > ALIGNMENT_MIN && (ctx.origin.is_replica() || may_widen(batch.size_bytes())) {
         widen_for(log, store, batch.size_bytes());
     }
     store.memory.reuse_a_slab();
@@ -217,6 +218,7 @@ fn try_append<D: Disk>(log: &Rc<LogInner<D>>, store: &ShardLogs<D>, batch: &Vali
 }
 
 /// Whether `flush.messages` or `flush.ms` ask for a flush of this batch, which its class does not.
+#[inline(always)]
 fn flush_due(state: &mut LogState, config: &LogConfig, place: &Placement, now_ms: i64) -> bool {
     let records = place.next_offset - place.base_offset;
     state.ack_progress.flush_due(records, now_ms, config.flush_messages, config.flush_ms)
@@ -236,9 +238,9 @@ fn duplicate(state: &LogState, mark: &BatchMark) -> Appended {
 }
 
 /// The header of the batch with its offset, its epoch and, with `LogAppendTime`, its time.
+#[inline(always)]
 fn stamped_header(batch: &ValidBatch, place: &Placement) -> [u8; HEADER_BYTES] {
-    let mut header = [0; HEADER_BYTES];
-    header.copy_from_slice(&batch.bytes()[..HEADER_BYTES]);
+    let mut header = *batch.bytes().first_chunk().expect("a valid batch has a header");
     if let Some(now_ms) = place.log_append_time_ms {
         // The checksum covers the timestamps, so this needs the whole batch in one piece.
         let mut copy = batch.bytes().to_vec();
@@ -262,6 +264,7 @@ struct Pushed {
 }
 
 /// Whether a batch gets its journal entry later.
+#[inline(always)]
 fn is_loose<D: Disk>(store: &ShardLogs<D>, state: &mut LogState, class: DurabilityClass, bytes: usize, now_ms: i64) -> bool {
     let mut pace = store.bulk.pace.borrow_mut();
     // A larger batch would often find no room, and then wait for two flushes.
@@ -277,6 +280,7 @@ fn is_loose<D: Disk>(store: &ShardLogs<D>, state: &mut LogState, class: Durabili
 }
 
 /// The bytes of the active segment that are not acknowledged yet.
+#[inline(never)]
 fn waiting_bytes(state: &LogState) -> usize {
     let (active, ack_end) = (state.segments.active(), state.ack_progress.ack_end());
     let first = (ack_end < active.next_offset).then(|| state.tail.batches_from_offset(ack_end.max(active.base_offset)).next());
@@ -284,6 +288,7 @@ fn waiting_bytes(state: &LogState) -> usize {
 }
 
 /// Pushes the batch to the journal.
+#[inline(always)]
 fn push<D: Disk>(
     store: &ShardLogs<D>,
     state: &mut LogState,
@@ -291,7 +296,7 @@ fn push<D: Disk>(
     data: EntryData<'_>,
     (class, after): (DurabilityClass, AckAfter),
 ) -> Result<Pushed, StorageError> {
-    let image = push_image(store, state, entry, after)?;
+    let image = if state.image_needed { push_image(store, state, entry, after)? } else { None };
     let ticket = store.journal.push_as(entry, data, after)?;
     store.bulk.journaled_bytes.update(|all| all + data.len() as u64);
     let is_safe = class == DurabilityClass::Replicated && !matches!(after, AckAfter::Write(_)) && store.journal.outlives_process(ticket);
@@ -299,6 +304,7 @@ fn push<D: Disk>(
 }
 
 /// Leaves the batch to the binder. Unless the arena takes it, it is acknowledged when it is durable, whatever its class.
+#[inline(never)]
 fn push_loose<D: Disk>(
     log: &Rc<LogInner<D>>,
     store: &ShardLogs<D>,

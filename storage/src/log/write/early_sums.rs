@@ -29,12 +29,16 @@ impl EarlySums {
     }
 
     /// A batch was appended at this position. A loose one is hashed whatever its size, because its entry will need the sums.
+    #[inline]
     pub(in crate::log) fn extend(&mut self, at: u32, batch: EntryData<'_>, is_loose: bool) {
-        let [head, rest] = batch.0;
         let is_large = is_loose || batch.len() >= LARGE_BATCH_BYTES;
-        if !is_large && self.begun.is_none() {
-            return;
+        if is_large || self.begun.is_some() {
+            self.hash(at, batch, is_large);
         }
+    }
+
+    fn hash(&mut self, at: u32, batch: EntryData<'_>, is_large: bool) {
+        let [head, rest] = batch.0;
         let rest_at = at + head.len() as u32;
         let end = rest_at + rest.len() as u32;
         let (pages, last_page) = rest.split_at(rest.len().saturating_sub(end as usize % ALIGNMENT_MIN));

@@ -56,7 +56,7 @@ impl Pace {
     }
 
     /// Whether a batch is to be loose, although its acknowledgement then waits for the segment's flush.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn is_for_placing(&mut self, batch: Arrival, streak: &mut Streak, now: impl Fn() -> Duration) -> bool {
         let bytes = batch.bytes.max(std::mem::take(&mut self.announced));
         let run_bytes = match (self.setting, batch.class) {
