@@ -122,11 +122,13 @@ impl StageStamps {
     }
 
     /// Ends a stage and charges it the time since the last mark. Times before the last mark charge nothing.
+    #[inline]
     pub fn mark(&mut self, stage: Stage, now_us: u64) {
-        let spent = now_us.saturating_sub(self.last_us);
-        let slot = &mut self.spent_us[stage as usize];
-        *slot = slot.saturating_add(u32::try_from(spent).unwrap_or(u32::MAX));
-        self.last_us = self.last_us.max(now_us);
+        if now_us > self.last_us {
+            let slot = &mut self.spent_us[stage as usize];
+            *slot = slot.saturating_add(u32::try_from(now_us - self.last_us).unwrap_or(u32::MAX));
+            self.last_us = now_us;
+        }
     }
 
     /// Charges a stage a part of the time between the last mark and `now_us`.
@@ -135,6 +137,7 @@ impl StageStamps {
     }
 
     /// Moves time that was charged to one stage to another.
+    #[inline]
     pub fn shift(&mut self, from: Stage, to: Stage, us: u64) {
         let us = u32::try_from(us).unwrap_or(u32::MAX).min(self.spent_us(from));
         self.spent_us[from as usize] -= us;
@@ -143,6 +146,7 @@ impl StageStamps {
 
     /// Charges a stage the time for which the records of a fetch could not be read. That is a part of its `park`; if it is more, the
     /// request counts from so much earlier.
+    #[inline]
     pub fn backdate(&mut self, stage: Stage, us: u32) {
         let before_us = u64::from(us.saturating_sub(self.spent_us(Stage::Park))).min(self.start_us);
         self.shift(Stage::Park, stage, us.into());
@@ -151,6 +155,7 @@ impl StageStamps {
     }
 
     /// Call before a request is parked. If it was parked before, it was not ready then, so no wait for its shard has delayed it so far.
+    #[inline]
     pub fn park_again(&mut self) {
         if self.spent_us(Stage::Park) > 0 {
             self.shift(Stage::ShardWait, Stage::Park, u64::MAX);
@@ -179,7 +184,11 @@ impl StageStamps {
     }
 
     /// The shard that the request counts on: the owner, unless the shard of its connection has taken most of a long time.
+    #[inline]
     pub fn shard(&self, of_connection: u16) -> u16 {
+        if self.place.is_none_or(|(_, owner)| owner == of_connection) {
+            return of_connection;
+        }
         let own = [Stage::SocketWait, Stage::ShardWait, Stage::Decode, Stage::Send].map(|stage| u64::from(self.spent_us(stage)));
         let own_us = own.iter().sum::<u64>() - u64::from(self.owner_wait_us);
         let all_us = self.active_us().saturating_sub(self.spent_us(Stage::OrderWait).into());
@@ -193,6 +202,7 @@ impl StageStamps {
 
     /// Uses the times of a part of this request that ran elsewhere, if it ended later than the others. Of concurrent parts, the slowest one
     /// counts, because the response waited for it.
+    #[inline]
     pub fn adopt(&mut self, part: &StageStamps) {
         if part.last_us >= self.last_us {
             let own_wait_us = self.spent_us(Stage::ShardWait) - self.owner_wait_us;

@@ -97,6 +97,7 @@ impl Layout {
     }
 
     /// The owner shard. Other nodes compute it too, so it is part of the protocol between nodes.
+    #[inline]
     pub fn owner(self, partition: TopicPartition) -> ShardId {
         let id = u128::from_be_bytes(partition.topic.0);
         // Ids are usually random. Multiplying both halves also distributes similar ids.

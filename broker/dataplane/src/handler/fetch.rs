@@ -6,36 +6,44 @@
 //! A consumer that names its rack may read from a follower there (KIP-392). Fetches with a replica id return NOT_LEADER_OR_FOLLOWER,
 //! because followers use the port between nodes.
 //! With `read_committed` a partition ends at its last stable offset and lists the aborted transactions, which the client leaves out.
+//!
+//! A request is a [`Fetching`], not a future. `net/connection/fetching.rs` keeps one that waits.
 
 mod answer;
 mod asked;
 mod budget;
 mod owners;
 mod parking;
+mod rights;
 mod rows;
 mod subscription;
 
+use std::future::poll_fn;
 use std::rc::Rc;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
+use coreline_wire::api::ApiKey;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::message::fetch::FetchRequest;
 
-use self::answer::without_topics;
-use self::asked::Asking;
+use self::answer::Answering;
+use self::asked::Asked;
 use self::owners::{Gathering, Terms};
-use self::parking::Parking;
+pub(crate) use self::parking::Parking;
 use self::rows::{Row, Rows};
 use self::subscription::Subscription;
-use super::listed::Listed;
+use crate::config::authorization::Mode;
 use crate::error::HandlerError;
-use crate::fetch_session::{FetchContext, SessionError, TopicKey};
+use crate::fetch_session::{FINAL_EPOCH, FetchContext, SessionError};
 use crate::limits;
 use crate::metadata::MetadataImage;
-use crate::partition::messages::Fetched;
-use crate::request::{HandlerResult, RequestContext, Response};
-use crate::runtime::yield_budget::Pace;
-use crate::security::gate::Gate;
+use crate::partition::own_watch::OwnWatch;
+use crate::partition::unreadable::Waited;
+use crate::request::reply::Reply;
+use crate::request::{HandlerResult, RequestContext};
+use crate::runtime::yield_budget::PolledPace;
 use crate::shard::Shard;
 use crate::stage::Stage;
 use crate::time;
@@ -47,146 +55,250 @@ const SESSION_VERSION_MIN: i16 = 7;
 /// The isolation level that hides open and aborted transactions.
 pub const READ_COMMITTED: i8 = 1;
 
-/// What a connection keeps from one fetch to the next.
-struct Kept {
+/// The fetches of one connection: [`Fetching::of`], [`Fetching::decode`], [`Fetching::poll`] until it is ready, [`Fetching::reply`].
+pub(crate) struct Fetching {
     subscription: Subscription,
-    parking: Option<Parking>,
+    own_watch: Box<dyn OwnWatch>,
+    step: Step,
+    /// How far the present step has come.
+    at: usize,
+    pace: PolledPace,
+    asked: Asked,
+    context: FetchContext,
+    /// That of the session in the request.
+    epoch: i32,
+    /// The metadata when a request for a new session came, in which its topics have their names.
+    first_image: Option<Arc<MetadataImage>>,
+    terms: Terms,
+    rows: Rows,
+    gathering: Gathering,
+    answering: Answering,
+    /// Set from the time that the outcome is known.
+    reply: Option<Box<Reply>>,
 }
 
-/// Handles a fetch request.
-pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
-    let version = ctx.api_version;
-    let (mut topics, mut forgotten) = (Listed::default(), Listed::default());
-    let mut request = FetchRequest::decode_into(&body, version, &mut topics, &mut forgotten)
-        .map_err(|e| HandlerError::close(format!("malformed Fetch: {e}")))?;
-    if body.len() > limits::PATIENT_FETCH_BYTES_MAX {
-        request.max_wait_ms = request.max_wait_ms.min(500);
-    }
-    ctx.mark(Stage::Decode);
-    let (image, gate) = (shard.image(), shard.gate(ctx));
-    let epoch = if version >= SESSION_VERSION_MIN { request.session_epoch } else { crate::fetch_session::FINAL_EPOCH };
-    // Another user's session does not exist for this one.
-    let is_own = gate.is_off() || shard.sessions.borrow().is_open_to(request.session_id, ctx.principal().name());
-    let session_id = if is_own { request.session_id } else { 0 };
-    let mut context = match shard.sessions.borrow_mut().begin(session_id, epoch, version >= TOPIC_ID_VERSION_MIN, time::now_ms()) {
-        Ok(context) => context,
-        Err(error) => return Ok(refusal(error, version)),
-    };
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Step {
+    /// `asked.rs`
+    Asking,
+    /// `rights.rs`
+    Authorizing,
+    /// `owners.rs`
+    Gathering,
+    /// A right may have ended during the wait: all partitions get a row, and are authorized again.
+    Widening,
+    Reauthorizing,
+    /// `answer.rs`
+    Telling,
+    Encoding,
+    Settling {
+        was_told: bool,
+    },
+    /// With `is_kept` the subscription serves the next fetch.
+    Done {
+        is_kept: bool,
+    },
+}
 
-    // Only a fetch that runs to its end puts it back, so it is never found half changed.
-    let kept = ctx.connection.fetched.take().and_then(|(_, kept)| kept.downcast::<Kept>().ok());
-    let new = || Box::new(Kept { subscription: Subscription::new(shard.id, Rc::clone(&shard.consumers)), parking: None });
-    let mut kept = kept.unwrap_or_else(new);
-    let Kept { subscription, parking } = &mut *kept;
-    let mut asking = Asking::new(shard, ctx, &image, &request, subscription);
-    if let FetchContext::Incremental { session_id } = context {
-        context = match asking.changes((session_id, epoch), &topics, &forgotten).await {
-            Ok(context) => context,
-            Err(error) => return Ok(refusal(error, version)),
+impl Fetching {
+    /// What the last fetch of a connection has left. Only one that runs to its end puts it back, so it is never found half changed.
+    #[inline]
+    pub(crate) fn of(shard: &Shard, ctx: &RequestContext) -> Box<Fetching> {
+        ctx.connection.fetched.take().and_then(|(_, kept)| kept.downcast().ok()).unwrap_or_else(|| Fetching::new(shard))
+    }
+
+    #[cold]
+    fn new(shard: &Shard) -> Box<Fetching> {
+        Box::new(Fetching {
+            subscription: Subscription::new(shard.id, Rc::clone(&shard.consumers)),
+            own_watch: Rc::clone(&shard.partitions).own_watch(),
+            step: Step::Asking,
+            at: 0,
+            pace: PolledPace::default(),
+            asked: Asked::default(),
+            context: FetchContext::Sessionless,
+            epoch: FINAL_EPOCH,
+            first_image: None,
+            terms: Terms::default(),
+            rows: Rows::default(),
+            gathering: Gathering::default(),
+            answering: Answering::default(),
+            reply: None,
+        })
+    }
+
+    /// Takes the body of a request.
+    pub(crate) fn decode(&mut self, shard: &Shard, ctx: &RequestContext, body: Bytes) -> Result<(), HandlerError> {
+        let version = ctx.api_version;
+        let request = FetchRequest::decode_into(&body, version, &mut self.asked.wanted, &mut self.asked.forgotten);
+        let request = request.as_ref().map_err(|error| HandlerError::close(format!("malformed Fetch: {error}")))?;
+        ctx.mark(Stage::Decode);
+        self.terms = terms(shard, ctx, request, body.len());
+        self.pace = PolledPace::default();
+        self.epoch = if version >= SESSION_VERSION_MIN { request.session_epoch } else { FINAL_EPOCH };
+        match self.begin_session(shard, ctx, request.session_id) {
+            Ok(context) => {
+                self.first_image = (context == FetchContext::Full).then(|| shard.image());
+                self.context = context;
+                self.begin_asking(shard, ctx, request, body);
+                self.step = Step::Asking;
+            }
+            Err(error) => {
+                self.asked.clear();
+                self.refuse(ctx, error);
+                self.step = Step::Done { is_kept: true };
+            }
+        }
+        Ok(())
+    }
+
+    #[inline]
+    fn begin_session(&self, shard: &Shard, ctx: &RequestContext, session_id: i32) -> Result<FetchContext, SessionError> {
+        let sessions = &mut *shard.sessions.borrow_mut();
+        // Another user's session does not exist for this one.
+        let is_own = shard.authorizer.borrow().mode == Mode::Off || sessions.is_open_to(session_id, ctx.principal().name());
+        // Only a session that goes on notes the time.
+        let now_ms = if self.epoch > 0 { time::now_ms() } else { 0 };
+        sessions.begin(if is_own { session_id } else { 0 }, self.epoch, ctx.api_version >= TOPIC_ID_VERSION_MIN, now_ms)
+    }
+
+    /// When it has to be polled without a wake-up, on the clock of `monotonic_us`. It also has to be when the broker stops.
+    #[inline]
+    pub(crate) fn deadline_us(&self) -> u64 {
+        if self.gathering.is_parked() { self.terms.deadline_us } else { u64::MAX }
+    }
+
+    /// Goes as far as it can.
+    pub(crate) fn poll(&mut self, shard: &Rc<Shard>, ctx: &RequestContext, cx: &mut Context<'_>) -> Poll<Result<(), HandlerError>> {
+        loop {
+            self.step = match self.step {
+                Step::Asking => match ready!(self.ask(shard, ctx, cx)) {
+                    Ok(()) if self.has_rights_to_check(shard) => Step::Authorizing,
+                    Ok(()) => Step::Gathering,
+                    Err(error) => {
+                        self.refuse(ctx, error);
+                        Step::Done { is_kept: false }
+                    }
+                },
+                Step::Authorizing => ready!(self.authorize(shard, ctx, cx).map(|()| Step::Gathering)),
+                Step::Gathering => {
+                    ready!(self.gather(shard, ctx, cx))?;
+                    self.locate_time(shard, ctx);
+                    if self.may_have_lost_rights(shard) { Step::Widening } else { self.first_of_answer(shard, ctx) }
+                }
+                Step::Widening => ready!(self.widen(shard, cx).map(|()| Step::Reauthorizing)),
+                Step::Reauthorizing => {
+                    ready!(self.authorize(shard, ctx, cx));
+                    self.first_of_answer(shard, ctx)
+                }
+                Step::Telling => ready!(self.tell_session(shard, ctx, cx).map(|()| Step::Encoding)),
+                Step::Encoding => ready!(self.encode(shard, ctx, cx).map(|()| self.first_after_answer(true))),
+                Step::Settling { was_told } => ready!(self.settle(shard, was_told, cx)).map(|()| Step::Done { is_kept: true })?,
+                Step::Done { .. } => return Poll::Ready(Ok(())),
+            };
+            self.at = 0;
+        }
+    }
+
+    #[inline]
+    fn first_of_answer(&mut self, shard: &Shard, ctx: &RequestContext) -> Step {
+        if shard.quotas.active() && throttled(shard, ctx, &self.rows.all) {
+            // No records and no new session; an existing session is not changed.
+            self.answer_without_topics(ctx, ErrorCode::None, self.rows.session_id.unwrap_or(0));
+            return self.first_after_answer(false);
+        }
+        self.begin_telling(shard, ctx)
+    }
+
+    #[inline]
+    fn first_after_answer(&self, was_told: bool) -> Step {
+        let subscription = &self.subscription;
+        let is_bounded =
+            subscription.session.is_some_and(|(id, _)| id != 0) || subscription.entries.len() <= limits::WATCHED_PARTITIONS_MAX;
+        if is_bounded && !subscription.is_mostly_empty() { Step::Settling { was_told } } else { Step::Done { is_kept: false } }
+    }
+
+    #[cold]
+    fn refuse(&mut self, ctx: &RequestContext, error: SessionError) {
+        let code = match error {
+            SessionError::IdNotFound => ErrorCode::FetchSessionIdNotFound,
+            SessionError::InvalidEpoch => ErrorCode::InvalidFetchSessionEpoch,
+            SessionError::TopicIdMix => ErrorCode::FetchSessionTopicIdError,
         };
-    } else {
-        asking.all(&topics).await;
-    }
-    let mut rows = asking.rows(&gate, &context).await;
-    let terms = terms(shard, ctx, &request);
-    // A long poll does not keep the receive buffer.
-    drop((body, request, topics, forgotten));
-    let checks_rights = !subscription.basis.is_follower;
-    if checks_rights && !gate.is_off() {
-        authorize(&gate, &image, subscription, &mut rows.all).await;
+        self.answer_without_topics(ctx, code, 0);
     }
 
-    Gathering::new(shard, subscription, &mut rows).long_poll(ctx, terms, parking).await?;
-    locate_time(shard, ctx, subscription, &rows.all);
-    // A right may have ended during the wait.
-    let now = shard.gate(ctx);
-    if checks_rights && now.is_on() && !now.is_same(&gate) {
-        Box::pin(authorize_all(shard, &now, &image, subscription, &mut rows)).await;
+    /// The response of a request that is ready. The rest is left to the connection's next fetch.
+    #[inline]
+    pub(crate) fn reply(mut self: Box<Self>, ctx: &RequestContext, throttle_ms: u64) -> Result<Box<Reply>, HandlerError> {
+        let mut reply = self.reply.take().expect("the request is ready");
+        if throttle_ms > 0 {
+            // It is the first field.
+            let field = i32::try_from(throttle_ms).unwrap_or(i32::MAX).to_be_bytes();
+            reply.fields[Reply::head_bytes(ApiKey::Fetch, ctx)..][..field.len()].copy_from_slice(&field);
+        }
+        reply.seal(ApiKey::Fetch, ctx)?;
+        if self.step == (Step::Done { is_kept: true }) {
+            self.rows.clear();
+            self.first_image = None;
+            ctx.connection.fetched.replace(Some((ctx.received_at, self)));
+        }
+        Ok(reply)
     }
-    let is_throttled = shard.quotas.active() && throttled(shard, ctx, &rows.all);
-    let response = if is_throttled {
-        // No records and no new session; an existing session is not changed.
-        without_topics(ErrorCode::None, if let FetchContext::Incremental { session_id } = context { session_id } else { 0 }, version)
-    } else {
-        let session_id = answer::tell_session(shard, ctx, &image, subscription, &rows.all, (&context, epoch)).await;
-        answer::encode(shard, ctx, subscription, &mut rows.all, session_id).await
-    };
-    let is_bounded = subscription.session.is_some_and(|(id, _)| id != 0) || subscription.entries.len() <= limits::WATCHED_PARTITIONS_MAX;
-    if is_bounded && !subscription.is_mostly_empty() {
-        Gathering::new(shard, subscription, &mut rows).settle(!is_throttled).await?;
-        ctx.connection.fetched.replace(Some((ctx.received_at, kept)));
+
+    /// Lets the partition whose records have waited longest, or else has most, stand for the request.
+    #[inline]
+    fn locate_time(&self, shard: &Shard, ctx: &RequestContext) {
+        let (mut heaviest, mut most, mut disk_us) = (None, (0, 0), 0);
+        for Row { target, owner, fetched, .. } in &self.rows.all {
+            let Ok(partition) = target else { continue };
+            let waited = if fetched.bytes > 0 { fetched.waited } else { Waited::default() };
+            let weight = (fetched.disk_us + waited.total_us(), fetched.bytes);
+            disk_us += fetched.disk_us;
+            if weight >= most {
+                heaviest = Some((*partition, *owner, waited));
+                most = weight;
+            }
+        }
+        let any = || {
+            let partition = self.subscription.entries.iter().rev().find_map(|(_, entry)| entry.target.ok())?;
+            Some((partition, shard.owners.of(partition), Waited::default()))
+        };
+        let Some((partition, owner, waited)) = heaviest.or_else(any) else { return };
+        let stamps = &mut *ctx.stamps_mut();
+        stamps.locate(partition, owner.0, waited.follower.filter(|_| waited.follower_us > 0));
+        if most.0 > 0 {
+            stamps.shift(Stage::Validate, Stage::DiskRead, disk_us);
+            stamps.backdate(Stage::JournalWait, waited.disk_us);
+            stamps.backdate(Stage::ReplicaWait, waited.follower_us);
+            stamps.backdate(Stage::TransactionWait, waited.transaction_us);
+        }
     }
-    Ok(response)
 }
 
-fn refusal(error: SessionError, version: i16) -> Response {
-    let code = match error {
-        SessionError::IdNotFound => ErrorCode::FetchSessionIdNotFound,
-        SessionError::InvalidEpoch => ErrorCode::InvalidFetchSessionEpoch,
-        SessionError::TopicIdMix => ErrorCode::FetchSessionTopicIdError,
-    };
-    without_topics(code, 0, version)
+/// Handles a fetch request for a caller without a connection.
+pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
+    let (mut fetching, mut parking) = (Fetching::of(shard, ctx), Parking::new(shard));
+    fetching.decode(shard, ctx, body)?;
+    poll_fn(|cx| {
+        let polled = fetching.poll(shard, ctx, cx);
+        parking.wake_at_stop(cx.waker());
+        parking.wake_by(fetching.deadline_us(), cx.waker());
+        polled
+    })
+    .await?;
+    Ok(fetching.reply(ctx, 0)?.into_body(ApiKey::Fetch, ctx))
 }
 
-fn terms(shard: &Shard, ctx: &RequestContext, request: &FetchRequest) -> Terms {
+#[inline]
+fn terms(shard: &Shard, ctx: &RequestContext, request: &FetchRequest, request_bytes: usize) -> Terms {
     let mut max_bytes = request.max_bytes.clamp(0, shard.config.fetch_max_bytes);
     if shard.quotas.active() {
         let most = shard.quotas.fetch_bytes_max(ctx.quota_client());
         max_bytes = max_bytes.min(i32::try_from(most).unwrap_or(i32::MAX));
     }
-    let deadline_us = ctx.marked_us() + request.max_wait_ms.max(0) as u64 * 1000;
-    Terms { min_bytes: request.min_bytes.min(max_bytes), max_bytes, deadline_us }
-}
-
-/// Lets the partition whose records have waited longest, or else has most, stand for the request.
-fn locate_time(shard: &Shard, ctx: &RequestContext, subscription: &Subscription, rows: &[Row]) {
-    let read = rows.iter().filter_map(|row| Some((row.target.ok()?, &row.fetched)));
-    let waited = |fetched: &Fetched| if fetched.bytes > 0 { fetched.waited } else { Default::default() };
-    let weight = |(_, fetched): &(_, &Fetched)| (fetched.disk_us + waited(fetched).total_us(), fetched.bytes);
-    let heaviest = read.clone().max_by_key(weight).map(|(partition, fetched)| (partition, waited(fetched)));
-    let any = || subscription.entries.iter().rev().find_map(|(_, entry)| Some((entry.target.ok()?, Default::default())));
-    let Some((partition, waited)) = heaviest.or_else(any) else { return };
-    ctx.stamp(|stamps| {
-        stamps.locate(partition, shard.owners.of(partition).0, waited.follower.filter(|_| waited.follower_us > 0));
-        stamps.shift(Stage::Validate, Stage::DiskRead, read.map(|(_, fetched)| fetched.disk_us).sum());
-        stamps.backdate(Stage::JournalWait, waited.disk_us);
-        stamps.backdate(Stage::ReplicaWait, waited.follower_us);
-        stamps.backdate(Stage::TransactionWait, waited.transaction_us);
-    });
-}
-
-/// Turns the rows of topics that the client may not read into errors, and drops what was read for them.
-async fn authorize(gate: &Gate<'_>, image: &MetadataImage, subscription: &mut Subscription, rows: &mut [Row]) {
-    let (mut pace, mut rest) = (Pace::new(), rows);
-    while let Some(first) = rest.first() {
-        pace.steps(2).await;
-        let topic = &subscription.entries[first.slot].key.0;
-        let refusal = match topic {
-            TopicKey::Name(name) => gate.topic_refusal(name, false),
-            TopicKey::Id(id) => image.topic_name(*id).and_then(|name| gate.topic_refusal(name, true)),
-        };
-        let count = rest.iter().take_while(|row| subscription.entries[row.slot].key.0 == *topic).count();
-        let of_topic = rest.split_off_mut(..count).expect("they were just counted");
-        let Some(code) = refusal else { continue };
-        for row in of_topic {
-            (row.target, row.fetched, row.is_unread) = (Err(code), Fetched::failed(code), false);
-            subscription.unwatch(row.slot);
-            subscription.locate(row.slot, Err(code));
-        }
-    }
-}
-
-/// The same for all partitions, also those without news.
-async fn authorize_all(shard: &Shard, gate: &Gate<'_>, image: &MetadataImage, subscription: &mut Subscription, rows: &mut Rows) {
-    let mut pace = Pace::new();
-    for slot in 0..subscription.entries.capacity() {
-        pace.step().await;
-        if let Some(fetched) = subscription.entries.get(slot).filter(|entry| entry.row.is_none()).map(answer::presumed) {
-            rows.put(subscription, slot, fetched);
-        }
-    }
-    rows.sort(shard, subscription);
-    authorize(gate, image, subscription, &mut rows.all).await;
+    let wait_ms = if request_bytes > limits::PATIENT_FETCH_BYTES_MAX { request.max_wait_ms.min(500) } else { request.max_wait_ms };
+    Terms { min_bytes: request.min_bytes.min(max_bytes), max_bytes, deadline_us: ctx.marked_us() + wait_ms.max(0) as u64 * 1000 }
 }
 
 /// Counts the bytes of the response and the time of the request; true if the quota requires to withhold the records (KIP-219).

@@ -1,41 +1,69 @@
-//! `Listed`: the topics and partitions of a Produce or Fetch request, decoded into two flat lists.
+//! `Listed`: the topics and partitions of a Produce or Fetch request, decoded into two flat lists, and a place in them.
+
+use std::ops::Range;
 
 use coreline_wire::TopicId;
-use coreline_wire::message::Listing;
-use coreline_wire::primitive::WireString;
 
-use crate::spare::List;
+use crate::limits::SPARE_LIST_BYTES;
 
 /// A topic by name or by id, with the number of its partitions in the request.
+#[derive(Clone)]
 pub(super) struct ListedTopic {
-    pub(super) name: WireString,
+    /// A place in the body of the request.
+    pub(super) name: Range<usize>,
     pub(super) id: TopicId,
     pub(super) partitions: usize,
 }
 
-/// See the module documentation. Topics without partitions are left out.
-#[derive(Default)]
-pub(super) struct Listed<P: 'static> {
-    pub(super) topics: List<ListedTopic>,
-    pub(super) partitions: List<P>,
+/// See the head of the file. Topics without partitions are left out.
+pub(super) struct Listed<R> {
+    pub(super) topics: Vec<ListedTopic>,
+    pub(super) rows: Vec<R>,
 }
 
-impl<P> Listed<P> {
-    /// Each topic with its partitions.
-    pub(super) fn by_topic(&self) -> impl Iterator<Item = (&ListedTopic, &[P])> {
-        let mut rest = &*self.partitions;
-        self.topics.iter().map_while(move |topic| Some((topic, rest.split_off(..topic.partitions)?)))
+impl<R> Default for Listed<R> {
+    fn default() -> Self {
+        Listed { topics: Vec::new(), rows: Vec::new() }
     }
 }
 
-impl<P: 'static> Listing<P> for Listed<P> {
-    fn topic(&mut self, name: WireString, id: TopicId, partitions: usize) {
+impl<R> Listed<R> {
+    #[inline]
+    pub(super) fn add_topic(&mut self, name: Range<usize>, id: TopicId, partitions: usize) {
         if partitions > 0 {
             self.topics.push(ListedTopic { name, id, partitions });
         }
     }
 
-    fn partition(&mut self, partition: P) {
-        self.partitions.push(partition);
+    #[inline]
+    pub(super) fn clear(&mut self) {
+        self.topics.clear();
+        self.rows.clear();
+        self.topics.shrink_to(SPARE_LIST_BYTES / size_of::<ListedTopic>());
+        self.rows.shrink_to(SPARE_LIST_BYTES / size_of::<R>());
+    }
+}
+
+/// How far a pass over the rows has come.
+#[derive(Default)]
+pub(super) struct Cursor {
+    pub(super) topic: usize,
+    pub(super) row: usize,
+    /// The rows of that topic that are behind it.
+    pub(super) done: usize,
+}
+
+impl Cursor {
+    /// Moves past a row. True if that was the last of its topic.
+    #[inline]
+    pub(super) fn advance(&mut self, partitions: usize) -> bool {
+        self.row += 1;
+        self.done += 1;
+        let is_last = self.done == partitions;
+        if is_last {
+            self.topic += 1;
+            self.done = 0;
+        }
+        is_last
     }
 }

@@ -27,12 +27,14 @@ impl NamedLeaders {
         self.0.clear();
     }
 
+    /// Passes on [`NamedLeaders::endpoints`].
+    #[inline(always)]
+    pub(super) fn with_endpoints(&self, shard: &Shard, ctx: &RequestContext, write: impl FnOnce(&[NodeEndpoint])) {
+        if self.0.is_empty() { write(&[]) } else { write(&self.endpoints(shard, ctx)) }
+    }
+
     /// The addresses of those that are other nodes, on the listener that the client uses.
-    #[inline]
     pub(super) fn endpoints(&self, shard: &Shard, ctx: &RequestContext) -> Vec<NodeEndpoint> {
-        if self.0.is_empty() {
-            return Vec::new();
-        }
         let endpoint = |id: &BrokerId| {
             let image = shard.image();
             let broker = image.broker(*id)?;

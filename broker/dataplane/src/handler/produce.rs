@@ -10,34 +10,35 @@ mod shares;
 mod topics;
 
 use std::future::poll_fn;
+use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 use coreline_wire::api::ApiKey;
 use coreline_wire::error_code::ErrorCode;
-use coreline_wire::message::Listing;
+use coreline_wire::message::ListingInPlace;
 use coreline_wire::message::produce::{ProduceEncoder, ProducePartition, ProducePartitionResponse, ProduceRequest, RecordError};
 use coreline_wire::primitive::WireString;
-use coreline_wire::{TopicId, TopicPartition, header};
+use coreline_wire::{TopicId, TopicPartition};
 use futures_util::FutureExt;
 
 use self::shares::Shares;
-use super::listed::ListedTopic;
+use super::listed::{Cursor, Listed};
 use super::other_replicas::NamedLeaders;
 use crate::error::HandlerError;
-use crate::limits::SPARE_LIST_BYTES;
-use crate::partition::append::Terms;
+use crate::partition::append::{Stored, Terms};
 use crate::partition::appending::Appends;
 use crate::partition::claim::Claim;
 use crate::partition::messages::{Acks, Appender, ProducePart, Produced};
 use crate::request::handles::Writable;
-use crate::request::{Begun, RequestContext, Response};
+use crate::request::reply::Reply;
+use crate::request::{Begun, RequestContext};
 use crate::runtime::yield_budget::PolledPace;
 use crate::runtime::{busy, clock, planted_delay};
 use crate::shard::Shard;
-use crate::spare::{self, BoxedFuture};
+use crate::spare::BoxedFuture;
 use crate::stage::Stage;
 use crate::time::monotonic_us;
 
@@ -47,21 +48,21 @@ const ZSTD_VERSION_MIN: i16 = 7;
 const ADDING_VERSION_MIN: i16 = 12;
 /// Enough for a topic of a response without its name, or for a partition without an error message.
 const ROW_BYTES: usize = 40;
-/// The size of a response comes before its header.
-const PREFIX_BYTES: usize = 4;
 
-/// One request after another: [`Producing::decode`], [`Producing::poll`] until it is ready, [`Producing::frame`], [`Producing::clear`].
+/// One request after another: [`Producing::decode`], [`Producing::poll`] until it is ready, [`Producing::reply`], [`Producing::clear`].
 pub(crate) struct Producing {
     step: Step,
     terms: Terms,
     /// The answer for all its partitions.
     refusal: Option<ErrorCode>,
-    request_bytes: u64,
-    listed: Listed,
+    body: Option<Bytes>,
+    listed: Listed<Row>,
     /// How far the present step has come.
     cursor: Cursor,
     /// The topic at the cursor.
-    resolved: Option<Result<Writable, Box<Produced>>>,
+    resolved: Result<Writable, Batch>,
+    #[allow(clippy::vec_box, reason = "they come in boxes")]
+    refusals: Vec<Box<Produced>>,
     pace: PolledPace,
     here: Box<dyn Appends>,
     /// The batches that this shard owns, and whether they have no answers yet.
@@ -70,7 +71,8 @@ pub(crate) struct Producing {
     shares: Shares,
     /// How long its messages have waited behind earlier ones.
     unsent_us: u64,
-    response: BytesMut,
+    /// Set while it is being written.
+    reply: Option<Box<Reply>>,
     leaders: NamedLeaders,
     delay: Option<BoxedFuture<()>>,
 }
@@ -83,62 +85,34 @@ enum Step {
     Answering,
 }
 
-/// Topics without partitions are left out.
-#[derive(Default)]
-struct Listed {
-    topics: Vec<ListedTopic>,
-    rows: Vec<Row>,
-}
-
 struct Row {
     index: i32,
+    /// Until the row is resolved.
+    records: Option<Bytes>,
     batch: Batch,
 }
 
 /// Where the batch of a row is.
+#[derive(Clone, Copy)]
 enum Batch {
-    Unresolved(Option<Bytes>),
-    Refused(Box<Produced>),
+    Unresolved,
+    /// At this place among the refusals.
+    Refused(usize),
     /// At this place among those of this shard.
     Here(usize),
     /// In the share with this number.
     There(usize),
 }
 
-#[derive(Default)]
-struct Cursor {
-    topic: usize,
-    row: usize,
-    /// The rows of that topic that are behind it.
-    done: usize,
-}
-
-impl Cursor {
-    /// Moves past a row. True if that was the last of its topic.
+impl ListingInPlace<ProducePartition> for Listed<Row> {
     #[inline]
-    fn advance(&mut self, partitions: usize) -> bool {
-        self.row += 1;
-        self.done += 1;
-        let is_last = self.done == partitions;
-        if is_last {
-            self.topic += 1;
-            self.done = 0;
-        }
-        is_last
-    }
-}
-
-impl Listing<ProducePartition> for Listed {
-    #[inline]
-    fn topic(&mut self, name: WireString, id: TopicId, partitions: usize) {
-        if partitions > 0 {
-            self.topics.push(ListedTopic { name, id, partitions });
-        }
+    fn next_topic(&mut self, _: &Bytes, name: Range<usize>, id: TopicId, partitions: usize) {
+        self.add_topic(name, id, partitions);
     }
 
     #[inline]
-    fn partition(&mut self, partition: ProducePartition) {
-        self.rows.push(Row { index: partition.index, batch: Batch::Unresolved(partition.records) });
+    fn next_partition(&mut self, partition: ProducePartition) {
+        self.rows.push(Row { index: partition.index, records: partition.records, batch: Batch::Unresolved });
     }
 }
 
@@ -148,26 +122,27 @@ impl Producing {
             step: Step::Resolving,
             terms: Terms { acks: Acks::All, timeout_ms: 0, appender: Appender::Client { zstd_allowed: false }, claim: None },
             refusal: None,
-            request_bytes: 0,
+            body: None,
             listed: Listed::default(),
             cursor: Cursor::default(),
-            resolved: None,
+            resolved: Err(Batch::Unresolved),
+            refusals: Vec::new(),
             pace: PolledPace::default(),
             here: Rc::clone(&shard.partitions).appends(),
             batches_here: 0,
             waits_here: false,
             shares: Shares::default(),
             unsent_us: 0,
-            response: BytesMut::new(),
+            reply: None,
             leaders: NamedLeaders::default(),
             delay: None,
         }
     }
 
     /// Takes the body of a request.
-    pub(crate) fn decode(&mut self, shard: &Shard, ctx: &RequestContext, body: &Bytes) -> Result<(), HandlerError> {
+    pub(crate) fn decode(&mut self, shard: &Shard, ctx: &RequestContext, body: Bytes) -> Result<(), HandlerError> {
         let version = ctx.api_version;
-        let request = ProduceRequest::decode_into(body, version, &mut self.listed);
+        let request = ProduceRequest::decode_into(&body, version, &mut self.listed);
         let request = request.map_err(|error| HandlerError::close(format!("malformed Produce: {error}")))?;
         ctx.mark(Stage::Decode);
         let acks = match request.acks {
@@ -177,10 +152,9 @@ impl Producing {
             _ => Err(ErrorCode::InvalidRequiredAcks),
         };
         let id = request.transactional_id.as_deref();
-        let batches =
-            self.listed.rows.iter().filter_map(|row| if let Batch::Unresolved(records) = &row.batch { records.as_ref() } else { None });
+        let batches = self.listed.rows.iter().filter_map(|row| row.records.as_ref());
         self.refusal = topics::transaction_refusal(shard, ctx, id, batches).or(acks.err());
-        self.request_bytes = body.len() as u64;
+        self.body = Some(body);
         self.terms = Terms {
             acks: acks.unwrap_or(Acks::All),
             timeout_ms: request.timeout_ms,
@@ -239,24 +213,25 @@ impl Producing {
     /// Gives each batch to its owner, or refuses it. Yielding is safe, because the connection starts no other request meanwhile.
     #[inline]
     fn resolve(&mut self, shard: &Shard, ctx: &RequestContext, cx: &mut Context<'_>) -> Poll<()> {
+        let body = self.body.as_deref().unwrap_or_default();
         while let Some(topic) = self.listed.topics.get(self.cursor.topic) {
             ready!(self.pace.poll(cx));
-            let refuse = |code, why: Option<&str>| Box::new(Produced::failed(code, why.map(str::to_owned)));
-            let resolved = self.resolved.get_or_insert_with(|| match self.refusal {
-                Some(code) => Err(refuse(code, None)),
-                None => topics::resolve(shard, ctx, topic),
-            });
-            let Row { index, batch } = &mut self.listed.rows[self.cursor.row];
-            let Batch::Unresolved(records) = batch else { unreachable!("a row is resolved once") };
-            *batch = match (resolved, records.take()) {
-                (Err(refusal), _) => Batch::Refused(refusal.clone()),
+            if self.cursor.done == 0 {
+                self.resolved = match self.refusal {
+                    Some(code) => Err(refuse(&mut self.refusals, code, None)),
+                    None => topics::resolve(shard, ctx, body, topic).map_err(|refusal| keep(&mut self.refusals, refusal)),
+                };
+            }
+            let Row { index, records, batch } = &mut self.listed.rows[self.cursor.row];
+            *batch = match (self.resolved, records.take()) {
+                (Err(refused), _) => refused,
                 (Ok(topic), _) if !usize::try_from(*index).is_ok_and(|index| index < topic.partitions) => {
-                    Batch::Refused(refuse(ErrorCode::UnknownTopicOrPartition, None))
+                    refuse(&mut self.refusals, ErrorCode::UnknownTopicOrPartition, None)
                 }
-                (Ok(_), None) => Batch::Refused(refuse(ErrorCode::InvalidRecord, Some("no record batch"))),
+                (Ok(_), None) => refuse(&mut self.refusals, ErrorCode::InvalidRecord, Some("no record batch")),
                 (Ok(topic), Some(records)) => {
                     let partition = TopicPartition { topic: topic.id, partition: *index };
-                    let owner = shard.owners.of(partition);
+                    let owner = if shard.count == 1 { shard.id } else { shard.owners.of(partition) };
                     if owner == shard.id {
                         self.here.add(partition, records);
                         self.batches_here += 1;
@@ -266,9 +241,7 @@ impl Producing {
                     }
                 }
             };
-            if self.cursor.advance(topic.partitions) {
-                self.resolved = None;
-            }
+            self.cursor.advance(topic.partitions);
             self.pace.add(1);
         }
         self.cursor = Cursor::default();
@@ -293,47 +266,48 @@ impl Producing {
     #[inline]
     fn begin_response(&mut self, shard: &Shard, ctx: &RequestContext) {
         if shard.quotas.active() {
-            ctx.track.throttle(shard.quotas.produced(ctx.quota_client(), self.request_bytes));
+            ctx.track.throttle(shard.quotas.produced(ctx.quota_client(), self.body.as_ref().map_or(0, Bytes::len) as u64));
         }
+        let reply = self.reply.insert(Reply::empty());
         if self.terms.acks != Acks::None {
             let topics = &self.listed.topics;
-            let names: usize = topics.iter().map(|topic| topic.name.as_bytes().len()).sum();
-            self.response = spare::buffer(names + (1 + topics.len() + self.listed.rows.len()) * ROW_BYTES);
-            self.response.put_i32(0);
-            header::encode_response_header(&mut self.response, ApiKey::Produce, ctx.api_version, ctx.correlation_id);
-            ProduceEncoder::begin(&mut self.response, ctx.api_version, topics.len());
+            let names: usize = topics.iter().map(|topic| topic.name.len()).sum();
+            reply.begin(ApiKey::Produce, ctx, names + (1 + topics.len() + self.listed.rows.len()) * ROW_BYTES);
+            ProduceEncoder::begin(&mut reply.fields, ctx.api_version, topics.len());
         }
     }
 
     /// Writes the rows of the response.
     #[inline]
     fn answer(&mut self, shard: &Shard, version: i16, cx: &mut Context<'_>) -> Poll<Result<(), HandlerError>> {
-        let mut encoder = ProduceEncoder::resume(&mut self.response, version);
+        let mut encoder = ProduceEncoder::resume(&mut self.reply.as_mut().expect("the response is begun").fields, version);
+        let body = self.body.as_deref().unwrap_or_default();
         while let Some(topic) = self.listed.topics.get(self.cursor.topic) {
             ready!(self.pace.poll(cx));
             let row = &self.listed.rows[self.cursor.row];
-            let outcome = match &row.batch {
-                Batch::Here(at) => self.here.take_answer(*at),
-                Batch::There(share) => {
-                    self.shares.next_answer(*share).unwrap_or_else(|| Produced::failed(ErrorCode::UnknownServerError, None))
-                }
-                Batch::Refused(refusal) => Produced::clone(refusal),
-                Batch::Unresolved(_) => unreachable!("all rows are resolved"),
+            let outcome = match row.batch {
+                Batch::Here(at) => self.here.take_answer(at),
+                Batch::There(share) => Stored::of(self.shares.next_answer(share)),
+                Batch::Refused(at) => Err(self.refusals[at].clone()),
+                Batch::Unresolved => unreachable!("all rows are resolved"),
             };
-            shard.metrics.error(outcome.error.code());
             let is_first = self.cursor.done == 0;
             let is_last = self.cursor.advance(topic.partitions);
             self.pace.add(1);
+            if let Err(refusal) = &outcome {
+                shard.metrics.error(refusal.error.code());
+            }
             if self.terms.acks == Acks::None {
-                match outcome.error {
-                    ErrorCode::None => continue,
-                    error => return Poll::Ready(Err(HandlerError::close(format!("produce with acks=0 failed: {}", error.name())))),
-                }
+                let Err(refusal) = outcome else { continue };
+                return Poll::Ready(Err(HandlerError::close(format!("produce with acks=0 failed: {}", refusal.error.name()))));
             }
             if is_first {
-                encoder.topic_as_asked(&topic.name, topic.id, topic.partitions);
+                encoder.topic_as_asked(&body[topic.name.clone()], topic.id, topic.partitions);
             }
-            encoder.partition(&partition_answer(row.index, outcome, version, &mut self.leaders));
+            match outcome {
+                Ok(stored) => encoder.partition(&stored_answer(row.index, stored)),
+                Err(refusal) => write_refusal(&mut encoder, row.index, *refusal, version, &mut self.leaders),
+            }
             if is_last {
                 encoder.topic_end();
             }
@@ -346,66 +320,89 @@ impl Producing {
         self.terms.acks != Acks::None
     }
 
-    /// The whole response with its size and header; empty if there is none.
+    /// The response; empty if there is none.
     #[inline]
-    pub(crate) fn frame(&mut self, shard: &Shard, ctx: &RequestContext, throttle_ms: u64) -> Result<BytesMut, HandlerError> {
-        let mut frame = std::mem::take(&mut self.response);
+    pub(crate) fn reply(&mut self, shard: &Shard, ctx: &RequestContext, throttle_ms: u64) -> Result<Box<Reply>, HandlerError> {
+        let mut reply = self.reply.take().expect("the request is ready");
         if self.is_answered() {
             let throttle_ms = i32::try_from(throttle_ms).unwrap_or(i32::MAX);
-            ProduceEncoder::resume(&mut frame, ctx.api_version).end(throttle_ms, &self.leaders.endpoints(shard, ctx));
-            let bytes = frame.len() - PREFIX_BYTES;
-            let size = i32::try_from(bytes)
-                .map_err(|_| HandlerError::close(format!("a response of {bytes} bytes exceeds the frame size limit")))?;
-            frame[..PREFIX_BYTES].copy_from_slice(&size.to_be_bytes());
+            let encoder = ProduceEncoder::resume(&mut reply.fields, ctx.api_version);
+            self.leaders.with_endpoints(shard, ctx, |endpoints| encoder.end(throttle_ms, endpoints));
         }
-        Ok(frame)
+        reply.seal(ApiKey::Produce, ctx)?;
+        Ok(reply)
     }
 
     /// Ends the request at any step, and keeps only memory for the next one.
     #[inline]
     pub(crate) fn clear(&mut self) {
-        self.listed.topics.clear();
-        self.listed.rows.clear();
-        self.listed.topics.shrink_to(SPARE_LIST_BYTES / size_of::<ListedTopic>());
-        self.listed.rows.shrink_to(SPARE_LIST_BYTES / size_of::<Row>());
+        self.listed.clear();
         self.here.clear();
-        self.shares.clear();
+        if !self.shares.is_empty() {
+            self.shares.clear();
+        }
+        if !self.refusals.is_empty() {
+            self.refusals = Vec::new();
+        }
         self.leaders.clear();
         self.step = Step::Resolving;
         self.terms.claim = None;
+        self.body = None;
         self.cursor = Cursor::default();
-        self.resolved = None;
         self.pace = PolledPace::default();
         self.batches_here = 0;
         self.waits_here = false;
-        self.response = BytesMut::new();
+        self.reply = None;
         self.delay = None;
     }
 }
 
-#[inline]
-fn partition_answer(index: i32, outcome: Produced, version: i16, leaders: &mut NamedLeaders) -> ProducePartitionResponse {
-    let record_error = |(batch_index, message)| RecordError { batch_index, message: Some(WireString::from(message)) };
+#[cold]
+#[allow(clippy::vec_box, reason = "they come in boxes")]
+fn keep(refusals: &mut Vec<Box<Produced>>, refusal: Box<Produced>) -> Batch {
+    refusals.push(refusal);
+    Batch::Refused(refusals.len() - 1)
+}
+
+#[cold]
+#[allow(clippy::vec_box, reason = "they come in boxes")]
+fn refuse(refusals: &mut Vec<Box<Produced>>, code: ErrorCode, why: Option<&str>) -> Batch {
+    keep(refusals, Box::new(Produced::failed(code, why.map(str::to_owned))))
+}
+
+#[inline(always)]
+fn stored_answer(index: i32, stored: Stored) -> ProducePartitionResponse {
     ProducePartitionResponse {
         index,
-        error_code: outcome.error.for_version(ApiKey::Produce, version),
-        base_offset: outcome.base_offset.get(),
-        log_append_time_ms: outcome.log_append_time_ms,
-        log_start_offset: outcome.log_start_offset.get(),
-        record_errors: if outcome.record_errors.is_empty() {
-            Vec::new()
-        } else {
-            outcome.record_errors.into_iter().map(record_error).collect()
-        },
-        error_message: outcome.message.map(WireString::from),
-        current_leader: outcome.leader.map(|leader| leaders.name(leader)),
+        error_code: ErrorCode::None,
+        base_offset: stored.base_offset.get(),
+        log_append_time_ms: stored.log_append_time_ms,
+        log_start_offset: stored.log_start_offset.get(),
+        record_errors: Vec::new(),
+        error_message: None,
+        current_leader: None,
     }
+}
+
+#[cold]
+fn write_refusal(encoder: &mut ProduceEncoder<'_, Vec<u8>>, index: i32, refusal: Produced, version: i16, leaders: &mut NamedLeaders) {
+    let record_error = |(batch_index, message)| RecordError { batch_index, message: Some(WireString::from(message)) };
+    encoder.partition(&ProducePartitionResponse {
+        index,
+        error_code: refusal.error.for_version(ApiKey::Produce, version),
+        base_offset: refusal.base_offset.get(),
+        log_append_time_ms: refusal.log_append_time_ms,
+        log_start_offset: refusal.log_start_offset.get(),
+        record_errors: refusal.record_errors.into_iter().map(record_error).collect(),
+        error_message: refusal.message.map(WireString::from),
+        current_leader: refusal.leader.map(|leader| leaders.name(leader)),
+    });
 }
 
 /// Runs the ordered part, which appends every batch, and returns the rest as a future. It is for callers without a connection.
 pub async fn begin(shard: &Rc<Shard>, ctx: RequestContext, body: Bytes) -> Begun {
     let (shard, mut producing) = (Rc::clone(shard), Box::new(Producing::new(shard)));
-    if let Err(error) = producing.decode(&shard, &ctx, &body) {
+    if let Err(error) = producing.decode(&shard, &ctx, body) {
         return Begun::Done(Err(error));
     }
     let ordered = poll_fn(|cx| match producing.poll(&shard, &ctx, cx) {
@@ -423,8 +420,6 @@ pub async fn begin(shard: &Rc<Shard>, ctx: RequestContext, body: Bytes) -> Begun
             polled
         });
         rest.await?;
-        let mut frame = producing.frame(&shard, &ctx, 0)?;
-        let head = PREFIX_BYTES + header::response_header_len(ApiKey::Produce, ctx.api_version);
-        Ok(if frame.is_empty() { Response::None } else { Response::Frame(frame.split_off(head)) })
+        Ok(producing.reply(&shard, &ctx, 0)?.into_body(ApiKey::Produce, &ctx))
     })
 }

@@ -48,7 +48,7 @@ fn merge<T: Clone, K: PartialEq>(all: &mut Vec<T>, more: &[T], key: impl Fn(&T) 
     }
 }
 
-fn add_if_any(sum: &mut Option<Buckets>, more: &Option<Buckets>) {
+pub(super) fn add_if_any(sum: &mut Option<Buckets>, more: &Option<Buckets>) {
     match sum {
         Some(sum) => more.iter().for_each(|more| add(sum, more)),
         None => sum.clone_from(more),

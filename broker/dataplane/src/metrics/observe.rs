@@ -47,6 +47,7 @@ impl ShardMetrics {
     }
 
     /// Counts an appended batch.
+    #[inline]
     pub fn appended(&self, topic: TopicId, records: u64, bytes: u64) {
         self.inc(Counter::BatchesAppended);
         self.add(Counter::RecordsAppended, records);
@@ -64,6 +65,7 @@ impl ShardMetrics {
     }
 
     /// The same for several partitions of a topic.
+    #[inline]
     pub(crate) fn fetched_from(&self, topic: TopicId, partitions: u64, bytes: u64) {
         self.add(Counter::BytesFetched, bytes);
         self.traffic(topic, |traffic| {

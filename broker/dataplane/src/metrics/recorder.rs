@@ -13,8 +13,9 @@ use coreline_status::latency::{Api, Scope};
 use coreline_wire::TopicId;
 
 use super::history::{PAUSES_MAX, Pause, Row, SLOWEST_PER_INTERVAL, Sample, Slow};
+use super::shard::Spent;
 use super::watches::Watches;
-use crate::stage::{STAGE_COUNT, Stage, StageStamps};
+use crate::stage::{STAGE_COUNT, StageStamps};
 use crate::time;
 
 /// Who has sent a request. Making one allocates nothing.
@@ -60,10 +61,11 @@ struct Slot {
 
 impl Recorder {
     /// Counts a request. `sender` is called only for one of the slowest, and while a client is watched.
-    pub(super) fn count(&mut self, (shard, api, band): (u16, Api, usize), stamps: &StageStamps, sender: impl Fn() -> Sender) {
+    pub(super) fn count(&mut self, (shard, api): (u16, Api), spent: Spent<'_>, sender: impl Fn() -> Sender) {
+        let Spent { stamps, band, .. } = spent;
         self.begin();
         if !self.watches.is_empty() {
-            self.watches.count((shard, api, band), stamps, &sender);
+            self.watches.count((shard, api), spent, &sender);
         }
         if self.places.len() <= usize::from(shard) {
             self.places.resize(usize::from(shard) + 1, [[0; BANDS]; 2]);
@@ -76,7 +78,7 @@ impl Recorder {
         }
         let row = &mut self.rows[*place as usize - 1];
         row.requests = row.requests.saturating_add(1);
-        Stage::ALL.into_iter().for_each(|stage| row.stage_us[stage as usize] += u64::from(stamps.spent_us(stage)));
+        spent.by_stage().for_each(|(stage, us)| row.stage_us[stage] += us);
 
         let Slowest { slots, times_us, quickest } = &mut self.slowest[api as usize];
         if stamps.active_us() > times_us[*quickest] {
@@ -155,6 +157,7 @@ impl Recorder {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::stage::Stage;
 
     #[test]
     fn the_slowest_are_kept_in_any_order_and_an_idle_shard_has_no_interval() {
@@ -163,7 +166,9 @@ mod tests {
             let mut stamps = StageStamps::start(0);
             stamps.mark(Stage::Flush, us);
             let sender = || Sender { client_id: Some("ü".repeat(999).into()), principal: Principal::ANONYMOUS, peer: ([0; 4], 1).into() };
-            recorder.count((us as u16 % 2, Api::Fetch, 3), &stamps, sender);
+            let mut spent = Spent::of(&stamps);
+            spent.band = 3;
+            recorder.count((us as u16 % 2, Api::Fetch), spent, sender);
         }
         let (sample, _) = recorder.sample(0);
         let mut slowest: Vec<u64> = sample.slowest.iter().map(|slow| slow.stamps.active_us()).collect();

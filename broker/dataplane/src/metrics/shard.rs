@@ -46,10 +46,14 @@ pub struct ShardMetrics {
     stages: RefCell<[Vec<Option<Distribution>>; API_SLOTS]>,
     bands: [RefCell<Option<Box<Bands>>>; BANDED.len()],
     timings: RefCell<Vec<Option<Distribution>>>,
+    /// Polls that count the same in `Timing::Turn` and `Timing::TurnOwn`. A snapshot adds them to both.
+    short_turns: RefCell<Option<Distribution>>,
     /// By task and cause, which are fixed names.
     pauses: RefCell<BTreeMap<(&'static str, &'static str), Option<Distribution>>>,
     /// Traffic by topic. Deleted topics are removed when the metrics are read, and after each deletion.
     topics: RefCell<HashMap<TopicId, Traffic>>,
+    /// The traffic of the last topic that is not in `topics` yet, so that a run of its batches needs no lookup.
+    last_topic: RefCell<Option<(TopicId, Traffic)>>,
     recorder: RefCell<Recorder>,
 }
 
@@ -65,8 +69,10 @@ impl ShardMetrics {
             stages: RefCell::new([const { Vec::new() }; _]),
             bands: [const { RefCell::new(None) }; _],
             timings: RefCell::new(empty(Timing::ALL.len())),
+            short_turns: RefCell::default(),
             pauses: RefCell::default(),
             topics: RefCell::default(),
+            last_topic: RefCell::default(),
             recorder: RefCell::default(),
         }
     }
@@ -115,6 +121,7 @@ impl ShardMetrics {
     }
 
     /// Counts an error code in a response; 0 (no error) is not counted.
+    #[inline]
     pub fn error(&self, code: i16) {
         if code != 0
             && let Some(cell) = usize::try_from(i32::from(code) + 1).ok().and_then(|slot| self.errors.get(slot))
@@ -125,6 +132,19 @@ impl ShardMetrics {
 
     /// Counts a completed request with the time of its stages.
     pub fn request(&self, api: ApiKey, stamps: &StageStamps) {
+        self.count_request(api, Spent::of(stamps));
+    }
+
+    /// [`ShardMetrics::request`] and [`ShardMetrics::sample`].
+    #[inline]
+    pub(crate) fn answered(&self, api: ApiKey, stamps: &StageStamps, sender: impl Fn() -> Sender) {
+        let spent = Spent::of(stamps);
+        self.count_request(api, spent);
+        self.add_sample(api, spent, sender);
+    }
+
+    #[inline(always)]
+    fn count_request(&self, api: ApiKey, spent: Spent<'_>) {
         let slot = api_slot(api);
         self.requests[slot].set(self.requests[slot].get() + 1);
         let precision = if matches!(api, ApiKey::Produce | ApiKey::Fetch) { PRECISE } else { COARSE };
@@ -133,29 +153,32 @@ impl ShardMetrics {
         if mine.is_empty() {
             *mine = empty(SLOTS_PER_API);
         }
-        for stage in Stage::ALL {
-            let spent_us = u64::from(stamps.spent_us(stage));
-            if spent_us > 0 {
-                record(&mut mine[stage as usize], precision, spent_us);
-            }
+        for (stage, us) in spent.by_stage() {
+            record(&mut mine[stage], precision, us);
         }
-        record(&mut mine[STAGE_COUNT], precision, stamps.total_us());
+        record(&mut mine[STAGE_COUNT], precision, spent.stamps.total_us());
         if let Some(banded) = BANDED.iter().position(|b| *b == api) {
-            self.bands[banded].borrow_mut().get_or_insert_with(|| Box::new(Bands([[0; _]; _]))).count(stamps);
+            self.bands[banded].borrow_mut().get_or_insert_with(Bands::new).count(spent);
         }
     }
 
     /// Adds a Produce or Fetch request to the samples of latency.
     pub fn sample(&self, api: ApiKey, stamps: &StageStamps, sender: impl Fn() -> Sender) {
+        self.add_sample(api, Spent::of(stamps), sender);
+    }
+
+    #[inline]
+    fn add_sample(&self, api: ApiKey, spent: Spent<'_>, sender: impl Fn() -> Sender) {
         let api = match api {
             ApiKey::Produce => Api::Produce,
             ApiKey::Fetch => Api::Fetch,
             _ => return,
         };
-        self.recorder().count((stamps.shard(self.shard), api, band_of(stamps)), stamps, sender);
+        self.recorder().count((spent.stamps.shard(self.shard), api), spent, sender);
     }
 
     /// Has the load and the pauses of this shard sampled, also if it only serves the connections of others.
+    #[inline]
     pub fn keep_sampling(&self) {
         self.recorder().begin();
     }
@@ -170,13 +193,28 @@ impl ShardMetrics {
         self.shard
     }
 
-    /// Changes the traffic of a topic.
-    pub(super) fn traffic(&self, topic: TopicId, change: impl FnOnce(&mut Traffic)) {
-        change(self.topics.borrow_mut().entry(topic).or_default());
+    /// Adds to the traffic of a topic.
+    #[inline]
+    pub(super) fn traffic(&self, topic: TopicId, add: impl FnOnce(&mut Traffic)) {
+        match &mut *self.last_topic.borrow_mut() {
+            Some((last, traffic)) if *last == topic => add(traffic),
+            last => {
+                self.file_traffic(last.take());
+                add(&mut last.insert((topic, Traffic::default())).1);
+            }
+        }
+    }
+
+    #[inline(never)]
+    fn file_traffic(&self, last: Option<(TopicId, Traffic)>) {
+        if let Some((topic, traffic)) = last {
+            self.topics.borrow_mut().entry(topic).or_default().add(&traffic);
+        }
     }
 
     /// Forgets the traffic of deleted topics.
     pub fn keep_topics(&self, is_there: impl Fn(TopicId) -> bool) {
+        self.file_traffic(self.last_topic.take());
         self.topics.borrow_mut().retain(|topic, _| is_there(*topic));
     }
 
@@ -189,6 +227,12 @@ impl ShardMetrics {
     /// Records a duration.
     pub fn time(&self, timing: Timing, us: u64) {
         record(&mut self.timings.borrow_mut()[timing as usize], PRECISE, us);
+    }
+
+    /// Records a poll that was all the shard's own.
+    #[inline]
+    pub(crate) fn short_turn(&self, us: u64) {
+        record(&mut self.short_turns.borrow_mut(), PRECISE, us);
     }
 
     /// Records how long a task held the shard, if that was long.
@@ -231,13 +275,18 @@ impl ShardMetrics {
             })
             .collect();
         let errors = ErrorCode::ALL.iter().map(|code| (*code, self.errors[(i32::from(code.code()) + 1) as usize].get()));
+        let mut timings: Vec<_> = self.timings.borrow().iter().map(distribution).collect();
+        let short_turns = distribution(&self.short_turns.borrow());
+        for timing in [Timing::Turn, Timing::TurnOwn] {
+            super::node::add_if_any(&mut timings[timing as usize], &short_turns);
+        }
         ShardSnapshot {
             shard: self.shard,
             counters: self.counters.iter().map(Cell::get).collect(),
             gauges: self.gauges.iter().map(Cell::get).collect(),
             apis,
             errors: errors.filter(|(_, n)| *n > 0).map(|(code, n)| (code.name(), n)).collect(),
-            timings: self.timings.borrow().iter().map(distribution).collect(),
+            timings,
             pauses: self
                 .pauses
                 .borrow()
@@ -337,12 +386,18 @@ const BANDED: [ApiKey; 2] = [ApiKey::Produce, ApiKey::Fetch];
 struct Bands([[u64; STAGE_COUNT + 1]; BUCKET_BOUNDS_US.len() + 1]);
 
 impl Bands {
-    fn count(&mut self, stamps: &StageStamps) {
-        let row = &mut self.0[band_of(stamps)];
+    /// Not inlined, because it is built on the stack.
+    #[cold]
+    #[inline(never)]
+    fn new() -> Box<Bands> {
+        Box::new(Bands([[0; _]; _]))
+    }
+
+    #[inline]
+    fn count(&mut self, spent: Spent<'_>) {
+        let row = &mut self.0[spent.band];
         row[STAGE_COUNT] += 1;
-        for stage in Stage::ALL {
-            row[stage as usize] += u64::from(stamps.spent_us(stage));
-        }
+        spent.by_stage().for_each(|(stage, us)| row[stage] += us);
     }
 
     fn export(&self) -> Vec<Band> {
@@ -356,9 +411,32 @@ impl Bands {
     }
 }
 
-fn band_of(stamps: &StageStamps) -> usize {
-    let active_us = stamps.active_us();
-    BUCKET_BOUNDS_US.partition_point(|bound| *bound < active_us)
+/// The times of a finished request, with what several counts need of them.
+#[derive(Clone, Copy)]
+pub(super) struct Spent<'a> {
+    pub(super) stamps: &'a StageStamps,
+    pub(super) band: usize,
+    /// One bit for each stage that has any time.
+    stages: u32,
+}
+
+impl Spent<'_> {
+    #[inline]
+    pub(super) fn of(stamps: &StageStamps) -> Spent<'_> {
+        let active_us = stamps.active_us();
+        let stages = Stage::ALL.into_iter().fold(0, |bits, stage| bits | u32::from(stamps.spent_us(stage) > 0) << stage as u32);
+        Spent { stamps, band: BUCKET_BOUNDS_US.partition_point(|bound| *bound < active_us), stages }
+    }
+
+    /// The number of each stage that has any time, and its microseconds.
+    #[inline]
+    pub(super) fn by_stage(mut self) -> impl Iterator<Item = (usize, u64)> {
+        std::iter::from_fn(move || {
+            let stage = *Stage::ALL.get(self.stages.trailing_zeros() as usize)?;
+            self.stages &= self.stages - 1;
+            Some((stage as usize, self.stamps.spent_us(stage).into()))
+        })
+    }
 }
 
 struct Distribution {

@@ -10,7 +10,7 @@ use coreline_wire::TopicId;
 
 use super::history::Sample;
 use super::recorder::{Recorder, Sender};
-use crate::stage::StageStamps;
+use super::shard::Spent;
 
 /// See the head of the file.
 #[derive(Debug, Default)]
@@ -50,11 +50,11 @@ impl Watches {
 
     #[cold]
     #[inline(never)]
-    pub(super) fn count(&mut self, key: (u16, Api, usize), stamps: &StageStamps, sender: &dyn Fn() -> Sender) {
-        let topic = stamps.partition().map(|partition| partition.topic);
+    pub(super) fn count(&mut self, key: (u16, Api), spent: Spent<'_>, sender: &dyn Fn() -> Sender) {
+        let topic = spent.stamps.partition().map(|partition| partition.topic);
         for watch in self.0.iter_mut().filter(|watch| watch.topic.is_none() || watch.topic == topic) {
             if watch.scope.client.is_none() || watch.scope.has_client(sender().client_id.as_deref()) {
-                watch.recorder.count(key, stamps, sender);
+                watch.recorder.count(key, spent, sender);
             }
         }
     }
@@ -81,6 +81,7 @@ mod tests {
     use coreline_metadata::access::Principal;
 
     use super::*;
+    use crate::stage::StageStamps;
 
     #[test]
     fn watches_count_their_own_requests_and_are_bounded_in_number_and_time() {
@@ -90,7 +91,7 @@ mod tests {
         assert_eq!([0, 99, 1].map(|client| watches.ask(&of(client), None, 20)), [10, 20, 20], "1 has made room for 99");
         for client in ["0", "99", "99", "other"] {
             let sender = || Sender { client_id: Some(client.into()), principal: Principal::ANONYMOUS, peer: ([0; 4], 1).into() };
-            watches.count((0, Api::Produce, 3), &StageStamps::start(0), &sender);
+            watches.count((0, Api::Produce), Spent::of(&StageStamps::start(0)), &sender);
         }
         let counted: Vec<_> = watches.samples(0).into_iter().map(|(scope, sample)| (scope, sample.rows[0].requests)).collect();
         assert_eq!(counted, [(of(99), 2), (of(0), 1)]);

@@ -60,6 +60,7 @@ pub struct Net {
     pub(super) surplus: Cell<usize>,
     #[allow(clippy::vec_box, reason = "an entry is large, and is not copied when a request takes it")]
     pub(super) spare_entries: RefCell<Vec<Box<super::connection::producing::Entry>>>,
+    pub(super) ring_sends: Rc<super::connection::ring_sends::RingSends>,
     shard: OnceCell<Weak<Shard>>,
     quota: Arc<ConnectionQuota>,
 }
@@ -75,6 +76,7 @@ impl Net {
             metrics,
             certificates: OnceCell::new(),
             spare_entries: RefCell::default(),
+            ring_sends: Rc::default(),
             lifecycle: OnceCell::new(),
             ended: WakerCell::default(),
             surplus: Cell::new(0),

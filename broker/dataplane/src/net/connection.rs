@@ -1,13 +1,15 @@
 //! A connection: one task reads frames and starts the requests in order, and `writer.rs` sends the responses in order. A request that has
-//! to wait runs in a task of its own, except for Produce (`producing.rs`). `turn` decides which requests may overlap.
+//! to wait runs in a task of its own, except for Produce (`producing.rs`) and Fetch (`fetching.rs`). `turn` decides which may overlap.
 //!
 //! The frame limit, the connection's in-flight slots and the shard's request memory bound every request. While a request waits for its
 //! turn, the connection is not read. A protocol error, a panicking handler or a missed deadline closes the connection with one log line.
 
 mod backlog;
+mod fetching;
 mod login;
 pub(super) mod moving;
 pub(super) mod producing;
+pub(super) mod ring_sends;
 mod starting;
 mod sweep;
 mod unread;
@@ -17,10 +19,11 @@ use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
 use std::io;
 use std::net::Shutdown;
-use std::panic::AssertUnwindSafe;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use coreline_reactor::RingSocket;
@@ -39,24 +42,25 @@ use crate::error::HandlerError;
 use crate::limits;
 use crate::metrics::{Counter, Gauge, ShardMetrics};
 use crate::quota::ShardQuotas;
-use crate::request::Outgoing;
+use crate::request::reply::Reply;
 use crate::request::turn::RequestKind;
 use crate::request::{ConnectionState, HandlerResult, RequestContext};
 use crate::runtime::credits::WakerCell;
 use crate::runtime::parked::parked;
 use crate::runtime::task_queue::{self, Task};
-use crate::runtime::{busy, clock, gap, stall};
+use crate::runtime::{busy, clock, gap, stall, work};
 use crate::shard::{Shard, share};
 use crate::spare::rarely;
 use crate::stage::StageStamps;
-use crate::time::{self, monotonic_us};
+use crate::time::{self, Tick, monotonic_us};
 
 /// A connection, shared by its tasks and the shard's sweeper.
 pub struct Connection {
     state: Rc<ConnectionState>,
     transport: Transport,
-    pipeline: RefCell<Pipeline<Task<()>>>,
+    pipeline: RefCell<Pipeline<Task<()>, Box<Reply>>>,
     writer: writer::Writer,
+    ring_sends: Rc<ring_sends::RingSends>,
     /// Wakes the reader when the next request may start, or when all requests are answered while draining.
     room: WakerCell,
     progress: sweep::Progress,
@@ -99,11 +103,19 @@ enum Closing {
 }
 
 impl Connection {
-    fn new(shard: &Rc<Shard>, transport: Transport, state: ConnectionState, place: ConnectionPlace, stranger: Stranger) -> Rc<Connection> {
+    fn new(
+        shard: &Rc<Shard>,
+        net: &Net,
+        transport: Transport,
+        state: ConnectionState,
+        place: ConnectionPlace,
+        stranger: Stranger,
+    ) -> Rc<Connection> {
         Rc::new(Connection {
             transport,
             pipeline: RefCell::default(),
             writer: writer::Writer::default(),
+            ring_sends: Rc::clone(&net.ring_sends),
             room: WakerCell::default(),
             progress: sweep::Progress::new(),
             quotas: Rc::clone(&shard.quotas),
@@ -176,9 +188,9 @@ impl Connection {
     }
 
     /// Puts a response into its slot. The caller's task has it sent before its turn ends.
-    #[inline]
-    fn finish(&self, slot: Slot, outgoing: Outgoing) {
-        let kept = self.pipeline.borrow_mut().finish(slot, outgoing);
+    #[inline(always)]
+    fn finish(&self, slot: Slot, reply: Box<Reply>) {
+        let kept = self.pipeline.borrow_mut().finish_with(slot, reply.len(), reply);
         if let Some(task) = kept {
             // The request's own task calls this; dropping its handle would cancel it.
             task.detach();
@@ -196,6 +208,27 @@ impl Connection {
         }
     }
 
+    /// Charges a request's time to its quota, and returns the throttle time for its response.
+    #[inline]
+    fn charge(&self, ctx: &RequestContext) -> u64 {
+        if !self.quotas.active() {
+            return 0;
+        }
+        let ms = throttle::charge(&self.quotas, ctx);
+        self.throttle(ctx, ms);
+        ms
+    }
+
+    /// One step of a request that is no future. A panic in it closes only the connection.
+    #[inline]
+    fn step<T>(&self, ctx: &RequestContext, step: impl FnOnce() -> Poll<Result<T, HandlerError>>) -> Poll<Result<T, HandlerError>> {
+        let _account = self.quotas.times_requests().then(|| work::Charging::begin(Rc::clone(&ctx.track) as _));
+        catch_unwind(AssertUnwindSafe(step)).unwrap_or_else(|panic| {
+            self.metrics.inc(Counter::HandlerPanics);
+            Poll::Ready(Err(HandlerError::close(format!("panic: {}", panic_text(&*panic)))))
+        })
+    }
+
     /// Puts a handler's response into its slot, or closes the connection.
     fn conclude(&self, slot: Slot, ctx: &RequestContext, mut result: HandlerResult) {
         if self.quotas.active()
@@ -204,7 +237,7 @@ impl Connection {
             self.throttle(ctx, throttle::settle(&self.quotas, ctx, response));
         }
         match result.and_then(|response| dispatch::outgoing(ctx, response)) {
-            Ok(outgoing) => self.finish(slot, outgoing),
+            Ok(outgoing) => self.finish(slot, Reply::of(outgoing)),
             Err(error) => self.fail(ctx, error),
         }
     }
@@ -228,7 +261,8 @@ pub async fn serve(
     stranger: Stranger,
 ) {
     net.metrics.inc(Counter::ConnectionsAccepted);
-    let (connection, buffer) = (Connection::new(&shard, transport, state, place, stranger), ReceiveBuffer::new(net.request_bytes_max));
+    let (connection, buffer) =
+        (Connection::new(&shard, &net, transport, state, place, stranger), ReceiveBuffer::new(net.request_bytes_max));
     run(shard, net, connection, buffer).await;
 }
 
@@ -246,6 +280,8 @@ async fn run(shard: Rc<Shard>, net: Rc<Net>, connection: Rc<Connection>, buffer:
         traffic: moving::Traffic::NoRecords,
         departure: None,
         waiting: None,
+        fetcher: None,
+        just_read: None,
         frame_us: now_us,
         received_us: now_us,
         unnoticed_us: 0,
@@ -316,6 +352,10 @@ struct Reader {
     departure: Option<(moving::Departure, ReceiveBuffer)>,
     /// Set from the first Produce request that has to wait.
     waiting: Option<producing::Waiting>,
+    /// Set from the first Fetch request.
+    fetcher: Option<fetching::Fetcher>,
+    /// The start of the poll in which the ring has brought the bytes of the next request, which thus needs no reading of the clock.
+    just_read: Option<Tick>,
     /// Arrival time of the first byte of the current frame, and of the last bytes received.
     frame_us: u64,
     received_us: u64,
@@ -363,8 +403,9 @@ impl Reader {
                 arriving.end();
                 let outcome = match self.sasl_turn(&frame) {
                     None => match self.start(kind, frame) {
+                        Ok(None) => Ok(()),
                         Ok(Some(unordered)) => rarely(|| self.order_produce(unordered)).await,
-                        started => started.map(drop),
+                        Err(fault) => return fault,
                     },
                     Some(next) => rarely(|| self.sasl(next, frame)).await,
                 };
@@ -401,13 +442,15 @@ impl Reader {
             if !partial && self.emptied.get() {
                 self.backlog = None;
             }
-            match self.receive(&mut buffer).await {
+            let mut is_waiting = false;
+            match poll_fn(|cx| self.poll_receive(&mut buffer, &mut is_waiting, cx)).await {
                 Ok(0) if self.connection.draining.get() => return self.drained().await,
                 Ok(0) => return Closing::Peer,
                 Ok(read) => {
                     self.net.metrics.add(Counter::BytesReceived, read as u64);
-                    self.connection.progress.active_at.set(busy::resumed());
-                    let before_us = std::mem::replace(&mut self.received_us, monotonic_us());
+                    let now = self.just_read.unwrap_or_else(time::tick);
+                    self.connection.progress.active_at.set(now);
+                    let before_us = std::mem::replace(&mut self.received_us, time::us_at(now));
                     if !partial {
                         self.unnoticed_us = busy::unnoticed_us(before_us, self.received_us);
                         self.frame_us = self.received_us;
@@ -448,6 +491,9 @@ impl Reader {
         if let Some(waiting) = self.waiting.take() {
             waiting.end().await;
         }
+        if let Some(fetcher) = self.fetcher.take() {
+            fetcher.end().await;
+        }
     }
 
     fn is_muted(&self) -> bool {
@@ -483,6 +529,7 @@ impl Reader {
     }
 
     /// Sets or renews the deadline of a partial frame. A big frame must arrive at a steady rate.
+    #[inline]
     fn expect_progress(&self, buffer: &ReceiveBuffer) {
         let progress = &self.connection.progress;
         let have = buffer.pending_bytes();
@@ -498,38 +545,51 @@ impl Reader {
         }
     }
 
-    /// Receives some bytes; returns 0 at the end of the stream.
-    async fn receive(&self, buffer: &mut ReceiveBuffer) -> Result<usize, Closing> {
+    /// Receives some bytes; returns 0 at the end of the stream. `is_waiting` begins as false and is kept until then.
+    #[inline]
+    fn poll_receive(&mut self, buffer: &mut ReceiveBuffer, is_waiting: &mut bool, cx: &mut Context<'_>) -> Poll<Result<usize, Closing>> {
         let transport = &self.connection.transport;
+        self.just_read = None;
         loop {
             if self.emptied.replace(false) {
+                *is_waiting = true;
                 buffer.shrink();
                 self.connection.wake_from(buffer.awaited_bytes()).map_err(|_| Closing::Peer)?;
-                // The ring would take only the first bytes of a large frame, into memory from which they have to be copied.
-                let arrival = if buffer.expects_more_than(RingSocket::RECEIVE_BYTES) && !transport.is_tls() {
-                    transport.readable().await.map(|()| Arrival::Readable)
-                } else {
-                    transport.next_bytes(|bytes, emptied| buffer.put(bytes, emptied)).await
-                };
+                if buffer.expects_more_than(RingSocket::RECEIVE_BYTES) {
+                    transport.expect_many_bytes(cx);
+                }
+            }
+            if *is_waiting {
+                let arrival = ready!(transport.poll_next_bytes(cx, |bytes, emptied| buffer.put(bytes, emptied)));
+                *is_waiting = false;
                 if let Arrival::Taken { bytes, emptied } = arrival.map_err(|_| Closing::Peer)? {
                     self.emptied.set(emptied);
-                    return Ok(bytes);
+                    self.just_read = Some(busy::resumed());
+                    return Poll::Ready(Ok(bytes));
                 }
             }
-            let (bytes, most) = buffer.room().map_err(|error| Closing::Fault { request: None, reason: error.to_string() })?;
-            match transport.receive(bytes, most) {
-                Ok(read) => {
-                    self.emptied.set(read < most);
-                    return Ok(read);
-                }
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => self.emptied.set(true),
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-                    return Err(Closing::Fault { request: None, reason: format!("TLS: {error}") });
-                }
-                Err(_) => return Err(Closing::Peer),
+            if let Some(read) = self.read_now(buffer)? {
+                return Poll::Ready(Ok(read));
             }
         }
+    }
+
+    /// `None` if there was nothing to read.
+    fn read_now(&self, buffer: &mut ReceiveBuffer) -> Result<Option<usize>, Closing> {
+        let (bytes, most) = buffer.room().map_err(|error| Closing::Fault { request: None, reason: error.to_string() })?;
+        match self.connection.transport.receive(bytes, most) {
+            Ok(read) => {
+                self.emptied.set(read < most);
+                return Ok(Some(read));
+            }
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => self.emptied.set(true),
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                return Err(Closing::Fault { request: None, reason: format!("TLS: {error}") });
+            }
+            Err(_) => return Err(Closing::Peer),
+        }
+        Ok(None)
     }
 }
 

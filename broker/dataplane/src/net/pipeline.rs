@@ -13,11 +13,11 @@ use crate::request::turn::{RequestKind, Unanswered};
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Slot(u64);
 
-/// The slots of one connection. `T` is a value kept for each running request.
+/// The slots of one connection. `T` is a value kept for each running request, and `R` a response.
 #[derive(Debug)]
-pub struct Pipeline<T> {
+pub struct Pipeline<T, R = Outgoing> {
     /// Oldest first; `first` is the number of the oldest slot.
-    slots: VecDeque<State<T>>,
+    slots: VecDeque<State<T, R>>,
     first: u64,
     unanswered: Unanswered,
     /// Bytes of finished responses that are not sent yet.
@@ -25,20 +25,27 @@ pub struct Pipeline<T> {
 }
 
 #[derive(Debug)]
-#[allow(clippy::large_enum_variant, reason = "a box would cost each request an allocation")]
-enum State<T> {
+enum State<T, R> {
     Running(RequestKind, Option<T>),
-    Done(Outgoing),
+    Done(R),
 }
 
-impl<T> Default for Pipeline<T> {
+impl<T, R> Default for Pipeline<T, R> {
     fn default() -> Self {
         Pipeline { slots: VecDeque::new(), first: 0, unanswered: Unanswered::default(), pending_bytes: 0 }
     }
 }
 
 impl<T> Pipeline<T> {
+    /// [`Pipeline::finish_with`] for a response that knows its bytes.
+    pub fn finish(&mut self, slot: Slot, outgoing: Outgoing) -> Option<T> {
+        self.finish_with(slot, outgoing.bytes, outgoing)
+    }
+}
+
+impl<T, R> Pipeline<T, R> {
     /// Whether a request of this kind may start: there is room, and the unanswered requests allow it.
+    #[inline]
     pub fn may_start(&self, next: RequestKind) -> bool {
         self.slots.len() < IN_FLIGHT_REQUESTS_MAX && self.pending_bytes <= PENDING_RESPONSE_BYTES_MAX && self.unanswered.may_start(next)
     }
@@ -65,10 +72,17 @@ impl<T> Pipeline<T> {
 
     /// Whether the oldest request is answered.
     pub fn front_is_done(&self) -> bool {
-        matches!(self.slots.front(), Some(State::Done(_)))
+        self.front().is_some()
+    }
+
+    /// Its response, if it is.
+    #[inline]
+    pub fn front(&self) -> Option<&R> {
+        if let Some(State::Done(response)) = self.slots.front() { Some(response) } else { None }
     }
 
     /// Adds a slot for the next request.
+    #[inline]
     pub fn start(&mut self, kind: RequestKind) -> Slot {
         self.unanswered.started(kind);
         self.slots.push_back(State::Running(kind, None));
@@ -84,15 +98,15 @@ impl<T> Pipeline<T> {
 
     /// Stores a request's response and returns the value kept for it. Called exactly once per slot.
     #[inline]
-    pub fn finish(&mut self, slot: Slot, outgoing: Outgoing) -> Option<T> {
-        self.pending_bytes += outgoing.bytes;
+    pub fn finish_with(&mut self, slot: Slot, bytes: usize, response: R) -> Option<T> {
+        self.pending_bytes += bytes;
         let state = self.state(slot)?;
         let State::Running(kind, kept) = state else {
             debug_assert!(false, "two answers in {slot:?}");
             return None;
         };
         let (kind, kept) = (*kind, kept.take());
-        *state = State::Done(outgoing);
+        *state = State::Done(response);
         self.unanswered.answered(kind);
         kept
     }
@@ -108,7 +122,7 @@ impl<T> Pipeline<T> {
 
     /// Takes the oldest response, if it is finished.
     #[inline]
-    pub fn take_ready(&mut self) -> Option<Outgoing> {
+    pub fn take_ready(&mut self) -> Option<R> {
         let State::Done(outgoing) = self.slots.pop_front_if(|state| matches!(state, State::Done(_)))? else { return None };
         self.first += 1;
         Some(outgoing)
@@ -125,7 +139,7 @@ impl<T> Pipeline<T> {
         self.slots.iter_mut().filter_map(|state| if let State::Running(_, kept) = state { kept.take() } else { None }).collect()
     }
 
-    fn state(&mut self, slot: Slot) -> Option<&mut State<T>> {
+    fn state(&mut self, slot: Slot) -> Option<&mut State<T, R>> {
         let place = slot.0.checked_sub(self.first)?;
         self.slots.get_mut(usize::try_from(place).ok()?)
     }
@@ -238,7 +252,7 @@ mod tests {
 
     #[test]
     fn what_is_kept_comes_back_once() {
-        let mut pipeline = Pipeline::default();
+        let mut pipeline: Pipeline<&str> = Pipeline::default();
         let a = pipeline.start(RequestKind::Append);
         let b = pipeline.start(RequestKind::Append);
         pipeline.keep(a, "a");

@@ -2,7 +2,8 @@
 //!
 //! Sans-I/O. The buffer grows with the bytes that arrive, not by the length that a frame claims. For a frame that does not fit, it grows to
 //! four times the received bytes, up to the frame's exact size. It grows to that size at once if the connection has recently sent frames as
-//! big. Frames share the buffer's memory, which is used again when they are answered. A quiet connection holds none.
+//! big. Frames share the buffer's memory, which is used again when they are answered. A quiet connection holds only the
+//! kilobyte for short frames that arrive alone.
 
 use bytes::{Buf, Bytes, BytesMut};
 
@@ -11,6 +12,8 @@ use crate::spare;
 
 /// Bytes of a frame's length prefix.
 pub(super) const PREFIX_BYTES: usize = 4;
+/// A connection keeps so much memory for frames that arrive whole and alone. Taking a spare buffer for each would cost more than decoding it.
+const SHORT_FRAMES_BYTES: usize = 1024;
 /// How every TLS connection begins: the type of a handshake record and the major version.
 pub const TLS_HANDSHAKE: [u8; 2] = [22, 3];
 
@@ -40,7 +43,8 @@ pub enum FrameError {
 #[derive(Debug)]
 pub struct ReceiveBuffer {
     bytes: BytesMut,
-    /// A frame that was taken and not started; it comes next.
+    short_frames: Option<BytesMut>,
+    /// A frame that was taken and not started, or has arrived alone; it comes next.
     pub put_back: Option<Bytes>,
     frame_bytes_max: usize,
     /// Only small frames are accepted.
@@ -52,10 +56,18 @@ pub struct ReceiveBuffer {
 impl ReceiveBuffer {
     /// Creates an empty buffer that accepts frames of up to `frame_bytes_max` bytes.
     pub fn new(frame_bytes_max: usize) -> Self {
-        ReceiveBuffer { bytes: BytesMut::new(), put_back: None, frame_bytes_max, is_of_stranger: false, recent_frame_bytes: 0 }
+        ReceiveBuffer {
+            bytes: BytesMut::new(),
+            short_frames: None,
+            put_back: None,
+            frame_bytes_max,
+            is_of_stranger: false,
+            recent_frame_bytes: 0,
+        }
     }
 
     /// Size of the first frame, prefix included; `None` until its length has arrived.
+    #[inline]
     pub fn frame_bytes(&self) -> Result<Option<usize>, FrameError> {
         let Some(prefix) = self.bytes.first_chunk::<PREFIX_BYTES>() else { return Ok(None) };
         let len = i32::from_be_bytes(*prefix);
@@ -69,20 +81,29 @@ impl ReceiveBuffer {
     }
 
     /// Takes the next whole frame, without its prefix.
+    #[inline]
     pub fn next_frame(&mut self) -> Result<Option<Bytes>, FrameError> {
-        if self.put_back.is_some() {
+        if self.put_back.is_some() || self.bytes.is_empty() {
             return Ok(self.put_back.take());
         }
+        self.split_frame()
+    }
+
+    fn split_frame(&mut self) -> Result<Option<Bytes>, FrameError> {
         match self.frame_bytes()? {
             Some(size) if self.bytes.len() >= size => {
                 let mut frame = self.bytes.split_to(size).freeze();
                 frame.advance(PREFIX_BYTES);
-                // Grows at once, shrinks by an eighth per frame.
-                self.recent_frame_bytes = size.max(self.recent_frame_bytes - self.recent_frame_bytes / 8);
+                self.note_frame(size);
                 Ok(Some(frame))
             }
             _ => Ok(None),
         }
+    }
+
+    /// Grows at once, shrinks by an eighth per frame.
+    fn note_frame(&mut self, size: usize) {
+        self.recent_frame_bytes = size.max(self.recent_frame_bytes - self.recent_frame_bytes / 8);
     }
 
     /// Received bytes that are not returned as frames yet.
@@ -91,6 +112,7 @@ impl ReceiveBuffer {
     }
 
     /// The number of bytes that is worth a wake-up: the rest of a big frame, or a step of it; otherwise any.
+    #[inline]
     pub fn awaited_bytes(&self) -> usize {
         let missing = self.frame_bytes().ok().flatten().map_or(0, |size| size.saturating_sub(self.bytes.len()));
         if missing < RECEIVE_AWAITED_BYTES_MIN { 1 } else { missing.min(RECEIVE_STEP_BYTES) }
@@ -118,7 +140,31 @@ impl ReceiveBuffer {
     }
 
     /// Adds bytes that were received elsewhere; `emptied` if no more had arrived.
+    #[inline]
     pub fn put(&mut self, received: &[u8], emptied: bool) {
+        let Some(frame) = self.short_frame(received) else { return self.append(received, emptied) };
+        self.put_back = Some(frame);
+        self.note_frame(received.len());
+    }
+
+    /// A copy of the frame without its prefix, if these bytes are exactly the next one and `short_frames` has room for it.
+    #[inline]
+    fn short_frame(&mut self, received: &[u8]) -> Option<Bytes> {
+        let (prefix, frame) = received.split_first_chunk::<PREFIX_BYTES>().filter(|_| self.bytes.is_empty() && self.put_back.is_none())?;
+        let len = frame.len();
+        if u32::from_be_bytes(*prefix) as usize != len || !(1..=self.frame_bytes_max.min(SHORT_FRAMES_BYTES)).contains(&len) {
+            return None;
+        }
+        let memory = self.short_frames.get_or_insert_with(|| BytesMut::with_capacity(SHORT_FRAMES_BYTES));
+        // It cannot be reclaimed while a request has an earlier frame.
+        if memory.capacity() < len && !memory.try_reclaim(len) {
+            return None;
+        }
+        memory.extend_from_slice(frame);
+        Some(memory.split().freeze())
+    }
+
+    fn append(&mut self, received: &[u8], emptied: bool) {
         let (have, needed) = (self.bytes.len(), self.bytes.len() + received.len());
         if needed > self.bytes.capacity() {
             self.move_to(if emptied && have == 0 { needed } else { needed.max(2 * have).max(self.usual_bytes()) });
@@ -142,6 +188,7 @@ impl ReceiveBuffer {
     }
 
     /// The memory that it holds while a frame arrives that is too big for the smallest buffer; otherwise 0.
+    #[inline]
     pub fn big_frame_capacity(&self) -> usize {
         if matches!(self.frame_bytes(), Ok(Some(size)) if size > RECEIVE_BUFFER_BYTES) { self.bytes.capacity() } else { 0 }
     }
@@ -156,6 +203,7 @@ impl ReceiveBuffer {
 
     /// Frees memory while the connection is quiet. Space for frames of up to [`RECEIVE_TRUST_BYTES`] is still reserved at once later, but
     /// only when bytes arrive.
+    #[inline]
     pub fn shrink(&mut self) {
         if self.bytes.is_empty() {
             self.bytes = BytesMut::new();
@@ -203,6 +251,25 @@ mod tests {
             }
             prop_assert_eq!(buffer.pending_bytes(), 0);
         }
+    }
+
+    #[test]
+    fn short_frames_stay_whole_and_in_order_while_earlier_ones_are_held() {
+        let (mut buffer, mut held) = (ReceiveBuffer::new(900), std::collections::VecDeque::new());
+        for number in 1..=900 {
+            let frame = vec![number as u8; number];
+            let wire = [&(number as i32).to_be_bytes()[..], &frame].concat();
+            // Alone, in two pieces, and twice.
+            let pieces = [vec![&wire[..]], vec![&wire[..3], &wire[3..]], vec![&wire[..], &wire[..]]];
+            pieces[number % 3].iter().for_each(|piece| buffer.put(piece, true));
+            let before = held.len();
+            held.extend(std::iter::from_fn(|| buffer.next_frame().unwrap()).map(|got| (got, frame.clone())));
+            assert_eq!(held.len() - before, if number % 3 == 2 { 2 } else { 1 });
+            assert!(held.iter().all(|(got, sent)| got == sent), "after {number}");
+            held.drain(..held.len().saturating_sub(number % 5));
+        }
+        buffer.put(&[&901i32.to_be_bytes()[..], &[0; 901]].concat(), true);
+        assert_eq!(buffer.next_frame(), Err(FrameError::TooLarge { len: 901, max: 900 }));
     }
 
     #[test]

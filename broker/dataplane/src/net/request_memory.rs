@@ -47,6 +47,7 @@ impl RequestMemory {
     }
 
     /// Counts a request's bytes until the guard is dropped.
+    #[inline]
     pub fn hold(&self, bytes: usize) -> HeldMemory {
         self.0.used.set(self.used() + bytes);
         HeldMemory { counts: Rc::clone(&self.0), bytes }
@@ -93,6 +94,7 @@ pub struct HeldMemory {
 }
 
 impl Drop for HeldMemory {
+    #[inline]
     fn drop(&mut self) {
         let counts = &self.counts;
         counts.used.set(counts.used.get() - self.bytes);
@@ -113,7 +115,14 @@ pub(super) struct Arriving {
 
 impl Arriving {
     /// Counts the buffer before a read. False if the read must [`wait`](Arriving::wait).
+    #[inline]
     pub(super) fn may_read(&mut self, buffer: &mut ReceiveBuffer) -> bool {
+        let counts = &self.memory.0;
+        let is_calm = self.bytes == 0 && buffer.pending_bytes() == 0 && !counts.is_crowded() && counts.queue.borrow().is_empty();
+        if is_calm { self.memory.has_room() } else { self.may_read_on(buffer) }
+    }
+
+    fn may_read_on(&mut self, buffer: &mut ReceiveBuffer) -> bool {
         let is_new = self.bytes == 0;
         self.count(buffer.big_frame_capacity().max(if self.pass.is_some() { self.bytes } else { 0 }));
         let counts = &self.memory.0;
@@ -159,6 +168,7 @@ impl Arriving {
     }
 
     /// The frame is complete.
+    #[inline]
     pub(super) fn end(&mut self) {
         if self.bytes > 0 {
             self.count(0);
@@ -183,6 +193,7 @@ impl Arriving {
 }
 
 impl Drop for Arriving {
+    #[inline]
     fn drop(&mut self) {
         self.end();
     }

@@ -13,6 +13,7 @@ use super::sendfile::{self, Step};
 use super::transport::Transport;
 use crate::limits::{SEND_CALL_BYTES, SEND_CALL_BYTES_MAX, SEND_PARTS_MAX, SEND_STEP_BYTES, SENDFILE_SHORT_STEP_BYTES};
 use crate::request::Chunk;
+use crate::request::reply::Reply;
 use crate::runtime::{busy, stall, task_queue};
 
 /// Sends all parts in order. Calls `progress` with the number of bytes that the transport took in each step. An error ends the connection.
@@ -36,15 +37,21 @@ pub(super) enum AtOnce {
 
 /// Tries to send short responses with one call.
 #[inline]
-pub(super) fn at_once(transport: &Transport, parts: &VecDeque<Chunk>) -> AtOnce {
-    let mut slices = [IoSlice::new(&[]); AT_ONCE_PARTS_MAX];
-    let Some(slices) = slices.get_mut(..parts.len()) else { return AtOnce::Unsuited };
-    let mut bytes = 0;
-    for (slice, part) in slices.iter_mut().zip(parts) {
-        let Some(part) = part.memory() else { return AtOnce::Unsuited };
-        *slice = IoSlice::new(part);
-        bytes += part.len();
+pub(super) fn at_once(transport: &Transport, replies: &[Box<Reply>]) -> AtOnce {
+    let (mut slices, mut used, mut bytes) = ([IoSlice::new(&[]); AT_ONCE_PARTS_MAX], 0, 0);
+    for reply in replies {
+        let fits = reply.all_in_memory(|part| {
+            let Some(slice) = slices.get_mut(used) else { return false };
+            *slice = IoSlice::new(part);
+            used += usize::from(!part.is_empty());
+            bytes += part.len();
+            true
+        });
+        if !fits {
+            return AtOnce::Unsuited;
+        }
     }
+    let slices = &slices[..used];
     if !(1..=AT_ONCE_BYTES_MAX).contains(&bytes) {
         return AtOnce::Unsuited;
     }
@@ -152,7 +159,7 @@ fn start_send<'a>(
     }
 }
 
-pub(super) fn remove_sent(parts: &mut VecDeque<Chunk>, sent: usize) {
+pub(crate) fn remove_sent(parts: &mut VecDeque<Chunk>, sent: usize) {
     let mut left = sent;
     while let Some(front) = parts.front_mut() {
         let Some(rest) = left.checked_sub(front.len()) else {

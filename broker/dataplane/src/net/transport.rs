@@ -4,6 +4,7 @@
 //! one receive and one send are under way at a time.
 
 use std::cell::RefCell;
+use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::net::Shutdown;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -94,14 +95,29 @@ impl Transport {
 
     /// Waits for the next bytes of an empty stream and passes them to `take`, with whether they were all. Needs no system call of its own.
     pub async fn next_bytes(&self, take: impl FnOnce(&[u8], bool)) -> io::Result<Arrival> {
+        let mut take = Some(take);
+        poll_fn(|cx| self.poll_next_bytes(cx, |bytes, is_all| take.take().expect("bytes end the wait")(bytes, is_all))).await
+    }
+
+    /// The same without a future.
+    #[inline]
+    pub(crate) fn poll_next_bytes(&self, cx: &mut Context<'_>, take: impl FnOnce(&[u8], bool)) -> Poll<io::Result<Arrival>> {
         let socket = match self {
             Transport::Plain(socket) => socket,
-            Transport::Tls(tls) => return tls.next_bytes().await.map(|()| Arrival::Readable),
-            Transport::Memory(_) => return self.readable().await.map(|()| Arrival::Readable),
+            Transport::Tls(tls) => return tls.poll_next_bytes(cx).map_ok(|()| Arrival::Readable),
+            Transport::Memory(socket) => return pin!(socket.readable()).poll(cx).map(|()| Ok(Arrival::Readable)),
         };
         let is_all = |bytes| bytes < RingSocket::RECEIVE_BYTES;
-        let received = socket.receive(|bytes| take(bytes, is_all(bytes.len()))).await?;
-        Ok(received.map_or(Arrival::Readable, |bytes| Arrival::Taken { bytes, emptied: is_all(bytes) }))
+        let received = socket.poll_receive(cx, |bytes| take(bytes, is_all(bytes.len())));
+        received.map_ok(|received| received.map_or(Arrival::Readable, |bytes| Arrival::Taken { bytes, emptied: is_all(bytes) }))
+    }
+
+    /// Has the next wait of a plain socket take no bytes. The ring would take only the first ones of a large frame, into memory from which
+    /// they have to be copied.
+    pub(crate) fn expect_many_bytes(&self, cx: &Context<'_>) {
+        if let Transport::Plain(socket) = self {
+            socket.expect_readable(cx.waker());
+        }
     }
 
     /// From now on, also in a wait that has begun, nobody needs to be woken before [`Transport::receive`] may have this many bytes.
@@ -124,13 +140,15 @@ impl Transport {
     }
 
     /// The result of [`Transport::send_with_others`], for a caller that has dropped the future.
+    #[inline]
     pub(super) fn poll_sent(&self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
         let Transport::Plain(socket) = self else { unreachable!("only a plain socket sends with others") };
-        pin!(socket.sent()).poll(cx)
+        socket.poll_sent(cx)
     }
 
     /// Sends from the start of the slices and returns the number of bytes taken. `more_follows` announces further bytes of the same
     /// response, so that the last packet may wait for them. After `WouldBlock` the next call must begin with the same bytes.
+    #[inline]
     pub fn send(&self, slices: &[IoSlice<'_>], more_follows: bool) -> io::Result<usize> {
         match self {
             Transport::Plain(socket) => send_now(socket, slices, more_follows),
@@ -248,6 +266,7 @@ impl Transport {
 }
 
 /// Sends without blocking, see [`Transport::send`].
+#[inline]
 pub(super) fn send_now(socket: &RingSocket, slices: &[IoSlice<'_>], more_follows: bool) -> io::Result<usize> {
     let more = if more_follows { libc::MSG_MORE } else { 0 };
     SockRef::from(socket).send_vectored_with_flags(slices, libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL | more)

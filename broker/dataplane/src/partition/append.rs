@@ -30,15 +30,47 @@ use crate::stage::StageStamps;
 use crate::time::{self, monotonic_us};
 
 /// A batch that is placed in the log but not yet acknowledged.
+#[derive(Clone, Copy)]
 pub(super) struct Placed {
-    /// `None` for a marker that was there already.
-    appended: Option<Appended>,
+    stored: Stored,
     /// The offset that its acknowledgement waits for.
     pub(super) end: Offset,
     /// How often the partition had lost its lead before. After one more time, another batch may have these offsets.
     lost_leads: u64,
     /// The reading of the partition's `FollowerWait` when the request came.
     pub(super) follower_wait_us: u64,
+}
+
+/// The answer for a batch without an error.
+#[derive(Clone, Copy, Debug)]
+pub struct Stored {
+    /// As in [`Produced`].
+    pub base_offset: Offset,
+    /// As in [`Produced`].
+    pub log_append_time_ms: i64,
+    /// As in [`Produced`].
+    pub log_start_offset: Offset,
+}
+
+impl Stored {
+    /// For a marker that was there already.
+    const BEFORE: Stored = Stored { base_offset: Offset::NONE, log_append_time_ms: -1, log_start_offset: Offset::NONE };
+
+    /// From the answer of another shard, if it has given one.
+    pub(crate) fn of(answer: Option<Produced>) -> Result<Stored, Box<Produced>> {
+        match answer.unwrap_or_else(|| Produced::failed(ErrorCode::UnknownServerError, None)) {
+            Produced { error: ErrorCode::None, base_offset, log_append_time_ms, log_start_offset, .. } => {
+                Ok(Stored { base_offset, log_append_time_ms, log_start_offset })
+            }
+            refusal => Err(Box::new(refusal)),
+        }
+    }
+}
+
+impl From<Stored> for Produced {
+    fn from(Stored { base_offset, log_append_time_ms, log_start_offset }: Stored) -> Produced {
+        Produced { base_offset, log_append_time_ms, log_start_offset, ..Produced::failed(ErrorCode::None, None) }
+    }
 }
 
 /// What became of a batch that is not refused.
@@ -135,12 +167,19 @@ const LOADING_MAX: Duration = Duration::from_secs(1);
 /// Largest batch of a partition with followers: it has to fit into one frame between nodes, after the other records of an answer.
 pub(super) const COPIED_BYTES_MAX: usize = coreline_wire::cluster::frame::FRAME_BYTES_MAX - (6 << 20);
 
-#[inline]
+#[inline(always)]
 pub(super) fn check_min_isr<D: Disk>(partition: &Partition<D>, acks: Acks) -> Result<(), Produced> {
-    let Some((in_sync, min)) = partition.below_min_isr().filter(|_| acks == Acks::All) else { return Ok(()) };
+    match partition.below_min_isr().filter(|_| acks == Acks::All) {
+        None => Ok(()),
+        Some((in_sync, min)) => Err(too_few_in_sync(partition, in_sync, min)),
+    }
+}
+
+#[cold]
+fn too_few_in_sync<D: Disk>(partition: &Partition<D>, in_sync: usize, min: usize) -> Produced {
     let message =
         format!("{}-{} has {in_sync} replica(s) in sync, and min.insync.replicas is {min}", partition.topic, partition.id.partition);
-    Err(in_log(partition, Produced::failed(ErrorCode::NotEnoughReplicas, Some(message))))
+    in_log(partition, Produced::failed(ErrorCode::NotEnoughReplicas, Some(message)))
 }
 
 pub(super) fn with_leader<D: Disk>(partitions: &PartitionManager<D>, id: TopicPartition, refused: Produced) -> Produced {
@@ -148,7 +187,7 @@ pub(super) fn with_leader<D: Disk>(partitions: &PartitionManager<D>, id: TopicPa
 }
 
 /// Appends a batch inside the append queue, for a request that came at `began_us`.
-#[inline]
+#[inline(always)]
 pub(super) fn place<D: Disk>(
     partitions: &PartitionManager<D>,
     partition: &Partition<D>,
@@ -158,9 +197,9 @@ pub(super) fn place<D: Disk>(
     (began_us, now_ms): (u64, i64),
 ) -> Result<Placement, Produced> {
     let refuse = |code: ErrorCode| Produced::failed(code, None);
-    let placed = |appended, end| {
+    let placed = |stored, end| {
         let follower_wait_us = partition.follower_wait.get().read(began_us).0;
-        Ok(Placement::Done(Placed { appended, end, lost_leads: partition.lost_leads.get().count, follower_wait_us }))
+        Ok(Placement::Done(Placed { stored, end, lost_leads: partition.lost_leads.get().count, follower_wait_us }))
     };
     let (acks, appender, claim) = (terms.acks, terms.appender, terms.claim.as_deref());
     let is_transactional = batch.header().attributes.is_transactional();
@@ -182,7 +221,7 @@ pub(super) fn place<D: Disk>(
         match claim {
             Some(Claim::Marker(marker)) if partition.may_have_own_transaction(marker.producer.id) => {}
             // Its transaction has no record here, and must be able to end.
-            Some(Claim::Marker(marker)) if marker.moment().is_some() => return placed(None, partition.log.log_end_offset()),
+            Some(Claim::Marker(marker)) if marker.moment().is_some() => return placed(Stored::BEFORE, partition.log.log_end_offset()),
             // Every client tries again after this code.
             _ => return Err(Produced::failed(ErrorCode::NotEnoughReplicas, Some(closed.reason(&partition.topic)))),
         }
@@ -192,7 +231,7 @@ pub(super) fn place<D: Disk>(
     if is_transactional && partition.log.knows_producers() {
         match partition.admit(batch.header(), claim, turn) {
             Admission::Append => {}
-            Admission::Repeated => return placed(None, partition.log.log_end_offset()),
+            Admission::Repeated => return placed(Stored::BEFORE, partition.log.log_end_offset()),
             Admission::Ask => return Ok(Placement::Unadmitted),
             Admission::Refuse(code) => return Err(in_log(partition, refuse(code))),
         }
@@ -226,7 +265,9 @@ pub(super) fn place<D: Disk>(
                     }
                 }
             }
-            placed(Some(appended), appended.last_offset.next())
+            let Appended { base_offset, log_append_time_ms, log_start_offset, .. } = appended;
+            let stored = Stored { base_offset, log_append_time_ms: log_append_time_ms.unwrap_or(-1), log_start_offset };
+            placed(stored, appended.last_offset.next())
         }
         Err(AppendError::Backpressure) => Ok(Placement::Hindered(Hindrance::NoRoom(batch.size_bytes()))),
         Err(AppendError::NotLoaded) => Ok(Placement::Hindered(Hindrance::NotLoaded)),
@@ -270,6 +311,7 @@ impl Hindrance {
 }
 
 /// How long an append still has to wait because this node is handing the partition to a follower, or all of them before it stops.
+#[inline(always)]
 pub(super) fn held_for<D: Disk>(partitions: &PartitionManager<D>, partition: &Partition<D>) -> Option<Duration> {
     if let Some(until_us) = partition.as_leader(LeaderState::held_until_us).flatten()
         && let left_us @ 1.. = until_us.saturating_sub(monotonic_us())
@@ -349,19 +391,11 @@ impl Placed {
 
     /// The answer after the wait. It depends on the offset that was reached, not on whether the deadline passed.
     #[inline]
-    pub(super) fn answer<D: Disk>(&self, partitions: &PartitionManager<D>, partition: &Partition<D>, terms: &Terms) -> Produced {
-        match (self.outcome(partition, terms).unwrap_or(ErrorCode::RequestTimedOut), &self.appended) {
-            (ErrorCode::None, Some(appended)) => Produced {
-                error: ErrorCode::None,
-                base_offset: appended.base_offset,
-                log_append_time_ms: appended.log_append_time_ms.unwrap_or(-1),
-                // With a tier, the log's own start is not the partition's.
-                log_start_offset: appended.log_start_offset.min(partition.log_start()),
-                record_errors: Vec::new(),
-                message: None,
-                leader: None,
-            },
-            (error, _) => with_leader(partitions, partition.id, Produced::failed(error, None)),
+    pub(super) fn answer<D: Disk>(&self, partition: &Partition<D>, terms: &Terms) -> Result<Stored, ErrorCode> {
+        match self.outcome(partition, terms).unwrap_or(ErrorCode::RequestTimedOut) {
+            // With a tier, the log's own start is not the partition's.
+            ErrorCode::None => Ok(Stored { log_start_offset: self.stored.log_start_offset.min(partition.log_start()), ..self.stored }),
+            error => Err(error),
         }
     }
 }

@@ -17,7 +17,7 @@ use coreline_wire::error_code::ErrorCode;
 use coreline_wire::record::batch::ValidBatch;
 use futures_util::FutureExt;
 
-use super::append::{self, Awaited, COPIED_BYTES_MAX, Hindrance, Placed, Placement, Terms, in_log, with_leader};
+use super::append::{self, Awaited, COPIED_BYTES_MAX, Hindrance, Placed, Placement, Stored, Terms, in_log, with_leader};
 use super::first_batch::{self, TRY_AGAIN, Waiting};
 use super::messages::{Acks, Appender, ProducePart, Produced};
 use super::transaction::Turn;
@@ -48,7 +48,7 @@ pub trait Appends {
     /// When it has to be polled again without a wake-up, on the clock of `monotonic_us`.
     fn deadline_us(&self) -> u64;
     /// What became of a batch, after the last poll.
-    fn take_answer(&mut self, at: usize) -> Produced;
+    fn take_answer(&mut self, at: usize) -> Result<Stored, Box<Produced>>;
     /// Lets go of everything but its own memory.
     fn clear(&mut self);
 }
@@ -94,17 +94,24 @@ struct Batch<D: Disk> {
     steps: usize,
     /// Set from its validation on.
     partition: Option<Rc<Partition<D>>>,
+    /// Until its validation begins.
+    records: Option<Bytes>,
+    /// From then until it is placed or refused.
+    validation: Option<Validation>,
     state: State,
+    /// Set in the states `Invalid` and `Refused`.
+    refusal: Option<Box<Produced>>,
 }
 
+/// Plain data, so that a change has nothing to drop.
+#[derive(Clone, Copy)]
 enum State {
-    Received(Bytes),
-    Validating(Validation),
+    Unplaced,
     /// Its validation has failed after a wait.
-    Invalid(Produced),
+    Invalid,
     Placed(Placed),
-    Answered(Produced),
-    Taken,
+    Stored(Stored),
+    Refused,
 }
 
 /// Why [`Appending::place`] cannot go on.
@@ -148,6 +155,7 @@ impl<D: Disk> Appending<D> {
 
     /// Does all of it for a caller that has a task. The answers have the order of the parts.
     pub(super) async fn run(mut self: Box<Self>, partitions: &PartitionManager<D>) -> (List<Produced>, StageStamps) {
+        self.arrive(partitions, monotonic_us());
         if let Err(wait) = self.place(partitions) {
             rarely(|| self.place_after(partitions, wait)).await;
         }
@@ -163,7 +171,10 @@ impl<D: Disk> Appending<D> {
         if planted_delay::is_planned() {
             rarely(|| self.delay_answers()).await;
         }
-        let ended = ((0..self.batches.len()).map(|at| self.take_answer(at)).collect(), self.stamps);
+        let ended = (
+            (0..self.batches.len()).map(|at| self.batches[at].take_answer().map_or_else(|refusal| *refusal, Produced::from)).collect(),
+            self.stamps,
+        );
         self.clear();
         spare::keep(self);
         ended
@@ -172,14 +183,14 @@ impl<D: Disk> Appending<D> {
     #[inline]
     fn add(&mut self, id: TopicPartition, records: Bytes) {
         let steps = STEPS_OF_AN_APPEND + records.len() / BYTES_PER_STEP;
-        self.batches.push(Batch { id, steps, partition: None, state: State::Received(records) });
+        let batch =
+            || Batch { id, steps, partition: None, records: Some(records), validation: None, state: State::Unplaced, refusal: None };
+        // `push` would build it on the stack first.
+        self.batches.extend(std::iter::once_with(batch));
     }
 
     /// Validates and places the batches that are left. After an error, [`Appending::place_after`] must be polled in the same turn.
     fn place(&mut self, partitions: &PartitionManager<D>) -> Result<(), Wait> {
-        if self.began_us == 0 {
-            self.arrive(partitions);
-        }
         let now_ms = time::now_ms();
         // Before this request's turn, so that batches of different requests are decompressed in parallel.
         while let Some(batch) = self.batches.get_mut(self.progress.validated) {
@@ -203,11 +214,12 @@ impl<D: Disk> Appending<D> {
         if self.unadmitted.is_empty() { Ok(()) } else { Err(Wait::Coordinator) }
     }
 
-    fn arrive(&mut self, partitions: &PartitionManager<D>) {
-        self.began_us = monotonic_us();
+    #[inline]
+    fn arrive(&mut self, partitions: &PartitionManager<D>, now_us: u64) {
+        self.began_us = now_us;
         busy::mark(&mut self.stamps, Stage::ShardHop, self.began_us);
         partitions.metrics().keep_sampling();
-        let largest = self.batches.iter().max_by_key(|batch| if let State::Received(records) = &batch.state { records.len() } else { 0 });
+        let largest = self.batches.iter().max_by_key(|batch| batch.records.as_ref().map_or(0, Bytes::len));
         if let Some(largest) = largest {
             self.stamps.locate(largest.id, partitions.metrics().shard(), None);
         }
@@ -218,28 +230,31 @@ impl<D: Disk> Appending<D> {
     #[inline]
     fn place_next(&mut self, partitions: &PartitionManager<D>, now_ms: i64) -> Result<(), Wait> {
         let (at, terms) = (self.progress.placed, &self.terms);
-        let Batch { id, partition, state, .. } = &mut self.batches[at];
+        let next = &mut self.batches[at];
         let was_hindered = std::mem::take(&mut self.progress.is_hindered);
         let refused = 'refused: {
-            match state {
-                State::Validating(Validation::Done(_)) | State::Invalid(_) => {}
-                State::Validating(_) => return Err(Wait::Validation),
-                _ => break 'refused state.take_answer(),
+            match (next.state, &next.validation) {
+                (State::Refused, _) => break 'refused next.take_refusal(),
+                (State::Invalid, _) | (_, Some(Validation::Done(_))) => {}
+                _ => return Err(Wait::Validation),
             }
             if self.progress.has_waited && !was_hindered {
-                match leading(partitions, *id, terms.appender) {
-                    Ok(found) => *partition = Some(found),
+                match leading(partitions, next.id, terms.appender) {
+                    Ok(found) => next.partition = Some(found),
                     Err(refused) => break 'refused refused,
                 }
             }
-            let partition = partition.as_ref().expect("a batch is validated for its partition");
-            let State::Validating(Validation::Done(batch)) = state else { break 'refused in_log(partition, state.take_answer()) };
+            let partition = next.partition.as_ref().expect("a batch is validated for its partition");
+            let Some(Validation::Done(batch)) = &next.validation else {
+                break 'refused in_log(&Rc::clone(partition), next.take_refusal());
+            };
             if let Some(refused) = too_large_to_copy(partition, batch) {
                 break 'refused refused;
             }
             match append::place(partitions, partition, batch, terms, Turn::Arrived, (self.began_us, now_ms)) {
                 Ok(Placement::Done(placed)) => {
-                    *state = State::Placed(placed);
+                    next.validation = None;
+                    next.state = State::Placed(placed);
                     return Ok(());
                 }
                 Ok(Placement::Hindered(hindrance)) => return Err(Wait::Hindrance(hindrance)),
@@ -251,7 +266,7 @@ impl<D: Disk> Appending<D> {
                 Err(refused) => refused,
             }
         };
-        *state = State::Answered(with_leader(partitions, *id, refused));
+        next.refuse(with_leader(partitions, next.id, refused));
         Ok(())
     }
 
@@ -275,17 +290,20 @@ impl<D: Disk> Appending<D> {
                 // Later requests in the append queue wait too, which keeps a producer's batches in order.
                 Wait::Validation => {
                     let batch = &mut self.batches[self.progress.placed];
-                    let State::Validating(running) = std::mem::replace(&mut batch.state, State::Taken) else {
-                        unreachable!("it has said so")
-                    };
-                    let ended = validation::end(partitions, batch.id, running, self.terms.appender).await;
-                    batch.state = ended.map_or_else(State::Invalid, |valid| State::Validating(Validation::Done(valid)));
+                    let running = batch.validation.take().expect("it has said so");
+                    match validation::end(partitions, batch.id, running, self.terms.appender).await {
+                        Ok(valid) => batch.validation = Some(Validation::Done(valid)),
+                        Err(refusal) => {
+                            batch.refuse(refusal);
+                            batch.state = State::Invalid;
+                        }
+                    }
                 }
                 Wait::Hindrance(hindrance) => {
                     let batch = &mut self.batches[self.progress.placed];
                     let partition = batch.partition.as_ref().expect("it has met that partition's hindrance");
                     if let Err(code) = rarely(|| hindrance.wait(partitions, partition, &deadline)).await {
-                        batch.state = State::Answered(Produced::failed(code, None));
+                        batch.refuse(Produced::failed(code, None));
                     }
                     self.progress.is_hindered = true;
                 }
@@ -308,8 +326,9 @@ impl<D: Disk> Appending<D> {
     }
 
     async fn place_unadmitted(&mut self, partitions: &PartitionManager<D>) {
-        let settle = |one: &Waiting<D>, outcome: Result<Placed, Produced>| {
-            self.batches[one.at].state = outcome.map_or_else(State::Answered, State::Placed);
+        let settle = |one: &Waiting<D>, outcome: Result<Placed, Produced>| match outcome {
+            Ok(placed) => self.batches[one.at].state = State::Placed(placed),
+            Err(refusal) => self.batches[one.at].refuse(refusal),
         };
         first_batch::place_all(partitions, std::mem::take(&mut self.unadmitted), &self.terms, self.began_us, settle).await;
         busy::mark(&mut self.stamps, Stage::CoordinatorWait, monotonic_us());
@@ -318,7 +337,7 @@ impl<D: Disk> Appending<D> {
     /// The request has not got its turn in time.
     fn time_out(&mut self) {
         self.stamps.mark(Stage::JournalWait, monotonic_us());
-        self.batches.iter_mut().for_each(|batch| batch.state = State::Answered(Produced::failed(ErrorCode::RequestTimedOut, None)));
+        self.batches.iter_mut().for_each(|batch| batch.refuse(Produced::failed(ErrorCode::RequestTimedOut, None)));
         self.progress.is_charged = true;
     }
 
@@ -331,7 +350,10 @@ impl<D: Disk> Appending<D> {
         while let Some(batch) = self.batches.get_mut(self.progress.answered) {
             ready!(self.pace.poll(cx));
             if let (State::Placed(placed), Some(partition)) = (&batch.state, batch.partition.take()) {
-                batch.state = State::Answered(placed.answer(partitions, &partition, &self.terms));
+                match placed.answer(&partition, &self.terms) {
+                    Ok(stored) => batch.state = State::Stored(stored),
+                    Err(code) => batch.refuse(with_leader(partitions, batch.id, Produced::failed(code, None))),
+                }
             }
             self.progress.answered += 1;
             self.pace.add(1);
@@ -363,7 +385,7 @@ impl<D: Disk> Appending<D> {
         Poll::Ready(())
     }
 
-    #[inline]
+    #[inline(always)]
     fn leave_waiters(&mut self) {
         if let Some((awaited, key)) = self.progress.entry.take()
             && let Some(partition) = &self.batches[self.progress.acknowledged].partition
@@ -397,10 +419,6 @@ impl<D: Disk> Appending<D> {
     }
 
     #[inline]
-    fn take_answer(&mut self, at: usize) -> Produced {
-        self.batches[at].state.take_answer()
-    }
-
     fn clear(&mut self) {
         self.leave_waiters();
         self.batches.clear();
@@ -434,25 +452,33 @@ impl Progress {
 impl<D: Disk> Batch<D> {
     #[inline]
     fn validate(&mut self, partitions: &PartitionManager<D>, terms: &Terms, now_ms: i64) {
-        let State::Received(records) = &mut self.state else { unreachable!("a batch is validated once") };
-        let records = std::mem::take(records);
+        let records = self.records.take().expect("a batch is validated once");
         let begun = leading(partitions, self.id, terms.appender).and_then(|partition| {
             let partition = self.partition.insert(partition);
             append::check_min_isr(partition, terms.acks)?;
             validation::begin(partitions, partition, records, terms.appender, now_ms)
         });
-        self.state = begun.map_or_else(State::Answered, State::Validating);
-    }
-}
-
-impl State {
-    /// The answer of a batch that has one.
-    #[inline]
-    fn take_answer(&mut self) -> Produced {
-        match std::mem::replace(self, State::Taken) {
-            State::Invalid(answer) | State::Answered(answer) => answer,
-            _ => unreachable!("the batch has no answer"),
+        match begun {
+            Ok(validation) => self.validation = Some(validation),
+            Err(refusal) => self.refuse(refusal),
         }
+    }
+
+    #[cold]
+    fn refuse(&mut self, refusal: Produced) {
+        self.validation = None;
+        self.state = State::Refused;
+        self.refusal = Some(Box::new(refusal));
+    }
+
+    #[cold]
+    fn take_refusal(&mut self) -> Produced {
+        *self.refusal.take().expect("its state says so")
+    }
+
+    #[inline]
+    fn take_answer(&mut self) -> Result<Stored, Box<Produced>> {
+        if let State::Stored(stored) = self.state { Ok(stored) } else { Err(self.refusal.take().expect("the batch has its answer")) }
     }
 }
 
@@ -526,6 +552,8 @@ impl<D: Disk> Appends for OnShard<D> {
         let Some(partitions) = self.partitions.upgrade() else { return Poll::Pending };
         if let Some(appending) = self.appending.as_mut().filter(|appending| appending.began_us == 0) {
             appending.stamps = *stamps;
+            // There is no hop to time, so the last reading of the clock serves.
+            appending.arrive(&partitions, stamps.last_us().max(busy::resumed_us()));
             if let Err(wait) = appending.place(&partitions) {
                 let partitions = Rc::clone(&partitions);
                 self.lend(|mut appending| async move {
@@ -555,8 +583,8 @@ impl<D: Disk> Appends for OnShard<D> {
         self.appending.as_ref().and_then(|appending| appending.progress.deadline_us).unwrap_or(u64::MAX)
     }
 
-    fn take_answer(&mut self, at: usize) -> Produced {
-        self.appending().take_answer(at)
+    fn take_answer(&mut self, at: usize) -> Result<Stored, Box<Produced>> {
+        self.appending().batches[at].take_answer()
     }
 
     fn clear(&mut self) {

@@ -71,7 +71,15 @@ impl<D: Disk> Partition<D> {
     }
 
     /// Must run before the leader learns that a replica has stored more.
+    #[inline(always)]
     pub(super) fn settle_lateness(&self) {
+        if self.timing.borrow().is_some() {
+            self.settle_timing();
+        }
+    }
+
+    #[inline(never)]
+    fn settle_timing(&self) {
         if let Some(timing) = self.timing.borrow_mut().as_mut().filter(|timing| !timing.lateness.is_settled()) {
             self.as_leader(|leader| timing.lateness.settle(leader, monotonic_us()));
         }

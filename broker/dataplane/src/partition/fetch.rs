@@ -5,13 +5,13 @@
 use std::iter::Peekable;
 use std::rc::Rc;
 
-use coreline_storage::io::Disk;
+use coreline_storage::io::{Disk, Slice};
 use coreline_storage::log::ReadPlan;
 use coreline_storage::log::read_plan::ReadRequest;
 use coreline_storage::{ReadError, ReadSpan};
 use coreline_wire::TopicPartition;
 use coreline_wire::error_code::ErrorCode;
-use coreline_wire::ids::{LeaderEpoch, Offset};
+use coreline_wire::ids::{BrokerId, LeaderEpoch, Offset};
 use futures_util::future::{join, join_all};
 
 use super::tier::read::Patience;
@@ -60,6 +60,7 @@ pub(super) struct Room {
 }
 
 impl Room {
+    #[inline]
     pub(super) fn new<D: Disk>(partitions: &PartitionManager<D>, max_bytes: i32) -> Room {
         // Copied records use memory until the client has received them.
         let copied_max = if partitions.stores().copies_reads() { COPIED_BYTES_MAX } else { i32::MAX };
@@ -77,13 +78,18 @@ impl Room {
     }
 
     /// The same for one part that may read only from memory. `None`, before anything is done, if that would have to wait.
-    #[inline]
-    pub(super) fn read_at_once<D: Disk>(&mut self, partitions: &PartitionManager<D>, part: &FetchPart) -> Option<Fetched> {
-        let mut fetched = match partitions.get(part.partition) {
-            Err(code) => Fetched::failed(code),
+    #[inline(always)]
+    pub(super) fn read_at_once<D: Disk>(
+        &mut self,
+        partitions: &PartitionManager<D>,
+        partition: Result<Rc<Partition<D>>, ErrorCode>,
+        part: &FetchPart,
+    ) -> Option<Fetched> {
+        let mut fetched = match &partition {
+            Err(code) => Fetched::failed(*code),
             Ok(partition) if part.committed_only && !partition.log.knows_producers() => return None,
             Ok(partition) if partition.is_remote(part.want.fetch_offset) => return None,
-            Ok(partition) => read_memory(&partition, part, self.left, self.nothing_yet),
+            Ok(partition) => read_memory(partition, part, self.left, self.nothing_yet),
         };
         if self.is_sliver(part) {
             fetched.unread_bytes = 0;
@@ -97,7 +103,7 @@ impl Room {
     }
 
     /// Completes the answer of a part, and counts its bytes.
-    #[inline]
+    #[inline(always)]
     fn take<D: Disk>(&mut self, partitions: &PartitionManager<D>, part: &FetchPart, fetched: &mut Fetched) {
         if fetched.error == ErrorCode::CorruptMessage && has_intact_replica(partitions, part.partition) {
             // That one is about to lead (`replication/damage.rs`). After this code the client tries again instead of giving up.
@@ -197,6 +203,7 @@ fn has_intact_replica<D: Disk>(partitions: &PartitionManager<D>, id: TopicPartit
 }
 
 /// Checks that this replica may answer.
+#[inline]
 fn check_source<D: Disk>(partition: &Partition<D>, part: &FetchPart) -> Result<(), ErrorCode> {
     if let Some(closed) = partition.closed() {
         let (want, log) = (&part.want, &partition.log);
@@ -209,7 +216,12 @@ fn check_source<D: Disk>(partition: &Partition<D>, part: &FetchPart) -> Result<(
     if part.source == Source::Leader || partition.leader_to_follow().is_none() {
         return partition.check_epoch(epoch);
     }
-    partition.compare_epoch(epoch)?;
+    check_follower(partition, part)
+}
+
+#[inline(never)]
+fn check_follower<D: Disk>(partition: &Partition<D>, part: &FetchPart) -> Result<(), ErrorCode> {
+    partition.compare_epoch(part.want.current_leader_epoch)?;
     // A follower in sync has every committed record. Only the leader may tell a consumer that its position is wrong.
     let (want, own) = (&part.want, partition.follower_position(partition.leader_epoch()).ok_or(ErrorCode::NotLeaderOrFollower)?);
     let agrees = || {
@@ -220,49 +232,68 @@ fn check_source<D: Disk>(partition: &Partition<D>, part: &FetchPart) -> Result<(
     if serves { Ok(()) } else { Err(ErrorCode::NotLeaderOrFollower) }
 }
 
-/// The answer without its records; `limited` if there are some.
-pub(super) fn inspect<D: Disk>(partition: &Partition<D>, part: &FetchPart) -> Fetched {
+/// What a partition says to a consumer, apart from records.
+pub(super) enum Sight {
+    /// Its offsets: the consumer may read here.
+    Plain(Ends),
+    Failed(ErrorCode),
+    /// The consumer's log diverges at the end of this epoch.
+    Diverging(Ends, (LeaderEpoch, Offset)),
+    /// The consumer is to read from this follower.
+    Elsewhere(Ends, BrokerId),
+}
+
+#[inline]
+pub(super) fn sight<D: Disk>(partition: &Partition<D>, part: &FetchPart) -> Sight {
     let (want, log) = (&part.want, &partition.log);
     if let Err(code) = check_source(partition, part) {
-        return Fetched::failed(code);
+        return Sight::Failed(code);
     }
     if part.committed_only && !log.knows_producers() {
         // Every client tries again after this code.
-        return Fetched::failed(ErrorCode::KafkaStorageError);
+        return Sight::Failed(ErrorCode::KafkaStorageError);
     }
     let ends = Ends {
         high_watermark: partition.high_watermark.get(),
         last_stable_offset: partition.last_stable_offset(),
         log_start_offset: partition.log_start(),
     };
-    let mut answer = Fetched::without_records(ends);
     if want.last_fetched_epoch >= LeaderEpoch::ZERO {
         let (epoch, end) = partition.epoch_end_offset(want.last_fetched_epoch);
         if epoch < LeaderEpoch::ZERO {
             // The client knows an epoch that this log does not know, so the point of divergence is unknown.
-            return Fetched::failed(ErrorCode::OffsetOutOfRange);
+            return Sight::Failed(ErrorCode::OffsetOutOfRange);
         }
         if epoch < want.last_fetched_epoch || end < want.fetch_offset {
-            answer.diverging = Some((epoch, end));
-            return answer;
+            return Sight::Diverging(ends, (epoch, end));
         }
     }
     if want.fetch_offset < ends.log_start_offset || want.fetch_offset > log.log_end_offset() {
-        return Fetched::failed(ErrorCode::OffsetOutOfRange);
+        return Sight::Failed(ErrorCode::OffsetOutOfRange);
     }
     if let Source::InSync { nearby: Some(replica) } = part.source
         && want.fetch_offset >= log.log_start_offset()
         && partition.lead(|leader| leader.send_consumer_to(replica, want.fetch_offset)) == Some(true)
     {
         partition.tell_watchers();
-        answer.preferred_replica = Some(replica);
-        return answer;
+        return Sight::Elsewhere(ends, replica);
     }
-    answer.limited = !ends.are_reached_by(part);
-    if !answer.limited && partition.is_cut_off() { Fetched::failed(ErrorCode::NotLeaderOrFollower) } else { answer }
+    if ends.are_reached_by(part) && partition.is_cut_off() { Sight::Failed(ErrorCode::NotLeaderOrFollower) } else { Sight::Plain(ends) }
+}
+
+/// The answer without its records; `limited` if there are some.
+#[inline(always)]
+fn inspect<D: Disk>(partition: &Partition<D>, part: &FetchPart) -> Fetched {
+    match sight(partition, part) {
+        Sight::Plain(ends) => Fetched { limited: !ends.are_reached_by(part), ..Fetched::without_records(ends) },
+        Sight::Failed(code) => Fetched::failed(code),
+        Sight::Diverging(ends, at) => Fetched { diverging: Some(at), ..Fetched::without_records(ends) },
+        Sight::Elsewhere(ends, replica) => Fetched { preferred_replica: Some(replica), ..Fetched::without_records(ends) },
+    }
 }
 
 /// The records that are in memory. Of others it gives the size, as `unread_bytes`.
+#[inline(always)]
 fn read_memory<D: Disk>(partition: &Partition<D>, part: &FetchPart, budget: i32, at_least_one: bool) -> Fetched {
     if part.committed_only {
         partition.unreadable.borrow_mut().get_or_insert_default().unstable.get_or_insert_default();
@@ -280,11 +311,16 @@ fn read_memory<D: Disk>(partition: &Partition<D>, part: &FetchPart, budget: i32,
     if let Some(unreadable) = &*partition.unreadable.borrow() {
         answer.waited = unreadable.of_fetch(from, part.committed_only, busy::resumed_us());
     }
-    if let Some(next_offset) = log.read_cached(from, most, end, at_least_one, |slice| answer.records.push(Chunk::Tail(slice)))
+    let mut bytes = 0;
+    let found = |slice: Slice| {
+        bytes += slice.as_ref().len() as u64;
+        answer.records.push(Chunk::Tail(slice));
+    };
+    if let Some(next_offset) = log.read_cached(from, most, end, at_least_one, found)
         && let Some(aborted) = if part.committed_only { log.aborted_cached(from, next_offset) } else { Some(Vec::new()) }
     {
         (answer.limited, answer.aborted) = (next_offset < end, aborted);
-        answer.bytes = answer.records.iter().map(|chunk| chunk.len() as u64).sum();
+        answer.bytes = bytes;
         partition.count_fetch(answer.bytes);
         return answer;
     }

@@ -32,6 +32,7 @@ pub struct Standing {
 
 impl<D: Disk> Partition<D> {
     /// Reads the leader's state; `None` if this node is not the leader.
+    #[inline(always)]
     pub fn as_leader<T>(&self, read: impl FnOnce(&LeaderState) -> T) -> Option<T> {
         self.role.borrow().leader().map(read)
     }
@@ -50,6 +51,7 @@ impl<D: Disk> Partition<D> {
     }
 
     /// True if this leader should send clients away, so that they ask for metadata and find its successor if there is one.
+    #[inline]
     pub(super) fn is_cut_off(&self) -> bool {
         self.as_leader(|leader| leader.is_cut_off(monotonic_us)) == Some(true)
     }
@@ -113,10 +115,15 @@ impl<D: Disk> Partition<D> {
     }
 
     /// Offers the records that were appended at `before` to the followers, without waiting for this node's own disk.
+    #[inline]
     pub(super) fn appended(&self, before: Offset, bytes: usize) {
-        if self.watchers.borrow().is_empty() {
-            return;
+        if !self.watchers.borrow().is_empty() {
+            self.offer(before, bytes);
         }
+    }
+
+    #[inline(never)]
+    fn offer(&self, before: Offset, bytes: usize) {
         self.appended_bytes.set(self.appended_bytes.get() + bytes as u64);
         self.lead(|leader| leader.appended(before, self.log.log_end_offset(), monotonic_us()));
         self.tell_watchers();

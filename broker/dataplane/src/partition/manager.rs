@@ -214,13 +214,19 @@ impl<D: Disk> PartitionManager<D> {
 
     /// Looks up a partition. The error is KAFKA_STORAGE_ERROR if its files cannot be used, NOT_LEADER_OR_FOLLOWER if only other nodes have
     /// it or it is on its way between two shards, and UNKNOWN_TOPIC_OR_PARTITION otherwise.
+    #[inline]
     pub fn get(&self, id: TopicPartition) -> Result<Rc<Partition<D>>, ErrorCode> {
         let found = self.partitions.borrow().get(&id).cloned();
-        found.ok_or_else(|| match self.image.borrow().partition(id) {
+        found.ok_or_else(|| self.why_missing(id))
+    }
+
+    #[cold]
+    fn why_missing(&self, id: TopicPartition) -> ErrorCode {
+        match self.image.borrow().partition(id) {
             _ if self.fenced.borrow().contains(&id) => ErrorCode::KafkaStorageError,
             Some(partition) if !partition.replicas.contains(&self.broker) || !self.owners.serves(id) => ErrorCode::NotLeaderOrFollower,
             _ => ErrorCode::UnknownTopicOrPartition,
-        })
+        }
     }
 
     /// The leader to name to a client that gets `error` (KIP-951).
@@ -246,6 +252,7 @@ impl<D: Disk> PartitionManager<D> {
     }
 
     /// `None` on a node that runs alone.
+    #[inline]
     pub(super) fn replicator(&self) -> Option<Rc<dyn Replicator<D>>> {
         self.replicator.borrow().as_ref()?.upgrade()
     }

@@ -96,6 +96,7 @@ pub struct Produced {
 
 impl Produced {
     /// A failed part.
+    #[inline]
     pub fn failed(error: ErrorCode, message: Option<String>) -> Produced {
         Produced {
             error,
@@ -160,6 +161,7 @@ pub struct Ends {
 
 impl Ends {
     /// Whether this part has nothing to read.
+    #[inline]
     pub fn are_reached_by(self, part: &FetchPart) -> bool {
         part.want.fetch_offset >= if part.committed_only { self.last_stable_offset } else { self.high_watermark }
     }
@@ -200,6 +202,7 @@ pub struct Fetched {
 
 impl Fetched {
     /// A failed part.
+    #[inline]
     pub fn failed(error: ErrorCode) -> Fetched {
         Fetched {
             error,
@@ -220,11 +223,13 @@ impl Fetched {
     }
 
     /// A part that has only its offsets.
+    #[inline]
     pub fn without_records(Ends { high_watermark, last_stable_offset, log_start_offset }: Ends) -> Fetched {
         Fetched { high_watermark, last_stable_offset, log_start_offset, ..Fetched::failed(ErrorCode::None) }
     }
 
     /// Its offsets, unless it has failed or sends the consumer elsewhere.
+    #[inline]
     pub fn ends(&self) -> Option<Ends> {
         let Fetched { high_watermark, last_stable_offset, log_start_offset, .. } = *self;
         let is_plain = self.error == ErrorCode::None && self.diverging.is_none() && self.preferred_replica.is_none();
@@ -232,6 +237,7 @@ impl Fetched {
     }
 
     /// Whether the partition has records, and a limit has kept all of them back.
+    #[inline]
     pub fn is_withheld(&self) -> bool {
         self.limited && self.bytes == 0
     }
@@ -265,6 +271,7 @@ pub struct OffsetFound {
 
 impl OffsetFound {
     /// A failed query.
+    #[inline]
     pub fn failed(error: ErrorCode) -> OffsetFound {
         OffsetFound { error, offset: Offset::NONE, timestamp: -1, leader_epoch: LeaderEpoch::NONE }
     }

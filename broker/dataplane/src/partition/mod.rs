@@ -31,6 +31,7 @@ pub mod manager;
 pub mod messages;
 mod moves;
 mod new_replica;
+pub mod own_watch;
 pub mod owners;
 pub mod passing;
 mod reborn;
@@ -355,6 +356,7 @@ impl<D: Disk> Partition<D> {
     }
 
     /// Notes that this node's log satisfies its durability class up to `end`.
+    #[inline]
     fn local_end(&self, end: Offset) {
         // A repair sets both offsets when it ends.
         if self.repairing.get() {
@@ -434,6 +436,7 @@ impl<D: Disk> Partition<D> {
     }
 
     /// The size of the ISR and its minimum, if this node leads and the ISR is too small for acks=all.
+    #[inline(always)]
     pub fn below_min_isr(&self) -> Option<(usize, usize)> {
         self.as_leader(|leader| (leader.in_sync_count(), leader.min_isr())).filter(|(in_sync, min)| in_sync < min)
     }
@@ -503,6 +506,7 @@ impl<D: Disk> Partition<D> {
     }
 
     /// Checks the leader epoch that a client sent (KIP-320). -1 means that it sent none.
+    #[inline]
     pub fn check_epoch(&self, current_leader_epoch: LeaderEpoch) -> Result<(), ErrorCode> {
         if self.role.borrow().leader().is_none() {
             return Err(ErrorCode::NotLeaderOrFollower);
@@ -510,6 +514,7 @@ impl<D: Disk> Partition<D> {
         self.compare_epoch(current_leader_epoch)
     }
 
+    #[inline]
     fn compare_epoch(&self, current_leader_epoch: LeaderEpoch) -> Result<(), ErrorCode> {
         let epoch = self.leader_epoch();
         match current_leader_epoch {

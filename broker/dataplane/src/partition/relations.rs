@@ -19,14 +19,17 @@ impl<D: Disk> Partition<D> {
         if matches!(role, Role::Closed { .. }) {
             return;
         }
-        let (id, high_watermark, announced) = (self.id, self.high_watermark.get(), self.ack_end.get());
-        let (start, ack_end, end) = (self.log.log_start_offset(), self.log.ack_end_offset(), self.log.log_end_offset());
+        // The messages read their values again, so that these need no place in memory.
+        let (id, high_watermark, announced) = (&self.id, self.high_watermark.get(), self.ack_end.get());
+        let (start, ack_end, end) = self.log.offsets();
         assert!(
-            [start, high_watermark, ack_end, end].is_sorted(),
-            "partition {id}: high watermark {high_watermark} in {:?}",
+            start <= high_watermark && high_watermark <= ack_end && ack_end <= end,
+            "partition {}: high watermark {} in {:?}",
+            self.id,
+            self.high_watermark.get(),
             self.log.position()
         );
-        assert!(announced <= ack_end, "partition {id}: acks=1 is answered up to {announced} in {:?}", self.log.position());
+        assert!(announced <= ack_end, "partition {id}: acks=1 is answered up to {} in {:?}", self.ack_end.get(), self.log.position());
         if let Some(leader) = role.leader() {
             assert_eq!(leader.high_watermark(), high_watermark, "partition {id}: the leader's high watermark is not the readers'");
             assert!(leader.epoch_start <= end, "partition {id}: the log of a leader has shrunk from {} to {end}", leader.epoch_start);

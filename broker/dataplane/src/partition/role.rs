@@ -85,6 +85,7 @@ impl Role {
     }
 
     /// The high watermark when this node's acknowledged end is `ack_end`. It is never below the one `before`.
+    #[inline]
     pub fn high_watermark(&mut self, ack_end: Offset, before: Offset) -> Offset {
         match self {
             Role::Leader(leader) => {

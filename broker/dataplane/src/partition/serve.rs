@@ -2,7 +2,6 @@
 
 use std::rc::Rc;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use coreline_status::balance::ReplicaLoad;
@@ -18,14 +17,14 @@ use futures_util::future::LocalBoxFuture;
 use super::append::Terms;
 use super::appending::{Appending, Appends, OnShard};
 use super::led::LedPartition;
-use super::watch::{Signal, Watching};
-use super::watch_list::{Change, ListId};
+use super::own_watch::{Own, OwnWatch};
+use super::watch::Watching;
 use super::{PartitionManager, delete_records, fetch, import, lookup, watch};
 use crate::metadata::{MetadataDelta, MetadataImage};
 use crate::metrics::Gauge;
-use crate::partition::messages::{Fetched, PartitionReply, PartitionRequest};
+use crate::partition::messages::{PartitionReply, PartitionRequest};
 use crate::runtime::yield_budget::in_one_turn;
-use crate::spare::{BoxedFuture, List};
+use crate::spare::BoxedFuture;
 
 /// Id and bytes of a log, with its log start offset and high watermark.
 type LogEnds = (TopicPartition, u64, std::ops::Range<Offset>);
@@ -51,10 +50,8 @@ pub trait Partitions<R> {
     fn serve(self: Rc<Self>, request: PartitionRequest) -> BoxedFuture<R>;
     /// Something that takes the batches of this shard's own connections, one request after another.
     fn appends(self: Rc<Self>) -> Box<dyn Appends>;
-    /// Begins what `FetchNews` does, for a connection of this shard.
-    fn watch(&self, list: Arc<ListId>, changes: List<Change>, signal: Arc<Signal>, max_bytes: i32) -> Watching;
-    /// Goes on with it, and gives each place of the answer to `put`.
-    fn poll_watch(self: Rc<Self>, watching: &mut Watching, cx: &mut Context<'_>, put: &mut dyn FnMut(usize, Fetched)) -> Poll<()>;
+    /// A watch list for one of this shard's own connections.
+    fn own_watch(self: Rc<Self>) -> Box<dyn OwnWatch>;
     /// Brings the partitions to what `image` says, looking only at what `delta` names.
     fn apply<'a>(&'a self, image: &'a Arc<MetadataImage>, delta: &'a MetadataDelta) -> LocalBoxFuture<'a, Result<(), StorageError>>;
     /// The replicas that cannot be opened or read completely, and the state of the store.
@@ -137,7 +134,7 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
                 reply!(PartitionReply::Fetched(watch::watch(&self, &parts, &signal, max_bytes).await))
             }
             PartitionRequest::FetchNews { list, changes, signal, max_bytes } => reply!({
-                let (places, fetched) = watch::news(&self, Watching::begin(&self, list, changes, signal, max_bytes)).await;
+                let (places, fetched) = Watching::begin(&self, list, changes, signal).news(&self, max_bytes).await;
                 PartitionReply::News(places, fetched)
             }),
             PartitionRequest::ListOffsets(queries) => reply!(PartitionReply::Offsets(lookup::list_offsets(&self, &queries).await)),
@@ -158,12 +155,8 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
         Box::new(OnShard::new(&self))
     }
 
-    fn watch(&self, list: Arc<ListId>, changes: List<Change>, signal: Arc<Signal>, max_bytes: i32) -> Watching {
-        Watching::begin(self, list, changes, signal, max_bytes)
-    }
-
-    fn poll_watch(self: Rc<Self>, watching: &mut Watching, cx: &mut Context<'_>, put: &mut dyn FnMut(usize, Fetched)) -> Poll<()> {
-        watching.poll(&self, cx, put)
+    fn own_watch(self: Rc<Self>) -> Box<dyn OwnWatch> {
+        Box::new(Own::new(&self))
     }
 
     fn apply<'a>(&'a self, image: &'a Arc<MetadataImage>, delta: &'a MetadataDelta) -> LocalBoxFuture<'a, Result<(), StorageError>> {

@@ -31,7 +31,7 @@ pub(super) enum Validation {
 }
 
 /// The partition, if this node leads it, and in the epoch that the appender expects.
-#[inline]
+#[inline(always)]
 pub(super) fn leading<D: Disk>(
     partitions: &PartitionManager<D>,
     id: TopicPartition,
@@ -55,8 +55,19 @@ pub(super) fn begin<D: Disk>(
     if config.schemas.is_none() {
         return validate(partition, records, &config, appender, None, now_ms);
     }
-    let schemas = schema_check(partitions, &config, false);
-    match validate(partition, records.clone(), &config, appender, schemas, now_ms) {
+    begin_with_schemas(partitions, partition, records, &config, appender, now_ms)
+}
+
+#[inline(never)]
+fn begin_with_schemas<D: Disk>(
+    partitions: &PartitionManager<D>,
+    partition: &Partition<D>,
+    records: Bytes,
+    config: &PartitionConfig,
+    appender: Appender,
+    now_ms: i64,
+) -> Result<Validation, Produced> {
+    match validate(partition, records.clone(), config, appender, schema_check(partitions, config, false), now_ms) {
         Ok(Validation::Done(batch)) => Ok(Validation::Done(batch)),
         Err(refused) if refused.error != UNSURE => Err(refused),
         first => Ok(Validation::Unsure(Box::new((first, records, time::now())))),
@@ -111,6 +122,7 @@ async fn settle<D: Disk>(
     }
 }
 
+#[inline(always)]
 fn validate<D: Disk>(
     partition: &Partition<D>,
     records: Bytes,

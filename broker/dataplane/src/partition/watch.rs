@@ -11,15 +11,13 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::task::{Context, Poll, Wake, ready};
 
 use coreline_storage::io::Disk;
-use futures_util::FutureExt;
 use futures_util::task::AtomicWaker;
 
-use super::fetch::Room;
 use super::messages::{Ends, FetchPart, Fetched, Grant};
-use super::watch_list::{Change, Finding, ListId};
+use super::watch_list::{Change, Finding, ListId, WatchList};
 use super::{PartitionManager, fetch};
-use crate::runtime::yield_budget::{PolledPace, STEPS_PER_TURN};
-use crate::spare::{BoxedFuture, List};
+use crate::runtime::yield_budget::PolledPace;
+use crate::spare::List;
 
 /// Set by the owner: it has found the offsets right.
 const STANDS: u8 = 1;
@@ -117,10 +115,11 @@ impl Wake for Signal {
 }
 
 /// A call of a watch list, on its owner shard.
-pub struct Watching {
-    list: Arc<ListId>,
+pub(super) struct Watching<D: Disk> {
+    /// Keeps the list.
+    _id: Arc<ListId>,
+    list: Rc<WatchList<D>>,
     signal: Arc<Signal>,
-    max_bytes: i32,
     worst: Finding,
     pace: PolledPace,
     step: Step,
@@ -132,60 +131,19 @@ enum Step {
     Waiting,
     /// The news have come between two fetches, so nobody wants the answer.
     Outdated,
-    /// The places whose read takes long.
-    Reading(BoxedFuture<(List<usize>, List<Fetched>)>),
 }
 
-impl Watching {
+impl<D: Disk> Watching<D> {
     /// Applies the changes to a list, and replaces its last call.
-    pub(super) fn begin<D: Disk>(
-        partitions: &PartitionManager<D>,
-        list: Arc<ListId>,
-        changes: List<Change>,
-        signal: Arc<Signal>,
-        max_bytes: i32,
-    ) -> Watching {
-        partitions.watches.get(&list).attend(&signal, changes);
+    pub(super) fn begin(partitions: &PartitionManager<D>, id: Arc<ListId>, changes: List<Change>, signal: Arc<Signal>) -> Watching<D> {
+        let list = partitions.watches.get(&id);
+        list.attend(&signal, changes);
         partitions.metrics().keep_sampling();
-        Watching { list, signal, max_bytes, worst: Finding::Right, pace: PolledPace::default(), step: Step::Comparing }
+        Watching { _id: id, list, signal, worst: Finding::Right, pace: PolledPace::default(), step: Step::Comparing }
     }
 
-    /// Waits for news. Then `put` gets the places whose offsets are wrong, and their records that are in memory. Never ends if the news
-    /// come between two fetches.
-    pub(super) fn poll<D: Disk>(
-        &mut self,
-        partitions: &Rc<PartitionManager<D>>,
-        cx: &mut Context<'_>,
-        put: &mut dyn FnMut(usize, Fetched),
-    ) -> Poll<()> {
-        if !matches!(self.step, Step::Reading(_)) {
-            let wrong = ready!(self.poll_news(partitions, cx));
-            let mut room = Room::new(partitions, self.max_bytes);
-            let mut read = 0;
-            while let Some((place, part)) = wrong.get(read).filter(|_| wrong.len() < STEPS_PER_TURN)
-                && let Some(fetched) = room.read_at_once(partitions, part)
-            {
-                put(*place, fetched);
-                read += 1;
-            }
-            if read == wrong.len() {
-                return Poll::Ready(());
-            }
-            let partitions = Rc::clone(partitions);
-            self.step = Step::Reading(BoxedFuture::made_by(|| async move {
-                let fetched = room.read_granted(&partitions, wrong[read..].iter().map(|(_, part)| (part, Grant::Memory))).await;
-                (wrong[read..].iter().map(|(place, _)| *place).collect(), fetched)
-            }));
-        }
-        if let Step::Reading(reading) = &mut self.step {
-            let (places, fetched) = ready!(reading.poll_unpin(cx));
-            places.iter().zip(fetched).for_each(|(&place, fetched)| put(place, fetched));
-        }
-        Poll::Ready(())
-    }
-
-    /// The entries that are wrong, when the consumer has to hear of them.
-    fn poll_news<D: Disk>(&mut self, partitions: &PartitionManager<D>, cx: &mut Context<'_>) -> Poll<List<(usize, FetchPart)>> {
+    /// Ready when the consumer has to hear of the entries that are wrong. Never if the news come between two fetches.
+    fn poll_news(&mut self, partitions: &PartitionManager<D>, cx: &mut Context<'_>) -> Poll<()> {
         let signal = &self.signal;
         loop {
             match self.step {
@@ -193,13 +151,7 @@ impl Watching {
                 Step::Waiting if signal.has_moved(cx) => self.step = Step::Comparing,
                 _ => return Poll::Pending,
             }
-            let list = partitions.watches.get(&self.list);
-            loop {
-                ready!(self.pace.poll(cx));
-                let Some(finding) = list.compare_next(partitions) else { break };
-                self.worst = self.worst.max(finding);
-                self.pace.add(1);
-            }
+            ready!(self.list.compare(partitions, &mut self.worst, &mut self.pace, cx));
             self.step = if self.worst == Finding::Right && signal.set(STANDS) & (STALE | HURRIED) == 0 {
                 Step::Waiting
             } else if signal.set(STALE) & AWAITED == 0 {
@@ -207,27 +159,32 @@ impl Watching {
             } else if self.worst == Finding::Hidden && signal.set(LINGERS) & HURRIED == 0 {
                 Step::Waiting
             } else {
-                return Poll::Ready(list.wrong());
+                return Poll::Ready(());
             };
         }
     }
-}
 
-impl Drop for Watching {
-    fn drop(&mut self) {
-        self.signal.task.take();
+    /// Waits for news. Returns the places whose offsets are wrong, and their records that are in memory.
+    pub(super) async fn news(mut self, partitions: &Rc<PartitionManager<D>>, max_bytes: i32) -> (List<usize>, List<Fetched>) {
+        poll_fn(|cx| self.poll_news(partitions, cx)).await;
+        let (mut places, mut all) = (List::default(), List::default());
+        let mut put = |place, fetched| {
+            places.push(place);
+            all.push(fetched);
+        };
+        if let Some(reading) = self.list.read_wrong(partitions, max_bytes, &mut put) {
+            let (rest, fetched) = reading.await;
+            places.extend(rest);
+            all.extend(fetched);
+        }
+        (places, all)
     }
 }
 
-/// The whole call, for another shard.
-pub(super) async fn news<D: Disk>(partitions: &Rc<PartitionManager<D>>, mut watching: Watching) -> (List<usize>, List<Fetched>) {
-    let (mut places, mut all) = (List::default(), List::default());
-    let mut put = |place, fetched| {
-        places.push(place);
-        all.push(fetched);
-    };
-    poll_fn(|cx| watching.poll(partitions, cx, &mut put)).await;
-    (places, all)
+impl<D: Disk> Drop for Watching<D> {
+    fn drop(&mut self) {
+        self.signal.task.take();
+    }
 }
 
 /// Waits for news, and returns the records of all parts that are in memory. Never ends if the news come between two fetches.
@@ -238,7 +195,7 @@ pub async fn watch<D: Disk>(
     max_bytes: i32,
 ) -> List<Fetched> {
     let changes = parts.iter().enumerate().map(|(place, entry)| Change { place, entry: Some(*entry) }).collect();
-    let mut watching = Watching::begin(partitions, Arc::default(), changes, Arc::clone(signal), 0);
+    let mut watching = Watching::begin(partitions, Arc::default(), changes, Arc::clone(signal));
     poll_fn(|cx| watching.poll_news(partitions, cx)).await;
     fetch::read_granted(partitions, parts.iter().map(|(part, _)| (part, Grant::Memory)), max_bytes).await
 }

@@ -2,26 +2,29 @@
 //!
 //! The list outlasts the fetches, which send only its changes. A partition that moves puts itself among the list's suspects, and only
 //! suspects are compared again. An entry stays wrong until the consumer's shard changes it, so an answer that is dropped loses no news.
-//! Caller: `watch.rs`.
+//! Callers: `watch.rs` for the consumers of other shards, `own_watch.rs` for those of this one.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::rc::{Rc, Weak};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{self, Arc};
-use std::task::Wake;
+use std::task::{Context, Poll, Wake, ready};
 
 use coreline_storage::io::Disk;
+use coreline_wire::error_code::ErrorCode;
 
-use super::messages::{Ends, FetchPart};
+use super::fetch::{Room, Sight};
+use super::messages::{Ends, FetchPart, Fetched, Grant};
 use super::watch::Signal;
 use super::{Partition, PartitionManager, fetch};
 use crate::purgatory::Watermark;
 use crate::purgatory::marks::Marks;
 use crate::purgatory::watermark::Listener;
+use crate::runtime::credits::WakerCell;
 use crate::runtime::task_queue::{self, Queue};
-use crate::runtime::yield_budget::{Pace, STEPS_PER_TURN};
-use crate::spare::List;
+use crate::runtime::yield_budget::{Pace, PolledPace, STEPS_PER_TURN};
+use crate::spare::{BoxedFuture, List};
 
 /// Names a list on its owner shard. The list ends when the consumer's shard drops this.
 #[derive(Debug, Default)]
@@ -66,21 +69,30 @@ pub(super) struct WatchList<D: Disk> {
 struct Entry<D: Disk> {
     part: FetchPart,
     presumed: Ends,
-    wait: Option<Wait<D>>,
+    /// The one that it found last. A consumer that has gone quiet must not keep a deleted log open.
+    partition: Weak<Partition<D>>,
+    /// Its place among the waiters of that partition.
+    wait: Option<Wait>,
 }
+
+/// The read of the wrong entries that takes long: their places, and what it has found.
+pub(super) type LongRead = BoxedFuture<(List<usize>, List<Fetched>)>;
 
 /// The part of a list that its partitions write to.
 #[derive(Default)]
 struct Suspects {
     places: RefCell<Marks>,
-    /// That of the last call.
+    /// That of the last call from another shard.
     signal: RefCell<Option<Arc<Signal>>>,
+    /// A fetch of this shard that waits.
+    fetch: WakerCell,
 }
 
 impl Listener for Suspects {
     fn tell(&self, place: usize) {
         self.places.borrow_mut().mark(place);
         self.signal.borrow().iter().for_each(Wake::wake_by_ref);
+        self.fetch.wake();
     }
 }
 
@@ -88,51 +100,108 @@ impl<D: Disk> WatchList<D> {
     /// Begins a call, which replaces the one before.
     pub(super) fn attend(&self, signal: &Arc<Signal>, changes: List<Change>) {
         self.suspects.signal.replace(Some(Arc::clone(signal)));
-        while let Some(place) = self.wrong.borrow_mut().pop() {
-            self.suspects.places.borrow_mut().mark(place);
-        }
+        self.suspect_the_wrong();
         if !changes.is_empty() {
             self.changes.borrow_mut().push_back(changes.into_iter());
         }
     }
 
-    /// Compares one entry that may be wrong. `None` if there is none left.
-    pub(super) fn compare_next(&self, partitions: &PartitionManager<D>) -> Option<Finding> {
-        let place = self.apply_next().or_else(|| self.suspects.places.borrow_mut().pop()).or_else(|| self.sweep_next())?;
-        let mut entries = self.entries.borrow_mut();
-        let Some(entry) = &mut entries[place] else { return Some(Finding::Right) };
-        let finding = entry.compare(partitions, &self.suspects, place);
-        if finding != Finding::Right {
-            self.wrong.borrow_mut().mark(place);
+    /// Has the entries that were found wrong compared again.
+    #[inline(always)]
+    pub(super) fn suspect_the_wrong(&self) {
+        let wrong = &mut *self.wrong.borrow_mut();
+        while let Some(place) = wrong.pop() {
+            self.suspects.places.borrow_mut().mark(place);
         }
-        Some(finding)
     }
 
-    /// The entries that the present call has found wrong, with their places.
-    pub(super) fn wrong(&self) -> List<(usize, FetchPart)> {
-        let entries = self.entries.borrow();
-        let mut wrong = List::default();
-        for place in self.wrong.borrow().iter() {
-            entries[place].iter().for_each(|entry| wrong.push((place, entry.part)));
-        }
-        wrong
+    /// Has this fetch woken when there is something to compare.
+    #[inline]
+    pub(super) fn fetch(&self) -> &WakerCell {
+        &self.suspects.fetch
     }
 
+    /// Compares the entries that may be wrong, and raises `worst` to what it finds.
+    #[inline]
+    pub(super) fn compare(
+        &self,
+        partitions: &PartitionManager<D>,
+        worst: &mut Finding,
+        pace: &mut PolledPace,
+        cx: &mut Context<'_>,
+    ) -> Poll<()> {
+        loop {
+            ready!(pace.poll(cx));
+            let next = self.apply_next().or_else(|| self.suspects.places.borrow_mut().pop()).or_else(|| self.sweep_next());
+            let Some(place) = next else { return Poll::Ready(()) };
+            pace.add(1);
+            let mut entries = self.entries.borrow_mut();
+            let finding = entries[place].as_mut().map_or(Finding::Right, |entry| entry.compare(partitions, &self.suspects, place));
+            if finding != Finding::Right {
+                self.wrong.borrow_mut().mark(place);
+                *worst = finding.max(*worst);
+            }
+        }
+    }
+
+    /// Gives `put` the places that were found wrong, and their records that are in memory. Returns the read of those that take long.
+    #[inline]
+    pub(super) fn read_wrong(
+        &self,
+        partitions: &Rc<PartitionManager<D>>,
+        max_bytes: i32,
+        put: &mut dyn FnMut(usize, Fetched),
+    ) -> Option<LongRead> {
+        let (wrong, entries) = (self.wrong.borrow(), &mut *self.entries.borrow_mut());
+        let (mut room, mut rest, is_few) = (Room::new(partitions, max_bytes), Vec::new(), wrong.len_max() < STEPS_PER_TURN);
+        for place in wrong.iter() {
+            let Some(entry) = &mut entries[place] else { continue };
+            if is_few
+                && rest.is_empty()
+                && let Some(fetched) = room.read_at_once(partitions, entry.partition(partitions), &entry.part)
+            {
+                put(place, fetched);
+            } else {
+                rest.push((place, entry.part));
+            }
+        }
+        (!rest.is_empty()).then(|| read_long(Rc::clone(partitions), room, rest))
+    }
+
+    /// Makes a change, and has its entry compared.
+    #[inline]
+    pub(super) fn change(&self, change: Change) {
+        self.apply(change);
+        self.suspects.places.borrow_mut().mark(change.place);
+    }
+
+    #[inline]
     fn apply_next(&self) -> Option<usize> {
         let mut changes = self.changes.borrow_mut();
-        let Change { place, entry } = loop {
+        let change = loop {
             match changes.front_mut()?.next() {
                 Some(change) => break change,
                 None => changes.pop_front(),
             };
         };
+        self.apply(change);
+        self.suspects.places.borrow_mut().unmark(change.place);
+        Some(change.place)
+    }
+
+    #[inline(always)]
+    fn apply(&self, Change { place, entry }: Change) {
         let mut entries = self.entries.borrow_mut();
         if entries.len() <= place {
             entries.resize_with(place + 1, || None);
         }
-        entries[place] = entry.map(|(part, presumed)| Entry { part, presumed, wait: None });
-        self.suspects.places.borrow_mut().unmark(place);
-        Some(place)
+        match (&mut entries[place], entry) {
+            (Some(known), Some((part, presumed))) if known.part.partition == part.partition => {
+                known.part = part;
+                known.presumed = presumed;
+            }
+            (place, entry) => *place = entry.map(|(part, presumed)| Entry { part, presumed, partition: Weak::new(), wait: None }),
+        }
     }
 
     fn sweep_next(&self) -> Option<usize> {
@@ -141,18 +210,26 @@ impl<D: Disk> WatchList<D> {
     }
 }
 
+#[cold]
+fn read_long<D: Disk>(partitions: Rc<PartitionManager<D>>, room: Room, parts: Vec<(usize, FetchPart)>) -> LongRead {
+    BoxedFuture::made_by(|| async move {
+        let fetched = room.read_granted(&partitions, parts.iter().map(|(_, part)| (part, Grant::Memory))).await;
+        (parts.iter().map(|(place, _)| *place).collect(), fetched)
+    })
+}
+
 impl<D: Disk> Entry<D> {
     /// Unless there is news, the entry waits for its partition from this moment on.
     fn compare(&mut self, partitions: &PartitionManager<D>, suspects: &Rc<Suspects>, place: usize) -> Finding {
-        self.wait = None;
-        let Ok(partition) = partitions.get(self.part.partition) else { return Finding::News };
+        self.end_wait();
+        let Ok(partition) = self.partition(partitions) else { return Finding::News };
         let has_moved = !self.part.committed_only && partition.high_watermark.get() != self.presumed.high_watermark;
         if has_moved || partition.has_remote_answer(partitions.tiering.get(), self.part.want.fetch_offset) {
             return Finding::News;
         }
-        let finding = match fetch::inspect(&partition, &self.part).ends() {
-            Some(ends) if ends == self.presumed => Finding::Right,
-            Some(ends) if self.part.committed_only && ends.are_reached_by(&self.part) => Finding::Hidden,
+        let finding = match fetch::sight(&partition, &self.part) {
+            Sight::Plain(ends) if ends == self.presumed => Finding::Right,
+            Sight::Plain(ends) if self.part.committed_only && ends.are_reached_by(&self.part) => Finding::Hidden,
             _ => return Finding::News,
         };
         let is_for_stable = finding == Finding::Hidden;
@@ -160,30 +237,45 @@ impl<D: Disk> Entry<D> {
             partition.move_stable();
         }
         let mark = watermark(&partition, is_for_stable);
-        let key = mark.listen(mark.get().next(), Rc::clone(suspects) as _, place);
-        self.wait = Some(Wait { partition: Rc::downgrade(&partition), is_for_stable, key });
+        self.wait = Some(Wait { is_for_stable, key: mark.listen(mark.get().next(), Rc::clone(suspects) as _, place) });
         finding
+    }
+
+    /// A partition is closed when its shard lets go of it, so an open one needs no lookup.
+    #[inline(always)]
+    fn partition(&mut self, partitions: &PartitionManager<D>) -> Result<Rc<Partition<D>>, ErrorCode> {
+        self.partition.upgrade().filter(|known| !known.high_watermark.is_closed()).map_or_else(|| self.look_up(partitions), Ok)
+    }
+
+    #[cold]
+    fn look_up(&mut self, partitions: &PartitionManager<D>) -> Result<Rc<Partition<D>>, ErrorCode> {
+        self.end_wait();
+        partitions.get(self.part.partition).inspect(|found| self.partition = Rc::downgrade(found))
+    }
+
+    #[inline(always)]
+    fn end_wait(&mut self) {
+        if let Some(Wait { is_for_stable, key }) = self.wait.take()
+            && let Some(partition) = self.partition.upgrade()
+        {
+            watermark(&partition, is_for_stable).unwatch(key);
+        }
     }
 }
 
-/// An entry's place among the waiters of its partition, until it is dropped.
-struct Wait<D: Disk> {
-    /// A consumer that has gone quiet must not keep a deleted log open.
-    partition: Weak<Partition<D>>,
+impl<D: Disk> Drop for Entry<D> {
+    fn drop(&mut self) {
+        self.end_wait();
+    }
+}
+
+struct Wait {
     is_for_stable: bool,
     key: u64,
 }
 
 fn watermark<D: Disk>(partition: &Partition<D>, is_for_stable: bool) -> &Watermark {
     if is_for_stable { &partition.stable } else { &partition.high_watermark }
-}
-
-impl<D: Disk> Drop for Wait<D> {
-    fn drop(&mut self) {
-        if let Some(partition) = self.partition.upgrade() {
-            watermark(&partition, self.is_for_stable).unwatch(self.key);
-        }
-    }
 }
 
 /// The lists of a shard: one for each connection of the node that waits here, and for up to a second those that have ended.
@@ -229,6 +321,7 @@ impl<D: Disk> WatchLists<D> {
         for list in self.all.borrow().iter() {
             list.unswept.set(list.entries.borrow().len());
             list.suspects.signal.borrow().iter().for_each(|signal| signal.sweep());
+            list.suspects.fetch.wake();
         }
     }
 

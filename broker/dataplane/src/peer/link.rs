@@ -1,9 +1,11 @@
 //! `Link`: one connection to another node, which carries frames. One task may send while another receives.
 
 use std::cell::{Cell, RefCell};
+use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::net::Shutdown;
 use std::rc::Rc;
+use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, Bytes, BytesMut};
 use coreline_wire::cluster::frame::{self, FRAME_BYTES_MAX, FrameHeader, HEADER_BYTES, PREFACE};
@@ -13,13 +15,16 @@ use serde::{Deserialize, Serialize};
 use super::hello::Hello;
 use super::secure;
 use crate::net::receive_buffer::TLS_HANDSHAKE;
-use crate::net::transport::Transport;
+use crate::net::transport::{Arrival, Transport};
+use crate::spare;
 
 /// Memory for frames of unknown length.
 const BUFFER_BYTES: usize = 16 * 1024;
 /// Most memory that is taken for bytes that a header has announced and that have not arrived. It is also limited to the size of a frame
 /// that has arrived.
 const AHEAD_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// Header and body of up to so many bytes are made without an allocation.
+const SHORT_HEAD_BYTES: usize = 256;
 /// Most slices in one system call.
 const SLICES_MAX: usize = 512;
 
@@ -56,11 +61,23 @@ impl Frame {
 
 /// Header and body of a frame whose `raw_bytes` the caller sends after them.
 pub fn frame_head<M: Serialize>(kind: u16, request: u32, body: &M, raw_bytes: usize) -> Bytes {
-    let mut head = Vec::with_capacity(256);
-    head.resize(HEADER_BYTES, 0);
-    let mut head = postcard::to_extend(body, head).expect("messages have no sequences of unknown length");
+    let mut short = [0; SHORT_HEAD_BYTES];
+    if let Some(head) = short_head(&mut short, (kind, request), body, raw_bytes) {
+        let mut copy = spare::buffer(head.len());
+        copy.extend_from_slice(head);
+        return copy.freeze();
+    }
+    let mut head = postcard::to_extend(body, vec![0; HEADER_BYTES]).expect("messages have no sequences of unknown length");
     frame::seal(&mut head, kind, request, raw_bytes);
     head.into()
+}
+
+/// The same in `memory`, if it fits.
+fn short_head<'a, M: Serialize>(memory: &'a mut [u8], (kind, request): (u16, u32), body: &M, raw_bytes: usize) -> Option<&'a [u8]> {
+    let body_bytes = postcard::to_slice(body, &mut memory[HEADER_BYTES..]).ok()?.len();
+    let head = &mut memory[..HEADER_BYTES + body_bytes];
+    frame::seal(head, kind, request, raw_bytes);
+    Some(head)
 }
 
 /// A connection after both Hellos.
@@ -109,6 +126,12 @@ impl Link {
         self.stream.receive(FRAME_BYTES_MAX).await
     }
 
+    /// The same without a future.
+    #[inline]
+    pub(crate) fn poll_receive(&self, cx: &mut Context<'_>) -> Poll<io::Result<Frame>> {
+        self.stream.poll_frame(FRAME_BYTES_MAX, cx)
+    }
+
     /// Bytes that have arrived of frames that were not received yet.
     pub fn buffered_bytes(&self) -> usize {
         self.stream.received.borrow().len()
@@ -133,19 +156,33 @@ pub(super) struct Stream {
     largest: Cell<usize>,
     /// A frame is partly sent.
     in_frame: Cell<bool>,
+    /// The last read has taken all that had arrived, so another attempt would only cost a system call.
+    is_emptied: Cell<bool>,
 }
 
 impl Stream {
     pub(super) fn new(transport: Transport) -> Stream {
-        Stream { transport, received: RefCell::default(), largest: Cell::new(BUFFER_BYTES), in_frame: Cell::new(false) }
+        Stream {
+            transport,
+            received: RefCell::default(),
+            largest: Cell::new(BUFFER_BYTES),
+            in_frame: Cell::new(false),
+            is_emptied: Cell::new(true),
+        }
     }
 
     pub(super) async fn send(&self, head: &[u8], raw: &[Bytes]) -> io::Result<()> {
         if self.in_frame.replace(true) {
             return Err(io::Error::new(io::ErrorKind::BrokenPipe, "an earlier frame was not sent completely"));
         }
-        let mut slices: Vec<IoSlice<'_>> = [head].into_iter().chain(raw.iter().map(|part| &part[..])).map(IoSlice::new).collect();
-        let mut rest = &mut slices[..];
+        let (mut only_head, mut all);
+        let mut rest: &mut [IoSlice<'_>] = if raw.is_empty() {
+            only_head = [IoSlice::new(head)];
+            &mut only_head
+        } else {
+            all = Vec::from_iter([head].into_iter().chain(raw.iter().map(|part| &part[..])).map(IoSlice::new));
+            &mut all
+        };
         while !rest.is_empty() {
             match self.transport.send(&rest[..rest.len().min(SLICES_MAX)], false) {
                 Ok(sent) => IoSlice::advance_slices(&mut rest, sent),
@@ -168,47 +205,81 @@ impl Stream {
     }
 
     pub(super) async fn receive(&self, limit: usize) -> io::Result<Frame> {
-        let header = self.peek_header(limit).await?;
-        Frame::verified(&header, self.take(header.frame_bytes()).await?)
+        poll_fn(|cx| self.poll_frame(limit, cx)).await
+    }
+
+    fn poll_frame(&self, limit: usize, cx: &mut Context<'_>) -> Poll<io::Result<Frame>> {
+        ready!(self.poll_fill(HEADER_BYTES, cx))?;
+        let header = self.header(limit)?;
+        ready!(self.poll_fill(header.frame_bytes(), cx))?;
+        Poll::Ready(Frame::verified(&header, self.split_off(header.frame_bytes())))
     }
 
     /// The header of the next frame. Its bytes stay in the buffer.
     pub(super) async fn peek_header(&self, limit: usize) -> io::Result<FrameHeader> {
         self.fill(HEADER_BYTES).await?;
-        let mut header = [0; HEADER_BYTES];
-        header.copy_from_slice(&self.received.borrow()[..HEADER_BYTES]);
-        FrameHeader::read(&header, limit).map_err(invalid)
+        self.header(limit)
+    }
+
+    fn header(&self, limit: usize) -> io::Result<FrameHeader> {
+        FrameHeader::read(self.received.borrow().first_chunk().expect("it has arrived"), limit).map_err(invalid)
     }
 
     /// Waits for so many bytes, and takes them.
     pub(super) async fn take(&self, bytes: usize) -> io::Result<Bytes> {
         self.fill(bytes).await?;
+        Ok(self.split_off(bytes))
+    }
+
+    fn split_off(&self, bytes: usize) -> Bytes {
         self.largest.set(self.largest.get().max(bytes));
-        Ok(self.received.borrow_mut().split_to(bytes).freeze())
+        self.received.borrow_mut().split_to(bytes).freeze()
+    }
+
+    async fn fill(&self, wanted: usize) -> io::Result<()> {
+        poll_fn(|cx| self.poll_fill(wanted, cx)).await
     }
 
     /// Receives until `wanted` bytes are there.
-    async fn fill(&self, wanted: usize) -> io::Result<()> {
-        // A frame is usually awaited before it has arrived, so a first attempt would only cost a system call.
-        let mut waits = self.received.borrow().is_empty();
-        while self.received.borrow().len() < wanted {
-            if waits {
-                self.transport.readable().await?;
+    #[inline]
+    fn poll_fill(&self, wanted: usize, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let missing = || wanted.saturating_sub(self.received.borrow().len());
+        while let missing @ 1.. = missing() {
+            if ready!(self.poll_bytes(missing, cx))? == Some(0) {
+                return Poll::Ready(Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the connection was closed")));
             }
-            let mut received = self.received.borrow_mut();
-            let missing = wanted - received.len();
-            if received.capacity() - received.len() < missing.min(BUFFER_BYTES) || received.is_empty() {
-                self.largest.set(self.largest.get().max(received.len()));
-                received.reserve(missing.min(self.largest.get()).clamp(BUFFER_BYTES, AHEAD_BYTES_MAX));
-            }
-            waits = match self.transport.receive(&mut received, missing.max(BUFFER_BYTES)) {
-                Ok(0) => return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the connection was closed")),
-                Ok(_) => false,
-                Err(error) if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) => true,
-                Err(error) => return Err(error),
-            };
         }
-        Ok(())
+        Poll::Ready(Ok(()))
+    }
+
+    /// One read, and its bytes if it has not been in vain.
+    fn poll_bytes(&self, missing: usize, cx: &mut Context<'_>) -> Poll<io::Result<Option<usize>>> {
+        let received = &mut *self.received.borrow_mut();
+        if self.is_emptied.get() {
+            let keep = |bytes: &[u8], _| {
+                self.make_room(received, missing);
+                received.extend_from_slice(bytes);
+            };
+            if let Arrival::Taken { bytes, emptied } = ready!(self.transport.poll_next_bytes(cx, keep))? {
+                self.is_emptied.set(emptied);
+                return Poll::Ready(Ok(Some(bytes)));
+            }
+        }
+        self.make_room(received, missing);
+        let most = missing.max(BUFFER_BYTES).min(received.capacity() - received.len());
+        let read = match self.transport.receive(received, most) {
+            Err(error) if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) => None,
+            read => Some(read?),
+        };
+        self.is_emptied.set(read.is_none_or(|bytes| bytes < most));
+        Poll::Ready(Ok(read))
+    }
+
+    fn make_room(&self, received: &mut BytesMut, missing: usize) {
+        if received.capacity() - received.len() < missing.min(BUFFER_BYTES) || received.is_empty() {
+            self.largest.set(self.largest.get().max(received.len()));
+            received.reserve(missing.min(self.largest.get()).clamp(BUFFER_BYTES, AHEAD_BYTES_MAX));
+        }
     }
 }
 

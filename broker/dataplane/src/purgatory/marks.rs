@@ -1,48 +1,88 @@
 //! `Marks`: a set of small numbers that is emptied in the order in which they came. Pure.
 
-use std::collections::VecDeque;
-
 /// Each operation takes constant time. Its memory follows the highest number, so use it for places in a table.
 #[derive(Debug, Default)]
 pub(crate) struct Marks {
-    /// It may also have numbers whose mark was removed.
-    order: VecDeque<usize>,
-    is_marked: Vec<bool>,
+    /// By number. They form a list, which may also have numbers whose mark was removed.
+    links: Vec<Link>,
+    /// The length of that list, and its ends while it is not empty.
+    len: usize,
+    first: usize,
+    last: usize,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Link {
+    next: u32,
+    is_listed: bool,
+    is_marked: bool,
 }
 
 impl Marks {
     /// Adds a number, unless it is marked already.
+    #[inline]
     pub(crate) fn mark(&mut self, number: usize) {
-        if self.is_marked.len() <= number {
-            self.is_marked.resize(number + 1, false);
+        let Some(link) = self.links.get_mut(number) else { return self.grow_and_mark(number) };
+        link.is_marked = true;
+        if std::mem::replace(&mut link.is_listed, true) {
+            return;
         }
-        if !std::mem::replace(&mut self.is_marked[number], true) {
-            self.order.push_back(number);
+        if self.len == 0 {
+            self.first = number;
+        } else {
+            self.links[self.last].next = number as u32;
         }
+        self.last = number;
+        self.len += 1;
     }
 
-    /// Removes a number. Its memory is free only after [`Marks::pop`] has passed it.
+    #[cold]
+    #[inline(never)]
+    fn grow_and_mark(&mut self, number: usize) {
+        assert!(u32::try_from(number).is_ok(), "{number} is no place in a table");
+        self.links.resize(number + 1, Link::default());
+        self.mark(number);
+    }
+
+    /// Removes a number. If it is marked again before [`Marks::pop`] has passed it, it keeps its place.
+    #[inline]
     pub(crate) fn unmark(&mut self, number: usize) {
-        if let Some(is_marked) = self.is_marked.get_mut(number) {
-            *is_marked = false;
+        if let Some(link) = self.links.get_mut(number) {
+            link.is_marked = false;
         }
     }
 
     /// Takes the oldest number.
+    #[inline]
     pub(crate) fn pop(&mut self) -> Option<usize> {
         loop {
-            let number = self.order.pop_front()?;
-            if std::mem::take(&mut self.is_marked[number]) {
+            self.len = self.len.checked_sub(1)?;
+            let number = self.first;
+            let link = std::mem::take(&mut self.links[number]);
+            self.first = link.next as usize;
+            if link.is_marked {
                 return Some(number);
             }
         }
     }
 
-    /// The marked numbers. One that was removed and marked again may come twice.
+    /// The marked numbers.
+    #[inline]
     pub(crate) fn iter(&self) -> impl Iterator<Item = usize> {
-        self.order.iter().copied().filter(|number| self.is_marked[*number])
+        let mut next = self.first;
+        (0..self.len).filter_map(move |_| {
+            let link = self.links[next];
+            let number = std::mem::replace(&mut next, link.next as usize);
+            link.is_marked.then_some(number)
+        })
     }
 
+    /// At most so many are marked.
+    pub(crate) fn len_max(&self) -> usize {
+        self.len
+    }
+
+    #[inline]
     pub(crate) fn is_empty(&self) -> bool {
         self.iter().next().is_none()
     }

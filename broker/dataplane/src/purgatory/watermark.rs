@@ -93,16 +93,18 @@ impl<T: Copy + Ord + Display> Watermark<T> {
     /// Raises the value and wakes the waiters that it satisfies.
     ///
     /// Panics if the value would decrease: a high watermark never does within a leader epoch.
+    #[inline]
     pub fn advance(&self, value: T) {
         let before = self.value.get();
-        assert!(value >= before, "high watermark regression {before} -> {value}");
-        if value == before {
-            return;
-        }
+        assert!(value >= before, "high watermark regression {} -> {}", { before }, { value });
         self.value.set(value);
-        if self.waiters.borrow().is_empty() {
-            return;
+        if value > before && !self.waiters.borrow().is_empty() {
+            self.wake_up_to(value);
         }
+    }
+
+    #[inline(never)]
+    fn wake_up_to(&self, value: T) {
         // Waking only schedules a task, so nobody else uses the waiters meanwhile.
         self.waiters.borrow_mut().retain(|w| {
             let keep = w.at_least > value;

@@ -28,6 +28,7 @@ use crate::partition::divergence::{LogPosition, Mismatch};
 use crate::partition::leader::Refusal;
 use crate::partition::role::FollowerState;
 use crate::peer::{Link, Purpose};
+use crate::runtime::clock::Alarm;
 use crate::runtime::yield_budget::Pace;
 use crate::runtime::{ShardId, clock, task_queue};
 use crate::time::{self, monotonic_us};
@@ -115,7 +116,7 @@ async fn connect<D: Disk>(replicas: &Replicas<D>, leader: LeaderShard) -> io::Re
 
 /// Ends without an error when there is no partition left.
 async fn send_fetches<D: Disk>(follower: &Replicas<D>, link: &Link, state: &RefCell<FetcherState>) -> io::Result<()> {
-    let (changes, mut pace) = (Rc::clone(state.borrow().changes()), Pace::new());
+    let (changes, mut pace, mut alarm) = (Rc::clone(state.borrow().changes()), Pace::new(), Alarm::default());
     while !state.borrow().is_empty() {
         let now_us = monotonic_us();
         let fetch = state.borrow_mut().fetch(follower, follower.throttles.receiving_pause_us(now_us), now_us);
@@ -123,7 +124,7 @@ async fn send_fetches<D: Disk>(follower: &Replicas<D>, link: &Link, state: &RefC
             link.send(FETCH, 0, fetch, histories(follower, fetch).as_slice()).await?;
         }
         pace.steps(1 + fetch.map_or(0, |fetch| fetch.changes.len())).await;
-        until_due(&changes, || Some(state.borrow().fetch_due_us())).await;
+        until_due(&changes, &mut alarm, || Some(state.borrow().fetch_due_us())).await;
     }
     Ok(())
 }
@@ -139,9 +140,9 @@ fn histories<D: Disk>(follower: &Replicas<D>, fetch: &Fetch) -> Option<Bytes> {
 }
 
 async fn take_answers<D: Disk>(follower: &Replicas<D>, link: &Link, state: &RefCell<FetcherState>, gives_way: bool) -> io::Result<()> {
-    let mut pace = Pace::new();
+    let (mut pace, mut alarm) = (Pace::new(), Alarm::default());
     loop {
-        let (answer, mut raw) = receive::<Vec<News>>(link, ANSWER).await?;
+        let (answer, mut raw) = receive::<Vec<News>>(link, ANSWER, &mut alarm).await?;
         let bytes = raw.len();
         for news in answer {
             match news {

@@ -50,7 +50,7 @@ enum Phase {
 pub(super) struct FetcherState {
     partitions: BTreeMap<TopicPartition, Followed>,
     waiting: BTreeSet<(u64, TopicPartition)>,
-    subscribed: BTreeMap<Number, TopicPartition>,
+    subscribed: BTreeMap<Number, (TopicPartition, LeaderEpoch)>,
     forgotten: Vec<Number>,
     changes: Rc<Changes>,
     last_number: Number,
@@ -96,13 +96,12 @@ impl FetcherState {
 
     /// The partition and the leader epoch of a subscription that has not ended.
     pub(super) fn resolve(&self, number: Number) -> Option<(TopicPartition, LeaderEpoch)> {
-        let id = *self.subscribed.get(&number)?;
-        Some((id, self.partitions.get(&id)?.epoch))
+        self.subscribed.get(&number).copied()
     }
 
     /// Notes that news of a subscription were applied.
     pub(super) fn succeeded(&mut self, number: Number) {
-        if let Some(followed) = self.subscribed.get(&number).and_then(|id| self.partitions.get_mut(id)) {
+        if let Some(followed) = self.subscribed.get(&number).and_then(|(id, _)| self.partitions.get_mut(id)) {
             followed.failures = 0;
         }
     }
@@ -134,7 +133,7 @@ impl FetcherState {
 
     /// Ends a subscription, and subscribes its partition again after a pause.
     pub(super) fn failed(&mut self, number: Number, now_us: u64) {
-        if let Some(id) = self.subscribed.get(&number).copied() {
+        if let Some((id, _)) = self.resolve(number) {
             self.retry(id, now_us);
         }
     }
@@ -150,7 +149,7 @@ impl FetcherState {
 
     /// Prepares for a new connection, on which all partitions are subscribed anew.
     pub(super) fn disconnected(&mut self) {
-        for (_, id) in std::mem::take(&mut self.subscribed) {
+        for (_, (id, _)) in std::mem::take(&mut self.subscribed) {
             if let Some(followed) = self.partitions.get_mut(&id) {
                 followed.phase = Phase::Waiting { until_us: 0 };
                 self.waiting.insert((0, id));
@@ -228,7 +227,7 @@ impl FetcherState {
         if let Phase::Waiting { until_us } = std::mem::replace(&mut followed.phase, subscribed) {
             self.waiting.remove(&(until_us, id));
         }
-        self.subscribed.insert(number, id);
+        self.subscribed.insert(number, (id, epoch));
         follower.report_to(id, number, &self.changes);
         Some(Change::Subscribe { number, partition: id, epoch, position })
     }

@@ -33,6 +33,7 @@ use crate::partition::leader::{LeaderState, Refusal, Subscriber};
 use crate::partition::leading::Standing;
 use crate::peer::{Link, frame_head};
 use crate::request::Chunk;
+use crate::runtime::clock::Alarm;
 use crate::runtime::yield_budget::Pace;
 use crate::time::{monotonic_us, now_ms};
 
@@ -60,9 +61,9 @@ pub(super) async fn serve<D: Disk>(replicas: Rc<Replicas<D>>, link: Link, number
 }
 
 async fn take_fetches<D: Disk>(leader: &Replicas<D>, link: &Link, state: &RefCell<SessionState>) -> io::Result<Infallible> {
-    let mut pace = Pace::new();
+    let (mut pace, mut alarm) = (Pace::new(), Alarm::default());
     loop {
-        let (fetch, raw) = receive::<Fetch>(link, FETCH).await?;
+        let (fetch, raw) = receive::<Fetch>(link, FETCH, &mut alarm).await?;
         let histories = if raw.is_empty() { Ok(Histories::new()) } else { postcard::from_bytes(&raw) };
         let histories = histories.map_err(|error| violation(format!("the histories after a fetch cannot be read: {error}")))?;
         // The follower has to connect again, because only its current broker epoch can join an ISR.
@@ -95,9 +96,9 @@ async fn send_answers<D: Disk>(leader: &Replicas<D>, link: &Link, state: &RefCel
     let changes = Rc::clone(state.borrow().changes());
     let allowed_us = || if state.borrow().has_throttled() { leader.throttles.sending_allowed_us(monotonic_us()) } else { 0 };
     let (mut news, mut chunks, mut pace) = (Vec::new(), VecDeque::new(), Pace::new());
-    let (objective, mut paced) = (&leader.shard.quotas.objective, None);
+    let (objective, mut paced, mut alarm) = (&leader.shard.quotas.objective, None, Alarm::default());
     loop {
-        until_due(&changes, || state.borrow().answer_due_us(allowed_us())).await;
+        until_due(&changes, &mut alarm, || state.borrow().answer_due_us(allowed_us())).await;
         let now_us = monotonic_us();
         paced = state.borrow().is_catching_up().then(|| paced.take().unwrap_or_else(|| objective.share_pace()));
         state.borrow_mut().set_pace(|| objective.catch_up_rate(now_us), now_us);

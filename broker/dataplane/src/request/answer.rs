@@ -52,6 +52,7 @@ pub enum Chunk {
 
 impl Chunk {
     /// Length of this part in bytes.
+    #[inline]
     pub fn len(&self) -> usize {
         match self {
             Chunk::Bytes(bytes) => bytes.len(),
@@ -61,6 +62,7 @@ impl Chunk {
     }
 
     /// The bytes, unless they are in a file.
+    #[inline]
     pub fn memory(&self) -> Option<&[u8]> {
         match self {
             Chunk::Bytes(bytes) => Some(bytes),

@@ -14,13 +14,13 @@ use super::affinity::Affinity;
 use super::handles::Handles;
 use super::principal::Principal;
 use crate::config::Protocol;
+use crate::limits::SPARES_MAX;
 use crate::quota::shard::{QuotaClient, ResolvedCell};
 use crate::runtime::busy;
 use crate::runtime::parked::parked;
 use crate::runtime::planted_delay;
 use crate::runtime::watchdog::{Pulse, WorkGuard};
 use crate::runtime::work::Account;
-use crate::spare;
 use crate::stage::{Stage, StageStamps};
 use crate::time::{self, monotonic_us};
 
@@ -57,16 +57,19 @@ impl Origin for RequestContext {
 
 impl RequestContext {
     /// Ends a stage of this request.
+    #[inline]
     pub fn mark(&self, stage: Stage) {
         self.stamp(|stamps| busy::mark(stamps, stage, monotonic_us()));
     }
 
     /// Changes the stamps of this request.
+    #[inline(always)]
     pub fn stamp(&self, change: impl FnOnce(&mut StageStamps)) {
         change(&mut self.track.stamps.borrow_mut());
     }
 
     /// The stamps, for a step that ends several stages.
+    #[inline]
     pub(crate) fn stamps_mut(&self) -> RefMut<'_, StageStamps> {
         self.track.stamps.borrow_mut()
     }
@@ -107,23 +110,26 @@ impl RequestContext {
             None => wait.await,
             Some(pulse) => parked(Arc::clone(pulse), wait).await,
         };
-        self.end_park(released);
+        self.end_park(released, monotonic_us());
         out
     }
 
-    /// The first half of that, for a caller that tells the watchdog of wake-ups itself. Returns the pulse of the request's shard.
+    /// The first half of that, for a wait that only this shard's own thread ends. Returns the pulse of the request's shard.
+    #[inline]
     pub(crate) fn begin_park(&self) -> Option<Arc<Pulse>> {
         self.stamp(StageStamps::park_again);
         self.track.work.take().as_ref().map(WorkGuard::pulse)
     }
 
     /// The second half.
-    pub(crate) fn end_park(&self, released: Option<Arc<Pulse>>) {
+    #[inline(always)]
+    pub(crate) fn end_park(&self, released: Option<Arc<Pulse>>, now_us: u64) {
         self.track.work.replace(released.map(|pulse| pulse.work()));
-        self.mark(Stage::Park);
+        self.stamp(|stamps| busy::mark(stamps, Stage::Park, now_us));
     }
 
     /// When its last stage ended, on the clock of [`monotonic_us`].
+    #[inline]
     pub(crate) fn marked_us(&self) -> u64 {
         self.track.stamps.borrow().last_us()
     }
@@ -145,12 +151,23 @@ impl RequestContext {
 }
 
 impl Drop for RequestContext {
+    #[inline]
     fn drop(&mut self) {
         if Rc::strong_count(&self.track) == 1 {
             self.track.work.take();
-            spare::keep(Rc::clone(&self.track));
+            // There are no spares while the thread ends.
+            let _ = SPARE_TRACKS.try_with(|spares| {
+                let spares = &mut *spares.borrow_mut();
+                if spares.len() < SPARES_MAX {
+                    spares.push(Rc::clone(&self.track));
+                }
+            });
         }
     }
+}
+
+thread_local! {
+    static SPARE_TRACKS: RefCell<Vec<Rc<Track>>> = const { RefCell::new(Vec::new()) };
 }
 
 /// What is measured of a request while it runs.
@@ -167,16 +184,21 @@ pub struct Track {
 
 impl Track {
     /// Starts the clock, at the first byte of the request on the clock of [`monotonic_us`].
+    #[inline(always)]
     pub fn start(first_byte_us: u64, work: Option<WorkGuard>) -> Rc<Track> {
-        let track = Track {
-            stamps: RefCell::new(StageStamps::start(first_byte_us)),
-            worked_ns: Cell::new(0),
-            throttle_ms: Cell::new(0),
-            work: RefCell::new(work),
-        };
-        let Some(mut kept) = spare::take::<Rc<Track>>() else { return Rc::new(track) };
-        *Rc::get_mut(&mut kept).expect("it was kept by its last owner") = track;
-        kept
+        let mut counted = SPARE_TRACKS.with_borrow_mut(Vec::pop).unwrap_or_else(Track::new);
+        let track = Rc::get_mut(&mut counted).expect("it was kept by its last owner");
+        *track.stamps.get_mut() = StageStamps::start(first_byte_us);
+        *track.work.get_mut() = work;
+        track.worked_ns.set(0);
+        track.throttle_ms.set(0);
+        counted
+    }
+
+    #[cold]
+    fn new() -> Rc<Track> {
+        let stamps = RefCell::new(StageStamps::start(0));
+        Rc::new(Track { stamps, worked_ns: Cell::new(0), throttle_ms: Cell::new(0), work: RefCell::new(None) })
     }
 
     /// What was not counted yet, nanoseconds; from now on it is.
@@ -222,7 +244,7 @@ pub struct ConnectionState {
     pub copies_files: bool,
     /// The shards that its requests use.
     pub affinity: RefCell<Affinity>,
-    /// When its last fetch began, and what that has left for the next one (`handler/fetch/subscription.rs`).
+    /// When its last fetch began, and what that has left for the next one (`handler/fetch.rs`).
     pub fetched: RefCell<Option<(Instant, Box<dyn Any>)>>,
     /// The topics that it has produced to.
     pub(crate) written: RefCell<Handles>,

@@ -4,6 +4,7 @@ pub mod affinity;
 pub mod answer;
 pub mod context;
 pub(crate) mod handles;
+pub(crate) mod reply;
 pub mod turn;
 
 pub use coreline_metadata::access::principal;

@@ -69,11 +69,13 @@ pub fn totals() -> (Duration, Duration) {
 }
 
 /// When the running task was last resumed. On a shard this reads no clock.
+#[inline]
 pub fn resumed_us() -> u64 {
     us_at(resumed())
 }
 
 /// As [`resumed_us`], but as a tick.
+#[inline]
 pub(crate) fn resumed() -> Tick {
     stall::turn_began().unwrap_or_else(time::tick)
 }
@@ -108,6 +110,7 @@ pub fn mark_holds(stamps: &mut StageStamps, now_us: u64) {
 }
 
 /// How long bytes that are received now have probably lain in their socket, which was last read at `read_us`.
+#[inline]
 pub fn unnoticed_us(read_us: u64, now_us: u64) -> u64 {
     let Some(turn_us) = LAST_TURN.get().filter(|_| now_us >= read_us + LONG_WAIT_US).map(us_at) else { return 0 };
     held_us(HOLDS.get().arrival_us(turn_us).max(read_us), now_us)

@@ -124,6 +124,7 @@ pub struct WakerCell(RefCell<Option<Waker>>);
 
 impl WakerCell {
     /// Wakes the task, if one waits.
+    #[inline]
     pub fn wake(&self) {
         let waker = self.0.borrow_mut().take();
         if let Some(waker) = waker {
@@ -132,11 +133,22 @@ impl WakerCell {
     }
 
     /// Has this task woken by the next `wake`.
+    #[inline]
     pub(crate) fn set(&self, waker: &Waker) {
-        self.0.replace(Some(waker.clone()));
+        match &mut *self.0.borrow_mut() {
+            Some(known) => known.clone_from(waker),
+            none => *none = Some(waker.clone()),
+        }
+    }
+
+    /// The same with a waker that the caller no longer needs.
+    #[inline]
+    pub(crate) fn put(&self, waker: Waker) {
+        self.0.replace(Some(waker));
     }
 
     /// Takes the waker of the waiting task, if one waits and has not been woken.
+    #[inline]
     pub(crate) fn take(&self) -> Option<Waker> {
         self.0.take()
     }

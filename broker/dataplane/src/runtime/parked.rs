@@ -55,25 +55,21 @@ impl Wake for Noted {
 }
 
 /// A place for one such wait after another. Between them its waker does nothing.
-pub(crate) struct Spot {
+struct Spot {
     noted: Arc<Noted>,
     waker: Waker,
 }
 
 /// A wait, until it is dropped.
-pub(crate) struct Taken<'a>(&'a Spot);
+struct Taken<'a>(&'a Spot);
 
 impl Spot {
-    pub(crate) fn new(pulse: Arc<Pulse>) -> Spot {
+    fn new(pulse: Arc<Pulse>) -> Spot {
         let noted = Arc::new(Noted { pulse, woken: AtomicBool::new(true), task: AtomicWaker::new() });
         Spot { waker: Waker::from(Arc::clone(&noted)), noted }
     }
 
-    pub(crate) fn waker(&self) -> &Waker {
-        &self.waker
-    }
-
-    pub(crate) fn take(&self) -> Taken<'_> {
+    fn take(&self) -> Taken<'_> {
         self.noted.woken.store(false, Ordering::Release);
         Taken(self)
     }
@@ -81,7 +77,7 @@ impl Spot {
 
 impl Taken<'_> {
     /// Begins a poll, and returns the context for it.
-    pub(crate) fn context(&self, of_task: &Context<'_>) -> Context<'_> {
+    fn context(&self, of_task: &Context<'_>) -> Context<'_> {
         self.0.noted.task.register(of_task.waker());
         self.0.noted.answered();
         Context::from_waker(&self.0.waker)

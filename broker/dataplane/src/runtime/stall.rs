@@ -20,7 +20,7 @@ use super::{busy, gap, standstill_cause};
 use crate::limits;
 use crate::metrics::shard::PAUSE_US_MIN;
 use crate::metrics::{Counter, Gauge, ShardMetrics, Timing};
-use crate::time::Tick;
+use crate::time::{self, Tick};
 
 /// A poll at least this long is counted as a stall.
 pub const STALL: Duration = Duration::from_millis(2);
@@ -49,6 +49,12 @@ pub fn is_turn_used_up() -> bool {
     BEGAN.get().is_some_and(|began| Tick::now() >= began + turn_limit())
 }
 
+/// The same by a time that was just read, on the clock of `monotonic_us`.
+#[inline]
+pub(crate) fn was_turn_used_up_at(us: u64) -> bool {
+    BEGAN.get().is_some_and(|began| time::tick_at(us) >= began + turn_limit())
+}
+
 /// A debug build can use up a turn with a single request, so the tests that count polls set `CORELINE_TURN_US`.
 fn turn_limit() -> Duration {
     static OF_TEST: LazyLock<Option<u64>> = LazyLock::new(|| std::env::var("CORELINE_TURN_US").ok()?.parse().ok());
@@ -56,13 +62,15 @@ fn turn_limit() -> Duration {
 }
 
 /// The start of the current poll, on a shard's thread.
+#[inline]
 pub(super) fn turn_began() -> Option<Tick> {
     BEGAN.get()
 }
 
 /// Gives the current poll another name than that of its task.
+#[inline]
 pub fn name_turn(name: &'static str) {
-    NAME.set(name);
+    NAME.replace(name);
 }
 
 /// Measures the polls of one shard.
@@ -109,40 +117,48 @@ impl StallDetector {
         self.poll_ends(began.into());
     }
 
+    #[inline]
     pub(super) fn poll_begins(&self, name: &'static str) -> Tick {
         name_turn(name);
-        let began = Tick::now();
-        BEGAN.set(Some(began));
-        self.others.turn(began);
+        let began = self.others.turn(coreline_reactor::poll_began());
+        BEGAN.replace(Some(began));
         began
     }
 
+    #[inline(always)]
     pub(super) fn poll_ends(&self, began: Tick) {
-        BEGAN.set(None);
+        BEGAN.replace(None);
         let Some(metrics) = self.metrics.get() else { return };
-        let took = Tick::now().since(began);
-        let mut own = took;
-        if took >= LONG {
-            let (task, us) = (NAME.get(), took.as_micros() as u64);
-            let spent = self.others.read_at(began + took, false);
-            // Waits for the CPU since the last reading cannot be separated from those within the poll, so this may be too low.
-            own = took.saturating_sub(spent.map_or(Duration::ZERO, |spent| spent.waited));
-            let off_cpu = spent.map_or(Duration::ZERO, |spent| own.saturating_sub(spent.ran));
-            own -= gap::long_poll(began, took, off_cpu, task == SUBMISSION);
-            let poll = LongPoll { took, own, ran_at_most: spent.map_or(took, |spent| spent.ran) };
-            let cause = Cause::of(poll, self.has_hypervisor.get()).label();
-            metrics.pause(task, cause, us);
-            tracing::debug!(task, us, own_us = own.as_micros() as u64, cause, "task ran long without yielding");
+        let took_ns = coreline_reactor::poll_ends().ns_since(began);
+        if took_ns >= PAUSE_US_MIN * 1000 {
+            self.pause_ends(metrics, began, Duration::from_nanos(took_ns));
         } else {
-            self.others.worked.set(self.others.worked.get() + took);
+            self.others.worked_ns.set(self.others.worked_ns.get() + took_ns);
+            metrics.short_turn(took_ns / 1000);
         }
-        metrics.time(Timing::Turn, took.as_micros() as u64);
+        self.longest.add(began, took_ns);
+    }
+
+    #[cold]
+    fn pause_ends(&self, metrics: &ShardMetrics, began: Tick, took: Duration) {
+        let (task, us) = (NAME.get(), took.as_micros() as u64);
+        let spent = self.others.read_at(began + took, false);
+        // Waits for the CPU since the last reading cannot be separated from those within the poll, so this may be too low.
+        let mut own = took.saturating_sub(spent.map_or(Duration::ZERO, |spent| spent.waited));
+        let off_cpu = spent.map_or(Duration::ZERO, |spent| own.saturating_sub(spent.ran));
+        own -= gap::long_poll(began, took, off_cpu, task == SUBMISSION);
+        let poll = LongPoll { took, own, ran_at_most: spent.map_or(took, |spent| spent.ran) };
+        let cause = Cause::of(poll, self.has_hypervisor.get()).label();
+        metrics.pause(task, cause, us);
+        tracing::debug!(task, us, own_us = own.as_micros() as u64, cause, "task ran long without yielding");
+        metrics.time(Timing::Turn, us);
         metrics.time(Timing::TurnOwn, own.as_micros() as u64);
         if took >= STALL {
             metrics.inc(Counter::Stalls);
             metrics.add(Counter::OwnStalls, u64::from(own >= STALL));
         }
-        self.longest.add(began, took);
+        // That work is no part of the next poll.
+        coreline_reactor::poll_ends();
     }
 
     /// Reads the scheduler's statistics now, because the shard has lost time that may have been a wait for its CPU. False during start-up.
@@ -167,10 +183,12 @@ impl StallDetector {
 #[derive(Default)]
 struct RunDelay {
     schedstat: OnceCell<File>,
-    /// Time and totals of the last reading.
-    read: Cell<Option<(Tick, CpuTimes)>>,
+    /// The totals of the last reading.
+    read: Cell<Option<CpuTimes>>,
     /// Time in polls since then.
-    worked: Cell<Duration>,
+    worked_ns: Cell<u64>,
+    /// From then on the next poll begins with a reading.
+    due: Cell<Option<Tick>>,
     /// See [`CONTENDED_FOR`].
     contended_until: Cell<Option<Tick>>,
 }
@@ -190,22 +208,32 @@ impl RunDelay {
         }
     }
 
-    /// Call at the start of a poll; reads the statistics if the last reading is old.
-    fn turn(&self, now: Tick) {
-        let after = if self.contended_until.get().is_some() { busy::HOLD_MIN } else { READ_AFTER };
-        if self.worked.get() >= READ_AFTER_WORK || self.read.get().is_none_or(|(at, _)| now.since(at) >= after) {
-            self.read_at(now, false);
+    /// Call at the start of a poll; reads the statistics if the last reading is old. Returns when the poll begins.
+    #[inline]
+    fn turn(&self, lately: Tick) -> Tick {
+        if self.worked_ns.get() < READ_AFTER_WORK.as_nanos() as u64 && self.due.get().is_some_and(|due| lately < due) {
+            return lately;
         }
+        // A wait for the CPU since that earlier time is in this reading, so it must not be in the poll.
+        let now = Tick::now();
+        self.read_at(now, false);
+        now
     }
 
     /// Returns the times since the last reading. `has_just_ended`: a wait in them is known to have lasted until now.
     fn read_at(&self, now: Tick, has_just_ended: bool) -> Option<CpuTimes> {
-        self.worked.take();
+        self.worked_ns.take();
+        let spent = self.spent_until(now, has_just_ended);
+        self.due.set(Some(now + if self.contended_until.get().is_some() { busy::HOLD_MIN } else { READ_AFTER }));
+        spent
+    }
+
+    fn spent_until(&self, now: Tick, has_just_ended: bool) -> Option<CpuTimes> {
         let mut text = [0; 80];
         let len = self.schedstat.get()?.read_at(&mut text, 0).ok()?;
         // The file's time on the CPU is that of the last tick, which can be 10 ms ago.
         let total = CpuTimes { ran: thread_time(), ..cpu_times(text.get(..len)?)? };
-        let (_, before) = self.read.replace(Some((now, total)))?;
+        let before = self.read.replace(Some(total))?;
         let waited = total.waited.saturating_sub(before.waited);
         let contended = self.contended_until.get();
         // Many short waits over a long time are no hold.
@@ -238,22 +266,23 @@ pub(super) fn cpu_times(schedstat: &[u8]) -> Option<CpuTimes> {
 #[derive(Default)]
 struct Longest {
     window: Cell<Option<Tick>>,
-    now: Cell<Duration>,
-    before: Cell<Duration>,
+    now_ns: Cell<u64>,
+    before_ns: Cell<u64>,
 }
 
 impl Longest {
-    fn add(&self, at: Tick, took: Duration) {
+    #[inline]
+    fn add(&self, at: Tick, took_ns: u64) {
         // Nearly all polls are short and cost one comparison.
-        if took > self.now.get() || self.window.get().is_none() {
+        if took_ns > self.now_ns.get() || self.window.get().is_none() {
             self.turn_to(at);
-            self.now.set(self.now.get().max(took));
+            self.now_ns.set(self.now_ns.get().max(took_ns));
         }
     }
 
     fn get(&self, at: Tick) -> Duration {
         self.turn_to(at);
-        self.now.get().max(self.before.get())
+        Duration::from_nanos(self.now_ns.get().max(self.before_ns.get()))
     }
 
     /// Advances to the window of `at`.
@@ -261,8 +290,8 @@ impl Longest {
         let Some(began) = self.window.get() else { return self.window.set(Some(at)) };
         let age = at.since(began);
         if age >= WINDOW {
-            self.before.set(if age < 2 * WINDOW { self.now.get() } else { Duration::ZERO });
-            self.now.set(Duration::ZERO);
+            self.before_ns.set(if age < 2 * WINDOW { self.now_ns.get() } else { 0 });
+            self.now_ns.set(0);
             self.window.set(Some(at));
         }
     }
@@ -271,21 +300,22 @@ impl Longest {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::metrics::Timing;
 
     #[test]
     fn the_longest_turn_is_that_of_the_last_two_windows() {
         let longest = Longest::default();
         let start = Tick::now();
         let ms = Duration::from_millis;
-        longest.add(start, ms(3));
-        longest.add(start + ms(1), ms(9));
-        longest.add(start + ms(2), ms(1));
+        longest.add(start, 3_000_000);
+        longest.add(start + ms(1), 9_000_000);
+        longest.add(start + ms(2), 1_000_000);
         assert_eq!(longest.get(start + ms(3)), ms(9));
         assert_eq!(longest.get(start + WINDOW), ms(9), "the window before counts");
-        longest.add(start + WINDOW + ms(1), ms(2));
+        longest.add(start + WINDOW + ms(1), 2_000_000);
         assert_eq!(longest.get(start + WINDOW + ms(2)), ms(9));
         assert_eq!(longest.get(start + 2 * WINDOW), ms(2));
-        longest.add(start + 2 * WINDOW + ms(1), ms(4));
+        longest.add(start + 2 * WINDOW + ms(1), 4_000_000);
         assert_eq!(longest.get(start + 5 * WINDOW), Duration::ZERO, "after a quiet time nothing is left");
     }
 

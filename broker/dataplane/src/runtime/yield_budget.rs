@@ -72,12 +72,19 @@ impl Pace {
 pub(crate) struct PolledPace {
     pace: Pace,
     turn: Option<BoxedFuture<()>>,
+    has_yielded: bool,
 }
 
 impl PolledPace {
     #[inline]
     pub(crate) fn add(&mut self, steps: usize) {
         self.pace.steps += steps;
+    }
+
+    /// Whether the steps so far have taken less than a microsecond.
+    #[inline]
+    pub(crate) fn is_at_its_start(&self) -> bool {
+        self.pace.steps <= 4 && !self.has_yielded
     }
 
     /// Call before a step.
@@ -89,7 +96,7 @@ impl PolledPace {
     #[cold]
     fn poll_turn(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         ready!(self.turn.get_or_insert_with(|| Pace::new().give_way()).poll_unpin(cx));
-        *self = PolledPace::default();
+        *self = PolledPace { has_yielded: true, ..PolledPace::default() };
         Poll::Ready(())
     }
 }

@@ -37,6 +37,7 @@ struct Home<T> {
 }
 
 impl<T> Default for Home<T> {
+    #[inline]
     fn default() -> Self {
         let (address, returned) = sync_channel(SPARES_MAX);
         Home { own: Vec::new(), returned, address: Arc::new(address) }
@@ -91,19 +92,24 @@ impl<T> List<T> {
     /// Adds an element at the end.
     #[inline]
     pub fn push(&mut self, element: T) {
-        if let Elements::Few(first @ Some(_)) = &mut self.0
-            && let Some(first) = first.take()
-        {
-            self.0 = Elements::Many(HeapList::of(first));
-        }
         match &mut self.0 {
-            Elements::Few(none) => *none = Some(element),
+            Elements::Few(none @ None) => *none = Some(element),
+            Elements::Few(Some(_)) => self.push_second(element),
             Elements::Many(many) => many.elements.push_back(element),
         }
+    }
+
+    #[inline(never)]
+    fn push_second(&mut self, second: T) {
+        let first = std::mem::take(self).into_iter().next().expect("it has one");
+        let mut many = HeapList::of(first);
+        many.elements.push_back(second);
+        self.0 = Elements::Many(many);
     }
 }
 
 impl<T> Default for List<T> {
+    #[inline]
     fn default() -> Self {
         List(Elements::Few(None))
     }
@@ -112,6 +118,7 @@ impl<T> Default for List<T> {
 impl<T> Deref for List<T> {
     type Target = [T];
 
+    #[inline]
     fn deref(&self) -> &[T] {
         match &self.0 {
             Elements::Few(one) => one.as_slice(),
@@ -121,6 +128,7 @@ impl<T> Deref for List<T> {
 }
 
 impl<T> DerefMut for List<T> {
+    #[inline]
     fn deref_mut(&mut self) -> &mut [T] {
         match &mut self.0 {
             Elements::Few(one) => one.as_mut_slice(),
@@ -150,6 +158,7 @@ impl<T> IntoIterator for List<T> {
     type Item = T;
     type IntoIter = IntoIter<T>;
 
+    #[inline]
     fn into_iter(self) -> IntoIter<T> {
         IntoIter(self.0)
     }

@@ -1,24 +1,28 @@
 //! Brings a connection's subscription to what a fetch asks for, and finds the partitions that the fetch has to read.
 
+use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::task::{Context, Poll, ready};
 
+use bytes::Bytes;
 use coreline_storage::log::Reader;
 use coreline_wire::acl::ResourceType;
 use coreline_wire::error_code::ErrorCode;
-use coreline_wire::ids::{LeaderEpoch, Offset};
+use coreline_wire::ids::{LeaderEpoch, Offset, PartitionIndex};
+use coreline_wire::message::ListingInPlace;
 use coreline_wire::message::fetch::{FetchPartition, FetchRequest};
+use coreline_wire::primitive::readable;
 use coreline_wire::{TopicId, TopicPartition};
 
-use super::rows::Rows;
-use super::subscription::{Basis, Location, Subscription};
-use super::{READ_COMMITTED, TOPIC_ID_VERSION_MIN, owners};
+use super::subscription::{Basis, Location};
+use super::{Fetching, READ_COMMITTED, TOPIC_ID_VERSION_MIN, owners};
 use crate::fetch_session::{self, FetchContext, FetchKey, FetchWant, SessionError, TopicKey};
-use crate::handler::listed::Listed;
+use crate::handler::listed::{Cursor, Listed, ListedTopic};
 use crate::handler::other_replicas;
 use crate::metadata::MetadataImage;
 use crate::request::RequestContext;
-use crate::runtime::yield_budget::{Pace, STEPS_PER_TURN};
+use crate::runtime::yield_budget::STEPS_PER_TURN;
 use crate::security::gate::Gate;
 use crate::shard::Shard;
 use crate::spare::List;
@@ -27,153 +31,286 @@ use crate::spare::List;
 const DIRECT_FETCH_BYTES_MIN: i32 = 64 << 10;
 
 /// A request on its way into a subscription.
-pub(super) struct Asking<'a> {
-    shard: &'a Shard,
-    image: &'a MetadataImage,
-    subscription: &'a mut Subscription,
+#[derive(Default)]
+pub(super) struct Asked {
+    /// Only until its partitions are taken over: a long poll does not keep the receive buffer.
+    body: Option<Bytes>,
+    pub(super) wanted: Listed<(PartitionIndex, FetchWant)>,
+    pub(super) forgotten: Listed<PartitionIndex>,
     by_id: bool,
     /// Nothing that the subscription knows of its partitions counts any more.
     doubts_all: bool,
-    pace: Pace,
+    pass: Pass,
+    cursor: Cursor,
+    /// The topic at the cursor, once it was needed.
+    topic: Option<TopicKey>,
 }
 
-impl<'a> Asking<'a> {
-    /// `image` must be the shard's present one.
-    pub(super) fn new(
-        shard: &'a Shard,
-        ctx: &RequestContext,
-        image: &'a MetadataImage,
-        request: &FetchRequest,
-        subscription: &'a mut Subscription,
-    ) -> Asking<'a> {
+#[derive(Clone, Copy, Default)]
+enum Pass {
+    /// Over a request that names all its partitions.
+    #[default]
+    All,
+    /// Over the changes of an incremental request, for its session and for the subscription.
+    Wanted(i32),
+    Forgotten(i32),
+    /// Over the partitions of the session, from a position on.
+    Session(i32, u64),
+    /// Over the entries, to remove those that were not named.
+    Unlisted,
+    /// Over the unsettled entries.
+    Unsettled,
+}
+
+impl ListingInPlace<FetchPartition> for Listed<(PartitionIndex, FetchWant)> {
+    #[inline]
+    fn next_topic(&mut self, _: &Bytes, name: Range<usize>, id: TopicId, partitions: usize) {
+        self.add_topic(name, id, partitions);
+    }
+
+    #[inline]
+    fn next_partition(&mut self, partition: FetchPartition) {
+        self.rows.push((partition.partition, want_of(&partition)));
+    }
+}
+
+impl ListingInPlace<PartitionIndex> for Listed<PartitionIndex> {
+    fn next_topic(&mut self, _: &Bytes, name: Range<usize>, id: TopicId, partitions: usize) {
+        self.add_topic(name, id, partitions);
+    }
+
+    fn next_partition(&mut self, partition: PartitionIndex) {
+        self.rows.push(partition);
+    }
+}
+
+impl Asked {
+    #[inline]
+    pub(super) fn clear(&mut self) {
+        self.body = None;
+        self.wanted.clear();
+        if !self.forgotten.rows.is_empty() {
+            self.forgotten.clear();
+        }
+        self.cursor = Cursor::default();
+    }
+
+    /// The key of a partition of the topic at the cursor. Its name is that of the image if possible, so that sessions share it.
+    fn key(&mut self, shard: &Shard, topic: &ListedTopic, partition: PartitionIndex) -> FetchKey {
+        let topic = self.topic.get_or_insert_with(|| {
+            if self.by_id {
+                return TopicKey::Id(topic.id);
+            }
+            let name = readable(&self.body.as_deref().unwrap_or_default()[topic.name.clone()]);
+            TopicKey::Name(shard.image.borrow().topic_by_name(&name).map_or_else(|| name.as_ref().into(), |known| Arc::clone(&known.name)))
+        });
+        (topic.clone(), partition)
+    }
+
+    #[inline]
+    fn is_key(&self, key: &FetchKey, topic: &ListedTopic, partition: PartitionIndex) -> bool {
+        key.1 == partition
+            && match &key.0 {
+                TopicKey::Id(id) => self.by_id && *id == topic.id,
+                TopicKey::Name(name) => !self.by_id && self.body.as_ref().is_some_and(|body| body[topic.name.clone()] == *name.as_bytes()),
+            }
+    }
+
+    #[inline]
+    fn advance(&mut self, topic: &ListedTopic) {
+        if self.cursor.advance(topic.partitions) {
+            self.topic = None;
+        }
+    }
+}
+
+impl Fetching {
+    #[inline]
+    pub(super) fn begin_asking(&mut self, shard: &Shard, ctx: &RequestContext, request: &FetchRequest, body: Bytes) {
         let (is_follower, committed_only) = (request.replica_id >= 0, request.isolation_level == READ_COMMITTED);
         // Who asks for little gains nothing from large reads, unless the bytes pass through memory anyway.
         let reads_much = ctx.connection.copies_files || request.max_bytes >= DIRECT_FETCH_BYTES_MIN;
         let reader = if reads_much { Reader::Copying } else { Reader::Sendfile };
-        let (basis, authorizer) = (&mut subscription.basis, shard.authorizer.borrow());
+        let (basis, authorizer) = (&mut self.subscription.basis, shard.authorizer.borrow());
         let is_same = basis.authorizer.as_ptr() == Rc::as_ptr(&authorizer)
             && (basis.is_follower, basis.committed_only, basis.reader) == (is_follower, committed_only, reader)
-            && request.rack_id == *basis.rack;
+            && (request.rack_id.as_bytes().is_empty() && basis.rack.is_empty() || request.rack_id == *basis.rack);
         if !is_same {
             let rack = request.rack_id.as_str().to_owned();
             *basis = Basis { authorizer: Rc::downgrade(&authorizer), rack, is_follower, committed_only, reader };
         }
-        let doubts_all = !is_same || !owners::has_credits(shard);
-        Asking { shard, image, subscription, by_id: ctx.api_version >= TOPIC_ID_VERSION_MIN, doubts_all, pace: Pace::new() }
-    }
-
-    /// Takes a request that names all its partitions.
-    pub(super) async fn all(&mut self, topics: &Listed<FetchPartition>) {
-        self.subscription.begin_listing();
-        for (topic, partitions) in topics.by_topic() {
-            let mut key = (topic_key(self.image, self.by_id, &topic.name, topic.id), 0);
-            for partition in partitions {
-                self.pace.step().await;
-                key.1 = partition.partition;
-                self.list(&key, want_of(partition));
-            }
-        }
-        self.end_listing().await;
-    }
-
-    /// Applies an incremental request to its session and to the subscription. A session without partitions ends.
-    pub(super) async fn changes(
-        &mut self,
-        (session_id, epoch): (i32, i32),
-        topics: &Listed<FetchPartition>,
-        forgotten: &Listed<i32>,
-    ) -> Result<FetchContext, SessionError> {
-        // The session may have gone on through another connection.
-        self.doubts_all |= self.subscription.session != Some((session_id, epoch));
-        let sessions = &self.shard.sessions;
-        for (topic, partitions) in topics.by_topic() {
-            let mut key = (topic_key(self.image, self.by_id, &topic.name, topic.id), 0);
-            for partition in partitions {
-                self.pace.steps(2).await;
-                key.1 = partition.partition;
-                sessions.borrow_mut().want(session_id, key.clone(), want_of(partition), topic_name(self.image, &key))?;
-                self.subscription.want(&key, want_of(partition));
-            }
-        }
-        for (topic, partitions) in forgotten.by_topic() {
-            let mut key = (topic_key(self.image, self.by_id, &topic.name, topic.id), 0);
-            for &partition in partitions {
-                self.pace.steps(2).await;
-                key.1 = partition;
-                sessions.borrow_mut().forget(session_id, &key);
-                self.subscription.forget(&key);
-            }
-        }
-        if self.doubts_all {
-            Box::pin(self.list_session(session_id)).await;
-        }
-        if self.subscription.entries.is_empty() {
+        self.asked.body = Some(body);
+        self.asked.by_id = ctx.api_version >= TOPIC_ID_VERSION_MIN;
+        self.asked.doubts_all = !is_same || !owners::has_credits(shard);
+        if let FetchContext::Incremental { session_id } = self.context {
+            // The session may have gone on through another connection.
+            self.asked.doubts_all |= self.subscription.session != Some((session_id, self.epoch));
+            self.asked.pass = Pass::Wanted(session_id);
+        } else {
             self.subscription.begin_listing();
-            return Ok(FetchContext::Sessionless);
+            self.asked.pass = Pass::All;
         }
-        self.subscription.session = Some((session_id, fetch_session::next_epoch(epoch)));
-        Ok(FetchContext::Incremental { session_id })
+    }
+
+    /// Takes over the partitions of the request, and gives a row to each that has to be read.
+    #[inline]
+    pub(super) fn ask(&mut self, shard: &Shard, ctx: &RequestContext, cx: &mut Context<'_>) -> Poll<Result<(), SessionError>> {
+        loop {
+            self.asked.pass = match self.asked.pass {
+                Pass::All => ready!(self.list_all(shard, cx).map(|()| Pass::Unlisted)),
+                Pass::Wanted(session_id) => ready!(self.want_in(session_id, shard, cx)).map(|()| Pass::Forgotten(session_id))?,
+                Pass::Forgotten(session_id) => ready!(self.forget_in(session_id, shard, cx)),
+                Pass::Session(session_id, from) => {
+                    ready!(self.pace.poll(cx));
+                    self.list_session(session_id, from, shard)
+                }
+                Pass::Unlisted => {
+                    ready!(self.remove_unlisted(cx));
+                    self.end_naming()
+                }
+                Pass::Unsettled => return self.add_rows(shard, ctx, cx).map(Ok),
+            };
+        }
+    }
+
+    #[inline]
+    fn list_all(&mut self, shard: &Shard, cx: &mut Context<'_>) -> Poll<()> {
+        while let Some(topic) = self.asked.wanted.topics.get(self.asked.cursor.topic).cloned() {
+            ready!(self.pace.poll(cx));
+            let (partition, want) = self.asked.wanted.rows[self.asked.cursor.row];
+            let slot = match self.subscription.list_again(|key| self.asked.is_key(key, &topic, partition), want) {
+                Some(slot) => slot,
+                None => self.subscription.list(&self.asked.key(shard, &topic, partition), want),
+            };
+            if self.asked.doubts_all {
+                self.subscription.doubt(slot);
+            }
+            self.asked.advance(&topic);
+            self.pace.add(1);
+        }
+        Poll::Ready(())
+    }
+
+    #[inline(never)]
+    fn want_in(&mut self, session_id: i32, shard: &Shard, cx: &mut Context<'_>) -> Poll<Result<(), SessionError>> {
+        while let Some(topic) = self.asked.wanted.topics.get(self.asked.cursor.topic).cloned() {
+            ready!(self.pace.poll(cx));
+            let (partition, want) = self.asked.wanted.rows[self.asked.cursor.row];
+            let key = self.asked.key(shard, &topic, partition);
+            shard.sessions.borrow_mut().want(session_id, key.clone(), want, topic_name(&shard.image.borrow(), &key))?;
+            self.subscription.want(&key, want);
+            self.asked.advance(&topic);
+            self.pace.add(2);
+        }
+        self.asked.cursor = Cursor::default();
+        Poll::Ready(Ok(()))
+    }
+
+    #[inline(never)]
+    fn forget_in(&mut self, session_id: i32, shard: &Shard, cx: &mut Context<'_>) -> Poll<Pass> {
+        while let Some(topic) = self.asked.forgotten.topics.get(self.asked.cursor.topic).cloned() {
+            ready!(self.pace.poll(cx));
+            let key = self.asked.key(shard, &topic, self.asked.forgotten.rows[self.asked.cursor.row]);
+            shard.sessions.borrow_mut().forget(session_id, &key);
+            self.subscription.forget(&key);
+            self.asked.advance(&topic);
+            self.pace.add(2);
+        }
+        if !self.asked.doubts_all {
+            return Poll::Ready(self.end_naming());
+        }
+        self.subscription.begin_listing();
+        Poll::Ready(Pass::Session(session_id, 0))
+    }
+
+    /// Lists a turn's worth of the session's partitions.
+    #[cold]
+    fn list_session(&mut self, session_id: i32, from: u64, shard: &Shard) -> Pass {
+        let mut some = List::default();
+        let next = shard.sessions.borrow().listed(session_id, from, STEPS_PER_TURN, &mut some);
+        for (key, want) in some.iter() {
+            let slot = self.subscription.list(key, *want);
+            self.subscription.doubt(slot);
+        }
+        self.pace.add(some.len());
+        next.map_or(Pass::Unlisted, |from| Pass::Session(session_id, from))
+    }
+
+    #[inline]
+    fn remove_unlisted(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        self.subscription.end_listing();
+        while self.subscription.has_unlisted() {
+            ready!(self.pace.poll(cx));
+            self.subscription.remove_unlisted(self.at);
+            self.at += 1;
+            self.pace.add(1);
+        }
+        Poll::Ready(())
+    }
+
+    /// The subscription has the partitions of the request. A session without any ends.
+    #[inline]
+    fn end_naming(&mut self) -> Pass {
+        self.asked.clear();
+        self.rows.session_id = None;
+        match self.context {
+            FetchContext::Incremental { .. } if self.subscription.entries.is_empty() => {
+                self.subscription.begin_listing();
+                self.subscription.end_listing();
+                self.context = FetchContext::Sessionless;
+            }
+            FetchContext::Incremental { session_id } => {
+                self.subscription.session = Some((session_id, fetch_session::next_epoch(self.epoch)));
+                self.rows.session_id = Some(session_id);
+            }
+            FetchContext::Full | FetchContext::Sessionless => {}
+        }
+        Pass::Unsettled
     }
 
     /// Gives a row to each unsettled partition, unless the consumer has reached the end that it was told.
-    pub(super) async fn rows(&mut self, gate: &Gate<'_>, context: &FetchContext) -> Rows {
-        let mut rows = Rows::new(if let FetchContext::Incremental { session_id } = context { Some(*session_id) } else { None });
-        let follower = (self.subscription.basis.is_follower)
-            .then(|| if gate.cluster() { ErrorCode::NotLeaderOrFollower } else { ErrorCode::TopicAuthorizationFailed });
-        while let Some(slot) = self.subscription.next_unsettled() {
-            self.pace.step().await;
-            if let Some(ends) = self.subscription.reached_ends(slot) {
-                self.subscription.watch(slot, ends);
-                continue;
+    #[inline]
+    fn add_rows(&mut self, shard: &Shard, ctx: &RequestContext, cx: &mut Context<'_>) -> Poll<()> {
+        let mut refusal = None;
+        loop {
+            ready!(self.pace.poll(cx));
+            let Some(slot) = self.subscription.next_unsettled() else { break };
+            self.pace.add(1);
+            match self.subscription.reached_ends(slot) {
+                Some(ends) => self.subscription.watch(slot, ends),
+                None => self.add_row(shard, ctx, slot, &mut refusal),
             }
-            if self.subscription.entries[slot].ends.is_none() {
-                let location = follower.map_or_else(|| self.location(gate, context, &self.subscription.entries[slot].key), Err);
-                self.subscription.locate(slot, location);
-            }
-            rows.add_unread(self.subscription, slot);
         }
-        rows.sort(self.shard, self.subscription);
-        rows
+        self.rows.sort(shard, &mut self.subscription);
+        Poll::Ready(())
     }
 
-    async fn list_session(&mut self, session_id: i32) {
-        self.subscription.begin_listing();
-        let mut from = Some(0);
-        while let Some(at) = from {
-            let mut some = List::default();
-            from = self.shard.sessions.borrow().listed(session_id, at, STEPS_PER_TURN, &mut some);
-            some.iter().for_each(|(key, want)| self.list(key, *want));
-            self.pace.steps(some.len()).await;
+    /// `refusal` keeps the answer for a follower.
+    #[inline(never)]
+    fn add_row(&mut self, shard: &Shard, ctx: &RequestContext, slot: usize, refusal: &mut Option<ErrorCode>) {
+        if self.subscription.entries[slot].ends.is_none() {
+            let refuse = || if shard.gate(ctx).cluster() { ErrorCode::NotLeaderOrFollower } else { ErrorCode::TopicAuthorizationFailed };
+            let location = match self.subscription.basis.is_follower {
+                true => Err(*refusal.get_or_insert_with(refuse)),
+                false => self.location(shard, ctx, &self.subscription.entries[slot].key),
+            };
+            self.subscription.locate(slot, location);
         }
-        self.end_listing().await;
+        self.rows.add_unread(&mut self.subscription, slot);
     }
 
-    fn list(&mut self, key: &FetchKey, want: FetchWant) {
-        let slot = self.subscription.list(key, want);
-        if self.doubts_all {
-            self.subscription.doubt(slot);
-        }
-    }
-
-    async fn end_listing(&mut self) {
-        let mut slot = 0;
-        while self.subscription.has_unlisted() {
-            self.pace.step().await;
-            self.subscription.remove_unlisted(slot);
-            slot += 1;
-        }
-    }
-
-    fn location(&self, gate: &Gate<'_>, context: &FetchContext, key: &FetchKey) -> Result<Location, ErrorCode> {
-        let partition = match locate(self.image, key) {
-            Err(ErrorCode::UnknownTopicId) => Err(missing_id(self.shard, gate, self.image, context, key)),
+    fn location(&self, shard: &Shard, ctx: &RequestContext, key: &FetchKey) -> Result<Location, ErrorCode> {
+        let image = shard.image.borrow();
+        let partition = match locate(&image, key) {
+            Err(ErrorCode::UnknownTopicId) => Err(missing_id(shard, &shard.gate(ctx), &image, &self.context, key)),
             found => found,
         }?;
-        let source = other_replicas::source(self.shard, self.image, partition, &self.subscription.basis.rack);
-        Ok(Location { partition, owner: self.shard.owners.of(partition), source })
+        let source = other_replicas::source(shard, &image, partition, &self.subscription.basis.rack);
+        Ok(Location { partition, owner: shard.owners.of(partition), source })
     }
 }
 
+#[inline]
 fn want_of(partition: &FetchPartition) -> FetchWant {
     FetchWant {
         fetch_offset: Offset::new(partition.fetch_offset),
@@ -181,14 +318,6 @@ fn want_of(partition: &FetchPartition) -> FetchWant {
         // As in Kafka, any negative epoch means none.
         current_leader_epoch: LeaderEpoch::new(partition.current_leader_epoch).max(LeaderEpoch::NONE),
         last_fetched_epoch: LeaderEpoch::new(partition.last_fetched_epoch),
-    }
-}
-
-/// Uses the name from the metadata image if possible, so that a session does not keep the memory of the request.
-fn topic_key(image: &MetadataImage, by_id: bool, name: &str, id: TopicId) -> TopicKey {
-    match by_id {
-        true => TopicKey::Id(id),
-        false => TopicKey::Name(image.topic_by_name(name).map_or_else(|| name.into(), |t| t.name.clone())),
     }
 }
 

@@ -29,7 +29,12 @@ pub(super) fn grant_unseen(rows: &mut [Row], max_bytes: i32) {
 }
 
 /// Grants what is left to the rows that have reported records on the disk, in their order. False if there is nothing to read.
+#[inline]
 pub(super) fn grant_rest(rows: &mut [Row], max_bytes: i32) -> bool {
+    rows.iter().any(|row| row.fetched.unread_bytes > 0 || row.fetched.is_withheld()) && divide(rows, max_bytes)
+}
+
+fn divide(rows: &mut [Row], max_bytes: i32) -> bool {
     let (mut left, mut nothing_yet, mut has_granted) = (max_bytes, true, false);
     for row in rows {
         let (found, most) = (&row.fetched, row.want.max_bytes.clamp(0, left));
@@ -59,6 +64,7 @@ pub(super) fn grant_all(rows: &mut [Row]) {
 }
 
 /// Applies the limits in the order of the rows. Only the first batch of the response may exceed them (KIP-74).
+#[inline]
 pub(super) fn trim(rows: &mut [Row], max_bytes: i32) {
     let mut taken = 0;
     for Row { fetched, want, .. } in rows {
@@ -102,13 +108,12 @@ fn batches_within(records: &[Chunk], room: u64) -> (u64, Offset) {
 }
 
 /// Whether the fetch has no reason to wait. Partitions that are watched need not have a row.
+#[inline]
 pub(super) fn is_enough(rows: &[Row], min_bytes: i32, has_watched: bool) -> bool {
     let (mut bytes, mut withheld) = (0, 0);
-    let mut known = rows.iter().filter(|row| row.target.is_ok()).peekable();
-    if known.peek().is_none() && !has_watched {
-        return true;
-    }
-    for row in known {
+    let mut has_known = has_watched;
+    for row in rows.iter().filter(|row| row.target.is_ok()) {
+        has_known = true;
         match &row.fetched {
             f if f.error == ErrorCode::KafkaStorageError => {}
             f if f.is_withheld() => withheld += row.want.max_bytes.max(0) as u64,
@@ -116,7 +121,7 @@ pub(super) fn is_enough(rows: &[Row], min_bytes: i32, has_watched: bool) -> bool
             _ => return true,
         }
     }
-    min_bytes <= 0 || (bytes > 0 && bytes + withheld >= min_bytes as u64)
+    !has_known || min_bytes <= 0 || (bytes > 0 && bytes + withheld >= min_bytes as u64)
 }
 
 #[cfg(test)]

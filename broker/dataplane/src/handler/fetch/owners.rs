@@ -1,29 +1,30 @@
 //! Gathers the rows of a fetch from their owner shards, and asks only those that may have news.
 //!
-//! A fetch begins with rows for the partitions that have to be read. For the others, a watch on each owner (`partition/watch.rs`) vouches
-//! or brings further rows. Watches outlast the fetch.
+//! A fetch begins with rows for the partitions that have to be read. For the others, a watch on each owner (`partition/watch.rs`,
+//! `partition/own_watch.rs`) vouches or brings further rows. Watches outlast the fetch.
 
-use std::future::poll_fn;
-use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::task::Poll;
+use std::task::{Context, Poll, ready};
 
 use futures_util::FutureExt;
 
-use super::budget;
-use super::parking::Parking;
-use super::rows::{Row, Rows};
-use super::subscription::{Owner, Subscription};
+use super::subscription::{OWN, Owner};
+use super::{Fetching, budget};
 use crate::limits;
+use crate::metrics::Gauge;
+use crate::metrics::shard::Held;
 use crate::partition::messages::{Grant, PartitionReply, PartitionRequest};
-use crate::partition::watch::{Signal, Verdict, Watching};
+use crate::partition::own_watch::Demand;
+use crate::partition::watch::{Signal, Verdict};
 use crate::request::RequestContext;
-use crate::runtime::mesh::{Call, MeshError};
-use crate::runtime::work;
-use crate::runtime::yield_budget::Pace;
-use crate::shard::{Shard, ShardReply, ShardRequest, ask, route};
-use crate::spare::List;
+use crate::runtime::mesh::{Call, Kind, MeshError};
+use crate::runtime::watchdog::Pulse;
+use crate::runtime::yield_budget::STEPS_PER_TURN;
+use crate::runtime::{busy, work};
+use crate::shard::ask::{self, Answers};
+use crate::shard::{Shard, ShardReply, ShardRequest, route};
+use crate::spare::{BoxedFuture, List};
 use crate::stage::Stage;
 
 /// Times that the rest of `max_bytes` is divided. Sizes on the disk are upper bounds, so one round may leave some.
@@ -32,7 +33,7 @@ const GRANT_ROUNDS: usize = 3;
 const OWNERS_WORTH_WATCHING: usize = 3;
 
 /// When a fetch is answered, and with how much.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub(super) struct Terms {
     pub(super) min_bytes: i32,
     pub(super) max_bytes: i32,
@@ -40,9 +41,10 @@ pub(super) struct Terms {
     pub(super) deadline_us: u64,
 }
 
-/// The call that watches the list of one owner.
+/// How the list of one owner is watched.
 #[derive(Default)]
 pub(super) struct Watch {
+    /// The connection's own shard needs none.
     call: Option<Calling>,
     /// That of the last call, and of the one before it, which the owner has let go by now.
     signals: [Arc<Signal>; 2],
@@ -55,9 +57,9 @@ pub(super) struct Watch {
 
 /// A call that is not answered yet.
 enum Calling {
-    /// The connection's own shard needs no message.
-    Here(Watching),
-    There(Call<ShardRequest, ShardReply>),
+    /// It waits for a credit of the mesh. Its changes count as unsent, because it may be dropped.
+    Unsent(BoxedFuture<Result<Call<ShardRequest, ShardReply>, MeshError>>),
+    Sent(Call<ShardRequest, ShardReply>),
 }
 
 /// What the presumed ends of an owner's partitions are worth.
@@ -81,270 +83,454 @@ enum Urgency {
     Now,
 }
 
-/// One fetch at work.
-pub(super) struct Gathering<'a> {
-    shard: &'a Rc<Shard>,
-    subscription: &'a mut Subscription,
-    rows: &'a mut Rows,
+/// How far a fetch has come with its owners.
+#[derive(Default)]
+pub(super) struct Gathering {
+    phase: Phase,
+    /// It will not wait any more.
+    is_over: bool,
     has_crossed: bool,
-    pace: Pace,
+    /// So far the request has only named a few partitions.
+    is_brief: bool,
+    /// The read of the rows with a grant, on all their shards at once.
+    reading: Option<BoxedFuture<Result<Answers, MeshError>>>,
+    /// While it is parked: its count among the delayed operations, and what `RequestContext::end_park` needs.
+    parked: Option<(Held, Option<Arc<Pulse>>)>,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Phase {
+    #[default]
+    Beginning,
+    /// The rows get watched for the time of a wait.
+    Releasing,
+    /// Until an owner has answered, the deadline has come, or the broker stops.
+    Parked,
+    /// From here on all rows are brought up to date: first those that are known to be unread,
+    Reading,
+    /// then all that watches bring,
+    Confirming,
+    /// then, in so many rounds so far, what fits from the disk.
+    Granting(usize),
+    /// It is answered, or waits again.
+    Deciding,
+}
+
+impl Gathering {
+    #[inline]
+    pub(super) fn is_parked(&self) -> bool {
+        self.parked.is_some()
+    }
 }
 
 /// Whether a watch gets its credit of the mesh at once, and may keep it between fetches.
+#[inline]
 pub(super) fn has_credits(shard: &Shard) -> bool {
     Rc::strong_count(&shard.consumers) <= limits::WATCHING_CONNECTIONS_MAX
 }
 
-impl<'a> Gathering<'a> {
-    pub(super) fn new(shard: &'a Rc<Shard>, subscription: &'a mut Subscription, rows: &'a mut Rows) -> Gathering<'a> {
-        Gathering { shard, subscription, rows, has_crossed: false, pace: Pace::new() }
+impl Fetching {
+    /// Fills the rows and adds those with news, and waits until there are enough bytes, no reason to wait, or no time left.
+    #[inline]
+    pub(super) fn gather(&mut self, shard: &Rc<Shard>, ctx: &RequestContext, cx: &mut Context<'_>) -> Poll<Result<(), MeshError>> {
+        loop {
+            ready!(self.pace.poll(cx));
+            if self.gathering.reading.is_some() {
+                ready!(self.poll_reading(cx))?;
+            }
+            self.gathering.phase = match self.gathering.phase {
+                Phase::Beginning => self.begin_gathering(shard, ctx, cx)?,
+                Phase::Releasing => {
+                    ready!(self.release(cx));
+                    self.gathering.parked = Some((shard.metrics.held(Gauge::DelayedOperations), ctx.begin_park()));
+                    self.watch(shard, Urgency::WithNews, |_| true)?;
+                    Phase::Parked
+                }
+                Phase::Parked => {
+                    let has_news = self.take_answers(cx)?;
+                    let now_us = busy::resumed_us();
+                    let is_late = now_us >= self.terms.deadline_us;
+                    if !has_news && !is_late && shard.stopping.get() == 0 {
+                        return Poll::Pending;
+                    }
+                    ctx.end_park(self.gathering.parked.take().and_then(|(_, released)| released), now_us);
+                    self.gathering.is_over = !has_news || is_late;
+                    self.after_a_look(shard, false, cx)?
+                }
+                Phase::Reading => {
+                    self.read_unread(shard);
+                    Phase::Confirming
+                }
+                Phase::Confirming => {
+                    if !self.is_current() {
+                        self.take_answers(cx)?;
+                        if !self.is_current() {
+                            return Poll::Pending;
+                        }
+                    }
+                    self.rows.sort(shard, &mut self.subscription);
+                    self.grant(shard, 0)
+                }
+                Phase::Granting(rounds) => self.grant(shard, rounds),
+                Phase::Deciding => {
+                    // A few steps before a wait take less time than the clock does.
+                    if !std::mem::take(&mut self.gathering.is_brief) {
+                        ctx.mark(Stage::Validate);
+                    }
+                    if self.gathering.is_over {
+                        self.gathering.phase = Phase::Beginning;
+                        self.count_use(shard, ctx);
+                        return Poll::Ready(Ok(()));
+                    }
+                    self.at = 0;
+                    Phase::Releasing
+                }
+            };
+        }
     }
 
-    /// Fills the rows and adds those with news, and waits until there are enough bytes, no reason to wait, or no time left.
-    pub(super) async fn long_poll(&mut self, ctx: &RequestContext, terms: Terms, parking: &mut Option<Parking>) -> Result<(), MeshError> {
-        let is_same = std::mem::replace(&mut self.subscription.max_bytes, terms.max_bytes) == terms.max_bytes;
-        for owner in &mut self.subscription.owners {
-            let watch = &mut owner.watch;
+    #[inline]
+    fn begin_gathering(&mut self, shard: &Shard, ctx: &RequestContext, cx: &mut Context<'_>) -> Result<Phase, MeshError> {
+        let is_same = std::mem::replace(&mut self.subscription.max_bytes, self.terms.max_bytes) == self.terms.max_bytes;
+        for Owner { watch, .. } in self.others() {
             watch.call.take_if(|_| !(is_same && watch.signals[0].set_awaited(true)));
         }
         self.presume();
-        let mut must_read = self.rows.all.iter().any(|row| row.is_unread);
-        let mut is_over = ctx.marked_us() >= terms.deadline_us;
+        shard.metrics.keep_sampling();
+        self.gathering.has_crossed = false;
+        self.gathering.is_over = ctx.marked_us() >= self.terms.deadline_us;
+        let must_read = self.rows.all.iter().any(|row| row.is_unread);
         // Otherwise the wait begins with the same.
-        if !must_read && (is_over || self.is_enough(terms)) {
-            self.watch(Urgency::WithNews, |_| true).await?;
-            self.take_answers(|_, _| true).await?;
+        if !must_read && (self.gathering.is_over || self.is_enough()) {
+            self.watch(shard, Urgency::WithNews, |_| true)?;
+            self.take_answers(cx)?;
+        } else if self.rows.all.is_empty() {
+            self.gathering.is_brief = self.pace.is_at_its_start();
+            return Ok(Phase::Deciding);
         }
-        loop {
-            if is_over || must_read || self.is_enough(terms) || self.rows.all.iter().any(|row| row.fetched.is_withheld()) {
-                self.complete().await?;
-                is_over |= self.is_enough(terms);
-            }
-            ctx.mark(Stage::Validate);
-            if is_over {
-                self.count_use(ctx);
-                return Ok(());
-            }
-            self.release().await;
-            let parking = parking.get_or_insert_with(|| Parking::new(self.shard));
-            let news = parking.wait(self.shard, ctx, terms.deadline_us, pin!(self.news())).await.transpose()?;
-            is_over = news.is_none() || ctx.marked_us() >= terms.deadline_us;
-            must_read = false;
-        }
+        self.after_a_look(shard, must_read, cx)
     }
 
-    /// Ends the fetch: what the client was told is presumed from now on. Keeps the watches on other shards that still stand.
-    pub(super) async fn settle(&mut self, was_told: bool) -> Result<(), MeshError> {
-        for row in self.rows.all.iter() {
-            if !self.subscription.settle(row.slot, row.fetched.ends().filter(|_| was_told)) && row.target.is_ok() {
-                self.subscription.owner(row.owner).watch.is_unsettled = true;
-            }
-            self.pace.step().await;
+    /// Demands the answers of all watches, unless the fetch would have to wait anyway.
+    #[inline]
+    fn after_a_look(&mut self, shard: &Shard, must_read: bool, cx: &mut Context<'_>) -> Result<Phase, MeshError> {
+        if !(self.gathering.is_over || must_read || self.is_enough() || self.rows.all.iter().any(|row| row.fetched.is_withheld())) {
+            return Ok(Phase::Deciding);
         }
-        let (own, may_keep) = (self.shard.id, has_credits(self.shard));
-        for Owner { shard, watch, .. } in &mut self.subscription.owners {
-            watch.call.take_if(|_| !watch.signals[0].set_awaited(false) || *shard == own || !may_keep);
+        if !self.is_current() {
+            self.hurry(shard, cx)?;
+        } else if self.is_complete() {
+            self.gathering.is_over = true;
+            return Ok(Phase::Deciding);
         }
-        if may_keep && self.subscription.owners.len() >= OWNERS_WORTH_WATCHING {
-            self.watch(Urgency::Later, |owner| owner.shard != own && !owner.watch.is_unsettled).await?;
-        }
-        let is_charged = work::current().is_some();
-        for owner in &mut self.subscription.owners {
-            owner.watch.is_unsettled = false;
-            if let Some(Calling::There(call)) = owner.watch.call.as_ref().filter(|_| is_charged) {
-                call.stop_charging();
-            }
-        }
-        Ok(())
+        Ok(Phase::Reading)
     }
 
-    fn is_enough(&self, terms: Terms) -> bool {
-        budget::is_enough(&self.rows.all, terms.min_bytes, self.subscription.owners.iter().any(|owner| owner.watched > 0))
+    /// Whether the only row has all that it can give, so that nothing is left to read, sort or cut.
+    #[inline]
+    fn is_complete(&self) -> bool {
+        matches!(&self.rows.all[..], [row] if !row.is_unread && row.fetched.unread_bytes == 0 && !row.fetched.is_withheld())
     }
 
-    /// From now on only a watch can vouch for an owner, and only one that knows the whole list.
-    fn presume(&mut self) {
-        for owner in &mut self.subscription.owners {
-            owner.watch.state = if owner.watched > 0 { ListState::Presumed } else { ListState::Current };
-            if owner.has_changes() {
-                owner.watch.call = None;
-            }
-        }
-    }
-
-    /// Has the rows watched for the time of a wait. Lets go of their records, because they hold memory and files. Their sizes stay.
-    async fn release(&mut self) {
-        for row in self.rows.all.iter_mut().filter(|row| row.target.is_ok()) {
-            match row.fetched.ends() {
-                Some(ends) => self.subscription.watch(row.slot, ends),
-                None => self.subscription.unwatch(row.slot),
-            }
-            row.is_unread |= row.fetched.bytes > 0 || row.fetched.ends().is_none();
-            row.fetched.records = List::default();
-            self.pace.step().await;
-        }
-        self.presume();
-    }
-
-    /// Waits until an owner has answered.
-    async fn news(&mut self) -> Result<(), MeshError> {
-        self.watch(Urgency::WithNews, |_| true).await?;
-        self.take_answers(|_, has_answer| has_answer).await
-    }
-
-    /// Brings all rows up to date, reads from the disk what fits, and applies the limits.
-    async fn complete(&mut self) -> Result<(), MeshError> {
+    #[inline(never)]
+    fn hurry(&mut self, shard: &Shard, cx: &mut Context<'_>) -> Result<(), MeshError> {
         for Owner { watch, .. } in self.subscription.owners.iter_mut().filter(|owner| owner.watch.state == ListState::Presumed) {
+            watch.call.take_if(|call| matches!(call, Calling::Unsent(_)));
             match watch.call.as_ref().map(|_| watch.signals[0].hurry()) {
                 Some(Verdict::Unchanged) => watch.state = ListState::Current,
                 Some(Verdict::Answering) => watch.state = ListState::Due,
                 Some(Verdict::Outdated) | None => (watch.call, watch.state) = (None, ListState::Due),
             }
         }
-        let is_current = |owners: &[Owner]| owners.iter().all(|owner| owner.watch.state == ListState::Current);
-        if !has_credits(self.shard) {
+        if !has_credits(shard) {
             self.read_in_place_of_watches();
         }
-        if !is_current(&self.subscription.owners) {
-            self.watch(Urgency::Now, |owner| owner.watch.state == ListState::Due).await?;
-            self.take_answers(|_, _| true).await?;
-        }
-        let mut has_unread = false;
-        for row in self.rows.all.iter_mut().filter(|row| row.is_unread) {
-            (row.grant, row.is_unread, has_unread) = (Some((Grant::Memory, row.want.max_bytes)), false, true);
-        }
-        let (max_bytes, is_certain) = (self.subscription.max_bytes, is_current(&self.subscription.owners));
-        if has_unread {
-            self.rows.sort(self.shard, self.subscription);
-            // News that is still to come may take the room of what is read from the disk now.
-            if is_certain {
-                budget::grant_unseen(&mut self.rows.all, max_bytes);
-            }
-            self.read_granted().await?;
-        }
-        if !is_certain {
-            self.take_answers(|owners, _| is_current(owners)).await?;
-        }
-        self.rows.sort(self.shard, self.subscription);
-        for round in 0..=GRANT_ROUNDS {
-            if round == GRANT_ROUNDS {
-                budget::grant_all(&mut self.rows.all);
-            } else if !budget::grant_rest(&mut self.rows.all, max_bytes) {
-                break;
-            }
-            self.read_granted().await?;
-        }
-        budget::trim(&mut self.rows.all, max_bytes);
-        self.pace.steps(self.rows.all.len() / 2).await;
-        Ok(())
+        self.watch(shard, Urgency::Now, |owner| owner.watch.state == ListState::Due)?;
+        self.take_answers(cx).map(drop)
     }
 
     /// Has all partitions read whose owner would need a new watch, because that might wait for its credit beyond the deadline.
     #[cold]
     fn read_in_place_of_watches(&mut self) {
         let mut slots = Vec::new();
-        for owner in self.subscription.owners.iter_mut().filter(|owner| owner.watch.state == ListState::Due && owner.watch.call.is_none()) {
+        for owner in self.others().iter_mut().filter(|owner| owner.watch.state == ListState::Due && owner.watch.call.is_none()) {
             owner.watch.state = ListState::Current;
             slots.extend(owner.places.iter().map(|(_, slot)| *slot));
         }
         for slot in slots {
-            self.rows.add_unread(self.subscription, slot);
+            self.rows.add_unread(&mut self.subscription, slot);
         }
     }
 
-    /// Reads the rows that have a grant, on all their shards at once.
-    async fn read_granted(&mut self) -> Result<(), MeshError> {
+    #[inline]
+    fn read_unread(&mut self, shard: &Rc<Shard>) {
+        if self.rows.all.iter().any(|row| row.is_unread) {
+            self.rows.sort(shard, &mut self.subscription);
+            self.read_own(shard);
+            self.read_the_rest(shard);
+        }
+    }
+
+    /// Reads the first unread rows, for as long as they are in this shard's memory.
+    #[inline(never)]
+    fn read_own(&mut self, shard: &Shard) {
+        let mut unread = self.rows.all.iter_mut().filter(|row| row.is_unread).take_while(|row| row.owner == shard.id).take(STEPS_PER_TURN);
+        let mut asked: Option<&mut super::Row> = None;
+        self.own_watch.read(self.terms.max_bytes, &mut |fetched| {
+            if let Some((row, fetched)) = asked.take().zip(fetched) {
+                row.fetched = fetched;
+                row.is_unread = false;
+                self.pace.add(1);
+            }
+            self.subscription.part(asked.insert(unread.next()?).slot)
+        });
+    }
+
+    #[inline(never)]
+    fn read_the_rest(&mut self, shard: &Rc<Shard>) {
+        let mut has_unread = false;
+        for row in self.rows.all.iter_mut().filter(|row| row.is_unread) {
+            row.grant = Some((Grant::Memory, row.want.max_bytes));
+            row.is_unread = false;
+            has_unread = true;
+        }
+        if has_unread {
+            // News that is still to come may take the room of what is read from the disk now.
+            if self.is_current() {
+                budget::grant_unseen(&mut self.rows.all, self.terms.max_bytes);
+            }
+            self.read_granted(shard);
+        }
+    }
+
+    /// Begins the next round of reads from the disk, or applies the limits.
+    #[inline]
+    fn grant(&mut self, shard: &Rc<Shard>, rounds: usize) -> Phase {
+        if rounds == GRANT_ROUNDS {
+            budget::grant_all(&mut self.rows.all);
+        } else if rounds > GRANT_ROUNDS || !budget::grant_rest(&mut self.rows.all, self.terms.max_bytes) {
+            budget::trim(&mut self.rows.all, self.terms.max_bytes);
+            self.pace.add(self.rows.all.len() / 2);
+            self.gathering.is_over = self.gathering.is_over || self.is_enough();
+            return Phase::Deciding;
+        }
+        self.read_granted(shard);
+        Phase::Granting(rounds + 1)
+    }
+
+    /// Begins to read the rows that have a grant.
+    #[inline(never)]
+    fn read_granted(&mut self, shard: &Rc<Shard>) {
         let parts = self.rows.all.iter_mut().enumerate().filter_map(|(place, row)| {
-            let ((grant, bytes), (mut part, _)) = (row.grant.take()?, self.subscription.part(row.slot)?);
+            let ((grant, bytes), mut part) = (row.grant.take()?, self.subscription.part(row.slot)?);
             part.want.max_bytes = bytes;
             Some((place, part.partition, (part, grant)))
         });
-        let (shares, max_bytes) = (route::split_among(parts, &self.shard.owners), self.subscription.max_bytes);
-        self.has_crossed |= shares.iter().any(|share| share.shard != self.shard.id);
-        self.pace.steps(self.rows.all.len() / 2).await;
-        let asked = ask::send(self.shard, shares, |parts| PartitionRequest::FetchGranted { parts, max_bytes }).await?;
-        for (places, reply) in asked.answers().await? {
+        let (shares, max_bytes, shard) = (route::split_among(parts, &shard.owners), self.terms.max_bytes, Rc::clone(shard));
+        self.gathering.has_crossed |= shares.iter().any(|share| share.shard != shard.id);
+        self.pace.add(self.rows.all.len() / 2);
+        self.gathering.reading = Some(BoxedFuture::made_by(|| async move {
+            ask::send(&shard, shares, |parts| PartitionRequest::FetchGranted { parts, max_bytes }).await?.answers().await
+        }));
+    }
+
+    #[inline(never)]
+    fn poll_reading(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), MeshError>> {
+        let answers = ready!(self.gathering.reading.as_mut().expect("the caller has seen it").poll_unpin(cx))?;
+        self.gathering.reading = None;
+        for (places, reply) in answers {
             if let PartitionReply::Fetched(fetched) = reply {
                 places.iter().zip(fetched).for_each(|(&place, fetched)| self.rows.all[place].fetched = fetched);
-                self.pace.steps(places.len() / 2).await;
+                self.pace.add(places.len() / 2);
             }
         }
-        Ok(())
+        Poll::Ready(Ok(()))
     }
 
-    /// Gives a watch to each of the chosen owners that has partitions to watch, and no watch that knows them.
-    async fn watch(&mut self, urgency: Urgency, is_chosen: impl Fn(&Owner) -> bool) -> Result<(), MeshError> {
-        for index in 0..self.subscription.owners.len() {
-            let owner = &mut self.subscription.owners[index];
-            if owner.watched == 0 || !is_chosen(owner) || owner.watch.call.is_some() && !owner.has_changes() {
+    /// Has the rows watched for the time of a wait. Lets go of their records, because they hold memory and files. Their sizes stay.
+    #[inline]
+    fn release(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        while let Some(row) = self.rows.all.get_mut(self.at) {
+            ready!(self.pace.poll(cx));
+            self.at += 1;
+            if row.target.is_err() {
                 continue;
             }
-            owner.watch.call = None;
-            let (to, list, signal) = (owner.shard, Arc::clone(&owner.list), owner.watch.next_signal(urgency));
-            let changes = self.subscription.changes(index);
-            self.pace.steps(changes.len() / 2).await;
-            let max_bytes = self.subscription.max_bytes;
-            self.subscription.owners[index].watch.call = Some(if to == self.shard.id {
-                Calling::Here(self.shard.partitions.watch(list, changes, signal, max_bytes))
-            } else {
-                let request = ShardRequest::Partition(PartitionRequest::FetchNews { list, changes, signal, max_bytes });
-                Calling::There(self.shard.mesh.send(to, request).await?)
-            });
-            // Only now, because the deadline of the fetch may end either wait.
-            self.subscription.owners[index].forget_changes();
-            self.has_crossed |= to != self.shard.id;
+            match row.fetched.ends() {
+                Some(ends) => self.subscription.watch(row.slot, ends),
+                None => self.subscription.unwatch(row.slot),
+            }
+            row.is_unread |= row.fetched.bytes > 0 || row.fetched.ends().is_none();
+            row.fetched.records = List::default();
+            self.pace.add(1);
+        }
+        self.presume();
+        Poll::Ready(())
+    }
+
+    /// Ends the fetch: what the client was told is presumed from now on. Keeps the watches on other shards that still stand.
+    #[inline]
+    pub(super) fn settle(&mut self, shard: &Shard, was_told: bool, cx: &mut Context<'_>) -> Poll<Result<(), MeshError>> {
+        while let Some(row) = self.rows.all.get(self.at) {
+            ready!(self.pace.poll(cx));
+            if !self.subscription.settle(row.slot, row.fetched.ends().filter(|_| was_told))
+                && let Some((owner, _)) = self.subscription.entries[row.slot].home
+            {
+                self.subscription.owners[owner].watch.is_unsettled = true;
+            }
+            self.at += 1;
+            self.pace.add(1);
+        }
+        self.own_watch.rest();
+        Poll::Ready(if self.others().is_empty() { Ok(()) } else { self.leave_watches(shard) })
+    }
+
+    #[inline(never)]
+    fn leave_watches(&mut self, shard: &Shard) -> Result<(), MeshError> {
+        let may_keep = has_credits(shard);
+        for Owner { watch, .. } in self.others() {
+            watch.call.take_if(|call| matches!(call, Calling::Unsent(_)) || !watch.signals[0].set_awaited(false) || !may_keep);
+        }
+        let owners = self.others().len() + usize::from(!self.subscription.owners[OWN].places.is_empty());
+        if may_keep && owners >= OWNERS_WORTH_WATCHING {
+            self.watch(shard, Urgency::Later, |owner| !owner.watch.is_unsettled)?;
+        }
+        let is_charged = work::current().is_some();
+        for Owner { watch, .. } in self.others() {
+            watch.is_unsettled = false;
+            if let Some(Calling::Sent(call)) = watch.call.as_ref().filter(|_| is_charged) {
+                call.stop_charging();
+            }
         }
         Ok(())
     }
 
-    /// Puts the answers of watches into the rows until `is_done`, which also learns whether there was any.
-    async fn take_answers(&mut self, is_done: impl Fn(&[Owner], bool) -> bool) -> Result<(), MeshError> {
-        let mut has_answer = false;
-        poll_fn(|cx| {
-            for index in 0..self.subscription.owners.len() {
-                let watch = &mut self.subscription.owners[index].watch;
-                // Taken out, because its answers change the subscription.
-                let is_open = watch.state != ListState::Current;
-                let Some(mut call) = watch.call.take_if(|_| is_open) else { continue };
-                let mut put = |place: usize, fetched| {
-                    let slot = self.subscription.owners[index].places[place];
-                    self.rows.put(self.subscription, slot, fetched);
-                };
-                let polled = match &mut call {
-                    Calling::Here(watching) => Rc::clone(&self.shard.partitions).poll_watch(watching, cx, &mut put),
-                    Calling::There(call) => call.poll_unpin(cx)?.map(|reply| {
-                        self.has_crossed = true;
-                        if let ShardReply::Partition(PartitionReply::News(places, fetched)) = reply {
-                            places.iter().zip(fetched).for_each(|(&place, fetched)| put(place, fetched));
-                        }
-                    }),
-                };
-                let watch = &mut self.subscription.owners[index].watch;
-                if polled.is_ready() {
-                    watch.state = ListState::Current;
-                    has_answer = true;
-                } else {
-                    watch.call = Some(call);
-                }
+    #[inline]
+    fn others(&mut self) -> &mut [Owner] {
+        &mut self.subscription.owners[OWN + 1..]
+    }
+
+    #[inline]
+    fn is_enough(&self) -> bool {
+        budget::is_enough(&self.rows.all, self.terms.min_bytes, self.subscription.owners.iter().any(|owner| owner.watched > 0))
+    }
+
+    #[inline]
+    fn is_current(&self) -> bool {
+        self.subscription.owners.iter().all(|owner| owner.watch.state == ListState::Current)
+    }
+
+    /// From now on only a watch can vouch for an owner, and only one that knows the whole list.
+    #[inline(always)]
+    fn presume(&mut self) {
+        for owner in &mut self.subscription.owners {
+            owner.watch.state = if owner.watched > 0 { ListState::Presumed } else { ListState::Current };
+            if owner.watch.call.is_some() && owner.has_changes() {
+                owner.watch.call = None;
             }
-            if is_done(&self.subscription.owners, has_answer) { Poll::Ready(Ok(())) } else { Poll::Pending }
-        })
-        .await
+        }
+    }
+
+    /// Gives a watch to each of the chosen other shards that has partitions to watch, and no watch that knows them.
+    #[inline]
+    fn watch(&mut self, shard: &Shard, urgency: Urgency, is_chosen: impl Fn(&Owner) -> bool) -> Result<(), MeshError> {
+        for index in OWN + 1..self.subscription.owners.len() {
+            let owner = &self.subscription.owners[index];
+            if owner.watched > 0 && is_chosen(owner) && (owner.watch.call.is_none() || owner.has_changes()) {
+                self.call(shard, index, urgency)?;
+            }
+        }
+        Ok(())
+    }
+
+    #[inline(never)]
+    fn call(&mut self, shard: &Shard, index: usize, urgency: Urgency) -> Result<(), MeshError> {
+        let (changes, max_bytes) = (self.subscription.changes(index), self.subscription.max_bytes);
+        self.pace.add(changes.len() / 2);
+        self.gathering.has_crossed = true;
+        let owner = &mut self.subscription.owners[index];
+        owner.watch.call = None;
+        let (to, list, signal) = (owner.shard, Arc::clone(&owner.list), owner.watch.next_signal(urgency));
+        let mut unsent = Some(ShardRequest::Partition(PartitionRequest::FetchNews { list, changes, signal, max_bytes }));
+        if let Some(call) = shard.mesh.send_at_once(to, Kind::Parked, || unsent.take().expect("it is sent once")) {
+            owner.watch.call = Some(Calling::Sent(call?));
+            owner.forget_changes();
+        } else if let Some(request) = unsent.filter(|_| urgency != Urgency::Later) {
+            let mesh = shard.mesh.clone();
+            owner.watch.call = Some(Calling::Unsent(BoxedFuture::made_by(|| async move { mesh.send(to, request).await })));
+        }
+        Ok(())
+    }
+
+    /// Puts the answers of watches into the rows. True if there was any.
+    #[inline]
+    fn take_answers(&mut self, cx: &mut Context<'_>) -> Result<bool, MeshError> {
+        let mut has_answer = false;
+        // The own shard last, so that the others work meanwhile.
+        for index in (0..self.subscription.owners.len()).rev() {
+            if self.subscription.owners[index].watch.state == ListState::Current {
+                continue;
+            }
+            let polled = if index == OWN { self.poll_own(cx) } else { self.poll_other(index, cx)? };
+            if polled.is_ready() {
+                self.subscription.owners[index].watch.state = ListState::Current;
+                has_answer = true;
+            }
+        }
+        Ok(has_answer)
+    }
+
+    #[inline]
+    fn poll_own(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        loop {
+            ready!(self.pace.poll(cx));
+            let Some(change) = self.subscription.next_change(OWN) else { break };
+            self.own_watch.change(change);
+            self.pace.add(1);
+        }
+        let is_hurried = self.subscription.owners[OWN].watch.state == ListState::Due;
+        let put = &mut |place: usize, fetched| {
+            let slot = self.subscription.owners[OWN].places[place];
+            self.rows.put(&mut self.subscription, slot, fetched);
+        };
+        self.own_watch.poll(Demand { max_bytes: self.terms.max_bytes, is_hurried, pace: &mut self.pace, put }, cx)
+    }
+
+    #[inline(never)]
+    fn poll_other(&mut self, index: usize, cx: &mut Context<'_>) -> Poll<Result<(), MeshError>> {
+        let owner = &mut self.subscription.owners[index];
+        if let Some(Calling::Unsent(sending)) = &mut owner.watch.call {
+            owner.watch.call = Some(Calling::Sent(ready!(sending.poll_unpin(cx))?));
+            owner.forget_changes();
+        }
+        let Some(Calling::Sent(call)) = &mut owner.watch.call else { return Poll::Pending };
+        let reply = ready!(call.poll_unpin(cx))?;
+        owner.watch.call = None;
+        self.gathering.has_crossed = true;
+        if let ShardReply::Partition(PartitionReply::News(places, fetched)) = reply {
+            for (&place, fetched) in places.iter().zip(fetched) {
+                let slot = self.subscription.owners[index].places[place];
+                self.rows.put(&mut self.subscription, slot, fetched);
+            }
+        }
+        Poll::Ready(Ok(()))
     }
 
     /// A fetch uses the shards that give it records, or its only one.
-    fn count_use(&mut self, ctx: &RequestContext) {
-        if self.shard.count == 1 {
+    #[inline]
+    fn count_use(&mut self, shard: &Shard, ctx: &RequestContext) {
+        if shard.count == 1 {
             return;
         }
-        self.subscription.owners.iter_mut().for_each(|owner| owner.watch.has_records = false);
-        for Row { owner, .. } in self.rows.all.iter().filter(|row| row.fetched.bytes > 0) {
-            self.subscription.owner(*owner).watch.has_records = true;
+        let subscription = &mut self.subscription;
+        subscription.owners.iter_mut().for_each(|owner| owner.watch.has_records = false);
+        for (owner, _) in self.rows.all.iter().filter(|row| row.fetched.bytes > 0).filter_map(|row| subscription.entries[row.slot].home) {
+            subscription.owners[owner].watch.has_records = true;
         }
-        let asked = || self.subscription.owners.iter().filter(|owner| !owner.places.is_empty());
+        let asked = || subscription.owners.iter().filter(|owner| !owner.places.is_empty());
         let is_alone = asked().count() == 1;
         let used = asked().filter(|owner| is_alone || owner.watch.has_records);
-        self.shard.count_use(ctx, used.map(|owner| owner.shard), self.has_crossed);
+        shard.count_use(ctx, used.map(|owner| owner.shard), self.gathering.has_crossed);
     }
 }
 

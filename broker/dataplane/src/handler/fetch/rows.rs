@@ -5,11 +5,11 @@ use coreline_wire::error_code::ErrorCode;
 
 use super::subscription::Subscription;
 use crate::fetch_session::FetchWant;
+use crate::limits::SPARE_LIST_BYTES;
 use crate::partition::messages::{Fetched, Grant};
 use crate::runtime::ShardId;
 use crate::runtime::yield_budget::STEPS_PER_TURN;
 use crate::shard::Shard;
-use crate::spare::List;
 
 /// One partition.
 pub(super) struct Row {
@@ -30,17 +30,21 @@ pub(super) struct Row {
 }
 
 /// See the head of the file.
+#[derive(Default)]
 pub(super) struct Rows {
-    pub(super) all: List<Row>,
+    pub(super) all: Vec<Row>,
     /// So many of the first rows are in their order.
     sorted: usize,
     /// The session that has the order. Without one, the request has it.
-    session_id: Option<i32>,
+    pub(super) session_id: Option<i32>,
 }
 
 impl Rows {
-    pub(super) fn new(session_id: Option<i32>) -> Rows {
-        Rows { all: List::default(), sorted: 0, session_id }
+    #[inline]
+    pub(super) fn clear(&mut self) {
+        self.all.clear();
+        self.all.shrink_to(SPARE_LIST_BYTES / size_of::<Row>());
+        self.sorted = 0;
     }
 
     /// Gives an entry a row that is still to be read.
@@ -50,23 +54,30 @@ impl Rows {
     }
 
     /// Gives an entry a row with this result, or replaces the result in the row that it has.
+    #[inline(always)]
     pub(super) fn put(&mut self, subscription: &mut Subscription, slot: usize, fetched: Fetched) -> &mut Row {
         if let Some(row) = subscription.entries[slot].row {
             (self.all[row].fetched, self.all[row].is_unread) = (fetched, false);
             return &mut self.all[row];
         }
-        let owner = subscription.part(slot).map_or(ShardId::METADATA, |(_, owner)| owner);
         let entry = &mut subscription.entries[slot];
+        let owner = entry.home.map_or(ShardId::METADATA, |(owner, _)| subscription.owners[owner].shard);
         entry.row = Some(self.all.len());
-        self.all.push(Row { slot, order: 0, want: entry.want, target: entry.target, owner, is_unread: false, grant: None, fetched });
+        let row = || Row { slot, order: 0, want: entry.want, target: entry.target, owner, is_unread: false, grant: None, fetched };
+        // `push` would build it on the stack first.
+        self.all.extend(std::iter::once_with(row));
         self.all.last_mut().expect("it was just added")
     }
 
     /// Brings the rows into the order of the response, which is also that in which they get its bytes.
+    #[inline]
     pub(super) fn sort(&mut self, shard: &Shard, subscription: &mut Subscription) {
-        if self.all.len() <= self.sorted.max(1) {
-            return;
+        if self.all.len() > self.sorted.max(1) {
+            self.sort_many(shard, subscription);
         }
+    }
+
+    fn sort_many(&mut self, shard: &Shard, subscription: &mut Subscription) {
         let sessions = shard.sessions.borrow();
         for row in &mut self.all[self.sorted..] {
             let entry = &subscription.entries[row.slot];

@@ -21,6 +21,9 @@ use crate::runtime::ShardId;
 use crate::security::authorizer::Authorizer;
 use crate::spare::List;
 
+/// The place of the connection's own shard among the owners.
+pub(super) const OWN: usize = 0;
+
 /// See the head of the file.
 pub(super) struct Subscription {
     pub(super) entries: Slab<Entry>,
@@ -28,12 +31,13 @@ pub(super) struct Subscription {
     by_key: HashMap<FetchKey, usize>,
     /// The entries of the response, in its order.
     pub(super) listing: Vec<usize>,
+    /// While a request names all its partitions: so many it has named. The rest of `listing` is from the last response.
+    listed: usize,
     /// Counts the requests that name all their partitions.
     listings: u64,
     unsettled: Marks,
-    /// By number, but the connection's own shard last, so that the others work meanwhile.
+    /// In the order in which they were first needed, after that at [`OWN`].
     pub(super) owners: Vec<Owner>,
-    own_shard: ShardId,
     pub(super) basis: Basis,
     /// The session that has exactly these partitions, and the epoch of its next request. It was told the ends of the watched ones.
     pub(super) session: Option<(i32, i32)>,
@@ -59,8 +63,8 @@ pub(super) struct Entry {
     /// The partition, or why it cannot be read.
     pub(super) target: Result<TopicPartition, ErrorCode>,
     source: Source,
-    /// Its owner and its place there, if it has a target.
-    home: Option<(ShardId, usize)>,
+    /// The index of its owner and its place there, if it has a target.
+    pub(super) home: Option<(usize, usize)>,
     /// What the last response has said, or the present fetch has found. Without them it is resolved again.
     pub(super) ends: Option<Ends>,
     /// Its owner's list has it with `want` and `ends`, or will with the next changes.
@@ -99,10 +103,10 @@ impl Subscription {
             entries: Slab::new(),
             by_key: HashMap::new(),
             listing: Vec::new(),
+            listed: 0,
             listings: 0,
             unsettled: Marks::default(),
-            owners: Vec::new(),
-            own_shard,
+            owners: vec![Owner::new(own_shard)],
             basis: Basis {
                 authorizer: Weak::new(),
                 rack: String::new(),
@@ -135,11 +139,15 @@ impl Subscription {
         }
     }
 
-    /// Begins a list of all partitions: [`Subscription::list`] for each, then [`Subscription::remove_unlisted`].
+    /// Begins a list of all partitions: [`Subscription::list`] for each, [`Subscription::end_listing`], [`Subscription::remove_unlisted`].
+    #[inline]
     pub(super) fn begin_listing(&mut self) {
         self.listings += 1;
-        self.listing.clear();
+        self.listed = 0;
         self.session = None;
+        if self.has_doubles() {
+            self.listing.clear();
+        }
     }
 
     /// The next partition of the list. Returns its entry.
@@ -149,11 +157,33 @@ impl Subscription {
             Some(&slot) => self.change(slot, want),
             None => self.want(key, want),
         };
+        match self.listing.get_mut(self.listed) {
+            Some(place) => *place = slot,
+            None => self.listing.push(slot),
+        }
+        self.note_listed(slot)
+    }
+
+    /// The same without a lookup, if it is the partition that the last response had in this position.
+    #[inline]
+    pub(super) fn list_again(&mut self, is_it: impl FnOnce(&FetchKey) -> bool, want: FetchWant) -> Option<usize> {
+        let slot = *self.listing.get(self.listed)?;
+        self.entries.get(slot).filter(|entry| entry.listed_in != self.listings && is_it(&entry.key))?;
+        self.change(slot, want);
+        Some(self.note_listed(slot))
+    }
+
+    #[inline]
+    fn note_listed(&mut self, slot: usize) -> usize {
         let entry = &mut self.entries[slot];
         entry.listed_in = self.listings;
-        entry.position = self.listing.len();
-        self.listing.push(slot);
+        entry.position = self.listed;
+        self.listed += 1;
         slot
+    }
+
+    pub(super) fn end_listing(&mut self) {
+        self.listing.truncate(self.listed);
     }
 
     /// Whether entries are left that the list has not named.
@@ -174,6 +204,7 @@ impl Subscription {
     }
 
     /// Has an entry resolved and read by the next fetch.
+    #[inline]
     pub(super) fn doubt(&mut self, slot: usize) {
         self.unwatch(slot);
         self.entries[slot].ends = None;
@@ -181,16 +212,17 @@ impl Subscription {
     }
 
     /// The next entry that a request has changed, or that the last fetch has not left at its end.
+    #[inline]
     pub(super) fn next_unsettled(&mut self) -> Option<usize> {
         self.unsettled.pop()
     }
 
     /// Says where an entry that is not watched is read, or why it cannot be.
     pub(super) fn locate(&mut self, slot: usize, location: Result<Location, ErrorCode>) {
-        let owner = location.as_ref().ok().map(|location| location.owner);
-        if self.entries[slot].home.map(|(shard, _)| shard) != owner {
+        let owner = location.as_ref().ok().map(|location| self.index_of(location.owner));
+        if self.entries[slot].home.map(|(owner, _)| owner) != owner {
             self.leave_home(slot);
-            self.entries[slot].home = owner.map(|shard| (shard, self.owner(shard).places.insert(slot)));
+            self.entries[slot].home = owner.map(|owner| (owner, self.owners[owner].places.insert(slot)));
         }
         let entry = &mut self.entries[slot];
         assert!(!entry.is_watched, "a watched partition is located again");
@@ -198,44 +230,49 @@ impl Subscription {
         entry.target = location.map(|location| location.partition);
     }
 
-    /// What the owner of an entry is asked, and that owner.
-    pub(super) fn part(&self, slot: usize) -> Option<(FetchPart, ShardId)> {
-        let Entry { want, target, source, home, .. } = self.entries[slot];
+    /// What the owner of an entry is asked.
+    #[inline]
+    pub(super) fn part(&self, slot: usize) -> Option<FetchPart> {
+        let Entry { want, target, source, .. } = self.entries[slot];
         let Basis { committed_only, reader, .. } = self.basis;
-        Some((FetchPart { partition: target.ok()?, want, source, committed_only, reader }, home?.0))
+        Some(FetchPart { partition: target.ok()?, want, source, committed_only, reader })
     }
 
     /// The known ends of an entry, if its consumer has nothing to read before them.
+    #[inline]
     pub(super) fn reached_ends(&self, slot: usize) -> Option<Ends> {
-        self.entries[slot].ends.filter(|ends| self.part(slot).is_some_and(|(part, _)| ends.are_reached_by(&part)))
+        self.entries[slot].ends.filter(|ends| self.part(slot).is_some_and(|part| ends.are_reached_by(&part)))
     }
 
     /// Has the owner of a located entry watch whether these ends are right.
+    #[inline(always)]
     pub(super) fn watch(&mut self, slot: usize, ends: Ends) {
         let entry = &mut self.entries[slot];
         let was_watched = std::mem::replace(&mut entry.is_watched, true);
         if entry.ends.replace(ends) != Some(ends) || !was_watched {
-            let (shard, place) = entry.home.expect("only a partition with an owner has ends");
-            let owner = self.owner(shard);
+            let (owner, place) = entry.home.expect("only a partition with an owner has ends");
+            let owner = &mut self.owners[owner];
             owner.watched += usize::from(!was_watched);
             owner.changed.mark(place);
         }
     }
 
     /// Takes an entry out of its owner's list.
+    #[inline(always)]
     pub(super) fn unwatch(&mut self, slot: usize) {
         let entry = &mut self.entries[slot];
-        if let Some((shard, place)) = entry.home.filter(|_| std::mem::take(&mut entry.is_watched)) {
-            let owner = self.owner(shard);
+        if let Some((owner, place)) = entry.home.filter(|_| std::mem::take(&mut entry.is_watched)) {
+            let owner = &mut self.owners[owner];
             owner.watched -= 1;
             owner.changed.mark(place);
         }
     }
 
     /// Ends the fetch for an entry with a row. `ends` are those that the client was told. False if the entry stays unsettled.
+    #[inline]
     pub(super) fn settle(&mut self, slot: usize, ends: Option<Ends>) -> bool {
         self.entries[slot].row = None;
-        match ends.filter(|ends| self.part(slot).is_some_and(|(part, _)| ends.are_reached_by(&part))) {
+        match ends.filter(|ends| self.part(slot).is_some_and(|part| ends.are_reached_by(&part))) {
             Some(ends) => self.watch(slot, ends),
             None => {
                 self.doubt(slot);
@@ -247,23 +284,27 @@ impl Subscription {
 
     /// The changes that the owner at an index has not been sent yet.
     pub(super) fn changes(&self, index: usize) -> List<Change> {
-        let owner = &self.owners[index];
-        let entry_at = |place: usize| {
-            let slot = *owner.places.get(place).filter(|slot| self.entries[**slot].is_watched)?;
-            Some((self.part(slot)?.0, self.entries[slot].ends?))
-        };
-        owner.changed.iter().map(|place| Change { place, entry: entry_at(place) }).collect()
+        self.owners[index].changed.iter().map(|place| self.change_at(index, place)).collect()
     }
 
-    /// The owner with this number, which is added if it is new.
-    pub(super) fn owner(&mut self, shard: ShardId) -> &mut Owner {
-        let rank = |id: ShardId| (id == self.own_shard, id);
-        let index = self.owners.binary_search_by_key(&rank(shard), |owner| rank(owner.shard)).unwrap_or_else(|index| {
-            let (list, places, changed) = Default::default();
-            self.owners.insert(index, Owner { shard, list, places, changed, watched: 0, watch: Watch::default() });
-            index
-        });
-        &mut self.owners[index]
+    /// Takes the next of them.
+    #[inline]
+    pub(super) fn next_change(&mut self, index: usize) -> Option<Change> {
+        self.owners[index].changed.pop().map(|place| self.change_at(index, place))
+    }
+
+    #[inline]
+    fn change_at(&self, index: usize, place: usize) -> Change {
+        let slot = self.owners[index].places.get(place).filter(|slot| self.entries[**slot].is_watched);
+        Change { place, entry: slot.and_then(|&slot| self.part(slot).zip(self.entries[slot].ends)) }
+    }
+
+    /// That of the owner with this number, which is added if it is new.
+    fn index_of(&mut self, shard: ShardId) -> usize {
+        self.owners.iter().position(|owner| owner.shard == shard).unwrap_or_else(|| {
+            self.owners.push(Owner::new(shard));
+            self.owners.len() - 1
+        })
     }
 
     /// Whether most of its memory is for partitions that it no longer has.
@@ -288,6 +329,7 @@ impl Subscription {
         slot
     }
 
+    #[inline(always)]
     fn change(&mut self, slot: usize, want: FetchWant) -> usize {
         if std::mem::replace(&mut self.entries[slot].want, want) != want {
             self.unwatch(slot);
@@ -307,14 +349,19 @@ impl Subscription {
     }
 
     fn leave_home(&mut self, slot: usize) {
-        if let Some((shard, place)) = self.entries[slot].home.take() {
-            self.owner(shard).places.remove(place);
+        if let Some((owner, place)) = self.entries[slot].home.take() {
+            self.owners[owner].places.remove(place);
         }
     }
 }
 
 impl Owner {
+    fn new(shard: ShardId) -> Owner {
+        Owner { shard, list: Arc::default(), places: Slab::new(), changed: Marks::default(), watched: 0, watch: Watch::default() }
+    }
+
     /// Whether its list differs from what it should be.
+    #[inline]
     pub(super) fn has_changes(&self) -> bool {
         !self.changed.is_empty()
     }
@@ -360,12 +407,15 @@ mod tests {
             }
             wanted.push((key.1, want));
             if lists_all {
-                subscription.list(&key, want);
+                if subscription.list_again(|known| *known == key, want).is_none() {
+                    subscription.list(&key, want);
+                }
             } else {
                 subscription.want(&key, want);
             }
         }
         if lists_all {
+            subscription.end_listing();
             (0..subscription.entries.capacity()).for_each(|slot| subscription.remove_unlisted(slot));
         }
     }

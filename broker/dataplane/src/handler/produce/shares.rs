@@ -99,6 +99,7 @@ impl Shares {
     }
 
     /// Cancels the calls that are still open.
+    #[inline]
     pub(super) fn clear(&mut self) {
         self.all.clear();
         self.sent = 0;

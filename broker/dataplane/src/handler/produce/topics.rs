@@ -1,8 +1,10 @@
 //! Decides which batches of a Produce request a client may send, and keeps that verdict for the next requests of its connection.
 
 use bytes::Bytes;
+use coreline_wire::TopicId;
 use coreline_wire::acl::ResourceType;
 use coreline_wire::error_code::ErrorCode;
+use coreline_wire::primitive::readable;
 use coreline_wire::record::BatchHeader;
 
 use crate::config::authorization::Mode;
@@ -21,21 +23,23 @@ const TOPIC_ID_VERSION_MIN: i16 = 13;
 
 /// The topic of a request, or the answer for all its partitions.
 #[inline]
-pub(super) fn resolve(shard: &Shard, ctx: &RequestContext, topic: &ListedTopic) -> Result<Writable, Box<Produced>> {
+pub(super) fn resolve(shard: &Shard, ctx: &RequestContext, body: &[u8], topic: &ListedTopic) -> Result<Writable, Box<Produced>> {
     let mut handles = ctx.connection.written.borrow_mut();
     handles.follow(&shard.authorizer.borrow());
     let by_id = ctx.api_version >= TOPIC_ID_VERSION_MIN;
-    match handles.find(|name, id| if by_id { id == topic.id } else { topic.name == name }) {
+    let sent = &body[topic.name.clone()];
+    match handles.find(|name, id| if by_id { id == topic.id } else { sent == name.as_bytes() }) {
         Some(known) => Ok(known),
-        None => look_up(shard, ctx, topic, &mut handles),
+        None => look_up(shard, ctx, (&readable(sent), topic.id), &mut handles),
     }
 }
 
-fn look_up(shard: &Shard, ctx: &RequestContext, topic: &ListedTopic, handles: &mut Handles) -> Result<Writable, Box<Produced>> {
+#[inline(never)]
+fn look_up(shard: &Shard, ctx: &RequestContext, (name, id): (&str, TopicId), handles: &mut Handles) -> Result<Writable, Box<Produced>> {
     let (image, gate, by_id) = (shard.image(), shard.gate(ctx), ctx.api_version >= TOPIC_ID_VERSION_MIN);
     let refuse = |code| Box::new(Produced::failed(code, None));
-    let found = if by_id { image.topic(topic.id) } else { image.topic_by_name(&topic.name) };
-    let name = if by_id { &*found.ok_or_else(|| refuse(ErrorCode::UnknownTopicId))?.name } else { &*topic.name };
+    let found = if by_id { image.topic(id) } else { image.topic_by_name(name) };
+    let name = if by_id { &*found.ok_or_else(|| refuse(ErrorCode::UnknownTopicId))?.name } else { name };
     if let Some(code) = gate.topic_refusal(name, by_id) {
         return Err(refuse(code));
     }

@@ -42,6 +42,7 @@ impl Reader {
     }
 
     /// When the frame that starts now reached this host, and the stage of its time in the socket.
+    #[inline]
     pub(super) fn arrival(&mut self, frame_bytes: usize) -> (Stage, u64) {
         let Some(backlog) = &mut self.backlog else { return (Stage::ShardWait, self.frame_us - self.unnoticed_us) };
         let arrival = (backlog.arrivals.stage, backlog.take(PREFIX_BYTES + frame_bytes).min(self.frame_us));

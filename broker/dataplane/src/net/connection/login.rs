@@ -21,6 +21,7 @@ use crate::dispatch::{self, Route};
 use crate::error::HandlerError;
 use crate::handler::codec;
 use crate::metrics::Counter;
+use crate::request::reply::Reply;
 use crate::request::turn::RequestKind;
 use crate::request::{Outgoing, RequestContext};
 use crate::runtime::clock;
@@ -55,8 +56,13 @@ impl Connection {
 
 impl Reader {
     /// `None` for a frame that is an ordinary request and may start.
+    #[inline]
     pub(super) fn sasl_turn(&self, frame: &Bytes) -> Option<Next> {
-        let (mut state, image) = (self.connection.login.as_ref()?.state.borrow_mut(), self.shard.image.borrow());
+        self.next_of(self.connection.login.as_ref()?, frame)
+    }
+
+    fn next_of(&self, login: &Login, frame: &Bytes) -> Option<Next> {
+        let (mut state, image) = (login.state.borrow_mut(), self.shard.image.borrow());
         Some(state.next(header::api_of(frame), &image.security, time::now(), time::now_ms())).filter(|next| !matches!(next, Next::Serve))
     }
 
@@ -173,7 +179,8 @@ impl Reader {
     }
 
     fn sasl_context(&mut self, frame: &Bytes) -> Result<(RequestContext, Bytes), Closing> {
-        let (ctx, body) = self.context(frame)?;
+        let mut body = frame.clone();
+        let ctx = self.context(&mut body)?;
         match dispatch::route(&ctx) {
             Route::Close(reason) => Err(Closing::Fault { request: Some(dispatch::describe(&ctx)), reason }),
             _ => Ok((ctx, body)),
@@ -194,7 +201,7 @@ impl Reader {
 
     fn send(&self, outgoing: Outgoing) {
         let slot = self.connection.pipeline.borrow_mut().start(RequestKind::Other);
-        self.connection.finish(slot, outgoing);
+        self.connection.finish(slot, Reply::of(outgoing));
     }
 }
 

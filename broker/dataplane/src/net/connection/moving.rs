@@ -61,6 +61,7 @@ struct Moving {
 
 impl Reader {
     /// The shard that should serve this request and the later ones, if it is another.
+    #[inline]
     pub(super) fn better_shard(&mut self, api: Option<ApiKey>) -> Option<ShardId> {
         let (shard, state) = (&self.shard, &self.connection.state);
         let traffic = match api.filter(|_| shard.count > 1)? {
@@ -144,7 +145,7 @@ pub(in crate::net) fn arrive(shard: Rc<Shard>, net: Rc<Net>, moving: Box<dyn Any
             return;
         }
         let transport = tls.into_iter().fold(Transport::plain(socket), Transport::with_tls);
-        let connection = Connection::new(&shard, transport, state.arrive(), place, Stranger::known());
+        let connection = Connection::new(&shard, &net, transport, state.arrive(), place, Stranger::known());
         connection.muted_until.set(muted_until);
         if let (Some(login), Some(sasl)) = (&connection.login, sasl) {
             login.state.replace(sasl);

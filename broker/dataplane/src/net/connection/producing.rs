@@ -5,7 +5,6 @@
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::future::poll_fn;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,21 +14,18 @@ use bytes::Bytes;
 use coreline_wire::api::ApiKey;
 use futures_util::task::AtomicWaker;
 
-use super::{Closing, Connection, Reader, panic_text};
+use super::{Closing, Connection, Reader};
 use crate::error::HandlerError;
 use crate::handler::produce::Producing;
 use crate::limits::SPARES_MAX;
-use crate::metrics::Counter;
 use crate::net::accept::Net;
 use crate::net::pipeline::Slot;
 use crate::net::request_memory::HeldMemory;
-use crate::net::throttle;
-use crate::request::{Outgoing, RequestContext};
+use crate::request::RequestContext;
 use crate::runtime::clock::Alarm;
 use crate::runtime::task_queue::{self, Queue, Task};
-use crate::runtime::{busy, stall, work};
+use crate::runtime::{busy, stall};
 use crate::shard::Shard;
-use crate::spare::List;
 
 /// What a request needs beside its context. A shard keeps those of ended requests for the next ones.
 pub(in crate::net) struct Entry {
@@ -79,25 +75,12 @@ struct Table {
 }
 
 impl Request {
-    /// One step. The error of a panic is its text.
-    #[inline]
-    fn step<T>(&mut self, shard: &Shard, step: impl FnOnce(&mut Entry, &RequestContext) -> T) -> Result<T, String> {
-        let Request { entry, ctx, .. } = self;
-        let account = shard.quotas.times_requests().then(|| work::Charging::begin(Rc::clone(&ctx.track) as _));
-        let result = catch_unwind(AssertUnwindSafe(|| step(entry, ctx)));
-        drop(account);
-        result.map_err(|panic| {
-            shard.metrics.inc(Counter::HandlerPanics);
-            format!("panic: {}", panic_text(&*panic))
-        })
-    }
-
     /// Goes on until it has to wait for news.
     #[inline]
-    fn advance(&mut self, shard: &Shard) -> Poll<Result<(), HandlerError>> {
-        self.entry.news.has_come.store(false, Ordering::SeqCst);
-        let polled = self.step(shard, |entry, ctx| entry.producing.poll(shard, ctx, &mut Context::from_waker(&entry.waker)));
-        polled.unwrap_or_else(|reason| Poll::Ready(Err(HandlerError::Close(reason))))
+    fn advance(&mut self, shard: &Shard, connection: &Connection) -> Poll<Result<(), HandlerError>> {
+        let Entry { producing, news, waker } = &mut *self.entry;
+        news.has_come.store(false, Ordering::SeqCst);
+        connection.step(&self.ctx, || producing.poll(shard, &self.ctx, &mut Context::from_waker(waker)))
     }
 
     /// Has the table's task woken by its news, also by those that have come already.
@@ -112,23 +95,16 @@ impl Request {
     #[inline]
     fn respond(&mut self, shard: &Shard, connection: &Connection) -> Result<(), HandlerError> {
         let (ctx, producing) = (&self.ctx, &mut self.entry.producing);
-        let mut throttle_ms = 0;
-        if connection.quotas.active() {
-            if !producing.is_answered() {
-                // There is no response to carry a throttle time, so the time is not counted, as in Kafka.
-                ctx.track.take_worked_ns();
-            }
-            throttle_ms = throttle::charge(&connection.quotas, ctx);
-            connection.throttle(ctx, throttle_ms);
+        if !producing.is_answered() {
+            // There is no response to carry a throttle time, so the time is not counted, as in Kafka.
+            ctx.track.take_worked_ns();
         }
-        let head = producing.frame(shard, ctx, throttle_ms)?.freeze();
-        let request = Some((ApiKey::Produce, ctx.stamps()));
-        connection.finish(self.slot, Outgoing { bytes: head.len(), head, chunks: List::default(), request });
+        connection.finish(self.slot, producing.reply(shard, ctx, connection.charge(ctx))?);
         Ok(())
     }
 
     /// Leaves the entry of a request that has its response to the next one.
-    #[inline]
+    #[inline(always)]
     fn end(mut self, net: &Net) {
         self.entry.producing.clear();
         let spares = &mut *net.spare_entries.borrow_mut();
@@ -140,6 +116,7 @@ impl Request {
 
 impl Reader {
     /// Starts a Produce request. If it is returned, its ordered part has to wait, and [`Reader::order_produce`] must follow.
+    #[inline(always)]
     pub(super) fn start_produce(
         &mut self,
         slot: Slot,
@@ -154,11 +131,12 @@ impl Reader {
             Box::new(Entry { producing: Producing::new(shard), waker: Waker::from(Arc::clone(&news)), news })
         });
         let mut request = Request { entry, slot, ctx, _memory: memory };
-        let polled = match request.step(shard, |entry, ctx| entry.producing.decode(shard, ctx, &body)) {
-            Ok(Ok(())) => request.advance(shard),
-            Ok(Err(error)) => Poll::Ready(Err(error)),
-            Err(reason) => Poll::Ready(Err(HandlerError::Close(reason))),
-        };
+        let (Entry { producing, news, waker }, ctx) = (&mut *request.entry, &request.ctx);
+        news.has_come.store(false, Ordering::SeqCst);
+        let polled = self.connection.step(ctx, || {
+            producing.decode(shard, ctx, body)?;
+            producing.poll(shard, ctx, &mut Context::from_waker(waker))
+        });
         if polled.is_pending() && !request.entry.producing.is_in_order() {
             return Ok(Some(Box::new(request)));
         }
@@ -167,7 +145,7 @@ impl Reader {
 
     /// Waits for the end of a request's ordered part.
     pub(super) async fn order_produce(&mut self, mut request: Box<Request>) -> Result<(), Closing> {
-        let polled = poll_fn(|cx| match request.advance(&self.shard) {
+        let polled = poll_fn(|cx| match request.advance(&self.shard, &self.connection) {
             Poll::Pending if !request.entry.producing.is_in_order() => {
                 request.wake_with(cx.waker());
                 Poll::Pending
@@ -179,7 +157,7 @@ impl Reader {
     }
 
     /// Answers a request whose ordered part is over, or puts it into the table.
-    #[inline]
+    #[inline(always)]
     fn go_on(&mut self, mut request: Request, polled: Poll<Result<(), HandlerError>>) -> Result<(), Closing> {
         let Poll::Ready(result) = polled else {
             self.waiting.get_or_insert_with(|| Waiting::start(&self.shard, &self.net, &self.connection)).add(request);
@@ -187,8 +165,7 @@ impl Reader {
         };
         match result.and_then(|()| request.respond(&self.shard, &self.connection)) {
             Ok(()) => request.end(&self.net),
-            Err(HandlerError::Close(reason)) => return Err(self.unanswerable(request.slot, &request.ctx, reason)),
-            Err(error) => self.connection.fail(&request.ctx, error),
+            Err(error) => return self.refuse_request(request.slot, &request.ctx, error),
         }
         Ok(())
     }
@@ -232,7 +209,7 @@ impl Table {
         let (now_us, mut earliest_us, mut at) = (busy::resumed_us(), u64::MAX, 0);
         while let Some(request) = self.requests.get_mut(at) {
             if request.entry.news.has_come.load(Ordering::SeqCst) || request.entry.producing.deadline_us() <= now_us {
-                if let Poll::Ready(result) = request.advance(shard) {
+                if let Poll::Ready(result) = request.advance(shard, connection) {
                     let mut request = self.requests.remove(at).expect("it was just polled");
                     match result.and_then(|()| request.respond(shard, connection)) {
                         Ok(()) => request.end(net),

@@ -4,9 +4,10 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
 use std::task::Poll;
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use coreline_wire::api::ApiKey;
 use coreline_wire::header;
+use coreline_wire::primitive::readable;
 use futures_util::FutureExt;
 
 use super::producing::Request;
@@ -18,6 +19,7 @@ use crate::metrics::Counter;
 use crate::net::pipeline::Slot;
 use crate::net::request_memory::HeldMemory;
 use crate::net::throttle;
+use crate::request::reply::Reply;
 use crate::request::turn::RequestKind;
 use crate::request::{Begun, RequestContext, Track};
 use crate::runtime::task_queue::Standby;
@@ -27,21 +29,20 @@ use crate::stage::{LONG_WAIT_US, Stage, StageStamps};
 use crate::time;
 
 impl Reader {
-    /// Reads the header of a request, and returns its context and body.
-    #[inline]
-    pub(super) fn context(&mut self, frame: &Bytes) -> Result<(RequestContext, Bytes), Closing> {
-        let (header, body) = header::decode_request(frame)
+    /// Takes the header off a frame, and returns the context of its request.
+    #[inline(always)]
+    pub(super) fn context(&mut self, frame: &mut Bytes) -> Result<RequestContext, Closing> {
+        let header = header::read_request(frame)
             .map_err(|error| Closing::Fault { request: None, reason: format!("malformed request header: {error}") })?;
-        let header_bytes = frame.len() - body.len();
-        if header_bytes > limits::REQUEST_HEADER_BYTES_MAX {
-            return Err(Closing::Fault { request: None, reason: format!("a request header of {header_bytes} bytes") });
+        if header.len > limits::REQUEST_HEADER_BYTES_MAX {
+            return Err(Closing::Fault { request: None, reason: format!("a request header of {} bytes", { header.len }) });
         }
-        if self.client_id.as_deref().map(str::as_bytes) != header.client_id.as_ref().map(|id| &id.as_bytes()[..]) {
-            self.client_id = header.client_id.as_ref().map(|id| Rc::from(id.as_str()));
-            self.connection.client_id.replace(self.client_id.clone());
+        let client_id = header.client_id.map(|place| &frame[place]);
+        if self.client_id.as_deref().map(str::as_bytes) != client_id {
+            self.rename_client(client_id);
         }
         let (socket_stage, arrived_us) = self.arrival(frame.len());
-        let now = time::tick();
+        let now = self.just_read.take().filter(|read| *read == busy::resumed()).unwrap_or_else(time::tick);
         let ctx = RequestContext {
             api_key: header.api_key,
             api_version: header.api_version,
@@ -56,10 +57,21 @@ impl Reader {
         if self.frame_us != self.received_us {
             (self.frame_us, self.unnoticed_us) = (self.received_us, 0);
         }
-        Ok((ctx, body))
+        frame.advance(header.len);
+        Ok(ctx)
+    }
+
+    #[cold]
+    fn rename_client(&mut self, sent: Option<&[u8]>) {
+        let client_id = sent.map(readable);
+        if self.client_id.as_deref() != client_id.as_deref() {
+            self.client_id = client_id.map(Rc::from);
+            self.connection.client_id.replace(self.client_id.clone());
+        }
     }
 
     /// Divides the time until a request starts among the shard, earlier requests and the client.
+    #[inline]
     fn mark_received(&self, stamps: &mut StageStamps, socket_stage: Stage, now_us: u64) {
         stamps.mark(socket_stage, self.frame_us);
         if now_us >= self.frame_us + LONG_WAIT_US {
@@ -73,22 +85,23 @@ impl Reader {
     }
 
     /// Starts a request. Its ordered part is complete, unless it is returned for [`Reader::order_produce`].
-    pub(super) fn start(&mut self, kind: RequestKind, frame: Bytes) -> Result<Option<Box<Request>>, Closing> {
+    pub(super) fn start(&mut self, kind: RequestKind, mut frame: Bytes) -> Result<Option<Box<Request>>, Closing> {
         let held = self.net.memory.hold(frame.len());
-        let (ctx, body) = self.context(&frame)?;
+        let ctx = self.context(&mut frame)?;
         let slot = self.connection.pipeline.borrow_mut().start(kind);
         let api = match dispatch::route(&ctx) {
             Route::Serve(api) => api,
             Route::Answer(outgoing) => {
-                self.connection.finish(slot, outgoing);
+                self.connection.finish(slot, Reply::of(outgoing));
                 return Ok(None);
             }
             Route::Close(reason) => return Err(self.unanswerable(slot, &ctx, reason)),
         };
         stall::name_turn(api.spec().name);
         match api {
-            ApiKey::Produce => self.start_produce(slot, ctx, body, held),
-            _ => self.start_other(api, slot, ctx, body, held).map(|()| None),
+            ApiKey::Produce => self.start_produce(slot, ctx, frame, held),
+            ApiKey::Fetch => self.start_fetch(slot, ctx, frame, held).map(|()| None),
+            _ => self.start_other(api, slot, ctx, frame, held).map(|()| None),
         }
     }
 
@@ -132,6 +145,16 @@ impl Reader {
                 });
                 self.connection.pipeline.borrow_mut().keep(slot, task);
             }
+        }
+        Ok(())
+    }
+
+    /// Handles the error of a request that has ended in the turn in which it was read.
+    #[cold]
+    pub(super) fn refuse_request(&self, slot: Slot, ctx: &RequestContext, error: HandlerError) -> Result<(), Closing> {
+        match error {
+            HandlerError::Close(reason) => return Err(self.unanswerable(slot, ctx, reason)),
+            error => self.connection.fail(ctx, error),
         }
         Ok(())
     }

@@ -79,6 +79,7 @@ impl Connection {
     }
 
     /// Has the reader woken only for this many bytes, at most until the next sweep. Costs nothing as long as that is 1.
+    #[inline]
     pub(super) fn wake_from(&self, bytes: usize) -> io::Result<()> {
         let awaited_many = self.progress.awaits_many.replace(bytes > 1);
         if awaited_many || bytes > 1 { self.transport.wake_from(bytes) } else { Ok(()) }

@@ -17,6 +17,7 @@ const UNREAD_US_MIN: u64 = 50_000;
 
 impl Connection {
     /// Notes a response whose sending begins at the last mark of its stamps.
+    #[inline]
     pub(super) fn watch_reader(&self, api: ApiKey, stamps: &StageStamps, bytes: usize) {
         if api == ApiKey::Fetch && bytes >= WATCHED_BYTES_MIN {
             self.unread.set(Some(stamps.continued()));

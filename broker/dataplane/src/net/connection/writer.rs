@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::io;
 use std::rc::Rc;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll, Waker, ready};
 
 use coreline_wire::api::ApiKey;
 use futures_util::FutureExt;
@@ -17,11 +17,12 @@ use super::{Closing, Connection};
 use crate::metrics::Counter;
 use crate::net::send::{self, AtOnce, Waits};
 use crate::request::Chunk;
+use crate::request::reply::Reply;
 use crate::runtime::credits::WakerCell;
 use crate::runtime::task_queue::{self, Queue, Task};
 use crate::runtime::{busy, stall};
 use crate::spare::BoxedFuture;
-use crate::stage::{LONG_WAIT_US, Stage, StageStamps};
+use crate::stage::{LONG_WAIT_US, Stage};
 use crate::time::monotonic_us;
 
 /// That of one connection.
@@ -35,8 +36,11 @@ pub(super) struct Writer {
 /// The responses that are sent together.
 #[derive(Default)]
 struct Sending {
+    #[allow(clippy::vec_box, reason = "a reply is large, and keeps its box")]
+    replies: Vec<Box<Reply>>,
+    bytes: usize,
+    /// Empty; keeps its memory for those that take several steps.
     parts: VecDeque<Chunk>,
-    answered: Vec<(ApiKey, StageStamps)>,
     state: State,
 }
 
@@ -44,8 +48,8 @@ struct Sending {
 enum State {
     #[default]
     Idle,
-    /// The reactor sends them with those of other connections.
-    InRing,
+    /// The reactor sends them with those of other connections, and `ring_sends.rs` goes on. This is the waker of the writer's task.
+    InRing(Waker),
     /// They take several calls, or wait for the socket or the disk. The future has the parts and the connection until it ends.
     InSteps(BoxedFuture<(VecDeque<Chunk>, Waits, io::Result<()>)>),
     Ended,
@@ -68,18 +72,20 @@ pub(super) fn start(connection: &Rc<Connection>) -> Task<()> {
 
 impl Connection {
     /// Sends the responses that are next in order: in the caller's turn, unless that is used up.
+    #[inline(always)]
     pub(super) fn send_finished(self: &Rc<Self>) {
-        if !self.pipeline.borrow().front_is_done() {
-            return;
-        }
+        let Some(ended_us) = self.pipeline.borrow().front().map(|reply| reply.stamps.last_us()) else { return };
         // Without a waker the writer is under way, and comes to these responses by itself.
         let Some(waker) = self.writer.idle.take() else { return };
-        if stall::is_turn_used_up() || self.poll_writer(&mut Context::from_waker(&waker)).is_ready() {
+        // A response that is alone has just been finished, so its last stage has read the clock.
+        let is_used_up = if self.in_flight() == 1 { stall::was_turn_used_up_at(ended_us) } else { stall::is_turn_used_up() };
+        if is_used_up || self.poll_writer(&mut Context::from_waker(&waker)).is_ready() {
             waker.wake();
         }
     }
 
     /// The same for a request that has waited in a task of its own.
+    #[inline]
     pub(super) fn send_after_wait(self: &Rc<Self>) {
         if self.in_flight() == 1 {
             self.send_finished();
@@ -93,7 +99,7 @@ impl Connection {
     fn poll_writer(self: &Rc<Self>, cx: &mut Context<'_>) -> Poll<()> {
         let sending = &mut *self.writer.sending.borrow_mut();
         loop {
-            let first_call = match &mut sending.state {
+            match &mut sending.state {
                 State::Ended => return Poll::Ready(()),
                 State::Idle if !self.pipeline.borrow().front_is_done() => {
                     self.writer.idle.set(cx.waker());
@@ -101,61 +107,86 @@ impl Connection {
                 }
                 State::Idle => {
                     self.take_finished(sending);
-                    match send::at_once(&self.transport, &sending.parts) {
-                        AtOnce::Called(result) => result,
-                        AtOnce::Unsuited => Ok(0),
+                    match send::at_once(&self.transport, &sending.replies) {
+                        AtOnce::Called(result) => self.go_on_after(sending, result, monotonic_us()),
+                        AtOnce::Unsuited => self.go_on_after(sending, Ok(0), monotonic_us()),
                         AtOnce::InRing => {
-                            sending.state = State::InRing;
-                            continue;
+                            sending.state = State::InRing(cx.waker().clone());
+                            self.ring_sends.add(self);
+                            return Poll::Pending;
                         }
                     }
                 }
-                State::InRing => ready!(self.transport.poll_sent(cx)),
+                State::InRing(_) => return Poll::Pending,
                 State::InSteps(steps) => {
                     let (parts, waits, result) = ready!(steps.poll_unpin(cx));
                     sending.parts = parts;
-                    self.end_sending(sending, &waits, result);
-                    continue;
+                    self.end_sending(sending, &waits, result, monotonic_us());
                 }
-            };
-            match first_call {
-                Ok(0) => {}
-                Ok(bytes) => {
-                    send::remove_sent(&mut sending.parts, bytes);
-                    self.count_sent(bytes);
-                }
-                Err(error) if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) => {}
-                Err(error) => {
-                    self.end_sending(sending, &Waits::default(), Err(error));
-                    continue;
-                }
-            }
-            if sending.parts.is_empty() {
-                self.end_sending(sending, &Waits::default(), Ok(()));
-            } else {
-                sending.state = State::InSteps(Rc::clone(self).send_in_steps(std::mem::take(&mut sending.parts)));
             }
         }
+    }
+
+    /// Ready when the ring has sent. What is left then wakes the writer's task, not the caller's.
+    #[inline]
+    pub(super) fn poll_ring_send(self: &Rc<Self>, cx: &mut Context<'_>) -> Poll<()> {
+        let result = ready!(self.transport.poll_sent(cx));
+        let mut sending = self.writer.sending.borrow_mut();
+        // Otherwise the writer has ended meanwhile.
+        if let State::InRing(waker) = std::mem::replace(&mut sending.state, State::Ended) {
+            self.go_on_after(&mut sending, result, busy::resumed_us());
+            if matches!(sending.state, State::Idle) && !self.pipeline.borrow().front_is_done() {
+                self.writer.idle.put(waker);
+                return Poll::Ready(());
+            }
+            drop(sending);
+            if self.poll_writer(&mut Context::from_waker(&waker)).is_ready() {
+                waker.wake();
+            }
+        }
+        Poll::Ready(())
+    }
+
+    /// The first call has had this result.
+    #[inline(always)]
+    fn go_on_after(self: &Rc<Self>, sending: &mut Sending, first_call: io::Result<usize>, now_us: u64) {
+        let bytes = match first_call {
+            Ok(bytes) => bytes,
+            Err(error) if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) => 0,
+            Err(error) => return self.end_sending(sending, &Waits::default(), Err(error), now_us),
+        };
+        if bytes > 0 {
+            self.count_sent(bytes);
+        }
+        if bytes == sending.bytes {
+            self.end_sending(sending, &Waits::default(), Ok(()), now_us);
+        } else {
+            self.send_the_rest(sending, bytes);
+        }
+    }
+
+    #[inline(never)]
+    fn send_the_rest(self: &Rc<Self>, sending: &mut Sending, sent: usize) {
+        let mut parts = std::mem::take(&mut sending.parts);
+        sending.replies.iter_mut().for_each(|reply| reply.move_into(&mut parts));
+        send::remove_sent(&mut parts, sent);
+        sending.state = State::InSteps(Rc::clone(self).send_in_steps(parts));
     }
 
     #[inline]
     fn take_finished(&self, sending: &mut Sending) {
         self.is_sending.set(true);
+        sending.bytes = 0;
         let resumed_us = busy::resumed_us();
-        while let Some(outgoing) = { self.pipeline.borrow_mut().take_ready() } {
-            if !outgoing.head.is_empty() {
-                sending.parts.push_back(Chunk::Bytes(outgoing.head));
-            }
-            if !outgoing.chunks.is_empty() {
-                sending.parts.extend(outgoing.chunks);
-            }
-            if let Some((api, mut stamps)) = outgoing.request {
-                if resumed_us >= stamps.last_us() + LONG_WAIT_US {
-                    busy::mark(&mut stamps, Stage::OrderWait, resumed_us);
+        while let Some(mut reply) = { self.pipeline.borrow_mut().take_ready() } {
+            if let Some(api) = reply.api {
+                if resumed_us >= reply.stamps.last_us() + LONG_WAIT_US {
+                    busy::mark(&mut reply.stamps, Stage::OrderWait, resumed_us);
                 }
-                self.watch_reader(api, &stamps, outgoing.bytes);
-                sending.answered.push((api, stamps));
+                self.watch_reader(api, &reply.stamps, reply.len());
             }
+            sending.bytes += reply.len();
+            sending.replies.push(reply);
         }
     }
 
@@ -167,7 +198,7 @@ impl Connection {
         })
     }
 
-    #[inline]
+    #[inline(always)]
     fn count_sent(&self, bytes: usize) {
         self.metrics.add(Counter::BytesSent, bytes as u64);
         self.pipeline.borrow_mut().sent(bytes);
@@ -175,21 +206,21 @@ impl Connection {
         self.room.wake();
     }
 
-    fn end_sending(&self, sending: &mut Sending, waits: &Waits, result: io::Result<()>) {
-        let now_us = monotonic_us();
-        for (api, stamps) in &mut sending.answered {
-            if waits.reader_us > 0 || waits.disk_us > 0 {
-                stamps.spend(Stage::ReaderWait, waits.reader_us, now_us);
-                stamps.spend(Stage::DiskRead, waits.disk_us, now_us);
+    fn end_sending(&self, sending: &mut Sending, waits: &Waits, result: io::Result<()>, now_us: u64) {
+        while let Some(mut reply) = sending.replies.pop() {
+            if let Reply { api: Some(api), stamps, .. } = &mut *reply {
+                if waits.reader_us > 0 || waits.disk_us > 0 {
+                    stamps.spend(Stage::ReaderWait, waits.reader_us, now_us);
+                    stamps.spend(Stage::DiskRead, waits.disk_us, now_us);
+                }
+                busy::mark(stamps, Stage::Send, now_us);
+                if *api == ApiKey::Produce {
+                    self.quotas.objective.answered(stamps.total_us());
+                }
+                self.metrics.answered(*api, stamps, || self.sender());
             }
-            busy::mark(stamps, Stage::Send, now_us);
-            self.metrics.request(*api, stamps);
-            if *api == ApiKey::Produce {
-                self.quotas.objective.answered(stamps.total_us());
-            }
-            self.metrics.sample(*api, stamps, || self.sender());
+            reply.recycle();
         }
-        sending.answered.clear();
         self.is_sending.set(false);
         // A request without a response frees its slot too.
         self.room.wake();

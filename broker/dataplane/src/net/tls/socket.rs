@@ -8,6 +8,7 @@ use std::cell::RefCell;
 use std::io::{self, ErrorKind, IoSlice};
 use std::net::Shutdown;
 use std::os::fd::AsFd;
+use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, BytesMut};
 use coreline_reactor::RingSocket;
@@ -159,9 +160,9 @@ impl TlsSocket {
     }
 
     /// Waits for the next bytes, which arrive with the shard's wake-up.
-    pub(in crate::net) async fn next_bytes(&self) -> io::Result<()> {
+    pub(in crate::net) fn poll_next_bytes(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         if self.session.borrow().has_input() {
-            return Ok(());
+            return Poll::Ready(Ok(()));
         }
         let keep = |bytes: &[u8]| {
             let session = &mut **self.session.borrow_mut();
@@ -171,9 +172,9 @@ impl TlsSocket {
             }
             session.incoming.extend_from_slice(bytes);
         };
-        let received = self.socket.receive(keep).await?;
+        let received = ready!(self.socket.poll_receive(cx, keep))?;
         self.session.borrow_mut().socket_is_empty = received.is_some_and(|len| (1..RingSocket::RECEIVE_BYTES).contains(&len));
-        Ok(())
+        Poll::Ready(Ok(()))
     }
 
     pub(in crate::net) async fn readable(&self) -> io::Result<()> {

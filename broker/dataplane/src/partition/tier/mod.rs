@@ -84,11 +84,17 @@ impl TierState {
 
 impl<D: Disk> Partition<D> {
     /// The first offset that clients may read, in either tier.
+    #[inline]
     pub fn log_start(&self) -> Offset {
         let local_start = self.log.log_start_offset();
         if !self.has_tier() {
             return local_start;
         }
+        self.start_with_tier(local_start)
+    }
+
+    #[inline(never)]
+    fn start_with_tier(&self, local_start: Offset) -> Offset {
         // A new leader's high watermark may not have reached the committed start yet.
         self.tier().map_or(local_start, |tier| tier.entry.start_with(local_start).min(self.high_watermark.get().max(local_start)))
     }

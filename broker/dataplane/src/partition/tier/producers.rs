@@ -21,11 +21,14 @@ use crate::time;
 
 impl<D: Disk> Partition<D> {
     /// True if a leader cannot tell yet whether the tier has this batch already.
+    #[inline(always)]
     pub(in crate::partition) fn may_repeat_tiered(&self, header: &BatchHeader) -> bool {
         // The tier has only transactions that have ended, and their batches are never taken for retries.
-        if !self.log.lacks_earlier_producers() || header.producer_id < 0 || header.attributes.is_transactional() {
-            return false;
-        }
+        self.log.lacks_earlier_producers() && header.producer_id >= 0 && !header.attributes.is_transactional() && self.must_ask_tier(header)
+    }
+
+    #[cold]
+    fn must_ask_tier(&self, header: &BatchHeader) -> bool {
         let has_earlier = |tier: Tier| tier.entry.packs.is_some() && tier.entry.log_start < self.log.log_start_offset();
         if !self.tier().is_some_and(has_earlier) || planted!(TierProducersIgnored) {
             return false;

@@ -45,11 +45,13 @@ pub(in crate::partition) struct TierEnds {
 
 impl<D: Disk> Partition<D> {
     /// True if only the tier can have this offset.
+    #[inline]
     pub(in crate::partition) fn is_remote(&self, offset: Offset) -> bool {
         self.config.borrow().tier.is_some() && (self.log_start()..self.log.log_start_offset()).contains(&offset)
     }
 
     /// True if a fetch at this offset would get records or an error from the tier at once.
+    #[inline]
     pub(in crate::partition) fn has_remote_answer(&self, tiering: Option<&Rc<Tiering>>, offset: Offset) -> bool {
         self.is_remote(offset) && tiering.zip(self.tier()).is_none_or(|(tiering, tier)| tiering.has_answer(tier.folder, offset))
     }

@@ -1,0 +1,110 @@
+//! A consumer's partitions on the shard of its own connection. Its fetch uses their watch list directly, without a message or a signal.
+//!
+//! Caller: `handler/fetch/owners.rs`.
+
+use std::rc::{Rc, Weak};
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use coreline_storage::io::Disk;
+use futures_util::FutureExt;
+
+use super::PartitionManager;
+use super::fetch::Room;
+use super::messages::{FetchPart, Fetched};
+use super::watch_list::{Change, Finding, ListId, LongRead, WatchList};
+use crate::runtime::yield_budget::PolledPace;
+
+/// What a fetch asks of its watch.
+pub struct Demand<'a> {
+    pub(crate) max_bytes: i32,
+    /// The answer is needed now, with or without news.
+    pub(crate) is_hurried: bool,
+    pub(crate) pace: &'a mut PolledPace,
+    /// Gets the places whose offsets are wrong, and their records that are in memory.
+    pub(crate) put: &'a mut dyn FnMut(usize, Fetched),
+}
+
+/// The list of one connection, whatever disk its partitions are on.
+pub trait OwnWatch {
+    /// Changes a place, and discards what was found so far.
+    fn change(&mut self, change: Change);
+    /// Waits for news.
+    fn poll(&mut self, demand: Demand<'_>, cx: &mut Context<'_>) -> Poll<()>;
+    /// The fetch has ended.
+    fn rest(&mut self);
+    /// Reads the parts of `next` from memory, and gives it the result of the one before. Stops at a part that needs the disk or a wait.
+    fn read(&self, max_bytes: i32, next: &mut dyn FnMut(Option<Fetched>) -> Option<FetchPart>);
+}
+
+pub(super) struct Own<D: Disk> {
+    /// A connection must not keep the logs open.
+    partitions: Weak<PartitionManager<D>>,
+    /// Keeps the list.
+    _id: Arc<ListId>,
+    list: Rc<WatchList<D>>,
+    worst: Finding,
+    reading: Option<LongRead>,
+}
+
+impl<D: Disk> Own<D> {
+    pub(super) fn new(partitions: &Rc<PartitionManager<D>>) -> Own<D> {
+        let id = Arc::default();
+        Own { partitions: Rc::downgrade(partitions), list: partitions.watches.get(&id), _id: id, worst: Finding::Right, reading: None }
+    }
+
+    #[inline]
+    fn begin_anew(&mut self) {
+        if self.worst != Finding::Right {
+            self.worst = Finding::Right;
+            self.reading = None;
+            self.list.suspect_the_wrong();
+        }
+    }
+}
+
+impl<D: Disk> OwnWatch for Own<D> {
+    fn change(&mut self, change: Change) {
+        self.begin_anew();
+        self.list.change(change);
+    }
+
+    fn poll(&mut self, Demand { max_bytes, is_hurried, pace, put }: Demand<'_>, cx: &mut Context<'_>) -> Poll<()> {
+        // The shard is gone, and so is the connection in a moment.
+        let Some(partitions) = self.partitions.upgrade() else { return Poll::Pending };
+        if self.reading.is_none() {
+            ready!(self.list.compare(&partitions, &mut self.worst, pace, cx));
+            if self.worst != Finding::News && !is_hurried {
+                self.list.fetch().set(cx.waker());
+                return Poll::Pending;
+            }
+            self.reading = self.list.read_wrong(&partitions, max_bytes, put);
+        }
+        if let Some(reading) = &mut self.reading {
+            let (places, fetched) = ready!(reading.poll_unpin(cx));
+            places.iter().zip(fetched).for_each(|(&place, fetched)| put(place, fetched));
+        }
+        self.begin_anew();
+        Poll::Ready(())
+    }
+
+    fn rest(&mut self) {
+        self.begin_anew();
+        self.list.fetch().take();
+    }
+
+    fn read(&self, max_bytes: i32, next: &mut dyn FnMut(Option<Fetched>) -> Option<FetchPart>) {
+        let Some(partitions) = self.partitions.upgrade() else { return };
+        let (mut room, mut fetched) = (Room::new(&partitions, max_bytes), None);
+        while let Some(part) = next(fetched) {
+            let partition = partitions.get(part.partition);
+            if partition.as_ref().is_ok_and(|partition| partition.log.is_only_on_disk(part.want.fetch_offset)) {
+                return;
+            }
+            fetched = room.read_at_once(&partitions, partition, &part);
+            if fetched.is_none() {
+                return;
+            }
+        }
+    }
+}
