@@ -195,6 +195,12 @@ impl StageStamps {
         self.place.filter(|_| own_us < LONG_WAIT_US || 2 * own_us <= all_us).map_or(of_connection, |(_, owner)| owner)
     }
 
+    /// One bit for each stage in which it has spent any time.
+    #[inline]
+    pub(crate) fn stages_with_time(&self) -> u32 {
+        (0..STAGE_COUNT).fold(0, |bits, stage| bits | u32::from(self.spent_us[stage] > 0) << stage)
+    }
+
     /// Empty stamps for the same partition, from the last mark on.
     pub fn continued(&self) -> StageStamps {
         StageStamps { place: self.place, ..StageStamps::start(self.last_us) }

@@ -239,7 +239,7 @@ impl Reactor {
     }
 
     /// A panic must not pass through glommio, which would leave the other tasks and their descriptors behind.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn close_on_panic(&self, work: impl FnOnce()) {
         if let Err(panic) = catch_unwind(AssertUnwindSafe(work)) {
             self.panic.borrow_mut().get_or_insert(panic);

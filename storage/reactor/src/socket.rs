@@ -97,7 +97,7 @@ impl RingSocket {
     }
 
     /// The outcome, and the address of its buffer.
-    #[inline]
+    #[inline(always)]
     fn poll_received(&self, key: usize, waker: &Waker) -> Poll<(Outcome, Option<*const u8>)> {
         let mut ring = self.ring();
         let outcome = ready!(ring.poll(key, waker));
@@ -106,6 +106,7 @@ impl RingSocket {
     }
 
     /// Sends a copy of the bytes in the reactor's next turn, if it is busy and they are few. `sent` must follow if this returns true.
+    #[inline]
     pub fn send_with_others(&self, slices: &[IoSlice<'_>]) -> bool {
         let mut ring = self.ring();
         let Some((start, len)) = ring.buffers.as_mut().and_then(|buffers| buffers.collect(slices)) else { return false };
@@ -125,7 +126,7 @@ impl RingSocket {
     }
 
     /// The same without a future.
-    #[inline]
+    #[inline(always)]
     pub fn poll_sent(&self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
         let key = self.send.get().expect("one task waits for what it has started");
         let outcome = ready!(self.reactor.ring.borrow_mut().poll(key, cx.waker()));

@@ -74,6 +74,7 @@ impl SocketBuffers {
     }
 
     /// Copies the bytes of a send, and keeps them until `send_completed`. `None` if the caller should send them itself.
+    #[inline]
     pub(crate) fn collect(&mut self, slices: &[IoSlice<'_>]) -> Option<(*const u8, u32)> {
         self.sent += 1;
         let len: usize = slices.iter().map(|slice| slice.len()).sum();

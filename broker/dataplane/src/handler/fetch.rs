@@ -85,6 +85,7 @@ enum Step {
     Authorizing,
     /// `owners.rs`
     Gathering,
+    Gathered,
     /// A right may have ended during the wait: all partitions get a row, and are authorized again.
     Widening,
     Reauthorizing,
@@ -169,7 +170,20 @@ impl Fetching {
     }
 
     /// Goes as far as it can.
+    #[inline]
     pub(crate) fn poll(&mut self, shard: &Rc<Shard>, ctx: &RequestContext, cx: &mut Context<'_>) -> Poll<Result<(), HandlerError>> {
+        if matches!(self.step, Step::Asking | Step::Authorizing) {
+            ready!(self.poll_request(shard, ctx, cx));
+        }
+        if matches!(self.step, Step::Gathering) {
+            ready!(self.gather(shard, ctx, cx))?;
+            self.step = Step::Gathered;
+        }
+        self.poll_answer(shard, ctx, cx)
+    }
+
+    #[inline(never)]
+    fn poll_request(&mut self, shard: &Rc<Shard>, ctx: &RequestContext, cx: &mut Context<'_>) -> Poll<()> {
         loop {
             self.step = match self.step {
                 Step::Asking => match ready!(self.ask(shard, ctx, cx)) {
@@ -181,8 +195,18 @@ impl Fetching {
                     }
                 },
                 Step::Authorizing => ready!(self.authorize(shard, ctx, cx).map(|()| Step::Gathering)),
-                Step::Gathering => {
-                    ready!(self.gather(shard, ctx, cx))?;
+                _ => return Poll::Ready(()),
+            };
+            self.at = 0;
+        }
+    }
+
+    #[inline(never)]
+    fn poll_answer(&mut self, shard: &Rc<Shard>, ctx: &RequestContext, cx: &mut Context<'_>) -> Poll<Result<(), HandlerError>> {
+        loop {
+            self.step = match self.step {
+                Step::Asking | Step::Authorizing | Step::Gathering => unreachable!("a fetch is answered at {:?}", self.step),
+                Step::Gathered => {
                     self.locate_time(shard, ctx);
                     if self.may_have_lost_rights(shard) { Step::Widening } else { self.first_of_answer(shard, ctx) }
                 }

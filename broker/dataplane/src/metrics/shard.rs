@@ -421,10 +421,10 @@ pub(super) struct Spent<'a> {
 }
 
 impl Spent<'_> {
-    #[inline]
+    #[inline(always)]
     pub(super) fn of(stamps: &StageStamps) -> Spent<'_> {
         let active_us = stamps.active_us();
-        let stages = Stage::ALL.into_iter().fold(0, |bits, stage| bits | u32::from(stamps.spent_us(stage) > 0) << stage as u32);
+        let stages = stamps.stages_with_time();
         Spent { stamps, band: BUCKET_BOUNDS_US.partition_point(|bound| *bound < active_us), stages }
     }
 

@@ -38,6 +38,14 @@ pub(super) enum AtOnce {
 /// Tries to send short responses with one call.
 #[inline]
 pub(super) fn at_once(transport: &Transport, replies: &[Box<Reply>]) -> AtOnce {
+    match replies {
+        [reply] if reply.len() == reply.fields.len() => slices_at_once(transport, &[IoSlice::new(&reply.fields)], reply.len()),
+        _ => parts_at_once(transport, replies),
+    }
+}
+
+#[inline(never)]
+fn parts_at_once(transport: &Transport, replies: &[Box<Reply>]) -> AtOnce {
     let (mut slices, mut used, mut bytes) = ([IoSlice::new(&[]); AT_ONCE_PARTS_MAX], 0, 0);
     for reply in replies {
         let fits = reply.all_in_memory(|part| {
@@ -51,7 +59,11 @@ pub(super) fn at_once(transport: &Transport, replies: &[Box<Reply>]) -> AtOnce {
             return AtOnce::Unsuited;
         }
     }
-    let slices = &slices[..used];
+    slices_at_once(transport, &slices[..used], bytes)
+}
+
+#[inline(always)]
+fn slices_at_once(transport: &Transport, slices: &[IoSlice<'_>], bytes: usize) -> AtOnce {
     if !(1..=AT_ONCE_BYTES_MAX).contains(&bytes) {
         return AtOnce::Unsuited;
     }

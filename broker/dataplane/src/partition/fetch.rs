@@ -77,25 +77,23 @@ impl Room {
         read_all(partitions, parts, self, Patience::Watches)
     }
 
-    /// The same for one part that may read only from memory. `None`, before anything is done, if that would have to wait.
+    /// The same for one part that may read only from memory, and that [`needs_no_wait`]. `fetched` must be blank.
     #[inline(always)]
     pub(super) fn read_at_once<D: Disk>(
         &mut self,
         partitions: &PartitionManager<D>,
-        partition: Result<Rc<Partition<D>>, ErrorCode>,
+        partition: &Result<Rc<Partition<D>>, ErrorCode>,
         part: &FetchPart,
-    ) -> Option<Fetched> {
-        let mut fetched = match &partition {
-            Err(code) => Fetched::failed(*code),
-            Ok(partition) if part.committed_only && !partition.log.knows_producers() => return None,
-            Ok(partition) if partition.is_remote(part.want.fetch_offset) => return None,
-            Ok(partition) => read_memory(partition, part, self.left, self.nothing_yet),
-        };
+        fetched: &mut Fetched,
+    ) {
+        match partition {
+            Err(code) => fetched.error = *code,
+            Ok(partition) => read_memory(partition, part, self.left, self.nothing_yet, fetched),
+        }
         if self.is_sliver(part) {
             fetched.unread_bytes = 0;
         }
-        self.take(partitions, part, &mut fetched);
-        Some(fetched)
+        self.take(partitions, part, fetched);
     }
 
     fn is_sliver(&self, part: &FetchPart) -> bool {
@@ -115,6 +113,13 @@ impl Room {
         self.left -= fetched.bytes.min(self.left as u64) as i32;
         self.nothing_yet &= fetched.bytes == 0;
     }
+}
+
+/// Whether a read from memory waits neither for the log's transactions nor for the tier.
+#[inline(always)]
+pub(super) fn needs_no_wait<D: Disk>(partition: &Result<Rc<Partition<D>>, ErrorCode>, part: &FetchPart) -> bool {
+    let Ok(partition) = partition else { return true };
+    (!part.committed_only || partition.log.knows_producers()) && !partition.is_remote(part.want.fetch_offset)
 }
 
 async fn read_all<D: Disk>(
@@ -188,7 +193,7 @@ async fn read_early<'a, D: Disk>(
 #[deprecated(note = "the owner shards watch the partitions of a consumer")]
 pub async fn has_news<D: Disk>(partitions: &PartitionManager<D>, parts: &[(FetchPart, Told)]) -> bool {
     parts.iter().any(|(part, told)| {
-        let Ok(f) = partitions.get(part.partition).map(|partition| inspect(&partition, part)) else { return true };
+        let Ok(f) = partitions.get(part.partition).map(|partition| inspected(&partition, part)) else { return true };
         let end = if part.committed_only { f.last_stable_offset } else { f.high_watermark };
         let is_quiet = f.error.is_ok() && part.want.fetch_offset >= end && f.diverging.is_none() && f.preferred_replica.is_none();
         !is_quiet || *told != (Told { high_watermark: f.high_watermark, log_start_offset: f.log_start_offset })
@@ -281,32 +286,49 @@ pub(super) fn sight<D: Disk>(partition: &Partition<D>, part: &FetchPart) -> Sigh
     if ends.are_reached_by(part) && partition.is_cut_off() { Sight::Failed(ErrorCode::NotLeaderOrFollower) } else { Sight::Plain(ends) }
 }
 
-/// The answer without its records; `limited` if there are some.
+/// Fills a blank answer, but not with its records; `limited` if there are some.
 #[inline(always)]
-fn inspect<D: Disk>(partition: &Partition<D>, part: &FetchPart) -> Fetched {
+fn inspect<D: Disk>(partition: &Partition<D>, part: &FetchPart, answer: &mut Fetched) {
     match sight(partition, part) {
-        Sight::Plain(ends) => Fetched { limited: !ends.are_reached_by(part), ..Fetched::without_records(ends) },
-        Sight::Failed(code) => Fetched::failed(code),
-        Sight::Diverging(ends, at) => Fetched { diverging: Some(at), ..Fetched::without_records(ends) },
-        Sight::Elsewhere(ends, replica) => Fetched { preferred_replica: Some(replica), ..Fetched::without_records(ends) },
+        Sight::Plain(ends) => {
+            answer.set_ends(ends);
+            answer.limited = !ends.are_reached_by(part);
+        }
+        Sight::Failed(code) => answer.error = code,
+        Sight::Diverging(ends, at) => {
+            answer.set_ends(ends);
+            answer.diverging = Some(at);
+        }
+        Sight::Elsewhere(ends, replica) => {
+            answer.set_ends(ends);
+            answer.preferred_replica = Some(replica);
+        }
     }
 }
 
-/// The records that are in memory. Of others it gives the size, as `unread_bytes`.
+fn inspected<D: Disk>(partition: &Partition<D>, part: &FetchPart) -> Fetched {
+    let mut answer = Fetched::blank();
+    inspect(partition, part, &mut answer);
+    answer
+}
+
+/// Fills a blank answer with the records that are in memory. Of others it gives the size, as `unread_bytes`.
 #[inline(always)]
-fn read_memory<D: Disk>(partition: &Partition<D>, part: &FetchPart, budget: i32, at_least_one: bool) -> Fetched {
+fn read_memory<D: Disk>(partition: &Partition<D>, part: &FetchPart, budget: i32, at_least_one: bool, answer: &mut Fetched) {
     if part.committed_only {
         partition.unreadable.borrow_mut().get_or_insert_default().unstable.get_or_insert_default();
     }
-    let (mut answer, want, log) = (inspect(partition, part), &part.want, &partition.log);
+    inspect(partition, part, answer);
+    let (want, log) = (&part.want, &partition.log);
     let most = budget.min(want.max_bytes.max(0)) as u32;
     if !answer.limited || (most == 0 && !at_least_one) {
-        return answer;
+        return;
     }
     let end = if part.committed_only { answer.last_stable_offset } else { answer.high_watermark };
     let from = want.fetch_offset;
     if from < log.log_start_offset() {
-        return Fetched::failed(ErrorCode::OffsetOutOfRange);
+        *answer = Fetched::failed(ErrorCode::OffsetOutOfRange);
+        return;
     }
     if let Some(unreadable) = &*partition.unreadable.borrow() {
         answer.waited = unreadable.of_fetch(from, part.committed_only, busy::resumed_us());
@@ -322,18 +344,18 @@ fn read_memory<D: Disk>(partition: &Partition<D>, part: &FetchPart, budget: i32,
         (answer.limited, answer.aborted) = (next_offset < end, aborted);
         answer.bytes = bytes;
         partition.count_fetch(answer.bytes);
-        return answer;
+        return;
     }
     answer.records = List::default();
     answer.unread_bytes = log.file_bytes_from(from).max(1);
-    answer
 }
 
 async fn read_one<D: Disk>(partition: &Partition<D>, part: &FetchPart, grant: Grant, budget: i32, at_least_one: bool) -> Fetched {
     if part.committed_only {
         partition.knows_transactions().await;
     }
-    let (mut answer, want, log) = (read_memory(partition, part, budget, at_least_one), &part.want, &partition.log);
+    let (mut answer, want, log) = (Fetched::blank(), &part.want, &partition.log);
+    read_memory(partition, part, budget, at_least_one, &mut answer);
     if grant == Grant::Memory || std::mem::take(&mut answer.unread_bytes) == 0 {
         return answer;
     }
@@ -382,7 +404,7 @@ async fn read_remote<D: Disk>(
     at_least_one: bool,
     patience: Patience,
 ) -> Fetched {
-    let answer = inspect(partition, part);
+    let answer = inspected(partition, part);
     if !answer.limited {
         return answer;
     }

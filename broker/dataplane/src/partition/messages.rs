@@ -222,6 +222,19 @@ impl Fetched {
         }
     }
 
+    /// One to be filled in where it is, because it is too large to be moved for each partition of a fetch.
+    #[inline(always)]
+    pub(crate) fn blank() -> Fetched {
+        Fetched::failed(ErrorCode::None)
+    }
+
+    #[inline]
+    pub(super) fn set_ends(&mut self, ends: Ends) {
+        self.high_watermark = ends.high_watermark;
+        self.last_stable_offset = ends.last_stable_offset;
+        self.log_start_offset = ends.log_start_offset;
+    }
+
     /// A part that has only its offsets.
     #[inline]
     pub fn without_records(Ends { high_watermark, last_stable_offset, log_start_offset }: Ends) -> Fetched {

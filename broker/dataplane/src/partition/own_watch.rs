@@ -10,9 +10,9 @@ use coreline_storage::io::Disk;
 use futures_util::FutureExt;
 
 use super::PartitionManager;
-use super::fetch::Room;
+use super::fetch::{Room, needs_no_wait};
 use super::messages::{FetchPart, Fetched};
-use super::watch_list::{Change, Finding, ListId, LongRead, WatchList};
+use super::watch_list::{Change, Finding, ListId, LongRead, Results, WatchList};
 use crate::runtime::yield_budget::PolledPace;
 
 /// What a fetch asks of its watch.
@@ -22,7 +22,7 @@ pub struct Demand<'a> {
     pub(crate) is_hurried: bool,
     pub(crate) pace: &'a mut PolledPace,
     /// Gets the places whose offsets are wrong, and their records that are in memory.
-    pub(crate) put: &'a mut dyn FnMut(usize, Fetched),
+    pub(crate) results: &'a mut dyn Results,
 }
 
 /// The list of one connection, whatever disk its partitions are on.
@@ -53,7 +53,7 @@ impl<D: Disk> Own<D> {
         Own { partitions: Rc::downgrade(partitions), list: partitions.watches.get(&id), _id: id, worst: Finding::Right, reading: None }
     }
 
-    #[inline]
+    #[inline(always)]
     fn begin_anew(&mut self) {
         if self.worst != Finding::Right {
             self.worst = Finding::Right;
@@ -69,7 +69,7 @@ impl<D: Disk> OwnWatch for Own<D> {
         self.list.change(change);
     }
 
-    fn poll(&mut self, Demand { max_bytes, is_hurried, pace, put }: Demand<'_>, cx: &mut Context<'_>) -> Poll<()> {
+    fn poll(&mut self, Demand { max_bytes, is_hurried, pace, results }: Demand<'_>, cx: &mut Context<'_>) -> Poll<()> {
         // The shard is gone, and so is the connection in a moment.
         let Some(partitions) = self.partitions.upgrade() else { return Poll::Pending };
         if self.reading.is_none() {
@@ -78,11 +78,11 @@ impl<D: Disk> OwnWatch for Own<D> {
                 self.list.fetch().set(cx.waker());
                 return Poll::Pending;
             }
-            self.reading = self.list.read_wrong(&partitions, max_bytes, put);
+            self.reading = self.list.read_wrong(&partitions, max_bytes, results);
         }
         if let Some(reading) = &mut self.reading {
             let (places, fetched) = ready!(reading.poll_unpin(cx));
-            places.iter().zip(fetched).for_each(|(&place, fetched)| put(place, fetched));
+            places.iter().zip(fetched).for_each(|(&place, fetched)| *results.blank(place) = fetched);
         }
         self.begin_anew();
         Poll::Ready(())
@@ -96,15 +96,13 @@ impl<D: Disk> OwnWatch for Own<D> {
     fn read(&self, max_bytes: i32, next: &mut dyn FnMut(Option<Fetched>) -> Option<FetchPart>) {
         let Some(partitions) = self.partitions.upgrade() else { return };
         let (mut room, mut fetched) = (Room::new(&partitions, max_bytes), None);
-        while let Some(part) = next(fetched) {
+        while let Some(part) = next(fetched.take()) {
             let partition = partitions.get(part.partition);
-            if partition.as_ref().is_ok_and(|partition| partition.log.is_only_on_disk(part.want.fetch_offset)) {
+            let is_on_disk = partition.as_ref().is_ok_and(|partition| partition.log.is_only_on_disk(part.want.fetch_offset));
+            if is_on_disk || !needs_no_wait(&partition, &part) {
                 return;
             }
-            fetched = room.read_at_once(&partitions, partition, &part);
-            if fetched.is_none() {
-                return;
-            }
+            room.read_at_once(&partitions, &partition, &part, fetched.insert(Fetched::blank()));
         }
     }
 }

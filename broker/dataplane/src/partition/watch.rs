@@ -167,17 +167,13 @@ impl<D: Disk> Watching<D> {
     /// Waits for news. Returns the places whose offsets are wrong, and their records that are in memory.
     pub(super) async fn news(mut self, partitions: &Rc<PartitionManager<D>>, max_bytes: i32) -> (List<usize>, List<Fetched>) {
         poll_fn(|cx| self.poll_news(partitions, cx)).await;
-        let (mut places, mut all) = (List::default(), List::default());
-        let mut put = |place, fetched| {
-            places.push(place);
-            all.push(fetched);
-        };
-        if let Some(reading) = self.list.read_wrong(partitions, max_bytes, &mut put) {
-            let (rest, fetched) = reading.await;
-            places.extend(rest);
-            all.extend(fetched);
+        let mut news = (List::default(), List::default());
+        if let Some(reading) = self.list.read_wrong(partitions, max_bytes, &mut news) {
+            let (places, fetched) = reading.await;
+            news.0.extend(places);
+            news.1.extend(fetched);
         }
-        (places, all)
+        news
     }
 }
 

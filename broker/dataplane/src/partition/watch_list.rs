@@ -42,6 +42,20 @@ pub struct Change {
     pub entry: Option<(FetchPart, Ends)>,
 }
 
+/// Takes what is read for the places of a list.
+pub(crate) trait Results {
+    /// Adds a blank result for a place, or replaces the one that it has.
+    fn blank(&mut self, place: usize) -> &mut Fetched;
+}
+
+impl Results for (List<usize>, List<Fetched>) {
+    fn blank(&mut self, place: usize) -> &mut Fetched {
+        self.0.push(place);
+        self.1.push(Fetched::blank());
+        self.1.last_mut().expect("it was just added")
+    }
+}
+
 /// What a comparison has found. The worst of several counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Finding {
@@ -122,7 +136,7 @@ impl<D: Disk> WatchList<D> {
     }
 
     /// Compares the entries that may be wrong, and raises `worst` to what it finds.
-    #[inline]
+    #[inline(always)]
     pub(super) fn compare(
         &self,
         partitions: &PartitionManager<D>,
@@ -144,23 +158,16 @@ impl<D: Disk> WatchList<D> {
         }
     }
 
-    /// Gives `put` the places that were found wrong, and their records that are in memory. Returns the read of those that take long.
-    #[inline]
-    pub(super) fn read_wrong(
-        &self,
-        partitions: &Rc<PartitionManager<D>>,
-        max_bytes: i32,
-        put: &mut dyn FnMut(usize, Fetched),
-    ) -> Option<LongRead> {
+    /// Gives `results` the places that were found wrong, and their records that are in memory. Returns the read of those that take long.
+    #[inline(always)]
+    pub(super) fn read_wrong(&self, partitions: &Rc<PartitionManager<D>>, max_bytes: i32, results: &mut dyn Results) -> Option<LongRead> {
         let (wrong, entries) = (self.wrong.borrow(), &mut *self.entries.borrow_mut());
         let (mut room, mut rest, is_few) = (Room::new(partitions, max_bytes), Vec::new(), wrong.len_max() < STEPS_PER_TURN);
         for place in wrong.iter() {
             let Some(entry) = &mut entries[place] else { continue };
-            if is_few
-                && rest.is_empty()
-                && let Some(fetched) = room.read_at_once(partitions, entry.partition(partitions), &entry.part)
-            {
-                put(place, fetched);
+            let partition = entry.partition(partitions);
+            if is_few && rest.is_empty() && fetch::needs_no_wait(&partition, &entry.part) {
+                room.read_at_once(partitions, &partition, &entry.part, results.blank(place));
             } else {
                 rest.push((place, entry.part));
             }

@@ -57,9 +57,10 @@ impl Origin for RequestContext {
 
 impl RequestContext {
     /// Ends a stage of this request.
-    #[inline]
+    #[inline(always)]
     pub fn mark(&self, stage: Stage) {
-        self.stamp(|stamps| busy::mark(stamps, stage, monotonic_us()));
+        let now_us = monotonic_us();
+        busy::mark(&mut self.stamps_mut(), stage, now_us);
     }
 
     /// Changes the stamps of this request.
@@ -125,7 +126,7 @@ impl RequestContext {
     #[inline(always)]
     pub(crate) fn end_park(&self, released: Option<Arc<Pulse>>, now_us: u64) {
         self.track.work.replace(released.map(|pulse| pulse.work()));
-        self.stamp(|stamps| busy::mark(stamps, Stage::Park, now_us));
+        busy::mark(&mut self.stamps_mut(), Stage::Park, now_us);
     }
 
     /// When its last stage ended, on the clock of [`monotonic_us`].

@@ -218,7 +218,7 @@ pub(crate) struct Alarm {
 
 impl Alarm {
     /// Has `waker` woken at `at_us` of [`time::monotonic_us`] or before; `u64::MAX` is never. Call again after each wake-up.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn wake_by(&mut self, at_us: u64, waker: &Waker) {
         if at_us == u64::MAX {
             return;
@@ -230,6 +230,7 @@ impl Alarm {
         }
     }
 
+    #[inline(never)]
     fn set_anew(&mut self, until: Tick, waker: &Waker) {
         let (sleep, _) = self.set.insert((Sleep { until, set: Registered::Not }, waker.clone()));
         if Pin::new(sleep).poll(&mut Context::from_waker(waker)).is_ready() {

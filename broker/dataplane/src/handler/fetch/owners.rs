@@ -131,7 +131,7 @@ pub(super) fn has_credits(shard: &Shard) -> bool {
 
 impl Fetching {
     /// Fills the rows and adds those with news, and waits until there are enough bytes, no reason to wait, or no time left.
-    #[inline]
+    #[inline(never)]
     pub(super) fn gather(&mut self, shard: &Rc<Shard>, ctx: &RequestContext, cx: &mut Context<'_>) -> Poll<Result<(), MeshError>> {
         loop {
             ready!(self.pace.poll(cx));
@@ -212,7 +212,7 @@ impl Fetching {
     }
 
     /// Demands the answers of all watches, unless the fetch would have to wait anyway.
-    #[inline]
+    #[inline(always)]
     fn after_a_look(&mut self, shard: &Shard, must_read: bool, cx: &mut Context<'_>) -> Result<Phase, MeshError> {
         if !(self.gathering.is_over || must_read || self.is_enough() || self.rows.all.iter().any(|row| row.fetched.is_withheld())) {
             return Ok(Phase::Deciding);
@@ -463,16 +463,22 @@ impl Fetching {
     }
 
     /// Puts the answers of watches into the rows. True if there was any.
-    #[inline]
+    #[inline(always)]
     fn take_answers(&mut self, cx: &mut Context<'_>) -> Result<bool, MeshError> {
-        let mut has_answer = false;
         // The own shard last, so that the others work meanwhile.
-        for index in (0..self.subscription.owners.len()).rev() {
-            if self.subscription.owners[index].watch.state == ListState::Current {
-                continue;
-            }
-            let polled = if index == OWN { self.poll_own(cx) } else { self.poll_other(index, cx)? };
-            if polled.is_ready() {
+        let of_others = !self.others().is_empty() && self.take_answers_of_others(cx)?;
+        let of_own = self.subscription.owners[OWN].watch.state != ListState::Current && self.poll_own(cx).is_ready();
+        if of_own {
+            self.subscription.owners[OWN].watch.state = ListState::Current;
+        }
+        Ok(of_others || of_own)
+    }
+
+    #[inline(never)]
+    fn take_answers_of_others(&mut self, cx: &mut Context<'_>) -> Result<bool, MeshError> {
+        let mut has_answer = false;
+        for index in (OWN + 1..self.subscription.owners.len()).rev() {
+            if self.subscription.owners[index].watch.state != ListState::Current && self.poll_other(index, cx)?.is_ready() {
                 self.subscription.owners[index].watch.state = ListState::Current;
                 has_answer = true;
             }
@@ -480,7 +486,7 @@ impl Fetching {
         Ok(has_answer)
     }
 
-    #[inline]
+    #[inline(never)]
     fn poll_own(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         loop {
             ready!(self.pace.poll(cx));
@@ -489,14 +495,11 @@ impl Fetching {
             self.pace.add(1);
         }
         let is_hurried = self.subscription.owners[OWN].watch.state == ListState::Due;
-        let put = &mut |place: usize, fetched| {
-            let slot = self.subscription.owners[OWN].places[place];
-            self.rows.put(&mut self.subscription, slot, fetched);
-        };
-        self.own_watch.poll(Demand { max_bytes: self.terms.max_bytes, is_hurried, pace: &mut self.pace, put }, cx)
+        let results = &mut super::rows::OwnRows(&mut self.rows, &mut self.subscription);
+        self.own_watch.poll(Demand { max_bytes: self.terms.max_bytes, is_hurried, pace: &mut self.pace, results }, cx)
     }
 
-    #[inline(never)]
+    #[inline]
     fn poll_other(&mut self, index: usize, cx: &mut Context<'_>) -> Poll<Result<(), MeshError>> {
         let owner = &mut self.subscription.owners[index];
         if let Some(Calling::Unsent(sending)) = &mut owner.watch.call {
@@ -510,7 +513,7 @@ impl Fetching {
         if let ShardReply::Partition(PartitionReply::News(places, fetched)) = reply {
             for (&place, fetched) in places.iter().zip(fetched) {
                 let slot = self.subscription.owners[index].places[place];
-                self.rows.put(&mut self.subscription, slot, fetched);
+                self.rows.blank(&mut self.subscription, slot).fetched = fetched;
             }
         }
         Poll::Ready(Ok(()))

@@ -62,7 +62,7 @@ impl Fetching {
         while self.at < self.subscription.entries.capacity() {
             ready!(self.pace.poll(cx));
             if let Some(fetched) = self.subscription.entries.get(self.at).filter(|entry| entry.row.is_none()).map(answer::presumed) {
-                self.rows.put(&mut self.subscription, self.at, fetched);
+                self.rows.blank(&mut self.subscription, self.at).fetched = fetched;
             }
             self.at += 1;
             self.pace.add(1);

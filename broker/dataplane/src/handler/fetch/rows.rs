@@ -3,13 +3,25 @@
 use coreline_wire::TopicPartition;
 use coreline_wire::error_code::ErrorCode;
 
-use super::subscription::Subscription;
+use super::subscription::{OWN, Subscription};
 use crate::fetch_session::FetchWant;
 use crate::limits::SPARE_LIST_BYTES;
 use crate::partition::messages::{Fetched, Grant};
+use crate::partition::watch_list::Results;
 use crate::runtime::ShardId;
 use crate::runtime::yield_budget::STEPS_PER_TURN;
 use crate::shard::Shard;
+
+/// Gives rows to the places of the connection's own shard.
+pub(super) struct OwnRows<'a>(pub(super) &'a mut Rows, pub(super) &'a mut Subscription);
+
+impl Results for OwnRows<'_> {
+    fn blank(&mut self, place: usize) -> &mut Fetched {
+        let OwnRows(rows, subscription) = self;
+        let slot = subscription.owners[OWN].places[place];
+        &mut rows.blank(subscription, slot).fetched
+    }
+}
 
 /// One partition.
 pub(super) struct Row {
@@ -50,20 +62,31 @@ impl Rows {
     /// Gives an entry a row that is still to be read.
     pub(super) fn add_unread(&mut self, subscription: &mut Subscription, slot: usize) {
         let target = subscription.entries[slot].target;
-        self.put(subscription, slot, Fetched::failed(target.err().unwrap_or(ErrorCode::UnknownServerError))).is_unread = target.is_ok();
+        let row = self.blank(subscription, slot);
+        row.fetched.error = target.err().unwrap_or(ErrorCode::UnknownServerError);
+        row.is_unread = target.is_ok();
     }
 
-    /// Gives an entry a row with this result, or replaces the result in the row that it has.
+    /// Gives an entry a row with a blank result, or replaces the result in the row that it has.
     #[inline(always)]
-    pub(super) fn put(&mut self, subscription: &mut Subscription, slot: usize, fetched: Fetched) -> &mut Row {
+    pub(super) fn blank(&mut self, subscription: &mut Subscription, slot: usize) -> &mut Row {
         if let Some(row) = subscription.entries[slot].row {
-            (self.all[row].fetched, self.all[row].is_unread) = (fetched, false);
+            (self.all[row].fetched, self.all[row].is_unread) = (Fetched::blank(), false);
             return &mut self.all[row];
         }
         let entry = &mut subscription.entries[slot];
         let owner = entry.home.map_or(ShardId::METADATA, |(owner, _)| subscription.owners[owner].shard);
         entry.row = Some(self.all.len());
-        let row = || Row { slot, order: 0, want: entry.want, target: entry.target, owner, is_unread: false, grant: None, fetched };
+        let row = || Row {
+            slot,
+            order: 0,
+            want: entry.want,
+            target: entry.target,
+            owner,
+            is_unread: false,
+            grant: None,
+            fetched: Fetched::blank(),
+        };
         // `push` would build it on the stack first.
         self.all.extend(std::iter::once_with(row));
         self.all.last_mut().expect("it was just added")

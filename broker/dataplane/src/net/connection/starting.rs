@@ -53,7 +53,7 @@ impl Reader {
             received_at: now.instant(),
             track: Track::start(arrived_us, Some(self.shard.pulse.work())),
         };
-        ctx.stamp(|stamps| self.mark_received(stamps, socket_stage, time::us_at(now)));
+        self.mark_received(&mut ctx.stamps_mut(), socket_stage, time::us_at(now));
         if self.frame_us != self.received_us {
             (self.frame_us, self.unnoticed_us) = (self.received_us, 0);
         }
@@ -71,7 +71,7 @@ impl Reader {
     }
 
     /// Divides the time until a request starts among the shard, earlier requests and the client.
-    #[inline]
+    #[inline(always)]
     fn mark_received(&self, stamps: &mut StageStamps, socket_stage: Stage, now_us: u64) {
         stamps.mark(socket_stage, self.frame_us);
         if now_us >= self.frame_us + LONG_WAIT_US {
