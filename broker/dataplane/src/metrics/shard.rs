@@ -489,6 +489,17 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_short_poll_counts_in_both_distributions_of_polls() {
+        let metrics = ShardMetrics::new(0);
+        metrics.short_turn(7);
+        metrics.time(Timing::Turn, 3_000);
+        metrics.time(Timing::TurnOwn, 1_000);
+        let timings = metrics.snapshot().timings;
+        let sums = [Timing::Turn, Timing::TurnOwn].map(|timing| timings[timing as usize].as_ref().map(|all| (all.count, all.sum_us)));
+        assert_eq!(sums, [Some((2, 3_007)), Some((2, 1_007))]);
+    }
+
+    #[test]
     fn every_api_and_error_has_a_slot_of_its_own() {
         let mut slots = std::collections::BTreeSet::new();
         for spec in api::ALL.iter().chain(api::OWN) {

@@ -90,6 +90,11 @@ impl Marks {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
+    use rand::rngs::StdRng;
+    use rand::{RngExt, SeedableRng};
+
     use super::*;
 
     #[test]
@@ -102,5 +107,32 @@ mod tests {
         assert!(marks.is_empty());
         marks.mark(7);
         assert_eq!((marks.is_empty(), marks.pop()), (false, Some(7)));
+    }
+
+    #[test]
+    fn it_has_the_numbers_that_a_set_would_have() {
+        for seed in coreline_testkit::seeds::seeds(50) {
+            let (mut random, mut marks, mut set) = (StdRng::seed_from_u64(seed), Marks::default(), BTreeSet::new());
+            for _ in 0..300 {
+                let number = random.random_range(0..12);
+                match random.random_range(0..4) {
+                    0 => {
+                        marks.unmark(number);
+                        set.remove(&number);
+                    }
+                    1 => {
+                        let is_right = marks.pop().map_or(set.is_empty(), |popped| set.remove(&popped));
+                        assert!(is_right, "CORELINE_SEED={seed}");
+                    }
+                    _ => {
+                        marks.mark(number);
+                        set.insert(number);
+                    }
+                }
+                let mut marked = Vec::from_iter(marks.iter());
+                marked.sort_unstable();
+                assert!(marked.iter().eq(&set) && marks.len_max() <= 12, "CORELINE_SEED={seed}: {marks:?} against {set:?}");
+            }
+        }
     }
 }
