@@ -12,7 +12,7 @@ use crate::spare;
 
 /// Bytes of a frame's length prefix.
 pub(super) const PREFIX_BYTES: usize = 4;
-/// A connection keeps so much memory for frames that arrive whole and alone. Taking a spare buffer for each would cost more than decoding it.
+/// A connection keeps so much memory for frames that arrive whole and alone. A spare buffer for each would cost more than decoding it.
 const SHORT_FRAMES_BYTES: usize = 1024;
 /// How every TLS connection begins: the type of a handshake record and the major version.
 pub const TLS_HANDSHAKE: [u8; 2] = [22, 3];

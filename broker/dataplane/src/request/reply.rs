@@ -146,8 +146,9 @@ impl Reply {
         if self.inserts.is_empty() {
             return self.fields.get(head_bytes..).map_or(Response::None, |body| Response::Frame(body.into()));
         }
+        self.fields.drain(..head_bytes);
+        self.inserts.iter_mut().for_each(|(at, _)| *at -= head_bytes);
         self.move_into(&mut parts);
-        crate::net::send::remove_sent(&mut parts, head_bytes);
         Response::Chunks(parts.into_iter().collect())
     }
 
