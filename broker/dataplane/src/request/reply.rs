@@ -141,7 +141,7 @@ impl Reply {
     }
 
     /// Its body, for a caller without a connection.
-    pub(crate) fn into_body(mut self: Box<Self>, api: ApiKey, ctx: &RequestContext) -> Response {
+    pub(crate) fn into_body(mut self, api: ApiKey, ctx: &RequestContext) -> Response {
         let (head_bytes, mut parts) = (Reply::head_bytes(api, ctx), VecDeque::new());
         if self.inserts.is_empty() {
             return self.fields.get(head_bytes..).map_or(Response::None, |body| Response::Frame(body.into()));

@@ -56,6 +56,7 @@ pub(super) struct Watch {
 }
 
 /// A call that is not answered yet.
+#[allow(clippy::large_enum_variant, reason = "the large one is the usual one, and must not allocate")]
 enum Calling {
     /// It waits for a credit of the mesh. Its changes count as unsent, because it may be dropped.
     Unsent(BoxedFuture<Result<Call<ShardRequest, ShardReply>, MeshError>>),
