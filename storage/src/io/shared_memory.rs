@@ -273,6 +273,12 @@ impl Piece {
     }
 }
 
+impl coreline_reactor::Parts for Piece {
+    fn parts(&self) -> Vec<&[u8]> {
+        vec![self.bytes()]
+    }
+}
+
 impl Drop for Piece {
     fn drop(&mut self) {
         self.release();
