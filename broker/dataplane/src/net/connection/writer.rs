@@ -1,7 +1,7 @@
 //! The sending side of a connection: sends finished responses in order, and counts their requests.
 //!
 //! It has a task, but the task that has finished a response sends it in its own turn, with the waker of the writer's task. So a response
-//! that the socket takes at once wakes nobody, and whatever the writer has to wait for wakes its own task.
+//! that the socket takes at once wakes nobody. After a send by the ring, `ring_sends.rs` goes on; other waits wake the writer's task.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
