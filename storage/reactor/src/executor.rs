@@ -131,8 +131,8 @@ async fn root(reactor: &Reactor, mut main: Main<'_>) {
             if reactor.is_closing() {
                 return Poll::Ready(());
             }
-            if let Some(task) = reactor.ready.take_lone() {
-                task.run_alone();
+            if let Some(task) = reactor.ready.take_alike() {
+                task.run_in_root();
                 continue;
             }
             if !reactor.ready.is_empty() {

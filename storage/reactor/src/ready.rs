@@ -16,9 +16,9 @@ use crate::task::TaskQueue;
 pub(crate) const MAIN: usize = usize::MAX;
 
 /// A task as the root task sees it.
-pub(crate) trait Lone {
+pub(crate) trait RootPolled {
     /// Polls it outside glommio's queues.
-    fn run_alone(self: Rc<Self>);
+    fn run_in_root(self: Rc<Self>);
 }
 
 #[derive(Default)]
@@ -44,12 +44,12 @@ struct Entry {
     queue: TaskQueue,
     /// glommio's waker, from the first poll on. It must not leave this thread.
     in_glommio: Option<Waker>,
-    task: Weak<dyn Lone>,
+    task: Weak<dyn RootPolled>,
 }
 
 impl Ready {
     /// Adds a task that glommio is about to poll, and returns its key.
-    pub(crate) fn add(&self, task: Weak<dyn Lone>, queue: TaskQueue) -> usize {
+    pub(crate) fn add(&self, task: Weak<dyn RootPolled>, queue: TaskQueue) -> usize {
         let tasks = &mut *self.tasks.borrow_mut();
         self.queue_alike(tasks);
         self.count.set(self.count.get() + 1);
@@ -110,7 +110,7 @@ impl Ready {
 
     /// The oldest ready task, if no other queue has one. It counts as polled from now on.
     #[inline]
-    pub(crate) fn take_lone(&self) -> Option<Rc<dyn Lone>> {
+    pub(crate) fn take_alike(&self) -> Option<Rc<dyn RootPolled>> {
         let tasks = &mut *self.tasks.borrow_mut();
         let entry = &mut tasks.all[tasks.alike.pop_front()?];
         entry.is_ready = false;

@@ -15,7 +15,7 @@ use hashbrown::HashMap;
 
 use crate::reactor::Reactor;
 use crate::readings;
-use crate::ready::Lone;
+use crate::ready::RootPolled;
 
 /// Most idle slots for one type of future in one queue; further ones end.
 pub(crate) const IDLE_SLOTS_MAX: usize = 512;
@@ -244,8 +244,8 @@ impl<F: Future + 'static> Slot<F> {
     }
 }
 
-impl<F: Future + 'static> Lone for Slot<F> {
-    fn run_alone(self: Rc<Self>) {
+impl<F: Future + 'static> RootPolled for Slot<F> {
+    fn run_in_root(self: Rc<Self>) {
         // Only glommio can end its task.
         if self.is_at_its_end() { self.reactor.ready.wake_in_queue(self.key) } else { self.run(false) }
     }
