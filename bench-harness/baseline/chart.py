@@ -60,7 +60,7 @@ def latency_against_load(levels: list[Json], rows: list[Json]) -> str:
         f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {HEIGHT}"',
         f'width="{WIDTH}" font-family="sans-serif" font-size="13">',
         f'<rect width="{WIDTH}" height="{HEIGHT}" fill="#fff"/>',
-        text(LEFT, 24, "Produce latency; lower is better", "start"),
+        text(LEFT, 24, "Produce latency, neither broker flushes; lower is better", "start"),
         text((LEFT + RIGHT) / 2, HEIGHT - 12, "records a second", "middle"),
     ]
     for us in (10**power for power in range(lowest, highest + 1)):
