@@ -31,7 +31,13 @@ pub(super) fn grant_unseen(rows: &mut [Row], max_bytes: i32) {
 /// Grants what is left to the rows that have reported records on the disk, in their order. False if there is nothing to read.
 #[inline]
 pub(super) fn grant_rest(rows: &mut [Row], max_bytes: i32) -> bool {
-    rows.iter().any(|row| row.fetched.unread_bytes > 0 || row.fetched.is_withheld()) && divide(rows, max_bytes)
+    rows.iter().any(needs_grant) && divide(rows, max_bytes)
+}
+
+/// Whether a row has records that only a grant brings.
+#[inline(always)]
+pub(super) fn needs_grant(row: &Row) -> bool {
+    row.fetched.unread_bytes > 0 || row.fetched.is_withheld()
 }
 
 fn divide(rows: &mut [Row], max_bytes: i32) -> bool {

@@ -230,7 +230,7 @@ impl Fetching {
     /// Whether the only row has all that it can give, so that nothing is left to read, sort or cut.
     #[inline]
     fn is_complete(&self) -> bool {
-        matches!(&self.rows.all[..], [row] if !row.is_unread && row.fetched.unread_bytes == 0 && !row.fetched.is_withheld())
+        matches!(&self.rows.all[..], [row] if !row.is_unread && !budget::needs_grant(row))
     }
 
     #[inline(never)]
