@@ -7,8 +7,10 @@ use std::time::Duration;
 
 use crate::config::{Bypass, DurabilityClass};
 
-/// A log turns to placing when so many of its bytes wait.
-const LONG_BYTES: usize = 64 << 10;
+/// A log turns to placing when so many of its bytes wait. One producer with Java's defaults has 80 KiB in flight on any device.
+const LONG_BYTES: usize = 128 << 10;
+/// So it does for one durable batch of this size. A producer with `batch.size=65536` stops up to a record short of that.
+const LARGE_BYTES: usize = 48 << 10;
 /// It turns back after a shorter run than this. Placing writes about four blocks besides the records.
 const PLACED_BYTES_MIN: usize = 32 << 10;
 /// Runs are a stream from 4 MB/s on. One now and then would also wait for its anchor, and save little.
@@ -59,15 +61,15 @@ impl Pace {
     #[inline(always)]
     pub(crate) fn is_for_placing(&mut self, batch: Arrival, streak: &mut Streak, now: impl Fn() -> Duration) -> bool {
         let bytes = batch.bytes.max(std::mem::take(&mut self.announced));
-        let run_bytes = match (self.setting, batch.class) {
+        let (run_bytes, is_large) = match (self.setting, batch.class) {
             (Bypass::Never, _) | (_, DurabilityClass::Memory) => return false,
             (Bypass::From(least), _) => return bytes >= least,
-            (Bypass::Auto, DurabilityClass::Durable) => batch.waiting_bytes + bytes,
+            (Bypass::Auto, DurabilityClass::Durable) => (batch.waiting_bytes + bytes, bytes >= LARGE_BYTES),
             // Its producer waits for no flush so far, and gains only if it has to wait for the journal anyway.
-            (Bypass::Auto, _) => batch.waiting_bytes,
+            (Bypass::Auto, _) => (batch.waiting_bytes, false),
         };
         streak.0.take_if(|until| batch.class != DurabilityClass::Durable || now() >= *until);
-        if run_bytes < LONG_BYTES {
+        if run_bytes < LONG_BYTES && !is_large {
             return streak.0.is_some();
         }
         let now = now();
@@ -119,6 +121,13 @@ mod tests {
             [false, false, false, true, false]
         );
         assert_eq!(verdicts(Durable, none, &[(0, 1000, 0), (200, 1000, 0), (500, 1000, 0)]), [false, true, false]);
+    }
+
+    #[test]
+    fn full_batches_of_64_kib_are_placed_and_five_of_16_kib_are_not() {
+        let none = Streak::default();
+        assert_eq!(verdicts(Durable, none, &[(0, 63, 0), (5, 63, 0), (10, 49, 0), (15, 47, 0)]), [false, true, true, false]);
+        assert_eq!(verdicts(Durable, none, &[(0, 16, 64), (1, 16, 64)]), [false, false]);
     }
 
     #[test]
