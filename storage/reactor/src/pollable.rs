@@ -5,11 +5,16 @@
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::rc::Rc;
+use std::time::Duration;
 
 use io_uring::{opcode, types};
+use nix::sys::epoll::{Epoll, EpollCreateFlags, EpollEvent, EpollFlags};
 
 use crate::operation::Operation;
 use crate::ring::{Held, Kind};
+
+/// The pause between two looks at a half-closed socket while the process has no descriptor to watch it with.
+const UNWATCHED_PAUSE: Duration = Duration::from_millis(20);
 
 /// A descriptor to wait for. If a wait was dropped, it closes in the next turn, so that its number is not used again too early.
 #[derive(Debug)]
@@ -23,18 +28,34 @@ impl PollableFd {
 
     /// Waits for something to read or accept, the end of the stream, or an error.
     pub async fn readable(&self) -> io::Result<()> {
-        self.until(libc::POLLIN).await
+        self.until(libc::POLLIN).await.map(drop)
     }
 
     /// Waits for room to write, or an error.
     pub async fn writable(&self) -> io::Result<()> {
-        self.until(libc::POLLOUT).await
+        let events = self.until(libc::POLLOUT).await?;
+        // io_uring adds POLLRDHUP to every poll, so on a socket whose receiving side is closed each one ends at once.
+        let has_news = events & (libc::POLLOUT | libc::POLLERR | libc::POLLHUP) as usize != 0;
+        if has_news { Ok(()) } else { Box::pin(self.writable_half_closed()).await }
     }
 
-    async fn until(&self, events: libc::c_short) -> io::Result<()> {
+    /// Waits through an epoll instance, which reports only what it was asked for.
+    async fn writable_half_closed(&self) -> io::Result<()> {
+        let watch = |epoll: Epoll| epoll.add(self, EpollEvent::new(EpollFlags::EPOLLOUT, 0)).map(|()| epoll);
+        match Epoll::new(EpollCreateFlags::EPOLL_CLOEXEC).and_then(watch) {
+            Ok(epoll) => PollableFd::new(epoll.0).readable().await,
+            Err(_) => {
+                crate::timer::sleep(UNWATCHED_PAUSE).await;
+                Ok(())
+            }
+        }
+    }
+
+    /// Returns the events that have ended the wait.
+    async fn until(&self, events: libc::c_short) -> io::Result<usize> {
         let entry = opcode::PollAdd::new(self.number(), events as u32).build();
         // SAFETY: the entry names only the descriptor, which is held.
-        unsafe { Operation::start(Kind::Poll, entry, self.held()) }.await.result().map(drop)
+        unsafe { Operation::start(Kind::Poll, entry, self.held()) }.await.result()
     }
 
     pub(crate) fn number(&self) -> types::Fd {

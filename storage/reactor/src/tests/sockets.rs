@@ -149,3 +149,22 @@ fn the_end_of_the_executor_closes_the_sockets_of_its_tasks() {
         assert_eq!(Executor::default().run(main).unwrap().read(&mut [0]).unwrap(), 0);
     });
 }
+
+#[test]
+fn a_wait_for_room_sleeps_on_a_socket_whose_peer_has_closed_its_sending_side() {
+    on_each_kernel(async |_| {
+        let (socket, mut client) = pair();
+        let mut sent = 0;
+        while let Ok(bytes) = nix::unistd::write(socket.as_fd(), &[0; 4096]) {
+            sent += bytes;
+        }
+        client.shutdown(std::net::Shutdown::Write).unwrap();
+        let mut room = std::pin::pin!(socket.writable());
+        for _ in 0..10 {
+            assert!(poll_once(room.as_mut()).await.is_none(), "the socket is full");
+            turn().await;
+        }
+        client.read_exact(&mut vec![0; sent]).unwrap();
+        room.await.unwrap();
+    });
+}
