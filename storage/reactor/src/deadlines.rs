@@ -41,6 +41,11 @@ impl Deadlines {
         }
     }
 
+    /// Whether a deadline has been neither cleared nor popped.
+    pub fn is_pending(&self, key: DeadlineKey) -> bool {
+        self.waiting.contains_key(&key)
+    }
+
     /// Removes a deadline, if it is still pending.
     pub fn clear(&mut self, key: DeadlineKey) {
         self.remove(key);

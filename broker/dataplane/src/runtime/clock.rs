@@ -150,6 +150,11 @@ pub fn sleep(duration: Duration) -> Sleep {
 const FAR: Duration = Duration::from_secs(100 * 365 * 86_400);
 
 impl Sleep {
+    /// Whether it is set and has not fired. Only the shared timer of a shard fires later than it is due.
+    fn is_pending(&self) -> bool {
+        matches!(&self.set, Registered::Shared(clock, key) if clock.deadlines.borrow().is_pending(*key))
+    }
+
     fn unset(&mut self) {
         match &self.set {
             Registered::Shared(clock, key) => clock.deadlines.borrow_mut().clear(*key),
@@ -232,6 +237,13 @@ impl Alarm {
 
     #[inline(never)]
     fn set_anew(&mut self, until: Tick, waker: &Waker) {
+        // An earlier timer that is due may not have fired yet. If another task sets the alarm, its own task has not seen that time.
+        if let Some((earlier, known)) = &self.set
+            && earlier.until < until
+            && earlier.is_pending()
+        {
+            known.wake_by_ref();
+        }
         let (sleep, _) = self.set.insert((Sleep { until, set: Registered::Not }, waker.clone()));
         if Pin::new(sleep).poll(&mut Context::from_waker(waker)).is_ready() {
             self.set = None;
@@ -278,6 +290,28 @@ mod tests {
 
     fn millis(n: u64) -> Duration {
         Duration::from_millis(n)
+    }
+
+    #[test]
+    fn an_alarm_that_is_due_wakes_its_task_also_if_a_later_one_replaces_it() {
+        struct Count(std::sync::atomic::AtomicUsize);
+        impl std::task::Wake for Count {
+            fn wake(self: std::sync::Arc<Self>) {
+                self.0.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
+            }
+        }
+        let wakes = on_a_shard(async {
+            let count = std::sync::Arc::new(Count(0.into()));
+            let waker = Waker::from(std::sync::Arc::clone(&count));
+            let mut alarm = Alarm::default();
+            let due_us = time::monotonic_us() + 2_000;
+            alarm.wake_by(due_us, &waker);
+            // Without a yield, so that the timer is due and cannot fire.
+            while time::monotonic_us() <= due_us {}
+            alarm.set_anew(time::tick_at(due_us + 3_600_000_000), &waker);
+            count.0.load(std::sync::atomic::Ordering::Relaxed)
+        });
+        assert_eq!(wakes, 1);
     }
 
     #[test]
