@@ -1,28 +1,31 @@
-//! A fair (first in, first out) lock for tasks of one shard.
+//! `AppendQueue`: a lock for tasks of one shard that is granted first come, first served.
 //!
-//! Appends pass it one at a time. If the journal or the tail memory is full, the first append waits while holding the lock and later ones
-//! queue, so that backpressure never reorders a producer's batches. The place in the queue is taken when [`AppendQueue::enter`] is called,
-//! not when the future is first polled. Single-threaded; the number of requests in flight limits the queue.
+//! The order is fixed when [`AppendQueue::enter`] is called, not when the future is first polled. Each step takes logarithmic time.
+//! Single-threaded; the number of requests in flight limits the queue.
 
 use std::cell::RefCell;
-use std::collections::VecDeque;
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
 #[derive(Debug, Default)]
-struct Line {
-    next: u64,
-    /// Open places, in order; the first one holds the lock or may take it.
-    places: VecDeque<(u64, Option<Waker>)>,
+struct Entries {
+    next_number: u64,
+    /// By number; the first one holds the lock or may take it.
+    open: BTreeMap<u64, Option<Waker>>,
 }
 
-impl Line {
-    fn leave(&mut self, place: u64) {
-        let was_first = self.places.front().is_some_and(|p| p.0 == place);
-        self.places.retain(|p| p.0 != place);
-        if was_first && let Some((_, Some(waker))) = self.places.front() {
+impl Entries {
+    fn is_first(&self, number: u64) -> bool {
+        self.open.first_key_value().is_some_and(|(first, _)| *first == number)
+    }
+
+    fn leave(&mut self, number: u64) {
+        let was_first = self.is_first(number);
+        self.open.remove(&number);
+        if was_first && let Some((_, Some(waker))) = self.open.first_key_value() {
             waker.wake_by_ref();
         }
     }
@@ -31,37 +34,38 @@ impl Line {
 /// The lock; clones share the queue.
 #[derive(Clone, Debug, Default)]
 pub struct AppendQueue {
-    line: Rc<RefCell<Line>>,
+    entries: Rc<RefCell<Entries>>,
 }
 
-/// A place in the queue; resolves when it is first. Dropping it gives up the place.
+/// An entry of the queue; resolves when it is first. Dropping it leaves the queue.
 #[derive(Debug)]
-#[must_use = "the place is given up when dropped"]
+#[must_use = "dropping it leaves the queue"]
 pub struct Enter {
-    line: Rc<RefCell<Line>>,
-    place: Option<u64>,
+    entries: Rc<RefCell<Entries>>,
+    /// `None` once it has resolved.
+    number: Option<u64>,
 }
 
 /// Holds the lock; dropping it lets the next one enter.
 #[derive(Debug)]
 pub struct Inside {
-    line: Rc<RefCell<Line>>,
-    place: u64,
+    entries: Rc<RefCell<Entries>>,
+    number: u64,
 }
 
 impl AppendQueue {
-    /// Takes the next place in the queue.
+    /// Joins the end of the queue.
     pub fn enter(&self) -> Enter {
-        let mut line = self.line.borrow_mut();
-        let place = line.next;
-        line.next += 1;
-        line.places.push_back((place, None));
-        Enter { line: self.line.clone(), place: Some(place) }
+        let mut entries = self.entries.borrow_mut();
+        let number = entries.next_number;
+        entries.next_number += 1;
+        entries.open.insert(number, None);
+        Enter { entries: Rc::clone(&self.entries), number: Some(number) }
     }
 
-    /// Number of places, including the holder of the lock.
+    /// Number of entries, including the holder of the lock.
     pub fn len(&self) -> usize {
-        self.line.borrow().places.len()
+        self.entries.borrow().open.len()
     }
 
     /// True if the lock is free and nothing waits.
@@ -74,31 +78,27 @@ impl Future for Enter {
     type Output = Inside;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Inside> {
-        let place = self.place.expect("not polled after it resolved");
-        let mut line = self.line.borrow_mut();
-        if line.places.front().is_some_and(|p| p.0 == place) {
-            drop(line);
-            self.place = None;
-            return Poll::Ready(Inside { line: self.line.clone(), place });
+        let number = self.number.expect("not polled after it resolved");
+        if self.entries.borrow().is_first(number) {
+            self.number = None;
+            return Poll::Ready(Inside { entries: Rc::clone(&self.entries), number });
         }
-        if let Some(slot) = line.places.iter_mut().find(|p| p.0 == place) {
-            slot.1 = Some(cx.waker().clone());
-        }
+        self.entries.borrow_mut().open.insert(number, Some(cx.waker().clone()));
         Poll::Pending
     }
 }
 
 impl Drop for Enter {
     fn drop(&mut self) {
-        if let Some(place) = self.place {
-            self.line.borrow_mut().leave(place);
+        if let Some(number) = self.number {
+            self.entries.borrow_mut().leave(number);
         }
     }
 }
 
 impl Drop for Inside {
     fn drop(&mut self) {
-        self.line.borrow_mut().leave(self.place);
+        self.entries.borrow_mut().leave(self.number);
     }
 }
 
@@ -109,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn places_are_served_in_the_order_they_were_taken() {
+    fn entries_are_served_in_the_order_in_which_they_were_made() {
         block_on(async {
             let gate = AppendQueue::default();
             let (first, mut second, mut third) = (gate.enter(), gate.enter(), gate.enter());

@@ -6,6 +6,7 @@
 
 pub mod append_queue;
 pub(crate) mod marks;
+mod waiters;
 pub mod wake_on_any;
 pub mod watermark;
 

@@ -12,21 +12,15 @@ use std::task::{Context, Poll, Waker};
 
 use coreline_wire::ids::Offset;
 
+use super::waiters::Waiters;
+
 /// The value and its waiters, whose number is limited by the connections and the requests in flight (`limits.rs`).
 #[derive(Debug)]
 pub struct Watermark<T: Copy = Offset> {
     value: Cell<T>,
     closed: Cell<bool>,
     interruptions: Cell<u32>,
-    next_key: Cell<u64>,
-    waiters: RefCell<Vec<Waiter<T>>>,
-}
-
-#[derive(Debug)]
-struct Waiter<T> {
-    key: u64,
-    at_least: T,
-    who: Who,
+    waiters: RefCell<Waiters<T, Who>>,
 }
 
 #[derive(Debug)]
@@ -71,13 +65,7 @@ pub enum Reached {
 impl<T: Copy + Ord + Display> Watermark<T> {
     /// Starts at `value`.
     pub fn new(value: T) -> Watermark<T> {
-        Watermark {
-            value: Cell::new(value),
-            closed: Cell::new(false),
-            interruptions: Cell::new(0),
-            next_key: Cell::new(0),
-            waiters: RefCell::new(Vec::new()),
-        }
+        Watermark { value: Cell::new(value), closed: Cell::new(false), interruptions: Cell::new(0), waiters: RefCell::new(Waiters::new()) }
     }
 
     /// The current value.
@@ -106,13 +94,7 @@ impl<T: Copy + Ord + Display> Watermark<T> {
     #[inline(never)]
     fn wake_up_to(&self, value: T) {
         // Waking only schedules a task, so nobody else uses the waiters meanwhile.
-        self.waiters.borrow_mut().retain(|w| {
-            let keep = w.at_least > value;
-            if !keep {
-                w.who.wake();
-            }
-            keep
-        });
+        self.waiters.borrow_mut().remove_up_to(value, Who::wake);
     }
 
     /// Ends all current and future waits with [`Reached::Closed`].
@@ -130,13 +112,14 @@ impl<T: Copy + Ord + Display> Watermark<T> {
     /// Ends all current waits with [`Reached::Interrupted`].
     pub fn interrupt(&self) {
         self.interruptions.set(self.interruptions.get().wrapping_add(1));
-        let due: Vec<Waiter<T>> = self.waiters.borrow_mut().drain(..).collect();
-        due.into_iter().for_each(|w| w.who.wake());
+        let due = self.waiters.borrow_mut().take_all(|_| true);
+        due.iter().for_each(Who::wake);
     }
 
     /// Ends the waits of listeners only, for a change that concerns no task.
     pub(crate) fn tell_listeners(&self) {
-        self.waiters.borrow_mut().extract_if(.., |w| matches!(w.who, Who::Listener(..))).for_each(|w| w.who.wake());
+        let due = self.waiters.borrow_mut().take_all(|who| matches!(who, Who::Listener(..)));
+        due.iter().for_each(Who::wake);
     }
 
     /// True once closed.
@@ -150,36 +133,27 @@ impl<T: Copy + Ord + Display> Watermark<T> {
     }
 }
 
-impl<T: Copy> Watermark<T> {
+impl<T: Copy + Ord> Watermark<T> {
     /// Wakes `waker` when the value, which is below `at_least`, reaches it. Returns the key for [`Watermark::unwatch`].
     pub fn watch(&self, at_least: T, waker: Waker) -> u64 {
-        self.add(at_least, Who::Task(waker))
+        self.waiters.borrow_mut().add(at_least, Who::Task(waker))
     }
 
     /// The same for a listener, which is told `number`.
     pub(crate) fn listen(&self, at_least: T, listener: Rc<dyn Listener>, number: usize) -> u64 {
-        self.add(at_least, Who::Listener(listener, number))
-    }
-
-    fn add(&self, at_least: T, who: Who) -> u64 {
-        let key = self.next_key.replace(self.next_key.get() + 1);
-        self.waiters.borrow_mut().push(Waiter { key, at_least, who });
-        key
+        self.waiters.borrow_mut().add(at_least, Who::Listener(listener, number))
     }
 
     /// Removes a waiter, unless it was woken.
     pub fn unwatch(&self, key: u64) {
-        let mut waiters = self.waiters.borrow_mut();
-        if let Some(i) = waiters.iter().position(|w| w.key == key) {
-            waiters.swap_remove(i);
-        }
+        self.waiters.borrow_mut().remove(key);
     }
 }
 
 /// The wait; dropping it removes the waiter.
 #[derive(Debug)]
 #[must_use = "a wait does nothing unless awaited"]
-pub struct AtLeast<'a, T: Copy = Offset> {
+pub struct AtLeast<'a, T: Copy + Ord = Offset> {
     watermark: &'a Watermark<T>,
     at_least: T,
     interruptions: u32,
@@ -201,8 +175,8 @@ impl<T: Copy + Ord + Unpin> Future for AtLeast<'_, T> {
             return Poll::Ready(Reached::Interrupted);
         }
         let mut waiters = w.waiters.borrow_mut();
-        match self.key.and_then(|key| waiters.iter_mut().find(|x| x.key == key)) {
-            Some(Waiter { who: Who::Task(waker), .. }) => waker.clone_from(cx.waker()),
+        match self.key.and_then(|key| waiters.get_mut(key)) {
+            Some(Who::Task(waker)) => waker.clone_from(cx.waker()),
             _ => {
                 drop(waiters);
                 self.key = Some(w.watch(self.at_least, cx.waker().clone()));
@@ -212,7 +186,7 @@ impl<T: Copy + Ord + Unpin> Future for AtLeast<'_, T> {
     }
 }
 
-impl<T: Copy> Drop for AtLeast<'_, T> {
+impl<T: Copy + Ord> Drop for AtLeast<'_, T> {
     fn drop(&mut self) {
         if let Some(key) = self.key {
             self.watermark.unwatch(key);
