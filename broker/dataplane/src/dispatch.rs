@@ -11,8 +11,9 @@ use coreline_wire::header;
 
 use crate::error::HandlerError;
 use crate::handler;
+use crate::limits;
 use crate::request::Outgoing;
-use crate::request::turn::RequestKind;
+use crate::request::order::RequestKind;
 use crate::request::{Begun, Chunk, RequestContext, Response};
 use crate::runtime::task_queue::Queue;
 use crate::shard::Shard;
@@ -30,15 +31,7 @@ pub enum Route {
     Close(String),
 }
 
-/// Starts a request; when this returns, its ordered part is complete. Only Produce has one.
-pub async fn begin(shard: &Rc<Shard>, api: ApiKey, ctx: RequestContext, body: Bytes) -> Begun {
-    match api {
-        ApiKey::Produce => handler::produce::begin(shard, ctx, body).await,
-        _ => begin_unordered(shard, api, ctx, body),
-    }
-}
-
-/// The same for any other request than Produce.
+/// Starts any other request than Produce.
 pub(crate) fn begin_unordered(shard: &Rc<Shard>, api: ApiKey, ctx: RequestContext, body: Bytes) -> Begun {
     macro_rules! pending {
         ($module:ident) => {{
@@ -70,6 +63,19 @@ pub fn request_kind(api: Option<ApiKey>) -> RequestKind {
         // A long poll, a rebalance.
         Some(ApiKey::Fetch | ApiKey::JoinGroup | ApiKey::SyncGroup | ApiKey::ShareFetch) => RequestKind::LongPoll,
         _ => RequestKind::Other,
+    }
+}
+
+/// Whether a response may be so long that it has to wait while unread ones take all their memory. Metadata decides that itself.
+pub(crate) fn may_answer_at_length(api: ApiKey, request_bytes: usize) -> bool {
+    let name = api.spec().name;
+    match api {
+        ApiKey::Produce => false,
+        // A response has a row for each row of its request.
+        _ if request_bytes > limits::CONNECTION_ALLOWANCE_BYTES => true,
+        ApiKey::OffsetFetch | ApiKey::ShareFetch => true,
+        ApiKey::ListOffsets => false,
+        _ => name.contains("Describe") || name.starts_with("List"),
     }
 }
 
@@ -166,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_reads_state_waits_for_its_turn() {
+    fn whatever_reads_state_waits_for_earlier_requests() {
         let by_kind = |kind: RequestKind| {
             api::ALL.iter().map(|spec| spec.key).filter(|key| super::request_kind(Some(*key)) == kind).collect::<Vec<_>>()
         };

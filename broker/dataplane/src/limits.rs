@@ -34,14 +34,18 @@ pub const IN_FLIGHT_REQUESTS_MAX: usize = 128;
 /// Largest request that may wait for earlier responses without a time limit. A bigger one holds too much memory and closes its connection
 /// after [`HELD_UP_SECONDS`].
 pub const HELD_UP_BYTES_MAX: usize = 1 << 20;
-/// Seconds after which a connection with a waiting request is checked: it is closed if the client has closed it.
+/// Seconds after which a connection with a waiting request is checked: if the client has closed it, no more responses are sent.
 pub const HELD_UP_SECONDS: u64 = 30;
 /// Most bytes of completed responses that wait for the socket of a connection; above it, no further request is started.
 pub const PENDING_RESPONSE_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// Most bytes of requests in flight per shard on a large host.
 #[deprecated(note = "this is the setting `request.memory.bytes`")]
 pub const SHARD_REQUEST_BYTES_MAX: usize = 512 * 1024 * 1024;
-/// Seconds for which a client may read nothing of its responses while producers wait for their memory; then its connection is closed.
+/// Most bytes of a connection's requests whose records are not in a log yet; further ones are not read. One request may be larger.
+pub const UNAPPENDED_BYTES_MAX: usize = 8 * 1024 * 1024;
+/// A connection that holds at most so many bytes of requests, or of unread responses, goes on whatever the others hold.
+pub const CONNECTION_ALLOWANCE_BYTES: usize = 16 * 1024;
+/// Seconds for which a client may read nothing of its responses while others wait for their memory; then its connection is closed.
 pub const UNREAD_SECONDS: u64 = 3;
 /// Requests that a connection starts before it yields to others.
 pub const REQUESTS_PER_TURN: usize = 32;
@@ -78,7 +82,7 @@ pub const STRANGER_TIME: std::time::Duration = std::time::Duration::from_secs(10
 pub const STRANGERS_MIN: usize = 32;
 /// Most addresses whose failed handshakes and logins are logged in a minute; further ones are only counted.
 pub const STRANGERS_LOGGED_MAX: usize = 1024;
-/// Steps of TLS handshakes with clients that a shard runs on its pool threads at a time; further ones wait in their order.
+/// Steps of TLS handshakes with clients that a shard runs on its pool threads at a time; further ones wait, and addresses take turns.
 pub const HANDSHAKE_STEPS_AT_ONCE: usize = 1;
 /// Most steps of one handshake, which usually has two; more close the connection.
 pub const HANDSHAKE_STEPS_MAX: usize = 32;
@@ -108,7 +112,8 @@ pub const ADMIN_CONNECTIONS_MAX: usize = 32;
 pub const ADMIN_SECONDS: u64 = 10;
 /// Seconds without progress in a frame after which the connection is closed.
 pub const FRAME_PROGRESS_SECONDS: u64 = 30;
-/// How long a connection that is closing, because the client closed it or violated the protocol, is kept to send pending responses.
+/// How long a connection that is closing, because the client closed it or violated the protocol, is kept to send pending responses after
+/// its requests are carried out.
 pub const LAST_ANSWERS: std::time::Duration = std::time::Duration::from_secs(1);
 
 /// Most users whose password a shard remembers as checked; then it forgets all of them.
@@ -162,8 +167,10 @@ pub const MESH_MESSAGES_PER_TURN: usize = 128;
 
 /// Entries of each ring's submission queue.
 pub const RING_ENTRIES: usize = 128;
-/// Threads of a shard's blocking pool, for page cache misses, compression and renames. Not pinned.
+/// Threads of a shard's blocking pool, for page cache misses, handshakes and renames. Not pinned.
 pub const BLOCKING_THREADS: usize = 4;
+/// Most computations for clients that a shard runs at a time, such as recompressions, and no more than there are CPUs; further ones wait.
+pub const COMPUTE_THREADS_MAX: usize = 4;
 
 const _: () = assert!(MESH_LANE_MESSAGES.is_power_of_two(), "the lane's ring masks its index");
 const _: () = assert!(RECEIVE_BUFFER_BYTES <= BIG_FRAME_BYTES, "a small frame must fit a small buffer after at most two doublings");

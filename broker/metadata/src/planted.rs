@@ -168,7 +168,7 @@ pub mod bugs {
         CordonIgnored,
         /// A batch is appended although a marker has come since its permit. This bug and all after it need transactions.
         PermitOutlivesMarker,
-        /// A first batch stays in the append queue of its shard while it asks the coordinator.
+        /// A first batch holds up all appends of its shard while it asks the coordinator.
         QueueHeldWhileAsking,
         /// A marker that raises the epoch ends a transaction of that same epoch.
         EqualEpochEndsTransaction,

@@ -12,6 +12,7 @@
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -29,9 +30,8 @@ use crate::controller::{ControllerRequest, NewTopic};
 use crate::metadata::disks::Disks;
 use crate::metadata::image::{PartitionImage, is_internal_topic};
 use crate::metadata::{MetadataImage, TopicImage, topic_name};
-use crate::request::{HandlerResult, RequestContext};
-use crate::runtime::clock;
-use crate::runtime::yield_budget::Pace;
+use crate::request::{HandlerResult, RequestContext, Response};
+use crate::runtime::{clock, compute};
 use crate::security::gate::Gate;
 use crate::shard::Shard;
 
@@ -39,6 +39,8 @@ use crate::shard::Shard;
 const BY_ID_VERSION: i16 = 12;
 /// How long a response waits for the topics that it creates. After that they are returned as unknown, which clients retry.
 const CREATE_WITHIN: Duration = Duration::from_secs(5);
+/// A response with more topics and partitions is made on a compute thread. So many take the shard about a quarter of a millisecond.
+const ROWS_ON_SHARD_MAX: usize = 1024;
 /// How Apache Kafka's own client names itself in ApiVersions.
 const JAVA_CLIENT: &str = "apache-kafka-java";
 
@@ -55,7 +57,12 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
             create(shard, ctx, missing).await;
         }
     }
-    let mut answer = answer(&shard.image(), &request, ctx.api_version, &gate);
+    let is_long = rows_of_answer(&shard.image(), &request, ctx.api_version) > ROWS_ON_SHARD_MAX;
+    // One long response at a time, so that a flood of them takes neither the shard nor its memory.
+    let _first = if is_long { Some(ctx.parked(shard.unread_responses.room()).await) } else { None };
+    // Rights may have changed during the waits.
+    let (image, gate) = (shard.image(), shard.gate(ctx));
+    let mut answer = without_partitions(&image, &request, ctx.api_version, &gate);
     if ctx.principal().is_operator() {
         // The operator socket has no address and leads to this node alone.
         answer.controller_id = BrokerId(shard.node_id().get());
@@ -66,19 +73,31 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
         // the other answers of that moment, a heartbeat's too, and takes no metadata any more. The admin client calls a missing id unknown.
         answer.topics.retain(|topic| topic.name.is_some());
     }
-    let image = shard.image();
-    let add_offline = on_offline_disks(&image);
     for topic in &mut answer.topics {
-        for p in topic.partitions.iter_mut().filter(|p| ctx.api_version >= 5 && p.isr_nodes.len() < p.replica_nodes.len()) {
-            add_offline(topic.name.as_ref(), p.partition_index, &mut p.offline_replicas);
-        }
         if let Some(name) = topic.name.as_ref().and_then(|name| not_creatable.get(name.as_str())) {
             *topic = forbidden(name);
         }
     }
-    // Made in one turn, encoded in another.
-    Pace::new().steps(answer.topics.iter().map(|topic| 1 + topic.partitions.len()).sum()).await;
-    codec::encode(ctx, &answer)
+    let (version, listener) = (ctx.api_version, Arc::clone(&ctx.connection.listener));
+    let mut finish = move || {
+        add_partitions(&mut answer, &image, version, &listener);
+        codec::encode_body(ApiKey::Metadata, version, &answer)
+    };
+    let body = if is_long { compute::thread_for(ctx.connection.id).await.run(finish).await } else { finish() };
+    body.map(Response::Frame)
+}
+
+fn asks_for_all(request: &MetadataRequest, version: i16) -> bool {
+    request.topics.as_ref().is_none_or(|topics| version == 0 && topics.is_empty())
+}
+
+/// The most topics and partitions that the response has.
+fn rows_of_answer(image: &MetadataImage, request: &MetadataRequest, version: i16) -> usize {
+    if asks_for_all(request, version) {
+        return image.topic_count() + image.partition_count();
+    }
+    let find = |asked: &MetadataRequestTopic| image.topic(topic_id(asked.topic_id)).or_else(|| image.topic_by_name(asked.name.as_ref()?));
+    request.topics.iter().flatten().map(|asked| 1 + find(asked).map_or(0, |topic| topic.partitions.len())).sum()
 }
 
 /// Whether topics are requested by id. As in Kafka, a single id is enough, and topics without an id are then omitted.
@@ -112,23 +131,26 @@ async fn create(shard: &Shard, ctx: &RequestContext, names: Vec<String>) {
 
 /// The answer to a client, as a function of the image.
 pub fn answer(image: &MetadataImage, request: &MetadataRequest, version: i16, gate: &Gate<'_>) -> MetadataResponse {
+    let mut answer = without_partitions(image, request, version, gate);
+    add_partitions(&mut answer, image, version, gate.listener());
+    answer
+}
+
+/// The part of the answer that depends on the client's rights, which only the shard knows.
+fn without_partitions(image: &MetadataImage, request: &MetadataRequest, version: i16, gate: &Gate<'_>) -> MetadataResponse {
     let (listener, quiet) = (gate.listener(), gate.quiet());
-    let all = match &request.topics {
-        None => true,
-        Some(topics) => version == 0 && topics.is_empty(),
-    };
     let mut topics = Vec::new();
     let by_id_early = |topic: &MetadataRequestTopic| !topic.topic_id.is_nil() || topic.name.is_none();
     if version < BY_ID_VERSION && request.topics.iter().flatten().any(by_id_early) {
         return refused(request);
     }
-    if all {
+    if asks_for_all(request, version) {
         topics.extend(
             image
                 .topics_sorted()
                 .into_iter()
                 .filter(|topic| quiet.topic(&topic.name) && !image.is_hidden(topic))
-                .map(|topic| describe(image, topic, version, listener)),
+                .map(|topic| describe(topic, version)),
         );
     } else {
         let mut seen = BTreeSet::new();
@@ -204,7 +226,7 @@ fn forbidden(name: &str) -> MetadataResponseTopic {
 fn by_name(image: &MetadataImage, name: &str, version: i16, gate: &Gate<'_>) -> MetadataResponseTopic {
     match image.topic_by_name(name) {
         _ if !gate.topic(name) => forbidden(name),
-        Some(topic) => describe(image, topic, version, gate.listener()),
+        Some(topic) => describe(topic, version),
         None => {
             let valid = topic_name::validate(name).is_ok();
             let code = if valid { ErrorCode::UnknownTopicOrPartition } else { ErrorCode::InvalidTopicException };
@@ -219,7 +241,7 @@ fn by_name(image: &MetadataImage, name: &str, version: i16, gate: &Gate<'_>) -> 
 /// Diverges: the id of a topic that the client may not describe is unknown. Kafka refuses it, and so tells that it exists.
 fn by_id(image: &MetadataImage, id: TopicId, version: i16, gate: &Gate<'_>) -> MetadataResponseTopic {
     match image.topic(id).filter(|topic| gate.topic(&topic.name)) {
-        Some(topic) => describe(image, topic, version, gate.listener()),
+        Some(topic) => describe(topic, version),
         None => MetadataResponseTopic::default()
             .with_error_code(ErrorCode::UnknownTopicId.code())
             .with_topic_id(uuid(id))
@@ -228,7 +250,26 @@ fn by_id(image: &MetadataImage, id: TopicId, version: i16, gate: &Gate<'_>) -> M
     }
 }
 
-fn describe(image: &MetadataImage, topic: &TopicImage, version: i16, listener: &str) -> MetadataResponseTopic {
+fn describe(topic: &TopicImage, version: i16) -> MetadataResponseTopic {
+    MetadataResponseTopic::default()
+        .with_name(Some(TopicName(topic.name.to_string().into())))
+        .with_topic_id(if version >= 10 { uuid(topic.id) } else { uuid(TopicId::ZERO) })
+        .with_is_internal(topic.is_internal())
+}
+
+/// Fills in the partitions of each topic that has no error.
+fn add_partitions(answer: &mut MetadataResponse, image: &MetadataImage, version: i16, listener: &str) {
+    let add_offline = on_offline_disks(image);
+    for entry in answer.topics.iter_mut().filter(|entry| entry.error_code == 0) {
+        let topic = image.topic(topic_id(entry.topic_id)).or_else(|| image.topic_by_name(entry.name.as_ref()?));
+        entry.partitions = topic.map_or_else(Vec::new, |topic| partitions_of(image, topic, version, listener));
+        for p in entry.partitions.iter_mut().filter(|p| version >= 5 && p.isr_nodes.len() < p.replica_nodes.len()) {
+            add_offline(entry.name.as_ref(), p.partition_index, &mut p.offline_replicas);
+        }
+    }
+}
+
+fn partitions_of(image: &MetadataImage, topic: &TopicImage, version: i16, listener: &str) -> Vec<MetadataResponsePartition> {
     let partitions = topic.partitions.iter().enumerate().map(|(index, partition)| {
         let (leader, error) = leader_and_error(image, partition, listener);
         let error = if error == ErrorCode::ListenerNotFound && version < 6 { ErrorCode::LeaderNotAvailable } else { error };
@@ -246,11 +287,7 @@ fn describe(image: &MetadataImage, topic: &TopicImage, version: i16, listener: &
             .with_isr_nodes(isr)
             .with_offline_replicas(if version >= 5 { offline(image, partition, listener) } else { Vec::new() })
     });
-    MetadataResponseTopic::default()
-        .with_name(Some(TopicName(topic.name.to_string().into())))
-        .with_topic_id(if version >= 10 { uuid(topic.id) } else { uuid(TopicId::ZERO) })
-        .with_is_internal(topic.is_internal())
-        .with_partitions(partitions.collect())
+    partitions.collect()
 }
 
 /// The leader that a client of this listener can reach, or -1 and an error that it retries: LEADER_NOT_AVAILABLE, or LISTENER_NOT_FOUND

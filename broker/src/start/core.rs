@@ -24,6 +24,7 @@ use crate::error::{Fatal, judge_storage};
 use crate::fetch_session::SessionCache;
 use crate::metadata::{Endpoint, MetadataDelta, MetadataImage, Publication};
 use crate::metrics::ShardMetrics;
+use crate::partition::refused::RefusedBatches;
 use crate::partition::{PartitionConfig, PartitionManager};
 use crate::peer::Peers;
 use crate::purgatory::Watermark;
@@ -31,6 +32,7 @@ use crate::quorum::QuorumHandle;
 use crate::quota::{QuotaRegistry, ShardQuotas};
 use crate::random;
 use crate::replication::Replication;
+use crate::request::response_memory::ResponseMemory;
 use crate::runtime::placement::Layout;
 use crate::runtime::task_queue::{self, Queue, Task};
 use crate::runtime::watchdog::Pulse;
@@ -65,6 +67,7 @@ pub(super) struct Process {
     /// Id of this boot of the machine; zero if it is unknown or not needed.
     pub(super) boot_id: [u8; 16],
     pub(super) buckets: Arc<QuotaRegistry>,
+    pub(super) refused_batches: Arc<RefusedBatches>,
     pub(super) telemetry: Arc<TelemetryStore>,
     pub(super) providers: Arc<Providers>,
     /// The store for tiered topics, if there is one.
@@ -172,7 +175,8 @@ impl<D: Disk> Core<D> {
             None => ControllerClient::new(Rc::new(MeshController(mesh.clone()))),
         };
         let groups = metadata.as_ref().map(|_| group::driver(&config, Rc::clone(&known)));
-        let partitions = Rc::new(PartitionManager::new(id, layout, config.broker_id(), store, resolve, Rc::clone(&metrics)));
+        let partitions = PartitionManager::new(id, layout, config.broker_id(), store, resolve, Rc::clone(&metrics));
+        let partitions = Rc::new(partitions.sharing(Arc::clone(&process.refused_batches)));
         let shards = mesh.count();
         let shard = Rc::new(Shard {
             id,
@@ -190,6 +194,8 @@ impl<D: Disk> Core<D> {
             consumers: Rc::default(),
             authorizer: RefCell::default(),
             producer_ids: RefCell::default(),
+            refused_batches: Arc::clone(&process.refused_batches),
+            unread_responses: ResponseMemory::new(usize::try_from(config.request_memory_bytes).unwrap_or(usize::MAX)),
             catch_up: Default::default(),
             quotas,
             telemetry,

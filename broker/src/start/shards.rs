@@ -130,6 +130,7 @@ pub fn run(config: Arc<Config>, read_again: impl Fn() -> Result<Config, String>)
         endpoints,
         boot_id,
         buckets,
+        refused_batches: Arc::default(),
         telemetry,
         providers,
         tier,

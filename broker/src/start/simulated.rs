@@ -162,6 +162,7 @@ impl SimulatedBroker {
             endpoints: vec![endpoint],
             boot_id: cluster.map_or([0; 16], |(_, boot_id)| boot_id),
             buckets: Arc::new(QuotaRegistry::new(window, window)),
+            refused_batches: Arc::default(),
             telemetry: Arc::new(TelemetryStore::default()),
             providers: Arc::default(),
             tier: crate::tier::NodeTier::open(&config).map_err(Fatal::new)?,

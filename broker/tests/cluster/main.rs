@@ -34,6 +34,7 @@ mod migrate;
 mod migrate_gaps;
 mod migrate_sources;
 mod migrate_waves;
+mod neighbours;
 mod objective;
 mod one_cluster;
 mod operate;

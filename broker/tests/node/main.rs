@@ -18,6 +18,7 @@ mod many_connections;
 mod many_shards;
 mod mesh;
 mod moved_folders;
+mod neighbours;
 mod offsets_topic;
 mod operator;
 mod process;

@@ -65,7 +65,7 @@ fn produce(stream: &mut TcpStream, topic: &str, partition: i32) {
 }
 
 /// From one partition, for as long as it takes.
-fn long_poll(topic: FetchTopic, partition: i32, offset: i64) -> FetchRequest {
+pub(crate) fn long_poll(topic: FetchTopic, partition: i32, offset: i64) -> FetchRequest {
     let partition = FetchPartition::default().with_partition(partition).with_fetch_offset(offset).with_partition_max_bytes(1 << 20);
     FetchRequest::default()
         .with_max_wait_ms(LONG.as_millis() as i32)
@@ -74,14 +74,14 @@ fn long_poll(topic: FetchTopic, partition: i32, offset: i64) -> FetchRequest {
         .with_topics(vec![topic.with_partitions(vec![partition])])
 }
 
-fn latest(topic: &str, partition: i32) -> ListOffsetsRequest {
+pub(crate) fn latest(topic: &str, partition: i32) -> ListOffsetsRequest {
     let partition = ListOffsetsPartition::default().with_partition_index(partition).with_timestamp(-1);
     let topic = ListOffsetsTopic::default().with_name(name(topic)).with_partitions(vec![partition]);
     ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![topic])
 }
 
 /// A request for an offset of group `g`, and one that keeps it.
-fn offset_of(topic: &str, partition: i32) -> (OffsetFetchRequest, impl Fn(i64) -> OffsetCommitRequest) {
+pub(crate) fn offset_of(topic: &str, partition: i32) -> (OffsetFetchRequest, impl Fn(i64) -> OffsetCommitRequest) {
     let asked = OffsetFetchRequestTopic::default().with_name(name(topic)).with_partition_indexes(vec![partition]);
     let group = || GroupId(StrBytes::from_static_str("g"));
     let topic = name(topic);

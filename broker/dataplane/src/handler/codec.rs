@@ -30,11 +30,19 @@ pub fn decode_own<T>(ctx: &RequestContext, body: &Bytes, decode: fn(&Bytes, i16)
 
 /// Encodes a response body in the version of its request.
 pub fn encode<T: Encodable>(ctx: &RequestContext, response: &T) -> Result<Response, HandlerError> {
-    let version = api::known_version(ctx.api_key, ctx.api_version);
+    encode_as(api::known_version(ctx.api_key, ctx.api_version), response).map(Response::Frame)
+}
+
+/// The same on any thread.
+pub fn encode_body<T: Encodable>(api: api::ApiKey, version: i16, response: &T) -> Result<BytesMut, HandlerError> {
+    encode_as(api::known_version(api.code(), version), response)
+}
+
+fn encode_as<T: Encodable>(version: i16, response: &T) -> Result<BytesMut, HandlerError> {
     let size = response.compute_size(version).map_err(|error| HandlerError::close(format!("cannot encode the response: {error}")))?;
     let mut body = BytesMut::with_capacity(size);
     response.encode(&mut body, version).map_err(|error| HandlerError::close(format!("cannot encode the response: {error}")))?;
-    Ok(Response::Frame(body))
+    Ok(body)
 }
 
 /// The same with a codec of the wire crate.

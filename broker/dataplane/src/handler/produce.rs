@@ -1,15 +1,21 @@
 //! Produce (key 0, v3-13): appends record batches. Versions 0 to 2 are advertised for librdkafka but rejected, see `wire/src/api.rs`.
 //!
-//! Resolves topics and passes each batch to its owner shard in the order of the request (the ordered part), then waits until they are
-//! acknowledged. With acks=0 there is no response, and an error closes the connection, so that the client refreshes its metadata.
+//! ```text
+//! decode ──► Resolve ──► Send ──────────► Wait ─────────────► Answer ──► reply
+//!            topics.rs   remote.rs        partition/          rows of the response
+//!                                         appending.rs
+//! └──── the connection starts ────┘       └──── later requests of the connection overlap ────┘
+//!       no other request
+//! ```
+//!
+//! With acks=0 there is no response, and an error closes the connection, so that the client refreshes its metadata.
 //! The first batch of a transaction in a partition is verified with the coordinator; from v12 on it adds the partition (KIP-890).
 //!
 //! A request is a [`Producing`], not a future. `net/connection/producing.rs` keeps those that wait.
 
-mod shares;
+mod remote;
 mod topics;
 
-use std::future::poll_fn;
 use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -24,19 +30,22 @@ use coreline_wire::primitive::WireString;
 use coreline_wire::{TopicId, TopicPartition};
 use futures_util::FutureExt;
 
-use self::shares::Shares;
-use super::listed::{Cursor, Listed};
+use self::remote::{Heading, RemoteBatches};
+use super::listed::{Cursor, Listed, ListedTopic};
 use super::other_replicas::NamedLeaders;
 use crate::error::HandlerError;
-use crate::partition::append::{Stored, Terms};
+use crate::limits::SPARE_LIST_BYTES;
+use crate::partition::append::{ProduceOptions, Stored};
+use crate::partition::append_order::Sender;
 use crate::partition::appending::Appends;
 use crate::partition::claim::Claim;
 use crate::partition::messages::{Acks, Appender, ProducePart, Produced};
+use crate::partition::refused::{BatchIdentity, Topic};
+use crate::request::RequestContext;
 use crate::request::handles::Writable;
 use crate::request::reply::Reply;
-use crate::request::{Begun, RequestContext};
 use crate::runtime::yield_budget::PolledPace;
-use crate::runtime::{busy, clock, planted_delay};
+use crate::runtime::{busy, planted_delay};
 use crate::shard::Shard;
 use crate::spare::BoxedFuture;
 use crate::stage::Stage;
@@ -48,41 +57,60 @@ const ZSTD_VERSION_MIN: i16 = 7;
 const ADDING_VERSION_MIN: i16 = 12;
 /// Enough for a topic of a response without its name, or for a partition without an error message.
 const ROW_BYTES: usize = 40;
+/// About the memory that a batch takes while it waits for its acknowledgement.
+const WAITING_ROW_BYTES: usize = 256;
 
 /// One request after another: [`Producing::decode`], [`Producing::poll`] until it is ready, [`Producing::reply`], [`Producing::clear`].
+///
+/// It then serves any connection of the shard, so all that belongs to a request is in `request` or in one of the lists.
 pub(crate) struct Producing {
-    step: Step,
-    terms: Terms,
+    listed: Listed<Row>,
+    /// Has the names of the topics once the body is gone.
+    names: Vec<u8>,
+    /// The batches that this shard owns.
+    local: Box<dyn Appends>,
+    remote: RemoteBatches,
+    request: Request,
+}
+
+/// The state of one request. It is replaced whole.
+struct Request {
+    stage: ProduceStage,
+    options: ProduceOptions,
     /// The answer for all its partitions.
     refusal: Option<ErrorCode>,
+    /// Until it only waits for acknowledgements.
     body: Option<Bytes>,
-    listed: Listed<Row>,
-    /// How far the present step has come.
-    cursor: Cursor,
-    /// The topic at the cursor.
-    resolved: Result<Writable, Batch>,
+    /// Memory is short, so other shards are to say when they are done with the records.
+    is_memory_short: bool,
     #[allow(clippy::vec_box, reason = "they come in boxes")]
     refusals: Vec<Box<Produced>>,
+    local_batches: usize,
     pace: PolledPace,
-    here: Box<dyn Appends>,
-    /// The batches that this shard owns, and whether they have no answers yet.
-    batches_here: usize,
-    waits_here: bool,
-    shares: Shares,
-    /// How long its messages have waited behind earlier ones.
-    unsent_us: u64,
-    /// Set while it is being written.
-    reply: Option<Box<Reply>>,
     leaders: NamedLeaders,
+    /// A planted delay.
     delay: Option<BoxedFuture<()>>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Step {
-    Resolving,
-    Sending,
-    Waiting,
-    Answering,
+/// The stages of a Produce request, in order.
+enum ProduceStage {
+    /// Give each batch to its owner, or refuse it. `topic` is the verdict on the topic at the cursor.
+    Resolve { cursor: Cursor, topic: Result<Writable, Batch> },
+    /// Send the other shards their batches. This may wait for credits of the mesh.
+    Send,
+    /// Wait until all owners have appended and acknowledged their batches.
+    Wait(Waiting),
+    /// Write the rows of the response.
+    Answer { cursor: Cursor, reply: Box<Reply> },
+    /// The response has been taken.
+    Done,
+}
+
+struct Waiting {
+    /// This shard's batches have no answers yet.
+    for_local: bool,
+    /// How long its messages have waited behind earlier ones.
+    unsent_us: u64,
 }
 
 struct Row {
@@ -96,12 +124,12 @@ struct Row {
 #[derive(Clone, Copy)]
 enum Batch {
     Unresolved,
-    /// At this place among the refusals.
+    /// At this index among the refusals.
     Refused(usize),
-    /// At this place among those of this shard.
-    Here(usize),
-    /// In the share with this number.
-    There(usize),
+    /// At this index among those of this shard.
+    Local(usize),
+    /// With the owner that has this index.
+    Remote(usize),
 }
 
 impl ListingInPlace<ProducePartition> for Listed<Row> {
@@ -116,244 +144,288 @@ impl ListingInPlace<ProducePartition> for Listed<Row> {
     }
 }
 
-impl Producing {
-    pub(crate) fn new(shard: &Shard) -> Producing {
-        Producing {
-            step: Step::Resolving,
-            terms: Terms { acks: Acks::All, timeout_ms: 0, appender: Appender::Client { zstd_allowed: false }, claim: None },
+impl Request {
+    #[inline]
+    fn new() -> Request {
+        Request {
+            stage: ProduceStage::Resolve { cursor: Cursor::default(), topic: Err(Batch::Unresolved) },
+            options: ProduceOptions::UNSET,
             refusal: None,
             body: None,
-            listed: Listed::default(),
-            cursor: Cursor::default(),
-            resolved: Err(Batch::Unresolved),
+            is_memory_short: false,
             refusals: Vec::new(),
+            local_batches: 0,
             pace: PolledPace::default(),
-            here: Rc::clone(&shard.partitions).appends(),
-            batches_here: 0,
-            waits_here: false,
-            shares: Shares::default(),
-            unsent_us: 0,
-            reply: None,
             leaders: NamedLeaders::default(),
             delay: None,
         }
     }
+}
 
-    /// Takes the body of a request.
-    pub(crate) fn decode(&mut self, shard: &Shard, ctx: &RequestContext, body: Bytes) -> Result<(), HandlerError> {
+impl Producing {
+    pub(crate) fn new(shard: &Shard) -> Producing {
+        let local = Rc::clone(&shard.partitions).appends();
+        Producing { listed: Listed::default(), names: Vec::new(), local, remote: RemoteBatches::default(), request: Request::new() }
+    }
+
+    /// Takes the body of a request, and charges it to its client's quota.
+    pub(crate) fn decode(&mut self, shard: &Shard, ctx: &RequestContext, body: Bytes, is_memory_short: bool) -> Result<(), HandlerError> {
+        debug_assert!(self.listed.topics.is_empty() && self.request.body.is_none(), "the last request was not cleared");
         let version = ctx.api_version;
-        let request = ProduceRequest::decode_into(&body, version, &mut self.listed);
-        let request = request.map_err(|error| HandlerError::close(format!("malformed Produce: {error}")))?;
+        let decoded = ProduceRequest::decode_into(&body, version, &mut self.listed);
+        let decoded = decoded.map_err(|error| HandlerError::close(format!("malformed Produce: {error}")))?;
         ctx.mark(Stage::Decode);
-        let acks = match request.acks {
+        if shard.quotas.active() {
+            // Now and not at its end, or the connection would be read on meanwhile.
+            ctx.track.throttle(shard.quotas.produced(ctx.quota_client(), body.len() as u64));
+        }
+        let acks = match decoded.acks {
             0 => Ok(Acks::None),
             1 => Ok(Acks::Leader),
             -1 => Ok(Acks::All),
             _ => Err(ErrorCode::InvalidRequiredAcks),
         };
-        let id = request.transactional_id.as_deref();
+        let id = decoded.transactional_id.as_deref();
         let batches = self.listed.rows.iter().filter_map(|row| row.records.as_ref());
-        self.refusal = topics::transaction_refusal(shard, ctx, id, batches).or(acks.err());
-        self.body = Some(body);
-        self.terms = Terms {
+        let request = &mut self.request;
+        request.refusal = topics::transaction_refusal(shard, ctx, id, batches).or(acks.err());
+        request.body = Some(body);
+        request.is_memory_short = is_memory_short;
+        request.options = ProduceOptions {
             acks: acks.unwrap_or(Acks::All),
-            timeout_ms: request.timeout_ms,
+            timeout_ms: decoded.timeout_ms,
             appender: Appender::Client { zstd_allowed: version >= ZSTD_VERSION_MIN },
             claim: id.map(|id| Arc::new(Claim::Client { transactional_id: id.into(), adds: version >= ADDING_VERSION_MIN })),
         };
         if planted_delay::is_planned() {
             let ctx = ctx.clone();
-            self.delay = Some(BoxedFuture::new(async move { ctx.planted(Stage::Decode).await }));
+            request.delay = Some(BoxedFuture::new(async move { ctx.planted(Stage::Decode).await }));
         }
         Ok(())
     }
 
-    /// Whether its ordered part is over, so that the next request of its connection may start.
+    /// Whether the order of its batches is fixed, so that the next request of its connection may start.
     pub(crate) fn is_in_order(&self) -> bool {
-        self.step >= Step::Waiting
+        !matches!(self.request.stage, ProduceStage::Resolve { .. } | ProduceStage::Send)
     }
 
     /// When it has to be polled without a wake-up, on the clock of `monotonic_us`.
     pub(crate) fn deadline_us(&self) -> u64 {
-        if self.waits_here { self.here.deadline_us() } else { u64::MAX }
+        match self.request.stage {
+            ProduceStage::Wait(Waiting { for_local: true, .. }) => self.local.deadline_us(),
+            _ => u64::MAX,
+        }
+    }
+
+    /// The bytes that it still needs, once it has let go of its frame and only waits for acknowledgements.
+    #[inline]
+    pub(crate) fn bytes_without_records(&self) -> Option<usize> {
+        self.request.body.is_none().then(|| self.names.len() + self.listed.rows.len() * WAITING_ROW_BYTES)
     }
 
     /// Goes as far as it can.
     pub(crate) fn poll(&mut self, shard: &Shard, ctx: &RequestContext, cx: &mut Context<'_>) -> Poll<Result<(), HandlerError>> {
-        if let Some(delay) = &mut self.delay {
+        if let Some(delay) = &mut self.request.delay {
             ready!(delay.poll_unpin(cx));
-            self.delay = None;
+            self.request.delay = None;
         }
-        if self.step == Step::Resolving {
-            ready!(self.resolve(shard, ctx, cx));
-            let used = self.shares.shards().chain((self.batches_here > 0).then_some(shard.id));
-            shard.count_use(ctx, used, !self.shares.is_empty());
-            self.step = Step::Sending;
-        }
-        if self.step == Step::Sending {
-            if !self.shares.is_empty() {
-                let stamps = ctx.stamps();
-                ready!(self.shares.poll_sent(shard, &self.terms, stamps, cx))?;
-                // Earlier appends may have had all credits of the mesh.
-                self.unsent_us = busy::waited_us(stamps.last_us());
-            }
-            // This shard's batches come last, so that the others work meanwhile.
-            self.here.begin(self.terms.clone());
-            self.waits_here = self.batches_here > 0;
-            self.step = Step::Waiting;
-        }
-        if self.step == Step::Waiting {
-            ready!(self.poll_owners(ctx, cx))?;
-            self.begin_response(shard, ctx);
-            self.step = Step::Answering;
-        }
+        ready!(self.resolve(shard, ctx, cx));
+        ready!(self.send(shard, ctx, cx))?;
+        ready!(self.wait(ctx, cx))?;
         self.answer(shard, ctx.api_version, cx)
     }
 
-    /// Gives each batch to its owner, or refuses it. Yielding is safe, because the connection starts no other request meanwhile.
+    /// Like the functions of the later stages, it is ready at once if its stage is over. It may yield: no other request starts meanwhile.
     #[inline]
     fn resolve(&mut self, shard: &Shard, ctx: &RequestContext, cx: &mut Context<'_>) -> Poll<()> {
-        let body = self.body.as_deref().unwrap_or_default();
-        while let Some(topic) = self.listed.topics.get(self.cursor.topic) {
-            ready!(self.pace.poll(cx));
-            if self.cursor.done == 0 {
-                self.resolved = match self.refusal {
-                    Some(code) => Err(refuse(&mut self.refusals, code, None)),
-                    None => topics::resolve(shard, ctx, body, topic).map_err(|refusal| keep(&mut self.refusals, refusal)),
+        let Request { stage, refusal, body, refusals, local_batches, pace, .. } = &mut self.request;
+        let ProduceStage::Resolve { cursor, topic: verdict } = stage else { return Poll::Ready(()) };
+        let body = body.as_deref().unwrap_or_default();
+        while let Some(topic) = self.listed.topics.get(cursor.topic) {
+            ready!(pace.poll(cx));
+            if cursor.done == 0 {
+                *verdict = match *refusal {
+                    Some(code) => Err(refuse(refusals, code, None)),
+                    None => topics::resolve(shard, ctx, body, topic).map_err(|refusal| keep(refusals, refusal)),
                 };
             }
-            let Row { index, records, batch } = &mut self.listed.rows[self.cursor.row];
-            *batch = match (self.resolved, records.take()) {
-                (Err(refused), _) => refused,
-                (Ok(topic), _) if !usize::try_from(*index).is_ok_and(|index| index < topic.partitions) => {
-                    refuse(&mut self.refusals, ErrorCode::UnknownTopicOrPartition, None)
-                }
-                (Ok(_), None) => refuse(&mut self.refusals, ErrorCode::InvalidRecord, Some("no record batch")),
-                (Ok(topic), Some(records)) => {
-                    let partition = TopicPartition { topic: topic.id, partition: *index };
+            let Row { index, records, batch } = &mut self.listed.rows[cursor.row];
+            *batch = match (*verdict, records.take()) {
+                (Ok(writable), Some(records)) if has_partition(writable, *index) => {
+                    let partition = TopicPartition { topic: writable.id, partition: *index };
                     let owner = if shard.count == 1 { shard.id } else { shard.owners.of(partition) };
                     if owner == shard.id {
-                        self.here.add(partition, records);
-                        self.batches_here += 1;
-                        Batch::Here(self.batches_here - 1)
+                        self.local.add(partition, records);
+                        *local_batches += 1;
+                        Batch::Local(*local_batches - 1)
                     } else {
-                        Batch::There(self.shares.add(owner, ProducePart { partition, records }))
+                        Batch::Remote(self.remote.add(owner, ProducePart { partition, records }))
                     }
                 }
+                (Ok(writable), None) if has_partition(writable, *index) => {
+                    refuse(refusals, ErrorCode::InvalidRecord, Some("no record batch"))
+                }
+                (verdict, records) => {
+                    let refused = verdict.err().unwrap_or_else(|| refuse(refusals, ErrorCode::UnknownTopicOrPartition, None));
+                    note_refusal(shard, refusals, refused, (body, topic, *index), records);
+                    refused
+                }
             };
-            self.cursor.advance(topic.partitions);
-            self.pace.add(1);
+            cursor.advance(topic.partitions);
+            pace.add(1);
         }
-        self.cursor = Cursor::default();
+        let used = self.remote.shards().chain((*local_batches > 0).then_some(shard.id));
+        shard.count_use(ctx, used, !self.remote.is_empty());
+        *stage = ProduceStage::Send;
         Poll::Ready(())
     }
 
     #[inline]
-    fn poll_owners(&mut self, ctx: &RequestContext, cx: &mut Context<'_>) -> Poll<Result<(), HandlerError>> {
-        let stamps = &mut *ctx.stamps_mut();
-        self.waits_here = self.waits_here && self.here.poll(stamps, cx).is_pending();
-        if self.shares.is_empty() {
-            return if self.waits_here { Poll::Pending } else { Poll::Ready(Ok(())) };
+    fn send(&mut self, shard: &Shard, ctx: &RequestContext, cx: &mut Context<'_>) -> Poll<Result<(), HandlerError>> {
+        let Request { stage, options, is_memory_short, local_batches, .. } = &mut self.request;
+        let ProduceStage::Send = stage else { return Poll::Ready(Ok(())) };
+        let sender = Sender::of(ctx.connection.id, options.claim.as_deref());
+        let mut unsent_us = 0;
+        if !self.remote.is_empty() {
+            let heading = Heading { options, sender, stamps: ctx.stamps(), is_memory_short: *is_memory_short };
+            ready!(self.remote.poll_sent(shard, &heading, cx))?;
+            // Earlier appends may have had all credits of the mesh.
+            unsent_us = busy::waited_us(heading.stamps.last_us());
         }
-        if self.shares.poll_answered(stamps, cx)?.is_pending() || self.waits_here {
-            return Poll::Pending;
-        }
-        busy::mark(stamps, Stage::ShardHop, monotonic_us());
-        stamps.shift(Stage::ShardHop, Stage::OrderWait, self.unsent_us);
+        // This shard's batches come last, so that the others work meanwhile.
+        self.local.set_options(options.clone(), sender);
+        *stage = ProduceStage::Wait(Waiting { for_local: *local_batches > 0, unsent_us });
         Poll::Ready(Ok(()))
     }
 
     #[inline]
-    fn begin_response(&mut self, shard: &Shard, ctx: &RequestContext) {
-        if shard.quotas.active() {
-            ctx.track.throttle(shard.quotas.produced(ctx.quota_client(), self.body.as_ref().map_or(0, Bytes::len) as u64));
+    fn wait(&mut self, ctx: &RequestContext, cx: &mut Context<'_>) -> Poll<Result<(), HandlerError>> {
+        let Request { stage, options, body, .. } = &mut self.request;
+        let ProduceStage::Wait(waiting) = stage else { return Poll::Ready(Ok(())) };
+        let mut stamps = ctx.stamps_mut();
+        waiting.for_local = waiting.for_local && self.local.poll(&mut stamps, cx).is_pending();
+        let for_remote = !self.remote.is_empty() && self.remote.poll_answered(&mut stamps, cx)?.is_pending();
+        if waiting.for_local || for_remote {
+            if let Some(body) = body.take_if(|_| !self.local.holds_records() && !self.remote.hold_records(cx)) {
+                copy_names(&body, &mut self.listed.topics, &mut self.names);
+            }
+            return Poll::Pending;
         }
-        let reply = self.reply.insert(Reply::empty());
-        if self.terms.acks != Acks::None {
+        if !self.remote.is_empty() {
+            busy::mark(&mut stamps, Stage::ShardHop, monotonic_us());
+            stamps.shift(Stage::ShardHop, Stage::OrderWait, waiting.unsent_us);
+        }
+        let mut reply = Reply::empty();
+        if options.acks != Acks::None {
             let topics = &self.listed.topics;
             let names: usize = topics.iter().map(|topic| topic.name.len()).sum();
             reply.begin(ApiKey::Produce, ctx, names + (1 + topics.len() + self.listed.rows.len()) * ROW_BYTES);
             ProduceEncoder::begin(&mut reply.fields, ctx.api_version, topics.len());
         }
+        *stage = ProduceStage::Answer { cursor: Cursor::default(), reply };
+        Poll::Ready(Ok(()))
     }
 
-    /// Writes the rows of the response.
     #[inline]
     fn answer(&mut self, shard: &Shard, version: i16, cx: &mut Context<'_>) -> Poll<Result<(), HandlerError>> {
-        let mut encoder = ProduceEncoder::resume(&mut self.reply.as_mut().expect("the response is begun").fields, version);
-        let body = self.body.as_deref().unwrap_or_default();
-        while let Some(topic) = self.listed.topics.get(self.cursor.topic) {
-            ready!(self.pace.poll(cx));
-            let row = &self.listed.rows[self.cursor.row];
+        let Request { stage, options, body, refusals, pace, leaders, .. } = &mut self.request;
+        let ProduceStage::Answer { cursor, reply } = stage else { unreachable!("a request is polled after its response was taken") };
+        let mut encoder = ProduceEncoder::resume(&mut reply.fields, version);
+        let names = body.as_deref().unwrap_or(&self.names);
+        while let Some(topic) = self.listed.topics.get(cursor.topic) {
+            ready!(pace.poll(cx));
+            let row = &self.listed.rows[cursor.row];
             let outcome = match row.batch {
-                Batch::Here(at) => self.here.take_answer(at),
-                Batch::There(share) => Stored::of(self.shares.next_answer(share)),
-                Batch::Refused(at) => Err(self.refusals[at].clone()),
+                Batch::Local(index) => self.local.take_answer(index),
+                Batch::Remote(owner) => Stored::of(self.remote.next_answer(owner)),
+                Batch::Refused(index) => Err(refusals[index].clone()),
                 Batch::Unresolved => unreachable!("all rows are resolved"),
             };
-            let is_first = self.cursor.done == 0;
-            let is_last = self.cursor.advance(topic.partitions);
-            self.pace.add(1);
+            let is_first = cursor.done == 0;
+            let is_last = cursor.advance(topic.partitions);
+            pace.add(1);
             if let Err(refusal) = &outcome {
                 shard.metrics.error(refusal.error.code());
             }
-            if self.terms.acks == Acks::None {
+            if options.acks == Acks::None {
                 let Err(refusal) = outcome else { continue };
                 return Poll::Ready(Err(HandlerError::close(format!("produce with acks=0 failed: {}", refusal.error.name()))));
             }
             if is_first {
-                encoder.topic_as_asked(&body[topic.name.clone()], topic.id, topic.partitions);
+                encoder.topic_as_asked(&names[topic.name.clone()], topic.id, topic.partitions);
             }
             match outcome {
                 Ok(stored) => encoder.partition(&stored_answer(row.index, stored)),
-                Err(refusal) => write_refusal(&mut encoder, row.index, *refusal, version, &mut self.leaders),
+                Err(refusal) => write_refusal(&mut encoder, row.index, *refusal, version, leaders),
             }
             if is_last {
                 encoder.topic_end();
             }
         }
+        debug_assert_eq!(cursor.row, self.listed.rows.len(), "a row belongs to no topic");
         Poll::Ready(Ok(()))
     }
 
     /// Whether the client gets a response.
     pub(crate) fn is_answered(&self) -> bool {
-        self.terms.acks != Acks::None
+        self.request.options.acks != Acks::None
     }
 
     /// The response; empty if there is none.
     #[inline]
     pub(crate) fn reply(&mut self, shard: &Shard, ctx: &RequestContext, throttle_ms: u64) -> Result<Box<Reply>, HandlerError> {
-        let mut reply = self.reply.take().expect("the request is ready");
+        let ProduceStage::Answer { mut reply, .. } = std::mem::replace(&mut self.request.stage, ProduceStage::Done) else {
+            unreachable!("the response of a request that is not ready")
+        };
         if self.is_answered() {
             let throttle_ms = i32::try_from(throttle_ms).unwrap_or(i32::MAX);
             let encoder = ProduceEncoder::resume(&mut reply.fields, ctx.api_version);
-            self.leaders.with_endpoints(shard, ctx, |endpoints| encoder.end(throttle_ms, endpoints));
+            self.request.leaders.with_endpoints(shard, ctx, |endpoints| encoder.end(throttle_ms, endpoints));
         }
         reply.seal(ApiKey::Produce, ctx)?;
         Ok(reply)
     }
 
-    /// Ends the request at any step, and keeps only memory for the next one.
+    /// Ends the request at any stage, and keeps only memory for the next one.
     #[inline]
     pub(crate) fn clear(&mut self) {
-        self.listed.clear();
-        self.here.clear();
-        if !self.shares.is_empty() {
-            self.shares.clear();
+        // Without `..`, so that a new field has to be named here.
+        let Producing { listed, names, local, remote, request } = self;
+        listed.clear();
+        names.clear();
+        names.shrink_to(SPARE_LIST_BYTES);
+        local.clear();
+        if !remote.is_empty() {
+            remote.clear();
         }
-        if !self.refusals.is_empty() {
-            self.refusals = Vec::new();
-        }
-        self.leaders.clear();
-        self.step = Step::Resolving;
-        self.terms.claim = None;
-        self.body = None;
-        self.cursor = Cursor::default();
-        self.pace = PolledPace::default();
-        self.batches_here = 0;
-        self.waits_here = false;
-        self.reply = None;
-        self.delay = None;
+        *request = Request::new();
+    }
+}
+
+#[inline]
+fn has_partition(topic: Writable, index: i32) -> bool {
+    usize::try_from(index).is_ok_and(|index| index < topic.partitions)
+}
+
+/// Makes the topics refer to a copy of their names, so that the body can be freed.
+#[inline]
+fn copy_names(body: &[u8], topics: &mut [ListedTopic], names: &mut Vec<u8>) {
+    for topic in topics {
+        let start = names.len();
+        names.extend_from_slice(&body[topic.name.clone()]);
+        topic.name = start..names.len();
+    }
+}
+
+/// Keeps the producer's next batch from overtaking one whose topic or partition does not exist yet.
+#[cold]
+fn note_refusal(shard: &Shard, refusals: &[Box<Produced>], refused: Batch, row: (&[u8], &ListedTopic, i32), records: Option<Bytes>) {
+    let (body, topic, partition) = row;
+    if let (Batch::Refused(index), Some(records)) = (refused, records)
+        && refusals[index].error.is_retriable()
+    {
+        let topic = if topic.id.is_zero() { Topic::named(&body[topic.name.clone()]) } else { Topic::Id(topic.id) };
+        shard.refused_batches.note(BatchIdentity::of(&records), topic, partition, monotonic_us());
     }
 }
 
@@ -397,29 +469,4 @@ fn write_refusal(encoder: &mut ProduceEncoder<'_, Vec<u8>>, index: i32, refusal:
         error_message: refusal.message.map(WireString::from),
         current_leader: refusal.leader.map(|leader| leaders.name(leader)),
     });
-}
-
-/// Runs the ordered part, which appends every batch, and returns the rest as a future. It is for callers without a connection.
-pub async fn begin(shard: &Rc<Shard>, ctx: RequestContext, body: Bytes) -> Begun {
-    let (shard, mut producing) = (Rc::clone(shard), Box::new(Producing::new(shard)));
-    if let Err(error) = producing.decode(&shard, &ctx, body) {
-        return Begun::Done(Err(error));
-    }
-    let ordered = poll_fn(|cx| match producing.poll(&shard, &ctx, cx) {
-        Poll::Pending if producing.is_in_order() => Poll::Ready(Ok(())),
-        polled => polled,
-    });
-    if let Err(error) = ordered.await {
-        return Begun::Done(Err(error));
-    }
-    Begun::pending(async move {
-        let mut alarm = clock::Alarm::default();
-        let rest = poll_fn(|cx| {
-            let polled = producing.poll(&shard, &ctx, cx);
-            alarm.wake_by(producing.deadline_us(), cx.waker());
-            polled
-        });
-        rest.await?;
-        Ok(producing.reply(&shard, &ctx, 0)?.into_body(ApiKey::Produce, &ctx))
-    })
 }

@@ -222,6 +222,8 @@ metrics! {
         RequestsInFlight = "coreline_requests_in_flight",
         /// Bytes of requests in progress.
         RequestBytes = "coreline_request_memory_bytes",
+        /// Bytes of responses that clients have not read yet, without the records of Fetch.
+        UnreadResponseBytes = "coreline_unread_response_bytes",
         /// Requests waiting for a condition or a deadline.
         DelayedOperations = "coreline_delayed_operations",
         /// Incremental fetch sessions.

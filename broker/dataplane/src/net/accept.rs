@@ -20,7 +20,7 @@ use socket2::{Domain, SockRef, Socket, Type};
 
 use super::connection::{self, Connection};
 use super::handshake::{self, HandshakeError, Other};
-use super::quota::{AcceptRate, ConnectionLimits, ConnectionPlace, ConnectionQuota};
+use super::quota::{AcceptRate, ConnectionLimits, ConnectionPermit, ConnectionQuota};
 pub use super::request_memory::{HeldMemory, RequestMemory};
 use super::strangers::{NoPlace, Stranger};
 use super::transport::Transport;
@@ -127,7 +127,9 @@ impl Net {
             let all: Vec<_> = self.connections.borrow().values().cloned().collect();
             // The nodes of all simulations share that count.
             let producers_wait = std::mem::replace(&mut waits, aligned::waits_for_readers()) != waits && !simulation::is_running();
+            let are_responses_full = self.shard.get().and_then(Weak::upgrade).is_some_and(|shard| shard.unread_responses.is_full());
             for some in all.chunks(SWEPT_PER_TURN) {
+                some.iter().filter(|_| are_responses_full).for_each(|connection| connection.take_back_long_responses(now));
                 some.iter().filter(|_| producers_wait).for_each(|connection| connection.take_back_responses(now));
                 some.iter().for_each(|connection| connection.sweep(now, self.idle_ms));
                 some.iter().for_each(|connection| connection.sweep_reader(&self.metrics));
@@ -193,6 +195,8 @@ impl Connections for Net {
         self.metrics.set(Gauge::Connections, connections.len() as i64);
         self.metrics.set(Gauge::RequestsInFlight, in_flight as i64);
         self.metrics.set(Gauge::RequestBytes, self.memory.used() as i64);
+        let unread_bytes = self.shard.get().and_then(Weak::upgrade).map_or(0, |shard| shard.unread_responses.unread_bytes());
+        self.metrics.set(Gauge::UnreadResponseBytes, unread_bytes as i64);
     }
 }
 
@@ -333,8 +337,8 @@ async fn accept_loop(acceptor: Rc<Acceptor>, listener: Entrance, socket: Pollabl
                 if !wait.is_zero() {
                     clock::sleep(wait).await;
                 }
-                let place = match net.quota.free_place() {
-                    Some(place) => place,
+                let permit = match net.quota.free_place() {
+                    Some(permit) => permit,
                     None => {
                         acceptor.full.borrow_mut().log(net);
                         net.quota.place().await
@@ -342,7 +346,7 @@ async fn accept_loop(acceptor: Rc<Acceptor>, listener: Entrance, socket: Pollabl
                 };
                 // A socket for both families shows a client of IPv4 as `::ffff:a.b.c.d`.
                 let peer = address.as_socket().map(|peer| SocketAddr::new(peer.ip().to_canonical(), peer.port()));
-                if let Err(error) = admit(&acceptor, &listener, socket, peer, place).await {
+                if let Err(error) = admit(&acceptor, &listener, socket, peer, permit).await {
                     net.metrics.inc(Counter::ConnectionsRefused);
                     if listener.protocol == Protocol::Plaintext || peer.is_some_and(|peer| net.may_log(peer.ip())) {
                         tracing::warn!(?peer, %error, "refused a connection");
@@ -392,7 +396,7 @@ async fn admit(
     listener: &Entrance,
     socket: Socket,
     peer: Option<SocketAddr>,
-    place: ConnectionPlace,
+    permit: ConnectionPermit,
 ) -> Result<(), String> {
     let Acceptor { shard, net, .. } = acceptor;
     let peer = peer.ok_or("not an internet address")?;
@@ -403,7 +407,7 @@ async fn admit(
         hold(shard, socket, ms);
         return Ok(());
     }
-    let place = place.of(peer.ip()).map_err(|refusal| refusal.to_string())?;
+    let permit = permit.of(peer.ip()).map_err(|refusal| refusal.to_string())?;
     // `accept` sets close-on-exec.
     let prepare = || socket.set_nonblocking(true).and_then(|()| socket.set_tcp_nodelay(true)).and_then(|()| socket.set_keepalive(true));
     prepare().map_err(|error| error.to_string())?;
@@ -425,7 +429,7 @@ async fn admit(
         }
         let mut state = ConnectionState::new(id, peer, listener.name, listener.protocol, principal);
         state.copies_files = !transport.may_sendfile();
-        connection::serve(shard, net, transport, state, place, stranger).await;
+        connection::serve(shard, net, transport, state, permit, stranger).await;
     };
     task_queue::spawn(Queue::Net, "receive", serve).detach();
     Ok(())

@@ -1,10 +1,9 @@
 //! The TLS handshake. The shard receives and sends; each step in between runs on a pool thread, because a signature takes up to a
-//! millisecond. Few steps run at a time, so that storage always finds a free thread.
+//! millisecond. Few steps run at a time, so that storage always finds a free thread, and the clients' addresses take turns.
 
 use std::io::{self, ErrorKind, IoSlice};
-use std::net::Shutdown;
+use std::net::{IpAddr, Shutdown};
 use std::os::fd::AsFd;
-use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
@@ -16,7 +15,7 @@ use super::strangers::Stranger;
 use super::tls::{Negotiation, Session};
 use super::transport::{Transport, send_now};
 use crate::limits::{HANDSHAKE_STEPS_AT_ONCE, HANDSHAKE_STEPS_MAX, LAST_ANSWERS};
-use crate::runtime::credits::Credits;
+use crate::runtime::fair_queue::FairQueue;
 use crate::runtime::{blocking, clock};
 use crate::sys;
 use crate::time;
@@ -72,7 +71,7 @@ pub async fn run(transport: &Transport, context: &TlsContext, other: Other, stra
             return Ok(session);
         }
         let outcome;
-        (negotiation, outcome) = stranger.excused(compute(negotiation, other)).await;
+        (negotiation, outcome) = stranger.excused(compute(negotiation, other, stranger.address())).await;
         if let Err(error) = outcome {
             let _ = flush(socket, &mut negotiation);
             linger(transport).await;
@@ -131,19 +130,12 @@ async fn exchange(socket: &RingSocket, negotiation: &mut Negotiation, awaits_hel
 }
 
 /// Processes the whole records on a pool thread, when it is their turn.
-async fn compute(mut negotiation: Box<Negotiation>, other: Other) -> (Box<Negotiation>, Result<(), rustls::Error>) {
-    struct Turn(Rc<Credits>);
-    impl Drop for Turn {
-        fn drop(&mut self) {
-            self.0.give();
-        }
-    }
+async fn compute(mut negotiation: Box<Negotiation>, other: Other, from: Option<IpAddr>) -> (Box<Negotiation>, Result<(), rustls::Error>) {
     thread_local! {
-        static QUEUES: [Rc<Credits>; 3] = [HANDSHAKE_STEPS_AT_ONCE, 1, 1].map(|at_once| Rc::new(Credits::new(at_once)));
+        static QUEUES: [FairQueue<Option<IpAddr>>; 3] = [HANDSHAKE_STEPS_AT_ONCE, 1, 1].map(|at_once| FairQueue::new(at_once, at_once));
     }
-    let queue = QUEUES.with(|queues| Rc::clone(&queues[other as usize]));
-    queue.take().await;
-    let _turn = Turn(queue);
+    let queue = QUEUES.with(|queues| queues[other as usize].clone());
+    let _job = queue.start(from).await;
     blocking::compute(move || {
         let outcome = negotiation.process();
         (negotiation, outcome)

@@ -1,17 +1,22 @@
 //! Response slots of a connection. Many requests can be in flight; their responses are sent in request order.
 //!
-//! Sans-I/O. `turn` decides which requests may overlap. No request starts while [`IN_FLIGHT_REQUESTS_MAX`] are unanswered or more than
+//! Sans-I/O. `request/order.rs` decides which requests may overlap. No request starts while [`IN_FLIGHT_REQUESTS_MAX`] are unanswered or more than
 //! [`PENDING_RESPONSE_BYTES_MAX`] bytes of finished responses wait for the socket; until then the connection is not read.
 
 use std::collections::VecDeque;
 
 use crate::limits::{IN_FLIGHT_REQUESTS_MAX, PENDING_RESPONSE_BYTES_MAX};
 use crate::request::Outgoing;
-use crate::request::turn::{RequestKind, Unanswered};
+use crate::request::order::{RequestKind, Unanswered};
 
 /// A request's position in the order.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Slot(u64);
+
+impl Slot {
+    /// No request has a slot after this one.
+    pub(super) const NEVER: Slot = Slot(u64::MAX);
+}
 
 /// The slots of one connection. `T` is a value kept for each running request, and `R` a response.
 #[derive(Debug)]
@@ -60,6 +65,23 @@ impl<T, R> Pipeline<T, R> {
         self.unanswered.has_long_poll()
     }
 
+    /// The requests that have started and are not answered.
+    pub(super) fn unanswered(&self) -> Unanswered {
+        self.unanswered
+    }
+
+    /// The slot of the oldest request, or of the next one if there is none.
+    #[inline]
+    pub(super) fn front_slot(&self) -> Slot {
+        Slot(self.first)
+    }
+
+    /// The slot of the unanswered request that waits for other clients. There is at most one.
+    pub(super) fn long_poll(&self) -> Option<Slot> {
+        let index = self.slots.iter().position(|state| matches!(state, State::Running(RequestKind::LongPoll, _)))?;
+        Some(Slot(self.first + index as u64))
+    }
+
     /// Requests whose response is not yet taken for sending.
     pub fn in_flight(&self) -> usize {
         self.slots.len()
@@ -91,8 +113,8 @@ impl<T, R> Pipeline<T, R> {
 
     /// Keeps a value for a request while it runs. The value is dropped if the request is already answered.
     pub fn keep(&mut self, slot: Slot, kept: T) {
-        if let Some(State::Running(_, place)) = self.state(slot) {
-            *place = Some(kept);
+        if let Some(State::Running(_, value)) = self.state(slot) {
+            *value = Some(kept);
         }
     }
 
@@ -134,14 +156,19 @@ impl<T, R> Pipeline<T, R> {
         self.pending_bytes -= bytes;
     }
 
+    /// Counts all taken responses as sent. `bytes_of` is the length of one that is not taken yet.
+    pub(super) fn give_up_taken(&mut self, bytes_of: impl Fn(&R) -> usize) {
+        self.pending_bytes = self.slots.iter().map(|state| if let State::Done(response) = state { bytes_of(response) } else { 0 }).sum();
+    }
+
     /// Returns the values kept for all running requests. Called when the connection ends.
     pub fn abandon(&mut self) -> Vec<T> {
         self.slots.iter_mut().filter_map(|state| if let State::Running(_, kept) = state { kept.take() } else { None }).collect()
     }
 
     fn state(&mut self, slot: Slot) -> Option<&mut State<T, R>> {
-        let place = slot.0.checked_sub(self.first)?;
-        self.slots.get_mut(usize::try_from(place).ok()?)
+        let index = slot.0.checked_sub(self.first)?;
+        self.slots.get_mut(usize::try_from(index).ok()?)
     }
 }
 
@@ -198,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_newest_place_is_taken_back() {
+    fn only_the_newest_slot_is_taken_back() {
         let mut pipeline: Pipeline<()> = Pipeline::default();
         let (older, newest) = (pipeline.start(RequestKind::Append), pipeline.start(RequestKind::Append));
         pipeline.withdraw(older);

@@ -147,13 +147,13 @@ impl ConnectionQuota {
     }
 
     /// Takes a place within `max.connections`, if one is free.
-    pub fn free_place(self: &Arc<Self>) -> Option<ConnectionPlace> {
+    pub fn free_place(self: &Arc<Self>) -> Option<ConnectionPermit> {
         self.take_place(&mut self.counts())
     }
 
     /// Waits for a place within `max.connections`. Each listener of a shard waits with one connection at a time; further ones stay in the
     /// backlog.
-    pub async fn place(self: &Arc<Self>) -> ConnectionPlace {
+    pub async fn place(self: &Arc<Self>) -> ConnectionPermit {
         std::future::poll_fn(|cx| {
             let mut counts = self.counts();
             match self.take_place(&mut counts) {
@@ -167,11 +167,11 @@ impl ConnectionQuota {
         .await
     }
 
-    fn take_place(self: &Arc<Self>, counts: &mut Counts) -> Option<ConnectionPlace> {
+    fn take_place(self: &Arc<Self>, counts: &mut Counts) -> Option<ConnectionPermit> {
         let free = counts.total < counts.limits.total;
         free.then(|| {
             counts.total += 1;
-            ConnectionPlace { quota: Arc::clone(self), address: None }
+            ConnectionPermit { quota: Arc::clone(self), address: None }
         })
     }
 
@@ -200,14 +200,14 @@ impl ConnectionQuota {
 
 /// A connection's share of `max.connections`; freed when dropped.
 #[derive(Debug)]
-pub struct ConnectionPlace {
+pub struct ConnectionPermit {
     quota: Arc<ConnectionQuota>,
     address: Option<IpAddr>,
 }
 
-impl ConnectionPlace {
+impl ConnectionPermit {
     /// Assigns the place to a connection from this address, unless the address has reached its limit.
-    pub fn of(mut self, address: IpAddr) -> Result<ConnectionPlace, TooManyOfAddress> {
+    pub fn of(mut self, address: IpAddr) -> Result<ConnectionPermit, TooManyOfAddress> {
         let address = address.to_canonical();
         let mut counts = self.quota.counts();
         let of_address = counts.by_address.get(&address).copied().unwrap_or(0);
@@ -222,7 +222,7 @@ impl ConnectionPlace {
     }
 }
 
-impl Drop for ConnectionPlace {
+impl Drop for ConnectionPermit {
     fn drop(&mut self) {
         let address = self.address;
         self.quota.change(|counts| {
@@ -283,7 +283,7 @@ mod tests {
     }
 
     /// Takes a place for a connection from this address; `None` if it would have to wait.
-    fn take(quota: &Arc<ConnectionQuota>, address: IpAddr) -> Option<Result<ConnectionPlace, TooManyOfAddress>> {
+    fn take(quota: &Arc<ConnectionQuota>, address: IpAddr) -> Option<Result<ConnectionPermit, TooManyOfAddress>> {
         quota.free_place().map(|place| place.of(address))
     }
 

@@ -102,6 +102,11 @@ impl Stranger {
         self.place.borrow().is_none()
     }
 
+    /// Its address, until it is known.
+    pub(super) fn address(&self) -> Option<IpAddr> {
+        self.place.borrow().as_ref().map(|place| place.address)
+    }
+
     /// Ends the limits, because the client is authenticated.
     pub fn admit(&self) {
         self.deadline.set(None);

@@ -91,7 +91,7 @@ impl Standing {
         if is_late || joins_another { Admission::Refuse(ErrorCode::TransactionAbortable) } else { Admission::Append }
     }
 
-    /// Whether a batch comes before its turn, of a producer whose sequence the log does not know. With `adds` a transaction starts at 0.
+    /// Whether a batch comes too early, of a producer whose sequence the log does not know. With `adds` a transaction starts at 0.
     pub(super) fn skips_sequences(&self, epoch: ProducerEpoch, sequence: i32, adds: bool) -> bool {
         let first = if adds { Some((epoch, 0)) } else { self.note.first_sequence };
         self.known.is_none_or(|known| known.last_sequence < 0 && known.transaction.is_none())

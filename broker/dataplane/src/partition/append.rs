@@ -1,6 +1,7 @@
-//! The rules of an append to a partition that this node leads: whether a batch gets a place in the log, and when it is acknowledged.
+//! The rules of an append to a partition that this node leads: whether a batch enters the log, and when it is acknowledged.
 //!
-//! Nothing here waits before it has said why, and it has changed nothing by then. Callers: `appending.rs` and `first_batch.rs`.
+//! Nothing here waits. If a batch cannot be appended now, [`append`] says why and has changed nothing. Callers: `appending.rs` and
+//! `waiting_batch.rs`.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -11,27 +12,25 @@ use coreline_storage::io::Disk;
 use coreline_storage::{AppendContext, AppendError, AppendOrigin, Appended};
 use coreline_wire::TopicPartition;
 use coreline_wire::error_code::ErrorCode;
-use coreline_wire::ids::Offset;
+use coreline_wire::ids::{Offset, ProducerId};
 use coreline_wire::record::batch::ValidBatch;
 
 use super::admission::Admission;
-use super::appending::Appending;
 use super::claim::Claim;
 use super::first_batch::TRY_AGAIN;
 use super::leader::LeaderState;
-use super::transaction::Turn;
+use super::refused::{BatchIdentity, FirstBatch, Topic};
+use super::transaction::AdmissionOrder;
 use super::{Partition, PartitionManager};
-use crate::error::{append_error_code, storage_error_code};
-use crate::partition::messages::{Acks, Appender, ProducePart, Produced};
+use crate::error::append_error_code;
+use crate::partition::messages::{Acks, Appender, Produced};
 use crate::purgatory::Watermark;
-use crate::runtime::{clock, task_queue};
-use crate::spare::List;
-use crate::stage::StageStamps;
+use crate::runtime::clock;
 use crate::time::{self, monotonic_us};
 
-/// A batch that is placed in the log but not yet acknowledged.
+/// A batch that is in the log but not yet acknowledged.
 #[derive(Clone, Copy)]
-pub(super) struct Placed {
+pub(super) struct Unacknowledged {
     stored: Stored,
     /// The offset that its acknowledgement waits for.
     pub(super) end: Offset,
@@ -74,16 +73,16 @@ impl From<Stored> for Produced {
 }
 
 /// What became of a batch that is not refused.
-pub(super) enum Placement {
-    Done(Placed),
+pub(super) enum Attempt {
+    Appended(Unacknowledged),
     /// It needs the word of its coordinator first.
     Unadmitted,
-    Hindered(Hindrance),
+    Blocked(AppendBlocked),
 }
 
-/// Why a batch has to be placed again after a wait. Later requests in the append queue wait too, which keeps a producer's batches in order.
+/// Why a batch has to be tried again after a wait.
 #[derive(Clone, Copy)]
-pub(super) enum Hindrance {
+pub(super) enum AppendBlocked {
     /// The lead is being handed over, for at most this long.
     Handover(Duration),
     /// The journal or the tail has no room for so many bytes.
@@ -94,7 +93,7 @@ pub(super) enum Hindrance {
 
 /// What holds for all batches of a request.
 #[derive(Clone, Debug)]
-pub struct Terms {
+pub struct ProduceOptions {
     /// What they wait for.
     pub acks: Acks,
     /// Milliseconds to wait at most.
@@ -109,8 +108,12 @@ pub struct Terms {
 /// it, and with one replica a timeout of 0 or less never ends a wait.
 const OWN_DISK_MIN_MS: i32 = 1_000;
 
-impl Terms {
-    /// The limit for placing the batches, and once more for their acknowledgement.
+impl ProduceOptions {
+    /// Stands in until a request is decoded.
+    pub(crate) const UNSET: ProduceOptions =
+        ProduceOptions { acks: Acks::All, timeout_ms: 0, appender: Appender::Client { zstd_allowed: false }, claim: None };
+
+    /// The limit for appending the batches, and once more for their acknowledgement.
     pub(super) fn limit_us(&self) -> u64 {
         self.timeout_ms.max(OWN_DISK_MIN_MS) as u64 * 1000
     }
@@ -121,25 +124,8 @@ impl Terms {
     }
 }
 
-/// Appends each part and waits as `acks` requires. The answers have the order of the parts.
-#[deprecated(note = "send `PartitionRequest::Produce`")]
-pub async fn produce<D: Disk>(
-    partitions: &PartitionManager<D>,
-    parts: List<ProducePart>,
-    acks: Acks,
-    timeout_ms: i32,
-    appender: Appender,
-    claim: Option<&Claim>,
-    stamps: &mut StageStamps,
-) -> List<Produced> {
-    let terms = Terms { acks, timeout_ms, appender, claim: claim.cloned().map(Arc::new) };
-    let (produced, after) = Appending::of(terms, stamps, parts).run(partitions).await;
-    *stamps = after;
-    produced
-}
-
-/// Time limit of a request for placing its batches, which may have to wait while a disk is full. A batch that has no place by then is
-/// refused, and its records never appear.
+/// Time limit of a request for appending its batches, which may have to wait while a disk is full. A batch that is not in the log by then
+/// is refused, and its records never appear.
 pub(super) struct AppendDeadline {
     began_us: u64,
     /// `None` means no limit.
@@ -161,9 +147,6 @@ impl AppendDeadline {
     }
 }
 
-/// Maximum time that a shard's appends wait for one log to load before its first append.
-const LOADING_MAX: Duration = Duration::from_secs(1);
-
 /// Largest batch of a partition with followers: it has to fit into one frame between nodes, after the other records of an answer.
 pub(super) const COPIED_BYTES_MAX: usize = coreline_wire::cluster::frame::FRAME_BYTES_MAX - (6 << 20);
 
@@ -182,37 +165,57 @@ fn too_few_in_sync<D: Disk>(partition: &Partition<D>, in_sync: usize, min: usize
     in_log(partition, Produced::failed(ErrorCode::NotEnoughReplicas, Some(message)))
 }
 
+#[cold]
+fn too_large_to_copy(batch: &ValidBatch) -> Produced {
+    let why = format!("batch of {} bytes exceeds the {COPIED_BYTES_MAX} bytes that followers can copy", batch.size_bytes());
+    Produced::failed(ErrorCode::MessageTooLarge, Some(why))
+}
+
+/// The code for a batch whose partition was closed under it: deleted, moved, or on a disk that has failed.
+#[cold]
+pub(super) fn why_closed<D: Disk>(partitions: &PartitionManager<D>, closed: &Partition<D>) -> ErrorCode {
+    match partitions.get(closed.id) {
+        Err(code) => code,
+        Ok(listed) if std::ptr::eq(&*listed, closed) => ErrorCode::KafkaStorageError,
+        // It has been opened again since.
+        Ok(_) => ErrorCode::NotLeaderOrFollower,
+    }
+}
+
 pub(super) fn with_leader<D: Disk>(partitions: &PartitionManager<D>, id: TopicPartition, refused: Produced) -> Produced {
     Produced { leader: partitions.leader_for(id, refused.error), ..refused }
 }
 
-/// Appends a batch inside the append queue, for a request that came at `began_us`.
+/// Appends a batch that no earlier one of its sender waits before, for a request that came at `began_us`.
 #[inline(always)]
-pub(super) fn place<D: Disk>(
+pub(super) fn append<D: Disk>(
     partitions: &PartitionManager<D>,
     partition: &Partition<D>,
     batch: &ValidBatch,
-    terms: &Terms,
-    turn: Turn,
+    options: &ProduceOptions,
+    order: AdmissionOrder,
     (began_us, now_ms): (u64, i64),
-) -> Result<Placement, Produced> {
+) -> Result<Attempt, Produced> {
     let refuse = |code: ErrorCode| Produced::failed(code, None);
-    let placed = |stored, end| {
+    let in_the_log = |stored, end| {
         let follower_wait_us = partition.follower_wait.get().read(began_us).0;
-        Ok(Placement::Done(Placed { stored, end, lost_leads: partition.lost_leads.get().count, follower_wait_us }))
+        Ok(Attempt::Appended(Unacknowledged { stored, end, lost_leads: partition.lost_leads.get().count, follower_wait_us }))
     };
-    let (acks, appender, claim) = (terms.acks, terms.appender, terms.claim.as_deref());
+    let (acks, appender, claim) = (options.acks, options.appender, options.claim.as_deref());
     let is_transactional = batch.header().attributes.is_transactional();
     let origin = match appender {
         Appender::Client { .. } => AppendOrigin::Client,
         Appender::Coordinator { .. } => AppendOrigin::Coordinator,
     };
+    if batch.size_bytes() > COPIED_BYTES_MAX && partition.replica_count() > 1 {
+        return Err(too_large_to_copy(batch));
+    }
     // After each wait: the lead may have been lost, or won again in another epoch.
     if !crate::planted::planted!(AppendAfterLostLead) {
         partition.check_epoch(appender.leader_epoch()).map_err(refuse)?;
     }
     if let Some(left) = held_for(partitions, partition) {
-        return Ok(Placement::Hindered(Hindrance::Handover(left)));
+        return Ok(Attempt::Blocked(AppendBlocked::Handover(left)));
     }
     if origin == AppendOrigin::Client && partition.is_cut_off() {
         return Err(refuse(ErrorCode::NotLeaderOrFollower));
@@ -221,7 +224,7 @@ pub(super) fn place<D: Disk>(
         match claim {
             Some(Claim::Marker(marker)) if partition.may_have_own_transaction(marker.producer.id) => {}
             // Its transaction has no record here, and must be able to end.
-            Some(Claim::Marker(marker)) if marker.moment().is_some() => return placed(Stored::BEFORE, partition.log.log_end_offset()),
+            Some(Claim::Marker(marker)) if marker.moment().is_some() => return in_the_log(Stored::BEFORE, partition.log.log_end_offset()),
             // Every client tries again after this code.
             _ => return Err(Produced::failed(ErrorCode::NotEnoughReplicas, Some(closed.reason(&partition.topic)))),
         }
@@ -229,10 +232,10 @@ pub(super) fn place<D: Disk>(
     check_min_isr(partition, acks)?;
     // A log that does not know its producers takes no batch.
     if is_transactional && partition.log.knows_producers() {
-        match partition.admit(batch.header(), claim, turn) {
+        match partition.admit(batch.header(), claim, order) {
             Admission::Append => {}
-            Admission::Repeated => return placed(Stored::BEFORE, partition.log.log_end_offset()),
-            Admission::Ask => return Ok(Placement::Unadmitted),
+            Admission::Repeated => return in_the_log(Stored::BEFORE, partition.log.log_end_offset()),
+            Admission::Ask => return Ok(Attempt::Unadmitted),
             Admission::Refuse(code) => return Err(in_log(partition, refuse(code))),
         }
     }
@@ -241,6 +244,9 @@ pub(super) fn place<D: Disk>(
     }
     let context = AppendContext { now_ms, leader_epoch: partition.leader_epoch(), origin };
     let committed = partition.high_watermark.get();
+    // Nearly always the log has records and nothing was refused lately, which saves looking up the producer.
+    let may_overtake = origin == AppendOrigin::Client && (committed == Offset::ZERO || partitions.refused.has_recent(began_us));
+    let first = if may_overtake { check_first_batch(partitions, partition, batch, began_us)? } else { None };
     match partition.log.append(batch, context) {
         Ok(appended) => {
             if !appended.duplicate {
@@ -249,8 +255,11 @@ pub(super) fn place<D: Disk>(
                     "partition {}: {appended:?} is below the high watermark {committed}",
                     partition.id
                 );
+                if let Some(first) = &first {
+                    partitions.refused.forget(first);
+                }
                 if is_transactional {
-                    partition.admitted(batch.header(), claim, turn);
+                    partition.admitted(batch.header(), claim, order);
                 }
                 partitions.metrics().appended(partition.id.topic, batch.header().record_count as u64, batch.size_bytes() as u64);
                 partition.count_produce(batch.size_bytes());
@@ -267,47 +276,41 @@ pub(super) fn place<D: Disk>(
             }
             let Appended { base_offset, log_append_time_ms, log_start_offset, .. } = appended;
             let stored = Stored { base_offset, log_append_time_ms: log_append_time_ms.unwrap_or(-1), log_start_offset };
-            placed(stored, appended.last_offset.next())
+            in_the_log(stored, appended.last_offset.next())
         }
-        Err(AppendError::Backpressure) => Ok(Placement::Hindered(Hindrance::NoRoom(batch.size_bytes()))),
-        Err(AppendError::NotLoaded) => Ok(Placement::Hindered(Hindrance::NotLoaded)),
+        Err(AppendError::Backpressure) => Ok(Attempt::Blocked(AppendBlocked::NoRoom(batch.size_bytes()))),
+        Err(AppendError::NotLoaded) => Ok(Attempt::Blocked(AppendBlocked::NotLoaded)),
         Err(error) => Err(in_log(partition, not_appended(&error))),
     }
 }
 
-impl Hindrance {
-    /// Waits until it is worth trying again, or refuses the batch.
-    pub(super) async fn wait<D: Disk>(
-        self,
-        partitions: &PartitionManager<D>,
-        partition: &Partition<D>,
-        deadline: &AppendDeadline,
-    ) -> Result<(), ErrorCode> {
-        match self {
-            Hindrance::Handover(left) => {
-                // Ends when the lead has moved.
-                clock::within(left, partition.high_watermark.at_least(Offset::MAX)).await;
-                Ok(())
-            }
-            Hindrance::NoRoom(bytes) => {
-                let waited = deadline.bound(partition.wait_space(bytes)).await;
-                partitions.disk_waited_us.set(monotonic_us());
-                waited.ok_or(ErrorCode::RequestTimedOut)?.map_err(|error| storage_error_code(&error))?;
-                // Yield to the reactor, so that other tasks run even if the store reports space that the append does not get.
-                task_queue::reactor_turn().await;
-                match partition.high_watermark.is_closed() {
-                    true => Err(partitions.get(partition.id).err().unwrap_or(ErrorCode::UnknownTopicOrPartition)),
-                    false => Ok(()),
-                }
-            }
-            Hindrance::NotLoaded => {
-                let loaded = partition.load_within(LOADING_MAX).await;
-                partitions.disk_waited_us.set(monotonic_us());
-                // If the load still searches the whole log for producers: every client retries after this code.
-                loaded.unwrap_or(Err(ErrorCode::NotEnoughReplicas))
-            }
-        }
+/// Refuses a batch that would overtake an earlier one of a producer whose sequences the log does not know. Describes it otherwise.
+#[inline(never)]
+fn check_first_batch<D: Disk>(
+    partitions: &PartitionManager<D>,
+    partition: &Partition<D>,
+    batch: &ValidBatch,
+    arrived_us: u64,
+) -> Result<Option<Box<FirstBatch>>, Produced> {
+    let (header, log) = (batch.header(), &partition.log);
+    let has_sequence = || log.producer(ProducerId::new(header.producer_id)).is_some_and(|known| known.last_sequence >= 0);
+    // A log that does not know its producers takes no batch.
+    if header.producer_id < 0 || !log.knows_producers() || has_sequence() {
+        return Ok(None);
     }
+    let first = FirstBatch {
+        identity: BatchIdentity::of(batch.bytes()),
+        topic: [Topic::Id(partition.id.topic), Topic::named(partition.topic.as_bytes())],
+        partition: partition.id.partition,
+        arrived_us,
+        is_log_new: log.log_end_offset() == Offset::ZERO,
+    };
+    if partitions.refused.holds_back(&first, monotonic_us()) {
+        let why =
+            format!("sequence {} of producer {} comes before an earlier batch of that producer", header.base_sequence, header.producer_id);
+        return Err(in_log(partition, Produced::failed(TRY_AGAIN, Some(why))));
+    }
+    Ok(Some(Box::new(first)))
 }
 
 /// How long an append still has to wait because this node is handing the partition to a follower, or all of them before it stops.
@@ -356,11 +359,11 @@ impl Awaited {
     }
 }
 
-impl Placed {
+impl Unacknowledged {
     /// The code for the producer, or what has to reach the batch's end first.
     #[inline]
-    pub(super) fn outcome<D: Disk>(&self, partition: &Partition<D>, terms: &Terms) -> Result<ErrorCode, Awaited> {
-        let (acks, appender, end) = (terms.acks, terms.appender, self.end);
+    pub(super) fn outcome<D: Disk>(&self, partition: &Partition<D>, options: &ProduceOptions) -> Result<ErrorCode, Awaited> {
+        let (acks, appender, end) = (options.acks, options.appender, self.end);
         let awaited = match acks {
             Acks::None => return Ok(ErrorCode::None),
             Acks::Leader if partition.acks_limit.get() < end => Awaited::AcksLimit,
@@ -391,10 +394,16 @@ impl Placed {
 
     /// The answer after the wait. It depends on the offset that was reached, not on whether the deadline passed.
     #[inline]
-    pub(super) fn answer<D: Disk>(&self, partition: &Partition<D>, terms: &Terms) -> Result<Stored, ErrorCode> {
-        match self.outcome(partition, terms).unwrap_or(ErrorCode::RequestTimedOut) {
+    pub(super) fn answer<D: Disk>(
+        &self,
+        partitions: &PartitionManager<D>,
+        partition: &Partition<D>,
+        options: &ProduceOptions,
+    ) -> Result<Stored, ErrorCode> {
+        match self.outcome(partition, options).unwrap_or(ErrorCode::RequestTimedOut) {
             // With a tier, the log's own start is not the partition's.
             ErrorCode::None => Ok(Stored { log_start_offset: self.stored.log_start_offset.min(partition.log_start()), ..self.stored }),
+            ErrorCode::KafkaStorageError => Err(why_closed(partitions, partition)),
             error => Err(error),
         }
     }

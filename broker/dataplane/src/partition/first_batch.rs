@@ -1,7 +1,7 @@
 //! The first batch of a transaction in a partition: waits for the coordinator's word, and is appended then.
 //!
-//! Never inside the append queue of the shard, because the coordinator's own appends and the markers that it waits for may need that
-//! queue. The batch keeps its place in the line of its producer instead. Caller: `appending.rs`.
+//! Meanwhile the batch is in the line of its producer, and in no queue of `append_order.rs`: the coordinator's own appends and the markers
+//! that it waits for must go on. Caller: `appending.rs`.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -14,14 +14,13 @@ use coreline_wire::record::ValidBatch;
 use futures_util::future::{LocalBoxFuture, join_all};
 
 use super::admission::Admission;
-use super::append::{Placed, Placement, Terms, place};
+use super::append::{ProduceOptions, Unacknowledged};
 use super::claim::{Claim, Membership, Permit, Producer, Question};
-use super::messages::Produced;
-use super::transaction::Turn;
+use super::messages::{Acks, Produced};
+use super::transaction::AdmissionOrder;
+use super::waiting_batch::Arrival;
 use super::{Partition, PartitionManager};
 use crate::purgatory::append_queue::Enter;
-use crate::runtime::credits;
-use crate::time;
 
 /// Takes a question to the coordinator of its transactional id, on whichever node that is.
 pub type AskCoordinator = Box<dyn Fn(Question) -> LocalBoxFuture<'static, Membership>>;
@@ -33,60 +32,52 @@ pub type AskReplicas = Box<dyn Fn(TopicPartition, LeaderEpoch, Vec<BrokerId>) ->
 pub(super) const TRY_AGAIN: ErrorCode = ErrorCode::NotEnoughReplicas;
 
 /// A batch in the line of its producer.
-pub(super) struct Waiting<D: Disk> {
-    /// Its place among the outcomes of its request.
-    pub(super) at: usize,
+pub(super) struct Unadmitted<D: Disk> {
+    /// Its index in its request.
+    pub(super) index: usize,
     pub(super) partition: Rc<Partition<D>>,
     pub(super) batch: ValidBatch,
-    pub(super) turn: Enter,
+    pub(super) entry: Enter,
 }
 
-/// Appends the waiting batches of a request that came at `began_us`, or refuses them. `settle` is not told of those whose time runs out.
-pub(super) async fn place_all<D: Disk>(
-    partitions: &PartitionManager<D>,
-    mut waiting: Vec<Waiting<D>>,
-    terms: &Terms,
-    began_us: u64,
-    mut settle: impl FnMut(&Waiting<D>, Result<Placed, Produced>),
+/// Appends the unadmitted batches of a request, or refuses them. `settle` is not told of those whose time runs out.
+pub(super) async fn append_all<D: Disk>(
+    arrival: Arrival<'_, D>,
+    mut waiting: Vec<Unadmitted<D>>,
+    mut settle: impl FnMut(usize, Result<Unacknowledged, Produced>),
 ) {
-    let deadline = terms.deadline(began_us);
-    // The coordinator's appends need credits of the mesh too.
-    credits::waits_for_nodes();
+    let Arrival { partitions, options, began_us, .. } = arrival;
+    // Also without an answer to wait for, because two clients that use one producer id could wait for each other.
+    let deadline = ProduceOptions { acks: Acks::All, ..options.clone() }.deadline(began_us);
     let asking = async {
         // A partition that a request names twice would wait for itself.
         let mut firsts = BTreeMap::new();
         for one in &mut waiting {
             let key = (one.partition.id, one.batch.header().producer_id);
             if let std::collections::btree_map::Entry::Vacant(first) = firsts.entry(key) {
-                first.insert((&mut one.turn).await);
+                first.insert((&mut one.entry).await);
             }
         }
-        let mut permits = ask(partitions, &waiting, terms.claim.as_deref()).await;
+        let mut permits = ask(partitions, &waiting, options.claim.as_deref()).await;
         confirm_retries(partitions, &waiting, &mut permits).await;
-        (firsts, permits, partitions.appends.enter().await)
+        (firsts, permits)
     };
-    let Some((_firsts, permits, _inside)) = deadline.bound(asking).await else { return };
+    let Some((_firsts, permits)) = deadline.bound(asking).await else { return };
     for (one, permit) in waiting.iter().zip(permits) {
-        let placing = async {
+        let appending = async {
             let refuse = |code| Produced::failed(code, None);
-            let turn = Turn::First(permit.map_err(refuse)?);
-            loop {
-                match place(partitions, &one.partition, &one.batch, terms, turn, (began_us, time::now_ms()))? {
-                    Placement::Done(placed) => return Ok(placed),
-                    // Without a permit, and a marker has come meanwhile.
-                    Placement::Unadmitted => return Err(refuse(TRY_AGAIN)),
-                    Placement::Hindered(hindrance) => hindrance.wait(partitions, &one.partition, &deadline).await.map_err(refuse)?,
-                }
-            }
+            let order = AdmissionOrder::First(permit.map_err(refuse)?);
+            // Unadmitted again: it has no permit, and a marker has come meanwhile.
+            arrival.append_when_possible(&one.partition, &one.batch, order).await?.ok_or_else(|| refuse(TRY_AGAIN))
         };
-        settle(one, placing.await);
+        settle(one.index, appending.await);
     }
 }
 
 /// The permit of each batch that needs one. The batches of a producer share a question, and so one write of the coordinator.
 async fn ask<D: Disk>(
     partitions: &PartitionManager<D>,
-    waiting: &[Waiting<D>],
+    waiting: &[Unadmitted<D>],
     claim: Option<&Claim>,
 ) -> Vec<Result<Option<Permit>, ErrorCode>> {
     let mut permits = vec![Ok(None); waiting.len()];
@@ -94,7 +85,7 @@ async fn ask<D: Disk>(
     let mut by_producer: BTreeMap<Producer, Vec<_>> = BTreeMap::new();
     for (at, one) in waiting.iter().enumerate() {
         let header = one.batch.header();
-        if one.partition.admit(header, claim, Turn::First(None)) == Admission::Ask {
+        if one.partition.admit(header, claim, AdmissionOrder::First(None)) == Admission::Ask {
             let producer = Producer { id: ProducerId::new(header.producer_id), epoch: ProducerEpoch::new(header.producer_epoch) };
             by_producer.entry(producer).or_default().push((at, one.partition.leader_epoch()));
         }
@@ -104,8 +95,8 @@ async fn ask<D: Disk>(
         ask(Question { transactional_id: transactional_id.to_string(), producer, adds: *adds, partitions })
     });
     for (batches, answer) in by_producer.values().zip(join_all(questions).await) {
-        for (place, &(at, leader_epoch)) in batches.iter().enumerate() {
-            permits[at] = answer.of(place, TRY_AGAIN).map(|moment| Some(Permit { moment, leader_epoch }));
+        for (index, &(at, leader_epoch)) in batches.iter().enumerate() {
+            permits[at] = answer.of(index, TRY_AGAIN).map(|moment| Some(Permit { moment, leader_epoch }));
         }
     }
     permits
@@ -117,11 +108,11 @@ async fn ask<D: Disk>(
 /// be that of the next transaction, and nothing is appended that followers would have to acknowledge.
 async fn confirm_retries<D: Disk>(
     partitions: &PartitionManager<D>,
-    waiting: &[Waiting<D>],
+    waiting: &[Unadmitted<D>],
     permits: &mut [Result<Option<Permit>, ErrorCode>],
 ) {
     let Some(ask) = partitions.ask_replicas.get() else { return };
-    let retries = waiting.iter().zip(permits).filter_map(|(Waiting { partition, batch, .. }, permit)| {
+    let retries = waiting.iter().zip(permits).filter_map(|(Unadmitted { partition, batch, .. }, permit)| {
         let header = batch.header();
         let open = || partition.log.producer(ProducerId::new(header.producer_id))?.transaction;
         let meets_earlier = || open().is_some_and(|open| open.epoch < ProducerEpoch::new(header.producer_epoch));

@@ -22,9 +22,11 @@ use futures_util::future::LocalBoxFuture;
 use futures_util::lock::Mutex;
 use hashbrown::{HashMap, HashSet};
 
+use super::append_order::AppendOrder;
 use super::first_batch::{AskCoordinator, AskReplicas};
 use super::messages::CurrentLeader;
 use super::owners::{Owners, Stay};
+use super::refused::RefusedBatches;
 use super::{Partition, PartitionConfig};
 use crate::config::keeping;
 use crate::metadata::{ConfigResource, ConfigResourceKind, MetadataDelta, MetadataImage, PartitionImage, TopicImage};
@@ -110,8 +112,13 @@ pub struct PartitionManager<D: Disk> {
     pub held_until: Cell<Option<Instant>>,
     /// Locked while partitions are opened, changed or deleted.
     pub(super) changes: Mutex<()>,
-    /// Lets one request at a time place its batches.
+    /// Always empty.
+    #[deprecated(note = "a batch waits only for those of its own connection and partition")]
     pub appends: AppendQueue,
+    /// The queues of the batches that wait.
+    pub(super) order: AppendOrder,
+    /// The node's recent refusals of idempotent producers.
+    pub(super) refused: Arc<RefusedBatches>,
     pub(super) watches: super::watch_list::WatchLists<D>,
     /// Set when the shard exists.
     pub ask_coordinator: OnceCell<AskCoordinator>,
@@ -125,8 +132,6 @@ pub struct PartitionManager<D: Disk> {
     pub tiering: OnceCell<Rc<crate::tier::Tiering>>,
     /// Cost of the last group commit. A finished produce request uses it to divide its wait among the stages.
     pub frame_cost: Cell<FrameCost>,
-    /// When an append last stopped waiting for the disk inside the append queue.
-    pub(super) disk_waited_us: Cell<u64>,
 }
 
 impl<D: Disk> PartitionManager<D> {
@@ -157,16 +162,24 @@ impl<D: Disk> PartitionManager<D> {
             replicator: RefCell::default(),
             held_until: Cell::new(None),
             changes: Mutex::default(),
+            #[allow(deprecated, reason = "a released field")]
             appends: AppendQueue::default(),
+            order: AppendOrder::default(),
+            refused: Arc::default(),
             watches: Default::default(),
             ask_coordinator: OnceCell::new(),
             ask_replicas: OnceCell::new(),
             catch_up: OnceCell::new(),
             objective: OnceCell::new(),
             tiering: OnceCell::new(),
-            disk_waited_us: Cell::new(0),
             frame_cost: Cell::new(FrameCost { bytes: 0, entries: 0, queued_ns: 0, write_ns: 0, flush_ns: 0 }),
         }
+    }
+
+    /// Shares the table of refusals with the node's other shards.
+    #[must_use]
+    pub fn sharing(self, refused: Arc<RefusedBatches>) -> PartitionManager<D> {
+        PartitionManager { refused, ..self }
     }
 
     /// The shard's store on the first disk.

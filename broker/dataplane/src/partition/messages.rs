@@ -12,7 +12,10 @@ use coreline_wire::TopicPartition;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{BrokerId, LeaderEpoch, Offset};
 use coreline_wire::message::import;
+use futures_channel::oneshot;
 
+use super::append::ProduceOptions;
+use super::append_order::Sender;
 use super::claim::Claim;
 use super::watch::Signal;
 use super::watch_list::{Change, ListId};
@@ -334,10 +337,23 @@ pub struct LogSize {
     pub future: Option<(coreline_storage::disks::Arrival, i64)>,
 }
 
+/// The batches of a Produce request that belong to one other shard than its connection's.
+#[derive(Debug)]
+pub struct ClientProduce {
+    pub(crate) options: ProduceOptions,
+    pub(crate) sender: Sender,
+    /// Where the request has spent its time so far.
+    pub(crate) stamps: StageStamps,
+    /// In request order.
+    pub(crate) parts: List<ProducePart>,
+    /// Dropped when the owner holds none of the records any more. Set only if request memory is short, because it costs a wake-up.
+    pub(crate) records_held: Option<oneshot::Sender<()>>,
+}
+
 /// A request to the owner of partitions.
 #[derive(Debug)]
 pub enum PartitionRequest {
-    /// Append batches.
+    /// Append batches that the broker writes itself.
     Produce {
         /// How long to wait.
         acks: Acks,
@@ -352,6 +368,8 @@ pub enum PartitionRequest {
         /// The batches; at most one per partition, in request order.
         parts: List<ProducePart>,
     },
+    /// Append batches of a client's request.
+    ClientProduce(ClientProduce),
     /// Read what is there.
     FetchRead {
         /// From where.

@@ -6,6 +6,7 @@
 
 mod admission;
 pub mod append;
+pub mod append_order;
 pub mod appending;
 pub mod changes;
 pub mod closed;
@@ -31,11 +32,13 @@ pub mod manager;
 pub mod messages;
 mod moves;
 mod new_replica;
+mod own_appends;
 pub mod own_watch;
 pub mod owners;
 pub mod passing;
 mod reborn;
 pub mod recode;
+pub mod refused;
 mod relations;
 pub mod role;
 pub mod schema_check;
@@ -48,6 +51,7 @@ mod tombstone_visit;
 mod transaction;
 pub mod unreadable;
 mod validation;
+mod waiting_batch;
 pub mod walk;
 pub mod watch;
 pub mod watch_list;
@@ -234,8 +238,10 @@ pub struct Partition<D: Disk> {
     error_logged_at: Cell<Option<Instant>>,
     /// Appends that wait for room in the journal or the tail.
     space_waiters: Cell<u32>,
-    /// The task that loads the log for its first append.
-    loading: RefCell<Option<Shared<Task<Result<(), ErrorCode>>>>>,
+    /// When an append last stopped waiting for room or for the log's load.
+    disk_waited_us: Cell<u64>,
+    /// The task that loads the log for its first append, and its start.
+    loading: RefCell<Option<(Shared<Task<Result<(), ErrorCode>>>, Instant)>>,
 }
 
 impl<D: Disk> Partition<D> {
@@ -294,6 +300,7 @@ impl<D: Disk> Partition<D> {
             config: RefCell::new(config),
             error_logged_at: Cell::default(),
             space_waiters: Cell::new(0),
+            disk_waited_us: Cell::new(0),
             loading: RefCell::default(),
             log,
         });
@@ -458,9 +465,15 @@ impl<D: Disk> Partition<D> {
         self.wait_for_load(if is_loading { Duration::ZERO } else { limit }).await
     }
 
-    /// The same, but every caller waits.
+    /// The same, but later callers wait too, until `limit` after the start of the load.
+    async fn load_until(&self, limit: Duration) -> Option<Result<(), ErrorCode>> {
+        let spent = self.loading.borrow().as_ref().map_or(Duration::ZERO, |(_, began)| time::now().saturating_duration_since(*began));
+        self.wait_for_load(limit.saturating_sub(spent)).await
+    }
+
+    /// The same, but every caller waits for `limit`.
     async fn wait_for_load(&self, limit: Duration) -> Option<Result<(), ErrorCode>> {
-        let known = self.loading.borrow().clone();
+        let known = self.loading.borrow().as_ref().map(|(loading, _)| loading.clone());
         let loading = known.unwrap_or_else(|| {
             let (log, id, topic) = (self.log.clone(), self.id, Arc::clone(&self.topic));
             let load = async move {
@@ -470,7 +483,7 @@ impl<D: Disk> Partition<D> {
                 })
             };
             let loading = task_queue::spawn(Queue::Background, "log_load", load).shared();
-            *self.loading.borrow_mut() = Some(loading.clone());
+            *self.loading.borrow_mut() = Some((loading.clone(), time::now()));
             loading
         });
         let done = clock::within(limit, loading).await;

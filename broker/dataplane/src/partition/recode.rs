@@ -1,4 +1,4 @@
-//! Validates a client's batch before it is placed in the log, and corrects it where necessary.
+//! Validates a client's batch before it is appended, and corrects it where necessary.
 //!
 //! Every record must be readable for consumers, have a key on compacted topics, and have a timestamp within the limits. Corrections concern
 //! the maximum timestamp, attributes that only the broker sets, and the codec if the topic has one for all batches.
@@ -34,7 +34,7 @@ const UNPACKED_HERE_MAX: usize = 64 << 10;
 const QUICK_HERE_MAX: (usize, usize) = (160 << 10, 768 << 10);
 
 thread_local! {
-    /// The decoders of this thread, which belongs to a shard or to its pool.
+    /// The decoders of this thread, which is a shard's or a compute thread.
     static UNPACKER: RefCell<Unpacker> = RefCell::default();
 }
 

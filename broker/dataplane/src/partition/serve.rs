@@ -14,15 +14,17 @@ use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{LeaderEpoch, Offset};
 use futures_util::future::LocalBoxFuture;
 
-use super::append::Terms;
-use super::appending::{Appending, Appends, OnShard};
+use super::append::ProduceOptions;
+use super::append_order::Sender;
+use super::appending::{Appending, Appends};
 use super::led::LedPartition;
+use super::own_appends::OwnAppends;
 use super::own_watch::{Own, OwnWatch};
 use super::watch::Watching;
 use super::{PartitionManager, delete_records, fetch, import, lookup, watch};
 use crate::metadata::{MetadataDelta, MetadataImage};
 use crate::metrics::Gauge;
-use crate::partition::messages::{PartitionReply, PartitionRequest};
+use crate::partition::messages::{ClientProduce, PartitionReply, PartitionRequest};
 use crate::runtime::yield_budget::in_one_turn;
 use crate::spare::BoxedFuture;
 
@@ -118,9 +120,16 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
         }
         match request {
             PartitionRequest::Produce { acks, timeout_ms, appender, claim, stamps, parts } => {
-                let appending = Appending::of(Terms { acks, timeout_ms, appender, claim }, &stamps, parts);
+                let appending = Appending::of(ProduceOptions { acks, timeout_ms, appender, claim }, Sender::Broker, &stamps, parts);
                 reply!({
-                    let (produced, stamps) = appending.run(&self).await;
+                    let (produced, stamps) = appending.run(&self, None).await;
+                    PartitionReply::Produced(produced, stamps)
+                })
+            }
+            PartitionRequest::ClientProduce(ClientProduce { options, sender, stamps, parts, records_held }) => {
+                let appending = Appending::of(options, sender, &stamps, parts);
+                reply!({
+                    let (produced, stamps) = appending.run(&self, records_held).await;
                     PartitionReply::Produced(produced, stamps)
                 })
             }
@@ -152,7 +161,7 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
     }
 
     fn appends(self: Rc<Self>) -> Box<dyn Appends> {
-        Box::new(OnShard::new(&self))
+        Box::new(OwnAppends::new(&self))
     }
 
     fn own_watch(self: Rc<Self>) -> Box<dyn OwnWatch> {

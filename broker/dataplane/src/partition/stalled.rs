@@ -2,11 +2,9 @@
 //!
 //! A follower that is cut off, or whose disk hangs, stays in the ISR for `replica.lag.time.max.ms`. Only the leader knows it earlier.
 
-use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use coreline_storage::StorageError;
 use coreline_storage::io::Disk;
 use coreline_wire::ids::Offset;
 
@@ -38,20 +36,25 @@ impl<D: Disk> PartitionManager<D> {
 }
 
 /// One append that is counted, also if its request is dropped.
-struct SpaceWaiter<'a>(&'a Cell<u32>);
+pub(super) struct SpaceWaiter<'a, D: Disk>(&'a Partition<D>);
 
-impl Drop for SpaceWaiter<'_> {
+impl<D: Disk> Drop for SpaceWaiter<'_, D> {
     fn drop(&mut self) {
-        self.0.set(self.0.get() - 1);
+        self.0.space_waiters.set(self.0.space_waiters.get() - 1);
+        self.0.disk_waited_us.set(time::monotonic_us());
     }
 }
 
 impl<D: Disk> Partition<D> {
-    /// Waits until an append has room. Its records are not in the log meanwhile, so no offset shows that it waits.
-    pub(super) async fn wait_space(&self, bytes: usize) -> Result<(), StorageError> {
+    /// Counts an append that waits for room. Its records are not in the log meanwhile, so no offset shows that it waits.
+    pub(super) fn space_waiter(&self) -> SpaceWaiter<'_, D> {
         self.space_waiters.set(self.space_waiters.get() + 1);
-        let _waiter = SpaceWaiter(&self.space_waiters);
-        self.log.wait_space(bytes).await
+        SpaceWaiter(self)
+    }
+
+    /// When an append last waited for the disk: for room, or for the log's load.
+    pub(super) fn last_disk_wait_us(&self) -> u64 {
+        if self.space_waiters.get() > 0 { time::monotonic_us() } else { self.disk_waited_us.get() }
     }
 
     /// True if this replica is elected and waits: to take up the lead, for room, for a commit, or for a follower in sync to connect. An ISR

@@ -37,7 +37,7 @@ struct Entry {
 
 /// How far a client's batch is on its way through the line of its producer.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Turn {
+pub(super) enum AdmissionOrder {
     /// It has just arrived.
     Arrived,
     /// It is first in the line, with the coordinator's word if it needed that.
@@ -46,25 +46,25 @@ pub(super) enum Turn {
 
 impl<D: Disk> Partition<D> {
     /// Decides about a transactional batch. The log must know its producers.
-    pub(super) fn admit(&self, header: &BatchHeader, claim: Option<&Claim>, turn: Turn) -> Admission {
+    pub(super) fn admit(&self, header: &BatchHeader, claim: Option<&Claim>, order: AdmissionOrder) -> Admission {
         let (id, epoch) = (ProducerId::new(header.producer_id), ProducerEpoch::new(header.producer_epoch));
         let notes = self.notes.borrow();
         let entry = notes.0.get(&id);
         let note = entry.map(|entry| entry.note).unwrap_or_default();
         let standing = Standing { leader_epoch: self.leader_epoch(), known: self.log.producer(id), note };
-        match (claim, turn) {
+        match (claim, order) {
             (None, _) => Admission::Refuse(ErrorCode::TransactionalIdAuthorizationFailed),
             (Some(Claim::Marker(marker)), _) => standing.marker(marker),
             (Some(Claim::Offsets(_, permit)), _) => standing.records(epoch, Some(*permit)),
             (Some(Claim::Client { adds, .. }), _) if self.log.is_duplicate(header) => {
                 // A leader that is cut off may have missed the marker, and a retry does not wait for followers that would tell.
-                let is_confirmed = matches!(turn, Turn::First(Some(permit)) if permit.leader_epoch == standing.leader_epoch);
+                let is_confirmed = matches!(order, AdmissionOrder::First(Some(permit)) if permit.leader_epoch == standing.leader_epoch);
                 let may_have_ended = !adds && self.replica_count() > 1 && !is_confirmed;
                 if may_have_ended { Admission::Ask } else { Admission::Append }
             }
-            (_, Turn::Arrived) if entry.is_some_and(|entry| !entry.line.is_empty()) => Admission::Ask,
-            (_, Turn::Arrived) => standing.records(epoch, None),
-            (Some(Claim::Client { adds, .. }), Turn::First(permit)) => match standing.records(epoch, permit) {
+            (_, AdmissionOrder::Arrived) if entry.is_some_and(|entry| !entry.line.is_empty()) => Admission::Ask,
+            (_, AdmissionOrder::Arrived) => standing.records(epoch, None),
+            (Some(Claim::Client { adds, .. }), AdmissionOrder::First(permit)) => match standing.records(epoch, permit) {
                 Admission::Append if standing.skips_sequences(epoch, header.base_sequence, *adds) => {
                     Admission::Refuse(ErrorCode::OutOfOrderSequenceNumber)
                 }
@@ -74,13 +74,13 @@ impl<D: Disk> Partition<D> {
     }
 
     /// Notes that a batch with this claim was appended.
-    pub(super) fn admitted(&self, header: &BatchHeader, claim: Option<&Claim>, turn: Turn) {
+    pub(super) fn admitted(&self, header: &BatchHeader, claim: Option<&Claim>, order: AdmissionOrder) {
         let (id, notes) = (ProducerId::new(header.producer_id), &mut self.notes.borrow_mut().0);
-        match (claim, turn) {
+        match (claim, order) {
             (Some(Claim::Marker(marker)), _) if marker.moment().is_some() => {
                 notes.entry(id).or_default().note.marker = marker.moment().map(|moment| (self.leader_epoch(), moment));
             }
-            (Some(&Claim::Offsets(_, permit)), _) | (_, Turn::First(Some(permit))) => {
+            (Some(&Claim::Offsets(_, permit)), _) | (_, AdmissionOrder::First(Some(permit))) => {
                 let note = &mut notes.entry(id).or_default().note;
                 note.permit = note.permit.max(Some((permit.leader_epoch, permit.moment)));
             }
@@ -91,7 +91,7 @@ impl<D: Disk> Partition<D> {
         }
     }
 
-    /// Takes the next place in the line of a batch's producer; `None` if too many producers are remembered.
+    /// Joins the line of a batch's producer; `None` if too many producers are remembered.
     pub(super) fn line_up(&self, header: &BatchHeader) -> Option<Enter> {
         let (id, notes) = (ProducerId::new(header.producer_id), &mut self.notes.borrow_mut().0);
         if notes.len() >= 2 * self.log.producer_count().max(self.config().log.producers_max as usize) + STRANGERS_MAX

@@ -1,6 +1,6 @@
-//! Validates a batch for its partition: on the shard's thread, on one of the pool, or twice if it names a schema that is new here.
+//! Validates a batch for its partition: on the shard's thread, on a compute thread, or twice if it names a schema that is new here.
 //!
-//! Caller: `appending.rs`. `recode.rs` has the rules for the records.
+//! Callers: `appending.rs` and `waiting_batch.rs`. `recode.rs` has the rules for the records.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -10,22 +10,23 @@ use bytes::Bytes;
 use coreline_storage::AppendError;
 use coreline_storage::io::Disk;
 use coreline_wire::TopicPartition;
+use coreline_wire::error_code::ErrorCode;
 use coreline_wire::record::batch::{BatchHeader, Origin, RawBatch, ValidBatch};
 
 use super::append::{in_log, not_appended};
 use super::messages::{Appender, Produced};
 use super::recode::{self, ReadHere, Unread};
 use super::schema_check::{SchemaCheck, UNSURE};
+use super::waiting_batch::Arrival;
 use super::{Partition, PartitionConfig, PartitionManager};
-use crate::runtime::blocking::compute;
-use crate::runtime::task_queue::{self, Queue, Task};
+use crate::runtime::compute;
 use crate::time;
 
 /// State of a batch's validation.
 pub(super) enum Validation {
     Done(ValidBatch),
-    /// The validation runs on a thread of the pool.
-    Running(Task<Result<ValidBatch, Produced>>),
+    /// The rest takes too long for the shard's thread.
+    Long(Box<Unread>),
     /// The batch may name a schema that this node has not heard of yet. Its records are kept for a second validation.
     Unsure(Box<(Result<Validation, Produced>, Bytes, Instant)>),
 }
@@ -42,7 +43,7 @@ pub(super) fn leading<D: Disk>(
     partition.map_err(|code| Produced::failed(code, None))
 }
 
-/// Begins a validation. One that takes long continues on another thread.
+/// Begins a validation. One that takes long is left to [`end`].
 #[inline]
 pub(super) fn begin<D: Disk>(
     partitions: &PartitionManager<D>,
@@ -74,17 +75,23 @@ fn begin_with_schemas<D: Disk>(
     }
 }
 
-/// Waits for the end of a validation.
-pub(super) async fn end<D: Disk>(
-    partitions: &PartitionManager<D>,
-    id: TopicPartition,
-    validation: Validation,
-    appender: Appender,
-) -> Result<ValidBatch, Produced> {
+/// Brings a validation to its end.
+pub(super) async fn end<D: Disk>(arrival: Arrival<'_, D>, id: TopicPartition, validation: Validation) -> Result<ValidBatch, Produced> {
+    match validation {
+        Validation::Unsure(unsure) => Box::pin(settle(arrival, id, *unsure)).await,
+        begun => finish(arrival, begun).await,
+    }
+}
+
+async fn finish<D: Disk>(arrival: Arrival<'_, D>, validation: Validation) -> Result<ValidBatch, Produced> {
     match validation {
         Validation::Done(batch) => Ok(batch),
-        Validation::Running(validation) => validation.await,
-        Validation::Unsure(unsure) => Box::pin(settle(partitions, id, *unsure, appender)).await,
+        Validation::Long(unread) => {
+            // Only the wait for a thread has a limit. A batch that takes longer by itself could otherwise never be stored.
+            let thread = arrival.deadline().bound(compute::thread_for(arrival.sender.as_client())).await;
+            thread.ok_or_else(|| Produced::failed(ErrorCode::RequestTimedOut, None))?.run(move || unread.read()).await
+        }
+        Validation::Unsure(_) => Err(Produced::failed(UNSURE, None)),
     }
 }
 
@@ -94,16 +101,12 @@ fn schema_check<D: Disk>(partitions: &PartitionManager<D>, config: &PartitionCon
 
 /// Finishes a validation. After an unknown schema id it catches up with the controller, and validates again.
 async fn settle<D: Disk>(
-    partitions: &PartitionManager<D>,
+    arrival: Arrival<'_, D>,
     id: TopicPartition,
     (first, records, arrived): (Result<Validation, Produced>, Bytes, Instant),
-    appender: Appender,
 ) -> Result<ValidBatch, Produced> {
-    let finish = async |validation: Result<Validation, Produced>| match validation? {
-        Validation::Done(batch) => Ok(batch),
-        Validation::Running(validation) => validation.await,
-        Validation::Unsure(_) => Err(Produced::failed(UNSURE, None)),
-    };
+    let (partitions, appender) = (arrival.partitions, arrival.options.appender);
+    let finish = async |validation: Result<Validation, Produced>| finish(arrival, validation?).await;
     let again = async |is_current: bool| {
         let partition = leading(partitions, id, appender)?;
         let config = partition.config();
@@ -112,7 +115,7 @@ async fn settle<D: Disk>(
     };
     let is_unsure = |outcome: &Result<ValidBatch, Produced>| outcome.as_ref().is_err_and(|refused| refused.error == UNSURE);
     let mut outcome = finish(first).await;
-    // A batch before this one in the queue may have waited for the same schema.
+    // The schema may have come while the batch waited for a thread.
     if is_unsure(&outcome) {
         outcome = again(false).await;
     }
@@ -165,8 +168,6 @@ fn read<D: Disk>(
     let unread = Unread::new(batch, config, (Arc::clone(&partition.topic), partition.id.partition), now_ms).with_schemas(schemas);
     match unread.read_here() {
         ReadHere::Read(read) => read.map(Validation::Done).map_err(|refused| in_log(partition, refused)),
-        ReadHere::TakesLong(unread) => {
-            Ok(Validation::Running(task_queue::spawn(Queue::Produce, "validation", compute(move || unread.read()))))
-        }
+        ReadHere::TakesLong(unread) => Ok(Validation::Long(Box::new(unread))),
     }
 }

@@ -4,11 +4,15 @@ pub mod affinity;
 pub mod answer;
 pub mod context;
 pub(crate) mod handles;
+pub mod order;
 pub(crate) mod reply;
-pub mod turn;
+pub mod response_memory;
 
 pub use coreline_metadata::access::principal;
 
 pub use answer::{Begun, Chunk, FileSpan, HandlerResult, Outgoing, Response};
 pub use context::{ConnectionState, RequestContext, Track};
+/// The earlier name of [`order`].
+#[doc(hidden)]
+pub use order as turn;
 pub use principal::Principal;

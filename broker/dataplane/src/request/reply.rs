@@ -25,7 +25,7 @@ thread_local! {
     static SPARES: RefCell<Vec<Box<Reply>>> = const { RefCell::new(Vec::new()) };
 }
 
-/// See the head of the file. It is empty if the request has no response.
+/// The bytes of one response. It is empty if the request has none.
 #[derive(Debug)]
 pub(crate) struct Reply {
     /// Size prefix, header and fields.
@@ -33,6 +33,8 @@ pub(crate) struct Reply {
     /// What is sent from elsewhere, each with the number of field bytes before it.
     inserts: Vec<(usize, Chunk)>,
     inserted_bytes: usize,
+    /// Those of them that only this response keeps in memory, and that no other limit counts.
+    inserted_own_bytes: usize,
     /// The API, if the request counts in the metrics, and the time that it has taken so far.
     pub(crate) api: Option<ApiKey>,
     pub(crate) stamps: StageStamps,
@@ -46,13 +48,22 @@ impl Reply {
 
     #[cold]
     fn allocate() -> Box<Reply> {
-        Box::new(Reply { fields: Vec::new(), inserts: Vec::new(), inserted_bytes: 0, api: None, stamps: StageStamps::start(0) })
+        Box::new(Reply {
+            fields: Vec::new(),
+            inserts: Vec::new(),
+            inserted_bytes: 0,
+            inserted_own_bytes: 0,
+            api: None,
+            stamps: StageStamps::start(0),
+        })
     }
 
     pub(crate) fn of(outgoing: Outgoing) -> Box<Reply> {
         let mut reply = Reply::empty();
         reply.insert(Chunk::Bytes(outgoing.head));
         outgoing.chunks.into_iter().for_each(|chunk| reply.insert(chunk));
+        let own = reply.inserts.iter().filter(|(_, chunk)| matches!(chunk, Chunk::Bytes(_)));
+        reply.inserted_own_bytes = own.map(|(_, chunk)| chunk.len()).sum();
         if let Some((api, stamps)) = outgoing.request {
             reply.api = Some(api);
             reply.stamps = stamps;
@@ -107,6 +118,12 @@ impl Reply {
         self.fields.len() + self.inserted_bytes
     }
 
+    /// What it counts for `response_memory.rs`.
+    #[inline]
+    pub(crate) fn own_bytes(&self) -> usize {
+        self.fields.len() + self.inserted_own_bytes
+    }
+
     /// Passes on its bytes in order, until `take` refuses some or they are in a file. True if it has passed on all.
     #[inline]
     pub(crate) fn all_in_memory<'a>(&'a self, mut take: impl FnMut(&'a [u8]) -> bool) -> bool {
@@ -155,10 +172,13 @@ impl Reply {
     /// Leaves its memory to a later one.
     #[inline]
     pub(crate) fn recycle(mut self: Box<Self>) {
-        self.fields.clear();
-        self.inserts.clear();
-        self.inserted_bytes = 0;
-        self.api = None;
+        // Without `..`, so that a new field has to be named here. Stamps are read only with an API, and set with it.
+        let Reply { fields, inserts, inserted_bytes, inserted_own_bytes, api, stamps: _ } = &mut *self;
+        fields.clear();
+        inserts.clear();
+        *inserted_bytes = 0;
+        *inserted_own_bytes = 0;
+        *api = None;
         let is_small = self.fields.capacity() + self.inserts.capacity() * size_of::<(usize, Chunk)>() <= SPARE_LIST_BYTES;
         SPARES.with_borrow_mut(|spares| {
             if is_small && spares.len() < SPARES_MAX {

@@ -99,8 +99,8 @@ thread_local! {
     static WAITS_FOR_NODES: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Says that the request of the mesh that is running will only wait for other nodes from now on, so that it need not keep its credit. A
-/// node that hangs would otherwise stop all requests between two shards.
+/// Says that the request of the mesh that is running waits for other nodes or in a queue from now on, so that it need not keep its credit.
+/// A node that hangs, or one client's backlog, would otherwise stop all requests between two shards.
 pub fn waits_for_nodes() {
     WAITS_FOR_NODES.set(true);
 }

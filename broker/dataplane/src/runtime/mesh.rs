@@ -3,9 +3,9 @@
 //! One lane (a single-producer single-consumer ring) per ordered pair of shards carries requests, cancellations and responses. The requests
 //! of a lane start in the order in which they were sent: each runs up to its first wait before the next one starts, then they run
 //! concurrently. Dropping a call cancels its request. A caller needs a credit to open a request, so a shard queues at most its own credits
-//! plus the other shard's open requests, and responses never have to wait for space. A request that waits for other nodes may return its
-//! credit early (`credits::waits_for_nodes`); the limits of the connections bound their number. The cancellation of a long poll is not
-//! worth a wake-up of the other shard: it leaves with the next request.
+//! plus the other shard's open requests, and responses never have to wait for space. A request that waits for other nodes or in a
+//! queue may return its credit early (`credits::waits_for_nodes`); the limits of the connections bound their number. The cancellation of a
+//! long poll is not worth a wake-up of the other shard: it leaves with the next request.
 
 mod lane;
 

@@ -4,7 +4,9 @@
 pub mod blocking;
 pub mod busy;
 pub mod clock;
+pub mod compute;
 pub mod credits;
+pub(crate) mod fair_queue;
 pub mod gap;
 mod link;
 pub mod mesh;

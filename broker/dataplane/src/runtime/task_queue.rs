@@ -1,4 +1,4 @@
-//! The task queues of a shard with their CPU shares, and the ways to start tasks on them: at once, or when a request has to wait.
+//! The task queues of a shard with their CPU weights, and the ways to start tasks on them: at once, or when a request has to wait.
 //!
 //! Each poll of a task is counted for the watchdog. On other threads (in tests), tasks run on the executor's default queue.
 
@@ -36,13 +36,13 @@ pub enum Queue {
     Background,
 }
 
-/// Queues with their CPU shares on a busy shard: equal for all foreground queues, an eighth of that for background work.
+/// Queues with their CPU weights on a busy shard: equal for all foreground queues, an eighth of that for background work.
 const QUEUES: [(Queue, usize, &str); 4] =
     [(Queue::Net, 800, "net"), (Queue::Produce, 800, "produce"), (Queue::Fetch, 800, "fetch"), (Queue::Background, 100, "background")];
 
 impl Queue {
-    /// Its place in [`QUEUES`].
-    fn place(self) -> usize {
+    /// Its index in [`QUEUES`].
+    fn index(self) -> usize {
         QUEUES.iter().position(|(queue, ..)| *queue == self).unwrap_or(0)
     }
 }
@@ -69,7 +69,7 @@ pub fn create(pulse: Arc<Pulse>) -> io::Result<()> {
         stalls.poll_ends(began);
     });
     coreline_reactor::after_each_turn(super::gap::turned);
-    let handles = QUEUES.map(|(_, shares, name)| TaskQueue::new(shares, name));
+    let handles = QUEUES.map(|(_, weight, name)| TaskQueue::new(weight, name));
     LOCAL.with(|local| *local.borrow_mut() = Some(Local { handles, standing_by: Default::default(), pulse, stalls: Rc::default() }));
     Ok(())
 }
@@ -100,9 +100,9 @@ pub fn count(counter: Counter, n: u64) {
 
 /// Starts a task of this shard; its pauses are reported under `name`. Dropping the handle cancels it: keep it, or `detach` it.
 pub fn spawn<T: 'static>(queue: Queue, name: &'static str, future: impl Future<Output = T> + 'static) -> Task<T> {
-    let place = queue.place();
+    let index = queue.index();
     let local =
-        LOCAL.with(|local| local.borrow().as_ref().map(|local| (local.handles[place], Arc::clone(&local.pulse), Rc::clone(&local.stalls))));
+        LOCAL.with(|local| local.borrow().as_ref().map(|local| (local.handles[index], Arc::clone(&local.pulse), Rc::clone(&local.stalls))));
     match local {
         None => spawn_beside(name, future),
         Some((handle, pulse, stalls)) => {
@@ -124,8 +124,8 @@ pub(crate) struct Standby {
 
 impl Standby {
     pub(crate) fn on(queue: Queue) -> Standby {
-        let place = queue.place();
-        let reserve = |local: &Local| local.standing_by[place].take().unwrap_or_else(|| local.handles[place].reserve());
+        let index = queue.index();
+        let reserve = |local: &Local| local.standing_by[index].take().unwrap_or_else(|| local.handles[index].reserve());
         Standby { queue, reserved: LOCAL.with_borrow(|local| local.as_ref().map(reserve)) }
     }
 
@@ -150,7 +150,7 @@ impl Drop for Standby {
         let Some(reserved) = self.reserved.take() else { return };
         LOCAL.with_borrow(|local| {
             if let Some(local) = local {
-                local.standing_by[self.queue.place()].set(Some(reserved));
+                local.standing_by[self.queue.index()].set(Some(reserved));
             }
         });
     }

@@ -1,9 +1,11 @@
 //! `Logins`: checks the messages of SASL exchanges for one shard, against the users and tokens of the metadata and the keys of providers.
 //!
-//! PBKDF2 and signatures run on pool threads, one login at a time, so that strangers cannot take the threads that records need.
+//! PBKDF2 and signatures run on pool threads, one login at a time, so that strangers cannot take the threads that records need. The
+//! clients' addresses take turns.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,13 +26,16 @@ use crate::metadata::security_users::{Credential, ScramMechanism};
 use crate::random;
 use crate::request::Principal;
 use crate::runtime::blocking;
-use crate::runtime::credits::Credits;
+use crate::runtime::fair_queue::FairQueue;
 use crate::time;
 
-/// See the module documentation.
+/// The address of a client, if the caller knows it.
+type Origin = Option<IpAddr>;
+
+/// What a shard needs to check logins.
 pub struct Logins {
     providers: Arc<Providers>,
-    pool: Credits,
+    pool: FairQueue<Origin>,
     /// For each user the last password that fitted, as its HMAC under the stored key and `pepper`. A new credential makes it useless.
     checked: RefCell<BTreeMap<Box<str>, Secret>>,
     /// Random; `None` if the system gave no random numbers, and then no password is remembered.
@@ -64,12 +69,25 @@ impl From<&'static str> for Refusal {
 impl Logins {
     /// No password is remembered yet.
     pub fn new(providers: Arc<Providers>) -> Logins {
-        Logins { providers, pool: Credits::new(LOGIN_CHECKS_MAX), checked: RefCell::default(), pepper: random_bytes() }
+        let pool = FairQueue::new(LOGIN_CHECKS_MAX, LOGIN_CHECKS_MAX);
+        Logins { providers, pool, checked: RefCell::default(), pepper: random_bytes() }
     }
 
     /// Checks the next message of an exchange on this listener.
     pub async fn step(
         &self,
+        image: &MetadataImage,
+        listener: (&str, &Settings),
+        exchange: Exchange,
+        message: &[u8],
+    ) -> Result<Step, Refusal> {
+        self.step_from(None, image, listener, exchange, message).await
+    }
+
+    /// The same for a client at this address.
+    pub(crate) async fn step_from(
+        &self,
+        from: Origin,
         image: &MetadataImage,
         (listener, settings): (&str, &Settings),
         mut exchange: Exchange,
@@ -90,24 +108,25 @@ impl Logins {
             }
             (Mechanism::Scram(mechanism), Some(begun)) => {
                 let claimed = Some(begun.0.first.name.clone());
-                self.scram_proof(image, settings, mechanism, *begun, message).await.map_err(|reason| Refusal { claimed, reason })
+                self.scram_proof(from, image, settings, mechanism, *begun, message).await.map_err(|reason| Refusal { claimed, reason })
             }
             (Mechanism::Plain, _) => {
                 let (name, password) = sasl_messages::plain(message)?;
-                let identity = self.plain(image, name, password).await;
+                let identity = self.plain(from, image, name, password).await;
                 Ok(Step::Done(Vec::new(), identity.ok_or_else(|| Refusal { claimed: Some(name.to_owned()), reason: WRONG_PASSWORD })?))
             }
-            (Mechanism::OAuthBearer, _) => self.bearer(listener, message).await.map(|identity| Step::Done(Vec::new(), identity)),
+            (Mechanism::OAuthBearer, _) => self.bearer(from, listener, message).await.map(|identity| Step::Done(Vec::new(), identity)),
         }
     }
 
     /// The user with this name and password, if there is one.
     pub async fn check_password(&self, image: &MetadataImage, name: &str, password: &[u8]) -> Option<Principal> {
-        self.plain(image, name, Secret::new(password)).await.map(|identity| identity.principal)
+        self.plain(None, image, name, Secret::new(password)).await.map(|identity| identity.principal)
     }
 
     async fn scram_proof(
         &self,
+        from: Origin,
         image: &MetadataImage,
         settings: &Settings,
         mechanism: ScramMechanism,
@@ -128,7 +147,7 @@ impl Logins {
         const NO_TOKEN: &str = "no such token, or it has expired";
         let password = STANDARD.encode(TokenKey::of(settings, security).ok_or(NO_TOKEN)?.hmac(&name).expose());
         let derive = move || credentials::of_password(mechanism, password.as_bytes(), sent.salt.expose(), sent.iterations);
-        let last = challenge.verify(mechanism, &self.on_pool(derive).await, message)?;
+        let last = challenge.verify(mechanism, &self.on_pool_for(from, derive).await, message)?;
         let now_ms = time::now_ms();
         let token = security.tokens.get(name.as_str()).filter(|token| !token.is_expired(now_ms)).ok_or(NO_TOKEN)?;
         let valid_for = Some(Duration::from_millis(token.expires_ms.abs_diff(now_ms)));
@@ -137,14 +156,14 @@ impl Logins {
     }
 
     /// Does the same work for a user who does not exist. Credentials of two mechanisms may have different passwords: the first one counts.
-    async fn plain(&self, image: &MetadataImage, name: &str, password: Secret) -> Option<Identity> {
+    async fn plain(&self, from: Origin, image: &MetadataImage, name: &str, password: Secret) -> Option<Identity> {
         let user = image.security.users.get(name);
         let made_up = (ScramMechanism::Sha256, credentials::made_up(image, ScramMechanism::Sha256, name));
         let (mechanism, stored) = user.and_then(|user| user.credentials().next()).map_or(made_up, |(by, stored)| (by, stored.clone()));
         let mark = self.pepper.map(|pepper| Hash::Sha256.sign(&[&pepper, stored.stored_key.expose()].concat(), password.expose()));
         let is_remembered = || self.checked.borrow().get(name).zip(mark.as_ref()).is_some_and(|(known, mark)| known.matches(mark));
         if !is_remembered() {
-            let turn = self.turn().await;
+            let job = self.pool.start(from).await;
             // After a restart all clients of a user wait here together.
             if !is_remembered() {
                 let fits =
@@ -156,18 +175,18 @@ impl Logins {
                 }
                 checked.extend(mark.as_ref().map(|mark| (name.into(), Secret::new(mark))));
             }
-            drop(turn);
+            drop(job);
         }
         Some(Identity { principal: Principal::user(name), basis: Basis::User(user?.id), valid_for: None })
     }
 
-    async fn bearer(&self, listener: &str, message: &[u8]) -> Result<Identity, Refusal> {
+    async fn bearer(&self, from: Origin, listener: &str, message: &[u8]) -> Result<Identity, Refusal> {
         let (acts_as, token) = sasl_messages::bearer(message)?;
         // CVE-2026-110985: without keys nobody gets in.
         let provider = self.providers.of_listener(listener).ok_or("this listener has no keys for OAUTHBEARER")?;
         let check = || {
             let (provider, token, now_ms) = (Arc::clone(provider), token.to_owned(), time::now_ms());
-            self.on_pool(move || provider.check(&token, now_ms))
+            self.on_pool_for(from, move || provider.check(&token, now_ms))
         };
         let mut outcome = check().await;
         if outcome.as_ref().is_err_and(|reason| *reason == super::oauth_jwt::UNKNOWN_KEY) {
@@ -184,22 +203,12 @@ impl Logins {
 
     /// Runs work for a client on a pool thread, after that of earlier clients.
     pub async fn on_pool<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
-        let _turn = self.turn().await;
+        self.on_pool_for(None, work).await
+    }
+
+    async fn on_pool_for<T: Send + 'static>(&self, from: Origin, work: impl FnOnce() -> T + Send + 'static) -> T {
+        let _job = self.pool.start(from).await;
         blocking::compute(work).await
-    }
-
-    async fn turn(&self) -> Turn<'_> {
-        self.pool.take().await;
-        Turn(&self.pool)
-    }
-}
-
-/// The right to use a pool thread.
-struct Turn<'a>(&'a Credits);
-
-impl Drop for Turn<'_> {
-    fn drop(&mut self) {
-        self.0.give();
     }
 }
 

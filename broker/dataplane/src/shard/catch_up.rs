@@ -49,14 +49,14 @@ pub async fn for_request(shard: &Rc<Shard>) -> bool {
     wait(shard, ROUND_WITHIN, Duration::from_millis(250)).await
 }
 
-/// The same for a batch in the append queue, which holds up the shard's other appends: once the controller is overdue, it does not wait.
+/// The same for a batch, which holds up the answers of its connection: once the controller is overdue, it does not wait.
 pub fn for_appends(shard: &Rc<Shard>) -> CatchUpForAppend {
     let shard = Rc::downgrade(shard);
     Box::new(move |arrived| {
         let shard = shard.upgrade();
         Box::pin(async move {
             match shard {
-                // It shares the round of a batch before it in the queue.
+                // It shares the round of an earlier batch.
                 Some(shard) if shard.catch_up.current_at.get() > Some(arrived) => true,
                 Some(shard) => wait(&shard, Duration::from_millis(500), Duration::ZERO).await,
                 None => false,

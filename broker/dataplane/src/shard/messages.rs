@@ -148,7 +148,7 @@ impl MeshRequest for ShardRequest {
             ShardRequest::Group(request) if request.may_park() => Kind::Parked,
             ShardRequest::Transaction(_) | ShardRequest::Relay(..) => Kind::Parked,
             ShardRequest::Partition(PartitionRequest::FetchWatch { .. } | PartitionRequest::FetchNews { .. }) => Kind::Parked,
-            ShardRequest::Partition(PartitionRequest::Produce { .. }) => Kind::Append,
+            ShardRequest::Partition(PartitionRequest::Produce { .. } | PartitionRequest::ClientProduce(_)) => Kind::Append,
             ShardRequest::Connection(_) | ShardRequest::PassLog(_) => Kind::Ordinary,
             ShardRequest::Partition(PartitionRequest::Import { .. }) => Kind::Parked,
             // It waits for commit and publication, which may in turn wait for this shard.
@@ -166,7 +166,9 @@ impl MeshRequest for ShardRequest {
         match self {
             ShardRequest::Controller(_) | ShardRequest::Group(_) | ShardRequest::Publish(_) | ShardRequest::Quorum => Queue::Net,
             ShardRequest::Transaction(_) | ShardRequest::Relay(..) => Queue::Net,
-            ShardRequest::Partition(PartitionRequest::Produce { .. }) | ShardRequest::PassLog(_) => Queue::Produce,
+            ShardRequest::Partition(PartitionRequest::Produce { .. } | PartitionRequest::ClientProduce(_)) | ShardRequest::PassLog(_) => {
+                Queue::Produce
+            }
             ShardRequest::Partition(_) | ShardRequest::Share(_) => Queue::Fetch,
             ShardRequest::Connection(_) => Queue::Net,
             ShardRequest::Metrics | ShardRequest::Topics | ShardRequest::Ping => Queue::Background,

@@ -59,10 +59,12 @@ use crate::fetch_session::SessionCache;
 use crate::metadata::{ConfigResource, ConfigResourceKind, MetadataDelta, MetadataImage, Publication};
 use crate::metrics::{Counter, Gauge, ShardMetrics, ShardSnapshot};
 use crate::partition::owners::Owners;
+use crate::partition::refused::RefusedBatches;
 use crate::partition::serve::Partitions;
 use crate::purgatory::Watermark;
 use crate::quota::ShardQuotas;
 use crate::random;
+use crate::request::response_memory::ResponseMemory;
 use crate::request::{Begun, RequestContext};
 use crate::runtime::placement::Layout;
 use crate::runtime::watchdog::Pulse;
@@ -113,6 +115,10 @@ pub struct Shard {
     pub authorizer: RefCell<Rc<Authorizer>>,
     /// The partitions that this shard owns.
     pub partitions: Rc<dyn Partitions<ShardReply>>,
+    /// The node's recent refusals of idempotent producers.
+    pub refused_batches: Arc<RefusedBatches>,
+    /// The memory of responses that clients have not read yet.
+    pub unread_responses: Rc<ResponseMemory>,
     /// Client of the controller.
     pub controller: ControllerClient,
     /// Those who wait until the image is as new as the controller's.

@@ -54,7 +54,7 @@ impl Request {
 impl Reader {
     /// Starts a Fetch request.
     #[inline(always)]
-    pub(super) fn start_fetch(&mut self, slot: Slot, ctx: RequestContext, body: Bytes, memory: HeldMemory) -> Result<(), Closing> {
+    pub(super) fn start_fetch(&mut self, slot: Slot, ctx: RequestContext, body: Bytes, mut memory: HeldMemory) -> Result<(), Closing> {
         let (shard, connection) = (&self.shard, &self.connection);
         let mut place = self.fetcher.get_or_insert_with(|| Fetcher::start(shard, connection)).place.borrow_mut();
         let Place { waiting, waker, parking } = &mut *place;
@@ -67,6 +67,7 @@ impl Reader {
         let refused = match polled {
             Poll::Pending => {
                 parking.wake_by(fetching.deadline_us(), waker);
+                memory.park_whole();
                 *waiting = Some(Request { fetching, slot, ctx, _memory: memory });
                 return Ok(());
             }
@@ -113,12 +114,13 @@ impl Place {
             return false;
         };
         let request = self.waiting.take().expect("it was just polled");
+        let slot = request.slot;
         let refused = match result {
             Ok(()) => request.respond(connection),
             Err(error) => Err((request.ctx, error)),
         };
         if let Err((ctx, error)) = refused {
-            connection.fail(&ctx, error);
+            connection.fail(slot, &ctx, error);
         }
         true
     }

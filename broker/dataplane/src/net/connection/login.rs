@@ -21,8 +21,8 @@ use crate::dispatch::{self, Route};
 use crate::error::HandlerError;
 use crate::handler::codec;
 use crate::metrics::Counter;
+use crate::request::order::RequestKind;
 use crate::request::reply::Reply;
-use crate::request::turn::RequestKind;
 use crate::request::{Outgoing, RequestContext};
 use crate::runtime::clock;
 use crate::runtime::parked::parked;
@@ -129,7 +129,7 @@ impl Reader {
     async fn step(&self, state: &RefCell<SaslState>, exchange: Exchange, message: &[u8]) -> Option<(Vec<u8>, Option<Duration>)> {
         let (began, mechanism, image, settings) = (time::now(), exchange.mechanism, self.shard.image(), self.settings());
         let Connection { state: known, stranger, .. } = &*self.connection;
-        let checking = self.shard.logins.step(&image, (&*known.listener, settings), exchange, message);
+        let checking = self.shard.logins.step_from(Some(known.peer.ip()), &image, (&*known.listener, settings), exchange, message);
         let (bytes, identity) = match stranger.excused(parked(Arc::clone(&self.shard.pulse), checking)).await {
             Err(refusal) => return self.refuse(mechanism, &refusal, began).await,
             Ok(Step::Done(bytes, identity)) => (bytes, identity),

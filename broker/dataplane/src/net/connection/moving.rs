@@ -18,7 +18,7 @@ use crate::limits;
 use crate::metrics::Counter;
 use crate::net::accept::Net;
 use crate::net::operator;
-use crate::net::quota::ConnectionPlace;
+use crate::net::quota::ConnectionPermit;
 use crate::net::receive_buffer::ReceiveBuffer;
 use crate::net::strangers::Stranger;
 use crate::net::tls::Session;
@@ -55,7 +55,7 @@ struct Moving {
     state: MovingState,
     sasl: Option<SaslState>,
     sessions: MovingSessions,
-    place: ConnectionPlace,
+    permit: ConnectionPermit,
     muted_until: Option<Instant>,
 }
 
@@ -120,7 +120,7 @@ pub(super) async fn depart(reader: Reader, Departure { to, socket }: Departure, 
         clock::sleep(Duration::from_millis(1)).await;
     }
     let Some(connection) = Rc::into_inner(connection).filter(|connection| !connection.is_closing()) else { return };
-    let Some(place) = connection.place.take() else { return };
+    let Some(permit) = connection.permit.take() else { return };
     assert!(connection.pipeline.borrow().is_empty(), "a connection moves with {} requests in flight", connection.in_flight());
     let moving = Moving {
         socket,
@@ -129,7 +129,7 @@ pub(super) async fn depart(reader: Reader, Departure { to, socket }: Departure, 
         state: connection.state.depart(),
         sasl: connection.login.map(|login| login.state.take()),
         sessions: shard.sessions.borrow_mut().depart(connection.state.id),
-        place,
+        permit,
         muted_until: connection.muted_until.get(),
     };
     // If that shard is gone, the broker is stopping, and the socket closes.
@@ -138,14 +138,14 @@ pub(super) async fn depart(reader: Reader, Departure { to, socket }: Departure, 
 
 /// Goes on with a connection that another shard has handed over.
 pub(in crate::net) fn arrive(shard: Rc<Shard>, net: Rc<Net>, moving: Box<dyn Any + Send>) {
-    let Moving { socket, tls, buffer, state, sasl, sessions, place, muted_until } = *moving.downcast().expect("only `depart` sends it");
+    let Moving { socket, tls, buffer, state, sasl, sessions, permit, muted_until } = *moving.downcast().expect("only `depart` sends it");
     let serve = async move {
         // A drain that has begun does not know this connection. It has no request to finish.
         if shard.lifecycle.phase() >= Phase::Draining {
             return;
         }
         let transport = tls.into_iter().fold(Transport::plain(socket), Transport::with_tls);
-        let connection = Connection::new(&shard, &net, transport, state.arrive(), place, Stranger::known());
+        let connection = Connection::new(&shard, &net, transport, state.arrive(), permit, Stranger::known());
         connection.muted_until.set(muted_until);
         if let (Some(login), Some(sasl)) = (&connection.login, sasl) {
             login.state.replace(sasl);

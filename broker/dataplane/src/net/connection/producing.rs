@@ -30,8 +30,8 @@ use crate::shard::Shard;
 /// What a request needs beside its context. A shard keeps those of ended requests for the next ones.
 pub(in crate::net) struct Entry {
     producing: Producing,
-    news: Arc<News>,
-    /// Wakes `news`.
+    flag: Arc<WakeFlag>,
+    /// Wakes `flag`.
     waker: Waker,
 }
 
@@ -40,22 +40,23 @@ pub(super) struct Request {
     entry: Box<Entry>,
     slot: Slot,
     ctx: RequestContext,
-    _memory: HeldMemory,
+    memory: HeldMemory,
 }
 
+/// Says which entry of the table a wake-up was for.
 #[derive(Default)]
-struct News {
-    has_come: AtomicBool,
+struct WakeFlag {
+    is_set: AtomicBool,
     task: AtomicWaker,
 }
 
-impl Wake for News {
+impl Wake for WakeFlag {
     fn wake(self: Arc<Self>) {
         self.wake_by_ref();
     }
 
     fn wake_by_ref(self: &Arc<Self>) {
-        self.has_come.store(true, Ordering::SeqCst);
+        self.is_set.store(true, Ordering::SeqCst);
         self.task.wake();
     }
 }
@@ -69,7 +70,7 @@ pub(super) struct Waiting {
 #[derive(Default)]
 struct Table {
     requests: VecDeque<Request>,
-    /// That of the task, from its first poll on.
+    /// The waker of the table's task, from its first poll on.
     waker: Option<Waker>,
     alarm: Alarm,
 }
@@ -78,15 +79,39 @@ impl Request {
     /// Goes on until it has to wait for news.
     #[inline]
     fn advance(&mut self, shard: &Shard, connection: &Connection) -> Poll<Result<(), HandlerError>> {
-        let Entry { producing, news, waker } = &mut *self.entry;
-        news.has_come.store(false, Ordering::SeqCst);
+        let Entry { producing, flag, waker } = &mut *self.entry;
+        flag.is_set.store(false, Ordering::SeqCst);
         connection.step(&self.ctx, || producing.poll(shard, &self.ctx, &mut Context::from_waker(waker)))
+    }
+
+    /// Gives back the memory of its frame as soon as it only waits for acknowledgements.
+    #[inline]
+    fn free_memory(&mut self) {
+        if let Some(needed_bytes) = self.entry.producing.bytes_without_records() {
+            self.memory.park(needed_bytes);
+        }
+    }
+
+    /// Charges the time that it has taken so far, and mutes the connection if a quota is used up. Returns the throttle time.
+    #[inline]
+    fn charge(&self, connection: &Connection) -> u64 {
+        if !connection.quotas.active() {
+            return 0;
+        }
+        let worked_ns = self.ctx.track.take_worked_ns();
+        // Without a response to carry a throttle time, the time is not counted, as in Kafka.
+        if worked_ns > 0 && self.entry.producing.is_answered() {
+            let throttle_ms = connection.quotas.worked(self.ctx.quota_client(), worked_ns);
+            self.ctx.track.throttle(throttle_ms);
+            connection.mute(throttle_ms);
+        }
+        self.ctx.track.throttle_ms()
     }
 
     /// Has the table's task woken by its news, also by those that have come already.
     fn wake_with(&self, waker: &Waker) {
-        self.entry.news.task.register(waker);
-        if self.entry.news.has_come.load(Ordering::SeqCst) {
+        self.entry.flag.task.register(waker);
+        if self.entry.flag.is_set.load(Ordering::SeqCst) {
             waker.wake_by_ref();
         }
     }
@@ -94,12 +119,11 @@ impl Request {
     /// Puts the response of a request that is ready into its slot.
     #[inline]
     fn respond(&mut self, shard: &Shard, connection: &Connection) -> Result<(), HandlerError> {
-        let (ctx, producing) = (&self.ctx, &mut self.entry.producing);
-        if !producing.is_answered() {
-            // There is no response to carry a throttle time, so the time is not counted, as in Kafka.
-            ctx.track.take_worked_ns();
+        let throttle_ms = self.charge(connection);
+        if throttle_ms > 0 {
+            self.ctx.stamp(|stamps| stamps.throttle(throttle_ms));
         }
-        connection.finish(self.slot, producing.reply(shard, ctx, connection.charge(ctx))?);
+        connection.finish(self.slot, self.entry.producing.reply(shard, &self.ctx, throttle_ms)?);
         Ok(())
     }
 
@@ -127,14 +151,16 @@ impl Reader {
         let shard = &*self.shard;
         let spare = self.net.spare_entries.borrow_mut().pop();
         let entry = spare.unwrap_or_else(|| {
-            let news = Arc::<News>::default();
-            Box::new(Entry { producing: Producing::new(shard), waker: Waker::from(Arc::clone(&news)), news })
+            let flag = Arc::<WakeFlag>::default();
+            Box::new(Entry { producing: Producing::new(shard), waker: Waker::from(Arc::clone(&flag)), flag })
         });
-        let mut request = Request { entry, slot, ctx, _memory: memory };
-        let (Entry { producing, news, waker }, ctx) = (&mut *request.entry, &request.ctx);
-        news.has_come.store(false, Ordering::SeqCst);
+        let mut request = Request { entry, slot, ctx, memory };
+        let (Entry { producing, flag, waker }, ctx) = (&mut *request.entry, &request.ctx);
+        flag.is_set.store(false, Ordering::SeqCst);
         let polled = self.connection.step(ctx, || {
-            producing.decode(shard, ctx, body)?;
+            producing.decode(shard, ctx, body, shard.count > 1 && self.memory.is_short())?;
+            // The quota of bytes is charged by now. No further request starts before it allows that.
+            self.connection.mute(ctx.track.throttle_ms());
             producing.poll(shard, ctx, &mut Context::from_waker(waker))
         });
         if polled.is_pending() && !request.entry.producing.is_in_order() {
@@ -160,6 +186,8 @@ impl Reader {
     #[inline(always)]
     fn go_on(&mut self, mut request: Request, polled: Poll<Result<(), HandlerError>>) -> Result<(), Closing> {
         let Poll::Ready(result) = polled else {
+            request.charge(&self.connection);
+            request.free_memory();
             self.waiting.get_or_insert_with(|| Waiting::start(&self.shard, &self.net, &self.connection)).add(request);
             return Ok(());
         };
@@ -191,7 +219,7 @@ impl Waiting {
                 request.wake_with(waker);
                 alarm.wake_by(request.entry.producing.deadline_us(), waker);
             }
-            None => request.entry.news.has_come.store(true, Ordering::SeqCst),
+            None => request.entry.flag.is_set.store(true, Ordering::SeqCst),
         }
         requests.push_back(request);
     }
@@ -208,18 +236,19 @@ impl Table {
         self.waker.get_or_insert_with(|| waker.clone()).clone_from(waker);
         let (now_us, mut earliest_us, mut at) = (busy::resumed_us(), u64::MAX, 0);
         while let Some(request) = self.requests.get_mut(at) {
-            if request.entry.news.has_come.load(Ordering::SeqCst) || request.entry.producing.deadline_us() <= now_us {
+            if request.entry.flag.is_set.load(Ordering::SeqCst) || request.entry.producing.deadline_us() <= now_us {
                 if let Poll::Ready(result) = request.advance(shard, connection) {
                     let mut request = self.requests.remove(at).expect("it was just polled");
                     match result.and_then(|()| request.respond(shard, connection)) {
                         Ok(()) => request.end(net),
-                        Err(error) => connection.fail(&request.ctx, error),
+                        Err(error) => connection.fail(request.slot, &request.ctx, error),
                     }
                     if at < self.requests.len() && stall::is_turn_used_up() {
                         return waker.wake_by_ref();
                     }
                     continue;
                 }
+                request.free_memory();
                 request.wake_with(waker);
             }
             earliest_us = earliest_us.min(request.entry.producing.deadline_us());

@@ -19,8 +19,8 @@ use crate::metrics::Counter;
 use crate::net::pipeline::Slot;
 use crate::net::request_memory::HeldMemory;
 use crate::net::throttle;
+use crate::request::order::RequestKind;
 use crate::request::reply::Reply;
-use crate::request::turn::RequestKind;
 use crate::request::{Begun, RequestContext, Track};
 use crate::runtime::task_queue::Standby;
 use crate::runtime::{busy, stall, work};
@@ -37,7 +37,7 @@ impl Reader {
         if header.len > limits::REQUEST_HEADER_BYTES_MAX {
             return Err(Closing::Fault { request: None, reason: format!("a request header of {} bytes", { header.len }) });
         }
-        let client_id = header.client_id.map(|place| &frame[place]);
+        let client_id = header.client_id.map(|range| &frame[range]);
         if self.client_id.as_deref().map(str::as_bytes) != client_id {
             self.rename_client(client_id);
         }
@@ -86,7 +86,7 @@ impl Reader {
 
     /// Starts a request. Its ordered part is complete, unless it is returned for [`Reader::order_produce`].
     pub(super) fn start(&mut self, kind: RequestKind, mut frame: Bytes) -> Result<Option<Box<Request>>, Closing> {
-        let held = self.net.memory.hold(frame.len());
+        let held = self.memory.hold(frame.len());
         let ctx = self.context(&mut frame)?;
         let slot = self.connection.pipeline.borrow_mut().start(kind);
         let api = match dispatch::route(&ctx) {
@@ -106,7 +106,7 @@ impl Reader {
     }
 
     #[inline(never)]
-    fn start_other(&mut self, api: ApiKey, slot: Slot, ctx: RequestContext, body: Bytes, held: HeldMemory) -> Result<(), Closing> {
+    fn start_other(&mut self, api: ApiKey, slot: Slot, ctx: RequestContext, body: Bytes, mut held: HeldMemory) -> Result<(), Closing> {
         let timed = self.shard.quotas.times_requests();
         let charging = timed.then(|| work::Charging::begin(Rc::clone(&ctx.track) as _));
         let begun = catch_unwind(AssertUnwindSafe(|| dispatch::begin_unordered(&self.shard, api, ctx.clone(), body)));
@@ -119,7 +119,7 @@ impl Reader {
                 return Ok(());
             }
             Ok(Begun::Pending(future)) => future,
-            Err(panic) => return Err(self.panicked(&ctx, &*panic)),
+            Err(panic) => return Err(self.panicked(slot, &ctx, &*panic)),
         };
         // Poll it once here: most requests never wait, so they need no task.
         let mut future = AssertUnwindSafe(future).catch_unwind();
@@ -127,19 +127,20 @@ impl Reader {
         match standby.poll(&mut future) {
             Poll::Ready(Ok(Err(HandlerError::Close(reason)))) => return Err(self.unanswerable(slot, &ctx, reason)),
             Poll::Ready(Ok(result)) => self.connection.conclude(slot, &ctx, result),
-            Poll::Ready(Err(panic)) => return Err(self.panicked(&ctx, &*panic)),
+            Poll::Ready(Err(panic)) => return Err(self.panicked(slot, &ctx, &*panic)),
             Poll::Pending => {
+                match api {
+                    // The coordinator has what they carried, and keeps it as the state of the group.
+                    ApiKey::JoinGroup | ApiKey::SyncGroup => held.park(0),
+                    _ => held.park_whole(),
+                }
                 let connection = Rc::clone(&self.connection);
-                let net = Rc::clone(&self.net);
                 let task = standby.take_over(api.spec().name, async move {
-                    match future.await {
-                        Ok(result) => connection.conclude(slot, &ctx, result),
-                        Err(panic) => {
-                            net.metrics.inc(Counter::HandlerPanics);
-                            let reason = format!("panic: {}", panic_text(&*panic));
-                            connection.close(Closing::Fault { request: Some(dispatch::describe(&ctx)), reason });
-                        }
-                    }
+                    let result = future.await.unwrap_or_else(|panic| {
+                        connection.metrics.inc(Counter::HandlerPanics);
+                        Err(HandlerError::close(format!("panic: {}", panic_text(&*panic))))
+                    });
+                    connection.conclude(slot, &ctx, result);
                     drop(held);
                     connection.send_after_wait();
                 });
@@ -154,7 +155,7 @@ impl Reader {
     pub(super) fn refuse_request(&self, slot: Slot, ctx: &RequestContext, error: HandlerError) -> Result<(), Closing> {
         match error {
             HandlerError::Close(reason) => return Err(self.unanswerable(slot, ctx, reason)),
-            error => self.connection.fail(ctx, error),
+            error => self.connection.fail(slot, ctx, error),
         }
         Ok(())
     }
@@ -165,8 +166,8 @@ impl Reader {
         Closing::Fault { request: Some(dispatch::describe(ctx)), reason }
     }
 
-    pub(super) fn panicked(&self, ctx: &RequestContext, panic: &(dyn std::any::Any + Send)) -> Closing {
+    fn panicked(&self, slot: Slot, ctx: &RequestContext, panic: &(dyn std::any::Any + Send)) -> Closing {
         self.net.metrics.inc(Counter::HandlerPanics);
-        Closing::Fault { request: Some(dispatch::describe(ctx)), reason: format!("panic: {}", panic_text(panic)) }
+        self.unanswerable(slot, ctx, format!("panic: {}", panic_text(panic)))
     }
 }

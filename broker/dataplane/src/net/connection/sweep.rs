@@ -70,10 +70,21 @@ impl Connection {
 
     /// While producers wait for the memory of responses: closes the connection if its client has stopped reading.
     pub fn take_back_responses(&self, now: Instant) {
+        self.close_if_unread(now, "producers need the memory (tail.memory.bytes)");
+    }
+
+    /// The same while unread responses without records exceed their limit.
+    pub(in crate::net) fn take_back_long_responses(&self, now: Instant) {
+        // Otherwise they wait for an earlier request, not for the client.
+        if self.unread_responses.exceed_allowance() && self.is_sending.get() {
+            self.close_if_unread(now, "other clients need the memory (request.memory.bytes)");
+        }
+    }
+
+    fn close_if_unread(&self, now: Instant, need: &str) {
         let (bytes, seconds) = (self.pipeline.borrow().pending_bytes(), now.saturating_duration_since(self.active_at()).as_secs());
         if bytes > 0 && seconds >= limits::UNREAD_SECONDS {
-            let reason =
-                format!("{bytes} bytes of responses were not read for {seconds} s, and producers need the memory (tail.memory.bytes)");
+            let reason = format!("{bytes} bytes of responses were not read for {seconds} s, and {need}");
             self.close(Closing::Fault { request: None, reason });
         }
     }
@@ -85,15 +96,15 @@ impl Connection {
         if awaited_many || bytes > 1 { self.transport.wake_from(bytes) } else { Ok(()) }
     }
 
-    /// Checks a request that waits for its turn. Until then the connection is not read, so nothing else detects that the client has closed
-    /// it, and the request keeps its memory.
+    /// Checks a request that waits for earlier ones. Meanwhile the connection is not read, so nothing else detects that the client has
+    /// closed it, and the request keeps its memory.
     fn sweep_held_up(&self, now: Instant) {
         let Some((since, bytes)) = self.progress.held_up.get() else { return };
         if now.saturating_duration_since(since).as_secs() < limits::HELD_UP_SECONDS {
             return;
         }
         if self.transport.is_closed_by_peer() {
-            self.close(Closing::Peer);
+            self.lose_client();
         } else if bytes > limits::HELD_UP_BYTES_MAX {
             let reason = format!("a request of {bytes} bytes waited {} s for the answers before it", limits::HELD_UP_SECONDS);
             self.close(Closing::Fault { request: None, reason });

@@ -25,7 +25,7 @@ use crate::spare::BoxedFuture;
 use crate::stage::{LONG_WAIT_US, Stage};
 use crate::time::monotonic_us;
 
-/// That of one connection.
+/// The state of one connection's sending side.
 #[derive(Default)]
 pub(super) struct Writer {
     sending: RefCell<Sending>,
@@ -39,6 +39,8 @@ struct Sending {
     #[allow(clippy::vec_box, reason = "a reply is large, and keeps its box")]
     replies: Vec<Box<Reply>>,
     bytes: usize,
+    /// What they count as unread responses.
+    own_bytes: usize,
     /// Empty; keeps its memory for those that take several steps.
     parts: VecDeque<Chunk>,
     state: State,
@@ -178,7 +180,13 @@ impl Connection {
         self.is_sending.set(true);
         sending.bytes = 0;
         let resumed_us = busy::resumed_us();
-        while let Some(mut reply) = { self.pipeline.borrow_mut().take_ready() } {
+        let pipeline = &mut *self.pipeline.borrow_mut();
+        while let (slot, Some(mut reply)) = (pipeline.front_slot(), pipeline.take_ready()) {
+            sending.own_bytes += reply.own_bytes();
+            if !self.ending.is_sent(slot) {
+                pipeline.sent(reply.len());
+                continue;
+            }
             if let Some(api) = reply.api {
                 if resumed_us >= reply.stamps.last_us() + LONG_WAIT_US {
                     busy::mark(&mut reply.stamps, Stage::OrderWait, resumed_us);
@@ -221,18 +229,31 @@ impl Connection {
             }
             reply.recycle();
         }
+        self.unread_responses.remove(std::mem::take(&mut sending.own_bytes));
         self.is_sending.set(false);
         // A request without a response frees its slot too.
         self.room.wake();
-        sending.state = if result.is_ok() { State::Idle } else { State::Ended };
+        sending.state = State::Idle;
         match result {
-            Err(error) if is_gone(&error) => self.close(Closing::Peer),
-            Err(error) => self.close(Closing::Fault { request: None, reason: format!("sending an answer: {error}") }),
+            Err(error) => self.end_after_error(sending, &error),
             Ok(()) if self.transport.is_spent() && !self.draining.get() => {
                 tracing::info!(peer = %self.state.peer, "closing a connection after its answers, because TLS 1.2 or the kernel cannot change its key");
                 self.drain();
             }
             Ok(()) => {}
+        }
+    }
+
+    #[cold]
+    fn end_after_error(&self, sending: &mut Sending, error: &io::Error) {
+        if is_gone(error) && !self.is_closing() {
+            // The writer goes on and drops the responses, which frees their slots for the requests that have arrived.
+            sending.parts.clear();
+            self.pipeline.borrow_mut().give_up_taken(|reply| reply.len());
+            self.lose_client();
+        } else {
+            sending.state = State::Ended;
+            self.close(Closing::Fault { request: None, reason: format!("sending an answer: {error}") });
         }
     }
 }

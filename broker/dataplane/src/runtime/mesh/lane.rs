@@ -132,7 +132,7 @@ impl<Q: MeshRequest, R: Send + 'static> Lane<Q, R> {
         Ok(id)
     }
 
-    /// Queues a message after all earlier ones. Never waits, see the head of the file.
+    /// Queues a message after all earlier ones. Never waits: the credits bound the overflow.
     fn post(&self, message: Envelope<Q, R>) {
         if self.gone.get() {
             return;

@@ -59,7 +59,7 @@ subject! {
     cpus: Option<String> = "cpus" => Spec::unset().check(budget::check_cpus);
     /// Memory of the process; 0 takes that of the host or the cgroup. Defaults per shard are lowered to fit it. Coreline's own.
     process_memory_bytes: i64 = "process.memory.bytes" => Spec::new("0").at_least(0).unit(Unit::Bytes);
-    /// Memory per shard for requests in flight, and as much for those that are arriving. At the limit clients wait. Coreline's own.
+    /// Memory per shard for requests in flight; as much for arriving ones and unread responses. At the limit clients wait. Coreline's own.
     request_memory_bytes: i64 = "request.memory.bytes" => Spec::new("536870912").at_least(1024 * 1024).unit(Unit::Bytes);
     /// Rack of this broker, as clients see it in metadata.
     broker_rack: Option<String> = "broker.rack" => Spec::unset();

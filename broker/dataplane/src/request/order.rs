@@ -1,4 +1,4 @@
-//! Decides which requests of a connection may run at the same time.
+//! The order of requests: decides which requests of a connection may run at the same time.
 //!
 //! Kafka starts a request only when the previous one is answered, and clients rely on this: an answer never shows an older state than the
 //! answers before it. Requests wait here in the same way, with two exceptions that keep this guarantee. Appends overlap each other, and an
@@ -35,6 +35,16 @@ impl Unanswered {
     /// Whether one of them waits for other clients.
     pub fn has_long_poll(self) -> bool {
         self.long_polls > 0
+    }
+
+    /// Whether one of them does work, and waits for no other client.
+    pub(crate) fn has_work(self) -> bool {
+        self.all > self.long_polls
+    }
+
+    /// Whether one of them appends records.
+    pub(crate) fn has_append(self) -> bool {
+        self.all > self.long_polls + self.other
     }
 
     /// Counts a request that starts.
