@@ -111,7 +111,7 @@ impl Fetching {
     #[cold]
     fn new(shard: &Shard) -> Box<Fetching> {
         Box::new(Fetching {
-            subscription: Subscription::new(shard.id, Rc::clone(&shard.consumers)),
+            subscription: Subscription::new(shard.id, shard.consumers.enter()),
             own_watch: Rc::clone(&shard.partitions).own_watch(),
             step: Step::Asking,
             at: 0,

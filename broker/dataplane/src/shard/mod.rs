@@ -1,12 +1,16 @@
 //! A shard: everything that one core owns, such as its partitions, connections, metrics and its end of the mesh.
 //!
 //! Always held as `Rc<Shard>` on the shard's own thread. Other shards are reached by messages, never by pointer.
+//!
+//! Invariant: [`Shard::metadata_generation`] rises in the same turn in which `image`, `authorizer` or `config` is replaced. Connections
+//! keep what they derive from those three for as long as it stays the same.
 
 pub mod activity;
 pub mod ask;
 pub mod attendance;
 pub mod catch_up;
 pub mod commit_pause;
+pub mod consumers;
 pub mod cordon;
 pub mod defaults;
 pub mod deposed;
@@ -113,6 +117,11 @@ pub struct Shard {
     pub image: RefCell<Arc<MetadataImage>>,
     /// Decides what clients may do; replaced with the image.
     pub authorizer: RefCell<Rc<Authorizer>>,
+    /// Counts the publications and reloads that this shard has applied. Numbers of different shards cannot be compared.
+    ///
+    /// Until it changes, a connection reuses ACL verdicts, topic ids, partition counts and owner shards (`request/handles.rs`,
+    /// `handler/fetch/subscription.rs`). Whatever changes one of those must call `begin_generation`.
+    pub metadata_generation: Cell<u64>,
     /// The partitions that this shard owns.
     pub partitions: Rc<dyn Partitions<ShardReply>>,
     /// The node's recent refusals of idempotent producers.
@@ -143,8 +152,8 @@ pub struct Shard {
     pub telemetry: Arc<TelemetryStore>,
     /// Number of changes to the client metrics subscriptions; the same on all shards.
     pub telemetry_version: Cell<u64>,
-    /// Each connection that keeps watches between its fetches holds a clone.
-    pub consumers: Rc<()>,
+    /// The number of its connections that have a subscription.
+    pub consumers: Rc<consumers::ConsumerCount>,
     /// Fetch sessions of its connections.
     pub sessions: RefCell<SessionCache>,
     /// Producer ids that this shard can still assign.
@@ -192,7 +201,10 @@ impl Shard {
         }
     }
 
-    fn renew_authorizer(&self) {
+    /// Call after `image` or `config` was replaced, before any wait: requests must not see new metadata under the old generation.
+    fn begin_generation(&self) {
+        // Also if no ACL has changed, because connections keep more than verdicts.
+        self.metadata_generation.set(self.metadata_generation.get() + 1);
         self.authorizer.replace(Rc::new(Authorizer::new(Arc::new(Policy::of(&self.config)), &self.image())));
         schema_view::follow(self);
     }
@@ -227,7 +239,7 @@ impl Shard {
             self.limit_groups();
             self.settings_changes.advance(self.settings_changes.get() + 1);
         }
-        self.renew_authorizer();
+        self.begin_generation();
         share::follow(self, publication);
         if let Some(groups) = &self.coordinator {
             groups.follow(publication, self.node_id());
@@ -242,7 +254,7 @@ impl Shard {
     /// Applies a reloaded configuration: its dynamic settings take effect for all partitions and connections.
     pub async fn reconfigure(&self, config: &'static Config) -> Result<(), StorageError> {
         self.config.replace(config);
-        self.renew_authorizer();
+        self.begin_generation();
         let delta = MetadataDelta { configs_changed: [ConfigResource::broker_default()].into(), ..MetadataDelta::default() };
         loop {
             let image = self.image();

@@ -1,7 +1,6 @@
 //! Brings a connection's subscription to what a fetch asks for, and finds the partitions that the fetch has to read.
 
 use std::ops::Range;
-use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
@@ -131,13 +130,13 @@ impl Fetching {
         // Who asks for little gains nothing from large reads, unless the bytes pass through memory anyway.
         let reads_much = ctx.connection.copies_files || request.max_bytes >= DIRECT_FETCH_BYTES_MIN;
         let reader = if reads_much { Reader::Copying } else { Reader::Sendfile };
-        let (basis, authorizer) = (&mut self.subscription.basis, shard.authorizer.borrow());
-        let is_same = basis.authorizer.as_ptr() == Rc::as_ptr(&authorizer)
+        let (basis, metadata_generation) = (&mut self.subscription.basis, shard.metadata_generation.get());
+        let is_same = basis.metadata_generation == metadata_generation
             && (basis.is_follower, basis.committed_only, basis.reader) == (is_follower, committed_only, reader)
             && (request.rack_id.as_bytes().is_empty() && basis.rack.is_empty() || request.rack_id == *basis.rack);
         if !is_same {
             let rack = request.rack_id.as_str().to_owned();
-            *basis = Basis { authorizer: Rc::downgrade(&authorizer), rack, is_follower, committed_only, reader };
+            *basis = Basis { metadata_generation, rack, is_follower, committed_only, reader };
         }
         self.asked.body = Some(body);
         self.asked.by_id = ctx.api_version >= TOPIC_ID_VERSION_MIN;

@@ -127,7 +127,7 @@ impl Gathering {
 /// Whether a watch gets its credit of the mesh at once, and may keep it between fetches.
 #[inline]
 pub(super) fn has_credits(shard: &Shard) -> bool {
-    Rc::strong_count(&shard.consumers) <= limits::WATCHING_CONNECTIONS_MAX
+    shard.consumers.get() < limits::WATCHING_CONNECTIONS_MAX
 }
 
 impl Fetching {

@@ -1,6 +1,5 @@
 //! Refuses the partitions of a fetch that its client may not read. One that is watched has passed, and is not asked about again.
 
-use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 
 use coreline_wire::error_code::ErrorCode;
@@ -21,8 +20,8 @@ impl Fetching {
     /// Whether the rules have changed since the fetch began.
     #[inline]
     pub(super) fn may_have_lost_rights(&self, shard: &Shard) -> bool {
-        let (basis, now) = (&self.subscription.basis, shard.authorizer.borrow());
-        now.mode == Mode::On && !basis.is_follower && basis.authorizer.as_ptr() != Rc::as_ptr(&now)
+        let basis = &self.subscription.basis;
+        basis.metadata_generation != shard.metadata_generation.get() && !basis.is_follower && shard.authorizer.borrow().mode == Mode::On
     }
 
     /// Turns the rows of topics that the client may not read into errors, and drops what was read for them.

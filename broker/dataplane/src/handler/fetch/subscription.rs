@@ -3,7 +3,6 @@
 //! A partition whose consumer is at its end is *watched*: it is in the watch list of its owner shard (`partition/watch_list.rs`), and costs
 //! a fetch nothing until that shard has news of it. All others are *unsettled*, and the next fetch reads them.
 
-use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
 use coreline_storage::log::Reader;
@@ -18,7 +17,7 @@ use crate::partition::messages::{Ends, FetchPart, Source};
 use crate::partition::watch_list::{Change, ListId};
 use crate::purgatory::marks::Marks;
 use crate::runtime::ShardId;
-use crate::security::authorizer::Authorizer;
+use crate::shard::consumers::CountedConsumer;
 use crate::spare::List;
 
 /// The place of the connection's own shard among the owners.
@@ -43,13 +42,13 @@ pub(super) struct Subscription {
     pub(super) session: Option<(i32, i32)>,
     /// The limit that the watches were given.
     pub(super) max_bytes: i32,
-    _counted: Rc<()>,
+    _counted: CountedConsumer,
 }
 
 /// What the entries were resolved and read by. If any of it changes, all are read again.
 pub(super) struct Basis {
-    /// A shard makes a new one for each metadata image and each reload, so it also stands for leaders, owners and settings.
-    pub(super) authorizer: Weak<Authorizer>,
+    /// The value of `Shard::metadata_generation`, which stands for ACLs, leaders, owners and settings.
+    pub(super) metadata_generation: u64,
     pub(super) rack: String,
     pub(super) is_follower: bool,
     pub(super) committed_only: bool,
@@ -98,7 +97,7 @@ pub(super) struct Location {
 
 impl Subscription {
     /// One without partitions. It holds `counted` for as long as it lives.
-    pub(super) fn new(own_shard: ShardId, counted: Rc<()>) -> Subscription {
+    pub(super) fn new(own_shard: ShardId, counted: CountedConsumer) -> Subscription {
         Subscription {
             entries: Slab::new(),
             by_key: HashMap::new(),
@@ -108,7 +107,7 @@ impl Subscription {
             unsettled: Marks::default(),
             owners: vec![Owner::new(own_shard)],
             basis: Basis {
-                authorizer: Weak::new(),
+                metadata_generation: 0,
                 rack: String::new(),
                 is_follower: false,
                 committed_only: false,
@@ -375,6 +374,7 @@ impl Owner {
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
+    use std::rc::Rc;
 
     use coreline_wire::TopicId;
     use coreline_wire::ids::{LeaderEpoch, Offset};
@@ -383,6 +383,7 @@ mod tests {
 
     use super::*;
     use crate::fetch_session::TopicKey;
+    use crate::shard::consumers::ConsumerCount;
 
     const TOPIC: TopicId = TopicId([1; 16]);
 
@@ -422,9 +423,9 @@ mod tests {
 
     #[test]
     fn each_partition_is_read_or_is_in_the_list_of_its_owner() {
-        let mut all_watched = 0;
+        let (mut all_watched, consumers) = (0, Rc::<ConsumerCount>::default());
         for seed in 0..300 {
-            let (mut random, mut subscription) = (StdRng::seed_from_u64(seed), Subscription::new(ShardId(1), Rc::default()));
+            let (mut random, mut subscription) = (StdRng::seed_from_u64(seed), Subscription::new(ShardId(1), consumers.enter()));
             let (mut wanted, mut lists) = (Vec::new(), BTreeMap::new());
             for _ in 0..50 {
                 draw_request(&mut random, &mut subscription, &mut wanted);

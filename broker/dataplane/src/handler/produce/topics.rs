@@ -25,7 +25,7 @@ const TOPIC_ID_VERSION_MIN: i16 = 13;
 #[inline]
 pub(super) fn resolve(shard: &Shard, ctx: &RequestContext, body: &[u8], topic: &ListedTopic) -> Result<Writable, Box<Produced>> {
     let mut handles = ctx.connection.written.borrow_mut();
-    handles.follow(&shard.authorizer.borrow());
+    handles.follow(shard.metadata_generation.get());
     let by_id = ctx.api_version >= TOPIC_ID_VERSION_MIN;
     let sent = &body[topic.name.clone()];
     match handles.find(|name, id| if by_id { id == topic.id } else { sent == name.as_bytes() }) {
@@ -50,7 +50,7 @@ fn look_up(shard: &Shard, ctx: &RequestContext, (name, id): (&str, TopicId), han
         let may_write = may_write_internal(&gate, &found.name, ctx.client_id.as_deref());
         return if may_write { Ok(writable) } else { Err(Box::new(Produced::failed(ErrorCode::InvalidTopicException, why()))) };
     }
-    // In the mode between these two, a request may have passed that has to be reported each time.
+    // The third mode lets a request pass that the ACLs deny, and has to report it each time.
     if gate.is_off() || gate.is_on() {
         handles.keep(&found.name, writable);
     }
