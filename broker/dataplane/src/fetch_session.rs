@@ -82,9 +82,10 @@ pub enum SessionError {
 }
 
 /// The kind of response to a fetch.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum FetchContext {
     /// All requested partitions, with session id 0.
+    #[default]
     Sessionless,
     /// All requested partitions; [`SessionCache::establish`] may create a session for them.
     Full,
@@ -95,8 +96,10 @@ pub enum FetchContext {
     },
 }
 
+/// A partition of a session, with the offsets that the client was told last.
 #[derive(Debug)]
 struct Entry {
+    /// Its number in `Session::order`.
     order: u64,
     want: FetchWant,
     /// Name of the topic when it was added to the session.
@@ -107,6 +110,7 @@ struct Entry {
 
 #[derive(Debug)]
 struct Session {
+    /// The epoch that its next request must have.
     epoch: i32,
     uses_topic_ids: bool,
     /// The only user who may use it; anybody while authorization is off.
@@ -151,7 +155,7 @@ impl Session {
             None => {
                 let order = self.next_order;
                 self.next_order += 1;
-                self.order.push((order, Some(key.clone())));
+                self.push_order(order, key.clone());
                 self.entries
                     .insert(key, Entry { order, want, topic: name(), high_watermark: Offset::NONE, log_start_offset: Offset::NONE });
             }
@@ -165,11 +169,11 @@ impl Session {
     }
 
     fn vacate(&mut self, order: u64) {
-        if let Ok(at) = self.order.binary_search_by_key(&order, |place| place.0) {
+        if let Ok(at) = self.order.binary_search_by_key(&order, |(order, _)| *order) {
             self.order[at].1 = None;
         }
         if self.order.len() > 2 * self.entries.len() {
-            self.order.retain(|place| place.1.is_some());
+            self.order.retain(|(_, key)| key.is_some());
         }
     }
 
@@ -179,8 +183,13 @@ impl Session {
         if let Some(entry) = self.entries.get_mut(key) {
             let before = std::mem::replace(&mut entry.order, order);
             self.vacate(before);
-            self.order.push((order, Some(key.clone())));
+            self.push_order(order, key.clone());
         }
+    }
+
+    fn push_order(&mut self, order: u64, key: FetchKey) {
+        debug_assert!(self.order.last().is_none_or(|(last, _)| *last < order), "{order} would leave the order unsorted");
+        self.order.push((order, Some(key)));
     }
 }
 
@@ -264,14 +273,14 @@ impl SessionCache {
         }
     }
 
-    /// Adds at most `most` partitions of a session to `into`, in its order and starting at a position. Returns the next position; `None` at
-    /// the end, or if the session does not exist.
+    /// Adds at most `most` partitions of a session to `into`, in its order and starting at the number `from`. Returns the number to go on
+    /// from; `None` at the end, or if the session does not exist.
     pub fn listed(&self, session_id: i32, from: u64, most: usize, into: &mut impl Extend<(FetchKey, FetchWant)>) -> Option<u64> {
         let session = self.sessions.get(&session_id)?;
-        let rest = &session.order[session.order.partition_point(|place| place.0 < from)..];
-        let keys = rest.iter().take(most).filter_map(|place| place.1.as_ref());
+        let rest = &session.order[session.order.partition_point(|(order, _)| *order < from)..];
+        let keys = rest.iter().take(most).filter_map(|(_, key)| key.as_ref());
         into.extend(keys.filter_map(|key| session.entries.get(key).map(|entry| (key.clone(), entry.want))));
-        rest.get(most).map(|place| place.0)
+        rest.get(most).map(|(order, _)| *order)
     }
 
     /// True if the current request of a session will probably have to wait for records.
@@ -383,7 +392,7 @@ impl SessionCache {
 
     /// Whether an incremental response must include this partition; stores its new values.
     ///
-    /// A partition with records moves to the end, so that each partition gets its share of the byte limit over several responses.
+    /// A partition with records moves to the end, so that each partition gets a part of the byte limit over several responses.
     pub fn must_send(&mut self, session_id: i32, key: &FetchKey, outcome: FetchOutcome) -> bool {
         let Some(session) = self.sessions.get_mut(&session_id) else { return true };
         let Some(entry) = session.entries.get_mut(key) else { return true };

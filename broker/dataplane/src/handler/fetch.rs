@@ -7,20 +7,48 @@
 //! because followers use the port between nodes.
 //! With `read_committed` a partition ends at its last stable offset and lists the aborted transactions, which the client leaves out.
 //!
-//! A request is a [`Fetching`], not a future. `net/connection/fetching.rs` keeps one that waits.
+//! A request is not a future: it is a [`Fetching`] that passes through the stages below, and `net/connection/fetching.rs` keeps one that
+//! waits. Each stage may yield, and carries what it needs to resume. Stages in brackets are skipped when they have nothing to do.
+//!
+//! ```text
+//!  decode
+//!    │
+//!  ApplyRequest      apply.rs       request ─► session and subscription; a row for each partition to read
+//!    │
+//!  [Authorize]       authorize.rs
+//!    │
+//!  Read              read.rs        Begin ─► [ReadUnread ─► Confirm ─► Grant] ─► Decide ─► enough bytes, or no time left
+//!    │               watches.rs           ▲                                        │
+//!    │               budget.rs            └─────────── Parked ◄─── Release ◄───────┘ too few bytes
+//!  Review
+//!    │
+//!  [Widen]           authorize.rs   only if the metadata have changed since decode
+//!  [Reauthorize]
+//!    │
+//!  [UpdateSession]   response.rs
+//!    │
+//!  Encode            response.rs    skipped if a quota withholds the records
+//!    │
+//!  [Settle]          watches.rs     rows ─► subscription; watches stay for the next fetch
+//!    │
+//!  Done                             a session error comes straight here
+//!    │
+//!  reply
+//! ```
 
-mod answer;
-mod asked;
+mod apply;
+mod authorize;
 mod budget;
-mod owners;
 mod parking;
-mod rights;
+mod read;
+mod response;
 mod rows;
+mod state;
 mod subscription;
+mod watches;
 
 use std::future::poll_fn;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
@@ -28,22 +56,21 @@ use coreline_wire::api::ApiKey;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::message::fetch::FetchRequest;
 
-use self::answer::Answering;
-use self::asked::Asked;
-use self::owners::{Gathering, Terms};
+use self::apply::{RequestBody, RequestPass};
 pub(crate) use self::parking::Parking;
-use self::rows::{Row, Rows};
+use self::read::ReadStage;
+use self::response::Encoding;
+use self::rows::Row;
+use self::state::{Buffers, FetchLimits, RequestState};
 use self::subscription::Subscription;
 use crate::config::authorization::Mode;
 use crate::error::HandlerError;
 use crate::fetch_session::{FINAL_EPOCH, FetchContext, SessionError};
 use crate::limits;
-use crate::metadata::MetadataImage;
 use crate::partition::own_watch::OwnWatch;
 use crate::partition::unreadable::Waited;
 use crate::request::reply::Reply;
 use crate::request::{HandlerResult, RequestContext};
-use crate::runtime::yield_budget::PolledPace;
 use crate::shard::Shard;
 use crate::stage::Stage;
 use crate::time;
@@ -57,48 +84,48 @@ pub const READ_COMMITTED: i8 = 1;
 
 /// The fetches of one connection: [`Fetching::of`], [`Fetching::decode`], [`Fetching::poll`] until it is ready, [`Fetching::reply`].
 pub(crate) struct Fetching {
-    subscription: Subscription,
-    own_watch: Box<dyn OwnWatch>,
-    step: Step,
-    /// How far the present step has come.
-    at: usize,
-    pace: PolledPace,
-    asked: Asked,
-    context: FetchContext,
-    /// That of the session in the request.
-    epoch: i32,
-    /// The metadata when a request for a new session came, in which its topics have their names.
-    first_image: Option<Arc<MetadataImage>>,
-    terms: Terms,
-    rows: Rows,
-    gathering: Gathering,
-    answering: Answering,
-    /// Set from the time that the outcome is known.
-    reply: Option<Box<Reply>>,
+    /// Apart from `fetch`, so that a stage can borrow both its own state and all the rest.
+    stage: FetchStage,
+    fetch: Fetch,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Step {
-    /// `asked.rs`
-    Asking,
-    /// `rights.rs`
-    Authorizing,
-    /// `owners.rs`
-    Gathering,
-    Gathered,
-    /// A right may have ended during the wait: all partitions get a row, and are authorized again.
-    Widening,
-    Reauthorizing,
-    /// `answer.rs`
-    Telling,
-    Encoding,
-    Settling {
-        was_told: bool,
-    },
-    /// With `is_kept` the subscription serves the next fetch.
-    Done {
-        is_kept: bool,
-    },
+/// What the stages work on, divided by how long it lasts.
+struct Fetch {
+    /// The consumer's partitions, which carry over from one request to the next.
+    subscription: Subscription,
+    /// The watch list for those of them that this shard owns. It lasts as long as the subscription.
+    own_watch: Box<dyn OwnWatch>,
+    /// Empty between two requests. Only their memory is reused.
+    buffers: Buffers,
+    /// Replaced whole by each request.
+    request: RequestState,
+}
+
+/// The stages of a Fetch, in order. `next` is the number of rows or entries that a stage has dealt with.
+// `Copy` and a tag of its own make a change of stage a plain store. What has to be dropped belongs in `RequestState`.
+#[derive(Clone, Copy, Debug)]
+#[repr(u8)]
+enum FetchStage {
+    /// Apply the request to its session and to the subscription, and give a row to each partition that may have records.
+    ApplyRequest(RequestPass),
+    /// Refuse the rows of topics that the client may not read.
+    Authorize { next: usize },
+    /// Read the rows, and add those that the watches bring. Wait here for `min_bytes` or the deadline.
+    Read(ReadStage),
+    /// Note where the time went, and check whether the metadata have changed meanwhile.
+    Review,
+    /// They have, so an ACL may be gone. Give a row to the watched partitions too,
+    Widen { next: usize },
+    /// and authorize all rows again.
+    Reauthorize { next: usize },
+    /// Store in the session what this response reports, and leave out the partitions without changes (KIP-227).
+    UpdateSession { session_id: i32, next: usize },
+    /// Write the response.
+    Encode(Encoding),
+    /// Hand the rows back to the subscription. Without `was_told` the response was empty, so the next fetch reads them again.
+    Settle { was_told: bool, next: usize },
+    /// The response is ready. With `is_kept` the subscription serves the next fetch.
+    Done { is_kept: bool },
 }
 
 impl Fetching {
@@ -110,136 +137,175 @@ impl Fetching {
 
     #[cold]
     fn new(shard: &Shard) -> Box<Fetching> {
-        Box::new(Fetching {
+        let fetch = Fetch {
             subscription: Subscription::new(shard.id, shard.consumers.enter()),
             own_watch: Rc::clone(&shard.partitions).own_watch(),
-            step: Step::Asking,
-            at: 0,
-            pace: PolledPace::default(),
-            asked: Asked::default(),
-            context: FetchContext::Sessionless,
-            epoch: FINAL_EPOCH,
-            first_image: None,
-            terms: Terms::default(),
-            rows: Rows::default(),
-            gathering: Gathering::default(),
-            answering: Answering::default(),
-            reply: None,
-        })
+            buffers: Buffers::default(),
+            request: RequestState::default(),
+        };
+        Box::new(Fetching { stage: FetchStage::Done { is_kept: true }, fetch })
     }
 
     /// Takes the body of a request.
     pub(crate) fn decode(&mut self, shard: &Shard, ctx: &RequestContext, body: Bytes) -> Result<(), HandlerError> {
+        let Fetching { stage, fetch } = self;
+        debug_assert!(matches!(stage, FetchStage::Done { is_kept: true }), "a fetch begins while the last one is at {stage:?}");
         let version = ctx.api_version;
-        let request = FetchRequest::decode_into(&body, version, &mut self.asked.wanted, &mut self.asked.forgotten);
+        let request = FetchRequest::decode_into(&body, version, &mut fetch.buffers.wanted, &mut fetch.buffers.forgotten);
         let request = request.as_ref().map_err(|error| HandlerError::close(format!("malformed Fetch: {error}")))?;
         ctx.mark(Stage::Decode);
-        self.terms = terms(shard, ctx, request, body.len());
-        self.pace = PolledPace::default();
-        self.epoch = if version >= SESSION_VERSION_MIN { request.session_epoch } else { FINAL_EPOCH };
-        match self.begin_session(shard, ctx, request.session_id) {
-            Ok(context) => {
-                self.first_image = (context == FetchContext::Full).then(|| shard.image());
-                self.context = context;
-                self.begin_asking(shard, ctx, request, body);
-                self.step = Step::Asking;
-            }
+        fetch.request = RequestState {
+            limits: FetchLimits::of(shard, ctx, request, body.len()),
+            session_epoch: if version >= SESSION_VERSION_MIN { request.session_epoch } else { FINAL_EPOCH },
+            body: RequestBody::new(body, version >= TOPIC_ID_VERSION_MIN),
+            ..RequestState::default()
+        };
+        match fetch.begin_session(shard, ctx, request.session_id) {
+            Ok(()) => *stage = FetchStage::ApplyRequest(fetch.first_pass(shard, ctx, request)),
             Err(error) => {
-                self.asked.clear();
-                self.refuse(ctx, error);
-                self.step = Step::Done { is_kept: true };
+                fetch.release_request();
+                fetch.refuse(ctx, error);
+                *stage = FetchStage::Done { is_kept: true };
             }
         }
         Ok(())
     }
 
-    #[inline]
-    fn begin_session(&self, shard: &Shard, ctx: &RequestContext, session_id: i32) -> Result<FetchContext, SessionError> {
-        let sessions = &mut *shard.sessions.borrow_mut();
-        // Another user's session does not exist for this one.
-        let is_own = shard.authorizer.borrow().mode == Mode::Off || sessions.is_open_to(session_id, ctx.principal().name());
-        // Only a session that goes on notes the time.
-        let now_ms = if self.epoch > 0 { time::now_ms() } else { 0 };
-        sessions.begin(if is_own { session_id } else { 0 }, self.epoch, ctx.api_version >= TOPIC_ID_VERSION_MIN, now_ms)
-    }
-
     /// When it has to be polled without a wake-up, on the clock of `monotonic_us`. It also has to be when the broker stops.
     #[inline]
     pub(crate) fn deadline_us(&self) -> u64 {
-        if self.gathering.is_parked() { self.terms.deadline_us } else { u64::MAX }
+        let request = &self.fetch.request;
+        if request.parked.is_some() { request.limits.deadline_us } else { u64::MAX }
     }
 
-    /// Goes as far as it can.
+    /// Walks through the stages as far as it can. No stage leads back to an earlier one, so each is tried once, in order.
     #[inline]
     pub(crate) fn poll(&mut self, shard: &Rc<Shard>, ctx: &RequestContext, cx: &mut Context<'_>) -> Poll<Result<(), HandlerError>> {
-        if matches!(self.step, Step::Asking | Step::Authorizing) {
-            ready!(self.poll_request(shard, ctx, cx));
+        if matches!(self.stage, FetchStage::ApplyRequest(_) | FetchStage::Authorize { .. }) {
+            ready!(self.poll_before_read(shard, ctx, cx));
         }
-        if matches!(self.step, Step::Gathering) {
-            ready!(self.gather(shard, ctx, cx))?;
-            self.step = Step::Gathered;
+        if let FetchStage::Read(read_stage) = &mut self.stage {
+            ready!(self.fetch.read(read_stage, shard, ctx, cx))?;
+            self.stage = FetchStage::Review;
         }
-        self.poll_answer(shard, ctx, cx)
+        self.poll_after_read(shard, ctx, cx)
     }
 
     #[inline(never)]
-    fn poll_request(&mut self, shard: &Rc<Shard>, ctx: &RequestContext, cx: &mut Context<'_>) -> Poll<()> {
-        loop {
-            self.step = match self.step {
-                Step::Asking => match ready!(self.ask(shard, ctx, cx)) {
-                    Ok(()) if self.has_rights_to_check(shard) => Step::Authorizing,
-                    Ok(()) => Step::Gathering,
-                    Err(error) => {
-                        self.refuse(ctx, error);
-                        Step::Done { is_kept: false }
-                    }
-                },
-                Step::Authorizing => ready!(self.authorize(shard, ctx, cx).map(|()| Step::Gathering)),
-                _ => return Poll::Ready(()),
-            };
-            self.at = 0;
+    fn poll_before_read(&mut self, shard: &Rc<Shard>, ctx: &RequestContext, cx: &mut Context<'_>) -> Poll<()> {
+        let Fetching { stage, fetch } = self;
+        if let FetchStage::ApplyRequest(pass) = stage {
+            match ready!(fetch.apply_request(pass, shard, ctx, cx)) {
+                Ok(()) if fetch.has_rows_to_authorize(shard) => *stage = FetchStage::Authorize { next: 0 },
+                Ok(()) => *stage = FetchStage::Read(ReadStage::Begin),
+                Err(error) => {
+                    fetch.refuse(ctx, error);
+                    // The subscription has only a part of the request.
+                    *stage = FetchStage::Done { is_kept: false };
+                }
+            }
         }
+        if let FetchStage::Authorize { next } = stage {
+            ready!(fetch.authorize(next, shard, ctx, cx));
+            *stage = FetchStage::Read(ReadStage::Begin);
+        }
+        Poll::Ready(())
     }
 
     #[inline(never)]
-    fn poll_answer(&mut self, shard: &Rc<Shard>, ctx: &RequestContext, cx: &mut Context<'_>) -> Poll<Result<(), HandlerError>> {
-        loop {
-            self.step = match self.step {
-                Step::Asking | Step::Authorizing | Step::Gathering => unreachable!("a fetch is answered at {:?}", self.step),
-                Step::Gathered => {
-                    self.locate_time(shard, ctx);
-                    if self.may_have_lost_rights(shard) { Step::Widening } else { self.first_of_answer(shard, ctx) }
-                }
-                Step::Widening => ready!(self.widen(shard, cx).map(|()| Step::Reauthorizing)),
-                Step::Reauthorizing => {
-                    ready!(self.authorize(shard, ctx, cx));
-                    self.first_of_answer(shard, ctx)
-                }
-                Step::Telling => ready!(self.tell_session(shard, ctx, cx).map(|()| Step::Encoding)),
-                Step::Encoding => ready!(self.encode(shard, ctx, cx).map(|()| self.first_after_answer(true))),
-                Step::Settling { was_told } => ready!(self.settle(shard, was_told, cx)).map(|()| Step::Done { is_kept: true })?,
-                Step::Done { .. } => return Poll::Ready(Ok(())),
-            };
-            self.at = 0;
+    fn poll_after_read(&mut self, shard: &Rc<Shard>, ctx: &RequestContext, cx: &mut Context<'_>) -> Poll<Result<(), HandlerError>> {
+        let Fetching { stage, fetch } = self;
+        if let FetchStage::Review = stage {
+            fetch.locate_time(shard, ctx);
+            *stage = if fetch.must_reauthorize(shard) { FetchStage::Widen { next: 0 } } else { fetch.stage_of_response(shard, ctx) };
         }
+        if let FetchStage::Widen { next } = stage {
+            ready!(fetch.widen(next, shard, cx));
+            *stage = FetchStage::Reauthorize { next: 0 };
+        }
+        if let FetchStage::Reauthorize { next } = stage {
+            ready!(fetch.authorize(next, shard, ctx, cx));
+            *stage = fetch.stage_of_response(shard, ctx);
+        }
+        if let FetchStage::UpdateSession { session_id, next } = stage {
+            ready!(fetch.update_session(*session_id, next, shard, ctx, cx));
+            *stage = FetchStage::Encode(Encoding::new(*session_id));
+        }
+        if let FetchStage::Encode(encoding) = stage {
+            ready!(fetch.encode(encoding, shard, ctx, cx));
+            *stage = fetch.stage_after_response(true);
+        }
+        if let FetchStage::Settle { was_told, next } = stage {
+            ready!(fetch.settle(*was_told, next, shard, cx))?;
+            *stage = FetchStage::Done { is_kept: true };
+        }
+        debug_assert!(matches!(stage, FetchStage::Done { .. }), "a fetch ends at {stage:?}");
+        Poll::Ready(Ok(()))
     }
 
+    /// The response of a request that is ready. The rest is left to the connection's next fetch.
     #[inline]
-    fn first_of_answer(&mut self, shard: &Shard, ctx: &RequestContext) -> Step {
-        if shard.quotas.active() && throttled(shard, ctx, &self.rows.all) {
+    pub(crate) fn reply(mut self: Box<Self>, ctx: &RequestContext, throttle_ms: u64) -> Result<Box<Reply>, HandlerError> {
+        let mut reply = self.fetch.request.reply.take().expect("the request is ready");
+        if throttle_ms > 0 {
+            // The throttle time is the first field of the body in every version.
+            let field = i32::try_from(throttle_ms).unwrap_or(i32::MAX).to_be_bytes();
+            reply.fields[Reply::head_bytes(ApiKey::Fetch, ctx)..][..field.len()].copy_from_slice(&field);
+        }
+        reply.seal(ApiKey::Fetch, ctx)?;
+        if let FetchStage::Done { is_kept: true } = self.stage {
+            self.fetch.rest();
+            ctx.connection.fetched.replace(Some((ctx.received_at, self)));
+        }
+        Ok(reply)
+    }
+}
+
+impl Fetch {
+    /// Checks the session fields of the request, and notes which kind of response it gets.
+    #[inline]
+    fn begin_session(&mut self, shard: &Shard, ctx: &RequestContext, session_id: i32) -> Result<(), SessionError> {
+        let epoch = self.request.session_epoch;
+        if (session_id, epoch) == (0, FINAL_EPOCH) {
+            // It neither uses nor closes a session.
+            self.request.context = FetchContext::Sessionless;
+            return Ok(());
+        }
+        let sessions = &mut *shard.sessions.borrow_mut();
+        // Another user's session does not exist for this one.
+        let is_own = shard.authorizer.borrow().mode == Mode::Off || sessions.is_open_to(session_id, ctx.principal().name());
+        // Only an incremental request stores the time, so the others need not read the clock.
+        let now_ms = if epoch > 0 { time::now_ms() } else { 0 };
+        self.request.context = sessions.begin(if is_own { session_id } else { 0 }, epoch, self.request.body.has_topic_ids, now_ms)?;
+        if self.request.context == FetchContext::Full {
+            self.request.first_image = Some(shard.image());
+        }
+        Ok(())
+    }
+
+    /// The stage that follows once the rows are final.
+    #[inline]
+    fn stage_of_response(&mut self, shard: &Shard, ctx: &RequestContext) -> FetchStage {
+        if shard.quotas.active() && throttled(shard, ctx, &self.buffers.rows.all) {
             // No records and no new session; an existing session is not changed.
-            self.answer_without_topics(ctx, ErrorCode::None, self.rows.session_id.unwrap_or(0));
-            return self.first_after_answer(false);
+            self.respond_without_topics(ctx, ErrorCode::None, self.buffers.rows.session_id.unwrap_or(0));
+            return self.stage_after_response(false);
         }
-        self.begin_telling(shard, ctx)
+        self.begin_response(shard, ctx)
     }
 
+    /// Decides whether the subscription is worth its memory until the next fetch.
     #[inline]
-    fn first_after_answer(&self, was_told: bool) -> Step {
+    fn stage_after_response(&self, was_told: bool) -> FetchStage {
         let subscription = &self.subscription;
-        let is_bounded =
-            subscription.session.is_some_and(|(id, _)| id != 0) || subscription.entries.len() <= limits::WATCHED_PARTITIONS_MAX;
-        if is_bounded && !subscription.is_mostly_empty() { Step::Settling { was_told } } else { Step::Done { is_kept: false } }
+        // A session has its own limit of partitions.
+        let has_session = subscription.session.is_some_and(|(id, _)| id != 0);
+        let is_bounded = has_session || subscription.entries.len() <= limits::WATCHED_PARTITIONS_MAX;
+        if is_bounded && !subscription.is_mostly_empty() {
+            FetchStage::Settle { was_told, next: 0 }
+        } else {
+            FetchStage::Done { is_kept: false }
+        }
     }
 
     #[cold]
@@ -249,32 +315,25 @@ impl Fetching {
             SessionError::InvalidEpoch => ErrorCode::InvalidFetchSessionEpoch,
             SessionError::TopicIdMix => ErrorCode::FetchSessionTopicIdError,
         };
-        self.answer_without_topics(ctx, code, 0);
+        self.respond_without_topics(ctx, code, 0);
     }
 
-    /// The response of a request that is ready. The rest is left to the connection's next fetch.
+    /// Lets go of what an idle connection must not hold.
     #[inline]
-    pub(crate) fn reply(mut self: Box<Self>, ctx: &RequestContext, throttle_ms: u64) -> Result<Box<Reply>, HandlerError> {
-        let mut reply = self.reply.take().expect("the request is ready");
-        if throttle_ms > 0 {
-            // It is the first field.
-            let field = i32::try_from(throttle_ms).unwrap_or(i32::MAX).to_be_bytes();
-            reply.fields[Reply::head_bytes(ApiKey::Fetch, ctx)..][..field.len()].copy_from_slice(&field);
-        }
-        reply.seal(ApiKey::Fetch, ctx)?;
-        if self.step == (Step::Done { is_kept: true }) {
-            self.rows.clear();
-            self.first_image = None;
-            ctx.connection.fetched.replace(Some((ctx.received_at, self)));
-        }
-        Ok(reply)
+    fn rest(&mut self) {
+        let entries = &self.subscription.entries;
+        debug_assert!(self.buffers.rows.all.iter().all(|row| entries[row.slot].row.is_none()), "an entry keeps its row beyond the fetch");
+        self.buffers.rows.clear();
+        self.request.first_image = None;
+        debug_assert!(self.buffers.are_empty(), "a buffer carries content into the next fetch");
+        debug_assert!(self.request.holds_nothing(), "an idle connection holds memory of its last fetch");
     }
 
-    /// Lets the partition whose records have waited longest, or else has most, stand for the request.
+    /// Charges the request's latency to one partition: the one whose records have waited longest, or else the one that has most.
     #[inline]
     fn locate_time(&self, shard: &Shard, ctx: &RequestContext) {
         let (mut heaviest, mut most, mut disk_us) = (None, (0, 0), 0);
-        for Row { target, owner, fetched, .. } in &self.rows.all {
+        for Row { target, owner, fetched, .. } in &self.buffers.rows.all {
             let Ok(partition) = target else { continue };
             let waited = if fetched.bytes > 0 { fetched.waited } else { Waited::default() };
             let weight = (fetched.disk_us + waited.total_us(), fetched.bytes);
@@ -312,17 +371,6 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
     })
     .await?;
     Ok(fetching.reply(ctx, 0)?.into_body(ApiKey::Fetch, ctx))
-}
-
-#[inline]
-fn terms(shard: &Shard, ctx: &RequestContext, request: &FetchRequest, request_bytes: usize) -> Terms {
-    let mut max_bytes = request.max_bytes.clamp(0, shard.config.fetch_max_bytes);
-    if shard.quotas.active() {
-        let most = shard.quotas.fetch_bytes_max(ctx.quota_client());
-        max_bytes = max_bytes.min(i32::try_from(most).unwrap_or(i32::MAX));
-    }
-    let wait_ms = if request_bytes > limits::PATIENT_FETCH_BYTES_MAX { request.max_wait_ms.min(500) } else { request.max_wait_ms };
-    Terms { min_bytes: request.min_bytes.min(max_bytes), max_bytes, deadline_us: ctx.marked_us() + wait_ms.max(0) as u64 * 1000 }
 }
 
 /// Counts the bytes of the response and the time of the request; true if the quota requires to withhold the records (KIP-219).

@@ -45,7 +45,7 @@ impl<R> Listed<R> {
 }
 
 /// How far a pass over the rows has come.
-#[derive(Default)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Cursor {
     pub(super) topic: usize,
     pub(super) row: usize,

@@ -23,6 +23,10 @@ impl NamedLeaders {
         LeaderIdAndEpoch { leader_id: leader.id.get(), leader_epoch: leader.epoch.get() }
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     pub(super) fn clear(&mut self) {
         self.0.clear();
     }

@@ -52,10 +52,11 @@ pub fn read_granted<'a, D: Disk>(
     Room::new(partitions, max_bytes).read_granted(partitions, parts)
 }
 
-/// What is left of the bytes of an answer.
+/// What is left of the bytes of an answer. `0 <= left <= max_bytes`.
 pub(super) struct Room {
     max_bytes: i32,
     left: i32,
+    /// No part has brought records so far, so the next batch may exceed the limits (KIP-74).
     nothing_yet: bool,
 }
 
@@ -112,6 +113,7 @@ impl Room {
         }
         self.left -= fetched.bytes.min(self.left as u64) as i32;
         self.nothing_yet &= fetched.bytes == 0;
+        debug_assert!((0..=self.max_bytes).contains(&self.left), "{} of {} bytes are left", self.left, self.max_bytes);
     }
 }
 
@@ -341,7 +343,8 @@ fn read_memory<D: Disk>(partition: &Partition<D>, part: &FetchPart, budget: i32,
     if let Some(next_offset) = log.read_cached(from, most, end, at_least_one, found)
         && let Some(aborted) = if part.committed_only { log.aborted_cached(from, next_offset) } else { Some(Vec::new()) }
     {
-        (answer.limited, answer.aborted) = (next_offset < end, aborted);
+        answer.limited = next_offset < end;
+        answer.aborted = aborted;
         answer.bytes = bytes;
         partition.count_fetch(answer.bytes);
         return;
@@ -362,7 +365,6 @@ async fn read_one<D: Disk>(partition: &Partition<D>, part: &FetchPart, grant: Gr
     let (from, most) = (want.fetch_offset, budget.min(want.max_bytes.max(0)) as u32);
     let end = if part.committed_only { answer.last_stable_offset } else { answer.high_watermark };
     let at_least_one = at_least_one && grant == Grant::FirstBatch;
-    // Boxed, because this future is large and most reads do not need it.
     let (log, committed_only, reader) = (log.clone(), part.committed_only, part.reader);
     let request = ReadRequest { offset: from, max_bytes: most, upper: end, at_least_one };
     let read = async move {
@@ -374,10 +376,12 @@ async fn read_one<D: Disk>(partition: &Partition<D>, part: &FetchPart, grant: Gr
             false => Ok((log.read_for(reader, request).await?, Vec::new())),
         }
     };
+    // Boxed, because this future is large and most reads do not need it.
     let read = BoxedFuture::new(read);
     match busy::timed(&mut answer.disk_us, || read).await {
         Ok((plan, aborted)) => {
-            (answer.limited, answer.aborted) = (plan.next_offset < end, aborted);
+            answer.limited = plan.next_offset < end;
+            answer.aborted = aborted;
             answer.bytes = plan.bytes as u64;
             partition.count_fetch(answer.bytes);
             answer.records = plan.spans.into_iter().map(into_chunk).collect();

@@ -439,7 +439,7 @@ pub enum PartitionReply {
     Produced(List<Produced>, StageStamps),
     /// To `FetchRead`, `FetchGranted` and `FetchWatch`.
     Fetched(List<Fetched>),
-    /// To `FetchNews`: places in the list, and what was read for each.
+    /// To `FetchNews`: indexes in the list, and what was read for each.
     News(List<usize>, List<Fetched>),
     /// To `ListOffsets`.
     Offsets(Vec<OffsetFound>),

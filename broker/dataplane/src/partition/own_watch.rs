@@ -1,6 +1,6 @@
 //! A consumer's partitions on the shard of its own connection. Its fetch uses their watch list directly, without a message or a signal.
 //!
-//! Caller: `handler/fetch/owners.rs`.
+//! Callers: `handler/fetch/watches.rs` and `handler/fetch/read.rs`.
 
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
@@ -21,13 +21,13 @@ pub struct Demand<'a> {
     /// The answer is needed now, with or without news.
     pub(crate) is_hurried: bool,
     pub(crate) pace: &'a mut PolledPace,
-    /// Gets the places whose offsets are wrong, and their records that are in memory.
+    /// Gets the indexes whose offsets are wrong, and their records that are in memory.
     pub(crate) results: &'a mut dyn Results,
 }
 
 /// The list of one connection, whatever disk its partitions are on.
 pub trait OwnWatch {
-    /// Changes a place, and discards what was found so far.
+    /// Changes an entry, and discards what was found so far.
     fn change(&mut self, change: Change);
     /// Waits for news.
     fn poll(&mut self, demand: Demand<'_>, cx: &mut Context<'_>) -> Poll<()>;
@@ -37,13 +37,16 @@ pub trait OwnWatch {
     fn read(&self, max_bytes: i32, next: &mut dyn FnMut(Option<Fetched>) -> Option<FetchPart>);
 }
 
+/// The [`OwnWatch`] for the partitions on one kind of disk.
 pub(super) struct Own<D: Disk> {
     /// A connection must not keep the logs open.
     partitions: Weak<PartitionManager<D>>,
     /// Keeps the list.
     _id: Arc<ListId>,
     list: Rc<WatchList<D>>,
+    /// The worst that was found since the last answer or change.
     worst: Finding,
+    /// The rest of an answer, if some of its entries take long to read.
     reading: Option<LongRead>,
 }
 
@@ -53,8 +56,10 @@ impl<D: Disk> Own<D> {
         Own { partitions: Rc::downgrade(partitions), list: partitions.watches.get(&id), _id: id, worst: Finding::Right, reading: None }
     }
 
+    /// Forgets what was found. The entries that were wrong are compared again, so no news is lost.
     #[inline(always)]
     fn begin_anew(&mut self) {
+        debug_assert!(self.reading.is_none() || self.worst != Finding::Right, "entries are read although none is wrong");
         if self.worst != Finding::Right {
             self.worst = Finding::Right;
             self.reading = None;
@@ -81,8 +86,8 @@ impl<D: Disk> OwnWatch for Own<D> {
             self.reading = self.list.read_wrong(&partitions, max_bytes, results);
         }
         if let Some(reading) = &mut self.reading {
-            let (places, fetched) = ready!(reading.poll_unpin(cx));
-            places.iter().zip(fetched).for_each(|(&place, fetched)| *results.blank(place) = fetched);
+            let (indexes, fetched) = ready!(reading.poll_unpin(cx));
+            indexes.iter().zip(fetched).for_each(|(&index, fetched)| *results.blank(index) = fetched);
         }
         self.begin_anew();
         Poll::Ready(())

@@ -2,7 +2,7 @@
 //!
 //! A watch is a call for a list of presumed offsets (`watch_list.rs`). If they are right it stands, and is answered when one changes.
 //! Both shards share a [`Signal`], which turns stale in the moment that a high watermark moves. So a fetch that relies on a standing watch
-//! misses no record that was acknowledged before it. Caller: `serve.rs`, for `handler/fetch/owners.rs`.
+//! misses no record that was acknowledged before it. Caller: `serve.rs`, for `handler/fetch/watches.rs`.
 
 use std::future::poll_fn;
 use std::rc::Rc;
@@ -59,7 +59,19 @@ impl Signal {
 
     /// Marks the start or the end of a fetch. False if the watch is of no more use.
     pub fn set_awaited(&self, is_awaited: bool) -> bool {
-        (if is_awaited { self.set(AWAITED) } else { self.clear(AWAITED) }) & STALE == 0
+        if is_awaited { self.mark_awaited() } else { self.mark_idle() }
+    }
+
+    /// A fetch begins, so the owner may answer. False if the watch is stale and has to be dropped: the owner may have given up.
+    #[must_use]
+    pub(crate) fn mark_awaited(&self) -> bool {
+        self.set(AWAITED) & STALE == 0
+    }
+
+    /// The fetch ends, so the owner must not answer. False if the watch is stale and has to be dropped: it may have answered.
+    #[must_use]
+    pub(crate) fn mark_idle(&self) -> bool {
+        self.clear(AWAITED) & STALE == 0
     }
 
     /// Demands the answer of an awaited watch, unless it stands.

@@ -29,28 +29,28 @@ use crate::spare::{BoxedFuture, List};
 /// Names a list on its owner shard. The list ends when the consumer's shard drops this.
 #[derive(Debug, Default)]
 pub struct ListId {
-    /// One more than the list's place among those of its shard, or 0. Only the owner shard touches it.
-    place: AtomicUsize,
+    /// One more than the list's index among those of its shard, or 0. Only the owner shard touches it.
+    index: AtomicUsize,
 }
 
-/// A new entry for a place of a list, or its removal.
+/// A new entry for an index of a list, or its removal.
 #[derive(Clone, Copy, Debug)]
 pub struct Change {
-    /// The consumer's shard chooses the places, and uses the free ones first.
+    /// The index in the list. The consumer's shard chooses it, and uses the free ones first.
     pub place: usize,
     /// What the consumer wants, and the offsets that it presumes.
     pub entry: Option<(FetchPart, Ends)>,
 }
 
-/// Takes what is read for the places of a list.
+/// Takes what is read for the indexes of a list.
 pub(crate) trait Results {
-    /// Adds a blank result for a place, or replaces the one that it has.
-    fn blank(&mut self, place: usize) -> &mut Fetched;
+    /// Adds a blank result for an index, or replaces the one that it has.
+    fn blank(&mut self, index: usize) -> &mut Fetched;
 }
 
 impl Results for (List<usize>, List<Fetched>) {
-    fn blank(&mut self, place: usize) -> &mut Fetched {
-        self.0.push(place);
+    fn blank(&mut self, index: usize) -> &mut Fetched {
+        self.0.push(index);
         self.1.push(Fetched::blank());
         self.1.last_mut().expect("it was just added")
     }
@@ -67,44 +67,45 @@ pub(super) enum Finding {
     News,
 }
 
-/// See the head of the file.
+/// One consumer's partitions on this shard. Each entry waits for its partition, is a suspect, or is among the wrong ones.
 pub(super) struct WatchList<D: Disk> {
     id: sync::Weak<ListId>,
-    /// Those not yet applied. They wait here, because the call that has brought them may be cancelled.
+    /// The changes that are not applied yet. They wait here, because the call that has brought them may be cancelled.
     changes: RefCell<VecDeque<<List<Change> as IntoIterator>::IntoIter>>,
     entries: RefCell<Vec<Option<Entry<D>>>>,
     suspects: Rc<Suspects>,
     /// The entries that the present call has found wrong.
     wrong: RefCell<Marks>,
-    /// The places below this one are to be compared for a sweep.
+    /// The indexes below this one are to be compared for a sweep.
     unswept: Cell<usize>,
 }
 
 struct Entry<D: Disk> {
     part: FetchPart,
     presumed: Ends,
-    /// The one that it found last. A consumer that has gone quiet must not keep a deleted log open.
+    /// The partition that it found last. Weak, because a consumer that has gone quiet must not keep a deleted log open.
     partition: Weak<Partition<D>>,
-    /// Its place among the waiters of that partition.
+    /// Its wait for that partition to move.
     wait: Option<Wait>,
 }
 
-/// The read of the wrong entries that takes long: their places, and what it has found.
+/// The read of the wrong entries that takes long: their indexes, and what it has found.
 pub(super) type LongRead = BoxedFuture<(List<usize>, List<Fetched>)>;
 
 /// The part of a list that its partitions write to.
 #[derive(Default)]
 struct Suspects {
-    places: RefCell<Marks>,
-    /// That of the last call from another shard.
+    /// The entries that have to be compared again.
+    indexes: RefCell<Marks>,
+    /// The signal of the last call from another shard.
     signal: RefCell<Option<Arc<Signal>>>,
     /// A fetch of this shard that waits.
     fetch: WakerCell,
 }
 
 impl Listener for Suspects {
-    fn tell(&self, place: usize) {
-        self.places.borrow_mut().mark(place);
+    fn tell(&self, index: usize) {
+        self.indexes.borrow_mut().mark(index);
         self.signal.borrow().iter().for_each(Wake::wake_by_ref);
         self.fetch.wake();
     }
@@ -124,8 +125,8 @@ impl<D: Disk> WatchList<D> {
     #[inline(always)]
     pub(super) fn suspect_the_wrong(&self) {
         let wrong = &mut *self.wrong.borrow_mut();
-        while let Some(place) = wrong.pop() {
-            self.suspects.places.borrow_mut().mark(place);
+        while let Some(index) = wrong.pop() {
+            self.suspects.indexes.borrow_mut().mark(index);
         }
     }
 
@@ -146,30 +147,33 @@ impl<D: Disk> WatchList<D> {
     ) -> Poll<()> {
         loop {
             ready!(pace.poll(cx));
-            let next = self.apply_next().or_else(|| self.suspects.places.borrow_mut().pop()).or_else(|| self.sweep_next());
-            let Some(place) = next else { return Poll::Ready(()) };
+            let next = self.apply_next().or_else(|| self.suspects.indexes.borrow_mut().pop()).or_else(|| self.sweep_next());
+            let Some(index) = next else { return Poll::Ready(()) };
             pace.add(1);
             let mut entries = self.entries.borrow_mut();
-            let finding = entries[place].as_mut().map_or(Finding::Right, |entry| entry.compare(partitions, &self.suspects, place));
+            let finding = entries[index].as_mut().map_or(Finding::Right, |entry| entry.compare(partitions, &self.suspects, index));
             if finding != Finding::Right {
-                self.wrong.borrow_mut().mark(place);
+                self.wrong.borrow_mut().mark(index);
                 *worst = finding.max(*worst);
             }
         }
     }
 
-    /// Gives `results` the places that were found wrong, and their records that are in memory. Returns the read of those that take long.
+    /// Gives `results` the indexes that were found wrong, and their records that are in memory. Returns the read of those that take long.
     #[inline(always)]
     pub(super) fn read_wrong(&self, partitions: &Rc<PartitionManager<D>>, max_bytes: i32, results: &mut dyn Results) -> Option<LongRead> {
         let (wrong, entries) = (self.wrong.borrow(), &mut *self.entries.borrow_mut());
-        let (mut room, mut rest, is_few) = (Room::new(partitions, max_bytes), Vec::new(), wrong.len_max() < STEPS_PER_TURN);
-        for place in wrong.iter() {
-            let Some(entry) = &mut entries[place] else { continue };
+        let mut room = Room::new(partitions, max_bytes);
+        let mut rest = Vec::new();
+        // This loop cannot yield, so many entries are left to the long read.
+        let is_few = wrong.len_max() < STEPS_PER_TURN;
+        for index in wrong.iter() {
+            let Some(entry) = &mut entries[index] else { continue };
             let partition = entry.partition(partitions);
             if is_few && rest.is_empty() && fetch::needs_no_wait(&partition, &entry.part) {
-                room.read_at_once(partitions, &partition, &entry.part, results.blank(place));
+                room.read_at_once(partitions, &partition, &entry.part, results.blank(index));
             } else {
-                rest.push((place, entry.part));
+                rest.push((index, entry.part));
             }
         }
         (!rest.is_empty()).then(|| read_long(Rc::clone(partitions), room, rest))
@@ -179,7 +183,7 @@ impl<D: Disk> WatchList<D> {
     #[inline]
     pub(super) fn change(&self, change: Change) {
         self.apply(change);
-        self.suspects.places.borrow_mut().mark(change.place);
+        self.suspects.indexes.borrow_mut().mark(change.place);
     }
 
     #[inline]
@@ -192,22 +196,22 @@ impl<D: Disk> WatchList<D> {
             };
         };
         self.apply(change);
-        self.suspects.places.borrow_mut().unmark(change.place);
+        self.suspects.indexes.borrow_mut().unmark(change.place);
         Some(change.place)
     }
 
     #[inline(always)]
-    fn apply(&self, Change { place, entry }: Change) {
+    fn apply(&self, Change { place: index, entry }: Change) {
         let mut entries = self.entries.borrow_mut();
-        if entries.len() <= place {
-            entries.resize_with(place + 1, || None);
+        if entries.len() <= index {
+            entries.resize_with(index + 1, || None);
         }
-        match (&mut entries[place], entry) {
+        match (&mut entries[index], entry) {
             (Some(known), Some((part, presumed))) if known.part.partition == part.partition => {
                 known.part = part;
                 known.presumed = presumed;
             }
-            (place, entry) => *place = entry.map(|(part, presumed)| Entry { part, presumed, partition: Weak::new(), wait: None }),
+            (known, entry) => *known = entry.map(|(part, presumed)| Entry { part, presumed, partition: Weak::new(), wait: None }),
         }
     }
 
@@ -221,13 +225,13 @@ impl<D: Disk> WatchList<D> {
 fn read_long<D: Disk>(partitions: Rc<PartitionManager<D>>, room: Room, parts: Vec<(usize, FetchPart)>) -> LongRead {
     BoxedFuture::made_by(|| async move {
         let fetched = room.read_granted(&partitions, parts.iter().map(|(_, part)| (part, Grant::Memory))).await;
-        (parts.iter().map(|(place, _)| *place).collect(), fetched)
+        (parts.iter().map(|(index, _)| *index).collect(), fetched)
     })
 }
 
 impl<D: Disk> Entry<D> {
     /// Unless there is news, the entry waits for its partition from this moment on.
-    fn compare(&mut self, partitions: &PartitionManager<D>, suspects: &Rc<Suspects>, place: usize) -> Finding {
+    fn compare(&mut self, partitions: &PartitionManager<D>, suspects: &Rc<Suspects>, index: usize) -> Finding {
         self.end_wait();
         let Ok(partition) = self.partition(partitions) else { return Finding::News };
         let has_moved = !self.part.committed_only && partition.high_watermark.get() != self.presumed.high_watermark;
@@ -239,12 +243,10 @@ impl<D: Disk> Entry<D> {
             Sight::Plain(ends) if self.part.committed_only && ends.are_reached_by(&self.part) => Finding::Hidden,
             _ => return Finding::News,
         };
+        // With hidden records the entry is wrong already, and only the end of a transaction can make that news.
         let is_for_stable = finding == Finding::Hidden;
-        if is_for_stable {
-            partition.move_stable();
-        }
-        let mark = watermark(&partition, is_for_stable);
-        self.wait = Some(Wait { is_for_stable, key: mark.listen(mark.get().next(), Rc::clone(suspects) as _, place) });
+        let mark = current_watermark(&partition, is_for_stable);
+        self.wait = Some(Wait { is_for_stable, key: mark.listen(mark.get().next(), Rc::clone(suspects) as _, index) });
         finding
     }
 
@@ -276,9 +278,19 @@ impl<D: Disk> Drop for Entry<D> {
     }
 }
 
+/// An entry's wait for the last stable offset or the high watermark, with its key among the waiters.
 struct Wait {
     is_for_stable: bool,
     key: u64,
+}
+
+/// The watermark for a new wait. That of the last stable offset is brought up to date first.
+#[inline(always)]
+pub(crate) fn current_watermark<D: Disk>(partition: &Partition<D>, is_for_stable: bool) -> &Watermark {
+    if is_for_stable {
+        partition.move_stable();
+    }
+    watermark(partition, is_for_stable)
 }
 
 fn watermark<D: Disk>(partition: &Partition<D>, is_for_stable: bool) -> &Watermark {
@@ -301,9 +313,9 @@ impl<D: Disk> Default for WatchLists<D> {
 impl<D: Disk> WatchLists<D> {
     /// The list with this id, which is empty at first.
     pub(super) fn get(&self, id: &Arc<ListId>) -> Rc<WatchList<D>> {
-        if let Some(place) = id.place.load(Ordering::Relaxed).checked_sub(1) {
-            let list = Rc::clone(&self.all.borrow()[place]);
-            assert!(list.id.as_ptr() == Arc::as_ptr(id), "place {place} has the watch list of another consumer");
+        if let Some(index) = id.index.load(Ordering::Relaxed).checked_sub(1) {
+            let list = Rc::clone(&self.all.borrow()[index]);
+            assert!(list.id.as_ptr() == Arc::as_ptr(id), "index {index} has the watch list of another consumer");
             return list;
         }
         if self.all.borrow().len() >= self.crowded_at.get() {
@@ -318,7 +330,7 @@ impl<D: Disk> WatchLists<D> {
             unswept: Cell::new(0),
         });
         self.all.borrow_mut().push(Rc::clone(&list));
-        id.place.store(self.all.borrow().len(), Ordering::Relaxed);
+        id.index.store(self.all.borrow().len(), Ordering::Relaxed);
         list
     }
 
@@ -333,12 +345,13 @@ impl<D: Disk> WatchLists<D> {
     }
 
     fn remove_ended(&self) {
-        let (mut all, mut ended) = (self.all.borrow_mut(), Vec::new());
+        let mut all = self.all.borrow_mut();
+        let mut ended = Vec::new();
         let mut kept = 0;
         all.retain(|list| match list.id.upgrade() {
             Some(id) => {
                 kept += 1;
-                id.place.store(kept, Ordering::Relaxed);
+                id.index.store(kept, Ordering::Relaxed);
                 true
             }
             None => {
@@ -347,6 +360,7 @@ impl<D: Disk> WatchLists<D> {
             }
         });
         self.crowded_at.set(2 * kept + 4);
+        // Each entry has to end its wait, so many of them are dropped over several turns.
         if ended.iter().map(Vec::len).sum::<usize>() > STEPS_PER_TURN {
             let dropping = async {
                 let mut pace = Pace::new();

@@ -6,7 +6,7 @@ use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::Offset;
 use coreline_wire::record::BatchHeader;
 
-use super::answer::is_redirected;
+use super::response::is_redirected;
 use super::rows::Row;
 use crate::partition::fetch::is_sliver;
 use crate::partition::messages::{Fetched, Grant};
@@ -96,7 +96,9 @@ fn cut(fetched: &mut Fetched, room: u64) {
         fetched.records.push(chunk);
     }
     fetched.aborted.retain(|aborted| aborted.first_offset < end);
-    (fetched.bytes, fetched.limited) = (bytes, true);
+    debug_assert!(left == 0 && bytes <= room, "{bytes} bytes were to be kept for a room of {room}, and {left} are missing");
+    fetched.bytes = bytes;
+    fetched.limited = true;
 }
 
 /// The bytes of the first batches in memory that fit into `room`, and the offset after them.

@@ -6,11 +6,11 @@ use std::task::Waker;
 use crate::runtime::clock::Alarm;
 use crate::shard::Shard;
 
-/// See the head of the file.
+/// The timer of a connection's fetches, and their wait for the broker's stop. Dropping it ends both.
 pub(crate) struct Parking {
     alarm: Alarm,
     shard: Weak<Shard>,
-    /// Its key among those who wait for the stop.
+    /// Its key among the waiters of `Shard::stopping`.
     stop_key: Option<u64>,
 }
 

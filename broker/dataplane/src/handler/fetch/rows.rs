@@ -12,18 +12,18 @@ use crate::runtime::ShardId;
 use crate::runtime::yield_budget::STEPS_PER_TURN;
 use crate::shard::Shard;
 
-/// Gives rows to the places of the connection's own shard.
+/// Puts what the watch list of the connection's own shard finds straight into rows.
 pub(super) struct OwnRows<'a>(pub(super) &'a mut Rows, pub(super) &'a mut Subscription);
 
 impl Results for OwnRows<'_> {
-    fn blank(&mut self, place: usize) -> &mut Fetched {
+    fn blank(&mut self, index: usize) -> &mut Fetched {
         let OwnRows(rows, subscription) = self;
-        let slot = subscription.owners[OWN].places[place];
+        let slot = subscription.owners[OWN].slots[index];
         &mut rows.blank(subscription, slot).fetched
     }
 }
 
-/// One partition.
+/// One partition that the present fetch reads or has news of.
 pub(super) struct Row {
     /// Its entry in the subscription.
     pub(super) slot: usize,
@@ -32,31 +32,35 @@ pub(super) struct Row {
     pub(super) want: FetchWant,
     /// The partition, or why it cannot be read.
     pub(super) target: Result<TopicPartition, ErrorCode>,
-    /// Without meaning if there is no partition.
+    /// The shard that reads it. Without meaning if `target` is an error.
     pub(super) owner: ShardId,
-    /// It lacks its records, or everything.
+    /// It has to be read: it is new, or a wait has released its records.
     pub(super) is_unread: bool,
-    /// Set while it is about to be read, with the most bytes.
+    /// Set while it is about to be read: what the read may use, and its limit in bytes.
     pub(super) grant: Option<(Grant, i32)>,
     pub(super) fetched: Fetched,
 }
 
-/// See the head of the file.
+/// The rows of one fetch. `all[i].slot` names an entry whose `row` is `i`, until the fetch is settled.
 #[derive(Default)]
 pub(super) struct Rows {
     pub(super) all: Vec<Row>,
     /// So many of the first rows are in their order.
     sorted: usize,
-    /// The session that has the order. Without one, the request has it.
+    /// The session whose order the rows follow. Without one, they follow that in the request.
     pub(super) session_id: Option<i32>,
 }
 
 impl Rows {
+    /// Keeps only some memory for the next fetch.
     #[inline]
     pub(super) fn clear(&mut self) {
-        self.all.clear();
-        self.all.shrink_to(SPARE_LIST_BYTES / size_of::<Row>());
-        self.sorted = 0;
+        // Without `..`, so that a new field does not compile until it is reset here.
+        let Rows { all, sorted, session_id } = self;
+        all.clear();
+        all.shrink_to(SPARE_LIST_BYTES / size_of::<Row>());
+        *sorted = 0;
+        *session_id = None;
     }
 
     /// Gives an entry a row that is still to be read.
@@ -71,11 +75,14 @@ impl Rows {
     #[inline(always)]
     pub(super) fn blank(&mut self, subscription: &mut Subscription, slot: usize) -> &mut Row {
         if let Some(row) = subscription.entries[slot].row {
-            (self.all[row].fetched, self.all[row].is_unread) = (Fetched::blank(), false);
-            return &mut self.all[row];
+            let row = &mut self.all[row];
+            debug_assert_eq!(row.slot, slot, "an entry points to the row of another");
+            row.fetched = Fetched::blank();
+            row.is_unread = false;
+            return row;
         }
         let entry = &mut subscription.entries[slot];
-        let owner = entry.home.map_or(ShardId::METADATA, |(owner, _)| subscription.owners[owner].shard);
+        let owner = entry.home.map_or(ShardId::METADATA, |home| subscription.owners[home.owner].shard);
         entry.row = Some(self.all.len());
         let row = || Row {
             slot,
@@ -104,7 +111,7 @@ impl Rows {
         let sessions = shard.sessions.borrow();
         for row in &mut self.all[self.sorted..] {
             let entry = &subscription.entries[row.slot];
-            row.order = self.session_id.map_or(entry.position as u64, |id| sessions.order_of(id, &entry.key));
+            row.order = self.session_id.map_or(entry.listed_at as u64, |id| sessions.order_of(id, &entry.key));
         }
         self.sorted = self.all.len();
         if self.all.is_sorted_by_key(|row| row.order) {

@@ -2,6 +2,9 @@
 //!
 //! A partition whose consumer is at its end is *watched*: it is in the watch list of its owner shard (`partition/watch_list.rs`), and costs
 //! a fetch nothing until that shard has news of it. All others are *unsettled*, and the next fetch reads them.
+//!
+//! Three numbers find things here: a `slot` is the key of an entry, an `owner` is an index in `owners`, and an `index` is one in that
+//! owner's watch list.
 
 use std::sync::Arc;
 
@@ -11,7 +14,7 @@ use coreline_wire::error_code::ErrorCode;
 use hashbrown::HashMap;
 use slab::Slab;
 
-use super::owners::Watch;
+use super::watches::Watch;
 use crate::fetch_session::{FetchKey, FetchWant};
 use crate::partition::messages::{Ends, FetchPart, Source};
 use crate::partition::watch_list::{Change, ListId};
@@ -20,10 +23,10 @@ use crate::runtime::ShardId;
 use crate::shard::consumers::CountedConsumer;
 use crate::spare::List;
 
-/// The place of the connection's own shard among the owners.
+/// The connection's own shard is the first of the owners.
 pub(super) const OWN: usize = 0;
 
-/// See the head of the file.
+/// The partitions of one connection. Between fetches each entry is either watched or unsettled.
 pub(super) struct Subscription {
     pub(super) entries: Slab<Entry>,
     /// Without the second entry of a partition that a request names twice.
@@ -34,13 +37,14 @@ pub(super) struct Subscription {
     listed: usize,
     /// Counts the requests that name all their partitions.
     listings: u64,
+    /// The slots that the next fetch has to look at.
     unsettled: Marks,
-    /// In the order in which they were first needed, after that at [`OWN`].
+    /// First [`OWN`], then the others in the order in which they were first needed.
     pub(super) owners: Vec<Owner>,
     pub(super) basis: Basis,
     /// The session that has exactly these partitions, and the epoch of its next request. It was told the ends of the watched ones.
     pub(super) session: Option<(i32, i32)>,
-    /// The limit that the watches were given.
+    /// The byte limit that the watches were given.
     pub(super) max_bytes: i32,
     _counted: CountedConsumer,
 }
@@ -55,35 +59,42 @@ pub(super) struct Basis {
     pub(super) reader: Reader,
 }
 
-/// One partition.
+/// One partition of a subscription.
 pub(super) struct Entry {
     pub(super) key: FetchKey,
     pub(super) want: FetchWant,
     /// The partition, or why it cannot be read.
     pub(super) target: Result<TopicPartition, ErrorCode>,
     source: Source,
-    /// The index of its owner and its place there, if it has a target.
-    pub(super) home: Option<(usize, usize)>,
+    /// Set exactly if `target` is a partition.
+    pub(super) home: Option<Home>,
     /// What the last response has said, or the present fetch has found. Without them it is resolved again.
     pub(super) ends: Option<Ends>,
     /// Its owner's list has it with `want` and `ends`, or will with the next changes.
     is_watched: bool,
     /// Its row in the present fetch.
     pub(super) row: Option<usize>,
-    /// The number of the last listing that has named it, and its position there.
+    /// The number of the last listing that has named it, and its index in that listing.
     listed_in: u64,
-    pub(super) position: usize,
+    pub(super) listed_at: usize,
+}
+
+/// Where an entry is in the watch lists: `owners[owner].slots[index]` is its slot.
+#[derive(Clone, Copy)]
+pub(super) struct Home {
+    pub(super) owner: usize,
+    index: usize,
 }
 
 /// The partitions that one shard owns.
 pub(super) struct Owner {
     pub(super) shard: ShardId,
     pub(super) list: Arc<ListId>,
-    /// The entry at each place of the list.
-    pub(super) places: Slab<usize>,
-    /// The places that the owner does not know as they are now.
+    /// The slot of the entry at each index of the list.
+    pub(super) slots: Slab<usize>,
+    /// The indexes whose entries the owner does not know as they are now.
     changed: Marks,
-    /// The number of its watched entries.
+    /// The number of its watched entries, at most `slots.len()`.
     pub(super) watched: usize,
     pub(super) watch: Watch,
 }
@@ -144,6 +155,7 @@ impl Subscription {
         self.listings += 1;
         self.listed = 0;
         self.session = None;
+        // `list_again` could otherwise keep the second entry of a partition without the first, which `by_key` points to.
         if self.has_doubles() {
             self.listing.clear();
         }
@@ -152,18 +164,19 @@ impl Subscription {
     /// The next partition of the list. Returns its entry.
     pub(super) fn list(&mut self, key: &FetchKey, want: FetchWant) -> usize {
         let slot = match self.by_key.get(key) {
+            // The request names the partition twice, and gets two answers.
             Some(&slot) if self.entries[slot].listed_in == self.listings => self.add(key, want),
             Some(&slot) => self.change(slot, want),
             None => self.want(key, want),
         };
         match self.listing.get_mut(self.listed) {
-            Some(place) => *place = slot,
+            Some(earlier) => *earlier = slot,
             None => self.listing.push(slot),
         }
         self.note_listed(slot)
     }
 
-    /// The same without a lookup, if it is the partition that the last response had in this position.
+    /// The same without a lookup, if it is the partition that the last response had at this index.
     #[inline]
     pub(super) fn list_again(&mut self, is_it: impl FnOnce(&FetchKey) -> bool, want: FetchWant) -> Option<usize> {
         let slot = *self.listing.get(self.listed)?;
@@ -176,13 +189,15 @@ impl Subscription {
     fn note_listed(&mut self, slot: usize) -> usize {
         let entry = &mut self.entries[slot];
         entry.listed_in = self.listings;
-        entry.position = self.listed;
+        entry.listed_at = self.listed;
         self.listed += 1;
         slot
     }
 
+    /// Drops what is left of the last response from the listing.
     pub(super) fn end_listing(&mut self) {
         self.listing.truncate(self.listed);
+        debug_assert!(self.listing.len() <= self.entries.len(), "{} of {} entries are listed", self.listing.len(), self.entries.len());
     }
 
     /// Whether entries are left that the list has not named.
@@ -218,10 +233,10 @@ impl Subscription {
 
     /// Says where an entry that is not watched is read, or why it cannot be.
     pub(super) fn locate(&mut self, slot: usize, location: Result<Location, ErrorCode>) {
-        let owner = location.as_ref().ok().map(|location| self.index_of(location.owner));
-        if self.entries[slot].home.map(|(owner, _)| owner) != owner {
+        let owner = location.as_ref().ok().map(|location| self.owner_of(location.owner));
+        if self.entries[slot].home.map(|home| home.owner) != owner {
             self.leave_home(slot);
-            self.entries[slot].home = owner.map(|owner| (owner, self.owners[owner].places.insert(slot)));
+            self.entries[slot].home = owner.map(|owner| Home { owner, index: self.owners[owner].slots.insert(slot) });
         }
         let entry = &mut self.entries[slot];
         assert!(!entry.is_watched, "a watched partition is located again");
@@ -249,10 +264,11 @@ impl Subscription {
         let entry = &mut self.entries[slot];
         let was_watched = std::mem::replace(&mut entry.is_watched, true);
         if entry.ends.replace(ends) != Some(ends) || !was_watched {
-            let (owner, place) = entry.home.expect("only a partition with an owner has ends");
+            let Home { owner, index } = entry.home.expect("only a partition with an owner has ends");
             let owner = &mut self.owners[owner];
             owner.watched += usize::from(!was_watched);
-            owner.changed.mark(place);
+            debug_assert!(owner.watched <= owner.slots.len(), "{} of {} entries are watched", owner.watched, owner.slots.len());
+            owner.changed.mark(index);
         }
     }
 
@@ -260,10 +276,13 @@ impl Subscription {
     #[inline(always)]
     pub(super) fn unwatch(&mut self, slot: usize) {
         let entry = &mut self.entries[slot];
-        if let Some((owner, place)) = entry.home.filter(|_| std::mem::take(&mut entry.is_watched)) {
+        if let Some(Home { owner, index }) = entry.home
+            && entry.is_watched
+        {
+            entry.is_watched = false;
             let owner = &mut self.owners[owner];
             owner.watched -= 1;
-            owner.changed.mark(place);
+            owner.changed.mark(index);
         }
     }
 
@@ -275,35 +294,42 @@ impl Subscription {
             Some(ends) => self.watch(slot, ends),
             None => {
                 self.doubt(slot);
+                // The ends stay known: the next request usually moves the offset up to them, and then needs no read.
                 self.entries[slot].ends = ends;
             }
         }
         self.entries[slot].is_watched
     }
 
-    /// The changes that the owner at an index has not been sent yet.
-    pub(super) fn changes(&self, index: usize) -> List<Change> {
-        self.owners[index].changed.iter().map(|place| self.change_at(index, place)).collect()
+    /// The changes that an owner has not been sent yet.
+    pub(super) fn changes(&self, owner: usize) -> List<Change> {
+        self.owners[owner].changed.iter().map(|index| self.change_at(owner, index)).collect()
     }
 
-    /// Takes the next of them.
+    /// Takes the next of those changes.
     #[inline]
-    pub(super) fn next_change(&mut self, index: usize) -> Option<Change> {
-        self.owners[index].changed.pop().map(|place| self.change_at(index, place))
+    pub(super) fn next_change(&mut self, owner: usize) -> Option<Change> {
+        self.owners[owner].changed.pop().map(|index| self.change_at(owner, index))
     }
 
     #[inline]
-    fn change_at(&self, index: usize, place: usize) -> Change {
-        let slot = self.owners[index].places.get(place).filter(|slot| self.entries[**slot].is_watched);
-        Change { place, entry: slot.and_then(|&slot| self.part(slot).zip(self.entries[slot].ends)) }
+    fn change_at(&self, owner: usize, index: usize) -> Change {
+        let slot = self.owners[owner].slots.get(index).filter(|slot| self.entries[**slot].is_watched);
+        Change { place: index, entry: slot.and_then(|&slot| self.part(slot).zip(self.entries[slot].ends)) }
     }
 
-    /// That of the owner with this number, which is added if it is new.
-    fn index_of(&mut self, shard: ShardId) -> usize {
+    /// Finds a shard among the owners, and adds it if it is new.
+    fn owner_of(&mut self, shard: ShardId) -> usize {
         self.owners.iter().position(|owner| owner.shard == shard).unwrap_or_else(|| {
             self.owners.push(Owner::new(shard));
             self.owners.len() - 1
         })
+    }
+
+    /// The owners other than the connection's own shard.
+    #[inline]
+    pub(super) fn other_owners(&mut self) -> &mut [Owner] {
+        &mut self.owners[OWN + 1..]
     }
 
     /// Whether most of its memory is for partitions that it no longer has.
@@ -322,7 +348,7 @@ impl Subscription {
             is_watched: false,
             row: None,
             listed_in: 0,
-            position: 0,
+            listed_at: 0,
         });
         self.unsettled.mark(slot);
         slot
@@ -348,15 +374,17 @@ impl Subscription {
     }
 
     fn leave_home(&mut self, slot: usize) {
-        if let Some((owner, place)) = self.entries[slot].home.take() {
-            self.owners[owner].places.remove(place);
+        debug_assert!(!self.entries[slot].is_watched, "a watched entry leaves its owner");
+        if let Some(Home { owner, index }) = self.entries[slot].home.take() {
+            let removed = self.owners[owner].slots.remove(index);
+            debug_assert_eq!(removed, slot, "index {index} belongs to another entry");
         }
     }
 }
 
 impl Owner {
     fn new(shard: ShardId) -> Owner {
-        Owner { shard, list: Arc::default(), places: Slab::new(), changed: Marks::default(), watched: 0, watch: Watch::default() }
+        Owner { shard, list: Arc::default(), slots: Slab::new(), changed: Marks::default(), watched: 0, watch: Watch::default() }
     }
 
     /// Whether its list differs from what it should be.
@@ -365,7 +393,7 @@ impl Owner {
         !self.changed.is_empty()
     }
 
-    /// Notes that they were sent.
+    /// Notes that its changes were sent.
     pub(super) fn forget_changes(&mut self) {
         while self.changed.pop().is_some() {}
     }

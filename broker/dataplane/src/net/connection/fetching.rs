@@ -1,6 +1,6 @@
-//! The Fetch requests of a connection, which run one at a time. One that has to wait is the entry of the connection's fetcher.
+//! The Fetch requests of a connection, which run one at a time. One that has to wait becomes the connection's [`ParkedFetch`].
 //!
-//! Its task, its timer and its watch for the broker's stop outlast each fetch.
+//! The task that polls it, its timer and its wait for the broker's stop outlast each fetch.
 
 use std::cell::RefCell;
 use std::future::poll_fn;
@@ -19,19 +19,22 @@ use crate::request::RequestContext;
 use crate::runtime::task_queue::{self, Queue, Task};
 use crate::shard::Shard;
 
-/// See the head of the file. Dropping it cancels the fetch.
+/// The task that finishes the fetches of a connection which have to wait. Dropping it cancels the fetch.
 pub(super) struct Fetcher {
-    place: Rc<RefCell<Place>>,
+    /// Shared with the task.
+    parked: Rc<RefCell<ParkedFetch>>,
     task: Task<()>,
 }
 
-struct Place {
+/// The fetch that waits, if there is one, and what wakes it.
+struct ParkedFetch {
     waiting: Option<Request>,
-    /// That of the task. Until its first poll, which is due then, one that does nothing.
+    /// Wakes the fetcher's task. Until that task's first poll it does nothing, which loses no wake-up: a new task is polled anyway.
     waker: Waker,
     parking: Parking,
 }
 
+/// A fetch with all that its connection keeps until it is answered.
 struct Request {
     fetching: Box<Fetching>,
     slot: Slot,
@@ -56,12 +59,13 @@ impl Reader {
     #[inline(always)]
     pub(super) fn start_fetch(&mut self, slot: Slot, ctx: RequestContext, body: Bytes, mut memory: HeldMemory) -> Result<(), Closing> {
         let (shard, connection) = (&self.shard, &self.connection);
-        let mut place = self.fetcher.get_or_insert_with(|| Fetcher::start(shard, connection)).place.borrow_mut();
-        let Place { waiting, waker, parking } = &mut *place;
+        let mut parked = self.fetcher.get_or_insert_with(|| Fetcher::start(shard, connection)).parked.borrow_mut();
+        let ParkedFetch { waiting, waker, parking } = &mut *parked;
         assert!(waiting.is_none(), "a fetch starts before the last one is answered");
         let mut fetching = Fetching::of(shard, &ctx);
         let polled = connection.step(&ctx, || {
             fetching.decode(shard, &ctx, body)?;
+            // With the fetcher's waker, so that a fetch which has to wait needs no second poll to be woken there.
             fetching.poll(shard, &ctx, &mut Context::from_waker(waker))
         });
         let refused = match polled {
@@ -74,7 +78,7 @@ impl Reader {
             Poll::Ready(Ok(())) => Request { fetching, slot, ctx, _memory: memory }.respond(connection),
             Poll::Ready(Err(error)) => Err((ctx, error)),
         };
-        drop(place);
+        drop(parked);
         refused.or_else(|(ctx, error)| self.refuse_request(slot, &ctx, error))
     }
 }
@@ -82,26 +86,26 @@ impl Reader {
 impl Fetcher {
     #[cold]
     fn start(shard: &Rc<Shard>, connection: &Rc<Connection>) -> Fetcher {
-        let place = Rc::new(RefCell::new(Place { waiting: None, waker: Waker::noop().clone(), parking: Parking::new(shard) }));
-        let (shard, connection, served) = (Rc::clone(shard), Rc::clone(connection), Rc::clone(&place));
+        let parked = Rc::new(RefCell::new(ParkedFetch { waiting: None, waker: Waker::noop().clone(), parking: Parking::new(shard) }));
+        let (shard, connection, served) = (Rc::clone(shard), Rc::clone(connection), Rc::clone(&parked));
         let serving = poll_fn(move |cx| {
             if served.borrow_mut().serve(&shard, &connection, cx) {
                 connection.send_after_wait();
             }
             Poll::Pending
         });
-        Fetcher { place, task: task_queue::spawn(Queue::Fetch, ApiKey::Fetch.spec().name, serving) }
+        Fetcher { parked, task: task_queue::spawn(Queue::Fetch, ApiKey::Fetch.spec().name, serving) }
     }
 
     /// Cancels the fetch, and waits until the task has let go of the connection.
     pub(super) async fn end(self) {
-        drop(self.place.borrow_mut().waiting.take());
+        drop(self.parked.borrow_mut().waiting.take());
         self.task.cancel().await;
     }
 }
 
-impl Place {
-    /// True if the fetch has ended.
+impl ParkedFetch {
+    /// Polls the fetch that waits. True if it has ended.
     #[inline]
     fn serve(&mut self, shard: &Rc<Shard>, connection: &Connection, cx: &mut Context<'_>) -> bool {
         if !self.waker.will_wake(cx.waker()) {
