@@ -57,7 +57,7 @@ impl Results for (List<usize>, List<Fetched>) {
 }
 
 /// What a comparison has found. The worst of several counts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Finding {
     /// The presumed offsets are right.
     Right,
