@@ -10,6 +10,8 @@ use coreline_wire::TopicId;
 use coreline_wire::ids::{LeaderEpoch, Offset, PartitionIndex};
 use hashbrown::HashMap;
 
+pub use crate::compat::Told;
+
 /// Session epoch that requests a full fetch and a new session.
 pub const INITIAL_EPOCH: i32 = 0;
 /// Session epoch that closes the session, or fetches without one.
@@ -18,8 +20,6 @@ pub const FINAL_EPOCH: i32 = -1;
 pub const EVICTION_IDLE_MS: i64 = 120_000;
 /// Most partitions of one session; a larger full fetch gets no session.
 pub const SESSION_PARTITIONS_MAX: usize = 100_000;
-/// Each so many requests of a session read all its partitions, so that a quick shard cannot keep the records of a slow one waiting.
-const READS_ALL_EVERY: i32 = 32;
 
 /// How a request identifies a topic: by name up to version 12, by id from version 13 (KIP-516).
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -61,15 +61,6 @@ pub struct FetchOutcome {
     pub must_send: bool,
 }
 
-/// What the responses of a session have said about a partition.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Told {
-    /// `Offset::NONE` before the first response and after an error.
-    pub high_watermark: Offset,
-    /// Log start offset.
-    pub log_start_offset: Offset,
-}
-
 /// Why a session request is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SessionError {
@@ -98,30 +89,30 @@ pub enum FetchContext {
 
 /// A partition of a session, with the offsets that the client was told last.
 #[derive(Debug)]
-struct Entry {
+pub(crate) struct Entry {
     /// Its number in `Session::order`.
     order: u64,
     want: FetchWant,
     /// Name of the topic when it was added to the session.
     topic: Option<Arc<str>>,
-    high_watermark: Offset,
-    log_start_offset: Offset,
+    pub(crate) high_watermark: Offset,
+    pub(crate) log_start_offset: Offset,
 }
 
 #[derive(Debug)]
-struct Session {
+pub(crate) struct Session {
     /// The epoch that its next request must have.
-    epoch: i32,
+    pub(crate) epoch: i32,
     uses_topic_ids: bool,
     /// The only user who may use it; anybody while authorization is off.
     user: Option<Box<str>>,
     last_used_ms: i64,
     /// The connection that it moves with.
     connection: u64,
-    /// Its last request found no records at first.
-    is_at_end: bool,
+    /// Only `compat.rs` uses it.
+    pub(crate) is_at_end: bool,
     next_order: u64,
-    entries: HashMap<FetchKey, Entry>,
+    pub(crate) entries: HashMap<FetchKey, Entry>,
     /// Sorted. A partition that moves or leaves makes a gap; gaps are removed when they are the majority.
     order: Vec<(u64, Option<FetchKey>)>,
 }
@@ -130,7 +121,7 @@ struct Session {
 #[derive(Debug)]
 pub struct SessionCache {
     slots: usize,
-    sessions: HashMap<i32, Session>,
+    pub(crate) sessions: HashMap<i32, Session>,
 }
 
 /// The sessions of a connection between two shards.
@@ -281,26 +272,6 @@ impl SessionCache {
         let keys = rest.iter().take(most).filter_map(|(_, key)| key.as_ref());
         into.extend(keys.filter_map(|key| session.entries.get(key).map(|entry| (key.clone(), entry.want))));
         rest.get(most).map(|(order, _)| *order)
-    }
-
-    /// True if the current request of a session will probably have to wait for records.
-    #[deprecated(note = "the owner shards watch the partitions of a consumer")]
-    pub fn is_at_end(&self, session_id: i32) -> bool {
-        self.sessions.get(&session_id).is_some_and(|session| session.is_at_end && session.epoch % READS_ALL_EVERY != 0)
-    }
-
-    /// Notes whether the current request of a session has found no records at first.
-    #[deprecated(note = "the owner shards watch the partitions of a consumer")]
-    pub fn set_at_end(&mut self, session_id: i32, is_at_end: bool) {
-        self.sessions.get_mut(&session_id).into_iter().for_each(|session| session.is_at_end = is_at_end);
-    }
-
-    /// What the client knows of a partition.
-    #[deprecated(note = "the owner shards watch the partitions of a consumer")]
-    pub fn told(&self, session_id: i32, key: &FetchKey) -> Told {
-        let entry = self.sessions.get(&session_id).and_then(|session| session.entries.get(key));
-        let (high_watermark, log_start_offset) = entry.map_or((Offset::NONE, Offset::NONE), |e| (e.high_watermark, e.log_start_offset));
-        Told { high_watermark, log_start_offset }
     }
 
     /// Notes the connection that has used a session last.

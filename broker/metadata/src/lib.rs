@@ -10,6 +10,7 @@
 pub mod access;
 pub mod claim;
 pub mod client_quota;
+mod compat;
 pub mod config;
 pub mod cordon;
 pub mod delta;

@@ -12,6 +12,8 @@ use std::fmt;
 use coreline_wire::TopicPartition;
 use coreline_wire::ids::BrokerId;
 
+#[allow(deprecated)]
+pub use crate::compat::owner_shard;
 use crate::{ConfigResource, MetadataImage};
 
 /// The setting of a node whose layout is not round robin over all shards.
@@ -162,12 +164,6 @@ impl MetadataImage {
         let stored = self.config(&ConfigResource::broker(id)).and_then(|settings| settings.get(LAYOUT_KEY));
         Some(stored.and_then(|text| Layout::of_setting(text, shards, broker.incarnation)).unwrap_or_else(|| Layout::round_robin(shards)))
     }
-}
-
-/// The owner shard of `partition` in [`Layout::round_robin`].
-#[deprecated(note = "large and unequal nodes have other layouts: use `Layout::owner`")]
-pub fn owner_shard(partition: TopicPartition, shards: u16) -> ShardId {
-    Layout::round_robin(shards).owner(partition)
 }
 
 pub(crate) fn run(incarnation: [u8; 16]) -> u64 {

@@ -320,10 +320,6 @@ impl<D: Disk> OpenDisks<D> {
         if self.has_loss() || is_outdated { unfound } else { Vec::new() }
     }
 
-    /// Does nothing: the route of a record depends on no measurement.
-    #[deprecated(note = "it need not be called")]
-    pub async fn time_placing(&self) {}
-
     /// Formats the new directories like the first one, unless this start has done so. Returns the list that has them, and the member id
     /// of each directory.
     async fn format_new(&self, now_ms: i64) -> StorageResult<(Roster, BTreeMap<usize, u64>)> {

@@ -11,6 +11,7 @@ use coreline_wire::primitive::put_array;
 use coreline_wire::{DecodeError, api, fence};
 use kafka_protocol::protocol::{Decodable, Encodable};
 
+pub use crate::compat::encode_flexible;
 use crate::error::HandlerError;
 use crate::request::{Chunk, RequestContext, Response};
 use crate::runtime::yield_budget::Pace;
@@ -43,11 +44,6 @@ fn encode_as<T: Encodable>(version: i16, response: &T) -> Result<BytesMut, Handl
     let mut body = BytesMut::with_capacity(size);
     response.encode(&mut body, version).map_err(|error| HandlerError::close(format!("cannot encode the response: {error}")))?;
     Ok(body)
-}
-
-/// The same with a codec of the wire crate.
-pub fn encode_flexible(ctx: &RequestContext, response: &impl Flexible) -> Response {
-    Response::Frame(Bytes::from(response.encoded(ctx.api_version)).into())
 }
 
 /// A response that consists of a throttle time and one array of large elements. Each element is encoded and dropped before the next one is

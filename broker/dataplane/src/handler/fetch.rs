@@ -47,7 +47,6 @@ mod state;
 mod subscription;
 mod watches;
 
-use std::future::poll_fn;
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 
@@ -63,14 +62,15 @@ use self::response::Encoding;
 use self::rows::Row;
 use self::state::{Buffers, FetchLimits, RequestState};
 use self::subscription::Subscription;
+pub use crate::compat::handle_fetch as handle;
 use crate::config::authorization::Mode;
 use crate::error::HandlerError;
 use crate::fetch_session::{FINAL_EPOCH, FetchContext, SessionError};
 use crate::limits;
 use crate::partition::own_watch::OwnWatch;
 use crate::partition::unreadable::Waited;
+use crate::request::RequestContext;
 use crate::request::reply::Reply;
-use crate::request::{HandlerResult, RequestContext};
 use crate::shard::Shard;
 use crate::stage::Stage;
 use crate::time;
@@ -357,20 +357,6 @@ impl Fetch {
             stamps.backdate(Stage::TransactionWait, waited.transaction_us);
         }
     }
-}
-
-/// Handles a fetch request for a caller without a connection.
-pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
-    let (mut fetching, mut parking) = (Fetching::of(shard, ctx), Parking::new(shard));
-    fetching.decode(shard, ctx, body)?;
-    poll_fn(|cx| {
-        let polled = fetching.poll(shard, ctx, cx);
-        parking.wake_at_stop(cx.waker());
-        parking.wake_by(fetching.deadline_us(), cx.waker());
-        polled
-    })
-    .await?;
-    Ok(fetching.reply(ctx, 0)?.into_body(ApiKey::Fetch, ctx))
 }
 
 /// Counts the bytes of the response and the time of the request; true if the quota requires to withhold the records (KIP-219).

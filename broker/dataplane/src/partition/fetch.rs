@@ -17,11 +17,11 @@ use futures_util::future::{join, join_all};
 use super::tier::read::Patience;
 use super::unreadable::{Timed, Waited};
 use super::{Partition, PartitionManager};
+#[allow(deprecated)]
+pub use crate::compat::{has_news, wait};
 use crate::error::storage_error_code;
-use crate::fetch_session::Told;
 use crate::metadata::disks::Disks;
 use crate::partition::messages::{Ends, FetchPart, Fetched, Grant, Source};
-use crate::purgatory::{WakeOnAny, Watermark};
 use crate::request::{Chunk, FileSpan};
 use crate::runtime::busy;
 use crate::runtime::yield_budget::Pace;
@@ -191,17 +191,6 @@ async fn read_early<'a, D: Disk>(
     join_all(fitting.take(READS_AT_ONCE).map(read)).await
 }
 
-/// True if a read would bring records, an error, another place to read from, or offsets that the client was not told. Reads nothing.
-#[deprecated(note = "the owner shards watch the partitions of a consumer")]
-pub async fn has_news<D: Disk>(partitions: &PartitionManager<D>, parts: &[(FetchPart, Told)]) -> bool {
-    parts.iter().any(|(part, told)| {
-        let Ok(f) = partitions.get(part.partition).map(|partition| inspected(&partition, part)) else { return true };
-        let end = if part.committed_only { f.last_stable_offset } else { f.high_watermark };
-        let is_quiet = f.error.is_ok() && part.want.fetch_offset >= end && f.diverging.is_none() && f.preferred_replica.is_none();
-        !is_quiet || *told != (Told { high_watermark: f.high_watermark, log_start_offset: f.log_start_offset })
-    })
-}
-
 /// True if another replica is in sync and not known to be damaged.
 fn has_intact_replica<D: Disk>(partitions: &PartitionManager<D>, id: TopicPartition) -> bool {
     let image = partitions.image();
@@ -211,7 +200,7 @@ fn has_intact_replica<D: Disk>(partitions: &PartitionManager<D>, id: TopicPartit
 
 /// Checks that this replica may answer.
 #[inline]
-fn check_source<D: Disk>(partition: &Partition<D>, part: &FetchPart) -> Result<(), ErrorCode> {
+pub(crate) fn check_source<D: Disk>(partition: &Partition<D>, part: &FetchPart) -> Result<(), ErrorCode> {
     if let Some(closed) = partition.closed() {
         let (want, log) = (&part.want, &partition.log);
         let is_ahead = want.fetch_offset > log.log_end_offset() || want.last_fetched_epoch > log.latest_epoch();
@@ -308,7 +297,8 @@ fn inspect<D: Disk>(partition: &Partition<D>, part: &FetchPart, answer: &mut Fet
     }
 }
 
-fn inspected<D: Disk>(partition: &Partition<D>, part: &FetchPart) -> Fetched {
+/// The answer of a partition without its records.
+pub(crate) fn inspected<D: Disk>(partition: &Partition<D>, part: &FetchPart) -> Fetched {
     let mut answer = Fetched::blank();
     inspect(partition, part, &mut answer);
     answer
@@ -425,37 +415,6 @@ pub fn into_chunk(span: ReadSpan) -> Chunk {
     }
 }
 
-/// Waits until one of the partitions reaches the high watermark given for it, gets another leader or is deleted. A reader of
-/// committed records sleeps on while only records of open transactions come.
-#[deprecated(note = "a consumer waits in a watch list")]
-pub async fn wait<D: Disk>(partitions: &PartitionManager<D>, parts: impl Iterator<Item = (FetchPart, Offset)>) {
-    let mut pace = Pace::new();
-    let moved = WakeOnAny::default();
-    let mut watched = List::default();
-    for (part, at_least) in parts {
-        match partitions.get(part.partition) {
-            Ok(partition) if partition.high_watermark.get() < at_least && check_source(&partition, &part).is_ok() => {
-                let mut wait = Watched { partition, committed_only: part.committed_only, key: 0 };
-                if part.committed_only {
-                    wait.partition.move_stable();
-                }
-                // The last stable offset has not moved since the reader's last look, because the high watermark has not.
-                wait.key = wait.mark().watch(if part.committed_only { wait.mark().get().next() } else { at_least }, moved.waker());
-                watched.push(wait);
-            }
-            _ => moved.waker().wake(),
-        }
-        if moved.has_come() {
-            break;
-        }
-        pace.step().await;
-    }
-    moved.come().await;
-    for _ in watched {
-        pace.step().await;
-    }
-}
-
 impl<D: Disk> Partition<D> {
     /// Begins to time the records up to `end`, whose producer does not wait until they can be read.
     pub(super) fn time_unreadable(&self, end: Offset, counts_disk: bool) {
@@ -485,24 +444,5 @@ impl<D: Disk> Partition<D> {
         if stable < high_watermark {
             unstable.begin(|| Timed { from: stable, end: high_watermark, since_us: now_us, follower_wait_us: 0, counts_disk: false });
         }
-    }
-}
-
-/// A wait for the high watermark or the last stable offset of a partition. Dropping it ends the wait.
-struct Watched<D: Disk> {
-    partition: Rc<Partition<D>>,
-    committed_only: bool,
-    key: u64,
-}
-
-impl<D: Disk> Watched<D> {
-    fn mark(&self) -> &Watermark {
-        if self.committed_only { &self.partition.stable } else { &self.partition.high_watermark }
-    }
-}
-
-impl<D: Disk> Drop for Watched<D> {
-    fn drop(&mut self) {
-        self.mark().unwatch(self.key);
     }
 }

@@ -10,7 +10,6 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Instant;
 
-use coreline_storage::Store;
 use coreline_storage::disks::{Stores, Trouble};
 use coreline_storage::error::StorageError;
 use coreline_storage::io::Disk;
@@ -180,12 +179,6 @@ impl<D: Disk> PartitionManager<D> {
     #[must_use]
     pub fn sharing(self, refused: Arc<RefusedBatches>) -> PartitionManager<D> {
         PartitionManager { refused, ..self }
-    }
-
-    /// The shard's store on the first disk.
-    #[deprecated(note = "a partition may be on another disk: use `stores`")]
-    pub fn store(&self) -> &Store<D> {
-        self.stores.first()
     }
 
     /// The shard's stores.

@@ -384,7 +384,7 @@ pub enum PartitionRequest {
         /// As for `FetchRead`.
         max_bytes: i32,
     },
-    /// Wait until the offsets are not the presumed ones, then read from memory; see `watch.rs`.
+    /// As `FetchNews`, for a list that ends with the call. The broker does not send it; see `compat.rs`.
     FetchWatch {
         /// From where.
         parts: List<(FetchPart, Ends)>,
@@ -393,7 +393,7 @@ pub enum PartitionRequest {
         /// As for `FetchRead`.
         max_bytes: i32,
     },
-    /// The same for a list that outlasts the call, of which only the partitions with news are read.
+    /// Wait until the offsets of a watch list are not the presumed ones, then read the partitions with news from memory; see `watch.rs`.
     FetchNews {
         /// Which list.
         list: Arc<ListId>,

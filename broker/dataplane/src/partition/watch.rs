@@ -42,9 +42,10 @@ use std::task::{Context, Poll, Wake, ready};
 use coreline_storage::io::Disk;
 use futures_util::task::AtomicWaker;
 
-use super::messages::{Ends, FetchPart, Fetched, Grant};
+use super::PartitionManager;
+use super::messages::Fetched;
 use super::watch_list::{Change, Finding, ListId, WatchList};
-use super::{PartitionManager, fetch};
+pub use crate::compat::watch;
 use crate::runtime::yield_budget::PolledPace;
 use crate::spare::List;
 
@@ -84,11 +85,6 @@ impl Signal {
     /// Prepares for a new watch.
     pub fn reset(&mut self, is_awaited: bool) {
         *self.state.get_mut() = if is_awaited { AWAITED } else { 0 };
-    }
-
-    /// Marks the start or the end of a fetch. False if the watch is of no more use.
-    pub fn set_awaited(&self, is_awaited: bool) -> bool {
-        if is_awaited { self.mark_awaited() } else { self.mark_idle() }
     }
 
     /// A fetch begins, so the owner may answer. False if the watch is stale and has to be dropped: the owner may have given up.
@@ -158,7 +154,7 @@ impl Wake for Signal {
 }
 
 /// A call of a watch list, on its owner shard.
-pub(super) struct Watching<D: Disk> {
+pub(crate) struct Watching<D: Disk> {
     /// Keeps the list.
     _id: Arc<ListId>,
     list: Rc<WatchList<D>>,
@@ -235,7 +231,7 @@ impl OwnerSide {
 
 impl<D: Disk> Watching<D> {
     /// Applies the changes to a list, and replaces its last call.
-    pub(super) fn begin(partitions: &PartitionManager<D>, id: Arc<ListId>, changes: List<Change>, signal: Arc<Signal>) -> Watching<D> {
+    pub(crate) fn begin(partitions: &PartitionManager<D>, id: Arc<ListId>, changes: List<Change>, signal: Arc<Signal>) -> Watching<D> {
         let list = partitions.watches.get(&id);
         list.attend(&signal, changes);
         partitions.metrics().keep_sampling();
@@ -243,7 +239,7 @@ impl<D: Disk> Watching<D> {
     }
 
     /// Ready when the consumer has to hear of the entries that are wrong. Never if the news come between two fetches.
-    fn poll_news(&mut self, partitions: &PartitionManager<D>, cx: &mut Context<'_>) -> Poll<()> {
+    pub(crate) fn poll_news(&mut self, partitions: &PartitionManager<D>, cx: &mut Context<'_>) -> Poll<()> {
         while self.side.stage != WatchStage::Answer {
             ready!(self.side.step(|worst, cx| self.list.compare(partitions, worst, &mut self.pace, cx), cx));
         }
@@ -267,19 +263,6 @@ impl<D: Disk> Drop for Watching<D> {
     fn drop(&mut self) {
         self.side.signal.task.take();
     }
-}
-
-/// Waits for news, and returns the records of all parts that are in memory. Never ends if the news come between two fetches.
-pub async fn watch<D: Disk>(
-    partitions: &PartitionManager<D>,
-    parts: &[(FetchPart, Ends)],
-    signal: &Arc<Signal>,
-    max_bytes: i32,
-) -> List<Fetched> {
-    let changes = parts.iter().enumerate().map(|(place, entry)| Change { place, entry: Some(*entry) }).collect();
-    let mut watching = Watching::begin(partitions, Arc::default(), changes, Arc::clone(signal));
-    poll_fn(|cx| watching.poll_news(partitions, cx)).await;
-    fetch::read_granted(partitions, parts.iter().map(|(part, _)| (part, Grant::Memory)), max_bytes).await
 }
 
 #[cfg(test)]

@@ -293,7 +293,7 @@ pub(crate) fn current_watermark<D: Disk>(partition: &Partition<D>, is_for_stable
     watermark(partition, is_for_stable)
 }
 
-fn watermark<D: Disk>(partition: &Partition<D>, is_for_stable: bool) -> &Watermark {
+pub(crate) fn watermark<D: Disk>(partition: &Partition<D>, is_for_stable: bool) -> &Watermark {
     if is_for_stable { &partition.stable } else { &partition.high_watermark }
 }
 

@@ -146,7 +146,11 @@ impl Fetch {
     /// Whether the rows give the fetch no reason to wait.
     #[inline]
     fn is_enough(&self) -> bool {
-        budget::is_enough(&self.buffers.rows.all, self.request.limits.min_bytes, self.subscription.owners.iter().any(|owner| owner.watched > 0))
+        budget::is_enough(
+            &self.buffers.rows.all,
+            self.request.limits.min_bytes,
+            self.subscription.owners.iter().any(|owner| owner.watched > 0),
+        )
     }
 
     #[inline]
@@ -161,7 +165,8 @@ impl Fetch {
     /// Reads the first unread rows, for as long as they are in this shard's memory.
     #[inline(never)]
     fn read_own(&mut self, shard: &Shard) {
-        let mut unread = self.buffers.rows.all.iter_mut().filter(|row| row.is_unread).take_while(|row| row.owner == shard.id).take(STEPS_PER_TURN);
+        let mut unread =
+            self.buffers.rows.all.iter_mut().filter(|row| row.is_unread).take_while(|row| row.owner == shard.id).take(STEPS_PER_TURN);
         let mut asked: Option<&mut Row> = None;
         self.own_watch.read(self.request.limits.max_bytes, &mut |fetched| {
             if let Some((row, fetched)) = asked.take().zip(fetched) {
@@ -271,7 +276,10 @@ impl Fetch {
     #[inline]
     fn end_read(&mut self, shard: &Shard, ctx: &RequestContext) {
         debug_assert!(self.is_current(), "a fetch is answered before an owner has confirmed its partitions");
-        debug_assert!(self.buffers.rows.all.iter().all(|row| !row.is_unread && row.grant.is_none()), "a fetch is answered with an unread row");
+        debug_assert!(
+            self.buffers.rows.all.iter().all(|row| !row.is_unread && row.grant.is_none()),
+            "a fetch is answered with an unread row"
+        );
         self.count_use(shard, ctx);
     }
 

@@ -76,7 +76,14 @@ impl Fetch {
 
     /// Fills or updates the session, and leaves the partitions of the response in the listing.
     #[inline(never)]
-    pub(super) fn update_session(&mut self, session_id: i32, next: &mut usize, shard: &Shard, ctx: &RequestContext, cx: &mut Context<'_>) -> Poll<()> {
+    pub(super) fn update_session(
+        &mut self,
+        session_id: i32,
+        next: &mut usize,
+        shard: &Shard,
+        ctx: &RequestContext,
+        cx: &mut Context<'_>,
+    ) -> Poll<()> {
         let (subscription, rows) = (&mut self.subscription, &self.buffers.rows.all);
         if let Some(image) = &self.request.first_image {
             // A new session gets all partitions, and so does its first response.
@@ -88,7 +95,8 @@ impl Fetch {
                 self.request.pace.add(2);
             }
             // A session has each partition once, so it differs from a subscription that has one twice.
-            subscription.session = (!subscription.has_doubles()).then_some((session_id, fetch_session::next_epoch(self.request.session_epoch)));
+            subscription.session =
+                (!subscription.has_doubles()).then_some((session_id, fetch_session::next_epoch(self.request.session_epoch)));
         } else {
             while let Some(row) = rows.get(*next) {
                 ready!(self.request.pace.poll(cx));

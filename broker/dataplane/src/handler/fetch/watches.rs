@@ -147,7 +147,9 @@ impl Fetch {
     #[cold]
     fn read_instead_of_watching(&mut self) {
         let mut slots = Vec::new();
-        for owner in self.subscription.other_owners().iter_mut().filter(|owner| owner.watch.state == ListState::Due && owner.watch.call.is_none()) {
+        for owner in
+            self.subscription.other_owners().iter_mut().filter(|owner| owner.watch.state == ListState::Due && owner.watch.call.is_none())
+        {
             owner.watch.state = ListState::Current;
             slots.extend(owner.slots.iter().map(|(_, slot)| *slot));
         }
