@@ -199,7 +199,13 @@ impl OwnerSide {
     fn step(&mut self, compare: impl FnOnce(&mut Finding, &mut Context<'_>) -> Poll<()>, cx: &mut Context<'_>) -> Poll<()> {
         self.stage = match self.stage {
             WatchStage::Compare => {
-                ready!(compare(&mut self.worst, cx));
+                if compare(&mut self.worst, cx).is_pending() {
+                    // A wrong entry no longer waits for the high watermark, so a record that comes during the yield would not set the bit.
+                    if self.worst != Finding::Right {
+                        self.signal.set(STALE);
+                    }
+                    return Poll::Pending;
+                }
                 if self.worst == Finding::Right { WatchStage::Stand } else { WatchStage::TurnStale }
             }
             WatchStage::Stand => {
