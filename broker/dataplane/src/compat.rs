@@ -5,6 +5,7 @@
 use std::future::poll_fn;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::task::Poll;
 
 use bytes::Bytes;
 use coreline_storage::Store;
@@ -14,17 +15,121 @@ use coreline_wire::ids::Offset;
 use coreline_wire::message::flexible::Flexible;
 
 use self::wake_on_any::WakeOnAny;
+use crate::dispatch;
 use crate::fetch_session::{FetchKey, SessionCache};
 use crate::handler::fetch::{Fetching, Parking};
+use crate::handler::produce::Producing;
+use crate::net::quota::{ConnectionPermit, ConnectionQuota};
+use crate::partition::append::ProduceOptions;
+use crate::partition::append_order::Sender;
+use crate::partition::appending::Appending;
+use crate::partition::claim::Claim;
 use crate::partition::fetch::{self, check_source, inspected};
-use crate::partition::messages::{Ends, FetchPart, Fetched, Grant};
+use crate::partition::messages::{Acks, Appender, Ends, FetchPart, Fetched, Grant, ProducePart, Produced};
 use crate::partition::watch::{Signal, Watching};
 use crate::partition::watch_list::{Change, current_watermark, watermark};
 use crate::partition::{Partition, PartitionManager};
-use crate::request::{HandlerResult, RequestContext, Response};
+use crate::request::{Begun, HandlerResult, RequestContext, Response};
+use crate::runtime::clock::Alarm;
 use crate::runtime::yield_budget::Pace;
 use crate::shard::Shard;
 use crate::spare::List;
+use crate::stage::StageStamps;
+
+// `dispatch::begin`
+
+/// Starts a request; when this returns, its ordered part is complete. Only Produce has one.
+pub async fn begin_request(shard: &Rc<Shard>, api: ApiKey, ctx: RequestContext, body: Bytes) -> Begun {
+    let shard = Rc::clone(shard);
+    match api {
+        ApiKey::Produce => begin_produce(&shard, ctx, body).await,
+        ApiKey::Fetch => Begun::pending(async move { handle_fetch(&shard, &ctx, body).await }),
+        _ => dispatch::begin_other(&shard, api, ctx, body),
+    }
+}
+
+// `handler::produce::begin`
+
+/// Runs the ordered part of a Produce request, and returns the rest as a future. It is for callers without a connection.
+pub async fn begin_produce(shard: &Rc<Shard>, ctx: RequestContext, body: Bytes) -> Begun {
+    let (shard, mut producing) = (Rc::clone(shard), Box::new(Producing::new(shard)));
+    if let Err(error) = producing.decode(&shard, &ctx, body, false) {
+        return Begun::Done(Err(error));
+    }
+    let ordered = poll_fn(|cx| match producing.poll(&shard, &ctx, cx) {
+        Poll::Pending if producing.is_in_order() => Poll::Ready(Ok(())),
+        polled => polled,
+    });
+    if let Err(error) = ordered.await {
+        return Begun::Done(Err(error));
+    }
+    Begun::pending(async move {
+        let mut alarm = Alarm::default();
+        let rest = poll_fn(|cx| {
+            let polled = producing.poll(&shard, &ctx, cx);
+            alarm.wake_by(producing.deadline_us(), cx.waker());
+            polled
+        });
+        rest.await?;
+        Ok(producing.reply(&shard, &ctx, 0)?.into_body(ApiKey::Produce, &ctx))
+    })
+}
+
+// `partition::append`
+
+/// The earlier name of [`ProduceOptions`].
+#[deprecated(note = "use `ProduceOptions`")]
+pub type Terms = ProduceOptions;
+
+/// Appends each part and waits as `acks` requires. The answers have the order of the parts.
+#[deprecated(note = "send `PartitionRequest::Produce`")]
+pub async fn produce<D: Disk>(
+    partitions: &PartitionManager<D>,
+    parts: List<ProducePart>,
+    acks: Acks,
+    timeout_ms: i32,
+    appender: Appender,
+    claim: Option<&Claim>,
+    stamps: &mut StageStamps,
+) -> List<Produced> {
+    let options = ProduceOptions { acks, timeout_ms, appender, claim: claim.cloned().map(Arc::new) };
+    let (produced, after) = Appending::of(options, Sender::Broker, stamps, parts).run(partitions, None).await;
+    *stamps = after;
+    produced
+}
+
+// `net::quota`
+
+/// The earlier name of [`ConnectionPermit`].
+#[deprecated(note = "use `ConnectionPermit`")]
+pub type ConnectionPlace = ConnectionPermit;
+
+impl ConnectionQuota {
+    /// The earlier name of [`ConnectionQuota::free_permit`].
+    #[deprecated(note = "use `free_permit`")]
+    pub fn free_place(self: &Arc<Self>) -> Option<ConnectionPermit> {
+        self.free_permit()
+    }
+
+    /// The earlier name of [`ConnectionQuota::permit`].
+    #[deprecated(note = "use `permit`")]
+    pub async fn place(self: &Arc<Self>) -> ConnectionPermit {
+        self.permit().await
+    }
+}
+
+// `request`
+
+/// The earlier name of [`crate::request::order`].
+pub mod turn {
+    pub use crate::request::order::{RequestKind, Unanswered};
+}
+
+// `limits`
+
+/// Most bytes of requests in flight per shard on a large host.
+#[deprecated(note = "this is the setting `request.memory.bytes`")]
+pub const SHARD_REQUEST_BYTES_MAX: usize = 512 * 1024 * 1024;
 
 // `handler::fetch::handle`
 

@@ -20,6 +20,8 @@ use crate::shard::Shard;
 use crate::spare::{self, BoxedFuture, List};
 use crate::stage::Stage;
 
+pub use crate::compat::begin_request as begin;
+
 /// How to process a request, decided from its header.
 #[derive(Debug)]
 pub enum Route {
@@ -31,8 +33,8 @@ pub enum Route {
     Close(String),
 }
 
-/// Starts any other request than Produce.
-pub(crate) fn begin_unordered(shard: &Rc<Shard>, api: ApiKey, ctx: RequestContext, body: Bytes) -> Begun {
+/// Starts any other request than Produce and Fetch.
+pub(crate) fn begin_other(shard: &Rc<Shard>, api: ApiKey, ctx: RequestContext, body: Bytes) -> Begun {
     macro_rules! pending {
         ($module:ident) => {{
             let shard = Rc::clone(shard);
@@ -40,7 +42,6 @@ pub(crate) fn begin_unordered(shard: &Rc<Shard>, api: ApiKey, ctx: RequestContex
         }};
     }
     match api {
-        ApiKey::Fetch => pending!(fetch),
         ApiKey::ShareFetch => pending!(share_fetch),
         ApiKey::ShareAcknowledge => pending!(share_acknowledge),
         _ => (shard.other_requests)(shard, api, ctx, body),

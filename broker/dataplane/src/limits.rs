@@ -5,6 +5,9 @@
 pub use coreline_controller::limits::*;
 pub use coreline_text::visible::CHARS_MAX as SHOWN_TEXT_CHARS_MAX;
 
+#[allow(deprecated)]
+pub use crate::compat::SHARD_REQUEST_BYTES_MAX;
+
 /// Smallest receive buffer of a connection, in bytes. It grows as bytes arrive, and shrinks to this size after a big frame.
 pub const RECEIVE_BUFFER_BYTES: usize = 16 * 1024;
 /// After an idle period, a connection that has sent big frames gets a full buffer for its next frame at once only up to this size, in
@@ -38,9 +41,6 @@ pub const HELD_UP_BYTES_MAX: usize = 1 << 20;
 pub const HELD_UP_SECONDS: u64 = 30;
 /// Most bytes of completed responses that wait for the socket of a connection; above it, no further request is started.
 pub const PENDING_RESPONSE_BYTES_MAX: usize = 8 * 1024 * 1024;
-/// Most bytes of requests in flight per shard on a large host.
-#[deprecated(note = "this is the setting `request.memory.bytes`")]
-pub const SHARD_REQUEST_BYTES_MAX: usize = 512 * 1024 * 1024;
 /// Most bytes of a connection's requests whose records are not in a log yet; further ones are not read. One request may be larger.
 pub const UNAPPENDED_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// A connection that holds at most so many bytes of requests, or of unread responses, goes on whatever the others hold.

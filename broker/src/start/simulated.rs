@@ -229,10 +229,16 @@ impl SimulatedBroker {
         if (Phase::Serving..Phase::Draining).contains(&self.lifecycle.phase())
             && !self.lifecycle.are_clients_shut_out()
             && let Some(opened) = core.opened.get()
-            && let Some(place) = self.quota.free_place()
+            && let Some(permit) = self.quota.free_permit()
         {
-            let serving =
-                connection::serve(Rc::clone(&opened.shard), Rc::clone(&core.net), Transport::Memory(ours), state, place, Stranger::known());
+            let serving = connection::serve(
+                Rc::clone(&opened.shard),
+                Rc::clone(&core.net),
+                Transport::Memory(ours),
+                state,
+                permit,
+                Stranger::known(),
+            );
             simulation::spawn_on(self.node, serving).detach();
         }
         Transport::Memory(theirs)

@@ -1,4 +1,4 @@
-//! `Listed`: the topics and partitions of a Produce or Fetch request, decoded into two flat lists, and a place in them.
+//! `Listed`: the topics and partitions of a Produce or Fetch request, decoded into two flat lists, and a cursor in them.
 
 use std::ops::Range;
 
@@ -9,13 +9,13 @@ use crate::limits::SPARE_LIST_BYTES;
 /// A topic by name or by id, with the number of its partitions in the request.
 #[derive(Clone)]
 pub(super) struct ListedTopic {
-    /// A place in the body of the request.
+    /// A range of the bytes that have the names.
     pub(super) name: Range<usize>,
     pub(super) id: TopicId,
     pub(super) partitions: usize,
 }
 
-/// See the head of the file. Topics without partitions are left out.
+/// The topics of a request, and a row for each of their partitions. Topics without partitions are left out.
 pub(super) struct Listed<R> {
     pub(super) topics: Vec<ListedTopic>,
     pub(super) rows: Vec<R>,

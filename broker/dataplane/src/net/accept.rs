@@ -337,11 +337,11 @@ async fn accept_loop(acceptor: Rc<Acceptor>, listener: Entrance, socket: Pollabl
                 if !wait.is_zero() {
                     clock::sleep(wait).await;
                 }
-                let permit = match net.quota.free_place() {
+                let permit = match net.quota.free_permit() {
                     Some(permit) => permit,
                     None => {
                         acceptor.full.borrow_mut().log(net);
-                        net.quota.place().await
+                        net.quota.permit().await
                     }
                 };
                 // A socket for both families shows a client of IPv4 as `::ffff:a.b.c.d`.

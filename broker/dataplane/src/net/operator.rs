@@ -93,7 +93,7 @@ pub fn start(shard: &Rc<Shard>, net: &Rc<Net>, socket: Socket) -> io::Result<Tas
 
 async fn accept_loop(shard: Rc<Shard>, net: Rc<Net>, listener: PollableFd) {
     let limits = ConnectionLimits { total: OPERATOR_CONNECTIONS_MAX, ..ConnectionLimits::from_settings(&shard.config) };
-    let places = ConnectionQuota::new(limits, WindowSpec::new(shard.config.quota_window_num, shard.config.quota_window_size_seconds));
+    let quota = ConnectionQuota::new(limits, WindowSpec::new(shard.config.quota_window_num, shard.config.quota_window_size_seconds));
     for id in FIRST_ID..u64::MAX {
         let socket = match SockRef::from(&listener).accept() {
             Ok((socket, _)) => socket,
@@ -110,11 +110,11 @@ async fn accept_loop(shard: Rc<Shard>, net: Rc<Net>, listener: PollableFd) {
             tracing::warn!(uid, "refused a connection to the operator socket: it is for the broker's user and root");
             continue;
         }
-        let Some(place) = places.free_place().filter(|_| socket.set_nonblocking(true).is_ok()) else { continue };
+        let Some(permit) = quota.free_permit().filter(|_| socket.set_nonblocking(true).is_ok()) else { continue };
         let peer = SocketAddr::from(([127, 0, 0, 1], 0));
         let state = ConnectionState::new(id, peer, Arc::from(LISTENER), Protocol::Plaintext, Principal::OPERATOR);
         let serving =
-            connection::serve(Rc::clone(&shard), Rc::clone(&net), Transport::plain(socket.into()), state, place, Stranger::known());
+            connection::serve(Rc::clone(&shard), Rc::clone(&net), Transport::plain(socket.into()), state, permit, Stranger::known());
         task_queue::spawn(Queue::Net, "receive", serving).detach();
     }
 }

@@ -20,6 +20,9 @@ use crate::quota::WindowSpec;
 use crate::quota::window::SharedRate;
 use crate::runtime::ShardId;
 
+#[allow(deprecated)]
+pub use crate::compat::ConnectionPlace;
+
 /// Limits on connections.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConnectionLimits {
@@ -146,18 +149,18 @@ impl ConnectionQuota {
         Duration::from_millis(self.created.over_ms(now_ms, f64::from(per_second)).min(self.window.part_ms))
     }
 
-    /// Takes a place within `max.connections`, if one is free.
-    pub fn free_place(self: &Arc<Self>) -> Option<ConnectionPermit> {
-        self.take_place(&mut self.counts())
+    /// Takes a permit within `max.connections`, if one is free.
+    pub fn free_permit(self: &Arc<Self>) -> Option<ConnectionPermit> {
+        self.take_permit(&mut self.counts())
     }
 
-    /// Waits for a place within `max.connections`. Each listener of a shard waits with one connection at a time; further ones stay in the
+    /// Waits for a permit within `max.connections`. Each listener of a shard waits with one connection at a time; further ones stay in the
     /// backlog.
-    pub async fn place(self: &Arc<Self>) -> ConnectionPermit {
+    pub async fn permit(self: &Arc<Self>) -> ConnectionPermit {
         std::future::poll_fn(|cx| {
             let mut counts = self.counts();
-            match self.take_place(&mut counts) {
-                Some(place) => Poll::Ready(place),
+            match self.take_permit(&mut counts) {
+                Some(permit) => Poll::Ready(permit),
                 None => {
                     counts.waiting.push(cx.waker().clone());
                     Poll::Pending
@@ -167,7 +170,7 @@ impl ConnectionQuota {
         .await
     }
 
-    fn take_place(self: &Arc<Self>, counts: &mut Counts) -> Option<ConnectionPermit> {
+    fn take_permit(self: &Arc<Self>, counts: &mut Counts) -> Option<ConnectionPermit> {
         let free = counts.total < counts.limits.total;
         free.then(|| {
             counts.total += 1;
@@ -175,7 +178,7 @@ impl ConnectionQuota {
         })
     }
 
-    /// Changes the counters and wakes all tasks that wait for a place.
+    /// Changes the counters and wakes all tasks that wait for a permit.
     fn change(&self, change: impl FnOnce(&mut Counts)) {
         let mut counts = self.counts();
         change(&mut counts);
@@ -206,7 +209,7 @@ pub struct ConnectionPermit {
 }
 
 impl ConnectionPermit {
-    /// Assigns the place to a connection from this address, unless the address has reached its limit.
+    /// Assigns the permit to a connection from this address, unless the address has reached its limit.
     pub fn of(mut self, address: IpAddr) -> Result<ConnectionPermit, TooManyOfAddress> {
         let address = address.to_canonical();
         let mut counts = self.quota.counts();
@@ -284,7 +287,7 @@ mod tests {
 
     /// Takes a place for a connection from this address; `None` if it would have to wait.
     fn take(quota: &Arc<ConnectionQuota>, address: IpAddr) -> Option<Result<ConnectionPermit, TooManyOfAddress>> {
-        quota.free_place().map(|place| place.of(address))
+        quota.free_permit().map(|place| place.of(address))
     }
 
     #[test]
@@ -325,7 +328,7 @@ mod tests {
         assert!(take(&quota, address).is_none());
         let wait = |_| {
             let quota = Arc::clone(&quota);
-            std::thread::spawn(move || futures_lite::future::block_on(quota.place()))
+            std::thread::spawn(move || futures_lite::future::block_on(quota.permit()))
         };
         let waiting: Vec<_> = (0..3).map(wait).collect();
         while quota.counts().waiting.len() < 3 {
@@ -344,7 +347,7 @@ mod tests {
     #[test]
     fn above_a_lowered_limit_the_quietest_of_all_shards_goes_first() {
         let quota = ConnectionQuota::new(limits(&["max.connections=4"]), WINDOW);
-        let mut open: Vec<_> = (0..4).map(|_| quota.free_place().expect("room")).collect();
+        let mut open: Vec<_> = (0..4).map(|_| quota.free_permit().expect("room")).collect();
         let start = Instant::now();
         let at = |second| Some(start + Duration::from_secs(second));
         let (a, b) = (ShardId(0), ShardId(1));

@@ -51,7 +51,7 @@ const STEPS_OF_A_BATCH: usize = 4;
 const BYTES_PER_STEP: usize = 2 << 10;
 
 /// One request after another. Only the memory of `batches` outlasts [`Appending::clear`].
-pub(super) struct Appending<D: Disk> {
+pub(crate) struct Appending<D: Disk> {
     batches: Vec<Batch<D>>,
     request: Request<D>,
 }
@@ -138,7 +138,7 @@ impl<D: Disk> Request<D> {
 
 impl<D: Disk> Appending<D> {
     /// The batches of a message.
-    pub(super) fn of(options: ProduceOptions, sender: Sender, stamps: &StageStamps, parts: List<ProducePart>) -> Box<Appending<D>> {
+    pub(crate) fn of(options: ProduceOptions, sender: Sender, stamps: &StageStamps, parts: List<ProducePart>) -> Box<Appending<D>> {
         let mut appending: Box<Appending<D>> = spare::take().unwrap_or_default();
         appending.set_options(options, sender);
         appending.request.stamps = *stamps;
@@ -149,7 +149,7 @@ impl<D: Disk> Appending<D> {
     }
 
     /// Does all of it for a caller that has a task. The answers have the order of the parts.
-    pub(super) async fn run(
+    pub(crate) async fn run(
         mut self: Box<Self>,
         partitions: &PartitionManager<D>,
         records_held: Option<oneshot::Sender<()>>,

@@ -10,9 +10,7 @@ pub mod response_memory;
 
 pub use coreline_metadata::access::principal;
 
+pub use crate::compat::turn;
 pub use answer::{Begun, Chunk, FileSpan, HandlerResult, Outgoing, Response};
 pub use context::{ConnectionState, RequestContext, Track};
-/// The earlier name of [`order`].
-#[doc(hidden)]
-pub use order as turn;
 pub use principal::Principal;

@@ -14,7 +14,7 @@ use crate::runtime::task_queue::{self, Queue, Task};
 /// After so many connections the task looks at the clock.
 const CONNECTIONS_PER_LOOK: usize = 32;
 
-/// See the head of the file.
+/// The connections of a shard whose responses the ring is sending.
 #[derive(Default)]
 pub(in crate::net) struct RingSends {
     /// Oldest first, each at most once. They are kept until the reactor's next turn, so that the send that wakes the task is not abandoned.

@@ -109,7 +109,7 @@ impl Reader {
     fn start_other(&mut self, api: ApiKey, slot: Slot, ctx: RequestContext, body: Bytes, mut held: HeldMemory) -> Result<(), Closing> {
         let timed = self.shard.quotas.times_requests();
         let charging = timed.then(|| work::Charging::begin(Rc::clone(&ctx.track) as _));
-        let begun = catch_unwind(AssertUnwindSafe(|| dispatch::begin_unordered(&self.shard, api, ctx.clone(), body)));
+        let begun = catch_unwind(AssertUnwindSafe(|| dispatch::begin_other(&self.shard, api, ctx.clone(), body)));
         drop(charging);
         let future = match begun {
             Ok(Begun::Pending(future)) if timed => BoxedFuture::new(throttle::timed(Rc::clone(&ctx.track), future)),
