@@ -1,5 +1,5 @@
-//! The archives in `4f4e90a/filled/`, which that release has left after `kill -9`. They have no file of their state: the tests compute it
-//! from how they were filled.
+//! The archives in a release's folder `filled/`, which it has left after `kill -9`. They have no file of their state: the tests compute it
+//! from how they were filled, which is the same for each release.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -14,9 +14,9 @@ use super::{AGELESS, nodes};
 use crate::CORELINE;
 
 /// Unpacks an archive, and gives its folders the names that [`nodes::start`] knows.
-fn unpacked(name: &str, kind: &str, folders: &[&str]) -> TempDir {
+fn unpacked(release: &str, name: &str, kind: &str, folders: &[&str]) -> TempDir {
     let data = dir();
-    state::unpack(&Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("testdata/releases/4f4e90a/filled/{name}.tar.zst")), data.path());
+    state::unpack(&Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("testdata/releases/{release}/filled/{name}.tar.zst")), data.path());
     for (number, folder) in (1..).zip(folders) {
         fs::rename(data.path().join(folder), data.path().join(format!("{kind}-{number}"))).unwrap();
     }
@@ -61,9 +61,8 @@ fn padded(number: u32, bytes: usize) -> String {
     format!("{}={number} {}", number % 97, "x".repeat(bytes))
 }
 
-#[test]
-fn a_cluster_of_4f4e90a_keeps_records_transactions_offsets_and_rights() {
-    let data = unpacked("cluster", "node", &["n0", "n1", "n2"]);
+fn check_cluster(release: &str) {
+    let data = unpacked(release, "cluster", "node", &["n0", "n1", "n2"]);
     open_twice(data.path(), &[], |broker, login| {
         has_records(broker, "plain", (0..20_000).step_by(2).map(|number| padded(number, 500)));
         has_records(broker, "weak", (1..20_000).step_by(2).map(|number| padded(number, 500)));
@@ -91,13 +90,12 @@ fn a_cluster_of_4f4e90a_keeps_records_transactions_offsets_and_rights() {
     });
 }
 
-#[test]
-fn a_node_of_4f4e90a_keeps_a_bulk_load_a_shrunk_topic_a_queue_and_its_backup() {
+fn check_node(release: &str) {
     let has_backed_up_topics = |broker: &Broker| {
         has_records(broker, "shrunk", (0..3_000).map(|number| format!("{}={number}", number % 31)));
         prints(broker, &["consume", "jobs", "-e", "-f", "%p=%v\n"], (0..100).map(|number| format!("0={number}")));
     };
-    let data = unpacked("node", "disk", &["a", "b"]);
+    let data = unpacked(release, "node", "disk", &["a", "b"]);
     open_twice(data.path(), &[], |broker, _| {
         has_records(broker, "bulk", (0..6_000).map(|number| padded(number, 4_000)));
         has_backed_up_topics(broker);
@@ -116,9 +114,8 @@ fn a_node_of_4f4e90a_keeps_a_bulk_load_a_shrunk_topic_a_queue_and_its_backup() {
     restored.stop();
 }
 
-#[test]
-fn a_tier_of_4f4e90a_keeps_its_records_and_each_schema_its_id() {
-    let data = unpacked("tier", "disk", &["data"]);
+fn check_tier(release: &str) {
+    let data = unpacked(release, "tier", "disk", &["data"]);
     let store = format!("remote.log.storage.url={}", data.path().join("store").display());
     open_twice(data.path(), &["--set", "remote.log.storage.system.enable=true", "--set", &store], |broker, _| {
         // The first segments are only in the store.
@@ -129,4 +126,34 @@ fn a_tier_of_4f4e90a_keeps_its_records_and_each_schema_its_id() {
             assert!(found["schema"].as_str().unwrap().contains("total"), "{found}");
         }
     });
+}
+
+#[test]
+fn a_cluster_of_4f4e90a_keeps_records_transactions_offsets_and_rights() {
+    check_cluster("4f4e90a");
+}
+
+#[test]
+fn a_cluster_of_83d87a4_keeps_records_transactions_offsets_and_rights() {
+    check_cluster("83d87a4");
+}
+
+#[test]
+fn a_node_of_4f4e90a_keeps_a_bulk_load_a_shrunk_topic_a_queue_and_its_backup() {
+    check_node("4f4e90a");
+}
+
+#[test]
+fn a_node_of_83d87a4_keeps_a_bulk_load_a_shrunk_topic_a_queue_and_its_backup() {
+    check_node("83d87a4");
+}
+
+#[test]
+fn a_tier_of_4f4e90a_keeps_its_records_and_each_schema_its_id() {
+    check_tier("4f4e90a");
+}
+
+#[test]
+fn a_tier_of_83d87a4_keeps_its_records_and_each_schema_its_id() {
+    check_tier("83d87a4");
 }
