@@ -6,7 +6,7 @@
 //! | 1 | measured, but the result is invalid or an objective was missed |
 //! | 2 | wrong command line, scenario file or objective; nothing was measured |
 //! | 3 | the target could not be reached, started or kept alive, or refused the set-up; a load host failed |
-//! | 4 | `run --objective` cannot tell whether the objective holds |
+//! | 4 | `run --objective` cannot tell whether the objective holds, or a row of `neighbours` cannot tell |
 //! | 130 | interrupted; the incomplete result is written and marked |
 
 use std::io;

@@ -18,6 +18,7 @@
 //! | [`session`] | one run with these measurements |
 //! | [`objective`], [`stats`], [`history`] | objectives; ratios with intervals; results over time |
 //! | [`conclusion`] | whether a run met its objective, and why not |
+//! | `neighbours` | a quiet client beside clients that load the broker in different ways |
 //! | `watch` | a trickle through every node that never ends, judged minute by minute |
 //! | [`error`], [`interrupt`], [`clock`] | errors and exit codes; Ctrl-C; clocks |
 
@@ -40,6 +41,7 @@ pub mod interrupt;
 pub mod latency;
 pub mod load;
 pub mod merge;
+mod neighbours;
 pub mod objective;
 pub mod pacing;
 pub mod payload;

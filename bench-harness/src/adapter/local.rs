@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use nix::sys::signal::Signal;
 use tempfile::TempDir;
 
+use super::logins::{self, LoginListener};
 use super::supervise::{Launch, Supervisor};
 use super::{Spec, Surroundings, cluster, kafka, tls};
 use crate::client::stream::Tls;
@@ -100,6 +101,7 @@ pub struct Local {
     name: String,
     bootstrap: String,
     tls: Option<Tls>,
+    logins: Option<LoginListener>,
     place: Place,
     recipe: Recipe,
     // In this order: the supervisor stops the server, then its control group and its directory can be removed.
@@ -111,7 +113,7 @@ pub struct Local {
 }
 
 impl Local {
-    pub(super) fn prepare(spec: &Spec, around: &Surroundings) -> Result<Local, BenchError> {
+    pub(super) fn prepare(spec: &Spec, around: &Surroundings, wants_logins: bool) -> Result<Local, BenchError> {
         let name = spec.to_string();
         let dir = tempfile::Builder::new().prefix("coreline-bench-").tempdir_in(&around.data_root);
         let dir = dir.map_err(|error| BenchError::host(format!("making a directory in {}", around.data_root.display()), error))?;
@@ -120,11 +122,14 @@ impl Local {
         let place = Place { dir: dir.path().to_path_buf(), data: dir.path().join("data"), port, second_port };
         let mut bootstrap = format!("127.0.0.1:{port}");
         let tls = tls::cipher(spec.settings()).map(|cipher| tls::prepare(&place, cipher)).transpose()?;
+        let logins = if wants_logins { logins::prepare(spec, &place)? } else { None };
+        let of_logins = logins.as_ref().map_or(&[][..], |listener| &listener.settings);
+        let settings = [of_logins, spec.settings()].concat();
         let mut recipe = match spec {
-            Spec::Coreline { path, settings } => {
-                cluster::recipe(settings, &place, cluster::coreline, |settings, place| coreline(path.as_deref(), settings, place, around))?
+            Spec::Coreline { path, .. } => {
+                cluster::recipe(&settings, &place, cluster::coreline, |settings, place| coreline(path.as_deref(), settings, place, around))?
             }
-            Spec::Kafka { libs, settings, heap, durable } => cluster::recipe(settings, &place, cluster::kafka, |settings, place| {
+            Spec::Kafka { libs, heap, durable, .. } => cluster::recipe(&settings, &place, cluster::kafka, |settings, place| {
                 kafka::recipe(libs.as_deref().or(around.kafka_libs.as_deref()), settings, heap, *durable, place, &around.flag)
             })?,
             Spec::Floor | Spec::StoringFloor(_) => {
@@ -142,6 +147,8 @@ impl Local {
                 return Err(BenchError::target(address, "this program does not start a running server"));
             }
         };
+        // Its ports and paths differ from run to run.
+        recipe.settings.retain(|setting| !of_logins.contains(setting));
         // These are not settings of the server but belong to the report.
         let cpus: Vec<String> = around.server_cpus.iter().map(usize::to_string).collect();
         recipe.settings.extend((!cpus.is_empty()).then(|| ("--server-cpus".to_string(), cpus.join(","))));
@@ -163,7 +170,7 @@ impl Local {
         };
         let supervisor = Supervisor::spawn(&around.program, &launch).map_err(|error| BenchError::host("starting a supervisor", error))?;
         let mut local =
-            Local { name, bootstrap, tls, place, recipe, supervisor, watch, _memory: memory, flag: Arc::clone(&around.flag), dir };
+            Local { name, bootstrap, tls, logins, place, recipe, supervisor, watch, _memory: memory, flag: Arc::clone(&around.flag), dir };
         local.make_data()?;
         Ok(local)
     }
@@ -171,6 +178,11 @@ impl Local {
     /// Its directories and ports.
     pub fn place(&self) -> &Place {
         &self.place
+    }
+
+    /// `HOST:PORT` and TLS of its second listener, if it has one.
+    pub(crate) fn login_listener(&self) -> Option<(&str, &Tls)> {
+        self.logins.as_ref().map(|listener| (listener.address.as_str(), &listener.tls))
     }
 
     /// Its version, if it is known.
@@ -379,7 +391,9 @@ fn coreline(path: Option<&Path>, settings: &[(String, String)], place: &Place, a
     interrupt::check(&around.flag)?;
     let version = said.map(|out| String::from_utf8_lossy(&out.stdout).trim().to_string()).filter(|text| !text.is_empty());
     let sha256 = probe::sha256(&path, &around.flag);
-    let (listen, admin) = (format!("127.0.0.1:{}", place.port), format!("127.0.0.1:{}", place.second_port));
+    let listen = settings.iter().find(|(key, _)| key == logins::LISTEN);
+    let listen = listen.map_or_else(|| format!("127.0.0.1:{}", place.port), |(_, listeners)| listeners.clone());
+    let admin = format!("127.0.0.1:{}", place.second_port);
     let mut argv = vec![path.display().to_string(), "serve".into(), "--admin-listen".into(), admin.clone()];
     match tls::cipher(settings) {
         Some(_) => argv.extend(tls::coreline(place).into_iter().flat_map(|(key, value)| ["--set".into(), format!("{key}={value}")])),
@@ -390,7 +404,7 @@ fn coreline(path: Option<&Path>, settings: &[(String, String)], place: &Place, a
     if settings.iter().all(|(key, _)| key != CONNECTIONS.0) {
         settings.push((CONNECTIONS.0.to_string(), CONNECTIONS.1.to_string()));
     }
-    for (key, value) in settings.iter().filter(|(key, _)| key != tls::TLS) {
+    for (key, value) in settings.iter().filter(|(key, _)| key != tls::TLS && key != logins::LISTEN) {
         argv.extend(["--set".into(), format!("{key}={value}")]);
     }
     Ok(Recipe { argv, version, sha256, settings, admin: Some(admin), ..Recipe::default() })

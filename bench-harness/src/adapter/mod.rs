@@ -22,6 +22,7 @@ mod cluster;
 pub(crate) mod fetch;
 mod kafka;
 mod local;
+mod logins;
 mod secured;
 mod spec;
 pub mod supervise;
@@ -87,7 +88,15 @@ impl Server {
         match spec {
             Spec::Address(address) => Server::running(address, None),
             Spec::Secured { address, config } => Secured::prepare(bootstrap::first_reachable(address)?, config).map(Server::Secured),
-            _ => Ok(Server::Local(Box::new(Local::prepare(spec, around)?))),
+            _ => Ok(Server::Local(Box::new(Local::prepare(spec, around, false)?))),
+        }
+    }
+
+    /// The same, and a server that this program starts gets a second listener with TLS and SCRAM if it can have one.
+    pub(crate) fn prepare_with_logins(spec: &Spec, around: &Surroundings) -> Result<Server, BenchError> {
+        match spec.running_at() {
+            Some(_) => Server::prepare(spec, around),
+            None => Ok(Server::Local(Box::new(Local::prepare(spec, around, true)?))),
         }
     }
 

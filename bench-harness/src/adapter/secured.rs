@@ -20,7 +20,7 @@ pub struct Secured {
 
 impl Secured {
     /// Reads the settings, and warns of unknown ones.
-    pub(super) fn prepare(address: &str, config: &Path) -> Result<Secured, BenchError> {
+    pub(crate) fn prepare(address: &str, config: &Path) -> Result<Secured, BenchError> {
         let read = match driver_protection(config) {
             Some(protection) => protection.map(|protection| (protection, None)),
             None => Protection::read(config),

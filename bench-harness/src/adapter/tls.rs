@@ -31,11 +31,14 @@ pub(super) fn prepare(place: &Place, cipher: &str) -> Result<Tls, BenchError> {
 
 /// Settings of Coreline.
 pub(super) fn coreline(place: &Place) -> Vec<(&'static str, String)> {
-    vec![
-        ("listeners", format!("SSL://127.0.0.1:{}", place.port)),
-        ("ssl.keystore.type", "PEM".into()),
-        ("ssl.keystore.location", place.dir.join(KEYSTORE).display().to_string()),
-    ]
+    let mut settings = vec![("listeners", format!("SSL://127.0.0.1:{}", place.port))];
+    settings.extend(key_store(place));
+    settings
+}
+
+/// The settings that name the key store, for both servers.
+pub(super) fn key_store(place: &Place) -> [(&'static str, String); 2] {
+    [("ssl.keystore.type", "PEM".into()), ("ssl.keystore.location", place.dir.join(KEYSTORE).display().to_string())]
 }
 
 /// Settings of Kafka, which also connects to itself.

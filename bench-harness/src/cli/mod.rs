@@ -5,6 +5,7 @@ mod floor;
 mod history;
 mod hosts;
 mod merge;
+mod neighbours;
 mod objective;
 mod progress;
 mod run;
@@ -37,7 +38,7 @@ const SCHEMA: &str = include_str!("../../schema/result-v1.json");
 /// Load tester for Kafka-protocol servers.
 ///
 /// Exit code 0: done and valid; 1: result invalid or objective missed; 2: wrong input; 3: target or host failed;
-/// 4: cannot tell whether the objective holds; 130: interrupted.
+/// 4: cannot tell whether the objective holds, or what a neighbour does; 130: interrupted.
 #[derive(Parser)]
 #[command(name = "coreline-bench", version)]
 struct Cli {
@@ -57,6 +58,8 @@ enum Command {
     Compare(compare::Arguments),
     /// Runs several comparisons that share a warm Apache Kafka.
     Series(series::Arguments),
+    /// Measures a quiet client beside clients that load the server in seven different ways.
+    Neighbours(neighbours::Arguments),
     /// Adds up the results of load hosts that ran at the same time.
     Merge(merge::Arguments),
     /// Lists results over time and shows which figures changed.
@@ -252,7 +255,7 @@ impl TargetArguments {
 }
 
 /// Options for servers.
-#[derive(Args, Clone, PartialEq)]
+#[derive(Args, Clone, Default, PartialEq)]
 struct ServerArguments {
     /// A client.properties: its brokers, TLS and SASL, and the settings of producers and consumers. The run lists those that it ignores.
     #[arg(long, short = 'F', value_name = "FILE")]
@@ -397,6 +400,7 @@ pub fn main() -> ExitCode {
         Command::Watch(arguments) => watch::run(&arguments),
         Command::Compare(arguments) => compare::run(&arguments),
         Command::Series(arguments) => series::run(&arguments),
+        Command::Neighbours(arguments) => neighbours::run(&arguments),
         // With the handlers it outlives a SIGTERM to all processes, and cleans up.
         Command::KeepDisk(arguments) => interrupt().map(|_| {
             arguments.layout().iter().for_each(|layout| disk::keep(layout, &arguments.root()));
@@ -514,12 +518,18 @@ fn beside(path: &Path) -> PathBuf {
 
 /// Warns before a load without a limit against a server with other users.
 fn warn_of_sharing(target: &Spec, is_bounded: bool) {
+    if !is_bounded {
+        let what = "will be loaded up to its limit: other clients will wait, and its disk may fill up";
+        warn_of_load(target, &format!("{what}; use `run --rate` to limit the load"));
+    }
+}
+
+/// Says what will happen to a server on another host.
+fn warn_of_load(target: &Spec, what: &str) {
     if let Some(address) = target.running_at()
-        && !is_bounded
         && !address.split(',').all(is_loopback)
     {
-        let what = "will be loaded up to its limit: other clients will wait, and its disk may fill up";
-        let _ = writeln!(io::stderr(), "coreline-bench: warning: {address} {what}; use `run --rate` to limit the load");
+        let _ = writeln!(io::stderr(), "coreline-bench: warning: {address} {what}");
     }
 }
 

@@ -4,7 +4,8 @@ use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use coreline_client::access::Protection;
+use coreline_client::access::{Dialogue, Protection};
+use rustls::client::Resumption;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{AlertDescription, CertificateError, ClientConfig, ClientConnection, Error, RootCertStore};
 
@@ -36,6 +37,24 @@ impl Access {
     #[must_use]
     pub fn to(&self, host: &str) -> Access {
         Access { protection: self.protection.clone(), host: Some(host.trim_matches(['[', ']']).to_owned()) }
+    }
+
+    /// The same with another login.
+    pub(crate) fn with_login(&self, login: Option<Dialogue>) -> Access {
+        Access { protection: Protection { tls: self.protection.tls.clone(), login }, host: self.host.clone() }
+    }
+
+    /// The same with a full TLS handshake for each connection.
+    pub(crate) fn without_resumption(mut self) -> Access {
+        if let Some(config) = &mut self.protection.tls {
+            Arc::make_mut(config).resumption = Resumption::disabled();
+        }
+        self
+    }
+
+    pub(crate) fn has_tls_and_scram(&self) -> bool {
+        let is_scram = |login: &Dialogue| login.handshake().mechanism.starts_with("SCRAM-");
+        self.protection.tls.is_some() && self.protection.login.as_ref().is_some_and(is_scram)
     }
 
     /// Its `security.protocol`.

@@ -108,7 +108,7 @@ fn bad(what: impl Into<String>) -> io::Error {
     io::Error::other(what.into())
 }
 
-pub(super) fn check(what: &str, code: i16) -> io::Result<()> {
+pub(crate) fn check(what: &str, code: i16) -> io::Result<()> {
     let name = ErrorCode::from_code(code).name();
     let kind = if name.ends_with("AUTHORIZATION_FAILED") { ErrorKind::PermissionDenied } else { ErrorKind::Other };
     if code == 0 { Ok(()) } else { Err(io::Error::new(kind, format!("{what}: {name}"))) }
@@ -193,7 +193,7 @@ impl Admin {
         self.versions.of(api).ok_or_else(|| bad(format!("no common version of {}", api.name())))
     }
 
-    pub(super) fn call<R: Request>(&mut self, api: ApiKey, request: &R) -> io::Result<R::Response> {
+    pub(crate) fn call<R: Request>(&mut self, api: ApiKey, request: &R) -> io::Result<R::Response> {
         self.call_at(self.version(api)?, request)
     }
 
@@ -224,7 +224,13 @@ impl Admin {
         if Instant::now() > until { Err(ErrorKind::TimedOut.into()) } else { Ok(()) }
     }
 
-    fn write(&mut self, mut bytes: &[u8]) -> io::Result<()> {
+    /// Whether received bytes wait in the socket. If there are none, it waits up to [`LOOK`] for them.
+    pub(crate) fn has_unread_bytes(&self) -> bool {
+        self.stream.socket().peek(&mut [0]).is_ok_and(|bytes| bytes > 0)
+    }
+
+    /// Sends whole requests and reads no answer.
+    pub(crate) fn write(&mut self, mut bytes: &[u8]) -> io::Result<()> {
         let until = Instant::now() + self.patience;
         while !bytes.is_empty() || !self.stream.is_flushed() {
             match if bytes.is_empty() { self.stream.flush().map(|()| 0) } else { self.stream.write(bytes) } {

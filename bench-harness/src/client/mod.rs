@@ -6,6 +6,7 @@
 //! | `coordinators` | the part of it that concerns transactional ids, groups and topics that exist already |
 //! | `samples` | the part of it that asks a Coreline node about its latency |
 //! | `promise` | the part of it that asks what topics promise, and gives nodes partitions to lead |
+//! | `tenants` | the part of it that sets quotas and creates users |
 //! | `versions`, `topology` | common API versions; leaders of the partitions |
 //! | `connection` | a non-blocking connection: bytes out, frames in |
 //! | `access`, `login` | what a server with TLS or SASL needs; logging in |
@@ -26,6 +27,7 @@ pub(crate) mod promise;
 pub(crate) mod samples;
 mod standstill;
 pub mod stream;
+mod tenants;
 pub mod topology;
 pub mod versions;
 

@@ -24,8 +24,18 @@ pub fn head(out: &mut Vec<u8>, version: i16, correlation: i32, acks: i16, timeou
 
 /// The same for a producer that may have a transactional id.
 pub(crate) fn head_of(id: Option<&str>, out: &mut Vec<u8>, version: i16, correlation: i32, acks: i16, timeout_ms: i32, topics: usize) {
+    header(out, version, correlation, client_id());
+    terms(out, version, id, acks, timeout_ms, topics);
+}
+
+/// The first half of a head: the size and the header.
+pub(crate) fn header(out: &mut Vec<u8>, version: i16, correlation: i32, client_id: &str) {
     out.i32(0);
-    encode_request(out, ApiKey::Produce, version, correlation, Some(client_id()));
+    encode_request(out, ApiKey::Produce, version, correlation, Some(client_id));
+}
+
+/// The second half: transactional id, acks, timeout, topic count.
+pub(crate) fn terms(out: &mut Vec<u8>, version: i16, id: Option<&str>, acks: i16, timeout_ms: i32, topics: usize) {
     let flexible = version >= FLEXIBLE_FROM;
     put_nullable_string(out, id, flexible);
     out.i16(acks);

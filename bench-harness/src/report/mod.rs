@@ -8,6 +8,7 @@ pub mod history;
 pub mod html;
 pub mod html_compare;
 mod load_hosts;
+pub(crate) mod neighbours;
 mod nodes;
 pub mod omb;
 pub mod openmetrics;

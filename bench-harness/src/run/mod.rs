@@ -7,7 +7,7 @@ mod cues;
 mod failure;
 mod lasting;
 mod neighbour;
-mod setup;
+pub(crate) mod setup;
 mod spread;
 mod start_up;
 mod timeline;

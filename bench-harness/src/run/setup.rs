@@ -34,7 +34,7 @@ pub(super) fn failed(name: &str, flag: &AtomicBool, why: impl std::fmt::Display)
 }
 
 /// Connects to the target and retries while its process may still be starting.
-pub(super) fn connect(target: &mut dyn Target, flag: &Flag) -> Result<(Admin, SocketAddr), BenchError> {
+pub(crate) fn connect(target: &mut dyn Target, flag: &Flag) -> Result<(Admin, SocketAddr), BenchError> {
     let name = target.bootstrap();
     let address = resolve(&name, flag).map_err(|e| failed(&name, flag, format!("no such address: {e}")))?;
     let wait = if target.pid().is_some() { SERVE_WAIT } else { ANSWER_WAIT };
@@ -127,7 +127,7 @@ pub(super) fn await_leaders(
 }
 
 /// Offsets of all partitions (-2 first, -1 end) from their leaders.
-pub(super) fn offsets(topology: &Topology, which: i64, flag: &Flag) -> std::io::Result<Vec<i64>> {
+pub(crate) fn offsets(topology: &Topology, which: i64, flag: &Flag) -> std::io::Result<Vec<i64>> {
     let mut out = vec![0; topology.count() as usize];
     for (i, node) in topology.nodes.iter().enumerate() {
         if topology.leaders.contains(&Some(i as u16)) {

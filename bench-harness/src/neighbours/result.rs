@@ -1,0 +1,76 @@
+//! The result of `neighbours`, as `--json` writes it. `schema/result-v1.json` describes each field.
+
+use serde::Serialize;
+use serde_json::Value;
+
+use super::Kind;
+use crate::result::TargetInfo;
+
+/// All rows of all targets.
+#[derive(Debug, Serialize)]
+pub(crate) struct NeighboursResult {
+    pub(crate) schema: u32,
+    pub(crate) tool_version: &'static str,
+    pub(crate) started_unix_ms: i64,
+    pub(crate) rate: u32,
+    pub(crate) warmup_s: u32,
+    pub(crate) duration_s: u32,
+    pub(crate) partitions: u32,
+    pub(crate) in_flight: u32,
+    pub(crate) realtime: u32,
+    pub(crate) interrupted: bool,
+    pub(crate) targets: Vec<TargetRows>,
+    pub(crate) host: Value,
+}
+
+/// The rows of one target. Some are missing if it has died or the run was interrupted.
+#[derive(Debug, Serialize)]
+pub(crate) struct TargetRows {
+    pub(crate) target: TargetInfo,
+    pub(crate) rows: Vec<Row>,
+}
+
+/// The quiet client beside one neighbour.
+#[derive(Debug, Serialize)]
+pub(crate) struct Row {
+    pub(crate) neighbour: Kind,
+    /// Acknowledged records that were due in the measured phase.
+    pub(crate) samples: u64,
+    pub(crate) p50_ns: Option<u64>,
+    pub(crate) p99_ns: Option<u64>,
+    pub(crate) max_ns: Option<u64>,
+    /// From when a record was due until it was sent. It is part of the latency.
+    pub(crate) lateness_p99_ns: Option<u64>,
+    /// The neighbour's work: batches, throttled answers, stalled readers, logins, rebalances or answers.
+    pub(crate) count: u64,
+    pub(crate) bytes: u64,
+    /// The same for people.
+    pub(crate) work: String,
+    /// Why the row proves nothing.
+    pub(crate) cannot_tell: Option<String>,
+    /// What could not be removed from the broker, each with the reason.
+    pub(crate) left_behind: Vec<String>,
+    /// Nodes of the target; the JSON has it once for all rows.
+    #[serde(skip)]
+    pub(super) brokers: u32,
+}
+
+impl Row {
+    /// A row without figures.
+    pub(super) fn new(neighbour: Kind) -> Row {
+        Row {
+            neighbour,
+            samples: 0,
+            p50_ns: None,
+            p99_ns: None,
+            max_ns: None,
+            lateness_p99_ns: None,
+            count: 0,
+            bytes: 0,
+            work: String::new(),
+            cannot_tell: None,
+            left_behind: Vec::new(),
+            brokers: 0,
+        }
+    }
+}

@@ -1,0 +1,175 @@
+//! One row: set-up, the start of the neighbour, warm-up, the measured phase, and whether its figures prove anything.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::time::{Duration, Instant};
+
+use super::crew::{Crew, Work};
+use super::quiet_client::{ANSWER_WAIT, QuietClient, Samples, Schedule};
+use super::site::{Endpoint, Site};
+use super::{Kind, Listener, Plan, Row, Subject, logins, metadata, producers, rebalances, stalled};
+use crate::client::topology::Topology;
+use crate::clock::now_ns;
+use crate::cpus;
+use crate::error::BenchError;
+use crate::interrupt::{self, Flag};
+
+/// Longest wait for the neighbour's first piece of work. A new group waits for `group.initial.rebalance.delay.ms`.
+const FIRST_WORK_WAIT: Duration = Duration::from_secs(30);
+/// Partitions of a neighbour's topic, so that on a small broker it meets the quiet client on whatever core that is.
+const PARTITIONS: u32 = 8;
+
+/// What a neighbour starts from.
+pub(super) struct Stage<'a> {
+    pub(super) site: &'a mut Site,
+    pub(super) crew: &'a mut Crew,
+    /// The node that leads the quiet client's partition. The neighbour loads that node.
+    pub(super) node: &'a Endpoint,
+    pub(super) plan: &'a Plan,
+    brokers: u32,
+}
+
+impl Stage<'_> {
+    /// Creates the neighbour's topic. Returns it with its partitions on [`Stage::node`], which are at least one.
+    pub(super) fn create_topic(&mut self, config: &BTreeMap<String, String>) -> io::Result<(Topology, Vec<u32>)> {
+        let topology = self.site.create_topics(&[self.site.name("neighbour")], PARTITIONS.max(self.brokers), config)?;
+        let is_near = |partition: &u32| leader(&topology, *partition).is_ok_and(|leader| leader.address == self.node.address);
+        let near: Vec<u32> = (0..topology.partitions).filter(is_near).collect();
+        if near.is_empty() {
+            return Err(io::Error::other("the quiet client's node leads none of its partitions"));
+        }
+        Ok((topology, near))
+    }
+}
+
+/// Fails only if the target cannot be reached or the run is interrupted. Any other trouble is the row's `cannot_tell`.
+pub(super) fn measure(subject: &mut Subject, kind: Kind, plan: &Plan, flag: &Flag) -> Result<Row, BenchError> {
+    let mut site = Site::connect(subject.server.target(), flag)?;
+    let mut row = Row::new(kind);
+    if let Err(why) = conduct(&mut site, subject.listener.as_ref(), plan, &mut row) {
+        row.cannot_tell = Some(if interrupt::is_raised(flag) { "interrupted".to_owned() } else { why });
+    }
+    row.left_behind = site.clear();
+    Ok(row)
+}
+
+/// Fills in the row as far as it gets. The neighbour has ended when it returns.
+fn conduct(site: &mut Site, listener: Option<&Listener>, plan: &Plan, row: &mut Row) -> Result<(), String> {
+    let kind = row.neighbour;
+    let flag = Flag::clone(&site.flag);
+    let of_quiet_client = |error: io::Error| format!("the quiet client failed: {error}");
+    let topology = site.create_topics(&[site.name("quiet")], 1, &BTreeMap::new()).map_err(of_quiet_client)?;
+    row.brokers = topology.nodes.len() as u32;
+    let node = leader(&topology, 0).map_err(of_quiet_client)?;
+    let mut client = QuietClient::connect(&node, &topology, &flag).map_err(of_quiet_client)?;
+
+    let mut crew = Crew::new(&flag);
+    let mut stage = Stage { site, crew: &mut crew, node: &node, plan, brokers: row.brokers };
+    start(&mut stage, kind, listener).map_err(|error| format!("the neighbour did not start: {error}"))?;
+
+    let (samples, work) = observe(&mut client, &crew, kind, plan, &flag).map_err(of_quiet_client)?;
+    row.samples = samples.latency.count();
+    row.p50_ns = samples.latency.quantile(0.5);
+    row.p99_ns = samples.latency.quantile(0.99);
+    row.max_ns = samples.latency.max();
+    row.lateness_p99_ns = samples.lateness.quantile(0.99);
+    row.count = work.count;
+    row.bytes = work.bytes;
+    row.work = kind.describe(work, plan.duration);
+    judge(row, samples.unanswered, crew.failure())
+}
+
+/// Starts the neighbour, and waits until it has done its first piece of work.
+fn start(stage: &mut Stage<'_>, kind: Kind, listener: Option<&Listener>) -> io::Result<()> {
+    match kind {
+        Kind::Alone => return Ok(()),
+        Kind::Recompression => producers::recompression(stage)?,
+        Kind::Zstd => producers::zstd(stage)?,
+        Kind::Quota => producers::over_quota(stage)?,
+        Kind::StalledReader => stalled::start(stage)?,
+        Kind::Logins => logins::start(stage, listener)?,
+        Kind::Rebalances => rebalances::start(stage)?,
+        Kind::Metadata => metadata::start(stage)?,
+    }
+    let begun = Instant::now();
+    while stage.crew.work().count == 0 {
+        if let Some(failure) = stage.crew.failure() {
+            return Err(io::Error::other(failure));
+        }
+        if begun.elapsed() > FIRST_WORK_WAIT {
+            let work = kind.describe(stage.crew.work(), begun.elapsed());
+            return Err(io::Error::other(format!("{work} in {} s", FIRST_WORK_WAIT.as_secs())));
+        }
+        interrupt::pause(Duration::from_millis(10), &stage.site.flag).map_err(|_| interrupt::as_io())?;
+    }
+    Ok(())
+}
+
+/// Runs the quiet client on a thread of its own. Returns its samples, and the neighbour's work in the measured phase.
+fn observe(client: &mut QuietClient, crew: &Crew, kind: Kind, plan: &Plan, flag: &Flag) -> io::Result<(Samples, Work)> {
+    let records_in = |time: Duration| (time.as_secs_f64() * f64::from(plan.rate)) as u64;
+    let send = || {
+        cpus::realtime(plan.realtime)?;
+        let schedule = Schedule {
+            start_ns: now_ns(),
+            interval_ns: 1_000_000_000 / u64::from(plan.rate),
+            unmeasured: records_in(plan.warmup),
+            records: records_in(plan.warmup + plan.duration),
+        };
+        client.run(&schedule, flag)
+    };
+    std::thread::scope(|scope| {
+        let thread = std::thread::Builder::new().name("quiet".to_owned()).spawn_scoped(scope, send)?;
+        // An interruption ends the quiet client too, which reports it.
+        let _ = interrupt::pause(plan.warmup, flag);
+        let before = crew.work();
+        let _ = interrupt::pause(plan.duration, flag);
+        let after = crew.work();
+        let samples = thread.join().map_err(|_| io::Error::other("its thread panicked"))??;
+        // One throttle time can last longer than the measured phase, so the earlier ones count too.
+        let count = if kind == Kind::Quota { after.count } else { after.count - before.count };
+        Ok((samples, Work { count, bytes: after.bytes - before.bytes }))
+    })
+}
+
+/// The reason why a row proves nothing.
+fn judge(row: &Row, unanswered: u64, failure: Option<&str>) -> Result<(), String> {
+    if let Some(failure) = failure {
+        return Err(format!("the neighbour failed: {failure}"));
+    }
+    if unanswered > 0 {
+        return Err(format!("{unanswered} records had no answer {} s after the last was due", ANSWER_WAIT.as_secs()));
+    }
+    if row.neighbour != Kind::Alone && row.count == 0 {
+        return Err("the neighbour got nothing done in the measured phase".to_owned());
+    }
+    if row.p99_ns.is_none() {
+        return Err(format!("{} samples are too few for a p99, which needs 1,000; raise --duration or --rate", row.samples));
+    }
+    Ok(())
+}
+
+fn leader(topology: &Topology, partition: u32) -> io::Result<Endpoint> {
+    let node = topology.leader(partition).and_then(|index| topology.nodes.get(usize::from(index)));
+    node.map(|node| Endpoint::of(node, topology)).ok_or_else(|| io::Error::other("a partition has no leader"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_row_needs_a_working_neighbour_all_answers_and_a_p99() {
+        let sound = || Row { count: 1, p99_ns: Some(1), ..Row::new(Kind::Zstd) };
+        assert_eq!(judge(&sound(), 0, None), Ok(()));
+        assert_eq!(judge(&Row { neighbour: Kind::Alone, count: 0, ..sound() }, 0, None), Ok(()));
+        for (verdict, why) in [
+            (judge(&sound(), 0, Some("reset")), "the neighbour failed: reset"),
+            (judge(&sound(), 3, None), "3 records had no answer"),
+            (judge(&Row { count: 0, ..sound() }, 0, None), "got nothing done"),
+            (judge(&Row { p99_ns: None, ..sound() }, 0, None), "too few for a p99"),
+        ] {
+            assert!(verdict.as_ref().is_err_and(|text| text.contains(why)), "{verdict:?}");
+        }
+    }
+}
