@@ -41,8 +41,8 @@ part_migration() {
 
 part_rig() {
   cd bench-harness
-  style --config rig/pyproject.toml rig balance counts schemas tiers baseline/chart.py
-  types rig balance counts schemas tiers baseline/chart.py
+  style --config rig/pyproject.toml rig balance counts schemas tiers baseline/{chart,neighbours}.py
+  types rig balance counts schemas tiers baseline/{chart,neighbours}.py
   "$tools/bin/python" -B -m doctest rig/figures.py rig/protocol.py
 }
 

@@ -15,6 +15,7 @@ mod floor_files;
 mod interrupt;
 mod load_hosts;
 mod neighbour;
+mod neighbours;
 mod node_failure;
 mod objective;
 mod planted;
