@@ -1,4 +1,4 @@
-"""The table of `coreline-bench neighbours` for Kafka and Coreline, and its one row for the repository's README."""
+"""The table of `coreline-bench neighbours` for Kafka and Coreline, and its row for the README."""
 
 from collections.abc import Callable
 from typing import Any, NamedTuple
@@ -44,11 +44,13 @@ class Pair(NamedTuple):
 
 
 def pairs(result: Json) -> list[Pair]:
-    """The first target is Kafka and the second Coreline. A row that one of them did not reach cannot tell."""
+    """Kafka is the first target. A row that a target did not reach cannot tell."""
     rows = [{row["neighbour"]: row for row in measured["rows"]} for measured in result["targets"]]
     kafka, coreline = [*rows, {}][:2]
     missing = {"cannot_tell": "not measured", "work": ""}
-    return [Pair(name, kafka.get(name, missing), coreline.get(name, missing)) for name in NEIGHBOURS]
+    return [
+        Pair(name, kafka.get(name, missing), coreline.get(name, missing)) for name in NEIGHBOURS
+    ]
 
 
 def milliseconds(ns: int | None) -> str:
@@ -75,18 +77,26 @@ def table(result: Json | None) -> str:
     if result is None:
         return "Not measured."
     out = [
-        "| neighbour | Kafka: p50 / p99 / max, ms | Coreline | p99, Coreline / Kafka | requirement | its work on Kafka | on Coreline |",
+        "| neighbour | Kafka: p50 / p99 / max, ms | Coreline | p99, Coreline / Kafka "
+        "| requirement | its work on Kafka | on Coreline |",
         "|---|--:|--:|--:|---|---|---|",
     ]
     reasons = []
     for pair in pairs(result):
         sides = {"Kafka": pair.kafka, "Coreline": pair.coreline}
-        times = [" / ".join(milliseconds(row.get(figure)) for figure in ("p50_ns", "p99_ns", "max_ns")) for row in sides.values()]
+        times = [
+            " / ".join(milliseconds(row.get(figure)) for figure in ("p50_ns", "p99_ns", "max_ns"))
+            for row in sides.values()
+        ]
         ratio = f"{pair.ratio():.3g}" if pair.tells() else "-"
         work = [row["work"] or "-" for row in sides.values()]
         cells = [f"{NEIGHBOURS[pair.name]} (`{pair.name}`)", *times, ratio, pair.verdict(), *work]
         out.append(f"| {' | '.join(cells)} |")
-        reasons += [f"- `{pair.name}` on {side}: {row['cannot_tell']}." for side, row in sides.items() if row["cannot_tell"]]
+        reasons += [
+            f"- `{pair.name}` on {side}: {row['cannot_tell']}."
+            for side, row in sides.items()
+            if row["cannot_tell"]
+        ]
     return "\n\n".join(part for part in ("\n".join(out), "\n".join(reasons), how(result)) if part)
 
 
@@ -94,11 +104,15 @@ def headline(result: Json | None, who_flushes: Callable[[Json], str]) -> list[st
     """The row of the neighbour that delays Coreline's client most; none unless all rows tell."""
     if result is None or not all(pair.tells() for pair in pairs(result)):
         return []
-    worst = max((pair for pair in pairs(result) if pair.name != "alone"), key=lambda pair: pair.coreline["p99_ns"])
+    worst = max(
+        (pair for pair in pairs(result) if pair.name != "alone"),
+        key=lambda pair: pair.coreline["p99_ns"],
+    )
     kafka, coreline = (measured["target"] for measured in result["targets"])
     link = "[seven neighbours](bench-harness/baseline/README.md#neighbours)"
     cells = [
-        f"{result['rate']:,} single records a second beside the worst for Coreline of {link}: {NEIGHBOURS[worst.name]}",
+        f"{result['rate']:,} single records a second beside {NEIGHBOURS[worst.name]}, "
+        f"Coreline's worst of {link}",
         who_flushes({"a": kafka, "b": coreline}),
         "produce latency, p99",
         f"{milliseconds(worst.kafka['p99_ns'])} ms",
@@ -111,4 +125,7 @@ def headline(result: Json | None, who_flushes: Callable[[Json], str]) -> list[st
 
 def is_of(result: Json, sha256: str) -> bool:
     """Whether all rows tell, and were measured on the Coreline with this checksum."""
-    return all(pair.tells() for pair in pairs(result)) and result["targets"][1]["target"].get("sha256") == sha256
+    return (
+        all(pair.tells() for pair in pairs(result))
+        and result["targets"][1]["target"].get("sha256") == sha256
+    )

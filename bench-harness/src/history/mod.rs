@@ -166,6 +166,7 @@ fn read_one(path: &Path) -> Result<Read, String> {
         () if has("blocks") => serde_json::from_value(value).map_err(broken).map(|result| of_compare(file, &result)),
         () if has("timeline") => serde_json::from_value(value).map_err(broken).map(|result| of_run(file, &result)),
         () if has("trials") => serde_json::from_value(value).map_err(broken).and_then(|result| of_slo(file, &result)),
+        () if has("targets") => Err("a result of neighbours, which has no history".into()),
         () => Err("not a result of run, compare or slo".into()),
     }
 }
@@ -290,7 +291,8 @@ mod tests {
     fn the_committed_results_are_read() {
         let dir = PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/baseline"));
         let history = read(std::slice::from_ref(&dir)).unwrap_or_else(|error| panic!("{error}"));
-        assert!(history.series.len() >= 10 && history.skipped.is_empty(), "{:?}", history.skipped);
+        let reads_all_others = history.skipped.iter().all(|(_, why)| why.starts_with("a result of neighbours"));
+        assert!(history.series.len() >= 10 && reads_all_others, "{:?}", history.skipped);
         let ratio = |series: &Series| series.figures.iter().any(|line| line.figure.ends_with(", B/A"));
         assert!(history.series.iter().all(ratio));
     }

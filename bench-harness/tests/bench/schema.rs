@@ -126,7 +126,8 @@ fn the_committed_results_are_as_the_schema_has_them() {
     let mut count = 0;
     for path in results.filter(|path| path.extension().is_some_and(|e| e == "json")) {
         let text = std::fs::read_to_string(&path).expect("reads");
-        let faults = faults("compare", &serde_json::from_str(&text).expect("JSON"));
+        let kind = if path.ends_with("neighbours.json") { "neighbours" } else { "compare" };
+        let faults = faults(kind, &serde_json::from_str(&text).expect("JSON"));
         assert!(faults.is_empty(), "{}: {faults:#?}", path.display());
         count += 1;
     }
