@@ -60,7 +60,7 @@ def milliseconds(ns: int | None) -> str:
 
 
 def how(result: Json) -> str:
-    targets = [measured["target"] for measured in result["targets"]]
+    targets: list[Json] = [measured["target"] for measured in result["targets"]]
     kafka, coreline = [*targets, {}][:2]
     commit = f" at {coreline['commit']}" if "commit" in coreline else ""
     host = result["host"]
