@@ -16,7 +16,7 @@
 //!  │   set STANDS  or HURRIED   set STALE                              it is to be answered: hurry
 //!  │     │                       │    └──── otherwise ───► Answer        saw STANDS alone     use the presumed offsets
 //!  │     │                       │ only hidden records       ▲           saw LINGERS          drop the call, and ask anew
-//!  │     ▼                       ▼                           │           otherwise            set HURRIED, wait for the answer
+//!  │     ▼                       ▼                           │           otherwise            set HURRIED, await the answer
 //!  └── Wait ◄── no HURRIED ── Linger ──── saw HURRIED ───────┘
 //!  MOVED                      set LINGERS                              it ends: clear AWAITED
 //!                                                                        saw STALE            drop the call
@@ -173,7 +173,7 @@ struct OwnerSide {
 /// What the owner does next. Each stage touches the signal at most once, so the consumer's shard can only come in between two of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum WatchStage {
-    /// Compare the entries that may be wrong.
+    /// Compare the entries that may be wrong. It sets `STALE` early if it has to yield after it has found one.
     Compare,
     /// They are right: say so.
     Stand,

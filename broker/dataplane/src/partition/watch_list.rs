@@ -284,7 +284,7 @@ struct Wait {
     key: u64,
 }
 
-/// The watermark for a new wait. That of the last stable offset is brought up to date first.
+/// The watermark for a new wait. The last stable offset is brought up to date first.
 #[inline(always)]
 pub(crate) fn current_watermark<D: Disk>(partition: &Partition<D>, is_for_stable: bool) -> &Watermark {
     if is_for_stable {

@@ -146,11 +146,8 @@ impl Fetch {
     /// Whether the rows give the fetch no reason to wait.
     #[inline]
     fn is_enough(&self) -> bool {
-        budget::is_enough(
-            &self.buffers.rows.all,
-            self.request.limits.min_bytes,
-            self.subscription.owners.iter().any(|owner| owner.watched > 0),
-        )
+        let has_watched = self.subscription.owners.iter().any(|owner| owner.watched > 0);
+        budget::is_enough(&self.buffers.rows.all, self.request.limits.min_bytes, has_watched)
     }
 
     #[inline]
@@ -167,6 +164,7 @@ impl Fetch {
     fn read_own(&mut self, shard: &Shard) {
         let mut unread =
             self.buffers.rows.all.iter_mut().filter(|row| row.is_unread).take_while(|row| row.owner == shard.id).take(STEPS_PER_TURN);
+        // Each call brings the result for the row that the call before has returned.
         let mut asked: Option<&mut Row> = None;
         self.own_watch.read(self.request.limits.max_bytes, &mut |fetched| {
             if let Some((row, fetched)) = asked.take().zip(fetched) {
