@@ -273,9 +273,11 @@ impl<D: Disk> Drop for Watching<D> {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::{HashSet, VecDeque};
+    use std::collections::VecDeque;
     use std::sync::atomic::AtomicBool;
     use std::task::Waker;
+
+    use hashbrown::HashSet;
 
     use super::*;
 
