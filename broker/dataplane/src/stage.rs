@@ -13,7 +13,7 @@ pub const LONG_WAIT_US: u64 = 500;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum Stage {
-    /// From the first byte of the frame to the last. Requests other than Produce that wait for their turn are timed from then.
+    /// From the first byte of the frame to the last. Requests other than Produce that wait for earlier ones are timed from then.
     Receive,
     /// Decoding header and body.
     Decode,

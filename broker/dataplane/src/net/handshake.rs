@@ -129,7 +129,7 @@ async fn exchange(socket: &RingSocket, negotiation: &mut Negotiation, awaits_hel
     Ok(())
 }
 
-/// Processes the whole records on a pool thread, when it is their turn.
+/// Processes the whole records on a pool thread, after at most one step of each other address.
 async fn compute(mut negotiation: Box<Negotiation>, other: Other, from: Option<IpAddr>) -> (Box<Negotiation>, Result<(), rustls::Error>) {
     thread_local! {
         static QUEUES: [FairQueue<Option<IpAddr>>; 3] = [HANDSHAKE_STEPS_AT_ONCE, 1, 1].map(|at_once| FairQueue::new(at_once, at_once));

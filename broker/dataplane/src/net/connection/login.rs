@@ -57,7 +57,7 @@ impl Connection {
 impl Reader {
     /// `None` for a frame that is an ordinary request and may start.
     #[inline]
-    pub(super) fn sasl_turn(&self, frame: &Bytes) -> Option<Next> {
+    pub(super) fn sasl_step_of(&self, frame: &Bytes) -> Option<Next> {
         self.next_of(self.connection.login.as_ref()?, frame)
     }
 

@@ -58,7 +58,7 @@ impl Reader {
                 if api == Some(ApiKey::Fetch) && self.connection.is_client_gone() {
                     continue;
                 }
-                let outcome = match self.sasl_turn(&frame) {
+                let outcome = match self.sasl_step_of(&frame) {
                     None => match self.start(kind, frame) {
                         Ok(None) => Ok(()),
                         Ok(Some(unordered)) => rarely(|| self.order_produce(unordered)).await,
