@@ -31,6 +31,7 @@ use crate::metadata::disks::Disks;
 use crate::metadata::image::{PartitionImage, is_internal_topic};
 use crate::metadata::{MetadataImage, TopicImage, topic_name};
 use crate::request::{HandlerResult, RequestContext, Response};
+use crate::runtime::yield_budget::Pace;
 use crate::runtime::{clock, compute};
 use crate::security::gate::Gate;
 use crate::shard::Shard;
@@ -57,7 +58,8 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
             create(shard, ctx, missing).await;
         }
     }
-    let is_long = rows_of_answer(&shard.image(), &request, ctx.api_version) > ROWS_ON_SHARD_MAX;
+    let rows = rows_of_answer(&shard.image(), &request, ctx.api_version);
+    let is_long = rows > ROWS_ON_SHARD_MAX;
     // One long response at a time, so that a flood of them takes neither the shard nor its memory.
     let _first = if is_long { Some(ctx.parked(shard.unread_responses.room()).await) } else { None };
     // Rights may have changed during the waits.
@@ -79,12 +81,17 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
         }
     }
     let (version, listener) = (ctx.api_version, Arc::clone(&ctx.connection.listener));
-    let mut finish = move || {
-        add_partitions(&mut answer, &image, version, &listener);
-        codec::encode_body(ApiKey::Metadata, version, &answer)
-    };
-    let body = if is_long { compute::thread_for(ctx.connection.id).await.run(finish).await } else { finish() };
-    body.map(Response::Frame)
+    if is_long {
+        let finish = move || {
+            add_partitions(&mut answer, &image, version, &listener);
+            codec::encode_body(ApiKey::Metadata, version, &answer)
+        };
+        return compute::thread_for(ctx.connection.id).await.run(finish).await.map(Response::Frame);
+    }
+    add_partitions(&mut answer, &image, version, &listener);
+    // Made in one turn, encoded in another.
+    Pace::new().steps(rows).await;
+    codec::encode(ctx, &answer)
 }
 
 fn asks_for_all(request: &MetadataRequest, version: i16) -> bool {

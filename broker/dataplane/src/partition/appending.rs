@@ -84,6 +84,8 @@ struct Progress {
 }
 
 struct Deferred<D: Disk> {
+    /// Offer has yielded between the validation of the next batch and its append. With the steps that each of the two counts.
+    validated: Option<(Validation, usize)>,
     waiting: Vec<WaitingBatch<D>>,
     unadmitted: Vec<Unadmitted<D>>,
 }
@@ -91,7 +93,7 @@ struct Deferred<D: Disk> {
 struct Batch<D: Disk> {
     id: TopicPartition,
     identity: BatchIdentity,
-    /// Until it is offered.
+    /// Until its validation begins.
     records: Option<Bytes>,
     /// From then until it is answered, if this node leads the partition.
     partition: Option<Rc<Partition<D>>>,
@@ -233,7 +235,7 @@ impl<D: Disk> Appending<D> {
         if progress.offered < batches.len() {
             // Before the first await, so that the sender's later requests queue after this one.
             let mut entry = partitions.order.enter(Key::Requests(arrival.sender));
-            let has_yet_to_yield = progress.offered > 0;
+            let has_yet_to_yield = progress.offered > 0 || deferred.is_some();
             if arrival.deadline().bound(entry.until_first()).await.is_some() {
                 planted(Stage::ShardHop, stamps).await;
                 Pace::new().steps(if has_yet_to_yield { STEPS_PER_TURN } else { 0 }).await;
@@ -243,7 +245,7 @@ impl<D: Disk> Appending<D> {
             }
             progress.offered = batches.len();
         }
-        let Deferred { waiting, mut unadmitted } = *deferred.take().unwrap_or_else(Deferred::empty);
+        let Deferred { waiting, mut unadmitted, .. } = *deferred.take().unwrap_or_else(Deferred::empty);
         let disk_waited_us = wait_for_each(arrival, waiting, batches, &mut unadmitted).await;
         busy::mark(stamps, Stage::JournalWait, disk_waited_us);
         busy::mark(stamps, Stage::Validate, monotonic_us());
@@ -378,9 +380,32 @@ fn offer<D: Disk>(
         if steps >= STEPS_PER_TURN {
             return false;
         }
-        let records = batch.records.take().expect("a batch is offered once");
-        steps += 2 * (STEPS_OF_A_BATCH + records.len() / BYTES_PER_STEP);
-        if let Err(refusal) = batch.offer(arrival, progress.offered, records, deferred, now_ms) {
+        let validated = match batch.records.take() {
+            Some(records) => {
+                let own_steps = STEPS_OF_A_BATCH + records.len() / BYTES_PER_STEP;
+                steps += own_steps;
+                match batch.validate(arrival, records, now_ms) {
+                    Ok(validation) if steps >= STEPS_PER_TURN => {
+                        deferred.get_or_insert_with(Deferred::empty).validated = Some((validation, own_steps));
+                        return false;
+                    }
+                    validated => {
+                        steps += own_steps;
+                        validated
+                    }
+                }
+            }
+            None => {
+                let kept = deferred.as_mut().and_then(|deferred| deferred.validated.take());
+                let (validation, own_steps) = kept.expect("a batch without records is validated");
+                steps += own_steps;
+                // Its partition may have been deleted during the yield.
+                batch.find_partition(arrival).map(|_| validation)
+            }
+        };
+        if let Err(refusal) =
+            validated.and_then(|validation| batch.append_or_defer(arrival, progress.offered, validation, deferred, now_ms))
+        {
             batch.refuse(arrival.partitions, refusal);
         }
         progress.offered += 1;
@@ -447,25 +472,35 @@ impl<D: Disk> Drop for RefusesTheRest<'_, D> {
 impl<D: Disk> Deferred<D> {
     #[cold]
     fn empty() -> Box<Deferred<D>> {
-        Box::new(Deferred { waiting: Vec::new(), unadmitted: Vec::new() })
+        Box::new(Deferred { validated: None, waiting: Vec::new(), unadmitted: Vec::new() })
     }
 }
 
 impl<D: Disk> Batch<D> {
+    #[inline(always)]
+    fn find_partition(&mut self, arrival: Arrival<'_, D>) -> Result<&Partition<D>, Produced> {
+        Ok(self.partition.insert(leading(arrival.partitions, self.id, arrival.options.appender)?))
+    }
+
+    #[inline(always)]
+    fn validate(&mut self, arrival: Arrival<'_, D>, records: Bytes, now_ms: i64) -> Result<Validation, Produced> {
+        let partition = self.find_partition(arrival)?;
+        append::check_min_isr(partition, arrival.options.acks)?;
+        validation::begin(arrival.partitions, partition, records, arrival.options.appender, now_ms)
+    }
+
     /// Appends it, or leaves it to a later stage.
     #[inline(always)]
-    fn offer(
+    fn append_or_defer(
         &mut self,
         arrival: Arrival<'_, D>,
         index: usize,
-        records: Bytes,
+        validation: Validation,
         deferred: &mut Option<Box<Deferred<D>>>,
         now_ms: i64,
     ) -> Result<(), Produced> {
         let Arrival { partitions, options, began_us, .. } = arrival;
-        let partition = self.partition.insert(leading(partitions, self.id, options.appender)?);
-        append::check_min_isr(partition, options.acks)?;
-        let validation = validation::begin(partitions, partition, records, options.appender, now_ms)?;
+        let partition = self.partition.as_ref().expect("a batch is validated for its partition");
         if let Validation::Done(batch) = &validation
             && !arrival.must_queue(partition, batch)
         {

@@ -1,6 +1,8 @@
 //! Produce: what is accepted, with which offsets, and how each kind of bad batch is refused. InitProducerId.
 
 use bytes::Bytes;
+use coreline_testkit::waiting::wait_for;
+use coreline_wire::error_code::ErrorCode;
 use coreline_wire::record::attributes::{Compression, TimestampType};
 use coreline_wire::record::batch::patch_crc;
 use coreline_wire::record::builder::BatchBuilder;
@@ -346,7 +348,12 @@ fn producers(session: &mut Session) {
     for (case, partition, id, epoch, sequence, count) in steps {
         let records = batch(count).producer(id, epoch, sequence).build().unwrap();
         let request = request(session, "idempotent", partition, Some(records));
-        session.ask_as(case, 9, &request, tell);
+        // Sent again as clients do: a log without records first waits for sequence 0, which Kafka 4.4 does not (KAFKA-15591).
+        let is_final =
+            |answer: &ProduceResponse| answer.responses[0].partition_responses[0].error_code != ErrorCode::NotEnoughReplicas.code();
+        let answer = wait_for(case, || session.call(9, &request).filter(is_final).ok_or("it is to be sent again"));
+        let text = tell(session, &answer);
+        session.record(&format!("Produce v9 {case}"), &text);
     }
     for i in 0..7 {
         put(session, "idempotent", 0, batch(1).producer(5010, 0, i).build().unwrap());
