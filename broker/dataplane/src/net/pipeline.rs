@@ -1,7 +1,7 @@
 //! Response slots of a connection. Many requests can be in flight; their responses are sent in request order.
 //!
-//! Sans-I/O. `request/order.rs` decides which requests may overlap. No request starts while [`IN_FLIGHT_REQUESTS_MAX`] are unanswered or more than
-//! [`PENDING_RESPONSE_BYTES_MAX`] bytes of finished responses wait for the socket; until then the connection is not read.
+//! Sans-I/O. `request/order.rs` decides which requests may overlap. No request starts while [`IN_FLIGHT_REQUESTS_MAX`] are unanswered or
+//! more than [`PENDING_RESPONSE_BYTES_MAX`] bytes of finished responses wait for the socket; until then the connection is not read.
 
 use std::collections::VecDeque;
 

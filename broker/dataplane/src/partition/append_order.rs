@@ -1,7 +1,9 @@
 //! `AppendOrder`: the queues in which batches wait, so that each keeps only the order that is owed.
 //!
 //! A client may rely on the order of its own batches in one partition, and on nothing else. So a batch that has to wait holds up later
-//! batches of its [`Sender`] for its partition. A queue exists only while something waits in it. Callers: `appending.rs` and `waiting_batch.rs`.
+//! batches of its [`Sender`] for its partition. A queue exists only while something waits in it.
+//!
+//! Callers: `appending.rs` and `waiting_batch.rs`.
 
 use std::cell::RefCell;
 use std::rc::Rc;
