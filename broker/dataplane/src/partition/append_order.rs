@@ -57,6 +57,8 @@ pub(super) enum Key {
     Requests(Sender),
     /// The batches of a sender for one partition.
     Batches(Sender, TopicPartition),
+    /// The batches of a sender whose logs have to be loaded. After a start, one request could otherwise begin thousands of loads at once.
+    Loads(Sender),
     /// The batches that wait for room on the disk with this index: at most one from each queue of batches.
     Room(usize),
 }

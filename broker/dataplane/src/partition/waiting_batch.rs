@@ -165,7 +165,11 @@ impl<D: Disk> Arrival<'_, D> {
     }
 
     async fn wait_for_load(self, partition: &Partition<D>) -> Result<(), ErrorCode> {
+        let mut entry = self.partitions.order.enter(Key::Loads(self.sender));
+        self.deadline().bound(entry.until_first()).await.ok_or(ErrorCode::RequestTimedOut)?;
         let mut loaded = partition.load_until(LOADING_MAX).await;
+        // A load that takes longer goes on, and need not keep the next one waiting.
+        drop(entry);
         // A producer with acks=0 would not send the batch again.
         while loaded.is_none() && self.options.acks == Acks::None {
             loaded = partition.wait_for_load(LOADING_MAX).await;
