@@ -88,6 +88,8 @@ pub mod bugs {
         EligibleDirectoryForgotten,
         /// A replica takes the producers of all batches that it copies as just seen.
         CopiedProducersKept,
+        /// A leader sends nothing that confirms the offsets and epochs of its batches, like earlier releases.
+        PlacesUnproven,
         /// Health does not ask the leaders whether their writes stand still.
         StallUnreported,
         /// Health overlooks replicas that are out of sync.

@@ -3,7 +3,7 @@
 //! ```text
 //!  u32 body bytes | u32 raw bytes | u16 kind | u16 version | u32 request | u32 crc32c | body | raw
 //! ```
-//! Numbers are big-endian. The checksum covers the fields before it and the body. Raw bytes are record batches, which have their own.
+//! Numbers are big-endian. The checksum covers the fields before it and the body. A message with raw bytes provides for theirs.
 
 use crate::record::crc32c::crc32c;
 

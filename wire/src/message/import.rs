@@ -13,6 +13,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::error_code::ErrorCode;
 use crate::ids::{TopicId, TopicPartition};
+use crate::record::crc32c::crc32c;
+use crate::record::places::PlaceSum;
 
 /// The client id under which group offsets of closed topics are read and written.
 pub const CLIENT_ID: &str = "coreline-import";
@@ -26,6 +28,9 @@ pub const REQUEST_BYTES_MAX: usize = 4 << 20;
 pub const PAUSE_MS_MAX: u32 = 8_000;
 /// Set in the producer ids of batches that were imported with [`Producers::Retire`]. No cluster hands out such an id.
 pub const RETIRED_PRODUCER: i64 = 1 << 62;
+
+/// The partition of an append's last part, which has a checksum in place of batches. Earlier releases answer it as an unknown partition.
+const SEAL: TopicPartition = TopicPartition { topic: TopicId([0; 16]), partition: -1 };
 
 /// Numbers the commands that have imported into a cluster, from 1. A closed topic obeys one run; all others get PRODUCER_FENCED.
 pub type Run = u64;
@@ -238,7 +243,7 @@ pub struct LogState {
     pub last_epoch: i32,
 }
 
-/// An ImportAppend response, in the order of the parts.
+/// An ImportAppend response, in the order of the parts. An earlier release adds a refusal for the checksum.
 pub type AppendResponse = Result<Vec<Result<LogState, Refusal>>, Refusal>;
 
 /// A body that cannot be read.
@@ -270,13 +275,25 @@ impl Control {
 }
 
 impl Append {
-    /// The request body, in pieces.
+    /// The request body with its checksum, in pieces.
     pub fn encode(&self) -> Vec<Bytes> {
+        let mut sealed = self.clone();
+        sealed.parts.push(Part { partition: SEAL, batches: Bytes::copy_from_slice(&self.checksum()), ..Part::default() });
+        sealed.pieces()
+    }
+
+    fn pieces(&self) -> Vec<Bytes> {
         let sizes: Vec<usize> = self.parts.iter().map(|part| part.batches.len()).collect();
         std::iter::once(encode(&(self, sizes))).chain(self.parts.iter().map(|part| part.batches.clone())).collect()
     }
 
-    /// Reads a request body. The batches share its memory.
+    /// Covers all that the checksums of the batches leave out.
+    fn checksum(&self) -> [u8; 4] {
+        let places = Vec::from_iter(self.parts.iter().map(|part| (part.batches.len(), PlaceSum::of(&part.batches))));
+        crc32c(&encode(&(self, places))).to_be_bytes()
+    }
+
+    /// Reads a request body, and compares it with its checksum. Earlier releases send none. The batches share its memory.
     pub fn decode(mut body: Bytes) -> Result<Append, Malformed> {
         let head = &body[..body.len().min(REQUEST_BYTES_MAX)];
         let ((mut append, sizes), rest) =
@@ -286,6 +303,10 @@ impl Append {
             return Err(Malformed(format!("the sizes of the parts do not add up to the {} bytes of batches", body.len())));
         }
         append.parts.iter_mut().zip(sizes).for_each(|(part, size)| part.batches = body.split_to(size));
+        // It is known by its size, which no batch has: a changed bit can shift the other fields, but the sizes have added up.
+        if append.parts.pop_if(|last| last.batches.len() == size_of::<u32>()).is_some_and(|seal| *seal.batches != append.checksum()) {
+            return Err(Malformed("it does not match its checksum".to_owned()));
+        }
         Ok(append)
     }
 }
@@ -311,5 +332,26 @@ mod tests {
         let body = Bytes::from(append.encode().concat());
         assert_eq!(Append::decode(body.clone()), Ok(append));
         assert!((0..body.len()).all(|cut| Append::decode(body.slice(..cut)).is_err()));
+    }
+
+    #[test]
+    fn no_changed_bit_moves_a_batch_and_earlier_releases_are_understood() {
+        let mut builder = crate::record::BatchBuilder::new().base_offset(4);
+        builder.push(0, None, Some(b"value"), &[]);
+        let batches = builder.build().unwrap();
+        let part = Part { expected_end: Some(4), fill_to: 5, log_start: 2, batches: batches.clone(), ..Part::default() };
+        let append = Append { run: 3, timeout_ms: 500, parts: vec![part] };
+        assert_eq!(Append::decode(append.pieces().concat().into()).as_ref(), Ok(&append));
+        let body = append.encode().concat();
+        // From its magic on, a batch is checked when it is appended.
+        let batch_at = body.len() - size_of::<u32>() - batches.len();
+        for bit in (0..(batch_at + 16) * 8).chain((batch_at + batches.len()) * 8..body.len() * 8) {
+            let mut changed = body.clone();
+            changed[bit / 8] ^= 1 << (bit % 8);
+            // The other fields of the last part mean nothing.
+            if let Ok(read) = Append::decode(changed.into()) {
+                assert_eq!(read, append, "bit {bit}");
+            }
+        }
     }
 }

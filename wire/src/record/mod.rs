@@ -5,6 +5,7 @@
 //! | [`batch`] | header view, checks that turn a [`RawBatch`] into a [`ValidBatch`], patching in place, several batches in a row |
 //! | [`attributes`] | codec, timestamp type, transactional and control bits |
 //! | [`crc32c`] | the checksum |
+//! | [`places`] | a checksum of the offsets and epochs, which that one leaves out |
 //! | [`iter`] | records inside an uncompressed payload |
 //! | [`compression`] | the codecs, under an output limit |
 //! | [`unpack`] | the same piece by piece, for a look |
@@ -22,6 +23,7 @@ pub mod excerpt;
 mod glance;
 pub mod iter;
 mod lz4_frame;
+pub mod places;
 pub mod retain;
 mod scan;
 pub mod unpack;

@@ -1,4 +1,4 @@
-//! The network between the nodes of a simulation: connections in memory that take time, stall in one direction, or break.
+//! The network between the nodes of a simulation: connections in memory that take time, stall in one direction, change bits, or break.
 //!
 //! A node is named by its `cluster.advertise` address. A node that is killed refuses connections, because its listener ends with its tasks.
 
@@ -39,7 +39,12 @@ struct Shared {
     /// How much longer all bytes from and to an address take.
     node_delays: RefCell<BTreeMap<String, Duration>>,
     connections: RefCell<Vec<Weak<Connection>>>,
+    /// By the address whose bytes they change.
+    damages: RefCell<BTreeMap<String, Damage>>,
 }
+
+/// May change bytes on their way, and returns true when it has done enough.
+type Damage = Box<dyn FnMut(&mut [u8]) -> bool>;
 
 /// The middle of a connection: for each end, its address and the socket that faces it.
 struct Connection([(String, MemorySocket); 2]);
@@ -47,7 +52,7 @@ struct Connection([(String, MemorySocket); 2]);
 impl MemoryNetwork {
     /// Creates a network in which bytes take `latency` from node to node. Call it from a task whose node is never killed.
     pub fn new(latency: Duration) -> MemoryNetwork {
-        let (ports, cut, dial_delays, node_delays, connections) = Default::default();
+        let (ports, cut, dial_delays, node_delays, connections, damages) = Default::default();
         MemoryNetwork(Rc::new(Shared {
             carrier: simulation::node(),
             latency: Cell::new(latency),
@@ -56,6 +61,7 @@ impl MemoryNetwork {
             dial_delays,
             node_delays,
             connections,
+            damages,
         }))
     }
 
@@ -94,13 +100,22 @@ impl MemoryNetwork {
         self.0.node_delays.borrow_mut().clear();
     }
 
-    /// True if nothing is cut or delayed.
-    pub fn is_sound(&self) -> bool {
-        self.0.cut.borrow().is_empty() && self.0.dial_delays.borrow().is_empty() && self.0.node_delays.borrow().is_empty()
+    /// Lets `damage` change what an address sends, until it returns true or until [`MemoryNetwork::heal`].
+    pub fn damage(&self, from: &str, damage: impl FnMut(&mut [u8]) -> bool + 'static) {
+        self.0.damages.borrow_mut().insert(from.to_owned(), Box::new(damage));
     }
 
-    /// Ends all cuts and delays.
+    /// True if nothing is cut, delayed or about to be damaged.
+    pub fn is_sound(&self) -> bool {
+        self.0.damages.borrow().is_empty()
+            && self.0.cut.borrow().is_empty()
+            && self.0.dial_delays.borrow().is_empty()
+            && self.0.node_delays.borrow().is_empty()
+    }
+
+    /// Ends all cuts, delays and damage.
     pub fn heal(&self) {
+        self.0.damages.borrow_mut().clear();
         self.end_node_delays();
         self.0.dial_delays.borrow_mut().clear();
         self.0.cut.borrow_mut().clear();
@@ -145,6 +160,7 @@ impl MemoryNetwork {
             if bytes.is_empty() {
                 return sink.shutdown(Shutdown::Write);
             }
+            self.0.damages.borrow_mut().retain(|address, damage| address != from || !damage(&mut bytes));
             while !bytes.is_empty() {
                 sink.writable().await;
                 match sink.send(&[IoSlice::new(&bytes)]) {

@@ -19,7 +19,8 @@ use futures_lite::future::or;
 
 use super::Replicas;
 use super::fetcher_state::{FetcherState, FollowedPartitions};
-use super::messages::{ANSWER, Change, FETCH, Fetch, Histories, News, Records};
+use super::messages::{ANSWER, Change, FETCH, Fetch, Histories, News, Records, encode_histories};
+use super::places::{self, Doubt, Proof};
 use super::silence::{receive, until_due, violation};
 use crate::metrics::Counter;
 use crate::partition::Partition;
@@ -54,6 +55,12 @@ pub(super) struct LeaderShard {
     pub(super) catches_up: bool,
 }
 
+/// The batches of one [`Records`].
+struct Sent {
+    batches: Bytes,
+    proof: Option<Proof>,
+}
+
 /// Why the records of a partition were not appended.
 #[derive(Debug, thiserror::Error)]
 enum Failure {
@@ -62,6 +69,8 @@ enum Failure {
     NotNow,
     #[error("the leader has read from offset {from}, but the log ends at {end}")]
     Position { from: Offset, end: Offset },
+    #[error("an offset or a leader epoch of the batches from offset {from} on has changed on its way: check the network and the memory")]
+    Changed { from: Offset },
     #[error("the leader has sent an invalid batch: {0}")]
     Batch(#[from] BatchError),
     #[error(transparent)]
@@ -136,7 +145,7 @@ fn histories<D: Disk>(follower: &Replicas<D>, fetch: &Fetch) -> Option<Bytes> {
         _ => None,
     };
     let all: Histories = fetch.changes.iter().filter_map(history).collect();
-    (!all.is_empty()).then(|| postcard::to_stdvec(&all).expect("it has no sequence of unknown length").into())
+    (!all.is_empty()).then(|| encode_histories(&all).into())
 }
 
 async fn take_answers<D: Disk>(follower: &Replicas<D>, link: &Link, state: &RefCell<FetcherState>, gives_way: bool) -> io::Result<()> {
@@ -145,11 +154,15 @@ async fn take_answers<D: Disk>(follower: &Replicas<D>, link: &Link, state: &RefC
         let (answer, mut raw) = receive::<Vec<News>>(link, ANSWER, &mut alarm).await?;
         let bytes = raw.len();
         for news in answer {
+            let proof = if let News::Proven(_, proof) = news { Some(proof) } else { None };
             match news {
-                News::Records(records) if records.bytes as usize > raw.len() => {
+                News::Records(records) | News::Proven(records, _) if records.bytes as usize > raw.len() => {
                     return Err(violation(format!("an answer announces {} bytes of records and has {}", records.bytes, raw.len())));
                 }
-                News::Records(records) => take_records(follower, state, records, raw.split_to(records.bytes as usize), &mut pace).await,
+                News::Records(records) | News::Proven(records, _) => {
+                    let sent = Sent { batches: raw.split_to(records.bytes as usize), proof };
+                    take_records(follower, state, records, sent, &mut pace).await;
+                }
                 News::Ended { number, why } => take_end(follower, state, number, why),
                 News::Producers { number, known_from, recent_from } => {
                     if let Some((id, epoch)) = state.borrow().resolve(number)
@@ -181,7 +194,7 @@ fn take_end<D: Disk>(follower: &Replicas<D>, state: &RefCell<FetcherState>, numb
     }
 }
 
-async fn take_records<D: Disk>(follower: &Replicas<D>, state: &RefCell<FetcherState>, records: Records, batches: Bytes, pace: &mut Pace) {
+async fn take_records<D: Disk>(follower: &Replicas<D>, state: &RefCell<FetcherState>, records: Records, sent: Sent, pace: &mut Pace) {
     let Some((id, epoch)) = state.borrow().resolve(records.number) else { return };
     let Ok(partition) = follower.partitions.get(id) else { return };
     if partition.is_throttled_follower(follower.shard.node_id()) {
@@ -191,7 +204,7 @@ async fn take_records<D: Disk>(follower: &Replicas<D>, state: &RefCell<FetcherSt
     // Only a replica in sync keeps producers waiting.
     let is_timed = objective.us().is_some() && records.bytes > 0 && partition.isr().contains(&follower.shard.node_id());
     let began_us = is_timed.then(monotonic_us);
-    match append_all(follower, &partition, state, records, batches, pace).await {
+    match append_all(follower, &partition, state, records, sent, pace).await {
         Ok(()) => {
             if let Some(began_us) = began_us {
                 follower.probe.borrow_mut().appended(id, partition.log.log_end_offset(), began_us);
@@ -221,7 +234,7 @@ async fn append_all<D: Disk>(
     partition: &Rc<Partition<D>>,
     state: &RefCell<FetcherState>,
     Records { number, from, bytes, high_watermark, log_start }: Records,
-    batches: Bytes,
+    Sent { batches, proof }: Sent,
     pace: &mut Pace,
 ) -> Result<(), Failure> {
     // The partition may pass to the other connection during a wait, in the same leader epoch.
@@ -229,8 +242,15 @@ async fn append_all<D: Disk>(
     let own = partition.follower_position(epoch()?).ok_or(Failure::NotNow)?;
     let mut is_empty = own.start == own.end;
     if !state.borrow().continues(partition.id, own, from) {
+        if let Some(end) = state.borrow().misplaced_from(partition.id, own, from) {
+            follower.repairs.repair(Rc::clone(partition), epoch()?, Mismatch::Misplaced(end));
+        }
         return Err(Failure::Position { from, end: own.end });
     }
+    let unproven_gap = places::check(&batches, from, proof).map_err(|doubt| match doubt {
+        Doubt::Changed => Failure::Changed { from },
+        Doubt::Gap => Failure::NotNow,
+    })?;
     for batch in Batches::new(batches) {
         let batch = batch?.1.validate(Origin::Log)?;
         let base_offset = Offset::new(batch.header().base_offset);
@@ -257,7 +277,7 @@ async fn append_all<D: Disk>(
         pace.steps(STEPS_OF_AN_APPEND + batch.size_bytes() / BYTES_PER_STEP).await;
     }
     if bytes > 0 && epoch().is_ok() {
-        state.borrow_mut().copied(partition.id, partition.log.log_end_offset());
+        state.borrow_mut().copied(partition.id, partition.log.log_end_offset(), unproven_gap);
     }
     Ok(())
 }

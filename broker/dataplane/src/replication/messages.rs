@@ -7,8 +7,10 @@ use std::collections::BTreeMap;
 
 use coreline_wire::TopicPartition;
 use coreline_wire::ids::{LeaderEpoch, Offset};
+use coreline_wire::record::crc32c::crc32c;
 use serde::{Deserialize, Serialize};
 
+use super::places::Proof;
 use crate::partition::changes::Number;
 use crate::partition::divergence::LogPosition;
 use crate::partition::doubt::History;
@@ -28,6 +30,21 @@ pub(super) const ANSWERS_AHEAD_MAX: u64 = 8;
 
 /// What the follower says of its logs outside the ISR, by the number of their new subscriptions.
 pub(super) type Histories = BTreeMap<Number, History>;
+
+/// The raw part of a fetch. Its checksum follows it, where earlier releases do not look.
+pub(super) fn encode_histories(histories: &Histories) -> Vec<u8> {
+    let mut raw = postcard::to_stdvec(histories).expect("it has no sequence of unknown length");
+    raw.extend(crc32c(&raw).to_be_bytes());
+    raw
+}
+
+/// Reads the raw part of a fetch. The error is the rest of a sentence about the histories.
+pub(super) fn decode_histories(raw: &[u8], has_checksum: bool) -> Result<Histories, String> {
+    if has_checksum && raw.split_last_chunk().is_none_or(|(covered, sum)| crc32c(covered) != u32::from_be_bytes(*sum)) {
+        return Err("do not match their checksum".to_owned());
+    }
+    postcard::from_bytes(raw).map_err(|error| format!("cannot be read: {error}"))
+}
 
 /// From the follower.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,6 +76,8 @@ pub(super) enum News {
     Ended { number: Number, why: Refusal },
     /// `ProducerAges`, once before committed records. From version 7 of the protocol between nodes.
     Producers { number: Number, known_from: Offset, recent_from: Offset },
+    /// [`News::Records`] with what confirms their offsets and epochs. From version 8.
+    Proven(Records, Proof),
 }
 
 /// Whole batches, and the leader's offsets.
@@ -70,4 +89,24 @@ pub(super) struct Records {
     pub(super) bytes: u32,
     pub(super) high_watermark: Offset,
     pub(super) log_start: Offset,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn changed_histories_are_refused_and_earlier_releases_read_them_as_before() {
+        let history: History = postcard::from_bytes(&[0; 16]).unwrap();
+        let histories = Histories::from([(7, history)]);
+        let raw = encode_histories(&histories);
+        assert_eq!(decode_histories(&raw, true).as_ref(), Ok(&histories));
+        assert_eq!(postcard::from_bytes(&raw).as_ref(), Ok(&histories));
+        assert_eq!(decode_histories(&postcard::to_stdvec(&histories).unwrap(), false), Ok(histories));
+        for bit in 0..raw.len() * 8 {
+            let mut changed = raw.clone();
+            changed[bit / 8] ^= 1 << (bit % 8);
+            assert!(decode_histories(&changed, true).is_err(), "bit {bit}");
+        }
+    }
 }

@@ -9,7 +9,7 @@
 //!  damage, disks: replicas that cannot be read or written
 //!                                                       slow_disk: a leader whose own disk misses the latency objective
 //!  takeover: leaders that cannot be reached             handovers: planned changes of leader
-//!  shard_moves: replicas that go to another shard
+//!  shard_moves: replicas that go to another shard       places: whether offsets and epochs have arrived unchanged
 //! ```
 //! There is one connection for each pair of shards that share partitions, so records never cross the mesh, and a second one while replicas
 //! catch up, so that those in sync never wait behind old records.
@@ -25,6 +25,7 @@ mod handovers;
 mod isr_keeper;
 mod messages;
 mod pace;
+mod places;
 mod repairs;
 mod session;
 mod session_state;

@@ -1,7 +1,7 @@
 //! Serves one replica connection as the leader: takes the follower's fetches, reads what `session_state.rs` asks for, and sends it.
 //!
-//! Records go from the log's memory or its files to the socket without a copy. Only old records that are paced for the sake of producers
-//! are read into memory, piece by piece: reading ahead would keep the device busy in bursts.
+//! Records go from the log's memory or its files to the socket without a copy. Old records that are paced for the sake of producers are
+//! read into memory, piece by piece: reading ahead would keep the device busy in bursts. So are those that need a sum (`places.rs`).
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -11,16 +11,18 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use coreline_storage::io::Disk;
-use coreline_storage::log::Reader;
 use coreline_storage::log::producer_state::ProducerAges;
 use coreline_storage::log::read_plan::ReadRequest;
+use coreline_storage::log::{ReadPlan, Reader};
 use coreline_storage::{ReadError, StorageError};
 use coreline_wire::TopicPartition;
 use coreline_wire::ids::{LeaderEpoch, Offset};
+use coreline_wire::record::places::PlaceSum;
 use futures_lite::future::or;
 
 use super::Replicas;
-use super::messages::{ANSWER, Change, FETCH, Fetch, Histories, News};
+use super::messages::{ANSWER, Change, FETCH, Fetch, Histories, News, decode_histories};
+use super::places::{Gaps, Proof};
 use super::session_state::{LedPartitions, Read, SessionState, Step};
 use super::silence::{receive, until_due, violation};
 use crate::metrics::Counter;
@@ -32,6 +34,7 @@ use crate::partition::fetch::into_chunk;
 use crate::partition::leader::{LeaderState, Refusal, Subscriber};
 use crate::partition::leading::Standing;
 use crate::peer::{Link, frame_head};
+use crate::planted::planted;
 use crate::request::Chunk;
 use crate::runtime::clock::Alarm;
 use crate::runtime::yield_budget::Pace;
@@ -64,8 +67,8 @@ async fn take_fetches<D: Disk>(leader: &Replicas<D>, link: &Link, state: &RefCel
     let (mut pace, mut alarm) = (Pace::new(), Alarm::default());
     loop {
         let (fetch, raw) = receive::<Fetch>(link, FETCH, &mut alarm).await?;
-        let histories = if raw.is_empty() { Ok(Histories::new()) } else { postcard::from_bytes(&raw) };
-        let histories = histories.map_err(|error| violation(format!("the histories after a fetch cannot be read: {error}")))?;
+        let histories = if raw.is_empty() { Ok(Histories::new()) } else { decode_histories(&raw, link.other().checks_places()) };
+        let histories = histories.map_err(|why| violation(format!("the histories after a fetch {why}")))?;
         // The follower has to connect again, because only its current broker epoch can join an ISR.
         if leader.partitions.image().broker(link.other().node_id).is_some_and(|node| node.epoch > link.other().broker_epoch) {
             return Err(io::Error::other("the follower has registered again"));
@@ -97,6 +100,7 @@ async fn send_answers<D: Disk>(leader: &Replicas<D>, link: &Link, state: &RefCel
     let allowed_us = || if state.borrow().has_throttled() { leader.throttles.sending_allowed_us(monotonic_us()) } else { 0 };
     let (mut news, mut chunks, mut pace) = (Vec::new(), VecDeque::new(), Pace::new());
     let (objective, mut paced, mut alarm) = (&leader.shard.quotas.objective, None, Alarm::default());
+    let proves = link.other().checks_places() && !planted!(PlacesUnproven);
     loop {
         until_due(&changes, &mut alarm, || state.borrow().answer_due_us(allowed_us())).await;
         let now_us = monotonic_us();
@@ -114,7 +118,7 @@ async fn send_answers<D: Disk>(leader: &Replicas<D>, link: &Link, state: &RefCel
             }
             news.push(match step {
                 Step::Tell(news) => news,
-                Step::Read(read) => add_records(leader, state, &read, &mut chunks).await,
+                Step::Read(read) => add_records(leader, state, &read, proves, &mut chunks).await,
             });
             pace.steps(2).await;
         }
@@ -139,12 +143,33 @@ async fn producer_ages<D: Disk>(leader: &Replicas<D>, id: TopicPartition) -> Opt
     partition.log.producer_ages(now_ms())
 }
 
-async fn add_records<D: Disk>(leader: &Replicas<D>, state: &RefCell<SessionState>, read: &Read, chunks: &mut VecDeque<Chunk>) -> News {
+async fn add_records<D: Disk>(
+    leader: &Replicas<D>,
+    state: &RefCell<SessionState>,
+    read: &Read,
+    proves: bool,
+    chunks: &mut VecDeque<Chunk>,
+) -> News {
     let (before, partition) = (chunks.len(), leader.partitions.get(read.partition).ok());
-    let mut found = None;
+    let (mut found, mut proof) = (None, None);
     if let Some(partition) = &partition {
-        match read_log(partition, read, chunks).await {
-            Ok(next) => found = u32::try_from(chunks.range(before..).map(Chunk::len).sum::<usize>()).ok().map(|bytes| (next, bytes)),
+        match read_log(partition, read, proves, chunks).await {
+            Ok((next, source)) => {
+                let (mut places, mut bytes) = (Some(PlaceSum::default()), 0);
+                for chunk in chunks.range(before..) {
+                    bytes += chunk.len();
+                    match (&mut places, chunk.memory()) {
+                        (Some(places), Some(piece)) => places.add(piece),
+                        _ => places = None,
+                    }
+                }
+                found = u32::try_from(bytes).ok().map(|bytes| (next, bytes));
+                if let (Some(places), Source::Segment) = (&places, source) {
+                    state.borrow_mut().saw(read, places.offsets() < next - read.from);
+                }
+                let unbroken = || Proof::Unbroken { epoch: partition.log.leader_epoch_at(read.from), end: next };
+                proof = proves.then(|| places.map_or_else(unbroken, |places| Proof::Sum(places.sum())));
+            }
             // Retention or a deletion came in between.
             Err(ReadError::OffsetOutOfRange { .. } | ReadError::Storage(StorageError::Closed)) => {}
             Err(error) => {
@@ -164,30 +189,46 @@ async fn add_records<D: Disk>(leader: &Replicas<D>, state: &RefCell<SessionState
         News::Records(records) if read.standing.throttled && partition.is_some_and(|partition| partition.is_throttled_leader()) => {
             leader.throttles.sent(records.bytes, monotonic_us());
         }
-        News::Records(_) | News::Producers { .. } => {}
+        News::Records(_) | News::Producers { .. } | News::Proven(..) => {}
     }
-    news
+    match (news, proof) {
+        (News::Records(records), Some(proof)) => News::Proven(records, proof),
+        _ => news,
+    }
+}
+
+/// Where a read has found its batches.
+#[derive(Clone, Copy)]
+enum Source {
+    Tail,
+    Segment,
 }
 
 /// Adds whole batches to `chunks` and returns the offset after them.
-async fn read_log<D: Disk>(partition: &Partition<D>, read: &Read, chunks: &mut VecDeque<Chunk>) -> Result<Offset, ReadError> {
+async fn read_log<D: Disk>(
+    partition: &Partition<D>,
+    read: &Read,
+    proves: bool,
+    chunks: &mut VecDeque<Chunk>,
+) -> Result<(Offset, Source), ReadError> {
     let (log, Standing { high_watermark, log_end, .. }) = (&partition.log, read.standing);
     if let Some(next) = log.read_cached(read.from, read.max_bytes, log_end, true, |slice| chunks.push_back(Chunk::Tail(slice))) {
-        return Ok(next);
+        return Ok((next, Source::Tail));
     }
-    if read.is_paced {
-        let request = ReadRequest { offset: read.from, max_bytes: read.max_bytes, upper: log_end, at_least_one: true };
-        let plan = Box::pin(log.read_for(Reader::Once, request)).await?;
-        chunks.extend(plan.spans.into_iter().map(into_chunk));
-        return Ok(plan.next_offset);
+    let request = ReadRequest { offset: read.from, max_bytes: read.max_bytes, upper: log_end, at_least_one: true };
+    let mut plan = ReadPlan::empty(read.from);
+    if !read.is_paced && (!proves || read.gaps == Gaps::NoneSeen) {
+        // Only a read that stays below the high watermark can use `sendfile`, and its proof names one epoch.
+        let (_, epoch_end) = log.epoch_end_offset(log.leader_epoch_at(read.from), log.latest_epoch());
+        let upper = if read.from < high_watermark { high_watermark } else { log_end }.min(epoch_end);
+        plan = Box::pin(log.read_for(Reader::Sendfile, ReadRequest { upper, ..request })).await?;
     }
-    // Only a read that stays below the high watermark can use `sendfile`.
-    let is_committed = read.from < high_watermark;
-    let plan = Box::pin(log.read(read.from, read.max_bytes, if is_committed { high_watermark } else { log_end }, true)).await?;
-    // Compaction may have left nothing below the high watermark.
-    let plan = if plan.bytes == 0 && is_committed { Box::pin(log.read(read.from, read.max_bytes, log_end, true)).await? } else { plan };
+    // Also if compaction has left nothing below that offset.
+    if plan.bytes == 0 {
+        plan = Box::pin(log.read_for(Reader::Once, request)).await?;
+    }
     chunks.extend(plan.spans.into_iter().map(into_chunk));
-    Ok(plan.next_offset)
+    Ok((plan.next_offset, Source::Segment))
 }
 
 impl<D: Disk> LedPartitions for Replicas<D> {

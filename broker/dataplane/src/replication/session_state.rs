@@ -12,6 +12,7 @@ use coreline_wire::ids::{BrokerId, LeaderEpoch, Offset};
 
 use super::messages::{ANSWERS_AHEAD_MAX, Change, ENTRIES_MAX, HEARTBEAT_US, News, Records};
 use super::pace::{Allowance, PACED_BYTES};
+use super::places::Gaps;
 use crate::partition::changes::{Changes, Number, NumberQueue};
 use crate::partition::divergence::LogPosition;
 use crate::partition::leader::{Refusal, Subscriber};
@@ -51,6 +52,7 @@ struct Subscription {
     appended_bytes: Option<u64>,
     /// It has got [`News::Producers`].
     knows_ages: bool,
+    gaps: Gaps,
 }
 
 /// The next part of an answer.
@@ -72,6 +74,7 @@ pub(super) struct Read {
     pub(super) standing: Standing,
     /// The replica catches up at a rate that spares producers.
     pub(super) is_paced: bool,
+    pub(super) gaps: Gaps,
 }
 
 /// The answer that is being put together, or the last one.
@@ -155,10 +158,9 @@ impl SessionState {
                 }
                 match leader.subscribe(partition, self.who(number), epoch, position, &self.changes) {
                     Ok(next) => {
-                        self.subscriptions.insert(
-                            number,
-                            Subscription { partition, next, told: (Offset::NONE, Offset::NONE), appended_bytes: None, knows_ages: false },
-                        );
+                        let told = (Offset::NONE, Offset::NONE);
+                        let new = Subscription { partition, next, told, appended_bytes: None, knows_ages: false, gaps: Gaps::Unknown };
+                        self.subscriptions.insert(number, new);
                         self.changes.push(number);
                     }
                     Err(why) => {
@@ -276,6 +278,13 @@ impl SessionState {
         Some(News::Producers { number: read.number, known_from, recent_from })
     }
 
+    /// Notes what a read into memory has shown. A gap is remembered: where there is one, more will follow.
+    pub(super) fn saw(&mut self, read: &Read, has_gap: bool) {
+        if let Some(subscription) = self.subscriptions.get_mut(&read.number).filter(|known| known.gaps != Gaps::Seen) {
+            subscription.gaps = if has_gap { Gaps::Seen } else { Gaps::NoneSeen };
+        }
+    }
+
     /// Takes the offset after the records that were read and their bytes, or `None` after an error. The records belong into the answer only
     /// if the result is [`News::Records`]: the lead may have been lost, and the log truncated, during the read.
     pub(super) fn have_read(&mut self, read: &Read, found: Option<(Offset, u32)>, leader: &impl LedPartitions) -> News {
@@ -330,7 +339,7 @@ impl SessionState {
     fn look_at(&mut self, number: Number, leader: &impl LedPartitions) -> Option<Step> {
         let who = self.who(number);
         let subscription = self.subscriptions.get_mut(&number)?;
-        let (partition, from) = (subscription.partition, subscription.next);
+        let Subscription { partition, next: from, gaps, .. } = *subscription;
         // If retention has overtaken the follower, its next subscription learns where to begin.
         let Some(standing) = leader.standing(partition, who).filter(|standing| standing.log_start <= from) else {
             return Some(Step::Tell(self.refuse(number, Refusal::NotLeader, leader)));
@@ -349,7 +358,7 @@ impl SessionState {
             return None;
         }
         let is_paced = self.draft.catches_up && self.allowance.is_limited();
-        Some(Step::Read(Read { number, partition, from, max_bytes: allowed.min(self.draft.bytes_left), standing, is_paced }))
+        Some(Step::Read(Read { number, partition, from, max_bytes: allowed.min(self.draft.bytes_left), standing, is_paced, gaps }))
     }
 
     fn queue(&mut self, number: Number, standing: Standing) {

@@ -44,6 +44,7 @@ kinds! {
     CutOff = "nodes cut off",
     CutLink = "links cut",
     BrokenConnections = "connections broken",
+    ChangedBits = "links that change bits",
     /// A leader ends after its successor has fallen behind another follower.
     Overtaking = "failovers to a lagging replica",
     /// A follower gets no metadata while a move raises the epoch of its leader.
@@ -348,6 +349,7 @@ impl Faults {
             }
             Kind::CutLink if node != other => self.cut(node, other, lasts),
             Kind::BrokenConnections if node != other => nodes.network().break_connections(&address(node), &address(other)),
+            Kind::ChangedBits => super::changed_bits::change_some(&nodes, node, Rng::new(self.rng.next_u64())),
             Kind::Overtaking => self.overtake(node, loss).await,
             Kind::StaleFollower => {
                 let Some((leader, follower, controller)) = self.apart() else { return false };

@@ -4,6 +4,7 @@
 
 mod ageing;
 mod balance;
+mod changed_bits;
 mod disks;
 mod faults;
 mod garbage;

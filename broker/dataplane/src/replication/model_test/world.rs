@@ -426,10 +426,13 @@ impl World {
 
 /// What `fetcher.rs` and `repairs.rs` do.
 fn take_news(node: &mut Node, fetcher: &mut FetcherState, news: News, records: &[Record], now_us: u64, seen: &mut Seen) -> Checked {
-    let (News::Ended { number, .. } | News::Producers { number, .. } | News::Records(Records { number, .. })) = news;
+    let (News::Ended { number, .. }
+    | News::Producers { number, .. }
+    | News::Records(Records { number, .. })
+    | News::Proven(Records { number, .. }, _)) = news;
     let Some((_, epoch)) = fetcher.resolve(number) else { return Ok(()) };
     match news {
-        News::Records(told) => {
+        News::Records(told) | News::Proven(told, _) => {
             if told.from < node.log.end || (told.from > node.log.end && node.log.start < node.log.end) {
                 return Err(format!("node {}: records from {} for a log that ends at {}", node.id, told.from, node.log.end));
             }
