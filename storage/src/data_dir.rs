@@ -16,6 +16,7 @@
 //! `open_or_format`, `take_clean_shutdown` (before any log is loaded), recovery, `journals`.
 
 pub(crate) mod lost;
+pub mod tails;
 
 use std::fmt;
 use std::fs::File;

@@ -188,6 +188,7 @@ pub const EXAMPLES: &[(&str, &[&str])] = &[
     ("debug bundle", &["coreline debug bundle --data-dir coreline-data -o bundle.tar.gz"]),
     ("log verify", &["coreline log verify coreline-data"]),
     ("log dump", &["coreline log dump coreline-data --topic payments --records"]),
+    ("log lost", &["coreline log lost coreline-data --topic payments > payments.jsonl"]),
     ("log give-up", &["coreline log give-up /mnt/b/coreline --data-dir /mnt/a/coreline"]),
     ("log repair", &["coreline log repair coreline-data --dry-run", "coreline log repair coreline-data"]),
     ("cluster clone", &["cp -aL coreline-data copy && coreline cluster clone --data-dir copy --name drill"]),

@@ -75,12 +75,12 @@ pub use coreline_http as https;
 pub use coreline_status::{activity, balance, health, lag};
 use coreline_text::order::Order;
 pub use coreline_text::{nearest, properties};
-pub use coreline_view::{coding, decode, failure, now_ms, partition_list};
+pub use coreline_view::{coding, decode, failure, now_ms, partition_list, record_json};
 
 use clap::Subcommand;
 use coreline_client as client;
 use coreline_view::notes::notify;
-use coreline_view::{moment, range, record_json};
+use coreline_view::{moment, range};
 
 use crate::client::metadata::Topic;
 use crate::client::{Partition, client_config};

@@ -118,7 +118,8 @@ pub(super) enum WalkError<E> {
     Each(E),
 }
 
-fn fetched<'a>(header: &BatchHeader, record: &Record<'a>, topic: &'a str, partition: i32, offset: i64) -> Fetched<'a> {
+/// A record of a batch with this header.
+pub fn fetched<'a>(header: &BatchHeader, record: &Record<'a>, topic: &'a str, partition: i32, offset: i64) -> Fetched<'a> {
     let append_time = header.attributes.timestamp_type() == TimestampType::LogAppendTime;
     Fetched {
         topic,

@@ -90,6 +90,8 @@ pub mod bugs {
         CopiedProducersKept,
         /// A leader sends nothing that confirms the offsets and epochs of its batches, like earlier releases.
         PlacesUnproven,
+        /// A follower keeps nothing of what it cuts after an unclean election.
+        OnlyCopyErased,
         /// Health does not ask the leaders whether their writes stand still.
         StallUnreported,
         /// Health overlooks replicas that are out of sync.

@@ -95,6 +95,7 @@ async fn own_answer(shard: &Shard, gate: &Gate<'_>, with_health: bool) -> Result
     let names = facts.state.partitions.iter().map(|partition| &*partition.name.0).chain(facts.closed.keys().map(String::as_str));
     let reported = facts.reports.values().filter_map(|report| if let Report::Given(own) = report { Some(&own.setbacks) } else { None });
     let names = names.chain(reported.flatten().filter_map(|setback| Some(&*setback.partition.as_ref()?.0)));
+    let names = names.chain(facts.topics_with_tails());
     facts.hidden = hidden(
         gate,
         names.chain(facts.compacted_tiers.iter().chain(facts.crowded.iter().map(|(_, (topic, _))| topic)).map(String::as_str)),

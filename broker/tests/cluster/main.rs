@@ -17,6 +17,7 @@ mod any_order;
 mod backup;
 mod backup_bucket;
 mod backup_past;
+mod bad_days;
 mod balance;
 mod catch_up;
 mod commands;

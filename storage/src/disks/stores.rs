@@ -124,6 +124,14 @@ impl<D: Disk> Stores<D> {
         }
     }
 
+    /// Brings [`Volume::tails`](super::Volume::tails) of the working disks up to date. After an error they stay as they were.
+    pub async fn look_at_tails(&self) {
+        for (disk, store) in self.each().filter(|(_, store)| !store.logs().poison.is_poisoned()) {
+            let logs = store.logs();
+            drop(self.unless_lost(disk, logs.volume.tails.review(&logs.disk, &logs.dir)).await);
+        }
+    }
+
     /// The stores that were opened, with their disks.
     pub fn each(&self) -> impl Iterator<Item = (usize, &Store<D>)> {
         self.0.stores.iter().enumerate().filter_map(|(disk, store)| Some((disk, store.as_ref()?)))

@@ -1,11 +1,14 @@
 //! What a log tells and takes when its older records are in another tier. Its own log start is then only the *local start*.
 
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
+use bytes::Bytes;
 use coreline_wire::ids::Offset;
 
 use super::producer_state::ProducerTable;
+use super::read::read_plan::SegmentRange;
 use super::read::scan;
 use super::shard_logs::ShardLogs;
 use super::write::segment_writer::segment_file;
@@ -50,6 +53,11 @@ impl<D: Disk> Log<D> {
     /// The bytes of the batches from this offset on, and at most `index.interval.bytes` more. May read an index.
     pub async fn bytes_from(&self, offset: Offset) -> Result<u64, StorageError> {
         let _reading = self.begin_read().await;
+        Ok(self.ranges_from(offset).await?.iter().map(|range| u64::from(range.to - range.from)).sum())
+    }
+
+    /// Where those bytes are, in order. The first range begins with a batch.
+    pub(super) async fn ranges_from(&self, offset: Offset) -> Result<Vec<SegmentRange>, StorageError> {
         let is_inside = |segment: &&crate::segment::Segment| segment.base_offset < offset && offset < segment.next_offset;
         let split = self.0.state.borrow().segments.floor(offset).filter(is_inside).map(|segment| segment.base_offset);
         if let Some(base) = split {
@@ -57,12 +65,14 @@ impl<D: Disk> Log<D> {
         }
         let state = self.0.state.borrow();
         let later = state.segments.iter().rev().take_while(|segment| segment.next_offset > offset);
-        let bytes = later.map(|segment| {
+        let ranges = later.map(|segment| {
             let entry =
                 Some(segment).filter(is_inside).and_then(|segment| segment.index.offsets.floor_by_offset(offset - segment.base_offset));
-            u64::from(segment.size - entry.map_or(0, |entry| entry.position))
+            SegmentRange { segment_base: segment.base_offset, from: entry.map_or(0, |entry| entry.position), to: segment.size }
         });
-        Ok(bytes.sum())
+        let mut ranges = Vec::from_iter(ranges);
+        ranges.reverse();
+        Ok(ranges)
     }
 
     /// Takes over the batches that `earlier` remembers below the log start, so that their retries are recognized. Saved with the next
@@ -115,19 +125,24 @@ impl<D: Disk> Log<D> {
         let copy = store.disk.open(&folder.join(name::log_file(base)), OpenMode::CreateNew).await?;
         for from in (0..size).step_by(COPY_BYTES as usize) {
             let to = size.min(from + COPY_BYTES);
-            let bytes = match scan::read_raw(store, &self.0, base, from, to).await {
-                // The file is too short, or its last block is damaged.
-                Err(StorageError::Corrupt { .. }) => {
-                    segment_file(store, &self.0, base).await?.read_at(u64::from(from), (to - from) as usize).await?.into()
-                }
-                read => read?.ok_or(StorageError::Closed)?,
-            };
+            let bytes = self.read_unchecked(store, base, from..to).await?;
             let mut buffer = store.disk.buffer(((to - from) as usize).next_multiple_of(store.disk.alignment()));
             buffer.bytes_mut()[..bytes.len()].copy_from_slice(&bytes);
             copy.write_at(Rc::new(buffer), u64::from(from)).await?;
         }
         copy.truncate(u64::from(size)).await?;
         Ok(copy.sync().await?)
+    }
+
+    /// Bytes of a segment as they are, also if they are damaged.
+    pub(super) async fn read_unchecked(&self, store: &ShardLogs<D>, base: Offset, range: Range<u32>) -> Result<Bytes, StorageError> {
+        match scan::read_raw(store, &self.0, base, range.start, range.end).await {
+            // The file is too short, or its last block is damaged.
+            Err(StorageError::Corrupt { .. }) => {
+                Ok(segment_file(store, &self.0, base).await?.read_at(u64::from(range.start), range.len()).await?.into())
+            }
+            read => read?.ok_or(StorageError::Closed),
+        }
     }
 }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::budget::Claims;
 use super::syncs::SharedSyncs;
 use crate::data_dir::DataDir;
+use crate::data_dir::tails::Tails;
 use crate::error::{IoError, IoOp, StorageError, StorageResult};
 use crate::io::{Disk, DiskSpace, Poison};
 
@@ -22,6 +23,8 @@ pub struct Volume {
     pub poison: Poison,
     /// What the stores have taken of its room.
     pub claims: Claims,
+    /// The records that followers have kept in its `lost/`.
+    pub tails: Tails,
     pub(crate) syncs: SharedSyncs,
     hangs: AtomicBool,
     is_cordoned: AtomicBool,
@@ -43,8 +46,8 @@ pub enum Trouble {
 impl Volume {
     /// A volume whose size is not known yet.
     pub fn new(dir: DataDir, poison: Poison, claims: Claims) -> Volume {
-        let (syncs, hangs, is_cordoned, free, total) = Default::default();
-        Volume { dir, poison, claims, syncs, hangs, is_cordoned, free, total }
+        let (tails, syncs, hangs, is_cordoned, free, total) = Default::default();
+        Volume { dir, poison, claims, tails, syncs, hangs, is_cordoned, free, total }
     }
 
     /// The gravest one.

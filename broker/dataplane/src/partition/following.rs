@@ -5,6 +5,7 @@
 use std::rc::Rc;
 
 use coreline_storage::io::Disk;
+use coreline_storage::log::KeepError;
 use coreline_storage::log::producer_state::ProducerAges;
 use coreline_storage::{AppendContext, AppendError, AppendOrigin, StorageError};
 use coreline_wire::ids::{BrokerId, LeaderEpoch, Offset};
@@ -34,6 +35,18 @@ pub enum RepairError {
     /// The leader has removed all of this log's records, and the store may have lost them since.
     #[error("the store is not known to have the records of this log yet")]
     AwaitsProof,
+    /// See `only_copy.rs`.
+    #[error(
+        "the leader lacks offsets {from} to {to}, and they cannot be kept: {why}. The replica stays out of sync; see log.dir.lost.max.bytes"
+    )]
+    NotKept {
+        /// The first offset.
+        from: Offset,
+        /// The last one.
+        to: Offset,
+        /// The obstacle.
+        why: KeepError,
+    },
     /// The log could not be changed.
     #[error(transparent)]
     Storage(#[from] StorageError),
@@ -151,9 +164,22 @@ impl<D: Disk> Partition<D> {
 
     /// Truncates or empties the log as the leader of `epoch` requires, unless there is a newer one. Must not be cancelled.
     pub async fn repair(&self, epoch: LeaderEpoch, mismatch: Mismatch) -> Result<(), RepairError> {
+        self.repair_within(epoch, mismatch, u64::MAX).await
+    }
+
+    /// The same with a bound for the records in `lost/tails/`.
+    pub(crate) async fn repair_within(&self, epoch: LeaderEpoch, mismatch: Mismatch, lost_bytes_max: u64) -> Result<(), RepairError> {
         assert!(self.repairing.get(), "partition {}: its log is repaired while it is in use", self.id);
-        let is_current = self.leader_to_follow().is_some_and(|(_, current)| current == epoch);
-        let repaired = if is_current { self.change_log(epoch, mismatch).await } else { Ok(()) };
+        let is_current = || self.leader_to_follow().is_some_and(|(_, current)| current == epoch);
+        let steps = async {
+            if is_current() {
+                let end = Repair::of(&self.log, epoch, self.high_watermark.get(), mismatch).end();
+                self.keep_only_copy(mismatch, end, lost_bytes_max).await?;
+            }
+            // This replica may have been elected during the copy.
+            if is_current() { self.change_log(epoch, mismatch).await } else { Ok(()) }
+        };
+        let repaired = steps.await;
         self.end_repair();
         repaired
     }

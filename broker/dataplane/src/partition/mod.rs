@@ -32,6 +32,7 @@ pub mod manager;
 pub mod messages;
 mod moves;
 mod new_replica;
+mod only_copy;
 mod own_appends;
 pub mod own_watch;
 pub mod owners;
@@ -218,6 +219,7 @@ pub struct Partition<D: Disk> {
     /// When this replica learnt of the present leader epoch, if the leader was alone in the ISR then.
     lone_election_us: Cell<Option<u64>>,
     absence: Cell<following::Absence>,
+    only_copy: only_copy::Keeping,
     /// What the leader of an epoch has told of its producers.
     producer_ages: Cell<Option<(LeaderEpoch, coreline_storage::log::producer_state::ProducerAges)>>,
     copy_flush: Cell<new_replica::CopyFlush>,
@@ -287,6 +289,7 @@ impl<D: Disk> Partition<D> {
             trust: RefCell::new(Trust::at_opening(image, broker)),
             lone_election_us: Cell::new(None),
             absence: Cell::default(),
+            only_copy: only_copy::Keeping::default(),
             producer_ages: Cell::default(),
             copy_flush: Cell::default(),
             assigned: RefCell::new(image.clone()),

@@ -42,6 +42,8 @@ pub struct Survey {
     pub most_producers: usize,
     /// The end offsets of the replicas without a leader.
     pub leaderless: Vec<(TopicPartition, Offset)>,
+    /// The most bytes of `lost/tails/` that a replica waits for.
+    pub(crate) lost_bytes_needed: u64,
     /// The background work that has failed.
     pub setbacks: Vec<Setback>,
 }
@@ -182,6 +184,7 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
             let mut walk = self.walk();
             while let Some(one) = walk.next().await {
                 survey.most_producers = survey.most_producers.max(one.log.producer_count());
+                survey.lost_bytes_needed = survey.lost_bytes_needed.max(one.lost_bytes_needed());
                 if one.assigned.borrow().leader.get() < 0 && survey.leaderless.len() < LEADERLESS_MAX {
                     survey.leaderless.push((one.id, one.log.log_end_offset()));
                 }

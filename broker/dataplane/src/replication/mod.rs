@@ -79,7 +79,7 @@ const HELD_POLL: Duration = Duration::from_millis(1);
 /// The replication of one shard.
 pub struct Replication {
     replicas: Rc<dyn Running>,
-    keeping: [Task<()>; 5],
+    keeping: [Task<()>; 6],
     /// They change logs, and are never cancelled.
     changing: [Task<()>; 3],
 }
@@ -124,6 +124,7 @@ impl Replication {
             keeping: [
                 task_queue::spawn(Queue::Background, "isr", async { _ = keeping_isr.await }),
                 task_queue::spawn(Queue::Background, "replica_damage", damage::run(Rc::clone(&replicas))),
+                task_queue::spawn(Queue::Background, "replica_repair", repairs::review_tails(Rc::clone(&replicas))),
                 task_queue::spawn(Queue::Background, "isr", takeover::run(Rc::clone(&replicas))),
                 task_queue::spawn(Queue::Background, "isr", slow_disk::run(Rc::clone(&replicas))),
                 // Producers wait for it.

@@ -20,13 +20,15 @@ use crate::partition::Partition;
 use crate::partition::divergence::Mismatch;
 use crate::partition::following::RepairError;
 use crate::partition::manager::Replicator;
-use crate::runtime::clock;
 use crate::runtime::credits::WakerCell;
+use crate::runtime::{ShardId, clock};
 
 /// Most logs that are truncated at the same time, which limits open files and memory.
 const TRUNCATIONS_MAX: usize = 128;
 /// Pause after an error of the disk.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
+/// Time between two lists of `lost/tails/` while it has files.
+const TAILS_EVERY: Duration = Duration::from_secs(2);
 
 type Truncation<D> = (Rc<Partition<D>>, LeaderEpoch, Mismatch);
 
@@ -99,8 +101,19 @@ pub(super) async fn settle_moved<D: Disk>(replicas: Rc<Replicas<D>>) {
     }
 }
 
+/// Notices the files that an operator removes from `lost/tails/`. Runs until it is cancelled.
+pub(super) async fn review_tails<D: Disk>(replicas: Rc<Replicas<D>>) {
+    if replicas.shard.id != ShardId::METADATA {
+        return;
+    }
+    loop {
+        replicas.partitions.stores().look_at_tails().await;
+        clock::sleep(TAILS_EVERY).await;
+    }
+}
+
 async fn truncate<D: Disk>(replicas: &Replicas<D>, (partition, epoch, mismatch): Truncation<D>) {
-    let repaired = partition.repair(epoch, mismatch).await;
+    let repaired = partition.repair_within(epoch, mismatch, replicas.shard.config.log_dir_lost_max_bytes.unsigned_abs()).await;
     if partition.high_watermark.is_closed() {
         return;
     }

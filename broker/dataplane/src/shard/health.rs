@@ -89,6 +89,7 @@ async fn gather(shard: &Shard) -> Condition {
     // Side by side, because each turn of a busy shard delays the answer.
     let (stalled, survey, mut limits) = join3(stalled, shard.partitions.survey(), limit_uses::measure(shard)).await;
     limits.note(&health::limits::PRODUCERS, (survey.most_producers, PRODUCERS_MAX));
+    limits.note(&health::limits::LOST_BYTES, super::tails::use_of_limit(shard, survey.lost_bytes_needed));
     let ((damaged, stats), image) = (shard.partitions.condition(), shard.image());
     let damaged = damaged.into_iter().filter_map(|tp| label(&image, tp)).take(DAMAGED_MAX).collect();
     let emptied_to = image.imports.reborn.values().max().copied().filter(|_| has_forgotten_earlier_lives(shard));
@@ -139,6 +140,7 @@ pub async fn condition(shard: &Shard) -> Condition {
             .filter_map(|volume| super::disks::describe(volume))
             .collect(),
         offline_directory: shard.disks.offline().map(|disk| shard.disks.volumes()[disk].dir.absolute()),
+        kept_tails: super::tails::kept(shard),
         bad_certificates: shard.net.certificates().in_trouble(),
         open: shard.config.open_ports().into_iter().map(|port| port.name).collect(),
         has_slow_disk: shard.image().is_slow(shard.node_id()),

@@ -30,6 +30,7 @@ pub mod remote;
 pub mod route;
 pub mod schema_view;
 pub mod share;
+mod tails;
 pub mod topic_log;
 pub mod topics;
 pub mod transaction;

@@ -7,6 +7,7 @@ mod choice;
 mod give_up;
 mod json;
 mod lines;
+mod lost;
 pub(crate) mod metadata;
 pub(super) mod repair;
 mod salvage;
@@ -53,6 +54,8 @@ pub enum LogCommand {
     },
     /// Keep every sound record of a damaged directory, list the lost offsets, and make it start again.
     Repair(repair::Repair),
+    /// Print the records that a replica has kept in lost/tails/, for `coreline produce -f json`. The node may run.
+    Lost(lost::Lost),
 }
 
 /// Which directory, and what of it.
@@ -117,6 +120,7 @@ pub fn run(command: &LogCommand) -> i32 {
         LogCommand::Verify(target) => (target, false, false),
         LogCommand::Dump { target, records } => (target, *records, true),
         LogCommand::Repair(args) => return exit_code(repair::run(args)),
+        LogCommand::Lost(args) => return exit_code(lost::run(args)),
     };
     let out: Box<dyn Write> = Box::new(std::io::BufWriter::new(std::io::stdout().lock()));
     let done = match target.dir.is_file() && target.more.is_empty() {

@@ -301,7 +301,7 @@ fn is_damaged(facts: &Facts, node: &Node, p: &Placed) -> bool {
 }
 
 fn notes(facts: &Facts) -> Vec<Finding> {
-    let (state, mut notes) = (&facts.state, Vec::new());
+    let (state, mut notes) = (&facts.state, super::tails::notes(facts));
     let moving: Vec<&Placed> = state.partitions.iter().filter(|p| p.moving_to.is_some()).collect();
     if !moving.is_empty() {
         notes.push(finding(format!("moving {}", some_of(facts, &moving)), "`coreline cluster move` lists them"));

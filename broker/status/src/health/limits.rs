@@ -94,6 +94,8 @@ limits! {
         ["cluster.max.delegation.tokens"], "expire unused tokens";
     SCHEMA_BYTES: "schema_bytes", Cluster, false, "bytes of the schema registry", "new schemas are refused",
         ["schema.registry.max.bytes"], "delete unused subjects permanently";
+    LOST_BYTES: "lost_bytes", Node, true, "bytes for the records in `lost/tails/`", "replicas that have more to keep there stay out of sync",
+        ["log.dir.lost.max.bytes"], "move the files away; `coreline log lost` reads them anywhere";
     SCRUB_SECONDS: "scrub_seconds", Shard, false, "seconds for one pass of the scrub", "a pass cannot finish in its interval, and damage is found later",
         ["log.scrub.bytes.per.second", "log.scrub.interval.ms"], "add a node";
 }

@@ -7,6 +7,7 @@ mod closed;
 mod defaults;
 mod judge;
 pub mod limits;
+mod tails;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,6 +17,7 @@ use serde::{Deserialize, Serialize};
 pub use crate::state::{Node, Placed, State};
 pub use closed::{ANY_RUN, Closed, RESTORE_SOURCE, TIER_RESTORE_SOURCE};
 pub use judge::judge;
+pub use tails::{KeptTail, KeptTails};
 
 /// Coreline's tagged field in DescribeCluster, far above Kafka's. A request has [`ASK_NODE`] or [`ASK_HEALTH`], a response an [`Answer`].
 pub const TAG: i32 = 17_228;
@@ -153,6 +155,8 @@ pub struct Condition {
     pub tier_pending_bytes: u64,
     /// How fast they grow during an outage of the store, if that is known.
     pub tier_growth_bytes_per_s: Option<u64>,
+    /// The records that its replicas have kept in `lost/tails/`.
+    pub kept_tails: Vec<KeptTails>,
     /// Listeners that other hosts can use without authentication.
     pub open: Vec<String>,
     /// How much it uses of each limit.

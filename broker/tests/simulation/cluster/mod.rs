@@ -17,6 +17,7 @@ mod liveness;
 mod moments;
 mod moving_log;
 mod nodes;
+mod only_copy;
 mod operator;
 #[cfg(debug_assertions)]
 mod planted;

@@ -111,6 +111,11 @@ impl<D: Disk> Partition<D> {
         Some(Tier { rules, folder: Folder { tier: rules.id, partition: self.id.partition }, entry: entry.unwrap_or_default() })
     }
 
+    /// The offset below which the log's records are in the tier, or deleted; `None` without a tier.
+    pub(super) fn agrees_with_tier_up_to(&self) -> Option<Offset> {
+        Some(self.tier()?.entry.agrees_up_to(&self.log.newest_epochs(usize::MAX)))
+    }
+
     /// Takes its entry from new metadata. That comes before a new role, which depends on it.
     pub(super) fn set_tier_entry(&self, entry: Option<(Id, Arc<Entry>)>) {
         let is_same_tier = self.tiered.entry.borrow().as_ref().map(|(id, _)| *id) == entry.as_ref().map(|(id, _)| *id);

@@ -1,0 +1,77 @@
+//! What health says of the records that replicas have kept in `lost/tails/`. Pure.
+//!
+//! They are only a note: the cluster works, and a rolling restart waits for health.
+
+use coreline_text::figures::count;
+use serde::{Deserialize, Serialize};
+
+use super::judge::HIDDEN;
+use super::{Facts, Finding, Report, finding};
+
+/// The files of one data directory.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct KeptTails {
+    /// Its path.
+    pub directory: String,
+    /// The number of files.
+    pub files: usize,
+    /// The first of them.
+    pub first: Vec<KeptTail>,
+}
+
+/// One file.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[allow(missing_docs)]
+pub struct KeptTail {
+    /// `None` if it has been deleted.
+    pub topic: Option<String>,
+    pub partition: i32,
+    pub first_offset: i64,
+    pub last_offset: i64,
+}
+
+impl Facts {
+    /// The topics that these notes would name.
+    pub fn topics_with_tails(&self) -> impl Iterator<Item = &str> {
+        reported(self).flat_map(|(_, kept)| &kept.first).filter_map(|tail| tail.topic.as_deref())
+    }
+}
+
+fn reported(facts: &Facts) -> impl Iterator<Item = (i32, &KeptTails)> {
+    let given = facts.reports.iter().filter_map(|(id, report)| if let Report::Given(own) = report { Some((*id, own)) } else { None });
+    given.flat_map(|(id, own)| own.kept_tails.iter().map(move |kept| (id, kept)))
+}
+
+pub(super) fn notes(facts: &Facts) -> Vec<Finding> {
+    let describe = |KeptTail { topic, partition, first_offset, last_offset }: &KeptTail| {
+        let topic = topic.as_deref().map_or("(deleted)", |topic| if facts.hidden.contains(topic) { HIDDEN } else { topic });
+        format!("{topic}:{partition} offsets {first_offset} to {last_offset}")
+    };
+    let of_directory = |(id, KeptTails { directory, files, first }): (i32, &KeptTails)| {
+        let mut named = Vec::from_iter(first.iter().map(describe));
+        named.extend((*files > first.len()).then(|| count(files - first.len(), "further range")));
+        let what =
+            format!("node {id} may have the only copy of records that an unclean election or a recovery has lost: {}", named.join(", "));
+        let send = format!("`coreline log lost {directory} | coreline produce -f json`");
+        finding(what, format!("on that node, {send} sends them again; then remove {directory}/lost/tails"))
+    };
+    reported(facts).map(of_directory).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::health::{Condition, State, judge};
+
+    #[test]
+    fn topics_and_offsets_are_named_to_those_who_may_know_them() {
+        let tail = |topic: Option<&str>| KeptTail { topic: topic.map(str::to_owned), partition: 2, first_offset: 10, last_offset: 19 };
+        let kept = KeptTails { directory: "/d".into(), files: 5, first: [Some("t"), Some("secret"), None].map(tail).into() };
+        let reports = [(1, Report::Given(Condition { kept_tails: vec![kept], ..Condition::default() }))].into();
+        let facts = Facts { state: State::sample(&[""], &[]), reports, hidden: ["secret".into()].into(), ..Facts::default() };
+        assert_eq!(Vec::from_iter(facts.topics_with_tails()), ["t", "secret"]);
+        let health = judge(&facts);
+        let ranges = "t:2 offsets 10 to 19, (hidden):2 offsets 10 to 19, (deleted):2 offsets 10 to 19, 2 further ranges";
+        assert!(health.healthy && health.notes[0].what.ends_with(ranges) && health.notes[0].next.contains("log lost /d"), "{health:?}");
+    }
+}

@@ -1,0 +1,65 @@
+//! Trials of accidents that need an operator. Each does what the messages advise, and must end with all records.
+
+use std::fs;
+
+use coreline_testkit::nodes::Cluster;
+
+use crate::CORELINE;
+use crate::backup::{attempt, produce, records, run};
+use crate::catch_up::catch_up;
+
+/// Three nodes, and the keys below 100 in the three partitions of `t`.
+fn with_records() -> Cluster {
+    let mut cluster = Cluster::start(CORELINE, 3);
+    run(&cluster, "topic create t -p 3");
+    catch_up(&cluster);
+    produce(&cluster, "t", 0..100);
+    cluster.wait_until_whole();
+    cluster
+}
+
+fn keys(cluster: &Cluster) -> Vec<u32> {
+    let mut keys = Vec::from_iter(records(cluster, "t").iter().map(|record| record["key"].as_str().unwrap().parse::<u32>().unwrap()));
+    keys.sort_unstable();
+    keys
+}
+
+/// Returns what health says, whatever its verdict.
+fn wait_for_health(cluster: &mut Cluster, through: usize, holds: impl Fn(&str) -> bool) -> String {
+    cluster.wait_for("words of health", |cluster| {
+        let (Ok(said) | Err(said)) = cluster.try_coreline(through, &["cluster", "health"], "");
+        if holds(&said) { Ok(said) } else { Err(said) }
+    })
+}
+
+#[test]
+fn a_disk_that_is_found_after_a_recovery_gives_its_records_back() {
+    let mut cluster = with_records();
+    cluster.kill(&[2]);
+    produce(&cluster, "t", 100..200);
+    cluster.kill(&[0, 1]);
+    cluster.wipe(1);
+    run(&cluster, &format!("cluster recover --data-dir {} --execute", cluster.data_dir(2).display()));
+    [2, 1].into_iter().for_each(|node| cluster.spawn(node));
+    cluster.wait_for("new records", |cluster| {
+        drop(attempt(cluster, "cluster elect --unclean --execute"));
+        let described = attempt(cluster, "cluster health").unwrap_or_else(|said| said);
+        if described.contains("under-replicated") && !described.contains("no leader") && !described.contains("below min") {
+            Ok(())
+        } else {
+            Err(described)
+        }
+    });
+    produce(&cluster, "t", 200..300);
+    cluster.spawn(0);
+    cluster.wait_until_whole();
+    wait_for_health(&mut cluster, 2, |said| {
+        said.contains("coreline log lost") && (0..3).all(|index| said.contains(&format!("t:{index} offsets")))
+    });
+    assert_eq!(keys(&cluster), Vec::from_iter((0..100).chain(200..300)));
+    let printed = run(&cluster, &format!("log lost {}", cluster.data_dir(0).display()));
+    cluster.try_coreline(0, &["produce", "-f", "json"], &printed).unwrap();
+    assert_eq!(keys(&cluster), Vec::from_iter(0..300));
+    fs::remove_dir_all(cluster.data_dir(0).join("lost/tails")).unwrap();
+    wait_for_health(&mut cluster, 2, |said| said.contains("healthy") && !said.contains("coreline log lost"));
+}

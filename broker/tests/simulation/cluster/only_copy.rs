@@ -1,0 +1,133 @@
+//! Scenes in which a replica returns with acknowledged records that an unclean election has passed over.
+
+use coreline_broker::planted::bugs::Bug;
+use coreline_broker::shard::health;
+use coreline_status::health::{Health, judge};
+use coreline_storage::data_dir::DataDir;
+use coreline_storage::data_dir::tails::Tail;
+use coreline_storage::io::Disk;
+use coreline_wire::record::{Batches, Origin};
+
+use super::nodes::Loss;
+use super::replication::cut;
+use super::scene::{Scene, finds, play, sleep_ms};
+use super::wait_for;
+
+const ALL: i16 = -1;
+const UNCLEAN: &[(&str, &str)] =
+    &[("unclean.leader.election.enable", "true"), ("min.insync.replicas", "1"), ("internal.segment.bytes", "65536")];
+
+/// The first replica alone acknowledges `count` records of 10 kB after `from`, and ends. Another one leads and takes a record.
+async fn pass_over(scene: &Scene, from: i64, count: i64, loss: Loss) {
+    let [only, second, third] = scene.replicas;
+    for _ in scene.replica(only).unwrap().log.log_end_offset().get()..from {
+        scene.produce(only, ALL, 10_000).await.unwrap();
+    }
+    [second, third].into_iter().for_each(|node| scene.nodes.kill(node, Loss::Process));
+    scene.wait_for_isr(&[only]).await;
+    for offset in from..from + count {
+        assert_eq!(scene.produce(only, ALL, 10_000).await, Ok(offset));
+    }
+    scene.nodes.kill(only, loss);
+    [second, third].into_iter().for_each(|node| scene.nodes.start(node));
+    let leader = scene.wait_for_isr(&[second, third]).await;
+    assert_eq!(scene.produce(leader, ALL, 10).await, Ok(from));
+}
+
+/// The offsets of the batches that were cut, for each file of a node.
+async fn kept(scene: &Scene, node: usize) -> Vec<Vec<i64>> {
+    let (disk, folder, mut all) = (scene.nodes.disk(node), Tail::folder(&DataDir::new("/data")), Vec::new());
+    for entry in disk.list_dir(&folder).await.unwrap_or_default() {
+        let tail = Tail::parse(&entry.name).unwrap_or_else(|| panic!("{} is left", entry.name));
+        let mut bytes = disk.read_file(&folder.join(&entry.name), 1 << 24).await.unwrap().unwrap();
+        let batches = bytes.split_off(bytes.iter().position(|byte| *byte == b'\n').unwrap() + 1);
+        let offsets = Batches::new(batches.into()).map(|batch| batch.unwrap().1.validate(Origin::Log).unwrap().header().base_offset);
+        all.push(offsets.filter(|offset| *offset >= tail.from.get()).collect());
+    }
+    all
+}
+
+async fn wait_for_health(scene: &Scene, what: &str, holds: impl Fn(&Health) -> bool) {
+    let shard = scene.nodes.broker(scene.outsider).unwrap().shards().swap_remove(0);
+    wait_for(what, async || {
+        let health = judge(&health::facts(&shard, "PLAINTEXT").await);
+        if holds(&health) { Ok(()) } else { Err(format!("{health:?}")) }
+    })
+    .await;
+}
+
+fn names(health: &Health, offsets: &str) -> bool {
+    health.notes.iter().any(|note| note.what.ends_with(offsets))
+}
+
+#[test]
+fn the_records_are_kept_once_and_named_until_they_are_removed() {
+    let scene = || {
+        play(&[], UNCLEAN, async |scene| {
+            let only = scene.replicas[0];
+            pass_over(&scene, 9, 40, Loss::Power).await;
+            // Some of these power cuts fall into the copy, and between the copy and the truncation.
+            scene.nodes.slow_down(only, 50);
+            for steps in 0..12 {
+                scene.nodes.start(only);
+                let folder = Tail::folder(&DataDir::new("/data"));
+                let has_begun = || scene.nodes.disk(only).files().iter().any(|file| file.starts_with(&folder));
+                while !has_begun() && !scene.partition().isr.contains(&(only as i32).into()) {
+                    sleep_ms(1).await;
+                }
+                sleep_ms(steps).await;
+                scene.nodes.kill(only, Loss::Power);
+            }
+            scene.nodes.heal();
+            scene.come_to_rest().await;
+            assert_eq!(kept(&scene, only).await, [Vec::from_iter(9..49)], "the only copy is erased");
+            wait_for_health(&scene, "a note", |health| health.healthy && names(health, ": scene:0 offsets 9 to 48")).await;
+            scene.nodes.disk(only).remove_dir_all("/data/lost".as_ref()).await.unwrap();
+            wait_for_health(&scene, "no note", |health| health.healthy && !names(health, "9 to 48")).await;
+        });
+    };
+    scene();
+    finds(Bug::OnlyCopyErased, "the only copy is erased", scene);
+}
+
+#[test]
+fn a_replica_whose_records_do_not_fit_keeps_them_in_its_log_until_there_is_room() {
+    play(&["log.dir.lost.max.bytes=150000"], UNCLEAN, async |scene| {
+        let only = scene.replicas[0];
+        pass_over(&scene, 1, 10, Loss::Process).await;
+        scene.nodes.start(only);
+        scene.come_to_rest().await;
+        wait_for("the lead", async || scene.replica(only).and_then(|own| own.led_partition_epoch()).map(drop).ok_or(String::new())).await;
+        pass_over(&scene, 2, 10, Loss::Process).await;
+        scene.nodes.start(only);
+        let names_limit = |health: &Health| health.problems.iter().any(|problem| problem.next.contains("log.dir.lost.max.bytes"));
+        wait_for_health(&scene, "a problem", names_limit).await;
+        assert_eq!(scene.replica(only).unwrap().log.log_end_offset().get(), 12);
+        assert_eq!(kept(&scene, only).await, [Vec::from_iter(1..11)]);
+        scene.nodes.disk(only).remove_dir_all("/data/lost".as_ref()).await.unwrap();
+        scene.come_to_rest().await;
+        assert_eq!(kept(&scene, only).await, [Vec::from_iter(2..12)]);
+        wait_for_health(&scene, "health", |health| health.healthy).await;
+    });
+}
+
+#[test]
+fn nothing_is_kept_after_a_clean_election_or_with_a_bound_of_0() {
+    play(&["log.dir.lost.max.bytes=0"], UNCLEAN, async |scene| {
+        pass_over(&scene, 1, 3, Loss::Process).await;
+        scene.nodes.start(scene.replicas[0]);
+        scene.come_to_rest().await;
+        assert!(kept(&scene, scene.replicas[0]).await.is_empty());
+    });
+    play(&[], &[], async |scene| {
+        let [old, second, third] = scene.replicas;
+        assert_eq!(scene.produce(old, ALL, 10).await, Ok(0));
+        cut(&scene, old, &Vec::from_iter(scene.nodes.all().filter(|node| *node != old)));
+        assert_eq!(scene.produce(old, 1, 10).await, Ok(1));
+        let new = scene.wait_for_isr(&[second, third]).await;
+        assert_eq!(scene.produce(new, ALL, 10).await, Ok(1));
+        scene.nodes.network().heal();
+        scene.come_to_rest().await;
+        assert!(kept(&scene, old).await.is_empty());
+    });
+}

@@ -1,0 +1,122 @@
+//! `Log::keep_tail`: copies the end of a log to one file of `lost/tails/` before it is cut. The file gets its name when it is complete.
+
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+
+use coreline_wire::ids::Offset;
+
+use super::Log;
+use super::shard_logs::ShardLogs;
+use crate::data_dir::tails::{FIRST_WORDS, Tail};
+use crate::error::{IoError, StorageError};
+use crate::io::{Disk, DiskBuffer, DiskFile, OpenMode};
+
+/// Bytes that are read at once. Many logs of a shard may be copied at the same time.
+const COPY_BYTES: u32 = 256 << 10;
+
+/// Why a tail was not kept.
+#[derive(Debug, thiserror::Error)]
+pub enum KeepError {
+    /// The folder would exceed its bound.
+    #[error("lost/tails/ would have {needed} bytes")]
+    NoRoom {
+        /// With this tail.
+        needed: u64,
+    },
+    /// It could not be read or written.
+    #[error(transparent)]
+    Storage(#[from] StorageError),
+}
+
+impl From<IoError> for KeepError {
+    fn from(error: IoError) -> KeepError {
+        KeepError::Storage(error.into())
+    }
+}
+
+impl<D: Disk> Log<D> {
+    /// Copies the batches from this offset on, durably, unless the folder has them or would exceed `folder_bytes_max`. Returns the file.
+    /// Damaged bytes are copied as they are. The log must not be appended to or cut meanwhile.
+    pub async fn keep_tail(&self, topic: &str, from: Offset, folder_bytes_max: u64) -> Result<PathBuf, KeepError> {
+        let store = self.0.store()?;
+        let (disk, tails, folder) = (&store.disk, &store.volume.tails, Tail::folder(&store.dir));
+        let tail = Tail { partition: self.0.tp, last_epoch: self.latest_epoch(), from, end: self.log_end_offset() };
+        let path = folder.join(tail.to_string());
+        if tails.has(disk, &store.dir, tail).await? {
+            // A process that was killed may not have flushed its name.
+            disk.sync_dir(&folder).await?;
+            return Ok(path);
+        }
+        let _reading = self.begin_read().await;
+        let (first_line, swaps) = (format!("{FIRST_WORDS}{topic}\n"), self.0.swaps.get());
+        let ranges = self.ranges_from(from).await?;
+        let bytes = first_line.len() as u64 + ranges.iter().map(|range| u64::from(range.to - range.from)).sum::<u64>();
+        let room = tails.reserve(bytes, folder_bytes_max).map_err(|needed| KeepError::NoRoom { needed })?;
+        store.check_space_for(&self.0.dir, bytes).await?;
+        for created in [&store.dir.root().join("lost"), &folder] {
+            disk.create_dir(created).await?;
+            disk.sync_dir(created.parent().unwrap_or(created)).await?;
+        }
+        let partial = folder.join(format!("{}.partial", self.0.tp));
+        disk.remove_file(&partial).await?;
+        let copied = async {
+            let mut copy = Writer::create(&store, &partial, first_line.into_bytes()).await?;
+            for range in &ranges {
+                for at in (range.from..range.to).step_by(COPY_BYTES as usize) {
+                    copy.add(&self.read_unchecked(&store, range.segment_base, at..range.to.min(at + COPY_BYTES)).await?).await?;
+                }
+            }
+            // Compaction has moved the batches.
+            if self.0.swaps.get() != swaps {
+                return Err(StorageError::Closed);
+            }
+            copy.finish().await
+        };
+        if let Err(error) = copied.await {
+            // The log still has all of it, and the next try begins anew.
+            disk.remove_file(&partial).await?;
+            return Err(error.into());
+        }
+        disk.rename(&partial, &path).await?;
+        disk.sync_dir(&folder).await?;
+        room.fill(tail);
+        Ok(path)
+    }
+}
+
+/// A new file that takes bytes of any length.
+struct Writer<'a, D: Disk> {
+    disk: &'a D,
+    file: D::File,
+    /// Bytes of the whole blocks in the file.
+    written: u64,
+    waiting: Vec<u8>,
+}
+
+impl<'a, D: Disk> Writer<'a, D> {
+    async fn create(store: &'a ShardLogs<D>, path: &Path, first: Vec<u8>) -> Result<Writer<'a, D>, StorageError> {
+        Ok(Writer { disk: &store.disk, file: store.disk.open(path, OpenMode::CreateNew).await?, written: 0, waiting: first })
+    }
+
+    async fn add(&mut self, bytes: &[u8]) -> Result<(), StorageError> {
+        self.waiting.extend_from_slice(bytes);
+        self.write(self.waiting.len() - self.waiting.len() % self.disk.alignment()).await
+    }
+
+    async fn finish(mut self) -> Result<(), StorageError> {
+        self.write(self.waiting.len()).await?;
+        self.file.truncate(self.written).await?;
+        Ok(self.file.sync().await?)
+    }
+
+    async fn write(&mut self, bytes: usize) -> Result<(), StorageError> {
+        if bytes > 0 {
+            let mut buffer = self.disk.buffer(bytes.next_multiple_of(self.disk.alignment()));
+            buffer.bytes_mut()[..bytes].copy_from_slice(&self.waiting[..bytes]);
+            self.file.write_at(Rc::new(buffer), self.written).await?;
+            self.waiting.drain(..bytes);
+            self.written += bytes as u64;
+        }
+        Ok(())
+    }
+}
