@@ -3,6 +3,7 @@
 pub mod certificate;
 mod chain;
 mod encrypted;
+pub mod expiry;
 mod identity;
 mod jks;
 mod p12;

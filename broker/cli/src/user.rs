@@ -107,7 +107,7 @@ fn create(cluster: &mut Cluster, new: &NewPassword, if_not_exists: bool) -> Resu
         false if if_not_exists && new.admin => acl::grant_admin(cluster, user).map(|()| "unchanged")?,
         false if if_not_exists => "unchanged",
         // The way back after a lock-out, whether the password or the rights were lost.
-        false if new.admin && cluster.is_local() => set_password(cluster, new).map(|()| "reset")?,
+        false if new.admin && cluster.is_local() => reset(cluster, new).map(|()| "reset")?,
         false => {
             let how = format!("add --if-not-exists to keep it, or use `coreline user password {}`", quoted(user));
             return Err(Failure::Failed(format!("user '{user}' already exists; {how}")));
@@ -116,8 +116,20 @@ fn create(cluster: &mut Cluster, new: &NewPassword, if_not_exists: bool) -> Resu
     Ok(Outcome::done(user, status))
 }
 
-/// Kafka takes one credential of a user per request.
+/// No rule is touched if the password cannot be set.
+fn reset(cluster: &mut Cluster, new: &NewPassword) -> Result<(), Failure> {
+    set_credentials(cluster, new)?;
+    acl::remove_denials(cluster, &new.user)?;
+    acl::grant_admin(cluster, &new.user)
+}
+
 fn set_password(cluster: &mut Cluster, new: &NewPassword) -> Result<(), Failure> {
+    set_credentials(cluster, new)?;
+    if new.admin { acl::grant_admin(cluster, &new.user) } else { Ok(()) }
+}
+
+/// Kafka takes one credential of a user per request.
+fn set_credentials(cluster: &mut Cluster, new: &NewPassword) -> Result<(), Failure> {
     if new.admin && new.user == "*" {
         return Err(Failure::Usage("--admin for the user * would allow everybody everything".into()));
     }
@@ -136,7 +148,7 @@ fn set_password(cluster: &mut Cluster, new: &NewPassword) -> Result<(), Failure>
             }
         })?;
     }
-    if new.admin { acl::grant_admin(cluster, &new.user) } else { Ok(()) }
+    Ok(())
 }
 
 fn delete(session: &mut Session, user: &str) -> Result<Outcome, ClientError> {

@@ -132,6 +132,20 @@ pub fn judge_recovery(error: &StorageError, topics: &Path) -> Fatal {
     Fatal::new(format!("cannot recover the data directory: {text}{advice}"))
 }
 
+/// On a node of a cluster, damage needs no backup. `is_repairable` says whether `coreline log repair` can mend this kind.
+pub fn advise_in_cluster(error: &StorageError, fatal: Fatal, is_repairable: bool) -> Fatal {
+    if !matches!(error, StorageError::Corrupt { .. }) {
+        return fatal;
+    }
+    let damage =
+        [". Restore ", ". The journal still holds"].iter().fold(&*fatal.sentence, |text, advice| text.split(advice).next().unwrap_or(text));
+    let way_out = match is_repairable {
+        true => "Run `coreline log repair` on this node's data directories and start it again",
+        false => "Put the file back from any copy of this directory, or keep the directory and start the node with an empty one",
+    };
+    Fatal::new(format!("{damage}. {way_out}; it then copies what it lacks from the other replicas"))
+}
+
 /// The message for an error of the metadata log.
 pub fn judge_metadata_log(error: &StorageError) -> Fatal {
     let text = error.to_string();

@@ -166,8 +166,8 @@ groups:
         expr: coreline_tls_certificate_left_seconds < 14 * 86400
         labels: { severity: warning }
         annotations:
-          summary: "The certificate of {{ $labels.listener }} on {{ $labels.instance }} expires within 14 days."
-          description: "Replace its files."
+          summary: "A certificate or an authority of {{ $labels.listener }} on {{ $labels.instance }} expires within 14 days."
+          description: "Replace it in the keystore or the truststore. The node has logged the end of each when it loaded them."
       - alert: CorelineCertificateRefused
         expr: coreline_tls_certificate_refused > 0
         for: 1m

@@ -3,10 +3,11 @@
 //! Addresses are no part of the quorum's membership. Each Hello says who is where, so all nodes may change their addresses at once, as long
 //! as `--join` names the new ones.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::time::Duration;
 
+use coreline_status::health::{Finding, lost_majority};
 use coreline_storage::io::Disk;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
@@ -116,19 +117,23 @@ impl<D: Disk> Node<D> {
         addresses.remove(&own.address);
         let ask = async |address: String| (self.ask(&address).await, address);
         let mut asking: FuturesUnordered<_> = addresses.iter().cloned().map(ask).collect();
-        let mut silent = Vec::new();
+        let (mut silent, mut heard) = (Vec::new(), BTreeMap::new());
         while !self.leads() {
             let Some((answer, address)) = futures_lite::future::or(asking.next(), self.until_it_leads()).await else { break };
             match answer {
                 Ok((link, found)) if found.leads && link.other().generation >= self.newest_generation.get() => {
                     return Ok(Leader::There(Box::new(link)));
                 }
-                Ok((_, found)) => {
+                Ok((link, found)) => {
+                    heard.insert(address, link.other().clone());
                     let named = found.leader.filter(|leader| addresses.len() < ADDRESSES_MAX && addresses.insert(leader.clone()));
                     asking.extend(named.map(ask));
                 }
                 Err(why) => silent.push(format!("{address} ({why})")),
             }
+        }
+        if let Some(Finding { what, next }) = self.judge_majority(heard).filter(|_| !self.leads()) {
+            return Err(format!("{what}: {next}"));
         }
         silent.sort_unstable();
         match (self.leads(), silent.is_empty()) {
@@ -136,6 +141,36 @@ impl<D: Disk> Node<D> {
             (false, true) => Err("the metadata quorum has no leader".to_owned()),
             (false, false) => Err(format!("the metadata quorum has no leader, and there is no answer from {}", silent.join(", "))),
         }
+    }
+
+    /// Dials all known addresses, to tell a quorum that has lost the logs of its majority from one whose voters are down.
+    pub(super) async fn find_lost_majority(&self) -> Option<Finding> {
+        let greet = async |address: String| {
+            let link = clock::within(REPLY_WITHIN, self.dial(&address, Purpose::Control)).await?.ok()?;
+            Some((address, link.other().clone()))
+        };
+        self.judge_majority(join_all(self.known_addresses().into_iter().map(greet)).await.into_iter().flatten().collect())
+    }
+
+    /// `heard` are the nodes that have answered, by their addresses.
+    fn judge_majority(&self, mut heard: BTreeMap<String, Hello>) -> Option<Finding> {
+        let own = self.peers.identity().get();
+        let has_no_log = |node: &Hello| node.member.is_none();
+        if let Some(voters) = self.member().and_then(|member| member.quorum.status().voters.pop()).filter(|voters| !voters.is_empty()) {
+            // It may have another address now.
+            let is_missing = |voter: &&u64| own.member != Some(**voter) && heard.values().all(|node| node.member != Some(**voter));
+            let addresses = voters.iter().filter(is_missing).filter_map(|voter| self.address_of(*voter));
+            let without_log =
+                Vec::from_iter(addresses.filter(|address| heard.values().any(|node| node.address == *address && has_no_log(node))));
+            return lost_majority(&without_log, voters.len());
+        }
+        // This node does not know the voters. They are certain only if no node has a log, or among three nodes that have been a cluster.
+        heard.retain(|_, node| node.incarnation != own.incarnation);
+        heard.insert(own.address.clone(), own);
+        let without_log = Vec::from_iter(heard.values().filter(|node| has_no_log(node)).map(|node| node.address.clone()));
+        let are_voters = heard.len() == 3 || without_log.len() == heard.len();
+        let has_run = heard.values().any(|node| node.broker_epoch >= 0);
+        lost_majority(&without_log, heard.len()).filter(|_| are_voters && has_run && heard.len() == self.config.join_addresses().len())
     }
 
     async fn until_it_leads<T>(&self) -> Option<T> {

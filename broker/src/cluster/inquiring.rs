@@ -112,7 +112,9 @@ impl<D: Disk> Node<D> {
     /// Also waits until this node has the metadata that the leader has.
     async fn survey_quorum(&self) -> Facts {
         let (view, mut facts) = (self.describe().await, Facts::default());
-        let (Some(leader), Some(member)) = (view.leader, self.member()) else { return facts };
+        let (Some(leader), Some(member)) = (view.leader, self.member()) else {
+            return Facts { lost_majority: self.find_lost_majority().await, ..facts };
+        };
         let nodes = |chosen: &dyn Fn(&&QuorumMember) -> bool| view.members.iter().filter(chosen).map(|member| member.node.get()).collect();
         (facts.state.controller, facts.voters) = (Some(leader.get()), Some(nodes(&|member| member.votes)));
         facts.following = nodes(&|member| {

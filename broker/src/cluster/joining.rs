@@ -34,7 +34,7 @@ use super::{Member, Node, TICK, ran_alone};
 use crate::config::Config;
 use crate::controller::Controller;
 use crate::controller::api::NodeRegistration;
-use crate::error::{Fatal, judge_metadata_log, judge_storage};
+use crate::error::{Fatal, advise_in_cluster, judge_metadata_log, judge_storage};
 use crate::join::join_all;
 use crate::metadata::{Endpoint, MetadataImage, NodeFacts};
 use crate::peer::{Peers, Purpose};
@@ -101,7 +101,9 @@ impl<D: Disk> Joining<D> {
         presence: Presence,
     ) -> Result<Joining<D>, Fatal> {
         let node = Node::new(Arc::clone(config), Arc::clone(lifecycle), peers);
-        let (meta, file) = (stored(dir.read_meta(disk).await)?, stored(NodeFile::read(disk, dir).await)?);
+        let without_identity = |error| advise_in_cluster(&error, judge_storage(&error), false);
+        let meta = dir.read_meta(disk).await.map_err(without_identity)?;
+        let file = NodeFile::read(disk, dir).await.map_err(without_identity)?;
         let mut joining = Joining {
             node,
             disk: disk.clone(),

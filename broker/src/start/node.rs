@@ -18,7 +18,7 @@ use super::metadata::{Boot, log_loss, log_recovery};
 use crate::cluster::further_dirs;
 use crate::cluster::joining::{Joining, Presence};
 use crate::config::effective;
-use crate::error::{Fatal, judge_recovery, judge_storage};
+use crate::error::{Fatal, advise_in_cluster, judge_recovery, judge_storage};
 use crate::metadata::MetadataImage;
 use crate::peer::Peers;
 use crate::planted::planted;
@@ -29,7 +29,7 @@ pub(super) async fn open<D: Disk>(process: &Process, peers: &Rc<Peers>, disks: &
     let (disk, dir) = disks.first();
     let presence = Presence { endpoints: process.endpoints.clone(), boot_id: process.boot_id };
     let mut joining = Joining::open((&process.config, &process.lifecycle), Rc::clone(peers), (disk, dir), presence).await?;
-    let not_recovered = |error| judge_recovery(&error, &dir.topics());
+    let not_recovered = |error| advise_in_cluster(&error, judge_recovery(&error, &dir.topics()), true);
     let old = joining.local_image();
     let mut inventory = match &old {
         Some(old) => {

@@ -162,7 +162,8 @@ fn increments_follow_compaction_trimming_and_shrunk_or_replaced_topics() {
         assert_eq!(run(&source, line), run(&target, line));
     }
     assert!(!has_key(&target) && records(&target, "keys").len() >= 249);
-    assert!(attempt(&target, &format!("backup restore {place}")).unwrap_err().contains("exist already"));
+    let refusal = attempt(&target, &format!("backup restore {place}")).unwrap_err();
+    assert!(refusal.contains("exist already") && refusal.contains("auto.create.topics.enable"), "{refusal}");
     assert!(attempt(&target, &create).unwrap_err().contains("choose another place"));
     run(&source, &format!("backup restore {place} --backup 3 --topic deleted"));
     assert_eq!(records(&source, "deleted"), deleted);

@@ -5,7 +5,7 @@ use std::fs;
 use coreline_testkit::nodes::Cluster;
 
 use crate::CORELINE;
-use crate::backup::{attempt, produce, records, run};
+use crate::backup::{attempt, files, produce, records, run};
 use crate::catch_up::catch_up;
 
 /// Three nodes, and the keys below 100 in the three partitions of `t`.
@@ -62,4 +62,45 @@ fn a_disk_that_is_found_after_a_recovery_gives_its_records_back() {
     assert_eq!(keys(&cluster), Vec::from_iter(0..300));
     fs::remove_dir_all(cluster.data_dir(0).join("lost/tails")).unwrap();
     wait_for_health(&mut cluster, 2, |said| said.contains("healthy") && !said.contains("coreline log lost"));
+}
+
+#[test]
+fn a_lost_majority_is_named_and_an_absent_one_is_not() {
+    let mut cluster = with_records();
+    cluster.kill(&[0, 1]);
+    cluster.wipe(0);
+    cluster.spawn(0);
+    cluster.wait_for("a waiting node", |cluster| cluster.log(0).contains("there is no answer from").then_some(()).ok_or(String::new()));
+    let said = wait_for_health(&mut cluster, 2, |said| said.contains("has no leader"));
+    assert!(!said.contains("cluster recover") && !cluster.log(0).contains("cluster recover"), "{said}");
+    cluster.wipe(1);
+    cluster.spawn(1);
+    wait_for_health(&mut cluster, 2, |said| said.contains("on 2 of 3 voters") && said.contains("`coreline cluster recover`"));
+    cluster.wait_for("the advice", |cluster| cluster.log(1).contains("`coreline cluster recover`").then_some(()).ok_or(String::new()));
+}
+
+#[test]
+fn a_damaged_node_names_the_step_that_brings_it_back() {
+    let mut cluster = with_records();
+    let dir = cluster.data_dir(2);
+    cluster.expect_errors(&["snapshot file is unusable"]);
+    cluster.kill(&[2]);
+    files(&dir.join("checkpoint"), "").iter().for_each(|table| fs::write(table, "damaged").unwrap());
+    cluster.spawn(2);
+    cluster.wait_for_failure(2, "Run `coreline log repair`");
+    run(&cluster, &format!("log repair {}", dir.display()));
+    cluster.spawn(2);
+    cluster.wait_until_whole();
+    for identity in ["meta", "cluster"] {
+        cluster.kill(&[2]);
+        ["a", "b"].iter().for_each(|copy| fs::write(dir.join(identity).with_extension(copy), "damaged").unwrap());
+        cluster.spawn(2);
+        cluster.wait_for_failure(2, &format!("{identity}.b is damaged"));
+        let log = cluster.log(2);
+        assert!(log.lines().last().unwrap().contains("start the node with an empty one") && !log.contains("Restore"), "{log}");
+        cluster.wipe(2);
+        cluster.spawn(2);
+        cluster.wait_until_whole();
+    }
+    assert_eq!(keys(&cluster), Vec::from_iter(0..100));
 }

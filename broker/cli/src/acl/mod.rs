@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use clap::{Args, Subcommand, ValueEnum};
 use coreline_text::order::Order;
 pub(crate) use coreline_view::rights;
-use coreline_wire::acl::{Acl, AclIndex, CLUSTER_NAME, Operation, ResourceType, Verdict, WILDCARD, admin_acls};
+use coreline_wire::acl::{Acl, AclIndex, CLUSTER_NAME, EVERYBODY, Operation, Permission, ResourceType, Verdict, WILDCARD, admin_acls};
 use serde::Serialize;
 
 use self::rights::{MODE_KEY, Rights, Rules};
@@ -178,19 +178,40 @@ pub(crate) fn run(args: &AclArgs) -> Result<(), Failure> {
     }
 }
 
-/// Gives a user the rules of an administrator.
+/// Gives a user the rules of an administrator, and names the rules that override them.
 pub(crate) fn grant_admin(cluster: &mut Cluster, user: &str) -> Result<(), Failure> {
     if user == WILDCARD {
         return Err(Failure::Failed("no rules were added, because those of the user * would apply to everybody".to_owned()));
     }
     let settings = Rules::settings(cluster)?;
-    Ok(rights::create(cluster, &admin_acls(user, settings.defaults.allows_everyone()))?)
+    rights::create(cluster, &admin_acls(user, settings.defaults.allows_everyone()))?;
+    // A user who may add rules need not be allowed to list them.
+    for acl in denials(cluster, &[&format!("User:{user}"), EVERYBODY]).unwrap_or_default() {
+        note!("{}", harmless(&format!("the rule '{acl}' still applies; `coreline acl remove` removes it")));
+    }
+    Ok(())
+}
+
+/// Removes the rules that deny something to this user alone, and names them.
+pub(crate) fn remove_denials(cluster: &mut Cluster, user: &str) -> Result<(), Failure> {
+    let acls = denials(cluster, &[&format!("User:{user}")])?;
+    if !acls.is_empty() {
+        rights::delete(cluster, &acls)?;
+    }
+    for acl in acls {
+        note!("{}", harmless(&format!("removed the rule '{acl}'")));
+    }
+    Ok(())
+}
+
+fn denials(cluster: &mut Cluster, principals: &[&str]) -> Result<Vec<Acl>, Failure> {
+    let applies = |acl: &&Acl| acl.permission == Permission::Deny && principals.contains(&acl.principal.as_str());
+    Ok(rights::describe(cluster)?.iter().filter(applies).cloned().collect())
 }
 
 fn list(session: &mut Session, principal: Option<String>, covered: Option<(ResourceType, &str)>) -> Result<(), Failure> {
     let acls = rights::describe(&mut session.cluster)?;
-    let of_user =
-        |acl: &&Acl| principal.as_ref().is_none_or(|user| acl.principal == *user || acl.principal == coreline_wire::acl::EVERYBODY);
+    let of_user = |acl: &&Acl| principal.as_ref().is_none_or(|user| acl.principal == *user || acl.principal == EVERYBODY);
     let covers = |acl: &&Acl| covered.is_none_or(|(resource, name)| acl.resource == resource && acl.covers(name));
     let mut rows: Vec<AclRow> = acls.iter().filter(of_user).filter(covers).map(AclRow::from).collect();
     rows.order_by(|a, b| a.principal.cmp(&b.principal));

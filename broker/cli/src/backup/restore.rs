@@ -247,7 +247,8 @@ fn prepare(args: &Restore, cluster: &mut Cluster, manifest: &Manifest, survey: &
     let taken = Vec::from_iter(manifest.topics.keys().filter(|name| metadata.topic(name).is_some() && !begun.contains_key(name)));
     if !taken.is_empty() {
         return Err(refusal(format!(
-            "these topics exist already: {}; delete them, or use --exclude, or --topic with --as",
+            "these topics exist already: {}; use --exclude, or --topic with --as, or stop their clients and delete them. With \
+             auto.create.topics.enable, a client that still runs creates a deleted topic again",
             some_of(&taken)
         )));
     }

@@ -485,7 +485,7 @@ pub const CLUSTER_HEALTH: MetricSpec = MetricSpec {
 pub const CERTIFICATE_DAYS: MetricSpec = MetricSpec {
     name: "coreline_tls_certificate_days_left",
     kind: MetricKind::Gauge,
-    help: "Time until the first certificate of a listener's chain expires, by listener.",
+    help: "Time until the first certificate of a listener's chain or truststore expires, by listener.",
 };
 /// A failed exchange of certificates.
 pub const CERTIFICATE_REFUSED: MetricSpec = MetricSpec {

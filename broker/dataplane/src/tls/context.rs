@@ -6,6 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use coreline_auth::certificate::Certificate;
+use coreline_auth::expiry::{Expiries, Expiry};
 use coreline_auth::pem::Pem;
 use coreline_auth::trust::{Trust, names_host};
 use coreline_auth::{client_config, explain, provider};
@@ -57,6 +58,7 @@ struct Loaded {
     texts: Texts,
     chain: Vec<CertificateDer<'static>>,
     trust: Option<Trust>,
+    authorities: Expiries,
     server: Arc<ServerConfig>,
     /// For the connections that a node makes.
     client: Option<Arc<ClientConfig>>,
@@ -165,10 +167,18 @@ impl TlsContext {
         ours.trust.as_ref().zip(theirs.trust.as_ref()).is_some_and(|(ours, theirs)| ours.overlaps(theirs))
     }
 
-    /// The days that the certificate has left, and whether newer files were refused.
+    /// The days that the certificate or an authority has left, and whether newer files were refused.
     pub(super) fn state(&self, now_ms: i64) -> (f64, bool) {
         let current = self.current().clone();
-        (current.loaded.days_left(now_ms), current.refusal.is_some())
+        let authority = current.loaded.ending_authority(now_ms);
+        (authority.map_or(current.loaded.days_left(now_ms), |first| days_until(first.not_after, now_ms)), current.refusal.is_some())
+    }
+
+    /// The name of its listener, with that of an authority that has expired.
+    pub(super) fn name_in_trouble(&self, now_ms: i64) -> String {
+        let loaded = Arc::clone(&self.current().loaded);
+        let expired = loaded.ending_authority(now_ms).filter(|first| days_until(first.not_after, now_ms) < 0.0);
+        expired.map_or_else(|| self.name.clone(), |first| format!("{} (the authority {} in its truststore)", self.name, first.subject))
     }
 
     /// Takes over files that have changed and pass the checks. Each new reason not to is logged once.
@@ -245,7 +255,8 @@ impl Loaded {
         (server.ignore_client_order, server.enable_secret_extraction) = (true, true);
         // A resumed session would skip the check of a certificate whose authority was removed. Kafka's connections last long anyway.
         (server.session_storage, server.send_tls13_tickets) = (Arc::new(NoServerSessionStorage {}), 0);
-        Ok(Loaded { texts, chain, trust, server: Arc::new(server), client })
+        let authorities = trust.as_ref().map(|trust| Expiries::of(trust.certificates(), &chain)).unwrap_or_default();
+        Ok(Loaded { texts, chain, trust, authorities, server: Arc::new(server), client })
     }
 
     fn certificates(&self) -> impl Iterator<Item = Certificate<'_>> {
@@ -270,8 +281,12 @@ impl Loaded {
 
     /// Until the first end of a certificate in the chain.
     fn days_left(&self, now_ms: i64) -> f64 {
-        let end = self.certificates().map(|certificate| certificate.not_after).min().unwrap_or(0);
-        ((end * 1000 - now_ms) as f64 / MS_PER_DAY * 100.0).floor() / 100.0
+        days_until(self.certificates().map(|certificate| certificate.not_after).min().unwrap_or(0), now_ms)
+    }
+
+    /// The trusted certificate that ends before the chain, if any.
+    fn ending_authority(&self, now_ms: i64) -> Option<&Expiry> {
+        self.authorities.first(now_ms / 1000).filter(|first| days_until(first.not_after, now_ms) < self.days_left(now_ms))
     }
 
     fn log(&self, name: &str, uses: &str) {
@@ -282,7 +297,19 @@ impl Loaded {
             days if days < WARNED_DAYS => tracing::warn!("{what}, which expires in {days} days"),
             days => tracing::info!("{what}, valid for {days:.0} days"),
         }
+        let Some((first, store)) = self.ending_authority(time::now_ms()).zip(self.texts.truststore.as_ref()) else { return };
+        let what = format!("listener {name} trusts the certificate of {} in {}", first.subject, store.place());
+        match days_until(first.not_after, time::now_ms()) {
+            days if days < 0.0 => tracing::error!("{what}, which has expired: clients that trust only this one refuse the broker"),
+            days if days < WARNED_DAYS => tracing::warn!("{what}, which expires in {days} days"),
+            days => tracing::info!("{what}, valid for {days:.0} days"),
+        }
     }
+}
+
+/// Rounded down to hundredths. `end` is in seconds since 1970.
+fn days_until(end: i64, now_ms: i64) -> f64 {
+    ((end * 1000 - now_ms) as f64 / MS_PER_DAY * 100.0).floor() / 100.0
 }
 
 /// Checks a node's certificate as the other nodes will.

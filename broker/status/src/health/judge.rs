@@ -159,6 +159,9 @@ fn of_open(facts: &Facts) -> Option<Finding> {
 }
 
 fn of_quorum(facts: &Facts, controller: Option<i32>) -> Option<Finding> {
+    if controller.is_none() && facts.lost_majority.is_some() {
+        return facts.lost_majority.clone();
+    }
     if controller.is_none() {
         let what = "the metadata quorum has no leader: failed leaders are not replaced, and what is shown here may be out of date";
         return Some(finding(what, "start the nodes that are down, and check the network between the nodes; most voters must run"));

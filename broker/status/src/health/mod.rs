@@ -7,6 +7,7 @@ mod closed;
 mod defaults;
 mod judge;
 pub mod limits;
+mod majority;
 mod tails;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,6 +18,7 @@ use serde::{Deserialize, Serialize};
 pub use crate::state::{Node, Placed, State};
 pub use closed::{ANY_RUN, Closed, RESTORE_SOURCE, TIER_RESTORE_SOURCE};
 pub use judge::judge;
+pub use majority::lost_majority;
 pub use tails::{KeptTail, KeptTails};
 
 /// Coreline's tagged field in DescribeCluster, far above Kafka's. A request has [`ASK_NODE`] or [`ASK_HEALTH`], a response an [`Answer`].
@@ -57,6 +59,8 @@ pub struct Facts {
     pub partitions: usize,
     /// The voters of the quorum, if it is Coreline's and has a leader.
     pub voters: Option<Vec<i32>>,
+    /// Why a quorum without a leader will not elect one; see [`lost_majority`].
+    pub lost_majority: Option<Finding>,
     /// The nodes that have all metadata and answer the quorum's leader.
     pub following: Vec<i32>,
     /// What was learned from each live node.

@@ -4,9 +4,10 @@ use std::fs;
 use std::time::SystemTime;
 
 use coreline_cli::tls::pem::Pem;
-use coreline_testkit::needs;
+use coreline_testkit::{dir, needs};
 
 use super::certificates::Authority;
+use super::server;
 use super::talker::shell;
 
 const DAY: i64 = 86_400;
@@ -66,5 +67,44 @@ fn the_issuer_is_the_authority_that_has_signed() {
         ));
         shows(&authority, "first", 5, &["own.crt", "new.crt", "ca.pem"]);
         shows(&authority, "last", 5, &["own.crt", "new.crt", "ca.pem"]);
+    }
+}
+
+#[test]
+fn the_end_of_an_authority_in_the_truststore_is_seen() {
+    needs!("openssl");
+    let (authority, other) = (Authority::new("ca"), Authority::new("clients"));
+    let keystore = authority.issue("server", "/CN=server").keystore;
+    for (of, name) in [(&authority, "ca"), (&other, "clients")] {
+        // It leaves the files that `openssl ca` needs.
+        of.issue("any", "/CN=any");
+        let script = format!(
+            "set -e; openssl req -new -key ca.key -subj /CN={name} -out ca.csr; echo basicConstraints=CA:TRUE >as-authority
+            sign() {{ openssl ca -batch -notext -config config -selfsign -keyfile ca.key -md sha256 -rand_serial -preserveDN \
+                -extfile as-authority -in ca.csr -startdate 200101000000Z -enddate $(date -u -d \"$1 days\" +%y%m%d%H%M%SZ) -out $2; }}
+            sign 5 short.pem; sign -3 expired.pem"
+        );
+        shell(&of.path(""), &script).unwrap();
+    }
+    let [own, own_short, own_expired] = ["ca.pem", "short.pem", "expired.pem"].map(|file| authority.path(file));
+    for (files, days) in [
+        (vec![&own_short], 5.0),
+        (vec![&own_expired], -3.0),
+        (vec![&own_expired, &own], 100.0),
+        (vec![&own, &other.path("short.pem")], 5.0),
+        (vec![&own, &other.path("expired.pem")], 100.0),
+    ] {
+        let (data, store) = (dir(), authority.path("trusted.pem"));
+        fs::write(&store, String::from_iter(files.iter().map(|file| fs::read_to_string(file).unwrap()))).unwrap();
+        let stores = [format!("ssl.keystore.location={keystore}"), format!("ssl.truststore.location={}", store.display())];
+        let mut broker = server::start(data.path(), &[("TLS", "SSL")], &[&stores[0], &stores[1], "ssl.client.auth=required"]);
+        let left = broker.metric("coreline_tls_certificate_days_left");
+        assert!((days - 0.5..=days).contains(&left), "{files:?}: {left} days");
+        let (status, said) = broker.http("GET /cluster/health HTTP/1.1");
+        assert_eq!((status == 503, said.contains("the authority CN=ca")), (days < 0.0, days < 0.0), "{files:?}: {said}");
+        if days < 0.0 {
+            broker.expect_errors(&["which has expired"]);
+        }
+        broker.stop();
     }
 }

@@ -54,7 +54,11 @@ fn the_first_administrator_comes_through_the_operator_socket_and_back_after_a_lo
 
     sh("coreline acl remove alice --all --execute --force --local d && coreline user password alice --local d < password").unwrap();
     fails("coreline topic create t -F alice.properties", "SASL_AUTHENTICATION_FAILED");
-    assert!(sh("echo alice-secret | coreline user create alice --admin --local d").unwrap().contains("reset"));
+    sh("coreline acl add alice --deny all --cluster --force --local d && coreline acl add '*' --deny read --topic x --local d").unwrap();
+    let said = sh("echo alice-secret | coreline user create alice --admin --local d 2>&1").unwrap();
+    assert!(said.contains("reset") && said.contains("removed the rule 'deny User:alice all on cluster'"), "{said}");
+    assert!(said.contains("the rule 'deny User:* read on topic x' still applies") && said.matches("still applies").count() == 1, "{said}");
+    sh("coreline acl list -F alice.properties").unwrap();
     sh("coreline topic create t -F alice.properties").unwrap();
     broker.stop();
     assert!(!home.path().join("d/operator.sock").exists());
