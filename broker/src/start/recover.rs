@@ -2,8 +2,10 @@
 //!
 //! The new log begins with this node's metadata, which may lack the last changes. Epochs and ids therefore jump beyond anything that those
 //! can have used. The log gets a new generation, by which the other nodes know that they must give up theirs.
+//! Of a damaged log it takes what is readable, and the logs of other nodes can fill the gaps (`log_tool/readable.rs`).
 
-use std::path::PathBuf;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -18,6 +20,7 @@ use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 
 use super::config_stored::{check_owner, node_of};
 use super::log_tool::metadata::{self, Found};
+use super::log_tool::readable::Readable;
 
 use crate::cluster::joining::{OLD_LOG, new_member_id};
 use crate::cluster::leader_among;
@@ -30,10 +33,11 @@ use crate::error::{Fatal, judge_storage};
 use crate::join::join_all;
 use crate::metadata::record::MetadataRecord;
 use crate::metadata::replay::replay_batch;
-use crate::metadata::{MetadataDelta, MetadataImage, PartitionImage};
+use crate::metadata::{MetadataDelta, MetadataImage, NodeFacts, PartitionImage};
 use crate::peer::sockets::Sockets;
 use crate::peer::{Hello, Identity, PeerError, Peers, Purpose};
 use crate::quorum::offline;
+use crate::quorum::rename::NO_ADDRESS;
 use crate::runtime::ShardId;
 use crate::time;
 use crate::tls::TlsContext;
@@ -51,6 +55,9 @@ pub struct RecoverCommand {
     /// The data directory of the stopped node that has followed the cluster longest.
     #[arg(long, value_name = "DIR")]
     data_dir: PathBuf,
+    /// Another node's data directory, or a copy of its quorum/, cluster.* and meta.*, to fill the gaps of a damaged log; repeatable.
+    #[arg(long, value_name = "DIR")]
+    also: Vec<PathBuf>,
     /// With TLS between nodes: the node's cluster.ssl.keystore.location, to ask the others.
     #[arg(long, value_name = "FILE", requires = "truststore")]
     keystore: Option<String>,
@@ -74,7 +81,7 @@ pub fn run(command: &RecoverCommand) -> i32 {
 }
 
 fn recover(command: &RecoverCommand) -> Result<String, Failure> {
-    let RecoverCommand { data_dir: path, keystore, truststore, nodes, execute } = command;
+    let RecoverCommand { data_dir: path, also, keystore, truststore, nodes, execute } = command;
     let (dir, shown) = (DataDir::new(path), path.display());
     let node = BrokerId::new(node_of(&dir)?);
     check_owner(path)?;
@@ -83,12 +90,27 @@ fn recover(command: &RecoverCommand) -> Result<String, Failure> {
     let file = file.ok_or_else(|| Failure::Usage(format!("{shown} belongs to no cluster, so it has no quorum to recover")))?;
     let mut found = Found::default();
     block_on(metadata::read(&dir, &mut found));
-    if let Some(damage) = found.findings.iter().find(|finding| finding.severity == Severity::Damage) {
-        let (file, why) = (damage.path.display(), &damage.why);
-        return Err(Failure::Failed(format!("cannot read the metadata log: {file}: {why}; recover another node")));
+    let mut gaps = String::new();
+    let damage = found.findings.iter().find(|finding| finding.severity == Severity::Damage);
+    if damage.is_some() || !also.is_empty() {
+        let others = also.iter().map(|path| other_log(path, &file)).collect::<Result<Vec<_>, _>>()?;
+        let dirs = Vec::from_iter([&dir].into_iter().chain(&others));
+        let readable = Readable::of(&dirs)?;
+        gaps.extend(damage.map(|damage| format!("The metadata log is damaged: {}: {}.\n", damage.path.display(), damage.why)));
+        gaps += &describe_gaps(&dir, &readable);
+        found.image = readable.image;
+        if found.image.cluster_id.is_empty() {
+            // Otherwise the first registration would found another cluster, which refuses the other nodes.
+            found.image.cluster_id = file.cluster_id.as_str().into();
+            gaps +=
+                "The entry that founded the cluster is among them, so authorization may be off: `coreline acl mode` shows and sets it.\n";
+        }
+        gaps += &register_again(&mut found.image, &dirs).map_err(|fatal| Failure::Failed(fatal.sentence))?;
     }
     if found.image.broker(node).is_none_or(|broker| broker.node.is_none()) {
-        return Err(Failure::Failed(format!("the metadata in {shown} end before this node has joined; recover another node")));
+        return Err(Failure::Failed(format!(
+            "the metadata in {shown} end before this node has joined; recover another node, or add its log with --also"
+        )));
     }
     let tls = keystore.as_ref().zip(truststore.as_ref()).map(|(keystore, truststore)| match nodes {
         Some(nodes) => TlsContext::of_named_node(keystore, truststore, nodes),
@@ -101,7 +123,7 @@ fn recover(command: &RecoverCommand) -> Result<String, Failure> {
     let (entry, topics) = (found.image.position.index, found.image.topic_count());
     let loss = format!(
         "Its metadata have {topics} topics, as of entry {entry}. Later changes of topics, settings, schemas and in-sync replicas are lost,\n\
-         and so may be records that this node has not copied.\n"
+         and so may be records that this node has not copied.\n{gaps}"
     );
     if !execute {
         return Ok(format!("Node {node} would become the only voter.\n{loss}Nothing was changed: add --execute to do it.\n"));
@@ -112,8 +134,69 @@ fn recover(command: &RecoverCommand) -> Result<String, Failure> {
         "Node {node} is now the only voter; its old log is in {OLD_LOG}.\n{loss}\
          Stop all other nodes now: those that cannot reach this one go on serving. Then start this node, and then the others.\n\
          Partitions take acks=all and show all their records when they have min.insync.replicas again.\n\
-         `coreline cluster health` lists partitions without a leader; `coreline cluster elect --unclean` gives them one.\n"
+         `coreline cluster health` lists partitions without a leader; `coreline cluster elect --unclean` gives them one.\n\
+         A disk that is found later may be started too: it keeps the records that only it has, and health names them.\n"
     ))
+}
+
+/// The directory of another copy of the log of which `own` says whose it is.
+fn other_log(path: &Path, own: &NodeFile) -> Result<DataDir, Failure> {
+    let (dir, shown) = (DataDir::new(path), path.display());
+    match block_on(NodeFile::read(&OfflineDisk, &dir)).map_err(|error| Failure::Failed(judge_storage(&error).sentence))? {
+        Some(file) if file.cluster_id != own.cluster_id => Err(Failure::Usage(format!("{shown} belongs to cluster {}", file.cluster_id))),
+        Some(file) if file.generation != own.generation => {
+            Err(Failure::Usage(format!("{shown} has another metadata log: an earlier recovery has reached only one of the two")))
+        }
+        Some(_) if dir.quorum().is_dir() => Ok(dir),
+        _ => Err(Failure::Usage(format!("{shown} must have quorum/, cluster.a and cluster.b of another node"))),
+    }
+}
+
+/// Lines on what the readable entries lack.
+fn describe_gaps(dir: &DataDir, readable: &Readable) -> String {
+    if readable.missing.is_empty() {
+        return "No entry before that one is missing.\n".to_owned();
+    }
+    let named = |gap: &std::ops::RangeInclusive<u64>| {
+        if gap.start() == gap.end() { gap.start().to_string() } else { format!("{} to {}", gap.start(), gap.end()) }
+    };
+    let mut text = format!(
+        "These entries cannot be read: {}. Each may have created, changed or deleted a topic, a setting, a user, an ACL or a schema.\n\
+         The logs of the other nodes may have them: add --also DIR for each. Otherwise check all of those after the start.\n",
+        Vec::from_iter(readable.missing.iter().map(named)).join(", ")
+    );
+    let image = &readable.image;
+    let stored = block_on(dir.list_partitions(&OfflineDisk)).unwrap_or_default();
+    for topic in
+        BTreeSet::from_iter(stored.into_iter().filter(|id| !image.contains(*id) && !image.was_removed(id.topic)).map(|id| id.topic))
+    {
+        let folders = dir.topics().join(format!("{topic}-*"));
+        text += &format!("The metadata lack partitions in {}. Their files stay, but they are not served.\n", folders.display());
+    }
+    text
+}
+
+/// Registers the nodes that have replicas and whose registration is lost, as far as `dirs` are theirs: they would count as taken out of
+/// the cluster. Returns lines on the others.
+fn register_again(image: &mut MetadataImage, dirs: &[&DataDir]) -> Result<String, Fatal> {
+    let replicas = image.partitions().flat_map(|(_, partition)| partition.replicas.iter().copied());
+    let unknown = BTreeSet::from_iter(replicas.filter(|id| image.broker(*id).is_none()));
+    let identities = Vec::from_iter(dirs.iter().filter_map(|dir| block_on(dir.read_meta(&OfflineDisk)).ok().flatten()));
+    let mut text = String::new();
+    for id in unknown {
+        let Some(meta) = identities.iter().find(|meta| meta.node_id == id.get()) else {
+            text += &format!(
+                "The metadata lack node {id}, so its data directory would be refused: add it with --also, with meta.a and meta.b.\n"
+            );
+            continue;
+        };
+        let address = NO_ADDRESS.to_owned();
+        let facts = Box::new(NodeFacts { member: new_member_id()?, directory: meta.directory_id, boot_id: [0; 16], address, shards: 1 });
+        let register = MetadataRecord::RegisterNode { id, incarnation: [0; 16], epoch: 0, endpoints: Vec::new(), rack: None, facts };
+        // `leap` fences it again, and so takes its leads.
+        replay_batch(image, &mut MetadataDelta::default(), &[register, MetadataRecord::UnfenceBroker { id, epoch: 0 }]);
+    }
+    Ok(text)
 }
 
 /// Asks the registered nodes. A quorum that has a leader needs no recovery, and would be stopped by it.

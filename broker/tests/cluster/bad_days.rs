@@ -104,3 +104,67 @@ fn a_damaged_node_names_the_step_that_brings_it_back() {
     }
     assert_eq!(keys(&cluster), Vec::from_iter(0..100));
 }
+
+/// Changes a bit of the first entry of a stopped node's metadata log that has this text.
+fn damage_entry(cluster: &Cluster, node: usize, text: &str) {
+    let log = &files(&cluster.data_dir(node).join("quorum"), ".log")[0];
+    let mut bytes = fs::read(log).unwrap();
+    let at = bytes.windows(text.len()).position(|found| found == text.as_bytes()).unwrap();
+    bytes[at] ^= 1;
+    fs::write(log, bytes).unwrap();
+}
+
+#[test]
+fn a_cluster_keeps_its_id_and_its_nodes_although_no_log_has_them() {
+    let mut cluster = with_records();
+    let id = |cluster: &Cluster| {
+        let metadata: serde_json::Value = serde_json::from_str(&run(cluster, "cluster metadata --json")).unwrap();
+        metadata["cluster_id"].as_str().unwrap().to_owned()
+    };
+    let before = id(&cluster);
+    cluster.kill(&[0, 1, 2]);
+    (0..3).for_each(|node| damage_entry(&cluster, node, &before));
+    cluster.expect_errors(&["the metadata log cannot be used"]);
+    let [first, second, last] = [0, 1, 2].map(|node| cluster.data_dir(node).display().to_string());
+    let alone = run(&cluster, &format!("cluster recover --data-dir {last}"));
+    assert!(alone.contains("The metadata lack node 1"), "{alone}");
+    let said = run(&cluster, &format!("cluster recover --data-dir {last} --also {first} --also {second} --execute"));
+    assert!(said.contains("The entry that founded the cluster") && !said.contains("lack node"), "{said}");
+    [2, 0, 1].into_iter().for_each(|node| cluster.spawn(node));
+    cluster.wait_until_whole();
+    assert_eq!((id(&cluster), keys(&cluster)), (before, Vec::from_iter(0..100)));
+}
+
+#[test]
+fn damaged_metadata_logs_fill_each_others_gaps() {
+    let mut cluster = with_records();
+    let topics = ["first-lost", "second-lost", "third-lost", "last"];
+    for topic in topics {
+        run(&cluster, &format!("topic create {topic}"));
+        catch_up(&cluster);
+    }
+    produce(&cluster, "third-lost", 0..10);
+    cluster.wait_until_whole();
+    cluster.kill(&[0, 1, 2]);
+    let dirs = [0, 1, 2].map(|node| cluster.data_dir(node).display().to_string());
+    for (node, topic) in topics[..3].iter().enumerate() {
+        damage_entry(&cluster, node, topic);
+    }
+    cluster.expect_errors(&["the metadata log cannot be used"]);
+    (0..3).for_each(|node| cluster.spawn(node));
+    cluster.wait_for("the advice", |cluster| cluster.log(0).contains("`coreline cluster recover`").then_some(()).ok_or(String::new()));
+    cluster.kill(&[0, 1, 2]);
+    let repair = run(&cluster, &format!("log repair {}", dirs[2]));
+    assert!(repair.contains("`coreline cluster recover`") && !repair.contains("Nothing needs"), "{repair}");
+    let recover = format!("cluster recover --data-dir {}", dirs[2]);
+    let alone = run(&cluster, &recover);
+    assert!(alone.contains("These entries cannot be read") && alone.matches("The metadata lack partitions").count() == 1, "{alone}");
+    assert!(attempt(&cluster, &format!("{recover} --also {}/quorum", dirs[0])).unwrap_err().contains("must have quorum/"));
+    let together = run(&cluster, &format!("{recover} --also {} --also {} --execute", dirs[0], dirs[1]));
+    assert!(together.contains("No entry before that one is missing"), "{together}");
+    [2, 0, 1].into_iter().for_each(|node| cluster.spawn(node));
+    cluster.wait_until_whole();
+    let listed = run(&cluster, "topic list");
+    assert!(topics.iter().all(|topic| listed.contains(topic)), "{listed}");
+    assert_eq!((keys(&cluster), records(&cluster, "third-lost").len()), (Vec::from_iter(0..100), 10));
+}

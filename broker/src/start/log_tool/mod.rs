@@ -9,6 +9,7 @@ mod json;
 mod lines;
 mod lost;
 pub(crate) mod metadata;
+pub(super) mod readable;
 pub(super) mod repair;
 mod salvage;
 mod several;

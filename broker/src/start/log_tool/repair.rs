@@ -126,13 +126,17 @@ fn repair_all(args: &Repair, dirs: &[DataDir], mut report: Report) -> Result<(),
     report.damage = check.damage;
     report.damage.extend(check.count.checked_sub(FINDINGS_MAX + 1).map(|more| format!("{} more; see `coreline log verify`", more + 1)));
     if node_file.is_some() && has_damaged_log {
-        report.notes.push("The next start copies the metadata log from the other nodes.".into());
+        let otherwise = "If most nodes have a damaged one, stop all and run `coreline cluster recover`.";
+        report.notes.push(format!("The next start copies the metadata log from the other nodes. {otherwise}"));
     }
     if report.damage.iter().any(|damage| dirs.iter().any(|dir| damage.starts_with(&*dir.checkpoints().to_string_lossy()))) {
         report.notes.push("A checkpoint is lost: trimmed records may return, and a loss at either end of a log may not be listed.".into());
     }
     if damaged.is_empty() {
-        return report.print(args, "Nothing needs a repair.");
+        return report.print(
+            args,
+            if has_damaged_log { "The metadata log is damaged; the partitions need no repair." } else { "Nothing needs a repair." },
+        );
     }
     let has_no_identity = |dir: &&DataDir| !matches!(block_on(dir.read_meta(&OfflineDisk)), Ok(Some(_)));
     if let Some(dir) = dirs.iter().find(has_no_identity).filter(|_| node_file.is_some() || dirs.len() > 1) {

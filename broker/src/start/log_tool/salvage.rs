@@ -12,14 +12,14 @@ use coreline_storage::repair::Outcome;
 use coreline_wire::ids::{BrokerId, LeaderEpoch, ProducerId, TopicPartition};
 use futures_lite::future::block_on;
 
-use super::metadata::{self, Found};
+use super::metadata::Found;
+use super::readable::Readable;
 use crate::cluster::joining::OLD_LOG;
 use crate::error::{Fatal, judge_storage};
-use crate::metadata::record::{MetadataRecord, decode_batch};
+use crate::metadata::record::MetadataRecord;
 use crate::metadata::replay::replay_batch;
 use crate::metadata::{ConfigResourceKind, MetadataDelta, MetadataImage, PartitionImage};
-use crate::quorum::stored::{FrameBody, StoredPayload};
-use crate::quorum::{frame, offline};
+use crate::quorum::offline;
 use crate::random;
 use crate::start::recover::{exchange_log, leap};
 
@@ -114,29 +114,12 @@ async fn write_identity<D: Disk>(disk: &D, dir: &DataDir, meta: &Meta) -> Result
     Ok(())
 }
 
-/// The newest readable snapshot with every readable entry after it.
 fn readable(dir: &DataDir, notes: &mut Vec<String>) -> Result<MetadataImage, Failure> {
-    let mut found = Found::default();
-    let covered = block_on(metadata::snapshot(&OfflineDisk, &dir.quorum(), &mut found)).flatten().map_or(0, |last| last.index);
-    let (mut image, mut entries) = (found.image, BTreeMap::new());
-    let files = fs::read_dir(dir.quorum()).into_iter().flatten().flatten().map(|file| file.path());
-    for path in files.filter(|path| path.extension().is_some_and(|extension| extension == "log")) {
-        let refused = |why: &dyn std::fmt::Display| Failure::Failed(format!("nothing was changed: cannot read {}: {why}", path.display()));
-        let bytes = fs::read(&path).map_err(|error| refused(&error))?;
-        for frame in frame::sound_frames(&bytes).ok_or_else(|| refused(&"it is of a newer release"))? {
-            let FrameBody::Entries { entries: some, .. } = frame.body else { continue };
-            for entry in some.into_iter().filter(|entry| entry.id.index > covered) {
-                let records = if let StoredPayload::Records(blob) = &entry.payload { decode_batch(&blob.0) } else { Ok(Vec::new()) };
-                entries.insert(entry.id.index, records.map_err(|error| refused(&error))?);
-            }
-        }
-    }
-    entries.values().for_each(|records| replay_batch(&mut image, &mut MetadataDelta::default(), records));
-    image.position.index = entries.keys().next_back().copied().unwrap_or(covered);
-    let (last, lost) = (image.position.index, image.position.index - covered - entries.len() as u64);
+    let readable = Readable::of(&[dir])?;
+    let (last, lost) = (readable.image.position.index, readable.lost());
     notes.push(format!(
         "The metadata log has lost {lost} of its first {last} entries, and any later ones. Check retention with `coreline config list \
          --data-dir` before the start, and topics, users and ACLs after it."
     ));
-    Ok(image)
+    Ok(readable.image)
 }
