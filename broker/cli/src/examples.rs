@@ -202,7 +202,7 @@ pub const CLUSTER_EXAMPLES: &[(&str, &[&str])] = &[
     ),
     ("cluster replace", &["coreline cluster replace 2 --with 4 --wait"]),
     ("cluster balance", &["coreline cluster balance --status", "coreline cluster balance --dry-run", "coreline cluster balance --wait"]),
-    ("cluster drain", &["coreline cluster drain 2 && echo node 2 may be stopped"]),
+    ("cluster drain", &["coreline cluster drain 2 && echo node 2 may be stopped", "coreline cluster drain 2 --now"]),
     ("cluster resume", &["coreline cluster resume 2"]),
     ("cluster quorum voters", &["coreline cluster quorum voters 3"]),
     ("cluster decommission", &["coreline cluster decommission 3 --cancel", "coreline cluster decommission 4 --wait"]),

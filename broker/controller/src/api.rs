@@ -239,6 +239,8 @@ pub enum ControllerRequest {
         /// See `coreline_metadata::config::keeping`.
         report: String,
     },
+    /// Note a verdict on a node, or forget the last one. Only the quorum's leader submits it. The answer is `Maintained`.
+    Judge(super::probation::Ruling),
 }
 
 /// Reads the request inside `OnBehalf`, and refuses one more inside that: a deep nest would overflow the stack.

@@ -2,7 +2,7 @@
 //!
 //! Diverges: an entity of type ip must be an address (Kafka also resolves host names), and the value NaN is refused.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use coreline_metadata::MetadataImage;
@@ -17,13 +17,14 @@ use crate::api::{AlteredQuotas, ApiError, QuotaAlteration};
 pub fn alter_client_quotas(image: &MetadataImage, alterations: &[QuotaAlteration], validate_only: bool) -> Decision<Vec<AlteredQuotas>> {
     let mut records = Vec::new();
     let mut answer: Vec<AlteredQuotas> = Vec::new();
+    let mut places = BTreeMap::<_, usize>::new();
     for alteration in alterations {
         let entity = distinct(&alteration.entity);
         let twice = |ops: &[(String, Option<f64>)]| {
             let mut seen = BTreeSet::new();
             ops.iter().any(|(key, _)| !seen.insert(key))
         };
-        let place = answer.iter().position(|(named, _)| *named == entity);
+        let place = places.get(&entity).copied();
         let result = if place.is_some() || twice(&alteration.ops) {
             let named: Vec<_> = entity.iter().map(|(kind, name)| format!("{kind}={}", name.as_deref().unwrap_or("null"))).collect();
             Err(refused(format!("The request repeats ({}) or one of its quotas", named.join(", "))))
@@ -32,7 +33,10 @@ pub fn alter_client_quotas(image: &MetadataImage, alterations: &[QuotaAlteration
         };
         match place {
             Some(place) => answer[place].1 = result,
-            None => answer.push((entity, result)),
+            None => {
+                places.insert(entity.clone(), answer.len());
+                answer.push((entity, result));
+            }
         }
     }
     if validate_only {

@@ -10,6 +10,7 @@ use coreline_metadata::disks::{DAMAGED_KEY, FULL_KEY, Hindrance, SLOW_KEY};
 use coreline_metadata::moved_shards::MOVED_SHARDS_KEY;
 use coreline_metadata::node::{DECOMMISSION_KEY, DRAINED_KEY, FormerDurability, VOTERS_KEY};
 use coreline_metadata::placement::LAYOUT_KEY;
+use coreline_metadata::probation::PROBATION_KEY;
 use coreline_metadata::record::MetadataRecord;
 use coreline_metadata::replay::replay_batch;
 use coreline_metadata::{ConfigResource, ConfigResourceKind, MetadataDelta, MetadataImage, TopicImage, cordon};
@@ -28,7 +29,8 @@ use super::{disks, liveness};
 use crate::api::{ApiError, ConfigAlteration, ControllerResponse};
 
 /// The settings of a node that hold its own reports. No client changes them.
-const REPORTED_KEYS: [&str; 13] = [
+const REPORTED_KEYS: [&str; 14] = [
+    PROBATION_KEY,
     keeping::REPORT_KEY,
     cordon::REPORT_KEY,
     FULL_KEY,

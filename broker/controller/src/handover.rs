@@ -18,7 +18,10 @@ pub(super) fn hand_over(image: &MetadataImage, leader: BrokerId, ready: &[Handov
     for asked in ready {
         // A new run of either node, or another successor, has moved the partition epoch.
         if changes.get(asked.partition).is_some_and(|now| now.leader == leader && now.partition_epoch == asked.partition_epoch) {
-            changes.edit(asked.partition, |state| state.hand_over());
+            changes.edit(asked.partition, |state| {
+                state.hand_over();
+                super::probation::release_followers(image, state);
+            });
         }
     }
     Decision { records: changes.into_records(), answer: ControllerResponse::Maintained }

@@ -126,7 +126,7 @@ fn may_nominate(state: &ReplicaState<'_>, sender: BrokerId, nominee: BrokerId) -
 
 fn can_replace_leader(state: &ReplicaState<'_>, id: BrokerId) -> bool {
     let (now, nodes) = (&state.now, state.nodes);
-    let is_able = |id: BrokerId| nodes.is_active(id) && nodes.fitness(state.id, id) <= Fitness::Drained;
+    let is_able = |id: BrokerId| nodes.is_active(id) && nodes.fitness(state.id, id) <= Fitness::SetAside;
     let others = now.replicas.iter().filter(|id| **id != now.leader && is_able(**id)).count();
     is_able(id) && others >= now.min_isr(state.promise.min_insync_replicas)
 }

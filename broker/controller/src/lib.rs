@@ -3,8 +3,8 @@
 //! `api` has the requests and answers. `decide` and the files it calls are pure functions of image, request, limits and randomness.
 //! The broker's `controller/driver.rs` runs them on the metadata shard, and every shard sends its requests through `client`.
 //!
-//! In a cluster, `registration`, `liveness`, `isr`, `disks`, `election`, `handover`, `reassign`, `repair`, `balance` and `maintain` change
-//! partitions. They all do so through `changes`, by the rules of `replica_state`.
+//! In a cluster, `registration`, `liveness`, `isr`, `disks`, `election`, `handover`, `probation`, `reassign`, `repair`, `balance` and
+//! `maintain` change partitions. They all do so through `changes`, by the rules of `replica_state`.
 
 #[cfg(test)]
 mod address_tests;
@@ -45,6 +45,9 @@ mod node_tests;
 mod on_behalf;
 pub mod partitions;
 pub mod placement;
+mod probation;
+#[cfg(test)]
+mod probation_tests;
 pub mod producer_id;
 pub mod reassign;
 mod registration;
@@ -76,4 +79,5 @@ pub use api::{
 };
 pub use client::{ControllerClient, ControllerTransport};
 pub use decision::{ConfigValidator, ControllerLimits, Randomness};
+pub use probation::Ruling;
 pub use registration::ousted_member;

@@ -34,6 +34,7 @@ pub(super) fn maintain(
         let leaving: Vec<BrokerId> = image.brokers().map(|broker| broker.id).filter(|id| image.is_decommissioning(*id)).collect();
         move_leaders(&mut changes, if limits.leaders_return { steady } else { &[] });
         avoid_bad_disks(&mut changes);
+        super::probation::relieve_all(&mut changes, None);
         spare_full_disks(&mut changes, &leaving, &limits.room);
         move_replicas(&mut changes, &leaving, limits);
         records = super::former::forget_settled(image);

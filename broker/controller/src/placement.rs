@@ -23,14 +23,14 @@ use crate::api::{ApiError, NewTopic};
 pub struct Replicas {
     /// All replicas, the preferred leader first.
     pub replicas: Vec<BrokerId>,
-    /// The active replicas, drained and full ones last. They are in sync because the log is empty.
+    /// The active replicas, drained, sick and full ones last. They are in sync because the log is empty.
     pub isr: Vec<BrokerId>,
 }
 
 impl Replicas {
     fn of(image: &MetadataImage, replicas: Vec<BrokerId>) -> Replicas {
         let mut isr: Vec<BrokerId> = replicas.iter().copied().filter(|id| image.is_active(*id)).collect();
-        isr.sort_by_cached_key(|id| (image.is_full(*id), image.is_drained(*id)));
+        isr.sort_by_cached_key(|id| (image.is_full(*id), image.is_set_aside(*id), image.is_drained(*id)));
         Replicas { replicas, isr }
     }
 

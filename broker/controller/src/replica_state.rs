@@ -24,6 +24,8 @@ pub(super) struct Nodes {
     drained: Vec<BrokerId>,
     /// The node whose disk is slow.
     slow: Option<BrokerId>,
+    /// The nodes that are on probation, or drained with `--now`.
+    pub(super) set_aside: Vec<BrokerId>,
     /// The nodes that are being decommissioned.
     leaving: Vec<BrokerId>,
     /// All leaders know how to hand over to a successor.
@@ -41,6 +43,7 @@ pub(super) enum Fitness {
     Welcome,
     Slow,
     Drained,
+    SetAside,
     Damaged,
     Full,
 }
@@ -53,6 +56,7 @@ impl Nodes {
             active: active.collect(),
             drained: drained.collect(),
             slow: image.brokers().map(|broker| broker.id).find(|id| image.is_slow(*id)),
+            set_aside: image.set_aside(),
             leaving: image.brokers().map(|broker| broker.id).filter(|id| image.is_decommissioning(*id)).collect(),
             hand_over: image.has_balance() && !planted!(LeadMovedAtOnce),
             disks: Disks::of(image),
@@ -84,6 +88,7 @@ impl Nodes {
         match id {
             _ if self.disks.refuses(id, tp) => Fitness::Full,
             _ if self.disks.damaged.contains(&(id, tp)) => Fitness::Damaged,
+            _ if self.set_aside.contains(&id) => Fitness::SetAside,
             _ if self.drained.contains(&id) => Fitness::Drained,
             _ if self.slow == Some(id) => Fitness::Slow,
             _ => Fitness::Welcome,
@@ -191,7 +196,7 @@ impl<'a> ReplicaState<'a> {
     /// True if the leader can see to it that a successor has its records.
     fn can_hand_over(&self) -> bool {
         let (nodes, leader) = (self.nodes, self.now.leader);
-        nodes.hand_over && nodes.is_active(leader) && nodes.fitness(self.id, leader) <= Fitness::Drained
+        nodes.hand_over && nodes.is_active(leader) && nodes.fitness(self.id, leader) <= Fitness::SetAside
     }
 
     /// The successor that a reassignment waits for, or the named one while the reason for it lasts.

@@ -19,6 +19,7 @@ mod spec;
 pub mod standstills;
 pub mod topics;
 pub mod trends;
+pub mod vitals;
 mod watches;
 
 pub use process::ProcessFacts;

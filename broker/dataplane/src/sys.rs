@@ -64,6 +64,46 @@ pub fn last_arrival_age_us(socket: BorrowedFd<'_>) -> Option<u64> {
     (result == 0).then(|| u64::from(info.tcpi_last_data_recv) * 1000)
 }
 
+/// Counters of a TCP connection. Those that an old kernel lacks are 0.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct TcpCounts {
+    /// Bytes that the other host has acknowledged.
+    pub acknowledged: u64,
+    /// Packets with data that were sent.
+    pub packets: u32,
+    /// Those that were sent again, without the ones that the other host has reported as duplicates.
+    pub sent_again: u32,
+    /// Time since the other host has last acknowledged anything.
+    pub silent_ms: u32,
+}
+
+/// The counters of a TCP socket.
+pub fn tcp_counts(socket: BorrowedFd<'_>) -> Option<TcpCounts> {
+    // The kernel's `tcp_info`, of which that of libc is only the beginning.
+    let mut info = [0u8; 224];
+    let mut size = info.len() as libc::socklen_t;
+    // SAFETY: the pointer and size describe a live array, and the kernel writes no more than that size.
+    let result =
+        unsafe { libc::getsockopt(socket.as_raw_fd(), libc::IPPROTO_TCP, libc::TCP_INFO, info.as_mut_ptr().cast(), &raw mut size) };
+    let field = |at: usize| info[at..].first_chunk().copied().map_or(0, u32::from_ne_bytes);
+    let (last_ack_recv, total_retrans, bytes_acked, data_segs_out, dsack_dups) = (56, 100, 120, 156, 216);
+    (result == 0).then(|| TcpCounts {
+        acknowledged: info[bytes_acked..].first_chunk().copied().map_or(0, u64::from_ne_bytes),
+        packets: field(data_segs_out),
+        sent_again: field(total_retrans).saturating_sub(field(dsack_dups)),
+        silent_ms: field(last_ack_recv),
+    })
+}
+
+/// Shows `look` each descriptor that this process has open. Its owner may close it meanwhile, so calls on it may fail or meet its heir.
+pub(crate) fn each_descriptor(mut look: impl FnMut(BorrowedFd<'_>)) {
+    let entries = std::fs::read_dir("/proc/self/fd").into_iter().flatten().flatten();
+    for number in entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()) {
+        // SAFETY: the kernel lists no negative number. The callers make only calls on sockets, which touch no memory of the owner.
+        look(unsafe { BorrowedFd::borrow_raw(number) });
+    }
+}
+
 /// The time between two ticks of the kernel, in microseconds: 1 to 10 ms.
 pub fn tick_us() -> u64 {
     static TICK_US: std::sync::OnceLock<u64> = std::sync::OnceLock::new();

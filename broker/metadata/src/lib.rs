@@ -26,6 +26,7 @@ pub mod partition;
 pub mod placed;
 pub mod placement;
 pub mod planted;
+pub mod probation;
 pub mod protocol_text;
 pub mod publish;
 pub mod record;

@@ -96,7 +96,7 @@ impl MetadataImage {
         self.is_set(id, super::disks::SLOW_KEY) && self.is_active(id)
     }
 
-    fn is_set(&self, id: BrokerId, key: &str) -> bool {
+    pub(crate) fn is_set(&self, id: BrokerId, key: &str) -> bool {
         self.config(&ConfigResource::broker(id)).and_then(|settings| settings.get(key)).is_some_and(|value| &**value == "true")
     }
 }

@@ -33,9 +33,12 @@ impl MetadataImage {
 
     /// True if slow followers may leave the ISRs of the topic with this name.
     pub fn evicts_slow_followers(&self, topic: &str) -> bool {
+        self.has_balance() && self.latency_objective_us().is_some() && !self.keeps_slow_followers(topic)
+    }
+
+    pub(crate) fn keeps_slow_followers(&self, topic: &str) -> bool {
         let stored = self.topic_config(topic).and_then(|settings| settings.get(EVICTION_KEY));
-        let has_opted_out = stored.is_some_and(|value| value.trim().eq_ignore_ascii_case("false"));
-        self.has_balance() && self.latency_objective_us().is_some() && !has_opted_out
+        stored.is_some_and(|value| value.trim().eq_ignore_ascii_case("false"))
     }
 
     /// True if a partition can do without the members of its ISR that do not `stay`. A member that is drained, is stopping or has a bad

@@ -94,6 +94,12 @@ pub mod bugs {
         ShortIsrUnreported,
         /// A node whose disk hangs sends ordinary heartbeats.
         HungDiskUnreported,
+        /// The guard overlooks a shard that has no turns.
+        StuckShardUnnoticed,
+        /// A node's heartbeats leave out the links on which large packets vanish.
+        VanishingPacketsUnreported,
+        /// The controller counts every probation of a node as its first.
+        RelapseForgotten,
         /// A write of the metadata log that waits while the log moves to another disk is not repeated there.
         OvertakenWriteDropped,
         /// Followers do not take over from a leader that they cannot reach.

@@ -52,6 +52,31 @@ groups:
         annotations:
           summary: "The quorum has no majority, or {{ $labels.instance }} is isolated."
           description: "Run `coreline cluster quorum`."
+      - alert: CorelineQuorumCommitsNothing
+        expr: coreline_quorum_uncommitted_seconds > 5
+        labels: { severity: critical }
+        annotations:
+          summary: "The controller on {{ $labels.instance }} has committed nothing for {{ $value | humanizeDuration }}."
+          description: "Run `coreline cluster health`."
+      - alert: CorelineDiskHangs
+        expr: coreline_disk_silent_seconds > 5
+        labels: { severity: critical }
+        annotations:
+          summary: "A disk of {{ $labels.instance }} has not answered for {{ $value | humanizeDuration }}."
+          description: "Read the kernel's log on that host."
+      - alert: CorelineShardStuck
+        expr: coreline_shard_stuck_seconds > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "A shard of {{ $labels.instance }} has had no turn for {{ $value | humanizeDuration }}."
+          description: "Read the node's log and the kernel's."
+      - alert: CorelineNodeOnProbation
+        expr: max by (job) (coreline_nodes_on_probation) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "The controller finds {{ $value | humanize }} nodes sick."
+          description: "Run `coreline cluster health`."
       - alert: CorelineStaleMetadata
         expr: coreline_quorum_lag_entries > 100
         for: 1m

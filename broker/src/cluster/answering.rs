@@ -37,15 +37,14 @@ impl<D: Disk> Node<D> {
             let is_ours = other.cluster_id == own.cluster_id && other.generation == own.generation;
             let claimed = match &call {
                 Call::Register { registration, .. } => Some(registration.id.unwrap_or(BrokerId::NONE)),
-                Call::Heartbeat { id, .. } | Call::HeartbeatOfFull { id, .. } => Some(*id),
-                _ => None,
+                other => other.as_heartbeat().map(|((id, _), _)| id),
             };
             if let Some(id) = claimed.filter(|id| !link.may_be(*id)) {
                 self.peers.log_refusal(&format!("{} speaks for node {id} without its certificate", other.address));
                 return Ok(());
             }
-            if let Call::Heartbeat { id, epoch } | Call::HeartbeatOfFull { id, epoch } = call {
-                *beating = Some((id, epoch)).filter(|_| is_ours);
+            if let Some((run, _)) = call.as_heartbeat() {
+                *beating = Some(run).filter(|_| is_ours);
             }
             let is_long = call.has_long_reply();
             let reply =
@@ -60,10 +59,16 @@ impl<D: Disk> Node<D> {
 
     pub(super) async fn reply(&self, call: Call, caller: &Hello) -> Reply {
         let member = self.member();
-        if let Call::Heartbeat { id, epoch } | Call::HeartbeatOfFull { id, epoch } = call {
-            self.sessions.borrow_mut().beat((id, epoch), matches!(call, Call::HeartbeatOfFull { .. }), time::now());
+        if let Some((run, is_full)) = call.as_heartbeat() {
+            let mut sessions = self.sessions.borrow_mut();
+            sessions.beat(run, is_full, time::now());
             if caller.has_shard_moves() {
-                self.sessions.borrow_mut().note_upgraded((id, epoch));
+                sessions.note_upgraded(run);
+            }
+            // A run that has been replaced must not speak for its successor.
+            if self.image().broker(run.0).is_some_and(|broker| broker.epoch == run.1) {
+                let evidence = if let Call::HeartbeatWithEvidence { evidence, .. } = &call { Some(evidence.clone()) } else { None };
+                sessions.hear(run, evidence, time::now());
             }
         }
         match (call, member.clone().filter(|_| self.leads())) {
@@ -77,6 +82,7 @@ impl<D: Disk> Node<D> {
                 })
             }
             (Call::Inquire(inquiry), _) => Box::pin(self.answer_inquiry(inquiry)).await.unwrap_or(Reply::NotLeader),
+            (Call::Probe, _) => Reply::Probed { now_ms: time::now_ms() },
             (_, None) => Reply::NotLeader,
             (Call::Register { registration, old_log }, Some(member)) => {
                 let founding = "A new cluster has the features of the first node of --join: to found one with older nodes, name one first";
@@ -94,13 +100,18 @@ impl<D: Disk> Node<D> {
                 // The features may have come on just before its registration.
                 Reply::Admission(too_old().unwrap_or(admission))
             }
-            (Call::Heartbeat { id, .. } | Call::HeartbeatOfFull { id, .. }, Some(member)) => {
+            (Call::HeartbeatWithEvidence { id, .. }, Some(member)) if member.quorum.image().is_set_aside(id) => {
+                let image = member.quorum.image();
+                Reply::SetAside { epoch: image.broker(id).map(|broker| broker.epoch), index: image.position.index }
+            }
+            (Call::Heartbeat { id, .. } | Call::HeartbeatOfFull { id, .. } | Call::HeartbeatWithEvidence { id, .. }, Some(member)) => {
                 let image = member.quorum.image();
                 Reply::Standing { epoch: image.broker(id).map(|broker| broker.epoch), index: image.position.index }
             }
             (Call::Submit(request), _) if is_leaders_own(&request) => Reply::NotLeader,
             (Call::Submit(request), Some(member)) => {
-                let answer = member.controller.client().submit(request).await;
+                // The node that asks waits for its own shards.
+                let answer = member.controller.decide(request).await;
                 Reply::Submitted { answer, index: member.quorum.image().position.index }
             }
             (Call::DescribeQuorum, Some(member)) => Reply::Quorum(super::describing::settled_view(&member.quorum).await),
@@ -163,5 +174,6 @@ pub(super) fn is_leaders_own(request: &ControllerRequest) -> bool {
     use ControllerRequest::{FenceBroker, FinishUpgrade, Maintain, OnBehalf, RegisterBroker, RegisterNode, Repair, ReportRoom};
     matches!(request, RegisterBroker(_) | RegisterNode(_) | FenceBroker { .. } | Maintain { .. } | ReportRoom { .. })
         || matches!(request, FinishUpgrade { .. } | Repair(_) | ControllerRequest::Balance(_) | ControllerRequest::ReleasePlacements(_))
+        || matches!(request, ControllerRequest::Judge(_))
         || matches!(request, OnBehalf { request, .. } if is_leaders_own(request))
 }

@@ -53,7 +53,7 @@ fn standing(image: &MetadataImage, id: BrokerId, steady: &[BrokerId]) -> Standin
         _ if !image.is_active(id) => Standing::Absent,
         _ if image.is_full(id) => Standing::Full,
         _ if image.is_drained(id) => Standing::Drained,
-        _ if image.is_slow(id) => Standing::Slow,
+        _ if image.is_slow(id) || image.is_set_aside(id) => Standing::Slow,
         _ if image.is_cordoned(id) => Standing::Cordoned,
         _ if !steady.contains(&id) => Standing::Returned,
         _ => Standing::Ready,

@@ -7,6 +7,8 @@ use coreline_wire::ids::{BrokerId, LeaderEpoch, Offset};
 use coreline_wire::{TopicId, TopicPartition};
 use serde::{Deserialize, Serialize};
 
+use super::evidence::Evidence;
+use super::sessions::Run;
 use crate::controller::api::NodeRegistration;
 use crate::controller::{ControllerError, ControllerRequest, ControllerResponse};
 use crate::peer::Link;
@@ -18,7 +20,7 @@ pub(super) const CONTROL: u16 = 2;
 /// Frame kind of the quorum's messages and their answers.
 pub(super) const QUORUM: u16 = 3;
 
-/// What one node asks of another. All but `Ask` and `Inquire` are for the quorum's leader.
+/// What one node asks of another. All but `Ask`, `Inquire` and `Probe` are for the quorum's leader.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) enum Call {
     /// Asks where the cluster is.
@@ -41,6 +43,15 @@ pub(super) enum Call {
     },
     /// From version 2 of the protocol on.
     Inquire(Inquiry),
+    /// From version 8 on, in place of the other two heartbeats.
+    HeartbeatWithEvidence {
+        id: BrokerId,
+        epoch: i64,
+        is_full: bool,
+        evidence: Evidence,
+    },
+    /// From version 8 on. Its raw part makes it fill whole packets.
+    Probe,
 }
 
 /// A question that every node answers for itself, with the reply of the same name.
@@ -89,6 +100,10 @@ pub(super) enum Reply {
     LogMoves(bool),
     /// The balancer's `Status` as JSON.
     Balance(String),
+    /// To `HeartbeatWithEvidence`, in place of `Standing`: the node is set aside as of the log's entry `index`.
+    SetAside { epoch: Option<i64>, index: u64 },
+    /// To `Probe`: the node's time of day.
+    Probed { now_ms: i64 },
 }
 
 /// A value that a pool thread encodes and decodes, so that a shard only copies it. serde would handle a `Vec<u8>` byte by byte.
@@ -134,6 +149,16 @@ pub(super) enum Admission {
 }
 
 impl Call {
+    /// Of a heartbeat: the run that it is from, and whether that node's disk is full.
+    pub(super) fn as_heartbeat(&self) -> Option<(Run, bool)> {
+        match *self {
+            Call::Heartbeat { id, epoch } => Some(((id, epoch), false)),
+            Call::HeartbeatOfFull { id, epoch } => Some(((id, epoch), true)),
+            Call::HeartbeatWithEvidence { id, epoch, is_full, .. } => Some(((id, epoch), is_full)),
+            _ => None,
+        }
+    }
+
     /// Whether the reply grows with the number of partitions.
     pub(super) fn has_long_reply(&self) -> bool {
         matches!(self, Call::Inquire(Inquiry::Load { with_replicas: true }))

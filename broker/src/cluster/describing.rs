@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use coreline_status::balance::Status;
 use coreline_status::health::Facts;
+use coreline_status::health::links::Link;
 use coreline_storage::io::Disk;
 use coreline_wire::TopicPartition;
 use coreline_wire::ids::{BrokerId, LeaderEpoch};
@@ -14,6 +15,7 @@ use super::calls::{Call, Reply};
 use super::finding::REPLY_WITHIN;
 use super::readiness::{self, Readiness};
 use super::{Node, RETRY, TICK};
+use crate::metadata::probation::Effect;
 use crate::metadata::{BrokerImage, MetadataImage};
 use crate::metrics::topics::TopicShare;
 use crate::metrics::{Counter, Gauge, ShardMetrics};
@@ -56,6 +58,12 @@ impl<D: Disk> QuorumSource for Node<D> {
         let (Some(member), Some(shard), true) = (self.member(), self.shard(), self.hears_leader() && !self.is_fenced()) else {
             return Some("out of touch with the controller".to_owned());
         };
+        if let Some(verdict) = self.image().probation(shard.node_id()).filter(|verdict| verdict.effect == Effect::Enforced) {
+            return Some(format!("on probation, because {}", verdict.reason));
+        }
+        if self.lifecycle.are_clients_shut_out() {
+            return Some("deposed, and without the metadata that say so".to_owned());
+        }
         let (image, status, mut last) = (shard.image(), member.quorum.status(), self.readiness.borrow_mut());
         let entry = (image.position.index, status.members_since.map(|entry| entry.index));
         last.take_if(|(as_of, found)| *as_of != entry && *found != Readiness::CaughtUp);
@@ -66,8 +74,7 @@ impl<D: Disk> QuorumSource for Node<D> {
     }
 
     fn has_lease(&self) -> bool {
-        let session = Duration::from_millis(self.config.broker_session_timeout_ms.unsigned_abs().into());
-        self.lease.get().holds(time::now(), session, self.published())
+        self.lease.get().holds(time::now(), self.session(), self.published())
     }
 
     fn is_confirmed(&self, partition: TopicPartition, afresh: bool) -> LocalBoxFuture<'_, bool> {
@@ -76,6 +83,14 @@ impl<D: Disk> QuorumSource for Node<D> {
 
     fn is_newest_epoch(&self, partition: TopicPartition, epoch: LeaderEpoch, nodes: Vec<BrokerId>) -> LocalBoxFuture<'_, bool> {
         Box::pin(self.confirm_epoch(partition, epoch, nodes))
+    }
+
+    fn links(&self) -> Vec<Link> {
+        self.described_links()
+    }
+
+    fn uncommitted_for(&self) -> Duration {
+        self.uncommitted.get().map_or(Duration::ZERO, |(_, since)| time::now() - since)
     }
 
     fn observe(&self, metrics: &ShardMetrics) {

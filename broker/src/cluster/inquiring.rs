@@ -59,8 +59,8 @@ impl<D: Disk> Node<D> {
     async fn lacks_metadata(&self) -> bool {
         let Some((member, (at, index))) = self.member().zip(self.last_answer.get()) else { return true };
         // Without a recent answer it cannot know what it lacks.
-        let interval = Duration::from_millis(self.config.broker_heartbeat_interval_ms.unsigned_abs().into());
-        time::now() - at > interval + PROMPTLY || clock::within(health::STALLED_AFTER, member.controller.reached(index)).await.is_none()
+        time::now() - at > self.heartbeat_interval() + PROMPTLY
+            || clock::within(health::STALLED_AFTER, member.controller.reached(index)).await.is_none()
     }
 
     /// `None` if the node's release knows no such questions. The error is a few words.

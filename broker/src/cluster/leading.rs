@@ -44,7 +44,6 @@ impl<D: Disk> Node<D> {
 
     /// Follows the state of the quorum, and on its leader the sessions.
     async fn watch(self: &Rc<Self>) {
-        let timeout = Duration::from_millis(self.config.broker_session_timeout_ms.unsigned_abs().into());
         let (mut seen, mut led) = (None, None);
         loop {
             clock::sleep(TICK / 2).await;
@@ -65,12 +64,28 @@ impl<D: Disk> Node<D> {
                 *self.sessions.borrow_mut() = Sessions::default();
                 live_nodes(&image).filter(|_| leads.is_some()).for_each(|run| self.spawn(async move |node| node.fence_if_gone(run).await));
             }
+            self.review_clients();
+            let waiting = self.uncommitted.get().filter(|(committed, _)| *committed == status.committed);
+            let has_open_entries = status.leads && member.quorum.entry_count() > status.committed;
+            self.uncommitted.set(waiting.or(Some((status.committed, time::now()))).filter(|_| has_open_entries));
             if leads.is_some() {
-                let expired = self.sessions.borrow_mut().review(live_nodes(&image), time::now(), timeout);
+                let expired = self.sessions.borrow_mut().review(live_nodes(&image), time::now(), self.session());
                 for run in expired {
                     // This also spaces the attempts if the entry cannot be written.
                     self.sessions.borrow_mut().heard(run, time::now());
+                    self.sessions.borrow_mut().court.lapse(run);
+                    self.sessions.borrow_mut().has_news = true;
                     self.spawn(async move |node| node.fence(run, "it has sent no heartbeat for broker.session.timeout.ms").await);
+                }
+                let withdrawn = std::mem::take(&mut self.sessions.borrow_mut().withdrawn);
+                for run in withdrawn {
+                    self.spawn(async move |node| node.fence(run, "it cannot serve, and has asked for that").await);
+                }
+                let has_news = std::mem::take(&mut self.sessions.borrow_mut().has_news);
+                // An image from before this leader's first entry may lack verdicts.
+                if has_news && image.position.quorum_epoch == status.term {
+                    self.sessions.borrow_mut().unsettle(&image.set_aside());
+                    self.judge(&image);
                 }
                 let reports = self.sessions.borrow_mut().take_reports();
                 for (run, full) in reports.into_iter().filter(|((id, _), full)| image.is_full(*id) != *full) {
@@ -98,7 +113,7 @@ impl<D: Disk> Node<D> {
     async fn fence(&self, (id, epoch): Run, why: &str) {
         let Some(member) = self.member() else { return };
         let stopped = member.quorum.image().broker(id).is_some_and(|broker| broker.leaving);
-        match member.controller.client().submit(ControllerRequest::FenceBroker { id, epoch }).await {
+        match member.controller.decide(ControllerRequest::FenceBroker { id, epoch }).await {
             Ok(_) if stopped => tracing::info!("node {id} has stopped"),
             Ok(_) => tracing::warn!("fenced node {id}: {why}"),
             Err(_) => clock::sleep(RETRY).await,
@@ -108,7 +123,7 @@ impl<D: Disk> Node<D> {
     /// If this fails, the next heartbeat repeats it.
     async fn report_room(&self, (id, epoch): Run, full: bool) {
         let Some(member) = self.member() else { return };
-        match member.controller.client().submit(ControllerRequest::ReportRoom { id, epoch, full }).await {
+        match member.controller.decide(ControllerRequest::ReportRoom { id, epoch, full }).await {
             Ok(_) if full => tracing::warn!("the disk of node {id} is full or hangs: other replicas go on without it"),
             Ok(_) => tracing::info!("the disk of node {id} takes records again"),
             Err(_) => {}
@@ -153,7 +168,7 @@ impl<D: Disk> Node<D> {
             let measured_at = if is_emptying(&member.quorum.image()) { self.measure_replicas(&member).await } else { None };
             let input = ((member.quorum.image().position, measured_at), ControllerRequest::Maintain { steady, voters });
             // What is not done now is due in the next round.
-            if done.as_ref() != Some(&input) && member.controller.client().submit(input.1.clone()).await.is_ok() {
+            if done.as_ref() != Some(&input) && member.controller.decide(input.1.clone()).await.is_ok() {
                 done = Some(input);
             }
         }

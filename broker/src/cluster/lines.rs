@@ -4,7 +4,7 @@
 //! that, so such a line leaves its connection, finished or not, to the next line to that member. A candidate makes two, because as the
 //! leader it needs one for entries and one for heartbeats before the next election timeout.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::rc::{Rc, Weak};
@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use coreline_storage::io::Disk;
 use futures_channel::oneshot;
+use futures_lite::future::or;
 use futures_util::future::LocalBoxFuture;
 
 use super::Node;
@@ -23,9 +24,11 @@ use crate::quorum::network::{Answer, Message, QuorumLine, QuorumNetwork};
 use crate::runtime::clock;
 use crate::time;
 
-/// A connection that brings no answer for this long is replaced.
+/// A connection that brings no answer for this long, and on which nothing more of the message gets through, is replaced.
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);
-/// The same for the installation of a snapshot.
+/// Time between two looks at how much has got through.
+const PROGRESS_EVERY: Duration = Duration::from_secs(1);
+/// Time for the installation of a snapshot.
 const INSTALLED_WITHIN: Duration = Duration::from_secs(120);
 /// A connection is passed on for this many election timeouts after its last sign of life. Later it may have died unnoticed.
 const PASSED_ON_FOR: u32 = 8;
@@ -71,7 +74,7 @@ impl Left {
 impl<D: Disk> QuorumNetwork for Lines<D> {
     fn line(&self, member: u64) -> Box<dyn QuorumLine> {
         let (node, left) = (Weak::clone(&self.node), Rc::clone(&self.left));
-        Box::new(Line { node, left, member, connection: None, asks_for_vote: false, unanswered_since: None })
+        Box::new(Line { node, left, member, connection: None, asks_for_vote: false, silent_since: Rc::default() })
     }
 }
 
@@ -82,13 +85,14 @@ struct Line<D: Disk> {
     member: u64,
     connection: Option<Connection>,
     asks_for_vote: bool,
-    unanswered_since: Option<Instant>,
+    /// While a call is unanswered: when it began, or last made progress.
+    silent_since: Rc<Cell<Option<Instant>>>,
 }
 
 impl<D: Disk> Line<D> {
     async fn exchange(&mut self, message: &Message) -> io::Result<Answer> {
         if let Some(connection) = &mut self.connection {
-            return connection.exchange(message).await;
+            return connection.exchange(message, &self.silent_since).await;
         }
         let left = self.left.take(self.member);
         if self.asks_for_vote && !self.left.connections.borrow().contains_key(&self.member) {
@@ -96,12 +100,12 @@ impl<D: Disk> Line<D> {
         }
         // The failure of a connection that was left says nothing about the member: it may have started since.
         if let Some(left) = left
-            && let Ok(answer) = self.connection.insert(left).exchange(message).await
+            && let Ok(answer) = self.connection.insert(left).exchange(message, &self.silent_since).await
         {
             return Ok(answer);
         }
         let connection = self.dial()?;
-        self.connection.insert(connection).exchange(message).await
+        self.connection.insert(connection).exchange(message, &self.silent_since).await
     }
 
     fn dial(&self) -> io::Result<Connection> {
@@ -114,10 +118,18 @@ impl<D: Disk> QuorumLine for Line<D> {
         Box::pin(async move {
             self.asks_for_vote = matches!(message, Message::Vote { .. });
             let limit = if matches!(message, Message::Install { .. }) { INSTALLED_WITHIN } else { ANSWER_WITHIN };
-            let waited = time::now() - *self.unanswered_since.get_or_insert_with(time::now);
-            let answer = clock::within(limit.saturating_sub(waited), self.exchange(&message)).await;
-            let answer = answer.unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into()));
-            self.unanswered_since = None;
+            let silent_since = Rc::clone(&self.silent_since);
+            silent_since.set(silent_since.get().or(Some(time::now())));
+            let giving_up = async {
+                while let Some(left) =
+                    silent_since.get().and_then(|since| limit.checked_sub(time::now() - since)).filter(|left| !left.is_zero())
+                {
+                    clock::sleep(left).await;
+                }
+                Err(io::ErrorKind::TimedOut.into())
+            };
+            let answer = or(self.exchange(&message), giving_up).await;
+            silent_since.set(None);
             if answer.is_err() {
                 self.connection = None;
             }
@@ -151,20 +163,34 @@ impl Connection {
         Connection { dialled, link: None, request: 0, alive_at: time::now() }
     }
 
-    async fn exchange(&mut self, message: &Message) -> io::Result<Answer> {
+    /// Moves `silent_since` on while the other host acknowledges more of the message.
+    async fn exchange(&mut self, message: &Message, silent_since: &Cell<Option<Instant>>) -> io::Result<Answer> {
         let link = match &self.link {
             Some(link) => link,
             None => self.link.insert((&mut self.dialled).await.map_err(|_| io::ErrorKind::NotConnected)??),
         };
         self.request = self.request.wrapping_add(1);
-        link.send(QUORUM, self.request, message, &[]).await?;
-        loop {
-            let frame = link.receive().await?;
-            self.alive_at = time::now();
-            if frame.request == self.request {
-                return frame.decode::<Result<Answer, String>>()?.map_err(io::Error::other);
+        let asking = async {
+            link.send(QUORUM, self.request, message, &[]).await?;
+            loop {
+                let frame = link.receive().await?;
+                self.alive_at = time::now();
+                if frame.request == self.request {
+                    return frame.decode::<Result<Answer, String>>()?.map_err(io::Error::other);
+                }
             }
-        }
+        };
+        let following = async {
+            let mut before = None;
+            loop {
+                clock::sleep(PROGRESS_EVERY).await;
+                let acknowledged = link.counts().map(|counts| counts.acknowledged);
+                if std::mem::replace(&mut before, acknowledged).is_some_and(|before| Some(before) < acknowledged) {
+                    silent_since.set(Some(time::now()));
+                }
+            }
+        };
+        or(asking, following).await
     }
 }
 

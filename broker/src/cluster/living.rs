@@ -36,7 +36,7 @@ const NAMED_MAX: usize = 10;
 impl<D: Disk> Node<D> {
     /// Sends heartbeats. They do not wait for the shards, so a node that opens many partitions keeps its session.
     pub(super) async fn send_heartbeats(self: &Rc<Self>) {
-        let interval = Duration::from_millis(self.config.broker_heartbeat_interval_ms.unsigned_abs().into());
+        let interval = self.heartbeat_interval();
         let (mut link, mut lost, mut hung_looks, mut suspect_until) = (None, false, 0, None);
         loop {
             let own = self.peers.identity().get();
@@ -48,12 +48,14 @@ impl<D: Disk> Node<D> {
             let refuses_records = self.refuses_records(id);
             // A node that cannot follow the metadata would not know that it leads.
             let is_full = self.watch_disk(&mut hung_looks, &mut suspect_until) || refuses_records || self.metadata_lack_room();
-            let call = if is_full { Call::HeartbeatOfFull { id, epoch } } else { Call::Heartbeat { id, epoch } };
+            self.probe_new_nodes(id);
+            let call = Call::HeartbeatWithEvidence { id, epoch, is_full, evidence: self.testify(id) };
             let sent_at = time::now();
-            match self.heartbeat(&mut link, &call).await {
+            match self.heartbeat(&mut link, call).await {
                 Ok((epoch, index)) => {
                     self.last_answer.set(Some((time::now(), index)));
                     self.lease.set(self.lease.get().answered(sent_at, index, self.published()));
+                    self.review_clients();
                     if std::mem::take(&mut lost) {
                         tracing::info!("the controller answers again");
                     }
@@ -100,7 +102,7 @@ impl<D: Disk> Node<D> {
     }
 
     /// True if a disk that hangs takes only its own replicas, because the metadata log leaves it.
-    fn has_other_disks(&self) -> bool {
+    pub(super) fn has_other_disks(&self) -> bool {
         self.shard().is_some_and(|shard| shard.disks.can_do_without_one())
     }
 
@@ -126,12 +128,11 @@ impl<D: Disk> Node<D> {
         if self.leads() && (hangs || is_vital && health::hung_files(&self.config).is_some()) {
             self.spawn(async |node| node.pass_lead().await);
         }
-        // Such a node cannot store the metadata that depose it. Its clients would wait for their timeouts, and then be sent here again.
-        self.lifecycle.shut_out_clients(hangs && is_behind);
+        self.has_hung_disk.set(hangs);
         hangs
     }
 
-    async fn heartbeat(&self, link: &mut Option<Link>, call: &Call) -> Result<(Option<i64>, u64), String> {
+    async fn heartbeat(&self, link: &mut Option<Link>, mut call: Call) -> Result<(Option<i64>, u64), String> {
         if link.is_none() {
             let known = self.member().and_then(|member| Some((member.quorum.leader().filter(|(_, here)| !here)?.0, member)));
             if let Some((leader, member)) = known.filter(|_| self.hears_leader()) {
@@ -144,20 +145,30 @@ impl<D: Disk> Node<D> {
         {
             *link = Some(*found);
         }
-        let reply = match link {
-            Some(link) => exchange(link, call, REPLY_WITHIN).await.map_err(|error| format!("{}: {error}", link.other().address))?,
-            None => self.reply(call.clone(), &self.peers.identity().get()).await,
-        };
-        match reply {
-            Reply::Standing { epoch, index } => Ok((epoch, index)),
-            _ => Err("the metadata quorum has no leader".to_owned()),
+        if let Call::HeartbeatWithEvidence { id, epoch, is_full, .. } = call
+            && link.as_ref().is_some_and(|link| !link.other().takes_evidence())
+        {
+            if self.lifecycle.vitals.is_withdrawn() {
+                return Err("this node cannot serve, and lets its session end".to_owned());
+            }
+            call = if is_full { Call::HeartbeatOfFull { id, epoch } } else { Call::Heartbeat { id, epoch } };
         }
+        let reply = match link {
+            Some(link) => exchange(link, &call, REPLY_WITHIN).await.map_err(|error| format!("{}: {error}", link.other().address))?,
+            None => self.reply(call, &self.peers.identity().get()).await,
+        };
+        let (epoch, index, set_aside_by) = match reply {
+            Reply::Standing { epoch, index } => (epoch, index, None),
+            Reply::SetAside { epoch, index } => (epoch, index, self.set_aside_by.get().or(Some(index))),
+            _ => return Err("the metadata quorum has no leader".to_owned()),
+        };
+        self.set_aside_by.set(set_aside_by);
+        Ok((epoch, index))
     }
 
     /// True if the leader has answered a heartbeat within a session.
     pub(super) fn hears_leader(&self) -> bool {
-        let session = Duration::from_millis(self.config.broker_session_timeout_ms.unsigned_abs().into());
-        self.last_answer.get().is_some_and(|(at, _)| time::now() - at < session)
+        self.last_answer.get().is_some_and(|(at, _)| time::now() - at < self.session())
     }
 
     /// Has this node unfenced, now and whenever it is fenced while it runs. Returns when its shards know it, and when the cluster has as
@@ -170,9 +181,9 @@ impl<D: Disk> Node<D> {
         }
         self.spawn(async |node| {
             while !node.leaving.get() {
-                if node.is_fenced() && node.hears_leader() {
+                if node.is_fenced() && node.hears_leader() && !node.lifecycle.vitals.is_withdrawn() {
                     tracing::warn!("this node was fenced while it ran; it returns");
-                    while !node.leaving.get() && node.unfence().await {
+                    while !node.leaving.get() && !node.lifecycle.vitals.is_withdrawn() && node.unfence().await {
                         clock::sleep(TICK).await;
                     }
                 }

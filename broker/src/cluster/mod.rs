@@ -7,6 +7,8 @@
 //! | `place_file`, `copied_log` | a directory that is a copy: how it is known, and when its metadata log may vote |
 //! | `finding`, `lines`, `calls` | who is where; connections of the quorum; calls between nodes |
 //! | `answering`, `leading`, `reach`, `repairing`, `measuring` | replies to other nodes; what the quorum's leader does by itself |
+//! | `evidence`, `links`, `verdict` | sick nodes, pure: what a node reports, what its probes show, and who goes on probation |
+//! | `testifying`, `probing`, `judging` | the same three at work |
 //! | `balancing`, `balance_view` | the balancer on the quorum's leader, and the metadata as it reads them |
 //! | `succession` | what the leader does before one data directory takes the place of another |
 //! | `inquiring` | questions between any two nodes, for health, lag and coordinators in doubt |
@@ -22,6 +24,7 @@ mod balancing;
 mod calls;
 mod copied_log;
 mod describing;
+mod evidence;
 mod finding;
 mod forwarding;
 mod founding;
@@ -30,21 +33,26 @@ pub mod further_dirs;
 pub mod fuzz;
 mod inquiring;
 pub mod joining;
+mod judging;
 mod leading;
 mod lease;
 mod lines;
+mod links;
 pub mod lives;
 mod living;
 mod measuring;
 pub mod node_file;
 pub(crate) mod place_file;
+mod probing;
 mod ran_alone;
 mod reach;
 mod readiness;
 mod repairing;
 mod sessions;
 mod succession;
+mod testifying;
 mod vacancy;
+mod verdict;
 mod voters;
 
 use std::cell::{Cell, OnceCell, RefCell};
@@ -56,6 +64,7 @@ use std::time::{Duration, Instant};
 use coreline_storage::Claims;
 use coreline_storage::io::Disk;
 use coreline_wire::TopicPartition;
+use coreline_wire::ids::BrokerId;
 
 use crate::config::Config;
 use crate::controller::Controller;
@@ -105,6 +114,16 @@ pub struct Node<D: Disk> {
     leaving: Cell<bool>,
     /// The room on the disk, once the stores are open.
     room: OnceCell<Claims>,
+    /// Each has a task that probes it.
+    links: RefCell<BTreeMap<BrokerId, links::LinkRecord>>,
+    witness: RefCell<evidence::Witness>,
+    has_hung_disk: Cell<bool>,
+    /// While the controller says that this node is set aside: an entry of the metadata log that has this.
+    set_aside_by: Cell<Option<u64>>,
+    /// On the leader while entries wait: the number of committed ones, and since when.
+    uncommitted: Cell<Option<(u64, Instant)>>,
+    /// A verdict that is being carried out holds a clone.
+    ruling: Rc<()>,
     /// Only on the leader.
     sessions: RefCell<Sessions>,
     /// Likewise.
@@ -150,6 +169,12 @@ impl<D: Disk> Node<D> {
             leaders_seen: Cell::new(0),
             leaving: Cell::new(false),
             room: OnceCell::new(),
+            links: RefCell::default(),
+            witness: RefCell::default(),
+            has_hung_disk: Cell::new(false),
+            set_aside_by: Cell::new(None),
+            uncommitted: Cell::new(None),
+            ruling: Rc::default(),
             sessions: RefCell::default(),
             balancing: balancing::Shown::default(),
             measured: measuring::Measured::default(),
@@ -173,6 +198,14 @@ impl<D: Disk> Node<D> {
     /// The last entry of the metadata log that the coordinators know.
     fn published(&self) -> u64 {
         self.shard().map_or(0, |shard| shard.image().position.index)
+    }
+
+    fn session(&self) -> Duration {
+        Duration::from_millis(self.config.broker_session_timeout_ms.unsigned_abs().into())
+    }
+
+    fn heartbeat_interval(&self) -> Duration {
+        Duration::from_millis(self.config.broker_heartbeat_interval_ms.unsigned_abs().into())
     }
 
     fn member(&self) -> Option<Rc<Member<D>>> {

@@ -47,7 +47,7 @@ impl<D: Disk> Node<D> {
         let is_silent = |broker: &BrokerImage| broker.node.as_ref().is_some_and(|node| !voters::is_present(status, node.member));
         let others = status.voters.last()?.iter().filter(|voter| Some(**voter) != status.leader && voters::is_caught_up(status, **voter));
         let able = others.filter_map(|voter| Some((*voter, node_of(image, *voter)?.id)));
-        let able = able.filter(|(_, id)| image.is_active(*id) && !image.is_full(*id));
+        let able = able.filter(|(_, id)| image.is_active(*id) && !image.is_full(*id) && !image.is_set_aside(*id));
         let lost = || image.brokers().filter(|broker| broker.fenced && is_silent(broker)).map(|broker| broker.id);
         let own = self.peers.identity().get().node_id;
         let try_out = async |((voter, id), lost): ((u64, BrokerId), BrokerId)| {
@@ -91,7 +91,7 @@ impl<D: Disk> Node<D> {
 ///
 /// The library would stand again after one election timeout. Where connections take longer than that, the old leader would be first to
 /// have its own ready, and would win every time.
-async fn make_way<D: Disk>(quorum: &QuorumHandle<D>, successor: u64) {
+pub(super) async fn make_way<D: Disk>(quorum: &QuorumHandle<D>, successor: u64) {
     quorum.allow_elections(planted!(QuorumWonBack));
     quorum.hand_over(successor).await;
     if planted!(QuorumWonBack) {

@@ -20,8 +20,9 @@ pub(super) enum Readiness {
 /// `member` is the node's log in the quorum.
 pub(super) fn decide(image: &MetadataImage, status: &QuorumStatus, (id, member): (BrokerId, u64)) -> Readiness {
     let (mut behind, mut leaderless, disks) = (0, 0, Disks::of(image));
+    let is_kept_out = image.is_drained_now(id);
     for (tp, p) in image.partitions().filter(|(_, p)| p.replicas.contains(&id) && !p.adding.contains(&id) && !p.isr.contains(&id)) {
-        *(if p.leader == BrokerId::NONE || disks.is_offline(id, tp) { &mut leaderless } else { &mut behind }) += 1;
+        *(if p.leader == BrokerId::NONE || disks.is_offline(id, tp) || is_kept_out { &mut leaderless } else { &mut behind }) += 1;
     }
     // While the log of a lost disk is still a voter, the loss of one more disk ends the quorum for good.
     let has_lost_voter = status.voters.iter().flatten().any(|voter| node_of(image, *voter).is_none());

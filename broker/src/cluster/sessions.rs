@@ -1,11 +1,13 @@
 //! When the quorum's leader has last heard of each live node, and whose session has ended. Pure; nothing of it is stored.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use coreline_wire::ids::BrokerId;
 
 use super::absences::Absences;
+use super::evidence::Evidence;
+use super::verdict::Court;
 
 /// A node that is live and has room for this long gets its preferred partitions back.
 const STEADY_AFTER: Duration = Duration::from_secs(30);
@@ -20,6 +22,12 @@ pub(super) struct Sessions {
     reviewed_at: Option<Instant>,
     /// The nodes and disks that are away. Like the sessions, they begin anew with each election.
     pub(super) absences: Absences,
+    /// Likewise, the evidence on sick nodes.
+    pub(super) court: Court,
+    /// The court has heard something since its last review.
+    pub(super) has_news: bool,
+    /// The nodes that have asked to be fenced since the last look.
+    pub(super) withdrawn: BTreeSet<Run>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -38,6 +46,20 @@ impl Sessions {
         if let Some(session) = self.live.get_mut(&run) {
             *session = Session { since: if full { now } else { session.since }, heard_at: now, full: Some(full), ..*session };
         }
+    }
+
+    /// Takes the evidence of a heartbeat from a registered run.
+    pub(super) fn hear(&mut self, run: Run, evidence: Option<Evidence>, now: Instant) {
+        if evidence.as_ref().is_some_and(|evidence| evidence.is_withdrawn) && self.live.contains_key(&run) {
+            self.withdrawn.insert(run);
+        }
+        self.court.hear(run, evidence, now);
+        self.has_news = true;
+    }
+
+    /// Has these nodes become steady only a while from now.
+    pub(super) fn unsettle(&mut self, nodes: &[BrokerId]) {
+        self.live.iter_mut().filter(|((id, _), _)| nodes.contains(id)).for_each(|(_, session)| session.since = session.heard_at);
     }
 
     /// The nodes that have sent a heartbeat since the last call, each with whether its disk is full.

@@ -131,6 +131,14 @@ pub(super) fn successor(status: &QuorumStatus, nodes: &[Candidate]) -> Option<u6
     able.max_by_key(|node| (node.active, status.progress.get(&node.member).map(|progress| progress.entries))).map(|node| node.member)
 }
 
+/// The same for a leader that is sick, which must not hand over to a node that is no better off.
+pub(super) fn sound_successor(status: &QuorumStatus, image: &MetadataImage) -> Option<u64> {
+    let is_sound = |id: BrokerId| image.is_active(id) && !image.is_set_aside(id) && !image.is_full(id);
+    let mut nodes = candidates(image);
+    nodes.retain(|node| super::describing::node_of(image, node.member).is_some_and(|broker| is_sound(broker.id)));
+    successor(status, &nodes)
+}
+
 fn is_majority(status: &QuorumStatus, voters: &BTreeSet<u64>) -> bool {
     2 * voters.iter().filter(|member| is_present(status, **member)).count() > voters.len()
 }

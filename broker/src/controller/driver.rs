@@ -1,8 +1,8 @@
-//! Runs the controller on the metadata shard: decides queued requests, commits their records as one log entry, publishes the new image, and
-//! then answers.
+//! Runs the controller on the metadata shard: decides queued requests, commits their records as one log entry, and answers. A client
+//! also waits until every shard has the new image. The next decision does not, so that a stuck shard does not stop a cluster's controller.
 //!
 //! ```text
-//!  submit -> [queue, bounded] -> decide ... decide -> one entry: committed, applied -> published to every shard -> answers
+//!  submit -> [queue, bounded] -> decide ... decide -> one entry: committed, applied -> answers -> published to every shard
 //! ```
 //! Batches run one at a time, and each decision sees all records decided before it. Requests that arrive meanwhile share the next entry, so
 //! the number of flushes does not grow with the load. If the log fails, every request gets an error and `run` ends. The process must then
@@ -234,7 +234,7 @@ impl Controller {
         Ok(())
     }
 
-    /// Commits and applies the records. Returns when the new image is published.
+    /// Commits and applies the records.
     async fn commit(&self, records: Vec<MetadataRecord>, decided: MetadataImage) -> Result<(), ControllerError> {
         self.0.log.submit(records).await.map_err(|error| match error {
             QuorumError::NotLeader => ControllerError::NotController,
@@ -247,13 +247,15 @@ impl Controller {
             image.position.quorum_epoch != decided.position.quorum_epoch || decided.content() == image.content(),
             "the applied image differs from the decided one"
         );
-        self.0.publishing.reached(image.position.index).await;
+        // A node that runs alone has nothing to decide without its shards.
+        if !image.is_cluster() {
+            self.0.publishing.reached(image.position.index).await;
+        }
         Ok(())
     }
-}
 
-impl ControllerTransport for Controller {
-    fn submit(&self, request: ControllerRequest) -> LocalBoxFuture<'_, Answer> {
+    /// Submits a request. The answer comes when its change is committed and applied, whether or not the shards have it.
+    pub(crate) fn decide(&self, request: ControllerRequest) -> LocalBoxFuture<'static, Answer> {
         if self.0.closing.get() {
             return Box::pin(async { Err(ControllerError::Stopping) });
         }
@@ -267,6 +269,20 @@ impl ControllerTransport for Controller {
         }
         self.0.turn.wake();
         Box::pin(async { receiver.await.unwrap_or(Err(ControllerError::Stopping)) })
+    }
+}
+
+impl ControllerTransport for Controller {
+    fn submit(&self, request: ControllerRequest) -> LocalBoxFuture<'_, Answer> {
+        let decided = self.decide(request);
+        Box::pin(async {
+            let response = decided.await?;
+            let image = self.0.log.image();
+            if image.is_cluster() {
+                self.0.publishing.reached(image.position.index).await;
+            }
+            Ok(response)
+        })
     }
 }
 

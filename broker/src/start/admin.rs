@@ -33,6 +33,7 @@ use crate::join::join_all;
 use crate::limits;
 use crate::metrics::registry::{CLUSTER_HEALTH, OPEN_PORTS};
 use crate::metrics::render::{Scope, render};
+use crate::metrics::vitals;
 use crate::metrics::{ProcessFacts, seconds};
 use crate::net::handshake::{self, HandshakeError, Other};
 use crate::net::send;
@@ -42,7 +43,7 @@ use crate::request::Chunk;
 use crate::runtime::task_queue::{self, Queue, Task};
 use crate::runtime::{blocking, clock};
 use crate::shard::Shard;
-use crate::shard::health::{facts, hung_node, verdict};
+use crate::shard::health::{disk_silence, facts, hung_node, verdict};
 use crate::shard::lifecycle::{Lifecycle, Phase};
 use crate::shard::messages::{ShardReply, ShardRequest};
 use guard::Refusal;
@@ -210,6 +211,7 @@ async fn metrics(shard: &Rc<Shard>, scope: Scope) -> String {
     // This takes a millisecond or two for each shard.
     let snapshots = Arc::new(snapshots);
     let mut text = blocking::compute_soon(move || render(&snapshots, &ProcessFacts::read(), scope)).await;
+    vitals::append(&mut text, &signs(shard));
     OPEN_PORTS.append_head(&mut text);
     text += &format!("{} {}\n", OPEN_PORTS.name, shard.config.open_ports().len());
     super::console::append_http_metrics(&mut text);
@@ -224,6 +226,17 @@ async fn metrics(shard: &Rc<Shard>, scope: Scope) -> String {
     }
     crate::telemetry::render::append(&mut text, &shard.telemetry, crate::time::monotonic_us() / 1000);
     text
+}
+
+fn signs(shard: &Shard) -> vitals::Signs {
+    let image = shard.image();
+    vitals::Signs {
+        disk_silent: disk_silence(Duration::from_secs(1)),
+        shard_stuck: shard.lifecycle.vitals.stuck().map_or(Duration::ZERO, |(_, time)| time),
+        uncommitted: shard.quorum.as_ref().map_or(Duration::ZERO, |quorum| quorum.uncommitted_for()),
+        on_probation: image.brokers().filter(|node| image.probation(node.id).is_some()).count(),
+        links: shard.quorum.as_ref().map_or_else(Vec::new, |quorum| quorum.links()),
+    }
 }
 
 /// What only the running broker can add to a debug bundle.

@@ -14,6 +14,7 @@ pub mod cpu_plan;
 mod cpus;
 mod data_dirs;
 mod first_user;
+mod guarding;
 mod locked_memory;
 pub mod log_tool;
 pub mod logging;

@@ -43,7 +43,7 @@ use crate::quota::{QuotaRegistry, WindowSpec};
 use crate::random;
 use crate::runtime::mesh::{self, MeshEnd};
 use crate::runtime::task_queue::{self, Queue};
-use crate::runtime::watchdog::{self, Pulse, Watchdog};
+use crate::runtime::watchdog::{self, Pulse};
 use crate::runtime::{ShardId, clock};
 use crate::security::oauth::Providers;
 use crate::shard::Shard;
@@ -56,7 +56,7 @@ use crate::start::cpu_plan::Seat;
 use crate::start::data_dirs::DataDirs;
 use crate::start::metadata::no_randomness;
 use crate::start::preflight;
-use crate::start::{logging, memory_dir, private_files, shutdown};
+use crate::start::{guarding, logging, memory_dir, private_files, shutdown};
 use crate::sys;
 use crate::telemetry::TelemetryStore;
 use crate::time;
@@ -115,14 +115,10 @@ pub fn run(config: Arc<Config>, read_again: impl Fn() -> Result<Config, String>)
     ));
     let telemetry = Arc::new(TelemetryStore::default());
     let pulses = Pulse::for_shards(count);
-    let watchdog = u64::try_from(config.runtime_watchdog_ms).ok().filter(|ms| *ms > 0).map_or(Duration::MAX, Duration::from_millis);
-    let _watchdog = Watchdog::start(pulses.clone(), watchdog, move |shard| {
-        crate::security::audit::finish();
-        crate::start::logging::finish();
-        eprintln!("coreline: shard {shard} has pending work and has not run for {} s; exiting", watchdog.as_secs());
-        std::process::exit(1);
-    })
-    .map_err(|error| Fatal::new(format!("cannot start the watchdog thread: {error}")))?;
+    let entrances =
+        Vec::from_iter(listeners.iter().take(1).flatten().filter_map(|listener| listener.socket.local_addr().ok()?.as_socket()));
+    let _watchdog = guarding::start(&config, &lifecycle, &pulses, entrances.clone())
+        .map_err(|error| Fatal::new(format!("cannot start the watchdog thread: {error}")))?;
 
     let process = Process {
         config: Arc::clone(&config),
@@ -184,7 +180,8 @@ pub fn run(config: Arc<Config>, read_again: impl Fn() -> Result<Config, String>)
             }
         },
     };
-    shutdown::supervise(&received, &lifecycle, (usize::from(count), config.is_clustered()), started, &duties)?;
+    shutdown::supervise(&received, &lifecycle, (usize::from(count), config.is_clustered()), started, &duties)
+        .inspect_err(|_| guarding::give_up(&lifecycle, &entrances))?;
     // The shards of a node that is stopped while it waits for its cluster end with the process.
     for thread in threads.into_iter().filter(|_| lifecycle.phase() == Phase::Flushed) {
         // Panics were already reported as events.

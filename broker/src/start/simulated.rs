@@ -44,6 +44,7 @@ use crate::runtime::task_queue::{self, Queue, Task};
 use crate::runtime::watchdog::Pulse;
 use crate::runtime::{ShardId, clock, mesh};
 use crate::shard::Shard;
+use crate::shard::guard::Guard;
 use crate::shard::lifecycle::{Event, Lifecycle, Phase};
 use crate::shard::messages::{ShardReply, ShardRequest};
 use crate::start::core::{Core, Place, Process};
@@ -58,6 +59,8 @@ const SEGMENT_FILES: usize = 8;
 const LISTENER: &str = "PLAINTEXT";
 /// Bytes in transit in each direction of a connection.
 const SOCKET_BYTES: usize = 64 * 1024;
+/// Time between two looks of the guard.
+const GUARDED_EVERY: Duration = Duration::from_millis(250);
 /// Time that the supervisor takes for an event.
 const SUPERVISED_AFTER: Duration = Duration::from_micros(300);
 
@@ -73,6 +76,7 @@ pub struct SimulatedBroker {
 
 struct ConnectedCore {
     net: Rc<Net>,
+    pulse: Arc<Pulse>,
     opened: Rc<OnceCell<OpenCore>>,
 }
 
@@ -180,7 +184,7 @@ impl SimulatedBroker {
             let metrics = Rc::new(ShardMetrics::new(id.0));
             let net = Net::new(&process.config, Rc::clone(&metrics), Arc::clone(&quota));
             let opened = Rc::default();
-            cores.push(ConnectedCore { net: Rc::clone(&net), opened: Rc::clone(&opened) });
+            cores.push(ConnectedCore { net: Rc::clone(&net), pulse: Arc::clone(&pulse), opened: Rc::clone(&opened) });
             let peers = peers.get(i).cloned();
             let life = async move {
                 let place = Place {
@@ -200,7 +204,12 @@ impl SimulatedBroker {
                     Err(fatal) => lifecycle.fail(fatal),
                 }
             };
-            task_queue::spawn(Queue::Net, "shard", life).detach();
+            simulation::spawn_on_shard(simulation::node(), &pulses[i], life).detach();
+        }
+        if cluster.is_some() {
+            let guard = Guard::new(&process.config, Arc::clone(&lifecycle), &pulses);
+            let nets = cores.iter().map(|core| Rc::clone(&core.net)).collect();
+            task_queue::spawn(Queue::Background, "guard", keep_guard(guard, Arc::clone(&lifecycle), nets)).detach();
         }
         Ok((SimulatedBroker { node: simulation::node(), lifecycle, quota, cores, connections: Cell::new(0) }, main))
     }
@@ -239,7 +248,7 @@ impl SimulatedBroker {
                 permit,
                 Stranger::known(),
             );
-            simulation::spawn_on(self.node, serving).detach();
+            simulation::spawn_on_shard(self.node, &core.pulse, serving).detach();
         }
         Transport::Memory(theirs)
     }
@@ -316,6 +325,15 @@ async fn live(
     serving.close().await?;
     mesh.close().await;
     Ok(())
+}
+
+/// Does the guard's part of the watchdog's thread.
+async fn keep_guard(mut guard: Guard, lifecycle: Arc<Lifecycle>, nets: Vec<Rc<Net>>) {
+    loop {
+        clock::sleep(GUARDED_EVERY).await;
+        guard.look(GUARDED_EVERY, time::now());
+        nets.iter().filter(|_| lifecycle.are_clients_shut_out()).for_each(|net| net.shut_out_clients());
+    }
 }
 
 /// Runs the main thread's supervisor.

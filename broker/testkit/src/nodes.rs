@@ -26,8 +26,9 @@ use crate::{PATIENCE, broker, cli, kafka, waiting};
 
 /// Lines of each node's log that a failure prints.
 const LOG_LINES: usize = 150;
-/// Settings of every node: less disk space, and groups that form at once.
-const SETTINGS: [&str; 3] = [broker::SMALL_JOURNAL, "offsets.topic.num.partitions=4", "group.initial.rebalance.delay.ms=0"];
+/// Settings of every node: less disk space, groups that form at once, and a short probation for a node that is paused again and again.
+const SETTINGS: [&str; 4] =
+    [broker::SMALL_JOURNAL, "offsets.topic.num.partitions=4", "group.initial.rebalance.delay.ms=0", broker::SHORT_PROBATION];
 
 /// Prints a result, also if the test harness captures the output.
 pub fn report(line: &str) {
@@ -203,6 +204,11 @@ impl Cluster {
         let mut log = File::options().create(true).append(true).open(self.dir.path().join(format!("{node}.log"))).unwrap();
         writeln!(log, "---- {:.3} s: {step}", self.sockets.now().as_secs_f64()).unwrap();
         log
+    }
+
+    /// The process id of a node that runs.
+    pub fn pid(&self, node: usize) -> u32 {
+        self.nodes[node].process.as_ref().expect("it runs").0.id()
     }
 
     pub fn signal(&self, node: usize, signal: Signal) {

@@ -101,3 +101,16 @@ tests:
           - { labels: '{alertname="CorelineWatchNodeDown",instance="beyond"}', value: 1 }
           - { labels: '{alertname="CorelineWatchNodeGetsNoRecords",instance="beyond"}', value: 1 }
           - { labels: '{alertname="CorelineWatchDown",instance="down"}', value: 1 }
+  - name: a disk, a shard and a quorum that pause for a moment, and for good
+    interval: 1m
+    input_series:
+      - { series: 'coreline_disk_silent_seconds{job="c",instance="within"}', values: 0 4 }
+      - { series: 'coreline_disk_silent_seconds{job="c",instance="beyond"}', values: 0 6 }
+      - { series: 'coreline_shard_stuck_seconds{job="c",instance="within"}', values: 0 0 }
+      - { series: 'coreline_shard_stuck_seconds{job="c",instance="beyond"}', values: 0 2 }
+      - { series: 'coreline_quorum_uncommitted_seconds{job="c",instance="within"}', values: 0 4 }
+      - { series: 'coreline_quorum_uncommitted_seconds{job="c",instance="beyond"}', values: 0 6 }
+    promql_expr_test:
+      - expr: count by (alertstate, severity, instance) (ALERTS)
+        eval_time: 1m
+        exp_samples: [{ labels: '{alertstate="firing",severity="critical",instance="beyond"}', value: 3 }]

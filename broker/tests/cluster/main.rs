@@ -47,6 +47,7 @@ mod schema_commands;
 mod schema_moves;
 mod schemas;
 mod several_disks;
+mod sick;
 mod signs;
 mod stock;
 mod tier;

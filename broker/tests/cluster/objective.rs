@@ -57,7 +57,7 @@ impl Site {
         });
         cluster.namespaces = Some(redirected.inspect_err(|why| skipped(&format!("no network namespaces with NAT here: {why}"))).ok()?);
         // The balancer would give the slow node partitions to lead.
-        cluster.arguments.extend(["--set", "balance.mode=off"].map(String::from));
+        cluster.arguments.extend(["--set", "balance.mode=off", "--set", "replica.slow.return.ms=30000"].map(String::from));
         cluster.shards = vec![1; 3];
         cluster.found(3);
         Some(Site { cluster, is_delayed })

@@ -6,6 +6,7 @@
 #![allow(unsafe_code)]
 
 use std::any::Any;
+use std::cell::Cell;
 use std::ffi::CString;
 use std::fs::File;
 use std::io;
@@ -38,6 +39,15 @@ const PAUSE_MAX: Duration = Duration::from_millis(100);
 pub fn allow_kernel_workers(most: u32) {
     Reactor::current().ring.borrow().allow_workers(most);
 }
+
+/// Has kernel threads begin all of this thread's operations on files from now on.
+///
+/// Otherwise the kernel begins a write inside the call that submits it, and ext4 may sleep there for as long as its device hangs.
+pub fn begin_files_elsewhere() {
+    FILE_FLAGS.set(squeue::Flags::ASYNC);
+}
+
+thread_local!(static FILE_FLAGS: Cell<squeue::Flags> = const { Cell::new(squeue::Flags::empty()) });
 
 /// The owner of the bytes of one vectored write.
 pub trait Parts {
@@ -154,7 +164,7 @@ impl DirectFile {
     /// The entry names this file, and no memory but that of `memory`.
     unsafe fn run(&self, entry: squeue::Entry, memory: Option<Rc<dyn Any>>) -> impl Future<Output = io::Result<usize>> {
         // SAFETY: both are held.
-        unsafe { until_answered(Kind::File, entry, [Some(self.0.clone()), memory]) }
+        unsafe { until_answered(Kind::File, entry.flags(FILE_FLAGS.get()), [Some(self.0.clone()), memory]) }
     }
 }
 

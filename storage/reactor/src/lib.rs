@@ -38,7 +38,7 @@ mod timer;
 pub use bell::Alarm;
 pub use crew::{Crew, run_on_cpus};
 pub use executor::{Executor, prepare_process};
-pub use file::{DirectFile, Parts, allow_kernel_workers};
+pub use file::{DirectFile, Parts, allow_kernel_workers, begin_files_elsewhere};
 pub use glommio::allocate_dma_buffer;
 pub use glommio::io::DmaBuffer;
 pub use pollable::PollableFd;

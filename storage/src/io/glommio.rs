@@ -152,6 +152,8 @@ impl GlommioDisk {
     pub fn set_device(&self, device: Arc<Device>) {
         self.0.calls.0.get_or_init(|| device);
         coreline_reactor::allow_kernel_workers(super::device::KERNEL_WORKERS_MAX);
+        // A shard that sleeps in one file system would take the node's other disks along.
+        coreline_reactor::begin_files_elsewhere();
     }
 
     /// What the device said about itself.

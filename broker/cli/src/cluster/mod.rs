@@ -81,6 +81,10 @@ enum ClusterCommand {
     Drain {
         /// Id of the node.
         node: i32,
+        /// For a sick node: move its leads without its help, and take it out of the ISRs that can spare it. Records with acks=1 that only
+        /// this node has are lost.
+        #[arg(long)]
+        now: bool,
     },
     /// Let a drained node lead again.
     Resume {
@@ -118,7 +122,7 @@ pub(crate) fn run(args: &ClusterArgs) -> Result<(), Failure> {
         ClusterCommand::Logdirs { broker, topics, partitions } => logdirs(session, *broker, topics, *partitions)?,
         ClusterCommand::Health(_) | ClusterCommand::Latency(_) => unreachable!("it connects by itself"),
         ClusterCommand::Nodes => nodes::nodes(session)?,
-        ClusterCommand::Drain { node } => nodes::drain(session, *node)?,
+        ClusterCommand::Drain { node, now } => nodes::drain(session, *node, *now)?,
         ClusterCommand::Resume { node } => nodes::resume(session, *node)?,
         ClusterCommand::Decommission(args) => decommission::decommission(session, args)?,
         ClusterCommand::Replace(args) => moves::replace(session, args)?,

@@ -6,7 +6,7 @@ use coreline_view::cluster::nodes::{NodeRow, node_rows};
 use coreline_view::cluster::quorum;
 use kafka_protocol::messages::IncrementalAlterConfigsRequest;
 
-use super::state::{self, DRAINED, Placed, State, some_of};
+use super::state::{self, DRAINED, DRAINED_NOW, Placed, State, some_of};
 use super::wait::Wait;
 use crate::client::{ClientError, Partition, To};
 use crate::config::rows::{self, Resource};
@@ -45,12 +45,16 @@ pub(crate) fn nodes(session: &mut Session) -> Result<(), Failure> {
 
 /// Sets or removes a switch of a node. The request goes to any node, since that one may be down.
 pub(crate) fn switch(session: &mut Session, state: &State, id: i32, key: &str, on: bool) -> Result<(), Failure> {
+    switch_all(session, state, id, &[key], on)
+}
+
+fn switch_all(session: &mut Session, state: &State, id: i32, keys: &[&str], on: bool) -> Result<(), Failure> {
     state::named_node(state, id)?;
     // Kafka would store the unknown setting and do nothing.
     if !state.is_coreline {
         return Err(Failure::Failed("only a Coreline cluster can drain and decommission nodes".into()));
     }
-    let changes = [(key.to_string(), on.then(|| "true".to_string()))];
+    let changes = Vec::from_iter(keys.iter().map(|key| (key.to_string(), on.then(|| "true".to_string()))));
     let make = |_| IncrementalAlterConfigsRequest::default().with_resources(vec![rows::changes(&Resource::Broker(id), &changes)]);
     Ok(session.cluster.ask(&To::Any, make, |answer| {
         answer
@@ -61,9 +65,13 @@ pub(crate) fn switch(session: &mut Session, state: &State, id: i32, key: &str, o
 }
 
 /// Drains a node. Succeeds only when stopping it harms no client, so that `drain N && stop` is safe.
-pub(crate) fn drain(session: &mut Session, id: i32) -> Result<(), Failure> {
+pub(crate) fn drain(session: &mut Session, id: i32, is_at_once: bool) -> Result<(), Failure> {
     let state = state::read_whole(&mut session.cluster)?;
-    switch(session, &state, id, DRAINED, true)?;
+    switch_all(session, &state, id, if is_at_once { &[DRAINED, DRAINED_NOW] } else { &[DRAINED] }, true)?;
+    let led: Vec<&Placed> = state.partitions.iter().filter(|p| p.leader == Some(id) && p.in_sync.len() > 1).collect();
+    if is_at_once && !led.is_empty() {
+        note!("node {id} is not asked: of {}, records with acks=1 or acks=0 that only it has are lost; none with acks=all", some_of(&led));
+    }
     let min_isr = state::min_isr(&mut session.cluster, &state.partitions.iter().filter(|p| p.is_on(id)).collect::<Vec<_>>())?;
     let mut wait = Wait::at_most(Some(session.cluster.timeout()));
     loop {
@@ -71,8 +79,11 @@ pub(crate) fn drain(session: &mut Session, id: i32) -> Result<(), Failure> {
         let voters = session.cluster.retry(quorum::read)?.voters();
         let Some((harm, may_pass)) = harm_of_stopping(&state, id, &min_isr, &voters) else { break };
         if !may_pass || wait.pause(&harm).is_err() {
+            let still_leads = state.partitions.iter().any(|p| p.leader == Some(id) && p.in_sync.len() > 1);
+            let way_on =
+                if still_leads && may_pass && !is_at_once { ". If it is sick, --now moves its leads without its help" } else { "" };
             return Err(Failure::Failed(format!(
-                "do not stop node {id} yet: {harm}. It stays drained until `coreline cluster resume {id}`"
+                "do not stop node {id} yet: {harm}. It stays drained until `coreline cluster resume {id}`{way_on}"
             )));
         }
     }
@@ -110,7 +121,8 @@ pub(crate) fn resume(session: &mut Session, id: i32) -> Result<(), Failure> {
     if state::named_node(&state, id)?.leaving {
         return Err(Failure::Failed(format!("node {id} is being decommissioned; `coreline cluster decommission {id} --cancel` ends that")));
     }
-    switch(session, &state, id, DRAINED, false)?;
+    // A node of an earlier release refuses the second setting, which then is not set either.
+    switch_all(session, &state, id, &[DRAINED, DRAINED_NOW], false).or_else(|_| switch(session, &state, id, DRAINED, false))?;
     report(
         &mut session.out,
         "node",

@@ -583,6 +583,8 @@ pub fn declared() -> Vec<MetricSpec> {
         &of_clients,
         &of_http,
         &super::limits::SPECS,
+        &super::vitals::OF_NODE,
+        &super::vitals::OF_LINKS,
         &[CERTIFICATE_DAYS, CERTIFICATE_REFUSED, OPEN_PORTS, CLUSTER_HEALTH],
         &super::seconds::declared(),
     ]

@@ -107,6 +107,7 @@ impl Net {
     /// Closes connections that have been idle or stuck for too long, once a second.
     pub async fn sweep(self: Rc<Self>, shard: ShardId) {
         let (mut waits, mut warnings) = (aligned::waits_for_readers(), limit_uses::Warnings::default());
+        let mut seen_while_cut_off = Vec::new();
         for round in 1_u64.. {
             let (began, (worked, without_cpu)) = (time::now(), busy::totals());
             clock::sleep(Duration::from_secs(1)).await;
@@ -121,7 +122,10 @@ impl Net {
                 }
             }
             if self.lifecycle.get().is_some_and(|lifecycle| lifecycle.are_clients_shut_out()) {
-                self.connections.borrow().range(..super::operator::FIRST_ID).for_each(|(_, connection)| connection.shut_out());
+                self.shut_out_clients();
+            }
+            if round.is_multiple_of(SWEEPS_WHILE_CUT_OFF) {
+                self.send_clients_on(&mut seen_while_cut_off);
             }
             let now = time::now();
             let all: Vec<_> = self.connections.borrow().values().cloned().collect();
@@ -136,6 +140,21 @@ impl Net {
                 task_queue::reactor_turn().await;
             }
             self.close_most_idle(shard, all);
+        }
+    }
+
+    /// Closes the connections of all clients but the local operator.
+    pub fn shut_out_clients(&self) {
+        self.connections.borrow().range(..super::operator::FIRST_ID).for_each(|(_, connection)| connection.shut_out());
+    }
+
+    /// On a node that reaches no other: closes the connections that the last call has `seen`, so that their clients try another node.
+    /// New ones are served for a while, because this node cannot tell whether it is the last one that runs.
+    fn send_clients_on(&self, seen: &mut Vec<u64>) {
+        let (connections, old) = (self.connections.borrow(), std::mem::take(seen));
+        if self.lifecycle.get().is_some_and(|lifecycle| lifecycle.vitals.is_cut_off()) {
+            old.iter().filter_map(|id| connections.get(id)).for_each(|connection| connection.shut_out());
+            seen.extend(connections.range(..super::operator::FIRST_ID).map(|(id, _)| *id));
         }
     }
 
@@ -202,6 +221,8 @@ impl Connections for Net {
 
 /// Sweeps between two looks at the limits, for the log.
 const SWEEPS_PER_WARNING: u64 = 10;
+/// A node that reaches no other keeps a connection for at least so many sweeps, which is longer than a verdict of health takes.
+const SWEEPS_WHILE_CUT_OFF: u64 = 4;
 /// Connections that the sweep checks before it yields to other tasks.
 const SWEPT_PER_TURN: usize = 512;
 

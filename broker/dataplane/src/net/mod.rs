@@ -5,6 +5,7 @@ pub mod connection;
 #[cfg(any(test, debug_assertions))]
 pub mod fuzz_input;
 pub mod handshake;
+pub mod hang_up;
 pub mod memory;
 pub mod operator;
 pub mod pipeline;

@@ -62,10 +62,7 @@ impl Transport {
 
     /// Another descriptor of the socket, if it is one and the process has one left.
     pub fn second_descriptor(&self) -> Option<OwnedFd> {
-        match self {
-            Transport::Plain(socket) | Transport::Tls(TlsSocket { socket, .. }) => socket.as_fd().try_clone_to_owned().ok(),
-            Transport::Memory(_) => None,
-        }
+        self.socket()?.try_clone_to_owned().ok()
     }
 
     /// Gives up this descriptor without ending the connection, and returns the session if it has TLS.
@@ -160,6 +157,14 @@ impl Transport {
     /// The socket, unless it has TLS.
     pub fn plain_socket(&self) -> Option<BorrowedFd<'_>> {
         if let Transport::Plain(socket) = self { Some(socket.as_fd()) } else { None }
+    }
+
+    /// The socket below, with or without TLS.
+    pub fn socket(&self) -> Option<BorrowedFd<'_>> {
+        match self {
+            Transport::Plain(socket) | Transport::Tls(TlsSocket { socket, .. }) => Some(socket.as_fd()),
+            Transport::Memory(_) => None,
+        }
     }
 
     /// Whether [`Transport::begin_sendfile`] will probably succeed.

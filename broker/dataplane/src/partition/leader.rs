@@ -13,6 +13,7 @@ use super::changes::Number;
 use super::divergence::{self, LogPosition, LogShape, Mismatch};
 use super::handover::Handover;
 use crate::metadata::PartitionImage;
+use crate::metadata::objective::isr_floor;
 use crate::planted::planted;
 
 /// Identifies one subscription of a follower to one partition.
@@ -66,6 +67,15 @@ impl Follower {
     }
 }
 
+/// How far one replica has stored its log, and how far its peers have.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct StoredEnd {
+    pub(crate) node: BrokerId,
+    pub(crate) epoch: LeaderEpoch,
+    pub(crate) own: Offset,
+    pub(crate) of_peers: Offset,
+}
+
 /// State of the leader of one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaderState {
@@ -109,6 +119,24 @@ impl LeaderState {
         };
         state.apply(image, min_isr, now_us);
         state
+    }
+
+    /// How far each replica has stored the log, beside its peers in sync. Of followers outside the ISR only those that `is_watched` names.
+    ///
+    /// A follower is compared with a majority of the replicas, so that followers which are slow alike accuse nobody. The leader is
+    /// compared with its quickest follower.
+    pub(crate) fn stored_ends(&self, is_watched: impl Fn(BrokerId) -> bool) -> Vec<StoredEnd> {
+        // One that has not subscribed in this epoch may only lack the metadata.
+        let followers = self.followers.iter().filter(|follower| follower.ack_end != Offset::NONE);
+        let all = Vec::from_iter(followers.map(|follower| (follower.id, follower.ack_end)).chain([(self.id, self.ack_end)]));
+        let mut in_sync = Vec::from_iter(all.iter().copied().filter(|(id, _)| self.isr.contains(id)));
+        in_sync.sort_unstable_by_key(|(_, end)| std::cmp::Reverse(*end));
+        let compare = |(node, own): (BrokerId, Offset)| {
+            let peers = if node == self.id { 1 } else { isr_floor(self.followers.len() + 1, 1) };
+            let (_, of_peers) = *in_sync.iter().filter(|(id, _)| *id != node).nth(peers - 1)?;
+            Some(StoredEnd { node, epoch: self.epoch, own, of_peers })
+        };
+        all.iter().copied().filter(|(id, _)| self.isr.contains(id) || is_watched(*id)).filter_map(compare).collect()
     }
 
     /// Keeps counting the lag of the followers that were behind in the same node's epoch just before. Each reassignment raises the epoch.

@@ -4,7 +4,7 @@ use coreline_wire::ids::BrokerId;
 use serde::{Deserialize, Serialize};
 
 /// The oldest and the newest version of the protocol between nodes that this build speaks.
-const VERSIONS: (u16, u16) = (1, 7);
+const VERSIONS: (u16, u16) = (1, 8);
 
 /// What a connection is for. Each purpose has its own connections, so that records never delay a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -102,6 +102,11 @@ impl Hello {
         self.versions.1 >= 7
     }
 
+    /// True if the node answers probes of its links, and as the controller takes heartbeats with evidence.
+    pub fn takes_evidence(&self) -> bool {
+        self.versions.1 >= 8
+    }
+
     /// Decides whether this node accepts a connection from `other`.
     ///
     /// # Errors
@@ -157,7 +162,7 @@ mod tests {
     fn each_wrong_identity_has_its_own_sentence() {
         let replica = Hello { purpose: Purpose::Replica, ..node(2) };
         for (other, expected) in [
-            (Hello { versions: (8, 9), ..node(2) }, "n2:9093 speaks 8 to 9"),
+            (Hello { versions: (98, 99), ..node(2) }, "n2:9093 speaks 98 to 99"),
             (Hello { cluster_id: "d".into(), ..node(2) }, "n2:9093 to cluster d"),
             (Hello { directory: [1; 16], ..node(2) }, "copies of one data directory"),
             (Hello { node_id: BrokerId::new(1), ..node(2) }, "both have node id 1"),

@@ -17,6 +17,7 @@ use super::secure;
 use crate::net::receive_buffer::TLS_HANDSHAKE;
 use crate::net::transport::{Arrival, Transport};
 use crate::spare;
+use crate::sys;
 
 /// Memory for frames of unknown length.
 const BUFFER_BYTES: usize = 16 * 1024;
@@ -140,6 +141,11 @@ impl Link {
     /// The byte stream, for sending raw parts.
     pub fn transport(&self) -> &Transport {
         &self.stream.transport
+    }
+
+    /// The kernel's counters of the connection; `None` in a simulation.
+    pub fn counts(&self) -> Option<sys::TcpCounts> {
+        sys::tcp_counts(self.stream.transport.socket()?)
     }
 
     /// Closes both directions and wakes the tasks that wait for them.

@@ -21,6 +21,8 @@ use crate::runtime::simulation::{self, Node};
 
 /// Bytes in each buffer of a connection.
 const SOCKET_BYTES: usize = 64 * 1024;
+/// So many bytes pass where large packets vanish.
+const SMALL_PACKET_BYTES: usize = 1_400;
 /// Time between two looks at a direction that is cut.
 const RETRANSMIT: Duration = Duration::from_millis(50);
 
@@ -34,6 +36,8 @@ struct Shared {
     latency: Cell<Duration>,
     ports: RefCell<BTreeMap<String, Weak<Mailbox<Transport>>>>,
     cut: RefCell<BTreeSet<(String, String)>>,
+    /// The directions in which only small packets pass.
+    narrow: RefCell<BTreeSet<(String, String)>>,
     /// How much longer it takes an address to make a connection.
     dial_delays: RefCell<BTreeMap<String, Duration>>,
     /// How much longer all bytes from and to an address take.
@@ -47,12 +51,13 @@ struct Connection([(String, MemorySocket); 2]);
 impl MemoryNetwork {
     /// Creates a network in which bytes take `latency` from node to node. Call it from a task whose node is never killed.
     pub fn new(latency: Duration) -> MemoryNetwork {
-        let (ports, cut, dial_delays, node_delays, connections) = Default::default();
+        let (ports, cut, narrow, dial_delays, node_delays, connections) = Default::default();
         MemoryNetwork(Rc::new(Shared {
             carrier: simulation::node(),
             latency: Cell::new(latency),
             ports,
             cut,
+            narrow,
             dial_delays,
             node_delays,
             connections,
@@ -69,8 +74,25 @@ impl MemoryNetwork {
         self.0.cut.borrow_mut().insert((from.to_owned(), to.to_owned()));
     }
 
-    /// Ends one cut.
+    /// The same for full-size packets only. A connection stands still from its first one on.
+    pub fn drop_large_packets(&self, from: &str, to: &str) {
+        self.0.narrow.borrow_mut().insert((from.to_owned(), to.to_owned()));
+    }
+
+    fn drops_large_packets(&self, from: &str, to: &str) -> bool {
+        self.0.narrow.borrow().iter().any(|narrow| narrow.0 == from && narrow.1 == to)
+    }
+
+    /// True if a link from or to this address is cut or delayed, or drops large packets.
+    pub fn has_fault_at(&self, address: &str) -> bool {
+        let touches = |links: &BTreeSet<(String, String)>| links.iter().any(|(from, to)| from == address || to == address);
+        let is_delayed = [&self.0.dial_delays, &self.0.node_delays].iter().any(|delays| delays.borrow().contains_key(address));
+        touches(&self.0.cut.borrow()) || touches(&self.0.narrow.borrow()) || is_delayed
+    }
+
+    /// Ends the faults of one direction.
     pub fn mend(&self, from: &str, to: &str) {
+        self.0.narrow.borrow_mut().retain(|narrow| narrow.0 != from || narrow.1 != to);
         self.0.cut.borrow_mut().retain(|cut| cut.0 != from || cut.1 != to);
     }
 
@@ -96,7 +118,8 @@ impl MemoryNetwork {
 
     /// True if nothing is cut or delayed.
     pub fn is_sound(&self) -> bool {
-        self.0.cut.borrow().is_empty() && self.0.dial_delays.borrow().is_empty() && self.0.node_delays.borrow().is_empty()
+        let is_whole = self.0.cut.borrow().is_empty() && self.0.narrow.borrow().is_empty();
+        is_whole && self.0.dial_delays.borrow().is_empty() && self.0.node_delays.borrow().is_empty()
     }
 
     /// Ends all cuts and delays.
@@ -104,6 +127,7 @@ impl MemoryNetwork {
         self.end_node_delays();
         self.0.dial_delays.borrow_mut().clear();
         self.0.cut.borrow_mut().clear();
+        self.0.narrow.borrow_mut().clear();
     }
 
     /// Closes the connections between two addresses. Bytes on their way are lost.
@@ -142,6 +166,9 @@ impl MemoryNetwork {
                 bytes.reserve(4096);
             }
             self.travel(from, to).await;
+            while bytes.len() > SMALL_PACKET_BYTES && self.drops_large_packets(from, to) {
+                clock::sleep(RETRANSMIT).await;
+            }
             if bytes.is_empty() {
                 return sink.shutdown(Shutdown::Write);
             }

@@ -106,6 +106,10 @@ pub enum PeerError {
     Tls(String),
 }
 
+#[derive(Debug, thiserror::Error)]
+#[error("timed out after its host had taken the connection")]
+struct Unanswered;
+
 impl PeerError {
     /// True if a node is there, but TLS or the lack of it keeps this one out.
     pub fn is_of_tls(&self) -> bool {
@@ -114,6 +118,11 @@ impl PeerError {
             PeerError::Refused(why) => why == secure::TLS_REQUIRED,
             PeerError::Tls(_) => true,
         }
+    }
+
+    /// True if the machine has taken the connection, and no process has answered on it in time.
+    pub fn is_unanswered(&self) -> bool {
+        matches!(self, PeerError::Io(error) if error.get_ref().is_some_and(|inner| inner.is::<Unanswered>()))
     }
 
     /// True if the machine answered that no process listens on the port.
@@ -149,15 +158,20 @@ impl Peers {
     /// # Errors
     /// After two seconds at the latest.
     pub async fn dial(&self, address: &str, purpose: Purpose, shard: u16) -> Result<Link, PeerError> {
+        let is_connected = Cell::new(false);
         let dialling = async {
-            let stream = Stream::new(secure::dial(self.network.connect(address).await?, self.network.tls()).await?);
+            let transport = self.network.connect(address).await?;
+            is_connected.set(true);
+            let stream = Stream::new(secure::dial(transport, self.network.tls()).await?);
             send_first(&stream, &Hello { purpose, shard: self.shard.0, wanted_shard: shard, ..self.identity.get() }).await?;
             let answer = receive_first::<Result<Hello, String>>(&stream).await.map_err(secure::explain_first_read)?;
             let other = answer.map_err(PeerError::Refused)?;
             secure::check(&stream.transport, self.by_name(), &other).map_err(PeerError::Refused)?;
             Ok(Link::new(stream, other, None).known_by_name(self.by_name()))
         };
-        clock::within(HELLO_WITHIN, dialling).await.unwrap_or_else(|| Err(io::Error::from(io::ErrorKind::TimedOut).into()))
+        let timed_out =
+            || if is_connected.get() { io::Error::new(io::ErrorKind::TimedOut, Unanswered) } else { io::ErrorKind::TimedOut.into() };
+        clock::within(HELLO_WITHIN, dialling).await.unwrap_or_else(|| Err(timed_out().into()))
     }
 
     /// Sets what happens with connections of this purpose that ask for this shard. Until then they are refused.

@@ -43,6 +43,8 @@ pub(super) struct IsrKeeper {
     candidates: RefCell<BTreeSet<TopicPartition>>,
     /// The partitions of the next round, each at most once.
     watched: RefCell<Vec<TopicPartition>>,
+    /// Gets some of them.
+    pub(super) sample: super::late::Sample,
     wants_round: Cell<bool>,
     task: WakerCell,
 }
@@ -57,6 +59,7 @@ impl IsrKeeper {
     pub(super) fn watch<D: Disk>(&self, partition: &Partition<D>) {
         if partition.replica_count() > 1 && !partition.is_watched.replace(true) {
             self.watched.borrow_mut().push(partition.id);
+            self.sample.offer(partition.id);
         }
     }
 
@@ -150,8 +153,12 @@ fn propose<D: Disk>(replicas: &Replicas<D>, partition: &Partition<D>, lag_max: D
     let needed = if partition.uses_reserve() { min_isr } else { 1 };
     let is_barred = |id: BrokerId| disks.stays_out((id, partition.id), &isr, needed) || disks.damaged.contains(&(id, partition.id));
     let stance = replicas.slow.stance(partition, &image, &disks);
+    let set_aside = replicas.set_aside.borrow();
+    let is_spared =
+        || image.partition(partition.id).is_some_and(|known| image.can_spare(&disks, (partition.id, known), min_isr, &set_aside));
     let registration = |id: BrokerId| {
-        let may_join = !is_barred(id) && !stance.kept_out.contains(&id);
+        let stays_aside = set_aside.contains(&id) && is_spared();
+        let may_join = !is_barred(id) && !stance.kept_out.contains(&id) && !stays_aside;
         image.broker(id).map(|broker| Registration { epoch: broker.epoch, may_join: may_join && broker.is_active() })
     };
     let limit = LagLimit { now_us: monotonic_us(), max_us: u64::try_from(lag_max.as_micros()).unwrap_or(u64::MAX) };

@@ -9,7 +9,7 @@
 //!  damage, disks: replicas that cannot be read or written
 //!                                                       slow_disk: a leader whose own disk misses the latency objective
 //!  takeover: leaders that cannot be reached             handovers: planned changes of leader
-//!  shard_moves: replicas that go to another shard
+//!  shard_moves: replicas that go to another shard       late: evidence of replicas that are later than their peers
 //! ```
 //! There is one connection for each pair of shards that share partitions, so records never cross the mesh, and a second one while replicas
 //! catch up, so that those in sync never wait behind old records.
@@ -23,6 +23,7 @@ mod fetcher_state;
 pub mod fuzz;
 mod handovers;
 mod isr_keeper;
+mod late;
 mod messages;
 mod pace;
 mod repairs;
@@ -78,7 +79,7 @@ const HELD_POLL: Duration = Duration::from_millis(1);
 /// The replication of one shard.
 pub struct Replication {
     replicas: Rc<dyn Running>,
-    keeping: [Task<()>; 5],
+    keeping: [Task<()>; 6],
     /// They change logs, and are never cancelled.
     changing: [Task<()>; 3],
 }
@@ -94,6 +95,7 @@ impl Replication {
             fetchers: RefCell::default(),
             followed: RefCell::default(),
             disks: RefCell::new(Disks::of(&partitions.image())),
+            set_aside: RefCell::new(partitions.image().set_aside()),
             keeper: IsrKeeper::default(),
             handovers: Handovers::default(),
             slow: SlowFollowers::default(),
@@ -125,6 +127,7 @@ impl Replication {
                 task_queue::spawn(Queue::Background, "replica_damage", damage::run(Rc::clone(&replicas))),
                 task_queue::spawn(Queue::Background, "isr", takeover::run(Rc::clone(&replicas))),
                 task_queue::spawn(Queue::Background, "isr", slow_disk::run(Rc::clone(&replicas))),
+                task_queue::spawn(Queue::Background, "isr", late::run(Rc::clone(&replicas))),
                 // Producers wait for it.
                 task_queue::spawn(Queue::Produce, "isr", handovers::run(Rc::clone(&replicas))),
             ],
@@ -183,6 +186,8 @@ struct Replicas<D: Disk> {
     followed: RefCell<HashMap<TopicPartition, LeaderShard>>,
     /// As of the last publication.
     disks: RefCell<Disks>,
+    /// Likewise: the nodes that stay out of the ISRs that can spare them.
+    set_aside: RefCell<Vec<BrokerId>>,
     keeper: IsrKeeper,
     handovers: Handovers,
     slow: SlowFollowers,
@@ -229,6 +234,11 @@ impl<D: Disk> Replicas<D> {
             }
             metrics.set(Gauge::Leaderless, leaderless);
         }
+    }
+
+    /// True for a follower that may be outside the ISR only because it is slow or sick. It keeps copying without a pace, and is timed.
+    fn is_kept_out(&self, partition: &Partition<D>, follower: BrokerId) -> bool {
+        (self.slow.is_slow(follower) || self.set_aside.borrow().contains(&follower)) && partition.may_evict()
     }
 
     fn set_rates(&self) {
@@ -305,6 +315,11 @@ impl<D: Disk> Replicator<D> for Replicas<D> {
                 self.partitions.all().iter().for_each(|partition| partition.tell_watchers());
                 self.keeper.look_at_all();
             }
+        }
+        let set_aside = self.partitions.image().set_aside();
+        // A setting or another node may also change what an ISR can spare.
+        if self.set_aside.replace(set_aside.clone()) != set_aside || !set_aside.is_empty() && !delta.configs_changed.is_empty() {
+            self.keeper.look_at_all();
         }
         self.partitions.give_up_damaged();
         self.repairs.moves.wake();

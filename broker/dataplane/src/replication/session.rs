@@ -222,8 +222,7 @@ impl<D: Disk> LedPartitions for Replicas<D> {
     fn standing(&self, id: TopicPartition, who: Subscriber) -> Option<Standing> {
         let partition = self.partitions.get(id).ok()?;
         let mut standing = partition.standing(who)?;
-        // An evicted follower is not paced: it has to stay close behind, and its own delay is what is measured.
-        standing.in_sync = standing.in_sync || !standing.throttled && self.slow.is_slow(who.replica) && partition.may_evict();
+        standing.in_sync = standing.in_sync || !standing.throttled && self.is_kept_out(&partition, who.replica);
         // A full disk would refuse records. It still has to learn the log start offset, which makes room.
         let is_full = self.disks.borrow().refuses(who.replica, id) && !partition.uses_reserve();
         let is_spared = is_full && partition.as_leader(|leader| leader.counts(who.replica)) == Some(false);

@@ -18,6 +18,7 @@ use std::time::Duration;
 use coreline_storage::io::SimDisk;
 use hashbrown::HashMap;
 
+use super::watchdog::Pulse;
 use crate::random;
 use crate::time;
 
@@ -47,8 +48,22 @@ pub(super) fn current() -> Option<Rc<World>> {
 pub fn spawn_on<T: 'static>(node: Node, future: impl Future<Output = T> + 'static) -> SimulatedTask<T> {
     let world = current().expect("this thread runs a simulation");
     let outer = world.node.replace(node);
+    let shard = world.shard.take();
     let task = world.spawn(future);
     world.node.set(outer);
+    world.shard.replace(shard);
+    task
+}
+
+/// Starts a task of one shard of a node. Its turns count for that shard, and so do those of the tasks that it starts.
+///
+/// # Panics
+/// If this thread runs no simulation.
+pub fn spawn_on_shard<T: 'static>(node: Node, shard: &Arc<Pulse>, future: impl Future<Output = T> + 'static) -> SimulatedTask<T> {
+    let task = spawn_on(node, future);
+    if let Some(held) = current().expect("this thread runs a simulation").tasks.borrow_mut().get_mut(&task.id) {
+        held.shard = Some(Arc::clone(shard));
+    }
     task
 }
 
@@ -67,14 +82,21 @@ pub fn kill(node: Node) {
 /// Stops running the tasks of a node while time goes on, as SIGSTOP does.
 pub fn pause(node: Node) {
     if let Some(world) = current() {
-        world.paused.borrow_mut().entry(node).or_default();
+        world.paused.borrow_mut().entry(node).or_default().only_shard = None;
+    }
+}
+
+/// The same for one shard, as a blocking call does.
+pub fn pause_shard(node: Node, shard: u16) {
+    if let Some(world) = current() {
+        world.paused.borrow_mut().entry(node).or_insert_with(|| Pause { only_shard: Some(shard), ..Pause::default() });
     }
 }
 
 /// Ends the pause of a node, if it has one.
 pub fn resume(node: Node) {
-    let woken = current().and_then(|world| world.paused.borrow_mut().remove(&node));
-    woken.into_iter().flatten().for_each(|(_, waker)| waker.wake());
+    let pause = current().and_then(|world| world.paused.borrow_mut().remove(&node));
+    pause.into_iter().flat_map(|pause| pause.woken).for_each(|(_, waker)| waker.wake());
 }
 
 /// Lets a node's clocks gain `per_mille` of the time since the start, or lose them. Call it before the node has a task.
@@ -114,13 +136,14 @@ pub(super) struct World {
     polls_without_time: Cell<u64>,
     trace: Cell<u64>,
     node: Cell<Node>,
+    /// The shard of the current task.
+    shard: RefCell<Option<Arc<Pulse>>>,
     next_task: Cell<u64>,
     tasks: RefCell<HashMap<u64, Held>>,
     woken: Arc<Woken>,
     next_wait: Cell<u64>,
     waits: RefCell<BTreeMap<(Duration, u64), Waker>>,
-    /// The paused nodes, and their tasks that were woken meanwhile.
-    paused: RefCell<BTreeMap<Node, BTreeMap<u64, Waker>>>,
+    paused: RefCell<BTreeMap<Node, Pause>>,
     /// The speed of the clocks that drift, per mille.
     rates: RefCell<BTreeMap<Node, u64>>,
     disks: RefCell<BTreeMap<Node, SimDisk>>,
@@ -133,8 +156,16 @@ impl std::fmt::Debug for World {
     }
 }
 
+#[derive(Default)]
+struct Pause {
+    only_shard: Option<u16>,
+    /// The tasks that were woken meanwhile.
+    woken: BTreeMap<u64, Waker>,
+}
+
 struct Held {
     node: Node,
+    shard: Option<Arc<Pulse>>,
     /// Type name of the future, for the message about an endless loop.
     name: &'static str,
     /// `None` while the task is polled.
@@ -175,6 +206,7 @@ impl Simulation {
             polls_without_time: Cell::default(),
             trace: Cell::new(seed),
             node: Cell::default(),
+            shard: RefCell::default(),
             next_task: Cell::default(),
             tasks: RefCell::default(),
             woken: Arc::default(),
@@ -242,7 +274,10 @@ impl World {
             let returned = returned;
             returned.0.output.set(Some(future.await));
         });
-        self.tasks.borrow_mut().insert(id, Held { node: self.node.get(), name: std::any::type_name::<F>(), future: Some(future), waker });
+        let shard = self.shard.borrow().clone();
+        self.tasks
+            .borrow_mut()
+            .insert(id, Held { node: self.node.get(), shard, name: std::any::type_name::<F>(), future: Some(future), waker });
         SimulatedTask { id, world: Rc::downgrade(self), result, cancels: true }
     }
 
@@ -251,10 +286,14 @@ impl World {
         let (mut future, waker, node, name) = {
             let mut tasks = self.tasks.borrow_mut();
             let held = tasks.get_mut(&id)?;
-            if let Some(woken) = self.paused.borrow_mut().get_mut(&held.node) {
-                woken.insert(id, held.waker.clone());
+            if let Some(pause) = self.paused.borrow_mut().get_mut(&held.node)
+                && pause.only_shard.is_none_or(|only| held.shard.as_ref().is_some_and(|pulse| pulse.shard() == only))
+            {
+                pause.woken.insert(id, held.waker.clone());
                 return None;
             }
+            held.shard.as_ref().inspect(|pulse| pulse.turn());
+            self.shard.replace(held.shard.clone());
             (held.future.take()?, held.waker.clone(), held.node, held.name)
         };
         let polls = self.polls_without_time.get() + 1;
@@ -280,6 +319,7 @@ impl World {
             }
         }
         self.enter(0);
+        self.shard.take();
         Some(node)
     }
 

@@ -8,7 +8,7 @@
 //! A shard that stays parked for a whole round although a task of it has been woken has missed a wake-up. That should never happen: this
 //! thread ends its sleep, and counts and logs it as a rescue.
 //!
-//! Its rounds also serve `standstill.rs`: if one is overdue, the whole process stood still.
+//! Its rounds also serve `standstill.rs`: if one is overdue, the whole process stood still. And they run the guard of the node.
 
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -30,7 +30,7 @@ pub(super) const ROUND: Duration = Duration::from_millis(POKE_AFTER.as_millis() 
 /// The watchdog goes to sleep after this many rounds in which no shard had work.
 const EMPTY_ROUNDS_BEFORE_SLEEP: u32 = 2;
 /// Longest sleep; a shard that gets work wakes the watchdog earlier.
-const SLEEP: Duration = Duration::from_secs(1);
+const SLEEP: Duration = Duration::from_millis(500);
 /// Longest time counted for one round, so that a shard does not look dead after the process was stopped and continued.
 const ROUND_MAX: Duration = Duration::from_millis(100);
 
@@ -320,6 +320,17 @@ impl Watch {
     }
 }
 
+/// What the guard wants of the watchdog after a look.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Alertness {
+    /// Nothing: it may sleep.
+    Calm,
+    /// Short rounds.
+    Watchful,
+    /// The process stops, so every shard has work until it has ended.
+    Stopping,
+}
+
 /// The running watchdog thread; dropping it ends the thread.
 #[derive(Debug)]
 pub struct Watchdog {
@@ -330,9 +341,20 @@ pub struct Watchdog {
 impl Watchdog {
     /// Starts the thread. It calls `dead` for a shard that did not run for `watchdog`; this ends the process.
     pub fn start(pulses: Vec<Arc<Pulse>>, watchdog: Duration, dead: impl Fn(ShardId) + Send + 'static) -> std::io::Result<Watchdog> {
+        Watchdog::with_guard(pulses, watchdog, dead, |_| Alertness::Calm)
+    }
+
+    /// The same, and calls `guard` after each sleep, with the longest time that this was to last.
+    pub fn with_guard(
+        pulses: Vec<Arc<Pulse>>,
+        watchdog: Duration,
+        dead: impl Fn(ShardId) + Send + 'static,
+        mut guard: impl FnMut(Duration) -> Alertness + Send + 'static,
+    ) -> std::io::Result<Watchdog> {
         let stop = Arc::new(AtomicBool::new(false));
         let stopped = Arc::clone(&stop);
-        let thread = std::thread::Builder::new().name("watchdog".into()).spawn(move || watch_all(&pulses, watchdog, &stopped, &dead))?;
+        let watch = move || watch_all(&pulses, watchdog, &stopped, &dead, &mut guard);
+        let thread = std::thread::Builder::new().name("watchdog".into()).spawn(watch)?;
         Ok(Watchdog { stop, thread: Some(thread) })
     }
 }
@@ -348,7 +370,13 @@ impl Drop for Watchdog {
     }
 }
 
-fn watch_all(pulses: &[Arc<Pulse>], watchdog: Duration, stop: &AtomicBool, dead: &dyn Fn(ShardId)) {
+fn watch_all(
+    pulses: &[Arc<Pulse>],
+    watchdog: Duration,
+    stop: &AtomicBool,
+    dead: &dyn Fn(ShardId),
+    guard: &mut dyn FnMut(Duration) -> Alertness,
+) {
     let mut watches: Vec<Watch> = pulses.iter().map(|_| Watch::new(watchdog)).collect();
     let sleeper = pulses.first().map(|pulse| Arc::clone(&pulse.sleeper)).unwrap_or_default();
     let _ = sleeper.thread.set(std::thread::current());
@@ -370,7 +398,7 @@ fn watch_all(pulses: &[Arc<Pulse>], watchdog: Duration, stop: &AtomicBool, dead:
             // Where requests are short, none may be left by now. Stay awake for some rounds, so that not each of them wakes this thread.
             let was_woken = !sleeper.asleep.swap(false, Ordering::SeqCst);
             last = Instant::now();
-            if was_woken || pulses.iter().any(|pulse| pulse.work_outstanding() > 0) {
+            if guard(SLEEP) != Alertness::Calm || was_woken || pulses.iter().any(|pulse| pulse.work_outstanding() > 0) {
                 empty_rounds = 0;
             }
             continue;
@@ -378,12 +406,13 @@ fn watch_all(pulses: &[Arc<Pulse>], watchdog: Duration, stop: &AtomicBool, dead:
         let now = Instant::now();
         let elapsed = (now - last).min(ROUND_MAX);
         last = now;
-        let mut busy = false;
+        let alertness = guard(ROUND);
+        let mut busy = alertness != Alertness::Calm;
         for (i, (pulse, watch)) in pulses.iter().zip(&mut watches).enumerate() {
             if pulse.ended.load(Ordering::Relaxed) {
                 continue;
             }
-            let work = pulse.work_outstanding();
+            let work = pulse.work_outstanding() + u64::from(alertness == Alertness::Stopping);
             busy |= work > 0;
             if watch.has_missed_wake_up(pulse.asleep_on_tasks()) {
                 pulse.rescue(ShardId(i as u16));

@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coreline_status::health::{self, Condition, Facts, Health, Node, Placed, Report, UnequalDefault};
+use coreline_status::health::links::Link;
+use coreline_status::health::{self, Condition, Facts, Health, Node, Placed, Probation, Report, UnequalDefault};
 use coreline_storage::io::in_flight::{self, Work};
 use coreline_storage::io::{Disk, shortage};
 use coreline_storage::log::producer_state::PRODUCERS_MAX;
@@ -19,6 +20,7 @@ use crate::config::keeping::{self, Difference};
 use crate::config::promise::Promise;
 use crate::config::{Config, HostPort, effective};
 use crate::metadata::disks::Disks;
+use crate::metadata::probation::Effect;
 use crate::metadata::{Endpoint, MetadataImage};
 use crate::planted::planted;
 use crate::runtime::yield_budget::{Pace, STEPS_PER_TURN};
@@ -35,6 +37,8 @@ const HUNG_AFTER_MIN: Duration = Duration::from_secs(3);
 const PATIENCE_MAX: u32 = 12;
 /// Most damaged replicas that a shard names.
 const DAMAGED_MAX: usize = 1_000;
+/// Most bad links that a node names.
+const BAD_LINKS_MAX: usize = 16;
 /// Most troubles of tiered storage that a shard names.
 const TIER_TROUBLES_MAX: usize = 3;
 
@@ -45,9 +49,15 @@ pub fn hung_disk(config: &Config) -> Option<String> {
     silent_work(limit).map(describe_silence).or_else(|| silent_for(2 * limit, [Work::Read, Work::Lookup]))
 }
 
-/// The same, unless other disks of the node go on.
+/// The same, unless other disks of the node go on; or a sentence about a stuck shard.
 pub fn hung_node(shard: &Shard) -> Option<String> {
-    hung_disk(&shard.config).filter(|_| !shard.disks.can_do_without_one())
+    let stuck = shard.lifecycle.vitals.stuck().map(|(id, time)| format!("shard {id} has had no turn for {} s", time.as_secs()));
+    hung_disk(&shard.config).filter(|_| !shard.disks.can_do_without_one()).or(stuck)
+}
+
+/// For how long a disk has answered none of its writes, or of other work with its longer patience. Zero below `limit`.
+pub fn disk_silence(limit: Duration) -> Duration {
+    silent_work(limit).map_or(Duration::ZERO, |(_, silence)| silence)
 }
 
 /// [`hung_disk`] for a node whose metadata stand still. They may wait for a small file or a directory, so these get the time of a write.
@@ -144,6 +154,7 @@ pub async fn condition(shard: &Shard) -> Condition {
         has_slow_disk: shard.image().is_slow(shard.node_id()),
         slow_followers: shard.quotas.objective.slow_followers(),
         is_short: if simulation::is_running() { simulation::disk().is_some_and(|disk| disk.is_short()) } else { shortage::is_waiting() },
+        bad_links: shard.quorum.iter().flat_map(|quorum| quorum.links()).filter(Link::is_bad).take(BAD_LINKS_MAX).collect(),
         runs: Some(shard.lifecycle.attendance.runs()),
         ..*own
     };
@@ -215,6 +226,10 @@ fn add_nodes(facts: &mut Facts, image: &MetadataImage, listener: &str) {
             cordoned: image.is_cordoned(id),
             damaged: disks.damaged_on(id).filter_map(|tp| label(image, tp)).collect(),
         });
+        if let Some(verdict) = image.probation(id) {
+            facts.probations.insert(id.get(), Probation { reason: verdict.reason, is_enforced: verdict.effect == Effect::Enforced });
+        }
+        facts.drained_now.extend(image.is_drained_now(id).then_some(id.get()));
         // A further listener on loopback is for tools on the node's own host.
         for own in broker.endpoints.iter().map(address).filter(|own| !broker.fenced && (own.is_public() || broker.endpoints.len() == 1)) {
             facts.advertised.entry(own.to_string().to_ascii_lowercase()).or_default().insert(id.get());

@@ -92,6 +92,8 @@ pub struct Lifecycle {
     pub commit_pause: super::commit_pause::CommitPause,
     /// The imports and shrinks whose command is connected to any shard.
     pub attendance: super::attendance::Attendance,
+    /// The signs of the node's health.
+    pub vitals: super::vitals::Vitals,
 }
 
 impl Lifecycle {
@@ -105,6 +107,7 @@ impl Lifecycle {
             reported: AtomicWaker::new(),
             commit_pause: Default::default(),
             attendance: Default::default(),
+            vitals: Default::default(),
         }
     }
 
@@ -118,9 +121,9 @@ impl Lifecycle {
         self.clients_shut_out.store(shut_out, Ordering::Relaxed);
     }
 
-    /// True during such a time.
+    /// True during such a time, and while the node has withdrawn.
     pub fn are_clients_shut_out(&self) -> bool {
-        self.clients_shut_out.load(Ordering::Relaxed)
+        self.clients_shut_out.load(Ordering::Relaxed) || self.vitals.is_withdrawn()
     }
 
     /// Moves forward to a phase; ignored if the process is already past it. Called by the main thread.

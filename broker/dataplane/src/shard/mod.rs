@@ -16,6 +16,7 @@ pub mod defaults;
 pub mod deposed;
 pub mod disks;
 pub mod group;
+pub mod guard;
 pub mod health;
 pub mod host_check;
 pub mod latency;
@@ -33,6 +34,7 @@ pub mod share;
 pub mod topic_log;
 pub mod topics;
 pub mod transaction;
+pub mod vitals;
 
 use std::any::Any;
 use std::cell::{Cell, OnceCell, RefCell};

@@ -1,7 +1,10 @@
 //! What a shard may ask about the metadata quorum and the other nodes of a cluster. `cluster/` answers on the metadata shard.
 
+use std::time::Duration;
+
 use coreline_status::balance::Status;
 use coreline_status::health::Facts;
+use coreline_status::health::links::Link;
 use coreline_wire::TopicPartition;
 use coreline_wire::ids::{BrokerId, LeaderEpoch};
 use futures_util::future::LocalBoxFuture;
@@ -30,6 +33,14 @@ pub trait QuorumSource {
     fn is_newest_epoch(&self, partition: TopicPartition, epoch: LeaderEpoch, nodes: Vec<BrokerId>) -> LocalBoxFuture<'_, bool>;
     /// Updates the metrics of the quorum before they are read.
     fn observe(&self, metrics: &ShardMetrics);
+    /// This node's links to the others.
+    fn links(&self) -> Vec<Link> {
+        Vec::new()
+    }
+    /// On the quorum's leader: for how long it has had entries to commit, and has committed none.
+    fn uncommitted_for(&self) -> Duration {
+        Duration::ZERO
+    }
 }
 
 /// The state of the quorum.

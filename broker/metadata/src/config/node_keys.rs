@@ -4,16 +4,28 @@ use super::key::{Key, Kind, Spec};
 use crate::disks::{DAMAGED_KEY, FULL_KEY, SLOW_KEY};
 use crate::node::{DECOMMISSION_KEY, DRAINED_KEY, VOTERS_KEY};
 use crate::placement::LAYOUT_KEY;
+use crate::probation::{DRAINED_NOW_KEY, PROBATION_KEY};
 
 /// The declarations. The controller reads the values through `metadata/src/node.rs`.
 pub static NODE_KEYS: &[Key] = &[
     switch(DRAINED_KEY, "The node leads only partitions that have no other replica in sync. Set by `coreline cluster drain`."),
+    switch(
+        DRAINED_NOW_KEY,
+        "A drained node loses its leads at once, and leaves the ISRs that can spare it. Set by `coreline cluster drain --now`.",
+    ),
     switch(
         DECOMMISSION_KEY,
         "The node's replicas move to other nodes, and then it is taken out of the cluster. Set by `coreline cluster decommission`.",
     ),
     switch(FULL_KEY, "The node refuses records for lack of room, so other replicas lead and are in sync. Only the cluster sets it."),
     switch(SLOW_KEY, "The node's disk makes producers miss `latency.objective.ms`, so other replicas lead. Only the cluster sets it."),
+    Key {
+        name: PROBATION_KEY,
+        kind: Kind::String,
+        optional: false,
+        doc: "The last verdict on a node that was sick: its effect, the broker epoch, its number and its reason. Only the cluster sets it.",
+        spec: Spec::new("").dynamic().only_when_set().of_one_broker(),
+    },
     Key {
         name: DAMAGED_KEY,
         kind: Kind::String,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use coreline_text::figures::{count, list, show_bytes};
 
-use super::{Apart, Condition, Facts, Finding, Health, Node, Placed, Report, UnwellRow, closed, defaults, finding, limits};
+use super::{Apart, Condition, Facts, Finding, Health, Node, Placed, Report, UnwellRow, closed, defaults, finding, limits, links, sick};
 use crate::state;
 
 /// Stands for a topic that the client may not describe.
@@ -36,6 +36,7 @@ pub fn judge(facts: &Facts) -> Health {
     let (reached, near) = limits::judge(facts);
     let problems = [
         of_partitions(facts),
+        links::problems(facts),
         of_nodes(facts),
         of_stalls(facts),
         of_repairs(facts),
@@ -48,6 +49,7 @@ pub fn judge(facts: &Facts) -> Health {
     let problems: Vec<Finding> = of_quorum(facts, controller).into_iter().chain(problems.into_iter().flatten()).collect();
     let silent = state.nodes.iter().filter_map(|node| unseen(facts, node));
     let unknown: Vec<Finding> = facts.unseen.iter().cloned().chain(silent).chain(closed.unknown).collect();
+    let notes = [links::notes(facts), notes(facts), near, closed.notes, defaults::notes(facts)];
     Health {
         healthy: unwell.is_empty() && problems.is_empty() && unknown.is_empty(),
         brokers: state.nodes.iter().filter(|node| !node.fenced).count(),
@@ -57,7 +59,7 @@ pub fn judge(facts: &Facts) -> Health {
         problems,
         unknown,
         refused: false,
-        notes: notes(facts).into_iter().chain(near).chain(closed.notes).chain(defaults::notes(facts)).chain(of_open(facts)).collect(),
+        notes: notes.into_iter().flatten().chain(of_open(facts)).collect(),
         moving: state.partitions.iter().filter(|p| p.moving_to.is_some()).count(),
     }
 }
@@ -70,7 +72,7 @@ fn some_of(facts: &Facts, partitions: &[&Placed]) -> String {
     state::some_labelled(partitions, |p| format!("{}:{}", shown(facts, p), p.name.1))
 }
 
-fn condition(facts: &Facts, id: i32) -> Option<&Condition> {
+pub(super) fn condition(facts: &Facts, id: i32) -> Option<&Condition> {
     if let Some(Report::Given(condition)) = facts.reports.get(&id) { Some(condition) } else { None }
 }
 
@@ -213,6 +215,11 @@ fn of_nodes(facts: &Facts) -> Vec<Finding> {
         let directories = own.map_or(&[][..], |own| &own.directories);
         found.extend(directories.iter().map(|dir| finding(format!("node {id}: {}", dir.what), &dir.next)));
         found.extend(own.and_then(|own| of_tiering(id, own)));
+        let has_own_words = node.fenced && node.leaving || own.is_some_and(|own| own.failure.is_some() || own.full);
+        if let Some(sick) = sick::of_node(facts, node).filter(|_| !has_own_words) {
+            found.push(sick);
+            continue;
+        }
         found.push(match own {
             // Kafka keeps the registrations of brokers that were removed long ago.
             _ if node.fenced && !facts.state.is_coreline && behind.is_empty() => continue,
@@ -263,7 +270,7 @@ fn of_nodes(facts: &Facts) -> Vec<Finding> {
                 finding(
                     format!("node {id} is live, but out of sync for {}", some_of(facts, &behind)),
                     format!(
-                        "wait while it catches up; if the number does not fall, check its log and its disk{}",
+                        "wait while it catches up; if the number does not fall, check its log, its network and its disk{}",
                         free.unwrap_or_default()
                     ),
                 )

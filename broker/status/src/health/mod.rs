@@ -7,6 +7,8 @@ mod closed;
 mod defaults;
 mod judge;
 pub mod limits;
+pub mod links;
+mod sick;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,6 +18,7 @@ use serde::{Deserialize, Serialize};
 pub use crate::state::{Node, Placed, State};
 pub use closed::{ANY_RUN, Closed, RESTORE_SOURCE, TIER_RESTORE_SOURCE};
 pub use judge::judge;
+pub use sick::Probation;
 
 /// Coreline's tagged field in DescribeCluster, far above Kafka's. A request has [`ASK_NODE`] or [`ASK_HEALTH`], a response an [`Answer`].
 pub const TAG: i32 = 17_228;
@@ -85,6 +88,10 @@ pub struct Facts {
     pub repairs_without_room: usize,
     /// The number of partitions that are in fewer racks than they could be, with the first of them.
     pub crowded: Option<(usize, (String, i32))>,
+    /// The nodes that the controller finds sick.
+    pub probations: BTreeMap<i32, Probation>,
+    /// The nodes that an operator has drained with `--now`.
+    pub drained_now: BTreeSet<i32>,
 }
 
 /// A setting in which the nodes differ.
@@ -163,6 +170,9 @@ pub struct Condition {
     pub is_short: bool,
     /// The end offsets of some of its replicas without a leader, by `TOPIC:PARTITION`.
     pub leaderless_ends: BTreeMap<String, i64>,
+    /// Its links to other nodes on which something is wrong.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub bad_links: Vec<links::Link>,
 }
 
 /// Background work that has failed.

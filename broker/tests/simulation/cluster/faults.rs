@@ -17,7 +17,7 @@ use super::moments::Moment;
 use super::nodes::{Loss, Nodes, SLOW_POLLS, State, address, number};
 use super::probe::Probe;
 use super::shape::{Shape, pick};
-use super::{DURABLE, WEAK, health, keys, ledger, liveness, operator, replicas, wait_until_whole};
+use super::{DURABLE, WEAK, health, keys, ledger, liveness, operator, replicas, sick_nodes, wait_until_whole};
 
 macro_rules! kinds {
     ($($(#[doc = $doc:literal])* $kind:ident = $name:literal,)+) => {
@@ -68,6 +68,11 @@ kinds! {
     /// A disk goes back to an earlier moment of the same run, mostly while all nodes are down.
     Snapshot = "snapshots of the current run",
     Decommission = "decommissions",
+    StuckShard = "stuck shards",
+    /// From a node, to it, or both.
+    LargePacketsVanish = "links that drop large packets",
+    /// A disk hangs, or a node is cut off, again and again.
+    Relapses = "faults that come and go",
 }
 
 /// A copy of a node's disk.
@@ -342,6 +347,18 @@ impl Faults {
             }
             Kind::Stop if nodes.state(node) == State::Ready => nodes.stop(node),
             Kind::Pause => nodes.pause(node),
+            Kind::StuckShard if nodes.state(node) == State::Ready => {
+                nodes.stick_shard(node, self.rng.next_u64());
+                self.useless = Some(node);
+            }
+            Kind::LargePacketsVanish => {
+                sick_nodes::drop_large_packets(&nodes, node, pick(&mut self.rng, &[(true, true), (true, false), (false, true)]));
+                self.useless = Some(node);
+            }
+            Kind::Relapses => {
+                let (is_of_disk, lasts) = (self.rng.percent(50), Duration::from_millis(500) + self.up_to(Duration::from_secs(3)));
+                sick_nodes::come_and_go(&nodes, node, is_of_disk, [lasts; 2], 2).await;
+            }
             Kind::CutOff => {
                 let directions = pick(&mut self.rng, &[(true, true), (true, false), (false, true)]);
                 self.cut_off(node, directions, lasts);
@@ -522,6 +539,7 @@ impl Faults {
         let [leader, successor, third, ..] = in_sync[..] else { return self.kill(otherwise, loss) };
         self.cut(leader, successor, Some(self.shape.calm));
         self.moment(Moment::Appended).await;
+        self.nodes.note_fault(third);
         self.nodes.disk(third).set_delay(pick(&mut self.rng, &[3, 10_000, 80_000]));
         clock::sleep(2 * self.shape.latency).await;
         let part = pick(&mut self.rng, &[100, 6]);

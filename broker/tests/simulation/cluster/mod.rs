@@ -34,6 +34,7 @@ mod shard_moves;
 mod share_groups;
 mod share_load;
 mod share_starts;
+mod sick_nodes;
 mod slow_followers;
 mod streams;
 mod tier;
@@ -87,6 +88,7 @@ pub(crate) fn coverage() -> Vec<(&'static str, u64)> {
         ("shared memory lost in class memory", 400),
         ("snapshots restored in place", 200),
         ("faults during a repair", 100),
+        (sick_nodes::PROBATIONS, 10),
         (shard_moves::RANDOM_MOVES, 20),
         ("balanced shards", 1_000),
         ("snapshots that lack committed records", 200),
@@ -241,6 +243,7 @@ async fn live(nodes: Nodes, shape: Shape, weak: Arc<Load>, mut rng: Rng) {
     }
 
     let checking = spawn_on(0, health::keep_checking(probe.clone(), shape.calm, rng.next_u64()));
+    let _judging = spawn_on(0, sick_nodes::no_sound_node_is_accused(nodes.clone()));
     faults.back_up().await;
     for _ in 0..shape.rounds {
         faults.round().await;

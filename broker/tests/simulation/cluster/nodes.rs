@@ -65,6 +65,8 @@ struct Machine {
     ails: Cell<bool>,
     /// It is paused, or its disk is slow, full, failing or hung.
     is_impaired: Cell<bool>,
+    /// When it or one of its links was last known to have a fault.
+    faulty_at: Cell<Duration>,
     /// Its disk is a snapshot of its last run, so it may be eligible without having all records.
     is_rewound: Cell<bool>,
     /// Its decommission was asked for, so the process may end or be refused.
@@ -91,6 +93,7 @@ impl Machine {
             lives,
             ails,
             is_impaired,
+            faulty_at: Cell::default(),
             is_rewound,
             may_be_removed,
             member,
@@ -365,6 +368,26 @@ impl Nodes {
     pub(super) fn pause(&self, node: usize) {
         self.0.machines[node].is_impaired.set(true);
         simulation::pause(number(node));
+    }
+
+    /// Stops one shard of a node that runs, and lets its other threads go on.
+    pub(super) fn stick_shard(&self, node: usize, any: u64) {
+        let shards = self.broker(node).expect("it runs").shards().len() as u64;
+        self.0.machines[node].is_impaired.set(true);
+        simulation::pause_shard(number(node), (any % shards) as u16);
+    }
+
+    pub(super) fn note_fault(&self, node: usize) {
+        self.0.machines[node].faulty_at.set(self.now());
+    }
+
+    /// For how long a node and its links have had no fault. Call it often, because it sees only the faults of this moment.
+    pub(super) fn sound_for(&self, node: usize) -> Duration {
+        let machine = &self.0.machines[node];
+        if machine.is_impaired.get() || machine.state.get() == State::Down || self.network().has_fault_at(&address(node)) {
+            self.note_fault(node);
+        }
+        self.now() - machine.faulty_at.get()
     }
 
     /// A node's disk, for a fault that its process has to survive.

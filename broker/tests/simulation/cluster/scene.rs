@@ -170,7 +170,7 @@ impl Scene {
         self.alter(self.outsider, (4, ""), name, value).await;
     }
 
-    async fn alter(&self, through: usize, (kind, resource): (i8, &str), name: &str, value: &str) {
+    pub(super) async fn alter(&self, through: usize, (kind, resource): (i8, &str), name: &str, value: &str) {
         let config = AlterableConfig::default().with_name(text(name)).with_value(Some(text(value)));
         let resource =
             AlterConfigsResource::default().with_resource_type(kind).with_resource_name(text(resource)).with_configs(vec![config]);

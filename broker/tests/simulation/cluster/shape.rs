@@ -155,6 +155,8 @@ fn settings(rng: &mut Rng, is_long: bool, keyed: Option<Cleanup>, kinds: &[Kind]
         format!("journal.max.bytes={}", pick(rng, &[196_608, 262_144])),
         // With a short lag time the leader shrinks the ISR before the controller fences a node.
         format!("replica.lag.time.max.ms={}", pick(rng, if is_long { &[1_500, 10_000] } else { &[300, 600, 2_000] }).max(lag_min)),
+        // The longest probation is twenty times as long, and has to end before the cluster must be at rest.
+        format!("replica.slow.return.ms={}", if is_long { 1_000 } else { 200 }),
     ];
     if !is_long {
         settings.push(format!("broker.session.timeout.ms={}", pick(rng, &[700, 1_200])));

@@ -34,6 +34,7 @@ pub(super) fn with_objective(mut shape: Shape, rng: &mut Rng) -> Shape {
         shape.settings.push("replica.lag.time.max.ms=3000".to_owned());
     }
     shape.settings.push(format!("{OBJECTIVE_KEY}={}", 4 * shape.latency.as_millis() + 10));
+    shape.settings.retain(|setting| !setting.starts_with("replica.slow.return.ms"));
     shape.settings.push(format!("replica.slow.return.ms={}", pick(rng, &[100, 400])));
     Shape { has_objective: true, ..shape }
 }

@@ -19,6 +19,8 @@ use crate::health::{ASK_NODE, Answer, TAG};
 
 /// The setting of a node that keeps leaders off it.
 pub const DRAINED: &str = "broker.drained";
+/// The setting of a drained node that takes its leads and its places in ISRs without its help.
+pub const DRAINED_NOW: &str = "broker.drained.now";
 /// The setting of a node that decommissions it.
 pub const LEAVING: &str = "broker.leaving";
 /// The setting of a node whose disk is full.

@@ -35,6 +35,9 @@ subject! {
     broker_session_timeout_ms: i32 = "broker.session.timeout.ms" => Spec::new("3000").at_least(1).unit(Unit::Ms);
     /// Time between two heartbeats of a node to the controller. Diverges: Kafka's default is 2000.
     broker_heartbeat_interval_ms: i32 = "broker.heartbeat.interval.ms" => Spec::new("500").at_least(1).unit(Unit::Ms);
+    /// A sick node gives up its leads, and leaves the ISRs that can spare it. With `false`, health only names it. The controller's value
+    /// counts, so set it for all brokers. Coreline's own.
+    broker_probation_enable: bool = "broker.probation.enable" => Spec::new("true").dynamic();
     /// What the cluster moves by itself. `off`: nothing. `advise`: it measures load and proposes moves. `leaders`: it moves leaders.
     /// `all`: it also moves replicas, and replaces lost ones. An upgraded cluster gets `advise`. One value for all nodes. Coreline's own.
     balance_mode: String = "balance.mode" => Spec::new("all").one_of(MODES).dynamic();

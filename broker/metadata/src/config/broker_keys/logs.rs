@@ -117,7 +117,8 @@ subject! {
     /// missed, and a slow follower leaves the ISR early. One value for all nodes. Coreline's own.
     latency_objective_ms: Option<i64> = "latency.objective.ms" => Spec::unset().range(1, 60_000).unit(Unit::Ms).dynamic();
     /// A follower that has left the ISR for `latency.objective.ms` returns when it has kept the objective for this long. The time doubles
-    /// with each relapse, up to 20 times this value. One value for all nodes. Coreline's own.
+    /// with each relapse, up to 20 times this value. It also sets how long a sick node stays on probation. One value for all nodes.
+    /// Coreline's own.
     replica_slow_return_ms: i64 = "replica.slow.return.ms" => Spec::new("30000").range(100, 3_600_000).unit(Unit::Ms).dynamic();
     /// With `org.apache.kafka.common.replica.RackAwareReplicaSelector`, a consumer whose `client.rack` is the `broker.rack` of a
     /// follower in sync reads from that follower.
