@@ -61,8 +61,8 @@ impl Limits {
     /// Who allows a node a longer silence allows it more lateness too. A latency objective lowers the floor.
     pub(super) fn new(session: Duration, objective: Option<Duration>) -> Limits {
         let session = session.max(Duration::from_secs(3));
-        let by_objective = objective.map_or(Duration::MAX, |objective| (10 * objective).max(session / 12));
-        Limits { floor: by_objective.min(session / 6), standstill: session / 2, session }
+        let by_objective = objective.map_or(Duration::MAX, |objective| (10 * objective).max(session / 15));
+        Limits { floor: by_objective.min(session / 8), standstill: session / 2, session }
     }
 }
 

@@ -8,6 +8,7 @@ use coreline_storage::io::Disk;
 use super::reach::make_way;
 use super::verdict::Terms;
 use super::{Member, Node, TICK, voters};
+use crate::config::Settings;
 use crate::controller::{ControllerRequest, Ruling};
 use crate::metadata::MetadataImage;
 use crate::metadata::probation::Effect;
@@ -22,12 +23,11 @@ impl<D: Disk> Node<D> {
     /// Call on the leader after new evidence. One ruling is under way at a time, so that each sees the one before.
     pub(super) fn judge(self: &Rc<Self>, image: &MetadataImage) {
         let Some(shard) = self.shard().filter(|_| Rc::strong_count(&self.ruling) == 1) else { return };
-        let settings = shard.config.effective(image);
-        let terms = Terms {
-            return_after: Duration::from_millis(settings.replica_slow_return_ms.unsigned_abs()),
-            is_enforced: settings.broker_probation_enable,
-            fresh_for: self.heartbeat_interval() + Duration::from_secs(1),
-        };
+        // Most heartbeats find the same metadata, and resolving the settings takes longer than the review.
+        let as_of = (image.position.index, shard.metadata_generation.get());
+        let known = self.terms.get().filter(|(then, _)| *then == as_of);
+        let terms = known.map_or_else(|| self.terms_of(&shard.config.effective(image)), |(_, terms)| terms);
+        self.terms.set(Some((as_of, terms)));
         let ruling = self.sessions.borrow_mut().court.review(image, terms, time::now());
         let own = shard.node_id();
         let sets_aside =
@@ -49,6 +49,14 @@ impl<D: Disk> Node<D> {
                 give_way(&member).await;
             }
         });
+    }
+
+    fn terms_of(&self, settings: &Settings) -> Terms {
+        Terms {
+            return_after: Duration::from_millis(settings.replica_slow_return_ms.unsigned_abs()),
+            is_enforced: settings.broker_probation_enable,
+            fresh_for: self.heartbeat_interval() + Duration::from_secs(1),
+        }
     }
 }
 

@@ -1,7 +1,7 @@
 //! `LinkRecord`: what the probes of one link have shown. Pure. `probing.rs` sends them.
 
 use std::collections::VecDeque;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use coreline_status::health::links::{Link, Reach};
 
@@ -9,6 +9,9 @@ use coreline_status::health::links::{Link, Reach};
 const PROBES_KEPT: usize = 40;
 /// The last of them, whose quickest gives the round trip and the clock's offset.
 const PROBES_TIMED: usize = 8;
+
+/// A link that has held up a probe explains late records for this long.
+const DOUBTED_FOR: Duration = Duration::from_secs(3);
 
 /// How one attempt has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,6 +38,7 @@ pub(super) struct LinkRecord {
     epoch: i64,
     reach: Reach,
     was_lost: bool,
+    doubted_at: Option<Instant>,
     answers: VecDeque<Answer>,
     sent_again_total: u64,
 }
@@ -58,6 +62,17 @@ impl LinkRecord {
             Outcome::Lost => {}
             Outcome::Failed(reach) => self.reach = reach,
         }
+    }
+
+    /// Notes that the other host has not acknowledged a probe in its usual time.
+    pub(super) fn doubt(&mut self, now: Instant) {
+        self.doubted_at = Some(now);
+    }
+
+    /// True if records may be late because of the link itself.
+    pub(super) fn is_doubted(&self, now: Instant) -> bool {
+        let is_bad = matches!(self.reach, Reach::Silent | Reach::DropsLarge) || self.describe(0, self.epoch).is_lossy();
+        is_bad || self.doubted_at.is_some_and(|at| now - at < DOUBTED_FOR)
     }
 
     /// True if a new connection that succeeds now shows that the old ones may have died: a firewall forgot them, or they wait out a cut.

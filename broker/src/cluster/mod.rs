@@ -122,6 +122,8 @@ pub struct Node<D: Disk> {
     set_aside_by: Cell<Option<u64>>,
     /// On the leader while entries wait: the number of committed ones, and since when.
     uncommitted: Cell<Option<(u64, Instant)>>,
+    /// The settings for verdicts, with the entry and the shard's generation that they are of.
+    terms: Cell<Option<((u64, u64), verdict::Terms)>>,
     /// A verdict that is being carried out holds a clone.
     ruling: Rc<()>,
     /// Only on the leader.
@@ -174,6 +176,7 @@ impl<D: Disk> Node<D> {
             has_hung_disk: Cell::new(false),
             set_aside_by: Cell::new(None),
             uncommitted: Cell::new(None),
+            terms: Cell::new(None),
             ruling: Rc::default(),
             sessions: RefCell::default(),
             balancing: balancing::Shown::default(),

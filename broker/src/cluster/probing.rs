@@ -64,7 +64,7 @@ impl<D: Disk> Node<D> {
             };
             let outcome = match outcome {
                 Ok(open) => {
-                    let outcome = probe(&open).await;
+                    let outcome = probe(&open, || self.links.borrow_mut().entry(id).or_default().doubt(time::now())).await;
                     line = matches!(outcome, Outcome::Answered(_)).then_some(open);
                     outcome
                 }
@@ -109,13 +109,21 @@ fn is_silence(error: &std::io::Error) -> bool {
     matches!(error.kind(), TimedOut | HostUnreachable | NetworkUnreachable)
 }
 
-async fn probe(Line { link, patience }: &Line) -> Outcome {
+/// Calls `doubt` if half of its time passes without a sign of the other host.
+async fn probe(Line { link, patience }: &Line, doubt: impl Fn()) -> Outcome {
     let (sent_at, sent_ms, before) = (time::now(), time::now_ms(), link.counts().unwrap_or_default());
     let asking = async {
         link.send(CONTROL, 0, &Call::Probe, &[Bytes::from_static(&PADDING)]).await?;
         link.receive().await?.decode()
     };
-    let reply = clock::within(*patience, asking).await;
+    let mut asking = std::pin::pin!(asking);
+    let mut reply = clock::within(*patience / 2, &mut asking).await;
+    if reply.is_none() {
+        if link.counts().unwrap_or_default().acknowledged == before.acknowledged {
+            doubt();
+        }
+        reply = clock::within(*patience / 2, asking).await;
+    }
     let (round_trip, after) = (time::now() - sent_at, link.counts().unwrap_or_default());
     match reply {
         Some(Ok(Reply::Probed { now_ms })) => Outcome::Answered(Answer {

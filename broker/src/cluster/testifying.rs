@@ -19,6 +19,8 @@ impl<D: Disk> Node<D> {
         let is_cut_off = !self.hears_leader() && !links.is_empty() && links.iter().all(|link| link.reach == Reach::Silent);
         vitals.set_company(image.live_brokers().any(|broker| broker.id != own), is_cut_off);
         let mut late = vitals.take_late();
+        // Behind a bad link this node cannot tell which end is sick. A node whose links are all bad has other symptoms.
+        late.retain(|node, _| !self.links.borrow().get(node).is_some_and(|link| link.is_doubted(now)));
         // Distance is no sickness. Records and their acknowledgement take one round trip, and a full window makes it two.
         for Link { peer, round_trip_us, .. } in &links {
             let explained = 2 * Duration::from_micros(round_trip_us.unwrap_or(0));

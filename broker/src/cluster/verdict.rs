@@ -27,8 +27,6 @@ const FIRST_PART: u32 = 10;
 const FACTOR_MAX: u32 = 20;
 /// Time for the planned handover of a node's leads. Those that it still has then move without its help.
 const HANDOVER_WITHIN: Duration = Duration::from_secs(2);
-/// Either end may be to blame for one bad link. Within this time the reports show whether an end has more of them.
-const SECOND_LINK_WITHIN: Duration = Duration::from_secs(1);
 
 /// The settings.
 #[derive(Clone, Copy, Debug)]
@@ -57,7 +55,6 @@ struct File {
     /// Its session has ended since.
     has_lapsed: bool,
     sound_since: Instant,
-    suspect_since: Option<Instant>,
     ruled_at: Instant,
 }
 
@@ -80,14 +77,19 @@ enum Symptom {
 
 impl Symptom {
     fn reason(&self) -> String {
-        let nodes = |ids: &BTreeSet<BrokerId>| Vec::from_iter(ids.iter().map(|id| format!("node {id}"))).join(" and ");
+        let nodes = |ids: &BTreeSet<BrokerId>| {
+            let word = if ids.len() == 1 { "node" } else { "nodes" };
+            format!("{word} {}", Vec::from_iter(ids.iter().map(BrokerId::to_string)).join(", "))
+        };
         match self {
             Symptom::Stuck(shard) => format!("its shard {shard} got stuck"),
             Symptom::Lapsed => "its heartbeats stopped for a session: its process stood still, or the network did not reach it".to_owned(),
             Symptom::DropsLarge { to, from } if from.is_empty() => format!("its large packets to {} vanish", nodes(to)),
             Symptom::DropsLarge { to, from } if to.is_empty() => format!("large packets to it from {} vanish", nodes(from)),
             Symptom::DropsLarge { to, from } => format!("large packets between it and {} vanish", nodes(&(to | from))),
-            Symptom::Late { disk: DiskState::Hung, .. } | Symptom::StillMetadata(DiskState::Hung) => "its disk hung".to_owned(),
+            Symptom::Late { disk: DiskState::Hung, .. } | Symptom::StillMetadata(DiskState::Hung) => {
+                "its disk stood still for a second or more".to_owned()
+            }
             Symptom::Late { disk: DiskState::Slow, .. } => "its disk is slow: it stores records much later than its peers".to_owned(),
             Symptom::Late { .. } => "it stores records much later than its peers, for lack of CPU time or through its network".to_owned(),
             Symptom::StillMetadata(_) => "it gets or applies no metadata".to_owned(),
@@ -113,7 +115,7 @@ impl Symptom {
 impl Court {
     /// Takes a heartbeat of a node's present run.
     pub(super) fn hear(&mut self, (id, epoch): Run, evidence: Option<Evidence>, now: Instant) {
-        let new = File { epoch, evidence: None, heard_at: now, has_lapsed: false, sound_since: now, suspect_since: None, ruled_at: now };
+        let new = File { epoch, evidence: None, heard_at: now, has_lapsed: false, sound_since: now, ruled_at: now };
         let known = self.files.remove(&id).filter(|file| file.epoch == epoch).unwrap_or(new);
         self.files.insert(id, File { evidence, heard_at: now, has_lapsed: false, ..known });
     }
@@ -134,7 +136,6 @@ impl Court {
         let cleared = Vec::from_iter(self.files.keys().copied().filter(|id| !symptoms.contains_key(id) && hearing.is_at_work(*id)));
         for (id, file) in &mut self.files {
             file.sound_since = if cleared.contains(id) { file.sound_since } else { now };
-            file.suspect_since = file.suspect_since.or(Some(now)).filter(|_| symptoms.contains_key(id));
         }
         let has_older_node = self.files.iter().any(|(id, file)| file.evidence.is_none() && image.is_active(*id));
         let effect = match (has_older_node, terms.is_enforced) {
@@ -143,19 +144,18 @@ impl Court {
             (false, false) => Effect::Advised,
         };
         let follow_up = |(id, file): (&BrokerId, &File)| file.follow_up(image, *id, symptoms.get(id), effect, terms, now);
-        let ruling = self.files.iter().find_map(follow_up).or_else(|| self.accuse(image, &symptoms, effect, now))?;
+        let ruling = self.files.iter().find_map(follow_up).or_else(|| self.accuse(image, &symptoms, effect))?;
         self.files.entry(ruling.id).and_modify(|file| file.ruled_at = now);
         Some(ruling)
     }
 
-    fn accuse(&self, image: &MetadataImage, symptoms: &BTreeMap<BrokerId, Symptom>, effect: Effect, now: Instant) -> Option<Ruling> {
+    fn accuse(&self, image: &MetadataImage, symptoms: &BTreeMap<BrokerId, Symptom>, effect: Effect) -> Option<Ruling> {
         let suspects = symptoms.iter().filter(|(id, _)| image.probation(**id).is_none());
         let (&id, symptom) = suspects.max_by_key(|(id, symptom)| (symptom.weight(), **id != image.controller_id))?;
         let file = self.files.get(&id)?;
         let is_impaired = |other: BrokerId| other == id || !image.is_active(other) || image.probation(other).is_some();
         let is_minority = 2 * image.brokers().filter(|node| is_impaired(node.id)).count() < image.brokers().count();
-        let is_one_link = matches!(symptom, Symptom::DropsLarge { to, from } if (to | from).len() == 1);
-        if effect == Effect::Over || !is_minority || is_one_link && now - file.suspect_since? < SECOND_LINK_WITHIN {
+        if effect == Effect::Over || !is_minority {
             return None;
         }
         let earlier = image.verdict(id).filter(|_| !planted!(RelapseForgotten)).map_or(0, |verdict| verdict.count);
@@ -197,7 +197,7 @@ impl File {
 fn length(count: u32, return_after: Duration) -> Duration {
     match count {
         0 | 1 => return_after / FIRST_PART,
-        _ => return_after * 2u32.saturating_pow(count - 1).min(FACTOR_MAX),
+        _ => return_after * 2u32.saturating_pow(count - 2).min(FACTOR_MAX),
     }
 }
 
@@ -245,7 +245,8 @@ impl Hearing<'_> {
         }
         let to: BTreeSet<BrokerId> = own.drops_large.iter().copied().filter(|peer| self.is_above_suspicion(*peer)).collect();
         let from: BTreeSet<BrokerId> = self.witnesses(id).filter(|(_, its)| its.drops_large.contains(&id)).map(|(peer, _)| peer).collect();
-        if !to.is_empty() || !from.is_empty() {
+        // Of one bad link, either end may be sound. The leaders then drop the follower at the other end, as for any lag.
+        if (&to | &from).len() > usize::from(!self.on_probation.contains(&id)) {
             return Some(Symptom::DropsLarge { to, from });
         }
         if own.disk == DiskState::OneHung {
@@ -301,13 +302,13 @@ mod tests {
         // The worst case: it is late exactly while it is in the ISR.
         let changes = play(3, 2_200, TERMS, |_, _, is_aside| late(if is_aside { &[] } else { &[3] }));
         let seconds: Vec<u32> = changes.chunks_exact(2).map(|pair| pair[1].0 - pair[0].0).collect();
-        assert_eq!(seconds, [3, 60, 120, 240, 480, 600, 600]);
+        assert_eq!(seconds, [3, 30, 60, 120, 240, 480, 600, 600]);
     }
 
     #[test]
     fn a_node_that_was_sound_for_long_begins_anew() {
         let changes = play(3, 800, TERMS, |second, _, _| late(if [0, 10, 700].contains(&second) { &[3] } else { &[] }));
-        assert_eq!(Vec::from_iter(changes.iter().map(|(second, _)| *second)), [0, 3, 10, 70, 700, 703]);
+        assert_eq!(Vec::from_iter(changes.iter().map(|(second, _)| *second)), [0, 3, 10, 40, 700, 703]);
     }
 
     #[test]
@@ -321,7 +322,7 @@ mod tests {
                 &[1, 3]
             })
         });
-        assert_eq!(mute, [(1, vec![2])]);
+        assert_eq!(mute, [(1, vec![2])], "the first link alone accuses nobody");
         assert_eq!(play(5, 20, TERMS, |_, node, _| drops_large(if node == 4 { &[] } else { &[4] })), [(0, vec![4])]);
         let mutual = play(5, 20, TERMS, |_, node, _| late(&Vec::from_iter((2..=3).contains(&node).then_some(5 - node))));
         assert!(matches!(&mutual[..], [(0, one)] if one.len() == 1), "{mutual:?}");

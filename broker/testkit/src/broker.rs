@@ -15,7 +15,7 @@ use crate::process::{self, Ended};
 
 /// With the default, a start writes 128 MiB of zeros, which also delays the flushes of every other test.
 pub const SMALL_JOURNAL: &str = "journal.file.bytes=4194304";
-/// With the default, a node that a test or a busy host has held up twice stays out of the ISRs for a minute.
+/// With the default, a node that a test or a busy host has held up twice stays out of the ISRs for half a minute.
 pub(crate) const SHORT_PROBATION: &str = "replica.slow.return.ms=500";
 const SERVE: [&str; 6] = ["serve", "--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0", "--data-dir"];
 

@@ -1,6 +1,6 @@
 //! Finds replicas that store records later than their peers, the leader's own among them, as evidence for the controller's verdicts.
 //!
-//! It samples: four times a second it looks at some partitions with recent appends, and notes what the peers of a replica have and that
+//! It samples: ten times a second it looks at some partitions with recent appends, and notes what the peers of a replica have and that
 //! one lacks. The replica is late for as long as it lacks that. So an append costs nothing for it, and an idle shard does not wake.
 
 use std::cell::RefCell;
@@ -19,11 +19,17 @@ use crate::runtime::clock;
 use crate::runtime::credits::WakerCell;
 use crate::time;
 
-const LOOK_EVERY: Duration = Duration::from_millis(250);
-/// Most partitions of one look. Those in which a replica is late come first.
+const LOOK_EVERY: Duration = Duration::from_millis(100);
+/// A look that comes later than this finds a shard that stood still. The answers of its followers may wait in its sockets.
+const LOOK_WITHIN: Duration = Duration::from_millis(500);
+/// A partition stays in the sample for this long, and while a replica lacks something. Further appends offer it again within that time.
+const SAMPLED_FOR: Duration = Duration::from_secs(1);
+/// Most partitions in the sample.
 const SAMPLE_MAX: usize = 32;
 /// A node that sends its followers more between two looks is busy. A queue then makes its slowest replica late, which is no sickness.
-const BUSY_BYTES: u64 = 1 << 20;
+const BUSY_BYTES: u64 = 400_000;
+/// It counts as busy for this long, because a full window lets it send only in bursts.
+const BUSY_FOR: Duration = Duration::from_secs(2);
 
 /// The partitions that the next look may take.
 #[derive(Default)]
@@ -70,19 +76,26 @@ impl Debts {
 /// Runs until it is cancelled.
 pub(super) async fn run<D: Disk>(replicas: Rc<Replicas<D>>) {
     let (sample, shard, mut debts) = (&replicas.keeper.sample, &replicas.shard, Debts::default());
+    let (mut sampled, mut busy_at) = (BTreeMap::<TopicPartition, Instant>::new(), None);
     loop {
-        sample.task.wait_until(|| !debts.0.is_empty() || !sample.offered.borrow().is_empty()).await;
+        sample.task.wait_until(|| !sampled.is_empty() || !sample.offered.borrow().is_empty()).await;
         let (began, sent) = (time::now(), shard.metrics.counter(Counter::ReplicaBytesSent));
         clock::sleep(LOOK_EVERY).await;
-        // The answers of the followers may wait in the sockets of a shard that stood still.
-        if time::now() - began > 2 * LOOK_EVERY {
+        let now = time::now();
+        if now - began > LOOK_WITHIN {
             debts.0.clear();
         }
-        let mut ids: BTreeSet<TopicPartition> = debts.0.keys().map(|(id, _)| *id).collect();
-        ids.extend(sample.offered.take().into_iter().take(SAMPLE_MAX - ids.len()));
-        let seen = Vec::from_iter(ids.into_iter().flat_map(|id| stored_ends(&replicas, id).into_iter().map(move |end| (id, end))));
-        let is_busy = (shard.metrics.counter(Counter::ReplicaBytesSent) - sent) * u64::from(shard.count) > BUSY_BYTES;
-        for (node, by) in debts.look(&seen, is_busy, time::now()) {
+        sampled.retain(|id, offered_at| now - *offered_at < SAMPLED_FOR || debts.0.keys().any(|(owing, _)| owing == id));
+        for id in sample.offered.take() {
+            if sampled.len() < SAMPLE_MAX || sampled.contains_key(&id) {
+                sampled.insert(id, now);
+            }
+        }
+        if (shard.metrics.counter(Counter::ReplicaBytesSent) - sent) * u64::from(shard.count) > BUSY_BYTES {
+            busy_at = Some(now);
+        }
+        let seen = Vec::from_iter(sampled.keys().flat_map(|id| stored_ends(&replicas, *id).into_iter().map(|end| (*id, end))));
+        for (node, by) in debts.look(&seen, busy_at.is_some_and(|at| now - at < BUSY_FOR), now) {
             shard.lifecycle.vitals.note_late(node, by);
         }
     }

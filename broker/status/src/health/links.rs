@@ -57,7 +57,8 @@ impl Link {
         matches!(self.reach, Reach::Silent | Reach::Mute | Reach::DropsLarge) || self.is_lossy() || self.has_wrong_clock()
     }
 
-    fn is_lossy(&self) -> bool {
+    /// True if so many packets are lost that producers notice it.
+    pub fn is_lossy(&self) -> bool {
         self.sent_again >= LOSSY_PACKETS && self.sent_again.saturating_mul(100) >= self.packets.saturating_mul(LOSSY_PERCENT)
     }
 
