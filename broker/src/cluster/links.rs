@@ -62,6 +62,10 @@ impl LinkRecord {
             Outcome::Lost => {}
             Outcome::Failed(reach) => self.reach = reach,
         }
+        // Old figures would go on naming a loss that nobody measures.
+        if matches!(self.reach, Reach::Silent | Reach::DropsLarge) {
+            self.answers.clear();
+        }
     }
 
     /// Notes that the other host has not acknowledged a probe in its usual time.

@@ -148,12 +148,12 @@ impl Net {
         self.connections.borrow().range(..super::operator::FIRST_ID).for_each(|(_, connection)| connection.shut_out());
     }
 
-    /// On a node that reaches no other: closes the connections that the last call has `seen`, so that their clients try another node.
-    /// New ones are served for a while, because this node cannot tell whether it is the last one that runs.
+    /// On a node that reaches no other: ends the connections that the last call has `seen` after their answers, so that their
+    /// clients try another node. New ones are served for a while, because this node cannot tell whether it is the last one that runs.
     fn send_clients_on(&self, seen: &mut Vec<u64>) {
         let (connections, old) = (self.connections.borrow(), std::mem::take(seen));
         if self.lifecycle.get().is_some_and(|lifecycle| lifecycle.vitals.is_cut_off()) {
-            old.iter().filter_map(|id| connections.get(id)).for_each(|connection| connection.shut_out());
+            old.iter().filter_map(|id| connections.get(id)).for_each(|connection| connection.drain());
             seen.extend(connections.range(..super::operator::FIRST_ID).map(|(id, _)| *id));
         }
     }

@@ -96,6 +96,7 @@ pub(super) async fn run<D: Disk>(replicas: Rc<Replicas<D>>) {
         }
         let seen = Vec::from_iter(sampled.keys().flat_map(|id| stored_ends(&replicas, *id).into_iter().map(|end| (*id, end))));
         for (node, by) in debts.look(&seen, busy_at.is_some_and(|at| now - at < BUSY_FOR), now) {
+            tracing::debug!(%node, ?by, ends = ?seen, "a replica is later than its peers");
             shard.lifecycle.vitals.note_late(node, by);
         }
     }
