@@ -111,6 +111,8 @@ impl<D: Disk> Node<D> {
         let is_vital = !self.has_other_disks();
         let is_behind = self.lease.get().is_behind(self.published());
         let hung = health::hung_disk(&self.config).or_else(|| health::hung_files(&self.config).filter(|_| is_behind));
+        // A stuck shard does not collect the answers of a disk that works.
+        let hung = hung.filter(|_| self.lifecycle.vitals.stuck().is_none());
         let (hung, did_hang) = (hung.filter(|_| is_vital && !planted!(HungDiskUnreported)), *looks >= HUNG_LOOKS);
         let is_suspect = suspect_until.is_some_and(|until| time::now() < until);
         *looks = if hung.is_some() || is_suspect { looks.saturating_add(1) } else { 0 };

@@ -186,7 +186,8 @@ impl File {
             return Some(Ruling { id, verdict: Some(Verdict { effect, ..verdict }), is_helpless });
         }
         // It is repeated while the node is sick: its handovers may have failed, and a plainer cause may have shown.
-        let symptom = symptom.filter(|_| now - self.ruled_at >= HANDOVER_WITHIN)?;
+        let is_news = |symptom: &Symptom| matches!(symptom, Symptom::Stuck(_)) && symptom.reason() != verdict.reason;
+        let symptom = symptom.filter(|symptom| is_news(symptom) || now - self.ruled_at >= HANDOVER_WITHIN)?;
         let is_vague = matches!(symptom, Symptom::Late { disk: DiskState::Quick | DiskState::Slow, .. } | Symptom::StillMetadata(_));
         let reason = if is_vague { verdict.reason } else { symptom.reason() };
         Some(Ruling { id, verdict: Some(Verdict { reason, ..verdict }), is_helpless: true })

@@ -229,10 +229,11 @@ async fn metrics(shard: &Rc<Shard>, scope: Scope) -> String {
 }
 
 fn signs(shard: &Shard) -> vitals::Signs {
-    let image = shard.image();
+    let (image, stuck) = (shard.image(), shard.lifecycle.vitals.stuck());
     vitals::Signs {
-        disk_silent: disk_silence(Duration::from_secs(1)),
-        shard_stuck: shard.lifecycle.vitals.stuck().map_or(Duration::ZERO, |(_, time)| time),
+        // A stuck shard does not collect the answers of a disk that works.
+        disk_silent: if stuck.is_some() { Duration::ZERO } else { disk_silence(Duration::from_secs(1)) },
+        shard_stuck: stuck.map_or(Duration::ZERO, |(_, time)| time),
         uncommitted: shard.quorum.as_ref().map_or(Duration::ZERO, |quorum| quorum.uncommitted_for()),
         on_probation: image.brokers().filter(|node| image.probation(node.id).is_some()).count(),
         links: shard.quorum.as_ref().map_or_else(Vec::new, |quorum| quorum.links()),

@@ -49,10 +49,14 @@ pub fn hung_disk(config: &Config) -> Option<String> {
     silent_work(limit).map(describe_silence).or_else(|| silent_for(2 * limit, [Work::Read, Work::Lookup]))
 }
 
-/// The same, unless other disks of the node go on; or a sentence about a stuck shard.
+/// A sentence about a stuck shard, whose open calls make any disk seem hung; or [`hung_disk`], unless other disks of the node go on.
 pub fn hung_node(shard: &Shard) -> Option<String> {
     let stuck = shard.lifecycle.vitals.stuck().map(|(id, time)| format!("shard {id} has had no turn for {} s", time.as_secs()));
-    hung_disk(&shard.config).filter(|_| !shard.disks.can_do_without_one()).or(stuck)
+    let hung = hung_disk(&shard.config).filter(|_| !shard.disks.can_do_without_one());
+    match (stuck, hung) {
+        (Some(stuck), Some(hung)) => Some(format!("{stuck}; as far as it knows, {hung}")),
+        (stuck, hung) => stuck.or(hung),
+    }
 }
 
 /// For how long a disk has answered none of its writes, or of other work with its longer patience. Zero below `limit`.
