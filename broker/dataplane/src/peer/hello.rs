@@ -107,6 +107,11 @@ impl Hello {
         self.versions.1 >= 8
     }
 
+    /// True if the node answers probes of its links, and as the controller takes heartbeats with evidence.
+    pub fn takes_evidence(&self) -> bool {
+        self.versions.1 >= 8
+    }
+
     /// Decides whether this node accepts a connection from `other`.
     ///
     /// # Errors
