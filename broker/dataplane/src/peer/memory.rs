@@ -93,7 +93,8 @@ impl MemoryNetwork {
     pub fn has_fault_at(&self, address: &str) -> bool {
         let touches = |links: &BTreeSet<(String, String)>| links.iter().any(|(from, to)| from == address || to == address);
         let is_delayed = [&self.0.dial_delays, &self.0.node_delays].iter().any(|delays| delays.borrow().contains_key(address));
-        touches(&self.0.cut.borrow()) || touches(&self.0.narrow.borrow()) || is_delayed
+        // Damage breaks the connections of whoever receives it.
+        touches(&self.0.cut.borrow()) || touches(&self.0.narrow.borrow()) || is_delayed || !self.0.damages.borrow().is_empty()
     }
 
     /// Ends the faults of one direction.

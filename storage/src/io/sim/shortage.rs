@@ -8,9 +8,10 @@ use super::SimDisk;
 use crate::io::{Disk, IoError, IoOp, IoResult, shortage};
 
 impl SimDisk {
-    /// Lets all calls that need a descriptor find none for this long.
+    /// Lets all calls that need a descriptor find none for this long. Zero ends a shortage.
     pub fn lack_descriptors(&self, time: Duration) {
-        let until = self.now() + time;
+        // The caller's clock may be ahead of that of the disk's node, for which the present would then be a shortage.
+        let until = if time.is_zero() { time } else { self.now() + time };
         self.0.borrow_mut().short_until = until;
     }
 
