@@ -10,6 +10,7 @@
 mod address_tests;
 pub mod addresses;
 pub mod api;
+mod api_error;
 pub mod balance;
 #[cfg(test)]
 mod balance_tests;

@@ -97,6 +97,7 @@ const UNSAFE_HOMES: &[&str] = &[
     "storage/src/io/",
     "broker/dataplane/src/net/sendfile.rs",
     "broker/dataplane/src/sys.rs",
+    "broker/tests/cluster/sick.rs",
     "broker/tests/node/process.rs",
     "broker/tests/node/service.rs",
     "broker/tests/clients/rust-rdkafka/src/member.rs",
