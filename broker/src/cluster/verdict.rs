@@ -177,7 +177,8 @@ impl File {
     ) -> Option<Ruling> {
         let sound_for = now - self.sound_since;
         let Some(verdict) = image.probation(id) else {
-            let is_forgotten = sound_for >= terms.return_after * FACTOR_MAX && image.verdict(id).is_some();
+            // The probation itself does not count: it is easy to be sound without work.
+            let is_forgotten = sound_for.min(now - self.ruled_at) >= terms.return_after * FACTOR_MAX && image.verdict(id).is_some();
             return is_forgotten.then_some(Ruling { id, verdict: None, is_helpless: false });
         };
         let effect = if sound_for >= length(verdict.count, terms.return_after) { Effect::Over } else { effect };

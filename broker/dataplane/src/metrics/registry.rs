@@ -602,7 +602,8 @@ mod tests {
             assert_eq!(all.iter().filter(|m| m.name == metric.name).count(), 1, "{} is declared twice", metric.name);
             assert!(metric.name.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_'), "{}", metric.name);
             assert_eq!(metric.name.ends_with("_total"), metric.kind == MetricKind::Counter, "{}: _total is for counters", metric.name);
-            let is_gauge_in_seconds = *metric == OBJECTIVE_SECONDS || super::super::seconds::declared().contains(metric);
+            let is_vital = [super::super::vitals::OF_NODE, super::super::vitals::OF_LINKS].as_flattened().contains(metric);
+            let is_gauge_in_seconds = is_vital || *metric == OBJECTIVE_SECONDS || super::super::seconds::declared().contains(metric);
             assert_eq!(
                 metric.name.ends_with("_seconds") && metric.name.starts_with("coreline_") && !is_gauge_in_seconds,
                 metric.kind == MetricKind::Histogram,

@@ -156,11 +156,12 @@ fn every_dynamic_broker_key_reaches_topics_or_is_read_anew() {
     // Otherwise, an alteration would be accepted without any effect. The cleaner and the scrubber read their settings before each round,
     // and the listener applies its limits with each publication. Replication and moves read their throttles as they copy.
     // Each publication brings a new authorizer, and the group coordinator looks its assignment intervals up for each decision.
-    // The settings of balancing, of tiered storage and of the latency objective are read from the published metadata.
+    // The settings of balancing, of tiered storage, of probation and of the latency objective are read from the published metadata.
     let read_anew = |name: &str| {
         ["log.cleaner.", "log.scrub.", "max.connection", "errors.deadletterqueue."].iter().any(|prefix| name.starts_with(prefix))
             || name == "producer.id.expiration.ms"
             || name == "authorization.mode"
+            || name == "broker.probation.enable"
             || ["balance.", "remote."].iter().any(|prefix| name.starts_with(prefix))
             || ["cordoned.log.dirs", "latency.objective.ms", "replica.slow.return.ms", "group.coordinator.max.groups"].contains(&name)
             || name.ends_with(".assignment.interval.ms")
