@@ -13,6 +13,10 @@ pub async fn next(shard: &Shard) -> Result<ProducerId, ErrorCode> {
         if let Some(id) = taken {
             return Ok(id);
         }
+        // The wait for a controller would hold the client here, although another node may have an id for it.
+        if shard.lifecycle.vitals.is_cut_off() {
+            return Err(ErrorCode::CoordinatorLoadInProgress);
+        }
         match shard.controller.submit(ControllerRequest::AllocateProducerIds { broker: shard.node_id() }).await {
             // Two concurrent requests may each get a block. The second replaces the first, which only wastes ids.
             Ok(ControllerResponse::ProducerIds { first, len }) if len > 0 => {
