@@ -90,7 +90,7 @@ pub(crate) fn coverage() -> Vec<(&'static str, u64)> {
         ("shared memory lost in class memory", 400),
         ("snapshots restored in place", 200),
         ("faults during a repair", 100),
-        (sick_nodes::PROBATIONS, 10),
+        (sick_nodes::PROBATIONS, 50),
         (shard_moves::RANDOM_MOVES, 20),
         ("balanced shards", 1_000),
         ("snapshots that lack committed records", 200),
