@@ -1,1 +1,1 @@
-"""What the comparisons in `tiers/` and `schemas/` share: servers, load, command line and report."""
+"""What the comparisons beside this folder share: servers, hosts, devices, load and report."""

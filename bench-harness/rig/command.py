@@ -38,7 +38,7 @@ def directory(text: str) -> Path:
 class Command:
     def __init__(self, purpose: str, rows: Mapping[str, Row]) -> None:
         self.rows = rows
-        listed = "".join(f"  {name:<12} {headline(row)}\n" for name, row in rows.items())
+        listed = "".join(f"  {name:<16} {headline(row)}\n" for name, row in rows.items())
         self.parser = argparse.ArgumentParser(
             prog="run",
             description=purpose,

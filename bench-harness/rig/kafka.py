@@ -5,7 +5,7 @@ import shutil
 from collections.abc import Sequence
 from pathlib import Path
 
-from rig.stage import HOST, Server, Stage, TrialError, free_port, run
+from rig.stage import LOOPBACK, Host, Server, Stage, TrialError, free_port, run
 
 POM = Path(__file__).parents[1] / "kafka/pom.xml"
 CLUSTER_ID = "MkU3OEVBNTcwNTJENDM2Qg"
@@ -18,7 +18,7 @@ node.id={node}
 listeners=PLAINTEXT://{host}:{port},CONTROLLER://{host}:{quorum}
 controller.listener.names=CONTROLLER
 controller.quorum.voters={voters}
-log.dirs={home}/data
+log.dirs={data}
 offsets.topic.replication.factor=1
 # Otherwise its controller fences it after each SIGSTOP.
 broker.session.timeout.ms=600000
@@ -30,30 +30,42 @@ def start(stage: Stage, settings: Sequence[str] = (), plugins: Sequence[Path] = 
 
 
 def start_cluster(
-    stage: Stage, names: Sequence[str], settings: Sequence[str], plugins: Sequence[Path]
+    stage: Stage,
+    names: Sequence[str],
+    settings: Sequence[str],
+    plugins: Sequence[Path],
+    hosts: Sequence[Host] = (),
 ) -> list[Server]:
     """One node for each name, with ids from 1 on."""
-    quorum_ports = {node: free_port() for node in range(1, len(names) + 1)}
-    voters = ",".join(f"{node}@{HOST}:{port}" for node, port in quorum_ports.items())
-    java = ["java", QUIET, "-cp", ":".join(map(str, [jars(stage) / "*", *plugins]))]
+    host_of = dict(enumerate(hosts or [LOOPBACK] * len(names), start=1))
+    quorum_ports = {node: free_port() for node in host_of}
+    voters = ",".join(
+        f"{node}@{host_of[node].address}:{port}" for node, port in quorum_ports.items()
+    )
+    java = ["java", QUIET, "-cp", ":".join(map(str, [jars(stage.kafka_libs) / "*", *plugins]))]
     tool = ["-XX:TieredStopAtLevel=1", "kafka.tools.StorageTool"]
     servers = []
     for name, (node, quorum) in zip(names, quorum_ports.items(), strict=True):
-        home, port = stage.home(name), free_port()
+        home, port, host = stage.home(name), free_port(), host_of[node]
         file = home / "server.properties"
         own = PROPERTIES.format(
-            node=node, host=HOST, port=port, quorum=quorum, voters=voters, home=home
+            node=node,
+            host=host.address,
+            port=port,
+            quorum=quorum,
+            voters=voters,
+            data=home / host.data,
         )
         file.write_text(own + "\n".join(settings))
         run([*java, *tool, "format", "-t", CLUSTER_ID, "-c", file])
-        servers.append(stage.start(name, port, [*java, *JVM.split(), "kafka.Kafka", file]))
+        servers.append(stage.start(name, port, [*java, *JVM.split(), "kafka.Kafka", file], host))
     stage.await_cluster(servers)
     return servers
 
 
-def jars(stage: Stage) -> Path:
-    if stage.kafka_libs:
-        return stage.kafka_libs
+def jars(given: Path | None) -> Path:
+    if given:
+        return given
     folder = Path(os.environ["RIG_TOOLS"]) / "kafka"
     # It is written last, so a download that was cut short is repeated.
     mark = folder / POM.name
@@ -66,9 +78,9 @@ def jars(stage: Stage) -> Path:
 
 def storage_fixtures(stage: Stage) -> Path:
     """The jar with `LocalTieredStorage`, in the version of the broker."""
-    storage = next(jars(stage).glob("kafka-storage-[0-9]*.jar"), None)
+    storage = next(jars(stage.kafka_libs).glob("kafka-storage-[0-9]*.jar"), None)
     if not storage:
-        raise TrialError(f"{jars(stage)} has no kafka-storage jar")
+        raise TrialError(f"{jars(stage.kafka_libs)} has no kafka-storage jar")
     version = storage.stem.split("-")[2]
     name = f"kafka-storage-{version}-test-fixtures.jar"
     if storage.with_name(name).exists():

@@ -1,4 +1,4 @@
-"""The processes of a comparison, on loopback, of which only the measured server runs."""
+"""The processes of a comparison, of which only the measured server runs."""
 
 import contextlib
 import os
@@ -27,17 +27,33 @@ class TrialError(Exception):
 
 
 @dataclass(frozen=True)
+class Host:
+    """Where a server runs."""
+
+    address: str = HOST
+    # What a command begins with to run there.
+    prefix: Sequence[str] = ()
+    # Relative to the server's folder.
+    data: Path = Path("data")
+
+
+LOOPBACK = Host()
+
+
+@dataclass(frozen=True)
 class Server:
     name: str
     folder: Path
     process: subprocess.Popen[bytes]
     port: int
+    host: Host
+    command: Sequence[str | Path]
     admin_port: int = 0
     console_port: int = 0
 
     @property
     def address(self) -> str:
-        return f"{HOST}:{self.port}"
+        return f"{self.host.address}:{self.port}"
 
     def cpu_s(self) -> float:
         """Of all its threads, also those that have ended."""
@@ -71,14 +87,30 @@ class Stage:
         (self.folder / name).mkdir(exist_ok=True)
         return self.folder / name
 
-    def start(self, name: str, port: int, command: Sequence[str | Path], **ports: int) -> Server:
+    def start(
+        self,
+        name: str,
+        port: int,
+        command: Sequence[str | Path],
+        host: Host = LOOPBACK,
+        admin_port: int = 0,
+        console_port: int = 0,
+    ) -> Server:
         home = self.home(name)
         with (home / "log").open("a") as log:
             process = subprocess.Popen(
-                command, cwd=home, stdin=subprocess.DEVNULL, stdout=log, stderr=log
+                [*host.prefix, *command], cwd=home, stdin=subprocess.DEVNULL, stdout=log, stderr=log
             )
-        self.servers[name] = Server(name, home, process, port, **ports)
+        self.servers[name] = Server(
+            name, home, process, port, host, command, admin_port, console_port
+        )
         return self.servers[name]
+
+    def restart(self, old: Server) -> Server:
+        """Starts a server that has ended as it was started before."""
+        return self.start(
+            old.name, old.port, old.command, old.host, old.admin_port, old.console_port
+        )
 
     def switch_to(self, wanted: Server | None) -> None:
         """Stops all other servers, and waits for what they have left in the page cache."""
@@ -89,11 +121,14 @@ class Stage:
         if wanted:
             wanted.process.send_signal(signal.SIGCONT)
 
-    def end_all(self) -> None:
-        """Kills the servers and removes their data."""
+    def kill_all(self) -> None:
         for server in self.servers.values():
             server.process.kill()
             server.process.wait()
+
+    def end_all(self) -> None:
+        """Kills the servers and removes their data."""
+        self.kill_all()
         for server in self.servers.values():
             shutil.rmtree(server.folder)
         self.servers.clear()
