@@ -23,7 +23,7 @@
 //!  Review
 //!    │
 //!  [Widen]           authorize.rs   only if the metadata have changed since decode
-//!  [Reauthorize]
+//!  [Reauthorize]                    back to ReadUnread if refused records have crowded others out
 //!    │
 //!  [UpdateSession]   response.rs
 //!    │
@@ -112,7 +112,7 @@ enum FetchStage {
     Authorize { next: usize },
     /// Read the rows, and add those that the watches bring. Wait here for `min_bytes` or the deadline.
     Read(ReadStage),
-    /// Note where the time went, and check whether the metadata have changed meanwhile.
+    /// Check whether the metadata have changed meanwhile.
     Review,
     /// They have, so an ACL may be gone. Give a row to the watched partitions too,
     Widen { next: usize },
@@ -178,7 +178,7 @@ impl Fetching {
         if request.parked.is_some() { request.limits.deadline_us } else { u64::MAX }
     }
 
-    /// Walks through the stages as far as it can. No stage leads back to an earlier one, so each is tried once, in order.
+    /// Walks through the stages as far as it can. Each is tried once, in order: the only one that leads back yields first.
     #[inline]
     pub(crate) fn poll(&mut self, shard: &Rc<Shard>, ctx: &RequestContext, cx: &mut Context<'_>) -> Poll<Result<(), HandlerError>> {
         if matches!(self.stage, FetchStage::ApplyRequest(_) | FetchStage::Authorize { .. }) {
@@ -216,7 +216,6 @@ impl Fetching {
     fn poll_after_read(&mut self, shard: &Rc<Shard>, ctx: &RequestContext, cx: &mut Context<'_>) -> Poll<Result<(), HandlerError>> {
         let Fetching { stage, fetch } = self;
         if let FetchStage::Review = stage {
-            fetch.locate_time(shard, ctx);
             *stage = if fetch.must_reauthorize(shard) { FetchStage::Widen { next: 0 } } else { fetch.stage_of_response(shard, ctx) };
         }
         if let FetchStage::Widen { next } = stage {
@@ -225,7 +224,7 @@ impl Fetching {
         }
         if let FetchStage::Reauthorize { next } = stage {
             ready!(fetch.authorize(next, shard, ctx, cx));
-            *stage = fetch.stage_of_response(shard, ctx);
+            ready!(fetch.leave_reauthorize(stage, shard, ctx, cx));
         }
         if let FetchStage::UpdateSession { session_id, next } = stage {
             ready!(fetch.update_session(*session_id, next, shard, ctx, cx));
@@ -283,9 +282,22 @@ impl Fetch {
         Ok(())
     }
 
-    /// The stage that follows once the rows are final.
-    #[inline]
+    /// Goes on to the response, or back to the read. The latter refuses a row each time, so it ends.
+    #[cold]
+    fn leave_reauthorize(&mut self, stage: &mut FetchStage, shard: &Shard, ctx: &RequestContext, cx: &mut Context<'_>) -> Poll<()> {
+        if self.reopen_crowded_rows() {
+            *stage = FetchStage::Read(ReadStage::ReadUnread);
+            cx.waker().wake_by_ref();
+            return Poll::Pending;
+        }
+        *stage = self.stage_of_response(shard, ctx);
+        Poll::Ready(())
+    }
+
+    /// Notes where the time went, and returns the stage that follows once the rows are final.
+    #[inline(always)]
     fn stage_of_response(&mut self, shard: &Shard, ctx: &RequestContext) -> FetchStage {
+        self.locate_time(shard, ctx);
         if shard.quotas.active() && throttled(shard, ctx, &self.buffers.rows.all) {
             // No records and no new session; an existing session is not changed.
             self.respond_without_topics(ctx, ErrorCode::None, self.buffers.rows.session_id.unwrap_or(0));
@@ -330,7 +342,7 @@ impl Fetch {
     }
 
     /// Charges the request's latency to one partition: the one whose records have waited longest, or else the one that has most.
-    #[inline]
+    #[inline(always)]
     fn locate_time(&self, shard: &Shard, ctx: &RequestContext) {
         let (mut heaviest, mut most, mut disk_us) = (None, (0, 0), 0);
         for Row { target, owner, fetched, .. } in &self.buffers.rows.all {

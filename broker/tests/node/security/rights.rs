@@ -2,6 +2,7 @@
 
 use std::net::{Ipv4Addr, TcpListener};
 
+use bytes::Bytes;
 use coreline_testkit::{self as testkit, Broker};
 use coreline_wire::acl::Operation::{All, AlterConfigs, ClusterAction, Describe, Read, Write};
 use coreline_wire::acl::Permission::{Allow, Deny};
@@ -106,6 +107,28 @@ fn a_long_poll_and_a_session_end_with_the_right() {
     assert_eq!(fetched(&app.call(16, &next(3))), (100, 0));
     ok(broker.addr, "topic delete t");
     assert_eq!(fetched(&app.call(16, &next(4))), (100, 0));
+}
+
+#[test]
+fn records_that_are_refused_after_a_long_poll_leave_their_room_to_others() {
+    let data = testkit::dir();
+    let (broker, mut admin) = protected(data.path(), &[]);
+    let mut app = Client::new(broker.addr, APP);
+    let topics = ["secret", "open"].map(|topic| fetch(topic, admin.topic(topic)).topics.remove(0));
+    admin.add_acls(&[rule(APP, Allow, Read, Topic, "*")]);
+    assert_eq!(admin.produce("open"), 0);
+    let size = |response: &FetchResponse, topic: usize| response.responses[topic].partitions[0].records.as_ref().map_or(0, Bytes::len);
+    let at_once = with!(FetchRequest { topics: topics.to_vec(), session_epoch: -1 });
+    let one_batch = size(&app.call(16, &at_once), 1);
+    // It waits for a second batch, and has no room for that.
+    let limit = one_batch as i32 + 1;
+    app.send(16, &at_once.with_min_bytes(limit).with_max_bytes(limit).with_max_wait_ms(50_000));
+    until("a waiting fetch", || (broker.metric("coreline_delayed_operations") > 0.0).then_some(()));
+    admin.add_acls(&[rule(APP, Deny, Read, Topic, "secret")]);
+    assert_eq!(admin.produce("secret"), 0);
+    let response = app.receive::<FetchRequest>(16);
+    assert_eq!(fetched(&response), (29, 0));
+    assert!(one_batch > 0 && size(&response, 1) == one_batch, "{response:?}");
 }
 
 #[test]

@@ -49,6 +49,7 @@ impl Fetch {
             self.request.pace.add(2);
             let Some(code) = refusal else { continue };
             for row in of_topic {
+                self.request.has_freed_room |= row.fetched.bytes > 0;
                 row.target = Err(code);
                 row.fetched = Fetched::failed(code);
                 row.is_unread = false;
@@ -57,6 +58,16 @@ impl Fetch {
             }
         }
         Poll::Ready(())
+    }
+
+    /// Has the rows read again that a limit has cut, if refused records took their room. True if there are any.
+    pub(super) fn reopen_crowded_rows(&mut self) -> bool {
+        if !std::mem::take(&mut self.request.has_freed_room) {
+            return false;
+        }
+        let rows = &mut self.buffers.rows.all;
+        rows.iter_mut().for_each(|row| row.is_unread = row.target.is_ok() && row.fetched.limited);
+        rows.iter().any(|row| row.is_unread)
     }
 
     /// Gives a row to each entry that has none, because the response would tell its offsets too.

@@ -43,6 +43,8 @@ pub(super) struct RequestState {
     pub(super) doubts_all: bool,
     /// The request will not wait any more.
     pub(super) is_wait_over: bool,
+    /// Records that were read have been refused, so their share of `max_bytes` is free again.
+    pub(super) has_freed_room: bool,
     /// It has exchanged a message with another shard.
     pub(super) has_crossed: bool,
     /// The read of the rows with a grant, on all their shards at once.
