@@ -43,7 +43,7 @@ pub fn fetch(cluster: &mut Cluster, window: Window, scope: &Scope) -> Result<Sam
     for broker in described.brokers.iter().filter(|broker| Some(*broker.broker_id) != asked) {
         let node = *broker.broker_id;
         let answer = if broker.is_fenced {
-            Err("it is down".to_owned())
+            Err("it is fenced: down, starting, stuck or cut off. `coreline cluster health` says more".to_owned())
         } else if is_local {
             Err("the operator socket reaches only its own node".to_owned())
         } else {
