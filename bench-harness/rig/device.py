@@ -49,7 +49,8 @@ class Device:
         run(["mount", "-o", "loop", self.below / "image", self.folder])
 
     def serve(self, memory: int) -> None:
-        mfusepy.FUSE(Image(self, memory), str(self.below), foreground=True, direct_io=True)
+        image = Image(self, memory)
+        mfusepy.FUSE(image, str(self.below), foreground=True, nothreads=True, direct_io=True)
 
     def hang(self) -> None:
         self.answers.clear()

@@ -20,7 +20,7 @@ command = Command(
 command.size("--seconds", 45, "length of a fault, and of the rows far and uneven")
 command.size("--minutes", 20, "length of the row full-load")
 command.size("--runs", 3, "runs of each fault on Coreline")
-command.parser.add_argument("--without-kafka", action="store_true", help="leaves out its one run")
+command.parser.add_argument("--only", choices=["coreline", "kafka"], help="leaves the other out")
 try:
     # Maven cannot fetch anything from inside the namespaces.
     kafka.jars(command.parser.parse_intermixed_args().kafka_libs)

@@ -58,7 +58,7 @@ class Cluster:
         pid = node.server.process.pid
         if self.is_kafka:
             threads = run(["jcmd", str(pid), "Thread.print"])
-            found = re.search(r'network-thread-\S+-PLAINTEXT-1".* nid=(\w+)', threads)
+            found = re.search(r'network-thread-\S+\(PLAINTEXT\)-PLAINTEXT-1".* nid=(\w+)', threads)
             if found:
                 return int(found[1], 0)
         for task in Path(f"/proc/{pid}/task").iterdir():

@@ -19,11 +19,14 @@ RECOVERED = Goal("<=", 2)
 
 def row_of(fault: Fault) -> Row:
     def row(stage: Stage, options: argparse.Namespace, report: Report) -> None:
-        runs = [play(stage, fault, options.seconds, is_kafka=False) for _ in range(options.runs)]
-        for name in NAMES:
-            is_judged = name in producers.ADVISED or not fault.needs_client_settings
-            tell(report, f"Coreline, {name}", [run[name] for run in runs], fault, is_judged)
-        if not options.without_kafka:
+        if options.only != "kafka":
+            runs = [
+                play(stage, fault, options.seconds, is_kafka=False) for _ in range(options.runs)
+            ]
+            for name in NAMES:
+                is_judged = name in producers.ADVISED or not fault.needs_client_settings
+                tell(report, f"Coreline, {name}", [run[name] for run in runs], fault, is_judged)
+        if options.only != "coreline":
             for name, found in play(stage, fault, options.seconds, is_kafka=True).items():
                 tell(report, f"Kafka, {name}", [found], fault, is_judged=False)
 
