@@ -49,6 +49,8 @@ class Device:
         run(["mount", "-o", "loop", self.below / "image", self.folder])
 
     def serve(self, memory: int) -> None:
+        # Ctrl-C must not end it before what uses the device.
+        os.setsid()
         image = Image(self, memory)
         mfusepy.FUSE(image, str(self.below), foreground=True, nothreads=True, direct_io=True)
 

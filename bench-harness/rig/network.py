@@ -123,6 +123,8 @@ class Network:
 
 def switch(ports: Mapping[int, int], changes: Connection) -> None:
     """Carries packets until it is killed."""
+    # Ctrl-C is for the caller, which closes the network.
+    os.setsid()
     ways: dict[tuple[int, int], Way] = {}
     # When each is due, its number, its port and its bytes.
     held: list[tuple[float, int, int, bytes]] = []

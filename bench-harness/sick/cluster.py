@@ -50,6 +50,7 @@ class Cluster:
         return run([self.stage.coreline, *words, "-b", self.bootstrap])
 
     def node(self, is_controller: bool) -> Node:
+        self.stage.ask_until_done(self.nodes[0].server, "cluster", "quorum")
         leader = json.loads(self.ask("cluster", "quorum", "--json"))["leader"]
         return next(node for node in self.nodes if (node.id == leader) == is_controller)
 

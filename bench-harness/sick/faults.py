@@ -127,6 +127,9 @@ def throttled(cluster: Cluster, node: Node) -> Iterator[None]:
         limits = {"cpu.cfs_period_us": "200000", "cpu.cfs_quota_us": "1000"}
     group.mkdir()
     try:
+        # Some kernels refuse a process with a real-time thread, unless the group has time for that.
+        if (group / "cpu.rt_runtime_us").exists():
+            limits["cpu.rt_runtime_us"] = "5000"
         for name, value in (*limits.items(), ("cgroup.procs", str(node.server.process.pid))):
             (group / name).write_text(value)
         yield

@@ -22,8 +22,8 @@ CLIENTS = ("Java", "librdkafka")
 ADVISED = tuple(f"{client}+settings" for client in CLIENTS)
 # Larger than a packet.
 RECORD_BYTES = 2000
-# Each has written for 5 s by then.
-WARM_ACKS = 50 * PARTITIONS
+# Each has written for 10 s by then.
+WARM_ACKS = 100 * PARTITIONS
 
 
 def advised_settings(client: str) -> str:

@@ -9,6 +9,8 @@ from dataclasses import dataclass
 # A partition that acknowledges nothing for this long stands still.
 STALL_S = 1
 RECOVERED_AFTER_S = 10
+# Earlier records have met a producer that was not warm.
+USUAL_FROM_S = -3
 
 
 @dataclass(frozen=True)
@@ -49,7 +51,9 @@ def cost(acks: Sequence[Ack], partitions: int, seconds: float) -> Cost:
         longest_stall_s=max(end - begin for begin, end in gaps),
         seconds_without_writes=sum(end - begin for begin, end in stalls),
         stalls=len(stalls),
-        median_ms_before=median_ms([ack for ack in acks if ack.acked < 0]),
+        median_ms_before=median_ms(
+            [ack for ack in acks if ack.sent > USUAL_FROM_S and ack.acked < 0]
+        ),
         median_ms_later=median_ms([ack for ack in acks if ack.sent > RECOVERED_AFTER_S]),
     )
 
