@@ -84,6 +84,10 @@ pub trait Process: Send + Sync {
     fn run(&self, _command: Command<'_>) -> Ran {
         Ran { code: 1, notes: vec!["this program runs no commands; use the command line".into()], ..Ran::default() }
     }
+    /// The broker's time of day in milliseconds since 1970, which is right also if the host's clock is not.
+    fn now_ms(&self) -> i64 {
+        coreline_view::now_ms()
+    }
     /// A number that grows whenever the broker may have stopped accepting a login.
     fn changes(&self) -> u64 {
         0

@@ -95,6 +95,15 @@ pub struct Now {
     pub ticks_ms: i64,
     /// Milliseconds since 1970.
     pub wall_ms: i64,
+    /// How far `wall_ms` may be ahead of the true time. It is 0 unless the clocks of the cluster are in dispute.
+    pub doubt_ms: i64,
+}
+
+impl Now {
+    /// A wall time that has certainly passed. Expiries go by this one.
+    pub(crate) fn passed_ms(self) -> i64 {
+        self.wall_ms - self.doubt_ms
+    }
 }
 
 /// The executor, as used by the driver: glommio in production, virtual time in tests.

@@ -104,6 +104,8 @@ pub mod bugs {
         VanishingPacketsUnreported,
         /// The controller counts every probation of a node as its first.
         RelapseForgotten,
+        /// A node goes by its own clock, whatever the others show.
+        OwnClockTrusted,
         /// A write of the metadata log that waits while the log moves to another disk is not repeated there.
         OvertakenWriteDropped,
         /// Followers do not take over from a leader that they cannot reach.

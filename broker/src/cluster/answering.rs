@@ -82,7 +82,7 @@ impl<D: Disk> Node<D> {
                 })
             }
             (Call::Inquire(inquiry), _) => Box::pin(self.answer_inquiry(inquiry)).await.unwrap_or(Reply::NotLeader),
-            (Call::Probe, _) => Reply::Probed { now_ms: time::now_ms() },
+            (Call::Probe, _) => Reply::Probed { now_ms: time::system_ms() },
             (_, None) => Reply::NotLeader,
             (Call::Register { registration, old_log }, Some(member)) => {
                 let founding = "A new cluster has the features of the first node of --join: to found one with older nodes, name one first";

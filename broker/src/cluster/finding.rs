@@ -132,8 +132,8 @@ impl<D: Disk> Node<D> {
                 Err(why) => silent.push(format!("{address} ({why})")),
             }
         }
-        if let Some(Finding { what, next }) = self.judge_majority(heard).filter(|_| !self.leads()) {
-            return Err(format!("{what}: {next}"));
+        if let Some(Finding { what, next, see }) = self.judge_majority(heard).filter(|_| !self.leads()) {
+            return Err(format!("{what}: {next} ({see})"));
         }
         silent.sort_unstable();
         match (self.leads(), silent.is_empty()) {

@@ -5,7 +5,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use coreline_status::health::{Apart, Condition, Facts, Report, finding};
+use coreline_status::health::{Apart, Condition, Facts, Report, Symptom};
 use coreline_storage::io::Disk;
 use coreline_wire::TopicPartition;
 use coreline_wire::ids::{BrokerId, LeaderEpoch};
@@ -122,7 +122,7 @@ impl<D: Disk> Node<D> {
         });
         if clock::within(2 * PROMPTLY, member.controller.reached(view.committed.saturating_sub(1))).await.is_none() {
             let what = format!("node {}, which answers, lacks the newest metadata", self.peers.identity().get().node_id);
-            facts.unseen.push(finding(what, "ask another node"));
+            facts.unseen.push(Symptom::StaleMetadata.finding(what, "ask another node"));
         }
         facts
     }

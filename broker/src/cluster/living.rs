@@ -49,6 +49,7 @@ impl<D: Disk> Node<D> {
             // A node that cannot follow the metadata would not know that it leads.
             let is_full = self.watch_disk(&mut hung_looks, &mut suspect_until) || refuses_records || self.metadata_lack_room();
             self.probe_new_nodes(id);
+            self.review_clocks();
             let call = Call::HeartbeatWithEvidence { id, epoch, is_full, evidence: self.testify(id) };
             let sent_at = time::now();
             match self.heartbeat(&mut link, call).await {

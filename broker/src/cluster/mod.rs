@@ -9,6 +9,7 @@
 //! | `answering`, `leading`, `reach`, `repairing`, `measuring` | replies to other nodes; what the quorum's leader does by itself |
 //! | `evidence`, `links`, `verdict` | sick nodes, pure: what a node reports, what its probes show, and who goes on probation |
 //! | `testifying`, `probing`, `judging` | the same three at work |
+//! | `clocks`, `timekeeping` | the time of day that most nodes agree on: the decision, and its use |
 //! | `balancing`, `balance_view` | the balancer on the quorum's leader, and the metadata as it reads them |
 //! | `succession` | what the leader does before one data directory takes the place of another |
 //! | `inquiring` | questions between any two nodes, for health, lag and coordinators in doubt |
@@ -22,6 +23,7 @@ mod answering;
 mod balance_view;
 mod balancing;
 mod calls;
+mod clocks;
 mod copied_log;
 mod describing;
 mod evidence;
@@ -51,6 +53,7 @@ mod repairing;
 mod sessions;
 mod succession;
 mod testifying;
+mod timekeeping;
 mod vacancy;
 mod verdict;
 mod voters;
@@ -116,6 +119,9 @@ pub struct Node<D: Disk> {
     room: OnceCell<Claims>,
     /// Each has a task that probes it.
     links: RefCell<BTreeMap<BrokerId, links::LinkRecord>>,
+    clocks: RefCell<clocks::Clocks>,
+    /// The last decision about them that was logged.
+    standing: Cell<clocks::Standing>,
     witness: RefCell<evidence::Witness>,
     has_hung_disk: Cell<bool>,
     /// While the controller says that this node is set aside: an entry of the metadata log that has this.
@@ -172,6 +178,8 @@ impl<D: Disk> Node<D> {
             leaving: Cell::new(false),
             room: OnceCell::new(),
             links: RefCell::default(),
+            clocks: RefCell::default(),
+            standing: Cell::new(clocks::Standing::Alone),
             witness: RefCell::default(),
             has_hung_disk: Cell::new(false),
             set_aside_by: Cell::new(None),

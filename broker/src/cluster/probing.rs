@@ -64,13 +64,21 @@ impl<D: Disk> Node<D> {
             };
             let outcome = match outcome {
                 Ok(open) => {
-                    let outcome = probe(&open, || self.links.borrow_mut().entry(id).or_default().doubt(time::now())).await;
+                    let doubt = || self.links.borrow_mut().entry(id).or_default().doubt(time::now());
+                    let sent_us = time::monotonic_us() as i64;
+                    let hear = |shown_ms| self.clocks.borrow_mut().hear(id, shown_ms, sent_us..=time::monotonic_us() as i64);
+                    let outcome = probe(&open, doubt, hear).await;
                     line = matches!(outcome, Outcome::Answered(_)).then_some(open);
                     outcome
                 }
                 Err(reach) => Outcome::Failed(reach),
             };
             self.links.borrow_mut().entry(id).or_default().note(broker.epoch, outcome);
+            self.clocks.borrow_mut().note_attempt(id);
+            // Otherwise the next heartbeat is soon enough.
+            if time::passed_ms() == 0 {
+                self.review_clocks();
+            }
             // A lost probe has had its pause, and the next one tells what is wrong.
             if outcome != Outcome::Lost {
                 let nodes = self.links.borrow().len() as u32;
@@ -78,6 +86,7 @@ impl<D: Disk> Node<D> {
             }
         }
         self.links.borrow_mut().remove(&id);
+        self.clocks.borrow_mut().forget(id);
     }
 
     async fn open_line(&self, id: BrokerId, address: &str) -> Result<Line, Reach> {
@@ -91,6 +100,7 @@ impl<D: Disk> Node<D> {
             return Err(Reach::Refused);
         }
         if !link.other().takes_evidence() {
+            self.clocks.borrow_mut().exempt(id);
             return Err(Reach::Unknown);
         }
         let patience = ANSWERED_WITHIN + 2 * (time::now() - began);
@@ -109,9 +119,9 @@ fn is_silence(error: &std::io::Error) -> bool {
     matches!(error.kind(), TimedOut | HostUnreachable | NetworkUnreachable)
 }
 
-/// Calls `doubt` if half of its time passes without a sign of the other host.
-async fn probe(Line { link, patience }: &Line, doubt: impl Fn()) -> Outcome {
-    let (sent_at, sent_ms, before) = (time::now(), time::now_ms(), link.counts().unwrap_or_default());
+/// Calls `doubt` if half of its time passes without a sign of the other host, and `hear` with the time that the other clock shows.
+async fn probe(Line { link, patience }: &Line, doubt: impl Fn(), hear: impl Fn(i64)) -> Outcome {
+    let (sent_at, sent_ms, before) = (time::now(), time::system_ms(), link.counts().unwrap_or_default());
     let asking = async {
         link.send(CONTROL, 0, &Call::Probe, &[Bytes::from_static(&PADDING)]).await?;
         link.receive().await?.decode()
@@ -125,6 +135,9 @@ async fn probe(Line { link, patience }: &Line, doubt: impl Fn()) -> Outcome {
         reply = clock::within(*patience / 2, asking).await;
     }
     let (round_trip, after) = (time::now() - sent_at, link.counts().unwrap_or_default());
+    if let Some(Ok(Reply::Probed { now_ms })) = &reply {
+        hear(*now_ms);
+    }
     match reply {
         Some(Ok(Reply::Probed { now_ms })) => Outcome::Answered(Answer {
             round_trip,

@@ -101,7 +101,7 @@ async fn retain<D: Disk>(shard: Rc<Shard>, store: Store<D>) {
 }
 
 async fn apply_retention<D: Disk>(store: &Store<D>, concerns: impl Fn(CleanupPolicy) -> bool) {
-    if let Err(error) = store.apply_retention_where(time::now_ms(), concerns).await {
+    if let Err(error) = store.apply_retention_where(time::passed_ms(), concerns).await {
         tracing::error!(%error, "cannot apply retention");
     }
 }
@@ -124,8 +124,11 @@ async fn compact<D: Disk>(shard: Rc<Shard>, store: Store<D>) {
             read_bytes: u32::try_from(settings.log_cleaner_io_buffer_size).unwrap_or(0),
             bytes_per_second: settings.log_cleaner_io_max_bytes_per_second / disks as f64,
         };
+        // A pass stamps tombstones with the time of their removal, so it waits while the time is not known.
         // The store logs a failure, and lets that log wait for a while.
-        if let Ok(Some(done)) = store.compact_next(time::now_ms(), &config).await {
+        if let passed_ms @ 1.. = time::passed_ms()
+            && let Ok(Some(done)) = store.compact_next(passed_ms, &config).await
+        {
             tracing::info!(partition = %done.partition, ?done, "compacted");
             // More logs may be due: continue without a pause.
             pause_ms = 0;

@@ -187,6 +187,10 @@ impl Broker {
 }
 
 impl Process for Broker {
+    fn now_ms(&self) -> i64 {
+        crate::time::now_ms()
+    }
+
     fn route(&self) -> Result<Route, String> {
         let advertised = HostPort { host: self.endpoint.host.clone(), port: self.endpoint.port }.to_string();
         let mut route = Route { node: OwnNode { advertised, address: self.address.to_string(), tls: None }, tls: None };

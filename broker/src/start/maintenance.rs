@@ -33,7 +33,7 @@ async fn forget_producers<D: Disk>(partitions: &PartitionManager<D>) {
         let now_ms = time::now_ms();
         let mut walk = partitions.walk();
         while let Some(partition) = walk.next().await {
-            partition.expire_producers(now_ms);
+            partition.expire_producers(time::passed_ms());
             let forgotten = partition.log.forget_surplus_producers(now_ms);
             partitions.metrics().add(Counter::ProducersForgotten, forgotten as u64);
         }

@@ -45,6 +45,7 @@ pub(super) async fn open<D: Disk>(process: &Process, peers: &Rc<Peers>, disks: &
     if old.is_none() {
         coreline_storage::begin_empty(disk, dir).await.map_err(not_recovered)?;
     }
+    joining.node().learn_the_time().await;
     // Only now are all replicas of this node known.
     let (id, newest) = (peers.identity().get().node_id, joining.controller().image());
     let lives = newest.lives();

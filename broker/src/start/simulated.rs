@@ -141,6 +141,8 @@ impl SimulatedBroker {
         shards: u16,
         cluster: Option<(&MemoryNetwork, [u8; 16])>,
     ) -> Result<(SimulatedBroker, Main), Fatal> {
+        // A new process knows nothing of the other clocks.
+        time::follow(None);
         let mut endpoint = Endpoint { name: LISTENER.into(), host: "broker".into(), port: 9092 };
         let mut peers = Vec::new();
         if let Some((network, _)) = cluster {

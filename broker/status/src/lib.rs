@@ -13,6 +13,7 @@
 
 pub mod activity;
 pub mod balance;
+mod compat;
 pub mod health;
 pub mod inspect;
 pub mod lag;

@@ -68,6 +68,9 @@ pub(crate) fn health(remote: &Remote, args: &HealthArgs) -> Result<(), Failure> 
         for (kind, finding) in findings(&health) {
             out.line(&format!("{kind}: {}", finding.what))?;
             out.line(&format!("  next: {}", finding.next))?;
+            if !finding.see.is_empty() {
+                out.line(&format!("  see: {}", finding.see))?;
+            }
         }
     }
     out.flush()?;

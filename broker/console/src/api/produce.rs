@@ -35,7 +35,7 @@ pub(super) fn answer(call: &mut Call<'_>, name: &str, of_path: Option<i32>) -> R
     };
     of_path.map_or(Ok(()), |partition| topics::check_partition(&topic, partition))?;
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let now_ms = i64::try_from(now.as_millis()).unwrap_or(i64::MAX);
+    let now_ms = call.process.now_ms();
     let mut partitioner = Partitioner::new(Spread::Hash, now.subsec_nanos().into());
     let mut records = Vec::with_capacity(posted.envelopes.len());
     for (at, ((envelope, key), value)) in posted.envelopes.into_iter().zip(keys.cells).zip(values.cells).enumerate() {

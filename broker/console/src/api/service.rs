@@ -69,6 +69,7 @@ pub(super) struct Call<'a> {
     pub(super) producer: &'a mut Option<Producer>,
     pub(super) parsers: &'a Parsers,
     pub(super) has_left: &'a dyn Fn() -> bool,
+    pub(super) process: &'a dyn Process,
 }
 
 impl Call<'_> {
@@ -136,8 +137,14 @@ impl Service {
     pub(super) fn answer(&self, request: &Request, has_left: &dyn Fn() -> bool) -> Result<Answer, Refusal> {
         let result = self.link(&request.account, &request.login).and_then(|mut link| {
             link.client.cluster().set_timeout(OPERATION_MAX);
-            let mut result =
-                run(&mut Call { request, cluster: link.client.cluster(), producer: &mut link.producer, parsers: &self.parsers, has_left });
+            let mut result = run(&mut Call {
+                request,
+                cluster: link.client.cluster(),
+                producer: &mut link.producer,
+                parsers: &self.parsers,
+                has_left,
+                process: &*self.process,
+            });
             link.client.rest();
             if link.lease.is_large() || request.lease.is_large() {
                 self.process.give_back_memory();

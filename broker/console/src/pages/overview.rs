@@ -55,7 +55,10 @@ fn verdict(health: &Health) -> Markup {
             @if health.healthy { p.muted { "Every node answers, and every partition has a leader and all its replicas in sync." } }
             @for (tone, kind, all) in findings {
                 @for finding in all {
-                    .finding { (badge(tone, kind)) div { p { (sentence(&finding.what)) } p.muted { "Next: " (sentence(&finding.next)) } } }
+                    .finding { (badge(tone, kind)) div {
+                        p { (sentence(&finding.what)) }
+                        p.muted { "Next: " (sentence(&finding.next)) @if !finding.see.is_empty() { " See " (finding.see) "." } }
+                    } }
                 }
             }
         }

@@ -122,7 +122,7 @@ impl World {
             machine: GroupCoordinator::new(config.clone()),
             config,
             timers: TimerSet::default(),
-            now: Now { ticks_ms: 0, wall_ms: 1_700_000_000_000 },
+            now: Now { ticks_ms: 0, wall_ms: 1_700_000_000_000, doubt_ms: 0 },
             log: vec![Vec::new(); PARTITIONS as usize],
             in_flight: VecDeque::new(),
             later: VecDeque::new(),

@@ -53,7 +53,7 @@ impl Slot {
                 continue;
             }
             let expiry = match offsets {
-                Some(offsets) => group.expire(offsets, |topic| self.image.subscribes(id, topic), ctx.now.wall_ms, retention_ms),
+                Some(offsets) => group.expire(offsets, |topic| self.image.subscribes(id, topic), ctx.now.passed_ms(), retention_ms),
                 None => Some(Expiry::NOTHING_LEFT),
             };
             let Some(Expiry { expired, all }) = expiry else { continue };

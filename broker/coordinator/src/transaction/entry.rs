@@ -92,7 +92,7 @@ impl Entry {
             _ => (value.updated_ms, ctx.config.id_expiration_ms),
         };
         // A wall clock that was set back does not prolong it.
-        self.due_ms = ctx.now.ticks_ms + (limit_ms - ctx.now.wall_ms.saturating_sub(since_ms).clamp(0, limit_ms.max(0)));
+        self.due_ms = ctx.now.ticks_ms + (limit_ms - ctx.now.passed_ms().saturating_sub(since_ms).clamp(0, limit_ms.max(0)));
         if let Some(committed) = value.state.committed().filter(|_| value.state.is_ending()) {
             ctx.shared.endings += 1;
             let (coordinator_epoch, cause) = (ctx.epoch.get(), Cause::Coordinator(ctx.shared.endings));

@@ -166,7 +166,7 @@ struct Runner {
 impl Runner {
     fn new() -> Runner {
         let (timers, log, in_flight, deliveries, requests, out) = Default::default();
-        let (machine, now, id) = (TransactionCoordinator::new(CONFIG), Now { ticks_ms: 0, wall_ms: 1_000_000 }, "id".into());
+        let (machine, now, id) = (TransactionCoordinator::new(CONFIG), Now { ticks_ms: 0, wall_ms: 1_000_000, doubt_ms: 0 }, "id".into());
         let mut runner =
             Runner { machine, timers, now, epoch: -1, id, log, holds: false, in_flight, deliveries, requests, next_producer: 7, out };
         runner.apply(Event::TopicFound { partitions: 1 });
@@ -224,7 +224,7 @@ impl Runner {
         let (until, ahead) = (self.now.ticks_ms + ms, self.now.wall_ms - self.now.ticks_ms);
         loop {
             let ticks_ms = self.timers.next().map_or(until, |at_ms| at_ms.clamp(self.now.ticks_ms, until));
-            self.now = Now { ticks_ms, wall_ms: ticks_ms + ahead };
+            self.now = Now { ticks_ms, wall_ms: ticks_ms + ahead, doubt_ms: 0 };
             let Some(timer) = self.timers.pop_due(ticks_ms) else { return };
             self.apply(Event::Expired(timer));
         }

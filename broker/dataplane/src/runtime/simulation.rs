@@ -326,6 +326,7 @@ impl World {
     /// Makes a node the current one, with its clock.
     fn enter(&self, node: Node) {
         self.node.set(node);
+        time::simulate_node(node);
         let (now, rate) = (self.since_begin.get(), self.rates.borrow().get(&node).copied());
         time::simulate(Some(rate.map_or(now, |rate| Duration::from_nanos(now.as_nanos() as u64 * rate / 1000))));
     }

@@ -50,7 +50,8 @@ pub struct ShardRuntime;
 
 impl Runtime for ShardRuntime {
     fn now(&self) -> Now {
-        Now { ticks_ms: (monotonic_us() / 1000) as i64, wall_ms: time::now_ms() }
+        let wall_ms = time::latest_ms();
+        Now { ticks_ms: (monotonic_us() / 1000) as i64, wall_ms, doubt_ms: (wall_ms - time::passed_ms()).max(0) }
     }
 
     fn sleep(&self, duration: Duration) -> LocalFuture<'static, ()> {

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use coreline_status::health::clocks::AGREE_WITHIN_MS;
 use coreline_status::health::links::Link;
 use coreline_status::health::{self, Condition, Facts, Health, Node, Placed, Probation, Report, UnequalDefault};
 use coreline_storage::io::in_flight::{self, Work};
@@ -26,6 +27,7 @@ use crate::planted::planted;
 use crate::runtime::yield_budget::{Pace, STEPS_PER_TURN};
 use crate::runtime::{blocking, clock, simulation};
 use crate::sys;
+use crate::time;
 
 /// Time for the answer of a shard.
 const SHARD_WITHIN: Duration = Duration::from_secs(2);
@@ -161,6 +163,8 @@ pub async fn condition(shard: &Shard) -> Condition {
         slow_followers: shard.quotas.objective.slow_followers(),
         is_short: if simulation::is_running() { simulation::disk().is_some_and(|disk| disk.is_short()) } else { shortage::is_waiting() },
         bad_links: shard.quorum.iter().flat_map(|quorum| quorum.links()).filter(Link::is_bad).take(BAD_LINKS_MAX).collect(),
+        clock_ahead_ms: Some(time::system_ms() - time::now_ms()).filter(|ms| shard.quorum.is_some() && ms.unsigned_abs() > AGREE_WITHIN_MS),
+        expires_nothing: shard.quorum.is_some() && time::passed_ms() == 0,
         runs: Some(shard.lifecycle.attendance.runs()),
         ..*own
     };

@@ -7,7 +7,7 @@ use coreline_wire::message::import::{Closure, Purpose, Run};
 use serde::Deserialize;
 
 use super::judge::HIDDEN;
-use super::{Facts, Finding, Report, finding};
+use super::{Facts, Finding, Report, Symptom};
 
 /// How the source of a topic that is being restored begins.
 pub const RESTORE_SOURCE: &str = "backup ";
@@ -89,12 +89,12 @@ pub(super) fn judge(facts: &Facts) -> Verdict {
         let more = if names.len() > NAMED_MAX { ", ..." } else { "" };
         let what = format!("{topics} closed to clients for {}: {}{more}", work.noun(), names[..names.len().min(NAMED_MAX)].join(", "));
         match command {
-            Command::Gone => verdict.problems.push(finding(format!("{what}; its command has stopped"), work.remedy())),
+            Command::Gone => verdict.problems.push(Symptom::ClosedTopic.finding(format!("{what}; its command has stopped"), work.remedy())),
             Command::Unseen => {
                 let what = format!("{what}; not every node reports whether its command still runs");
-                verdict.unknown.push(finding(what, format!("if it has stopped, {}", work.remedy())));
+                verdict.unknown.push(Symptom::ClosedTopic.finding(what, format!("if it has stopped, {}", work.remedy())));
             }
-            Command::InOrder => verdict.notes.push(finding(what, work.outlook())),
+            Command::InOrder => verdict.notes.push(Symptom::ClosedTopic.finding(what, work.outlook())),
         }
     }
     verdict

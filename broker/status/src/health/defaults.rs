@@ -5,21 +5,21 @@
 use coreline_text::figures::{count, list};
 
 use super::judge::HIDDEN;
-use super::{Facts, Finding, UnequalDefault, finding};
+use super::{Facts, Finding, Symptom, UnequalDefault};
 
 pub(super) fn problems(facts: &Facts) -> Vec<Finding> {
     let Some(first) = facts.compacted_tiers.first() else { return Vec::new() };
     let first = if facts.hidden.contains(first) { HIDDEN } else { first };
     let topics = count(facts.compacted_tiers.len(), "tiered topic");
     let what = format!("log.cleanup.policy has compact, which cannot apply to {topics} such as {first}: nothing there is compacted");
-    vec![finding(what, "`coreline topic alter TOPIC --set cleanup.policy=delete` lets retention apply")]
+    vec![Symptom::Defaults.finding(what, "`coreline topic alter TOPIC --set cleanup.policy=delete` lets retention apply")]
 }
 
 pub(super) fn notes(facts: &Facts) -> Vec<Finding> {
     let unknown = (!facts.unknown_defaults.is_empty()).then(|| {
         let nodes = list(&facts.unknown_defaults);
         let what = format!("the retention of node {nodes} is not known, so the others do not apply the built-in default of 7 days");
-        finding(what, "finish the upgrade, or choose one with `coreline config set broker all log.retention.ms=...`")
+        Symptom::Defaults.finding(what, "finish the upgrade, or choose one with `coreline config set broker all log.retention.ms=...`")
     });
     facts.unequal_defaults.iter().map(of_unequal).chain(unknown).collect()
 }
@@ -27,7 +27,7 @@ pub(super) fn notes(facts: &Facts) -> Vec<Finding> {
 fn of_unequal(UnequalDefault { name, applied, nodes }: &UnequalDefault) -> Finding {
     let values = Vec::from_iter(nodes.iter().map(|(value, nodes)| format!("'{value}' on node {}", list(nodes))));
     let what = format!("the nodes differ in {name} ({}): all apply '{applied}', which keeps most", values.join("; "));
-    finding(what, "give all nodes the same value; the value of a node stops counting when that node is removed")
+    Symptom::Defaults.finding(what, "give all nodes the same value; the value of a node stops counting when that node is removed")
 }
 
 #[cfg(test)]

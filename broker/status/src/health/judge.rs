@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use coreline_text::figures::{count, list, show_bytes};
 
-use super::{Apart, Condition, Facts, Finding, Health, Node, Placed, Report, UnwellRow, closed, defaults, finding, limits, links, sick};
+use super::{
+    Apart, Condition, Facts, Finding, Health, Node, Placed, Report, Symptom, UnwellRow, clocks, closed, defaults, limits, links, sick,
+};
 use crate::state;
 
 /// Stands for a topic that the client may not describe.
@@ -41,6 +43,7 @@ pub fn judge(facts: &Facts) -> Health {
         of_stalls(facts),
         of_repairs(facts),
         of_background(facts),
+        clocks::problems(facts),
         reached,
         of_addresses(facts),
         closed.problems,
@@ -49,7 +52,7 @@ pub fn judge(facts: &Facts) -> Health {
     let problems: Vec<Finding> = of_quorum(facts, controller).into_iter().chain(problems.into_iter().flatten()).collect();
     let silent = state.nodes.iter().filter_map(|node| unseen(facts, node));
     let unknown: Vec<Finding> = facts.unseen.iter().cloned().chain(silent).chain(closed.unknown).collect();
-    let notes = [links::notes(facts), notes(facts), near, closed.notes, defaults::notes(facts)];
+    let notes = [links::notes(facts), clocks::notes(facts), notes(facts), near, closed.notes, defaults::notes(facts)];
     Health {
         healthy: unwell.is_empty() && problems.is_empty() && unknown.is_empty(),
         brokers: state.nodes.iter().filter(|node| !node.fenced).count(),
@@ -83,7 +86,7 @@ fn unseen(facts: &Facts, node: &Node) -> Option<Finding> {
         Some(Report::Missing(why)) => why,
         None => "it was not asked",
     };
-    Some(finding(format!("node {} does not answer: {why}", node.id), "check that it runs and can be reached"))
+    Some(Symptom::NodeDown.finding(format!("node {} does not answer: {why}", node.id), "check that it runs and can be reached"))
 }
 
 fn of_stalls(facts: &Facts) -> Vec<Finding> {
@@ -91,7 +94,10 @@ fn of_stalls(facts: &Facts) -> Vec<Finding> {
     let next =
         "check the disks of that node and its followers, and the network between them; a follower that is the cause soon leaves the ISR";
     stalled
-        .map(|(id, stalled)| finding(format!("writes with acks=all stand still in {} led by node {id}", count(stalled, "partition")), next))
+        .map(|(id, stalled)| {
+            Symptom::OutOfSync
+                .finding(format!("writes with acks=all stand still in {} led by node {id}", count(stalled, "partition")), next)
+        })
         .collect()
 }
 
@@ -99,7 +105,9 @@ fn of_repairs(facts: &Facts) -> Vec<Finding> {
     let reported = facts.reports.keys().filter_map(|id| Some(condition(facts, *id)?.repairs_without_room));
     let waiting = reported.fold(facts.repairs_without_room, usize::max);
     let what = format!("the repair of {} waits, because no node has room for a copy", count(waiting, "partition"));
-    Vec::from_iter((waiting > 0).then(|| finding(what, "bring the absent replicas back, free or add space, or add a node")))
+    Vec::from_iter(
+        (waiting > 0).then(|| Symptom::OutOfSync.finding(what, "bring the absent replicas back, free or add space, or add a node")),
+    )
 }
 
 fn of_background(facts: &Facts) -> Vec<Finding> {
@@ -107,7 +115,9 @@ fn of_background(facts: &Facts) -> Vec<Finding> {
     for (id, own) in facts.reports.keys().filter_map(|id| Some((id, condition(facts, *id)?))) {
         if own.is_short {
             let next = "raise its limit of open files (`ulimit -n`, LimitNOFILE) or give it more memory; it goes on by itself";
-            found.push(finding(format!("node {id} waits for a file descriptor or for memory, and cannot open files"), next));
+            found.push(
+                Symptom::StoppedWork.finding(format!("node {id} waits for a file descriptor or for memory, and cannot open files"), next),
+            );
         }
         for setback in &own.setbacks {
             let (partition, why) = match &setback.partition {
@@ -117,7 +127,7 @@ fn of_background(facts: &Facts) -> Vec<Finding> {
                 None => ("a deleted partition".to_owned(), "see its log"),
             };
             let next = "remove the cause; the node tries again by itself, at least every five minutes";
-            found.push(finding(format!("the {} of {partition} has stopped on node {id}: {why}", setback.work), next));
+            found.push(Symptom::StoppedWork.finding(format!("the {} of {partition} has stopped on node {id}: {why}", setback.work), next));
         }
     }
     found
@@ -136,14 +146,16 @@ fn holdings(facts: &Facts, partitions: &[&Placed]) -> String {
 fn of_addresses(facts: &Facts) -> Vec<Finding> {
     let shared = facts.advertised.iter().filter(|(_, nodes)| nodes.len() > 1).map(|(address, nodes)| {
         let what = format!("nodes {} all advertise {address}: clients reach only one of them", list(&Vec::from_iter(nodes.clone())));
-        finding(what, "give each node an address of its own in advertised.listeners (--advertise)")
+        Symptom::WrongAddress.finding(what, "give each node an address of its own in advertised.listeners (--advertise)")
     });
     let apart = facts.apart.iter().filter_map(|(address, apart)| match apart {
-        Apart::OtherCluster => Some(finding(
+        Apart::OtherCluster => Some(Symptom::WrongAddress.finding(
             format!("{address} of cluster.join belongs to another cluster: clients of both see different records"),
             "copy the topics that you need from it and start it with a new data directory, or take it out of cluster.join",
         )),
-        Apart::NotJoined => Some(finding(format!("{address} of cluster.join runs, but has not joined"), "its log says what it waits for")),
+        Apart::NotJoined => Some(
+            Symptom::WrongAddress.finding(format!("{address} of cluster.join runs, but has not joined"), "its log says what it waits for"),
+        ),
         Apart::Silent => None,
     });
     shared.chain(apart).collect()
@@ -157,7 +169,9 @@ fn of_open(facts: &Facts) -> Option<Finding> {
     let open = facts.reports.keys().filter_map(|id| Some((id, &condition(facts, *id)?.open))).filter(|(_, names)| !names.is_empty());
     let nodes: Vec<String> = open.map(|(id, names)| format!("{} of node {id}", names.join(","))).collect();
     let next = "protect them (docs/operate/security.md), or name them in insecure.listeners if that is intended";
-    (!nodes.is_empty()).then(|| finding(format!("other hosts can use these listeners without authentication: {}", nodes.join("; ")), next))
+    (!nodes.is_empty()).then(|| {
+        Symptom::OpenPort.finding(format!("other hosts can use these listeners without authentication: {}", nodes.join("; ")), next)
+    })
 }
 
 fn of_quorum(facts: &Facts, controller: Option<i32>) -> Option<Finding> {
@@ -166,7 +180,10 @@ fn of_quorum(facts: &Facts, controller: Option<i32>) -> Option<Finding> {
     }
     if controller.is_none() {
         let what = "the metadata quorum has no leader: failed leaders are not replaced, and what is shown here may be out of date";
-        return Some(finding(what, "start the nodes that are down, and check the network between the nodes; most voters must run"));
+        return Some(
+            Symptom::NoController
+                .finding(what, "start the nodes that are down, and check the network between the nodes; most voters must run"),
+        );
     }
     let voters = facts.voters.as_ref()?;
     let (live, staying) =
@@ -174,8 +191,11 @@ fn of_quorum(facts: &Facts, controller: Option<i32>) -> Option<Finding> {
     (live < 3 && staying.count() >= 3).then(|| {
         let what = format!("the metadata quorum has {} of 3 and would not survive the loss of a node", count(live, "live voter"));
         match voters.iter().find(|id| facts.state.find(**id).is_some_and(|node| node.fenced && !node.leaving)) {
-            Some(id) => finding(what, format!("start node {id}; its vote goes to another node only if it is decommissioned")),
-            None => finding(what, "wait: a node gets a vote when it has caught up; `coreline cluster quorum` shows its lag"),
+            Some(id) => {
+                Symptom::TooFewCopies.finding(what, format!("start node {id}; its vote goes to another node only if it is decommissioned"))
+            }
+            None => Symptom::TooFewCopies
+                .finding(what, "wait: a node gets a vote when it has caught up; `coreline cluster quorum` shows its lag"),
         }
     })
 }
@@ -191,15 +211,16 @@ fn of_partitions(facts: &Facts) -> Vec<Finding> {
         let are_live = nodes.iter().all(|id| condition(facts, *id).is_some_and(|own| !own.directories.is_empty()));
 let nodes: Vec<String> = nodes.iter().map(ToString::to_string).collect();
         match nodes.is_empty() {
-            true => finding(what, format!("no replica is known to have all records. If a node was started without its volume, mount that and restart it; otherwise {give_up}")),
-            false if are_live => finding(what, format!("bring back the disk of node {}; if it is lost, {give_up}", nodes.join(" or "))),
-false => finding(what, format!("start node {}; if its disk is lost, {give_up}", nodes.join(" or "))),
+            true => Symptom::NoLeader.finding(what, format!("no replica is known to have all records. If a node was started without its volume, mount that and restart it; otherwise {give_up}")),
+            false if are_live => Symptom::NoLeader.finding(what, format!("bring back the disk of node {}; if it is lost, {give_up}", nodes.join(" or "))),
+false => Symptom::NoLeader.finding(what, format!("start node {}; if its disk is lost, {give_up}", nodes.join(" or "))),
         }
     });
     let below: Vec<&Placed> = facts.state.partitions.iter().filter(|p| p.leader.is_some() && is_below_min_isr(facts, p)).collect();
     let below = (!below.is_empty()).then(|| {
         let what = format!("too few replicas in sync for {}: producers with acks=all are refused", some_of(facts, &below));
-        finding(what, "bring the missing replicas back; lowering the topic's min.insync.replicas accepts writes with fewer copies")
+        Symptom::OutOfSync
+            .finding(what, "bring the missing replicas back; lowering the topic's min.insync.replicas accepts writes with fewer copies")
     });
     leaderless.chain(below).collect()
 }
@@ -216,7 +237,7 @@ fn of_nodes(facts: &Facts) -> Vec<Finding> {
         let finds_it_slow = |leader: i32| condition(facts, leader).is_some_and(|leader| leader.slow_followers.contains(&id));
         let evicted: Vec<&Placed> = behind.iter().copied().filter(|p| p.leader.is_some_and(finds_it_slow)).collect();
         let directories = own.map_or(&[][..], |own| &own.directories);
-        found.extend(directories.iter().map(|dir| finding(format!("node {id}: {}", dir.what), &dir.next)));
+        found.extend(directories.iter().map(|dir| of_directory(id, dir)));
         found.extend(own.and_then(|own| of_tiering(id, own)));
         let has_own_words = node.fenced && node.leaving || own.is_some_and(|own| own.failure.is_some() || own.full);
         if let Some(sick) = sick::of_node(facts, node).filter(|_| !has_own_words) {
@@ -226,51 +247,52 @@ fn of_nodes(facts: &Facts) -> Vec<Finding> {
         found.push(match own {
             // Kafka keeps the registrations of brokers that were removed long ago.
             _ if node.fenced && !facts.state.is_coreline && behind.is_empty() => continue,
-            _ if node.fenced && node.leaving => finding(
+            _ if node.fenced && node.leaving => Symptom::Maintenance.finding(
                 format!("node {id} is down and being decommissioned"),
                 format!("`coreline cluster decommission {id} --wait` follows it"),
             ),
-            _ if node.fenced && facts.following.contains(&id) => {
-                finding(format!("node {id} ({address}) is starting"), "wait while it recovers its logs; if that does not end, read its log")
-            }
-            _ if node.fenced => finding(
+            _ if node.fenced && facts.following.contains(&id) => Symptom::NodeDown.finding(
+                format!("node {id} ({address}) is starting"),
+                "wait while it recovers its logs; if that does not end, read its log",
+            ),
+            _ if node.fenced => Symptom::NodeDown.finding(
                 format!("node {id} ({address}) is down or still starting"),
                 format!(
                     "start it, with an empty data directory if its disk is lost; `coreline cluster decommission {id}` removes it for good"
                 ),
             ),
-            Some(Condition { failure: Some(why), .. }) => finding(
+            Some(Condition { failure: Some(why), .. }) => Symptom::SickNode.finding(
                 format!("node {id} cannot work: {why}"),
                 "read its log and the kernel's; after a new disk it copies its partitions again",
             ),
             _ if !directories.is_empty() => continue,
-            _ if node.full || own.is_some_and(|own| own.full) => finding(
+            _ if node.full || own.is_some_and(|own| own.full) => Symptom::FullDisk.finding(
                 format!("the disk of node {id} is full: it takes no records, and replicas with room go on without it"),
                 "free or add space there, lower retention, or add a node and run `coreline cluster balance`; it then returns by itself",
             ),
-            _ if !only_copies.is_empty() => finding(
+            _ if !only_copies.is_empty() => Symptom::DamagedRecords.finding(
                 format!("the disk of node {id} cannot read all records of {}, and there is no other replica", some_of(facts, &only_copies)),
                 "stop the node and run `coreline log verify`; restore the files from a backup, or delete the topic",
             ),
-            _ if !damaged.is_empty() => finding(
+            _ if !damaged.is_empty() => Symptom::DamagedRecords.finding(
                 format!("the disk of node {id} cannot read all records of {}", some_of(facts, &damaged)),
                 "it copies them again as soon as enough intact replicas are in sync; read its log, and replace the disk if this repeats",
             ),
-            Some(own) if !own.bad_certificates.is_empty() => finding(
+            Some(own) if !own.bad_certificates.is_empty() => Symptom::Certificate.finding(
                 format!("node {id} has an expired or refused certificate for {}", own.bad_certificates.join(", ")),
                 "its log says why; replace the files before you restart it",
             ),
-            Some(own) if own.has_slow_disk => finding(
+            Some(own) if own.has_slow_disk => Symptom::SickNode.finding(
                 format!("the disk of node {id} is too slow for the latency objective, so other replicas lead in its place"),
                 "check the disk and what else uses it; the node leads again by itself when it holds the objective",
             ),
-            _ if !evicted.is_empty() => finding(
+            _ if !evicted.is_empty() => Symptom::SickNode.finding(
                 format!("node {id} is too slow for the latency objective, and is kept out of the ISR of {}", some_of(facts, &evicted)),
                 "check its disk, its CPU and its network; it keeps copying, and returns by itself when it holds the objective again",
             ),
             _ if !behind.is_empty() => {
                 let free = own.and_then(|own| own.free_bytes).map(|free| format!(" ({} free)", show_bytes(free)));
-                finding(
+                Symptom::OutOfSync.finding(
                     format!("node {id} is live, but out of sync for {}", some_of(facts, &behind)),
                     format!(
                         "wait while it catches up; if the number does not fall, check its log, its network and its disk{}",
@@ -279,9 +301,9 @@ fn of_nodes(facts: &Facts) -> Vec<Finding> {
                 )
             }
             Some(own) if own.is_not_serving => {
-                finding(format!("node {id} is starting or stopping"), "wait; if that does not end, read its log")
+                Symptom::NodeDown.finding(format!("node {id} is starting or stopping"), "wait; if that does not end, read its log")
             }
-            Some(own) if own.lacks_metadata => finding(
+            Some(own) if own.lacks_metadata => Symptom::StaleMetadata.finding(
                 format!("node {id} lacks the newest metadata, and may not know what it leads"),
                 "if that lasts, check its disk and its connection to the controller",
             ),
@@ -289,6 +311,12 @@ fn of_nodes(facts: &Facts) -> Vec<Finding> {
         });
     }
     found
+}
+
+fn of_directory(id: i32, reported: &Finding) -> Finding {
+    // An earlier release names no place.
+    let see = if reported.see.is_empty() { Symptom::FailedDisk.place() } else { reported.see.clone() };
+    Finding { what: format!("node {id}: {}", reported.what), next: reported.next.clone(), see }
 }
 
 fn of_tiering(id: i32, own: &Condition) -> Option<Finding> {
@@ -302,7 +330,7 @@ fn of_tiering(id: i32, own: &Condition) -> Option<Finding> {
     }
     let next = "`coreline tier status` names the partitions, and `coreline tier verify` the damaged objects. If the store has another owner \
                 that is gone for good, or was replaced by an empty one, `coreline tier claim` takes it over";
-    Some(finding(what, next))
+    Some(Symptom::TierFails.finding(what, next))
 }
 
 fn is_damaged(facts: &Facts, node: &Node, p: &Placed) -> bool {
@@ -314,40 +342,51 @@ fn notes(facts: &Facts) -> Vec<Finding> {
     let (state, mut notes) = (&facts.state, super::tails::notes(facts));
     let moving: Vec<&Placed> = state.partitions.iter().filter(|p| p.moving_to.is_some()).collect();
     if !moving.is_empty() {
-        notes.push(finding(format!("moving {}", some_of(facts, &moving)), "`coreline cluster move` lists them"));
+        notes.push(Symptom::Maintenance.finding(format!("moving {}", some_of(facts, &moving)), "`coreline cluster move` lists them"));
     }
     for node in state.nodes.iter().filter(|node| !node.fenced) {
         let id = node.id;
         if matches!(facts.reports.get(&id), Some(Report::OlderRelease)) {
-            notes.push(finding(format!("node {id} runs an older release, which does not report a disk that hangs"), "upgrade it"));
+            notes.push(
+                Symptom::Maintenance
+                    .finding(format!("node {id} runs an older release, which does not report a disk that hangs"), "upgrade it"),
+            );
         }
         if node.leaving {
             let has_drained = state.nodes.iter().any(|other| other.drained && !other.leaving);
             let obstacle = if has_drained { "; drained nodes take none of its replicas" } else { "" };
-            notes.push(finding(
+            notes.push(Symptom::Maintenance.finding(
                 format!("node {id} is being decommissioned"),
                 format!("`coreline cluster decommission {id} --wait` follows it{obstacle}"),
             ));
         } else if node.drained {
-            notes.push(finding(format!("node {id} is drained"), format!("`coreline cluster resume {id}` lets it lead again")));
+            notes.push(
+                Symptom::Maintenance.finding(format!("node {id} is drained"), format!("`coreline cluster resume {id}` lets it lead again")),
+            );
         }
     }
     if let Some((number, (topic, index))) = &facts.crowded {
         let topic = if facts.hidden.contains(topic) { HIDDEN } else { topic };
         let what = format!("{} could be in more racks, such as {topic}:{index}", count(*number, "partition"));
-        notes.push(finding(what, "`coreline cluster balance` spreads the replicas over the racks"));
+        notes.push(Symptom::TooFewCopies.finding(what, "`coreline cluster balance` spreads the replicas over the racks"));
     }
     let single: Vec<&Placed> = state.partitions.iter().filter(|p| p.target().len() == 1).collect();
     let staying = state.nodes.iter().filter(|node| !node.leaving).count();
     if staying == 2 && state.is_coreline {
-        notes.push(finding("with two nodes, the cluster does not survive the loss of the one that votes", "add a third node"));
+        notes.push(
+            Symptom::TooFewCopies
+                .finding("with two nodes, the cluster does not survive the loss of the one that votes", "add a third node"),
+        );
     }
     if staying > 1 && !single.is_empty() {
         let next = format!("`coreline topic replicas --all {}` copies every topic to more nodes", staying.min(3));
-        notes.push(finding(format!("only one replica of {}", some_of(facts, &single)), next));
+        notes.push(Symptom::TooFewCopies.finding(format!("only one replica of {}", some_of(facts, &single)), next));
     }
     for (address, _) in facts.apart.iter().filter(|(_, apart)| matches!(apart, Apart::Silent)) {
-        notes.push(finding(format!("no node answers at {address} of cluster.join"), "start it with --join, or take it out of the list"));
+        notes.push(
+            Symptom::WrongAddress
+                .finding(format!("no node answers at {address} of cluster.join"), "start it with --join, or take it out of the list"),
+        );
     }
     notes
 }
@@ -441,7 +480,7 @@ mod tests {
             (|facts| facts.apart.push(("n4".into(), Apart::Silent)), "healthy"),
             (|facts| _ = facts.reports.remove(&2), "unknown"),
             (|facts| _ = facts.reports.insert(2, Report::Missing("timed out".into())), "unknown"),
-            (|facts| facts.unseen.push(finding("old metadata", "")), "unknown"),
+            (|facts| facts.unseen.push(Symptom::StaleMetadata.finding("old metadata", "")), "unknown"),
             (|facts| facts.apart.push(("n4".into(), Apart::OtherCluster)), "not healthy"),
             (|facts| facts.apart.push(("n4".into(), Apart::NotJoined)), "not healthy"),
             (|facts| _ = facts.advertised.insert("lb:1".into(), [1, 3].into()), "not healthy"),

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Facts, Finding, Report, finding};
+use super::{Facts, Finding, Report, Symptom};
 
 /// From this use on, health and the log warn.
 pub const WARNING_PERCENT: u64 = 80;
@@ -167,7 +167,7 @@ impl Limit {
             Scope::Shard => format!("a shard of node {node}"),
         };
         let when = if used >= max { "so" } else { "and at the limit" };
-        finding(format!("{who} uses {used} of {max} {}, {when} {}", self.counts, self.beyond), self.advice())
+        Symptom::Limit.finding(format!("{who} uses {used} of {max} {}, {when} {}", self.counts, self.beyond), self.advice())
     }
 }
 

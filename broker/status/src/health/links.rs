@@ -2,15 +2,14 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::clocks::AGREE_WITHIN_MS;
 use super::judge::condition;
-use super::{Facts, Finding, finding};
+use super::{Facts, Finding, Symptom};
 
 /// A link is lossy if at least this many percent of its packets are sent again,
 const LOSSY_PERCENT: u64 = 2;
 /// and at least so many.
 const LOSSY_PACKETS: u64 = 5;
-/// Clocks that differ by more are named.
-const CLOCK_OFFSET_MAX_MS: u64 = 5_000;
 
 /// The way from one node to another, as its probes find it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -62,13 +61,13 @@ impl Link {
         self.sent_again >= LOSSY_PACKETS && self.sent_again.saturating_mul(100) >= self.packets.saturating_mul(LOSSY_PERCENT)
     }
 
-    fn has_wrong_clock(&self) -> bool {
-        self.clock_offset_ms.is_some_and(|ms| ms.unsigned_abs() > CLOCK_OFFSET_MAX_MS)
+    pub(super) fn has_wrong_clock(&self) -> bool {
+        self.clock_offset_ms.is_some_and(|ms| ms.unsigned_abs() > AGREE_WITHIN_MS)
     }
 }
 
 /// The bad links of all nodes that have answered, each with the node at its near end.
-fn all(facts: &Facts) -> impl Iterator<Item = (i32, &Link)> {
+pub(super) fn all(facts: &Facts) -> impl Iterator<Item = (i32, &Link)> {
     let reported = facts.reports.keys().filter_map(|id| Some((*id, condition(facts, *id)?)));
     reported.flat_map(|(id, own)| own.bad_links.iter().map(move |link| (id, link)))
 }
@@ -76,7 +75,9 @@ fn all(facts: &Facts) -> impl Iterator<Item = (i32, &Link)> {
 pub(super) fn problems(facts: &Facts) -> Vec<Finding> {
     let next = "check the MTU of both hosts and of all switches and tunnels between them";
     let holes = all(facts).filter(|(_, link)| link.reach == Reach::DropsLarge);
-    holes.map(|(from, link)| finding(format!("large packets from node {from} to node {} vanish", link.peer), next)).collect()
+    holes
+        .map(|(from, link)| Symptom::BadLink.finding(format!("large packets from node {from} to node {} vanish", link.peer), next))
+        .collect()
 }
 
 /// A link that is cut or lossy is a problem only through the replicas that it keeps out of sync.
@@ -85,17 +86,15 @@ pub(super) fn notes(facts: &Facts) -> Vec<Finding> {
     for (from, link) in all(facts).filter(|(_, link)| facts.state.is_live(link.peer)) {
         let to = link.peer;
         if link.reach == Reach::Silent {
-            notes.push(finding(format!("node {from} does not reach node {to}"), "check the network and the firewalls between them"));
+            notes.push(
+                Symptom::BadLink
+                    .finding(format!("node {from} does not reach node {to}"), "check the network and the firewalls between them"),
+            );
         }
         if link.is_lossy() {
             let percent = link.sent_again.saturating_mul(100) / link.packets.max(1);
             let what = format!("about {percent} % of the packets from node {from} to node {to} are sent again");
-            notes.push(finding(what, "check cables, ports and the load of the network between them"));
-        }
-        // Both ends see it.
-        if let Some(ms) = link.clock_offset_ms.filter(|ms| *ms > 0 && link.has_wrong_clock()) {
-            let what = format!("the clock of node {to} is {} s ahead of that of node {from}", ms / 1_000);
-            notes.push(finding(what, "check the time service of both hosts; retention and transactions go by the clock"));
+            notes.push(Symptom::BadLink.finding(what, "check cables, ports and the load of the network between them"));
         }
     }
     notes
@@ -107,11 +106,13 @@ pub(super) fn of_fenced(facts: &Facts, id: i32, address: &str) -> Option<Finding
     if finds(Reach::Mute) {
         let what =
             format!("node {id} ({address}) does not answer, although its host does: its process is paused or stuck, or its disk hangs");
-        return Some(finding(what, "read its log and the kernel's. It returns by itself when that ends; otherwise restart it"));
+        return Some(
+            Symptom::SickNode.finding(what, "read its log and the kernel's. It returns by itself when that ends; otherwise restart it"),
+        );
     }
     finds(Reach::Silent).then(|| {
         let what = format!("node {id} ({address}) cannot be reached: the other nodes cannot tell whether its host or the network is down");
-        finding(what, format!("check both; `coreline cluster decommission {id}` removes it for good"))
+        Symptom::NodeDown.finding(what, format!("check both; `coreline cluster decommission {id}` removes it for good"))
     })
 }
 

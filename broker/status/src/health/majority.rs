@@ -2,15 +2,16 @@
 
 use coreline_text::figures::count;
 
-use super::{Finding, finding};
+use super::{Finding, Symptom};
 
 /// The finding, if so many of the voters run without their log that the others are no majority.
 pub fn lost_majority(without_log: &[String], voters: usize) -> Option<Finding> {
     let what =
         format!("the metadata log is gone or damaged on {} of {} ({})", without_log.len(), count(voters, "voter"), without_log.join(", "));
     let next = "if a volume is not mounted, mount it and restart its node. If those logs are lost or damaged, stop all nodes and run \
-                `coreline cluster recover` (docs/operate/cluster.md, a lost majority)";
-    (!without_log.is_empty() && 2 * without_log.len() >= voters).then(|| finding(format!("{what}, so no leader can be elected"), next))
+                `coreline cluster recover`";
+    (!without_log.is_empty() && 2 * without_log.len() >= voters)
+        .then(|| Symptom::LostMajority.finding(format!("{what}, so no leader can be elected"), next))
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 //! A broker gathers the facts and judges them for `coreline cluster health`, `/cluster/health` and `/metrics`. The command judges by itself
 //! only for Kafka and for releases that do not. What could not be seen makes the verdict "unknown", never "healthy".
 
+pub mod clocks;
 mod closed;
 mod defaults;
 mod judge;
@@ -10,6 +11,7 @@ pub mod limits;
 pub mod links;
 mod majority;
 mod sick;
+mod symptom;
 mod tails;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,11 +19,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use coreline_wire::message::import::Run;
 use serde::{Deserialize, Serialize};
 
+pub use crate::compat::finding;
 pub use crate::state::{Node, Placed, State};
 pub use closed::{ANY_RUN, Closed, RESTORE_SOURCE, TIER_RESTORE_SOURCE};
 pub use judge::judge;
 pub use majority::lost_majority;
 pub use sick::Probation;
+pub use symptom::Symptom;
 pub use tails::{KeptTail, KeptTails};
 
 /// Coreline's tagged field in DescribeCluster, far above Kafka's. A request has [`ASK_NODE`] or [`ASK_HEALTH`], a response an [`Answer`].
@@ -181,6 +185,11 @@ pub struct Condition {
     /// Its links to other nodes on which something is wrong.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub bad_links: Vec<links::Link>,
+    /// How far its host's clock is ahead, if it uses the time of the majority instead.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub clock_ahead_ms: Option<i64>,
+    /// It cannot tell what time it is.
+    pub expires_nothing: bool,
 }
 
 /// Background work that has failed.
@@ -235,7 +244,7 @@ impl Health {
     /// The verdict for a user who lacks this right.
     pub fn without_right(right: &str) -> Health {
         let next = "ask for that right, or run `coreline cluster health --local DATA_DIR` on a node";
-        Health { unknown: vec![finding(format!("this user may not {right}"), next)], refused: true, ..Health::default() }
+        Health { unknown: vec![Symptom::LockedOut.finding(format!("this user may not {right}"), next)], refused: true, ..Health::default() }
     }
 
     /// The verdict in a word or two.
@@ -267,9 +276,7 @@ pub struct UnwellRow {
 pub struct Finding {
     pub what: String,
     pub next: String,
-}
-
-/// Makes a finding.
-pub fn finding(what: impl Into<String>, next: impl Into<String>) -> Finding {
-    Finding { what: what.into(), next: next.into() }
+    /// The page and section of the manual that have the steps. Empty from an earlier release.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub see: String,
 }

@@ -6,7 +6,7 @@ use coreline_text::figures::count;
 use serde::{Deserialize, Serialize};
 
 use super::judge::HIDDEN;
-use super::{Facts, Finding, Report, finding};
+use super::{Facts, Finding, Report, Symptom};
 
 /// The files of one data directory.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -53,7 +53,7 @@ pub(super) fn notes(facts: &Facts) -> Vec<Finding> {
         let what =
             format!("node {id} may have the only copy of records that an unclean election or a recovery has lost: {}", named.join(", "));
         let send = format!("`coreline log lost {directory} | coreline produce -f json`");
-        finding(what, format!("on that node, {send} sends them again; then remove {directory}/lost/tails"))
+        Symptom::LateRecords.finding(what, format!("on that node, {send} sends them again; then remove {directory}/lost/tails"))
     };
     reported(facts).map(of_directory).collect()
 }

@@ -5,6 +5,7 @@
 mod ageing;
 mod balance;
 mod changed_bits;
+mod clocks;
 mod disks;
 mod faults;
 mod garbage;
@@ -90,6 +91,7 @@ pub(crate) fn coverage() -> Vec<(&'static str, u64)> {
         ("shared memory lost in class memory", 400),
         ("snapshots restored in place", 200),
         ("faults during a repair", 100),
+        (clocks::JUMPS, 20),
         (sick_nodes::PROBATIONS, 50),
         (shard_moves::RANDOM_MOVES, 20),
         ("balanced shards", 1_000),
@@ -132,6 +134,8 @@ fn run_seed(seed: u64, has_transactions: bool, has_share_group: bool) -> Ran {
 fn run_mixed(seed: u64, has_transactions: bool, has_share_group: bool, has_balancer: bool) -> Ran {
     let (simulation, mut rng) = (Simulation::new(seed), Rng::new(seed));
     let shape = Shape { has_streams: seed % 5 == 1, ..Shape::new(&mut rng) };
+    // Clocks that drift by a tenth soon have no majority.
+    let shape = Shape { has_wrong_clock: shape.drift < 100 && seed % 3 == 1, ..shape };
     let shape = if has_transactions { shape.with_transactions(&mut rng) } else { shape };
     let shape = if has_share_group { shape.with_share_group() } else { shape };
     let shape = if shape.nodes > 3 && seed % 3 == 2 { shape.with_repair() } else { shape };
@@ -207,6 +211,7 @@ async fn live(nodes: Nodes, shape: Shape, weak: Arc<Load>, mut rng: Rng) {
     let (durable, pause) = (Load::new(DURABLE, shape.partitions), shape.pause);
     let probe = Probe::new(&nodes, [&durable, &weak]);
     let mut faults = Faults::new(&probe, &shape, &weak, rng.next_u64());
+    let _jumping = shape.has_wrong_clock.then(|| spawn_on(0, clocks::keep_jumping(nodes.clone(), shape.calm, rng.next_u64())));
     faults.found().await;
     create_topics(&nodes, &shape).await;
     if shape.is_uneven {

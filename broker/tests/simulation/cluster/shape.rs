@@ -25,6 +25,8 @@ pub(super) struct Shape {
     pub(super) latency: Duration,
     /// The clock of each node is wrong by up to this much, per mille.
     pub(super) drift: u64,
+    /// The time of day of one node jumps by minutes or a year.
+    pub(super) has_wrong_clock: bool,
     /// Of the durable topic.
     pub(super) partitions: i32,
     pub(super) replicas: i16,
@@ -80,6 +82,7 @@ impl Shape {
             snapshot_entries: rng.percent(25).then(|| 2 + rng.below(5)),
             latency: Duration::from_micros(pick(rng, &[100, 1_000, 1_000, 5_000, 5_000, 20_000])),
             drift: pick(rng, &[0, 0, 10, 100]),
+            has_wrong_clock: false,
             partitions: pick(rng, &[1, 1, 1, 2]),
             replicas,
             min_isr,

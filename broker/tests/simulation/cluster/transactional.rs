@@ -64,6 +64,7 @@ impl Transactions {
                 pause: shape.pause,
                 timeout_ms: self.timeout_ms,
                 is_punctual: shape.drift == 0,
+                early_ms: if shape.has_wrong_clock { 100 } else { 1 },
                 has_rival: self.producers.iter().filter(|other| *other == id).count() > 1,
                 coordinator: None,
                 instance: Instance::new(IDS[*id], false),
@@ -90,6 +91,8 @@ struct Producer {
     timeout_ms: i32,
     /// The clocks of the nodes agree on its timeout.
     is_punctual: bool,
+    /// The timeout may come this much too soon. A node that uses the time of others knows it only to within a round trip.
+    early_ms: i32,
     /// Another producer has its id, or a request of its own for a new instance may still arrive.
     has_rival: bool,
     coordinator: Option<String>,
@@ -120,7 +123,7 @@ impl Producer {
                     true
                 }
                 Err(error) => {
-                    let is_late = !self.is_punctual || (nodes.now() - began).as_millis() as i32 >= self.timeout_ms - 1;
+                    let is_late = !self.is_punctual || (nodes.now() - began).as_millis() as i32 >= self.timeout_ms - self.early_ms;
                     let is_fenced = matches!(error, ProducerFenced | InvalidProducerEpoch | InvalidTxnState | TransactionAbortable);
                     // A deposed coordinator says of a partition that it is in the transaction already.
                     let is_misled = error == TransactionAbortable && !self.instance.raises && self.is_echoed;

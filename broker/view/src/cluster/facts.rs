@@ -9,14 +9,17 @@ use super::exposure;
 use super::quorum;
 use super::state::{self, Placed};
 use crate::client::{ClientError, Cluster, To, topic_name};
-use crate::health::{Condition, Facts, Health, Report, finding, judge};
+use crate::health::{Condition, Facts, Health, Report, Symptom, judge};
 
 /// No rule names this topic, so only a user who may describe all topics is told that it does not exist.
 const ANY_TOPIC: &str = "-any-topic-for-cluster-health";
 
 pub(crate) fn judge_from_outside(cluster: &mut Cluster) -> Result<Health, ClientError> {
     if cluster.is_local() {
-        let unknown = vec![finding("this broker's release gives no verdict on its operator socket", "use --brokers instead of --local")];
+        let unknown = vec![
+            Symptom::Maintenance
+                .finding("this broker's release gives no verdict on its operator socket", "use --brokers instead of --local"),
+        ];
         return Ok(Health { unknown, refused: true, ..Health::default() });
     }
     match cluster.retry(missing_right)? {

@@ -3,7 +3,7 @@
 use super::facts;
 use super::state::ask_coreline;
 use crate::client::{ClientError, Cluster, To};
-use crate::health::{ASK_HEALTH, ASK_NODE, Health, finding};
+use crate::health::{ASK_HEALTH, ASK_NODE, Health, Symptom};
 
 /// The verdict, with a problem for each node that does not answer at its address.
 pub fn look(cluster: &mut Cluster) -> Result<Health, ClientError> {
@@ -25,7 +25,7 @@ pub fn look(cluster: &mut Cluster) -> Result<Health, ClientError> {
             Ok(_) => continue,
         };
         health.healthy = false;
-        health.problems.push(finding(what, next));
+        health.problems.push(Symptom::WrongAddress.finding(what, next));
     }
     Ok(health)
 }

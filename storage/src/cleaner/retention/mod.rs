@@ -70,7 +70,7 @@ impl<D: Disk> Log<D> {
 
 impl<D: Disk> Cleaner<D> {
     /// Applies time and size retention to every open log with such a cleanup policy, as of `now_ms` (wall clock). A log that cannot be read
-    /// is passed over and logged.
+    /// is passed over and logged. A caller that does not know the time gives 0: then only sizes count.
     pub(crate) async fn apply_retention(
         &self,
         now_ms: i64,
@@ -179,6 +179,10 @@ async fn decide<D: Disk>(
 
 /// After a restart segments whose records have no timestamps are as old as their files; where that is not known, they age from now on.
 async fn date_by_file<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, undated_from_ms: i64, now_ms: i64) {
+    // A date is kept, so an unknown time would make the segments look old for good.
+    if now_ms == 0 {
+        return;
+    }
     let is_undated = |s: &&Segment| s.last_append_ms.is_none() && s.max_timestamp_ms.is_some_and(|max| max < 0 || max >= undated_from_ms);
     let undated: Vec<Offset> = log.state.borrow().segments.iter().filter(is_undated).map(|s| s.base_offset).collect();
     for base in undated {

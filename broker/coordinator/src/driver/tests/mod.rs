@@ -84,7 +84,7 @@ struct TestRuntime(Rc<World>);
 
 impl Runtime for TestRuntime {
     fn now(&self) -> Now {
-        Now { ticks_ms: self.0.now_ms.get(), wall_ms: 1_700_000_000_000 + self.0.now_ms.get() }
+        Now { ticks_ms: self.0.now_ms.get(), wall_ms: 1_700_000_000_000 + self.0.now_ms.get(), doubt_ms: 0 }
     }
 
     fn sleep(&self, duration: Duration) -> LocalFuture<'static, ()> {

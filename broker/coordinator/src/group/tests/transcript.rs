@@ -122,7 +122,7 @@ impl Runner {
             machine: GroupCoordinator::new(config.clone()),
             config,
             timers: TimerSet::default(),
-            now: Now { ticks_ms: 0, wall_ms: 1_000_000 },
+            now: Now { ticks_ms: 0, wall_ms: 1_000_000, doubt_ms: 0 },
             log: Vec::new(),
             in_flight: Vec::new(),
             tokens: BTreeMap::new(),

@@ -23,7 +23,7 @@ use crate::time;
 impl<D: Disk> Partition<D> {
     /// The change that retention over both tiers asks of a leader.
     pub(super) async fn expire(&self, tiering: &Tiering, tier: &Tier, epoch: LeaderEpoch) -> Result<Option<TierChange>, String> {
-        let (total, now_ms) = (tier.rules.total, time::now_ms());
+        let (total, now_ms) = (tier.rules.total, time::passed_ms());
         let of_log = |error: StorageError| format!("the local log cannot be read: {error}");
         if tier.entry.packs.is_none() {
             let start = if total == Limits::NONE {

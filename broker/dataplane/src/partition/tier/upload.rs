@@ -234,7 +234,7 @@ impl<D: Disk> Partition<D> {
             name: PackName { end: range.end, epoch, random: u128::from_be_bytes(random_id()?.0) as u64 },
             from: entry.end,
             position: entry.packs.map_or(0, |packs| packs.newest.pack.position + u64::from(packs.newest.pack.bytes)),
-            written_ms: time::now_ms(),
+            written_ms: time::latest_ms(),
         };
         let context = Context {
             topic: self.topic.to_string(),
@@ -292,7 +292,7 @@ impl Draft {
         }
         producers.settle(end);
         producers.transactions_mut().map(|all| all.aborted.forget_below(end));
-        producers.expire(now_ms, self.producer_expiration_ms);
+        producers.expire(now_ms.min(time::passed_ms()), self.producer_expiration_ms);
         producers.forget_surplus(now_ms, self.producers_max);
 
         let (open, aborted) = (self.open_at_end(), Vec::from_iter(self.range.aborted.iter().copied()));

@@ -28,7 +28,7 @@ const GRACE_MS: i64 = 5 * 60_000;
 pub async fn run(shard: &Rc<Shard>) {
     loop {
         clock::sleep(EVERY).await;
-        let before_ms = time::now_ms() - i64::from(shard.config.transaction_max_timeout_ms) - GRACE_MS;
+        let before_ms = time::passed_ms() - i64::from(shard.config.transaction_max_timeout_ms) - GRACE_MS;
         for (id, leader_epoch, known) in shard.partitions.open_since_in_turns(before_ms).await {
             let Some(open) = known.transaction else { continue };
             if !is_unknown(shard, open.producer_id, id).await {

@@ -116,7 +116,7 @@ impl World {
     }
 
     fn pass(&mut self, ms: i64) {
-        self.now = Now { ticks_ms: self.now.ticks_ms + ms, wall_ms: self.now.wall_ms + ms };
+        self.now = Now { ticks_ms: self.now.ticks_ms + ms, wall_ms: self.now.wall_ms + ms, doubt_ms: 0 };
         while let Some(timer) = self.timers.iter().find(|(_, at_ms)| **at_ms <= self.now.ticks_ms).map(|(timer, _)| timer.clone()) {
             self.timers.remove(&timer);
             self.apply(Event::Expired(timer));
