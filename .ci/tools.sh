@@ -45,6 +45,7 @@ want_sshd() {
 want_test_tools() {
   want pkg-config kcat openssl curl strace ip:iproute2 nft:nftables mkfs.ext4:e2fsprogs javac:openjdk-17-jdk-headless mvn:maven \
     go:golang-go node:nodejs npm python3 chromium-headless-shell jq shellcheck
+  want faketime
   want prometheus
   want promtool
   want_sshd

@@ -1,5 +1,6 @@
 # Alert rules for Prometheus. They take one job for one cluster, which scrapes /metrics/node or /metrics of every node.
 # Adapt the thresholds for latency, lag and open transactions to your applications.
+# Each `runbook` names the steps in the manual, which the package installs below /usr/share/doc/coreline/broker.
 groups:
   - name: coreline
     rules:
@@ -10,6 +11,7 @@ groups:
         annotations:
           summary: "Node {{ $labels.instance }} does not answer."
           description: "Run `coreline debug bundle` on its host and read the log."
+          runbook: "docs/operate/troubleshooting.md#a-node-is-down"
       - alert: CorelineClusterNotHealthy
         expr: min by (job) (coreline_cluster_health{state="healthy"}) == 0
         for: 5m
@@ -17,6 +19,7 @@ groups:
         annotations:
           summary: "The cluster is not healthy."
           description: "Run `coreline cluster health`."
+          runbook: "docs/operate/troubleshooting.md#troubleshooting"
       - alert: CorelinePartitionsOffline
         expr: max by (job) (coreline_leaderless_partitions) > 0
         for: 10s
@@ -24,6 +27,7 @@ groups:
         annotations:
           summary: "{{ $value | humanize }} partitions have no leader."
           description: "Run `coreline cluster health`."
+          runbook: "docs/operate/troubleshooting.md#a-partition-has-no-leader"
       - alert: CorelineUnderMinIsr
         expr: sum by (job) (coreline_under_min_isr_partitions) > 0
         for: 10s
@@ -31,6 +35,7 @@ groups:
         annotations:
           summary: "{{ $value | humanize }} partitions refuse acks=all."
           description: "Run `coreline cluster health`."
+          runbook: "docs/operate/troubleshooting.md#replicas-are-out-of-sync"
       - alert: CorelineUnderReplicated
         expr: sum by (job) (coreline_under_replicated_partitions) > 0
         for: 5m
@@ -38,6 +43,7 @@ groups:
         annotations:
           summary: "{{ $value | humanize }} partitions lack a replica; one more failure may stop writes."
           description: "Run `coreline cluster health`."
+          runbook: "docs/operate/troubleshooting.md#replicas-are-out-of-sync"
       - alert: CorelineFollowerFallsBehind
         expr: max by (job, instance) (coreline_replica_lag_max_records > 10000 and deriv(coreline_replica_lag_max_records[5m]) > 0)
         for: 5m
@@ -45,6 +51,7 @@ groups:
         annotations:
           summary: "A follower of {{ $labels.instance }} is {{ $value | humanize }} records behind."
           description: "Check the followers' disks and the network."
+          runbook: "docs/operate/troubleshooting.md#replicas-are-out-of-sync"
       - alert: CorelineNoController
         expr: coreline_quorum_has_leader == 0
         for: 10s
@@ -52,24 +59,28 @@ groups:
         annotations:
           summary: "The quorum has no majority, or {{ $labels.instance }} is isolated."
           description: "Run `coreline cluster quorum`."
+          runbook: "docs/operate/troubleshooting.md#no-controller"
       - alert: CorelineQuorumCommitsNothing
         expr: coreline_quorum_uncommitted_seconds > 5
         labels: { severity: critical }
         annotations:
           summary: "The controller on {{ $labels.instance }} has committed nothing for {{ $value | humanizeDuration }}."
           description: "Run `coreline cluster health`."
+          runbook: "docs/operate/troubleshooting.md#no-controller"
       - alert: CorelineDiskHangs
         expr: coreline_disk_silent_seconds > 5
         labels: { severity: critical }
         annotations:
           summary: "A disk of {{ $labels.instance }} has not answered for {{ $value | humanizeDuration }}."
           description: "Read the kernel's log on that host."
+          runbook: "docs/operate/troubleshooting.md#a-node-is-sick"
       - alert: CorelineShardStuck
         expr: coreline_shard_stuck_seconds > 0
         labels: { severity: critical }
         annotations:
           summary: "A shard of {{ $labels.instance }} has had no turn for {{ $value | humanizeDuration }}."
           description: "Read the node's log and the kernel's."
+          runbook: "docs/operate/troubleshooting.md#a-node-is-sick"
       - alert: CorelineNodeOnProbation
         expr: max by (job) (coreline_nodes_on_probation) > 0
         for: 1m
@@ -77,6 +88,15 @@ groups:
         annotations:
           summary: "The controller finds {{ $value | humanize }} nodes sick."
           description: "Run `coreline cluster health`."
+          runbook: "docs/operate/troubleshooting.md#a-node-is-sick"
+      - alert: CorelineClockDiffers
+        expr: max by (job) (abs(coreline_peer_clock_offset_seconds)) > 5
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "The clocks of two nodes differ by {{ $value | humanizeDuration }}."
+          description: "Run `coreline cluster health`."
+          runbook: "docs/operate/troubleshooting.md#a-wrong-clock"
       - alert: CorelineStaleMetadata
         expr: coreline_quorum_lag_entries > 100
         for: 1m
@@ -84,18 +104,21 @@ groups:
         annotations:
           summary: "Node {{ $labels.instance }} has stale metadata."
           description: "Run `coreline cluster quorum`."
+          runbook: "docs/operate/troubleshooting.md#stale-metadata"
       - alert: CorelineFrequentElections
         expr: max by (job) (increase(coreline_quorum_elections_total[10m])) > 3
         labels: { severity: warning }
         annotations:
           summary: "The controller changes often."
           description: "Check the voters' disks and the network."
+          runbook: "docs/operate/troubleshooting.md#no-controller"
       - alert: CorelineDiskFull
         expr: max by (job, instance) (coreline_disk_space_low) > 0
         labels: { severity: critical }
         annotations:
           summary: "Node {{ $labels.instance }} refuses produce requests for lack of space."
           description: "Lower the retention of topics, or add space."
+          runbook: "docs/operate/troubleshooting.md#a-full-disk"
       - alert: CorelineDiskFillsUp
         expr: min by (job, instance) (predict_linear(coreline_disk_free_bytes[1h], 4 * 3600)) < 0
         for: 30m
@@ -103,6 +126,7 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} will be full within four hours."
           description: "Run `coreline cluster logdirs`."
+          runbook: "docs/operate/troubleshooting.md#a-full-disk"
       - alert: CorelinePartitionsFenced
         expr: sum by (job, instance) (coreline_fenced_partitions) > 0
         for: 1m
@@ -110,12 +134,14 @@ groups:
         annotations:
           summary: "{{ $value | humanize }} replicas on {{ $labels.instance }} have unusable files."
           description: "Run `coreline cluster health`."
+          runbook: "docs/operate/troubleshooting.md#damaged-records"
       - alert: CorelineReplicaErrors
         expr: sum by (job, instance) (increase(coreline_replica_errors_total[10m])) > 0
         labels: { severity: warning }
         annotations:
           summary: "Node {{ $labels.instance }} cannot read or write a log."
           description: "Read the node's log."
+          runbook: "docs/operate/troubleshooting.md#damaged-records"
       - alert: CorelineTieredStorageTrouble
         expr: sum by (job, instance) (coreline_tier_troubled_partitions) > 0
         for: 5m
@@ -123,6 +149,7 @@ groups:
         annotations:
           summary: "Tiered storage fails for {{ $value | humanize }} partitions on {{ $labels.instance }}; records may pile up on its disk."
           description: "Run `coreline tier status`."
+          runbook: "docs/operate/troubleshooting.md#tiered-storage-fails"
       - alert: CorelineSlowProduce
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(coreline_request_seconds_bucket{api="Produce"}[5m]))) > 0.1
         for: 5m
@@ -130,6 +157,7 @@ groups:
         annotations:
           summary: "The p99 of Produce on {{ $labels.instance }} is {{ $value | humanizeDuration }}."
           description: "Run `coreline cluster latency`."
+          runbook: "docs/operate/troubleshooting.md#requests-are-slow"
       - alert: CorelineObjectiveMissed
         expr: >-
           sum by (job, instance) (rate(coreline_latency_objective_misses_total[5m]))
@@ -139,6 +167,7 @@ groups:
         annotations:
           summary: "{{ $value | humanizePercentage }} of the Produce requests on {{ $labels.instance }} miss latency.objective.ms."
           description: "Run `coreline cluster latency`."
+          runbook: "docs/operate/troubleshooting.md#requests-are-slow"
       # Clients hold records back while a node stands still, so the percentiles of its requests hardly show that.
       - alert: CorelineNodeStoodStill
         expr: >-
@@ -148,6 +177,7 @@ groups:
         annotations:
           summary: "Node {{ $labels.instance }} stood still for {{ $value | humanizeDuration }} in five minutes ({{ $labels.cause }})."
           description: "Run `coreline cluster latency`."
+          runbook: "docs/operate/troubleshooting.md#requests-are-slow"
       - alert: CorelineConsumerFallsBehind
         expr: kafka_consumergroup_lag > 10000 and deriv(kafka_consumergroup_lag[10m]) > 0
         for: 10m
@@ -155,12 +185,14 @@ groups:
         annotations:
           summary: "Group {{ $labels.consumergroup }} is {{ $value | humanize }} records behind in {{ $labels.topic }}."
           description: "Run `coreline group describe`."
+          runbook: "docs/operate/troubleshooting.md#a-consumer-falls-behind"
       - alert: CorelineLongTransaction
         expr: max by (job, instance) (coreline_oldest_open_transaction_seconds) > 60
         labels: { severity: warning }
         annotations:
           summary: "An open transaction holds up consumers of {{ $labels.instance }}."
           description: "Run `coreline transaction list`."
+          runbook: "docs/operate/troubleshooting.md#a-transaction-stays-open"
       - alert: CorelineMarkersStuck
         expr: sum by (job, instance) (coreline_transaction_markers_waiting) > 0
         for: 1m
@@ -168,18 +200,21 @@ groups:
         annotations:
           summary: "A partition accepts no transaction markers."
           description: "Read the log of {{ $labels.instance }}."
+          runbook: "docs/operate/troubleshooting.md#a-transaction-stays-open"
       - alert: CorelineTransactionsTimeOut
         expr: sum by (job) (increase(coreline_transactions_timed_out_total[10m])) > 0
         labels: { severity: warning }
         annotations:
           summary: "Producers die or stall inside transactions."
           description: "Run `coreline transaction list`."
+          runbook: "docs/operate/troubleshooting.md#a-transaction-stays-open"
       - alert: CorelineTransactionsLost
         expr: sum by (job, instance) (increase(coreline_hanging_transactions_aborted_total[10m])) > 0
         labels: { severity: warning }
         annotations:
           summary: "A coordinator has lost transactions."
           description: "Read the log of {{ $labels.instance }}."
+          runbook: "docs/operate/troubleshooting.md#a-transaction-stays-open"
       - alert: CorelineNearLimit
         expr: coreline_limit_used / (coreline_limit_max > 0) >= 0.8
         for: 5m
@@ -187,12 +222,14 @@ groups:
         annotations:
           summary: "Node {{ $labels.instance }} uses 80 % or more of its limit of {{ $labels.limit }}."
           description: "Run `coreline cluster health`, which says what to raise."
+          runbook: "docs/operate/troubleshooting.md#a-limit-is-near"
       - alert: CorelineCertificateExpires
         expr: coreline_tls_certificate_left_seconds < 14 * 86400
         labels: { severity: warning }
         annotations:
           summary: "A certificate or an authority of {{ $labels.listener }} on {{ $labels.instance }} expires within 14 days."
           description: "Replace it in the keystore or the truststore. The node has logged the end of each when it loaded them."
+          runbook: "docs/operate/troubleshooting.md#a-certificate-expires"
       - alert: CorelineCertificateRefused
         expr: coreline_tls_certificate_refused > 0
         for: 1m
@@ -200,12 +237,14 @@ groups:
         annotations:
           summary: "Node {{ $labels.instance }} cannot use a renewed certificate."
           description: "Read the node's log."
+          runbook: "docs/operate/troubleshooting.md#a-certificate-expires"
       - alert: CorelineOpenListener
         expr: coreline_open_listeners > 0
         labels: { severity: warning }
         annotations:
           summary: "A port of {{ $labels.instance }} has no authentication."
           description: "Run `coreline cluster health`."
+          runbook: "docs/operate/troubleshooting.md#a-port-has-no-authentication"
   # For `coreline-bench watch`, in a job of its own. Without one they never fire.
   - name: coreline-watch
     rules:
@@ -216,6 +255,7 @@ groups:
         annotations:
           summary: "The watcher {{ $labels.instance }} does not answer."
           description: "Run `journalctl -u coreline-watch` on its host."
+          runbook: "docs/operate/troubleshooting.md#the-watcher-reports-a-failure"
       - alert: CorelineWatchNodeDown
         expr: coreline_watch_node_up == 0
         for: 15s
@@ -223,6 +263,7 @@ groups:
         annotations:
           summary: "Node {{ $labels.node }} does not serve the watcher {{ $labels.instance }}."
           description: "Run `coreline cluster health`."
+          runbook: "docs/operate/troubleshooting.md#a-node-is-down"
       - alert: CorelineWatchNodeGetsNoRecords
         expr: coreline_watch_node_partitions == 0 and coreline_watch_node_up == 1
         for: 10m
@@ -230,12 +271,14 @@ groups:
         annotations:
           summary: "The watcher {{ $labels.instance }} does not measure node {{ $labels.node }}."
           description: "Run `journalctl -u coreline-watch` on its host."
+          runbook: "docs/operate/troubleshooting.md#the-watcher-reports-a-failure"
       - alert: CorelineWatchUnavailable
         expr: coreline_watch_availability_ratio{window="5m"} < 0.95
         labels: { severity: critical }
         annotations:
           summary: "Only {{ $value | humanizePercentage }} of the records of the watcher {{ $labels.instance }} arrive."
           description: "Run `coreline cluster health`."
+          runbook: "docs/operate/troubleshooting.md#the-watcher-reports-a-failure"
       - alert: CorelineWatchObjectiveBurns
         expr: coreline_watch_burn_rate{window="1h"} > 1 and ignoring (window) coreline_watch_burn_rate{window="5m"} > 1
         for: 5m
@@ -243,9 +286,11 @@ groups:
         annotations:
           summary: "{{ $labels.term }} is missed: {{ $value | humanize }} times as many records are slow as it allows."
           description: "Run `journalctl -u coreline-watch` on {{ $labels.instance }}; it names the node and the cause."
+          runbook: "docs/operate/troubleshooting.md#requests-are-slow"
       - alert: CorelineWatchRecordsLost
         expr: increase(coreline_watch_lost_records_total[1h]) > 0
         labels: { severity: critical }
         annotations:
           summary: "The cluster has lost acknowledged records of the watcher {{ $labels.instance }}."
           description: "Run `journalctl -u coreline-watch` on its host; it names the partition."
+          runbook: "docs/operate/troubleshooting.md#the-watcher-reports-a-failure"

@@ -7,6 +7,7 @@ use coreline_testkit::nodes::Cluster;
 use crate::CORELINE;
 use crate::backup::{attempt, files, produce, records, run};
 use crate::catch_up::catch_up;
+use crate::page::{steps, wait_for_finding};
 
 /// Three nodes, and the keys below 100 in the three partitions of `t`.
 fn with_records() -> Cluster {
@@ -39,7 +40,8 @@ fn a_disk_that_is_found_after_a_recovery_gives_its_records_back() {
     produce(&cluster, "t", 100..200);
     cluster.kill(&[0, 1]);
     cluster.wipe(1);
-    run(&cluster, &format!("cluster recover --data-dir {} --execute", cluster.data_dir(2).display()));
+    steps("a-lost-majority", 1).on(&cluster.data_dir(2)).run(&cluster);
+    steps("a-lost-majority", 2).on(&cluster.data_dir(2)).run(&cluster);
     [2, 1].into_iter().for_each(|node| cluster.spawn(node));
     cluster.wait_for("new records", |cluster| {
         drop(attempt(cluster, "cluster elect --unclean --execute"));
@@ -57,8 +59,8 @@ fn a_disk_that_is_found_after_a_recovery_gives_its_records_back() {
         said.contains("coreline log lost") && (0..3).all(|index| said.contains(&format!("t:{index} offsets")))
     });
     assert_eq!(keys(&cluster), Vec::from_iter((0..100).chain(200..300)));
-    let printed = run(&cluster, &format!("log lost {}", cluster.data_dir(0).display()));
-    cluster.try_coreline(0, &["produce", "-f", "json"], &printed).unwrap();
+    wait_for_finding(&mut cluster, "may have the only copy", "records-that-return-too-late");
+    steps("records-that-return-too-late", 1).on(&cluster.data_dir(0)).run(&cluster);
     assert_eq!(keys(&cluster), Vec::from_iter(0..300));
     fs::remove_dir_all(cluster.data_dir(0).join("lost/tails")).unwrap();
     wait_for_health(&mut cluster, 2, |said| said.contains("healthy") && !said.contains("coreline log lost"));
@@ -75,7 +77,9 @@ fn a_lost_majority_is_named_and_an_absent_one_is_not() {
     assert!(!said.contains("cluster recover") && !cluster.log(0).contains("cluster recover"), "{said}");
     cluster.wipe(1);
     cluster.spawn(1);
-    wait_for_health(&mut cluster, 2, |said| said.contains("on 2 of 3 voters") && said.contains("`coreline cluster recover`"));
+    wait_for_health(&mut cluster, 2, |said| {
+        said.contains("on 2 of 3 voters") && said.contains("#a-lost-majority") && said.contains("`coreline cluster recover`")
+    });
     cluster.wait_for("the advice", |cluster| cluster.log(1).contains("`coreline cluster recover`").then_some(()).ok_or(String::new()));
 }
 
@@ -88,7 +92,7 @@ fn a_damaged_node_names_the_step_that_brings_it_back() {
     files(&dir.join("checkpoint"), "").iter().for_each(|table| fs::write(table, "damaged").unwrap());
     cluster.spawn(2);
     cluster.wait_for_failure(2, "Run `coreline log repair`");
-    run(&cluster, &format!("log repair {}", dir.display()));
+    steps("a-node-does-not-start", 1).on(&dir).run(&cluster);
     cluster.spawn(2);
     cluster.wait_until_whole();
     for identity in ["meta", "cluster"] {
@@ -160,7 +164,12 @@ fn damaged_metadata_logs_fill_each_others_gaps() {
     let alone = run(&cluster, &recover);
     assert!(alone.contains("These entries cannot be read") && alone.matches("The metadata lack partitions").count() == 1, "{alone}");
     assert!(attempt(&cluster, &format!("{recover} --also {}/quorum", dirs[0])).unwrap_err().contains("must have quorum/"));
-    let together = run(&cluster, &format!("{recover} --also {} --also {} --execute", dirs[0], dirs[1]));
+    // The hosts n2 and n3 of the page are the first two nodes.
+    let folder_of_host = "cp -r data-$((${node#n} - 2))";
+    steps("damaged-metadata-on-most-nodes", 1).with("scp -r $node:/var/lib/coreline", folder_of_host).run(&cluster);
+    let recovery = steps("damaged-metadata-on-most-nodes", 2).on(&cluster.data_dir(2));
+    recovery.run(&cluster);
+    let together = recovery.with("--also n3", "--also n3 --execute").run(&cluster);
     assert!(together.contains("No entry before that one is missing"), "{together}");
     [2, 0, 1].into_iter().for_each(|node| cluster.spawn(node));
     cluster.wait_until_whole();

@@ -17,6 +17,7 @@ use nix::sched::{CloneFlags, unshare};
 use crate::CORELINE;
 use crate::catch_up::catch_up;
 use crate::failover::plain_leader;
+use crate::page::steps;
 use crate::signs::{fails_with, get, wait_for_problem};
 use crate::times::{judge, rounds};
 use crate::traffic::{TOPIC, Traffic};
@@ -97,9 +98,11 @@ fn a_node_whose_disk_is_full_or_fails_leaves_and_returns() {
             traffic.wait_for_progress(&mut cluster);
             full.push(traffic.longest_pause(since));
             cluster.wait_for("a word on the disk", |cluster| match cluster.try_coreline((node + 1) % 3, &["cluster", "health"], "") {
-                Err(said) if said.contains("disk") => Ok(()),
+                Err(said) if said.contains("disk") && said.contains("#a-full-disk") => Ok(()),
                 Ok(said) | Err(said) => Err(said),
             });
+            assert!(steps("a-full-disk", 1).run(&cluster).contains(TOPIC));
+            steps("a-full-disk", 2).with("orders", TOPIC).run(&cluster);
             cluster.note(node, "there is room again");
             fs::remove_file(ballast).unwrap();
             cluster.wait_until_whole();

@@ -39,6 +39,7 @@ mod neighbours;
 mod objective;
 mod one_cluster;
 mod operate;
+mod page;
 mod prometheus;
 mod reassignment;
 mod reborn;
@@ -62,6 +63,7 @@ mod tier_trial;
 mod times;
 mod traffic;
 mod transactions;
+mod troubleshooting;
 mod unequal;
 mod upgrade;
 

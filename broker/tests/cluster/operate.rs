@@ -41,7 +41,7 @@ fn wait_for_problem(cluster: &mut Cluster, part: &str) {
 }
 
 /// A cluster in which the node with index `n` has the id `n + 1`.
-fn numbered(count: usize) -> Cluster {
+pub(crate) fn numbered(count: usize) -> Cluster {
     let mut cluster = Cluster::empty(CORELINE);
     let all: Vec<usize> = (0..count).map(|_| cluster.add()).collect();
     for node in &all {

@@ -16,6 +16,7 @@ use nix::sched::{CloneFlags, unshare};
 
 use crate::CORELINE;
 use crate::disks::Frozen;
+use crate::page::{steps, wait_for_finding};
 use crate::signs::wait_for_problem;
 use crate::traffic::{TOPIC, Traffic};
 
@@ -73,10 +74,12 @@ fn a_node_gains_a_directory_and_outlives_the_loss_of_its_first() {
     wait_until_out(&mut cluster, 0, true);
     wait_for_problem(&mut cluster, 0, &format!("{} is offline", first.display()));
     traffic.wait_for_progress(&mut cluster);
-    let give_up = || run(Command::new(CORELINE).args(["log", "give-up", "--execute"]).arg(&first).arg("--data-dir").arg(&second));
-    assert!(!first.exists() && give_up().is_err(), "a missing directory is left alone, and so is a node that runs");
+    wait_for_finding(&mut cluster, "is offline", "a-disk-does-not-work");
+    let give_up = steps("a-disk-does-not-work", 1).with("/mnt/b/coreline", first.to_str().unwrap());
+    let give_up = give_up.with("/mnt/a/coreline", second.to_str().unwrap());
+    assert!(!first.exists() && give_up.attempt(&cluster).is_err(), "a missing directory is left alone, and so is a node that runs");
     cluster.stop(NODE);
-    give_up().unwrap();
+    give_up.run(&cluster);
     cluster.spawn(NODE);
     cluster.wait_until_whole();
     traffic.finish(&mut cluster);

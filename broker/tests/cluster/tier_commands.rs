@@ -11,6 +11,7 @@ use serde_json::Value;
 
 use crate::CORELINE;
 use crate::backup::{self, files, place, records, run, single};
+use crate::page::{steps, wait_for_finding};
 
 /// Two large records never share such a segment, and a few small ones always fit beside one.
 const TIERED: &str = "-c remote.storage.enable=true -c internal.segment.bytes=16000 -c retention.ms=-1";
@@ -152,6 +153,20 @@ fn an_older_copy_claims_its_store_only_with_the_word_to_discard_newer_packs() {
     run(&cluster, &format!("tier restore {} --topic t --as restored --keep-local", store(&cluster).display()));
     assert_eq!(records(&cluster, "restored").len(), 15);
     assert_eq!(between(&records(&cluster, "restored"), 0, 15), between(&records(&cluster, "t"), 0, 15));
+}
+
+#[test]
+fn the_steps_for_a_failing_tier_name_a_pack_that_no_replica_has() {
+    let mut cluster = with_store();
+    run(&cluster, &format!("topic create orders -p 1 {TIERED} -c local.retention.bytes=1"));
+    write_packs(&mut cluster, "orders", 1);
+    reach(&mut cluster, "orders", "local_start", 7);
+    let pack = &files(&store(&cluster).join("tiers"), "")[0];
+    cluster.expect_errors(&[name(pack)]);
+    fs::remove_file(pack).unwrap();
+    assert!(steps("tiered-storage-fails", 2).attempt(&cluster).unwrap_err().contains(name(pack)));
+    wait_for_finding(&mut cluster, "tiered storage on node", "tiered-storage-fails");
+    assert!(steps("tiered-storage-fails", 1).run(&cluster).contains("orders"));
 }
 
 #[test]

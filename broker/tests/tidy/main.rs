@@ -12,6 +12,7 @@ mod origin;
 mod paths;
 mod source;
 mod style;
+mod troubleshooting;
 mod unread;
 mod waits;
 
@@ -104,6 +105,11 @@ fn settings_and_metrics_that_are_declared_are_used() {
 #[test]
 fn the_readme_says_what_the_code_says() {
     check(docs::RULE, docs::check());
+}
+
+#[test]
+fn every_alert_and_finding_has_its_steps_and_they_are_tried() {
+    check(troubleshooting::RULE, troubleshooting::check(&workspace()));
 }
 
 #[test]

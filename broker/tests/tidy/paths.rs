@@ -53,7 +53,7 @@ fn prose(text: &str) -> impl Iterator<Item = &str> {
 }
 
 /// The anchor that a Markdown viewer gives a heading.
-fn anchor_of(line: &str) -> Option<String> {
+pub(crate) fn anchor_of(line: &str) -> Option<String> {
     let title = line.strip_prefix('#')?.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
     Some(title.chars().filter(|c| c.is_alphanumeric() || "-_".contains(*c)).collect())
 }
