@@ -17,6 +17,7 @@ SETTINGS = {
     "log.retention.check.interval.ms": 10_000,
     "log.roll.ms": 30_000,
     "log.cleaner.delete.retention.ms": 60_000,
+    "log.segment.delete.delay.ms": 1_000,
     "producer.id.expiration.ms": 120_000,
     "transactional.id.expiration.ms": 120_000,
     "offsets.retention.minutes": 1,

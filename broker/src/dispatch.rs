@@ -58,6 +58,7 @@ handlers! {
     ImportAppend => import_append,
     DescribeSchemas => describe_schemas,
     AlterSchemas => alter_schemas,
+    DeletedTopics => deleted_topics,
     InitProducerId => init_producer_id,
     OffsetForLeaderEpoch => offset_for_leader_epoch,
     AddOffsetsToTxn => add_offsets_to_txn,

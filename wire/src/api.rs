@@ -42,6 +42,7 @@ api_keys! {
     (ImportAppend, 30_078),
     (DescribeSchemas, 30_079),
     (AlterSchemas, 30_080),
+    (DeletedTopics, 30_081),
     (Produce, 0),
     (Fetch, 1),
     (ListOffsets, 2),
@@ -186,12 +187,14 @@ const fn row(key: ApiKey, min: i16, max: i16, first_flexible: i16) -> ApiSpec {
 /// The first flexible version of an API that has none.
 const NEVER_FLEXIBLE: i16 = i16::MAX;
 
-/// Coreline's own APIs, which ApiVersions does not list; see [`crate::message::import`] and the crate `coreline-registry`.
+/// Coreline's own APIs, which ApiVersions does not list; see [`crate::message::import`], [`crate::message::deleted_topics`] and
+/// the crate `coreline-registry`.
 pub const OWN: &[ApiSpec] = &[
     row(ApiKey::ImportControl, 0, 0, NEVER_FLEXIBLE),
     row(ApiKey::ImportAppend, 0, 0, NEVER_FLEXIBLE),
     row(ApiKey::DescribeSchemas, 0, 0, NEVER_FLEXIBLE),
     row(ApiKey::AlterSchemas, 0, 0, NEVER_FLEXIBLE),
+    row(ApiKey::DeletedTopics, 0, 0, NEVER_FLEXIBLE),
 ];
 
 /// Every served API of Kafka, by ascending key.

@@ -305,9 +305,27 @@ impl Admin {
         Ok(())
     }
 
-    /// Deletes topics; a missing one is not an error.
+    /// Asks that the files of these topics go with their deletion, so that they do not disturb the next run. A server may refuse that.
+    fn waive_delete_delay(&mut self, names: &[String]) -> io::Result<()> {
+        const TOPIC: i8 = 2;
+        if self.versions.of(ApiKey::IncrementalAlterConfigs).is_none() {
+            return Ok(());
+        }
+        let at_once = AlterableConfig::default().with_name("file.delete.delay.ms".into()).with_value(Some("0".into()));
+        let resource = |name: &String| {
+            AlterConfigsResource::default()
+                .with_resource_type(TOPIC)
+                .with_resource_name(name.clone().into())
+                .with_configs(vec![at_once.clone()])
+        };
+        let request = IncrementalAlterConfigsRequest::default().with_resources(names.iter().map(resource).collect());
+        self.call(ApiKey::IncrementalAlterConfigs, &request).map(drop)
+    }
+
+    /// Deletes topics for good; a missing one is not an error.
     pub fn delete_topics(&mut self, names: &[String]) -> io::Result<()> {
         for some in names.chunks(500) {
+            self.waive_delete_delay(some)?;
             let names = some.iter().map(|n| TopicName(StrBytes::from_string(n.clone()))).collect();
             let request = DeleteTopicsRequest::default().with_timeout_ms(60_000).with_topic_names(names);
             for topic in self.call(ApiKey::DeleteTopics, &request)?.responses {

@@ -152,10 +152,13 @@ impl Connection {
         };
         ClientError::check(answer.error_code, None, || format!("{}: ApiVersions", self.at))?;
         self.versions = Versions(answer.api_keys.iter().map(|k| (k.api_key, (k.min_version, k.max_version))).into_tree());
-        // Coreline does not list its own APIs; a feature stands for each pair.
+        // Coreline does not list its own APIs; a feature stands for each.
         for spec in coreline_wire::api::OWN {
-            let is_for_schemas = matches!(spec.key, coreline_wire::ApiKey::DescribeSchemas | coreline_wire::ApiKey::AlterSchemas);
-            let needed = if is_for_schemas { coreline_registry::FEATURE } else { "coreline.version" };
+            let needed = match spec.key {
+                coreline_wire::ApiKey::DescribeSchemas | coreline_wire::ApiKey::AlterSchemas => coreline_registry::FEATURE,
+                coreline_wire::ApiKey::DeletedTopics => coreline_wire::message::deleted_topics::FEATURE,
+                _ => "coreline.version",
+            };
             if answer.supported_features.iter().any(|feature| feature.name.as_str() == needed) {
                 self.versions.0.insert(spec.key.code(), (spec.min, spec.max));
             }

@@ -60,7 +60,7 @@ pub struct Appending {
     parts: usize,
 }
 
-fn refused(refusal: Refusal) -> ClientError {
+pub(super) fn refused(refusal: Refusal) -> ClientError {
     ClientError::kafka(refusal.code.code(), Some(&refusal.message), "the cluster refuses".into())
 }
 

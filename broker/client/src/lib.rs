@@ -36,6 +36,7 @@ pub mod client_config;
 pub mod cluster;
 pub mod configs;
 mod connection;
+mod deleted_topics;
 pub mod dialogue;
 mod error;
 pub mod fetch;

@@ -26,7 +26,7 @@ pub enum ControllerRequest {
         /// Decide and answer, but change nothing.
         validate_only: bool,
     },
-    /// Delete topics and their configuration.
+    /// Delete topics and their configuration for good.
     DeleteTopics {
         /// By name or by id.
         topics: Vec<TopicSelector>,
@@ -241,6 +241,8 @@ pub enum ControllerRequest {
     },
     /// Note a verdict on a node, or forget the last one. Only the quorum's leader submits it. The answer is `Maintained`.
     Judge(super::probation::Ruling),
+    /// Delete topics and keep them, bring one back, or remove kept ones. Sent to another node only at `deletion.version` 1.
+    Deletion(super::deletion::DeletionRequest),
 }
 
 /// Reads the request inside `OnBehalf`, and refuses one more inside that: a deep nest would overflow the stack.
@@ -319,6 +321,8 @@ pub enum ControllerResponse {
     Balanced(Vec<bool>),
     /// To `Tier`: whether each part is granted.
     Tier(Vec<bool>),
+    /// To `Deletion`.
+    Deletion(Result<(), ApiError>),
 }
 
 /// A topic to create.

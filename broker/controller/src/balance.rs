@@ -64,9 +64,9 @@ pub(super) fn is_whole(image: &MetadataImage) -> bool {
     image.brokers().all(|node| node.is_active() && !image.is_decommissioning(node.id))
 }
 
-/// True if a topic is neither closed nor pinned.
+/// True if a topic is neither closed, deleted nor pinned.
 pub(super) fn is_free(image: &MetadataImage, topic: TopicId) -> bool {
-    image.closure(topic).is_none() && image.topic_name(topic).is_some_and(|name| !image.is_pinned(name))
+    image.closure(topic).is_none() && image.live_topic(topic).is_some_and(|topic| !image.is_pinned(&topic.name))
 }
 
 /// True if all replicas are in sync, and none comes or goes.

@@ -67,7 +67,8 @@ pub fn unregister(image: &MetadataImage, id: BrokerId) -> Decision<Result<(), Ap
             Err(held) => refuse(
                 ErrorCode::InvalidRequest,
                 format!(
-                    "Broker {id} still has replicas of {held} partition(s); `coreline cluster decommission {id}` moves them and removes it"
+                    "Broker {id} still has replicas of {held} partition(s); `coreline cluster decommission {id}` moves them and removes it{}",
+                    if image.deletion_notes().is_some() { ". Those of `coreline topic list --deleted` count too" } else { "" }
                 ),
             ),
         },

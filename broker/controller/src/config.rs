@@ -109,7 +109,8 @@ fn check_node(image: &MetadataImage, alteration: &ConfigAlteration) -> Result<()
 fn check_decommission(image: &MetadataImage, id: BrokerId) -> Result<(), String> {
     let others = image.brokers().filter(|broker| broker.id != id && !image.is_decommissioning(broker.id)).count();
     let too_wide = |topic: &TopicImage| topic.partitions.iter().map(|partition| partition.target().len()).find(|factor| *factor > others);
-    match image.topics().filter(|topic| !topic.is_internal()).find_map(|topic| Some((&topic.name, too_wide(topic)?))) {
+    match image.topics().filter(|topic| !topic.is_internal() && !topic.is_deleted()).find_map(|topic| Some((&topic.name, too_wide(topic)?)))
+    {
         _ if others == 0 => Err(format!("Node {id} is the last node of the cluster.")),
         Some((name, factor)) => Err(format!(
             "Topic {name} has {factor} replicas, but only {others} node(s) would remain. Add a node first, or keep fewer copies with \

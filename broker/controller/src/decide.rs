@@ -10,8 +10,8 @@ use coreline_metadata::record::MetadataRecord;
 use super::decision::{Decision, Env};
 use super::on_behalf;
 use super::{
-    balance, broker, client_quota, config, disks, election, features, handover, import, isr, liveness, maintain, partitions, placement,
-    producer_id, reassign, registration, repair, schemas, security, shard_moves, tiers, topic,
+    balance, broker, client_quota, config, deletion, disks, election, features, handover, import, isr, liveness, maintain, partitions,
+    placement, producer_id, reassign, registration, repair, schemas, security, shard_moves, tiers, topic,
 };
 use crate::api::{ControllerRequest, ControllerResponse};
 
@@ -51,6 +51,7 @@ fn decide_allowed(image: &MetadataImage, request: &ControllerRequest, env: &mut 
             placement::with_absent_eligible(image, created).map(ControllerResponse::CreateTopics)
         }
         ControllerRequest::DeleteTopics { topics } => topic::delete_topics(image, topics).map(ControllerResponse::DeleteTopics),
+        ControllerRequest::Deletion(request) => deletion::decide(image, request),
         ControllerRequest::CreatePartitions { topics, validate_only } => {
             let created = partitions::create_partitions(image, topics, *validate_only, env.limits);
             placement::with_absent_eligible(image, created).map(ControllerResponse::CreatePartitions)

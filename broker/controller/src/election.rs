@@ -25,7 +25,12 @@ pub fn elect_leaders(image: &MetadataImage, kind: ElectionType, topics: Option<&
                 (name.clone(), results.collect())
             })
             .collect(),
-        None => image.topics_sorted().into_iter().map(|topic| elect_in_topic(&mut changes, kind, topic)).collect(),
+        None => image
+            .topics_sorted()
+            .into_iter()
+            .filter(|topic| !topic.is_deleted())
+            .map(|topic| elect_in_topic(&mut changes, kind, topic))
+            .collect(),
     };
     Decision { records: changes.into_records(), answer }
 }

@@ -187,6 +187,10 @@ impl Draft {
     }
 
     fn create(&mut self, new: &NewTopic, id: Option<TopicId>, closure: Closure, env: &mut Env<'_>) -> Outcome<TopicId> {
+        // The copy takes the place of a deleted topic with its id.
+        if let Some(deleted) = id.and_then(|id| self.image.deleted_topic(id)).cloned() {
+            self.extend(super::deletion::purge(&deleted));
+        }
         if let Some(other) = id.and_then(|id| self.image.topic_name(id)) {
             return refuse(ErrorCode::TopicAlreadyExists, format!("Topic '{other}' has its id."));
         }
@@ -309,7 +313,7 @@ impl Draft {
     }
 
     fn cancel(&mut self, run: Run, id: TopicId) -> Outcome<()> {
-        let Some(topic) = self.image.topic(id) else { return Ok(()) };
+        let Some(topic) = self.image.live_topic(id) else { return Ok(()) };
         match self.held(run, id)?.purpose {
             Purpose::Import { .. } => self.extend([MetadataRecord::RemoveTopic { id: id.0 }]),
             Purpose::ShrinkFrom(old) if self.image.is_hidden(topic) => self.add(ImportRecord::Open(old)),
@@ -339,7 +343,7 @@ impl Draft {
 
     fn topic(&self, id: TopicId) -> Outcome<&TopicImage> {
         let gone = || ApiError::new(ErrorCode::ProducerFenced, format!("The topic with the id {id} was deleted, or its import cancelled."));
-        self.image.topic(id).map(|topic| &**topic).ok_or_else(gone)
+        self.image.live_topic(id).map(|topic| &**topic).ok_or_else(gone)
     }
 
     fn new_run(&mut self) -> Run {

@@ -25,6 +25,10 @@ pub mod decide;
 #[cfg(test)]
 mod decide_tests;
 pub mod decision;
+pub mod deletion;
+pub mod deletion_due;
+#[cfg(test)]
+mod deletion_tests;
 #[cfg(test)]
 mod disk_tests;
 mod disks;
@@ -43,7 +47,7 @@ mod liveness;
 mod maintain;
 #[cfg(test)]
 mod node_tests;
-mod on_behalf;
+pub mod on_behalf;
 pub mod partitions;
 pub mod placement;
 mod probation;

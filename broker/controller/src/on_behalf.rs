@@ -9,14 +9,17 @@ use coreline_metadata::access::Witness;
 use coreline_metadata::access::authorizer::{Authorizer, Caller};
 use coreline_metadata::access::gate::Gate;
 use coreline_metadata::config::authorization::{MODE_KEY, Mode};
+use coreline_metadata::deleted::former_name;
 use coreline_metadata::image::is_internal_topic;
 use coreline_metadata::{ConfigResourceKind, MetadataImage};
 use coreline_wire::acl::{CLUSTER_NAME, ResourceType};
 use coreline_wire::api::ApiKey;
 use coreline_wire::error_code::ErrorCode;
+use coreline_wire::ids::TopicId;
 
 use super::api::{ApiError, ConfigAlteration, ControllerRequest, TopicSelector};
 use super::decision::ControllerLimits;
+use super::deletion::DeletionRequest;
 use super::schemas::{SchemaRequest, subject};
 use super::security::SecurityRequest;
 use super::security_tokens::TokenChange;
@@ -37,7 +40,10 @@ pub(super) fn refusal<W: Witness>(
     let code = match request {
         ControllerRequest::CreateTopics { topics: all, .. } => topics(ApiKey::CreateTopics, &mut all.iter().map(|topic| &*topic.name)),
         ControllerRequest::CreatePartitions { topics: all, .. } => topics(ApiKey::CreatePartitions, &mut all.iter().map(|t| &*t.name)),
-        ControllerRequest::DeleteTopics { topics: all } => topics(ApiKey::DeleteTopics, &mut all.iter().filter_map(|t| name_of(image, t))),
+        ControllerRequest::DeleteTopics { topics: all } | ControllerRequest::Deletion(DeletionRequest::Delete { topics: all, .. }) => {
+            topics(ApiKey::DeleteTopics, &mut all.iter().filter_map(|t| name_of(image, t)))
+        }
+        ControllerRequest::Deletion(request) => return deletion_refusal(&gate, image, request),
         ControllerRequest::AlterConfigs { resources, .. } => resources.iter().find_map(|alteration| config_refusal(&gate, alteration)),
         ControllerRequest::AlterClientQuotas { .. } => whole(ApiKey::AlterClientQuotas),
         ControllerRequest::Import(_) => whole(ApiKey::ImportControl),
@@ -65,6 +71,34 @@ pub(super) fn refusal<W: Witness>(
     code.map(|code| ApiError::new(code, "Not authorized: the ACLs do not allow this."))
 }
 
+/// Why a client may not bring back or purge these deleted topics. The handler asks the same.
+pub fn deletion_refusal(gate: &Gate<'_, impl Witness>, image: &MetadataImage, request: &DeletionRequest) -> Option<ApiError> {
+    let lacks = |api, right: &str, name: &str| {
+        let code = gate.as_for(api).refusal(ResourceType::Topic, name)?;
+        // An id must not reveal a name.
+        let topic = if gate.sees(ResourceType::Topic, name) { format!("topic '{name}'") } else { "the topic".to_owned() };
+        Some(ApiError::new(code, format!("Not authorized: this needs the right {right} on {topic}.")))
+    };
+    let old_name = |id: &TopicId| image.deleted_topic(*id).map(|topic| former_name(&topic.name));
+    match request {
+        DeletionRequest::Purge(ids) => ids.iter().filter_map(old_name).find_map(|name| lacks(ApiKey::DeleteTopics, "Delete", name)),
+        DeletionRequest::Undelete { id, name, replaces, .. } => {
+            let old = old_name(id).unwrap_or(name);
+            let needs = [
+                Some((ApiKey::DeleteTopics, "Delete", old)),
+                Some((ApiKey::CreateTopics, "Create", name.as_str())),
+                // The records come under the ACLs of the new name.
+                (old != name).then_some((ApiKey::Fetch, "Read", old)),
+                replaces.then_some((ApiKey::DeleteTopics, "Delete", name.as_str())),
+            ];
+            needs.into_iter().flatten().find_map(|(api, right, name)| lacks(api, right, name))
+        }
+        DeletionRequest::Delete { .. } | DeletionRequest::End(_) => {
+            Some(ApiError::new(ErrorCode::ClusterAuthorizationFailed, "Not authorized: only nodes ask for this."))
+        }
+    }
+}
+
 fn is_for_dead_letters(image: &MetadataImage, topic: &str) -> bool {
     image.configs().any(|(_, set)| set.get("errors.deadletterqueue.topic.name").is_some_and(|name| **name == *topic))
 }
@@ -79,6 +113,7 @@ pub(super) fn refusal_without_caller(image: &MetadataImage, request: &Controller
         }
         DeleteTopics { .. } | CreatePartitions { .. } | AlterConfigs { .. } | AlterClientQuotas { .. } => true,
         ElectLeaders { .. } | Reassign { .. } | UpdateFeatures { .. } | UnregisterBroker { .. } | Import(_) => true,
+        Deletion(request) => !matches!(request, DeletionRequest::End(_)),
         Schemas(request) => !matches!(request, SchemaRequest::CatchUp),
         _ => false,
     };

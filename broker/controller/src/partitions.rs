@@ -67,7 +67,7 @@ pub(super) fn grow(
     }
     let added = wanted - has;
     let total = in_request.saturating_add(added);
-    if total > limits.partitions_per_request_max || image.partition_count() + total > limits.partitions_max {
+    if total > limits.partitions_per_request_max || !super::topic::has_room(image, total, limits.partitions_max) {
         return Err(too_many_partitions());
     }
     let placed = match &request.assignments {

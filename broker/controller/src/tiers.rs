@@ -113,6 +113,8 @@ pub(crate) fn with_tiers<T>(image: &MetadataImage, mut decision: Decision<T>, ra
     let mut wanted = BTreeMap::new();
     for record in &decision.records {
         match record {
+            // A renamed topic keeps its tier.
+            MetadataRecord::Topic { id, .. } if *id == coreline_metadata::deleted::STAND_IN.0 => return decision,
             MetadataRecord::Topic { id, name } => _ = created.insert(name.as_str(), TopicId(*id)),
             MetadataRecord::Config { kind: ConfigResourceKind::Topic, resource, key, value } if key == ENABLE_KEY => {
                 let topic = created.get(resource.as_str()).copied().or_else(|| image.topic_id(resource));

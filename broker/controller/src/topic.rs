@@ -11,7 +11,7 @@ use coreline_metadata::image::{GROUP_OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTI
 use coreline_metadata::protocol_text;
 use coreline_metadata::record::MetadataRecord;
 use coreline_metadata::topic_name::{self, CLUSTER_METADATA_TOPIC};
-use coreline_metadata::{ConfigResourceKind, MetadataImage};
+use coreline_metadata::{ConfigResourceKind, MetadataImage, TopicImage};
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::TopicId;
 
@@ -110,7 +110,7 @@ pub(super) fn create_topic(
     Ok((created, records))
 }
 
-fn check_name(image: &MetadataImage, name: &str, taken: &Taken) -> Result<(), ApiError> {
+pub(super) fn check_name(image: &MetadataImage, name: &str, taken: &Taken) -> Result<(), ApiError> {
     if name == CLUSTER_METADATA_TOPIC {
         return Err(ApiError::new(ErrorCode::InvalidRequest, format!("The name {name} is reserved.")));
     }
@@ -150,7 +150,7 @@ fn place(image: &MetadataImage, topic: &NewTopic, id: TopicId, taken: &mut Taken
     let room = |count: usize| {
         // Diverges: Kafka does not limit the number of partitions in the cluster.
         let in_request = taken.partitions + count;
-        if image.partition_count() + in_request <= limits.partitions_max { Ok(()) } else { Err(too_many_partitions()) }
+        if has_room(image, in_request, limits.partitions_max) { Ok(()) } else { Err(too_many_partitions()) }
     };
     if !topic.assignments.is_empty() {
         room(topic.assignments.len())?;
@@ -172,6 +172,15 @@ fn place(image: &MetadataImage, topic: &NewTopic, id: TopicId, taken: &mut Taken
     placement::spread(image, nodes, id, count, usize::try_from(topic.replication_factor).unwrap_or(default))
 }
 
+/// Whether the cluster may get so many more partitions. Deleted topics make way for them (`deletion_due.rs`).
+pub(super) fn has_room(image: &MetadataImage, added: usize, partitions_max: usize) -> bool {
+    // The first count is known, and the second one visits all deleted topics.
+    image.partition_count() + added <= partitions_max || image.live_partition_count() + added <= partitions_max
+}
+
+/// The setting of a topic that forbids its deletion.
+const PROTECTION_KEY: &str = "delete.protection.enable";
+
 /// Diverges: Kafka deletes the topic with the offsets of all groups, and creates it again.
 const KEPT: &str =
     "__consumer_offsets holds the offsets of all groups and cannot be deleted: delete the groups that are not needed instead.";
@@ -182,11 +191,35 @@ const STATE_KEPT: &str = "__transaction_state holds the state of all transaction
 /// The same for the topic of share groups.
 const SHARE_KEPT: &str = "__share_group_state holds the progress of all share groups and cannot be deleted: delete groups instead.";
 
-/// Returns one result per selector, in the request's order. A topic that is selected twice is not deleted.
+/// Deletes topics for good. Returns one result per selector, in the request's order. A topic that is selected twice is not deleted.
 pub fn delete_topics(image: &MetadataImage, topics: &[TopicSelector]) -> Decision<Vec<DeletedTopic>> {
+    delete_topics_by(image, topics, |topic| vec![MetadataRecord::RemoveTopic { id: topic.id.0 }])
+}
+
+/// Why this topic cannot be deleted, if there is a reason.
+pub(super) fn check_deletion(image: &MetadataImage, topic: &TopicImage) -> Result<(), ApiError> {
+    let name = &*topic.name;
+    let refuse = |why: &str| Err(ApiError::new(ErrorCode::TopicDeletionDisabled, why));
+    let is_protected = is_on(image.topic_config(name).and_then(|own| own.get(PROTECTION_KEY)).map(|value| &**value));
+    match name {
+        GROUP_OFFSETS_TOPIC => refuse(KEPT),
+        TRANSACTION_STATE_TOPIC => refuse(STATE_KEPT),
+        SHARE_STATE_TOPIC => refuse(SHARE_KEPT),
+        _ if image.shrink_of(topic.id).is_some() => Err(super::import::is_closed(image, topic)),
+        _ if is_protected => refuse(&format!("The topic is protected: first run `coreline topic alter {name} --unset {PROTECTION_KEY}`.")),
+        _ => Ok(()),
+    }
+}
+
+/// As [`delete_topics`], with the records that `remove` returns for each topic.
+pub(super) fn delete_topics_by(
+    image: &MetadataImage,
+    topics: &[TopicSelector],
+    remove: impl Fn(&TopicImage) -> Vec<MetadataRecord>,
+) -> Decision<Vec<DeletedTopic>> {
     let resolve = |selector: &TopicSelector| match selector {
         TopicSelector::Name(name) => image.topic_by_name(name),
-        TopicSelector::Id(id) => image.topic(*id),
+        TopicSelector::Id(id) => image.live_topic(*id),
     };
     let mut times: BTreeMap<TopicId, usize> = BTreeMap::new();
     for topic in topics.iter().filter_map(resolve) {
@@ -209,14 +242,7 @@ pub fn delete_topics(image: &MetadataImage, topics: &[TopicSelector]) -> Decisio
                     TopicSelector::Id(_) => ApiError::new(ErrorCode::InvalidRequest, "The request has this topic id twice."),
                 })
             }
-            (Some(topic), _) if *topic.name == *GROUP_OFFSETS_TOPIC => Err(ApiError::new(ErrorCode::TopicDeletionDisabled, KEPT)),
-            (Some(topic), _) if *topic.name == *TRANSACTION_STATE_TOPIC => Err(ApiError::new(ErrorCode::TopicDeletionDisabled, STATE_KEPT)),
-            (Some(topic), _) if image.shrink_of(topic.id).is_some() => Err(super::import::is_closed(image, topic)),
-            (Some(topic), _) if *topic.name == *SHARE_STATE_TOPIC => Err(ApiError::new(ErrorCode::TopicDeletionDisabled, SHARE_KEPT)),
-            (Some(topic), _) => {
-                records.push(MetadataRecord::RemoveTopic { id: topic.id.0 });
-                Ok(())
-            }
+            (Some(topic), _) => check_deletion(image, topic).map(|()| records.extend(remove(topic))),
             (None, TopicSelector::Name(_)) => Err(ApiError::new(ErrorCode::UnknownTopicOrPartition, "The topic does not exist.")),
             (None, TopicSelector::Id(_)) => Err(ApiError::new(ErrorCode::UnknownTopicId, "No topic has this id.")),
         };

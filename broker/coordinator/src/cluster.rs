@@ -13,6 +13,7 @@ use coreline_wire::TopicId;
 use coreline_metadata::access::authorizer::Sight;
 use coreline_metadata::config::group::GroupDefaults;
 use coreline_metadata::config::{GroupSettings, Value, keeping};
+use coreline_metadata::deleted::{former_name, hidden_name, is_hidden_name};
 use coreline_metadata::image::GROUP_OFFSETS_TOPIC;
 use coreline_metadata::{ConfigResource, ConfigResourceKind, MetadataImage, Publication};
 
@@ -51,6 +52,9 @@ impl ClusterChange {
         let grown = delta.partitions_created.iter().map(|tp| &tp.topic).collect::<BTreeSet<_>>();
         let live = delta.topics_created.iter().chain(&delta.topics_renamed).chain(grown).filter_map(|id| image.topic_name(*id));
         let topics = live.chain(delta.topics_deleted.values().map(|topic| &topic.name));
+        // The old name of a renamed topic is only among these.
+        let is_of_renamed = |resource: &&ConfigResource| resource.kind == ConfigResourceKind::Topic && !delta.topics_renamed.is_empty();
+        let topics = topics.chain(delta.configs_changed.iter().filter(is_of_renamed).map(|resource| &resource.name));
         let topics: BTreeSet<String> = topics.map(|name| name.to_string()).collect();
         // Dynamic settings of brokers include defaults for groups.
         let reaches_groups = |resource: &ConfigResource| matches!(resource.kind, ConfigResourceKind::Group | ConfigResourceKind::Broker);
@@ -63,9 +67,15 @@ impl ClusterChange {
         if topics.is_empty() && reborn.is_empty() && !rights_changed && !delta.configs_changed.iter().any(reaches_groups) {
             return None;
         }
-        let names_changed = !delta.topics_created.is_empty() || !delta.topics_deleted.is_empty();
-        let deleted =
-            delta.topics_deleted.values().chain(reborn).map(|topic| DeletedTopic { name: topic.name.to_string(), id: topic.id }).collect();
+        let names_changed = !delta.topics_created.is_empty() || !delta.topics_deleted.is_empty() || !delta.topics_renamed.is_empty();
+        // The earlier life may have been kept for a while.
+        let kept_lives = Vec::from_iter(reborn.iter().map(|topic| DeletedTopic { name: hidden_name(topic), id: topic.id }));
+        let deleted = delta.topics_deleted.values().chain(reborn).flat_map(|topic| {
+            // Offsets that have not followed a kept topic to its hidden name are still under the old one.
+            let names = [Some(&*topic.name), topic.is_deleted().then(|| former_name(&topic.name))];
+            names.into_iter().flatten().map(|name| DeletedTopic { name: name.to_owned(), id: topic.id })
+        });
+        let deleted = deleted.chain(kept_lives).collect();
         Some(ClusterChange { cluster: Cluster::new(image.clone()), topics, deleted, names_changed, rights_changed })
     }
 }
@@ -95,9 +105,40 @@ impl Cluster {
         }
     }
 
-    /// A topic's name.
+    /// A topic's name, unless it is deleted.
     pub fn name(&self, id: TopicId) -> Option<&str> {
-        self.0.topic_name(id).map(|name| &**name)
+        self.0.live_topic(id).map(|topic| &*topic.name)
+    }
+
+    /// Whether the topic with this id is deleted, and can be brought back.
+    pub(crate) fn is_kept(&self, id: TopicId) -> bool {
+        self.0.deleted_topic(id).is_some()
+    }
+
+    /// False if no topic was deleted and kept, brought back or purged between the two views.
+    pub(crate) fn has_other_deletions_than(&self, other: &Cluster) -> bool {
+        match (self.0.deletion_notes(), other.0.deletion_notes()) {
+            (Some(own), Some(others)) => !Arc::ptr_eq(own, others),
+            (own, others) => own.is_some() || others.is_some(),
+        }
+    }
+
+    /// The present name and the id of the topic that an offset is of, if a deletion or its undoing has renamed that topic since the
+    /// offset was stored under this name.
+    pub(crate) fn renamed(&self, stored_as: &str, id: TopicId, committed_ms: i64) -> Option<(&str, TopicId)> {
+        let topic = if id == TopicId::ZERO {
+            // Earlier releases stored some offsets without an id.
+            let has_successor = self.0.topic_id(stored_as).is_some();
+            let later = self.0.deletions_of(stored_as).filter(|note| !has_successor || committed_ms < note.deleted_at_ms);
+            self.0.topic(later.min_by_key(|note| note.position)?.id)?
+        } else {
+            self.0.topic(id)?
+        };
+        // A shrink renames topics too, but its command writes the offsets.
+        let by_deletion =
+            || topic.is_deleted() || is_hidden_name(stored_as) || self.0.deletions_of(stored_as).any(|note| note.id == topic.id);
+        let is_of_earlier_life = || self.0.imports.reborn.contains_key(&topic.id);
+        (*topic.name != *stored_as && by_deletion() && !is_of_earlier_life()).then_some((&*topic.name, topic.id))
     }
 
     /// Whether the topic with this id was deleted. False for an id that never existed.

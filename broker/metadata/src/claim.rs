@@ -76,6 +76,9 @@ pub enum Cause {
     Operator,
     /// No coordinator knows the transaction. The marker counts only while this is the last offset of the transaction.
     Hanging(Offset),
+    /// As `Coordinator`, for a topic that was deleted under a name which the transaction has. The marker counts only if the producer has
+    /// an open transaction there. Sent only at `deletion.version` 1.
+    FormerName(u64),
 }
 
 /// A partition's question to the coordinator: does this producer have an ongoing transaction with these partitions?
@@ -103,7 +106,7 @@ pub struct Membership {
 impl Marker {
     /// When its coordinator decided it.
     pub fn moment(&self) -> Option<Moment> {
-        let Cause::Coordinator(number) = self.cause else { return None };
+        let (Cause::Coordinator(number) | Cause::FormerName(number)) = self.cause else { return None };
         Some(Moment { coordinator_epoch: self.coordinator_epoch, number })
     }
 

@@ -17,7 +17,7 @@ pub struct MetadataDelta {
     pub topics_created: BTreeSet<TopicId>,
     /// Deleted topics in their last state.
     pub topics_deleted: BTreeMap<TopicId, Arc<TopicImage>>,
-    /// Topics that have exchanged their names in a shrink.
+    /// Topics that have another name: by a shrink, a deletion or its undoing. `configs_changed` has the old and the new names.
     pub topics_renamed: BTreeSet<TopicId>,
     /// New partitions, including those of new topics.
     pub partitions_created: BTreeSet<TopicPartition>,

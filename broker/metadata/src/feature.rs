@@ -17,9 +17,11 @@ pub const BALANCE: &str = "balance.version";
 pub const TIER: &str = "tier.version";
 /// Level 1: every node speaks version 6 of the protocol between nodes, and follows moves of partitions between the shards of a node.
 pub const SHARD: &str = "shard.version";
+/// Level 1: every node speaks version 9 of the protocol between nodes, and hides the deleted topics that are kept.
+pub const DELETION: &str = coreline_wire::message::deleted_topics::FEATURE;
 /// The features that a node which runs alone has at level 1 without a record. An older release would keep such a record, also when it
 /// grows into a cluster of nodes that lack the feature.
-pub const UNSTORED_ALONE: &[&str] = &[BALANCE, SCHEMA, SHARD, TIER];
+pub const UNSTORED_ALONE: &[&str] = &[BALANCE, DELETION, SCHEMA, SHARD, TIER];
 
 impl MetadataImage {
     /// The level of a feature, stored or [implied](UNSTORED_ALONE).

@@ -196,7 +196,7 @@ impl MetadataImage {
         MetadataImage { controller_id: BrokerId::NONE, ..MetadataImage::default() }
     }
 
-    /// A topic by its id.
+    /// A topic by its id, also a deleted one that is still kept. See [`MetadataImage::live_topic`].
     pub fn topic(&self, id: TopicId) -> Option<&Arc<TopicImage>> {
         self.topics.get(&id)
     }
@@ -206,9 +206,9 @@ impl MetadataImage {
         self.topic(self.topic_id(name)?)
     }
 
-    /// A topic's id by its name.
+    /// A topic's id by its name. A deleted topic is not found.
     pub fn topic_id(&self, name: &str) -> Option<TopicId> {
-        self.topic_ids.get(name).copied()
+        self.topic_ids.get(name).copied().filter(|_| !super::deleted::is_hidden_name(name))
     }
 
     /// An existing topic whose name differs from this one at most by `.` and `_`.

@@ -35,7 +35,7 @@ pub enum ImportRecord {
     Close(TopicId, Closure),
     /// A topic is opened. If it is one of a shrink, the other one is deleted.
     Open(TopicId),
-    /// The two topics of a shrink exchange their names. Settings stay with the names.
+    /// The two topics of a shrink or a [renaming](crate::deleted::rename) exchange their names. Settings stay with the names.
     Exchange(TopicId, TopicId),
     /// The cluster's own producer ids begin here.
     OwnProducersFrom(ProducerId),
@@ -68,9 +68,9 @@ impl MetadataImage {
         }
     }
 
-    /// True for the topic of a shrink that clients can neither list nor read.
+    /// True for a topic that clients can neither list nor read: a deleted one, or one of the two in a shrink.
     pub fn is_hidden(&self, topic: &TopicImage) -> bool {
-        self.shrink_of(topic.id).is_some_and(|(old, _)| *topic.name == hidden_name(old))
+        topic.is_deleted() || self.shrink_of(topic.id).is_some_and(|(old, _)| *topic.name == hidden_name(old))
     }
 
     /// The name under which people know a topic, also a hidden one.
@@ -156,6 +156,7 @@ pub(crate) fn between(before: &MetadataImage, after: &MetadataImage, delta: &mut
         }
         if was.name != now.name {
             delta.topics_renamed.insert(id);
+            delta.configs_changed.insert(ConfigResource::topic(&was.name));
         }
         if was.name != now.name || before.closure(id) != after.closure(id) || !is_same_life {
             delta.configs_changed.insert(ConfigResource::topic(&now.name));

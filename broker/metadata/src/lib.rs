@@ -13,6 +13,7 @@ pub mod client_quota;
 mod compat;
 pub mod config;
 pub mod cordon;
+pub mod deleted;
 pub mod delta;
 pub mod disks;
 pub mod feature;

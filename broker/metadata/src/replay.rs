@@ -198,7 +198,11 @@ pub(crate) fn remove_topic(image: &mut MetadataImage, delta: &mut MetadataDelta,
         tracing::error!(topic = %id, "ignored RemoveTopic record: the topic does not exist");
         return;
     };
-    image.removed_topics.note(id);
+    if id == crate::deleted::STAND_IN {
+        delta.topics_renamed.remove(&id);
+    } else {
+        image.removed_topics.note(id);
+    }
     crate::tiers::drop_tier(image, id, topic.partitions.len());
     if image.closure(id).is_some() {
         let imports = Arc::make_mut(&mut image.imports);
@@ -221,15 +225,14 @@ pub(crate) fn remove_topic(image: &mut MetadataImage, delta: &mut MetadataDelta,
 }
 
 fn config(image: &mut MetadataImage, delta: &mut MetadataDelta, resource: ConfigResource, key: &str, value: Option<&str>) {
-    let mut overrides: ConfigMap = image.configs.get(&resource).map(|map| ConfigMap::clone(map)).unwrap_or_default();
+    // Taken out of the image, so that many records for one resource copy it only once.
+    let mut overrides: ConfigMap = image.configs.remove(&resource).map(Arc::unwrap_or_clone).unwrap_or_default();
     match value {
         Some(value) => overrides.insert(Arc::from(key), Arc::from(value)),
         None => overrides.remove(key),
     };
     // Drop a resource without settings, so that the image depends only on the current settings and not on their history.
-    if overrides.is_empty() {
-        image.configs.remove(&resource);
-    } else {
+    if !overrides.is_empty() {
         image.configs.insert(resource.clone(), Arc::new(overrides));
     }
     delta.configs_changed.insert(resource);

@@ -43,7 +43,11 @@ impl View {
 
     /// The partitions of a topic that have to stay where they are.
     fn pinned(&self, topic: &TopicImage) -> Placed {
-        if self.image.closure(topic.id).is_some() || self.image.is_pinned(&topic.name) { Placed::All } else { self.image.placed(topic.id) }
+        if self.image.closure(topic.id).is_some() || topic.is_deleted() || self.image.is_pinned(&topic.name) {
+            Placed::All
+        } else {
+            self.image.placed(topic.id)
+        }
     }
 }
 

@@ -9,11 +9,12 @@ use coreline_wire::ids::TopicId;
 
 use super::api::{ApiError, ControllerError, ControllerRequest};
 use crate::config::registry;
+use crate::metadata::deleted::{self, STAND_IN};
 use crate::metadata::import::ImportRecord;
 use crate::metadata::record::MetadataRecord;
 use crate::metadata::schemas::SchemaRecord;
 use crate::metadata::security::SecurityRecord;
-use crate::metadata::{MetadataImage, placed};
+use crate::metadata::{ConfigResourceKind, MetadataImage, placed};
 use crate::security::audit::{self, Change};
 use crate::security::authorizer::Caller;
 
@@ -61,8 +62,23 @@ fn changes(image: &MetadataImage, records: &[MetadataRecord]) -> Vec<Change> {
     let mut partitions: BTreeMap<(TopicId, &'static str), usize> = BTreeMap::new();
     let mut count = |topic, action| *partitions.entry((topic, action)).or_default() += 1;
     let mut created = BTreeMap::new();
+    // The new name, within the records of a renaming.
+    let mut new_name = None;
     for record in records {
         match record {
+            MetadataRecord::Topic { name, id } if *id == STAND_IN.0 => new_name = Some(name),
+            MetadataRecord::RemoveTopic { id } if *id == STAND_IN.0 => new_name = None,
+            MetadataRecord::Config { kind: ConfigResourceKind::Topic, .. } if new_name.is_some() => {}
+            MetadataRecord::Config { kind, resource, .. } if deleted::is_note(*kind, resource) => {}
+            MetadataRecord::Import(ImportRecord::Exchange(id, STAND_IN)) => match image.topic(*id).zip(new_name) {
+                Some((topic, name)) if topic.is_deleted() => add("undelete-topic", name, format!("id {id}")),
+                Some((topic, _)) => add("delete-topic", &topic.name, format!("id {id}")),
+                None => {}
+            },
+            MetadataRecord::RemoveTopic { id } if image.deleted_topic(TopicId(*id)).is_some() => {
+                let name = image.topic_name(TopicId(*id)).map_or("", |name| deleted::former_name(name));
+                add("purge-topic", &name, format!("id {}", TopicId(*id)));
+            }
             MetadataRecord::Topic { name, id } => {
                 created.insert(TopicId(*id), name.as_str());
                 add("create-topic", name, format!("id {}", TopicId(*id)));

@@ -49,7 +49,8 @@ fn plan<'a>(image: &MetadataImage, dirs: &[String], request: &'a AlterReplicaLog
     let resolve = |(name, partition): (&str, i32), path: &str| {
         // After disks have changed places, a missing one may have the path of one that works. That comes first.
         let disk = dirs.iter().position(|dir| Path::new(dir) == Path::new(path)).ok_or(ErrorCode::LogDirNotFound)?;
-        let id = image.topic_id(name).map(|topic| TopicPartition { topic, partition }).filter(|id| image.contains(*id));
+        // DescribeLogDirs lists deleted topics too, and a directory that is to be emptied must get rid of them.
+        let id = image.topic_by_any_name(name).map(|topic| TopicPartition { topic: topic.id, partition }).filter(|id| image.contains(*id));
         Ok((id.ok_or(ErrorCode::UnknownTopicOrPartition)?, disk))
     };
     asked.into_iter().map(|(partition, path)| (partition, resolve(partition, path))).collect()

@@ -4,12 +4,14 @@
 //! - v5: error messages; THROTTLING_QUOTA_EXCEEDED (KIP-599)
 //! - v6: topics by id (KIP-516)
 //!
+//! A deleted topic is kept for `file.delete.delay.ms`; see `deleted_topics.rs`.
 //! With `delete.topic.enable=false`, it returns TOPIC_DELETION_DISABLED (73).
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_controller::deletion::DeletionRequest;
 use coreline_wire::acl::ResourceType;
 use coreline_wire::api::ApiKey;
 use coreline_wire::error_code::ErrorCode;
@@ -19,8 +21,9 @@ use kafka_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicN
 
 use super::admin::{ask_controller, text, topic_id, uuid, within_mutation_quota, wrong_answer};
 use super::codec;
+use crate::config::effective;
 use crate::controller::{ApiError, ControllerRequest, ControllerResponse, DeletedTopic, TopicSelector};
-use crate::metadata::MetadataImage;
+use crate::metadata::{MetadataImage, feature};
 use crate::request::{HandlerResult, RequestContext};
 use crate::security::gate::Gate;
 use crate::shard::Shard;
@@ -32,12 +35,13 @@ const STRICT_VERSION_MIN: i16 = 5;
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
     let request: DeleteTopicsRequest = codec::decode(ctx, body)?;
     let mut asked = asked(&request, ctx.api_version);
-    if shard.config.delete_topic_enable {
+    let is_enabled = shard.config.effective(&shard.image()).delete_topic_enable;
+    if is_enabled {
         let (gate, image) = (shard.gate(ctx), shard.image());
         asked = asked.into_iter().map(|asked| authorized(&gate, &image, asked?)).collect();
     }
     let topics: Vec<TopicSelector> = asked.iter().filter_map(|asked| asked.as_ref().ok().cloned()).collect();
-    let outcome = if !shard.config.delete_topic_enable {
+    let outcome = if !is_enabled {
         Err(ApiError { code: ErrorCode::TopicDeletionDisabled, message: None })
     } else if topics.is_empty() {
         Ok(Vec::new())
@@ -56,7 +60,7 @@ fn authorized(gate: &Gate<'_>, image: &MetadataImage, selector: TopicSelector) -
             }
             code => (code, None),
         },
-        TopicSelector::Id(id) => match image.topic_name(*id) {
+        TopicSelector::Id(id) => match image.live_topic(*id).map(|topic| &topic.name) {
             Some(name) => (gate.topic_refusal(name, true), Some(name)),
             None => (gate.is_on().then_some(ErrorCode::UnknownTopicId), None),
         },
@@ -76,10 +80,19 @@ async fn delete(
     let image = shard.image();
     let known = |selector: &TopicSelector| match selector {
         TopicSelector::Name(name) => image.topic_by_name(name),
-        TopicSelector::Id(id) => image.topic(*id),
+        TopicSelector::Id(id) => image.live_topic(*id),
     };
     let elements = topics.iter().map(|topic| (known(topic).map_or(0, |topic| topic.partitions.len()), topic.clone())).collect();
-    let ask = async |topics| match ask_controller(shard, ctx, ControllerRequest::DeleteTopics { topics }, timeout_ms).await {
+    let request = |topics: Vec<TopicSelector>| {
+        // A controller of an earlier release could not read the other request.
+        if !image.has_level(feature::DELETION, 1) {
+            return ControllerRequest::DeleteTopics { topics };
+        }
+        let has_no_delay = |name: &str| effective::file_delete_delay_ms(&shard.config, &image, name) == 0;
+        let at_once = topics.iter().filter_map(known).filter(|topic| has_no_delay(&topic.name)).map(|topic| topic.id).collect();
+        ControllerRequest::Deletion(DeletionRequest::Delete { topics, at_once, now_ms: crate::time::now_ms() })
+    };
+    let ask = async |topics| match ask_controller(shard, ctx, request(topics), timeout_ms).await {
         Ok(ControllerResponse::DeleteTopics(results)) => {
             // A failed result is passed as an error, so that its quota is returned and the topic's name and id are kept.
             Ok(results.into_iter().map(|deleted| if deleted.result.is_ok() { Ok(Ok(deleted)) } else { Ok(Err(deleted)) }).collect())

@@ -118,7 +118,7 @@ async fn caller(shard: &Shard, gate: &Gate<'_>) -> Bytes {
 pub(super) async fn hidden<'a>(gate: &Gate<'_>, topics: impl Iterator<Item = &'a str>) -> BTreeSet<String> {
     let (mut pace, mut hidden) = (Pace::new(), BTreeSet::new());
     for topic in topics.take_while(|_| gate.is_on()) {
-        hidden.extend((!gate.sees(ResourceType::Topic, topic)).then(|| topic.to_owned()));
+        hidden.extend((!gate.sees(ResourceType::Topic, crate::metadata::deleted::former_name(topic))).then(|| topic.to_owned()));
         pace.step().await;
     }
     hidden

@@ -92,7 +92,7 @@ fn asked(image: &MetadataImage, request: &DescribeLogDirsRequest) -> Vec<Asked> 
     };
     let mut found = BTreeSet::new();
     for asked in topics {
-        let Some(topic) = image.topic_by_name(&asked.topic) else { continue };
+        let Some(topic) = image.topic_by_any_name(&asked.topic) else { continue };
         let there = asked.partitions.iter().filter(|index| topic.partition(**index).is_some());
         found.extend(there.map(|index| (asked.topic.to_string(), *index, topic.id)));
     }

@@ -88,7 +88,13 @@ async fn own_topics(shard: &Shard, gate: &Gate<'_>, group: &str) -> Result<Vec<N
         Err(ErrorCode::GroupIdNotFound) => Vec::new(),
         listed => listed?.topics,
     };
-    topics.retain(|topic| shard.image().topic_id(&topic.name) == Some(topic.id) && gate.sees(ResourceType::Topic, &topic.name));
+    let image = shard.image();
+    topics.retain_mut(|topic| {
+        // It may have been brought back under another name.
+        let Some(now) = image.live_topic(topic.id).filter(|now| !image.is_hidden(now)) else { return false };
+        topic.name = now.name.to_string();
+        gate.sees(ResourceType::Topic, &topic.name)
+    });
     let numbers = |topic| admin::partitions_of(&shard.image(), topic).iter().map(|id| id.partition).collect();
     Ok(topics.into_iter().map(|topic| NamedPartitions { partitions: numbers(topic.id), topic: topic.name }).collect())
 }

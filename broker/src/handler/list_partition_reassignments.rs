@@ -27,7 +27,11 @@ fn answer(image: &MetadataImage, request: &ListPartitionReassignmentsRequest) ->
         }
     };
     match &request.topics {
-        None => image.topics().flat_map(|topic| (0..topic.partitions.len() as i32).map(move |index| (&**topic, index))).for_each(add),
+        None => image
+            .topics()
+            .filter(|topic| !topic.is_deleted())
+            .flat_map(|topic| (0..topic.partitions.len() as i32).map(move |index| (&**topic, index)))
+            .for_each(add),
         Some(topics) => {
             for (topic, asked) in topics.iter().filter_map(|asked| Some((image.topic_by_name(&asked.name)?, asked))) {
                 asked.partition_indexes.iter().for_each(|index| add((topic, *index)));

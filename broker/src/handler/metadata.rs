@@ -103,7 +103,8 @@ fn rows_of_answer(image: &MetadataImage, request: &MetadataRequest, version: i16
     if asks_for_all(request, version) {
         return image.topic_count() + image.partition_count();
     }
-    let find = |asked: &MetadataRequestTopic| image.topic(topic_id(asked.topic_id)).or_else(|| image.topic_by_name(asked.name.as_ref()?));
+    let find =
+        |asked: &MetadataRequestTopic| image.live_topic(topic_id(asked.topic_id)).or_else(|| image.topic_by_name(asked.name.as_ref()?));
     request.topics.iter().flatten().map(|asked| 1 + find(asked).map_or(0, |topic| topic.partitions.len())).sum()
 }
 
@@ -247,7 +248,7 @@ fn by_name(image: &MetadataImage, name: &str, version: i16, gate: &Gate<'_>) -> 
 
 /// Diverges: the id of a topic that the client may not describe is unknown. Kafka refuses it, and so tells that it exists.
 fn by_id(image: &MetadataImage, id: TopicId, version: i16, gate: &Gate<'_>) -> MetadataResponseTopic {
-    match image.topic(id).filter(|topic| gate.topic(&topic.name)) {
+    match image.live_topic(id).filter(|topic| gate.topic(&topic.name)) {
         Some(topic) => describe(topic, version),
         None => MetadataResponseTopic::default()
             .with_error_code(ErrorCode::UnknownTopicId.code())

@@ -128,7 +128,7 @@ pub(super) fn asked_by_id(request: by_id::OffsetCommitRequest, image: &MetadataI
     };
     let topics = request.topics.into_iter().map(|topic| Asked {
         key: topic.topic_id,
-        name: image.topic(topic.topic_id).map(|found| found.name.to_string()),
+        name: image.live_topic(topic.topic_id).map(|found| found.name.to_string()),
         partitions: topic.partitions.into_iter().map(partition).collect(),
     });
     let group = OffsetCommit {

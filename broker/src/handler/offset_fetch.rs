@@ -123,7 +123,7 @@ async fn handle_by_id(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> H
 
 /// The request for the coordinator, without unknown ids.
 fn group_by_id(group: &by_id::OffsetFetchGroup, require_stable: bool, image: &MetadataImage) -> OffsetFetch {
-    let named = |(id, partitions): &(TopicId, Vec<i32>)| Some((image.topic(*id)?.name.to_string(), partitions.clone()));
+    let named = |(id, partitions): &(TopicId, Vec<i32>)| Some((image.live_topic(*id)?.name.to_string(), partitions.clone()));
     OffsetFetch {
         group_id: group.group_id.to_string(),
         member_id: group.member_id.as_ref().map(|id| id.to_string()),

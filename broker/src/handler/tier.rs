@@ -62,7 +62,7 @@ pub(super) async fn answer(shard: &Shard, gate: &Gate<'_>, question: &[u8]) -> R
     };
     let mut pace = Pace::new();
     for (topic, tier) in image.tiers.topics.iter().filter_map(|(id, tier)| Some((image.topic(*id)?, tier))) {
-        if !gate.sees(ResourceType::Topic, &topic.name) {
+        if !gate.sees(ResourceType::Topic, crate::metadata::deleted::former_name(&topic.name)) {
             report.hides_topics = true;
             continue;
         }

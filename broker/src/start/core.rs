@@ -310,6 +310,8 @@ impl<D: Disk> Core<D> {
         let Some(groups) = self.groups.clone() else { return tasks };
         let shard = self.shard();
         tasks.push(task_queue::spawn(Queue::Background, "maintenance", async move { cordon::report(&shard).await }));
+        let shard = self.shard();
+        tasks.push(task_queue::spawn(Queue::Background, "maintenance", async move { crate::shard::deleted_topics::expire(&shard).await }));
         if let Some((peers, _)) = &self.peers {
             transaction_lines::start(&self.shard, peers);
             let shard = self.shard();

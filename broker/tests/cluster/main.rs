@@ -64,6 +64,7 @@ mod times;
 mod traffic;
 mod transactions;
 mod troubleshooting;
+mod undelete;
 mod unequal;
 mod upgrade;
 

@@ -486,13 +486,14 @@ fn the_tool_reads_what_a_broker_has_left_and_refuses_a_running_one() {
 fn a_deleted_topic_is_no_damage() {
     let (data, killed) = (dir(), dir());
     let broker = Broker::start(CORELINE, data.path(), &SETTINGS);
-    for topic in ["stays", "goes"] {
+    for topic in ["stays", "goes", "waits"] {
         ask(&broker, &["topic", "create", topic, "-p", "1"]);
         ask(&broker, &["produce", topic, "-v", "a record"]);
     }
     broker.stop();
     let broker = Broker::start(CORELINE, data.path(), &SETTINGS);
-    ask(&broker, &["topic", "delete", "goes"]);
+    ask(&broker, &["topic", "delete", "goes", "--purge"]);
+    ask(&broker, &["topic", "delete", "waits"]);
     broker.kill();
     copy(data.path(), killed.path());
     Broker::start(CORELINE, data.path(), &SETTINGS).stop();
@@ -500,7 +501,7 @@ fn a_deleted_topic_is_no_damage() {
         let (code, text) = log_tool(&["verify"], path);
         assert!(code == Some(0) && text.ends_with("sound\n"), "{code:?} {text}");
         let left = fs::read_dir(path.join("topics")).unwrap().count();
-        assert!(left == 1 || text.contains("belongs to a deleted topic: the next start removes it"), "{left} directories: {text}");
+        assert!(left == 2 || text.contains("belongs to a deleted topic: the next start removes it"), "{left} directories: {text}");
     }
 }
 

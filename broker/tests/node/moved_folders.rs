@@ -120,7 +120,7 @@ fn a_linked_folder_is_served_waited_for_and_deleted_with_its_topic() {
     fs::write(outside.join("notes.txt"), "not of the log").unwrap();
     let broker = start(&[&data], 1);
     assert_eq!(values(&broker), "ab");
-    run(&broker, "topic delete t", "");
+    run(&broker, "topic delete t --purge", "");
     let began = Instant::now();
     while link.is_symlink() {
         assert!(began.elapsed() < PATIENCE, "the link is still there");

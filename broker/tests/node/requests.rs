@@ -167,7 +167,7 @@ fn empty(api: ApiKey, version: i16) -> Vec<u8> {
         ($($api:ident => $request:ident,)*) => {
             match api {
                 ApiKey::Produce => unreachable!("it is above"),
-                ApiKey::ImportControl | ApiKey::ImportAppend | ApiKey::DescribeSchemas | ApiKey::AlterSchemas => unreachable!("not in the table of Kafka's APIs"),
+                ApiKey::ImportControl | ApiKey::ImportAppend | ApiKey::DescribeSchemas | ApiKey::AlterSchemas | ApiKey::DeletedTopics => unreachable!("not in the table of Kafka's APIs"),
                 ApiKey::StreamsGroupHeartbeat => StreamsGroupHeartbeatRequest::default().encoded(version),
                 ApiKey::StreamsGroupDescribe => StreamsGroupDescribeRequest::default().encoded(version),
                 $(ApiKey::$api => encoded(&kafka_protocol::messages::$request::default(), version),)*

@@ -129,7 +129,8 @@ fn a_deleted_topic_goes_also_when_the_process_is_killed_and_its_name_is_free_at_
     let broker = Broker::start(CORELINE, data.path(), &["--shards", "2"]);
     let mut stream = broker.connect();
     for round in 0..4 {
-        create(&mut stream, "again", &[SMALL]);
+        // Some go with their deletion, and some after a wait.
+        create(&mut stream, "again", &[SMALL, ("file.delete.delay.ms", ["1000", "0"][round % 2])]);
         for i in 0..5 {
             produce(&mut stream, "again", &batch(T0, &format!("{round}-{i}"), 400_000));
         }

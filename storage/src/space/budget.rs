@@ -6,7 +6,7 @@
 //! written, by everybody's looks.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 /// Shared by the stores of a data directory; clones share it. Without a look there is no bound.
 #[derive(Clone, Debug, Default)]
@@ -21,11 +21,19 @@ struct Pool {
     stores: AtomicU64,
     /// Stores that have refused appends and not found room since.
     short: AtomicU64,
+    /// The newest look has found less than the mark at which clients resume.
+    is_tight: AtomicBool,
 }
 
 impl Default for Pool {
     fn default() -> Self {
-        Pool { left: AtomicU64::new(UNBOUNDED), claimed: AtomicU64::default(), stores: AtomicU64::default(), short: AtomicU64::default() }
+        Pool {
+            left: AtomicU64::new(UNBOUNDED),
+            claimed: AtomicU64::default(),
+            stores: AtomicU64::default(),
+            short: AtomicU64::default(),
+            is_tight: AtomicBool::default(),
+        }
     }
 }
 
@@ -33,6 +41,16 @@ impl Claims {
     /// True from the first append that a store refuses for lack of room until as much is free as lets clients resume.
     pub fn is_short(&self) -> bool {
         self.0.short.load(Relaxed) > 0
+    }
+
+    /// True while clients are refused, and shortly before: what is only kept in case somebody wants it should go now.
+    pub fn is_tight(&self) -> bool {
+        self.is_short() || self.0.is_tight.load(Relaxed)
+    }
+
+    /// Notes whether a look has found less than the mark at which clients resume.
+    pub(crate) fn note_tight(&self, is_tight: bool) {
+        self.0.is_tight.store(is_tight, Relaxed);
     }
 
     /// A store that was short of room or not, `before`, is so `now`.

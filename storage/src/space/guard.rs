@@ -215,6 +215,7 @@ impl SpaceGuard {
         let free = space.free.saturating_sub(self.claims.claimed());
         if !self.without_reserve.get() {
             self.claims.set_left(free.saturating_sub(marks.min));
+            self.claims.note_tight(free < marks.resume);
         }
         self.starved.set(false);
         if usage.all_written {

@@ -12,7 +12,13 @@ use crate::api::ApiKey;
 /// The structure of an API's request.
 pub(super) fn request(api: ApiKey) -> Option<&'static Struct> {
     Some(match api {
-        ApiKey::Produce | ApiKey::Fetch | ApiKey::ImportControl | ApiKey::ImportAppend | ApiKey::DescribeSchemas | ApiKey::AlterSchemas => {
+        ApiKey::Produce
+        | ApiKey::Fetch
+        | ApiKey::ImportControl
+        | ApiKey::ImportAppend
+        | ApiKey::DescribeSchemas
+        | ApiKey::AlterSchemas
+        | ApiKey::DeletedTopics => {
             return None;
         }
         ApiKey::ShareFetch => &super::share_requests::SHARE_FETCH,

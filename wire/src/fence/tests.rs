@@ -162,7 +162,7 @@ fn through_kafka_protocol(api: ApiKey, version: i16, body: &[u8]) -> Result<Vec<
                 $(ApiKey::$api => both::<kp::$request>(version, body),)*
                 ApiKey::StreamsGroupHeartbeat => through(body, |b| StreamsGroupHeartbeatRequest::decode(b, version), |r, w| r.write(w, version)),
                 ApiKey::StreamsGroupDescribe => through(body, |b| StreamsGroupDescribeRequest::decode(b, version), |r, w| r.write(w, version)),
-                ApiKey::Produce | ApiKey::Fetch | ApiKey::ImportControl | ApiKey::ImportAppend | ApiKey::DescribeSchemas | ApiKey::AlterSchemas => unreachable!("not fenced"),
+                ApiKey::Produce | ApiKey::Fetch | ApiKey::ImportControl | ApiKey::ImportAppend | ApiKey::DescribeSchemas | ApiKey::AlterSchemas | ApiKey::DeletedTopics => unreachable!("not fenced"),
             }
         };
     }

@@ -5,6 +5,7 @@ pub mod api_versions;
 pub mod chunk;
 pub mod current_leader;
 pub mod delete_groups;
+pub mod deleted_topics;
 pub mod describe_share_group_offsets;
 pub mod fetch;
 pub mod flexible;

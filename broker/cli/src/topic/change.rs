@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use coreline_text::order::IntoTree;
-use coreline_wire::ErrorCode;
+use coreline_wire::{ErrorCode, TopicId};
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
@@ -21,7 +21,7 @@ use crate::outcome::{Outcome, each, report};
 use crate::pattern::Pattern;
 use crate::range::{self, Point};
 use crate::remote::Session;
-use crate::topic::{AddArgs, AlterArgs, CreateArgs, DeleteArgs, TrimArgs};
+use crate::topic::{AddArgs, AlterArgs, CreateArgs, DeleteArgs, TrimArgs, deleted};
 
 /// Creates topics.
 pub(crate) fn create(session: &mut Session, args: &CreateArgs, configs: &[(String, String)]) -> Result<(), Failure> {
@@ -57,7 +57,7 @@ pub(crate) fn create(session: &mut Session, args: &CreateArgs, configs: &[(Strin
 /// Deletes topics. Matches of a pattern are only listed unless `--execute` is given.
 pub(crate) fn delete(session: &mut Session, args: &DeleteArgs, patterns: &[Pattern]) -> Result<(), Failure> {
     if !args.dry_run && !patterns.iter().any(Pattern::is_open) {
-        return delete_named(session, &args.topics, args.if_exists);
+        return delete_named(session, &args.topics, args.if_exists, args.purge);
     }
     let (names, spared) = meant(session, patterns, args.if_exists)?;
     if !spared.is_empty() {
@@ -67,7 +67,7 @@ pub(crate) fn delete(session: &mut Session, args: &DeleteArgs, patterns: &[Patte
         );
     }
     if args.execute {
-        return delete_named(session, &names, true);
+        return delete_named(session, &names, true, args.purge);
     }
     let outcomes: Vec<Outcome> = names.iter().map(|name| Outcome::done(name, "would be deleted")).collect();
     report(&mut session.out, "topic", &outcomes)?;
@@ -95,9 +95,10 @@ fn meant(session: &mut Session, patterns: &[Pattern], if_exists: bool) -> Result
     }
 }
 
-fn delete_named(session: &mut Session, names: &[String], if_exists: bool) -> Result<(), Failure> {
+fn delete_named(session: &mut Session, names: &[String], if_exists: bool, purges: bool) -> Result<(), Failure> {
     let timeout_ms = session.cluster.timeout_ms();
-    each(session, "topic", names, |session, name| {
+    let mut ids = Vec::new();
+    let reported = each(session, "topic", names, |session, name| {
         let make = |version: i16| {
             let request = DeleteTopicsRequest::default().with_timeout_ms(timeout_ms);
             if version >= 6 {
@@ -106,20 +107,42 @@ fn delete_named(session: &mut Session, names: &[String], if_exists: bool) -> Res
                 request.with_topic_names(vec![topic_name(name)])
             }
         };
-        session.cluster.ask(&To::Controller, make, |answer| {
-            let Some(topic) = answer.responses.into_iter().next() else { return Ok(Outcome::done(name, "deleted")) };
-            Ok(match ErrorCode::from_code(topic.error_code) {
-                ErrorCode::None => Outcome::done(name, "deleted"),
-                ErrorCode::UnknownTopicOrPartition if if_exists => Outcome::done(name, "does not exist"),
-                ErrorCode::UnknownTopicOrPartition => Outcome {
-                    message: Some("it does not exist; list topics with `coreline topic list`, or add --if-exists".into()),
-                    ..Outcome::failed(name, topic.error_code, None)
-                },
-                code if code.is_retriable() => return Err(ClientError::kafka(topic.error_code, None, format!("topic '{name}'"))),
-                _ => Outcome::failed(name, topic.error_code, topic.error_message.as_deref()),
-            })
+        let answered = session.cluster.ask(&To::Controller, make, |answer| {
+            let topic = answer.responses.into_iter().next().unwrap_or_default();
+            match ErrorCode::from_code(topic.error_code) {
+                code if code.is_retriable() && code != ErrorCode::UnknownTopicOrPartition => {
+                    Err(ClientError::kafka(topic.error_code, None, format!("topic '{name}'")))
+                }
+                _ => Ok(topic),
+            }
+        })?;
+        let id = TopicId(answered.topic_id.into_bytes());
+        Ok(match ErrorCode::from_code(answered.error_code) {
+            ErrorCode::None if purges => {
+                deleted::purge(&mut session.cluster, vec![id])?;
+                Outcome::done(name, "purged")
+            }
+            ErrorCode::None => {
+                ids.push(id);
+                Outcome::done(name, "deleted")
+            }
+            ErrorCode::UnknownTopicOrPartition if purges && deleted::purge_named(&mut session.cluster, name)? => {
+                Outcome::done(name, "purged")
+            }
+            ErrorCode::UnknownTopicOrPartition if if_exists => Outcome::done(name, "does not exist"),
+            ErrorCode::UnknownTopicOrPartition => Outcome {
+                message: Some("it does not exist; list topics with `coreline topic list`, or add --if-exists".into()),
+                ..Outcome::failed(name, answered.error_code, None)
+            },
+            // Like Kafka, the broker gives no reason for this one.
+            ErrorCode::TopicDeletionDisabled if answered.error_message.as_deref().is_none_or(str::is_empty) => {
+                Outcome::failed(name, answered.error_code, Some("the broker has delete.topic.enable=false"))
+            }
+            _ => Outcome::failed(name, answered.error_code, answered.error_message.as_deref()),
         })
-    })
+    });
+    deleted::tell_way_back(session, &ids);
+    reported
 }
 
 /// Changes settings.

@@ -1,6 +1,7 @@
-//! `coreline topic`: the arguments of create, list, describe, alter, delete, add-partitions, shrink, replicas and trim.
+//! `coreline topic`: the arguments of create, list, describe, alter, delete, undelete, add-partitions, shrink, replicas and trim.
 
 mod change;
+mod deleted;
 pub(crate) mod show;
 
 use clap::{Args, Subcommand};
@@ -31,8 +32,10 @@ enum TopicCommand {
     Describe(DescribeArgs),
     /// Change the settings of topics.
     Alter(AlterArgs),
-    /// Delete topics with all their records.
+    /// Delete topics with all their records. They can be brought back for file.delete.delay.ms, a minute by default.
     Delete(DeleteArgs),
+    /// Bring deleted topics back with their records, their settings and the offsets of their groups.
+    Undelete(UndeleteArgs),
     /// Add partitions to topics. Keys then map to different partitions.
     AddPartitions(AddArgs),
     /// Merge the partitions of a topic into fewer, keeping all records and each key's order. Stop its clients first.
@@ -76,6 +79,9 @@ pub(crate) struct ListArgs {
     /// Include internal topics.
     #[arg(short = 'i', long)]
     pub(crate) internal: bool,
+    /// List the deleted topics that can still be brought back.
+    #[arg(long, conflicts_with = "internal")]
+    pub(crate) deleted: bool,
 }
 
 #[derive(Args, Debug)]
@@ -124,6 +130,28 @@ pub(crate) struct DeleteArgs {
     /// Ignore topics that do not exist.
     #[arg(long)]
     pub(crate) if_exists: bool,
+    /// Remove the files at once, so that nothing can be brought back. If no topic has the name, purge those that were deleted under it.
+    #[arg(long)]
+    pub(crate) purge: bool,
+    /// With --purge: purge only topics that are deleted already, and leave a new one with the same name alone.
+    #[arg(long, requires = "purge")]
+    pub(crate) deleted: bool,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct UndeleteArgs {
+    /// The names that the topics had; `coreline topic list --deleted` shows them.
+    #[arg(required = true, value_name = "TOPIC")]
+    pub(crate) topics: Vec<String>,
+    /// Bring the topic back under another name.
+    #[arg(long = "as", value_name = "NAME")]
+    pub(crate) new_name: Option<String>,
+    /// If a topic has the name now, delete it in the same step. It can be brought back in turn.
+    #[arg(long)]
+    pub(crate) replace: bool,
+    /// The id of the topic, if several were deleted under this name.
+    #[arg(long, value_name = "ID", allow_hyphen_values = true)]
+    pub(crate) id: Option<String>,
 }
 
 #[derive(Args, Debug)]
@@ -168,7 +196,10 @@ pub(crate) fn run(args: &TopicArgs) -> Result<(), Failure> {
         }
         TopicCommand::List(list) => {
             let patterns = Pattern::parse_all(&list.patterns, list.regex)?;
-            show::list(&mut args.remote.open()?, list.internal, &patterns)
+            match list.deleted {
+                true => deleted::list(&mut args.remote.open()?, &patterns),
+                false => show::list(&mut args.remote.open()?, list.internal, &patterns),
+            }
         }
         TopicCommand::Describe(describe) => {
             let patterns = Pattern::parse_all(&describe.topics, describe.regex)?;
@@ -188,7 +219,16 @@ pub(crate) fn run(args: &TopicArgs) -> Result<(), Failure> {
         }
         TopicCommand::Delete(delete) => {
             let patterns = Pattern::parse_all(&delete.topics, delete.regex)?;
-            change::delete(&mut args.remote.open()?, delete, &patterns)
+            match delete.deleted {
+                true => deleted::purge_matching(&mut args.remote.open()?, delete, &patterns),
+                false => change::delete(&mut args.remote.open()?, delete, &patterns),
+            }
+        }
+        TopicCommand::Undelete(undelete) => {
+            if undelete.topics.len() > 1 && (undelete.new_name.is_some() || undelete.id.is_some()) {
+                return Err(Failure::Usage("--as and --id are for one topic".into()));
+            }
+            deleted::undelete(&mut args.remote.open()?, undelete)
         }
         TopicCommand::AddPartitions(add) => change::add_partitions(&mut args.remote.open()?, add),
         TopicCommand::Shrink(fewer) => shrink::run(&args.remote, fewer),

@@ -90,7 +90,7 @@ pub(super) const ALL: &[Change] = &[
     Change {
         name: "delete-topic",
         title: "Delete topic",
-        about: "Deletes the topic with all its records. That cannot be undone.",
+        about: "Deletes the topic with all its records. Only coreline topic undelete brings it back, by default within a minute.",
         fields: &[TOPIC],
         confirm: Some("topic"),
         line: |p| on_topic("topic delete", p),

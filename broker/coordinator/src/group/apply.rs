@@ -132,6 +132,9 @@ impl GroupCoordinator {
         let mut deleted = std::mem::take(&mut slot.deleted_topics);
         deleted.extend(removed);
         slot.forget_topics(&mut ctx, deleted.into_iter().collect());
+        // The previous coordinator may have ended before it moved them.
+        slot.may_have_misplaced = true;
+        slot.follow_renamed(&mut ctx);
         let actions = ctx.actions;
         self.log_when_loaded();
         actions

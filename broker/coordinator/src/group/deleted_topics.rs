@@ -57,12 +57,16 @@ struct Found {
 }
 
 impl GroupCoordinator {
-    /// Removes the offsets of deleted topics in this partition. While the partition is being loaded, the topics are remembered.
+    /// Removes the offsets of deleted topics in this partition, and moves those of renamed ones.
+    /// While the partition is being loaded, the topics are remembered.
     pub(super) fn topics_deleted(&mut self, partition: i32, topics: &[DeletedTopic], now: Now) -> Vec<Action> {
         let Some((slot, mut ctx)) = self.open(partition, now) else { return Vec::new() };
         let deletions = topics.iter().map(|topic| Deletion { topic: topic.clone(), seen_ms: Some(now.wall_ms) });
         match slot.state {
-            SlotState::Loaded => slot.forget_topics(&mut ctx, deletions.collect()),
+            SlotState::Loaded => {
+                slot.forget_topics(&mut ctx, deletions.collect());
+                slot.follow_renamed(&mut ctx);
+            }
             SlotState::Loading | SlotState::Unreadable => slot.deleted_topics.extend(deletions),
             SlotState::Elsewhere => {}
         }
@@ -135,9 +139,14 @@ impl Slot {
         self.deleted_topics.extend(topics);
         // Only for the first failure; otherwise each failed write of a group would delay the attempt further.
         if known == 0 && !self.deleted_topics.is_empty() {
-            let after_ms = REMOVAL_RETRY_MS.min(ctx.config.retention_check_interval_ms);
-            let at_ms = ctx.now.ticks_ms.saturating_add(after_ms);
-            ctx.actions.push(Action::SetTimer { partition: ctx.partition, timer: Timer::Retention(ctx.partition), at_ms });
+            look_again_soon(ctx);
         }
     }
+}
+
+/// Brings the next check of retention forward, which also removes and moves what is left.
+pub(super) fn look_again_soon(ctx: &mut Context<'_>) {
+    let after_ms = REMOVAL_RETRY_MS.min(ctx.config.retention_check_interval_ms);
+    let at_ms = ctx.now.ticks_ms.saturating_add(after_ms);
+    ctx.actions.push(Action::SetTimer { partition: ctx.partition, timer: Timer::Retention(ctx.partition), at_ms });
 }

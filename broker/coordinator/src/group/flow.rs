@@ -18,12 +18,14 @@ impl GroupCoordinator {
     /// Marks consumer groups whose topics may have changed. They check them at the next heartbeat of a member.
     pub(super) fn published(&mut self, change: ClusterChange) -> Vec<Action> {
         let ClusterChange { cluster, topics, deleted, names_changed, rights_changed } = change;
+        let has_renamed = cluster.has_other_deletions_than(&self.cluster);
+        self.slots.iter_mut().for_each(|slot| slot.may_have_misplaced |= has_renamed);
         self.cluster = cluster;
         if names_changed {
             self.regexes.names_changed();
         }
         let mut actions = Vec::new();
-        if !deleted.is_empty() {
+        if !deleted.is_empty() || has_renamed {
             let partitions = 0..self.slots.len() as i32;
             actions.extend(partitions.map(|partition| Action::Later(GroupEvent::TopicsDeleted { partition, topics: deleted.clone() })));
         }

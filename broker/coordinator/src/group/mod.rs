@@ -25,6 +25,7 @@ mod reading;
 mod rebalance;
 mod reborn;
 pub mod record;
+mod renamed_topics;
 mod retention;
 mod returns;
 pub mod roster;
@@ -158,6 +159,8 @@ struct Slot {
     groups: BTreeMap<Rc<str>, Group>,
     /// Topics whose offsets must be removed at the next opportunity.
     deleted_topics: BTreeSet<Deletion>,
+    /// Some offsets may be stored under a name that their topic no longer has.
+    may_have_misplaced: bool,
     /// Groups that a write in flight converts to the other kind.
     converting: BTreeSet<Rc<str>>,
     /// Events that wait for a write, by group. At most `max_pending_writes` per group.

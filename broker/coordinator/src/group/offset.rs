@@ -20,6 +20,10 @@ impl Slot {
         if let Some(group) = self.classic(&request.group_id).filter(|_| transaction.is_none()) {
             group.touch(ctx, &request.member_id);
         }
+        if self.may_have_misplaced {
+            // The commit may be for a new topic that has the name of a deleted one.
+            self.move_offsets(ctx, &request.group_id);
+        }
         let (records, answer) = commit_records(ctx, request);
         if records.is_empty() {
             return ctx.answer(token, GroupResponse::Commit(answer));
@@ -42,9 +46,10 @@ impl Slot {
 
     /// Returns the durable offsets. A missing group has none, which is not an error.
     pub(super) fn fetch(&mut self, ctx: &mut Context<'_>, token: Token, request: OffsetFetch) {
-        let known = self.image.offsets.get(&request.group_id);
+        let after_moves = self.offsets_after_moves(ctx.cluster, &request.group_id);
+        let known = after_moves.as_ref().or_else(|| self.image.offsets.get(&request.group_id));
         // Its tombstone may be in flight, or wait for a transaction. It must not pass for an offset of a new topic with that name.
-        let is_valid = |value: &OffsetValue| !ctx.cluster.is_gone(value.topic_id);
+        let is_valid = |value: &OffsetValue| !ctx.cluster.is_gone(value.topic_id) && !ctx.cluster.is_kept(value.topic_id);
         let mut topics: Vec<(String, Vec<FetchedOffset>)> = match request.topics {
             Some(topics) => {
                 let fetch = |name: &str, partition| match known.and_then(|topics| topics.get(name)?.get(&partition)) {
@@ -64,7 +69,9 @@ impl Slot {
         };
         if request.require_stable && self.image.pending.has_group(&request.group_id) {
             for (topic, partitions) in &mut topics {
-                for offset in partitions.iter_mut().filter(|offset| self.image.pending.has(&request.group_id, topic, offset.partition)) {
+                for offset in
+                    partitions.iter_mut().filter(|offset| self.is_unstable(ctx.cluster, &request.group_id, (topic, offset.partition)))
+                {
                     *offset = FetchedOffset { error: ErrorCode::UnstableOffsetCommit, ..FetchedOffset::none(offset.partition) };
                 }
             }
@@ -97,7 +104,8 @@ fn commit_records(ctx: &Context<'_>, request: OffsetCommit) -> (Vec<Record>, Com
     for TopicCommit { name: topic, id: topic_id, partitions } in request.topics {
         let mut outcomes = Vec::with_capacity(partitions.len());
         // The topic was deleted or replaced after the handler looked it up. The record would overwrite an offset of its successor.
-        let is_outdated = ctx.cluster.name(topic_id).map_or_else(|| ctx.cluster.is_gone(topic_id), |name| name != topic);
+        let is_deleted = || ctx.cluster.is_gone(topic_id) || ctx.cluster.is_kept(topic_id);
+        let is_outdated = ctx.cluster.name(topic_id).map_or_else(is_deleted, |name| name != topic);
         for commit in partitions {
             if is_outdated {
                 outcomes.push((commit.partition, ErrorCode::CoordinatorLoadInProgress));

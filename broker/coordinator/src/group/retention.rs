@@ -27,6 +27,7 @@ impl GroupCoordinator {
         {
             let deleted = std::mem::take(&mut slot.deleted_topics);
             slot.forget_topics(&mut ctx, deleted.into_iter().collect());
+            slot.follow_renamed(&mut ctx);
             slot.retention(&mut ctx);
             slot.consumer_retention(&mut ctx);
             slot.streams_retention(&mut ctx);
@@ -56,7 +57,9 @@ impl Slot {
                 Some(offsets) => group.expire(offsets, |topic| self.image.subscribes(id, topic), ctx.now.passed_ms(), retention_ms),
                 None => Some(Expiry::NOTHING_LEFT),
             };
-            let Some(Expiry { expired, all }) = expiry else { continue };
+            let Some(Expiry { mut expired, all }) = expiry else { continue };
+            // No member can subscribe to a deleted topic, so that says nothing about its offsets.
+            expired.retain(|(topic, _)| all || !coreline_metadata::deleted::is_hidden_name(topic));
             let mut records: Vec<Record> = expired.into_iter().map(|(topic, partition)| tombstone(id, topic, partition)).collect();
             let Group::Classic(group) = group else {
                 if !records.is_empty() {

@@ -157,6 +157,16 @@ impl Writes {
         writes.into_iter().flatten().filter(of_group).flat_map(|write| write.records.iter())
     }
 
+    /// The same, each with whether it is part of a transaction.
+    pub(super) fn offsets_of_group<'a>(&'a self, group_id: &'a str) -> impl Iterator<Item = (&'a Record, bool)> {
+        let writes = self.any_of_group(group_id).then(|| self.in_flight.values());
+        let of_group = move |write: &&Write| write.records.first().is_some_and(|record| record.group() == group_id);
+        writes.into_iter().flatten().filter(of_group).flat_map(|write| {
+            let is_transactional = matches!(write.pending, PendingWrite::Commit { transaction: Some(_), .. });
+            write.records.iter().map(move |record| (record, is_transactional))
+        })
+    }
+
     /// The records of a partition in flight.
     pub(super) fn records_of_partition(&self, partition: i32) -> impl Iterator<Item = &Record> {
         self.in_flight.values().filter(move |write| write.partition == partition).flat_map(|write| write.records.iter())

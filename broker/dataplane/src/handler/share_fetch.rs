@@ -232,7 +232,7 @@ impl<'a> Access<'a> {
 
     fn check(&mut self, id: TopicPartition) -> Result<(), ErrorCode> {
         let look_up = || {
-            let topic = self.image.topic(id.topic).ok_or(ErrorCode::UnknownTopicId)?;
+            let topic = self.image.live_topic(id.topic).ok_or(ErrorCode::UnknownTopicId)?;
             self.gate.topic_refusal(&topic.name, true).map_or(Ok(topic.partitions.len()), Err)
         };
         let partitions = self.last.filter(|(topic, _)| *topic == id.topic).map_or_else(look_up, |(_, known)| known);

@@ -53,6 +53,9 @@ impl Standing {
             return Admission::Repeated;
         }
         let open = self.known.and_then(|known| known.transaction);
+        if matches!(marker.cause, Cause::FormerName(_)) && open.is_none() {
+            return Admission::Repeated;
+        }
         if matches!(marker.cause, Cause::Hanging(last) if open.is_none_or(|open| open.last_offset != last)) {
             return Admission::Refuse(ErrorCode::InvalidTxnState);
         }

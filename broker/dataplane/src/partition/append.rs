@@ -164,7 +164,7 @@ pub(super) fn check_min_isr<D: Disk>(partition: &Partition<D>, acks: Acks) -> Re
 #[cold]
 fn too_few_in_sync<D: Disk>(partition: &Partition<D>, in_sync: usize, min: usize) -> Produced {
     let message =
-        format!("{}-{} has {in_sync} replica(s) in sync, and min.insync.replicas is {min}", partition.topic, partition.id.partition);
+        format!("{}-{} has {in_sync} replica(s) in sync, and min.insync.replicas is {min}", partition.name(), partition.id.partition);
     in_log(partition, Produced::failed(ErrorCode::NotEnoughReplicas, Some(message)))
 }
 
@@ -228,8 +228,9 @@ pub(super) fn append<D: Disk>(
             Some(Claim::Marker(marker)) if partition.may_have_own_transaction(marker.producer.id) => {}
             // Its transaction has no record here, and must be able to end.
             Some(Claim::Marker(marker)) if marker.moment().is_some() => return in_the_log(Stored::BEFORE, partition.log.log_end_offset()),
+            _ if closed.is_deleted => return Err(refuse(ErrorCode::UnknownTopicOrPartition)),
             // Every client tries again after this code.
-            _ => return Err(Produced::failed(ErrorCode::NotEnoughReplicas, Some(closed.reason(&partition.topic)))),
+            _ => return Err(Produced::failed(ErrorCode::NotEnoughReplicas, Some(closed.reason(&partition.name())))),
         }
     }
     check_min_isr(partition, acks)?;
@@ -378,7 +379,8 @@ impl Unacknowledged {
         let lost = partition.lost_leads.get();
         if lost.count != self.lost_leads {
             let was_committed = lost.count == self.lost_leads + 1 && lost.high_watermark >= end;
-            return Ok(if was_committed { ErrorCode::None } else { ErrorCode::NotLeaderOrFollower });
+            let refusal = if partition.is_deleted() { ErrorCode::UnknownTopicOrPartition } else { ErrorCode::NotLeaderOrFollower };
+            return Ok(if was_committed { ErrorCode::None } else { refusal });
         }
         if mark.get() >= end {
             Ok(ErrorCode::None)

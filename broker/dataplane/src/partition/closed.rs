@@ -1,4 +1,4 @@
-//! `Closed`: what a partition takes and tells while its topic is closed to clients. Pure; `import.rs` does the appending.
+//! `Closed`: what a partition takes and tells while its topic is closed to clients, or deleted. Pure; `import.rs` does the appending.
 
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{LeaderEpoch, ProducerId};
@@ -18,6 +18,8 @@ pub struct Closed {
     pub(super) purpose: Purpose,
     /// Nobody may read it: the ACLs of its records are those of another name.
     pub(super) is_hidden: bool,
+    /// It is deleted and kept. It is the source of no copy, but takes as little as one.
+    pub(super) is_deleted: bool,
     /// Some replica may still have the log of a deleted topic with this id.
     pub(super) is_reborn: bool,
     /// What its settings say. The log itself is not cleaned for now.
@@ -26,9 +28,20 @@ pub struct Closed {
 
 impl Closed {
     pub(super) fn of(image: &MetadataImage, name: &str, is_compacted: bool) -> Option<Closed> {
-        let topic = image.topic_by_name(name)?;
+        let topic = image.topic_by_any_name(name)?;
+        if topic.is_deleted() {
+            let purpose = Purpose::ShrinkTo(topic.id);
+            return Some(Closed { run: 0, purpose, is_hidden: true, is_deleted: true, is_reborn: false, is_compacted });
+        }
         let (closure, is_reborn) = (image.closure(topic.id)?, image.imports.reborn.contains_key(&topic.id));
-        Some(Closed { run: closure.run, purpose: closure.purpose, is_hidden: image.is_hidden(topic), is_reborn, is_compacted })
+        Some(Closed {
+            run: closure.run,
+            purpose: closure.purpose,
+            is_hidden: image.is_hidden(topic),
+            is_deleted: false,
+            is_reborn,
+            is_compacted,
+        })
     }
 
     /// True for the target of a copy, false for its source.

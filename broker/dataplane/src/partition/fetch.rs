@@ -204,6 +204,9 @@ pub(crate) fn check_source<D: Disk>(partition: &Partition<D>, part: &FetchPart) 
     if let Some(closed) = partition.closed() {
         let (want, log) = (&part.want, &partition.log);
         let is_ahead = want.fetch_offset > log.log_end_offset() || want.last_fetched_epoch > log.latest_epoch();
+        if closed.is_deleted {
+            return Err(ErrorCode::UnknownTopicOrPartition);
+        }
         if closed.is_hidden || closed.is_filling() && is_ahead {
             return Err(super::closed::NOT_YET);
         }

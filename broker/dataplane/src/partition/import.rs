@@ -121,6 +121,7 @@ impl<'a, D: Disk> Filling<'a, D> {
             image.imports.last_run >= self.run && image.closure(partition.id.topic).is_none()
         };
         let closed = match partition.closed() {
+            Some(closed) if closed.is_deleted => return Err(Refusal::new(ErrorCode::ProducerFenced, "the topic was deleted")),
             Some(closed) if closed.run == self.run && !closed.is_reborn => closed,
             Some(closed) if closed.run > self.run => {
                 return Err(Refusal::new(ErrorCode::ProducerFenced, "another command has taken the topic over"));

@@ -382,7 +382,7 @@ impl<D: Disk> PartitionManager<D> {
             self.all()
         } else {
             let mut concerned = Vec::new();
-            for topic in of_kind(ConfigResourceKind::Topic).filter_map(|resource| image.topic_by_name(&resource.name)) {
+            for topic in of_kind(ConfigResourceKind::Topic).filter_map(|resource| image.topic_by_any_name(&resource.name)) {
                 for index in 0..topic.partitions.len() as i32 {
                     concerned.extend(self.get(TopicPartition { topic: topic.id, partition: index }).ok());
                     pace.step().await;
@@ -442,7 +442,11 @@ impl<D: Disk> PartitionManager<D> {
             self.send_away(id);
             return Ok(());
         }
-        let (name, tiered) = (Arc::clone(self.image().public_name(topic)), super::tier::TierState::new(self.image().tiers.of(id)));
+        let name = match topic.is_deleted() {
+            true => Arc::clone(&config.name),
+            false => Arc::clone(self.image().public_name(topic)),
+        };
+        let tiered = super::tier::TierState::new(self.image().tiers.of(id));
         let partition = Partition::with_tier(id, name, self.broker, partition_image, config, log, tiered);
         self.partitions.borrow_mut().insert(id, Rc::clone(&partition));
         self.in_order.borrow_mut().insert(id);

@@ -79,6 +79,7 @@ pub use manager::PartitionManager;
 use crate::config::tiering::TierRules;
 use crate::config::{Config, effective};
 use crate::error::storage_error_code;
+use crate::metadata::deleted::former_name;
 use crate::metadata::image::is_coordinator_topic;
 use crate::metadata::{MetadataImage, PartitionImage};
 use crate::purgatory::Watermark;
@@ -95,6 +96,8 @@ use throttled::ThrottledReplicas;
 /// The configuration of a partition, derived from the settings of its topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionConfig {
+    /// The name by which people know the topic now; empty for a topic that the image lacks.
+    pub(crate) name: Arc<str>,
     /// Configuration of the log.
     pub log: LogConfig,
     /// `min.insync.replicas`.
@@ -134,10 +137,10 @@ impl PartitionConfig {
             log.cleanup_policy = CleanupPolicy { delete: false, compact: true };
         }
         let closed = Closed::of(image, topic, log.cleanup_policy.compact);
-        if closed.is_some() {
+        if let Some(closed) = closed {
             log.cleanup_policy = CleanupPolicy { delete: false, compact: false };
             // The source is given up as soon as the copy is acknowledged.
-            if !crate::planted::planted!(ImportNotFlushed) {
+            if !closed.is_deleted && !crate::planted::planted!(ImportNotFlushed) {
                 log.durability = DurabilityClass::Durable;
             }
         }
@@ -146,7 +149,9 @@ impl PartitionConfig {
             // `tier/expiry.rs` decides what goes, because it knows what is uploaded.
             log.cleanup_policy = CleanupPolicy { delete: false, compact: false };
         }
+        let name = image.topic_by_any_name(topic).map_or("", |topic| former_name(image.public_name(topic)));
         PartitionConfig {
+            name: Arc::from(name),
             log,
             tier,
             closed,
@@ -191,7 +196,7 @@ struct LostLeads {
 pub struct Partition<D: Disk> {
     /// Topic id and number.
     pub id: TopicPartition,
-    /// Name of its topic.
+    /// Name of its topic when it was opened, for the log. See [`Partition::name`].
     pub topic: Arc<str>,
     /// Its log.
     pub log: Log<D>,
@@ -502,6 +507,12 @@ impl<D: Disk> Partition<D> {
         self.config.borrow().clone()
     }
 
+    /// The present name of its topic, which may have been deleted and brought back under another one.
+    pub(crate) fn name(&self) -> Arc<str> {
+        let config = self.config.borrow();
+        Arc::clone(if config.name.is_empty() { &self.topic } else { &config.name })
+    }
+
     /// Set while the topic is closed to clients.
     pub fn closed(&self) -> Option<Closed> {
         self.config.borrow().closed
@@ -517,8 +528,19 @@ impl<D: Disk> Partition<D> {
         if self.config.borrow().log != config.log {
             self.log.update_config(config.log.clone());
         }
+        let was_deleted = self.is_deleted();
         *self.config.borrow_mut() = config;
+        if self.is_deleted() && !was_deleted {
+            // Requests that wait end as they do when the lead is lost, which they check anyway.
+            self.lost_leads.set(LostLeads { count: self.lost_leads.get().count + 1, high_watermark: self.high_watermark.get() });
+            [&self.high_watermark, &self.stable, &self.ack_end, &self.acks_limit].into_iter().for_each(Watermark::interrupt);
+        }
         self.take_role();
+    }
+
+    /// True while its topic is deleted and kept.
+    fn is_deleted(&self) -> bool {
+        self.closed().is_some_and(|closed| closed.is_deleted)
     }
 
     /// Checks the leader epoch that a client sent (KIP-320). -1 means that it sent none.

@@ -28,7 +28,7 @@ impl<D: Disk> Partition<D> {
             self.only_copy.needed.set(0);
             return Ok(());
         };
-        let (to, kept) = (self.log.log_end_offset().previous(), self.log.keep_tail(&self.topic, from, bytes_max).await);
+        let (to, kept) = (self.log.log_end_offset().previous(), self.log.keep_tail(&self.name(), from, bytes_max).await);
         self.only_copy.needed.set(if let Err(KeepError::NoRoom { needed }) = kept { needed } else { 0 });
         let file = kept.map_err(|why| RepairError::NotKept { from, to, why })?;
         tracing::warn!(

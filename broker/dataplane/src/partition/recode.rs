@@ -244,6 +244,7 @@ mod tests {
         let log = LogConfig { cleanup_policy: CleanupPolicy { delete: !compact, compact }, ..LogConfig::default() };
         let none = crate::partition::throttled::ThrottledReplicas::of(&[]);
         PartitionConfig {
+            name: Arc::from("t"),
             schemas: None,
             tier: None,
             throttled_leaders: none.clone(),

@@ -165,7 +165,7 @@ fn read<D: Disk>(
     schemas: Option<SchemaCheck>,
     now_ms: i64,
 ) -> Result<Validation, Produced> {
-    let unread = Unread::new(batch, config, (Arc::clone(&partition.topic), partition.id.partition), now_ms).with_schemas(schemas);
+    let unread = Unread::new(batch, config, (partition.name(), partition.id.partition), now_ms).with_schemas(schemas);
     match unread.read_here() {
         ReadHere::Read(read) => read.map(Validation::Done).map_err(|refused| in_log(partition, refused)),
         ReadHere::TakesLong(unread) => Ok(Validation::Long(Box::new(unread))),

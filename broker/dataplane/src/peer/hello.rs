@@ -4,7 +4,7 @@ use coreline_wire::ids::BrokerId;
 use serde::{Deserialize, Serialize};
 
 /// The oldest and the newest version of the protocol between nodes that this build speaks.
-const VERSIONS: (u16, u16) = (1, 8);
+const VERSIONS: (u16, u16) = (1, 9);
 
 /// What a connection is for. Each purpose has its own connections, so that records never delay a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -110,6 +110,11 @@ impl Hello {
     /// True if the node answers probes of its links, and as the controller takes heartbeats with evidence.
     pub fn takes_evidence(&self) -> bool {
         self.versions.1 >= 8
+    }
+
+    /// True if the node can also read all that level 1 of `deletion.version` allows.
+    pub fn keeps_deleted_topics(&self) -> bool {
+        self.versions.1 >= 9
     }
 
     /// Decides whether this node accepts a connection from `other`.

@@ -207,7 +207,8 @@ pub async fn facts(shard: &Shard, listener: &str) -> Facts {
     facts.last_run = last_run;
     facts.reports.insert(shard.node_id().get(), Report::Given(own));
     let image = shard.image();
-    (facts.state.is_coreline, facts.partitions) = (true, image.partition_count());
+    (facts.state.is_coreline, facts.partitions) = (true, image.live_partition_count());
+    facts.deleted_topics = image.deletions().filter(|note| image.kept(note).is_some()).count();
     add_nodes(&mut facts, &image, listener);
     add_partitions(&mut facts, &image).await;
     add_defaults(&mut facts, &shard.config, &image).await;
@@ -255,7 +256,7 @@ async fn add_partitions(facts: &mut Facts, image: &MetadataImage) {
     let (mut pace, mut sorted) = (Pace::new(), std::collections::BTreeMap::new());
     let staying = image.brokers().filter(|node| !image.is_decommissioning(node.id));
     let racks = BTreeSet::from_iter(staying.filter_map(|node| node.rack.as_deref())).len();
-    for topic in image.topics() {
+    for topic in image.topics().filter(|topic| !topic.is_deleted()) {
         if let Some(closure) = image.closure(topic.id).filter(|_| !image.is_hidden(topic)) {
             facts.closed.insert(topic.name.to_string(), health::Closed::of(closure));
         }
@@ -307,7 +308,7 @@ async fn add_defaults(facts: &mut Facts, config: &Config, image: &MetadataImage)
         return;
     }
     let mut pace = Pace::new();
-    for name in image.tiers.topics.keys().filter_map(|id| image.topic_name(*id)) {
+    for name in image.tiers.topics.keys().filter_map(|id| Some(&image.live_topic(*id)?.name)) {
         pace.step().await;
         if image.topic_config(name).is_none_or(|own| !own.contains_key("cleanup.policy")) {
             facts.compacted_tiers.push(name.to_string());
@@ -316,5 +317,5 @@ async fn add_defaults(facts: &mut Facts, config: &Config, image: &MetadataImage)
 }
 
 fn label(image: &MetadataImage, tp: TopicPartition) -> Option<String> {
-    Some(format!("{}:{}", image.topic_name(tp.topic)?, tp.partition))
+    Some(format!("{}:{}", image.live_topic(tp.topic)?.name, tp.partition))
 }

@@ -92,6 +92,8 @@ pub struct Lifecycle {
     pub commit_pause: super::commit_pause::CommitPause,
     /// The imports and shrinks whose command is connected to any shard.
     pub attendance: super::attendance::Attendance,
+    /// Since when this node knows each deleted topic.
+    pub deletions: super::deleted_topics::FirstSeen,
     /// The signs of the node's health.
     pub vitals: super::vitals::Vitals,
 }
@@ -107,6 +109,7 @@ impl Lifecycle {
             reported: AtomicWaker::new(),
             commit_pause: Default::default(),
             attendance: Default::default(),
+            deletions: Default::default(),
             vitals: Default::default(),
         }
     }

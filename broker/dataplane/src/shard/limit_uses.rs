@@ -32,7 +32,7 @@ pub(super) async fn measure(shard: &Shard) -> Uses {
 
 async fn of_cluster(shard: &Shard, uses: &mut Uses) {
     let (image, most) = (shard.image(), crate::controller::decision::ControllerLimits::from_config(&shard.config));
-    uses.note(&limits::PARTITIONS, (image.partition_count(), most.partitions_max));
+    uses.note(&limits::PARTITIONS, (image.live_partition_count(), most.partitions_max));
     uses.note(&limits::ACLS, (image.security.acls.len(), most.acls_max));
     uses.note(&limits::USERS, (image.security.users.len(), most.users_max));
     uses.note(&limits::SCHEMA_BYTES, (image.schemas.used_bytes(), most.schema_bytes_max));

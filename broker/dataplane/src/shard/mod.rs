@@ -13,6 +13,7 @@ pub mod commit_pause;
 pub mod consumers;
 pub mod cordon;
 pub mod defaults;
+pub mod deleted_topics;
 pub mod deposed;
 pub mod disks;
 pub mod group;
@@ -240,6 +241,8 @@ impl Shard {
         *self.image.borrow_mut() = publication.image.clone();
         if has_settings {
             self.limit_groups();
+        }
+        if has_settings || publication.delta.configs_changed.iter().any(ConfigResource::has_deletions) {
             self.settings_changes.advance(self.settings_changes.get() + 1);
         }
         self.begin_generation();

@@ -24,7 +24,8 @@ const STAMPED_WITHIN: Duration = Duration::from_secs(2);
 /// Refuses before anything is created, and so in a dry run too, what [`confirm_emptied`] would refuse afterwards.
 pub async fn check_reach(shard: &Shard, begin: &Begin) -> Result<(), ApiError> {
     let image = shard.image();
-    let Some(topic) = begin.topics.iter().find(|topic| topic.id.is_some_and(|id| image.may_have_had(id))) else { return Ok(()) };
+    let was_deleted = |id| image.may_have_had(id) || image.deleted_topic(id).is_some();
+    let Some(topic) = begin.topics.iter().find(|topic| topic.id.is_some_and(was_deleted)) else { return Ok(()) };
     if planted!(OldLogsKept) {
         return Ok(());
     }

@@ -99,6 +99,8 @@ pub const fn row(api: ApiKey) -> Row {
         // On the topic that a subject counts as. Deletions, settings and imports need the rows of other APIs.
         Api::DescribeSchemas => each(&[(Topic, Describe)]),
         Api::AlterSchemas => each(&[(Topic, Write)]),
+        // On the name that a topic had. Its return and its removal need the rows of other APIs.
+        Api::DeletedTopics => each(&[(Topic, Describe)]),
         // Only for the tokens of others.
         Api::CreateDelegationToken => each(&[(User, CreateTokens)]),
         Api::DescribeDelegationToken => each(&[(DelegationToken, Describe), (User, DescribeTokens)]),

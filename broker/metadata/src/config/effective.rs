@@ -24,7 +24,7 @@ pub fn with_topic_overrides<T>(config: &Config, image: &MetadataImage, topic: &s
         broker: broker.map(AsRef::as_ref),
         cluster: cluster.map(AsRef::as_ref),
         replicas_in_cluster: image.is_cluster().then(|| {
-            let first = image.topic_by_name(topic).and_then(|topic| topic.partition(0));
+            let first = image.topic_by_any_name(topic).and_then(|topic| topic.partition(0));
             first.map_or_else(|| image.brokers().count(), |partition| partition.origin().len())
         }),
         other_nodes: image.is_cluster().then_some(image),
@@ -113,6 +113,15 @@ pub fn producer_id_expiration_ms(config: &Config, image: &MetadataImage) -> i64 
     match registry::broker_key("producer.id.expiration.ms").map(|key| broker_value(config, image, key)) {
         Some(Value::Int(ms)) => ms,
         _ => i64::from(config.producer_id_expiration_ms),
+    }
+}
+
+/// How long a topic is kept after its deletion, in milliseconds (`file.delete.delay.ms`).
+pub fn file_delete_delay_ms(config: &Config, image: &MetadataImage, topic: &str) -> i64 {
+    let resolve = |key| with_topic_overrides(config, image, topic, |overrides| config.resolve_topic_key(key, overrides).value);
+    match registry::topic_key("file.delete.delay.ms").map(resolve) {
+        Some(Value::Int(ms)) => ms,
+        _ => config.log_segment_delete_delay_ms,
     }
 }
 

@@ -34,13 +34,14 @@ pub struct TierRules {
 impl TierRules {
     /// `None` for a topic without a tier.
     pub fn of(image: &MetadataImage, topic: &str, settings: &TopicSettings) -> Option<TierRules> {
-        let id = image.tiers.topics.get(&image.topic_id(topic)?)?.id;
+        let found = image.topic_by_any_name(topic)?;
+        let id = image.tiers.topics.get(&found.id)?.id;
         let local = local_limits(settings);
         let or_local = |lag: i64, local: i64| if lag < 0 { local } else { lag };
         let lag =
             Limits { ms: or_local(settings.remote_copy_lag_ms, local.ms), bytes: or_local(settings.remote_copy_lag_bytes, local.bytes) };
-        // An import must keep all that it has copied.
-        let is_deleted = settings.is_deleted() && !image.is_closed(topic);
+        // An import must keep all that it has copied, and a deleted topic all that it had.
+        let is_deleted = settings.is_deleted() && !image.is_closed(topic) && !found.is_deleted();
         Some(TierRules {
             id,
             total: if is_deleted { Limits { ms: settings.retention_ms, bytes: settings.retention_bytes } } else { Limits::NONE },

@@ -66,6 +66,8 @@ settings! {
         /// The subject for `confluent.value.schema.validation`: `TOPIC-value`, the schema's record name, or `TOPIC-` and that name.
         confluent_value_subject_name_strategy: String = "confluent.value.subject.name.strategy" =>
             Spec::new(SUBJECT_NAME_STRATEGIES[0]).one_of(SUBJECT_NAME_STRATEGIES).dynamic().only_when_set();
+        /// Refuse to delete this topic. Coreline's own.
+        delete_protection_enable: bool = "delete.protection.enable" => Spec::new("false").dynamic().only_when_set();
         /// How long a tombstone stays after the first compaction that processed it.
         delete_retention_ms: i64 = "delete.retention.ms" =>
             Spec::new("86400000").at_least(0).unit(Unit::Ms).dynamic().synonym("log.cleaner.delete.retention.ms");
@@ -77,8 +79,8 @@ settings! {
             Spec::new("durable").one_of(DURABILITY_CLASSES).dynamic().synonym("log.durability.class");
         /// Whether share groups may write their dead letters to this topic.
         errors_deadletterqueue_group_enable: bool = "errors.deadletterqueue.group.enable" => Spec::new("false").dynamic();
-        /// How long expired packs stay in tiered storage. The files of a deleted segment are removed at once, and readers that have them
-        /// open finish.
+        /// How long a deleted topic can be brought back with `coreline topic undelete`, and how long expired packs stay in tiered storage.
+        /// The files of a single segment are removed at once, and readers that have them open finish.
         file_delete_delay_ms: i64 = "file.delete.delay.ms" =>
             Spec::new("60000").at_least(0).unit(Unit::Ms).dynamic().synonym("log.segment.delete.delay.ms");
         /// Flush after this many records. 1 makes the topic `durable`. Other values limit, per partition, what a power cut can lose if

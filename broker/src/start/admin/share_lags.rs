@@ -42,10 +42,12 @@ pub(super) async fn collect(shard: &Rc<Shard>) -> Vec<ShareLag> {
         let before = all.len();
         groups.inspect(|machine| {
             for (group, roster) in machine.images().nth(slot).into_iter().flat_map(|slot| &slot.share) {
-                all.extend(roster.state_topics().filter(|topic| image.topic_name(topic.id).is_some()).map(|topic| ShareLag {
-                    group: group.clone(),
-                    topic: topic.clone(),
-                    standings: vec![Standing::Unknown; admin::partitions_of(&image, topic.id).len()],
+                all.extend(roster.state_topics().filter_map(|topic| Some((topic, image.live_topic(topic.id)?))).map(|(topic, now)| {
+                    ShareLag {
+                        group: group.clone(),
+                        topic: StateTopic { name: image.public_name(now).to_string(), ..topic.clone() },
+                        standings: vec![Standing::Unknown; admin::partitions_of(&image, topic.id).len()],
+                    }
                 }));
             }
         });

@@ -33,7 +33,7 @@ pub(super) async fn append(text: &mut String, shard: &Rc<Shard>) {
     }
     let image = shard.image();
     if topics_max > 0 {
-        let names = image.topics().map(|topic| (&*topic.name, topic.id, topic.partitions.len()));
+        let names = image.topics().filter(|topic| !topic.is_deleted()).map(|topic| (&*topic.name, topic.id, topic.partitions.len()));
         let (shown, left_out) = shown(&topics, names, topics_max);
         pace.steps(image.topic_count()).await;
         let reported: Vec<_> = shown.iter().filter(|topic| reporter(&image, topic.name) == Some(shard.node_id())).cloned().collect();

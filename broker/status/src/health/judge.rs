@@ -62,9 +62,15 @@ pub fn judge(facts: &Facts) -> Health {
         problems,
         unknown,
         refused: false,
-        notes: notes.into_iter().flatten().chain(of_open(facts)).collect(),
+        notes: notes.into_iter().flatten().chain(of_open(facts)).chain(of_deleted(facts)).collect(),
         moving: state.partitions.iter().filter(|p| p.moving_to.is_some()).count(),
     }
+}
+
+fn of_deleted(facts: &Facts) -> Option<Finding> {
+    let what = format!("the disks still have the files of {}", count(facts.deleted_topics, "deleted topic"));
+    let next = "`coreline topic list --deleted` shows sizes and the time left; `coreline topic undelete` brings one back";
+    (facts.deleted_topics > 0).then(|| finding(what, next))
 }
 
 fn shown<'a>(facts: &Facts, p: &'a Placed) -> &'a str {

@@ -100,6 +100,8 @@ pub struct Facts {
     pub crowded: Option<(usize, (String, i32))>,
     /// The nodes that the controller finds sick.
     pub probations: BTreeMap<i32, Probation>,
+    /// The number of deleted topics that can be brought back.
+    pub deleted_topics: usize,
     /// The nodes that an operator has drained with `--now`.
     pub drained_now: BTreeSet<i32>,
 }

@@ -27,6 +27,7 @@ pub const LOG_AND_METADATA: &[(&str, &str)] = &[
     ("ListOffsets v7 all deleted -3", "no record is left; Kafka finds a deleted one"),
     ("CreateTopics v7 with list config", "a list has one spelling, without spaces"),
     ("topic durability.class", "a setting of ours"),
+    ("broker delete.topic.enable", "it can change while the broker runs"),
     ("IncrementalAlterConfigs v1 unknown on broker", "a setting that nobody reads is refused"),
     ("IncrementalAlterConfigs v1 per-broker key on all brokers", "read-only here, for one broker only there: other words, same code"),
     ("DescribeConfigs v4 after dynamic changes", "synonyms are those that are set, and the default's own name"),

@@ -8,6 +8,7 @@ mod by_user;
 mod certificates;
 mod chains;
 mod clients;
+mod deleted_topics;
 mod group_cases;
 mod imports;
 mod kernel_tls;

@@ -131,6 +131,8 @@ fn every_setting_that_kafka_has_is_asked_about() {
     let dynamic = BROKER_KEYS.iter().chain(NO_EFFECT_KEYS).filter(|key| key.applies() == Applies::Dynamic && is_kafkas("BROKER", key.name));
     // Its values are paths of one broker, so `Verdicts.java` does not ask about it.
     let dynamic = dynamic.filter(|key| key.name != "cordoned.log.dirs");
+    // Kafka takes no dynamic value for it.
+    let dynamic = dynamic.filter(|key| key.name != "delete.topic.enable");
     missing.extend(dynamic.filter(|key| !asked.contains(&("broker", key.name))).map(|key| format!("broker {}", key.name)));
     assert!(missing.is_empty(), "run config/Verdicts.java again; nothing is known of {missing:?}");
 }

@@ -54,10 +54,10 @@ async fn committed(scene: &Scene, coordinator: usize) -> i64 {
     ask().await.topics[0].partitions[0].committed_offset
 }
 
-fn make_a_topic_anew_while_the_coordinator_is_away() {
-    play(&["offsets.topic.replication.factor=1", "offsets.topic.num.partitions=1"], async |scene, rng| {
+fn make_a_topic_anew_while_the_coordinator_is_away(delay_ms: &'static str) {
+    play(&["offsets.topic.replication.factor=1", "offsets.topic.num.partitions=1"], async move |scene, rng| {
         let (nodes, mut client) = (&scene.nodes, Client::new(&scene.nodes));
-        client.create_topic("again", 1, 3, &[]).await.unwrap();
+        client.create_topic("again", 1, 3, &[("file.delete.delay.ms", delay_ms)]).await.unwrap();
         wait_for("a coordinator", async || {
             client.back_off().await;
             client.coordinator("g").await.map(drop).map_err(|failed| format!("{failed:?}"))
@@ -94,8 +94,8 @@ fn make_a_topic_anew_while_the_coordinator_is_away() {
 
 #[test]
 fn a_group_skips_no_record_of_a_topic_that_was_made_anew_behind_a_snapshot() {
-    make_a_topic_anew_while_the_coordinator_is_away();
-    finds(Bug::OldOffsetServed, "the group skips records", make_a_topic_anew_while_the_coordinator_is_away);
+    ["0", "3600000"].into_iter().for_each(make_a_topic_anew_while_the_coordinator_is_away);
+    finds(Bug::OldOffsetServed, "the group skips records", || make_a_topic_anew_while_the_coordinator_is_away("0"));
 }
 
 /// Both replicas crash, an empty directory takes the follower's place, and the follower's own returns.

@@ -10,7 +10,7 @@ use coreline_wire::ErrorCode;
 use coreline_wire::ids::Offset;
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use kafka_protocol::messages::{DeleteRecordsRequest, FetchRequest};
+use kafka_protocol::messages::{DeleteRecordsRequest, DeleteTopicsRequest, FetchRequest};
 
 use super::client::{Client, Failed, text};
 use super::nodes::{Loss, State};
@@ -247,5 +247,54 @@ fn a_new_replica_keeps_a_pace_beside_producers_and_still_catches_up() {
         assert!((1_500..6_000).contains(&took) && pause < 100, "20 MB in {took} ms, with a pause of {pause} ms");
         scene.come_to_rest().await;
         assert_eq!(scene.counter(scene.outsider, Counter::ReplicaErrors), 0);
+    });
+}
+
+/// Writes 12 MB, leaves so many bytes free, and makes the topic anew with this delay for the old one. Returns the longest time without an
+/// acknowledgement while the new one gets 8 MB.
+async fn pause_after_deletion(scene: &Scene, free_bytes: u64, delay_ms: &str) -> u128 {
+    scene.replicas.into_iter().for_each(|node| scene.nodes.disk(node).set_capacity(None));
+    scene.set_config(None, "file.delete.delay.ms", delay_ms).await;
+    for _ in 0..60 {
+        scene.produce(scene.wait_for_isr(&scene.replicas).await, ALL, 200_000).await.unwrap();
+    }
+    sleep_ms(5_000).await;
+    scene.replicas.into_iter().for_each(|node| scene.nodes.disk(node).set_capacity(Some(used_bytes(scene, node) + free_bytes)));
+    let is_full = free_bytes < 4_000_000;
+    while is_full && disks(scene).full.len() < 3 {
+        let _ = scene.produce(leader(scene).unwrap(), 1, 10_000).await;
+        sleep_ms(100).await;
+    }
+    let old = newest_image(&scene.nodes).unwrap().topic_id(TOPIC).unwrap();
+    let deletion = DeleteTopicsRequest::default().with_topic_names(vec![text(TOPIC).into()]).with_timeout_ms(9_000);
+    assert_eq!(scene.call(scene.outsider, 4, deletion).await.responses[0].error_code, 0);
+    scene.create_topic(SMALL_SEGMENTS).await;
+    let is_kept = || newest_image(&scene.nodes).unwrap().deleted_topic(old).is_some();
+    assert_eq!(is_kept(), !is_full && delay_ms != "0");
+    let (mut last, mut longest, mut acknowledged) = (time::now(), 0, 0);
+    while acknowledged < 80 {
+        let is_acknowledged = scene.produce(leader(scene).unwrap(), ALL, 100_000).await.is_ok();
+        longest = longest.max((time::now() - last).as_millis());
+        assert!(longest < 60_000, "{:?}", disks(scene));
+        sleep_ms(50).await;
+        if is_acknowledged {
+            last = time::now();
+            acknowledged += 1;
+        }
+    }
+    assert!(!is_kept());
+    longest
+}
+
+#[test]
+fn a_deleted_topic_that_waits_holds_up_no_disk_that_is_full_or_fills() {
+    play(RESERVE, SMALL_SEGMENTS, async |scene| {
+        for free_bytes in [3_000_000, 8_000_000] {
+            let at_once = pause_after_deletion(&scene, free_bytes, "0").await;
+            let kept = pause_after_deletion(&scene, free_bytes, "3600000").await;
+            println!("{free_bytes} bytes free: a pause of {at_once} ms without the wait, and of {kept} ms with it");
+            // A store that refuses records looks at its disk twice a second, and so does the heartbeat that reports it.
+            assert!(kept <= at_once + 1_000, "{kept} ms instead of {at_once} ms");
+        }
     });
 }

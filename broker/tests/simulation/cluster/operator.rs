@@ -24,6 +24,8 @@ use super::replicas::newest_image;
 use super::shape::pick;
 
 pub(super) const SHORT_LIVED: &str = "short-lived";
+/// Lets a run see the wait of a deleted topic, and also its removal.
+pub(super) const BRIEFLY_KEPT: (&str, &str) = ("file.delete.delay.ms", "1000");
 
 /// Asks for an unclean election of partition 0, if it waits for one: no replica is eligible, and the disk of its last leader is gone.
 pub(super) async fn give_up_lost_records(client: &mut Client<Nodes>, topic: &str) {
@@ -173,7 +175,7 @@ pub(super) async fn operate(nodes: Nodes, load: Arc<Load>, pause: Duration, seed
                 let request = DeleteTopicsRequest::default().with_topic_names(vec![text(SHORT_LIVED).into()]).with_timeout_ms(timeout_ms);
                 let _ = client.call(&address, 5, &request, TIMEOUT).await;
             }
-            _ => drop(client.create_topic(SHORT_LIVED, 1, 3, &[]).await),
+            _ => drop(client.create_topic(SHORT_LIVED, 1, 3, &[BRIEFLY_KEPT]).await),
         }
     }
 }

@@ -106,7 +106,7 @@ impl Scene {
         Scene { nodes, replicas, outsider: *quorum.leader_id as usize }
     }
 
-    async fn create_topic(&self, configs: &[(&str, &str)]) {
+    pub(super) async fn create_topic(&self, configs: &[(&str, &str)]) {
         let config = |(name, value): &(&str, &str)| CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(value)));
         let topic = CreatableTopic::default()
             .with_name(text(TOPIC).into())

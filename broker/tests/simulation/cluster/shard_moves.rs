@@ -26,7 +26,7 @@ use super::invariants::Watch;
 use super::load::Load;
 use super::moments::Moment;
 use super::nodes::{Loss, Nodes};
-use super::operator::SHORT_LIVED;
+use super::operator::{BRIEFLY_KEPT, SHORT_LIVED};
 use super::replicas::{self, newest_image};
 use super::scene::sleep_ms;
 use super::shape::{Shape, pick};
@@ -108,7 +108,7 @@ async fn operate(nodes: Nodes, load: Arc<Load>, seed: u64) -> Verdict {
     while !load.is_written.load(Ordering::Relaxed) {
         let address = nodes.addresses().swap_remove(rng.below(3) as usize);
         match rng.below(4) {
-            0 => drop(client.create_topic(SHORT_LIVED, 3, 3, &[]).await),
+            0 => drop(client.create_topic(SHORT_LIVED, 3, 3, &[BRIEFLY_KEPT]).await),
             1 => {
                 let request = DeleteTopicsRequest::default().with_topic_names(vec![text(SHORT_LIVED).into()]).with_timeout_ms(1_000);
                 let _ = client.call(&address, 4, &request, TIMEOUT).await;

@@ -273,11 +273,15 @@ fn a_reset_reaches_a_leader_that_has_the_old_state_and_a_deleted_topic_leaves_no
         scene.fill(leader, 2).await;
         sleep_ms(100).await;
         gets(&mut scene.session(leader, "young").await, 9, 7..9, 1).await;
+        scene.set_config(None, "file.delete.delay.ms", "1000").await;
         scene.call(leader, 4, DeleteTopicsRequest::default().with_topic_names(vec![text(TOPIC).into()]).with_timeout_ms(9_000)).await;
         sleep_ms(300).await;
-        let shards = scene.nodes.all().flat_map(|node| scene.nodes.broker(node).unwrap().shards());
-        assert_eq!(shards.map(|shard| shard.share.driver.inspect(|states| states.count())).sum::<usize>(), 0);
+        let shards = || scene.nodes.all().flat_map(|node| scene.nodes.broker(node).unwrap().shards());
+        let states = || shards().map(|shard| shard.share.driver.inspect(|states| states.count())).sum::<usize>();
+        assert!(states() > 0, "the topic can still be brought back");
         assert_eq!([Gauge::SharePartitions, Gauge::ShareCachedBytes].map(|gauge| scene.gauge(leader, gauge)), [0, 0]);
+        sleep_ms(1_300).await;
+        assert_eq!(states(), 0);
     });
 }
 

@@ -39,7 +39,13 @@ pub(crate) fn body(api: ApiKey, v: i16) -> Option<Bytes> {
     }
     let v = known_version(api.code(), v);
     Some(match api {
-        ApiKey::Produce | ApiKey::Fetch | ApiKey::ImportControl | ApiKey::ImportAppend | ApiKey::DescribeSchemas | ApiKey::AlterSchemas => {
+        ApiKey::Produce
+        | ApiKey::Fetch
+        | ApiKey::ImportControl
+        | ApiKey::ImportAppend
+        | ApiKey::DescribeSchemas
+        | ApiKey::AlterSchemas
+        | ApiKey::DeletedTopics => {
             return None;
         }
         ApiKey::ShareFetch | ApiKey::ShareAcknowledge => unreachable!("it has a later sample"),
@@ -378,7 +384,7 @@ pub(crate) fn debug(api: ApiKey, version: i16, body: &Bytes) -> Result<String, S
     macro_rules! dispatch {
         ($($api:ident => $request:ident),* $(,)?) => {
             match api {
-                ApiKey::ImportControl | ApiKey::ImportAppend | ApiKey::DescribeSchemas | ApiKey::AlterSchemas => Err("not an API of Kafka".to_owned()),
+                ApiKey::ImportControl | ApiKey::ImportAppend | ApiKey::DescribeSchemas | ApiKey::AlterSchemas | ApiKey::DeletedTopics => Err("not an API of Kafka".to_owned()),
                 $(ApiKey::$api => read::<kp::$request>(version, body),)*
                 ApiKey::StreamsGroupHeartbeat | ApiKey::StreamsGroupDescribe => group_samples::debug(api, version, body),
             }

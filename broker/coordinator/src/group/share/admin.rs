@@ -62,6 +62,8 @@ pub(super) fn list_topics(cluster: &Cluster, draft: &mut Draft<'_, Share>, add: 
     }
     forget.iter().for_each(|id| drop(all.remove(id)));
     for topic in all.values_mut() {
+        // It may have been brought back under another name.
+        cluster.name(topic.id).inspect(|name| (*name).clone_into(&mut topic.name));
         topic.partitions.sort_unstable();
         topic.partitions.dedup();
     }

@@ -7,7 +7,7 @@ use coreline_metadata::claim::{Cause, Marker, Permit, Producer};
 use coreline_metadata::record::MetadataRecord;
 use coreline_metadata::replay::replay_batch;
 use coreline_metadata::restore::Restore;
-use coreline_metadata::{MetadataImage, TopicImage};
+use coreline_metadata::{MetadataImage, TopicImage, deleted};
 use coreline_wire::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 use coreline_wire::{ErrorCode, TopicId};
 
@@ -212,5 +212,79 @@ fn a_raised_limit_lets_new_groups_in() {
         world.commit(OLD, 1, false);
         world.flush();
         assert_eq!(world.machine.groups_and_limit(), (groups, most));
+    }
+}
+
+impl World {
+    /// The old topic is kept or back under this name, and perhaps a new one has the name `t`.
+    fn rename_old(&mut self, name: Option<&str>, has_successor: bool) {
+        let mut image = MetadataImage::empty();
+        let topic = |name: &str, id| TopicImage { id, name: name.into(), partitions: Vec::new() };
+        let hidden_name = deleted::hidden_name(&topic("t", OLD));
+        assert!(Restore(&mut image).add_topic(topic(name.unwrap_or(&hidden_name), OLD)));
+        assert!(!has_successor || Restore(&mut image).add_topic(topic("t", NEW)));
+        let notes = Vec::from_iter((name != Some("t")).then(|| deleted::note(&image, &hidden_name, self.now.wall_ms)));
+        replay_batch(&mut image, &mut Default::default(), &notes);
+        let cluster = Cluster::new(image.into());
+        let change =
+            ClusterChange { cluster, topics: Default::default(), deleted: Rc::from([]), names_changed: true, rights_changed: false };
+        self.apply(Event::Own(GroupEvent::Published(change)));
+    }
+
+    /// All offsets that a client gets, with their topics.
+    fn listed(&mut self) -> String {
+        self.send(GroupRequest::Fetch(OffsetFetch { group_id: "g".into(), member_epoch: -1, ..Default::default() }));
+        let Some(GroupResponse::Fetch(answer)) = self.answer.take() else { panic!() };
+        Vec::from_iter(answer.topics.iter().map(|(topic, offsets)| format!("{topic}={}", offsets[0].offset))).join(" ")
+    }
+}
+
+#[test]
+fn offsets_follow_a_kept_topic_although_its_successor_commits_and_a_write_fails() {
+    for (id, is_in_flight, fails) in [(OLD, false, false), (OLD, true, false), (OLD, false, true), (TopicId::ZERO, false, false)] {
+        let mut world = World::new();
+        world.commit(id, 10, false);
+        if !is_in_flight {
+            world.flush();
+        }
+        world.now.wall_ms += 1;
+        world.rename_old(None, true);
+        assert_eq!(world.listed(), "");
+        if fails {
+            world.fail_write();
+        }
+        world.commit(NEW, 3, false);
+        world.flush();
+        assert_eq!(world.listed(), "t=3");
+        world.rename_old(Some("u"), true);
+        assert_eq!(world.listed(), "t=3 u=10", "before the move is durable");
+        assert_eq!((world.stored_at_last(), world.listed()), (Some(3), "t=3 u=10".to_owned()));
+        assert!(world.machine.images().next().unwrap().offsets["g"].keys().eq(["t", "u"]));
+    }
+}
+
+#[test]
+fn a_transaction_that_is_open_across_a_deletion_decides_about_its_offset() {
+    for name in ["t", "u"] {
+        for (commits, ends_while_deleted) in [(true, true), (true, false), (false, true), (false, false)] {
+            let mut world = World::new();
+            world.commit(OLD, 10, false);
+            world.commit(OLD, 50, true);
+            world.rename_old(None, false);
+            world.flush();
+            if ends_while_deleted {
+                world.end_transaction(commits);
+            }
+            world.rename_old(Some(name), false);
+            world.flush();
+            if !ends_while_deleted {
+                world.end_transaction(commits);
+            }
+            let wanted = format!("{name}={}", if commits { 50 } else { 10 });
+            assert_eq!(world.listed(), wanted);
+            world.stored_at_last();
+            assert_eq!(world.listed(), wanted);
+            assert!(world.machine.images().next().unwrap().offsets["g"].keys().eq([name]));
+        }
     }
 }

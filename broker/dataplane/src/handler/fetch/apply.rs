@@ -357,7 +357,7 @@ fn want_of(partition: &FetchPartition) -> FetchWant {
 
 fn locate(image: &MetadataImage, key: &FetchKey) -> Result<TopicPartition, ErrorCode> {
     let topic = match &key.0 {
-        TopicKey::Id(id) => image.topic(*id).ok_or(ErrorCode::UnknownTopicId)?,
+        TopicKey::Id(id) => image.live_topic(*id).ok_or(ErrorCode::UnknownTopicId)?,
         TopicKey::Name(name) => image.topic_by_name(name).ok_or(ErrorCode::UnknownTopicOrPartition)?,
     };
     topic.partition(key.1).ok_or(ErrorCode::UnknownTopicOrPartition)?;
@@ -367,7 +367,7 @@ fn locate(image: &MetadataImage, key: &FetchKey) -> Result<TopicPartition, Error
 /// Looks up the name of a topic requested by id.
 pub(super) fn topic_name<'a>(image: &'a MetadataImage, key: &FetchKey) -> impl FnOnce() -> Option<Arc<str>> + use<'a> {
     let id = if let TopicKey::Id(id) = key.0 { Some(id) } else { None };
-    move || image.topic(id?).map(|topic| Arc::clone(&topic.name))
+    move || image.live_topic(id?).map(|topic| Arc::clone(&topic.name))
 }
 
 /// The error for an unknown topic id. For a topic of the session, it distinguishes a deleted topic from one recreated with the same name.

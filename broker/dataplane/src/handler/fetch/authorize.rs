@@ -36,8 +36,8 @@ impl Fetch {
             let topic = &subscription.entries[first.slot].key.0;
             let refusal = match topic {
                 TopicKey::Name(name) => gate.topic_refusal(name, false),
-                TopicKey::Id(id) => match image.topic_name(*id) {
-                    Some(name) => gate.topic_refusal(name, true),
+                TopicKey::Id(id) => match image.live_topic(*id) {
+                    Some(topic) => gate.topic_refusal(&topic.name, true),
                     // It was deleted during the fetch, so nobody can tell who may have its records.
                     None => first.target.is_ok().then_some(ErrorCode::UnknownTopicId),
                 },

@@ -38,7 +38,7 @@ pub(super) fn resolve(shard: &Shard, ctx: &RequestContext, body: &[u8], topic: &
 fn look_up(shard: &Shard, ctx: &RequestContext, (name, id): (&str, TopicId), handles: &mut Handles) -> Result<Writable, Box<Produced>> {
     let (image, gate, by_id) = (shard.image(), shard.gate(ctx), ctx.api_version >= TOPIC_ID_VERSION_MIN);
     let refuse = |code| Box::new(Produced::failed(code, None));
-    let found = if by_id { image.topic(id) } else { image.topic_by_name(name) };
+    let found = if by_id { image.live_topic(id) } else { image.topic_by_name(name) };
     let name = if by_id { &*found.ok_or_else(|| refuse(ErrorCode::UnknownTopicId))?.name } else { name };
     if let Some(code) = gate.topic_refusal(name, by_id) {
         return Err(refuse(code));

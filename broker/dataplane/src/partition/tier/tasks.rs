@@ -119,7 +119,7 @@ impl<D: Disk> PartitionManager<D> {
             let (entry, log) = (partition.tier()?.entry, &partition.log);
             let first_trouble = troubles.range((partition.id, Duty::Recovery)..=(partition.id, Duty::Read(Offset::MAX))).next();
             Some(LedPartition {
-                topic: partition.topic.to_string(),
+                topic: partition.name().to_string(),
                 partition: partition.id.partition,
                 log_start: partition.log_start().get(),
                 local_start: log.log_start_offset().get(),

@@ -228,7 +228,7 @@ impl<D: Disk> Partition<D> {
 
     pub(super) fn draft(&self, image: &MetadataImage, tier: &Tier, epoch: LeaderEpoch, head: Head, range: Range) -> Result<Draft, Flaw> {
         let (entry, config) = (&tier.entry, self.config());
-        let settings = image.topic_config(&self.topic).into_iter().flat_map(|own| own.iter());
+        let settings = image.topic_name(self.id.topic).and_then(|name| image.topic_config(name)).into_iter().flat_map(|own| own.iter());
         let label = Label {
             folder: tier.folder,
             name: PackName { end: range.end, epoch, random: u128::from_be_bytes(random_id()?.0) as u64 },
@@ -237,7 +237,7 @@ impl<D: Disk> Partition<D> {
             written_ms: time::latest_ms(),
         };
         let context = Context {
-            topic: self.topic.to_string(),
+            topic: self.name().to_string(),
             topic_id: self.id.topic.0,
             partitions: image.topic(self.id.topic).map_or(0, |topic| topic.partitions.len() as i32),
             settings: settings.map(|(key, value)| (key.to_string(), value.to_string())).collect(),

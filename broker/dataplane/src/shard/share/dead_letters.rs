@@ -138,7 +138,7 @@ async fn compose(
     bytes_max: usize,
 ) -> Result<(BatchBuilder, Offset), ErrorCode> {
     let (source, copies) = (queue.key.partition, queue.terms().settings.errors_deadletterqueue_copy_record_enable);
-    let topic = shard.image().topic_name(source.topic).cloned().ok_or(ErrorCode::UnknownTopicId)?;
+    let topic = shard.image().live_topic(source.topic).map(|topic| topic.name.clone()).ok_or(ErrorCode::UnknownTopicId)?;
     let (mut batch, mut read, mut pace) = (BatchBuilder::new(), None::<ReadBatches>, Pace::new());
     for some in letters {
         let cause = if some.is_rejected { protocol_text::dead_letter_rejected() } else { protocol_text::dead_letter_exhausted() };

@@ -189,7 +189,7 @@ pub(super) fn follow(shard: &Shard, publication: &Publication) {
             }
         }
     }
-    if !delta.topics_deleted.is_empty() || !delta.partitions_changed.is_empty() {
+    if !delta.topics_deleted.is_empty() || !delta.topics_renamed.is_empty() || !delta.partitions_changed.is_empty() {
         // Retires those whose partition is gone or has another leader.
         share.queues.borrow().values().flat_map(BTreeMap::values).for_each(|queue| _ = queue.bounds());
     }

@@ -17,9 +17,10 @@ use crate::coordinator::messages::{GroupRequest, GroupResponse};
 use crate::coordinator::transaction::Confirmed;
 use crate::coordinator::transaction::messages::{Delivery, Request, Response};
 use crate::coordinator::transaction::record::Named;
+use crate::metadata::MetadataImage;
 use crate::metadata::image::GROUP_OFFSETS_TOPIC;
 use crate::metrics::Timing;
-use crate::partition::claim::{Claim, Marker};
+use crate::partition::claim::{Cause, Claim, Marker};
 use crate::partition::messages::{Acks, Appender, PartitionReply, PartitionRequest, ProducePart};
 use crate::runtime::clock;
 use crate::shard::{Shard, ShardReply, ShardRequest};
@@ -53,15 +54,18 @@ async fn deliver(shard: &Rc<Shard>, driver: &TransactionDriver, Delivery { id, m
     let (began_us, mut retry) = (monotonic_us(), RETRY);
     let mut logged_us = began_us;
     while driver.inspect(|machine| machine.waits_for(&id, marker)) && !is_deposed(shard, &id, marker) {
-        let (by_leader, deleted) = by_leader(shard, std::mem::take(&mut partitions));
-        if !deleted.is_empty() || by_leader.is_empty() {
+        // One image for both steps, or a topic that is deleted between them would get no marker.
+        let image = shard.image();
+        let held = to_former_owners(shard, &image, marker, &partitions).await;
+        let mut last_error = held.values().next().copied().unwrap_or(ErrorCode::None);
+        let free = Vec::from_iter(partitions.extract_if(.., |named| !held.contains_key(named)));
+        let (by_leader, deleted) = by_leader(&image, free);
+        drop(image);
+        if !deleted.is_empty() || by_leader.is_empty() && held.is_empty() {
             confirm(deleted);
         }
         let mut attempts: FuturesUnordered<_> = by_leader.into_iter().map(|(node, some)| attempt(shard, node, marker, some)).collect();
-        let mut last_error = ErrorCode::None;
         while let Some(outcomes) = attempts.next().await {
-            // A higher producer epoch in the partition says that this transaction is over there.
-            let is_done = |(_, error): &(Named, ErrorCode)| matches!(error, ErrorCode::None | ErrorCode::InvalidProducerEpoch);
             let (done, failed): (Vec<_>, Vec<_>) = outcomes.into_iter().partition(is_done);
             confirm(done.into_iter().map(|(partition, _)| partition).collect());
             last_error = failed.last().map_or(last_error, |(_, error)| *error);
@@ -82,6 +86,32 @@ async fn deliver(shard: &Rc<Shard>, driver: &TransactionDriver, Delivery { id, m
     }
 }
 
+/// A higher producer epoch in the partition says that this transaction is over there.
+fn is_done((_, error): &(Named, ErrorCode)) -> bool {
+    matches!(error, ErrorCode::None | ErrorCode::InvalidProducerEpoch)
+}
+
+/// Ends the transaction in the topics that were deleted under the names of its partitions, because they may be brought back. Returns the
+/// partitions for which that has failed.
+async fn to_former_owners(shard: &Rc<Shard>, image: &MetadataImage, marker: Marker, partitions: &[Named]) -> BTreeMap<Named, ErrorCode> {
+    let (Cause::Coordinator(number), Some(_)) = (marker.cause, image.deletion_notes()) else { return BTreeMap::new() };
+    let mut by_leader: BTreeMap<BrokerId, Vec<Target>> = BTreeMap::new();
+    for named in partitions {
+        let successor = image.topic_id(&named.0);
+        for note in image.deletions_of(&named.0).filter(|note| Some(note.id) != successor) {
+            let id = TopicPartition { topic: note.id, partition: named.1 };
+            // A topic may be made anew because its replicas are lost. The transactions of the new one must not wait for them.
+            let Some(partition) = image.partition(id).filter(|found| found.leader != BrokerId::NONE || successor.is_none()) else {
+                continue;
+            };
+            by_leader.entry(partition.leader).or_default().push((named.clone(), (id, partition.leader_epoch)));
+        }
+    }
+    let marker = Marker { cause: Cause::FormerName(number), ..marker };
+    let attempts: FuturesUnordered<_> = by_leader.into_iter().map(|(node, some)| attempt(shard, node, marker, some)).collect();
+    attempts.concat().await.into_iter().filter(|outcome| !is_done(outcome)).collect()
+}
+
 /// Whether the metadata have a later coordinator, which the machine is about to hear. An old marker must not get a leader epoch that began
 /// after that election: the new leader would not know what the later coordinator has let in.
 fn is_deposed(shard: &Shard, id: &str, marker: Marker) -> bool {
@@ -93,8 +123,8 @@ type Target = (Named, (TopicPartition, LeaderEpoch));
 
 /// The partitions by their leaders, and those that do not exist any more. This node's metadata are at least as new as those of the
 /// coordinator that let records in, because they have its own election.
-fn by_leader(shard: &Shard, partitions: Vec<Named>) -> (BTreeMap<BrokerId, Vec<Target>>, Vec<Named>) {
-    let (image, mut by_leader, mut deleted) = (shard.image(), BTreeMap::<_, Vec<_>>::new(), Vec::new());
+fn by_leader(image: &MetadataImage, partitions: Vec<Named>) -> (BTreeMap<BrokerId, Vec<Target>>, Vec<Named>) {
+    let (mut by_leader, mut deleted) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
     for named in partitions {
         match image.topic_by_name(&named.0).and_then(|topic| Some((topic.id, topic.partition(named.1)?))) {
             Some((topic, partition)) => {

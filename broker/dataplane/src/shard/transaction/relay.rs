@@ -167,5 +167,5 @@ async fn carry_out(shard: &Rc<Shard>, call: Call) -> Option<Reply> {
 }
 
 fn named(image: &MetadataImage, id: TopicPartition) -> Option<Named> {
-    image.topic(id.topic).filter(|topic| topic.partition(id.partition).is_some()).map(|topic| (topic.name.clone(), id.partition))
+    image.live_topic(id.topic).filter(|topic| topic.partition(id.partition).is_some()).map(|topic| (topic.name.clone(), id.partition))
 }

@@ -46,8 +46,8 @@ subject! {
         "log.cleaner.max.compaction.lag.ms" => Spec::new("9223372036854775807").at_least(1).unit(Unit::Ms).dynamic();
     /// Share of uncompacted bytes from which a log is compacted.
     log_cleaner_min_cleanable_ratio: f64 = "log.cleaner.min.cleanable.ratio" => Spec::new("0.5").ratio(0.0, 1.0).dynamic();
-    /// How long expired packs stay in tiered storage. The files of a deleted segment are removed at once, and readers that have them
-    /// open finish.
+    /// How long a deleted topic can be brought back with `coreline topic undelete`, and how long expired packs stay in tiered storage.
+    /// The files of a single segment are removed at once, and readers that have them open finish.
     log_segment_delete_delay_ms: i64 = "log.segment.delete.delay.ms" => Spec::new("60000").at_least(0).unit(Unit::Ms).dynamic();
     /// How often the retention of all logs is checked.
     log_retention_check_interval_ms: i64 =

@@ -12,8 +12,8 @@ subject! {
     default_replication_factor: i32 = "default.replication.factor" => Spec::new("1").at_least(1);
     /// Create a missing topic when a client asks for its metadata and allows its creation.
     auto_create_topics_enable: bool = "auto.create.topics.enable" => Spec::new("true");
-    /// Allow the deletion of topics.
-    delete_topic_enable: bool = "delete.topic.enable" => Spec::new("true");
+    /// Allow the deletion of topics. Diverges: it can change while the broker runs.
+    delete_topic_enable: bool = "delete.topic.enable" => Spec::new("true").dynamic();
 
     /// Largest accepted record of a compressed batch, after unpacking. A topic's setting overrides it.
     max_decompressed_message_bytes: i32 = "max.decompressed.message.bytes" =>

@@ -56,7 +56,7 @@ impl Images {
     fn check_elections(&self, image: &MetadataImage) {
         for (id, partition) in image.partitions().filter(|(_, partition)| partition.unclean_epoch != LeaderEpoch::NONE) {
             let topic = &**image.topic_name(id.topic).unwrap();
-            let is_excused = topic == SHORT_LIVED || topic == WEAK && self.weak.history().is_excused();
+            let is_excused = topic.starts_with(SHORT_LIVED) || topic == WEAK && self.weak.history().is_excused();
             assert!(is_excused, "topic {topic} had an unclean election: {partition:?}");
         }
     }

@@ -1,0 +1,177 @@
+//! Trials of `coreline topic undelete`: what comes back, each wrong turn, and the ends of the wait. `any_order/` mixes it with the rest.
+
+use coreline_testkit::nodes::Cluster;
+use coreline_testkit::transactor::Transactor;
+use serde_json::Value;
+
+use crate::CORELINE;
+use crate::backup::{attempt, files, produce, records, run};
+use crate::catch_up::catch_up;
+
+/// Longer than any trial.
+const KEEP: &str = "config set broker all log.segment.delete.delay.ms=3600000";
+
+fn alone() -> Cluster {
+    let mut cluster = Cluster::empty(CORELINE);
+    let node = cluster.add();
+    cluster.spawn(node);
+    cluster.wait_until_whole();
+    cluster
+}
+
+fn json(cluster: &Cluster, line: &str) -> Vec<Value> {
+    serde_json::from_str(&run(cluster, &format!("{line} --json"))).unwrap()
+}
+
+fn deleted(cluster: &Cluster) -> Vec<Value> {
+    json(cluster, "topic list --deleted")
+}
+
+#[track_caller]
+fn refused(cluster: &Cluster, line: &str, words: &str) {
+    let said = attempt(cluster, line).unwrap_err();
+    assert!(said.contains(words), "{line}: {said}");
+}
+
+fn id_of(cluster: &Cluster, topic: &str) -> String {
+    json(cluster, &format!("topic describe {topic}"))[0]["id"].as_str().unwrap().to_owned()
+}
+
+fn wait_until_gone(cluster: &mut Cluster, id: &str) {
+    cluster.wait_for("the removal of the files", |cluster| {
+        let segments = cluster.running().into_iter().flat_map(|node| files(&cluster.data_dir(node).join("topics"), ".log"));
+        let left = Vec::from_iter(segments.filter(|path| path.to_string_lossy().contains(id)));
+        let is_listed = deleted(cluster).iter().any(|topic| topic["id"] == id);
+        if left.is_empty() && !is_listed { Ok(()) } else { Err(format!("{left:?}")) }
+    });
+}
+
+/// Waits until the group `g` has these offsets, each as `TOPIC=OFFSET`.
+fn wait_for_offsets(cluster: &mut Cluster, wanted: &str) {
+    cluster.wait_for("the offsets", |cluster| {
+        let mut reader = Transactor::start(&cluster.sockets, "g", true, 60_000).map_err(|failed| format!("{failed:?}"))?;
+        let mut found = Vec::new();
+        for topic in json(cluster, "topic list").iter().map(|topic| topic["name"].as_str().unwrap()) {
+            found.push(format!("{topic}={}", reader.offset(topic).map_err(|failed| format!("{failed:?}"))?));
+        }
+        if found.join(" ") == wanted { Ok(()) } else { Err(found.join(" ")) }
+    });
+}
+
+fn commit(cluster: &Cluster, topic: &str, offset: i64) {
+    run(cluster, &format!("group reset g --topic {topic} --to {offset} --execute"));
+}
+
+#[test]
+fn a_single_node_brings_a_topic_back_and_names_each_wrong_turn() {
+    let mut cluster = alone();
+    run(&cluster, KEEP);
+    run(&cluster, "topic create t -c retention.ms=123456789 -c delete.protection.enable=true");
+    produce(&cluster, "t", 0..100);
+    commit(&cluster, "t", 40);
+    let (id, before) = (id_of(&cluster, "t"), records(&cluster, "t"));
+    refused(&cluster, "topic delete t", "--unset delete.protection.enable");
+    run(&cluster, "topic alter t --unset delete.protection.enable");
+    run(&cluster, "config set broker all delete.topic.enable=false");
+    refused(&cluster, "topic delete t", "delete.topic.enable=false");
+    run(&cluster, "config unset broker all delete.topic.enable");
+    refused(&cluster, "topic undelete t", "no deleted topic with this name");
+
+    run(&cluster, "topic delete t");
+    refused(&cluster, "topic delete t", "does not exist");
+    assert_eq!(json(&cluster, "topic list"), [] as [Value; 0]);
+    assert!(run(&cluster, "cluster health").contains("1 deleted topic"));
+    cluster.kill(&[0]);
+    cluster.spawn(0);
+    cluster.wait_until_whole();
+    assert!(deleted(&cluster)[0]["bytes"].as_u64().unwrap() > 10_000);
+
+    // A client makes the topic anew, and its group commits there.
+    run(&cluster, "topic create t");
+    produce(&cluster, "t", 100..110);
+    wait_for_offsets(&mut cluster, "t=-1");
+    commit(&cluster, "t", 3);
+    refused(&cluster, "topic undelete t", "--replace");
+    refused(&cluster, "topic undelete t --as no/name", "INVALID_TOPIC");
+    run(&cluster, "topic undelete t --as old");
+    assert_eq!(records(&cluster, "old"), before);
+    wait_for_offsets(&mut cluster, "old=40 t=3");
+    run(&cluster, "topic delete old");
+    run(&cluster, "topic undelete old --as t --replace");
+    assert_eq!((id_of(&cluster, "t"), records(&cluster, "t")), (id.clone(), before));
+    assert!(run(&cluster, "topic describe t").contains("123456789"));
+    wait_for_offsets(&mut cluster, "t=40");
+
+    run(&cluster, "topic delete t");
+    refused(&cluster, "topic undelete t", &format!("--id {id}"));
+    run(&cluster, &format!("topic undelete t --id {id}"));
+    produce(&cluster, "t", 110..120);
+    run(&cluster, "topic delete t --purge --deleted");
+    assert_eq!((deleted(&cluster).len(), records(&cluster, "t").len()), (0, 110));
+    run(&cluster, "topic delete t --purge");
+    refused(&cluster, "topic undelete t", "backup restore");
+    wait_until_gone(&mut cluster, &id);
+}
+
+#[test]
+fn a_node_that_was_away_and_an_open_transaction_lose_nothing() {
+    let mut cluster = Cluster::start(CORELINE, 3);
+    run(&cluster, KEEP);
+    run(&cluster, "topic create t -p 2");
+    catch_up(&cluster);
+    produce(&cluster, "t", 0..100);
+    let id = id_of(&cluster, "t");
+    let open = ["ends-deleted", "ends-renamed", "aborts"].map(|name| {
+        let mut transactor = Transactor::start(&cluster.sockets, name, name != "aborts", 900_000).unwrap();
+        transactor.write("t", 0, name).unwrap();
+        transactor
+    });
+    let [mut ends_deleted, mut ends_renamed, mut aborts] = open;
+    cluster.stop(2);
+    run(&cluster, "topic delete t");
+    run(&cluster, "topic create t -p 2 -r 2");
+    ends_deleted.end(true).unwrap();
+    cluster.spawn(2);
+    cluster.wait_until_whole();
+    cluster.stop(1);
+    run(&cluster, "topic undelete t --as u");
+    cluster.spawn(1);
+    cluster.wait_until_whole();
+    ends_renamed.end(true).unwrap();
+    aborts.end(false).unwrap();
+    cluster.wait_for("the ends of the transactions", |cluster| {
+        let read = attempt(cluster, "consume u -e")?;
+        let is_whole = read.lines().count() == 102 && read.contains("ends-deleted") && read.contains("ends-renamed");
+        if is_whole { Ok(()) } else { Err(read) }
+    });
+
+    // A shorter time counts for a topic that waits already, and a node that misses its end removes its files later.
+    run(&cluster, "topic delete u");
+    cluster.stop(2);
+    run(&cluster, "config set broker all log.segment.delete.delay.ms=1");
+    wait_until_gone(&mut cluster, &id);
+    cluster.spawn(2);
+    cluster.wait_until_whole();
+    wait_until_gone(&mut cluster, &id);
+    refused(&cluster, "topic undelete u", "no deleted topic with this name");
+}
+
+#[test]
+fn a_disk_that_is_short_of_space_frees_a_deleted_topic() {
+    let mut cluster = alone();
+    run(&cluster, KEEP);
+    run(&cluster, "topic create full empty other");
+    produce(&cluster, "full", 0..100);
+    let id = id_of(&cluster, "full");
+    run(&cluster, "topic delete full empty");
+    cluster.stop(0);
+    // Records are still taken, because more than the lower mark is free.
+    cluster.arguments.push(format!("--set=log.dir.free.resume.bytes={}", 1_u64 << 50));
+    cluster.spawn(0);
+    cluster.wait_until_whole();
+    produce(&cluster, "other", 0..100);
+    wait_until_gone(&mut cluster, &id);
+    assert!(cluster.log(0).contains("a disk is short of space"));
+    // Its removal would have freed nothing.
+    run(&cluster, "topic undelete empty");
+}
