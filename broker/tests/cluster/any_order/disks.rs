@@ -1,4 +1,4 @@
-//! What happens to nodes and their disks: kills, a partition's folder moved by hand, and a disk that leaves and returns.
+//! What happens to nodes and their disks: kills, a partition's folder moved by hand, and disks that leave and return.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -7,6 +7,7 @@ use coreline_testkit::client::{Failed, TIMEOUT, text};
 use kafka_protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 use kafka_protocol::messages::{AlterReplicaLogDirsRequest, DescribeLogDirsRequest};
 
+use super::model::Stored;
 use super::site::Site;
 use super::world::World;
 
@@ -81,9 +82,65 @@ impl World {
         site.spawn(node);
         site.wait_until_whole();
     }
+
+    /// The only disk with some acknowledged records leaves, and an unclean election goes on without them. When the disk returns, its
+    /// node must keep them for the operator, who writes them again.
+    pub(super) fn with_only_copy_away(&mut self, name: &str) {
+        let topic = self.topic(name).clone();
+        // Compaction and a tier would act on the records that are cut later. Once in a seed, because it takes six restarts.
+        if self.site(name).nodes < 3 || topic.was_compacted || topic.is_tiered || self.counts.contains_key("tail kept") {
+            return self.tell("not here");
+        }
+        let last = self.below(3);
+        let [elected, other] = [1, 2].map(|step| (last + step) % 3);
+        let key = self.draw_key();
+        let partition = key % topic.partitions.len();
+        let mut tail = Vec::from_iter((0..3).map(|_| self.draw_record(key)));
+        self.tell(&format!("partition {partition} of node {last}"));
+        self.spoil_copy(name);
+        let site = self.site(name);
+        site.end_transaction(true);
+        site.ok(&format!("topic alter {name} --set min.insync.replicas=1"));
+        (0..3).for_each(|node| site.separate(node, name));
+        site.wait_until_whole();
+        [elected, other].into_iter().for_each(|node| site.restart_with_disk(node, false));
+        site.write(name, partition, &mut tail);
+        site.restart_with_disk(last, false);
+        site.restart_with_disk(elected, true);
+        site.cluster
+            .wait_for("the unclean election", |cluster| cluster.try_coreline(elected, &["cluster", "elect", "--unclean", "--execute"], ""));
+        site.wait_for_partitions(name, topic.partitions.len());
+        let record = self.draw_record(key);
+        self.append(name, partition, vec![record]);
+        let site = self.site(name);
+        [other, last].into_iter().for_each(|node| site.restart_with_disk(node, true));
+        site.wait_until_whole();
+        site.ok(&format!("topic alter {name} --unset min.insync.replicas"));
+        let [_, disk] = site.disks(last);
+        let printed = site.ok(&format!("log lost {}", disk.display()));
+        let kept = printed.lines().map(|line| {
+            let record: serde_json::Value = serde_json::from_str(line).unwrap();
+            let text = |field: &str| record[field].as_str().map(str::to_owned);
+            Stored { offset: record["offset"].as_i64().unwrap(), key: text("key").unwrap(), value: text("value") }
+        });
+        assert_eq!(Vec::from_iter(kept), tail, "an acknowledged record is lost with the tail of {name}-{partition}");
+        fs::remove_dir_all(disk.join("lost/tails")).unwrap();
+        self.append(name, partition, tail);
+        self.count("tail kept");
+    }
 }
 
 impl Site {
+    /// Restarts a node, and meanwhile its second disk returns or leaves.
+    fn restart_with_disk(&mut self, node: usize, has_disk: bool) {
+        let [_, disk] = self.disks(node);
+        let shelf = disk.with_extension("away");
+        self.cluster.stop(node);
+        if has_disk { fs::rename(&shelf, &disk) } else { fs::rename(&disk, &shelf) }.unwrap();
+        self.spawn(node);
+        self.wait_until_live();
+    }
+
     /// Waits until all replicas are in sync, and lets the preferred ones lead, so that readers get the logs of a node that has returned.
     fn wait_until_whole(&mut self) {
         self.cluster.wait_until_whole();

@@ -21,6 +21,7 @@ mod shrink;
 mod site;
 mod tiers;
 mod transactions;
+mod undelete;
 mod world;
 
 use std::cmp::Reverse;
@@ -39,8 +40,20 @@ const SEEDS: u64 = 8;
 /// Seeds that run at once. They wait for timers and processes much of the time.
 const THREADS: usize = 3;
 /// A run of [`MANY_SEEDS`] has had each of these. Otherwise a command refuses everything, or the test has stopped trying it.
-const OUTCOMES: [&str; 9] =
-    ["shrunk", "shrink refused", "purged", "restored", "replaced", "copied", "cut over", "cancelled", "read from a tier"];
+const OUTCOMES: [&str; 12] = [
+    "shrunk",
+    "shrink refused",
+    "purged",
+    "restored",
+    "replaced",
+    "copied",
+    "cut over",
+    "cancelled",
+    "read from a tier",
+    "undeleted",
+    "undeleted in place of a new topic",
+    "tail kept",
+];
 const MANY_SEEDS: u64 = 64;
 
 #[test]

@@ -11,6 +11,7 @@ pub(super) enum Operation {
     Grow,
     Shrink,
     MakeAnew,
+    Undelete,
     ChangePolicy,
     Purge,
     Trim,
@@ -24,6 +25,7 @@ pub(super) enum Operation {
     Kill,
     MoveFolder,
     DiskAway,
+    OnlyCopyAway,
 }
 
 /// Operations that often meet. A seed draws from a few of these, so that it gets deep into them within few steps.
@@ -31,13 +33,13 @@ const THEMES: [&[Operation]; 8] = {
     use Operation::*;
     [
         &[Grow, Shrink, Produce],
-        &[Work, Work, Commit, Grow],
-        &[Transaction, Transaction, Commit],
+        &[Work, Work, Commit, Grow, Undelete],
+        &[Transaction, Transaction, Commit, Undelete],
         &[Purge, Purge, ChangePolicy, Trim],
         &[Backup, Backup, Restore, Restore, Replace, ChangeRule],
         &[Migrate, Migrate, CutOver, CancelMigration, ChangeRule, ChangeRule, ChangeRule],
-        &[Kill, MoveFolder, DiskAway],
-        &[MakeAnew, Trim, Commit, Kill],
+        &[Kill, MoveFolder, DiskAway, OnlyCopyAway],
+        &[MakeAnew, Undelete, Trim, Commit, Kill, OnlyCopyAway],
     ]
 };
 

@@ -130,6 +130,7 @@ impl World {
             Operation::Grow => self.grow(name),
             Operation::Shrink => self.shrink(name),
             Operation::MakeAnew => self.make_anew(name),
+            Operation::Undelete => self.undelete(name),
             Operation::ChangePolicy | Operation::Purge if self.topic(name).is_tiered => self.try_to_compact_tier(name),
             Operation::ChangePolicy => self.change_policy(name),
             Operation::Purge => self.purge(name),
@@ -144,6 +145,7 @@ impl World {
             Operation::Kill => self.kill(name),
             Operation::MoveFolder => self.move_folder(name),
             Operation::DiskAway => self.with_disk_away(name),
+            Operation::OnlyCopyAway => self.with_only_copy_away(name),
         }
     }
 
@@ -165,8 +167,9 @@ impl World {
     /// Deletes a topic. Its model stays, because that says where the name lives, and the caller must replace it.
     pub(super) fn delete(&mut self, name: &str) {
         self.spoil_copy(name);
+        let purge = if self.chance(2) { "--purge" } else { "" };
         let site = self.site(name);
-        site.ok(&format!("topic delete {name}"));
+        site.ok(&format!("topic delete {name} {purge}"));
         site.wait_for_partitions(name, 0);
         if let Some(transaction) = &mut site.transaction {
             transaction.offset.take_if(|pending| pending.topic == name);
@@ -192,7 +195,7 @@ impl World {
         }
     }
 
-    fn append(&mut self, name: &str, partition: usize, mut batch: Vec<Stored>) {
+    pub(super) fn append(&mut self, name: &str, partition: usize, mut batch: Vec<Stored>) {
         self.site(name).write(name, partition, &mut batch);
         for stored in batch {
             self.remember(name, partition, stored, Fate::Committed);
@@ -208,7 +211,7 @@ impl World {
         log.records.push(Record { stored, serial, fate, is_purged: false, job: Job::Waiting });
     }
 
-    fn commit(&mut self, name: &str) {
+    pub(super) fn commit(&mut self, name: &str) {
         let group = self.pick(&GROUPS);
         for partition in 0..self.topic(name).partitions.len() {
             if self.chance(4) {
