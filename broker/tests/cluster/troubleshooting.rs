@@ -51,6 +51,15 @@ fn a_node_that_is_down_paused_or_without_its_disk_returns() {
     steps("a-default-does-not-apply", 1).run(&cluster);
     wait_until_gone(&mut cluster, "the nodes differ");
 
+    run(&cluster, "config set broker all log.segment.delete.delay.ms=1h");
+    let before = records(&cluster, "orders");
+    run(&cluster, "topic delete orders");
+    catch_up(&cluster);
+    wait_for_finding(&mut cluster, "1 deleted topic", "a-deleted-topic");
+    steps("a-deleted-topic", 1).run(&cluster);
+    catch_up(&cluster);
+    assert_eq!(records(&cluster, "orders"), before);
+
     cluster.signal(NODE, Signal::SIGSTOP);
     wait_for_finding(&mut cluster, "although its host does", "a-node-is-sick");
     steps("a-node-is-sick", 1).run(&cluster);

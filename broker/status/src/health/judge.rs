@@ -70,7 +70,7 @@ pub fn judge(facts: &Facts) -> Health {
 fn of_deleted(facts: &Facts) -> Option<Finding> {
     let what = format!("the disks still have the files of {}", count(facts.deleted_topics, "deleted topic"));
     let next = "`coreline topic list --deleted` shows sizes and the time left; `coreline topic undelete` brings one back";
-    (facts.deleted_topics > 0).then(|| finding(what, next))
+    (facts.deleted_topics > 0).then(|| Symptom::DeletedTopic.finding(what, next))
 }
 
 fn shown<'a>(facts: &Facts, p: &'a Placed) -> &'a str {

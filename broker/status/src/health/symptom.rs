@@ -42,6 +42,7 @@ symptoms! {
     OutOfSync: "replicas-are-out-of-sync",
     TooFewCopies: "too-few-copies",
     LateRecords: "records-that-return-too-late",
+    DeletedTopic: "a-deleted-topic",
     ClosedTopic: "a-topic-stays-closed",
     Defaults: "a-default-does-not-apply",
     NoController: "no-controller",
