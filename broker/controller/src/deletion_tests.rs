@@ -96,7 +96,7 @@ fn a_late_ending_takes_neither_a_topic_that_is_back_nor_one_that_was_deleted_aga
 #[test]
 fn deleted_topics_do_not_count_for_the_limit_of_partitions() {
     let mut world = World::with_topics(&["t"]);
-    world.limits.partitions_max = world.image.partition_count();
+    world.limits.partitions_max = 1;
     world.delete("t").expect("deleted");
     assert!(world.create(NewTopic::with_defaults("t")).is_ok() && world.create(NewTopic::with_defaults("u")).is_err());
 }

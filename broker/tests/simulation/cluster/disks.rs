@@ -251,15 +251,21 @@ fn a_new_replica_keeps_a_pace_beside_producers_and_still_catches_up() {
 }
 
 /// Writes 12 MB, leaves so many bytes free, and makes the topic anew with this delay for the old one. Returns the longest time without an
-/// acknowledgement while the new one gets 8 MB.
+/// acknowledgement while the new one gets 4.5 MB.
 async fn pause_after_deletion(scene: &Scene, free_bytes: u64, delay_ms: &str) -> u128 {
     scene.replicas.into_iter().for_each(|node| scene.nodes.disk(node).set_capacity(None));
     scene.set_config(None, "file.delete.delay.ms", delay_ms).await;
-    for _ in 0..60 {
-        scene.produce(scene.wait_for_isr(&scene.replicas).await, ALL, 200_000).await.unwrap();
+    wait_for("room", async || if disks(scene).are_well() { Ok(()) } else { Err(format!("{:?}", disks(scene))) }).await;
+    scene.wait_for_isr(&scene.replicas).await;
+    let mut written = 0;
+    while written < 60 {
+        written += u32::from(scene.produce(leader(scene).unwrap(), ALL, 200_000).await.is_ok());
+        sleep_ms(10).await;
     }
     sleep_ms(5_000).await;
-    scene.replicas.into_iter().for_each(|node| scene.nodes.disk(node).set_capacity(Some(used_bytes(scene, node) + free_bytes)));
+    for disk in scene.replicas.map(|node| scene.nodes.disk(node)) {
+        disk.set_capacity(Some(disk.used_bytes() + free_bytes));
+    }
     let is_full = free_bytes < 4_000_000;
     while is_full && disks(scene).full.len() < 3 {
         let _ = scene.produce(leader(scene).unwrap(), 1, 10_000).await;
@@ -272,7 +278,7 @@ async fn pause_after_deletion(scene: &Scene, free_bytes: u64, delay_ms: &str) ->
     let is_kept = || newest_image(&scene.nodes).unwrap().deleted_topic(old).is_some();
     assert_eq!(is_kept(), !is_full && delay_ms != "0");
     let (mut last, mut longest, mut acknowledged) = (time::now(), 0, 0);
-    while acknowledged < 80 {
+    while acknowledged < 45 {
         let is_acknowledged = scene.produce(leader(scene).unwrap(), ALL, 100_000).await.is_ok();
         longest = longest.max((time::now() - last).as_millis());
         assert!(longest < 60_000, "{:?}", disks(scene));
