@@ -31,7 +31,8 @@ CASES = {
     ),
     "full": Case("a batch of 16 KiB", (50_000, 85_000), records=145),
     "read": Case("one record, to a waiting consumer", (20_000, 34_000), consumers=1),
-    "fan-out": Case("the same to ten consumers", (100_000, 115_000), consumers=10),
+    # 3 % of this are for fairness: each of its eleven requests pays for its turn and its memory.
+    "fan-out": Case("the same to ten consumers", (103_000, 118_500), consumers=10),
     "read-100": Case(
         "to a consumer of 100 partitions, without a session",
         (120_000, 135_000),
