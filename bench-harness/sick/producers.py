@@ -56,7 +56,9 @@ def running(cluster: Cluster) -> Iterator[Producers]:
     """The block begins when all are warm."""
     stage = cluster.stage
     jars = kafka.jars(stage.kafka_libs) / "*"
-    java = ["java", kafka.QUIET, "-XX:TieredStopAtLevel=1", "-cp", str(jars)]
+    # The JVM's own warnings would go among the acknowledgements.
+    own_log = ["-Xlog:disable", "-Xlog:all=warning:stderr"]
+    java = ["java", kafka.QUIET, *own_log, "-XX:TieredStopAtLevel=1", "-cp", str(jars)]
     programs = [*java, str(HERE / "Producers.java")], [sys.executable, str(HERE / "rdkafka.py")]
     producers = Producers(stage.folder / "acks")
     producers.file.write_text("")

@@ -114,6 +114,9 @@ impl Upgrade {
             read.sort_unstable();
             if read == self.committed { Ok(()) } else { Err(format!("read {read:?}, committed {:?}", self.committed)) }
         });
+        let logs: String = (0..3).map(|node| self.cluster.log(node)).collect();
+        let verdicts: Vec<&str> = logs.lines().filter(|line| line.contains("is on probation")).collect();
+        assert!(verdicts.is_empty(), "a sound node was accused: {verdicts:#?}");
         report(&format!("{} records of transactions checked after {} restarts", self.committed.len(), self.restarts));
     }
 }
