@@ -8,7 +8,7 @@ use coreline_broker::sandbox;
 use coreline_broker::security::audit;
 use coreline_broker::start::cli::{self, Command, EXIT_USAGE};
 use coreline_broker::start::config_stored::MetadataLogs;
-use coreline_broker::start::{bundle, clone, log_tool, logging, preflight, recover, shards};
+use coreline_broker::start::{bundle, clone, dev, log_tool, logging, preflight, recover, shards};
 use coreline_broker::sys::{self, Allocator};
 
 #[global_allocator]
@@ -24,6 +24,7 @@ fn main() -> ExitCode {
     });
     let config = match cli::parse() {
         Command::Serve(config) => *config,
+        Command::Dev(command) => return ExitCode::from(u8::try_from(dev::run(&command)).unwrap_or(1)),
         Command::Log(command) => return ExitCode::from(u8::try_from(log_tool::run(&command)).unwrap_or(1)),
         Command::Bundle(wanted) => return ExitCode::from(u8::try_from(bundle::run(&wanted)).unwrap_or(1)),
         Command::Recover(command) => return ExitCode::from(u8::try_from(recover::run(&command)).unwrap_or(1)),

@@ -13,6 +13,7 @@ use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use crate::config::{Config, ConfigError, Environment, print};
 use crate::start::bundle::Bundle;
 use crate::start::clone::CloneCommand;
+use crate::start::dev::DevCommand;
 use crate::start::log_tool::LogCommand;
 use crate::start::preflight::trial;
 use crate::start::recover::RecoverCommand;
@@ -27,6 +28,8 @@ pub const EXIT_USAGE: i32 = 2;
 pub enum Command {
     /// Run the broker.
     Serve(Box<Config>),
+    /// Run a throw-away cluster.
+    Dev(DevCommand),
     /// Inspect a stopped broker's data directory.
     Log(LogCommand),
     /// Write a debug bundle.
@@ -93,6 +96,7 @@ where
     let arguments = Arguments::from_arg_matches(&matches).map_err(|error| CliError::Usage(error.format(&mut command())))?;
     match arguments.action {
         Action::Serve(options) => Ok(Command::Serve(Box::new(options.load()?))),
+        Action::Dev(command) => Ok(Command::Dev(command)),
         Action::Log { command } => Ok(Command::Log(command)),
         Action::Debug { command: DebugCommand::Bundle { output, log, options } } => {
             Ok(Command::Bundle(Box::new(options.bundle(output, log))))
@@ -180,6 +184,8 @@ struct Arguments {
 enum Action {
     /// Run the broker.
     Serve(Box<Options>),
+    /// Run a throw-away cluster on free ports. Ctrl-C, or the end of the program that started it, removes it with its data.
+    Dev(DevCommand),
     /// Inspect or repair the data directory of a stopped broker.
     Log {
         #[command(subcommand)]

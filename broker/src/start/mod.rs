@@ -13,6 +13,7 @@ mod core;
 pub mod cpu_plan;
 mod cpus;
 mod data_dirs;
+pub mod dev;
 mod first_user;
 mod guarding;
 mod locked_memory;

@@ -7,6 +7,7 @@
 mod admin;
 mod bundle;
 mod damage;
+mod dev;
 mod differential;
 mod figures;
 mod finished_jobs;

@@ -1,8 +1,12 @@
 //! Sends file ranges with `sendfile` in steps, without waiting for the disk on the shard. If the broker encrypts or there is no socket,
 //! the steps are read into memory.
 //!
-//! A step whose pages are in the page cache is sent at once; otherwise `read_ahead` reads them first. Files sent here are never truncated
-//! or overwritten in the range (see `storage`), so bytes queued in the socket cannot change.
+//! A step whose pages are in the page cache is sent at once; otherwise `read_ahead` reads them first.
+//!
+//! The socket keeps referring to those pages, so they must not change. Two guards in `storage` keep truncation away from them:
+//!
+//! - `io/freeing.rs` shortens a removed file only if a lease shows that nobody else has it open, and never within a folio.
+//! - A follower that truncates bytes which were handed out copies the rest to `.log.kept`, and renames that over the segment.
 
 use std::cell::Cell;
 use std::io;

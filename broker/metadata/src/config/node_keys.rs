@@ -11,7 +11,7 @@ pub static NODE_KEYS: &[Key] = &[
     switch(DRAINED_KEY, "The node leads only partitions that have no other replica in sync. Set by `coreline cluster drain`."),
     switch(
         DRAINED_NOW_KEY,
-        "A drained node loses its leads at once, and leaves the ISRs that can spare it. Set by `coreline cluster drain --now`.",
+        "A drained node gives up leadership at once, and leaves the ISRs that can spare it. Set by `coreline cluster drain --now`.",
     ),
     switch(
         DECOMMISSION_KEY,

@@ -77,9 +77,9 @@ settings! {
         /// the topics of offsets and transactions always are; DescribeConfigs shows the class in force. Coreline's own.
         durability_class: String = "durability.class" =>
             Spec::new("durable").one_of(DURABILITY_CLASSES).dynamic().synonym("log.durability.class");
-        /// Whether share groups may write their dead letters to this topic.
+        /// Whether share groups may write dead-letter records to this topic.
         errors_deadletterqueue_group_enable: bool = "errors.deadletterqueue.group.enable" => Spec::new("false").dynamic();
-        /// How long a deleted topic can be brought back with `coreline topic undelete`, and how long expired packs stay in tiered storage.
+        /// How long a deleted topic can be brought back with `coreline topic undelete`, and how long expired remote segments stay.
         /// The files of a single segment are removed at once, and readers that have them open finish.
         file_delete_delay_ms: i64 = "file.delete.delay.ms" =>
             Spec::new("60000").at_least(0).unit(Unit::Ms).dynamic().synonym("log.segment.delete.delay.ms");
@@ -146,7 +146,7 @@ settings! {
         remote_log_copy_disable: bool = "remote.log.copy.disable" => Spec::new("false").dynamic();
         /// Allow `remote.storage.enable` to be switched off, which deletes the records in the tier.
         remote_log_delete_on_disable: bool = "remote.log.delete.on.disable" => Spec::new("false").dynamic();
-        /// Upload the topic's records to the store of `remote.log.storage.url`, so that the nodes need to keep only the newest.
+        /// Upload the topic's records to `remote.log.storage.url`, so that the nodes need to keep only the newest.
         remote_storage_enable: bool = "remote.storage.enable" => Spec::new("false").dynamic();
         /// Let a follower that makes producers miss `latency.objective.ms` leave the ISR early. Coreline's own.
         replica_slow_eviction_enable: bool = "replica.slow.eviction.enable" => Spec::new("true").dynamic().only_when_set();

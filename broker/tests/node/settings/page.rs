@@ -44,6 +44,13 @@ fn values() -> String {
     out
 }
 
+fn absent_of_groups() -> String {
+    match ABSENT_OF_GROUPS {
+        [] => "No group setting of Kafka 4.4 is missing.\n".to_owned(),
+        missing => absent("group settings", missing),
+    }
+}
+
 /// Compares the page with the code, or rewrites it when `CORELINE_UPDATE_DOCS` is set.
 pub(crate) fn check() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/reference/kafka.md");
@@ -52,7 +59,7 @@ pub(crate) fn check() {
     for (name, block) in [
         ("absent", absent("broker settings", ABSENT)),
         ("gone", absent("settings in older files", GONE)),
-        ("absent-of-groups", absent("group settings", ABSENT_OF_GROUPS)),
+        ("absent-of-groups", absent_of_groups()),
         ("carried", carried()),
         ("values", values()),
     ] {

@@ -1,55 +1,62 @@
-//! Runs the tours in the README and in `cli.md` exactly as they are written, each with a broker of its own.
+//! Runs the tours in the README, `getting-started.md` and `cli.md` exactly as they are written, each in an empty checkout of its own.
 //!
 //! The convention, by the info string of a fenced block:
 //!
-//! - ```` ```sh tour-broker ````: the first terminal. One command starts the broker: `cargo run --profile quick -- serve ...`. The test
-//!   puts the binary of this build in the place of all before `serve`, runs it in an empty folder, and goes on when the broker serves.
-//!   A further such block means Ctrl-C and the command again, in the same folder: the test sends SIGINT and expects status 0.
-//! - ```` ```sh tour ````: the second terminal. Run by `bash -euo pipefail` in an empty folder of its own, which all these blocks
-//!   share, within a minute each; the block has to end with status 0.
-//! - ```` ```text tour ````: directly behind a `sh tour` block, what that block prints on stdout, exactly; `...` stands for anything within
-//!   its line, and a line that is only `...` for any number of lines.
+//! - ```` ```sh tour-broker ````: the first terminal. One command starts a broker or a cluster: `cargo run --profile quick -- ...`.
+//!   The test goes on when it is ready. A further such block means Ctrl-C first: the test sends SIGINT and expects status 0.
+//! - ```` ```sh tour ````: the second terminal, which keeps its exported variables. Run by `bash -euo pipefail`; the block has to end with
+//!   status 0.
+//! - ```` ```text tour ````: directly behind a block of either terminal, what that block prints on stdout, exactly; `...` stands for
+//!   anything within its line, and a line that is only `...` for any number of lines.
 //!
-//! `coreline` is on the path, as the page asks for. Ports are replaced only if they are taken on this machine, or if outgoing connections
-//! may take them. Processes named in `*.pid` files are killed at the end.
-//! Only these: `cargo test -p coreline-broker --test node tour::`. Without kcat it is a printed skip, with `CI=true` a failure.
+//! `coreline` is on the path only once the page has put it there. `terminal.sh` stands in for cargo, with the binary of this build.
+//! Ports are replaced only if they are taken on this machine.
+//! Only these: `cargo test --workspace --test node tour::`. A page whose tools are missing is a printed skip, with `CI=true` a failure.
 
 mod secured_cluster;
 
-use coreline_testkit::PATIENCE;
 use coreline_testkit::process::Ended;
-use coreline_testkit::{probe, process};
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use coreline_testkit::{PATIENCE, needs, probe, process};
+use nix::sys::signal::Signal;
 use std::fs::{self, File};
 use std::net::TcpListener;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use crate::CORELINE;
 
-const RUN: &str = "cargo run --profile quick -- ";
+const CHECKOUT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 const KAFKA_PORT: u16 = 9092;
 const ADMIN_PORT: u16 = 9644;
-/// Ports of the tour of a cluster.
-const NODE_PORTS: [u16; 6] = [19092, 19093, 29092, 29093, 39092, 39093];
-const EPHEMERAL_FROM: u16 = 32768;
+const HTTP_PORT: u16 = 8081;
+const README: &str = "README.md";
+const GETTING_STARTED: &str = "broker/docs/operate/getting-started.md";
 
 #[test]
 fn the_tours_work_as_written() {
-    if let Err(reason) = probe::available(&["kcat", "-V"]) {
-        return coreline_testkit::machine::missing("kcat", &reason);
-    }
-    // One after the other: both use the default ports.
-    for page in ["README.md", "broker/docs/reference/cli.md"] {
-        run_page(page);
+    // One after the other: all use the default ports.
+    run_page(README);
+    run_page("broker/docs/reference/cli.md");
+    needs!("kcat", "curl", "jq");
+    run_page(GETTING_STARTED);
+}
+
+#[test]
+fn the_first_pages_have_no_block_outside_their_tour() {
+    for page in [README, GETTING_STARTED] {
+        let text = read(page);
+        let fences = text.lines().filter(|line| line.trim_start().starts_with("```")).count();
+        assert_eq!(fences, 2 * blocks(&text).len(), "{page} has a block that is not marked for the tour");
     }
 }
 
+fn read(page: &str) -> String {
+    fs::read_to_string(Path::new(CHECKOUT).join(page)).expect("the page is there")
+}
+
 fn run_page(page: &str) {
-    let text = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(page)).expect("the page is there");
-    let blocks = blocks(&text);
+    let blocks = blocks(&read(page));
     let shells = blocks.iter().filter(|block| block.kind == Kind::Shell).count();
     assert!(
         blocks.iter().any(|block| block.kind == Kind::Broker) && shells > 0,
@@ -58,7 +65,8 @@ fn run_page(page: &str) {
     let mut tour = Tour::new();
     for block in &blocks {
         if let Err(reason) = tour.run(block) {
-            panic!("{page} line {}: {reason}\n\n{}\n\nthe broker's log:\n{}", block.line, block.text, tour.broker_log());
+            let log = process::tail(tour.read("broker.log").as_bytes());
+            panic!("{page} line {}: {reason}\n\n{}\n\nthe broker's log:\n{log}", block.line, block.text);
         }
     }
     if let Err(reason) = tour.stop_broker() {
@@ -67,21 +75,19 @@ fn run_page(page: &str) {
 }
 
 struct Tour {
-    folder: tempfile::TempDir,
     broker: Option<Ended>,
-    ports: [u16; 2],
-    node_ports: [u16; 6],
+    folder: tempfile::TempDir,
+    /// Those of Kafka, the admin listener and HTTP.
+    ports: [u16; 3],
     printed: Option<String>,
 }
 
 impl Tour {
     fn new() -> Tour {
         let folder = tempfile::Builder::new().prefix("tour-").tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a temporary folder");
-        for name in ["broker", "shell"] {
-            fs::create_dir(folder.path().join(name)).expect("an empty temporary folder");
-        }
-        let usable = |port| if port < EPHEMERAL_FROM && TcpListener::bind(("127.0.0.1", port)).is_ok() { port } else { probe::free_port() };
-        Tour { folder, broker: None, ports: [KAFKA_PORT, ADMIN_PORT].map(usable), node_ports: NODE_PORTS.map(usable), printed: None }
+        fs::create_dir(folder.path().join("checkout")).expect("an empty temporary folder");
+        let usable = |port| if TcpListener::bind(("127.0.0.1", port)).is_ok() { port } else { probe::free_port() };
+        Tour { folder, broker: None, ports: [KAFKA_PORT, ADMIN_PORT, HTTP_PORT].map(usable), printed: None }
     }
 
     fn run(&mut self, block: &Block) -> Result<(), String> {
@@ -89,7 +95,7 @@ impl Tour {
             Kind::Broker => self.start_broker(&block.text),
             Kind::Shell => self.run_shell(&block.text),
             Kind::Output => {
-                let printed = self.printed.take().ok_or("an output block without a `sh tour` block before it")?;
+                let printed = self.printed.take().ok_or("an output block without a command before it")?;
                 let wanted = self.with_ports(&block.text);
                 if matches(&wanted, &printed) { Ok(()) } else { Err(format!("the block before it printed otherwise:\n{printed}")) }
             }
@@ -98,21 +104,19 @@ impl Tour {
 
     fn start_broker(&mut self, text: &str) -> Result<(), String> {
         self.stop_broker()?;
-        let rest = text.trim().strip_prefix(RUN).ok_or_else(|| format!("a broker block is one command, `{RUN}...`"))?;
-        let mut words = rest.split_whitespace().map(|word| self.with_ports(word)).collect::<Vec<_>>();
-        for (option, default, port) in [("--listen", KAFKA_PORT, self.ports[0]), ("--admin-listen", ADMIN_PORT, self.ports[1])] {
-            if port != default && !words.iter().any(|word| word == option) {
-                words.extend([option.to_owned(), format!("127.0.0.1:{port}")]);
-            }
+        let is_dev = text.contains(" -- dev");
+        let [kafka, admin, _] = self.ports;
+        let mut command = self.in_terminal("first", text);
+        if !is_dev && [kafka, admin] != [KAFKA_PORT, ADMIN_PORT] {
+            command.env("OTHER_PORTS", format!("--listen 127.0.0.1:{kafka} --admin-listen 127.0.0.1:{admin}"));
         }
-        let log =
-            File::options().create(true).append(true).open(self.folder.path().join("broker.log")).map_err(|error| error.to_string())?;
-        let also = log.try_clone().map_err(|error| error.to_string())?;
-        let mut command = Command::new(CORELINE);
-        command.args(words).current_dir(self.folder.path().join("broker")).stdin(Stdio::null()).stdout(log).stderr(also);
-        let broker = self.broker.insert(Ended(command.spawn().map_err(|error| error.to_string())?));
+        let output = |name: &str| File::create(self.folder.path().join(name)).map_err(|error| error.to_string());
+        command.stdin(Stdio::null()).stdout(output("broker.out")?).stderr(output("broker.log")?);
+        let mut broker = Ended(command.spawn().map_err(|error| error.to_string())?);
+        // A reader goes on at the word "ready".
+        let ready = if is_dev { "the cluster is ready" } else { " ready " };
         let deadline = Instant::now() + PATIENCE;
-        while !(probe::admin_ready(self.ports[1]) && probe::answers_api_versions(self.ports[0])) {
+        while !self.read("broker.log").contains(ready) {
             if let Ok(Some(status)) = broker.0.try_wait() {
                 return Err(format!("the broker ended at its start with {status}"));
             }
@@ -121,30 +125,23 @@ impl Tour {
             }
             std::thread::sleep(Duration::from_millis(10));
         }
+        self.broker = Some(broker);
+        self.printed = Some(self.read("broker.out"));
         Ok(())
     }
 
     fn stop_broker(&mut self) -> Result<(), String> {
         let Some(mut broker) = self.broker.take() else { return Ok(()) };
-        let _ = kill(Pid::from_raw(broker.0.id() as i32), Signal::SIGINT);
-        match broker.wait(Duration::from_secs(30))? {
+        broker.signal(Signal::SIGINT);
+        match broker.wait(PATIENCE)? {
             Some(status) if status.code() == Some(0) => Ok(()),
             Some(status) => Err(format!("after Ctrl-C the broker ended with {status}")),
-            None => Err("the broker still ran 30 s after Ctrl-C".to_owned()),
+            None => Err(format!("the broker still ran {PATIENCE:?} after Ctrl-C")),
         }
     }
 
     fn run_shell(&mut self, text: &str) -> Result<(), String> {
-        let mut command = Command::new("bash");
-        command.args(["-euo", "pipefail", "-c", &self.with_ports(text)]).current_dir(self.folder.path().join("shell"));
-        let binaries = Path::new(CORELINE).parent().unwrap_or(Path::new("."));
-        command.env("PATH", format!("{}:{}", binaries.display(), std::env::var("PATH").unwrap_or_default()));
-        // Only the address in the page, not the user's profile.
-        command.env("XDG_CONFIG_HOME", self.folder.path()).env_remove("CORELINE_BROKERS").env_remove("CORELINE_PROFILE");
-        if self.ports[0] != KAFKA_PORT {
-            command.env("CORELINE_BROKERS", format!("127.0.0.1:{}", self.ports[0]));
-        }
-        let output = process::run(&mut command, PATIENCE)?;
+        let output = process::run(&mut self.in_terminal("second", text), PATIENCE)?;
         let printed = String::from_utf8_lossy(&output.stdout).into_owned();
         if !output.status.success() {
             return Err(format!("ended with {}\n{printed}\n{}", output.status, process::tail(&output.stderr)));
@@ -153,31 +150,28 @@ impl Tour {
         Ok(())
     }
 
+    fn in_terminal(&self, terminal: &str, text: &str) -> Command {
+        let home = self.folder.path();
+        let script = format!("{}\n{}", include_str!("terminal.sh"), self.with_ports(text));
+        let mut command = Command::new("bash");
+        command.args(["-euo", "pipefail", "-c", &script]).current_dir(home.join("checkout"));
+        command.env("TERMINAL", home.join(terminal)).env("CORELINE", CORELINE).env("CHECKOUT", CHECKOUT);
+        command.env("TMPDIR", home).env("NO_COLOR", "1");
+        // Only the address in the page, not the user's profile.
+        command.env("XDG_CONFIG_HOME", home).env_remove("CORELINE_BROKERS").env_remove("CORELINE_PROFILE");
+        if self.ports[0] != KAFKA_PORT {
+            command.env("CORELINE_BROKERS", format!("127.0.0.1:{}", self.ports[0]));
+        }
+        command
+    }
+
     fn with_ports(&self, text: &str) -> String {
-        let ports = [KAFKA_PORT, ADMIN_PORT].iter().zip(self.ports).chain(NODE_PORTS.iter().zip(self.node_ports));
+        let ports = [KAFKA_PORT, ADMIN_PORT, HTTP_PORT].into_iter().zip(self.ports);
         ports.fold(text.to_owned(), |text, (written, used)| text.replace(&format!(":{written}"), &format!(":{used}")))
     }
 
-    fn broker_log(&self) -> String {
-        let logs = [self.folder.path().join("broker.log")].into_iter().chain(self.files_of_nodes("log"));
-        logs.map(|log| process::tail(&fs::read(log).unwrap_or_default())).collect::<Vec<_>>().join("\n\n")
-    }
-
-    fn files_of_nodes(&self, extension: &str) -> impl Iterator<Item = PathBuf> {
-        let files = fs::read_dir(self.folder.path().join("shell")).into_iter().flatten().flatten();
-        files.map(|file| file.path()).filter(move |path| path.extension().is_some_and(|found| found == extension))
-    }
-}
-
-impl Drop for Tour {
-    fn drop(&mut self) {
-        let shell = fs::canonicalize(self.folder.path().join("shell")).ok();
-        for pid in self.files_of_nodes("pid").filter_map(|file| fs::read_to_string(file).ok()?.trim().parse().ok()) {
-            // The number of a node that has ended may belong to another process by now.
-            if fs::read_link(format!("/proc/{pid}/cwd")).ok() == shell {
-                let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
-            }
-        }
+    fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.folder.path().join(name)).unwrap_or_default()
     }
 }
 

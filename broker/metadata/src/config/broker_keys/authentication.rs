@@ -21,11 +21,11 @@ subject! {
     ssl_keystore_certificate_chain: Option<String> = "ssl.keystore.certificate.chain" => Spec::unset().per_listener();
     /// Format of the keystore. Accepted, has no effect: the content decides. Diverges: Kafka's default is JKS.
     ssl_keystore_type: String = "ssl.keystore.type" => Spec::new("PEM").per_listener();
-    /// File with the authorities whose client certificates are accepted: PEM, PKCS12 or JKS. It is read again when it changes.
+    /// File with the CAs whose client certificates are accepted: PEM, PKCS12 or JKS. It is read again when it changes.
     ssl_truststore_location: Option<String> = "ssl.truststore.location" => Spec::unset().per_listener();
     /// Password of a truststore in PKCS12 or JKS; also of those for the port between nodes and an identity provider.
     ssl_truststore_password: Option<String> = "ssl.truststore.password" => Spec::unset().per_listener().sensitive().only_when_set();
-    /// The certificates of these authorities themselves, in PEM, instead of `ssl.truststore.location`.
+    /// The certificates of these CAs themselves, in PEM, instead of `ssl.truststore.location`.
     ssl_truststore_certificates: Option<String> = "ssl.truststore.certificates" => Spec::unset().per_listener();
     /// Format of the truststore. Accepted, has no effect: the content decides. Diverges: Kafka's default is JKS.
     ssl_truststore_type: String = "ssl.truststore.type" => Spec::new("PEM").per_listener();
@@ -56,7 +56,7 @@ subject! {
         Spec::new("100").at_least(0).unit(Unit::Ms);
     /// Where the public keys (JWKS) for OAUTHBEARER are: `https://HOST/PATH` or `file:PATH`.
     sasl_oauthbearer_jwks_endpoint_url: Option<String> = "sasl.oauthbearer.jwks.endpoint.url" => Spec::unset().per_listener();
-    /// Truststore with the authorities for that address; by default the system's. Coreline's own.
+    /// Truststore with the CAs for that address; by default the system's. Coreline's own.
     sasl_oauthbearer_jwks_truststore_location: Option<String> = "sasl.oauthbearer.jwks.truststore.location" =>
         Spec::unset().per_listener();
     /// How often the keys are read again. A token with an unknown key causes a read too, at most once a minute.

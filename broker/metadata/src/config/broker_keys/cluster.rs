@@ -24,7 +24,7 @@ subject! {
     /// Keystore with this node's key and certificate chain. It turns on mutual TLS between nodes. The certificate is for a name in
     /// `cluster.ssl.nodes`; without that setting it has `CN=node-ID`, and `node.id` must be set. Coreline's own.
     cluster_ssl_keystore_location: Option<String> = "cluster.ssl.keystore.location" => Spec::unset();
-    /// Truststore with the authority that issues the certificates of nodes. Without `cluster.ssl.nodes` it must issue no others.
+    /// Truststore with the CA that issues the certificates of nodes. Without `cluster.ssl.nodes` it must issue no others.
     /// Coreline's own.
     cluster_ssl_truststore_location: Option<String> = "cluster.ssl.truststore.location" => Spec::unset();
     /// Host names or IP addresses of all nodes. Only a server certificate with one of them in its subjectAltName is accepted as a node;
@@ -35,7 +35,7 @@ subject! {
     broker_session_timeout_ms: i32 = "broker.session.timeout.ms" => Spec::new("3000").at_least(1).unit(Unit::Ms);
     /// Time between two heartbeats of a node to the controller. Diverges: Kafka's default is 2000.
     broker_heartbeat_interval_ms: i32 = "broker.heartbeat.interval.ms" => Spec::new("500").at_least(1).unit(Unit::Ms);
-    /// A sick node gives up its leads, and leaves the ISRs that can spare it. With `false`, health only names it. The controller's value
+    /// A sick node gives up leadership, and leaves the ISRs that can spare it. With `false`, health only names it. The controller's value
     /// counts, so set it for all brokers. Coreline's own.
     broker_probation_enable: bool = "broker.probation.enable" => Spec::new("true").dynamic();
     /// What the cluster moves by itself. `off`: nothing. `advise`: it measures load and proposes moves. `leaders`: it moves leaders.

@@ -46,7 +46,7 @@ subject! {
         "log.cleaner.max.compaction.lag.ms" => Spec::new("9223372036854775807").at_least(1).unit(Unit::Ms).dynamic();
     /// Share of uncompacted bytes from which a log is compacted.
     log_cleaner_min_cleanable_ratio: f64 = "log.cleaner.min.cleanable.ratio" => Spec::new("0.5").ratio(0.0, 1.0).dynamic();
-    /// How long a deleted topic can be brought back with `coreline topic undelete`, and how long expired packs stay in tiered storage.
+    /// How long a deleted topic can be brought back with `coreline topic undelete`, and how long expired remote segments stay.
     /// The files of a single segment are removed at once, and readers that have them open finish.
     log_segment_delete_delay_ms: i64 = "log.segment.delete.delay.ms" => Spec::new("60000").at_least(0).unit(Unit::Ms).dynamic();
     /// How often the retention of all logs is checked.
@@ -123,7 +123,7 @@ subject! {
     /// With `org.apache.kafka.common.replica.RackAwareReplicaSelector`, a consumer whose `client.rack` is the `broker.rack` of a
     /// follower in sync reads from that follower.
     replica_selector_class: Option<String> = "replica.selector.class" => Spec::unset().one_of(&[RACK_AWARE_SELECTOR]);
-    /// Give the lead of a partition back to its first replica when that is in sync and its node has been live for 30 s.
+    /// Give leadership of a partition back to its first replica when that is in sync and its node has been live for 30 s.
     auto_leader_rebalance_enable: bool = "auto.leader.rebalance.enable" => Spec::new("true");
     /// Bytes per second that leaders send to throttled replicas, see the topic's `leader.replication.throttled.replicas`. Reassignment
     /// tools set and remove it; it is listed only while it is set. Only replicas outside the ISR are throttled and counted.

@@ -48,7 +48,7 @@ subject! {
     console_schema_dir: Option<String> = "console.schema.dir" => Spec::unset();
     /// Address of the schema registry and of records over HTTP, `HOST:PORT`, or `off`. Port 0 takes a free port. Coreline's own.
     http_listen: String = "http.listen" => Spec::new("off").check(console::check_listen);
-    /// Listener whose logins and rights apply on `http.listen`. If not set, the first with SASL, else the first. Coreline's own.
+    /// Listener whose logins and ACLs apply on `http.listen`. If not set, the first with SASL, else the first. Coreline's own.
     http_listener: Option<String> = "http.listener" => Spec::unset();
     /// Further host names by which clients reach `http.listen` if it has no login, such as that of a load balancer. Coreline's own.
     http_host_names: Option<Vec<String>> = "http.host.names" => Spec::unset();
