@@ -61,7 +61,7 @@ pub fn free_port() -> u16 {
     loop {
         let port = 10_000 + (std::process::id().wrapping_mul(7919).wrapping_add(NEXT.fetch_add(1, Ordering::Relaxed)) % 19_000) as u16;
         let name = SocketAddr::from_abstract_name(format!("coreline-test-port-{port}")).unwrap();
-        // The tours use ports like 19092 as their pages write them.
+        // The compose file publishes ports like 19092.
         if port / 1000 != 19
             && let Ok(reservation) = UnixListener::bind_addr(&name)
             && is_free(port)
