@@ -104,9 +104,18 @@ mod tests {
 
     #[test]
     fn a_topic_key_agrees_with_the_broker_key_that_gives_its_default() {
-        // These are settings of topics alone: in Kafka too, but for the last two, which are Coreline's own.
-        let alone =
-            ["remote.", "follower.replication.", "leader.replication.", "internal.", "errors.", "confluent.", "balance.", "replica.slow."];
+        // These are settings of topics alone: in Kafka too, but for the last three, which are Coreline's own.
+        let alone = [
+            "remote.",
+            "follower.replication.",
+            "leader.replication.",
+            "internal.",
+            "errors.",
+            "confluent.",
+            "balance.",
+            "replica.slow.",
+            "delete.protection.",
+        ];
         for key in TOPIC_KEYS.iter().filter(|key| !alone.iter().any(|prefix| key.name.starts_with(prefix))) {
             let name = key.synonym().unwrap_or_else(|| panic!("{} has no broker key", key.name));
             let broker = broker_key(name).unwrap_or_else(|| panic!("{name} is not declared"));

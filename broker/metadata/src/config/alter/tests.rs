@@ -157,11 +157,13 @@ fn every_dynamic_broker_key_reaches_topics_or_is_read_anew() {
     // and the listener applies its limits with each publication. Replication and moves read their throttles as they copy.
     // Each publication brings a new authorizer, and the group coordinator looks its assignment intervals up for each decision.
     // The settings of balancing, of tiered storage, of probation and of the latency objective are read from the published metadata.
+    // Each deletion of a topic looks up whether it is enabled.
     let read_anew = |name: &str| {
         ["log.cleaner.", "log.scrub.", "max.connection", "errors.deadletterqueue."].iter().any(|prefix| name.starts_with(prefix))
             || name == "producer.id.expiration.ms"
             || name == "authorization.mode"
             || name == "broker.probation.enable"
+            || name == "delete.topic.enable"
             || ["balance.", "remote."].iter().any(|prefix| name.starts_with(prefix))
             || ["cordoned.log.dirs", "latency.objective.ms", "replica.slow.return.ms", "group.coordinator.max.groups"].contains(&name)
             || name.ends_with(".assignment.interval.ms")
