@@ -20,6 +20,8 @@ TOPIC = "orders"
 PARTITIONS = 6
 # The shards of a node share its partitions, so each node leads one on either.
 SHARDS = 2
+# Three new JVMs would keep a small host busy with their second compiler, and stall by themselves.
+QUICK_JVM = ("env", "JDK_JAVA_OPTIONS=-XX:TieredStopAtLevel=1")
 
 
 @dataclass
@@ -59,7 +61,7 @@ class Cluster:
         pid = node.server.process.pid
         if self.is_kafka:
             threads = run(["jcmd", str(pid), "Thread.print"])
-            found = re.search(r'network-thread-\S+\(PLAINTEXT\)-PLAINTEXT-1".* nid=(\w+)', threads)
+            found = re.search(r'network-thread-\d+-PLAINTEXT-PLAINTEXT-1".* nid=(\w+)', threads)
             if found:
                 return int(found[1], 0)
         for task in Path(f"/proc/{pid}/task").iterdir():
@@ -82,7 +84,7 @@ def started(stage: Stage, is_kafka: bool) -> Iterator[Cluster]:
         readers = [cleanup.enter_context(reading(pipe)) for pipe in pipes]
         # The servers end before their devices.
         cleanup.callback(stage.kill_all)
-        into_pipe = ("bash", "-c", 'exec "$@" >log.pipe 2>&1', "-")
+        into_pipe = ("bash", "-c", 'exec "$@" >log.pipe 2>&1', "-", *QUICK_JVM)
         hosts = [
             dataclasses.replace(host, prefix=(*host.prefix, *into_pipe), data=device.folder / "d")
             for host, device in zip(network.hosts.values(), devices, strict=True)
