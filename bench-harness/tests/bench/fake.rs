@@ -1,6 +1,6 @@
 //! A small Kafka-protocol server in memory for the load tester's tests, one thread per connection, with faults on demand.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
@@ -58,6 +58,8 @@ struct Log {
 
 struct State {
     topics: BTreeMap<String, Vec<Log>>,
+    /// The topics whose files would outlast their deletion, or have done so.
+    delayed: BTreeSet<String>,
     seen: u64,
     next_id: i64,
     fault: Fault,
@@ -92,6 +94,7 @@ impl Fake {
         let port = listener.local_addr().expect("bound").port();
         let state = State {
             topics: BTreeMap::new(),
+            delayed: BTreeSet::new(),
             seen: 0,
             next_id: 1,
             fault,
@@ -127,7 +130,9 @@ impl Fake {
 
     /// Creates a topic.
     pub(crate) fn add_topic(&self, name: &str, partitions: usize) {
-        self.lock().topics.insert(name.to_owned(), (0..partitions).map(|_| Log::default()).collect());
+        let mut state = self.lock();
+        state.topics.insert(name.to_owned(), (0..partitions).map(|_| Log::default()).collect());
+        state.delayed.insert(name.to_owned());
     }
 
     /// The batches of each partition of a topic.
@@ -135,9 +140,10 @@ impl Fake {
         self.lock().topics[name].iter().map(|log| log.batches.iter().map(|(_, batch)| batch.clone()).collect()).collect()
     }
 
-    /// The names of its topics.
+    /// The names of its topics, and of deleted ones whose files wait for `file.delete.delay.ms`.
     pub(crate) fn topics(&self) -> Vec<String> {
-        self.lock().topics.keys().cloned().collect()
+        let state = self.lock();
+        BTreeSet::from_iter(state.topics.keys().chain(&state.delayed)).into_iter().cloned().collect()
     }
 
     /// Closes all connections and takes no new ones, until `up`.
@@ -237,6 +243,15 @@ impl Fake {
                 request.topic_names.iter().for_each(|t| drop(self.lock().topics.remove(t.as_str())));
                 put(&mut out, &kp::DeleteTopicsResponse::default(), v);
             }
+            ApiKey::IncrementalAlterConfigs => {
+                let request: kp::IncrementalAlterConfigsRequest = read(&body, v);
+                for resource in &request.resources {
+                    if resource.configs.iter().any(|it| it.name.as_str() == "file.delete.delay.ms" && it.value.as_deref() == Some("0")) {
+                        self.lock().delayed.remove(resource.resource_name.as_str());
+                    }
+                }
+                put(&mut out, &kp::IncrementalAlterConfigsResponse::default(), v);
+            }
             ApiKey::ListOffsets => {
                 put(&mut out, &self.offsets(&read(&body, v)), v);
                 self.lock().offsets_asked += 1;
@@ -301,6 +316,7 @@ impl Fake {
         for topic in &request.topics {
             let logs = (0..topic.num_partitions).map(|_| Log::default()).collect();
             state.topics.insert(topic.name.to_string(), logs);
+            state.delayed.insert(topic.name.to_string());
         }
         let made = |t: &kp::create_topics_request::CreatableTopic| {
             kp::create_topics_response::CreatableTopicResult::default().with_name(t.name.clone())
