@@ -2,9 +2,9 @@
 //! marks.
 //!
 //! What is free counts without what any store of the data directory has accepted and not written yet (`budget.rs`), so that everything
-//! accepted can be written. Only clients are refused; group commits, the metadata, retention and deletion use the reserve. Asked for while
-//! data is written or room is short, never while nothing happens; between two looks a store accepts what it has taken of the room that the
-//! last one found.
+//! accepted can be written. Only clients are refused; group commits, the metadata, retention and deletion use the reserve. Asked for often
+//! while data is written or room is short, and seldom while nothing happens; between two looks a store accepts what it has taken of the
+//! room that the last one found.
 
 use std::cell::{Cell, RefCell};
 use std::path::Path;
@@ -179,14 +179,14 @@ impl SpaceGuard {
     pub(crate) async fn refresh<D: Disk>(&self, disk: &D, config: &StoreConfig, usage: impl Fn() -> Usage) {
         let before = usage();
         self.pass(before.unflushed);
-        if self.without_reserve.get() && !self.refused.get() {
-            return;
-        }
+        let is_only_shown = self.without_reserve.get() && !self.refused.get();
         let now = disk.now();
         let grown = before.written - self.asked_written.get();
         let since = self.asked_at.get().map(|at| now.saturating_sub(at));
         let due = match since {
             None => true,
+            Some(since) if since >= CHECK_WHILE_IDLE => true,
+            Some(_) if is_only_shown => false,
             Some(since) if self.refused.get() => since >= CHECK_WHILE_LOW,
             Some(since) if self.starved.get() => since >= CHECK_WHEN_STARVED,
             Some(since) if self.short.get() && since >= CHECK_WHILE_LOW => true,
@@ -208,6 +208,9 @@ impl SpaceGuard {
             }
         };
         self.space.set(Some(space));
+        if is_only_shown {
+            return;
+        }
         let marks = Marks::new(config.free_bytes_min, config.free_bytes_resume, space.total);
         self.min.set(marks.min);
         let usage = usage();
@@ -266,6 +269,8 @@ const CHECK_WHILE_LOW: Duration = Duration::from_millis(500);
 const CHECK_WHEN_STARVED: Duration = Duration::from_millis(50);
 /// Looks at least this often while data is written.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
+/// The same while nothing is, because other programs may fill the file system.
+const CHECK_WHILE_IDLE: Duration = Duration::from_secs(10);
 /// Looks after this many bytes were written.
 const CHECK_BYTES: u64 = 8 << 20;
 /// Most that a store takes at once for the appends of clients; it is given back when they stop.

@@ -1,15 +1,17 @@
-//! Checkpoints beside many idle partitions and producers: what they write, and what a power cut leaves of it.
+//! Checkpoints beside many idle partitions and producers: what they write, and what a power cut leaves of it. An idle store's free space.
 #![allow(clippy::unwrap_used)] // what a test takes for granted may panic
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use coreline_storage::data_dir::DataDir;
+use coreline_storage::data_dir::{DataDir, JournalId};
+use coreline_storage::io::Disk;
 use coreline_storage::io::sim::{CrashMode, SimDisk};
-use coreline_storage::{AppendError, LogConfig, Store, recover};
+use coreline_storage::{AppendError, LogConfig, Store, StoreConfig, recover};
 use futures_lite::future::{block_on, or};
 
-use crate::store::{CLIENT, beside, disk, idempotent, open, tp, until};
+use crate::store::{CLIENT, beside, config, dir, disk, idempotent, open, tp, until};
 
 /// The number of acknowledged batches, by partition and producer.
 type Acked = RefCell<BTreeMap<(i32, i64), i32>>;
@@ -120,4 +122,25 @@ fn a_damaged_basis_is_named() {
     left.damage("/data/checkpoint/0000000000000001.basis0", 500, 4);
     let refusal = block_on(recover(&left, &DataDir::new("/data"), &|_| true, 0)).unwrap_err().to_string();
     assert!(refusal.contains(".basis0"), "{refusal}");
+}
+
+#[test]
+fn an_idle_store_notices_that_another_program_has_filled_its_disk() {
+    for free_bytes_min in [Some(1 << 20), Some(0)] {
+        block_on(async {
+            let disk = disk();
+            disk.set_capacity(Some(1 << 30));
+            recover(&disk, &dir(), &|_| true, 0).await.unwrap();
+            let store = Store::open(disk.clone(), &dir(), JournalId(1), StoreConfig { free_bytes_min, ..config() }).await.unwrap();
+            beside(&store, async {
+                disk.sleep(Duration::from_secs(30)).await;
+                assert!(store.stats().free_bytes > 1 << 29);
+                let used: u64 = disk.files().iter().map(|path| disk.peek(path).unwrap().len() as u64).sum();
+                disk.set_capacity(Some(used + 4_096));
+                disk.sleep(Duration::from_secs(11)).await;
+                assert_eq!((store.stats().free_bytes < 1 << 20, store.stats().space_low), (true, free_bytes_min != Some(0)));
+            })
+            .await;
+        });
+    }
 }

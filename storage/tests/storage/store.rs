@@ -28,7 +28,7 @@ pub(crate) fn tp(partition: i32) -> TopicPartition {
     TopicPartition { topic: TopicId([1; 16]), partition }
 }
 
-fn dir() -> DataDir {
+pub(crate) fn dir() -> DataDir {
     DataDir::new(ROOT)
 }
 
@@ -38,7 +38,7 @@ pub(crate) fn disk() -> SimDisk {
     disk
 }
 
-fn config() -> StoreConfig {
+pub(crate) fn config() -> StoreConfig {
     StoreConfig {
         journal_file_bytes: 1 << 20,
         journal_bytes_max: 3 << 20,
