@@ -11,7 +11,7 @@ x-node: &node
   restart: unless-stopped
   stop_grace_period: 60s
   healthcheck:
-    test: [CMD, coreline, cluster, health, --local, /var/lib/coreline]
+    test: [CMD, coreline, ready]
     interval: 10s
     start_period: 30s
 

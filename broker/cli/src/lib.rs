@@ -21,6 +21,7 @@
 //! | `schema/` | the schema registry, and copies of registries |
 //! | `shrink/` | fewer partitions, also for the simulation |
 //! | `latency/` | the latency samples of all nodes |
+//! | `ready` | the health check of a container |
 //! | `inspect` | what a running broker adds to a debug bundle |
 //! | `outcome` | the result of each item that a command changes |
 //! | `help`, `examples`, `completions` | help, examples, shell completion and man pages |
@@ -56,6 +57,7 @@ mod planted;
 mod produce;
 mod profile;
 mod quota;
+mod ready;
 mod record_input;
 mod remote;
 mod schema;
@@ -100,6 +102,8 @@ pub enum ToolCommand {
     Topic(topic::TopicArgs),
     /// Inspect and operate the cluster: health, nodes, drain, decommission, move, balance.
     Cluster(cluster::ClusterArgs),
+    /// Ask whether one node is ready, as a container's health check. Exit code 1 if it is not.
+    Ready(ready::ReadyArgs),
     /// Send records to a topic, from standard input, a file or the command line.
     Produce(Box<produce::ProduceArgs>),
     /// Read records from topics.
@@ -145,6 +149,7 @@ fn carry_out(command: &ToolCommand) -> Result<(), Failure> {
     match command {
         ToolCommand::Topic(args) => topic::run(args),
         ToolCommand::Cluster(args) => cluster::run(args),
+        ToolCommand::Ready(args) => ready::run(args),
         ToolCommand::Produce(args) => produce::run(args),
         ToolCommand::Consume(args) => consume::run(args),
         ToolCommand::Group(args) => group::run(args),

@@ -101,3 +101,9 @@ pub(crate) fn each<T: AsRef<str>>(
     let reported = report(&mut session.out, noun, &outcomes);
     if interrupted { Err(session.interrupted("interrupted".into())) } else { reported }
 }
+
+/// Names the nodes that a printed list lacks. A script must not take such a list for whole, so it is a failure.
+pub(crate) fn left_out(nodes: &[crate::client::partial::LeftOut]) -> Result<(), Failure> {
+    nodes.iter().for_each(|node| note!("{}", crate::out::harmless(&node.to_string())));
+    if nodes.is_empty() { Ok(()) } else { Err(Failure::Reported) }
+}

@@ -9,6 +9,7 @@ use kafka_protocol::messages::{
 
 use super::assign::read_assignment;
 use super::metadata::Topics;
+use super::partial::Partial;
 use super::{ClientError, Cluster, Partition, To, text};
 
 /// A group in a list.
@@ -80,22 +81,32 @@ impl Cluster {
         let mut all = self.retry(|cluster| {
             let mut all = Vec::new();
             for node in cluster.metadata(Topics::None)?.brokers.iter().map(|b| b.id) {
-                let answer = cluster.call(&To::Node(node), |_| ListGroupsRequest::default())?;
-                ClientError::check(answer.error_code, None, || format!("groups of broker {node}"))?;
-                all.extend(answer.groups.iter().map(|g| Listed {
-                    group: g.group_id.to_string(),
-                    state: g.group_state.to_string(),
-                    kind: g.group_type.to_string().to_lowercase(),
-                    protocol: g.protocol_type.to_string(),
-                    coordinator: node,
-                }));
+                all.extend(cluster.groups_of(node)?);
             }
             Ok(all)
         })?;
-        all.order_by(|a, b| a.group.cmp(&b.group));
-        // A group that moves meanwhile may be listed by two brokers.
-        all.dedup_by(|a, b| a.group == b.group);
+        sort(&mut all);
         Ok(all)
+    }
+
+    /// The same of the brokers that answer.
+    pub fn reachable_groups(&mut self) -> Result<Partial<Listed>, ClientError> {
+        let mut all = self.ask_each(Cluster::groups_of)?;
+        sort(&mut all.found);
+        Ok(all)
+    }
+
+    fn groups_of(&mut self, node: i32) -> Result<Vec<Listed>, ClientError> {
+        let answer = self.call(&To::Node(node), |_| ListGroupsRequest::default())?;
+        ClientError::check(answer.error_code, None, || format!("groups of broker {node}"))?;
+        let listed = answer.groups.iter().map(|g| Listed {
+            group: g.group_id.to_string(),
+            state: g.group_state.to_string(),
+            kind: g.group_type.to_string().to_lowercase(),
+            protocol: g.protocol_type.to_string(),
+            coordinator: node,
+        });
+        Ok(listed.collect())
     }
 
     /// A group with its members; `None` if it does not exist.
@@ -137,6 +148,12 @@ impl Cluster {
             if code.is_retriable() { Err(ClientError::kafka(code.code(), None, format!("group '{group}'"))) } else { Ok(code) }
         })
     }
+}
+
+fn sort(all: &mut Vec<Listed>) {
+    all.order_by(|a, b| a.group.cmp(&b.group));
+    // A group that moves meanwhile may be listed by two brokers.
+    all.dedup_by(|a, b| a.group == b.group);
 }
 
 /// False if the group is missing or of another type, or if its type is disabled.

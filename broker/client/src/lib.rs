@@ -14,6 +14,7 @@
 //! | `local` | the operator socket |
 //! | `connection` | one socket: requests and responses |
 //! | `cluster` | all connections: routing and retries |
+//! | `partial` | lists that do without the nodes that do not answer |
 //! | `metadata`, `offsets` | cluster metadata; log offsets and committed offsets |
 //! | `configs` | reading and changing the settings of topics, brokers and groups |
 //! | `partitioner`, `produce` | assigning records to partitions, sending batches to leaders |
@@ -52,6 +53,7 @@ mod login;
 pub mod member;
 pub mod metadata;
 pub mod offsets;
+pub mod partial;
 pub mod partitioner;
 pub mod password;
 pub mod peek;

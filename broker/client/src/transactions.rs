@@ -13,6 +13,7 @@ use kafka_protocol::messages::{
 };
 
 use super::metadata::Topics;
+use super::partial::Partial;
 use super::{ClientError, Cluster, Partition, To, text, topic_name};
 
 /// Transactional ids, or partitions, in one request.
@@ -67,41 +68,52 @@ impl Cluster {
         self.retry(|cluster| cluster.transactions_once(|id, _| is_wanted(id)))
     }
 
+    /// The same of the brokers that answer.
+    pub fn reachable_transactions(&mut self, is_wanted: impl Fn(&str) -> bool) -> Result<Partial<Transaction>, ClientError> {
+        let mut all = self.ask_each(|cluster, node| cluster.transactions_of(node, |id, _| is_wanted(id)))?;
+        sort(&mut all.found);
+        Ok(all)
+    }
+
     /// `is_wanted` gets the transactional id and the producer id.
     fn transactions_once(&mut self, is_wanted: impl Fn(&str, i64) -> bool) -> Result<Vec<Transaction>, ClientError> {
         let mut all = Vec::new();
         for node in self.metadata(Topics::None)?.brokers.iter().map(|broker| broker.id) {
-            let listed = self.call(&To::Node(node), |_| ListTransactionsRequest::default())?;
-            ClientError::check(listed.error_code, None, || format!("transactions of broker {node}"))?;
-            let wanted = listed.transaction_states.into_iter().filter(|one| is_wanted(&one.transactional_id, *one.producer_id));
-            let ids: Vec<TransactionalId> = wanted.map(|one| one.transactional_id).collect();
-            for some in ids.chunks(AT_ONCE) {
-                let request = DescribeTransactionsRequest::default().with_transactional_ids(some.to_vec());
-                let described = self.call(&To::Node(node), |_| request)?.transaction_states;
-                // An id may have expired since it was listed.
-                for one in described.into_iter().filter(|one| one.error_code != ErrorCode::TransactionalIdNotFound.code()) {
-                    let (id, state) = (one.transactional_id.to_string(), one.transaction_state.to_string());
-                    ClientError::check(one.error_code, None, || format!("transactional id '{id}'"))?;
-                    let partitions = one.topics.iter().flat_map(|t| t.partitions.iter().map(|index| (t.topic.to_string(), *index)));
-                    let mut partitions: Vec<Partition> = partitions.collect();
-                    partitions.order();
-                    all.push(Transaction {
-                        started_ms: (state == "Ongoing" || state.starts_with("Prepare")).then_some(one.transaction_start_time_ms),
-                        last_started_ms: one.transaction_start_time_ms,
-                        id,
-                        state,
-                        coordinator: node,
-                        producer_id: *one.producer_id,
-                        producer_epoch: one.producer_epoch,
-                        timeout_ms: one.transaction_timeout_ms,
-                        partitions,
-                    });
-                }
+            all.extend(self.transactions_of(node, &is_wanted)?);
+        }
+        sort(&mut all);
+        Ok(all)
+    }
+
+    fn transactions_of(&mut self, node: i32, is_wanted: impl Fn(&str, i64) -> bool) -> Result<Vec<Transaction>, ClientError> {
+        let mut all = Vec::new();
+        let listed = self.call(&To::Node(node), |_| ListTransactionsRequest::default())?;
+        ClientError::check(listed.error_code, None, || format!("transactions of broker {node}"))?;
+        let wanted = listed.transaction_states.into_iter().filter(|one| is_wanted(&one.transactional_id, *one.producer_id));
+        let ids: Vec<TransactionalId> = wanted.map(|one| one.transactional_id).collect();
+        for some in ids.chunks(AT_ONCE) {
+            let request = DescribeTransactionsRequest::default().with_transactional_ids(some.to_vec());
+            let described = self.call(&To::Node(node), |_| request)?.transaction_states;
+            // An id may have expired since it was listed.
+            for one in described.into_iter().filter(|one| one.error_code != ErrorCode::TransactionalIdNotFound.code()) {
+                let (id, state) = (one.transactional_id.to_string(), one.transaction_state.to_string());
+                ClientError::check(one.error_code, None, || format!("transactional id '{id}'"))?;
+                let partitions = one.topics.iter().flat_map(|t| t.partitions.iter().map(|index| (t.topic.to_string(), *index)));
+                let mut partitions: Vec<Partition> = partitions.collect();
+                partitions.order();
+                all.push(Transaction {
+                    started_ms: (state == "Ongoing" || state.starts_with("Prepare")).then_some(one.transaction_start_time_ms),
+                    last_started_ms: one.transaction_start_time_ms,
+                    id,
+                    state,
+                    coordinator: node,
+                    producer_id: *one.producer_id,
+                    producer_epoch: one.producer_epoch,
+                    timeout_ms: one.transaction_timeout_ms,
+                    partitions,
+                });
             }
         }
-        all.order_by(|a, b| a.id.cmp(&b.id));
-        // An id that moves meanwhile may be listed by two brokers.
-        all.dedup_by(|a, b| a.id == b.id);
         Ok(all)
     }
 
@@ -157,6 +169,14 @@ impl Cluster {
         })
     }
 
+    /// Whether lists may lack transactions that this user may not describe.
+    pub fn hides_transactions(&mut self) -> Result<bool, ClientError> {
+        match self.may_describe_all() {
+            Err(ClientError::Kafka { code: ErrorCode::TransactionalIdAuthorizationFailed, .. }) => Ok(true),
+            other => other.map(|()| false),
+        }
+    }
+
     /// A transaction that the user may not describe is not listed, and would be taken for hanging. So a name that no rule has is tried,
     /// and the name of each rule that denies something. Who may abort with the right to alter the cluster may also read those.
     fn may_describe_all(&mut self) -> Result<(), ClientError> {
@@ -210,6 +230,12 @@ impl Cluster {
         let code = answer.markers.iter().flat_map(|marker| &marker.topics).flat_map(|topic| &topic.partitions).map(|p| p.error_code).next();
         ClientError::check(code.unwrap_or(ErrorCode::UnknownServerError.code()), None, || named(&open.partition))
     }
+}
+
+fn sort(all: &mut Vec<Transaction>) {
+    all.order_by(|a, b| a.id.cmp(&b.id));
+    // An id that moves meanwhile may be listed by two brokers.
+    all.dedup_by(|a, b| a.id == b.id);
 }
 
 fn named((topic, index): &Partition) -> String {

@@ -40,6 +40,11 @@ pub(crate) fn notice(tone: &str, text: &str) -> Markup {
     html! { p.notice.(tone) role=[(tone == "bad").then_some("alert")] { (sentence(text)) } }
 }
 
+/// A notice for each node that a list lacks.
+pub(crate) fn left_out(nodes: &[coreline_view::embed::LeftOut], what: &str) -> Markup {
+    html! { @for one in nodes { (notice("warn", &format!("The {what} of node {} are left out: {}.", one.node, one.why))) } }
+}
+
 pub(crate) fn badge(tone: &str, text: &str) -> Markup {
     html! { span.badge.(tone) { (text) } }
 }

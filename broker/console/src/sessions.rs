@@ -29,6 +29,7 @@ pub(crate) struct Seen {
     /// By topic, partition and offset: when the record's timestamp was read, and that timestamp.
     pub(crate) times: BTreeMap<(String, i32, i64), (Instant, Option<i64>)>,
     pub(crate) are_sizes_refused: bool,
+    pub(crate) are_transactions_hidden: bool,
     /// The number of the last change, and its result until a page has shown it.
     pub(crate) done: (u64, Option<Markup>),
 }

@@ -1,6 +1,7 @@
 //! The console of one node shows and drains the others, and goes on when one of them dies.
 
 use coreline_testkit::nodes::Cluster;
+use coreline_testkit::probe::free_port;
 
 use crate::CORELINE;
 use crate::visitor::Visitor;
@@ -23,4 +24,25 @@ fn one_console_serves_three_nodes_through_the_loss_of_one() {
     assert_eq!(visitor.get("/records?topic=t").values(), ["2", "1", "0"]);
     visitor.get("/topics").is(200, "under-replicated");
     visitor.get("/latency").is(200, &format!("Node {id} is left out"));
+}
+
+#[test]
+fn lists_have_what_the_other_nodes_tell_and_name_the_one_that_cannot_be_reached() {
+    let mut cluster = Cluster::start(CORELINE, 3);
+    let (visitor, id) = (Visitor::of(&cluster.log(0)), cluster.id(2));
+    let run = |cluster: &Cluster, line: &str| cluster.try_coreline(0, &Vec::from_iter(line.split(' ')), "");
+    run(&cluster, "topic create t -p 3").unwrap();
+    (0..4).for_each(|group| drop(cluster.wait_for("a commit", |cluster| run(cluster, &format!("offsets commit shop-{group} t:0=0")))));
+    let ready = |cluster: &Cluster| run(cluster, &format!("ready {}", cluster.admin_address(2)));
+    cluster.stop(2);
+    assert!(ready(&cluster).is_err_and(|said| said.contains("no answer")));
+    cluster.arguments.extend(["--advertise".to_owned(), format!("127.0.0.1:{}", free_port())]);
+    cluster.spawn(2);
+    cluster.wait_for("its start", ready);
+    let lacks = |said: String, parts: [&str; 2]| if parts.iter().all(|part| said.contains(part)) { Ok(()) } else { Err(said) };
+    cluster.wait_for("the page", |_| lacks(visitor.get("/groups").0, ["shop-", &format!("The groups of node {id} are left out")]));
+    for (line, part) in [("group list", "shop-"), ("cluster logdirs", "data-0")] {
+        let said = |cluster: &Cluster| run(cluster, &format!("{line} --timeout 2s")).err().unwrap_or_default();
+        cluster.wait_for(line, |cluster| lacks(said(cluster), [part, &format!("node {id} is left out")]));
+    }
 }

@@ -80,9 +80,10 @@ fn every_example_of_the_help_works_as_typed() {
     let mut typist = Typist::new();
     // Recovery needs a cluster that has lost its voters: see `tests/cluster`. Tokens need a login: see `tests/security`.
     // Transactions need a producer: see `tests/tools`. Tiered storage needs a store: see `tests/cluster`.
-    // `dev` runs until it is stopped: see `dev.rs`.
+    // `dev` runs until it is stopped: see `dev.rs`. `ready` needs the admin listener: see `tests/console`.
     let is_elsewhere = |command: &str| {
-        ["cluster recover", "dev"].contains(&command) || ["token ", "transaction ", "tier "].iter().any(|of| command.starts_with(of))
+        ["cluster recover", "dev", "ready"].contains(&command)
+            || ["token ", "transaction ", "tier "].iter().any(|of| command.starts_with(of))
     };
     // A migration needs a second cluster, and giving up a disk a second disk: see `tests/cluster`.
     for (command, lines) in EXAMPLES.iter().filter(|(command, _)| !is_elsewhere(command) && !["migrate", "log give-up"].contains(command)) {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use coreline_text::order::IntoTree;
 
 use crate::client::offsets::{EARLIEST, LATEST, OffsetAt};
+use crate::client::partial::LeftOut;
 use crate::client::{ClientError, Cluster, Partition};
 use crate::failure::Failure;
 use crate::moment::{parse_time, say_zone};
@@ -114,6 +115,23 @@ pub fn bounds(cluster: &mut Cluster, partitions: &[Partition], committed: bool) 
     let end = cluster.offsets_at(partitions, LATEST, committed)?;
     let of = |all: &BTreeMap<Partition, OffsetAt>, p: &Partition| all.get(p).map_or(0, |at| at.offset);
     Ok(partitions.iter().map(|p| (p.clone(), Bounds { start: of(&start, p), end: of(&end, p) })).into_tree())
+}
+
+/// The same for a list, which does without the partitions whose leader does not answer.
+pub fn reachable_bounds(
+    cluster: &mut Cluster,
+    partitions: &[Partition],
+    committed: bool,
+) -> Result<(BTreeMap<Partition, Bounds>, Vec<LeftOut>), ClientError> {
+    let mut found = BTreeMap::new();
+    let mut left_out = Vec::new();
+    for (node, led) in cluster.retry(|cluster| cluster.by_leader(partitions))? {
+        match cluster.impatiently(|cluster| bounds(cluster, &led, committed)) {
+            Ok(part) => found.extend(part),
+            Err(error) => left_out.push(LeftOut::of(node, error)?),
+        }
+    }
+    Ok((found, left_out))
 }
 
 /// Converts a position to offsets; asks the cluster where necessary.

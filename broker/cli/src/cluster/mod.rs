@@ -23,6 +23,7 @@ use self::decommission::DecommissionArgs;
 use self::elect::ElectArgs;
 use self::moves::{MoveArgs, ReplaceArgs};
 use crate::client::metadata::{Metadata, Topics};
+use crate::client::partial::LeftOut;
 use crate::client::{ClientError, To};
 use crate::failure::Failure;
 use crate::latency::command::{LatencyArgs, latency};
@@ -363,8 +364,15 @@ fn logdirs(session: &mut Session, broker: Option<i32>, topics: &[String], every:
         }
     }
     let (mut directories, mut logs) = (Vec::new(), Vec::new());
+    let mut missing = Vec::new();
     for node in nodes {
-        let answer = session.cluster.call(&To::Node(node), |_| DescribeLogDirsRequest::default().with_topics(None))?;
+        let answer = match session.cluster.call(&To::Node(node), |_| DescribeLogDirsRequest::default().with_topics(None)) {
+            Ok(answer) => answer,
+            Err(error) => {
+                missing.push(LeftOut::of(node, error)?);
+                continue;
+            }
+        };
         ClientError::check(answer.error_code, None, || format!("log directories of broker {node}"))?;
         for directory in answer.results {
             let wanted = |name: &str| topics.is_empty() || topics.iter().any(|t| t == name);
@@ -391,7 +399,9 @@ fn logdirs(session: &mut Session, broker: Option<i32>, topics: &[String], every:
         }
     }
     logs.order_by(|a, b| (a.broker, &a.directory, &a.topic, a.partition).cmp(&(b.broker, &b.directory, &b.topic, b.partition)));
-    if every { session.out.rows(&logs) } else { session.out.rows(&directories) }
+    if every { session.out.rows(&logs) } else { session.out.rows(&directories) }?;
+    session.out.flush()?;
+    crate::outcome::left_out(&missing)
 }
 
 #[derive(Serialize)]

@@ -7,6 +7,7 @@ use super::command::{Kind, is_set};
 use super::rows::{self, ConfigRow, Resource};
 use crate::client::To;
 use crate::client::metadata::Topics;
+use crate::client::partial::LeftOut;
 use crate::failure::Failure;
 use crate::out::{Out, Row};
 use crate::remote::Session;
@@ -34,13 +35,16 @@ pub(crate) fn list(session: &mut Session, kind: Option<Kind>, all: bool) -> Resu
     // Every logger has a level, so loggers are listed only on request.
     let kinds = kind.map_or(vec![Kind::Broker, Kind::ClientMetrics, Kind::Group, Kind::Topic], |kind| vec![kind]);
     let mut found = Vec::new();
+    let mut missing = Vec::new();
     for kind in kinds {
-        for (resource, mut configs) in of_kind(session, kind)? {
+        for (resource, mut configs) in of_kind(session, kind, &mut missing)? {
             configs.retain(|config| all || is_set(config, &resource));
             found.push((resource, configs));
         }
     }
-    print(&mut session.out, found)
+    print(&mut session.out, found)?;
+    session.out.flush()?;
+    crate::outcome::left_out(&missing)
 }
 
 /// Prints the settings of several resources as one table.
@@ -54,7 +58,7 @@ pub(crate) fn print(out: &mut Out, found: Vec<(Resource, Vec<ConfigRow>)>) -> Re
     out.flush()
 }
 
-fn of_kind(session: &mut Session, kind: Kind) -> Result<Vec<(Resource, Vec<ConfigRow>)>, Failure> {
+fn of_kind(session: &mut Session, kind: Kind, missing: &mut Vec<LeftOut>) -> Result<Vec<(Resource, Vec<ConfigRow>)>, Failure> {
     let cluster = &mut session.cluster;
     let resources: Vec<Resource> = match kind {
         Kind::Topic => {
@@ -75,8 +79,15 @@ fn of_kind(session: &mut Session, kind: Kind) -> Result<Vec<(Resource, Vec<Confi
     };
     let mut found = Vec::with_capacity(resources.len());
     for resource in resources {
-        let configs = rows::describe(cluster, &resource, None)?;
-        found.push((resource, configs));
+        let (Resource::Broker(node) | Resource::BrokerLogger(node)) = resource else {
+            let configs = rows::describe(cluster, &resource, None)?;
+            found.push((resource, configs));
+            continue;
+        };
+        match cluster.impatiently(|cluster| rows::describe(cluster, &resource, None)) {
+            Ok(configs) => found.push((resource, configs)),
+            Err(error) => missing.push(LeftOut::of(node, error)?),
+        }
     }
     Ok(found)
 }

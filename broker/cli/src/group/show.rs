@@ -5,9 +5,11 @@ use serde::Serialize;
 
 use crate::client::Partition;
 use crate::client::groups::{DescribedMember, Listed, Tasks};
+use crate::client::partial::{LeftOut, Partial};
 use crate::failure::Failure;
 use crate::group::no_group;
 use crate::out::{Row, harmless, list as numbers, or_dash};
+use crate::outcome::left_out;
 use crate::pattern::Pattern;
 use crate::remote::Session;
 use crate::topic::show::count;
@@ -47,27 +49,38 @@ pub(crate) fn parse_states(text: &str) -> Result<Vec<String>, Failure> {
 
 /// Lists groups.
 pub(crate) fn list(session: &mut Session, patterns: &[Pattern], states: Option<&[String]>) -> Result<(), Failure> {
-    let mut listed = chosen(session, patterns)?;
+    let Partial { found: mut listed, left_out: missing } = chosen(session, patterns)?;
     listed.retain(|g| states.is_none_or(|states| states.contains(&g.state.to_lowercase())));
     let row = |g: Listed| GroupRow { group: g.group, state: g.state, kind: g.kind, protocol: g.protocol, coordinator: g.coordinator };
     let rows: Vec<GroupRow> = listed.into_iter().map(row).collect();
     session.out.rows(&rows)?;
-    session.out.flush()
+    session.out.flush()?;
+    left_out(&missing)
 }
 
 /// The groups that the patterns match; all groups without a pattern. An unknown name and a pattern without a match are errors.
-fn chosen(session: &mut Session, patterns: &[Pattern]) -> Result<Vec<Listed>, Failure> {
-    let mut all = session.cluster.list_groups()?;
-    match patterns.iter().find(|pattern| !all.iter().any(|g| pattern.fits(&g.group))) {
-        None => {}
-        Some(name) if !name.is_open() => return Err(no_group(name.text())),
-        Some(pattern) => {
-            let pattern = pattern.text();
-            return Err(Failure::Failed(format!("no group matches '{pattern}'; list groups with `coreline group list`")));
-        }
+fn chosen(session: &mut Session, patterns: &[Pattern]) -> Result<Partial<Listed>, Failure> {
+    let mut all = session.cluster.reachable_groups()?;
+    if let Some(pattern) = patterns.iter().find(|pattern| !all.found.iter().any(|g| pattern.fits(&g.group))) {
+        // A node that is left out may have it.
+        left_out(&all.left_out)?;
+        let text = pattern.text();
+        return Err(match pattern.is_open() {
+            true => Failure::Failed(format!("no group matches '{text}'; list groups with `coreline group list`")),
+            false => no_group(text),
+        });
     }
-    all.retain(|g| patterns.is_empty() || patterns.iter().any(|pattern| pattern.fits(&g.group)));
+    all.found.retain(|g| patterns.is_empty() || patterns.iter().any(|pattern| pattern.fits(&g.group)));
+    all.left_out.retain(|_| patterns.is_empty() || patterns.iter().any(Pattern::is_open));
     Ok(all)
+}
+
+/// Names the nodes without whose groups or offsets the output is.
+fn incomplete(mut nodes: Vec<LeftOut>, details: &[GroupDetail]) -> Result<(), Failure> {
+    let leaders = details.iter().find(|detail| detail.unknown_lags() > 0).map_or(&[][..], |detail| &detail.left_out);
+    let others = Vec::from_iter(leaders.iter().filter(|leader| nodes.iter().all(|known| known.node != leader.node)).cloned());
+    nodes.extend(others);
+    left_out(&nodes)
 }
 
 impl Row for LagRow {
@@ -102,7 +115,7 @@ fn total_in_words(detail: &GroupDetail) -> String {
 /// Prints groups with their partitions.
 pub(crate) fn describe(session: &mut Session, patterns: &[Pattern]) -> Result<(), Failure> {
     let groups = chosen(session, patterns)?;
-    let details = details(&mut session.cluster, &groups)?;
+    let details = details(&mut session.cluster, &groups.found)?;
     if session.out.json {
         session.out.value(&details)?;
     } else {
@@ -123,7 +136,8 @@ pub(crate) fn describe(session: &mut Session, patterns: &[Pattern]) -> Result<()
             session.out.table(&detail.partitions)?;
         }
     }
-    session.out.flush()
+    session.out.flush()?;
+    incomplete(groups.left_out, &details)
 }
 
 #[derive(Debug, PartialEq, Eq, Serialize)]
@@ -158,7 +172,7 @@ impl Row for SummaryRow {
 /// One row per group and topic.
 pub(crate) fn summary(session: &mut Session, patterns: &[Pattern]) -> Result<(), Failure> {
     let groups = chosen(session, patterns)?;
-    let details = details(&mut session.cluster, &groups)?;
+    let details = details(&mut session.cluster, &groups.found)?;
     session.out.rows(&Vec::from_iter(details.iter().flat_map(summarize)))?;
     session.out.flush()?;
     for detail in details.iter().filter(|detail| detail.unknown_lags() > 0) {
@@ -168,7 +182,7 @@ pub(crate) fn summary(session: &mut Session, patterns: &[Pattern]) -> Result<(),
             harmless(&detail.group)
         );
     }
-    Ok(())
+    incomplete(groups.left_out, &details)
 }
 
 fn summarize(detail: &GroupDetail) -> Vec<SummaryRow> {

@@ -15,7 +15,7 @@ use crate::group::no_group;
 use crate::moment::show_time;
 use crate::out::{Row, or_dash, quoted};
 use crate::outcome::{Outcome, report};
-use crate::range::{Point, bounds, point, resolve};
+use crate::range::{Point, point, reachable_bounds, resolve};
 use crate::remote::{Remote, Session};
 use crate::{choose_partitions, partition_list};
 
@@ -136,7 +136,8 @@ fn parse_commit(text: &str) -> Result<(Partition, Committed), Failure> {
 fn of_topics(session: &mut Session, topics: &[String], point: Point, only: Option<&[i32]>) -> Result<(), Failure> {
     let topics = session.cluster.topics(topics, false)?;
     let partitions = choose_partitions(&topics, only)?;
-    let bounds = bounds(&mut session.cluster, &partitions, false)?;
+    let (bounds, missing) = reachable_bounds(&mut session.cluster, &partitions, false)?;
+    let partitions = Vec::from_iter(bounds.keys().cloned());
     let offsets = resolve(&mut session.cluster, point, &bounds, false)?;
     let times = match point {
         Point::Time(time) => session.cluster.offsets_at(&partitions, time, false)?,
@@ -151,7 +152,8 @@ fn of_topics(session: &mut Session, topics: &[String], point: Point, only: Optio
     };
     let rows: Vec<OffsetRow> = offsets.into_iter().map(row).collect();
     session.out.rows(&rows)?;
-    session.out.flush()
+    session.out.flush()?;
+    crate::outcome::left_out(&missing)
 }
 
 fn of_group(session: &mut Session, group: &str, topics: &[String], only: Option<&[i32]>) -> Result<(), Failure> {

@@ -12,7 +12,7 @@ use crate::config::rows::{self, ConfigRow};
 use crate::failure::Failure;
 use crate::out::{Row, list as numbers, or_dash};
 use crate::pattern::Pattern;
-use crate::range::{Bounds, bounds};
+use crate::range::{Bounds, reachable_bounds};
 use crate::remote::Session;
 
 #[derive(Serialize)]
@@ -122,7 +122,7 @@ fn meant(session: &mut Session, patterns: &[Pattern]) -> Result<Vec<Topic>, Fail
 pub(crate) fn describe(session: &mut Session, all_configs: bool, patterns: &[Pattern]) -> Result<(), Failure> {
     let topics = meant(session, patterns)?;
     let led = |t: &Topic| t.partitions.iter().filter(|p| p.leader >= 0).map(|p| (t.name.clone(), p.index)).collect::<Vec<Partition>>();
-    let bounds = bounds(&mut session.cluster, &topics.iter().flat_map(led).collect::<Vec<_>>(), false)?;
+    let (bounds, missing) = reachable_bounds(&mut session.cluster, &topics.iter().flat_map(led).collect::<Vec<_>>(), false)?;
     let names: Vec<String> = topics.iter().map(|t| t.name.clone()).collect();
     let mut configs = rows::of_topics(&mut session.cluster, &names)?;
     let detail = |topic: &Topic| {
@@ -160,7 +160,8 @@ pub(crate) fn describe(session: &mut Session, all_configs: bool, patterns: &[Pat
             }
         }
     }
-    session.out.flush()
+    session.out.flush()?;
+    crate::outcome::left_out(&missing)
 }
 
 /// The error for a pattern or name without a topic.

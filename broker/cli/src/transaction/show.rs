@@ -5,10 +5,12 @@ use serde::Serialize;
 
 use crate::client::Partition;
 use crate::client::metadata::Topics;
+use crate::client::partial::Partial;
 use crate::client::transactions::{Open, Transaction};
 use crate::failure::Failure;
 use crate::moment::show_time;
 use crate::out::{Row, or_dash};
+use crate::outcome::left_out;
 use crate::pattern::Pattern;
 use crate::remote::Session;
 use crate::transaction::ListArgs;
@@ -75,7 +77,7 @@ impl Row for TransactionRow<usize> {
 pub(crate) fn list(session: &mut Session, patterns: &[Pattern], args: &ListArgs) -> Result<(), Failure> {
     // A misspelled topic is an error, not a topic without transactions.
     session.cluster.topics(&args.topics, false)?;
-    let mut found = chosen(session, patterns)?;
+    let Partial { mut found, left_out: missing } = reachable(session, patterns)?;
     let age_ms = |one: &Transaction| one.started_ms.map(|started| u128::try_from(now_ms().saturating_sub(started)).unwrap_or(0));
     found.retain(|one| args.states.is_empty() || args.states.iter().any(|state| format!("{state:?}") == one.state));
     found.retain(|one| args.older_than.is_none_or(|least| age_ms(one).is_some_and(|age| age >= least.as_millis())));
@@ -83,13 +85,25 @@ pub(crate) fn list(session: &mut Session, patterns: &[Pattern], args: &ListArgs)
     let rows: Vec<_> =
         found.into_iter().map(|one| (one.partitions.len(), one)).map(|(count, one)| TransactionRow::of(one, count)).collect();
     session.out.rows(&rows)?;
-    session.out.flush()
+    session.out.flush()?;
+    left_out(&missing)
 }
 
 /// The ids that the patterns match; all without a pattern. An unknown id and a pattern without a match are errors.
 pub(crate) fn chosen(session: &mut Session, patterns: &[Pattern]) -> Result<Vec<Transaction>, Failure> {
-    let found = session.cluster.transactions(|id| patterns.is_empty() || patterns.iter().any(|pattern| pattern.fits(id)))?;
-    let Some(missing) = patterns.iter().find(|pattern| !found.iter().any(|one| pattern.fits(&one.id))) else { return Ok(found) };
+    let all = reachable(session, patterns)?;
+    left_out(&all.left_out).map(|()| all.found)
+}
+
+/// The same of the nodes that answer.
+fn reachable(session: &mut Session, patterns: &[Pattern]) -> Result<Partial<Transaction>, Failure> {
+    let mut all = session.cluster.reachable_transactions(|id| patterns.is_empty() || patterns.iter().any(|pattern| pattern.fits(id)))?;
+    let Some(missing) = patterns.iter().find(|pattern| !all.found.iter().any(|one| pattern.fits(&one.id))) else {
+        all.left_out.retain(|_| patterns.is_empty() || patterns.iter().any(Pattern::is_open));
+        return Ok(all);
+    };
+    // A node that is left out may have it.
+    left_out(&all.left_out)?;
     let problem = match missing.is_open() {
         true => format!("no transactional id matches '{}'", missing.text()),
         false => format!("transactional id '{}' does not exist", missing.text()),
@@ -115,7 +129,7 @@ impl Row for PartitionRow {
 
 /// Prints transactions with their partitions.
 pub(crate) fn describe(session: &mut Session, patterns: &[Pattern]) -> Result<(), Failure> {
-    let found = chosen(session, patterns)?;
+    let Partial { found, left_out: missing } = reachable(session, patterns)?;
     let mut all: Vec<Partition> = found.iter().flat_map(|one| one.partitions.iter().cloned()).collect();
     all.order();
     all.dedup();
@@ -143,7 +157,8 @@ pub(crate) fn describe(session: &mut Session, patterns: &[Pattern]) -> Result<()
     let details: Vec<_> = found.into_iter().map(detail).collect();
     if session.out.json {
         session.out.value(&details)?;
-        return session.out.flush();
+        session.out.flush()?;
+        return left_out(&missing);
     }
     for (i, one) in details.iter().enumerate() {
         if i > 0 {
@@ -155,7 +170,8 @@ pub(crate) fn describe(session: &mut Session, patterns: &[Pattern]) -> Result<()
         session.out.line(&format!("transaction {id}: {state}{age}, timeout {timeout}, {producer}, coordinator {coordinator}"))?;
         session.out.table(&one.partitions)?;
     }
-    session.out.flush()
+    session.out.flush()?;
+    left_out(&missing)
 }
 
 #[derive(Serialize)]

@@ -20,7 +20,10 @@ pub(super) fn page(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
         div { @for note in &status.notes { (notice("warn", &note.sentence())) } }
         @if !status.nodes.is_empty() {
             (figures(&[("Mode", status.mode.clone()), ("Window", duration(i64::try_from(status.window_ms).unwrap_or(i64::MAX)))]))
-            (card("Load", nodes(&status.nodes)))
+            (card("Load", html! {
+                (nodes(&status.nodes))
+                p.footnote { "A node is the preferred leader also while it is down or drained. The Overview shows who leads now." }
+            }))
         }
         @if !status.moves.is_empty() { (card("Moves", moves(&status.moves))) }
         (command("coreline cluster balance --status"))
@@ -40,7 +43,7 @@ fn nodes(all: &[NodeStatus]) -> Markup {
             td.name { @for disk in &node.disks { div { (disk.describe()) " " small { (name(&disk.path)) } } } }
         } }
     };
-    table(&["Node", "State", "#Replicas", "#Leaders", "#Busy", "#Busiest shard", "Disks"], rows)
+    table(&["Node", "State", "#Replicas", "#Preferred leaders", "#Busy", "#Busiest shard", "Disks"], rows)
 }
 
 fn moves(all: &[MoveStatus]) -> Markup {

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use coreline_status::activity::Subject;
 use coreline_text::order::Order;
-use coreline_view::embed::{DescribedMember, GroupDetail, LagRow, Listed, Peek};
+use coreline_view::embed::{DescribedMember, GroupDetail, LagRow, Listed, Partial, Peek};
 use coreline_view::now_ms;
 use maud::{Markup, html};
 
@@ -15,7 +15,8 @@ use crate::limits::{REMEMBERED_MAX, ROWS};
 use crate::locked;
 use crate::params::link;
 use crate::parts::{
-    NONE, action, badge, card, count, duration, empty, figures, filter, known, name, number, paged, passes_filter, table, topic_link,
+    NONE, action, badge, card, count, duration, empty, figures, filter, known, left_out, name, notice, number, paged, passes_filter, table,
+    topic_link,
 };
 use crate::reply::Trouble;
 use crate::site::Visit;
@@ -43,15 +44,18 @@ const PARTITIONS_AGED: usize = REMEMBERED_MAX / ROWS - 1;
 const TASKS_SHOWN: usize = 12;
 
 pub(super) fn list(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
-    let mut all = visit.kafka()?.groups()?;
+    let Partial { found: mut all, left_out: missing } = visit.kafka()?.reachable_groups()?;
     let (total, [stable, idle]) = (all.len(), ["Stable", "Empty"].map(|state| all.iter().filter(|group| group.state == state).count()));
     let totals = [("Groups", total), ("Stable", stable), ("Rebalancing", total - stable - idle), ("Empty", idle)];
     all.retain(|group| passes_filter(visit, &group.group));
     let body = html! {
         (figures(&totals.map(|(what, n)| (what, number(n as i64)))))
+        div { (left_out(&missing, "groups")) }
         .card {
             (filter(visit, "Filter groups", sorting::kept(visit)))
-            @if total == 0 {
+            @if all.is_empty() && !missing.is_empty() {
+                (empty("No group is known", "The nodes that are left out may have some. See the Overview."))
+            } @else if total == 0 {
                 (empty("No groups yet", "A group appears when a consumer joins it: `coreline consume TOPIC --group NAME`."))
             } @else if all.is_empty() {
                 (empty("No group has that in its name", "Try fewer letters. Groups that you may not describe are not listed."))
@@ -68,7 +72,11 @@ pub(super) fn listing(visit: &mut Visit<'_>, all: Vec<Listed>, topic: Option<&st
     let sorting = Sorting::of(visit, COLUMNS)?;
     let all = sorted(visit, &sorting, all, topic)?;
     let (shown, pager) = paged(visit, "page", &all)?;
-    let details = details(visit, shown, topic)?;
+    // The list is worth showing without them.
+    let (details, failure) = match details(visit, shown, topic) {
+        Err(trouble) if trouble.status == 502 => (Vec::new(), Some(trouble)),
+        details => (details?, None),
+    };
     let mut ages = Ages::new();
     let rows = html! {
         @for group in shown { tr {
@@ -83,11 +91,18 @@ pub(super) fn listing(visit: &mut Visit<'_>, all: Vec<Listed>, topic: Option<&st
                     @if let Some(first) = detail.partitions.first() { (topic_link(&first.topic)) }
                     @if topics > 1 { " and " (count(topics - 1, "other")) }
                 }
+            } @else if failure.is_some() { td.muted colspan="4" { "Not known" }
             } @else { td.muted colspan="4" { "You may not describe it, or it is gone." } }
             td { (group.kind) @if !["", "consumer", &group.kind].contains(&group.protocol.as_str()) { ", " (name(&group.protocol)) } }
         } }
     };
-    Ok(html! { (sorting.table(visit, rows)) (pager) })
+    Ok(html! {
+        div {
+            @if let Some(trouble) = &failure { (notice("warn", &format!("Lags and members are not known: {}", trouble.why))) }
+            @if let Some(detail) = details.first() { (left_out(&detail.left_out, "offsets")) }
+        }
+        (sorting.table(visit, rows)) (pager)
+    })
 }
 
 /// Without the groups that are gone or may not be described, and with the partitions of all topics or of one.
@@ -162,7 +177,7 @@ pub(super) fn one(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
             ("Assignor", known(Some(detail.assignor).filter(|name| !name.is_empty()))),
             ("Coordinator", format!("node {}", detail.coordinator)),
         ]))
-        div { (trends::lag(&history, &detail.partitions)) }
+        div { (left_out(&detail.left_out, "offsets")) (trends::lag(&history, &detail.partitions)) }
         (card("Partitions", partitions(visit, &detail.partitions, offset, &mut ages)?))
         (card("Members", members(visit, &group.members)?))
     };

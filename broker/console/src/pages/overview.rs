@@ -3,15 +3,19 @@
 use coreline_status::activity::Subject;
 use coreline_status::health::{Health, State};
 use coreline_text::figures::list;
-use coreline_view::embed::{NodeRow, show_bytes};
+use coreline_text::order::Order;
+use coreline_view::embed::{NodeRow, Partial, show_bytes};
+use coreline_view::failure::Failure;
 use coreline_view::now_ms;
 use maud::{Markup, html};
 
 use super::trends;
 use crate::layout::{Page, Section};
+use crate::locked;
 use crate::params::link;
 use crate::parts::{
-    NONE, action, badge, card, count, duration, empty, figures, known, name, number, or_notice, paged, sentence, table, topic_link,
+    NONE, action, badge, card, count, duration, empty, figures, known, left_out, name, number, or_notice, paged, sentence, table,
+    topic_link,
 };
 use crate::reply::Trouble;
 use crate::site::Visit;
@@ -143,7 +147,10 @@ fn moves(visit: &Visit<'_>, state: &State) -> Result<Markup, Trouble> {
 }
 
 fn unwell(visit: &Visit<'_>, health: &Health) -> Result<Markup, Trouble> {
-    let (shown, pager) = paged(visit, "unwell", &health.unwell)?;
+    let mut worst_first = Vec::from_iter(&health.unwell);
+    // The sort is stable, and keeps the order of names.
+    worst_first.order_by_key(|p| (p.leader.is_some(), p.problem == "under-replicated"));
+    let (shown, pager) = paged(visit, "unwell", &worst_first)?;
     let rows = html! {
         @for p in shown { tr {
             td { (topic_link(&p.topic)) } td.n { (p.partition) }
@@ -154,9 +161,14 @@ fn unwell(visit: &Visit<'_>, health: &Health) -> Result<Markup, Trouble> {
 }
 
 fn transactions(visit: &mut Visit<'_>) -> Result<Markup, Trouble> {
-    let all = visit.kafka()?.open_transactions()?;
+    let Partial { found: all, left_out: missing } = visit.kafka()?.reachable_transactions()?;
+    let missing = left_out(&missing, "transactions");
     if all.is_empty() {
-        return Ok(empty("No transaction is open", "If a reader is stuck anyway, try `coreline transaction list --hanging`."));
+        return Ok(match () {
+            () if !missing.0.is_empty() => missing,
+            () if hides_transactions(visit)? => empty("None that you may see", "Transactions that you may not describe are not listed."),
+            () => empty("No transaction is open", "If a reader is stuck anyway, try `coreline transaction list --hanging`."),
+        });
     }
     let (shown, pager) = paged(visit, "transactions", &all)?;
     let rows = html! {
@@ -172,5 +184,14 @@ fn transactions(visit: &mut Visit<'_>) -> Result<Markup, Trouble> {
             td.n { (action(visit, "small danger", "Abort", "abort-transaction", &[("id", &one.id)])) }
         } }
     };
-    Ok(html! { (table(&["Transactional id", "State", "Partitions", "#Open for", "#Timeout", ""], rows)) (pager) })
+    Ok(html! { (missing) (table(&["Transactional id", "State", "Partitions", "#Open for", "#Timeout", ""], rows)) (pager) })
+}
+
+/// A live page asks only once, so that it does not fill the audit log with refusals.
+fn hides_transactions(visit: &mut Visit<'_>) -> Result<bool, Trouble> {
+    if !visit.request.is_refresh {
+        let hides = visit.kafka()?.cluster().hides_transactions().map_err(Failure::from)?;
+        locked(&visit.session.seen).are_transactions_hidden = hides;
+    }
+    Ok(locked(&visit.session.seen).are_transactions_hidden)
 }

@@ -15,7 +15,8 @@ use crate::limits::REMEMBERED_MAX;
 use crate::locked;
 use crate::params::link;
 use crate::parts::{
-    NONE, action, badge, duration, empty, figures, filter, known, name, number, paged, passes_filter, rate, table, tabs, topic_link,
+    NONE, action, badge, duration, empty, figures, filter, known, left_out, name, number, paged, passes_filter, rate, table, tabs,
+    topic_link,
 };
 use crate::reply::Trouble;
 use crate::site::Visit;
@@ -50,10 +51,11 @@ pub(super) fn list(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
     let mut all = visit.kafka()?.topics()?;
     all.retain(|topic| !topic.internal || visit.params.has("internal"));
     let every = || all.iter().flat_map(|topic| &topic.partitions);
-    let (partitions, unwell) = (every().count(), every().filter(|p| is_short(p)).count());
-    let totals = figures(
-        &[("Topics", all.len()), ("Partitions", partitions), ("Under-replicated", unwell)].map(|(what, n)| (what, number(n as i64))),
-    );
+    let partitions = every().count();
+    let leaderless = every().filter(|p| p.leader < 0).count();
+    let short = every().filter(|p| is_short(p)).count() - leaderless;
+    let totals = [("Topics", all.len()), ("Partitions", partitions), ("Without a leader", leaderless), ("Under-replicated", short)];
+    let totals = figures(&totals.map(|(what, n)| (what, number(n as i64))));
     all.retain(|topic| passes_filter(visit, &topic.name));
     let sorting = Sorting::of(visit, COLUMNS)?;
     let activity = activity(visit, &Subject::Topics)?;
@@ -260,7 +262,8 @@ pub(super) fn partitions(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
     let topic = named(visit)?;
     let (shown, pager) = paged(visit, "page", &topic.partitions)?;
     let asked = led(&topic.name, shown);
-    let (bounds, sizes) = (visit.kafka()?.bounds(&asked, false).unwrap_or_default(), sizes(visit, &asked)?);
+    let (bounds, missing) = visit.kafka()?.reachable_bounds(&asked).unwrap_or_default();
+    let sizes = sizes(visit, &asked)?;
     let rows = html! {
         @for p in shown { tr {
             @let key = (topic.name.clone(), p.index);
@@ -278,7 +281,7 @@ pub(super) fn partitions(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
         } }
     };
     let titles = ["Partition", "State", "Leader", "Replicas", "#First offset", "#End offset", "#Size"];
-    frame(visit, &topic, true, html! { .card { (table(&titles, rows)) (pager) } })
+    frame(visit, &topic, true, html! { div { (left_out(&missing, "offsets")) } .card { (table(&titles, rows)) (pager) } })
 }
 
 pub(super) fn traffic(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
@@ -294,12 +297,14 @@ pub(super) fn traffic(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
 
 pub(super) fn readers(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
     let topic = named(visit)?;
-    let groups = visit.kafka()?.readers(&topic.name)?;
+    let all = visit.kafka()?.reachable_groups()?;
+    let groups = visit.kafka()?.readers_among(&all.found, &topic.name)?;
     let body = match groups.is_empty() {
+        true if !all.left_out.is_empty() => empty("No reader is known", "The nodes that are left out may have some."),
         true => empty("No group reads this topic", &format!("Start one with `coreline consume {} --group NAME`.", topic.name)),
         false => super::groups::listing(visit, groups, Some(&topic.name))?,
     };
-    frame(visit, &topic, false, html! { .card { (body) } })
+    frame(visit, &topic, false, html! { div { (left_out(&all.left_out, "groups")) } .card { (body) } })
 }
 
 pub(super) fn settings(visit: &mut Visit<'_>) -> Result<Page, Trouble> {

@@ -7,7 +7,7 @@ use coreline_view::now_ms;
 use maud::{Markup, html};
 
 use super::charts::clock;
-use crate::parts::{card, count, name, notice, rate};
+use crate::parts::{card, count, name, notice, number, rate};
 
 /// The shortest time that a chart shows.
 const SPAN_MIN_MS: i64 = 2 * 60_000;
@@ -55,6 +55,12 @@ pub(super) fn lag(activity: &Activity, partitions: &[LagRow]) -> Markup {
         points.extend(rows.iter().map(|row| row.lag).sum::<Option<i64>>().map(|lag| (now_ms, lag as f32)));
         points
     };
+    // A lag that is not known ends the line, and the caption has the part that is known.
+    let present = |topic: &str| {
+        let lags = || partitions.iter().filter(|row| row.topic == topic).map(|row| row.lag);
+        let sum = number(lags().flatten().sum());
+        (now_ms, if lags().all(|lag| lag.is_some()) { sum } else { format!("≥ {sum}") })
+    };
     let mut topics: Vec<_> = partitions.chunk_by(|a, b| a.topic == b.topic).map(|rows| (&rows[0].topic, history(rows))).collect();
     topics.retain(|(_, points)| !points.is_empty());
     let others = topics.len().saturating_sub(LAG_CHARTS_MAX);
@@ -65,7 +71,7 @@ pub(super) fn lag(activity: &Activity, partitions: &[LagRow]) -> Markup {
     let more = if others > 0 { format!("{} with less lag are left out.", count(others, "topic")) } else { String::new() };
     let body = html! {
         div { (left_out(activity)) }
-        .trends { @for (topic, points) in &topics { (chart(topic, points, |lag| crate::parts::number(lag as i64))) } }
+        .trends { @for (topic, points) in &topics { (chart_until(topic, points, present(topic), |lag| number(lag as i64))) } }
         (footnote(activity, now_ms, &more))
     };
     if topics.is_empty() {
@@ -91,14 +97,19 @@ fn peak(points: &[(i64, f32)]) -> f32 {
 
 /// The points are sorted by time, and the last is the present.
 fn chart(title: &str, points: &[(i64, f32)], show: fn(f32) -> String) -> Markup {
-    let Some((&(first_ms, _), &(last_ms, last))) = points.first().zip(points.last()) else { return html! {} };
+    points.last().map_or(html! {}, |&(last_ms, last)| chart_until(title, points, (last_ms, show(last)), show))
+}
+
+/// The same with a present, its time and its caption, that may come after the last point.
+fn chart_until(title: &str, points: &[(i64, f32)], (last_ms, caption): (i64, String), show: fn(f32) -> String) -> Markup {
+    let Some(&(first_ms, _)) = points.first() else { return html! {} };
     let from_ms = first_ms.min(last_ms - SPAN_MIN_MS);
     let most = peak(points);
     let x = |at_ms: i64| (at_ms - from_ms) as f64 / (last_ms - from_ms) as f64 * WIDTH;
     let y = |value: f32| HEIGHT - f64::from(value / most.max(f32::MIN_POSITIVE)) * HEIGHT;
     html! {
         figure.trend {
-            figcaption { span { (name(title)) } strong { (show(last)) } small { "peak " (show(most)) } }
+            figcaption { span { (name(title)) } strong { (caption) } small { "peak " (show(most)) } }
             svg viewBox={ "0 0 " (WIDTH) " " (HEIGHT) } preserveAspectRatio="none" role="img" aria-label="History" {
                 // A line is broken where a point is missing.
                 @for run in points.chunk_by(|a, b| b.0 - a.0 < 2 * STEP_MS) {
@@ -130,5 +141,11 @@ mod tests {
         };
         assert_eq!(lines(&[(0, 1.0), (10_000, 2.0), (200_000, 4.0)]), ["M0.0 75.0 50.0 50.0 h0", "M1000.0 0.0 h0"]);
         assert_eq!(lines(&[(0, 0.0)]), ["M1000.0 100.0 h0"]);
+    }
+
+    #[test]
+    fn a_line_that_ends_early_leaves_a_gap_until_the_present() {
+        let drawn = chart_until("t", &[(0, 9.0), (10_000, 9.0)], (200_000, "≥ 4".to_owned()), records_rate).0;
+        assert!(drawn.contains("<strong>≥ 4</strong>") && drawn.contains("d=\"M0.0 0.0 50.0 0.0 h0"), "{drawn}");
     }
 }

@@ -22,6 +22,7 @@ pub use crate::client::Partition;
 pub use crate::client::groups::{Described, DescribedMember, Listed};
 pub use crate::client::host::{OwnNode, Room};
 pub use crate::client::metadata::{Topic, TopicPartition};
+pub use crate::client::partial::{LeftOut, Partial};
 pub use crate::client::peek::{Peek, Peeked};
 pub use crate::client::records::Fetched;
 pub use crate::client::schemas::{SchemaError, Schemas};
@@ -241,9 +242,15 @@ impl<C> ClientWith<C> {
 
     /// The open transactions, oldest first.
     pub fn open_transactions(&mut self) -> Result<Vec<Transaction>, Failure> {
-        let mut all = self.0.transactions(|_| true)?;
-        all.retain(|one| one.started_ms.is_some());
-        all.order_by_key(|one| one.started_ms);
+        let all = self.reachable_transactions()?;
+        all.left_out.first().map_or(Ok(all.found), |node| Err(Failure::Failed(node.to_string())))
+    }
+
+    /// The same of the nodes that answer.
+    pub fn reachable_transactions(&mut self) -> Result<Partial<Transaction>, Failure> {
+        let mut all = self.0.reachable_transactions(|_| true)?;
+        all.found.retain(|one| one.started_ms.is_some());
+        all.found.order_by_key(|one| one.started_ms);
         Ok(all)
     }
 
@@ -271,7 +278,10 @@ impl<C> ClientWith<C> {
         for (node, led) in self.0.by_leader(partitions)? {
             let topics =
                 by_topic(&led, |p| p.1, |name, all| DescribableLogDirTopic::default().with_topic(topic_name(name)).with_partitions(all));
-            let answer = self.0.call(&To::Node(node), |_| DescribeLogDirsRequest::default().with_topics(Some(topics)))?;
+            let answer = match self.0.call(&To::Node(node), |_| DescribeLogDirsRequest::default().with_topics(Some(topics))) {
+                Err(error) if error.is_retriable() => continue,
+                answer => answer?,
+            };
             ClientError::check(answer.error_code, None, || format!("log directories of broker {node}"))?;
             for topic in answer.results.iter().flat_map(|directory| &directory.topics) {
                 sizes.extend(topic.partitions.iter().map(|p| ((topic.name.to_string(), p.partition_index), p.partition_size)));
@@ -290,6 +300,11 @@ impl<C> ClientWith<C> {
         Ok(range::bounds(&mut self.0, partitions, committed)?)
     }
 
+    /// The same without the partitions whose leader does not answer.
+    pub fn reachable_bounds(&mut self, partitions: &[Partition]) -> Result<(BTreeMap<Partition, Bounds>, Vec<LeftOut>), Failure> {
+        Ok(range::reachable_bounds(&mut self.0, partitions, false)?)
+    }
+
     /// The offset of a position in each partition.
     pub fn resolve(&mut self, point: Point, bounds: &BTreeMap<Partition, Bounds>) -> Result<BTreeMap<Partition, i64>, Failure> {
         Ok(range::resolve(&mut self.0, point, bounds, false)?)
@@ -305,6 +320,11 @@ impl<C> ClientWith<C> {
         Ok(self.0.list_groups()?)
     }
 
+    /// The same of the nodes that answer.
+    pub fn reachable_groups(&mut self) -> Result<Partial<Listed>, Failure> {
+        Ok(self.0.reachable_groups()?)
+    }
+
     /// As `group members`.
     pub fn group(&mut self, name: &str) -> Result<Option<Described>, Failure> {
         Ok(self.0.describe_group(name)?)
@@ -317,8 +337,14 @@ impl<C> ClientWith<C> {
 
     /// The groups with an offset or a member in a topic. No request asks this, so all groups are looked at.
     pub fn readers(&mut self, topic: &str) -> Result<Vec<Listed>, Failure> {
+        let groups = self.groups()?;
+        self.readers_among(&groups, topic)
+    }
+
+    /// The same of some groups, which are sorted.
+    pub fn readers_among(&mut self, groups: &[Listed], topic: &str) -> Result<Vec<Listed>, Failure> {
         let mut readers = Vec::new();
-        for some in self.groups()?.chunks(GROUPS_AT_ONCE) {
+        for some in groups.chunks(GROUPS_AT_ONCE) {
             for (group, committed) in self.0.survey(some)? {
                 let shared = if group.is_share() { self.0.share_standings(&group.group)? } else { Default::default() };
                 if committed

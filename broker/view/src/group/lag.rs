@@ -7,11 +7,12 @@ use serde::Serialize;
 
 use super::partitions::Partitions;
 use crate::client::groups::{Described, DescribedMember, Listed};
+use crate::client::partial::LeftOut;
 use crate::client::share_groups::ShareStanding;
 use crate::client::{Cluster, Partition};
 use crate::failure::Failure;
 use crate::lag::lag;
-use crate::range::{Bounds, bounds};
+use crate::range::{Bounds, reachable_bounds};
 
 #[derive(Clone, Serialize)]
 #[allow(missing_docs)]
@@ -42,6 +43,9 @@ pub struct GroupDetail {
     /// The sum of the lags that are known.
     pub total_lag: i64,
     pub partitions: Vec<LagRow>,
+    /// The leaders that did not answer when this group and those with it were described.
+    #[serde(skip)]
+    pub left_out: Vec<LeftOut>,
 }
 
 impl GroupDetail {
@@ -67,8 +71,9 @@ pub fn details(cluster: &mut Cluster, groups: &[Listed]) -> Result<Vec<GroupDeta
         surveyed.push(Surveyed { described, offsets, shared });
     }
     let partitions = Partitions::of(cluster, surveyed.iter().flat_map(Surveyed::topics))?;
-    let bounds = bounds(cluster, &Vec::from_iter(partitions.all().filter(|partition| partitions.is_led(partition))), false)?;
-    Ok(surveyed.into_iter().map(|group| group.detail(&partitions, &bounds)).collect())
+    let led = Vec::from_iter(partitions.all().filter(|partition| partitions.is_led(partition)));
+    let (bounds, left_out) = reachable_bounds(cluster, &led, false)?;
+    Ok(surveyed.into_iter().map(|group| GroupDetail { left_out: left_out.clone(), ..group.detail(&partitions, &bounds) }).collect())
 }
 
 /// What its coordinator says about a group.
@@ -108,6 +113,7 @@ impl Surveyed {
             members: self.described.members.len(),
             total_lag: rows.iter().filter_map(|row| row.lag).sum(),
             partitions: rows,
+            left_out: Vec::new(),
         }
     }
 }
