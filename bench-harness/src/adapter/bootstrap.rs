@@ -1,27 +1,37 @@
 //! Chooses the broker to ask first from a list such as `a:9092,b:9092`. That broker tells of the others.
 
-use std::net::{TcpStream, ToSocketAddrs};
-use std::time::Duration;
+use std::sync::Arc;
 
+use coreline_client::access::Protection;
+
+use crate::client::admin::Admin;
+use crate::client::names;
+use crate::client::obstacle::Obstacle;
+use crate::client::stream::Tls;
 use crate::error::BenchError;
 
-const CONNECT_WITHIN: Duration = Duration::from_secs(3);
-
-/// The first one that accepts a connection. A single address is not tried, because the run reports its failure.
-pub(super) fn first_reachable(list: &str) -> Result<&str, BenchError> {
-    let accepts = |broker: &&str| {
-        let mut addresses = broker.to_socket_addrs().into_iter().flatten();
-        addresses.any(|address| TcpStream::connect_timeout(&address, CONNECT_WITHIN).is_ok())
-    };
+/// The first one that answers, or else the first that accepts a connection. A single address is not tried: the run reports a failure.
+pub(super) fn first_reachable<'a>(list: &'a str, protection: Option<&Protection>) -> Result<&'a str, BenchError> {
     if !list.contains(',') {
         return Ok(list);
     }
-    list.split(',').find(accepts).ok_or_else(|| BenchError::target(list, "none of these brokers accepts a connection".to_owned()))
+    let access = protection.cloned().map(Tls::from);
+    let mut accepting = None;
+    for broker in list.split(',') {
+        let access = access.as_ref().map(|access| names::access_to(broker, access));
+        match names::reach(broker, access.as_ref(), &Arc::default(), Admin::connect_briefly) {
+            Ok(_) => return Ok(broker),
+            Err(error) if error.raw_os_error().is_some() || error.kind() == std::io::ErrorKind::TimedOut => {}
+            Err(error) if Obstacle::of(&error) == Some(Obstacle::Name) => {}
+            Err(_) => accepting = accepting.or(Some(broker)),
+        }
+    }
+    accepting.ok_or_else(|| BenchError::target(list, "none of these brokers accepts a connection".to_owned()))
 }
 
 #[cfg(test)]
 mod tests {
-    use std::net::TcpListener;
+    use std::net::{TcpListener, TcpStream};
 
     use super::*;
 
@@ -32,7 +42,7 @@ mod tests {
         // The client's end of a connection holds a port on which nobody listens.
         let client = TcpStream::connect(up).unwrap();
         let down = client.local_addr().unwrap();
-        assert_eq!(first_reachable(&format!("{down},{up},{down}")).ok(), Some(&*up.to_string()));
-        assert!(first_reachable(&format!("{down},{down}")).is_err());
+        assert_eq!(first_reachable(&format!("{down},{up},{down}"), None).ok(), Some(&*up.to_string()));
+        assert!(first_reachable(&format!("{down},{down}"), None).is_err());
     }
 }

@@ -87,7 +87,7 @@ impl Server {
     pub fn prepare(spec: &Spec, around: &Surroundings) -> Result<Server, BenchError> {
         match spec {
             Spec::Address(address) => Server::running(address, None),
-            Spec::Secured { address, config } => Secured::prepare(bootstrap::first_reachable(address)?, config).map(Server::Secured),
+            Spec::Secured { address, config } => Secured::prepare(address, config).map(Server::Secured),
             _ => Ok(Server::Local(Box::new(Local::prepare(spec, around, false)?))),
         }
     }
@@ -102,7 +102,7 @@ impl Server {
 
     /// A running server, with the TLS and SASL that were read from a file.
     pub(crate) fn running(list: &str, protection: Option<(Protection, PathBuf)>) -> Result<Server, BenchError> {
-        let address = bootstrap::first_reachable(list)?;
+        let address = bootstrap::first_reachable(list, protection.as_ref().map(|(protection, _)| protection))?;
         Ok(match protection {
             Some((protection, file)) => Server::Secured(Secured::with(address, protection, file)),
             None => Server::Remote(Address(address.to_owned())),

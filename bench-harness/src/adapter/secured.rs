@@ -20,7 +20,7 @@ pub struct Secured {
 
 impl Secured {
     /// Reads the settings, and warns of unknown ones.
-    pub(crate) fn prepare(address: &str, config: &Path) -> Result<Secured, BenchError> {
+    pub(crate) fn prepare(list: &str, config: &Path) -> Result<Secured, BenchError> {
         let read = match driver_protection(config) {
             Some(protection) => protection.map(|protection| (protection, None)),
             None => Protection::read(config),
@@ -29,13 +29,13 @@ impl Secured {
         if let Some(warning) = warning {
             let _ = writeln!(io::stderr(), "coreline-bench: {warning}");
         }
+        let address = super::bootstrap::first_reachable(list, Some(&protection))?;
         Ok(Secured::with(address, protection, config.to_owned()))
     }
 
     /// The same with settings that are read already.
     pub(super) fn with(address: &str, protection: Protection, config: PathBuf) -> Secured {
-        let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-        Secured { address: Address(address.to_owned()), access: Access::from(protection).to(host), config }
+        Secured { address: Address(address.to_owned()), access: crate::client::names::access_to(address, &protection.into()), config }
     }
 }
 

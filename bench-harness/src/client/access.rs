@@ -10,6 +10,7 @@ use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{AlertDescription, CertificateError, ClientConfig, ClientConnection, Error, RootCertStore};
 
 use super::login::Login;
+use super::obstacle::Obstacle;
 
 /// The ciphers of TLS 1.3 that can be chosen; the first is the default.
 pub const CIPHERS: [&str; 3] = ["TLS_AES_128_GCM_SHA256", "TLS_AES_256_GCM_SHA384", "TLS_CHACHA20_POLY1305_SHA256"];
@@ -71,7 +72,8 @@ impl Access {
     pub(super) fn session(&self, address: SocketAddr) -> io::Result<Option<ClientConnection>> {
         let Some(config) = &self.protection.tls else { return Ok(None) };
         let name = self.host.as_ref().map_or(Ok(address.ip().into()), |host| {
-            let unfit = |_| io::Error::new(ErrorKind::InvalidData, format!("TLS: a certificate cannot name the host {host:?}"));
+            let unfit =
+                |_| Obstacle::Certificate.error(ErrorKind::InvalidData, format!("TLS: a certificate cannot name the host {host:?}"));
             ServerName::try_from(host.clone()).map_err(unfit)
         })?;
         ClientConnection::new(Arc::clone(config), name).map(Some).map_err(io::Error::other)
@@ -97,5 +99,5 @@ pub(super) fn failure(error: &Error) -> io::Error {
         Error::InvalidMessage(_) => "; does this listener have TLS?",
         _ => "",
     };
-    io::Error::new(ErrorKind::InvalidData, format!("TLS: {error}{advice}"))
+    Obstacle::Certificate.error(ErrorKind::InvalidData, format!("TLS: {error}{advice}"))
 }

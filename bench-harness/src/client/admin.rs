@@ -2,18 +2,19 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind, Read, Write};
-use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
+use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
+use coreline_text::visible::harmless;
 use coreline_wire::{ApiKey, ErrorCode, TopicId};
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest};
 use kafka_protocol::messages::{
     ApiVersionsRequest, ApiVersionsResponse, CreateTopicsRequest, DeleteTopicsRequest, FindCoordinatorRequest, InitProducerIdRequest,
     ListOffsetsRequest, MetadataRequest, RequestHeader, TopicName,
-    create_topics_request::{CreatableTopic, CreatableTopicConfig},
+    create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig},
     list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
     metadata_request::MetadataRequestTopic,
 };
@@ -22,6 +23,8 @@ use socket2::{Domain, Protocol, Socket, Type};
 
 use super::client_id;
 use super::login::Login;
+use super::names;
+use super::obstacle::Obstacle;
 use super::stream::{Stream, Tls};
 use super::topology::{Node, TopicIndex, TopicRef, Topology};
 use super::versions::Versions;
@@ -53,6 +56,8 @@ pub struct Admin {
     login: Option<Box<Login>>,
     versions: Versions,
     correlation: i32,
+    /// It has sent nothing but ApiVersions.
+    is_only_greeted: bool,
     pub(super) flag: Flag,
     /// Longest wait for an answer.
     patience: Duration,
@@ -66,18 +71,14 @@ struct Waits {
     answer: Duration,
 }
 
-/// Resolves `HOST:PORT`, on another thread because a name lookup has no time limit.
+/// Resolves `HOST:PORT`. Of several addresses it takes the first that accepts a connection.
 pub fn resolve(address: &str, flag: &AtomicBool) -> io::Result<SocketAddr> {
-    if let Ok(address) = address.parse() {
-        return Ok(address);
-    }
-    let name = address.to_string();
-    let found = interrupt::on_thread(flag, Duration::ZERO, move || name.to_socket_addrs().map(|mut all| all.next()));
-    found.ok_or_else(interrupt::as_io)??.ok_or_else(|| io::Error::other("no address"))
+    names::choose(address, None, flag)
 }
 
 /// Connects and checks the flag meanwhile.
-fn connect(address: SocketAddr, flag: &AtomicBool, wait: Duration) -> io::Result<TcpStream> {
+pub(super) fn connect(address: SocketAddr, flag: &AtomicBool, wait: Duration) -> io::Result<TcpStream> {
+    names::check(address)?;
     let socket = Socket::new(Domain::for_address(address), Type::STREAM.nonblocking().cloexec(), Some(Protocol::TCP))?;
     socket.set_tcp_nodelay(true)?;
     match socket.connect(&address.into()) {
@@ -110,8 +111,11 @@ fn bad(what: impl Into<String>) -> io::Error {
 
 pub(crate) fn check(what: &str, code: i16) -> io::Result<()> {
     let name = ErrorCode::from_code(code).name();
-    let kind = if name.ends_with("AUTHORIZATION_FAILED") { ErrorKind::PermissionDenied } else { ErrorKind::Other };
-    if code == 0 { Ok(()) } else { Err(io::Error::new(kind, format!("{what}: {name}"))) }
+    match code {
+        0 => Ok(()),
+        _ if name.ends_with("AUTHORIZATION_FAILED") => Err(Obstacle::Rights.error(ErrorKind::PermissionDenied, format!("{what}: {name}"))),
+        _ => Err(bad(format!("{what}: {name}"))),
+    }
 }
 
 impl Admin {
@@ -138,6 +142,7 @@ impl Admin {
             login: None,
             versions: Versions::default(),
             correlation: 0,
+            is_only_greeted: true,
             flag: Arc::clone(flag),
             patience: waits.greeting,
         };
@@ -194,7 +199,16 @@ impl Admin {
     }
 
     pub(crate) fn call<R: Request>(&mut self, api: ApiKey, request: &R) -> io::Result<R::Response> {
-        self.call_at(self.version(api)?, request)
+        let answer = self.call_at(self.version(api)?, request);
+        // A listener with SASL answers ApiVersions, and hangs up at the first other request of a client without a login.
+        let may_want_login = std::mem::take(&mut self.is_only_greeted) && self.login.is_none();
+        answer.map_err(|error| match error.kind() {
+            kind @ (ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset) if may_want_login => {
+                let text = format!("the server closed the connection at the first request, as it does without a login. {}", self.advice());
+                Obstacle::Login.error(kind, text)
+            }
+            _ => error,
+        })
     }
 
     pub(super) fn call_at<R: Request>(&mut self, version: i16, request: &R) -> io::Result<R::Response> {
@@ -279,6 +293,23 @@ impl Admin {
         replication: i16,
         config: &BTreeMap<String, String>,
     ) -> io::Result<()> {
+        self.create_placed(names, partitions, replication, config, &[])
+    }
+
+    /// The same with the replicas of each partition, or with none for the server's choice.
+    pub(crate) fn create_placed(
+        &mut self,
+        names: &[String],
+        partitions: u32,
+        replication: i16,
+        config: &BTreeMap<String, String>,
+        placed: &[Vec<i32>],
+    ) -> io::Result<()> {
+        let assign = |(index, replicas): (i32, &Vec<i32>)| {
+            CreatableReplicaAssignment::default()
+                .with_partition_index(index)
+                .with_broker_ids(replicas.iter().map(|id| (*id).into()).collect())
+        };
         let text = |s: &str| StrBytes::from_string(s.to_string());
         let per_request = (PARTITIONS_PER_REQUEST / partitions.max(1)).max(1) as usize;
         for some in names.chunks(per_request) {
@@ -295,6 +326,10 @@ impl Admin {
                         replication
                     })
                     .with_configs(configs.clone())
+            });
+            let topics = topics.map(|topic| match placed {
+                [] => topic,
+                _ => topic.with_num_partitions(-1).with_replication_factor(-1).with_assignments((0..).zip(placed).map(assign).collect()),
             });
             let request = CreateTopicsRequest::default().with_timeout_ms(60_000).with_topics(topics.collect());
             for topic in self.call(ApiKey::CreateTopics, &request)?.topics {
@@ -357,6 +392,8 @@ impl Admin {
             tls: self.tls.clone(),
             changes: before.changes,
             hosts: before.hosts.clone(),
+            unresolved: BTreeMap::new(),
+            avoided: before.avoided.clone(),
             index: None,
         };
         // Without topics there is still one request, for the brokers.
@@ -377,13 +414,23 @@ impl Admin {
         let ask = |n: &String| MetadataRequestTopic::default().with_name(Some(TopicName(StrBytes::from_string(n.clone()))));
         let request = MetadataRequest::default().with_topics(Some(topics.iter().map(ask).collect())).with_allow_auto_topic_creation(false);
         let answer = self.call(ApiKey::Metadata, &request)?;
-        for broker in &answer.brokers {
-            let address = resolve(&format!("{}:{}", broker.host.as_str(), broker.port), &self.flag)
-                .map_err(|e| bad(format!("broker {} advertises {}:{}: {e}", *broker.node_id, broker.host.as_str(), broker.port)))?;
-            next.hosts.insert(*broker.node_id, broker.host.to_string());
-            match next.nodes.iter_mut().find(|n| n.id == *broker.node_id) {
-                Some(node) => node.address = address,
-                None => next.nodes.push(Node { id: *broker.node_id, address }),
+        // Every request has the same brokers.
+        for broker in answer.brokers.iter().filter(|_| first == 0) {
+            let (id, name) = (*broker.node_id, names::join(&broker.host, broker.port));
+            let place = next.nodes.iter().position(|node| node.id == id);
+            let is_unchanged = |address: &SocketAddr| {
+                i32::from(address.port()) == broker.port && next.hosts.get(&id).is_some_and(|host| host == broker.host.as_str())
+            };
+            let known = place.map(|place| next.nodes[place].address).filter(is_unchanged);
+            // One bad name must not void the others. An address from before may still be right.
+            let address = names::choose(&name, known, &self.flag).unwrap_or_else(|error| {
+                next.unresolved.insert(id, format!("broker {id} advertises {}: {error}", harmless(&name)));
+                known.unwrap_or(names::NOWHERE)
+            });
+            next.hosts.insert(id, broker.host.to_string());
+            match place {
+                Some(place) => next.nodes[place].address = address,
+                None => next.nodes.push(Node { id, address }),
             }
         }
         for topic in &answer.topics {
@@ -406,7 +453,7 @@ impl Admin {
         let request = FindCoordinatorRequest::default().with_key(StrBytes::from_string(group.to_string()));
         let answer = self.call(ApiKey::FindCoordinator, &request)?;
         check("finding the coordinator", answer.error_code)?;
-        resolve(&format!("{}:{}", answer.host.as_str(), answer.port), &self.flag)
+        resolve(&names::join(&answer.host, answer.port), &self.flag)
     }
 
     /// Lets a new share group start at the first record.

@@ -37,6 +37,7 @@ pub struct Connection {
 impl Connection {
     /// Begins to connect; a write event signals the end.
     pub fn open(address: SocketAddr, tls: Option<&Tls>) -> io::Result<Connection> {
+        super::names::check(address)?;
         let socket = Socket::new(Domain::for_address(address), Type::STREAM.nonblocking().cloexec(), Some(Protocol::TCP))?;
         socket.set_tcp_nodelay(true)?;
         match socket.connect(&address.into()) {

@@ -8,6 +8,7 @@ use coreline_wire::ApiKey;
 use kafka_protocol::protocol::Decodable;
 
 use super::admin::encode;
+use super::obstacle::Obstacle;
 
 /// Of both requests. Kafka has it since 2.2.
 const VERSION: i16 = 1;
@@ -53,7 +54,7 @@ impl Login {
             return Err(io::Error::new(ErrorKind::InvalidData, "a response to another request"));
         };
         let step = if api == ApiKey::SaslHandshake { self.dialogue.begin(&decode(body)?) } else { self.dialogue.hear(&decode(body)?) };
-        match step.map_err(|why| io::Error::new(ErrorKind::PermissionDenied, format!("login: {why}")))? {
+        match step.map_err(|why| Obstacle::Login.error(ErrorKind::PermissionDenied, format!("login: {why}")))? {
             Step::Say(request) => {
                 self.asked = Some((ApiKey::SaslAuthenticate, began_ns));
                 encode(ApiKey::SaslAuthenticate.code(), VERSION, CORRELATION, &request).map(Some)

@@ -6,6 +6,8 @@
 //! | `coordinators` | the part of it that concerns transactional ids, groups and topics that exist already |
 //! | `samples` | the part of it that asks a Coreline node about its latency |
 //! | `promise` | the part of it that asks what topics promise, and gives nodes partitions to lead |
+//! | `members` | the part of it that asks for the nodes that are down or to be spared, and places replicas |
+//! | `names`, `obstacle` | the addresses of a host name; the errors that are the client's own |
 //! | `tenants` | the part of it that sets quotas and creates users |
 //! | `versions`, `topology` | common API versions; leaders of the partitions |
 //! | `connection` | a non-blocking connection: bytes out, frames in |
@@ -21,6 +23,9 @@ pub mod connection;
 mod coordinators;
 pub mod fetch;
 mod login;
+pub(crate) mod members;
+pub(crate) mod names;
+pub(crate) mod obstacle;
 pub mod poll;
 pub mod produce;
 pub(crate) mod promise;

@@ -30,6 +30,8 @@ const TOPICS_MAX: usize = 100;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Layout {
     pub(crate) brokers: Vec<i32>,
+    /// `None` from a server that tells none.
+    pub(crate) cluster_id: Option<String>,
     /// `None` if the server says that there is no such topic.
     pub(crate) id: Option<TopicId>,
     /// By index.
@@ -37,7 +39,7 @@ pub(crate) struct Layout {
 }
 
 /// The nodes of one partition.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Replicas {
     pub(crate) leader: i32,
     pub(crate) all: Vec<i32>,
@@ -61,7 +63,7 @@ impl Layout {
     }
 }
 
-fn name(topic: &str) -> TopicName {
+pub(super) fn name(topic: &str) -> TopicName {
     TopicName(topic.to_owned().into())
 }
 
@@ -72,6 +74,7 @@ impl Admin {
         let answer =
             self.call(ApiKey::Metadata, &MetadataRequest::default().with_topics(Some(asked)).with_allow_auto_topic_creation(false))?;
         let mut layout = Layout { brokers: answer.brokers.iter().map(|broker| *broker.node_id).collect(), ..Layout::default() };
+        layout.cluster_id = answer.cluster_id.map(|id| id.to_string()).filter(|id| !id.is_empty());
         if let Some(mut found) = answer.topics.into_iter().find(|found| found.error_code != ErrorCode::UnknownTopicOrPartition.code()) {
             check(&format!("describing topic {topic}"), found.error_code)?;
             found.partitions.sort_by_key(|partition| partition.partition_index);
@@ -159,8 +162,11 @@ mod tests {
     #[test]
     fn an_idle_node_leads_a_copy_of_a_partition_without_the_nodes_that_are_down() {
         let partition = |all: &[i32]| Replicas { leader: all[0], all: all.to_vec(), in_sync: all.to_vec() };
-        let layout =
-            Layout { brokers: vec![1, 2, 3, 4], id: None, partitions: vec![partition(&[1, 9]), partition(&[2, 1]), partition(&[1, 3])] };
+        let layout = Layout {
+            brokers: vec![1, 2, 3, 4],
+            partitions: vec![partition(&[1, 9]), partition(&[2, 1]), partition(&[1, 3])],
+            ..Layout::default()
+        };
         assert_eq!(layout.idle().collect::<Vec<_>>(), [3, 4]);
         assert_eq!([3, 4].map(|node| layout.led_by(node)), [[3, 1], [4, 2]]);
         assert_eq!(Layout { partitions: vec![partition(&[1, 9, 2])], ..layout }.led_by(4), [4, 1, 2]);

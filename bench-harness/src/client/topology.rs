@@ -1,6 +1,6 @@
 //! `Topology`: the topics of a run and the leaders of their partitions. Replaced as a whole by changes; nodes keep their index.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -53,6 +53,10 @@ pub struct Topology {
     pub tls: Option<Tls>,
     /// The advertised host of each node, by its id.
     pub hosts: BTreeMap<i32, String>,
+    /// The brokers whose advertised name did not resolve at the last look, with the error.
+    pub unresolved: BTreeMap<i32, String>,
+    /// The brokers that could not be reached at the set-up. They get no connection while they lead nothing.
+    pub avoided: BTreeSet<i32>,
     /// Finds a topic among many. Without it they are searched one by one.
     pub index: Option<Arc<TopicIndex>>,
 }

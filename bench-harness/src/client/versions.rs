@@ -3,7 +3,7 @@
 use coreline_wire::ApiKey;
 
 /// API and the versions this client speaks. Those of classic groups and of transactions end before the flexible ones.
-const SPOKEN: [(ApiKey, i16, i16); 28] = [
+const SPOKEN: [(ApiKey, i16, i16); 29] = [
     (ApiKey::Produce, 3, 13),
     (ApiKey::Fetch, 4, 18),
     (ApiKey::ListOffsets, 1, 7),
@@ -29,6 +29,7 @@ const SPOKEN: [(ApiKey, i16, i16); 28] = [
     (ApiKey::DescribeConfigs, 1, 4),
     (ApiKey::CreatePartitions, 0, 3),
     (ApiKey::ElectLeaders, 0, 2),
+    (ApiKey::AlterPartitionReassignments, 0, 0),
     (ApiKey::AlterClientQuotas, 0, 1),
     (ApiKey::AlterUserScramCredentials, 0, 0),
     (ApiKey::ApiVersions, 0, 0),

@@ -1,6 +1,8 @@
 //! The nodes whose records made a latency, and the evidence that their time went on the way to them. Pure.
 
-use coreline_status::latency::{Api, BOUNDS_US, Samples};
+use std::collections::BTreeMap;
+
+use coreline_status::latency::{Api, BOUNDS_US, Cause, NodeSamples, Samples};
 use coreline_text::figures::list;
 
 use crate::figures::metric;
@@ -69,6 +71,44 @@ pub(super) fn slow(result: &RunResult, figure: Figure, ns: f64) -> Option<Slow> 
         sentence: format!("The slow records are those of {}, with a {figure} of {own}; the others have at most {others}.", named(&nodes)),
         nodes,
     })
+}
+
+/// The node that the requests have waited for most, of all that have this cause. For a slow follower it is that follower.
+pub(super) fn most_waited_for(samples: &Samples, is_cause: impl Fn(Cause) -> bool) -> Option<i32> {
+    let mut waits: BTreeMap<i32, u64> = BTreeMap::new();
+    for node in &samples.nodes {
+        let bands = node.shards.iter().flat_map(|shard| &shard.bands).flat_map(|band| &band.stage_us);
+        let own = bands.filter(|(stage, _)| is_cause(Cause::of(stage)) && Cause::of(stage) != Cause::SlowFollower);
+        *waits.entry(node.node).or_default() += own.map(|(_, us)| *us).sum::<u64>();
+        for (follower, us) in follower_waits(node).filter(|_| is_cause(Cause::SlowFollower)) {
+            *waits.entry(follower).or_default() += us;
+        }
+    }
+    waits.into_iter().filter(|(_, us)| *us > 0).max_by_key(|(_, us)| *us).map(|(node, _)| node)
+}
+
+/// 0 if the node has had none, or does not tell.
+pub(super) fn longest_standstill_ns(samples: &Samples, node: i32) -> f64 {
+    let standstills = samples.nodes.iter().filter(|it| it.node == node).flat_map(|it| it.standstills.iter().flatten());
+    standstills.map(|standstill| standstill.longest_us).max().unwrap_or(0) as f64 * 1e3
+}
+
+/// For whom and how long each of a leader's slowest requests has waited.
+fn follower_waits(leader: &NodeSamples) -> impl Iterator<Item = (i32, u64)> {
+    leader.slowest.iter().filter_map(|request| Some((request.follower?, *request.stage_us.get("replica_wait")?)))
+}
+
+/// The only leader that waits for a follower, if that keeps up with another leader or is quick as a leader itself.
+pub(super) fn lone_accuser(result: &RunResult, sampled: &Sampled, follower: i32, slow: Option<&Slow>) -> Option<i32> {
+    let longest_us = |leader: &NodeSamples| follower_waits(leader).filter(|(node, _)| *node == follower).map(|(_, us)| us).max();
+    let worst_us = sampled.samples.nodes.iter().filter_map(longest_us).max()?;
+    let waits = |leader: &&NodeSamples| longest_us(leader).is_some_and(|us| us as f64 >= AS_OFTEN * worst_us as f64);
+    let [leader] = Vec::from_iter(sampled.samples.nodes.iter().filter(waits).map(|leader| leader.node))[..] else { return None };
+    let leads =
+        |node: &i32| result.measured.nodes.contains_key(node) && sampled.in_sync.get(node).is_some_and(|isr| isr.contains(&follower));
+    let has_witness = sampled.in_sync.keys().any(|other| ![leader, follower].contains(other) && leads(other));
+    let is_quick = leads(&follower) && slow.is_some_and(|slow| !slow.nodes.contains(&follower));
+    (has_witness || is_quick).then_some(leader)
 }
 
 /// The node that is much further away than the others, if that counts beside a figure of `ns`. It may be a second cause.

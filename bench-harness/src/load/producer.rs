@@ -172,7 +172,8 @@ impl Producer {
         }
         for lane in 0..self.lanes.len() {
             let link = &mut self.lanes[lane].link;
-            let has_failed_over = || c.topology.changes > 0 && !c.topology.leaders.contains(&Some(lane as u16));
+            let may_be_gone = || c.topology.changes > 0 || c.topology.avoided.contains(&c.topology.nodes[lane].id);
+            let has_failed_over = || may_be_gone() && !c.topology.leaders.contains(&Some(lane as u16));
             if !link.is_open() && c.now >= link.wake_ns() && has_failed_over() {
                 link.close("", c);
             }

@@ -185,12 +185,18 @@ fn clean(target: &dyn Target, found: &Found, flag: &Flag) -> Result<(), BenchErr
         return Ok(());
     }
     // Retry with a new connection: the server may have been restarted.
-    let address = found.survivor.map_or_else(|| crate::client::admin::resolve(&target.bootstrap(), flag), Ok).map_err(fail)?;
-    let admin = if interrupt::is_raised(flag) {
-        Admin::connect_within(address, target.tls(), CLEAN_WAIT)
-    } else {
-        Admin::connect(address, target.tls(), flag)
+    let connect = |address, access: Option<&_>| match interrupt::is_raised(flag) {
+        true => Admin::connect_within(address, access, CLEAN_WAIT),
+        false => Admin::connect(address, access, flag),
     };
+    let address = found.survivor.map_or_else(|| crate::client::admin::resolve(&target.bootstrap(), flag), Ok);
+    let mut admin = address.and_then(|address| connect(address, target.tls()));
+    // The broker that was asked first may have gone meanwhile.
+    for topology in found.topology.iter().filter(|topology| topology.nodes.len() > 1) {
+        for node in &topology.nodes {
+            admin = admin.or_else(|_| connect(node.address, topology.access(node).as_ref()));
+        }
+    }
     admin.and_then(|mut admin| admin.delete_topics(topics)).map_err(fail)
 }
 

@@ -7,8 +7,10 @@ use std::time::{Duration, Instant};
 
 use coreline_wire::ErrorCode;
 
-use crate::client::admin::{Admin, resolve};
+use crate::client::admin::Admin;
+use crate::client::obstacle::Obstacle;
 use crate::client::topology::Topology;
+use crate::client::{members, names};
 use crate::error::BenchError;
 use crate::interrupt::{self, Flag, pause};
 use crate::load::worker::group_name;
@@ -36,13 +38,13 @@ pub(super) fn failed(name: &str, flag: &AtomicBool, why: impl std::fmt::Display)
 /// Connects to the target and retries while its process may still be starting.
 pub(crate) fn connect(target: &mut dyn Target, flag: &Flag) -> Result<(Admin, SocketAddr), BenchError> {
     let name = target.bootstrap();
-    let address = resolve(&name, flag).map_err(|e| failed(&name, flag, format!("no such address: {e}")))?;
     let wait = if target.pid().is_some() { SERVE_WAIT } else { ANSWER_WAIT };
     let begun = Instant::now();
     let mut no_kafka: Option<Instant> = None;
     loop {
-        match Admin::connect(address, target.tls(), flag) {
-            Ok(admin) => return Ok((admin, address)),
+        match names::reach(&name, target.tls(), flag, Admin::connect) {
+            Ok(reached) => return Ok(reached),
+            Err(e) if Obstacle::of(&e) == Some(Obstacle::Name) => return Err(failed(&name, flag, format!("no such address: {e}"))),
             Err(e) if begun.elapsed() > wait || interrupt::is_raised(flag) || is_no_kafka(&e, &mut no_kafka) => {
                 return Err(failed(&name, flag, format!("cannot be reached: {e}")));
             }
@@ -71,11 +73,59 @@ pub(super) fn is_final(error: &std::io::Error) -> bool {
     matches!(error.kind(), std::io::ErrorKind::InvalidData | std::io::ErrorKind::PermissionDenied)
 }
 
+/// The brokers that are up, by whether this host reaches them.
+#[derive(Debug, Default)]
+pub(super) struct Reach {
+    pub(super) reached: Vec<i32>,
+    /// With the error.
+    pub(super) others: BTreeMap<i32, String>,
+}
+
+impl Reach {
+    /// Tries each broker of a cluster that this program has not started.
+    pub(super) fn of(admin: &mut Admin, target: &dyn Target, flag: &Flag) -> Result<Reach, BenchError> {
+        let mut reach = Reach::default();
+        if target.nodes() > 0 {
+            return Ok(reach);
+        }
+        let topology = admin.leaders(&[], 1, &Topology::default()).map_err(|error| failed(&target.bootstrap(), flag, error))?;
+        for node in &topology.nodes {
+            let error = match topology.unresolved.get(&node.id) {
+                Some(why) => Some(why.clone()),
+                None if topology.nodes.len() == 1 => None,
+                None => Admin::connect(node.address, topology.access(node).as_ref(), flag)
+                    .err()
+                    .map(|error| format!("broker {} at {}: {error}", node.id, node.address)),
+            };
+            match error {
+                Some(why) => _ = reach.others.insert(node.id, why),
+                None => reach.reached.push(node.id),
+            }
+        }
+        match reach.others.values().next().filter(|_| reach.reached.is_empty()) {
+            Some(why) => Err(failed(&target.bootstrap(), flag, why)),
+            None => Ok(reach),
+        }
+    }
+
+    /// The replicas of a new topic whose leaders are all reached; none if the server may choose.
+    fn place(&self, admin: &mut Admin, name: &str, topic: &Topic) -> std::io::Result<Vec<Vec<i32>>> {
+        let nodes = Vec::from_iter(self.reached.iter().chain(self.others.keys()).copied());
+        // The server explains why it cannot have so many.
+        if self.others.is_empty() || topic.replication as isize > nodes.len() as isize {
+            return Ok(Vec::new());
+        }
+        let replication = usize::try_from(topic.replication).or_else(|_| admin.default_replication(name))?;
+        Ok(members::place(topic.partitions, replication, &self.reached, &nodes))
+    }
+}
+
 /// Creates the topics of a run and waits until every partition has a leader. Each name is added to `created` before its request, so that
 /// the topic can always be deleted.
 pub(super) fn create_topics(
     admin: &mut Admin,
     scenario: &Scenario,
+    reach: &Reach,
     run_id: u32,
     created: &mut Vec<String>,
     name: &str,
@@ -88,7 +138,8 @@ pub(super) fn create_topics(
     // Only these are ever deleted.
     created.extend_from_slice(&new);
     let topics = [&new[..], &t.existing].concat();
-    admin.create_topics(&new, t.partitions, t.replication, &t.config).map_err(|e| match e.kind() {
+    let placed = new.first().map_or(Ok(Vec::new()), |first| reach.place(admin, first, t)).map_err(fail)?;
+    admin.create_placed(&new, t.partitions, t.replication, &t.config, &placed).map_err(|e| match e.kind() {
         std::io::ErrorKind::UnexpectedEof | std::io::ErrorKind::ConnectionReset => {
             failed(name, flag, format!("the server closed the connection at the first request. {}", admin.advice()))
         }
@@ -102,7 +153,12 @@ pub(super) fn create_topics(
         created.push(idle.clone());
         admin.create_topics(&[idle], scenario.background.partitions, t.replication, &BTreeMap::new()).map_err(fail)?;
     }
-    await_leaders(admin, &topics, t, name, flag)
+    let topology = await_leaders(admin, &topics, t, name, flag)?;
+    let led = topology.led();
+    match reach.others.iter().find(|(node, _)| led.get(node).is_some_and(|led| *led > 0)) {
+        Some((_, why)) => Err(failed(name, flag, format!("a leader of the topic cannot be reached: {why}"))),
+        None => Ok(topology),
+    }
 }
 
 /// Waits until every partition of these topics has a leader.

@@ -47,15 +47,32 @@ impl Run<'_> {
 
     /// Creates the topics, and returns the scenario too if they have more partitions than it says.
     pub(super) fn create_topics(&mut self, admin: &mut Admin, spread: Spread) -> Result<(Topology, Option<Scenario>), BenchError> {
+        let reach = setup::Reach::of(admin, self.target, self.flag)?;
+        self.found
+            .notes
+            .extend(reach.others.iter().map(|(node, why)| format!("node {node} is left out, because it cannot be reached: {why}")));
+        let (topology, scenario) = self.create_within(admin, spread, &reach)?;
+        Ok((Topology { avoided: reach.others.into_keys().collect(), ..topology }, scenario))
+    }
+
+    fn create_within(
+        &mut self,
+        admin: &mut Admin,
+        spread: Spread,
+        reach: &setup::Reach,
+    ) -> Result<(Topology, Option<Scenario>), BenchError> {
         let (name, s) = (self.target.bootstrap(), self.scenario);
         if spread == Spread::Not || !s.topic.may_spread || s.is_counted() || s.start_up.is_some() {
-            return Ok((setup::create_topics(admin, s, self.run_id, &mut self.found.topics, &name, self.flag)?, None));
+            return Ok((setup::create_topics(admin, s, reach, self.run_id, &mut self.found.topics, &name, self.flag)?, None));
         }
         let per_node = if spread == Spread::Shards { shards_or_disks(admin).clamp(1, PER_NODE_MAX) } else { 1 };
-        let mut s = s.spread_over((self.count_nodes(admin)?.max(1) * per_node) as u32);
-        let mut topology = setup::create_topics(admin, &s, self.run_id, &mut self.found.topics, &name, self.flag)?;
+        let mut s = s.spread_over((self.count_nodes(admin)?.saturating_sub(reach.others.len()).max(1) * per_node) as u32);
+        let mut topology = setup::create_topics(admin, &s, reach, self.run_id, &mut self.found.topics, &name, self.flag)?;
+        // A drained node would not lead its partition, which would only double the load of another.
+        let spared = admin.members().map(|members| members.spared).unwrap_or_default();
+        let is_wanted = |node: &i32| !reach.others.contains_key(node) && !spared.drained.contains(node) && !spared.sick.contains(node);
         // A server that evens out all its topics may give some nodes nothing of this one.
-        for (node, _) in topology.led().into_iter().filter(|(_, led)| *led == 0) {
+        for (node, _) in topology.led().into_iter().filter(|(node, led)| *led == 0 && is_wanted(node)) {
             let topic = &topology.topics[0];
             match admin.layout(topic).and_then(|layout| admin.add_partition(topic, &layout, node)) {
                 Ok(()) => s = s.spread_over(s.topic.partitions + 1),

@@ -12,6 +12,8 @@ use super::reader::Scalar;
 
 /// The beginning of a note about them.
 pub(crate) const NOTE: &str = "client settings: ";
+/// It is in the note on a linger that the scenario has chosen.
+pub(crate) const NO_LINGER: &str = "no file names linger.ms";
 
 /// Beginnings of names that Java's clients do not have.
 const OF_LIBRDKAFKA: [&str; 22] = [
@@ -106,9 +108,8 @@ pub(super) fn note(laid: Option<Laid>, around: &Surroundings<'_>, import: &mut I
         let linger = "producers.linger_ms";
         let is_chosen = import.changed.iter().any(|key| key == linger) || around.changes.contains_key(linger);
         let linger_ms = import.text(linger).unwrap_or("0".to_owned());
-        return (!is_chosen && linger_ms != "5" && !has_stock_client(around, import)).then(|| {
-            format!("{NOTE}no file names linger.ms, so the run has the scenario's {linger_ms} ms. Java's client and librdkafka wait 5 ms")
-        });
+        return (!is_chosen && linger_ms != "5" && !has_stock_client(around, import))
+            .then(|| format!("{NOTE}{NO_LINGER}, so the run has the scenario's {linger_ms} ms. Java's client and librdkafka wait 5 ms"));
     };
     let kept: Vec<_> = import.found.iter().filter(|(_, found)| found.place.as_ref() == Some(&place)).collect();
     let shown: Vec<String> = kept.iter().map(|(key, found)| format!("{key}={}", found.value.plain())).collect();

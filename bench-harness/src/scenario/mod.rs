@@ -29,7 +29,7 @@ use std::sync::Arc;
 use coreline_wire::record::Compression;
 use nix::sys::signal::Signal;
 
-pub(crate) use client_defaults::NOTE as NOTE_ON_DEFAULTS;
+pub(crate) use client_defaults::{NO_LINGER, NOTE as NOTE_ON_DEFAULTS};
 pub use committed::{COMMITTED, names};
 pub(crate) use driver::protection as driver_protection;
 pub use import::{ClientFiles, Named};

@@ -1,6 +1,6 @@
 //! Asks every node of a cluster for the samples of a run's own requests when the measured phase begins, and again after the load.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, UdpSocket};
 use std::path::PathBuf;
@@ -30,6 +30,8 @@ pub(crate) struct Sampled {
     pub(crate) is_mixed: bool,
     /// By node, the time of a request that it answers at once: the shorter of one before and one after.
     pub(crate) round_trips: BTreeMap<i32, Duration>,
+    /// By leader, the nodes in the ISRs of its partitions. Only of a run with one topic.
+    pub(crate) in_sync: BTreeMap<i32, BTreeSet<i32>>,
     /// The data directories without a replica of the run's topic, on nodes that have one.
     pub(crate) unused_dirs: Vec<(i32, String)>,
     /// The nodes that run on this host.
@@ -81,6 +83,7 @@ struct Ended {
     round_trip: Option<Duration>,
     data_dir: Option<PathBuf>,
     unused_dirs: Vec<String>,
+    in_sync: BTreeSet<i32>,
 }
 
 impl Asking {
@@ -116,7 +119,8 @@ impl Asking {
         let (mut sampled, mut brokers) = (Sampled::default(), None);
         for ((&Node { id: node, .. }, begun), answer) in nodes.into_iter().zip(answers) {
             match answer {
-                Ok(Ended { described: Described { mut samples, brokers: listed }, round_trip, data_dir, unused_dirs }) => {
+                Ok(Ended { described: Described { mut samples, brokers: listed }, round_trip, data_dir, unused_dirs, in_sync }) => {
+                    sampled.in_sync.insert(node, in_sync);
                     sampled.inexact.extend(measured::leave_out(&mut samples, begun.as_ref().map(|begun| &begun.samples)).err());
                     sampled.samples.nodes.push(samples);
                     sampled.here.extend(data_dir.map(|data_dir| NodeHere { node, data_dir }));
@@ -163,7 +167,12 @@ impl Subject {
             _ => Vec::new(),
         };
         let unused_dirs = if unused_dirs.len() < dirs.len() { unused_dirs } else { Vec::new() };
-        Ok(Ended { described, round_trip, data_dir: data_dir_here(dirs, node.address), unused_dirs })
+        let partitions = match &self.topology.topics[..] {
+            [topic] if self.topology.nodes.len() > 1 => admin.layout(topic).unwrap_or_default().partitions,
+            _ => Vec::new(),
+        };
+        let in_sync = partitions.into_iter().filter(|it| it.leader == node.id).flat_map(|it| it.in_sync).collect();
+        Ok(Ended { described, round_trip, data_dir: data_dir_here(dirs, node.address), unused_dirs, in_sync })
     }
 
     fn ask(&self, admin: &mut Admin, node: &Node, question: Question) -> io::Result<Described> {

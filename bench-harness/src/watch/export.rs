@@ -85,6 +85,18 @@ fn text(ledger: &Ledger) -> String {
     let nodes = || ledger.nodes.iter().map(|(node, totals)| (label("node", node), totals));
     let help = "1 if the node has answered within 4 s, and the cluster lists it as up.";
     out.family("node_up", "gauge", help, nodes().map(|(node, totals)| (node, u8::from(totals.is_up))));
+    let help = "1 for a node that the watcher gives no partition, by why: drained, sick or emptied.";
+    out.family(
+        "node_spared",
+        "gauge",
+        help,
+        nodes().filter_map(|(node, totals)| Some((format!("{node},{}", label("why", totals.spare?.word())), 1))),
+    );
+    let obstacles = ledger.obstacles.iter().map(|(obstacle, node)| {
+        let node = node.map_or(String::new(), |node| format!(",{}", label("node", node)));
+        (label("cause", obstacle.word()) + &node, 1)
+    });
+    out.family("obstacle", "gauge", "1 for each trouble of the watcher's own, by cause: login, certificate, rights or name.", obstacles);
     let help = "Partitions of the watcher's topic that the node leads. Without one it gets no records.";
     out.family("node_partitions", "gauge", help, nodes().map(|(node, totals)| (node, totals.partitions)));
     let help = "Time from when a record was due until its acknowledgement (produce) or until it was read (e2e), by its leader.";
@@ -138,7 +150,7 @@ mod tests {
         ledger.add(part(0, 1, 90, 2));
         ledger.add(part(0, 2, 10, 80));
         ledger.settle(1);
-        ledger.set_up(2, false);
+        ledger.set_up(2, false, None);
         let text = text(&ledger);
         for line in [
             r#"node_up{node="2"} 0"#,

@@ -4,17 +4,19 @@
 //! What is missing then has failed, whether it was refused, lost or never sent. So an outage counts although it has no samples.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::ops::{Range, RangeInclusive};
+use std::ops::Range;
 
 use coreline_status::latency::BOUNDS_US;
 
+use super::placement::Spare;
+use crate::client::obstacle::Obstacle;
 use crate::conclusion::Holds;
 use crate::figures::metric;
 use crate::latency::Latency;
 use crate::load::cells::Part;
 use crate::merge::{add_histograms, add_nodes};
 use crate::objective::{Comparison, Figure, Objective, Term};
-use crate::result::{Measured, Metric};
+use crate::result::{ByNode, Measured, Metric};
 
 /// The windows of availability and burn rate, with their seconds; the longest last.
 pub(super) const WINDOWS: [(&str, usize); 2] = [("5m", 300), ("1h", 3_600)];
@@ -28,17 +30,28 @@ pub(super) struct Period {
     /// `scheduled`, `acked` and `received` are of the records that were due in it.
     pub(super) measured: Measured,
     pub(super) errors: BTreeMap<&'static str, u64>,
-    /// Records that were given up, by node.
-    pub(super) failed: BTreeMap<i32, u64>,
     pub(super) lost: u64,
-    /// The seconds in which each node was down or did not answer.
-    pub(super) silent: BTreeMap<i32, u32>,
+    /// Those of a period that are judged.
+    pub(super) seconds: Vec<Second>,
+}
+
+/// What became of the records that were due in one second.
+#[derive(Debug)]
+pub(super) struct Second {
+    pub(super) at_s: u32,
+    pub(super) due: u64,
+    /// Not acknowledged or not read in time.
+    pub(super) missing: u64,
+    pub(super) nodes: ByNode,
+    /// Of the requests that ended in it.
+    pub(super) errors: BTreeMap<&'static str, u64>,
 }
 
 /// What is exported of a node.
 #[derive(Debug, Default)]
 pub(super) struct NodeTotals {
     pub(super) is_up: bool,
+    pub(super) spare: Option<Spare>,
     pub(super) partitions: u32,
     pub(super) failed: u64,
     /// Until the acknowledgement, and until the reader has it.
@@ -82,6 +95,8 @@ pub(super) struct Ledger {
     pub(super) records: [u64; 3],
     pub(super) errors: BTreeMap<&'static str, u64>,
     pub(super) lost: u64,
+    /// The watcher's own troubles at present, each with its node if it has one.
+    pub(super) obstacles: BTreeSet<(Obstacle, Option<i32>)>,
     /// By [`Holds`].
     pub(super) periods: [u64; 3],
 }
@@ -115,14 +130,17 @@ impl Ledger {
         self.nodes = nodes.map(|(node, partitions)| (node, NodeTotals { partitions, ..known.remove(&node).unwrap_or_else(new) })).collect();
     }
 
-    pub(super) fn set_up(&mut self, node: i32, is_up: bool) {
-        self.nodes.entry(node).and_modify(|totals| totals.is_up = is_up);
+    pub(super) fn set_up(&mut self, node: i32, is_up: bool, spare: Option<Spare>) {
+        if let Some(totals) = self.nodes.get_mut(&node) {
+            totals.is_up = is_up;
+            totals.spare = spare;
+        }
     }
 
-    pub(super) fn note_silence(&mut self, node: i32, seconds: RangeInclusive<u32>) {
-        for second in self.next_s.max(*seconds.start())..=*seconds.end() {
-            self.open.entry(second).or_default().silent.insert(node, 1);
-        }
+    /// Counts records as lost that no reader will miss, because their topic is gone.
+    pub(super) fn lose(&mut self, second: u32, records: u64) {
+        self.lost += records;
+        self.open.entry(second.max(self.next_s)).or_default().lost += records;
     }
 
     /// The records that were due in these seconds count nowhere.
@@ -140,7 +158,6 @@ impl Ledger {
         open.measured.counts.add(&counts);
         open.lost += lost;
         add_counts(&mut open.errors, &trouble.errors);
-        add_counts(&mut open.failed, &trouble.failed);
         if second >= self.next_s {
             add_histograms(&mut open.measured.latency, &latency.into_iter().collect());
             add_nodes(&mut open.measured.nodes, &nodes);
@@ -194,14 +211,19 @@ impl Ledger {
                 }
             }
         }
-        let Period { measured, errors, failed, silent, .. } = &mut self.period;
+        let Period { measured, errors, seconds, .. } = &mut self.period;
         measured.seconds += 1.0;
         measured.counts.add(&second.measured.counts);
         add_histograms(&mut measured.latency, &second.measured.latency);
         add_nodes(&mut measured.nodes, &second.measured.nodes);
         add_counts(errors, &second.errors);
-        add_counts(failed, &second.failed);
-        add_counts(silent, &second.silent);
+        seconds.push(Second {
+            at_s: self.next_s,
+            due,
+            missing: due - acked.min(received),
+            nodes: second.measured.nodes,
+            errors: second.errors,
+        });
     }
 
     /// Counts the answer for a period.
@@ -264,10 +286,9 @@ pub(super) mod tests {
     fn an_outage_counts_without_any_sample_and_a_record_that_comes_too_late_does_not_undo_it() {
         let mut ledger = ledger();
         (0..5).for_each(|second| ledger.add(part(second, 1, 100, 2)));
-        ledger.note_silence(2, 4..=12);
         assert!(ledger.settle(14).is_empty(), "the records of second 9 may still come");
         let [period] = &ledger.settle(15)[..] else { panic!("one period") };
-        assert_eq!((period.measured.counts.scheduled, period.measured.counts.acked, period.silent[&2]), (1_000, 500, 6));
+        assert_eq!((period.measured.counts.scheduled, period.measured.counts.acked, period.seconds[5].missing), (1_000, 500, 100));
         ledger.add(part(7, 1, 100, 9_000));
         assert_eq!((ledger.availability(300), ledger.availability(5), ledger.records), (Some(0.5), Some(0.0), [1_000, 500, 500]));
         assert!((ledger.burn_rate(&ledger.budgets[0], 300).unwrap() - 50.0).abs() < 1e-9);

@@ -22,6 +22,8 @@ pub(super) struct Trickle {
     thread: Option<JoinHandle<io::Result<Report>>>,
     /// Its second 0 in the ledger.
     first_s: u32,
+    /// The records that the cluster has acknowledged to it.
+    pub(super) acked: u64,
 }
 
 impl Trickle {
@@ -42,7 +44,13 @@ impl Trickle {
         let (sender, parts) = channel();
         let worker = Worker::new(Arc::new(plan), Arc::clone(&shared), job, sender);
         let thread = worker.and_then(|worker| std::thread::Builder::new().name("load".to_owned()).spawn(move || worker.run()));
-        Ok(Trickle { shared, parts, thread: Some(thread.map_err(|error| BenchError::host("starting the load thread", error))?), first_s })
+        Ok(Trickle {
+            shared,
+            parts,
+            thread: Some(thread.map_err(|error| BenchError::host("starting the load thread", error))?),
+            first_s,
+            acked: 0,
+        })
     }
 
     pub(super) fn follow(&self, topology: Topology) {
@@ -59,13 +67,16 @@ impl Trickle {
         self.shared.refusal.get().map(String::as_str)
     }
 
-    /// Books what it has measured. Fails if its thread has ended.
-    pub(super) fn collect(&mut self, ledger: &mut Ledger) -> Result<(), BenchError> {
+    /// Books what it has measured, and returns the kinds of its errors. Fails if its thread has ended.
+    pub(super) fn collect(&mut self, ledger: &mut Ledger) -> Result<Vec<&'static str>, BenchError> {
+        let mut errors = Vec::new();
         for part in self.parts.try_iter() {
+            errors.extend(part.trouble.errors.keys());
+            self.acked += part.counts.acked;
             part.trouble.losses.iter().for_each(|loss| log(&format!("lost {} acknowledged records in {loss}", loss.records)));
             ledger.add(Part { second: self.first_s + part.second, ..part });
         }
-        let Some(ended) = self.thread.take_if(|thread| thread.is_finished()) else { return Ok(()) };
+        let Some(ended) = self.thread.take_if(|thread| thread.is_finished()) else { return Ok(errors) };
         let error = ended.join().ok().and_then(Result::err).unwrap_or_else(|| io::Error::other("it has ended"));
         Err(BenchError::host("load thread", error))
     }

@@ -1,5 +1,6 @@
-//! `Uneven`: three real nodes, one of which can have a slow disk, and can be put far from the clients or from the other nodes.
+//! `Uneven`: real nodes, of which one can have a slow disk, one can be put far from the clients, and one far from the other nodes.
 
+use std::fs;
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -8,63 +9,160 @@ use std::time::Duration;
 use coreline_testkit::nodes::Cluster;
 use coreline_testkit::probe::free_port;
 use coreline_testkit::relay::Relay;
+use coreline_testkit::waiting::wait_for;
 use coreline_testkit::{PATIENCE, process};
 use serde_json::Value;
+use tempfile::TempDir;
 
 use crate::schema_check;
 
 /// Topics do not wait for the disk unless they ask for it, and a node that is slow keeps its partitions.
-const SETTINGS: [&str; 4] =
-    ["log.durability.class=memory", "journal.memory.dir=", "broker.session.timeout.ms=60000", "cluster.election.timeout.ms=1200"];
+const SETTINGS: [&str; 5] = [
+    "log.durability.class=memory",
+    "journal.memory.dir=",
+    "broker.session.timeout.ms=60000",
+    "cluster.election.timeout.ms=1200",
+    "broker.probation.enable=false",
+];
+const PASSWORD: &str = "long-enough-1";
+
+/// The nodes are given by their index. The id of a node is one more.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Shape {
+    /// Of each round trip while a node is far, and of each flush of a slow disk.
+    pub(crate) delay: Duration,
+    pub(crate) far_from_clients: Option<usize>,
+    pub(crate) far_from_nodes: Option<usize>,
+    /// Clients need TLS and a login.
+    pub(crate) is_secured: bool,
+}
 
 pub(crate) struct Uneven {
     pub(crate) cluster: Cluster,
-    /// The index of the odd node. Its id is one more.
-    pub(crate) odd: usize,
     pub(crate) is_far_from_clients: Arc<AtomicBool>,
     pub(crate) is_far_from_nodes: Arc<AtomicBool>,
+    shape: Shape,
+    slow_disk: Option<usize>,
+    /// The settings of each node.
+    settings: Vec<Vec<String>>,
+    files: TempDir,
 }
 
 impl Uneven {
-    /// `delay` is that of each round trip while the node is far, and of each flush of a slow disk.
-    pub(crate) fn start(coreline: &str, odd: usize, delay: Duration, has_slow_disk: bool) -> Uneven {
+    /// Starts three nodes, which are the voters, and prepares a fourth.
+    pub(crate) fn start(coreline: &str, shape: Shape) -> Uneven {
         let mut cluster = Cluster::empty(coreline);
-        cluster.shards = vec![1; 3];
-        let (is_far_from_clients, is_far_from_nodes) = (Arc::default(), Arc::default());
-        let far =
-            |to: String, when: &Arc<AtomicBool>| Relay { one_way: delay / 2, ..Relay::default() }.switched("127.0.0.1", to, when.clone());
-        let inner = [(); 3].map(|()| format!("127.0.0.1:{}", free_port()));
+        cluster.shards = vec![1; 4];
+        let (is_far_from_clients, is_far_from_nodes, files) = (Arc::default(), Arc::default(), tempfile::tempdir().expect("a directory"));
+        let mut nodes = Uneven { cluster, is_far_from_clients, is_far_from_nodes, shape, slow_disk: None, settings: Vec::new(), files };
+        let relay = Relay { one_way: shape.delay / 2, ..Relay::default() };
+        let inner = [(); 4].map(|()| format!("127.0.0.1:{}", free_port()));
         let mut outer = inner.clone();
-        outer[odd] = far(inner[odd].clone(), &is_far_from_nodes);
-        for _ in 0..3 {
-            let node = cluster.add();
-            let own = [("listen", &inner[node]), ("advertise", &outer[node]), ("join", &outer.join(","))];
-            let settings = own.map(|(name, value)| format!("cluster.{name}={value}")).into_iter().chain(SETTINGS.map(String::from));
-            cluster.arguments = settings.flat_map(|setting| ["--set".to_owned(), setting]).collect();
-            cluster.arguments.extend(["--node-id".to_owned(), (node + 1).to_string()]);
-            cluster.environment.clear();
-            if node == odd {
-                cluster.arguments.extend(["--advertise".to_owned(), far(cluster.address(node), &is_far_from_clients)]);
-                cluster
-                    .environment
-                    .extend(has_slow_disk.then(|| ("CORELINE_PLANTED_DELAY".to_owned(), format!("flush:{}", delay.as_micros()))));
+        if let Some(node) = shape.far_from_nodes {
+            outer[node] = relay.switched("127.0.0.1", inner[node].clone(), nodes.is_far_from_nodes.clone());
+        }
+        let secured = if shape.is_secured { nodes.secure() } else { Vec::new() };
+        for _ in 0..4 {
+            let node = nodes.cluster.add();
+            let own = [("listen", &inner[node]), ("advertise", &outer[node]), ("join", &outer[..3].join(","))];
+            let mut settings = Vec::from(own.map(|(name, value)| format!("cluster.{name}={value}")));
+            settings.extend(SETTINGS.map(String::from).into_iter().chain(secured.clone()).chain([format!("node.id={}", node + 1)]));
+            if shape.far_from_clients == Some(node) {
+                let far = relay.switched("127.0.0.1", nodes.cluster.address(node), nodes.is_far_from_clients.clone());
+                settings.push(format!("advertised.listeners=PLAINTEXT://{far}"));
             }
-            cluster.spawn(node);
+            nodes.settings.push(settings);
         }
-        for node in 0..3 {
-            cluster.wait_for("a healthy cluster", |cluster| cluster.try_coreline(node, &["cluster", "health"], ""));
+        (0..3).for_each(|node| nodes.spawn(node));
+        nodes.await_health();
+        nodes
+    }
+
+    /// Writes the files, and returns the settings. The listener keeps its name.
+    fn secure(&self) -> Vec<String> {
+        let [own, stranger] = [(); 2].map(|()| rcgen::generate_simple_self_signed(["127.0.0.1".into()]).expect("a key"));
+        self.write("ca.pem", &own.cert.pem());
+        self.write("stranger.pem", &(stranger.signing_key.serialize_pem() + &stranger.cert.pem()));
+        let keystore = self.write("key.pem", &(own.signing_key.serialize_pem() + &own.cert.pem()));
+        let first_user = self.write("first-user", &format!("admin:{PASSWORD}"));
+        self.client_file("admin");
+        vec![
+            "listener.security.protocol.map=PLAINTEXT:SASL_SSL".to_owned(),
+            "insecure.listeners=CLUSTER".to_owned(),
+            format!("ssl.keystore.location={keystore}"),
+            format!("bootstrap.user.file={first_user}"),
+        ]
+    }
+
+    fn path(&self, name: &str) -> String {
+        self.files.path().join(name).display().to_string()
+    }
+
+    /// Returns the path.
+    pub(crate) fn write(&self, name: &str, text: &str) -> String {
+        let path = self.path(name);
+        fs::write(&path, text).expect("a file");
+        fs::set_permissions(&path, std::os::unix::fs::PermissionsExt::from_mode(0o600)).expect("its own file");
+        path
+    }
+
+    fn client_file(&self, user: &str) {
+        let login = format!("sasl.mechanisms=SCRAM-SHA-512\nsasl.username={user}\nsasl.password={PASSWORD}");
+        self.write(user, &format!("security.protocol=sasl_ssl\nssl.ca.location={}\n{login}\n", self.path("ca.pem")));
+    }
+
+    /// Creates a user without any right.
+    pub(crate) fn add_user(&self, user: &str) {
+        self.coreline(&format!("user create {user} --password-file {}", self.write("password", PASSWORD)));
+        self.client_file(user);
+    }
+
+    /// The option with which a user logs in, if the cluster wants that.
+    pub(crate) fn login(&self, user: &str) -> String {
+        if self.shape.is_secured { format!("-F {}", self.path(user)) } else { String::new() }
+    }
+
+    pub(crate) fn spawn(&mut self, node: usize) {
+        self.cluster.arguments = self.settings[node].iter().flat_map(|setting| ["--set".to_owned(), setting.clone()]).collect();
+        let delay = ("CORELINE_PLANTED_DELAY".to_owned(), format!("flush:{}", self.shape.delay.as_micros()));
+        self.cluster.environment = Vec::from_iter((self.slow_disk == Some(node)).then_some(delay));
+        self.cluster.spawn(node);
+    }
+
+    /// From its next start on, the node has a certificate that no client trusts.
+    pub(crate) fn estrange(&mut self, node: usize) {
+        let (own, stranger) = (self.path("key.pem"), self.path("stranger.pem"));
+        self.settings[node].iter_mut().for_each(|setting| *setting = setting.replace(&own, &stranger));
+    }
+
+    /// From its next start on, the node has the slow disk.
+    pub(crate) fn slow_down(&mut self, node: usize) {
+        self.slow_disk = Some(node);
+    }
+
+    pub(crate) fn await_health(&self) {
+        for node in self.cluster.running() {
+            wait_for("a healthy cluster", || self.try_through(node, "cluster health"));
         }
-        Uneven { cluster, odd, is_far_from_clients, is_far_from_nodes }
     }
 
     /// The address of a node that is never far.
     pub(crate) fn address(&self) -> String {
-        self.cluster.address((self.odd + 1) % 3)
+        self.cluster.address(self.near())
+    }
+
+    fn near(&self) -> usize {
+        (0..3).find(|node| ![self.shape.far_from_clients, self.shape.far_from_nodes].contains(&Some(*node))).expect("one of three")
     }
 
     /// Runs a command of `coreline` that must succeed.
+    #[track_caller]
     pub(crate) fn coreline(&self, line: &str) -> String {
-        self.cluster.try_coreline((self.odd + 1) % 3, &line.split(' ').collect::<Vec<_>>(), "").expect("it succeeds")
+        self.try_through(self.near(), line).unwrap_or_else(|output| panic!("{line}: {output}"))
+    }
+
+    pub(crate) fn try_through(&self, node: usize, line: &str) -> Result<String, String> {
+        self.cluster.try_coreline(node, &format!("{line} {}", self.login("admin")).split_whitespace().collect::<Vec<_>>(), "")
     }
 }
 

@@ -14,10 +14,12 @@ use nix::sys::signal::Signal;
 
 use crate::beside;
 use crate::fake::{Fake, Fault};
+use crate::site::Site;
 
 const BENCH: &str = env!("CARGO_BIN_EXE_coreline-bench");
+pub(crate) const TOPIC: &str = "coreline-bench-watch";
 
-struct Watcher {
+pub(crate) struct Watcher {
     process: Ended,
     address: SocketAddr,
     log: tempfile::NamedTempFile,
@@ -27,16 +29,37 @@ struct Watcher {
 
 impl Watcher {
     fn start(brokers: &str) -> Watcher {
+        Watcher::with(brokers, "p50(e2e) < 4s", "--period 2")
+    }
+
+    pub(crate) fn with(brokers: &str, objective: &str, options: &str) -> Watcher {
         let (log, address) = (tempfile::NamedTempFile::new().expect("a file"), SocketAddr::from(([127, 0, 0, 1], free_port())));
         let mut command = Command::new(BENCH);
-        command.args(["watch", "--objective", "p50(e2e) < 4s", "--period", "2", "-b", brokers, "--listen", &address.to_string()]);
+        command.args(["watch", "--objective", objective, "-b", brokers, "--listen", &address.to_string()]).args(options.split_whitespace());
         Watcher { process: Ended::logging_to(&mut command, File::create(&log).expect("a file")).expect("it starts"), address, log, read: 0 }
     }
 
+    pub(crate) fn log(&self) -> String {
+        std::fs::read_to_string(&self.log).expect("its log")
+    }
+
+    /// The lines of the periods that it has counted as missed so far.
+    pub(crate) fn missed(&self) -> Vec<String> {
+        let count = self.periods("missed") as usize;
+        wait_for("their explanations", || {
+            let lines = Vec::from_iter(self.log().lines().filter(|line| line.contains("Z missed in")).take(count).map(str::to_owned));
+            if lines.len() == count { Ok(lines) } else { Err(self.log()) }
+        })
+    }
+
+    pub(crate) fn periods(&self, answer: &str) -> f64 {
+        self.exports(&format!("periods_total{{answer=\"{answer}\"}}"), |_| true)
+    }
+
     /// Waits for a further line with all these parts.
-    fn logs(&mut self, parts: &[&str]) {
+    pub(crate) fn logs(&mut self, parts: &[&str]) {
         self.read += 1 + wait_for(&format!("{parts:?}"), || {
-            let log = std::fs::read_to_string(&self.log).expect("its log");
+            let log = self.log();
             assert_eq!(self.process.0.try_wait().expect("a child"), None, "{log}");
             log.lines().skip(self.read).position(|line| parts.iter().all(|part| line.contains(part))).ok_or(log)
         });
@@ -46,12 +69,12 @@ impl Watcher {
         http(self.address, "GET /metrics HTTP/1.1").1
     }
 
-    fn exports(&self, series: &str, holds: impl Fn(f64) -> bool) {
+    pub(crate) fn exports(&self, series: &str, holds: impl Fn(f64) -> bool) -> f64 {
         wait_for(series, || {
             let metrics = self.metrics();
             let value = metrics.lines().find_map(|line| line.strip_prefix("coreline_watch_")?.strip_prefix(series)?.trim().parse().ok());
-            value.filter(|value| holds(*value)).ok_or(metrics)
-        });
+            value.filter(|value| holds(*value)).ok_or_else(|| metrics + &self.log())
+        })
     }
 }
 
@@ -95,10 +118,48 @@ fn it_names_a_stopped_node_outlives_the_cluster_and_follows_a_new_node() {
 }
 
 #[test]
+fn it_tells_a_deleted_topic_from_a_cluster_that_has_come_back_empty() {
+    let Some(coreline) = beside::coreline() else { return };
+    let mut cluster = Cluster::start(&coreline, 2);
+    let mut watcher = Watcher::start(&cluster.address(0));
+    watcher.logs(&["met in"]);
+    cluster.coreline(&["topic", "delete", TOPIC]);
+    watcher.logs(&["was deleted"]);
+    assert_eq!(watcher.exports("lost_records_total", |_| true), 0.0);
+    cluster.wait_for("records in the new topic", |cluster| cluster.try_coreline(0, &["consume", TOPIC, "-o", "start", "-n", "60"], ""));
+    cluster.kill(&[0, 1]);
+    (0..2).for_each(|node| cluster.wipe(node));
+    (0..2).for_each(|node| cluster.spawn(node));
+    watcher.logs(&["acknowledged records: the cluster has come back empty"]);
+    watcher.exports("lost_records_total", |lost| lost > 0.0);
+}
+
+#[test]
+fn a_refused_login_and_a_missing_one_are_not_a_node_that_is_down() {
+    let Some(site) =
+        Site::start(&[("new", "another password")], "--set listeners=SASL_PLAINTEXT://127.0.0.1:0 --set connections.max.reauth.ms=2000")
+    else {
+        return;
+    };
+    let address = site.broker.addr.to_string();
+    Watcher::start(&address).logs(&["without a login", "-F"]);
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    let login = "security.protocol=sasl_plaintext\nsasl.mechanisms=SCRAM-SHA-512\nsasl.username=load\nsasl.password=long enough\n";
+    std::fs::write(&file, login).expect("its text");
+    let mut watcher = Watcher::with(&address, "p50(e2e) < 4s", &format!("--period 2 -F {}", file.path().display()));
+    watcher.logs(&["writing to"]);
+    site.coreline("user password load --password-file new --local data");
+    watcher.logs(&["cannot use node 1, cause login", "SASL_AUTHENTICATION_FAILED"]);
+    watcher.exports(r#"obstacle{cause="login",node="1"}"#, |is| is == 1.0);
+    watcher.exports(r#"node_up{node="1"}"#, |up| up == 1.0);
+    assert!(!watcher.log().contains("linger.ms"), "{}", watcher.log());
+}
+
+#[test]
 fn it_finds_a_lost_record_on_a_server_that_is_not_coreline() {
     let _turn = turn::shared();
     let fake = Fake::start(Fault::Lose(3));
-    fake.add_topic("coreline-bench-watch", 1);
+    fake.add_topic(TOPIC, 1);
     let mut watcher = Watcher::start(&fake.address());
     watcher.logs(&["lost ", "acknowledged records in partition 0"]);
     watcher.exports("lost_records_total", |lost| lost > 0.0);

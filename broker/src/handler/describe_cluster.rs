@@ -11,7 +11,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use coreline_status::health::{ASK_CALLER, ASK_HEALTH, Answer, Caller, Health, Report, TAG};
+use coreline_status::health::{ASK_CALLER, ASK_HEALTH, ASK_SPARED, Answer, Caller, Health, Report, Spared, TAG};
 use coreline_status::latency::samples;
 use coreline_status::{activity, balance, inspect};
 use coreline_wire::acl::{CLUSTER_NAME, EVERYBODY, ResourceType, WILDCARD};
@@ -38,9 +38,10 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
     let gate = shard.gate(ctx);
     let mut response = answer(&shard.image(), &request, &gate);
     if let Some(question) = request.unknown_tagged_fields.get(&TAG) {
-        let own = match question == ASK_CALLER {
-            true => Box::pin(caller(shard, &gate)).await,
-            false => Box::pin(own_answer(shard, &gate, question == ASK_HEALTH)).await?,
+        let own = match &question[..] {
+            ASK_CALLER => Box::pin(caller(shard, &gate)).await,
+            ASK_SPARED => spared(&shard.image(), &gate),
+            other => Box::pin(own_answer(shard, &gate, other == ASK_HEALTH)).await?,
         };
         response.unknown_tagged_fields.insert(TAG, own);
     }
@@ -102,6 +103,20 @@ async fn own_answer(shard: &Shard, gate: &Gate<'_>, with_health: bool) -> Result
     )
     .await;
     Ok(health::verdict(*facts, move |health| json(Some(health))).await)
+}
+
+/// The watcher asks, so that it gives these nodes no partition.
+fn spared(image: &MetadataImage, gate: &Gate<'_>) -> Bytes {
+    let mut spared = Spared::default();
+    let may_know = gate.sees(ResourceType::Cluster, CLUSTER_NAME);
+    for id in image.brokers().map(|broker| broker.id).filter(|_| may_know) {
+        if image.is_drained(id) || image.is_cordoned(id) {
+            spared.drained.insert(id.get());
+        } else if image.is_set_aside(id) || image.is_slow(id) {
+            spared.sick.insert(id.get());
+        }
+    }
+    serde_json::to_vec(&spared).expect("it has only numbers").into()
 }
 
 /// What any client may know about itself. The console asks, because its address is not that of its user.

@@ -36,6 +36,18 @@ pub const ASK_NODE: &[u8] = b"node";
 pub const ASK_HEALTH: &[u8] = b"health";
 /// Asks who the client is; the response has a [`Caller`].
 pub const ASK_CALLER: &[u8] = b"caller";
+/// Asks which nodes are to get no work; the response has [`Spared`]. An older release sends an [`Answer`], which reads as none.
+pub const ASK_SPARED: &[u8] = b"spared";
+
+/// The nodes that are to get no work. Empty for a client that may not describe the cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Spared {
+    /// By an operator's wish: drained, being decommissioned, or wholly cordoned.
+    pub drained: BTreeSet<i32>,
+    /// By the controller's verdict: on probation, or too slow for the latency objective.
+    pub sick: BTreeSet<i32>,
+}
 
 /// A client as the broker sees it.
 #[derive(Debug, Serialize, Deserialize)]
