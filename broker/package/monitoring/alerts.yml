@@ -1,11 +1,13 @@
-# Alert rules for Prometheus. They take one job for one cluster, which scrapes /metrics/node or /metrics of every node.
+# Alert rules for Prometheus. They take one job for one cluster, which scrapes /metrics/brief, /metrics/node or /metrics of every node.
 # Adapt the thresholds for latency, lag and open transactions to your applications.
 # Each `runbook` names the steps in the manual, which the package installs below /usr/share/doc/coreline/broker.
 groups:
   - name: coreline
     rules:
       - alert: CorelineNodeDown
-        expr: up == 0 and on (job, instance) (up{job="coreline"} or last_over_time(coreline_build_info[1d]))
+        expr: >-
+          up == 0 and on (job, instance) (up{job="coreline"} or last_over_time(coreline_build_info[1d]))
+          unless on (job, instance) last_over_time(coreline_node_drained[1d]) == 1
         for: 15s
         labels: { severity: critical }
         annotations:
@@ -45,11 +47,15 @@ groups:
           description: "Run `coreline cluster health`."
           runbook: "docs/operate/troubleshooting.md#replicas-are-out-of-sync"
       - alert: CorelineFollowerFallsBehind
-        expr: max by (job, instance) (coreline_replica_lag_max_records > 10000 and deriv(coreline_replica_lag_max_records[5m]) > 0)
+        # Under load, a follower that is in sync lacks many records too.
+        expr: >-
+          max by (job) (coreline_replica_lag_max_records) > 10000
+          and deriv(max by (job) (coreline_replica_lag_max_records)[5m:15s]) > 0
+          and sum by (job) (coreline_under_replicated_partitions) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "A follower of {{ $labels.instance }} is {{ $value | humanize }} records behind."
+          summary: "A follower is {{ $value | humanize }} records behind."
           description: "Check the followers' disks and the network."
           runbook: "docs/operate/troubleshooting.md#replicas-are-out-of-sync"
       - alert: CorelineNoController
@@ -106,10 +112,10 @@ groups:
           description: "Run `coreline cluster quorum`."
           runbook: "docs/operate/troubleshooting.md#stale-metadata"
       - alert: CorelineFrequentElections
-        expr: max by (job) (increase(coreline_quorum_elections_total[10m])) > 3
+        expr: sum by (job) (increase(coreline_quorum_failovers_total[10m])) > 2.9
         labels: { severity: warning }
         annotations:
-          summary: "The controller changes often."
+          summary: "The controller was lost three times or more in ten minutes."
           description: "Check the voters' disks and the network."
           runbook: "docs/operate/troubleshooting.md#no-controller"
       - alert: CorelineDiskFull
@@ -143,11 +149,12 @@ groups:
           description: "Read the node's log."
           runbook: "docs/operate/troubleshooting.md#damaged-records"
       - alert: CorelineTieredStorageTrouble
-        expr: sum by (job, instance) (coreline_tier_troubled_partitions) > 0
+        # The trouble moves with a leader, and the next one needs a moment to meet it.
+        expr: max_over_time(sum by (job) (coreline_tier_troubled_partitions)[1m:5s]) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "Tiered storage fails for {{ $value | humanize }} partitions on {{ $labels.instance }}; records may pile up on its disk."
+          summary: "Tiered storage fails for {{ $value | humanize }} partitions; records may pile up on the disks."
           description: "Run `coreline tier status`."
           runbook: "docs/operate/troubleshooting.md#tiered-storage-fails"
       - alert: CorelineSlowProduce
@@ -169,17 +176,23 @@ groups:
           description: "Run `coreline cluster latency`."
           runbook: "docs/operate/troubleshooting.md#requests-are-slow"
       # Clients hold records back while a node stands still, so the percentiles of its requests hardly show that.
+      # A hypervisor and other programs always take a little. On a busy node, waits for the CPU show in CorelineSlowProduce.
       - alert: CorelineNodeStoodStill
         expr: >-
-          max by (job, instance, cause) (increase(coreline_standstill_seconds_total{cause!="other_program"}[5m])) > 0.5
-          or max by (job, instance, cause) (increase(coreline_standstill_seconds_total{cause="other_program"}[5m])) > 3
+          max by (job, instance, cause) (increase(coreline_standstill_seconds_total{cause!~"hypervisor|other_program"}[5m])) > 0.5
+          or max by (job, instance, cause) (increase(coreline_standstill_seconds_total{cause="hypervisor"}[5m])) > 9
+          or max by (job, instance, cause) (increase(coreline_standstill_seconds_total{cause="other_program"}[5m])) > 9
+          unless on (job, instance) increase(process_cpu_seconds_total[5m]) / coreline_node_shards > 30
         labels: { severity: warning }
         annotations:
           summary: "Node {{ $labels.instance }} stood still for {{ $value | humanizeDuration }} in five minutes ({{ $labels.cause }})."
           description: "Run `coreline cluster latency`."
           runbook: "docs/operate/troubleshooting.md#requests-are-slow"
       - alert: CorelineConsumerFallsBehind
-        expr: kafka_consumergroup_lag > 10000 and deriv(kafka_consumergroup_lag[10m]) > 0
+        # The series moves with the group's coordinator, and is missing while a partition has no leader.
+        expr: >-
+          last_over_time(max by (job, consumergroup, topic) (kafka_consumergroup_lag)[2m:5s]) > 10000
+          and deriv(max by (job, consumergroup, topic) (kafka_consumergroup_lag)[10m:15s]) > 0
         for: 10m
         labels: { severity: warning }
         annotations:
@@ -257,15 +270,25 @@ groups:
           description: "Run `journalctl -u coreline-watch` on its host."
           runbook: "docs/operate/troubleshooting.md#the-watcher-reports-a-failure"
       - alert: CorelineWatchNodeDown
-        expr: coreline_watch_node_up == 0
+        expr: >-
+          coreline_watch_node_up == 0
+          unless on (job, instance, node) (coreline_watch_node_spared{why="drained"} or coreline_watch_obstacle)
         for: 15s
         labels: { severity: critical }
         annotations:
           summary: "Node {{ $labels.node }} does not serve the watcher {{ $labels.instance }}."
           description: "Run `coreline cluster health`."
           runbook: "docs/operate/troubleshooting.md#a-node-is-down"
+      - alert: CorelineWatchLockedOut
+        expr: max by (job, instance, cause) (coreline_watch_obstacle)
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "The watcher {{ $labels.instance }} has trouble of its own ({{ $labels.cause }}); the cluster may be sound."
+          description: "Run `journalctl -u coreline-watch` on its host; it has the error."
+          runbook: "docs/operate/troubleshooting.md#the-watcher-reports-a-failure"
       - alert: CorelineWatchNodeGetsNoRecords
-        expr: coreline_watch_node_partitions == 0 and coreline_watch_node_up == 1
+        expr: coreline_watch_node_partitions == 0 and coreline_watch_node_up == 1 unless ignoring (why) coreline_watch_node_spared
         for: 10m
         labels: { severity: warning }
         annotations:

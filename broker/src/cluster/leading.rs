@@ -54,8 +54,11 @@ impl<D: Disk> Node<D> {
             }
             let (status, image) = (member.quorum.status(), member.quorum.image());
             if let Some(leader) = status.leader.and_then(|leader| node_of(&image, leader))
-                && seen.replace(status.term) != Some(status.term)
+                && seen != Some(status.term)
             {
+                // Only the winner counts, so that the sum over the nodes is right although the loser restarts.
+                let is_failover = seen.replace(status.term).is_some_and(|before| status.leads && !member.quorum.was_handed_over(before));
+                self.failovers.set(self.failovers.get() + u64::from(is_failover));
                 self.leaders_seen.set(self.leaders_seen.get() + 1);
                 tracing::info!(epoch = status.term, "node {} leads the metadata quorum", leader.id);
             }

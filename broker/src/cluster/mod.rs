@@ -113,6 +113,8 @@ pub struct Node<D: Disk> {
     shard: OnceCell<Weak<Shard>>,
     /// Number of quorum epochs in which this node has seen a leader.
     leaders_seen: Cell<u64>,
+    /// Number of those that it has won from a leader that did not hand over.
+    failovers: Cell<u64>,
     /// The controlled stop has begun.
     leaving: Cell<bool>,
     /// The room on the disk, once the stores are open.
@@ -175,6 +177,7 @@ impl<D: Disk> Node<D> {
             readiness: RefCell::default(),
             shard: OnceCell::new(),
             leaders_seen: Cell::new(0),
+            failovers: Cell::new(0),
             leaving: Cell::new(false),
             room: OnceCell::new(),
             links: RefCell::default(),

@@ -138,12 +138,15 @@ pub struct QuorumHandle<D: Disk> {
     pub(super) retry: DiskFullRetry,
     /// In a cluster: the quorum epoch in which the next submission is decided.
     pub(super) deciding_in: Rc<Cell<u64>>,
+    /// The last quorum epoch whose leader has told this member that it hands over.
+    pub(super) handed_over_in: Rc<Cell<Option<u64>>>,
 }
 
 impl<D: Disk> Clone for QuorumHandle<D> {
     fn clone(&self) -> Self {
         QuorumHandle {
             writer: self.writer.clone(),
+            handed_over_in: Rc::clone(&self.handed_over_in),
             state: self.state.clone(),
             log: self.log.clone(),
             bytes_written: Rc::clone(&self.bytes_written),
@@ -194,6 +197,7 @@ impl<D: Disk> QuorumHandle<D> {
         let alone = Alone::start(node, store, machine, &config).await.map_err(|error| QuorumError::Failed(error.to_string()))?;
         let handle = QuorumHandle {
             writer: Writer::Alone(alone),
+            handed_over_in: Rc::default(),
             state,
             log,
             bytes_written,

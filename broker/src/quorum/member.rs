@@ -126,6 +126,7 @@ impl<D: Disk> QuorumHandle<D> {
         let (bytes_at_snapshot, deciding_in) = (Rc::default(), Rc::default());
         Ok(QuorumHandle {
             writer: Writer::Member(raft),
+            handed_over_in: Rc::default(),
             state,
             log,
             bytes_written,
@@ -302,6 +303,11 @@ impl<D: Disk> QuorumHandle<D> {
         }
     }
 
+    /// Whether the leader of this quorum epoch has given up its lead on purpose.
+    pub(crate) fn was_handed_over(&self, term: u64) -> bool {
+        self.handed_over_in.get() == Some(term)
+    }
+
     /// Answers a message of another member. `pieces` collects a snapshot and belongs to the connection.
     ///
     /// # Errors
@@ -327,6 +333,7 @@ impl<D: Disk> QuorumHandle<D> {
                 Answer::Voted { vote: (&voted.vote).into(), granted: voted.vote_granted, last: voted.last_log_id.map(Into::into) }
             }
             Message::HandOver { vote, to, last } => {
+                self.handed_over_in.set(Some(vote.term));
                 let rpc = TransferLeaderRequest::new(Vote::from(vote), to, last.map(Into::into));
                 raft.handle_transfer_leader(rpc).await.map_err(|error| text(&error))?.map_err(|error| text(&error))?;
                 Answer::Done

@@ -1,4 +1,4 @@
-//! The admin listener: HTTP/1.1 `GET` and `HEAD` for /metrics, /metrics/node, /health, /ready and /cluster/health. It runs on shard 0,
+//! The admin listener: HTTP/1.1 `GET` and `HEAD` for /metrics and its views, /health, /ready and /cluster/health. It runs on shard 0,
 //! which queries the others over the mesh.
 //!
 //! One request per connection (`Connection: close`). Connections, size of the request head and time per request are limited. Only method,
@@ -125,19 +125,18 @@ async fn answer(source: &Source, mut transport: Transport, peer: IpAddr) {
         }
     };
     let (status, kind, body) = match request {
-        Request::Get { path: path @ (Path::Metrics | Path::NodeMetrics | Path::ClusterHealth), .. } => {
-            match source.shard.get().and_then(Weak::upgrade) {
-                Some(shard) => match source.guard.check(&shard, &head, peer, transport.is_tls()).await {
-                    Ok(()) if path == Path::ClusterHealth => cluster_health(&shard).await,
-                    Ok(()) if path == Path::NodeMetrics => (Status::Ok, TEXT_METRICS, metrics(&shard, Scope::Node).await),
-                    Ok(()) => (Status::Ok, TEXT_METRICS, metrics(&shard, Scope::Shards).await),
-                    Err(Refusal::NeedsTls) => (Status::Forbidden, TEXT, "/metrics needs https\n".to_string()),
-                    Err(Refusal::Unknown) => (Status::Unauthorized, TEXT, "/metrics needs the token, or a user and password\n".to_string()),
-                    Err(Refusal::NotAllowed) => (Status::Forbidden, TEXT, "this user may not describe the cluster\n".to_string()),
+        Request::Get { path: path @ (Path::Metrics(_) | Path::ClusterHealth), .. } => match source.shard.get().and_then(Weak::upgrade) {
+            Some(shard) => match source.guard.check(&shard, &head, peer, transport.is_tls()).await {
+                Ok(()) => match path {
+                    Path::Metrics(scope) => (Status::Ok, TEXT_METRICS, metrics(&shard, scope).await),
+                    _ => cluster_health(&shard).await,
                 },
-                None => (Status::Unavailable, TEXT, "starting\n".to_string()),
-            }
-        }
+                Err(Refusal::NeedsTls) => (Status::Forbidden, TEXT, "/metrics needs https\n".to_string()),
+                Err(Refusal::Unknown) => (Status::Unauthorized, TEXT, "/metrics needs the token, or a user and password\n".to_string()),
+                Err(Refusal::NotAllowed) => (Status::Forbidden, TEXT, "this user may not describe the cluster\n".to_string()),
+            },
+            None => (Status::Unavailable, TEXT, "starting\n".to_string()),
+        },
         Request::Get { path: Path::Health, .. } => match health(source).await {
             Ok(()) => (Status::Ok, TEXT, "ok\n".to_string()),
             Err(reason) => (Status::Unavailable, TEXT, format!("{reason}\n")),
@@ -150,9 +149,11 @@ async fn answer(source: &Source, mut transport: Transport, peer: IpAddr) {
             phase if phase < Phase::Serving => (Status::Unavailable, TEXT, "starting\n".to_string()),
             _ => (Status::Unavailable, TEXT, "stopping\n".to_string()),
         },
-        Request::Get { path: Path::Other, .. } => {
-            (Status::NotFound, TEXT, "not found; available: /metrics, /health, /ready, /cluster/health, /metrics/node\n".to_string())
-        }
+        Request::Get { path: Path::Other, .. } => (
+            Status::NotFound,
+            TEXT,
+            "not found; available: /metrics, /health, /ready, /cluster/health, /metrics/node, /metrics/brief\n".to_string(),
+        ),
         Request::OtherMethod => (Status::MethodNotAllowed, TEXT, "GET and HEAD only\n".to_string()),
         Request::Malformed => (Status::BadRequest, TEXT, "not an HTTP request\n".to_string()),
         Request::TooLarge => (Status::TooLarge, TEXT, "request head too large\n".to_string()),
@@ -204,7 +205,7 @@ async fn metrics(shard: &Rc<Shard>, scope: Scope) -> String {
         }
     });
     let mut snapshots: Vec<_> = join_all(asked).await.into_iter().flatten().collect();
-    if scope == Scope::Node && snapshots.len() < shard.count.into() {
+    if scope != Scope::Shards && snapshots.len() < shard.count.into() {
         // A partial sum would look like a counter reset.
         snapshots.clear();
     }
@@ -218,13 +219,16 @@ async fn metrics(shard: &Rc<Shard>, scope: Scope) -> String {
     let mut certificates = String::new();
     shard.net.certificates().append_metrics(&mut certificates);
     text += &seconds::with_twins(&certificates, scope == Scope::Shards);
-    let ((), (found, uses)) = futures_lite::future::zip(topics::append(&mut text, shard), judged(shard, |health| health.state())).await;
+    let ((), (found, uses)) =
+        futures_lite::future::zip(topics::append(&mut text, shard, scope), judged(shard, |health| health.state())).await;
     crate::metrics::limits::append(&mut text, &uses);
     CLUSTER_HEALTH.append_head(&mut text);
     for state in Health::STATES {
         text += &format!("{}{{state=\"{}\"}} {}\n", CLUSTER_HEALTH.name, state.replace(' ', "_"), u8::from(state == found));
     }
-    crate::telemetry::render::append(&mut text, &shard.telemetry, crate::time::monotonic_us() / 1000);
+    if scope != Scope::Brief {
+        crate::telemetry::render::append(&mut text, &shard.telemetry, crate::time::monotonic_us() / 1000);
+    }
     text
 }
 
@@ -236,6 +240,8 @@ fn signs(shard: &Shard) -> vitals::Signs {
         shard_stuck: stuck.map_or(Duration::ZERO, |(_, time)| time),
         uncommitted: shard.quorum.as_ref().map_or(Duration::ZERO, |quorum| quorum.uncommitted_for()),
         on_probation: image.brokers().filter(|node| image.probation(node.id).is_some()).count(),
+        is_drained: image.is_drained(shard.node_id()),
+        shards: shard.count.into(),
         links: shard.quorum.as_ref().map_or_else(Vec::new, |quorum| quorum.links()),
     }
 }
@@ -277,8 +283,7 @@ const TEXT_METRICS: &str = crate::metrics::render::CONTENT_TYPE;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Path {
-    Metrics,
-    NodeMetrics,
+    Metrics(Scope),
     Health,
     Ready,
     ClusterHealth,
@@ -311,8 +316,9 @@ fn parse(head: &[u8]) -> Option<Request> {
         _ => return Some(Request::OtherMethod),
     };
     let path = match target.split(|b| *b == b'?').next().unwrap_or_default() {
-        b"/metrics" => Path::Metrics,
-        b"/metrics/node" => Path::NodeMetrics,
+        b"/metrics" => Path::Metrics(Scope::Shards),
+        b"/metrics/node" => Path::Metrics(Scope::Node),
+        b"/metrics/brief" => Path::Metrics(Scope::Brief),
         b"/health" => Path::Health,
         b"/ready" => Path::Ready,
         b"/cluster/health" => Path::ClusterHealth,
@@ -355,8 +361,8 @@ mod tests {
     fn requests_are_read_by_method_and_path() {
         let get = |path| Some(Request::Get { path, head_only: false });
         for (head, expected) in [
-            (&b"GET /metrics HTTP/1.1\r\nHost: x\r\n\r\n"[..], get(Path::Metrics)),
-            (b"GET /metrics?x=1 HTTP/1.0\r\n\r\n", get(Path::Metrics)),
+            (&b"GET /metrics HTTP/1.1\r\nHost: x\r\n\r\n"[..], get(Path::Metrics(Scope::Shards))),
+            (b"GET /metrics?x=1 HTTP/1.0\r\n\r\n", get(Path::Metrics(Scope::Shards))),
             (b"HEAD /ready HTTP/1.1\r\n\r\n", Some(Request::Get { path: Path::Ready, head_only: true })),
             (b"GET /health HTTP/1.1\n\n", get(Path::Health)),
             (b"GET / HTTP/1.1\r\n\r\n", get(Path::Other)),

@@ -29,11 +29,13 @@ tests:
       - expr: count by (alertname, alertstate, instance) (ALERTS)
         eval_time: 40m
         exp_samples: [{ labels: '{alertname="CorelineDiskFillsUp",alertstate="firing",instance="beyond"}', value: 1 }]
-  - name: two and four elections in ten minutes
+  - name: one and four lost controllers in ten minutes, and planned changes
     interval: 1m
     input_series:
-      - { series: 'coreline_quorum_elections_total{job="within",instance="a"}', values: 1 1 1 2 2 2 3 3 3 3 3 }
-      - { series: 'coreline_quorum_elections_total{job="beyond",instance="b"}', values: 1 1 2 2 3 3 4 4 5 5 5 }
+      - { series: 'coreline_quorum_elections_total{job="within",instance="a"}', values: 1 1 2 2 3 3 4 4 5 5 5 }
+      - { series: 'coreline_quorum_failovers_total{job="within",instance="a"}', values: 0 0 0 1 1 1 1 1 1 1 1 }
+      - { series: 'coreline_quorum_failovers_total{job="beyond",instance="b"}', values: 0 0 1 1 0 0 1 1 1 1 1 }
+      - { series: 'coreline_quorum_failovers_total{job="beyond",instance="c"}', values: 0 0 0 0 1 1 0 0 1 1 1 }
     promql_expr_test:
       - expr: count by (alertname, alertstate, job) (ALERTS)
         eval_time: 10m
@@ -51,17 +53,22 @@ tests:
       - expr: count by (alertname, alertstate, limit) (ALERTS)
         eval_time: 10m
         exp_samples: [{ labels: '{alertname="CorelineNearLimit",alertstate="firing",limit="beyond"}', value: 1 }]
-  - name: a stop of 0.2 s and one of 3 s, and other programs for 0.5 % and 5 % of the time
+  - name: a stop of 0.2 s and one of 3 s, steal time and other programs for 0.5 % and 5 % of the time, and a busy node
     interval: 1m
     input_series:
       - { series: 'coreline_standstill_seconds_total{job="c",instance="within",cause="stop"}', values: 0x7 0.2x2 }
       - { series: 'coreline_standstill_seconds_total{job="c",instance="within",cause="other_program"}', values: 0+0.3x10 }
+      - { series: 'coreline_standstill_seconds_total{job="c",instance="within",cause="hypervisor"}', values: 0+0.3x10 }
+      - { series: 'coreline_standstill_seconds_total{job="c",instance="busy",cause="other_program"}', values: 0+20x10 }
+      - { series: 'process_cpu_seconds_total{job="c",instance="busy"}', values: 0+40x10 }
+      - { series: 'coreline_node_shards{job="c",instance="busy"}', values: 2x10 }
+      - { series: 'coreline_standstill_seconds_total{job="c",instance="beyond",cause="hypervisor"}', values: 0+3x10 }
       - { series: 'coreline_standstill_seconds_total{job="c",instance="beyond",cause="stop"}', values: 0x7 3x2 }
       - { series: 'coreline_standstill_seconds_total{job="c",instance="beyond",cause="other_program"}', values: 0+3x10 }
     promql_expr_test:
       - expr: count by (alertname, alertstate, instance) (ALERTS)
         eval_time: 10m
-        exp_samples: [{ labels: '{alertname="CorelineNodeStoodStill",alertstate="firing",instance="beyond"}', value: 2 }]
+        exp_samples: [{ labels: '{alertname="CorelineNodeStoodStill",alertstate="firing",instance="beyond"}', value: 3 }]
   - name: 0.5 % and 2 % of the produce requests miss the objective
     interval: 1m
     input_series:

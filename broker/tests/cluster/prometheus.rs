@@ -123,6 +123,9 @@ fn the_dashboard_has_data_and_a_dead_node_fires_alerts() {
     let dead = cluster.leader("lone", 0);
     let (_, metrics) = http(cluster.admin_address(dead).parse().unwrap(), "GET /metrics/node HTTP/1.1");
     cli::run("promtool", "", &["check", "metrics"], metrics).ok();
+    let (_, brief) = http(cluster.admin_address(dead).parse().unwrap(), "GET /metrics/brief HTTP/1.1");
+    assert!(brief.lines().filter(|line| !line.starts_with('#')).count() < 800, "1,200 are left for topics and groups:\n{brief}");
+    cli::run("promtool", "", &["check", "metrics"], brief).ok();
 
     cluster.kill(&[dead]);
     let down = format!(r#"alertname="CorelineNodeDown",alertstate="firing",instance="{}""#, cluster.admin_address(dead));

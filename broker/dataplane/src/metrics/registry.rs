@@ -132,6 +132,8 @@ metrics! {
         CompactionBytesWritten = "coreline_compaction_written_bytes_total",
         /// Leaders of the metadata quorum that this node of a cluster has seen since its start.
         QuorumElections = "coreline_quorum_elections_total",
+        /// Times that this node has become the controller because the one before it was lost, and had not handed over.
+        QuorumFailovers = "coreline_quorum_failovers_total",
         /// Changes of leader that the balancer has begun while this node was the controller.
         BalanceLeaderMoves = "coreline_balance_leader_moves_total",
         /// Moves of a replica to another node that the balancer has begun.
@@ -270,7 +272,7 @@ metrics! {
         TierPendingBytes = "coreline_tier_pending_bytes",
         /// Those of them whose store is out, or that have a damaged pack or another failure.
         TierTroubledPartitions = "coreline_tier_troubled_partitions",
-        /// Free bytes in the data directory's file system when the shard last checked; 0 until its first write.
+        /// Free bytes in the data directory's file system as of at most 10 s ago; 0 while writes find no room.
         DiskFreeBytes = "coreline_disk_free_bytes",
         /// 1 while produce requests are rejected because disk space is low.
         SpaceLow = "coreline_disk_space_low",
@@ -602,7 +604,7 @@ mod tests {
             assert_eq!(all.iter().filter(|m| m.name == metric.name).count(), 1, "{} is declared twice", metric.name);
             assert!(metric.name.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_'), "{}", metric.name);
             assert_eq!(metric.name.ends_with("_total"), metric.kind == MetricKind::Counter, "{}: _total is for counters", metric.name);
-            let is_vital = [super::super::vitals::OF_NODE, super::super::vitals::OF_LINKS].as_flattened().contains(metric);
+            let is_vital = super::super::vitals::OF_NODE.contains(metric) || super::super::vitals::OF_LINKS.contains(metric);
             let is_gauge_in_seconds = is_vital || *metric == OBJECTIVE_SECONDS || super::super::seconds::declared().contains(metric);
             assert_eq!(
                 metric.name.ends_with("_seconds") && metric.name.starts_with("coreline_") && !is_gauge_in_seconds,

@@ -9,7 +9,7 @@ use coreline_status::latency::samples::StandstillCause;
 use super::process::ProcessFacts;
 use super::registry::{self, Counter, Gauge, MetricSpec, Timing};
 use super::shard::PAUSE_US_MIN;
-use super::shard::{BUCKET_BOUNDS_US, Band, Buckets, ShardSnapshot};
+use super::shard::{ApiSnapshot, BUCKET_BOUNDS_US, Band, Buckets, ShardSnapshot};
 use crate::stage::Stage;
 
 /// The text's `Content-Type`.
@@ -27,11 +27,17 @@ pub enum Scope {
     Shards,
     /// `/metrics/node`: their sums, without bands, and times only in seconds.
     Node,
+    /// `/metrics/brief`: the same with only the histograms that the dashboard and the alerts use.
+    Brief,
 }
+
+/// The APIs whose times [`Scope::Brief`] has.
+const BRIEF_APIS: [&str; 2] = ["Produce", "Fetch"];
 
 /// The metrics of the shards and the process.
 pub fn render(shards: &[ShardSnapshot], process: &ProcessFacts, scope: Scope) -> String {
-    let sum = if scope == Scope::Node { super::node::sum(shards) } else { None };
+    let sum = if scope == Scope::Shards { None } else { super::node::sum(shards) };
+    let is_timed = |api: &&ApiSnapshot| scope != Scope::Brief || BRIEF_APIS.contains(&api.api);
     let shards = sum.as_ref().map_or(shards, std::slice::from_ref);
     let mut out = Text(String::with_capacity(room_for(shards)), scope);
     // The quorum runs on shard 0. A zero of another shard would look like a quorum without a leader.
@@ -62,7 +68,7 @@ pub fn render(shards: &[ShardSnapshot], process: &ProcessFacts, scope: Scope) ->
     }
     out.head(&registry::REQUEST_SECONDS);
     for s in shards {
-        for a in &s.apis {
+        for a in s.apis.iter().filter(is_timed) {
             if let Some(total) = &a.total {
                 out.histogram(registry::REQUEST_SECONDS.name, &[("shard", &s.shard.to_string()), ("api", a.api)], total);
             }
@@ -70,11 +76,12 @@ pub fn render(shards: &[ShardSnapshot], process: &ProcessFacts, scope: Scope) ->
     }
     out.head(&registry::STAGE_SECONDS);
     for s in shards {
-        for a in &s.apis {
+        for a in s.apis.iter().filter(is_timed) {
             for (stage, buckets) in &a.stages {
                 let labels = [("shard", s.shard.to_string()), ("api", a.api.to_string()), ("stage", stage.name().to_string())];
                 let labels: Vec<(&str, &str)> = labels.iter().map(|(k, v)| (*k, v.as_str())).collect();
-                out.histogram(registry::STAGE_SECONDS.name, &labels, buckets);
+                let least_us = if scope == Scope::Brief { u64::MAX } else { 0 };
+                out.histogram_from(least_us, registry::STAGE_SECONDS.name, &labels, buckets);
             }
         }
     }
@@ -82,7 +89,7 @@ pub fn render(shards: &[ShardSnapshot], process: &ProcessFacts, scope: Scope) ->
         out.bands(shards);
     }
     out.head(&registry::PAUSE_SECONDS);
-    for s in shards {
+    for s in shards.iter().filter(|_| scope != Scope::Brief) {
         for (task, cause, times) in &s.pauses {
             out.histogram_from(
                 PAUSE_US_MIN,
@@ -101,7 +108,7 @@ pub fn render(shards: &[ShardSnapshot], process: &ProcessFacts, scope: Scope) ->
     out.one(&registry::OBJECTIVE_SECONDS, shards.first().map_or(0, |s| s.objective_us) as f64 / 1e6);
     for timing in Timing::ALL {
         out.head(&timing.spec());
-        for s in shards {
+        for s in shards.iter().filter(|_| scope != Scope::Brief || *timing == Timing::JournalWrite) {
             if let Some(Some(buckets)) = s.timings.get(*timing as usize) {
                 out.histogram(timing.spec().name, &[("shard", &s.shard.to_string())], buckets);
             }
@@ -118,7 +125,7 @@ pub fn render(shards: &[ShardSnapshot], process: &ProcessFacts, scope: Scope) ->
     out.sample(registry::BUILD_INFO.name, &[("version", env!("CARGO_PKG_VERSION"))], 1);
     match scope {
         Scope::Shards => super::seconds::append_twins(out.0),
-        Scope::Node => super::seconds::with_twins(&out.0, false),
+        Scope::Node | Scope::Brief => super::seconds::with_twins(&out.0, false),
     }
 }
 
@@ -151,7 +158,7 @@ impl Text {
     /// Label values are fixed names and numbers, so they need no escaping.
     fn sample(&mut self, name: &str, labels: &[(&str, &str)], value: impl std::fmt::Display) {
         let labels = match labels {
-            [("shard", _), others @ ..] if self.1 == Scope::Node => others,
+            [("shard", _), others @ ..] if self.1 != Scope::Shards => others,
             all => all,
         };
         self.0.push_str(name);
@@ -310,6 +317,22 @@ mod tests {
         ] {
             assert_eq!(samples.get(series), Some(&expected), "{series}");
         }
+    }
+
+    #[test]
+    fn the_brief_view_of_a_node_that_has_done_everything_leaves_room_for_its_topics_and_groups() {
+        let shards = Vec::from_iter((0..16).map(|shard| {
+            let metrics = ShardMetrics::new(shard);
+            let mut stamps = StageStamps::start(0);
+            (1..).zip(Stage::ALL).for_each(|(step, stage)| stamps.mark(stage, step * 1_000));
+            (0..100).filter_map(ApiKey::from_code).for_each(|api| metrics.request(api, &stamps));
+            (1..40).for_each(|code| metrics.error(code));
+            Timing::ALL.iter().for_each(|timing| metrics.time(*timing, 800));
+            metrics.snapshot()
+        }));
+        let [node, brief] = [Scope::Node, Scope::Brief].map(|scope| read(&render(&shards, &ProcessFacts::default(), scope)).unwrap().0);
+        assert!(brief.len() <= 600 && node.len() > 2_000, "{} and {} series", brief.len(), node.len());
+        assert_eq!(brief.iter().find(|(series, value)| node.get(*series) != Some(value)), None);
     }
 
     #[test]

@@ -10,7 +10,7 @@ const fn gauge(name: &'static str, help: &'static str) -> MetricSpec {
     MetricSpec { name, kind: MetricKind::Gauge, help }
 }
 
-pub(super) const OF_NODE: [MetricSpec; 4] = [
+pub(super) const OF_NODE: [MetricSpec; 6] = [
     gauge("coreline_disk_silent_seconds", "For how long a disk has answered none of its open calls; 0 below a second."),
     gauge("coreline_shard_stuck_seconds", "For how long a stuck shard has had no turn; 0 if none is stuck."),
     gauge(
@@ -18,6 +18,8 @@ pub(super) const OF_NODE: [MetricSpec; 4] = [
         "On the controller: for how long the metadata quorum has had entries, and committed none.",
     ),
     gauge("coreline_nodes_on_probation", "Nodes of the cluster that the controller finds sick. /cluster/health says why."),
+    gauge("coreline_node_drained", "1 while this node is drained or being decommissioned."),
+    gauge("coreline_node_shards", "The shards of this node."),
 ];
 
 pub(super) const OF_LINKS: [MetricSpec; 4] = [
@@ -39,13 +41,16 @@ pub struct Signs {
     pub shard_stuck: Duration,
     pub uncommitted: Duration,
     pub on_probation: usize,
+    pub is_drained: bool,
+    pub shards: usize,
     pub links: Vec<Link>,
 }
 
 /// Appends all of them. What is not known of a link is left out.
 pub fn append(text: &mut String, signs: &Signs) {
     let [disk, shard, quorum] = [signs.disk_silent, signs.shard_stuck, signs.uncommitted].map(|time| time.as_secs_f64());
-    for (spec, value) in OF_NODE.iter().zip([disk, shard, quorum, signs.on_probation as f64]) {
+    let [on_probation, drained, shards] = [signs.on_probation, signs.is_drained.into(), signs.shards].map(|count| count as f64);
+    for (spec, value) in OF_NODE.iter().zip([disk, shard, quorum, on_probation, drained, shards]) {
         spec.append_head(text);
         *text += &format!("{} {value}\n", spec.name);
     }

@@ -10,17 +10,26 @@ use coreline_wire::ids::{BrokerId, Offset};
 use super::share_lags::{self, ShareLag, Standing};
 use crate::coordinator::group::Reading;
 use crate::metadata::MetadataImage;
-use crate::metrics::registry::{TOPIC_PARTITIONS, TOPICS_LEFT_OUT};
+use crate::metrics::registry::{MetricSpec, TOPIC_BYTES_IN, TOPIC_BYTES_OUT, TOPIC_LOG_BYTES, TOPIC_PARTITIONS, TOPICS_LEFT_OUT};
+use crate::metrics::render::Scope;
 use crate::metrics::topics::{FAMILIES, Lag, Topics, append_family, append_lags, append_number, append_partition_lags, largest, shown};
 use crate::runtime::yield_budget::Pace;
 use crate::shard::{Shard, topics};
 
+/// These make at most 1,200 series of `/metrics/brief`, which stays below 2,000. The rest count as left out.
+const BRIEF_FAMILIES: [MetricSpec; 3] = [TOPIC_BYTES_IN, TOPIC_BYTES_OUT, TOPIC_LOG_BYTES];
+const BRIEF_TOPICS_MAX: usize = 200;
+const BRIEF_LAGS_MAX: usize = 400;
+const BRIEF_PARTITION_LAGS_MAX: usize = 200;
+
 /// Appends the metrics of topics and the lags of groups. If a shard does not respond they are all left out, because a partial sum would
 /// look like a counter reset.
-pub(super) async fn append(text: &mut String, shard: &Rc<Shard>) {
-    let most = |setting: i32| usize::try_from(setting).unwrap_or(0);
-    let (topics_max, lags_max) = (most(shard.config.metrics_topics_max), most(shard.config.metrics_group_lags_max));
-    let partition_lags_max = if lags_max == 0 { 0 } else { most(shard.config.metrics_partition_lags_max) };
+pub(super) async fn append(text: &mut String, shard: &Rc<Shard>, scope: Scope) {
+    let is_brief = scope == Scope::Brief;
+    let most = |setting: i32, brief: usize| usize::try_from(setting).unwrap_or(0).min(if is_brief { brief } else { usize::MAX });
+    let topics_max = most(shard.config.metrics_topics_max, BRIEF_TOPICS_MAX);
+    let lags_max = most(shard.config.metrics_group_lags_max, BRIEF_LAGS_MAX);
+    let partition_lags_max = if lags_max == 0 { 0 } else { most(shard.config.metrics_partition_lags_max, BRIEF_PARTITION_LAGS_MAX) };
     if topics_max == 0 && lags_max == 0 {
         return;
     }
@@ -37,7 +46,7 @@ pub(super) async fn append(text: &mut String, shard: &Rc<Shard>) {
         let (shown, left_out) = shown(&topics, names, topics_max);
         pace.steps(image.topic_count()).await;
         let reported: Vec<_> = shown.iter().filter(|topic| reporter(&image, topic.name) == Some(shard.node_id())).cloned().collect();
-        for family in &FAMILIES {
+        for family in FAMILIES.iter().filter(|(spec, _)| !is_brief || BRIEF_FAMILIES.contains(spec)) {
             append_family(text, family, if family.0.name == TOPIC_PARTITIONS.name { &reported } else { &shown });
             pace.steps(shown.len()).await;
         }

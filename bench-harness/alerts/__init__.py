@@ -1,0 +1,1 @@
+"""Tries the package's alerts and dashboard on a real Prometheus."""
