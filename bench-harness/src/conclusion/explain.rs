@@ -177,7 +177,11 @@ fn in_cluster(result: &RunResult, sampled: &Sampled, client: &Client, slow: Opti
     let mut explanation = match inside.or_else(|| seen_by_client(result, client)) {
         Some(found) => found,
         None if client.asked.is_some() => Explanation { sentences: Vec::new(), ..Explanation::of(NOT_EXPLAINED, String::new()) },
-        None if is_far || is_enough(gap.at_figure_ns) => outside(samples, slow, gap.usual_ns.max(gap.at_figure_ns)),
+        None if is_far || is_enough(gap.at_figure_ns) => {
+            // Of several slow nodes, the slowest may have another cause.
+            let node = gap.widest.filter(|_| is_far && slow.is_some());
+            Explanation { node, ..outside(samples, slow, gap.usual_ns.max(gap.at_figure_ns)) }
+        }
         None => Explanation::of(NOT_EXPLAINED, not_explained(sampled.is_mixed).to_owned()),
     };
     // With two causes, the verdict and its node may be those of the other.

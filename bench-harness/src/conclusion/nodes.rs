@@ -128,11 +128,13 @@ pub(super) struct Gap {
     pub(super) at_figure_ns: f64,
     /// For a request that takes the node no time. Unlike the others, it has no share of a standstill's wait.
     pub(super) round_trip_ns: f64,
+    /// The node with the largest gap for the usual request.
+    pub(super) widest: Option<i32>,
 }
 
 /// The largest gaps among the nodes that have requests in `samples`.
 pub(super) fn gap(result: &RunResult, sampled: &Sampled, samples: &Samples, figure: Figure) -> Gap {
-    let mut gap = Gap { usual_ns: 0.0, at_figure_ns: 0.0, round_trip_ns: 0.0 };
+    let mut gap = Gap { usual_ns: 0.0, at_figure_ns: 0.0, round_trip_ns: 0.0, widest: None };
     for node in samples.nodes.iter().filter(|node| node.shards.iter().any(|shard| !shard.bands.is_empty())) {
         let inside = bands(&Samples { nodes: vec![node.clone()], missing: Vec::new() }, Api::Produce);
         let waited = result.measured.nodes.get(&node.node).and_then(|latency| latency.get(&Metric::ProduceService));
@@ -148,7 +150,11 @@ pub(super) fn gap(result: &RunResult, sampled: &Sampled, samples: &Samples, figu
         // With acks=0 nothing else shows the way there and back.
         let round_trip_ns = sampled.round_trips.get(&node.node).map_or(0.0, |time| time.as_nanos() as f64);
         gap.round_trip_ns = gap.round_trip_ns.max(round_trip_ns);
-        gap.usual_ns = gap.usual_ns.max(at(0.5).unwrap_or(round_trip_ns));
+        let usual_ns = at(0.5).unwrap_or(round_trip_ns);
+        if usual_ns > gap.usual_ns {
+            gap.usual_ns = usual_ns;
+            gap.widest = Some(node.node);
+        }
         let quantile = match figure {
             Figure::Quantile(_, quantile) => quantile,
             Figure::Mean(_) => 0.5,

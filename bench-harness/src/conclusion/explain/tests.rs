@@ -194,6 +194,15 @@ fn one_far_node_is_named_whatever_the_others_or_a_few_of_its_own_requests_wait_f
 }
 
 #[test]
+fn of_two_slow_nodes_the_far_one_is_named_for_time_outside() {
+    let mut result = far(&[(3_000, 300_000), (1_000, 1_000)]);
+    let queued = [(Metric::ProduceService, histogram(&[(3_000, 900)])), (Metric::E2eResponse, histogram(&[(3_000, 400_000)]))];
+    result.measured.nodes.insert(1, queued.into());
+    result.measured.nodes.insert(3, [(Metric::E2eResponse, histogram(&[(3_000, 900)]))].into());
+    assert_eq!(named_first(&result, Ok(cluster(vec![band(100, "send", 100)]))), ("outside".into(), Some(2)));
+}
+
+#[test]
 fn stages_with_the_requests_of_others_prove_nothing_but_a_round_trip_and_a_throttle_time_do() {
     let mut result = run(&[(10_000, 300_000)], &[(10_000, 20)]);
     let mixed = || Sampled { is_mixed: true, ..cluster(vec![band(900, "send", 100), band(100, "throttle", 900_000)]) };
