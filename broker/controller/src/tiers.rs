@@ -1,6 +1,6 @@
 //! Decides about tiers: they begin and end with their topic's setting, and only the present leader of a partition changes its entry.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use coreline_metadata::config::tiering::{DELETE_ON_DISABLE_KEY, ENABLE_KEY, is_on};
 use coreline_metadata::planted::planted;
@@ -111,11 +111,13 @@ pub(crate) fn check_alteration(image: &MetadataImage, alteration: &ConfigAlterat
 pub(crate) fn with_tiers<T>(image: &MetadataImage, mut decision: Decision<T>, random: &mut dyn Randomness) -> Decision<T> {
     let mut created = BTreeMap::new();
     let mut wanted = BTreeMap::new();
+    let mut removed = BTreeSet::new();
     for record in &decision.records {
         match record {
             // A renamed topic keeps its tier.
             MetadataRecord::Topic { id, .. } if *id == coreline_metadata::deleted::STAND_IN.0 => return decision,
             MetadataRecord::Topic { id, name } => _ = created.insert(name.as_str(), TopicId(*id)),
+            MetadataRecord::RemoveTopic { id } => _ = removed.insert(TopicId(*id)),
             MetadataRecord::Config { kind: ConfigResourceKind::Topic, resource, key, value } if key == ENABLE_KEY => {
                 let topic = created.get(resource.as_str()).copied().or_else(|| image.topic_id(resource));
                 wanted.extend(topic.map(|topic| (topic, is_on(value.as_deref()))));
@@ -124,7 +126,9 @@ pub(crate) fn with_tiers<T>(image: &MetadataImage, mut decision: Decision<T>, ra
         }
     }
     for (topic, is_wanted) in wanted {
-        match (image.tiers.topics.contains_key(&topic), is_wanted) {
+        // A restore may remove a deleted topic, whose tier ends with it, and create another with the same id.
+        let has_tier = image.tiers.topics.contains_key(&topic) && !removed.contains(&topic);
+        match (has_tier, is_wanted) {
             (false, true) => decision.records.push(MetadataRecord::Tier(TierRecord::Begin(topic, Id(random.bytes16())))),
             (true, false) => decision.records.push(MetadataRecord::Tier(TierRecord::End(topic))),
             _ => {}
@@ -208,6 +212,22 @@ mod tests {
         assert_eq!(world.image.tiers.dropped, BTreeMap::from([(first, 1), (second, 1)]));
         assert_eq!([first, second].map(|id| ask(&mut world, TierRequest::Emptied(id))), [[true], [true]]);
         assert!(world.image.tiers.is_idle());
+    }
+
+    #[test]
+    fn a_topic_that_takes_the_id_of_a_removed_one_gets_a_tier_of_its_own() {
+        let mut world = world();
+        switch(&mut world, true);
+        let (first, id) = (tier(&world), world.first_of("t").topic);
+        let (kind, value) = (ConfigResourceKind::Topic, Some("true".to_owned()));
+        let records = vec![
+            MetadataRecord::RemoveTopic { id: id.0 },
+            MetadataRecord::Topic { id: id.0, name: "t".to_owned() },
+            MetadataRecord::Config { kind, resource: "t".to_owned(), key: ENABLE_KEY.to_owned(), value },
+        ];
+        let decision = with_tiers(&world.image, Decision { records, answer: () }, &mut world.random);
+        let last = decision.records.last();
+        assert!(matches!(last, Some(MetadataRecord::Tier(TierRecord::Begin(topic, tier))) if *topic == id && *tier != first), "{last:?}");
     }
 
     #[test]
