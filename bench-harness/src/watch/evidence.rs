@@ -206,7 +206,7 @@ impl Timeline {
             return Some((Trouble { cause: Cause::NodeDown, words: String::new() }, down));
         }
         // Kafka's names are in capitals, and the load thread's own are not.
-        let kind = error(|kind| kind.starts_with(char::is_uppercase)).filter(|_| have_failed)?;
+        let kind = error(|kind| kind.starts_with(char::is_uppercase) && !is_of_a_new_leader(kind)).filter(|_| have_failed)?;
         Some((Trouble { cause: Cause::Errors, words: kind.to_owned() }, vec![partition.leader]))
     }
 }
@@ -236,6 +236,11 @@ impl Evidence {
 
 pub(super) fn is_of_connection(kind: &str) -> bool {
     matches!(kind, "connect" | "disconnect")
+}
+
+/// Every change of leader brings these, and the next attempt succeeds. So they do not explain the failures of the same second.
+fn is_of_a_new_leader(kind: &str) -> bool {
+    matches!(kind, "NOT_LEADER_OR_FOLLOWER" | "FENCED_LEADER_EPOCH" | "UNKNOWN_LEADER_EPOCH")
 }
 
 pub(super) fn is_of_rights(kind: &str) -> bool {

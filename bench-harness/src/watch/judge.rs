@@ -296,5 +296,6 @@ mod tests {
         Trial::with(&[1, 2]).took(0..=9, [QUICK, SLOW]).had(0..=9, 2, login).says(&[": node 2, cause not_explained"]);
         Trial::with(&[1, 2]).erred("TOPIC_AUTHORIZATION_FAILED").says(&[": the watcher, cause rights", "TOPIC_AUTHORIZATION_FAILED"]);
         Trial::with(&[1, 2]).took(0..=9, [None, QUICK]).erred("KAFKA_STORAGE_ERROR").says(&[": node 1, cause errors"]);
+        Trial::with(&[1, 2]).took(0..=9, [None, QUICK]).erred("NOT_LEADER_OR_FOLLOWER").says(&[": node 1, cause not_explained"]);
     }
 }
