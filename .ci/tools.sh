@@ -5,7 +5,7 @@
 export CI="${CI:-true}"
 # What only helps the next edit or a debugger makes a build from nothing slower.
 export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0} CARGO_PROFILE_DEV_DEBUG=false
-PATH=$PATH:/usr/sbin:/sbin:$PWD/target/seaweedfs/bin:$PWD/target/sshd/usr/sbin
+PATH=$PATH:/usr/sbin:/sbin:$PWD/target/seaweedfs/bin:$PWD/target/sshd/usr/sbin:$PWD/target/kdc/usr/sbin:$PWD/target/kdc/usr/bin
 
 apt_get() {
   local as_root=()
@@ -41,6 +41,17 @@ want_sshd() {
   fi
 }
 
+# The same for MIT Kerberos, whose packages would start a KDC and write /etc/krb5.conf. kcat needs the SASL module for GSSAPI.
+want_kdc() {
+  local libraries=(libkadm5srv-mit12 libverto1 libss2 libsasl2-modules-gssapi-mit)
+  dpkg -s "${libraries[@]}" >/dev/null 2>&1 || install_packages "${libraries[@]}"
+  if ! command -v krb5kdc >/dev/null || ! command -v kadmin.local >/dev/null; then
+    apt_get update
+    mkdir -p target/kdc
+    (cd target/kdc && apt-get -qq download krb5-kdc krb5-admin-server krb5-user && for file in *.deb; do dpkg-deb --extract "$file" .; done && rm ./*.deb)
+  fi
+}
+
 # All that the tests and the lints use.
 want_test_tools() {
   want pkg-config kcat openssl curl strace ip:iproute2 nft:nftables mkfs.ext4:e2fsprogs javac:openjdk-17-jdk-headless mvn:maven \
@@ -49,6 +60,7 @@ want_test_tools() {
   want prometheus
   want promtool
   want_sshd
+  want_kdc
   # Debian has no SeaweedFS. Without micromamba, put `weed` on the PATH.
   command -v weed >/dev/null || micromamba create -y -q -p "$(readlink -m target/seaweedfs)" -c conda-forge seaweedfs=4.18
   python3 -c 'import ensurepip, venv' 2>/dev/null || install_packages python3-venv

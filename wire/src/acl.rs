@@ -2,6 +2,7 @@
 //!
 //! [`AclIndex`] decides by them. The broker and the command line share both, so `coreline acl check` says what the broker does.
 
+mod groups;
 mod hosts;
 mod index;
 #[cfg(test)]
@@ -12,8 +13,9 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+pub use groups::{GROUP_PREFIX, names_group};
 pub use hosts::hosts_of;
-pub use index::{AclIndex, Asker, Defaults, Verdict};
+pub use index::{AclIndex, Asker, Defaults, Member, Verdict};
 
 /// The name of the one resource of the type cluster.
 pub const CLUSTER_NAME: &str = "kafka-cluster";
@@ -137,7 +139,7 @@ pub struct Acl {
     pub pattern: PatternType,
     /// A name, a prefix, or [`WILDCARD`].
     pub name: String,
-    /// `User:alice`, or [`EVERYBODY`].
+    /// `User:alice`, `Group:sales`, or [`EVERYBODY`].
     pub principal: String,
     /// An IP address, or [`WILDCARD`].
     pub host: String,

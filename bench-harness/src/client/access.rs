@@ -19,7 +19,7 @@ pub const CIPHERS: [&str; 3] = ["TLS_AES_128_GCM_SHA256", "TLS_AES_256_GCM_SHA38
 #[derive(Clone, Debug)]
 pub struct Access {
     protection: Protection,
-    /// The name that the certificate must have; without one, the address. A proxy may also choose the broker by it.
+    /// The name that the certificate and the Kerberos principal must have; without one, the address. A proxy may route by it.
     host: Option<String>,
 }
 
@@ -80,8 +80,10 @@ impl Access {
     }
 
     /// The logins of a new connection, if it has any.
-    pub(super) fn login(&self) -> Option<Box<Login>> {
-        self.protection.login.clone().map(|dialogue| Box::new(Login::new(dialogue)))
+    pub(super) fn login(&self, address: SocketAddr) -> Option<Box<Login>> {
+        let dialogue = self.protection.login.as_ref()?;
+        let host = self.host.clone().unwrap_or_else(|| address.ip().to_string());
+        Some(Box::new(Login::new(dialogue.to(&host))))
     }
 }
 

@@ -159,7 +159,7 @@ impl Admin {
         check("ApiVersions", answer.error_code)?;
         let ranges: Vec<_> = answer.api_keys.iter().map(|k| (k.api_key, k.min_version, k.max_version)).collect();
         admin.versions = Versions::choose(&ranges);
-        admin.login = admin.tls.as_ref().and_then(Tls::login);
+        admin.login = admin.tls.as_ref().and_then(|access| access.login(address));
         admin.log_in_if_due()?;
         Ok(admin)
     }

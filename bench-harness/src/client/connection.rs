@@ -47,7 +47,7 @@ impl Connection {
         }
         Ok(Connection {
             stream: Stream::new(socket.into(), address, tls)?,
-            login: tls.and_then(Tls::login),
+            login: tls.and_then(|access| access.login(address)),
             held: Vec::new(),
             connected: false,
             out: Vec::new(),

@@ -21,13 +21,14 @@ use crate::value_pool::{ValuePool, Weighted};
 /// Largest key, store or token.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 /// The settings whose files a client reads, each with what stands before the path.
-const FILES: [(&str, &str); 7] = [
+const FILES: [(&str, &str); 8] = [
     ("ssl.truststore.location", ""),
     ("ssl.ca.location", ""),
     ("ssl.keystore.location", ""),
     ("ssl.key.location", ""),
     ("ssl.certificate.location", ""),
     ("sasl.password.location", ""),
+    ("sasl.kerberos.keytab", ""),
     ("sasl.oauthbearer.token.endpoint.url", "file:"),
 ];
 

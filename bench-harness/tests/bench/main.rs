@@ -13,6 +13,7 @@ mod features;
 mod floor;
 mod floor_files;
 mod interrupt;
+mod kerberos;
 mod load_hosts;
 mod neighbour;
 mod neighbours;

@@ -1,11 +1,13 @@
-//! What clients and brokers share to prove who they are: keys, certificates and trust for TLS, the keys of SCRAM, and secrets.
+//! What clients and brokers share to prove who they are: keys, certificates and trust for TLS, the keys of SCRAM, Kerberos, and secrets.
 
 pub mod certificate;
 mod chain;
 mod encrypted;
 pub mod expiry;
 mod identity;
+pub mod jaas;
 mod jks;
+pub mod kerberos;
 mod p12;
 mod p521;
 pub mod pem;

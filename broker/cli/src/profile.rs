@@ -63,7 +63,7 @@ impl Profile {
             if !SecurityProperties::takes(&name) {
                 return Err(Failure::Usage(format!("-X {name}: a profile keeps only security.protocol and settings of TLS and SASL")));
             }
-            if name.ends_with(".location") && !value.is_empty() {
+            if (name.ends_with(".location") || name == "sasl.kerberos.keytab" && !value.contains(':')) && !value.is_empty() {
                 value = absolute(Path::new(&value))?.display().to_string();
             }
             self.properties.insert(name, value);

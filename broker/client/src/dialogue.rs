@@ -1,4 +1,6 @@
-//! `Dialogue`: the client's messages of a SASL login, without a socket. With SCRAM the broker has to prove too that it knows the user.
+//! `Dialogue`: the client's messages of a SASL login, without a socket. With SCRAM and Kerberos the broker has to prove itself too.
+//!
+//! With Kerberos the first message blocks while the KDC is asked for a ticket.
 
 use std::fmt;
 use std::path::Path;
@@ -7,6 +9,8 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use coreline_auth::kerberos::{Attempt, Cause};
 use coreline_auth::scram::{self, Hash};
 use coreline_wire::ErrorCode;
 use kafka_protocol::messages::{SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse};
@@ -19,12 +23,15 @@ use super::text;
 const ITERATIONS: std::ops::RangeInclusive<u32> = 4096..=1_000_000;
 
 /// The logins of one connection. Each further connection takes a clone. Errors are sentences, and `Debug` shows no secret.
-#[derive(Clone)]
 pub struct Dialogue {
     sasl: Arc<Sasl>,
     /// Shared, because it takes milliseconds to compute.
     salted: Arc<OnceLock<Salted>>,
+    /// The broker's host, which is a part of its Kerberos principal.
+    host: String,
     awaited: Awaited,
+    /// The last failure may be over at the next login.
+    may_pass: bool,
 }
 
 struct Salted {
@@ -34,12 +41,12 @@ struct Salted {
 }
 
 /// What the broker's next message has to be.
-#[derive(Clone)]
 enum Awaited {
     Verdict,
     VerdictOnToken,
     Challenge { first: String, own_nonce: String },
     Signature(String),
+    Kerberos(Attempt),
 }
 
 /// What follows a message of the broker.
@@ -53,7 +60,18 @@ pub enum Step {
 impl Dialogue {
     /// A login that has not begun.
     pub fn new(sasl: Sasl) -> Dialogue {
-        Dialogue { sasl: Arc::new(sasl), salted: Arc::default(), awaited: Awaited::Verdict }
+        Dialogue { sasl: Arc::new(sasl), salted: Arc::default(), host: String::new(), awaited: Awaited::Verdict, may_pass: false }
+    }
+
+    /// The same for the broker on this host. Only Kerberos needs it.
+    #[must_use]
+    pub fn to(&self, host: &str) -> Dialogue {
+        Dialogue { host: host.to_owned(), ..self.clone() }
+    }
+
+    /// After a failure: whether another login may succeed, because the KDC was away or the ticket was for an old key.
+    pub(super) fn may_pass(&self) -> bool {
+        self.may_pass
     }
 
     /// The first request of a login.
@@ -82,6 +100,11 @@ impl Dialogue {
                 let token = password::of_file(Path::new(file)).map_err(|why| format!("no OAuth token: {why}"))?;
                 bearer(&token)
             }
+            Sasl::Kerberos(initiator) => {
+                let begun = initiator.begin(&self.host).inspect_err(|failure| self.may_pass = failure.cause == Cause::NoKdc);
+                let (message, attempt) = begun.map_err(|failure| format!("Kerberos: {failure}"))?;
+                return Ok(self.say(message, Awaited::Kerberos(attempt)));
+            }
         };
         Ok(self.say(message, awaited))
     }
@@ -90,7 +113,15 @@ impl Dialogue {
     pub fn hear(&mut self, answer: &SaslAuthenticateResponse) -> Result<Step, String> {
         match ErrorCode::from_code(answer.error_code) {
             ErrorCode::None => {}
-            code => return Err(format!("{code}: {}", answer.error_message.as_deref().unwrap_or("the login was refused"))),
+            code => {
+                self.may_pass = matches!(&self.awaited, Awaited::Kerberos(attempt) if attempt.refused());
+                return Err(format!("{code}: {}", answer.error_message.as_deref().unwrap_or("the login was refused")));
+            }
+        }
+        if let Awaited::Kerberos(attempt) = &mut self.awaited
+            && let Some(message) = attempt.hear(&answer.auth_bytes).map_err(|failure| format!("Kerberos: {failure}"))?
+        {
+            return Ok(Step::Say(SaslAuthenticateRequest::default().with_auth_bytes(message.into())));
         }
         let said = String::from_utf8_lossy(&answer.auth_bytes);
         let (message, awaited) = match (&self.awaited, &*self.sasl) {
@@ -103,6 +134,7 @@ impl Dialogue {
                 return Err("the broker could not prove that it knows the user: it may not be the one you think".into());
             }
             _ => {
+                self.awaited = Awaited::Verdict;
                 let lifetime = u64::try_from(answer.session_lifetime_ms).ok().filter(|ms| *ms > 0).map(Duration::from_millis);
                 return Ok(Step::Done(lifetime.map(|lifetime| lifetime / 4 * 3)));
             }
@@ -110,7 +142,7 @@ impl Dialogue {
         Ok(self.say(message, awaited))
     }
 
-    fn say(&mut self, message: String, awaited: Awaited) -> Step {
+    fn say(&mut self, message: impl Into<Bytes>, awaited: Awaited) -> Step {
         self.awaited = awaited;
         Step::Say(SaslAuthenticateRequest::default().with_auth_bytes(message.into()))
     }
@@ -131,6 +163,14 @@ impl Dialogue {
         let proof = hash.mask(&key, &hash.stored_key(&key), messages.as_bytes());
         let expected = format!("v={}", STANDARD.encode(hash.sign(&hash.server_key(&salted), messages.as_bytes())));
         Ok((format!("{signed},p={}", STANDARD.encode(proof)), Awaited::Signature(expected)))
+    }
+}
+
+/// A login that is under way belongs to its connection, so a clone begins anew.
+impl Clone for Dialogue {
+    fn clone(&self) -> Dialogue {
+        let (sasl, salted) = (Arc::clone(&self.sasl), Arc::clone(&self.salted));
+        Dialogue { sasl, salted, host: self.host.clone(), awaited: Awaited::Verdict, may_pass: false }
     }
 }
 

@@ -8,7 +8,7 @@
 //! | `address`, `versions`, `backoff` | decisions without I/O: parsing addresses, choosing versions, retry delays |
 //! | `stop` | interruption by a signal |
 //! | `security`, `stream` | the settings of TLS; a socket with or without it |
-//! | `sasl`, `dialogue`, `login` | the settings of SASL; its messages; logging in |
+//! | `sasl`, `kerberos`, `dialogue`, `login` | the settings of SASL and of Kerberos; its messages; logging in |
 //! | `client_config`, `access` | the settings of Kafka's clients; their TLS and SASL for a program with its own connections |
 //! | `password` | passwords and tokens in files and at a terminal |
 //! | `local` | the operator socket |
@@ -47,6 +47,7 @@ pub mod group_survey;
 pub mod groups;
 pub mod host;
 mod import_api;
+mod kerberos;
 pub mod key_sample;
 pub mod local;
 mod login;

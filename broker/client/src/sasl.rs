@@ -1,11 +1,13 @@
 //! `Sasl`: who the client logs in as, from client settings under the names of Kafka's Java clients or of librdkafka.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
 
+use coreline_auth::jaas::Jaas;
+use coreline_auth::kerberos::{Initiator, MECHANISM as GSSAPI};
 use coreline_auth::scram::Hash;
 
+use super::kerberos::{self, KerberosSettings};
 use super::password::{self, Ask};
 use super::security::SecurityProperties;
 
@@ -48,31 +50,38 @@ pub enum Sasl {
         /// The token.
         token: String,
     },
+    /// GSSAPI, with a ticket cache or a keytab.
+    Kerberos(Initiator),
 }
 
 impl Sasl {
     /// Reads the settings. `ask` is called for a password that is missing.
     pub(super) fn new(properties: &SecurityProperties, ask: Option<Ask>) -> Result<Sasl, String> {
         let jaas = properties.get(JAAS).filter(|_| properties.get(USER).is_none());
-        let (module, options) = jaas.map(parse_jaas).transpose().map_err(|why| format!("{JAAS}: {why}"))?.unwrap_or_default();
-        let of_module = match module.rsplit('.').next() {
-            Some("PlainLoginModule") => "PLAIN",
-            Some("OAuthBearerLoginModule") => "OAUTHBEARER",
+        let jaas = jaas.map(Jaas::parse).transpose().map_err(|why| format!("{JAAS}: {why}"))?.unwrap_or_default();
+        let of_module = match jaas.class() {
+            "PlainLoginModule" => "PLAIN",
+            "OAuthBearerLoginModule" => "OAUTHBEARER",
+            _ if jaas.is_kerberos() => GSSAPI,
+            "" if properties.get(USER).is_none() && KerberosSettings::are_given(properties) => GSSAPI,
             _ => "SCRAM-SHA-256",
         };
         let mechanism = properties.get("sasl.mechanism").or(properties.get("sasl.mechanisms")).unwrap_or(of_module).to_ascii_uppercase();
         let hash = [Hash::Sha256, Hash::Sha512].into_iter().find(|hash| hash.mechanism() == mechanism);
+        if mechanism == GSSAPI {
+            return KerberosSettings::read(properties, &jaas, properties.get(USER))?.initiator().map(Sasl::Kerberos);
+        }
         if mechanism == "OAUTHBEARER" {
             let file = properties.get(TOKEN_URL).and_then(|url| url.strip_prefix("file:"));
             let file = file.ok_or(format!("OAUTHBEARER needs {TOKEN_URL}=file:PATH, a file with the token; it is not fetched for you"))?;
             return Ok(Sasl::OAuthBearer { file: file.strip_prefix("//").unwrap_or(file).to_owned() });
         }
         if hash.is_none() && mechanism != "PLAIN" {
-            return Err(format!("sasl.mechanism={mechanism} is not one of SCRAM-SHA-256, SCRAM-SHA-512, PLAIN, OAUTHBEARER"));
+            return Err(format!("sasl.mechanism={mechanism} is not one of SCRAM-SHA-256, SCRAM-SHA-512, PLAIN, OAUTHBEARER, {GSSAPI}"));
         }
-        let option = |name: &str| options.get(name).map(String::as_str).filter(|value| !value.is_empty());
-        let user = properties.get(USER).or(option("username")).ok_or(format!("SASL needs a user: set {USER} or {JAAS}"))?.to_owned();
-        let password = match (properties.get(PASSWORD_FILE), option("password").or(properties.get(PASSWORD))) {
+        let no_user = || format!("SASL needs a user: set {USER} or {JAAS}, or sasl.mechanism={GSSAPI} for Kerberos");
+        let user = properties.get(USER).or(jaas.option("username")).ok_or_else(no_user)?.to_owned();
+        let password = match (properties.get(PASSWORD_FILE), jaas.option("password").or(properties.get(PASSWORD))) {
             (Some(path), _) => password::of_file(Path::new(path)).map_err(|why| format!("{PASSWORD_FILE}: {why}"))?,
             (None, Some(password)) => password.to_owned(),
             (None, None) => match ask {
@@ -80,7 +89,7 @@ impl Sasl {
                 None => return Err(format!("SASL needs the password of {user}: name its file with -X {PASSWORD_FILE}=FILE")),
             },
         };
-        let by_token = option("tokenauth").is_some_and(|value| value.eq_ignore_ascii_case("true"));
+        let by_token = jaas.flag("tokenauth") == Some(true);
         Ok(match hash {
             Some(hash) => Sasl::Scram { hash, user, password, by_token },
             None => Sasl::Plain { user, password },
@@ -93,6 +102,7 @@ impl Sasl {
             Sasl::Scram { hash, .. } => hash.mechanism(),
             Sasl::Plain { .. } => "PLAIN",
             Sasl::OAuthBearer { .. } | Sasl::Bearer { .. } => "OAUTHBEARER",
+            Sasl::Kerberos(_) => GSSAPI,
         }
     }
 
@@ -136,45 +146,8 @@ pub fn refuse_passwords(options: &[String]) -> Result<(), String> {
 /// Removes the user of `older` settings if the `newer` ones name their own, so that name and password come from one place.
 pub fn forget_user(older: &mut SecurityProperties, newer: &SecurityProperties) {
     if newer.get(USER).or(newer.get(JAAS)).is_some() {
-        older.0.retain(|name, _| ![JAAS, USER, PASSWORD, PASSWORD_FILE].contains(&name.as_str()));
-    }
-}
-
-/// Reads `MODULE FLAG [NAME=VALUE...];`, whose values may be quoted. The error never repeats the text.
-fn parse_jaas(text: &str) -> Result<(String, BTreeMap<String, String>), &'static str> {
-    const MALFORMED: &str = "is not MODULE required NAME=\"VALUE\" ...;";
-    let (module, rest) = word(text).ok_or(MALFORMED)?;
-    let (_, mut rest) = word(rest).ok_or(MALFORMED)?;
-    let mut options = BTreeMap::new();
-    while !matches!(rest.trim(), "" | ";") {
-        let (name, after) = word(rest).ok_or(MALFORMED)?;
-        let (value, after) = after.trim_start().strip_prefix('=').and_then(word).ok_or(MALFORMED)?;
-        options.insert(name, value);
-        rest = after;
-    }
-    Ok((module, options))
-}
-
-/// The next word or quoted text, and what follows it.
-fn word(text: &str) -> Option<(String, &str)> {
-    let text = text.trim_start();
-    let mut chars = text.chars();
-    let Some(quote) = chars.next().filter(|c| matches!(c, '"' | '\'')) else {
-        let (word, rest) = text.split_at(text.find(|c: char| c.is_whitespace() || "=;".contains(c)).unwrap_or(text.len()));
-        return (!word.is_empty()).then(|| (word.to_owned(), rest));
-    };
-    let mut word = String::new();
-    loop {
-        word.push(match chars.next()? {
-            c if c == quote => return Some((word, chars.as_str())),
-            '\\' => match chars.next()? {
-                'n' => '\n',
-                't' => '\t',
-                'r' => '\r',
-                escaped => escaped,
-            },
-            c => c,
-        });
+        let of_user = [JAAS, USER, PASSWORD, PASSWORD_FILE, kerberos::PRINCIPAL, kerberos::KEYTAB];
+        older.0.retain(|name, _| !of_user.contains(&name.as_str()));
     }
 }
 

@@ -204,7 +204,7 @@ impl Site {
     }
 }
 
-fn welcome(Caller { user, is_bound_to_hosts }: Caller) -> Result<String, Trouble> {
+fn welcome(Caller { user, is_bound_to_hosts, .. }: Caller) -> Result<String, Trouble> {
     let why = "brokers see the console's address, not your browser's. Use the command line, or another user.";
     if is_bound_to_hosts { Err(Trouble::new(403, format!("An ACL with a host applies to {user}, and {why}"))) } else { Ok(user) }
 }

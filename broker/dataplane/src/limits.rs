@@ -122,6 +122,16 @@ pub const CHECKED_PASSWORDS_MAX: usize = 10_000;
 pub const LOGIN_CHECKS_MAX: usize = 1;
 /// Largest SASL message in bytes, also in a re-authentication; a longer one fails the login.
 pub const SASL_MESSAGE_BYTES_MAX: usize = 64 * 1024;
+/// The same for GSSAPI. Active Directory's tokens grow with a user's groups, up to 65,535 bytes.
+pub const KERBEROS_MESSAGE_BYTES_MAX: usize = 128 * 1024;
+/// Largest request before the login on a listener with GSSAPI: such a message, and a header.
+pub const KERBEROS_FRAME_BYTES_MAX: usize = KERBEROS_MESSAGE_BYTES_MAX + 4096;
+/// Longest wait for the check of a Kerberos message; then the connection is closed, so that the client tries again.
+pub const KERBEROS_CHECK_WITHIN: std::time::Duration = std::time::Duration::from_secs(5);
+/// Checks that wait for the Kerberos thread: one of each shard, and those that were given up. A further login's connection is closed.
+pub const KERBEROS_CHECKS_QUEUED_MAX: usize = 512;
+/// Most groups in an OAuth token; one with more is refused.
+pub const GROUPS_MAX: usize = 2048;
 /// Most connections to the operator socket; further ones are closed immediately.
 pub const OPERATOR_CONNECTIONS_MAX: usize = 64;
 

@@ -12,6 +12,7 @@ use kafka_protocol::messages::{CreateDelegationTokenRequest, CreateDelegationTok
 
 use super::{codec, tokens};
 use crate::controller::security_tokens::TokenChange;
+use crate::metadata::access::groups;
 use crate::request::{HandlerResult, Principal, RequestContext};
 use crate::security::token::TokenKey;
 use crate::shard::Shard;
@@ -52,6 +53,11 @@ fn creation(
     let user = tokens::asking(shard, ctx)?.ok_or(ErrorCode::DelegationTokenRequestNotAllowed)?;
     if (kind, owner) != (Principal::KIND, user) && !shard.gate(ctx).grants(ResourceType::User, &format!("{kind}:{owner}")) {
         return Err(ErrorCode::DelegationTokenAuthorizationFailed);
+    }
+    // A token has no groups, so its user would escape their denials.
+    let gate = shard.gate(ctx);
+    if owner == user && gate.is_ruled() && groups::has_denial(&shard.image().security.acls, gate.groups()) {
+        return Err(ErrorCode::DelegationTokenRequestNotAllowed);
     }
     if kind != Principal::KIND || request.renewers.iter().any(|renewer| renewer.principal_type.as_str() != Principal::KIND) {
         return Err(ErrorCode::InvalidPrincipalType);

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use coreline_status::health::{ASK_CALLER, ASK_HEALTH, ASK_SPARED, Answer, Caller, Health, Report, Spared, TAG};
 use coreline_status::latency::samples;
 use coreline_status::{activity, balance, inspect};
-use coreline_wire::acl::{CLUSTER_NAME, EVERYBODY, ResourceType, WILDCARD};
+use coreline_wire::acl::{CLUSTER_NAME, EVERYBODY, ResourceType, WILDCARD, names_group};
 use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use kafka_protocol::messages::{BrokerId, DescribeClusterRequest, DescribeClusterResponse};
@@ -124,10 +124,13 @@ async fn caller(shard: &Shard, gate: &Gate<'_>) -> Bytes {
     let (image, mut pace, user, is_ruled) = (shard.image(), Pace::new(), gate.user(), gate.is_ruled());
     let mut is_bound_to_hosts = false;
     for acl in image.security.acls.iter().take_while(|_| is_ruled) {
-        is_bound_to_hosts |= acl.host != WILDCARD && (acl.principal == EVERYBODY || acl.principal.strip_prefix("User:") == Some(user));
+        let is_of_user = acl.principal == EVERYBODY || acl.principal.strip_prefix("User:") == Some(user);
+        is_bound_to_hosts |= acl.host != WILDCARD && (is_of_user || names_group(&acl.principal, gate.groups()));
         pace.step().await;
     }
-    serde_json::to_vec(&Caller { user: user.to_owned(), is_bound_to_hosts }).expect("it has only a text and a flag").into()
+    let has_groups = !gate.groups().is_empty();
+    let caller = Caller { user: user.to_owned(), is_bound_to_hosts, has_groups, node_reads_groups: shard.config.reads_groups() };
+    serde_json::to_vec(&caller).expect("it has only a text and flags").into()
 }
 
 pub(super) async fn hidden<'a>(gate: &Gate<'_>, topics: impl Iterator<Item = &'a str>) -> BTreeSet<String> {

@@ -37,6 +37,7 @@ use crate::runtime::placement::Layout;
 use crate::runtime::task_queue::{self, Queue, Task};
 use crate::runtime::watchdog::Pulse;
 use crate::runtime::{ShardId, simulation};
+use crate::security::kerberos::Kerberos;
 use crate::security::logins::Logins;
 use crate::security::oauth::Providers;
 use crate::shard::deposed::CheckedGroups;
@@ -70,6 +71,7 @@ pub(super) struct Process {
     pub(super) refused_batches: Arc<RefusedBatches>,
     pub(super) telemetry: Arc<TelemetryStore>,
     pub(super) providers: Arc<Providers>,
+    pub(super) kerberos: Arc<Kerberos>,
     /// The store for tiered topics, if there is one.
     pub(super) tier: Option<Arc<NodeTier>>,
     /// Set by shard 0 before `Recovered`.
@@ -200,7 +202,7 @@ impl<D: Disk> Core<D> {
             catch_up: Default::default(),
             quotas,
             telemetry,
-            logins: Logins::new(Arc::clone(&process.providers)),
+            logins: Logins::new(Arc::clone(&process.providers)).with_kerberos(Arc::clone(&process.kerberos)),
             share: ShareGroups::within(&config, Rc::clone(&known)),
             telemetry_version: Cell::new(0),
             sampling: Default::default(),

@@ -45,6 +45,7 @@ use crate::runtime::mesh::{self, MeshEnd};
 use crate::runtime::task_queue::{self, Queue};
 use crate::runtime::watchdog::{self, Pulse};
 use crate::runtime::{ShardId, clock};
+use crate::security::kerberos::Kerberos;
 use crate::security::oauth::Providers;
 use crate::shard::Shard;
 use crate::shard::lifecycle::{Event, Lifecycle, Phase};
@@ -78,6 +79,7 @@ pub fn run(config: Arc<Config>, read_again: impl Fn() -> Result<Config, String>)
     let seats = cpus.take(budget.shards as usize);
     let certificates = Arc::new(Certificates::load(&config).map_err(Fatal::new)?);
     let guard = admin::Guard::new(&config, certificates.admin.clone()).map_err(Fatal::new)?;
+    let kerberos = Arc::new(Kerberos::start(&config).map_err(Fatal::new)?);
     let tier = crate::tier::NodeTier::open(&config).map_err(Fatal::new)?;
     let dirs = DataDirs::find(&config)?;
     let plan = preflight::check_beside(budget.shards as i32, dirs.first(), &preflight::named_files::in_data_dir(&config))?;
@@ -129,6 +131,7 @@ pub fn run(config: Arc<Config>, read_again: impl Fn() -> Result<Config, String>)
         refused_batches: Arc::default(),
         telemetry,
         providers,
+        kerberos,
         tier,
         boot: Arc::default(),
     };

@@ -171,6 +171,7 @@ impl SimulatedBroker {
             refused_batches: Arc::default(),
             telemetry: Arc::new(TelemetryStore::default()),
             providers: Arc::default(),
+            kerberos: Arc::default(),
             tier: crate::tier::NodeTier::open(&config).map_err(Fatal::new)?,
             boot: Arc::default(),
             config: Arc::new(config),

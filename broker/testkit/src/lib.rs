@@ -8,6 +8,7 @@
 //! | single requests, or the command line | `frames`, `cli` |
 //! | load with a check of every record, on real or simulated sockets | `client`, `load`, `member`, `transactor`, `history` |
 //! | the committed records of a response, as Java and librdkafka find them | `aborts` |
+//! | a Kerberos realm | `kdc` |
 //! | a far or narrow network | `relay` |
 //! | a stock client | `toolchain`, `recipes` |
 //! | a tool or a right that the machine may lack | `machine` |
@@ -46,6 +47,8 @@ pub mod heartbeat;
 pub mod history;
 #[cfg(feature = "brokers")]
 pub mod kafka;
+#[cfg(feature = "brokers")]
+pub mod kdc;
 #[cfg(feature = "brokers")]
 pub mod load;
 #[cfg(feature = "brokers")]

@@ -23,6 +23,7 @@ const PAGES: &[(&str, &str)] = &[
     ("/access/acls", "acl list"),
     ("/access/quotas", "quota list"),
     ("/access/check?user=reader&name=t", "acl check reader read topic t"),
+    ("/access/check?user=reader&name=t&groups=a;b", "acl check reader read topic t --member-of a --member-of b"),
 ];
 /// Form, fields and command. Where a change cannot be made twice, each has its own object.
 const CHANGES: &[(&str, &str, &str)] = &[

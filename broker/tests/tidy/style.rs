@@ -95,6 +95,7 @@ nix, rustix or a safe type already do this?";
 const UNSAFE_HOMES: &[&str] = &[
     "storage/reactor/",
     "storage/src/io/",
+    "broker/auth/src/kerberos/library.rs",
     "broker/dataplane/src/net/sendfile.rs",
     "broker/dataplane/src/sys.rs",
     "broker/tests/cluster/sick.rs",

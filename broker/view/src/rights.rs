@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 
+use coreline_status::health::{ASK_CALLER, Caller, TAG};
 use coreline_wire::ErrorCode;
 use coreline_wire::acl::{
-    self, Acl, AclIndex, Asker, CLUSTER_NAME, Defaults, Operation, PatternType, Permission, ResourceType, Verdict, hosts_of,
+    self, Acl, AclIndex, Asker, CLUSTER_NAME, Defaults, GROUP_PREFIX, Member, Operation, PatternType, Permission, ResourceType, Verdict, hosts_of,
 };
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
-use kafka_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
+use kafka_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest, DescribeClusterRequest};
 
 use crate::client::configs::{self as rows, Resource};
 use crate::client::metadata::Topics;
@@ -30,6 +31,8 @@ pub struct Rules {
     /// Who is allowed without a rule.
     pub defaults: Defaults,
     has_super_users: bool,
+    /// Logins can have groups. Otherwise the rules for groups apply to nobody.
+    reads_groups: bool,
 }
 
 /// See the module documentation.
@@ -50,12 +53,27 @@ impl Rules {
         let rows = rows::describe(cluster, &broker.map_or(Resource::Brokers, Resource::Broker), Some(&names))?;
         let [mode, class, super_users, everyone] =
             names.map(|name| rows.iter().find(|row| row.name == name).and_then(|row| row.value.clone()).filter(|value| !value.is_empty()));
+        let reads_groups = reads_groups(cluster);
+        let counts = |principal: &str| !principal.is_empty() && (reads_groups || !principal.starts_with(GROUP_PREFIX));
         Ok(Rules {
             mode: mode.unwrap_or_else(|| if class.is_some() { "on" } else { "off" }.to_owned()),
             defaults: Defaults::new(super_users.as_deref().unwrap_or_default(), everyone.as_deref() == Some("true")),
-            has_super_users: super_users.is_some(),
+            has_super_users: super_users.is_some_and(|all| all.split(';').map(str::trim).any(counts)),
+            reads_groups,
         })
     }
+
+    /// The note for somebody who asks about groups, or changes their rules, on a cluster whose logins have none.
+    pub fn groups_note(&self) -> Option<&'static str> {
+        (!self.reads_groups).then_some("rules for groups have no effect until a listener with OAUTHBEARER has sasl.oauthbearer.groups.claim.name")
+    }
+}
+
+/// False also for Kafka and for earlier releases, which do not say.
+fn reads_groups(cluster: &mut Cluster) -> bool {
+    let answer = cluster.call(&To::Any, |_| DescribeClusterRequest::default().with_unknown_tagged_field(TAG, ASK_CALLER.into()));
+    let caller = answer.ok().and_then(|answer| serde_json::from_slice::<Caller>(answer.unknown_tagged_fields.get(&TAG)?).ok());
+    caller.is_some_and(|caller| caller.node_reads_groups)
 }
 
 impl Rights {
@@ -64,7 +82,7 @@ impl Rights {
         let acls = describe(cluster)?;
         match Rules::settings(cluster) {
             Err(ClientError::Kafka { code: ErrorCode::ClusterAuthorizationFailed, .. }) if !needed => {
-                Ok(Rights { rules: Rules::default(), acls })
+                Ok(Rights { rules: Rules { reads_groups: reads_groups(cluster), ..Rules::default() }, acls })
             }
             rules => Ok(Rights { rules: rules?, acls }),
         }
@@ -77,9 +95,19 @@ impl Rights {
 
     /// What a broker decides. Without an address, rules for single addresses do not apply.
     pub fn decide(&self, principal: &str, host: Option<IpAddr>, asked: (Operation, ResourceType, &str)) -> Verdict<'_> {
+        self.decide_in(principal, &[], host, asked)
+    }
+
+    /// The same for a login with these groups. `Group:NAME` as the principal stands for a member that no rule names.
+    pub fn decide_in(&self, principal: &str, groups: &[String], host: Option<IpAddr>, asked: (Operation, ResourceType, &str)) -> Verdict<'_> {
+        let own_group = principal.strip_prefix(GROUP_PREFIX);
+        let mut groups: Vec<String> = groups.iter().map(String::as_str).chain(own_group).map(str::to_owned).collect();
+        groups.retain(|_| self.rules.reads_groups);
+        groups.sort_unstable();
+        let principal = if own_group.is_some() { STRANGER } else { principal };
         let (kind, name) = principal.split_once(':').unwrap_or(("User", principal));
         let asker = Asker { kind, name, address: host.unwrap_or(Ipv4Addr::UNSPECIFIED.into()) };
-        self.acls.decide(&self.rules.defaults, asker, asked.0, asked.1, asked.2)
+        self.acls.decide_for(&self.rules.defaults, Member { asker, groups: &groups }, asked.0, asked.1, asked.2)
     }
 
     /// Whether any user may change rules.
@@ -105,6 +133,7 @@ impl Rights {
                 [true, false] => _ = notes.insert(format!("this is the first rule for {what}, so all others lose their access to it")),
                 _ => {}
             }
+            notes.extend(self.rules.groups_note().filter(|_| user.starts_with(GROUP_PREFIX) && self.acls.contains(acl)).map(str::to_owned));
             let (is_there, may) = (self.acls.contains(acl), format!("{} {what}", acl.operation));
             notes.extend(match (is_there, acl.permission, self.decide(user, host, asked)) {
                 (_, _, Verdict::SuperUser) => Some(format!("{user} is in super.users, so no rule applies to it")),

@@ -2,13 +2,14 @@
 //!
 //! Super users may do everything. Otherwise a matching DENY wins, then a matching ALLOW, and without either the answer is no, unless
 //! `allow.everyone.if.no.acl.found` is set and no rule of anybody covers the resource. A decision takes one binary search for the name,
-//! one for `*` and one for each length that a prefix has. It allocates nothing.
+//! one for `*` and one for each length that a prefix has. It allocates nothing. For a member of groups it also visits
+//! the rules that these patterns have for any group.
 
 use core::net::IpAddr;
 use std::collections::BTreeMap;
 
 use super::tree::Tree;
-use super::{Acl, AclFilter, Operation, PatternType, Permission, ResourceType, WILDCARD};
+use super::{Acl, AclFilter, GROUP_PREFIX, Operation, PatternType, Permission, ResourceType, WILDCARD, names_group};
 
 /// See the module documentation. Clones share the rules.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -28,6 +29,21 @@ pub struct Asker<'a> {
     pub name: &'a str,
     /// Where it connects from.
     pub address: IpAddr,
+}
+
+/// Who asks, with its groups.
+#[derive(Clone, Copy, Debug)]
+pub struct Member<'a> {
+    /// The user.
+    pub asker: Asker<'a>,
+    /// The names of its groups, sorted.
+    pub groups: &'a [String],
+}
+
+impl Member<'_> {
+    fn is_named_by(&self, principal: &str) -> bool {
+        principal.split_once(':') == Some((self.asker.kind, self.asker.name)) || names_group(principal, self.groups)
+    }
 }
 
 /// The settings that decide beside the rules.
@@ -73,8 +89,8 @@ impl Defaults {
         self.allow_everyone
     }
 
-    fn is_super_user(&self, asker: Asker<'_>) -> bool {
-        self.super_users.iter().any(|principal| principal.split_once(':') == Some((asker.kind, asker.name)))
+    fn is_super_user(&self, member: Member<'_>) -> bool {
+        self.super_users.iter().any(|principal| member.is_named_by(principal))
     }
 }
 
@@ -138,7 +154,12 @@ impl AclIndex {
 
     /// Decides whether somebody may do an operation on a resource.
     pub fn decide(&self, defaults: &Defaults, asker: Asker<'_>, operation: Operation, resource: ResourceType, name: &str) -> Verdict<'_> {
-        if defaults.is_super_user(asker) {
+        self.decide_for(defaults, Member { asker, groups: &[] }, operation, resource, name)
+    }
+
+    /// The same for a member of groups, whose rules count like its own.
+    pub fn decide_for(&self, defaults: &Defaults, member: Member<'_>, operation: Operation, resource: ResourceType, name: &str) -> Verdict<'_> {
+        if defaults.is_super_user(member) {
             return Verdict::SuperUser;
         }
         let mut verdict = if defaults.allow_everyone { Verdict::Unprotected } else { Verdict::NoRule };
@@ -149,7 +170,7 @@ impl AclIndex {
             if verdict == Verdict::Unprotected {
                 verdict = Verdict::NoRule;
             }
-            for acl in self.of_asker(pattern, asker).filter(|acl| concerns(acl, operation)) {
+            for acl in self.of_member(pattern, member).filter(|acl| concerns(acl, operation)) {
                 match acl.permission {
                     Permission::Deny => return Verdict::Rule(acl),
                     Permission::Allow if verdict == Verdict::NoRule => verdict = Verdict::Rule(acl),
@@ -162,10 +183,15 @@ impl AclIndex {
 
     /// Whether there is any name of this type on which somebody may do an operation (KIP-679). Visits all rules.
     pub fn allows_any(&self, defaults: &Defaults, asker: Asker<'_>, operation: Operation, resource: ResourceType) -> bool {
+        self.allows_any_for(defaults, Member { asker, groups: &[] }, operation, resource)
+    }
+
+    /// The same for a member of groups.
+    pub fn allows_any_for(&self, defaults: &Defaults, member: Member<'_>, operation: Operation, resource: ResourceType) -> bool {
         // A name that ends with NUL stands for all names that only a pattern covers.
-        let allows = |name: &str| self.decide(defaults, asker, operation, resource, name).allows();
+        let allows = |name: &str| self.decide_for(defaults, member, operation, resource, name).allows();
         let granted = |acl: &&Acl| {
-            let is_askers = acl.principal == super::EVERYBODY || acl.principal.split_once(':') == Some((asker.kind, asker.name));
+            let is_askers = acl.principal == super::EVERYBODY || member.is_named_by(&acl.principal);
             acl.resource == resource && acl.permission == Permission::Allow && is_askers
         };
         allows("\0")
@@ -175,15 +201,21 @@ impl AclIndex {
             })
     }
 
-    /// Of the rules of one pattern, those that name the asker or everybody, and its address or every address.
-    fn of_asker<'a>(&'a self, pattern: Pattern<'_>, asker: Asker<'_>) -> impl Iterator<Item = &'a Acl> {
+    /// Of the rules of one pattern, those that name the asker, one of its groups or everybody, and its address or every address.
+    fn of_member<'a>(&'a self, pattern: Pattern<'_>, Member { asker, groups }: Member<'_>) -> impl Iterator<Item = &'a Acl> {
         let of = move |(kind, name)| {
             let principal = move || str::bytes(kind).chain([b':']).chain(str::bytes(name));
             self.sorted.range(move |acl| pattern_of(acl).cmp(&pattern).then_with(|| acl.principal.bytes().cmp(principal())))
         };
+        // A user may have hundreds of groups, and a pattern has rules for few.
+        let of_groups = (!groups.is_empty()).then(move || {
+            let by_type = |acl: &Acl| acl.principal.bytes().take(GROUP_PREFIX.len()).cmp(GROUP_PREFIX.bytes());
+            let of_any = self.sorted.range(move |acl| pattern_of(acl).cmp(&pattern).then_with(|| by_type(acl)));
+            of_any.filter(move |acl| names_group(&acl.principal, groups))
+        });
         let address = asker.address.to_canonical();
         let is_from = move |acl: &&Acl| acl.host == WILDCARD || super::hosts_of(&acl.host).is_some_and(|hosts| hosts.contains(&address));
-        [(asker.kind, asker.name), ("User", WILDCARD)].into_iter().flat_map(of).filter(is_from)
+        [(asker.kind, asker.name), ("User", WILDCARD)].into_iter().flat_map(of).chain(of_groups.into_iter().flatten()).filter(is_from)
     }
 
     /// The rules with exactly this pattern, sorted by principal.

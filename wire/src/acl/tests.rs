@@ -15,7 +15,7 @@ fn asker<'a>(name: &'a str, address: &str) -> Asker<'a> {
 
 fn rule() -> impl Strategy<Value = Acl> {
     let what = (select(&[ResourceType::Topic, ResourceType::Group][..]), select(PatternType::ALL), select(NAMES));
-    let who = (select(&["User:al", "User:alice", "User:*", "Group:al"][..]), select(&["*", "*", "10.0.0.1", "host"][..]));
+    let who = (select(&["User:al", "User:alice", "User:*", "Group:al", "Group:b", "Group:*", "Groups:al"][..]), select(&["*", "*", "10.0.0.1", "host"][..]));
     let operation = select([OPERATIONS, &[Operation::All]].concat());
     (what, who, operation, select(Permission::ALL)).prop_map(|((resource, pattern, name), (principal, host), operation, permission)| Acl {
         pattern,
@@ -26,16 +26,17 @@ fn rule() -> impl Strategy<Value = Acl> {
 }
 
 /// Kafka's rules as its documentation states them.
-fn plainly(list: &[Acl], allow_everyone: bool, (user, host): (&str, &str), operation: Operation, name: &str) -> bool {
+fn plainly(list: &[Acl], allow_everyone: bool, (user, host): (&str, &str), groups: &[String], operation: Operation, name: &str) -> bool {
     let names_it = |acl: &&Acl| match acl.pattern {
         _ if acl.resource != ResourceType::Topic => false,
         PatternType::Literal => acl.name == "*" || acl.name == name,
         PatternType::Prefixed => name.starts_with(&acl.name),
     };
+    let is_of_groups = |acl: &Acl| groups.iter().any(|group| acl.principal == "Group:*" || acl.principal == format!("Group:{group}"));
     let any = |permission: Permission, operations: &[Operation]| {
         list.iter().filter(names_it).any(|acl| {
             acl.permission == permission
-                && (acl.principal == "User:*" || acl.principal == format!("User:{user}"))
+                && (acl.principal == "User:*" || acl.principal == format!("User:{user}") || is_of_groups(acl))
                 && (acl.host == "*" || acl.host == host)
                 && (acl.operation == Operation::All || operations.contains(&acl.operation))
         })
@@ -56,6 +57,7 @@ proptest! {
     fn cve_2024_27309_the_index_decides_like_a_list_after_every_change(
         steps in prop::collection::vec((rule(), prop::option::weighted(0.35, any::<prop::sample::Index>())), 1..24),
         allow_everyone: bool,
+        groups in prop::sample::subsequence(["a", "al", "alice", "b"].map(String::from).to_vec(), 0..4),
     ) {
         let (mut index, mut list, defaults) = (AclIndex::default(), Vec::<Acl>::new(), Defaults::new("", allow_everyone));
         for (acl, removal) in steps {
@@ -70,8 +72,8 @@ proptest! {
             prop_assert_eq!(&index, &list.iter().cloned().collect::<AclIndex>());
             for who in [("al", "10.0.0.1"), ("alice", "10.0.0.2")] {
                 for (name, &operation) in NAMES.iter().flat_map(|name| OPERATIONS.iter().map(move |operation| (name, operation))) {
-                    let verdict = index.decide(&defaults, asker(who.0, who.1), operation, ResourceType::Topic, name);
-                    let expected = plainly(&list, allow_everyone, who, operation, name);
+                    let verdict = index.decide_for(&defaults, Member { asker: asker(who.0, who.1), groups: &groups }, operation, ResourceType::Topic, name);
+                    let expected = plainly(&list, allow_everyone, who, &groups, operation, name);
                     prop_assert_eq!(verdict.allows(), expected, "{:?} {} {}: {:?}", who, operation, name, verdict);
                 }
             }

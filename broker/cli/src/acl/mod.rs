@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use clap::{Args, Subcommand, ValueEnum};
 use coreline_text::order::Order;
 pub(crate) use coreline_view::rights;
-use coreline_wire::acl::{Acl, AclIndex, CLUSTER_NAME, EVERYBODY, Operation, Permission, ResourceType, Verdict, WILDCARD, admin_acls};
+use coreline_wire::acl::{Acl, AclIndex, CLUSTER_NAME, EVERYBODY, GROUP_PREFIX, Operation, Permission, ResourceType, Verdict, WILDCARD, admin_acls};
 use serde::Serialize;
 
 use self::rights::{MODE_KEY, Rights, Rules};
@@ -32,7 +32,7 @@ pub struct AclArgs {
 enum AclCommand {
     /// List all rules, or those that concern a user or a resource.
     List {
-        /// Only the rules of this user, and those of everybody.
+        /// Only the rules of this user or Group:NAME, and those of everybody.
         user: Option<String>,
         /// Only the rules that cover this topic.
         #[arg(long, value_name = "NAME", conflicts_with = "group")]
@@ -41,7 +41,7 @@ enum AclCommand {
         #[arg(long, value_name = "NAME")]
         group: Option<String>,
     },
-    /// Allow or deny something to a user. A name that ends with * is a prefix; * alone is every name.
+    /// Allow or deny something to a user or a group of users. A name that ends with * is a prefix; * alone is every name.
     Add {
         #[command(flatten)]
         selection: Selection,
@@ -68,7 +68,7 @@ enum AclCommand {
     },
     /// Say whether a user may do something, and which rule decides. The exit code is 1 if the rules deny it.
     Check {
-        /// The user.
+        /// The user, or Group:NAME for a member that has no rules of its own.
         user: String,
         /// read, write, create, delete, alter, describe, describe-configs, alter-configs, ...
         #[arg(value_parser = words::operation)]
@@ -81,6 +81,9 @@ enum AclCommand {
         /// The address that the user connects from [default: one that no rule names].
         #[arg(long, value_name = "ADDRESS")]
         host: Option<IpAddr>,
+        /// A group that the user's OAuth token names; repeatable.
+        #[arg(long, value_name = "GROUP")]
+        member_of: Vec<String>,
     },
     /// Show or change whether the rules are enforced, for the whole cluster.
     Mode {
@@ -161,13 +164,14 @@ pub(crate) fn run(args: &AclArgs) -> Result<(), Failure> {
             }
             remove(&mut open()?, selection, *all, *execute, *force)
         }
-        AclCommand::Check { user, operation, resource, name, host } => {
+        AclCommand::Check { user, operation, resource, name, host, member_of } => {
             let name = match (resource, name) {
                 (ResourceType::Cluster, _) => CLUSTER_NAME,
                 (_, Some(name)) => name,
                 (_, None) => return Err(Failure::Usage(format!("the name of the {resource} is missing"))),
             };
-            check(&mut open()?, &principal(user), *host, (*operation, *resource, name))
+            let groups: Vec<String> = member_of.iter().map(|name| name.strip_prefix(GROUP_PREFIX).unwrap_or(name).to_owned()).collect();
+            check(&mut open()?, &principal(user), &groups, *host, (*operation, *resource, name))
         }
         AclCommand::Mode { mode: None, .. } => {
             let mut session = open()?;
@@ -268,16 +272,17 @@ fn print_changed(out: &mut Out, acls: &[Acl], status: impl Fn(&Acl) -> &'static 
     out.flush()
 }
 
-fn check(session: &mut Session, user: &str, host: Option<IpAddr>, asked: (Operation, ResourceType, &str)) -> Result<(), Failure> {
+fn check(session: &mut Session, user: &str, groups: &[String], host: Option<IpAddr>, asked: (Operation, ResourceType, &str)) -> Result<(), Failure> {
     let rules = Rules::settings(&mut session.cluster)?;
     let is_off = rules.mode == "off";
     let rights = Rights { acls: if is_off { AclIndex::default() } else { rights::describe(&mut session.cluster)? }, rules };
-    let (verdict, mode) = (rights.decide(user, host, asked), &rights.rules.mode);
+    let (verdict, mode) = (rights.decide_in(user, groups, host, asked), &rights.rules.mode);
     // No setting opens the tokens of others.
     let is_of_tokens = matches!(asked.1, ResourceType::User | ResourceType::DelegationToken);
     let verdict = if is_of_tokens && matches!(verdict, Verdict::Unprotected) { Verdict::NoRule } else { verdict };
     let reason = match verdict {
         _ if is_off => "authorization is off".to_owned(),
+        Verdict::SuperUser if rights.decide(user, host, asked) != Verdict::SuperUser => format!("a group of {user} is in super.users"),
         Verdict::SuperUser => format!("{user} is in super.users"),
         Verdict::Rule(acl) => format!("the rule \"{acl}\""),
         Verdict::Unprotected => "no rule covers it, and allow.everyone.if.no.acl.found is true".to_owned(),
@@ -292,8 +297,17 @@ fn check(session: &mut Session, user: &str, host: Option<IpAddr>, asked: (Operat
         session.out.line(&format!("{}: {reason}{served}", if allowed { "allowed" } else { "denied" }))?;
     }
     session.out.flush()?;
-    if host.is_none() && rights.acls.iter().any(|acl| acl.host != WILDCARD && acl.resource == asked.1 && acl.covers(asked.2)) {
+    let covering = || rights.acls.iter().filter(|acl| acl.resource == asked.1 && acl.covers(asked.2));
+    if host.is_none() && covering().any(|acl| acl.host != WILDCARD) {
         note!("some rules for it depend on the client's address; give one with --host");
+    }
+    let names_groups = !groups.is_empty() || user.starts_with(GROUP_PREFIX);
+    match rights.rules.groups_note() {
+        Some(note) if names_groups => note!("{note}"),
+        None if !names_groups && covering().any(|acl| acl.principal.starts_with(GROUP_PREFIX)) => {
+            note!("some rules for it are for groups; name those of the user with --member-of");
+        }
+        _ => {}
     }
     if allowed { Ok(()) } else { Err(Failure::Reported) }
 }

@@ -3,15 +3,18 @@
 use std::net::IpAddr;
 
 use clap::{ArgGroup, Args};
-use coreline_wire::acl::{Acl, CLUSTER_NAME, Operation, PatternType, Permission, ResourceType, WILDCARD, admin_acls};
+use coreline_wire::acl::{Acl, CLUSTER_NAME, EVERYBODY, GROUP_PREFIX, Operation, PatternType, Permission, ResourceType, WILDCARD, admin_acls};
 
 use crate::failure::Failure;
+
+/// The ways to name everybody, and the members of any group.
+const WILDCARDS: [&str; 3] = [WILDCARD, EVERYBODY, "Group:*"];
 
 /// A user and rights.
 #[derive(Args, Debug)]
 #[command(group(ArgGroup::new("rights").multiple(true)))]
 pub(crate) struct Selection {
-    /// The user, or * for everybody.
+    /// The user, Group:NAME for the members of a group, or * for everybody.
     pub(crate) user: String,
     /// Write, describe and create this topic; repeatable.
     #[arg(long, value_name = "TOPIC", group = "rights")]
@@ -63,8 +66,8 @@ impl Selection {
             () if self.acls(false).iter().any(|acl| acl.name.is_empty() || acl.name != WILDCARD && acl.name.contains('*')) => {
                 "a name must not be empty, and can have * only at its end"
             }
-            () if self.user.is_empty() || self.user != WILDCARD && self.user != "User:*" && self.user.ends_with('*') => {
-                "a user is one name, or * for everybody"
+            () if self.user.is_empty() || self.user == GROUP_PREFIX || self.user.ends_with('*') && !WILDCARDS.contains(&&*self.user) => {
+                "a user is one name, Group:NAME, or * for everybody"
             }
             () => return Ok(()),
         };
@@ -122,8 +125,11 @@ fn host_text(host: IpAddr) -> String {
     }
 }
 
-/// The principal of a user, who may be given with or without `User:`.
+/// The principal of a user, who may be given with or without `User:`, or of a group.
 pub(crate) fn principal(user: &str) -> String {
+    if user.starts_with(GROUP_PREFIX) {
+        return user.to_owned();
+    }
     format!("User:{}", user.strip_prefix("User:").unwrap_or(user))
 }
 

@@ -217,7 +217,8 @@ impl Link {
             return Err(Refusal::new(40301, format!("An ACL with a host applies to {}, and {why}", caller.user)));
         }
         self.recognition = Some(Recognition { user: caller.user.into(), at: Instant::now(), changes });
-        self.account.recognize(self.recognition.clone());
+        // The broker answers without a request by the name alone, and would miss the rules of groups.
+        self.account.recognize(self.recognition.clone().filter(|_| !caller.has_groups));
         Ok(())
     }
 }

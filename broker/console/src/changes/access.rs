@@ -37,7 +37,7 @@ const QUOTAS: &[(&str, &str)] = &[
     ("connection_creation_rate", "New connections per second, for an address"),
 ];
 const USER: Field = Field("user", "User", Fixed, "");
-const ANY_USER: Field = Field("user", "User", Required, "`*` is everybody.");
+const ANY_USER: Field = Field("user", "User", Required, "`*` is everybody, and `Group:NAME` the members of a group.");
 const PASSWORD: Field = Field("password", "Password", Password, "");
 const AGAIN: Field = Field("again", "The same again", Password, "");
 const OF_USERS: Change = Change { then: |_| "/access".to_owned(), ..PLAIN };

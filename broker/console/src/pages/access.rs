@@ -151,6 +151,7 @@ pub(super) fn check(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
         .card {
             form.toolbar {
                 label.wide { "User" input name="user" value=(params.get("user")) required; }
+                label { "Member of" input name="groups" value=(params.get("groups")) placeholder="group; group"; }
                 label { "Operation" (select("operation", "Operation", OPERATIONS, params.get("operation"))) }
                 label { "Resource" (select("resource", "Resource", RESOURCES, params.get("resource"))) }
                 label.wide { "Name" input name="name" value=(params.get("name")); }
@@ -171,6 +172,8 @@ fn decide(visit: &mut Visit<'_>) -> Result<Markup, Trouble> {
     let params = visit.params;
     let line = Line::new("acl check").name(params.get("user")).name(params.choice("operation", OPERATIONS)?);
     let line = line.name(params.choice("resource", RESOURCES)?).option("host", params.get("host").trim());
+    // Not commas, because groups from LDAP have those in their names.
+    let line = params.get("groups").split(';').fold(line, |line, group| line.option("member-of", group.trim()));
     let line = if params.has("name") { line.name(params.get("name")) } else { line };
     let ran = visit.run(&line.words(), Vec::new())?;
     let is_allowed = ran.output["allowed"].as_bool().ok_or_else(|| Trouble::of_command(400, ran.notes.join("\n")))?;

@@ -7,7 +7,7 @@
 
 use bytes::{Buf, Bytes, BytesMut};
 
-use crate::limits::{RECEIVE_AWAITED_BYTES_MIN, RECEIVE_BUFFER_BYTES, RECEIVE_STEP_BYTES, RECEIVE_TRUST_BYTES, STRANGER_FRAME_BYTES_MAX};
+use crate::limits::{KERBEROS_FRAME_BYTES_MAX, RECEIVE_AWAITED_BYTES_MIN, RECEIVE_BUFFER_BYTES, RECEIVE_STEP_BYTES, RECEIVE_TRUST_BYTES, STRANGER_FRAME_BYTES_MAX};
 use crate::spare;
 
 /// Bytes of a frame's length prefix.
@@ -49,6 +49,8 @@ pub struct ReceiveBuffer {
     frame_bytes_max: usize,
     /// Only small frames are accepted.
     pub is_of_stranger: bool,
+    /// A stranger may send the frames of GSSAPI: larger ones, and after SaslHandshake v0 an empty one.
+    pub(super) takes_tickets: bool,
     /// Size of the largest recent frame, prefix included. The buffer may grow to this size at once.
     recent_frame_bytes: usize,
 }
@@ -62,6 +64,7 @@ impl ReceiveBuffer {
             put_back: None,
             frame_bytes_max,
             is_of_stranger: false,
+            takes_tickets: false,
             recent_frame_bytes: 0,
         }
     }
@@ -72,12 +75,18 @@ impl ReceiveBuffer {
         let Some(prefix) = self.bytes.first_chunk::<PREFIX_BYTES>() else { return Ok(None) };
         let len = i32::from_be_bytes(*prefix);
         match usize::try_from(len) {
+            Ok(0) if self.is_of_stranger && self.takes_tickets => Ok(Some(PREFIX_BYTES)),
             Err(_) | Ok(0) => Err(FrameError::BadLength(len)),
             Ok(len) if len > self.frame_bytes_max && prefix.starts_with(&TLS_HANDSHAKE) => Err(FrameError::Tls),
-            Ok(len) if self.is_of_stranger && len > STRANGER_FRAME_BYTES_MAX => Err(FrameError::TooLargeForStranger(len)),
+            Ok(len) if self.is_of_stranger && len > self.stranger_bytes_max() => Err(FrameError::TooLargeForStranger(len)),
             Ok(len) if len > self.frame_bytes_max => Err(FrameError::TooLarge { len, max: self.frame_bytes_max }),
             Ok(len) => Ok(Some(PREFIX_BYTES + len)),
         }
+    }
+
+    #[cold]
+    fn stranger_bytes_max(&self) -> usize {
+        if self.takes_tickets { KERBEROS_FRAME_BYTES_MAX } else { STRANGER_FRAME_BYTES_MAX }
     }
 
     /// Takes the next whole frame, without its prefix.

@@ -4,7 +4,7 @@ use coreline_wire::ids::BrokerId;
 use serde::{Deserialize, Serialize};
 
 /// The oldest and the newest version of the protocol between nodes that this build speaks.
-const VERSIONS: (u16, u16) = (1, 9);
+const VERSIONS: (u16, u16) = (1, 10);
 
 /// What a connection is for. Each purpose has its own connections, so that records never delay a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -115,6 +115,11 @@ impl Hello {
     /// True if the node can also read all that level 1 of `deletion.version` allows.
     pub fn keeps_deleted_topics(&self) -> bool {
         self.versions.1 >= 9
+    }
+
+    /// True if the node, as the controller, can read a client's principal with its groups.
+    pub fn takes_groups(&self) -> bool {
+        self.versions.1 >= 10
     }
 
     /// Decides whether this node accepts a connection from `other`.

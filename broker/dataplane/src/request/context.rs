@@ -53,6 +53,10 @@ impl Origin for RequestContext {
     fn api_key(&self) -> i16 {
         self.api_key
     }
+
+    fn member(&self) -> Option<Principal> {
+        self.connection.member.borrow().clone()
+    }
 }
 
 impl RequestContext {
@@ -235,6 +239,8 @@ pub struct ConnectionState {
     pub principal: Principal,
     /// Who has logged in by SASL. Re-authentication cannot change it.
     pub login: OnceCell<Principal>,
+    /// The same with the groups of its latest login, if that has any.
+    member: RefCell<Option<Principal>>,
     /// When the token ends with which it has last authenticated, in milliseconds since 1970.
     pub login_ends_ms: std::cell::Cell<Option<i64>>,
     /// Name of the listener that it came in by: clients are told the addresses of that one.
@@ -267,6 +273,7 @@ impl ConnectionState {
             peer,
             principal,
             login: OnceCell::new(),
+            member: RefCell::new(None),
             login_ends_ms: None.into(),
             listener,
             protocol,
@@ -286,6 +293,16 @@ impl ConnectionState {
         self.login.get().unwrap_or(&self.principal)
     }
 
+    /// Takes the groups of a login. No request may be under way.
+    pub(crate) fn follow_groups(&self, principal: &Principal) {
+        let member = Some(principal).filter(|principal| !principal.groups().is_empty());
+        if self.member.replace(member.cloned()).as_ref() != member {
+            // These keep verdicts for the earlier groups.
+            self.written.take();
+            self.fetched.take();
+        }
+    }
+
     /// Takes out what goes along to another shard. Quotas are looked up again there, and watches begin anew.
     pub fn depart(&self) -> MovingState {
         let ConnectionState { id, peer, protocol, copies_files, .. } = *self;
@@ -293,11 +310,13 @@ impl ConnectionState {
         let (login_ends_ms, affinity, software) = (self.login_ends_ms.clone(), self.affinity.take(), self.client_software.take());
         let audited_run = self.audited_run.clone();
         let attended_run = self.attended_run.clone();
+        let member = self.member.clone();
         MovingState(Box::new(move || {
             let mut state = ConnectionState::new(id, peer, listener, protocol, principal);
             (state.login, state.login_ends_ms, state.copies_files) = (login, login_ends_ms, copies_files);
             (state.affinity, state.client_software, state.audited_run) = (affinity.into(), software.into(), audited_run);
             state.attended_run = attended_run;
+            state.member = member;
             state
         }))
     }

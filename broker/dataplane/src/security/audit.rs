@@ -26,8 +26,14 @@ const NAME_CHARS_MAX: usize = 256;
 
 /// A client has proved who it is. `mechanism` is that of SASL, or `TLS`.
 pub fn login(principal: &Principal, address: IpAddr, listener: &str, mechanism: &str) {
+    login_as(Who { principal, address, listener }, mechanism, "");
+}
+
+/// The same with the Kerberos principal that the user's name was made of, or nothing.
+pub(crate) fn login_as(who: Who<'_>, mechanism: &str, kerberos: &str) {
     if is_kept() {
-        writer::offer(about("login", Who { principal, address, listener }).with("mechanism", mechanism));
+        let line = about("login", who).with("mechanism", mechanism).with("kerberos", kerberos);
+        writer::offer(line.with("groups", who.principal.groups().join(",")));
     }
 }
 

@@ -1,7 +1,7 @@
 //! `Logins`: checks the messages of SASL exchanges for one shard, against the users and tokens of the metadata and the keys of providers.
 //!
 //! PBKDF2 and signatures run on pool threads, one login at a time, so that strangers cannot take the threads that records need. The
-//! clients' addresses take turns.
+//! clients' addresses take turns. Kerberos tickets have a queue and a thread of their own.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -14,19 +14,20 @@ use base64::engine::general_purpose::STANDARD;
 use coreline_auth::scram::{Hash, letters};
 use coreline_auth::secret::Secret;
 
+use super::kerberos::{Kerberos, Service};
 use super::oauth::Providers;
 use super::sasl::{Basis, Exchange, Identity, Mechanism};
 use super::scram::{Challenge, ClientFirst, WRONG_PASSWORD};
 use super::token::TokenKey;
 use super::{credentials, sasl_messages};
 use crate::config::Settings;
-use crate::limits::{CHECKED_PASSWORDS_MAX, LOGIN_CHECKS_MAX, SASL_MESSAGE_BYTES_MAX};
+use crate::limits::{CHECKED_PASSWORDS_MAX, KERBEROS_CHECK_WITHIN, KERBEROS_MESSAGE_BYTES_MAX, LOGIN_CHECKS_MAX, SASL_MESSAGE_BYTES_MAX};
 use crate::metadata::MetadataImage;
 use crate::metadata::security_users::{Credential, ScramMechanism};
 use crate::random;
 use crate::request::Principal;
-use crate::runtime::blocking;
 use crate::runtime::fair_queue::FairQueue;
+use crate::runtime::{blocking, clock};
 use crate::time;
 
 /// The address of a client, if the caller knows it.
@@ -36,6 +37,8 @@ type Origin = Option<IpAddr>;
 pub struct Logins {
     providers: Arc<Providers>,
     pool: FairQueue<Origin>,
+    kerberos: Arc<Kerberos>,
+    tickets: FairQueue<Origin>,
     /// For each user the last password that fitted, as its HMAC under the stored key and `pepper`. A new credential makes it useless.
     checked: RefCell<BTreeMap<Box<str>, Secret>>,
     /// Random; `None` if the system gave no random numbers, and then no password is remembered.
@@ -58,11 +61,21 @@ pub struct Refusal {
     pub claimed: Option<String>,
     /// For the log.
     pub reason: &'static str,
+    /// What else the log should say, or nothing.
+    pub(crate) detail: String,
+    /// The login was not checked. Clients give up after a refusal, so this one gets no answer.
+    pub(crate) is_undecided: bool,
+}
+
+impl Refusal {
+    pub(crate) fn of(claimed: String, reason: &'static str) -> Refusal {
+        Refusal { claimed: Some(claimed), ..reason.into() }
+    }
 }
 
 impl From<&'static str> for Refusal {
     fn from(reason: &'static str) -> Refusal {
-        Refusal { claimed: None, reason }
+        Refusal { claimed: None, reason, detail: String::new(), is_undecided: false }
     }
 }
 
@@ -70,7 +83,14 @@ impl Logins {
     /// No password is remembered yet.
     pub fn new(providers: Arc<Providers>) -> Logins {
         let pool = FairQueue::new(LOGIN_CHECKS_MAX, LOGIN_CHECKS_MAX);
-        Logins { providers, pool, checked: RefCell::default(), pepper: random_bytes() }
+        let tickets = FairQueue::new(LOGIN_CHECKS_MAX, LOGIN_CHECKS_MAX);
+        Logins { providers, pool, kerberos: Arc::default(), tickets, checked: RefCell::default(), pepper: random_bytes() }
+    }
+
+    /// The same with the listeners that offer GSSAPI.
+    #[must_use]
+    pub fn with_kerberos(self, kerberos: Arc<Kerberos>) -> Logins {
+        Logins { kerberos, ..self }
     }
 
     /// Checks the next message of an exchange on this listener.
@@ -93,7 +113,8 @@ impl Logins {
         mut exchange: Exchange,
         message: &[u8],
     ) -> Result<Step, Refusal> {
-        if message.len() > SASL_MESSAGE_BYTES_MAX {
+        let bytes_max = if exchange.mechanism == Mechanism::Gssapi { KERBEROS_MESSAGE_BYTES_MAX } else { SASL_MESSAGE_BYTES_MAX };
+        if message.len() > bytes_max {
             return Err("the SASL message is too long".into());
         }
         match (exchange.mechanism, exchange.challenge.take()) {
@@ -107,15 +128,16 @@ impl Logins {
                 Ok(Step::Challenge(bytes, Exchange { challenge: Some(Box::new((challenge, credential))), ..exchange }))
             }
             (Mechanism::Scram(mechanism), Some(begun)) => {
-                let claimed = Some(begun.0.first.name.clone());
-                self.scram_proof(from, image, settings, mechanism, *begun, message).await.map_err(|reason| Refusal { claimed, reason })
+                let claimed = begun.0.first.name.clone();
+                self.scram_proof(from, image, settings, mechanism, *begun, message).await.map_err(|reason| Refusal::of(claimed, reason))
             }
             (Mechanism::Plain, _) => {
                 let (name, password) = sasl_messages::plain(message)?;
                 let identity = self.plain(from, image, name, password).await;
-                Ok(Step::Done(Vec::new(), identity.ok_or_else(|| Refusal { claimed: Some(name.to_owned()), reason: WRONG_PASSWORD })?))
+                Ok(Step::Done(Vec::new(), identity.ok_or_else(|| Refusal::of(name.to_owned(), WRONG_PASSWORD))?))
             }
             (Mechanism::OAuthBearer, _) => self.bearer(from, listener, message).await.map(|identity| Step::Done(Vec::new(), identity)),
+            (Mechanism::Gssapi, _) => self.gssapi(from, listener, exchange, message.to_vec()).await,
         }
     }
 
@@ -193,12 +215,41 @@ impl Logins {
             provider.refresh().await;
             outcome = check().await;
         }
-        let (name, valid_for) = outcome?;
+        let (principal, valid_for) = outcome?;
         // CVE-2017-12610.
-        if acts_as.is_some_and(|other| other != name) {
-            return Err(Refusal { claimed: Some(name), reason: "the authorization id differs from the token's subject" });
+        if acts_as.is_some_and(|other| other != principal.name()) {
+            return Err(Refusal::of(principal.name().to_owned(), "the authorization id differs from the token's subject"));
         }
-        Ok(Identity { principal: Principal::user(name), basis: Basis::Provider, valid_for: Some(valid_for) })
+        Ok(Identity { principal, basis: Basis::Provider, valid_for: Some(valid_for) })
+    }
+
+    async fn gssapi(&self, from: Origin, listener: &str, mut exchange: Exchange, message: Vec<u8>) -> Result<Step, Refusal> {
+        let (answer, offered) = match exchange.offered.take() {
+            None => self.on_kerberos_thread(from, listener, move |service| service.accept(&message)).await?,
+            Some(mut offered) => match offered.take_offer() {
+                Some(offer) => (offer, *offered),
+                None => {
+                    let identity = self.on_kerberos_thread(from, listener, move |service| service.finish(*offered, &message)).await?;
+                    return Ok(Step::Done(Vec::new(), identity));
+                }
+            },
+        };
+        Ok(Step::Challenge(answer, Exchange { offered: Some(Box::new(offered)), ..exchange }))
+    }
+
+    async fn on_kerberos_thread<T: Send + 'static>(
+        &self,
+        from: Origin,
+        listener: &str,
+        check: impl FnOnce(&Service) -> Result<T, Refusal> + Send + 'static,
+    ) -> Result<T, Refusal> {
+        const LATE: &str = "the ticket was not checked in time: too many logins wait, or the keytab or the data directory does not answer";
+        let in_turn = async {
+            let _job = self.tickets.start(from).await;
+            self.kerberos.run(listener, check).await
+        };
+        let outcome = clock::within(KERBEROS_CHECK_WITHIN, in_turn).await.flatten();
+        outcome.unwrap_or_else(|| Err(Refusal { is_undecided: true, ..LATE.into() }))
     }
 
     /// Runs work for a client on a pool thread, after that of earlier clients.

@@ -1,11 +1,13 @@
 //! Who a client is and what it may do, and the audit log of both.
 //!
-//! `sasl` is the state of a login, and `logins` checks its messages with `scram`, `token` and `oauth`.
+//! `sasl` is the state of a login, and `logins` checks its messages with `scram`, `token`, `oauth` and `kerberos`.
 //! `rules` says which right each API needs, `authorizer` decides by the cluster's ACLs, and a handler asks both through its `gate`.
 
 pub mod audit;
 pub mod credentials;
 pub mod gate;
+pub mod kerberos;
+mod kerberos_rules;
 pub mod logins;
 pub mod oauth;
 mod oauth_https;

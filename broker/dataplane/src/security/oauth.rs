@@ -15,6 +15,7 @@ use super::oauth_kept::Kept;
 use super::oauth_keys::KeySet;
 use super::oauth_source::{FETCH_WITHIN, Source};
 use crate::config::{Config, Settings};
+use crate::request::Principal;
 use crate::runtime::clock;
 use crate::time;
 
@@ -109,6 +110,7 @@ impl Provider {
             issuer: settings.sasl_oauthbearer_expected_issuer.clone().unwrap_or_default(),
             audiences: settings.sasl_oauthbearer_expected_audience.clone().unwrap_or_default(),
             name_claim: settings.sasl_oauthbearer_sub_claim_name.clone(),
+            groups_claim: settings.sasl_oauthbearer_groups_claim_name.clone(),
             algorithms: settings.sasl_oauthbearer_algorithms.clone(),
             skew_ms: i64::from(settings.sasl_oauthbearer_clock_skew_seconds) * 1000,
         };
@@ -121,8 +123,8 @@ impl Provider {
         thread.map(|_| provider).map_err(|error| format!("cannot start a thread: {error}"))
     }
 
-    /// The user's name in a valid token, and the time that the token has left. Not for a shard's thread.
-    pub(super) fn check(&self, token: &str, now_ms: i64) -> Result<(String, Duration), &'static str> {
+    /// The user in a valid token, and the time that the token has left. Not for a shard's thread.
+    pub(super) fn check(&self, token: &str, now_ms: i64) -> Result<(Principal, Duration), &'static str> {
         let keys = Arc::clone(&self.state().keys);
         oauth_jwt::check(token, &keys, &self.expected, now_ms)
     }

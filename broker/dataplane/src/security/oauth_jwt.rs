@@ -11,6 +11,9 @@ use serde_json::{Map, Value};
 
 use super::oauth_keys::KeySet;
 use super::sasl_messages::is_name;
+use crate::limits::GROUPS_MAX;
+use crate::metadata::access::groups::Groups;
+use crate::request::Principal;
 
 /// The reason for a token whose key may be newer than the set.
 pub(super) const UNKNOWN_KEY: &str = "the token is signed with a key that the provider has not published";
@@ -24,14 +27,16 @@ pub(super) struct Expected {
     pub audiences: Vec<String>,
     /// The claim with the user's name.
     pub name_claim: String,
+    /// The claim with the user's groups, if groups count.
+    pub groups_claim: Option<String>,
     /// Allowed values of `alg`.
     pub algorithms: Vec<String>,
     /// Tolerated difference between the provider's clock and ours, milliseconds.
     pub skew_ms: i64,
 }
 
-/// Returns the user's name and the time that the token has left.
-pub(super) fn check(token: &str, keys: &KeySet, expected: &Expected, now_ms: i64) -> Result<(String, Duration), &'static str> {
+/// Returns the user and the time that the token has left.
+pub(super) fn check(token: &str, keys: &KeySet, expected: &Expected, now_ms: i64) -> Result<(Principal, Duration), &'static str> {
     let (signed, signature) = token.rsplit_once('.').ok_or(MALFORMED)?;
     let (header, claims) = signed.split_once('.').ok_or(MALFORMED)?;
     let (header, signature) = (object(header)?, URL_SAFE_NO_PAD.decode(signature).map_err(|_| MALFORMED)?);
@@ -48,7 +53,7 @@ pub(super) fn check(token: &str, keys: &KeySet, expected: &Expected, now_ms: i64
     }
 }
 
-fn check_claims(claims: &Map<String, Value>, expected: &Expected, now_ms: i64) -> Result<(String, Duration), &'static str> {
+fn check_claims(claims: &Map<String, Value>, expected: &Expected, now_ms: i64) -> Result<(Principal, Duration), &'static str> {
     if claims.get("iss").and_then(Value::as_str) != Some(&expected.issuer) {
         return Err("the token's iss is not sasl.oauthbearer.expected.issuer");
     }
@@ -70,7 +75,41 @@ fn check_claims(claims: &Map<String, Value>, expected: &Expected, now_ms: i64) -
     let left_ms = if left_ms > 0 { left_ms } else { left_ms.saturating_add(expected.skew_ms) };
     let left_ms = u64::try_from(left_ms).ok().filter(|ms| *ms > 0).ok_or("the token has expired")?;
     let name = claims.get(&expected.name_claim).and_then(Value::as_str).filter(|name| is_name(name) && !name.trim().is_empty());
-    Ok((name.ok_or("the token has no name in the claim sasl.oauthbearer.sub.claim.name")?.to_owned(), Duration::from_millis(left_ms)))
+    let name = name.ok_or("the token has no name in the claim sasl.oauthbearer.sub.claim.name")?;
+    let groups = expected.groups_claim.as_deref().map(|claim| groups(claims, claim)).transpose()?;
+    Ok((Principal::member(name.to_owned(), groups.unwrap_or_default()), Duration::from_millis(left_ms)))
+}
+
+/// A token whose groups cannot be told is refused, because a denial for one of them would be missed.
+fn groups(claims: &Map<String, Value>, claim: &str) -> Result<Groups, &'static str> {
+    const WRONG_TYPE: &str = "the claim sasl.oauthbearer.groups.claim.name is not a string or a list of strings";
+    // Microsoft Entra ID leaves out a long list, and says where to ask for it (OpenID Connect Core, 5.6.2).
+    let is_elsewhere = claims.get("_claim_names").is_some_and(|names| names.get(claim).is_some());
+    if is_elsewhere || claim == "groups" && claims.contains_key("hasgroups") {
+        return Err("the provider has left the groups out of the token, because the user has too many");
+    }
+    let names = match nested(claims, claim).ok_or(WRONG_TYPE)? {
+        Value::Null => &[],
+        Value::Array(names) => names.as_slice(),
+        one => std::slice::from_ref(one),
+    };
+    if names.len() > GROUPS_MAX {
+        return Err("the token has too many groups");
+    }
+    let names: Vec<String> = names.iter().map(|name| name.as_str().map(str::to_owned)).collect::<Option<_>>().ok_or(WRONG_TYPE)?;
+    Ok(names.into_iter().filter(|name| !name.is_empty()).collect::<Vec<_>>().into())
+}
+
+/// The claim of this name, else the one that its dots lead to, else null. `None` if they lead into something other than an object.
+fn nested<'a>(claims: &'a Map<String, Value>, name: &str) -> Option<&'a Value> {
+    if let Some(value) = claims.get(name) {
+        return Some(value);
+    }
+    // The name of an outer claim may have dots too.
+    match name.match_indices('.').find_map(|(at, _)| Some((claims.get(&name[..at])?, &name[at + 1..]))) {
+        None | Some((Value::Null, _)) => Some(&Value::Null),
+        Some((outer, rest)) => nested(outer.as_object()?, rest),
+    }
 }
 
 fn object(part: &str) -> Result<Map<String, Value>, &'static str> {

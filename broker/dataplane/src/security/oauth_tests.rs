@@ -44,9 +44,14 @@ fn claims() -> Value {
 }
 
 fn check(token: &str) -> Result<(String, Duration), &'static str> {
+    check_with(token, None).map(|(principal, left)| (principal.name().to_owned(), left))
+}
+
+fn check_with(token: &str, groups_claim: Option<&str>) -> Result<(crate::request::Principal, Duration), &'static str> {
+    let groups_claim = groups_claim.map(str::to_owned);
     let list = |names: &[&str]| names.iter().map(|name| name.to_string()).collect();
     let (audiences, algorithms) = (list(&["other", "kafka"]), list(&["EdDSA", "ES256", "RS256"]));
-    let expected = Expected { issuer: "idp".into(), audiences, name_claim: "sub".into(), algorithms, skew_ms: 30_000 };
+    let expected = Expected { issuer: "idp".into(), audiences, name_claim: "sub".into(), groups_claim, algorithms, skew_ms: 30_000 };
     oauth_jwt::check(token, &KeySet::parse(&key_set()).unwrap(), &expected, NOW_MS)
 }
 
@@ -133,4 +138,32 @@ fn a_key_on_p521_checks_es512() {
     let keys = KeySet::parse(&json!({"keys": [{"kty": "EC", "crv": "P-521", "x": x, "y": y}]}).to_string()).unwrap();
     let signature = pair.sign(&aws_lc_rs::rand::SystemRandom::new(), b"a").unwrap();
     assert_eq!([b"a", b"b"].map(|message| keys.verify(None, "ES512", message, signature.as_ref())), [Some(true), Some(false)]);
+}
+
+#[test]
+fn groups_come_only_from_the_named_claim_and_a_token_that_hides_them_is_refused() {
+    let groups = |claim: Option<&str>, more: Value| {
+        let mut claims = claims();
+        claims.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+        check_with(&token(&json!({"alg": "EdDSA"}), &claims, by(1)), claim).ok().map(|(principal, _)| principal.groups().join("|"))
+    };
+    assert_eq!(groups(None, json!({"groups": ["a"]})).as_deref(), Some(""));
+    for (claim, more, expected) in [
+        ("groups", json!({"groups": ["b", "", "a", "b"]}), Some("a|b")),
+        ("groups", json!({"groups": "Domain Users,x"}), Some("Domain Users,x")),
+        ("groups", json!({"roles": ["a"]}), Some("")),
+        ("groups", json!({"groups": null}), Some("")),
+        ("realm_access.roles", json!({"realm_access": {"roles": ["a"]}}), Some("a")),
+        ("realm_access.roles", json!({"realm_access": {}}), Some("")),
+        ("https://a.example/groups", json!({"https://a.example/groups": ["a"]}), Some("a")),
+        ("access.my.app.roles", json!({"access": {"my.app": {"roles": ["a"]}}}), Some("a")),
+        ("realm_access.roles", json!({"realm_access": ["a"]}), None),
+        ("groups", json!({"groups": ["a", 7]}), None),
+        ("groups", json!({"groups": {"a": true}}), None),
+        ("groups", json!({"_claim_names": {"groups": "src1"}}), None),
+        ("groups", json!({"hasgroups": true}), None),
+        ("groups", json!({"groups": vec!["a"; crate::limits::GROUPS_MAX + 1]}), None),
+    ] {
+        assert_eq!(groups(Some(claim), more.clone()).as_deref(), expected, "{claim} in {more}");
+    }
 }

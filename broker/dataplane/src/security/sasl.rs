@@ -8,6 +8,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use coreline_auth::kerberos::{self, Offered};
 use coreline_wire::api::ApiKey;
 
 use super::credentials::hash;
@@ -26,12 +27,14 @@ pub enum Mechanism {
     Plain,
     /// OAUTHBEARER.
     OAuthBearer,
+    /// GSSAPI, which is Kerberos.
+    Gssapi,
 }
 
 impl Mechanism {
     /// The mechanism of this name.
     pub fn from_name(name: &str) -> Option<Mechanism> {
-        let all = ScramMechanism::ALL.map(Mechanism::Scram).into_iter().chain([Mechanism::Plain, Mechanism::OAuthBearer]);
+        let all = ScramMechanism::ALL.map(Mechanism::Scram).into_iter().chain([Mechanism::Plain, Mechanism::OAuthBearer, Mechanism::Gssapi]);
         all.into_iter().find(|mechanism| mechanism.name() == name)
     }
 
@@ -41,6 +44,7 @@ impl Mechanism {
             Mechanism::Scram(mechanism) => hash(mechanism).mechanism(),
             Mechanism::Plain => "PLAIN",
             Mechanism::OAuthBearer => "OAUTHBEARER",
+            Mechanism::Gssapi => kerberos::MECHANISM,
         }
     }
 }
@@ -54,6 +58,8 @@ pub struct Exchange {
     pub bare: bool,
     /// SCRAM after its first message, with the credential whose salt was sent.
     pub(super) challenge: Option<Box<(Challenge, Credential)>>,
+    /// GSSAPI after its first message.
+    pub(super) offered: Option<Box<Offered>>,
 }
 
 /// What a client has proved.
@@ -76,6 +82,8 @@ pub enum Basis {
     Token(Arc<str>),
     /// A token of an identity provider, which cannot be taken back.
     Provider,
+    /// A Kerberos ticket of this principal, which cannot be taken back either.
+    Ticket(Arc<str>),
 }
 
 #[derive(Debug)]
@@ -132,7 +140,7 @@ impl SaslState {
     /// Begins an exchange. Returns false if a re-authentication names another mechanism, or bare frames.
     pub fn begin(&mut self, mechanism: Mechanism, bare: bool) -> bool {
         let fits = self.session.as_ref().is_none_or(|session| session.mechanism == mechanism && !bare);
-        self.exchange = fits.then_some(Exchange { mechanism, bare, challenge: None });
+        self.exchange = fits.then_some(Exchange { mechanism, bare, challenge: None, offered: None });
         fits
     }
 
@@ -141,7 +149,8 @@ impl SaslState {
         self.exchange = Some(exchange);
     }
 
-    /// Begins a session of at most `longest`, and returns its lifetime. Fails if a re-authentication names another principal.
+    /// Begins a session of at most `longest`, and returns its lifetime. Fails if a re-authentication names another principal;
+    /// its groups may change.
     pub fn establish(
         &mut self,
         identity: Identity,
@@ -149,7 +158,7 @@ impl SaslState {
         longest: Option<Duration>,
         now: Instant,
     ) -> Result<Option<Duration>, &'static str> {
-        if self.session.as_ref().is_some_and(|session| session.identity.principal != identity.principal) {
+        if self.session.as_ref().is_some_and(|session| session.identity.principal.without_groups() != identity.principal.without_groups()) {
             return Err("a re-authentication cannot change the principal");
         }
         let lifetime = identity.valid_for.into_iter().chain(longest).min();
@@ -163,7 +172,7 @@ impl SaslState {
         match basis {
             Basis::User(id) => image.users.get(principal.name()).is_none_or(|user| user.id != *id).then_some("the user was deleted"),
             Basis::Token(id) => image.tokens.get(&**id).is_none_or(|token| token.is_expired(now_ms)).then_some("the token has expired"),
-            Basis::Provider => None,
+            Basis::Provider | Basis::Ticket(_) => None,
         }
     }
 }

@@ -7,7 +7,7 @@ pub mod context;
 mod java_pattern;
 pub mod kernel;
 mod principal;
-mod rule_pattern;
+pub(crate) mod rule_pattern;
 mod sources;
 
 use std::fmt::Write;

@@ -1,6 +1,6 @@
 //! `ssl.principal.mapping.rules`: from the subject of a certificate to the name of a user (KIP-371). Pure.
 
-use super::rule_pattern::RulePattern;
+use super::rule_pattern::{RulePattern, translate_replacement};
 
 /// The rules in their order.
 #[derive(Debug)]
@@ -28,7 +28,8 @@ impl MappingRules {
                     let (replacement, rule) = until_slash(rule).ok_or_else(wrong)?;
                     let case = rule.chars().next().filter(|c| matches!(c, 'L' | 'U'));
                     let pattern = RulePattern::new(pattern)?;
-                    rules.push(Rule::Replace { replacement: translate(replacement, pattern.groups())?, pattern, case });
+                    let replacement = translate_replacement(replacement, pattern.groups())?;
+ rules.push(Rule::Replace { pattern, replacement, case });
                     &rule[usize::from(case.is_some())..]
                 }
                 None => {
@@ -67,29 +68,6 @@ fn until_slash(text: &str) -> Option<(&str, &str)> {
         escaped = c == '\\' && !escaped;
         found
     })
-}
-
-/// Java's replacement in the form of the regex crate: there `$1a` would be a group's name.
-fn translate(replacement: &str, groups: usize) -> Result<String, String> {
-    let (mut out, mut chars) = (String::new(), replacement.chars().peekable());
-    while let Some(c) = chars.next() {
-        match c {
-            '\\' => out += &chars.next().map_or(String::new(), |c| c.to_string().replace('$', "$$")),
-            '$' if chars.peek() == Some(&'{') => out.push('$'),
-            '$' => {
-                let longer = |group: usize, c: &char| Some(group * 10 + c.to_digit(10)? as usize).filter(|group| *group <= groups);
-                let first = chars.next().and_then(|c| longer(0, &c));
-                let mut group = first.ok_or_else(|| format!("{replacement} names a group that its pattern does not have"))?;
-                while let Some(next) = chars.peek().and_then(|c| longer(group, c)) {
-                    group = next;
-                    chars.next();
-                }
-                out += &format!("${{{group}}}");
-            }
-            c => out.push(c),
-        }
-    }
-    Ok(out)
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use coreline_wire::acl::{AclIndex, Asker, Defaults, Operation, ResourceType, Verdict};
+use coreline_wire::acl::{AclIndex, Asker, Defaults, Member, Operation, ResourceType, Verdict};
 use serde::{Deserialize, Serialize};
 
 use super::{Origin, Principal, Who};
@@ -54,7 +54,7 @@ impl Authorizer {
         if principal.is_operator() {
             return Verdict::SuperUser;
         }
-        self.acls.decide(&self.policy.defaults, asker(principal, address), operation, resource, name)
+        self.acls.decide_for(&self.policy.defaults, member(principal, address), operation, resource, name)
     }
 
     /// Whether it may be done in the mode in force. Nothing is logged.
@@ -64,12 +64,12 @@ impl Authorizer {
 
     /// Whether the rules allow the operation on any resource of the type.
     pub fn allows_any(&self, principal: &Principal, address: IpAddr, operation: Operation, resource: ResourceType) -> bool {
-        principal.is_operator() || self.acls.allows_any(&self.policy.defaults, asker(principal, address), operation, resource)
+        principal.is_operator() || self.acls.allows_any_for(&self.policy.defaults, member(principal, address), operation, resource)
     }
 }
 
-fn asker(principal: &Principal, address: IpAddr) -> Asker<'_> {
-    Asker { kind: Principal::KIND, name: principal.name(), address }
+fn member(principal: &Principal, address: IpAddr) -> Member<'_> {
+    Member { asker: Asker { kind: Principal::KIND, name: principal.name(), address }, groups: principal.groups() }
 }
 
 /// The sender of a request, for work that is done for it on another shard or node.
@@ -89,7 +89,8 @@ impl Caller {
     /// The sender of this request.
     pub fn of(ctx: &impl Origin) -> Caller {
         let Who { principal, address, listener } = ctx.who();
-        Caller { principal: principal.clone(), address, listener: listener.to_owned(), api_key: ctx.api_key() }
+        let principal = ctx.member().unwrap_or_else(|| principal.clone());
+        Caller { principal, address, listener: listener.to_owned(), api_key: ctx.api_key() }
     }
 }
 

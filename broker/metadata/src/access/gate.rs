@@ -22,6 +22,8 @@ use crate::config::authorization::Mode;
 pub struct Gate<'a, W> {
     authorizer: Rc<Authorizer>,
     who: Who<'a>,
+    /// See [`Origin::member`].
+    member: Option<Principal>,
     /// The API that was called, which need not be the one whose row applies.
     api_key: i16,
     row: Row,
@@ -36,7 +38,7 @@ impl<'a, W: Witness> Gate<'a, W> {
     /// The gate of a request.
     pub fn new(authorizer: Rc<Authorizer>, ctx: &'a impl Origin) -> Gate<'a, W> {
         let Who { principal, address, listener } = ctx.who();
-        Gate::of(authorizer, principal, address, listener, ctx.api_key())
+        Gate { member: ctx.member(), ..Gate::of(authorizer, principal, address, listener, ctx.api_key()) }
     }
 
     /// The gate of a request that was passed on.
@@ -47,7 +49,7 @@ impl<'a, W: Witness> Gate<'a, W> {
     /// The gate of a client that calls this API.
     pub fn of(authorizer: Rc<Authorizer>, principal: &'a Principal, address: IpAddr, listener: &'a str, api_key: i16) -> Gate<'a, W> {
         let row = ApiKey::from_code(api_key).map_or(UNKNOWN, row);
-        Gate { authorizer, who: Who { principal, address, listener }, api_key, row, is_quiet: false, witness: PhantomData }
+        Gate { authorizer, who: Who { principal, address, listener }, member: None, api_key, row, is_quiet: false, witness: PhantomData }
     }
 
     /// The same with the row of another API, for a request that also does that one's work.
@@ -68,6 +70,11 @@ impl<'a, W: Witness> Gate<'a, W> {
     /// The name of the client's user.
     pub fn user(&self) -> &'a str {
         self.who.principal.name()
+    }
+
+    /// The groups of the client's login, sorted.
+    pub fn groups(&self) -> &[String] {
+        self.principal().groups()
     }
 
     /// True if rules decide for this client: they are enforced, and it is no super user.
@@ -137,7 +144,7 @@ impl<'a, W: Witness> Gate<'a, W> {
     /// Whether the request may do its work on at least one name of a type.
     pub fn allows_any(&self, resource: ResourceType) -> bool {
         let allowed = |operation| {
-            self.authorizer.allows_any(self.who.principal, self.who.address, operation, resource)
+            self.authorizer.allows_any(self.principal(), self.who.address, operation, resource)
                 || self.refuse(operation, resource, WILDCARD, Verdict::NoRule)
         };
         self.is_off() || self.has_instead(resource) || self.row.operation(resource).is_some_and(allowed)
@@ -152,12 +159,12 @@ impl<'a, W: Witness> Gate<'a, W> {
 
     /// Whether the client may know that a resource exists. Nothing is logged.
     pub fn sees(&self, resource: ResourceType, name: &str) -> bool {
-        self.authorizer.lets(self.who.principal, self.who.address, Operation::Describe, resource, name)
+        self.authorizer.lets(self.principal(), self.who.address, Operation::Describe, resource, name)
     }
 
     /// Kafka's "authorized operations": one bit for each operation that the client may do on a resource.
     pub fn operations(&self, resource: ResourceType, name: &str) -> i32 {
-        let lets = |operation: &&Operation| self.authorizer.lets(self.who.principal, self.who.address, **operation, resource, name);
+        let lets = |operation: &&Operation| self.authorizer.lets(self.principal(), self.who.address, **operation, resource, name);
         resource.operations().iter().filter(lets).fold(0, |bits, operation| bits | 1 << operation.code())
     }
 
@@ -168,7 +175,11 @@ impl<'a, W: Witness> Gate<'a, W> {
 
     /// The client, for the group coordinator.
     pub fn sight(&self) -> Sight {
-        Sight(Some(Box::new((Arc::clone(&self.authorizer.policy), self.who.principal.clone(), self.who.address))))
+        Sight(Some(Box::new((Arc::clone(&self.authorizer.policy), self.principal().clone(), self.who.address))))
+    }
+
+    fn principal(&self) -> &Principal {
+        self.member.as_ref().unwrap_or(self.who.principal)
     }
 
     fn has_instead(&self, resource: ResourceType) -> bool {
@@ -177,7 +188,7 @@ impl<'a, W: Witness> Gate<'a, W> {
     }
 
     fn decide(&self, operation: Operation, resource: ResourceType, name: &str) -> Verdict<'_> {
-        self.authorizer.decide(self.who.principal, self.who.address, operation, resource, name)
+        self.authorizer.decide(self.principal(), self.who.address, operation, resource, name)
     }
 
     fn check(&self, operation: Operation, resource: ResourceType, name: &str) -> bool {

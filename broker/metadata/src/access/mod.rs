@@ -2,6 +2,7 @@
 
 pub mod authorizer;
 pub mod gate;
+pub mod groups;
 pub mod principal;
 pub mod rules;
 
@@ -43,6 +44,10 @@ pub trait Origin {
     fn who(&self) -> Who<'_>;
     /// The key of its API.
     fn api_key(&self) -> i16;
+    /// Its sender with the groups of its latest login, if that has any. These can change while a connection lasts.
+    fn member(&self) -> Option<Principal> {
+        None
+    }
 }
 
 /// Is told of refusals.

@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::groups::Groups;
+
 /// A type and a name, and how the client proved them. Quotas of users are found by the name. A clone allocates nothing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Principal(Who);
@@ -15,6 +17,15 @@ enum Who {
     Operator,
     User(#[serde(with = "crate::stored_arc")] Arc<str>),
     TokenOwner(#[serde(with = "crate::stored_arc")] Arc<str>),
+    /// Sent to another node only from version 10 of the protocol between nodes on.
+    Member(Arc<Member>),
+}
+
+/// A user with at least one group.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Member {
+    name: String,
+    groups: Groups,
 }
 
 impl Principal {
@@ -30,6 +41,11 @@ impl Principal {
         Principal(Who::User(name.into()))
     }
 
+    /// A user whose OAuth token names these groups, if any.
+    pub fn member(name: String, groups: Groups) -> Principal {
+        if groups.names().is_empty() { Principal::user(name) } else { Principal(Who::Member(Arc::new(Member { name, groups }))) }
+    }
+
     /// The owner of the delegation token that a client has shown.
     pub fn token_owner(name: impl Into<Arc<str>>) -> Principal {
         Principal(Who::TokenOwner(name.into()))
@@ -41,7 +57,19 @@ impl Principal {
             Who::Anonymous => "ANONYMOUS",
             Who::Operator => "(operator)",
             Who::User(name) | Who::TokenOwner(name) => name,
+            Who::Member(member) => &member.name,
         }
+    }
+
+    /// The names of its groups, sorted.
+    pub fn groups(&self) -> &[String] {
+        if let Who::Member(member) = &self.0 { member.groups.names() } else { &[] }
+    }
+
+    /// The same user in no group.
+    #[must_use]
+    pub fn without_groups(&self) -> Principal {
+        if let Who::Member(member) = &self.0 { Principal::user(&*member.name) } else { self.clone() }
     }
 
     /// True for a client that has proved nothing.

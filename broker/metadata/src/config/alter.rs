@@ -12,7 +12,7 @@ use super::effective::with_topic_overrides;
 use super::key::{Applies, Key, Kind};
 use super::topic::{ConfigMap, Overrides};
 use super::value::{Value, parse_list};
-use super::{Config, TOPIC_KEYS, kafka_absent, registry, resource_keys};
+use super::{Config, TOPIC_KEYS, kafka_absent, kerberos, registry, resource_keys};
 use crate::{ConfigResource, ConfigResourceKind, MetadataImage, objective, protocol_text};
 
 /// The operation of an IncrementalAlterConfigs entry (KIP-339).
@@ -240,6 +240,7 @@ pub fn check_set(config: &Config, image: &MetadataImage, scope: Scope, set: &Con
         Scope::Topic => topic_fits(config, image, set),
         Scope::Broker | Scope::Brokers => {
             somebody_may_connect(config, image, scope, set)?;
+            kerberos_stays(config, image, set)?;
             topics_still_fit(config, image, scope, set)
         }
     }
@@ -295,6 +296,15 @@ fn somebody_may_connect(config: &Config, image: &MetadataImage, scope: Scope, se
         return Err(AlterError::new(ErrorCode::InvalidRequest, message));
     }
     Ok(())
+}
+
+/// On a node with GSSAPI, a new stored value would seem to change who gets in.
+fn kerberos_stays(config: &Config, image: &MetadataImage, set: &ConfigMap) -> Result<(), AlterError> {
+    let is_stored = |name: &str| image.configs().any(|(_, stored)| stored.get(name) == set.get(name));
+    match kerberos::STATIC_KEYS.into_iter().find(|name| set.contains_key(*name) && config.offers_kerberos() && !is_stored(name)) {
+        Some(name) => Err(AlterError::new(ErrorCode::InvalidRequest, protocol_text::needs_restart(name.to_owned()))),
+        None => Ok(()),
+    }
 }
 
 fn compaction_lags_fit(config: &Config, image: &MetadataImage, set: &ConfigMap) -> Result<(), AlterError> {

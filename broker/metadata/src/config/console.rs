@@ -45,6 +45,8 @@ impl Config {
             let name = &listener.name;
             why = if listener.protocol.is_tls() && self.of_listener(name).ssl_client_auth == "required" {
                 format!("listener {name} requires client certificates, and {server} has none for its users; add a listener with SASL")
+            } else if listener.protocol.is_sasl() && self.of_listener(name).sasl_enabled_mechanisms == ["GSSAPI"] {
+                format!("listener {name} offers only GSSAPI, and {server} takes no tickets; add SCRAM-SHA-512 to sasl.enabled.mechanisms")
             } else if listener.advertised(([0; 4], 0).into()).is_none() {
                 format!("listener {name} is not in advertised.listeners")
             } else {

@@ -6,7 +6,7 @@ use super::kafka_absent::NO_EFFECT_KEYS;
 use super::key::{Applies, Key};
 use super::node_keys::NODE_KEYS;
 use super::topic::{ConfigMap, ConfigSource, Overrides, Resolved, Synonym};
-use super::{BROKER_KEYS, CLIENT_METRICS_KEYS, Config, GROUP_KEYS, TOPIC_KEYS, Value, durability, registry};
+use super::{BROKER_KEYS, CLIENT_METRICS_KEYS, Config, GROUP_KEYS, TOPIC_KEYS, Value, durability, kerberos, registry};
 
 /// One setting in DescribeConfigs.
 #[derive(Clone, Debug, PartialEq)]
@@ -59,12 +59,19 @@ pub fn topic(config: &Config, name: &str, overrides: &Overrides<'_>, filter: Fil
 
 /// Every setting of this broker.
 pub fn broker(config: &Config, overrides: &Overrides<'_>, filter: Filter<'_>) -> Vec<DescribedConfig> {
-    let keys = BROKER_KEYS.iter().chain(NODE_KEYS).chain(NO_EFFECT_KEYS).filter(|key| wanted(filter, key));
+    // Two settings of Kerberos are in two tables. With GSSAPI the static value is shown, and never a stored one, which has no effect.
+    let offers_kerberos = config.offers_kerberos();
+    let is_shown = |key: &&Key| !kerberos::STATIC_KEYS.contains(&key.name) || (key.applies() == Applies::Restart) == offers_kerberos;
+    let keys = BROKER_KEYS.iter().chain(NODE_KEYS).chain(NO_EFFECT_KEYS).filter(|key| wanted(filter, key)).filter(is_shown);
+    let resolve = |key: &'static Key| match offers_kerberos && kerberos::STATIC_KEYS.contains(&key.name) {
+        true => config.resolve_broker_key(key, &Overrides::default()),
+        false => config.resolve_broker_key(key, overrides),
+    };
     let open = Some(config.open_ports()).filter(|ports| !ports.is_empty() && wanted(filter, &OPEN_KEY)).map(|ports| {
         let value = Value::List(ports.into_iter().map(|port| port.name).collect());
         Resolved { key: &OPEN_KEY, value, source: ConfigSource::StaticBroker, synonyms: Vec::new() }
     });
-    let described = keys.map(|key| config.resolve_broker_key(key, overrides)).chain(open).map(DescribedConfig::new);
+    let described = keys.map(resolve).chain(open).map(DescribedConfig::new);
     described.filter(|config| config.source != ConfigSource::Default || !config.key.is_listed_only_when_set()).collect()
 }
 

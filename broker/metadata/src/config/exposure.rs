@@ -101,6 +101,7 @@ impl Config {
 /// The reasons not to start: the setting, and what is wrong.
 pub(super) fn check(config: &Config) -> Vec<(&'static str, String)> {
     let mut refusals = super::sasl::check(config);
+    refusals.extend(super::kerberos::check(config));
     refusals.extend(super::console::check(config));
     refusals.extend(super::console::check_http(config));
     let listeners = config.client_listeners();

@@ -122,9 +122,9 @@ pub static ABSENT: &[Absent] = &[
         &[],
         "there are no Java plug-ins: only ACLs restrict new topics and changes of settings",
     ),
-    passed_over(&["sasl.server.max.receive.size"], "a request before the login has at most 64 KiB"),
+    passed_over(&["sasl.server.max.receive.size"], "a request before the login has at most 64 KiB, and a Kerberos token 128 KiB"),
     passed_over(&["sasl.oauthbearer.allow.unverified.*"], "`sasl.oauthbearer.expected.*` alone say what is checked"),
-    passed_over(&["sasl.*"], "there is no Kerberos, and nodes do not log in to each other by SASL"),
+    passed_over(&["sasl.*"], "nodes do not log in to each other by SASL, so they need no ticket or token of their own"),
     passed_over(&["security.*"], "there are no Java plug-ins"),
     passed_over(&["delegation.token.*"], "expired tokens are removed when a new one is created"),
     passed_over(
@@ -206,7 +206,8 @@ pub static GONE: &[Absent] = &[
 /// Unsupported group settings.
 pub static ABSENT_OF_GROUPS: &[Absent] = &[];
 
-/// Dynamic broker settings of Kafka without effect here: validated as in Kafka, stored, and listed where they are set.
+/// Dynamic broker settings of Kafka without effect here: validated as in Kafka, stored, and listed where they are set. Two of Kerberos
+/// are also static settings, which do have an effect.
 pub static NO_EFFECT_KEYS: &[Key] = &[
     no_effect("background.threads", Kind::Int, Spec::unset().at_least(1)),
     no_effect("config.providers", Kind::List, Spec::unset()),
@@ -225,8 +226,8 @@ pub static NO_EFFECT_KEYS: &[Key] = &[
     no_effect("remote.log.reader.threads", Kind::Int, Spec::unset().at_least(1)),
     no_effect("sasl.kerberos.kinit.cmd", Kind::String, Spec::unset().of_one_broker()),
     no_effect("sasl.kerberos.min.time.before.relogin", Kind::Long, Spec::unset().of_one_broker()),
-    no_effect("sasl.kerberos.principal.to.local.rules", Kind::List, Spec::unset().of_one_broker()),
-    no_effect("sasl.kerberos.service.name", Kind::String, Spec::unset().of_one_broker()),
+    Key { doc: ONLY_STATIC, ..no_effect("sasl.kerberos.principal.to.local.rules", Kind::List, Spec::unset().of_one_broker()) },
+    Key { doc: ONLY_STATIC, ..no_effect("sasl.kerberos.service.name", Kind::String, Spec::unset().of_one_broker()) },
     no_effect("sasl.kerberos.ticket.renew.jitter", Kind::Double, Spec::unset().of_one_broker()),
     no_effect("sasl.kerberos.ticket.renew.window.factor", Kind::Double, Spec::unset().of_one_broker()),
     no_effect("sasl.login.refresh.buffer.seconds", Kind::Short, Spec::unset().of_one_broker()),
@@ -243,6 +244,8 @@ pub static NO_EFFECT_KEYS: &[Key] = &[
     no_effect("ssl.trustmanager.algorithm", Kind::String, Spec::unset().of_one_broker()),
     no_effect("transaction.partition.verification.enable", Kind::Boolean, Spec::unset()),
 ];
+
+const ONLY_STATIC: &str = "Accepted, has no effect: only the value in the configuration file counts.";
 
 /// The documentation of such a key is the reason from the tables above.
 const fn no_effect(name: &'static str, kind: Kind, spec: Spec) -> Key {

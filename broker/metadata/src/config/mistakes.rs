@@ -7,6 +7,7 @@ use coreline_text::nearest::nearest;
 
 use super::file::FileLines;
 use super::kafka_absent::{self, ABSENT, matches};
+use super::kerberos::JAAS_KEY;
 use super::per_listener::{self, ListenerEntry};
 use super::{BROKER_KEYS, Config, Key, Problem, Protocol, Source, exposure, registry};
 
@@ -29,14 +30,16 @@ const LOOKALIKES: [&str; 12] = [
 ];
 
 /// Settings without which the broker starts and lets more in. A name with one word more or less is taken for a misspelling too.
-const RESTRICTIONS: [&str; 9] = [
+const RESTRICTIONS: [&str; 11] = [
     "admin.ssl.keystore.location",
     "admin.token.file",
     "authorizer.class.name",
     "cluster.ssl.keystore.location",
     "cluster.ssl.truststore.location",
+    "sasl.kerberos.principal.to.local.rules",
     "sasl.oauthbearer.expected.audience",
     "sasl.oauthbearer.expected.issuer",
+    "sasl.oauthbearer.groups.claim.name",
     "ssl.client.auth",
     "ssl.principal.mapping.rules",
 ];
@@ -59,7 +62,6 @@ pub(super) fn misspelled_security_key(name: &str) -> Option<String> {
     let tails: Vec<&str> = [lower.as_str()].into_iter().chain(tails).collect();
     let is_kafkas = |tail: &&str| {
         LOOKALIKES.iter().any(|pattern| matches(pattern, tail))
-            || tail.starts_with("gssapi.")
             || (of_kafka().any(|known| known == *tail) && lower == name && kafka_absent::find(name).is_some())
     };
     if tails.iter().any(is_kafkas) {
@@ -71,7 +73,8 @@ pub(super) fn misspelled_security_key(name: &str) -> Option<String> {
         let near = near
             .or(tail.starts_with("ssl.cipher").then_some("ssl.cipher.suites"))
             .or_else(|| RESTRICTIONS.into_iter().find(|key| has_one_more_word(key, tail) || has_one_more_word(tail, key)));
-        near.filter(|near| registry::broker_key(near).is_none_or(Key::has_effect))
+        // A listener that needs a JAAS line does not start without it.
+        near.filter(|near| *near != JAAS_KEY && registry::broker_key(near).is_none_or(Key::has_effect))
     })?;
     Some(if tails.len() > 1 { format!("listener.name.<name>.{meant}") } else { meant.to_owned() })
 }
@@ -87,7 +90,9 @@ pub(super) fn unknown_listeners(config: &Config) -> Vec<Problem> {
             || (Protocol::find(name).is_none() && config.mapped_listeners().any(|(mapped, _)| mapped.eq_ignore_ascii_case(name)))
     };
     // A missing key or password does not go unnoticed.
-    let restricts = |key: &Key| is_security(key) && key.has_effect() && !key.name.starts_with("ssl.key") && !is_store_password(key);
+    let is_noticed = |key: &Key| key.name.starts_with("ssl.key") || is_store_password(key) || key.name == JAAS_KEY;
+    let is_unused = |key: &Key| key.name.starts_with("sasl.kerberos.") && !config.offers_kerberos();
+    let restricts = |key: &Key| is_security(key) && key.has_effect() && !is_noticed(key) && !is_unused(key);
     let problem = |own: &ListenerEntry| {
         let reason = format!("there is no listener {}: write {} in its place, or remove this line", own.listener, secured.join(" or "));
         Problem { place: own.entry.source.to_string(), key: own.name(), reason }
@@ -111,7 +116,7 @@ pub(super) fn wrong_file(file: &FileLines) -> Option<String> {
         return None;
     }
     let what = if has(&|key| key.contains("LoginModule")) {
-        "is a JAAS file, which is not read: create its users with `coreline user create`"
+        "is a JAAS file, which is not read: create its users with `coreline user create`, and copy a Krb5LoginModule to sasl.jaas.config"
     } else if has(&|key| key.starts_with("KAFKA_") || key == "export") {
         "has environment variables: export them and start with --kafka-env"
     } else if is_of_client {

@@ -26,6 +26,7 @@ pub mod kafka_absent;
 mod kafka_file;
 mod kafka_quorum;
 pub mod keeping;
+pub mod kerberos;
 pub mod key;
 pub mod listener;
 mod mistakes;
@@ -517,7 +518,7 @@ impl ConfigBuilder {
         let listener_settings = per_listener::settings(&client_listeners, &values, &self.listener_entries);
         let (entries, listener_entries) = (std::mem::take(&mut self.entries), std::mem::take(&mut self.listener_entries));
         let mut config = Config { settings, client_listeners, listener_settings, entries, listener_entries, notes };
-        config.notes.extend(sasl::notes(&config));
+        config.notes.extend(sasl::notes(&config).into_iter().chain(kerberos::notes(&config)));
         config.notes.extend(mistakes::shown_passwords(&config).into_iter().chain(exposure::note(&config)));
         self.problems.extend(relations(&config));
         self.problems.extend(mistakes::unknown_listeners(&config));

@@ -1,9 +1,11 @@
 //! Settings of one listener: `listener.name.<name>.<key>` goes before `<key>`. Pure.
 
+use super::kerberos::JAAS_KEY;
 use super::{BROKER_KEYS, Config, Entry, Key, Listener, Settings, Value, registry};
 
 /// Kafka writes some SASL settings with their mechanism: `listener.name.<name>.oauthbearer.<key>`.
-const MECHANISMS: [&str; 4] = ["plain.", "scram-sha-256.", "scram-sha-512.", "oauthbearer."];
+const MECHANISMS: [&str; 5] = ["plain.", "scram-sha-256.", "scram-sha-512.", "oauthbearer.", "gssapi."];
+const REAUTH_KEY: &str = "connections.max.reauth.ms";
 
 /// A value for one listener.
 #[derive(Clone, Debug, PartialEq)]
@@ -35,10 +37,10 @@ pub(super) fn split(name: &str) -> Option<(String, usize)> {
     Some((listener.to_ascii_uppercase(), index))
 }
 
-/// The mechanism in the name of the one setting that has a value for each; else empty.
+/// The mechanism in the name of a setting that has a value for each; else empty.
 pub(super) fn mechanism(name: &str) -> &'static str {
     let key = name.splitn(4, '.').nth(3).unwrap_or_default();
-    MECHANISMS.into_iter().find(|mechanism| key.strip_prefix(mechanism) == Some("connections.max.reauth.ms")).unwrap_or_default()
+    MECHANISMS.into_iter().find(|mechanism| matches!(key.strip_prefix(mechanism), Some(REAUTH_KEY | JAAS_KEY))).unwrap_or_default()
 }
 
 /// A key without the name of a SASL mechanism before it.
@@ -71,9 +73,18 @@ impl Config {
 
     /// `connections.max.reauth.ms`, if it is set for this mechanism of the listener.
     pub fn reauth_ms_of(&self, listener: &str, mechanism: &str) -> Option<i64> {
-        let is_asked =
-            |own: &&ListenerEntry| own.listener == listener && own.mechanism.trim_end_matches('.').eq_ignore_ascii_case(mechanism);
-        if let Value::Int(ms) = self.listener_entries.iter().find(is_asked)?.entry.value { Some(ms) } else { None }
+        if let Value::Int(ms) = self.of_mechanism(listener, mechanism, REAUTH_KEY)? { Some(*ms) } else { None }
+    }
+
+    /// The text of a setting, if it is set for this mechanism of the listener.
+    pub(super) fn text_of_mechanism(&self, listener: &str, mechanism: &str, key: &str) -> Option<&str> {
+        if let Value::Text(text) = self.of_mechanism(listener, mechanism, key)? { Some(text) } else { None }
+    }
+
+    fn of_mechanism(&self, listener: &str, mechanism: &str, key: &str) -> Option<&Value> {
+        let is_of_mechanism = |own: &ListenerEntry| own.mechanism.trim_end_matches('.').eq_ignore_ascii_case(mechanism);
+        let own = self.listener_entries.iter().find(|own| own.listener == listener && own.key().name == key && is_of_mechanism(own))?;
+        Some(&own.entry.value)
     }
 }
 

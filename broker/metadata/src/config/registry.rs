@@ -19,7 +19,7 @@ pub fn broker_key(name: &str) -> Option<&'static Key> {
 
 /// A broker key by name, including the settings of cluster nodes and dynamic Kafka settings without effect here.
 pub fn altered_broker_key(name: &str) -> Option<&'static Key> {
-    broker_key(name).or_else(|| NODE_KEYS.iter().chain(NO_EFFECT_KEYS).find(|key| key.name == name))
+    NO_EFFECT_KEYS.iter().chain(BROKER_KEYS).chain(NODE_KEYS).find(|key| key.name == name)
 }
 
 /// Maps an alternative Kafka name to the name of the key.

@@ -3,7 +3,7 @@
 use super::{Config, Listener};
 
 /// The values of `sasl.enabled.mechanisms`.
-const MECHANISMS: [&str; 4] = ["SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN", "OAUTHBEARER"];
+const MECHANISMS: [&str; 5] = ["SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN", "OAUTHBEARER", "GSSAPI"];
 /// The values of `sasl.oauthbearer.algorithms`.
 pub(super) const ALGORITHMS: &[&str] = &["RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "ES512", "EdDSA"];
 
@@ -13,6 +13,11 @@ impl Config {
         let offers =
             move |listener: &Listener| self.of_listener(&listener.name).sasl_enabled_mechanisms.iter().any(|name| name == mechanism);
         self.client_listeners().iter().filter(move |listener| listener.protocol.is_sasl() && offers(listener))
+    }
+
+    /// Whether a listener takes groups from OAuth tokens. Without one, ACLs for `Group:NAME` apply to nobody.
+    pub fn reads_groups(&self) -> bool {
+        self.listeners_with("OAUTHBEARER").any(|listener| self.of_listener(&listener.name).sasl_oauthbearer_groups_claim_name.is_some())
     }
 
     /// Whether other hosts can listen in on a listener, and `insecure.listeners` does not allow that.
@@ -58,7 +63,10 @@ pub(super) fn notes(config: &Config) -> Vec<String> {
     let overheard = config.client_listeners().iter().filter(|listener| listener.protocol.is_sasl() && config.is_overheard(listener));
     let warn = |Listener { name, .. }: &Listener| {
         let how = format!("give it SASL_SSL, or add {name} to insecure.listeners if that is intended");
-        format!("listener {name} has SCRAM without TLS: whoever sees its traffic can read records and try passwords; {how}")
+        match config.of_listener(name).sasl_enabled_mechanisms.iter().all(|mechanism| mechanism == "GSSAPI") {
+            true => format!("listener {name} has GSSAPI without TLS: whoever sees its traffic can read and change records; {how}"),
+            false => format!("listener {name} has SCRAM without TLS: whoever sees its traffic can read records and try passwords; {how}"),
+        }
     };
     let mut notes: Vec<String> = overheard.map(warn).collect();
     if config.sasl_jaas_config.is_some() && !config.client_listeners().iter().any(|listener| listener.protocol.is_sasl()) {
@@ -93,7 +101,7 @@ mod tests {
         assert_eq!(start("SASL_PLAINTEXT://localhost", &[plain]), Ok(vec![]));
         assert_eq!(start("SASL_SSL://10.0.0.1", &[plain]), Ok(vec![]));
         assert!(start("SASL_PLAINTEXT://10.0.0.1", &[]).is_ok_and(|notes| notes[0].contains("SCRAM without TLS")));
-        assert!(start("SASL_SSL://localhost", &["sasl.enabled.mechanisms=GSSAPI"]).is_err_and(|why| why.contains("cannot offer GSSAPI")));
+        assert!(start("SASL_SSL://localhost", &["sasl.enabled.mechanisms=NTLM"]).is_err_and(|why| why.contains("cannot offer NTLM")));
         assert_eq!(start("PLAINTEXT://localhost", &["sasl.enabled.mechanisms=GSSAPI"]), Ok(vec![]));
     }
 

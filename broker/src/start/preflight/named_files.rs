@@ -3,6 +3,8 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use coreline_auth::kerberos::{MECHANISM, keytab_path};
+
 use super::data_dir;
 use crate::config::{Config, Settings, Source};
 
@@ -12,7 +14,9 @@ pub fn in_data_dir(config: &Config) -> Vec<String> {
     let file =
         config.entries().find_map(|(_, entry)| if let Source::File { path, .. } = &entry.source { Some(path.as_str()) } else { None });
     let entry = |path: &str| Some(below_data_dir(config, Path::new(path))?.iter().next()?.to_string_lossy().into_owned());
-    of_listeners.chain(paths(config)).chain(file).filter_map(entry).collect()
+    let keys: Vec<_> = config.listeners_with(MECHANISM).filter_map(|listener| config.service_keys(&listener.name).ok()).collect();
+    let keytabs = keys.iter().map(|keys| keytab_path(&keys.keytab));
+    of_listeners.chain(paths(config)).chain(file).filter_map(entry).chain(keytabs.filter_map(entry)).collect()
 }
 
 /// The path of the audit log. If that is in the data directory, its folder is created.

@@ -13,6 +13,7 @@ use socket2::{Domain, Socket, Type};
 use super::{data_dir, kept_paths, named_files};
 use crate::config::{Config, HostPort};
 use crate::error::Fatal;
+use crate::security::kerberos::Kerberos;
 use crate::security::oauth::Providers;
 use crate::start::{admin, data_dirs, first_user, resources};
 use crate::tls::Certificates;
@@ -30,6 +31,7 @@ pub fn of_files(config: &Config) -> Vec<String> {
         Certificates::load(config).map(drop),
         admin::Guard::new(config, None).map(drop),
         Providers::check_files(config),
+        Kerberos::check_files(config),
         crate::tier::NodeTier::open(config).map(drop),
         config.operator_socket.as_deref().map_or(Ok(()), socket),
         first_user.map_or(Ok(()), first_user::check),

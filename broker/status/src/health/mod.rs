@@ -56,6 +56,12 @@ pub struct Caller {
     pub user: String,
     /// A rule for single hosts applies to that user.
     pub is_bound_to_hosts: bool,
+    /// Its login has groups, so the name alone does not tell its rights.
+    #[serde(default)]
+    pub has_groups: bool,
+    /// A listener of the node takes groups from OAuth tokens.
+    #[serde(default)]
+    pub node_reads_groups: bool,
 }
 
 /// The content of [`TAG`] in a response, as JSON.

@@ -159,6 +159,26 @@ fn a_token_logs_in_over_https() {
 }
 
 #[test]
+fn a_lookup_by_id_heeds_the_groups_of_a_token() {
+    let (home, signer) = (coreline_testkit::dir(), Signer::ec("one"));
+    std::fs::write(home.path().join("keys"), signer.published()).unwrap();
+    let keys = format!("sasl.oauthbearer.jwks.endpoint.url=file://{}/keys", home.path().display());
+    let own = [&*keys, "sasl.enabled.mechanisms=OAUTHBEARER,SCRAM-SHA-256,SCRAM-SHA-512", "sasl.oauthbearer.groups.claim.name=groups"];
+    let (node, caller) = start(&[SECURED, &own, &EXPECTED].concat());
+    user(&node, &caller, "admin", "--admin").post("/subjects/t-value/versions", avro("R", &["a"])).ok();
+    for rule in ["ann --consume t", "Group:temps --deny all --topic t", "Group:office --consume t --host 10.0.0.1"] {
+        node.run(&format!("acl add {rule}"), "");
+    }
+    let ann = |group| caller.with("Authorization", &format!("Bearer {}", signer.token_with("ann", 600, json!({ "groups": [group] }))));
+    let [sales, temps, office] = ["sales", "temps", "office"].map(ann);
+    for _ in 0..4 {
+        sales.get("/schemas/ids/1").ok();
+        temps.get("/schemas/ids/1").fails(40301, "");
+    }
+    office.get("/schemas/ids/1").fails(40301, "An ACL with a host applies");
+}
+
+#[test]
 fn the_port_is_closed_by_default_and_not_opened_to_other_hosts_by_mistake() {
     let check = |more: &[&str]| cli::run(CORELINE, "", &[&["config", "--no-check"], more].concat(), "");
     let (open, sasl) = ("--http-listen=0.0.0.0:8081", "--set=listeners=SASL_PLAINTEXT://127.0.0.1:9092");

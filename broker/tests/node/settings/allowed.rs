@@ -167,7 +167,7 @@ pub(crate) const ALLOWED: &[Allowed] = &[
         "removes duplicates",
         "the same list",
     ),
-    row(&["sasl.jaas.config"], &["broker"], &[], TAKEN, REFUSED, "it changes at a restart, and has no effect"),
+    row(&["sasl.jaas.config"], &["broker"], &[], TAKEN, REFUSED, "it changes at a restart"),
     row(
         &[
             "ssl.*.password",

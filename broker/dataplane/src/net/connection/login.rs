@@ -1,7 +1,7 @@
 //! The SASL requests of a connection: its login, and each re-authentication (KIP-368). `security/sasl.rs` decides what may come next.
 //!
 //! The reader answers them itself. That makes a re-authentication a barrier: its SaslHandshake waits for all earlier answers, and no
-//! later request is read before its last message is answered. Every failure is answered, after a delay, and closes the connection.
+//! later request is read before its last message is answered. Every refusal is answered, after a delay, and closes the connection.
 
 use std::cell::RefCell;
 use std::rc::{Rc, Weak};
@@ -26,9 +26,9 @@ use crate::request::reply::Reply;
 use crate::request::{Outgoing, RequestContext};
 use crate::runtime::clock;
 use crate::runtime::parked::parked;
-use crate::security::audit;
+use crate::security::audit::{self, Who};
 use crate::security::logins::{Refusal, Step};
-use crate::security::sasl::{Exchange, Mechanism, Next, SaslState};
+use crate::security::sasl::{Basis, Exchange, Mechanism, Next, SaslState};
 use crate::shard::Shard;
 use crate::time;
 
@@ -76,7 +76,12 @@ impl Reader {
             Next::Handshake => self.handshake(state, &frame),
             Next::IllegalState => self.illegal_state(&frame),
             Next::Message(exchange) if exchange.bare => {
-                let (bytes, _) = self.step(state, exchange, &frame).await.ok_or(Closing::Refused)?;
+                let mechanism = exchange.mechanism;
+                let (bytes, _) = self.step(state, exchange, &frame).await.map_err(|_| Closing::Refused)?;
+                // The client's last message of GSSAPI has no answer, not even an empty one.
+                if mechanism == Mechanism::Gssapi && bytes.is_empty() {
+                    return Ok(());
+                }
                 let head = Bytes::from([&(bytes.len() as u32).to_be_bytes()[..], &bytes].concat());
                 self.send(Outgoing { bytes: head.len(), head, ..Outgoing::default() });
                 Ok(())
@@ -115,63 +120,75 @@ impl Reader {
     async fn authenticate(&mut self, state: &RefCell<SaslState>, exchange: Exchange, frame: &Bytes) -> Result<(), Closing> {
         let (ctx, request) = self.decode::<SaslAuthenticateRequest>(frame)?;
         let (mechanism, response) = (exchange.mechanism.name(), SaslAuthenticateResponse::default());
-        let Some((bytes, lifetime)) = ctx.parked(self.step(state, exchange, &request.auth_bytes)).await else {
-            let message = Some(format!("Authentication failed: invalid credentials for SASL mechanism {mechanism}").into());
-            self.answer(&ctx, &response.with_error_code(ErrorCode::SaslAuthenticationFailed.code()).with_error_message(message))?;
-            return Err(Closing::Refused);
+        let (bytes, lifetime) = match ctx.parked(self.step(state, exchange, &request.auth_bytes)).await {
+            Ok(answer) => answer,
+            Err(refusal) if refusal.is_undecided => return Err(Closing::Refused),
+            Err(_) => {
+                let message = Some(format!("Authentication failed: invalid credentials for SASL mechanism {mechanism}").into());
+                self.answer(&ctx, &response.with_error_code(ErrorCode::SaslAuthenticationFailed.code()).with_error_message(message))?;
+                return Err(Closing::Refused);
+            }
         };
         // 0 would mean for ever, and clients compute in nanoseconds.
         let lifetime_ms = lifetime.map_or(0, |lifetime| lifetime.as_millis().clamp(1, LIFETIME_MS_MAX) as i64);
         self.answer(&ctx, &response.with_error_message(None).with_auth_bytes(bytes.into()).with_session_lifetime_ms(lifetime_ms))
     }
 
-    /// Checks one message. Returns the bytes of the answer, with the session's lifetime after the last one; `None` if the login has failed.
-    async fn step(&self, state: &RefCell<SaslState>, exchange: Exchange, message: &[u8]) -> Option<(Vec<u8>, Option<Duration>)> {
+    /// Checks one message. Returns the bytes of the answer, with the session's lifetime after the last one.
+    async fn step(&self, state: &RefCell<SaslState>, exchange: Exchange, message: &[u8]) -> Result<(Vec<u8>, Option<Duration>), Refusal> {
         let (began, mechanism, image, settings) = (time::now(), exchange.mechanism, self.shard.image(), self.settings());
         let Connection { state: known, stranger, .. } = &*self.connection;
         let checking = self.shard.logins.step_from(Some(known.peer.ip()), &image, (&*known.listener, settings), exchange, message);
         let (bytes, identity) = match stranger.excused(parked(Arc::clone(&self.shard.pulse), checking)).await {
-            Err(refusal) => return self.refuse(mechanism, &refusal, began).await,
+            Err(refusal) => return Err(self.refuse(mechanism, refusal, began).await),
             Ok(Step::Done(bytes, identity)) => (bytes, identity),
             Ok(Step::Challenge(bytes, exchange)) => {
                 state.borrow_mut().resume(exchange);
-                return Some((bytes, None));
+                return Ok((bytes, None));
             }
         };
         let reauth_ms = self.shard.config.reauth_ms_of(&known.listener, mechanism.name()).unwrap_or(settings.connections_max_reauth_ms);
         let ends_ms = identity.valid_for.map(|left| time::now_ms() + left.as_millis().min(LIFETIME_MS_MAX) as i64);
         let longest = u64::try_from(reauth_ms).ok().filter(|ms| *ms > 0).map(Duration::from_millis);
         let principal = identity.principal.clone();
+        let kerberos = if let Basis::Ticket(name) = &identity.basis { Arc::clone(name) } else { Arc::default() };
         let established = state.borrow_mut().establish(identity, mechanism, longest, time::now());
         let lifetime = match established {
             Ok(lifetime) => lifetime,
-            Err(reason) => return self.refuse(mechanism, &Refusal { claimed: Some(principal.name().to_owned()), reason }, began).await,
+            Err(reason) => return Err(self.refuse(mechanism, Refusal::of(principal.name().to_owned(), reason), began).await),
         };
         self.net.metrics.inc(if known.login.get().is_none() { Counter::Logins } else { Counter::Reauthentications });
         known.login_ends_ms.set(ends_ms);
-        audit::login(&principal, known.peer.ip(), &known.listener, mechanism.name());
-        if known.login.set(principal).is_ok() {
+        audit::login_as(Who { principal: &principal, address: known.peer.ip(), listener: &known.listener }, mechanism.name(), &kerberos);
+        known.follow_groups(&principal);
+        if known.login.set(principal.without_groups()).is_ok() {
             // ApiVersions was counted as anonymous.
             known.quotas.take();
             stranger.admit();
         }
-        Some((bytes, lifetime))
+        Ok((bytes, lifetime))
     }
 
     /// The delay counts from the arrival of the message, so that it also hides how long the check took.
-    async fn refuse<T>(&self, mechanism: Mechanism, refusal: &Refusal, began: Instant) -> Option<T> {
-        self.report(mechanism.name(), refusal);
+    async fn refuse(&self, mechanism: Mechanism, refusal: Refusal, began: Instant) -> Refusal {
+        self.report(mechanism.name(), &refusal);
         let delay = Duration::from_millis(self.settings().connection_failed_authentication_delay_ms.unsigned_abs().into());
         let left = (began + delay).saturating_duration_since(time::now());
         let over = self.connection.room.wait_until(|| self.connection.is_closing() || self.connection.draining.get());
         self.connection.stranger.excused(clock::within(left, over)).await;
-        None
+        refusal
     }
 
     fn report(&self, mechanism: &str, refusal: &Refusal) {
         let state = &self.connection.state;
         self.net.metrics.inc(Counter::LoginsFailed);
-        audit::login_failed(refusal.claimed.as_deref(), state.peer.ip(), &state.listener, mechanism, refusal.reason);
+        let reason = if refusal.detail.is_empty() { refusal.reason.to_owned() } else { format!("{}: {}", refusal.reason, refusal.detail) };
+        audit::login_failed(refusal.claimed.as_deref(), state.peer.ip(), &state.listener, mechanism, &reason);
+    }
+
+    /// Whether the connection's listener offers GSSAPI.
+    pub(super) fn takes_tickets(&self) -> bool {
+        self.connection.login.is_some() && self.settings().sasl_enabled_mechanisms.iter().any(|name| name == Mechanism::Gssapi.name())
     }
 
     fn settings(&self) -> &Settings {

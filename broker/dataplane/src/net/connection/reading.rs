@@ -24,6 +24,7 @@ use crate::time::{self, monotonic_us};
 impl Reader {
     /// Returns when no further request is to start.
     pub(super) async fn run(&mut self, mut buffer: ReceiveBuffer) -> Closing {
+        buffer.takes_tickets = self.takes_tickets();
         let mut started = 0;
         let mut arriving = self.memory.arriving();
         loop {

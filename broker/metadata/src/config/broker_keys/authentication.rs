@@ -44,11 +44,18 @@ subject! {
     /// `off` the broker always encrypts. Coreline's own.
     ssl_kernel_enable: String = "ssl.kernel.enable" => Spec::new("off").one_of_any_case(&["probe", "off"]);
 
-    /// How clients log in on SASL listeners: any of SCRAM-SHA-256, SCRAM-SHA-512, PLAIN and OAUTHBEARER. Diverges: Kafka's default is
-    /// GSSAPI, which is not offered.
+    /// How clients log in on SASL listeners: any of SCRAM-SHA-256, SCRAM-SHA-512, PLAIN, OAUTHBEARER and GSSAPI (Kerberos). Diverges:
+    /// Kafka's default is GSSAPI.
     sasl_enabled_mechanisms: Vec<String> = "sasl.enabled.mechanisms" => Spec::new("SCRAM-SHA-256,SCRAM-SHA-512").per_listener();
-    /// Kafka's login module. Accepted, has no effect: users are created with `coreline user create`. A list of users is refused.
+    /// For GSSAPI, a line for `Krb5LoginModule` with `keyTab` and `principal`, usually as `listener.name.NAME.gssapi.sasl.jaas.config`.
+    /// Other modules are ignored, and a list of users is refused: users are created with `coreline user create`.
     sasl_jaas_config: Option<String> = "sasl.jaas.config" => Spec::unset().per_listener().sensitive().check(check_jaas);
+    /// The first part of the broker's Kerberos principal. If the JAAS line names no principal, tickets for this service are accepted for
+    /// every host that the keytab has a key for.
+    sasl_kerberos_service_name: Option<String> = "sasl.kerberos.service.name" => Spec::unset().per_listener();
+    /// Rules that make a user's name of a Kerberos principal: `RULE:[COMPONENTS:FORMAT](PATTERN)s/FROM/TO/`, or `DEFAULT` for the first
+    /// component of a principal of the default realm. The first rule that matches applies; without one the client is refused.
+    sasl_kerberos_principal_to_local_rules: Vec<String> = "sasl.kerberos.principal.to.local.rules" => Spec::new("DEFAULT").per_listener();
     /// Time after which a SASL client must authenticate again on its connection; 0 never, unless its token ends.
     connections_max_reauth_ms: i64 = "connections.max.reauth.ms" => Spec::new("0").unit(Unit::Ms).per_listener();
     /// Time before a failed login is answered.
@@ -74,6 +81,9 @@ subject! {
     sasl_oauthbearer_expected_audience: Option<Vec<String>> = "sasl.oauthbearer.expected.audience" => Spec::unset().per_listener();
     /// The claim of a token that has the user's name.
     sasl_oauthbearer_sub_claim_name: String = "sasl.oauthbearer.sub.claim.name" => Spec::new("sub").per_listener();
+    /// The claim of a token that lists the user's groups; dots lead into nested objects. ACLs and `super.users` for `Group:NAME` apply
+    /// only if this is set. Coreline's own.
+    sasl_oauthbearer_groups_claim_name: Option<String> = "sasl.oauthbearer.groups.claim.name" => Spec::unset().per_listener();
     /// Tolerated difference between the clocks of the identity provider and the broker.
     sasl_oauthbearer_clock_skew_seconds: i32 = "sasl.oauthbearer.clock.skew.seconds" =>
         Spec::new("30").at_least(0).unit(Unit::Seconds).per_listener();

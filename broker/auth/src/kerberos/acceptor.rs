@@ -1,0 +1,122 @@
+//! `Acceptor`: the broker's side of a login. It reads the keytab for each ticket, so a new key counts at once. It never asks the KDC.
+
+use std::fmt;
+use std::path::Path;
+
+use super::failure::{Cause, Failure};
+use super::library::{Context, Credential, Library, Usage};
+use super::{NO_LAYER, allows_no_layer, readable_keytab};
+
+/// The tag with which the first message of every GSSAPI mechanism begins (RFC 2743, 3.1).
+const FIRST_MESSAGE_TAG: u8 = 0x60;
+
+/// Whose tickets are accepted.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Service {
+    /// Those for this principal.
+    Principal(String),
+    /// Those for this service on any host that the keytab has a key for.
+    OnAnyHost(String),
+}
+
+/// See the module documentation.
+pub struct Acceptor {
+    library: Library,
+    service: Service,
+    keytab: String,
+    replay_cache: String,
+}
+
+/// A login whose ticket is valid. The client has yet to show that it has the ticket's session key for this very connection.
+pub struct Offered {
+    context: Context,
+    client: String,
+    /// The offer of security layers, while the client has only been sent the broker's proof.
+    unsent: Option<Vec<u8>>,
+}
+
+impl Acceptor {
+    /// Loads the library, and checks that the keytab has a key. The file `replay_cache` is created at the first login.
+    pub fn new(service: Service, keytab: &str, replay_cache: &Path) -> Result<Acceptor, Failure> {
+        let library = Library::load()?;
+        let replay_cache = format!("file2:{}", replay_cache.display());
+        let acceptor = Acceptor { library, service, keytab: keytab.to_owned(), replay_cache };
+        acceptor.credential()?;
+        Ok(acceptor)
+    }
+
+    /// `default_realm` of `krb5.conf`, else the realm of the service's principal.
+    pub fn default_realm(&self) -> Option<String> {
+        self.library.default_realm().or_else(|| match &self.service {
+            Service::Principal(name) => name.rsplit_once('@').map(|(_, realm)| realm.to_owned()),
+            Service::OnAnyHost(_) => None,
+        })
+    }
+
+    /// Checks the client's first message, and returns the answer to it.
+    pub fn accept(&self, message: &[u8]) -> Result<(Vec<u8>, Offered), Failure> {
+        let malformed = || Failure::new(Cause::Malformed, "");
+        if message.first() != Some(&FIRST_MESSAGE_TAG) {
+            return Err(malformed());
+        }
+        let credential = self.credential()?;
+        let mut context = self.library.context();
+        let (is_complete, proof) = context.accept(&credential, message)?;
+        // Kerberos needs one message, unless that is of another type or in the style of DCE.
+        if !is_complete {
+            return Err(malformed());
+        }
+        let (client, service) = context.principals()?;
+        if let Service::OnAnyHost(name) = &self.service
+            && service.split_once('/').is_none_or(|(first, _)| first != name)
+        {
+            return Err(Failure::new(Cause::Service, format!("it is for {service}, and the service is {name}")));
+        }
+        let offer = context.sign(&NO_LAYER)?;
+        let (answer, unsent) = if proof.is_empty() { (offer, None) } else { (proof, Some(offer)) };
+        Ok((answer, Offered { context, client, unsent }))
+    }
+
+    fn credential(&self) -> Result<Credential, Failure> {
+        let keytab = readable_keytab(&self.keytab)?;
+        let name = match &self.service {
+            Service::Principal(name) => Some(self.library.principal(name)?),
+            Service::OnAnyHost(_) => None,
+        };
+        let store = [(c"keytab", keytab.as_str()), (c"rcache", self.replay_cache.as_str())];
+        let in_keytab = |failure| Failure::new(Cause::Keytab, format!("{}: {failure}", self.keytab));
+        self.library.credential(name.as_ref(), Usage::Accept, &store).map_err(in_keytab)
+    }
+}
+
+impl Offered {
+    /// The principal that the ticket names.
+    pub fn client(&self) -> &str {
+        &self.client
+    }
+
+    /// The answer to the client's next message, unless that is its last one. Does not block.
+    pub fn take_offer(&mut self) -> Option<Vec<u8>> {
+        self.unsent.take()
+    }
+
+    /// Checks the client's last message. As in Kafka, an authorization id in it is ignored: the ticket alone says who the client is.
+    pub fn finish(mut self, message: &[u8]) -> Result<(), Failure> {
+        match allows_no_layer(&self.context.verify(message)?) {
+            true => Ok(()),
+            false => Err(Failure::new(Cause::Other, "the client asks for a SASL security layer; use TLS instead")),
+        }
+    }
+}
+
+impl fmt::Debug for Acceptor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.service.fmt(f)
+    }
+}
+
+impl fmt::Debug for Offered {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.client.fmt(f)
+    }
+}
