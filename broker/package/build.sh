@@ -91,6 +91,7 @@ Section: net
 Priority: optional
 Installed-Size: $(du -sk "$root" | cut -f1)
 Depends: libc6 (>= $libc), libgcc-s1, adduser, ca-certificates, init-system-helpers, procps
+Suggests: libgssapi-krb5-2
 Description: broker that speaks the Kafka protocol
  Coreline keeps records for clients of the Kafka protocol, on one pinned shard per
  CPU core, with io_uring and direct I/O. This package has the broker with its

@@ -18,7 +18,8 @@ fn a_load_logs_in_with_a_keytab_and_the_watcher_with_a_ticket_cache() {
     kdc.add(SERVICE);
     kdc.add("load");
     kdc.kinit("load");
-    let own = "listeners=SASL_PLAINTEXT://localhost:0\nsasl.enabled.mechanisms=GSSAPI\nsuper.users=User:load\nconnections.max.reauth.ms=4000\n";
+    let own =
+        "listeners=SASL_PLAINTEXT://localhost:0\nsasl.enabled.mechanisms=GSSAPI\nsuper.users=User:load\nconnections.max.reauth.ms=4000\n";
     fs::write(kdc.path("server.properties"), own.to_owned() + &kdc.server_properties("sasl_plaintext")).expect("a file");
     fs::write(kdc.path("keytab.properties"), kdc.client_properties("load")).expect("a file");
     fs::write(kdc.path("cache.properties"), "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=GSSAPI\n").expect("a file");

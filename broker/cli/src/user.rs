@@ -193,5 +193,7 @@ pub(crate) fn unknown(cluster: &mut Cluster, principal: &str) -> Option<String> 
     let users = describe(cluster, None).ok().filter(|users| !users.is_empty() && users.iter().all(|user| user.name != name))?;
     let near = coreline_text::nearest::nearest(name, users.iter().map(|user| user.name.as_str()));
     let hint = near.map(|near| format!("; did you mean {near}?")).unwrap_or_default();
-    Some(format!("there is no user {name}: the rules apply once it is created, or to a certificate or OAuth token of that name{hint}"))
+    Some(format!(
+        "there is no user {name}: the rules apply once it is created, or to a certificate, OAuth token or Kerberos login of that name{hint}"
+    ))
 }

@@ -29,7 +29,9 @@ impl<'a> KerberosSettings<'a> {
     /// `user` is the principal unless a setting of Kerberos names one.
     pub(super) fn read(properties: &'a SecurityProperties, jaas: &'a Jaas, user: Option<&'a str>) -> Result<KerberosSettings<'a>, String> {
         let service = match (properties.get(SERVICE), jaas.option("serviceName")) {
-            (Some(one), Some(other)) if one != other => return Err(format!("{SERVICE} is {one}, but the JAAS line has serviceName={other}")),
+            (Some(one), Some(other)) if one != other => {
+                return Err(format!("{SERVICE} is {one}, but the JAAS line has serviceName={other}"));
+            }
             (one, other) => one.or(other).unwrap_or(USUAL_SERVICE),
         };
         if service.contains(['/', '@']) {
@@ -37,7 +39,8 @@ impl<'a> KerberosSettings<'a> {
         }
         let may_use_cache = jaas.flag("useTicketCache") == Some(true);
         // Lines that allow both are shared between hosts with and without the keytab.
-        let is_usable = |keytab: &&str| jaas.flag("useKeyTab") != Some(false) && (!may_use_cache || Path::new(keytab_path(keytab)).exists());
+        let is_usable =
+            |keytab: &&str| jaas.flag("useKeyTab") != Some(false) && (!may_use_cache || Path::new(keytab_path(keytab)).exists());
         let source = match properties.get(KEYTAB).or(jaas.option("keyTab").filter(is_usable)) {
             Some(keytab) => TicketSource::Keytab(keytab.to_owned()),
             None if jaas.flag("useKeyTab") == Some(true) && !may_use_cache => {

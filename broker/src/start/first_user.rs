@@ -37,8 +37,9 @@ pub(super) async fn create(shard: &Shard) -> Result<(), Fatal> {
     }
     let has_passwords = ["SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN"].iter().any(|name| shard.config.listeners_with(name).next().is_some());
     if has_passwords && shard.image().security.users.is_empty() {
+        let how = if shard.config.listeners_with("GSSAPI").next().is_some() { "with a password " } else { "" };
         let place = shard.config.operator_socket.clone().unwrap_or_else(|| shard.disks.original().dir.root().display().to_string());
-        tracing::warn!("no user can log in yet: create the first one with `coreline user create NAME --admin --local {place}`");
+        tracing::warn!("no user can log in {how}yet: create the first one with `coreline user create NAME --admin --local {place}`");
     }
     Ok(())
 }

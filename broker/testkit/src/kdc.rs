@@ -107,7 +107,8 @@ impl Kdc {
 
     /// Appends to a keytab the key that a principal has at `version`, and labels it with `label`. The KDC need not have that key yet.
     pub fn write_key(&self, keytab: &Path, principal: &str, version: u32, label: u32) {
-        let script = format!("addent -password -p {principal} -k {label} -e {ENCRYPTION}\n{}\nwkt {}\n", password(version), keytab.display());
+        let script =
+            format!("addent -password -p {principal} -k {label} -e {ENCRYPTION}\n{}\nwkt {}\n", password(version), keytab.display());
         self.run("ktutil", &[], &script);
     }
 

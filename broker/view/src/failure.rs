@@ -121,7 +121,9 @@ pub fn advice(code: ErrorCode) -> Option<&'static str> {
         ErrorCode::NotEnoughReplicas | ErrorCode::NotEnoughReplicasAfterAppend => "check the cluster with `coreline cluster health`",
         ErrorCode::LeaderNotAvailable => "check the cluster with `coreline cluster health`",
         ErrorCode::UnsupportedVersion => "the cluster does not support this operation",
-        ErrorCode::DelegationTokenRequestNotAllowed => "tokens need a login with a password, a certificate or OAuth",
+        ErrorCode::DelegationTokenRequestNotAllowed => {
+            "tokens need a login with a password, a certificate, Kerberos or OAuth, and none of its groups may have a DENY rule"
+        }
         ErrorCode::DelegationTokenAuthorizationFailed => "a token for another user needs the right CreateTokens on that user",
         ErrorCode::InvalidRecord => "records in a compacted topic need a key",
         ErrorCode::TopicAuthorizationFailed

@@ -6,7 +6,8 @@ use std::net::{IpAddr, Ipv4Addr};
 use coreline_status::health::{ASK_CALLER, Caller, TAG};
 use coreline_wire::ErrorCode;
 use coreline_wire::acl::{
-    self, Acl, AclIndex, Asker, CLUSTER_NAME, Defaults, GROUP_PREFIX, Member, Operation, PatternType, Permission, ResourceType, Verdict, hosts_of,
+    self, Acl, AclIndex, Asker, CLUSTER_NAME, Defaults, GROUP_PREFIX, Member, Operation, PatternType, Permission, ResourceType, Verdict,
+    hosts_of,
 };
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
@@ -65,7 +66,8 @@ impl Rules {
 
     /// The note for somebody who asks about groups, or changes their rules, on a cluster whose logins have none.
     pub fn groups_note(&self) -> Option<&'static str> {
-        (!self.reads_groups).then_some("rules for groups have no effect until a listener with OAUTHBEARER has sasl.oauthbearer.groups.claim.name")
+        (!self.reads_groups)
+            .then_some("rules for groups have no effect until a listener with OAUTHBEARER has sasl.oauthbearer.groups.claim.name")
     }
 }
 
@@ -99,7 +101,13 @@ impl Rights {
     }
 
     /// The same for a login with these groups. `Group:NAME` as the principal stands for a member that no rule names.
-    pub fn decide_in(&self, principal: &str, groups: &[String], host: Option<IpAddr>, asked: (Operation, ResourceType, &str)) -> Verdict<'_> {
+    pub fn decide_in(
+        &self,
+        principal: &str,
+        groups: &[String],
+        host: Option<IpAddr>,
+        asked: (Operation, ResourceType, &str),
+    ) -> Verdict<'_> {
         let own_group = principal.strip_prefix(GROUP_PREFIX);
         let mut groups: Vec<String> = groups.iter().map(String::as_str).chain(own_group).map(str::to_owned).collect();
         groups.retain(|_| self.rules.reads_groups);

@@ -158,7 +158,14 @@ impl AclIndex {
     }
 
     /// The same for a member of groups, whose rules count like its own.
-    pub fn decide_for(&self, defaults: &Defaults, member: Member<'_>, operation: Operation, resource: ResourceType, name: &str) -> Verdict<'_> {
+    pub fn decide_for(
+        &self,
+        defaults: &Defaults,
+        member: Member<'_>,
+        operation: Operation,
+        resource: ResourceType,
+        name: &str,
+    ) -> Verdict<'_> {
         if defaults.is_super_user(member) {
             return Verdict::SuperUser;
         }

@@ -15,7 +15,10 @@ fn asker<'a>(name: &'a str, address: &str) -> Asker<'a> {
 
 fn rule() -> impl Strategy<Value = Acl> {
     let what = (select(&[ResourceType::Topic, ResourceType::Group][..]), select(PatternType::ALL), select(NAMES));
-    let who = (select(&["User:al", "User:alice", "User:*", "Group:al", "Group:b", "Group:*", "Groups:al"][..]), select(&["*", "*", "10.0.0.1", "host"][..]));
+    let who = (
+        select(&["User:al", "User:alice", "User:*", "Group:al", "Group:b", "Group:*", "Groups:al"][..]),
+        select(&["*", "*", "10.0.0.1", "host"][..]),
+    );
     let operation = select([OPERATIONS, &[Operation::All]].concat());
     (what, who, operation, select(Permission::ALL)).prop_map(|((resource, pattern, name), (principal, host), operation, permission)| Acl {
         pattern,

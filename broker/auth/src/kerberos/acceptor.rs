@@ -61,7 +61,9 @@ impl Acceptor {
         }
         let credential = self.credential()?;
         let mut context = self.library.context();
-        let (is_complete, proof) = context.accept(&credential, message)?;
+        // The library's words for a malformed message add nothing.
+        let plainer = |failure: Failure| if failure.cause == Cause::Malformed { malformed() } else { failure };
+        let (is_complete, proof) = context.accept(&credential, message).map_err(plainer)?;
         // Kerberos needs one message, unless that is of another type or in the style of DCE.
         if !is_complete {
             return Err(malformed());

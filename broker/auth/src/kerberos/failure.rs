@@ -66,6 +66,8 @@ impl Cause {
             (KDC_UNREACHABLE, _) => Cause::NoKdc,
             (NOT_IN_CACHE | NO_CACHE_FILE, _) => Cause::NoTicket,
             (39 | 40, _) | (_, BAD_MECHANISM | BAD_SIGNATURE | DEFECTIVE_TOKEN) => Cause::Malformed,
+            // The library gives no reason for a request that it cannot decode.
+            (_, FAILURE) if minor == 0 => Cause::Malformed,
             _ if minor.wrapping_sub(ASN1_ERRORS) < ERRORS_OF_TABLE => Cause::Malformed,
             _ => Cause::Other,
         }
@@ -85,3 +87,4 @@ const BAD_MECHANISM: u32 = 1;
 const BAD_SIGNATURE: u32 = 6;
 const DEFECTIVE_TOKEN: u32 = 9;
 const CREDENTIALS_EXPIRED: u32 = 11;
+const FAILURE: u32 = 13;

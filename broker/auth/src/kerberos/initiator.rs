@@ -91,7 +91,8 @@ impl Initiator {
         let service = library.service(service, host).map_err(for_service)?;
         let mut context = library.context();
         let (_, message) = context.initiate(&credential, &service, &[]).map_err(for_service)?;
-        let attempt = Attempt { initiator: self.clone(), generation: tickets.generation, credential, service, context, stage: Stage::Proof };
+        let attempt =
+            Attempt { initiator: self.clone(), generation: tickets.generation, credential, service, context, stage: Stage::Proof };
         Ok((message, attempt))
     }
 

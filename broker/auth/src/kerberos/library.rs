@@ -19,7 +19,7 @@ const PRINCIPAL_NAME: &[u8] = b"\x2a\x86\x48\x86\xf7\x12\x01\x02\x02\x01";
 /// 1.2.840.113554.1.2.1.4: `SERVICE@HOST`.
 const HOST_BASED_NAME: &[u8] = b"\x2a\x86\x48\x86\xf7\x12\x01\x02\x01\x04";
 
-const COMPLETE: u32 = 0;
+const ERRORS: u32 = 0xffff_0000;
 const CONTINUE_NEEDED: u32 = 1;
 const FLAG_MUTUAL: u32 = 2;
 const FLAG_SEQUENCE: u32 = 8;
@@ -243,12 +243,16 @@ impl Library {
     fn call(self, call: impl FnOnce(*mut u32) -> u32) -> Result<bool, Failure> {
         let mut minor = 0;
         match call(&mut minor) {
-            COMPLETE => Ok(true),
-            CONTINUE_NEEDED => Ok(false),
+            // The other bits below the errors are about sequence numbers. Java ignores them too, and each side signs only one message.
+            major if major & ERRORS == 0 => Ok(major & CONTINUE_NEEDED == 0),
             major => {
                 // The library keeps the details for this thread, until its next failure.
-                let detail = if minor == 0 { self.status(major, MAJOR_STATUS) } else { self.status(minor, MINOR_STATUS) };
-                Err(Failure::new(Cause::of_status(major, minor), detail))
+                let detail = (minor != 0).then(|| self.status(minor, MINOR_STATUS));
+                // A mechanism's minor status of 0 gets another number, and shows only in its text.
+                Err(match detail.filter(|text| text != "Success") {
+                    Some(detail) => Failure::new(Cause::of_status(major, minor), detail),
+                    None => Failure::new(Cause::of_status(major, 0), self.status(major, MAJOR_STATUS)),
+                })
             }
         }
     }
@@ -301,7 +305,21 @@ impl Context {
         let mut flags = 0;
         // SAFETY: the handles are live, the context is null or from an earlier step, and the null pointers are optional.
         let (is_complete, output) = library.call_for_bytes(|minor, output| unsafe {
-            initiate(minor, credential.1, context, service.1, &kerberos, wanted, 0, none, &input, null_mut(), output, &mut flags, null_mut())
+            initiate(
+                minor,
+                credential.1,
+                context,
+                service.1,
+                &kerberos,
+                wanted,
+                0,
+                none,
+                &input,
+                null_mut(),
+                output,
+                &mut flags,
+                null_mut(),
+            )
         })?;
         Ok((is_complete && flags & FLAG_MUTUAL != 0, output))
     }

@@ -7,7 +7,9 @@ use std::net::IpAddr;
 use clap::{Args, Subcommand, ValueEnum};
 use coreline_text::order::Order;
 pub(crate) use coreline_view::rights;
-use coreline_wire::acl::{Acl, AclIndex, CLUSTER_NAME, EVERYBODY, GROUP_PREFIX, Operation, Permission, ResourceType, Verdict, WILDCARD, admin_acls};
+use coreline_wire::acl::{
+    Acl, AclIndex, CLUSTER_NAME, EVERYBODY, GROUP_PREFIX, Operation, Permission, ResourceType, Verdict, WILDCARD, admin_acls,
+};
 use serde::Serialize;
 
 use self::rights::{MODE_KEY, Rights, Rules};
@@ -272,7 +274,13 @@ fn print_changed(out: &mut Out, acls: &[Acl], status: impl Fn(&Acl) -> &'static 
     out.flush()
 }
 
-fn check(session: &mut Session, user: &str, groups: &[String], host: Option<IpAddr>, asked: (Operation, ResourceType, &str)) -> Result<(), Failure> {
+fn check(
+    session: &mut Session,
+    user: &str,
+    groups: &[String],
+    host: Option<IpAddr>,
+    asked: (Operation, ResourceType, &str),
+) -> Result<(), Failure> {
     let rules = Rules::settings(&mut session.cluster)?;
     let is_off = rules.mode == "off";
     let rights = Rights { acls: if is_off { AclIndex::default() } else { rights::describe(&mut session.cluster)? }, rules };

@@ -3,7 +3,9 @@
 use std::net::IpAddr;
 
 use clap::{ArgGroup, Args};
-use coreline_wire::acl::{Acl, CLUSTER_NAME, EVERYBODY, GROUP_PREFIX, Operation, PatternType, Permission, ResourceType, WILDCARD, admin_acls};
+use coreline_wire::acl::{
+    Acl, CLUSTER_NAME, EVERYBODY, GROUP_PREFIX, Operation, PatternType, Permission, ResourceType, WILDCARD, admin_acls,
+};
 
 use crate::failure::Failure;
 

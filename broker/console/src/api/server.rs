@@ -257,7 +257,7 @@ impl Server {
         match answer.status {
             401 => {
                 let mechanisms = self.service.options.mechanisms.as_deref().unwrap_or_default();
-                let is_for_tokens = mechanisms.iter().all(|name| name.eq_ignore_ascii_case("OAUTHBEARER"));
+                let is_for_tokens = mechanisms.iter().all(|name| ["OAUTHBEARER", "GSSAPI"].contains(&name.as_str()));
                 let challenge = if is_for_tokens { "Bearer realm=\"coreline\"" } else { "Basic realm=\"coreline\", charset=\"UTF-8\"" };
                 headers.insert("www-authenticate", HeaderValue::from_static(challenge));
             }

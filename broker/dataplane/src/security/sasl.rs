@@ -34,7 +34,8 @@ pub enum Mechanism {
 impl Mechanism {
     /// The mechanism of this name.
     pub fn from_name(name: &str) -> Option<Mechanism> {
-        let all = ScramMechanism::ALL.map(Mechanism::Scram).into_iter().chain([Mechanism::Plain, Mechanism::OAuthBearer, Mechanism::Gssapi]);
+        let all =
+            ScramMechanism::ALL.map(Mechanism::Scram).into_iter().chain([Mechanism::Plain, Mechanism::OAuthBearer, Mechanism::Gssapi]);
         all.into_iter().find(|mechanism| mechanism.name() == name)
     }
 

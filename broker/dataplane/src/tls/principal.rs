@@ -29,7 +29,7 @@ impl MappingRules {
                     let case = rule.chars().next().filter(|c| matches!(c, 'L' | 'U'));
                     let pattern = RulePattern::new(pattern)?;
                     let replacement = translate_replacement(replacement, pattern.groups())?;
- rules.push(Rule::Replace { pattern, replacement, case });
+                    rules.push(Rule::Replace { pattern, replacement, case });
                     &rule[usize::from(case.is_some())..]
                 }
                 None => {

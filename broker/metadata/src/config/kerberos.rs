@@ -75,8 +75,9 @@ pub(super) fn notes(config: &Config) -> Vec<String> {
         let jaas = config.kerberos_module(name).ok()?;
         let service = config.service_name(name, &jaas)?;
         let first = jaas.option("principal").filter(|name| *name != "*")?.split(['/', '@']).next()?;
-        (first != service)
-            .then(|| format!("{SERVICE_KEY} is {service}, but listener {name} has a principal of {first}: its clients must ask for {first}"))
+        (first != service).then(|| {
+            format!("{SERVICE_KEY} is {service}, but listener {name} has a principal of {first}: its clients must ask for {first}")
+        })
     };
     config.listeners_with(MECHANISM).filter_map(differs).collect()
 }

@@ -49,17 +49,18 @@ fn a_login_with_a_keytab_or_a_cache_has_tls_rules_tokens_quotas_and_a_line_in_th
     run("topic create t -F alice.properties").ok();
     run("topic create u -F alice.properties").fails(1, "AUTHORIZATION_FAILED");
     let of_librdkafka = "-X security.protocol=SASL_PLAINTEXT -X sasl.kerberos.keytab=App-host.keytab";
-    run(&format!("topic describe t {of_librdkafka}")).ok();
+    run(&format!("offsets get t {of_librdkafka}")).ok();
     realm.kinit("root");
     run(&format!("produce t {BY_CACHE}")).ok();
     assert_eq!(run("consume t -e -F App-host.properties").ok(), "one\n");
+    run("schema list -F root.properties").ok();
     run("backup create backups -F root.properties").ok();
 
     let token: Value = serde_json::from_str(&run("token create --json -F alice.properties").ok()).unwrap();
     let [id, hmac] = ["id", "hmac"].map(|field| token[0][field].as_str().unwrap());
     let jaas = format!("a.ScramLoginModule required username=\"{id}\" password=\"{hmac}\" tokenauth=true;");
     realm.write("token.properties", &format!("sasl.mechanism=SCRAM-SHA-512\nsasl.jaas.config={jaas}\n"));
-    run("topic describe t -F token.properties").ok();
+    run("offsets get t -F token.properties").ok();
 
     let mut slow = realm.client(address(&broker).port(), &format!("produce t -F alice.properties {tls}"));
     let mut slow = process::Ended(slow.spawn().unwrap());

@@ -143,8 +143,13 @@ fn java_and_librdkafka_go_on_through_the_end_of_their_tickets_and_a_new_key_on_t
     }
     traffic.catch_up();
     let failed = counts("coreline_failed_logins_total");
-    let issued = ["java", "kcat"].map(|user| realm.log().lines().filter(|line| line.contains("AS_REQ") && line.contains("ISSUE") && line.contains(user)).count());
-    println!("{} records; tickets of Java and kcat {issued:?}; reauthentications {:?}", traffic.written.len(), counts("coreline_reauthentications_total"));
+    let issued = ["java", "kcat"]
+        .map(|user| realm.log().lines().filter(|line| line.contains("AS_REQ") && line.contains("ISSUE") && line.contains(user)).count());
+    println!(
+        "{} records; tickets of Java and kcat {issued:?}; reauthentications {:?}",
+        traffic.written.len(),
+        counts("coreline_reauthentications_total")
+    );
     assert_eq!(failed, [0.0; 3], "{}", nodes.each_ref().map(|node| node.log.text()).join("\n"));
     assert!(issued.iter().all(|count| *count >= 4), "each of the four clients has had a second ticket: {issued:?}");
 }

@@ -2,7 +2,7 @@
 
 use std::net::{SocketAddr, TcpListener};
 use std::ops::{Deref, DerefMut};
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use bytes::Bytes;
 use coreline_testkit::cli::{self, Ran};
@@ -83,8 +83,8 @@ impl Realm {
     pub(crate) fn intercept<T>(&self, options: &str, work: impl FnOnce(Vec<u8>, &mut dyn FnMut(Vec<u8>) -> Vec<u8>) -> T) -> T {
         let port = TcpListener::bind("127.0.0.1:0").unwrap();
         let mut command = self.client(port.local_addr().unwrap().port(), &format!("topic list {options}"));
-        let _client = testkit::process::Ended(command.stderr(Stdio::inherit()).spawn().unwrap());
-        let mut client = Intercepted { talker: Talker(port.accept().unwrap().0), header: RequestHeader::default() };
+        let process = testkit::process::Ended(command.spawn().unwrap());
+        let mut client = Intercepted { process, talker: Talker(port.accept().unwrap().0), header: RequestHeader::default() };
         let sasl = [ApiKey::SaslHandshake, ApiKey::SaslAuthenticate].map(|key| ApiVersion::default().with_api_key(key as i16));
         client.read::<ApiVersionsRequest>();
         client.answer(&ApiVersionsResponse::default().with_api_keys(sasl.map(|api| api.with_max_version(1)).into()));
@@ -114,13 +114,16 @@ impl DerefMut for Realm {
 
 /// The connection of a client to the test, and the header of its last request.
 struct Intercepted {
+    process: testkit::process::Ended,
     talker: Talker,
     header: RequestHeader,
 }
 
 impl Intercepted {
     fn read<R: Decodable + HeaderVersion>(&mut self) -> R {
-        let mut frame = Bytes::from(testkit::read_frame(&mut self.talker.0).expect("the client goes on"));
+        let Some(mut frame) = testkit::read_frame(&mut self.talker.0).map(Bytes::from) else {
+            panic!("the client has given up: {:?}", self.process.0.stderr.take().map(std::io::read_to_string));
+        };
         let version = i16::from_be_bytes([frame[2], frame[3]]);
         self.header = RequestHeader::decode(&mut frame, R::header_version(version)).unwrap();
         R::decode(&mut frame, version).unwrap()

@@ -47,12 +47,12 @@ fn rules_for_groups_apply_once_the_claim_is_named_and_follow_each_login() {
     let (home, signer) = (testkit::dir(), Signer::ec("one"));
     let says = |line: &str| shell(home.path(), &format!("coreline {line} --local d 2>&1 || true")).unwrap();
     let broker = Broker::run(command(home.path(), "d", &signer, &[]));
-    for line in ["topic create t", "topic create own", "acl add alice --produce own --consume own"] {
-        says(line);
-    }
+    says("acl add alice --produce own --consume own");
+    says("acl add alice --allow create --topic t");
     assert!(says("acl add Group:sales --produce t --consume t").contains("rules for groups have no effect until"));
     says("acl add Group:temps --deny all --topic t --topic own");
     let mut alice = member(&broker, &signer, &["sales", "temps", "admins"]);
+    assert_eq!(["t", "own"].map(|topic| alice.call(7, &create_topics(topic, false)).topics[0].error_code), [0; 2]);
     assert_eq!(["t", "own"].map(|topic| writes_and_reads(&mut alice, topic)), [[NOT_AUTHORIZED; 2], [0; 2]]);
     assert!(says("acl check alice read topic t --member-of sales").contains("denied: no rule allows it"));
     broker.stop();
@@ -108,7 +108,8 @@ fn the_controller_gets_the_groups_of_a_forwarded_request() {
         command.args(["--join", &ports.join(","), "--cluster-listen", &ports[id - 1], "--node-id", &id.to_string()]);
         command
     };
-    let nodes = [1, 2].map(command).map(|command| std::thread::spawn(|| Broker::run(command))).map(|thread| thread.join()).map(Result::unwrap);
+    let nodes =
+        [1, 2].map(command).map(|command| std::thread::spawn(|| Broker::run(command))).map(|thread| thread.join()).map(Result::unwrap);
     for (id, node) in (1..).zip(&nodes) {
         shell(home.path(), &format!("coreline acl add Group:makers --allow create --topic 'new-{id}' --local {id}")).unwrap();
         let create = |groups| member(node, &signer, groups).call(7, &create_topics(&format!("new-{id}"), false)).topics[0].error_code;
