@@ -10,7 +10,7 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use coreline_wire::ids::{Offset, TopicPartition};
+use coreline_wire::ids::{LeaderEpoch, Offset, TopicPartition};
 use futures_util::future::{Either, select, try_join3};
 
 use crate::checkpoint::table::{BASE_NAME, CheckpointEntry, CheckpointFile, CheckpointTable, checkpoint_dir, journal_table_name};
@@ -163,6 +163,10 @@ impl<D: Disk> Store<D> {
     /// Whether a checkpoint knows a log that was not opened since the start: what is not there of it is lost, not new.
     pub fn has_saved(&self, tp: TopicPartition) -> bool {
         self.0.recovered.borrow().contains_key(&tp)
+    }
+
+    pub(crate) fn saved_epoch(&self, tp: TopicPartition) -> Option<LeaderEpoch> {
+        self.0.recovered.borrow().get(&tp).map(|entry| entry.epochs.latest())
     }
 
     /// Opens a partition's log, or creates it.

@@ -52,7 +52,12 @@ impl<'a> Note<'a> {
 
 /// The name that this topic gets when it is deleted.
 pub fn hidden_name(topic: &TopicImage) -> String {
-    format!("{}{INFIX}{})", topic.name, topic.id)
+    hidden_name_of(&topic.name, topic.id)
+}
+
+/// The same for a topic that had this name.
+pub fn hidden_name_of(name: &str, id: TopicId) -> String {
+    format!("{name}{INFIX}{id})")
 }
 
 /// True for the name of a deleted topic. No other name has parentheses.

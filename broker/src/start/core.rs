@@ -240,7 +240,7 @@ impl<D: Disk> Core<D> {
         if peers.is_some() {
             // Not in the background as on a node that runs alone, because a partition may come back to this node.
             for &gone in opened.removed.iter().filter(|gone| shard.layout.owner(**gone) == id) {
-                partitions.stores().give_up_log(gone).await.map_err(|error| failed("cannot remove a partition", &error))?;
+                partitions.give_up_found(&opened.image, gone).await.map_err(|error| failed("cannot remove a partition", &error))?;
             }
         }
         let everything = Publication { image: Arc::clone(&opened.image), delta: Arc::new(MetadataDelta::full(&opened.image)) };

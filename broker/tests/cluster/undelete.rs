@@ -175,3 +175,36 @@ fn a_disk_that_is_short_of_space_frees_a_deleted_topic() {
     // Its removal would have freed nothing.
     run(&cluster, "topic undelete empty");
 }
+
+#[test]
+fn a_transaction_waits_for_a_deleted_partition_without_a_leader_only_if_it_began_before() {
+    let mut cluster = Cluster::start(CORELINE, 3);
+    run(&cluster, KEEP);
+    run(&cluster, "topic create t -p 1 -r 1");
+    let mut earlier = Transactor::start(&cluster.sockets, "earlier", true, 900_000).unwrap();
+    earlier.write("t", 0, "committed").unwrap();
+    let holder = cluster.running().into_iter().find(|node| {
+        let folders = std::fs::read_dir(cluster.data_dir(*node).join("topics")).unwrap();
+        let id = id_of(&cluster, "t");
+        folders.flatten().any(|folder| folder.file_name().to_string_lossy().contains(&id))
+    });
+    let holder = holder.unwrap();
+    cluster.stop(holder);
+    run(&cluster, "topic delete t");
+    run(&cluster, "topic create t -p 1 -r 2");
+    earlier.end(true).unwrap();
+    let mut later = Transactor::start(&cluster.sockets, "later", true, 900_000).unwrap();
+    later.write("t", 0, "new").unwrap();
+    later.end(true).unwrap();
+    let wait_for_record = |cluster: &mut Cluster, topic: &str, wanted: &str| {
+        cluster.wait_for("a committed record", |cluster| {
+            let read = attempt(cluster, &format!("consume {topic} -e"))?;
+            if read.contains(wanted) { Ok(()) } else { Err(read) }
+        });
+    };
+    wait_for_record(&mut cluster, "t", "new");
+    cluster.spawn(holder);
+    cluster.wait_until_whole();
+    run(&cluster, "topic undelete t --as u");
+    wait_for_record(&mut cluster, "u", "committed");
+}

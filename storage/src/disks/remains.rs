@@ -6,7 +6,7 @@
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 
-use coreline_wire::ids::{TopicId, TopicPartition};
+use coreline_wire::ids::{LeaderEpoch, TopicId, TopicPartition};
 
 use super::{Stores, Trouble, folder};
 use crate::error::{StorageError, StorageResult};
@@ -26,6 +26,8 @@ pub(super) enum Trace {
     Foreign,
     /// The same, and it must not be opened for this reason.
     Fenced(String),
+    /// It could not be opened. This is the leader epoch of its last batch.
+    Unreadable(LeaderEpoch),
     /// It was deleted or given up in this run. A table or a journal may still have it.
     Removed,
     /// The same, and the tables of all disks durably say that nothing of it counts.
@@ -155,6 +157,13 @@ impl<D: Disk> Stores<D> {
             remains.forget(tp);
         }
         Ok(dropped.len())
+    }
+
+    /// A log that could not be opened, and has no batch of this leader epoch or a later one, goes to `lost/` when it is emptied.
+    pub fn spare_unreadable_before(&self, tp: TopicPartition, epoch: LeaderEpoch) {
+        if matches!(self.0.remains.of(tp), Some(Trace::Unreadable(last)) if last < epoch) {
+            self.0.remains.note(tp, Trace::Foreign);
+        }
     }
 
     /// Before a partition is emptied: moves what the start has found of it to `lost/`.

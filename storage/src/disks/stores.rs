@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use coreline_wire::ids::{Offset, TopicPartition};
+use coreline_wire::ids::{LeaderEpoch, Offset, TopicPartition};
 use futures_util::future::join_all;
 use futures_util::lock::Mutex;
 
@@ -201,13 +201,14 @@ impl<D: Disk> Stores<D> {
                 let dir = &self.0.node.volumes[self.home_or_new(tp)].dir;
                 return Err(StorageError::corrupt(&dir.partition(tp), None, why));
             }
-            Some(Trace::Unopened | Trace::Foreign) | None => {}
+            Some(Trace::Unopened | Trace::Foreign | Trace::Unreadable(_)) | None => {}
         }
+        let last_epoch = self.saved_epoch(tp).unwrap_or(LeaderEpoch::NONE);
         let opened = self.open_on_its_disk(tp, config).await;
         match (&opened, trace) {
             (Ok(_), _) => self.0.remains.forget(tp),
             // A damaged replica is removed once its leader has all records.
-            (Err(_), Some(Trace::Unopened)) if !self.is_linked(tp).await => self.0.remains.forget(tp),
+            (Err(_), Some(Trace::Unopened)) if !self.is_linked(tp).await => self.0.remains.note(tp, Trace::Unreadable(last_epoch)),
             (Err(_), Some(Trace::Unopened)) => self.0.remains.note(tp, Trace::Foreign),
             (Err(_), _) => {}
         }
@@ -238,6 +239,11 @@ impl<D: Disk> Stores<D> {
     /// Whether a checkpoint knows a log that was not opened since the start.
     pub fn has_saved(&self, tp: TopicPartition) -> bool {
         self.of(tp).is_some_and(|store| store.has_saved(tp))
+    }
+
+    /// The leader epoch of the last batch of such a log.
+    pub fn saved_epoch(&self, tp: TopicPartition) -> Option<LeaderEpoch> {
+        self.of(tp)?.saved_epoch(tp)
     }
 
     /// Files on a disk that is offline stay until a start finds them.

@@ -187,9 +187,8 @@ impl SpaceGuard {
             None => true,
             Some(since) if since >= CHECK_WHILE_IDLE => true,
             Some(_) if is_only_shown => false,
-            Some(since) if self.refused.get() => since >= CHECK_WHILE_LOW,
-            Some(since) if self.starved.get() => since >= CHECK_WHEN_STARVED,
-            Some(since) if self.short.get() && since >= CHECK_WHILE_LOW => true,
+            Some(since) if self.is_low() => since >= CHECK_WHILE_REFUSING,
+            Some(since) if self.short.get() && since >= CHECK_WHILE_SHORT => true,
             Some(since) => grown >= CHECK_BYTES || ((grown > 0 || before.waited_for) && since >= CHECK_EVERY),
         };
         if !due {
@@ -263,10 +262,10 @@ impl Drop for SpaceGuard {
     }
 }
 
-/// Looks at most this often while clients are refused.
-const CHECK_WHILE_LOW: Duration = Duration::from_millis(500);
-/// The same while there seems to be nothing left to take.
-const CHECK_WHEN_STARVED: Duration = Duration::from_millis(50);
+/// Looks at most this often until the upper mark is reached again.
+const CHECK_WHILE_SHORT: Duration = Duration::from_millis(500);
+/// The same while clients are refused.
+const CHECK_WHILE_REFUSING: Duration = Duration::from_millis(50);
 /// Looks at least this often while data is written.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// The same while nothing is, because other programs may fill the file system.

@@ -32,6 +32,9 @@ impl Image {
     /// Applies one record, both at start-up and after an append. Cannot fail.
     pub fn replay(&mut self, record: &Record) {
         if let Record::Offset { group, topic, partition, value } = record {
+            if let Some(value) = value {
+                self.pending.make_way(group, (topic, *partition), value.topic_id);
+            }
             self.pending.supersede(group, topic, *partition, value.is_none());
         }
         match record {

@@ -5,7 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use coreline_metadata::deleted::hidden_name_of;
 use coreline_metadata::planted::planted;
+use coreline_wire::TopicId;
 use coreline_wire::ids::ProducerId;
 
 use crate::group::record::{OffsetValue, Record};
@@ -35,10 +37,25 @@ impl Pending {
     /// Adds the record of a transaction.
     pub(super) fn add(&mut self, producer: ProducerId, record: &Record) {
         let Record::Offset { group, topic, partition, value: Some(value) } = record else { return };
+        self.make_way(group, (topic, *partition), value.topic_id);
         let candidates = self.offsets.entry(group.clone()).or_default().entry((topic.clone(), *partition)).or_default();
         candidates.retain(|candidate| candidate.producer != producer);
         candidates.push(Candidate { producer, value: value.clone(), is_superseded: false });
         self.groups.entry(producer).or_default().insert(group.clone());
+    }
+
+    /// Comes before an offset of the topic with this id. Those of a deleted topic with the same name go to its hidden name, where they
+    /// still count if their transactions commit.
+    pub(super) fn make_way(&mut self, group: &str, (topic, partition): (&str, i32), id: TopicId) {
+        let Some(keys) = self.offsets.get_mut(group).filter(|_| id != TopicId::ZERO) else { return };
+        let key = (topic.to_owned(), partition);
+        for candidate in keys.remove(&key).unwrap_or_default() {
+            let own_id = candidate.value.topic_id;
+            let name = if own_id == id || own_id == TopicId::ZERO { topic.to_owned() } else { hidden_name_of(topic, own_id) };
+            let candidates = keys.entry((name, partition)).or_default();
+            candidates.retain(|earlier| earlier.producer != candidate.producer);
+            candidates.push(candidate);
+        }
     }
 
     /// Notes a record outside of transactions. A tombstone removes the pending offsets too.

@@ -42,6 +42,8 @@ pub(super) struct Entry {
     pub(super) marker: Option<Marker>,
     /// In ticks: the timeout of the transaction, the time to write Complete, or the expiry of the id.
     due_ms: i64,
+    /// In ticks: when its latest transaction began; `None` if that was under an earlier coordinator.
+    pub(super) began_ms: Option<i64>,
 }
 
 #[derive(Debug)]
@@ -50,6 +52,8 @@ struct Write {
     answer: Option<(Token, Response)>,
     /// It repeats the state, only to prove that this node is still the coordinator.
     is_proof: bool,
+    /// In ticks.
+    began_ms: i64,
 }
 
 #[derive(Debug)]
@@ -131,10 +135,13 @@ impl Entry {
             (self.write, self.due_ms) = (None, self.due_ms.max(ctx.now.ticks_ms + RETRY_MS));
             return;
         }
-        let Some(Write { records, answer, is_proof }) = self.write.take() else { return };
+        let Some(Write { records, answer, is_proof, began_ms: write_began_ms }) = self.write.take() else { return };
         if !is_proof {
             let was_ongoing = self.state() == Some(State::Ongoing);
             (self.value, self.is_ahead_of_log) = (records.first().and_then(|record| record.value.clone()), false);
+            if !was_ongoing && self.state() == Some(State::Ongoing) {
+                self.began_ms = Some(write_began_ms);
+            }
             if !was_ongoing || self.state() != Some(State::Ongoing) {
                 self.begin_state(ctx, id);
             }
@@ -225,6 +232,6 @@ impl Entry {
         ctx.shared.next_write += 1;
         ctx.shared.writes.insert(write, (ctx.partition, id.clone()));
         ctx.actions.push(Action::Append { write, partition: ctx.partition, records: records.clone() });
-        self.write = Some(Write { records, answer, is_proof: false });
+        self.write = Some(Write { records, answer, is_proof: false, began_ms: ctx.now.ticks_ms });
     }
 }

@@ -190,6 +190,11 @@ impl TransactionCoordinator {
         self.entry(id).is_ok_and(|entry| entry.is_some_and(|entry| entry.marker == Some(marker)))
     }
 
+    /// When the latest transaction of this id began, in ticks; `None` if this coordinator has not seen that.
+    pub fn began_ms(&self, id: &str) -> Option<i64> {
+        self.entry(id).ok()??.began_ms
+    }
+
     /// The loaded partitions, each with its epoch, in which no transaction of this producer has this partition.
     pub fn strangers_to(&self, producer: ProducerId, partition: &Named) -> Vec<(i32, LeaderEpoch)> {
         let holds =

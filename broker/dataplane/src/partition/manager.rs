@@ -102,6 +102,8 @@ pub struct PartitionManager<D: Disk> {
     pub(super) roomless: RefCell<HashSet<TopicPartition>>,
     /// Replicas that have come to this node or left it, and are not open; see `moves.rs`.
     pub(super) moved: RefCell<BTreeSet<TopicPartition>>,
+    /// Those that wait until their logs are compared with their leaders'.
+    pub(super) passed_over: super::passed_over::PassedOver,
     /// Those that are being emptied or opened.
     pub(super) settling: RefCell<BTreeSet<TopicPartition>>,
     /// The newest image, which the partitions match or are being changed to.
@@ -157,6 +159,7 @@ impl<D: Disk> PartitionManager<D> {
             fenced: RefCell::default(),
             roomless: RefCell::default(),
             moved: RefCell::default(),
+            passed_over: Default::default(),
             image: RefCell::new(Arc::new(MetadataImage::empty())),
             replicator: RefCell::default(),
             held_until: Cell::new(None),

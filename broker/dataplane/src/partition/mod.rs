@@ -36,6 +36,7 @@ mod only_copy;
 mod own_appends;
 pub mod own_watch;
 pub mod owners;
+mod passed_over;
 pub mod passing;
 mod reborn;
 pub mod recode;

@@ -74,8 +74,12 @@ impl<D: Disk> PartitionManager<D> {
             return Ok(());
         }
         if let Some(log) = self.stores().log(id).filter(|_| !is_offline) {
+            if self.awaits_comparison(id, &log) {
+                return Ok(());
+            }
             log.reset(Offset::ZERO).await?;
         }
+        self.spare_if_unreadable(&self.image(), id);
         let wanted = || {
             let image = self.image();
             let topic =

@@ -10,12 +10,14 @@
 //!                                                       slow_disk: a leader whose own disk misses the latency objective
 //!  takeover: leaders that cannot be reached             handovers: planned changes of leader
 //!  shard_moves: replicas that go to another shard       places: whether offsets and epochs have arrived unchanged
+//!  comparisons: logs that are emptied after an unclean election
 //!  late: evidence of replicas that are later than their peers
 //! ```
 //! There is one connection for each pair of shards that share partitions, so records never cross the mesh, and a second one while replicas
 //! catch up, so that those in sync never wait behind old records.
 
 mod append_probe;
+mod comparisons;
 mod damage;
 mod disks;
 mod fetcher;
@@ -83,7 +85,7 @@ pub struct Replication {
     replicas: Rc<dyn Running>,
     keeping: [Task<()>; 7],
     /// They change logs, and are never cancelled.
-    changing: [Task<()>; 3],
+    changing: [Task<()>; 4],
 }
 
 impl Replication {
@@ -137,6 +139,7 @@ impl Replication {
             changing: [
                 task_queue::spawn(Queue::Background, "replica_repair", repairs::run(Rc::clone(&replicas))),
                 task_queue::spawn(Queue::Background, "replica_moves", repairs::settle_moved(Rc::clone(&replicas))),
+                task_queue::spawn(Queue::Background, "replica_moves", comparisons::run(Rc::clone(&replicas))),
                 // Producers wait for it.
                 task_queue::spawn(Queue::Produce, "replica_moves", shard_moves::run(Rc::clone(&replicas))),
             ],

@@ -39,11 +39,19 @@ pub(super) struct Repairs<D: Disk> {
     task: WakerCell,
     /// The task of [`settle_moved`].
     pub(super) moves: WakerCell,
+    /// The task of `comparisons.rs`.
+    pub(super) comparisons: WakerCell,
 }
 
 impl<D: Disk> Repairs<D> {
     pub(super) fn new() -> Repairs<D> {
-        Repairs { truncations: RefCell::default(), starts: RefCell::default(), task: WakerCell::default(), moves: WakerCell::default() }
+        Repairs {
+            truncations: RefCell::default(),
+            starts: RefCell::default(),
+            task: WakerCell::default(),
+            moves: WakerCell::default(),
+            comparisons: WakerCell::default(),
+        }
     }
 
     /// Repairs a log as the leader of `epoch` requires, and subscribes the partition again afterwards.
@@ -87,6 +95,7 @@ pub(super) async fn settle_moved<D: Disk>(replicas: Rc<Replicas<D>>) {
         let round = async move {
             let settled = own.partitions.settle_moved().await;
             own.repairs.moves.wake();
+            own.repairs.comparisons.wake();
             settled
         };
         let Some(Err(error)) = replicas.partitions.unless_a_disk_hangs("replica_moves", round).await else {

@@ -88,6 +88,12 @@ pub fn time_left(shard: &Shard, image: &MetadataImage, note: &Note<'_>) -> Durat
     entry.delay.saturating_sub(entry.waited())
 }
 
+/// Whether this node had seen the note at this time of the monotonic clock.
+pub(super) fn was_known_at(shard: &Shard, note: &Note<'_>, at_ms: i64) -> bool {
+    let ago = Duration::from_micros(time::monotonic_us()).saturating_sub(Duration::from_millis(at_ms.unsigned_abs()));
+    shard.lifecycle.deletions.get(note).is_some_and(|since| time::now().saturating_duration_since(since) > ago)
+}
+
 /// Runs on the metadata shard until the future is dropped. It sleeps while no deleted topic waits.
 pub async fn expire(shard: &Rc<Shard>) {
     loop {

@@ -1,5 +1,7 @@
 //! Scenes in which a replica returns with acknowledged records that an unclean election has passed over.
 
+use std::path::PathBuf;
+
 use coreline_broker::planted::bugs::Bug;
 use coreline_broker::shard::health;
 use coreline_status::health::{Health, judge};
@@ -130,4 +132,74 @@ fn nothing_is_kept_after_a_clean_election_or_with_a_bound_of_0() {
         scene.come_to_rest().await;
         assert!(kept(&scene, old).await.is_empty());
     });
+}
+
+#[test]
+fn a_replica_that_was_moved_away_meanwhile_keeps_only_what_the_leader_lacks() {
+    let scene = || {
+        play(&[], UNCLEAN, async |scene| {
+            let [only, second, third] = scene.replicas;
+            pass_over(&scene, 9, 40, Loss::Power).await;
+            scene.reassign(&[second, third, scene.outsider]).await;
+            scene.wait_for_isr(&[second, third, scene.outsider]).await;
+            scene.nodes.start(only);
+            wait_until_emptied(&scene, only).await;
+            assert_eq!(kept(&scene, only).await, [Vec::from_iter(9..49)], "the only copy is erased");
+            wait_for_health(&scene, "a note", |health| names(health, ": scene:0 offsets 9 to 48")).await;
+        });
+    };
+    scene();
+    finds(Bug::OnlyCopyErased, "the only copy is erased", scene);
+}
+
+#[test]
+fn a_replica_that_leaves_after_an_unclean_election_keeps_nothing_if_the_leader_has_all() {
+    play(&[], UNCLEAN, async |scene| {
+        let [first, second, third] = scene.replicas;
+        assert_eq!(scene.produce(first, ALL, 10).await, Ok(0));
+        [second, third].into_iter().for_each(|node| scene.nodes.kill(node, Loss::Process));
+        scene.wait_for_isr(&[first]).await;
+        scene.nodes.kill(first, Loss::Process);
+        [second, third].into_iter().for_each(|node| scene.nodes.start(node));
+        scene.wait_for_isr(&[second, third]).await;
+        assert!(scene.partition().unclean_epoch.get() > 0);
+        scene.reassign(&[second, scene.outsider]).await;
+        scene.nodes.start(first);
+        for node in [first, third] {
+            wait_until_emptied(&scene, node).await;
+            assert!(kept(&scene, node).await.is_empty());
+        }
+    });
+}
+
+#[test]
+fn a_damaged_replica_is_kept_before_it_is_copied_anew() {
+    play(&[], UNCLEAN, async |scene| {
+        let only = scene.replicas[0];
+        pass_over(&scene, 9, 40, Loss::Process).await;
+        // One start brings all records from the journal into the segments, and finds no leader to compare them with.
+        cut(&scene, only, &Vec::from_iter(scene.nodes.all().filter(|node| *node != only)));
+        scene.nodes.start(only);
+        sleep_ms(5_000).await;
+        scene.nodes.kill(only, Loss::Process);
+        let before = segments(&scene, only, "/data/topics");
+        scene.nodes.disk(only).remove_file(before.last().unwrap()).await.unwrap();
+        scene.nodes.network().heal();
+        scene.nodes.start(only);
+        scene.come_to_rest().await;
+        assert_eq!(segments(&scene, only, "/data/lost").len(), before.len() - 1);
+    });
+}
+
+fn segments(scene: &Scene, node: usize, folder: &str) -> Vec<PathBuf> {
+    let is_segment = |file: &PathBuf| file.starts_with(folder) && file.extension().is_some_and(|extension| extension == "log");
+    scene.nodes.disk(node).files().into_iter().filter(is_segment).collect()
+}
+
+async fn wait_until_emptied(scene: &Scene, node: usize) {
+    let look = async || match &segments(scene, node, "/data/topics")[..] {
+        [] => Ok(()),
+        left => Err(format!("{left:?}")),
+    };
+    wait_for("the removal of the replica", look).await;
 }

@@ -288,3 +288,24 @@ fn a_transaction_that_is_open_across_a_deletion_decides_about_its_offset() {
         }
     }
 }
+
+#[test]
+fn the_offset_of_an_open_transaction_outlasts_a_commit_for_the_successor() {
+    for (commits, in_same_transaction) in [(true, false), (true, true), (false, false), (false, true)] {
+        let mut world = World::new();
+        world.commit(OLD, 10, false);
+        world.commit(OLD, 50, true);
+        world.flush();
+        world.rename_old(None, true);
+        world.commit(NEW, 3, in_same_transaction);
+        world.end_transaction(commits);
+        world.rename_old(Some("u"), true);
+        world.stored_at_last();
+        let wanted = match (commits, in_same_transaction) {
+            (true, _) => "t=3 u=50",
+            (false, false) => "t=3 u=10",
+            (false, true) => "u=10",
+        };
+        assert_eq!(world.listed(), wanted);
+    }
+}

@@ -23,7 +23,7 @@ use crate::metrics::Timing;
 use crate::partition::claim::{Cause, Claim, Marker};
 use crate::partition::messages::{Acks, Appender, PartitionReply, PartitionRequest, ProducePart};
 use crate::runtime::clock;
-use crate::shard::{Shard, ShardReply, ShardRequest};
+use crate::shard::{Shard, ShardReply, ShardRequest, deleted_topics};
 use crate::spare::List;
 use crate::stage::StageStamps;
 use crate::time::{self, monotonic_us};
@@ -53,10 +53,11 @@ async fn deliver(shard: &Rc<Shard>, driver: &TransactionDriver, Delivery { id, m
     let confirm = |partitions| driver.send_event(Confirmed(Delivery { id: id.clone(), marker, partitions }));
     let (began_us, mut retry) = (monotonic_us(), RETRY);
     let mut logged_us = began_us;
+    let began_ms = driver.inspect(|machine| machine.began_ms(&id));
     while driver.inspect(|machine| machine.waits_for(&id, marker)) && !is_deposed(shard, &id, marker) {
         // One image for both steps, or a topic that is deleted between them would get no marker.
         let image = shard.image();
-        let held = to_former_owners(shard, &image, marker, &partitions).await;
+        let held = to_former_owners(shard, &image, (marker, began_ms), &partitions).await;
         let mut last_error = held.values().next().copied().unwrap_or(ErrorCode::None);
         let free = Vec::from_iter(partitions.extract_if(.., |named| !held.contains_key(named)));
         let (by_leader, deleted) = by_leader(&image, free);
@@ -92,8 +93,13 @@ fn is_done((_, error): &(Named, ErrorCode)) -> bool {
 }
 
 /// Ends the transaction in the topics that were deleted under the names of its partitions, because they may be brought back. Returns the
-/// partitions for which that has failed.
-async fn to_former_owners(shard: &Rc<Shard>, image: &MetadataImage, marker: Marker, partitions: &[Named]) -> BTreeMap<Named, ErrorCode> {
+/// partitions for which that has failed. `began_ms` is the beginning of the transaction on the monotonic clock, if that is known.
+async fn to_former_owners(
+    shard: &Rc<Shard>,
+    image: &MetadataImage,
+    (marker, began_ms): (Marker, Option<i64>),
+    partitions: &[Named],
+) -> BTreeMap<Named, ErrorCode> {
     let (Cause::Coordinator(number), Some(_)) = (marker.cause, image.deletion_notes()) else { return BTreeMap::new() };
     let mut by_leader: BTreeMap<BrokerId, Vec<Target>> = BTreeMap::new();
     for named in partitions {
@@ -101,7 +107,8 @@ async fn to_former_owners(shard: &Rc<Shard>, image: &MetadataImage, marker: Mark
         for note in image.deletions_of(&named.0).filter(|note| Some(note.id) != successor) {
             let id = TopicPartition { topic: note.id, partition: named.1 };
             // A topic may be made anew because its replicas are lost. The transactions of the new one must not wait for them.
-            let Some(partition) = image.partition(id).filter(|found| found.leader != BrokerId::NONE || successor.is_none()) else {
+            let may_have_written = || successor.is_none() || began_ms.is_none_or(|ms| !deleted_topics::was_known_at(shard, &note, ms));
+            let Some(partition) = image.partition(id).filter(|found| found.leader != BrokerId::NONE || may_have_written()) else {
                 continue;
             };
             by_leader.entry(partition.leader).or_default().push((named.clone(), (id, partition.leader_epoch)));

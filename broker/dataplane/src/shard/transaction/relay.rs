@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use coreline_wire::TopicPartition;
 use coreline_wire::error_code::ErrorCode;
-use coreline_wire::ids::{BrokerId, LeaderEpoch, ProducerId};
+use coreline_wire::ids::{BrokerId, LeaderEpoch, Offset, ProducerId};
 use futures_util::future::{LocalBoxFuture, join_all};
 use serde::{Deserialize, Serialize};
 
@@ -19,8 +19,10 @@ use crate::metadata::image::TRANSACTION_STATE_TOPIC;
 use crate::metadata::{MetadataImage, PartitionImage};
 use crate::partition::claim::{Marker, Membership, Question};
 use crate::partition::first_batch::{AskCoordinator, AskReplicas};
+use crate::partition::messages::{EpochQuery, PartitionReply, PartitionRequest};
 use crate::runtime::{ShardId, clock};
 use crate::shard::{Shard, ShardReply, ShardRequest};
+use crate::spare::List;
 
 /// A call.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -33,6 +35,15 @@ pub enum Call {
     Strangers(ProducerId, TopicPartition),
     /// Never sent to another node: is this still the newest leader epoch of the partition on all of these nodes?
     Confirm(TopicPartition, LeaderEpoch, Vec<BrokerId>),
+    /// For a partition's leader, from a replica that does not follow it. Sent only at `deletion.version` 1.
+    EpochEnd {
+        /// The partition.
+        partition: TopicPartition,
+        /// The epoch in which the node is thought to lead.
+        current: LeaderEpoch,
+        /// The epoch whose end is wanted.
+        asked: LeaderEpoch,
+    },
 }
 
 /// The reply to a [`Call`], variant by variant.
@@ -46,6 +57,8 @@ pub enum Reply {
     Strangers(Vec<(i32, LeaderEpoch)>),
     /// To `Confirm`.
     Confirmed(bool),
+    /// To `EpochEnd`: the largest epoch that is not above the asked one, and its end.
+    EpochEnd(Option<(LeaderEpoch, Offset)>),
 }
 
 /// The connections to the other nodes of a cluster.
@@ -59,7 +72,7 @@ impl Call {
     pub fn limit(&self) -> Duration {
         match self {
             Call::Ask(_) => Duration::from_millis(PARKED_MS as u64 + 1_000),
-            Call::Write(..) | Call::Strangers(..) | Call::Confirm(..) => markers::WRITTEN_WITHIN + Duration::from_secs(1),
+            _ => markers::WRITTEN_WITHIN + Duration::from_secs(1),
         }
     }
 }
@@ -126,7 +139,7 @@ pub(super) fn state_partition<'a>(image: &'a MetadataImage, id: &str) -> Option<
 pub async fn serve(shard: &Rc<Shard>, call: Call) -> Option<Reply> {
     let to = match &call {
         Call::Ask(question) => super::shard_of(shard, &question.transactional_id),
-        Call::Write(..) => shard.id,
+        Call::Write(..) | Call::EpochEnd { .. } => shard.id,
         Call::Confirm(..) => ShardId::METADATA,
         Call::Strangers(..) => {
             let replies = join_all(shard.mesh.shards().map(|to| call_on(shard, to, shard.node_id(), call.clone()))).await;
@@ -157,6 +170,9 @@ async fn carry_out(shard: &Rc<Shard>, call: Call) -> Option<Reply> {
                 Some(quorum) => quorum.is_newest_epoch(id, epoch, nodes).await,
                 None => true,
             }),
+            Call::EpochEnd { partition, current, asked } => {
+                Reply::EpochEnd(epoch_end(shard, EpochQuery { partition, leader_epoch: asked, current_leader_epoch: current }).await)
+            }
             Call::Strangers(producer, id) => {
                 let strangers = named(&image, id).map(|partition| driver.inspect(|machine| machine.strangers_to(producer, &partition)));
                 Reply::Strangers(strangers.unwrap_or_default())
@@ -164,6 +180,13 @@ async fn carry_out(shard: &Rc<Shard>, call: Call) -> Option<Reply> {
         }
     };
     clock::within(limit, serving).await
+}
+
+async fn epoch_end(shard: &Shard, query: EpochQuery) -> Option<(LeaderEpoch, Offset)> {
+    let request = ShardRequest::Partition(PartitionRequest::EpochEnd(List::of(query)));
+    let reply = shard.mesh.call(shard.owners.of(query.partition), request).await;
+    let Ok(ShardReply::Partition(PartitionReply::Epochs(found))) = reply else { return None };
+    found.first().filter(|found| found.error.is_ok()).map(|found| (found.leader_epoch, found.end_offset))
 }
 
 fn named(image: &MetadataImage, id: TopicPartition) -> Option<Named> {
