@@ -319,7 +319,7 @@ impl Connection {
             ErrorKind::UnexpectedEof
                 if self.next_correlation == 2 && self.sasl.is_none() && self.version::<SaslHandshakeRequest>().is_ok() =>
             {
-                let how = "if this listener has SASL, log in with -U USER, or with -F and a client.properties file";
+                let how = "if this listener has SASL, log in with -U USER, or with -F and a client.properties that has security.protocol";
                 io::Error::new(ErrorKind::UnexpectedEof, format!("the broker closed the connection at the first request; {how}"))
             }
             ErrorKind::UnexpectedEof => io::Error::new(ErrorKind::UnexpectedEof, "the broker closed the connection"),

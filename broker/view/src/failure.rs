@@ -78,6 +78,9 @@ impl From<ClientError> for Failure {
             ClientError::Unreachable { tried } if tried.iter().any(|why| why.contains("no response to ApiVersions")) => {
                 format!("{error}; a node that still waits for its cluster says so in its log; otherwise check --brokers HOST:PORT")
             }
+            ClientError::Unreachable { tried } if tried.iter().any(|why| why.contains("Kerberos: ")) => {
+                format!("{error}; check the KDC, and its address in krb5.conf")
+            }
             ClientError::Unreachable { .. } => format!("{error}; start a broker there, or set its address with --brokers HOST:PORT"),
             ClientError::Kafka { code, what, .. } => match advice(*code) {
                 None => error.to_string(),

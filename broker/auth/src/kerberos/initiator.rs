@@ -1,15 +1,21 @@
 //! `Initiator`: a client's side of its logins, from a ticket cache or a keytab. The broker always has to prove itself too.
 //!
 //! A ticket cache is read for each login, so `kinit` can renew it meanwhile. With a keytab the tickets are in memory, and the library gets
-//! new ones when half of their time is over.
+//! new ones when half of their time is over. If the KDC hangs then, the old ones are used for a while without asking it again.
 
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 
 use super::failure::{Cause, Failure};
 use super::library::{Context, Credential, Library, Name, Usage};
 use super::{NO_LAYER, allows_no_layer, readable_keytab};
+
+/// A renewal that takes this long has met a KDC that does not answer.
+const SLOW_RENEWAL: Duration = Duration::from_secs(3);
+/// The time without a renewal after that. The library alone would make nearly every login wait.
+const RENEWAL_PAUSE: Duration = Duration::from_secs(600);
 
 /// Where a client's tickets come from.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,13 +47,15 @@ struct Tickets {
     generation: u64,
     /// A broker has accepted one of this generation.
     have_worked: bool,
+    /// The credential after a slow renewal, and when that began. Using it renews nothing.
+    unrenewed: Option<(Arc<Credential>, Instant)>,
 }
 
 /// One login.
 pub struct Attempt {
     initiator: Initiator,
     generation: u64,
-    credential: Credential,
+    credential: Arc<Credential>,
     service: Name,
     context: Context,
     stage: Stage,
@@ -81,9 +89,23 @@ impl Initiator {
 
     /// Begins a login at the broker on this host, and returns the first message. Asks the KDC unless it has a ticket for that broker.
     pub fn begin(&self, host: &str) -> Result<(Vec<u8>, Attempt), Failure> {
+        let mut tickets = self.tickets();
+        if let Some((credential, since)) = tickets.unrenewed.take().filter(|(_, since)| since.elapsed() < RENEWAL_PAUSE)
+            && let Ok(begun) = self.begin_with(Arc::clone(&credential), tickets.generation, host)
+        {
+            tickets.unrenewed = Some((credential, since));
+            return Ok(begun);
+        }
+        let began = Instant::now();
+        let credential = Arc::new(self.credential().map_err(|failure| self.advised(failure))?);
+        if began.elapsed() >= SLOW_RENEWAL {
+            tickets.unrenewed = Some((Arc::clone(&credential), began));
+        }
+        self.begin_with(credential, tickets.generation, host)
+    }
+
+    fn begin_with(&self, credential: Arc<Credential>, generation: u64, host: &str) -> Result<(Vec<u8>, Attempt), Failure> {
         let Shared { library, service, .. } = &*self.0;
-        let tickets = self.tickets();
-        let credential = self.credential().map_err(|failure| self.advised(failure))?;
         let for_service = |failure: Failure| {
             let detail = format!("no ticket for {service}/{host}: {failure}");
             self.advised(Failure::new(failure.cause, detail))
@@ -91,8 +113,7 @@ impl Initiator {
         let service = library.service(service, host).map_err(for_service)?;
         let mut context = library.context();
         let (_, message) = context.initiate(&credential, &service, &[]).map_err(for_service)?;
-        let attempt =
-            Attempt { initiator: self.clone(), generation: tickets.generation, credential, service, context, stage: Stage::Proof };
+        let attempt = Attempt { initiator: self.clone(), generation, credential, service, context, stage: Stage::Proof };
         Ok((message, attempt))
     }
 
@@ -161,7 +182,7 @@ impl Attempt {
         let mut tickets = self.initiator.tickets();
         if matches!(source, TicketSource::Keytab(_)) && tickets.generation == self.generation && tickets.have_worked {
             library.destroy_cache(memory_cache);
-            *tickets = Tickets { generation: self.generation + 1, have_worked: false };
+            *tickets = Tickets { generation: self.generation + 1, ..Tickets::default() };
         }
         tickets.generation != self.generation
     }
