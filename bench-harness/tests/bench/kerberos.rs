@@ -12,7 +12,7 @@ use crate::beside;
 
 #[test]
 fn a_load_logs_in_with_a_keytab_and_the_watcher_with_a_ticket_cache() {
-    let _turn = turn::shared();
+    let _turn = turn::alone();
     let Some((bench, coreline)) = beside::bench().zip(beside::coreline()) else { return };
     let Some(kdc) = Kdc::start("EXAMPLE.COM", 3600) else { return };
     kdc.add(SERVICE);

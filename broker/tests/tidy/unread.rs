@@ -26,6 +26,7 @@ pub(crate) fn check(sources: &[Source]) -> Vec<String> {
         "broker/metadata/src/config/effective.rs",
         "broker/metadata/src/config/exposure.rs",
         "broker/metadata/src/config/durability.rs",
+        "broker/metadata/src/config/kerberos.rs",
         "broker/metadata/src/config/tiering.rs",
         "broker/metadata/src/config/topic_keys.rs",
     ];

@@ -159,7 +159,7 @@ fn a_token_logs_in_over_https() {
 }
 
 #[test]
-fn a_lookup_by_id_heeds_the_groups_of_a_token() {
+fn a_lookup_by_id_and_the_consoles_check_heed_groups() {
     let (home, signer) = (coreline_testkit::dir(), Signer::ec("one"));
     std::fs::write(home.path().join("keys"), signer.published()).unwrap();
     let keys = format!("sasl.oauthbearer.jwks.endpoint.url=file://{}/keys", home.path().display());
@@ -176,6 +176,10 @@ fn a_lookup_by_id_heeds_the_groups_of_a_token() {
         temps.get("/schemas/ids/1").fails(40301, "");
     }
     office.get("/schemas/ids/1").fails(40301, "An ACL with a host applies");
+
+    let check = |groups| node.logged_in("admin").get(&format!("/access/check?user=ann&name=t&groups={groups}"));
+    check("sales").is(200, "allow User:ann read on topic t");
+    check("sales;temps").is(200, "deny Group:temps all on topic t");
 }
 
 #[test]

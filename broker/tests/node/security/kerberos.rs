@@ -27,7 +27,7 @@ fn refuses(broker: &Broker, token: &[u8], cause: &str) {
     let answer = talker.call(2, &message(token));
     assert_eq!((answer.error_code, answer.error_message.as_deref(), &answer.auth_bytes[..]), (58, Some(REFUSED), &[][..]), "{cause}");
     assert!(talker.is_closed());
-    println!("{cause}{}", broker.log.wait_for(cause).unwrap());
+    broker.log.wait_for(cause).unwrap();
 }
 
 #[test]

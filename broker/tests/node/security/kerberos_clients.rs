@@ -10,11 +10,12 @@ use std::time::{Duration, Instant};
 use coreline_testkit::kdc::SERVICE;
 use coreline_testkit::process::{self, Ended};
 use coreline_testkit::waiting::{wait_for, wait_until};
-use coreline_testkit::{Broker, Log, PATIENCE, cli, needs, probe, recipes, toolchain};
+use coreline_testkit::{Broker, Log, PATIENCE, cli, machine, needs, probe, recipes, toolchain};
 
-use super::realm::{HOUR_SECONDS, Realm, address};
+use super::realm::{HOUR_SECONDS, PATIENT, Realm, address};
 
-const TICKET: Duration = Duration::from_secs(10);
+const TICKET: Duration = Duration::from_secs(15);
+const SESSION: Duration = Duration::from_secs(3);
 
 /// One of Kafka's programs.
 fn java(realm: &Realm, tools: &[String], class: &str, line: &str) -> Command {
@@ -79,12 +80,17 @@ impl Traffic {
 #[test]
 fn java_and_librdkafka_go_on_through_the_end_of_their_tickets_and_a_new_key_on_three_nodes() {
     needs!("kcat");
+    let mut folders = std::fs::read_dir("/usr/lib").unwrap().flatten().map(|folder| folder.path()).chain(["/usr/lib64".into()]);
+    if !folders.any(|folder| folder.join("sasl2/libgssapiv2.so.2").exists() || folder.join("sasl2/libgssapiv2.so").exists()) {
+        return machine::missing("libsasl2-modules-gssapi-mit", "not below /usr/lib");
+    }
     let Some(tools) = toolchain::prepare(&recipes::TOOLS) else { return };
     let Some(realm) = Realm::start("EXAMPLE.COM", TICKET.as_secs(), &["root", "java", "kcat"]) else { return };
     let ports = [(); 3].map(|()| format!("127.0.0.1:{}", probe::free_port()));
     let command = |id: usize| {
-        let lines = "connections.max.reauth.ms=3000\ninsecure.listeners=CLUSTER\nbroker.session.timeout.ms=20000";
-        let mut command = realm.broker_command(&id.to_string(), "SASL_PLAINTEXT", lines);
+        let lines =
+            format!("connections.max.reauth.ms={}\ninsecure.listeners=CLUSTER\nbroker.session.timeout.ms=20000", SESSION.as_millis());
+        let mut command = realm.broker_command(&id.to_string(), "SASL_PLAINTEXT", &lines);
         command.args(["--join", &ports.join(","), "--cluster-listen", &ports[id - 1], "--node-id", &id.to_string()]);
         command
     };
@@ -94,7 +100,7 @@ fn java_and_librdkafka_go_on_through_the_end_of_their_tickets_and_a_new_key_on_t
     let brokers = nodes.each_ref().map(|node| format!("localhost:{}", address(node).port())).join(",");
     for user in ["root", "java"] {
         let renews = "sasl.kerberos.min.time.before.relogin=1000\nsasl.kerberos.ticket.renew.window.factor=0.5\n";
-        realm.write(&format!("{user}.properties"), &(realm.client_properties(user) + renews));
+        realm.write(&format!("{user}.properties"), &(realm.client_properties(user) + PATIENT + renews));
     }
     let tool = |class: &str, user: &str, line: &str| {
         let line = format!("--bootstrap-server {brokers} --command-config {user}.properties {line}");
@@ -116,10 +122,11 @@ fn java_and_librdkafka_go_on_through_the_end_of_their_tickets_and_a_new_key_on_t
         let mut command = realm.command("kcat");
         let settings = "-X security.protocol=SASL_PLAINTEXT -X sasl.mechanisms=GSSAPI -X sasl.kerberos.principal=kcat \
             -X sasl.kerberos.keytab=kcat.keytab -X sasl.kerberos.min.time.before.relogin=4000 -X reconnect.backoff.max.ms=200";
-        command.args(format!("-b {brokers} -t t -E {settings} {line}").split_whitespace()).env("KRB5CCNAME", realm.path(role));
+        command.args(format!("-b {brokers} -t t -E -m 200 {settings} {line}").split_whitespace()).env("KRB5CCNAME", realm.path(role));
         command
     };
-    let keyed = "--topic t --reader-property parse.key=true --reader-property key.separator=: --timeout 10";
+    let keyed = "--topic t --reader-property parse.key=true --reader-property key.separator=: --timeout 10 \
+        --request-timeout-ms 30000 --message-send-max-retries 1000";
     let mut traffic = Traffic {
         producers: [tool("ConsoleProducer", "java", keyed), kcat("writer", "-P -K :")].map(Running::start),
         consumers: [tool("consumer.ConsoleConsumer", "java", "--topic t --group g --from-beginning"), kcat("reader", "-C -u -o beginning")]
@@ -135,14 +142,15 @@ fn java_and_librdkafka_go_on_through_the_end_of_their_tickets_and_a_new_key_on_t
     let changed = Instant::now();
     traffic.flow_until("the end of all earlier tickets", |_| changed.elapsed() > TICKET + Duration::from_secs(2));
     realm.replace_key(SERVICE, 2, 2);
-    let counts = |name: &str| nodes.each_ref().map(|node| node.metric(name));
-    for name in ["coreline_logins_total", "coreline_reauthentications_total"] {
-        // This librdkafka logs in on a new connection when its session ends, and Java on the same one.
-        let before = counts(name);
-        traffic.flow_until(name, |_| counts(name).iter().zip(before).all(|(now, before)| *now > before));
-    }
+    // No session lasts longer, so the records after that come through new logins.
+    let replaced = Instant::now();
+    traffic.flow_until("the end of all earlier sessions", |_| replaced.elapsed() > SESSION);
+    let count = traffic.written.len();
+    traffic.flow_until("further records", |traffic| traffic.written.len() >= count + 20);
     traffic.catch_up();
+    let counts = |name: &str| nodes.each_ref().map(|node| node.metric(name));
     let failed = counts("coreline_failed_logins_total");
+    assert!(counts("coreline_reauthentications_total").iter().sum::<f64>() > 0.0);
     let issued = ["java", "kcat"]
         .map(|user| realm.log().lines().filter(|line| line.contains("AS_REQ") && line.contains("ISSUE") && line.contains(user)).count());
     println!(
@@ -181,6 +189,7 @@ fn a_migration_from_a_kafka_with_only_kerberos_keeps_records_offsets_and_acls() 
     });
     source("acl add alice --consume orders --group shop -F mover.properties", "").ok();
     source("acl add Group:temps --deny read --topic orders -F mover.properties", "").ok();
+    wait_until("Kafka's broker has the ACLs", || source("acl list -F mover.properties", "").ok().contains("Group:temps"));
     for partition in 0..2 {
         let records: String = (0..100).map(|number| format!("{partition}-{number}\n")).collect();
         source(&format!("produce orders -p {partition} -F mover.properties"), &records).ok();

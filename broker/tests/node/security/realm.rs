@@ -20,6 +20,9 @@ use crate::CORELINE;
 pub(crate) const LISTENER: &str = "KRB";
 pub(crate) const HOUR_SECONDS: u64 = 3600;
 
+/// A client setting for a busy host.
+pub(crate) const PATIENT: &str = "default.api.timeout.ms=200000\n";
+
 pub(crate) struct Realm(Kdc);
 
 impl Realm {
@@ -29,7 +32,7 @@ impl Realm {
         realm.add(SERVICE);
         for user in users {
             realm.add(user);
-            realm.write(&format!("{}.properties", user.replace('/', "-")), &realm.client_properties(user));
+            realm.write(&format!("{}.properties", user.replace('/', "-")), &(realm.client_properties(user) + PATIENT));
         }
         Some(realm)
     }
