@@ -58,6 +58,8 @@ pub enum Verdict {
     TooFewPairs,
     /// One of the targets has no figure.
     NotMeasured,
+    /// The hypervisor has taken much more CPU time from one target than from the other.
+    Stolen,
 }
 
 /// The ratio B / A of pairs `(a, b)`. `None` when there is no pair or a figure is not a positive number.

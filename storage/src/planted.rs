@@ -155,6 +155,8 @@ CutKeepsArena,
     LostMemoryUnnoticed,
     /// A batch with the sequences of an ended transaction is taken for a retry. Found like the one before.
     DuplicateOfEndedTransaction,
+    /// A slab is used again with the pages that it has lent to a socket. `io/loans_tests.rs` finds this one.
+    LentPageReused,
     /// The last stable offset is one too high. This bug and all after it need transactions.
     StableOffsetOneTooHigh,
     /// A producer expires although it has an open transaction.

@@ -11,6 +11,7 @@ mod highest_rate;
 mod levels;
 mod order;
 mod rows;
+mod steal;
 mod warm_up;
 
 use std::collections::BTreeMap;
@@ -450,6 +451,7 @@ fn rest(server: &mut Server, scenario: &Scenario, flag: &Flag) {
 
 #[derive(Default)]
 struct Collected {
+    steal: steal::Steal,
     /// The probe before the first block.
     disk: Option<serde_json::Value>,
     /// Of each side's blocks; with levels of those at the highest.
@@ -471,6 +473,7 @@ impl Collected {
     fn add(&mut self, block: Block, repeated: bool, mut result: RunResult) -> &Measured {
         let measured = Measured { repeated, ..self.kept(block, &result) };
         if !repeated {
+            self.steal.add(block, &result);
             if block.level == self.levels.as_ref().and_then(|levels| Some(levels.at.last()?.percent)) {
                 result.disk.clone_from(&self.disk);
                 self.limits[block.side as usize].extend(Limit::of(&result, HostCounts::read().cpus()));
@@ -515,8 +518,9 @@ impl Collected {
     }
 
     fn finish(self, scenario: &Scenario, plan: &Plan, kept: bool, interrupted: bool, disk: Option<DiskProbes>) -> CompareResult {
-        let rows = rows(&self.blocks, &self.better, plan.seed);
-        let notes = notes(scenario, plan, &self.warm_up, &self.targets);
+        let mut rows = rows(&self.blocks, &self.better, plan.seed);
+        let mut notes = notes(scenario, plan, &self.warm_up, &self.targets);
+        notes.extend(self.steal.void_verdicts(&mut rows));
         let mut against = complaints(&self.blocks);
         against.extend(complaints(&self.capacity_blocks).into_iter().map(|complaint| format!("capacity: {complaint}")));
         against.extend(self.ended.iter().map(|why| format!("ended before all pairs were complete: {why}")));

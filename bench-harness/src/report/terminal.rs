@@ -470,6 +470,7 @@ pub(super) fn verdict_text(verdict: Verdict, better: Better) -> &'static str {
         (Verdict::CoversOne, _) => "no winner: covers 1",
         (Verdict::WithinNoise, _) => "no winner: within noise",
         (Verdict::TooFewPairs, _) => "no verdict: too few pairs",
+        (Verdict::Stolen, _) => "cannot tell: steal on one side",
         (Verdict::NotMeasured, _) => "not measured on both",
     }
 }

@@ -10,6 +10,7 @@ pub mod limits;
 mod node;
 pub mod observe;
 pub mod process;
+mod process_specs;
 pub mod recorder;
 pub mod registry;
 pub mod render;

@@ -46,6 +46,14 @@ pub fn has_unsent_bytes(socket: BorrowedFd<'_>) -> bool {
     result == 0 && bytes > 0
 }
 
+/// The bytes that a socket has taken and the other host has not acknowledged; `None` if the kernel does not tell.
+pub(crate) fn unacknowledged_bytes(socket: BorrowedFd<'_>) -> Option<u64> {
+    let mut bytes: libc::c_int = 0;
+    // SAFETY: this request writes one integer, and the pointer is that of a live one.
+    let result = unsafe { libc::ioctl(socket.as_raw_fd(), libc::TIOCOUTQ, &raw mut bytes) };
+    u64::try_from(bytes).ok().filter(|_| result == 0)
+}
+
 /// The bytes that a socket has received and nobody has read; 0 if the kernel does not tell.
 pub fn unread_bytes(socket: BorrowedFd<'_>) -> usize {
     let mut bytes: libc::c_int = 0;

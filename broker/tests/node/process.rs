@@ -134,17 +134,12 @@ fn a_data_directory_of_another_node_or_of_no_use_is_one_sentence() {
     assert!(said[0].contains("not a directory"), "{said:?}");
 }
 
-/// Refuses `io_uring_setup` to the process that the command becomes, as a container's profile does.
+/// Refuses a system call to the process that the command becomes, as a container's profile does.
 #[allow(unsafe_code)]
-fn forbid_io_uring(command: &mut Command, errno: u32) {
+pub(crate) fn forbid(command: &mut Command, call: libc::c_long, errno: u32) {
     let filter = move || {
         let load = libc::sock_filter { code: (libc::BPF_LD | libc::BPF_W | libc::BPF_ABS) as u16, jt: 0, jf: 0, k: 0 };
-        let compare = libc::sock_filter {
-            code: (libc::BPF_JMP | libc::BPF_JEQ | libc::BPF_K) as u16,
-            jt: 0,
-            jf: 1,
-            k: libc::SYS_io_uring_setup as u32,
-        };
+        let compare = libc::sock_filter { code: (libc::BPF_JMP | libc::BPF_JEQ | libc::BPF_K) as u16, jt: 0, jf: 1, k: call as u32 };
         let answer = |k| libc::sock_filter { code: (libc::BPF_RET | libc::BPF_K) as u16, jt: 0, jf: 0, k };
         let mut program = [load, compare, answer(libc::SECCOMP_RET_ERRNO | errno), answer(libc::SECCOMP_RET_ALLOW)];
         let program = libc::sock_fprog { len: 4, filter: program.as_mut_ptr() };
@@ -164,7 +159,7 @@ fn a_host_without_io_uring_is_one_sentence() {
     let data = dir();
     let args = ["--data-dir", data.path().to_str().unwrap(), "--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0"];
     for (errno, expected) in [(libc::EPERM, "seccomp"), (libc::ENOSYS, "seccomp filter")] {
-        let (code, said) = refused(CORELINE, &args, |command| forbid_io_uring(command, errno as u32));
+        let (code, said) = refused(CORELINE, &args, |command| forbid(command, libc::SYS_io_uring_setup, errno as u32));
         assert_eq!((code, said.len()), (Some(1), 1), "{said:?}");
         // On a host where io_uring is switched off as a whole that is what is said.
         assert!(said[0].contains("io_uring") && (said[0].contains(expected) || said[0].contains("sysctl")), "{said:?}");

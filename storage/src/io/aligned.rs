@@ -18,6 +18,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 
+use super::loans::Loan;
 use super::slabs::{Lease, Slabs};
 use super::streaming;
 use crate::limits::ALIGNMENT_MIN;
@@ -418,6 +419,11 @@ impl Slice {
     /// Removes the first `len` bytes, at most all.
     pub fn advance(&mut self, len: usize) {
         self.range.start += len.min(self.range.len());
+    }
+
+    /// With a loan, and only then, the pages of these bytes may be given to a socket. `None` if they have to be copied.
+    pub fn lend(&self) -> Option<Loan> {
+        self.block.memory().lease.as_ref()?.lend(self.as_ref(), self.block.pool.lent_bytes.load(Ordering::Relaxed))
     }
 
     /// Keeps only the first `len` bytes.

@@ -35,6 +35,8 @@ pub(super) fn turn(bytes: u64) -> Instant {
     if rate.meets_first_write(JournalIo::begun()) || rate.becomes_busy_with(bytes) {
         BUSY_UNTIL.store((START.elapsed() + READ_BUSY_FOR).as_millis() as u64, Ordering::Relaxed);
     }
+    // Below the producers' rate no consumer could catch up.
+    rate.limit = rate.limit.map(|limit| limit.max(2 * super::read_throttle::producers_rate(now)));
     rate.turn(now, bytes)
 }
 

@@ -1,12 +1,50 @@
 //! Makes reads of old records wait for journal writes, as long as their thread is ahead of the minimum rate that consumers of old records
-//! are guaranteed.
+//! are guaranteed. That rate grows with the producers', so that a consumer which has fallen behind can catch up.
 
+use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use super::{JournalIo, read_rate};
 use crate::limits::{
     READ_ALONE_AFTER, READ_GIVES_WAY_MAX, READ_GIVES_WAY_STEP, READ_PIECE_ALONE_BYTES, READ_PIECE_BYTES, READ_PIECE_EVERY,
 };
+
+/// Locked a few times a second by each busy shard, and for each piece by the threads that read.
+static BUSIEST: Mutex<Busiest> = Mutex::new(Busiest(None));
+
+/// The bytes per second that the busiest shard has lately appended, and when.
+#[derive(Debug)]
+struct Busiest(Option<(u64, Instant)>);
+
+impl Busiest {
+    const KEPT: Duration = Duration::from_secs(1);
+
+    fn note(&mut self, rate: u64, now: Instant) {
+        if rate >= self.rate(now) {
+            self.0 = Some((rate, now));
+        }
+    }
+
+    fn rate(&self, now: Instant) -> u64 {
+        self.0.filter(|(_, at)| now < *at + Busiest::KEPT).map_or(0, |(rate, _)| rate)
+    }
+}
+
+/// A shard has appended so many bytes in this time.
+pub(crate) fn note_appended(bytes: u64, time: Duration) {
+    BUSIEST.lock().unwrap_or_else(PoisonError::into_inner).note((bytes as f64 / time.as_secs_f64()) as u64, Instant::now());
+}
+
+/// See [`Busiest`].
+pub(super) fn producers_rate(now: Instant) -> u64 {
+    BUSIEST.lock().unwrap_or_else(PoisonError::into_inner).rate(now)
+}
+
+/// Beside producers of this rate: one and a half times what they write between two pieces, within the usual sizes.
+fn piece_beside(rate: u64) -> u64 {
+    let written = (rate as f64 * READ_PIECE_EVERY.as_secs_f64()) as u64 * 3 / 2;
+    (written - written % READ_PIECE_BYTES).clamp(READ_PIECE_BYTES, READ_PIECE_ALONE_BYTES)
+}
 
 /// The waiting time of one thread. Every piece it reads earns some waiting time for the next ones. So a single slow write is waited for,
 /// while a producer that never pauses still leaves the thread one piece per [`READ_PIECE_EVERY`].
@@ -34,7 +72,7 @@ impl ReadThrottle {
         if writes != self.writes.0 {
             self.writes = (writes, now);
         }
-        (if now < self.writes.1 + READ_ALONE_AFTER { READ_PIECE_BYTES } else { READ_PIECE_ALONE_BYTES }) as usize
+        (if now < self.writes.1 + READ_ALONE_AFTER { piece_beside(producers_rate(now)) } else { READ_PIECE_ALONE_BYTES }) as usize
     }
 
     /// How long the next piece may still wait.
@@ -116,11 +154,24 @@ mod tests {
 
     #[test]
     fn pieces_are_large_only_while_the_journals_rest() {
-        let start = Instant::now();
+        // Other tests may append meanwhile.
+        let start = Instant::now() + Duration::from_secs(3600);
         let mut throttle = ReadThrottle::new(start);
         let looks = [(5, 1000), (5, 1249), (5, 1250), (5, 9000), (6, 9001), (7, 9200), (7, 9449), (7, 9450)];
         let sizes = looks.map(|(writes, ms)| throttle.piece_bytes(writes, start + Duration::from_millis(ms)) >> 10);
         assert_eq!(sizes, [128, 128, 1280, 1280, 128, 128, 128, 1280]);
+    }
+
+    #[test]
+    fn a_reader_gets_more_than_the_busiest_shard_takes() {
+        assert_eq!([0, 80, 100, 300, 5000].map(|rate| piece_beside(rate * 1_000_000) >> 10), [128, 128, 256, 768, 1280]);
+        let (start, mut busiest) = (Instant::now(), Busiest(None));
+        let rates = [(700, 0), (5, 100), (600, 999), (5, 1000), (600, 1001)].map(|(rate, ms)| {
+            let now = start + Duration::from_millis(ms);
+            busiest.note(rate, now);
+            busiest.rate(now)
+        });
+        assert_eq!(rates, [700, 700, 700, 5, 600]);
     }
 
     #[test]

@@ -2,14 +2,18 @@
 //!
 //! A slab is used again when all of its chunks are gone, which suits chunks that leave in the order of their age. Direct I/O pins and
 //! submits a huge page as one piece. The pool's owner decides how many slabs there are, and whether one is mapped when none is
-//! free. Otherwise chunks come from the allocator.
+//! free. Otherwise chunks come from the allocator. A slab that has lent pages to a socket (`loans.rs`) comes back as a `LentSlab`.
 
 #![allow(unsafe_code)]
 
 use std::ptr::NonNull;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::task::Poll;
 
+use futures_util::task::AtomicWaker;
+
+use super::loans::{Account, Lender, Loan};
 use crate::limits::ALIGNMENT_MIN;
 
 /// Size of a slab.
@@ -77,16 +81,44 @@ impl Drop for Slab {
     }
 }
 
+/// A slab whose pages a socket may still refer to. It gives no access to them.
+pub(crate) struct LentSlab(Slab);
+
+impl LentSlab {
+    /// Leaves the pages to the kernel, which frees each when nothing refers to it, and gets new ones. Takes milliseconds.
+    pub(crate) fn renewed(self) -> Option<Slab> {
+        let LentSlab(slab) = self;
+        // SAFETY: whole pages of a private mapping to which nobody else in this process has a reference.
+        let result = unsafe { libc::madvise(slab.address(0).as_ptr().cast(), SLAB_BYTES, libc::MADV_DONTNEED) };
+        // Locked memory refuses that advice, and is unmapped instead.
+        Some(if result == 0 { slab } else { Slab::map()? }.touched())
+    }
+}
+
 /// A slab that chunks use. It returns to its stock with the last of them, on any thread.
 pub(super) struct Lease {
     /// `None` only while dropping.
     slab: Option<Slab>,
     stock: Weak<Slabs>,
+    account: Account,
+}
+
+impl Lease {
+    /// See [`Account::lend`]. The bytes lie in this slab.
+    pub(super) fn lend(&self, bytes: &[u8], taken_bytes: usize) -> Option<Loan> {
+        let at = bytes.first().map(|_| bytes.as_ptr().addr())? - self.slab.as_ref()?.address(0).addr().get();
+        self.account.lend(at, bytes.len(), taken_bytes)
+    }
 }
 
 impl Drop for Lease {
     fn drop(&mut self) {
-        if let Some(stock) = self.stock.upgrade() {
+        let Some(stock) = self.stock.upgrade() else { return };
+        if self.account.was_lent() && !planted!(LentPageReused) {
+            stock.unrenewed.fetch_add(1, Ordering::Relaxed);
+            lock(&stock.lent).extend(self.slab.take().map(LentSlab));
+            stock.renewer.wake();
+        } else {
             lock(&stock.free).extend(self.slab.take());
         }
     }
@@ -105,6 +137,12 @@ pub(crate) struct Slabs {
     /// Up to so many bytes, `cut` maps a slab when none is free.
     on_demand_bytes: AtomicUsize,
     on_demand_is_small: AtomicBool,
+    lender: Arc<Lender>,
+    /// Locked like `free`.
+    lent: Mutex<Vec<LentSlab>>,
+    /// Those, and the ones that are being renewed.
+    unrenewed: AtomicUsize,
+    renewer: AtomicWaker,
 }
 
 impl Slabs {
@@ -140,9 +178,38 @@ impl Slabs {
         self.is_running_out.load(Ordering::Relaxed) && self.is_running_out.swap(false, Ordering::Relaxed)
     }
 
-    /// Bytes of those without a chunk.
+    /// Bytes of those without a chunk. Some may still wait for new pages.
     pub(crate) fn free_bytes(&self) -> usize {
-        lock(&self.free).len() * SLAB_BYTES
+        lock(&self.free).len() * SLAB_BYTES + self.unrenewed_bytes()
+    }
+
+    /// That part of them.
+    pub(crate) fn unrenewed_bytes(&self) -> usize {
+        self.unrenewed.load(Ordering::Relaxed) * SLAB_BYTES
+    }
+
+    pub(crate) fn lender(&self) -> &Lender {
+        &self.lender
+    }
+
+    /// A slab that needs new pages. [`Slabs::put_renewed`] must follow.
+    pub(crate) fn take_lent(&self) -> Option<LentSlab> {
+        lock(&self.lent).pop()
+    }
+
+    /// Waits for one. Only one task may.
+    pub(crate) fn next_lent(&self) -> impl Future<Output = LentSlab> {
+        std::future::poll_fn(|cx| {
+            self.renewer.register(cx.waker());
+            self.take_lent().map_or(Poll::Pending, Poll::Ready)
+        })
+    }
+
+    /// With `None` the stock has one slab less.
+    pub(crate) fn put_renewed(&self, slab: Option<Slab>) {
+        self.count.fetch_sub(usize::from(slab.is_none()), Ordering::Relaxed);
+        lock(&self.free).extend(slab);
+        self.unrenewed.fetch_sub(1, Ordering::Relaxed);
     }
 
     /// Memory of `bytes`, a multiple of the alignment, that is the caller's alone while it holds the lease.
@@ -153,7 +220,9 @@ impl Slabs {
         let mut current = self.current.try_lock().ok()?;
         let (lease, at) = match current.0.upgrade().filter(|_| current.1 + bytes <= SLAB_BYTES) {
             Some(lease) => (lease, current.1),
-            None => (Arc::new(Lease { slab: Some(self.next_slab()?), stock: Arc::downgrade(self) }), 0),
+            None => {
+                (Arc::new(Lease { slab: Some(self.next_slab()?), stock: Arc::downgrade(self), account: Account::new(&self.lender) }), 0)
+            }
         };
         *current = (Arc::downgrade(&lease), at + bytes);
         if (at..at + bytes).contains(&(SLAB_BYTES - CUT_BYTES_MAX)) && self.may_grow() {

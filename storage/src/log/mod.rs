@@ -13,6 +13,7 @@ mod errors;
 mod fields;
 pub(crate) mod index_loader;
 pub mod leader_epoch;
+mod lending_plan;
 pub(crate) mod load;
 pub(crate) mod moving;
 mod open_files;

@@ -2,16 +2,19 @@
 //!
 //! Another thread touches new slabs, so no append waits for a page fault. Only a bulk load takes what it needs by itself: it would be
 //! faster than that thread, and memory from the allocator would be touched besides. `spare_plan.rs` decides on the amounts. The task sleeps
-//! while the shard is not busy and has no slab.
+//! while the shard is not busy and has no slab. It also sets the terms of loans (`lending_plan.rs`), and has lent slabs renewed.
 
+use std::cell::Cell;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
+use super::lending_plan::{Round, lent_bytes_max};
 use super::shard_logs::ShardLogs;
-use super::spare_plan::{Credit, Held, Needed, is_bulk, is_growth_quiet, pages, share};
+use super::spare_plan::{Credit, Held, Missed, Needed, is_bulk, is_growth_quiet, pages, share};
 use super::tail_memory::{BUSY_BYTES, CACHED_PART};
 use crate::io::Disk;
 use crate::io::host_memory::HostMemory;
+use crate::io::read_throttle::note_appended;
 use crate::io::slabs::{Pages, SLAB_BYTES, Slab, thread_time};
 
 const ROUND: Duration = Duration::from_millis(250);
@@ -27,6 +30,10 @@ const LOOK_EVERY: Duration = Duration::from_millis(900);
 const JOURNAL_BUSY_BYTES: u64 = 4 * BUSY_BYTES;
 /// A shard whose tails may have less than this is too short of memory for that.
 const JOURNAL_BUDGET_MIN: usize = 8 * SLAB_BYTES;
+/// A single slow renewal does not end the lending.
+const RENEWALS_AVERAGED: u32 = 8;
+/// While nothing is lent, the cost of a renewal is forgotten by this part in each round. Otherwise it would never be measured again.
+const FORGOTTEN_PART: u32 = 256;
 /// Chunks dropped before other tasks run.
 const DROPPED_PER_TURN: usize = 256;
 
@@ -58,6 +65,22 @@ impl Drop for Stake {
 
 /// Runs until it is dropped.
 pub(crate) async fn run<D: Disk, Never>(store: &ShardLogs<D>, has_objective: impl Fn() -> bool) -> Never {
+    let renewal = Cell::new(Duration::ZERO);
+    futures_lite::future::or(supply_when_busy(store, has_objective, &renewal), renew(store, &renewal)).await
+}
+
+/// Gives new pages to the slabs that were lent, and keeps an average of their CPU time in `renewal`.
+async fn renew<D: Disk, Never>(store: &ShardLogs<D>, renewal: &Cell<Duration>) -> Never {
+    let slabs = store.memory.pool().slabs();
+    loop {
+        let lent = slabs.next_lent().await;
+        let (slab, cost) = store.disk.compute(|| timed(|| lent.renewed())).await;
+        slabs.put_renewed(slab);
+        renewal.set((renewal.get() * (RENEWALS_AVERAGED - 1) + cost) / RENEWALS_AVERAGED);
+    }
+}
+
+async fn supply_when_busy<D: Disk, Never>(store: &ShardLogs<D>, has_objective: impl Fn() -> bool, renewal: &Cell<Duration>) -> Never {
     loop {
         let began = store.disk.now();
         store.memory.take_arrived();
@@ -65,22 +88,25 @@ pub(crate) async fn run<D: Disk, Never>(store: &ShardLogs<D>, has_objective: imp
         if store.disk.now() < began + ROUND {
             store.memory.take_arrived();
             store.disk.sleep(ROUND / FIRST_LOOK_PART).await;
-            supply(store, &has_objective, (store.memory.take_arrived() * u64::from(FIRST_LOOK_PART)).max(BUSY_BYTES)).await;
+            supply(store, &has_objective, renewal, (store.memory.take_arrived() * u64::from(FIRST_LOOK_PART)).max(BUSY_BYTES)).await;
         }
     }
 }
 
 /// Ends when the shard has been calm for long. `first` stands for the bytes of the round before.
-async fn supply<D: Disk>(store: &ShardLogs<D>, has_objective: &impl Fn() -> bool, mut first: u64) {
+async fn supply<D: Disk>(store: &ShardLogs<D>, has_objective: &impl Fn() -> bool, renewal: &Cell<Duration>, mut first: u64) {
     let (memory, slabs, budget) = (&store.memory, store.memory.pool().slabs(), store.config.tail_budget_bytes);
     let (mut stake, mut credit, mut host, mut calm, mut peak) = (Stake::new(), Credit::default(), HostMemory::default(), 0, 0);
     let (mut next_look, mut last_cost, mut journal_has_slab) = (Duration::ZERO, Duration::ZERO, false);
-    let mut last_huge_cost = Duration::ZERO;
+    let (mut last_huge_cost, mut missed) = (Duration::ZERO, Missed::default());
+    memory.take_read_from_files();
     let mut journaled = store.journal.stats().data_bytes;
     while calm <= CALM_ROUNDS || (calm <= STALE_ROUNDS && slabs.bytes() > 0) {
         let (arrived, next_round) = (memory.take_arrived() + std::mem::take(&mut first), store.disk.now() + ROUND);
         calm = if arrived >= BUSY_BYTES { 0 } else { calm + 1 };
         credit.earn(arrived);
+        missed.add_round(arrived, memory.take_read_from_files());
+        note_appended(arrived, ROUND);
         slabs.grow_on_demand(if is_bulk(arrived) { budget } else { 0 }, pages(has_objective(), last_huge_cost));
         let journaled_before = std::mem::replace(&mut journaled, store.journal.stats().data_bytes);
         // The entries of placed runs are small.
@@ -96,8 +122,16 @@ async fn supply<D: Disk>(store: &ShardLogs<D>, has_objective: &impl Fn() -> bool
         let ready = if calm < CALM_ROUNDS { needed.unflushed } else { 0 };
         let working = ready + budget / CACHED_PART;
         memory.set_cached_max(needed.cached_within(slabs.bytes(), budget));
-        if store.config.tail_spare_bytes.is_none() && (calm == 0 || stake.0 > 0) && next_round >= next_look {
+        let asked_bytes = slabs.lender().take_asked();
+        let shares_host = store.config.tail_spare_bytes.is_none() && (calm == 0 || stake.0 > 0 || missed.slab_bytes(0, usize::MAX) > 0);
+        if (shares_host || asked_bytes > 0) && next_round >= next_look {
             (host, next_look) = (store.disk.compute(HostMemory::now).await, next_round + LOOK_EVERY);
+        }
+        let (unrenewed_bytes, has_objective) = (slabs.unrenewed_bytes(), has_objective());
+        let pays = Round { appended_bytes: arrived, asked_bytes, renewal: renewal.get(), unrenewed_bytes, has_objective }.pays();
+        slabs.lender().set_terms(pays, lent_bytes_max(host, budget, memory.pool().spare_bytes()));
+        if !pays {
+            renewal.set(renewal.get() - renewal.get() / FORGOTTEN_PART);
         }
         let held = stake.set(slabs.bytes().saturating_sub(working).max(memory.pool().spare_bytes()));
         let spare = if calm < STALE_ROUNDS { store.config.tail_spare_bytes.unwrap_or_else(|| share(host, held, budget)) } else { 0 };
@@ -105,26 +139,26 @@ async fn supply<D: Disk>(store: &ShardLogs<D>, has_objective: &impl Fn() -> bool
         while memory.trim_spare(0, DROPPED_PER_TURN) {
             store.disk.sleep(Duration::ZERO).await;
         }
-        let excess = if ready == 0 { usize::MAX } else { slabs.bytes().saturating_sub(budget.saturating_add(spare)) };
-        let surplus = slabs.remove(excess);
+        let justified = missed.slab_bytes(working, spare);
+        let surplus = slabs.remove(slabs.bytes().saturating_sub(if ready == 0 { justified } else { budget.saturating_add(spare) }));
         if !surplus.is_empty() {
             store.disk.compute(|| drop(surplus)).await;
         }
         while calm == 0 && slabs.free_bytes() < 2 * ready && store.disk.now() < next_round {
             let is_needed = !is_bulk(arrived) && slabs.free_bytes() < ready && slabs.bytes() < ready + needed.cached;
-            let is_affordable = credit.is_left() && is_growth_quiet(last_cost, arrived);
+            let is_affordable = (credit.is_left() || slabs.bytes() < justified) && is_growth_quiet(last_cost, arrived);
             let is_asked_for = store.config.tail_spare_bytes.is_some_and(|bytes| bytes > 0);
             if slabs.bytes() + SLAB_BYTES > working.saturating_add(spare) || !(is_needed || is_affordable || is_asked_for) {
                 break;
             }
-            let pages = pages(has_objective(), last_huge_cost);
+            let pages = pages(has_objective, last_huge_cost);
             let Some((slab, cost)) = store.disk.compute(move || new_slab(pages)).await else { break };
             slabs.add(slab);
             last_cost = cost;
             if pages == Pages::Huge {
                 last_huge_cost = cost;
             }
-            credit.spend(if is_needed { Duration::ZERO } else { cost });
+            credit.spend(if is_needed || slabs.bytes() <= justified { Duration::ZERO } else { cost });
         }
         store.disk.sleep(next_round.saturating_sub(store.disk.now())).await;
     }
@@ -134,6 +168,11 @@ async fn supply<D: Disk>(store: &ShardLogs<D>, has_objective: &impl Fn() -> bool
 
 /// A slab with all its pages, and the CPU time that they took.
 fn new_slab(pages: Pages) -> Option<(Slab, Duration)> {
+    let (slab, cost) = timed(|| Slab::map_with(pages).map(Slab::touched));
+    Some((slab?, cost))
+}
+
+fn timed<T>(work: impl FnOnce() -> T) -> (T, Duration) {
     let before = thread_time();
-    Some((Slab::map_with(pages)?.touched(), thread_time().saturating_sub(before)))
+    (work(), thread_time().saturating_sub(before))
 }

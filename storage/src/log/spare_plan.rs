@@ -14,7 +14,7 @@ const BYTES_PER_NANOSECOND: u64 = 8;
 /// Unused time counts up to this much.
 const CREDIT_NS_MAX: i64 = 100_000_000;
 /// A slab that takes longer is dear: each of its huge pages holds a CPU, perhaps a shard's, for over a millisecond.
-const CHEAP_SLAB: Duration = Duration::from_millis(4);
+pub(super) const CHEAP_SLAB: Duration = Duration::from_millis(4);
 /// Bytes in a round from which a load is bulk: 32 MiB/s.
 const BULK_BYTES: u64 = 8 << 20;
 
@@ -81,6 +81,28 @@ pub(super) fn is_bulk(appended_bytes: u64) -> bool {
     appended_bytes >= BULK_BYTES
 }
 
+/// The spare memory that has proved its worth, whatever it costs: as much as consumers have had to read from files.
+#[derive(Debug, Default)]
+pub(super) struct Missed {
+    appended_bytes: usize,
+    bytes: usize,
+}
+
+impl Missed {
+    /// Only records that this shard has seen arrive could have stayed in its memory.
+    pub(super) fn add_round(&mut self, appended_bytes: u64, read_from_files_bytes: usize) {
+        self.appended_bytes = self.appended_bytes.saturating_add(appended_bytes as usize);
+        self.bytes = self.bytes.saturating_add(read_from_files_bytes).min(self.appended_bytes);
+    }
+
+    /// The bytes of slabs that it justifies, beside `working` bytes and within `spare`.
+    pub(super) fn slab_bytes(&self, working: usize, spare: usize) -> usize {
+        // Chunks have unused ends, and the next backlog will not be exactly as long.
+        let wanted = self.bytes.saturating_add(self.bytes / 4).min(spare);
+        if wanted < SLAB_BYTES { 0 } else { working + wanted }
+    }
+}
+
 /// CPU time that may be spent on new memory.
 #[derive(Debug, Default)]
 pub(super) struct Credit(i64);
@@ -132,6 +154,19 @@ mod tests {
     fn an_objective_gives_up_only_huge_pages_that_are_dear() {
         let of = |has_objective, ms| pages(has_objective, Duration::from_millis(ms));
         assert_eq!([of(true, 1), of(true, 10), of(false, 10)], [Pages::Huge, Pages::Small, Pages::Huge]);
+    }
+
+    #[test]
+    fn reads_from_files_justify_memory_only_as_far_as_it_could_have_held_them() {
+        const MIB: usize = 1 << 20;
+        let mut missed = Missed::default();
+        let mut after = |appended: u64, read: usize, spare: usize| {
+            missed.add_round(appended << 20, read * MIB);
+            missed.slab_bytes(10 * MIB, spare * MIB) / MIB
+        };
+        assert_eq!([after(400, 0, 9000), after(0, 4, 9000)], [0, 0], "consumers keep up");
+        assert_eq!([after(0, 96, 9000), after(0, 5000, 9000)], [135, 510]);
+        assert_eq!([after(0, 0, 200), after(0, 0, 0)], [210, 0], "the host needs it");
     }
 
     #[test]

@@ -55,6 +55,8 @@ pub(crate) struct TailMemory<D: Disk> {
     peak: Cell<u64>,
     /// Bytes appended since `spare.rs` last asked.
     arrived: Cell<u64>,
+    /// Bytes that readers have got from files since then.
+    read_from_files: Cell<usize>,
     busy: Notify,
     next_chunk: Cell<u64>,
     /// The value of `next_chunk` when a slab last ran out.
@@ -78,6 +80,7 @@ impl<D: Disk> TailMemory<D> {
             pinned_bytes: Cell::new(0),
             peak: Cell::new(0),
             arrived: Cell::new(0),
+            read_from_files: Cell::new(0),
             busy: Notify::default(),
             next_chunk: Cell::new(0),
             first_young_chunk: Cell::new(0),
@@ -189,6 +192,16 @@ impl<D: Disk> TailMemory<D> {
         self.arrived.take()
     }
 
+    /// A reader has got so many bytes that the memory did not have.
+    pub(super) fn note_read_from_files(&self, bytes: usize) {
+        self.read_from_files.set(self.read_from_files.get().saturating_add(bytes));
+    }
+
+    /// Those since the last call.
+    pub(super) fn take_read_from_files(&self) -> usize {
+        self.read_from_files.take()
+    }
+
     /// The most unflushed bytes since the last call.
     pub(super) fn take_peak(&self) -> u64 {
         self.peak.replace(self.unflushed.get())
@@ -256,10 +269,12 @@ impl<D: Disk> TailMemory<D> {
             return;
         }
         let young = self.first_young_chunk.replace(self.next_chunk.get());
-        self.trim_spare(SLAB_BYTES, REUSE_SCAN_MAX);
+        // A slab that was lent needs time for its new pages.
+        let wanted = if slabs.lender().begins_slabs() { 2 * SLAB_BYTES } else { SLAB_BYTES };
+        self.trim_spare(wanted, REUSE_SCAN_MAX);
         let mut from = 0;
         for _ in 0..REUSE_SCAN_MAX {
-            if slabs.free_bytes() > 0 {
+            if slabs.free_bytes() >= wanted {
                 return;
             }
             let oldest = self.chunks.borrow().range(from..young).next().map(|(id, log)| (*id, log.upgrade()));
@@ -267,7 +282,7 @@ impl<D: Disk> TailMemory<D> {
             if log.is_some_and(|log| !log.state.borrow().deleted && self.release(&log, id).is_some()) {
                 self.chunks.borrow_mut().remove(&id);
                 // It may only have moved to spare memory.
-                self.trim_spare(SLAB_BYTES, TRIMMED_AT_ONCE);
+                self.trim_spare(wanted, TRIMMED_AT_ONCE);
             }
             from = id + 1;
         }

@@ -1,5 +1,8 @@
 //! The declarations: every metric's name, type and help, once. Names follow Prometheus: unit last, `_total` on counters.
 
+pub use super::process_specs::{
+    PROCESS_CPU, PROCESS_MAX_FDS, PROCESS_OPEN_FDS, PROCESS_RESIDENT, PROCESS_START, PROCESS_THREADS, PROCESS_VIRTUAL,
+};
 pub use super::spec::{MetricKind, MetricSpec};
 
 macro_rules! metrics {
@@ -66,6 +69,12 @@ metrics! {
         BytesReceived = "coreline_received_bytes_total",
         /// Bytes written to client sockets, including sendfile.
         BytesSent = "coreline_sent_bytes_total",
+        /// Bytes for clients and followers whose pages were lent to the socket, without a copy.
+        LentBytesSent = "coreline_sent_lent_bytes_total",
+        /// Bytes for clients and followers that were sent from files by `sendfile`.
+        FileBytesSent = "coreline_sent_file_bytes_total",
+        /// Bytes for clients and followers that were copied into the socket.
+        CopiedBytesSent = "coreline_sent_copied_bytes_total",
         /// Requests whose handler panicked; the connection is closed.
         HandlerPanics = "coreline_handler_panics_total",
         /// Number of times the watchdog woke this shard because it had pending work but did not run.
@@ -525,28 +534,6 @@ pub const HTTP_WAITING_READS: MetricSpec = MetricSpec {
 /// Information about the build.
 pub const BUILD_INFO: MetricSpec =
     MetricSpec { name: "coreline_build_info", kind: MetricKind::Gauge, help: "Always 1; the labels describe the build." };
-/// CPU time.
-pub const PROCESS_CPU: MetricSpec = MetricSpec {
-    name: "process_cpu_seconds_total",
-    kind: MetricKind::Counter,
-    help: "User and system CPU time of the process, in seconds.",
-};
-/// Resident memory.
-pub const PROCESS_RESIDENT: MetricSpec =
-    MetricSpec { name: "process_resident_memory_bytes", kind: MetricKind::Gauge, help: "Resident memory of the process, in bytes." };
-/// Virtual memory.
-pub const PROCESS_VIRTUAL: MetricSpec =
-    MetricSpec { name: "process_virtual_memory_bytes", kind: MetricKind::Gauge, help: "Virtual memory of the process, in bytes." };
-/// Open descriptors.
-pub const PROCESS_OPEN_FDS: MetricSpec = MetricSpec { name: "process_open_fds", kind: MetricKind::Gauge, help: "Open file descriptors." };
-/// Most descriptors.
-pub const PROCESS_MAX_FDS: MetricSpec =
-    MetricSpec { name: "process_max_fds", kind: MetricKind::Gauge, help: "Limit of open file descriptors." };
-/// Threads.
-pub const PROCESS_THREADS: MetricSpec = MetricSpec { name: "process_threads", kind: MetricKind::Gauge, help: "Threads of the process." };
-/// Start of the process.
-pub const PROCESS_START: MetricSpec =
-    MetricSpec { name: "process_start_time_seconds", kind: MetricKind::Gauge, help: "Start time of the process, in seconds since 1970." };
 
 /// All declared metrics except those pushed by clients, which `telemetry/render.rs` writes, [`OF_TOPICS`], and those of security.
 pub fn all() -> Vec<MetricSpec> {

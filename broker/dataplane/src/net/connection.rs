@@ -30,6 +30,7 @@ use std::time::{Duration, Instant};
 use futures_util::FutureExt;
 
 use super::accept::Net;
+use super::lend::Borrower;
 use super::pipeline::{Pipeline, Slot};
 use super::quota::ConnectionPermit;
 use super::receive_buffer::ReceiveBuffer;
@@ -78,6 +79,9 @@ pub struct Connection {
     client_id: RefCell<Option<Rc<str>>>,
     /// A large fetch response that the client may not have taken yet.
     unread: Cell<Option<StageStamps>>,
+    borrower: Borrower,
+    /// The last activity when it last may have borrowed.
+    sent_in_steps_at: Cell<Tick>,
     /// The writer has responses that it has not counted yet.
     is_sending: Cell<bool>,
     draining: Cell<bool>,
@@ -130,6 +134,8 @@ impl Connection {
             muted_until: Cell::new(None),
             client_id: RefCell::default(),
             unread: Cell::new(None),
+            borrower: Borrower::default(),
+            sent_in_steps_at: Cell::new(time::tick()),
             draining: Cell::new(false),
             ending: ending::Ending::new(),
             closing: RefCell::new(None),

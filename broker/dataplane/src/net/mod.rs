@@ -6,6 +6,7 @@ pub mod connection;
 pub mod fuzz_input;
 pub mod handshake;
 pub mod hang_up;
+pub(crate) mod lend;
 pub mod memory;
 pub mod operator;
 pub mod pipeline;

@@ -1,4 +1,4 @@
-//! Sends responses: several memory parts per `sendmsg`, and file parts by `sendfile` if the transport supports it.
+//! Sends responses: several memory parts per `sendmsg`. If the transport supports it, long parts of the tail are lent and file parts go by `sendfile`.
 //!
 //! Never blocks the shard: all calls are non-blocking, and a full socket is awaited.
 
@@ -9,21 +9,26 @@ use bytes::Buf;
 use coreline_storage::io::backlog_meets_producers;
 use futures_util::future::{Either, ready};
 
+use super::lend::Borrower;
 use super::sendfile::{self, Step};
 use super::transport::Transport;
 use crate::limits::{SEND_CALL_BYTES, SEND_CALL_BYTES_MAX, SEND_PARTS_MAX, SEND_STEP_BYTES, SENDFILE_SHORT_STEP_BYTES};
+use crate::metrics::Counter;
 use crate::request::Chunk;
 use crate::request::reply::Reply;
 use crate::runtime::{busy, stall, task_queue};
 
 /// Sends all parts in order. Calls `progress` with the number of bytes that the transport took in each step. An error ends the connection.
 pub async fn send_all(transport: &Transport, parts: &mut VecDeque<Chunk>, progress: impl FnMut(usize)) -> io::Result<()> {
-    send_timed(transport, parts, &mut Waits::default(), progress).await
+    send_timed(transport, &Borrower::default(), parts, &mut Waits::default(), progress).await
 }
 
 /// Most parts and bytes for [`at_once`].
 const AT_ONCE_PARTS_MAX: usize = 16;
 const AT_ONCE_BYTES_MAX: usize = 64 * 1024;
+
+/// So many lent bytes take as long as one that is copied.
+const LENT_BYTES_PER_COPIED: usize = 2;
 
 /// What [`at_once`] has done.
 pub(super) enum AtOnce {
@@ -72,21 +77,23 @@ fn slices_at_once(transport: &Transport, slices: &[IoSlice<'_>], bytes: usize) -
 
 /// What sending has waited for.
 #[derive(Debug, Default)]
-pub(super) struct Waits {
+pub(crate) struct Waits {
     /// For room in the socket.
     pub(super) reader_us: u64,
     /// For file parts to be read.
     pub(super) disk_us: u64,
 }
 
-/// [`send_all`], which adds its waits to `waits`.
-pub(super) async fn send_timed(
+/// [`send_all`] for a connection that may borrow. It adds its waits to `waits`.
+pub(crate) async fn send_timed(
     transport: &Transport,
+    borrower: &Borrower,
     parts: &mut VecDeque<Chunk>,
     waits: &mut Waits,
     mut progress: impl FnMut(usize),
 ) -> io::Result<()> {
     let mut since_turn = 0;
+    transport.plain_socket().inspect(|socket| borrower.settle(*socket));
     sendfile::announce(parts.iter());
     // A piece of old records has megabytes. While the kernel copies it, neither the shard nor its write threads serve a producer.
     let gives_way = parts.iter().any(|part| part.len() >= SEND_STEP_BYTES) && backlog_meets_producers();
@@ -98,26 +105,33 @@ pub(super) async fn send_timed(
         }
         // A consumer of old records always has something to send, unlike most other tasks, so it yields after each file step.
         let turn_bytes = if matches!(front, Chunk::File(_)) { sendfile::step_bytes() } else { SEND_STEP_BYTES.min(call_bytes) };
-        let step = match front {
+        let (way, step) = match front {
             Chunk::File(span) => match busy::timed(&mut waits.disk_us, || sendfile::step(transport, span, turn_bytes)).await {
-                Ok(Step::Sent(sent)) => Ok(sent),
+                Ok(Step::Sent(sent)) => (Counter::FileBytesSent, Ok(sent)),
                 Ok(Step::Read(bytes)) => {
                     parts.push_front(Chunk::Bytes(bytes));
                     continue;
                 }
-                Err(error) => Err(error),
+                Err(error) => (Counter::FileBytesSent, Err(error)),
             },
             Chunk::Bytes(_) | Chunk::Tail(_) => {
                 if gives_way {
                     sendfile::let_journal_run();
                 }
-                send_memory(transport, parts, call_bytes).await
+                // Giving way takes calls that are too short to pay for a loan.
+                match transport.plain_socket().filter(|_| !gives_way).and_then(|socket| borrower.send(socket, parts)) {
+                    Some(lent) => (Counter::LentBytesSent, lent.inspect(|sent| remove_sent(parts, *sent))),
+                    None => (Counter::CopiedBytesSent, send_memory(transport, parts, call_bytes).await),
+                }
             }
         };
         match step {
             Ok(sent) => {
                 progress(sent);
-                since_turn += sent.max(SEND_CALL_BYTES);
+                borrower.count(sent);
+                task_queue::count(way, sent as u64);
+                let work = if way == Counter::LentBytesSent { sent / LENT_BYTES_PER_COPIED } else { sent };
+                since_turn += work.max(SEND_CALL_BYTES);
                 if since_turn >= turn_bytes || (!parts.is_empty() && stall::is_turn_used_up()) {
                     since_turn = 0;
                     task_queue::reactor_turn().await;

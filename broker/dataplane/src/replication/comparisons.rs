@@ -75,7 +75,7 @@ async fn keep_only_copy<D: Disk>(replicas: &Replicas<D>, id: TopicPartition) -> 
     };
     let from = agreed.max(log.log_start_offset());
     if from < log.log_end_offset() {
-        let file = log.keep_tail(&image.public_name(topic), from, bytes_max).await?;
+        let file = log.keep_tail(image.public_name(topic), from, bytes_max).await?;
         tracing::warn!(
             partition = %id, topic = %topic.name, %from, to = %log.log_end_offset().previous(),
             "the leader lacks these records after an unclean election: they stay in {}, which `coreline log lost` reads", file.display()

@@ -26,7 +26,8 @@ use super::places::{Gaps, Proof};
 use super::session_state::{LedPartitions, Read, SessionState, Step};
 use super::silence::{receive, until_due, violation};
 use crate::metrics::Counter;
-use crate::net::send::send_all;
+use crate::net::lend::Borrower;
+use crate::net::send::{Waits, send_timed};
 use crate::partition::Partition;
 use crate::partition::changes::Changes;
 use crate::partition::divergence::LogPosition;
@@ -96,7 +97,7 @@ fn take_change<D: Disk>(leader: &Replicas<D>, state: &mut SessionState, change: 
 }
 
 async fn send_answers<D: Disk>(leader: &Replicas<D>, link: &Link, state: &RefCell<SessionState>) -> io::Result<Infallible> {
-    let changes = Rc::clone(state.borrow().changes());
+    let (changes, borrower) = (Rc::clone(state.borrow().changes()), Borrower::default());
     let allowed_us = || if state.borrow().has_throttled() { leader.throttles.sending_allowed_us(monotonic_us()) } else { 0 };
     let (mut news, mut chunks, mut pace) = (Vec::new(), VecDeque::new(), Pace::new());
     let (objective, mut paced, mut alarm) = (&leader.shard.quotas.objective, None, Alarm::default());
@@ -126,7 +127,7 @@ async fn send_answers<D: Disk>(leader: &Replicas<D>, link: &Link, state: &RefCel
             let bytes = chunks.iter().map(Chunk::len).sum();
             chunks.push_front(Chunk::Bytes(frame_head(ANSWER, 0, &news, bytes)));
             news.clear();
-            send_all(link.transport(), &mut chunks, |_| {}).await?;
+            send_timed(link.transport(), &borrower, &mut chunks, &mut Waits::default(), |_| {}).await?;
             leader.shard.metrics.add(Counter::ReplicaBytesSent, bytes as u64);
         }
         pace.steps(STEPS_OF_A_MESSAGE).await;

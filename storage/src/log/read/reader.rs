@@ -97,6 +97,7 @@ pub(in crate::log) async fn read<D: Disk>(
             ReadDecision::Segment { range, next_offset } if reader == Reader::Copying && may_send(&store, log, next_offset) => {
                 if let Some(spans) = Box::pin(uncached::read(&store, log, range)).await {
                     log.state.borrow_mut().note_read_end(next_offset, range.segment_base, range.to);
+                    store.memory.note_read_from_files((range.to - range.from) as usize);
                     return Ok(ReadPlan { bytes: (range.to - range.from) as usize, spans, next_offset });
                 }
                 (reader, hint) = (Reader::Sendfile, hint.filter(|_| log.swaps.get() == swaps));
@@ -123,6 +124,7 @@ pub(in crate::log) async fn read<D: Disk>(
                     plan => plan?,
                 };
                 if let Some(plan) = plan.filter(|_| log.swaps.get() == swaps) {
+                    store.memory.note_read_from_files(if reader == Reader::Once { 0 } else { plan.bytes });
                     return Ok(plan);
                 }
                 hint = hint.filter(|_| log.swaps.get() == swaps);

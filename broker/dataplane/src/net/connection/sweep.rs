@@ -40,6 +40,7 @@ impl Connection {
         self.sweep_held_up(now);
         self.sweep_stranger(now);
         self.sweep_session();
+        self.sweep_loans();
         self.state.fetched.borrow_mut().take_if(|(began, _)| now.saturating_duration_since(*began) >= limits::WATCHES_KEPT);
         // A slow client has until the next sweep to show what it has sent.
         let is_unread = self.progress.awaits_many.get() && self.wake_from(1).is_ok();
@@ -108,6 +109,14 @@ impl Connection {
         } else if bytes > limits::HELD_UP_BYTES_MAX {
             let reason = format!("a request of {bytes} bytes waited {} s for the answers before it", limits::HELD_UP_SECONDS);
             self.close(Closing::Fault { request: None, reason });
+        }
+    }
+
+    /// Ends the loans of a client that has only had short responses since. One that is silent may not have read its last response.
+    fn sweep_loans(&self) {
+        let has_gone_on = !self.is_sending.get() && self.progress.active_at.get() != self.sent_in_steps_at.get();
+        if let Some(socket) = self.transport.plain_socket().filter(|_| self.borrower.has_loans() && has_gone_on) {
+            self.borrower.settle(socket);
         }
     }
 

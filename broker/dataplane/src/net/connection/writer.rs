@@ -158,6 +158,7 @@ impl Connection {
             Err(error) => return self.end_sending(sending, &Waits::default(), Err(error), now_us),
         };
         if bytes > 0 {
+            self.metrics.add(Counter::CopiedBytesSent, bytes as u64);
             self.count_sent(bytes);
         }
         if bytes == sending.bytes {
@@ -201,7 +202,8 @@ impl Connection {
     fn send_in_steps(self: Rc<Self>, mut parts: VecDeque<Chunk>) -> BoxedFuture<(VecDeque<Chunk>, Waits, io::Result<()>)> {
         BoxedFuture::made_by(|| async move {
             let mut waits = Waits::default();
-            let result = send::send_timed(&self.transport, &mut parts, &mut waits, |bytes| self.count_sent(bytes)).await;
+            let result = send::send_timed(&self.transport, &self.borrower, &mut parts, &mut waits, |bytes| self.count_sent(bytes)).await;
+            self.sent_in_steps_at.set(self.progress.active_at.get());
             (parts, waits, result)
         })
     }
