@@ -78,6 +78,9 @@ impl From<ClientError> for Failure {
             ClientError::Unreachable { tried } if tried.iter().any(|why| why.contains("no response to ApiVersions")) => {
                 format!("{error}; a node that still waits for its cluster says so in its log; otherwise check --brokers HOST:PORT")
             }
+            ClientError::Unreachable { tried } if tried.iter().any(|why| why.contains("Kerberos: ")) => {
+                format!("{error}; check the KDC, and its address in krb5.conf")
+            }
             ClientError::Unreachable { .. } => format!("{error}; start a broker there, or set its address with --brokers HOST:PORT"),
             ClientError::Kafka { code, what, .. } => match advice(*code) {
                 None => error.to_string(),
@@ -121,7 +124,9 @@ pub fn advice(code: ErrorCode) -> Option<&'static str> {
         ErrorCode::NotEnoughReplicas | ErrorCode::NotEnoughReplicasAfterAppend => "check the cluster with `coreline cluster health`",
         ErrorCode::LeaderNotAvailable => "check the cluster with `coreline cluster health`",
         ErrorCode::UnsupportedVersion => "the cluster does not support this operation",
-        ErrorCode::DelegationTokenRequestNotAllowed => "tokens need a login with a password, a certificate or OAuth",
+        ErrorCode::DelegationTokenRequestNotAllowed => {
+            "tokens need a login with a password, a certificate, Kerberos or OAuth, and none of its groups may have a DENY rule"
+        }
         ErrorCode::DelegationTokenAuthorizationFailed => "a token for another user needs the right CreateTokens on that user",
         ErrorCode::InvalidRecord => "records in a compacted topic need a key",
         ErrorCode::TopicAuthorizationFailed
