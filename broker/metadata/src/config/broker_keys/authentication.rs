@@ -52,10 +52,11 @@ subject! {
     sasl_jaas_config: Option<String> = "sasl.jaas.config" => Spec::unset().per_listener().sensitive().check(check_jaas);
     /// The first part of the broker's Kerberos principal. If the JAAS line names no principal, tickets for this service are accepted for
     /// every host that the keytab has a key for.
-    sasl_kerberos_service_name: Option<String> = "sasl.kerberos.service.name" => Spec::unset().per_listener();
+    sasl_kerberos_service_name: Option<String> = "sasl.kerberos.service.name" => Spec::unset().per_listener().only_when_set();
     /// Rules that make a user's name of a Kerberos principal, in Kafka's syntax. `DEFAULT` gives the first component of a principal of
     /// the default realm. The first rule that matches applies; without one the client is refused.
-    sasl_kerberos_principal_to_local_rules: Vec<String> = "sasl.kerberos.principal.to.local.rules" => Spec::new("DEFAULT").per_listener();
+    sasl_kerberos_principal_to_local_rules: Vec<String> = "sasl.kerberos.principal.to.local.rules" =>
+        Spec::new("DEFAULT").per_listener().only_when_set();
     /// Time after which a SASL client must authenticate again on its connection; 0 never, unless its token ends.
     connections_max_reauth_ms: i64 = "connections.max.reauth.ms" => Spec::new("0").unit(Unit::Ms).per_listener();
     /// Time before a failed login is answered.
