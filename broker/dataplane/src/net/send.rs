@@ -1,4 +1,4 @@
-//! Sends responses: several memory parts per `sendmsg`. If the transport supports it, long parts of the tail are lent and file parts go by `sendfile`.
+//! Sends responses: several memory parts per `sendmsg`. If the transport can, it lends the tail, and sends file parts by `sendfile`.
 //!
 //! Never blocks the shard: all calls are non-blocking, and a full socket is awaited.
 
