@@ -9,6 +9,8 @@ use crate::stats::Verdict;
 
 /// Short comparisons find differences of tens of percent, so a smaller one in the steal does not make a winner.
 const DIFFERENCE_MAX: f64 = 0.1;
+/// The kernel counts steal in steps of 10 ms, so a shorter block counts as this long.
+const SECONDS_MIN: f64 = 1.0;
 
 /// By level and side: the stolen part of the CPU time in each block of a pair.
 #[derive(Default)]
@@ -24,8 +26,8 @@ impl Steal {
 
     /// It counts as a part of the time that the host wanted. A nearly idle one loses much of that by waking up, so one CPU is the least.
     fn note(&mut self, block: Block, steal_s: f64, busy_s: f64, seconds: f64) {
-        let wanted_s = (steal_s + busy_s).max(seconds);
-        if !block.noise && wanted_s > 0.0 {
+        let wanted_s = (steal_s + busy_s).max(seconds).max(SECONDS_MIN);
+        if !block.noise {
             self.0.entry(block.level).or_default()[block.side as usize].push(steal_s / wanted_s);
         }
     }
@@ -38,7 +40,8 @@ impl Steal {
             if (a - b).abs() <= DIFFERENCE_MAX {
                 continue;
             }
-            rows.iter_mut().filter(|row| row.level == *level && row.ratio.is_some()).for_each(|row| row.verdict = Verdict::Stolen);
+            let has_verdict = |row: &Row| !matches!(row.verdict, Verdict::TooFewPairs | Verdict::NotMeasured);
+            rows.iter_mut().filter(|row| row.level == *level && has_verdict(row)).for_each(|row| row.verdict = Verdict::Stolen);
             let at = level.map_or(String::new(), |percent| format!(" at {percent} %"));
             let [a, b] = [a, b].map(|part| (part * 100.0).round());
             notes.push(format!("cannot tell{at}: the hypervisor took {a} % of the CPU time in A's blocks, and {b} % in B's"));

@@ -128,7 +128,9 @@ impl<D: Disk> Node<D> {
             *suspect_until = Some(time::now() + health::hung_after(&self.config));
         }
         // A controller that waits for the file of its snapshot decides nothing, so its own node never falls behind.
-        if self.leads() && (hangs || is_vital && health::hung_files(&self.config).is_some()) {
+        // Nor does one with a stuck shard answer, and nodes that are starting could not register.
+        let is_stuck = self.lifecycle.vitals.stuck().is_some();
+        if self.leads() && (hangs || is_stuck || is_vital && health::hung_files(&self.config).is_some()) {
             self.spawn(async |node| node.pass_lead().await);
         }
         self.has_hung_disk.set(hangs);

@@ -149,6 +149,37 @@ fn a_node_with_a_stuck_shard_withdraws_and_returns() {
     finds(Bug::StuckShardUnnoticed, "writes stand still", || stuck_shard(false));
 }
 
+/// Each start draws the number of shards.
+async fn controller_with_several_shards(scene: &Scene) -> usize {
+    loop {
+        let controller = newest_image(&scene.nodes).unwrap().controller_id.get() as usize;
+        if scene.nodes.broker(controller).unwrap().shards().len() > 1 {
+            return controller;
+        }
+        scene.nodes.kill(controller, Loss::Process);
+        scene.nodes.start(controller);
+        scene.come_to_rest().await;
+    }
+}
+
+#[test]
+fn nodes_start_although_a_shard_of_the_controller_is_stuck() {
+    let scene = || {
+        play(&[], &[], async |scene| {
+            let controller = controller_with_several_shards(&scene).await;
+            let others = || scene.nodes.all().filter(|node| *node != controller);
+            pause_shard(number(controller), 1);
+            others().for_each(|node| scene.nodes.kill(node, Loss::Process));
+            others().for_each(|node| scene.nodes.start(node));
+            let sound = Vec::from_iter(scene.replicas.into_iter().filter(|node| *node != controller));
+            let leader = scene.wait_for_isr(&sound).await;
+            assert!(scene.produce(leader, -1, 10).await.is_ok());
+        });
+    };
+    scene();
+    finds(Bug::StuckShardUnnoticed, "the ISR does not become", scene);
+}
+
 #[test]
 fn a_leader_whose_disk_hangs_or_crawls_costs_once_and_is_named() {
     for (hangs, seconds, words) in [(true, 4, "its disk stood still"), (false, 6, "its disk")] {
