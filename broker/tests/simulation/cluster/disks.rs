@@ -299,7 +299,7 @@ fn a_deleted_topic_that_waits_holds_up_no_disk_that_is_full_or_fills() {
             let at_once = pause_after_deletion(&scene, free_bytes, "0").await;
             let kept = pause_after_deletion(&scene, free_bytes, "3600000").await;
             println!("{free_bytes} bytes free: a pause of {at_once} ms without the wait, and of {kept} ms with it");
-            // A store that refuses records looks at its disk twice a second, and so does the heartbeat that reports it.
+            // The heartbeat that reports a full disk comes twice a second.
             assert!(kept <= at_once + 1_000, "{kept} ms instead of {at_once} ms");
         }
     });
