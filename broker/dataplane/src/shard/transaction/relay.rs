@@ -1,5 +1,5 @@
-//! What partitions and transaction coordinators ask each other. A call for this node goes straight to the shard that it concerns;
-//! one for another node goes by way of both metadata shards. New variants go at the end.
+//! What partitions and transaction coordinators ask each other, and what a replica that does not follow asks its leader. A call for this
+//! node goes straight to the shard that it concerns; one for another node goes by way of both metadata shards. New variants go at the end.
 
 use std::rc::Rc;
 use std::time::Duration;
