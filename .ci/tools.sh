@@ -5,7 +5,7 @@
 export CI="${CI:-true}"
 # What only helps the next edit or a debugger makes a build from nothing slower.
 export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0} CARGO_PROFILE_DEV_DEBUG=false
-PATH=$PATH:/usr/sbin:/sbin:$PWD/target/seaweedfs/bin:$PWD/target/sshd/usr/sbin:$PWD/target/kdc/usr/sbin:$PWD/target/kdc/usr/bin
+PATH=$PATH:/usr/sbin:/sbin:$PWD/target/seaweedfs/bin:$PWD/target/sshd/usr/sbin:$PWD/target/kdc/usr/sbin:$PWD/target/kdc/usr/bin:$PWD/target/kubernetes/bin
 
 apt_get() {
   local as_root=()
@@ -64,6 +64,17 @@ want_test_tools() {
   # Debian has no SeaweedFS. Without micromamba, put `weed` on the PATH.
   command -v weed >/dev/null || micromamba create -y -q -p "$(readlink -m target/seaweedfs)" -c conda-forge seaweedfs=4.18
   python3 -c 'import ensurepip, venv' 2>/dev/null || install_packages python3-venv
+}
+
+want_containers() {
+  want podman runc podman-compose /usr/lib/podman/netavark:netavark /usr/lib/podman/aardvark-dns:aardvark-dns catatonit iptables \
+    ip:iproute2 mmdebstrap kcat curl jq openssl
+}
+
+# Helm and the control plane of Kubernetes, which Debian does not have.
+want_kubernetes() {
+  [ -x target/kubernetes/bin/helm ] ||
+    micromamba create -y -q -p "$(readlink -m target/kubernetes)" -c conda-forge kubernetes-{helm,server,client} etcd
 }
 
 # Prints seconds as MINUTES:SECONDS.

@@ -64,7 +64,7 @@ put 644 "$here/coreline.rules" usr/lib/udev/rules.d/60-coreline.rules
 put 644 "$here/copyright" usr/share/doc/coreline/copyright
 # The pages keep their paths, so that the links between them work.
 for page in README.md LICENSE bench-harness/{,*/}*.md {broker,broker/examples,broker/tests/clients,storage,tuning,wire}/README.md broker/docs/*/*.{md,png} \
-	storage/FORMAT.md bench-harness/{baseline,schema}/*.json bench-harness/baseline/*.svg broker/examples/*/*.py; do
+	storage/FORMAT.md broker/package/helm/values.yaml bench-harness/{baseline,schema}/*.json bench-harness/baseline/*.svg broker/examples/*/*.py; do
 	put 644 "$page" "usr/share/doc/coreline/$page"
 done
 if command -v rustc >/dev/null; then
@@ -94,7 +94,7 @@ Depends: libc6 (>= $libc), libgcc-s1, adduser, ca-certificates, init-system-help
 Suggests: libgssapi-krb5-2
 Description: broker that speaks the Kafka protocol
  Coreline keeps records for clients of the Kafka protocol, on one pinned shard per
- CPU core, with io_uring and direct I/O. This package has the broker with its
+ CPU core, with io_uring or epoll. This package has the broker with its
  command line (coreline), the load tester (coreline-bench), the host tuner
  (coreline-tune) and a service.
 CONTROL

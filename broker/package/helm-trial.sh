@@ -1,0 +1,132 @@
+#!/usr/bin/env bash
+# Tries the Helm chart, as root: broker/package/helm-trial.sh PROGRAM_OR_PACKAGE
+#
+# A real API server admits it under the policy `restricted`, and the real controller makes its pods and claims. No kubelet runs: podman
+# plays those pods, and this script calls their probes and hooks. All is in a temporary folder and in namespaces that end with the trial.
+set -euo pipefail
+if [ $# != 1 ] || [ ! -f "$1" ] || [ "$(id -u)" != 0 ]; then sed -n '2,5s/^# \{0,1\}//p' "$0" >&2; exit 2; fi
+
+here=$(dirname "$(readlink -f "$0")")
+# shellcheck source=broker/package/trial/podman.sh
+. "$here/trial/podman.sh"
+if [ -z "${TRIAL_FOLDER:-}" ]; then
+  work=$(mktemp -d /var/tmp/coreline-helm.XXXXXX)
+  trap 'rm -rf --one-file-system "$work"' EXIT
+  prepare_image "$work" "$1"
+  TRIAL_FOLDER=$work unshare --net --mount "$0" "$1"
+  exit
+fi
+
+own_podman "$TRIAL_FOLDER"
+cd "$work"
+servers=()
+trap 'end_containers; kill -9 "${servers[@]}"' EXIT
+export KUBECONFIG=$work/kubeconfig HOME=$work
+nodes=trial-coreline-nodes.streams.svc.cluster.local
+
+start_control_plane() {
+  openssl genrsa -out accounts.key 2048 2>/dev/null
+  local token
+  token=$(openssl rand -hex 16)
+  echo "$token,admin,admin,system:masters" >tokens.csv
+  etcd --data-dir etcd >etcd.log 2>&1 &
+  servers+=($!)
+  kube-apiserver --etcd-servers http://127.0.0.1:2379 --bind-address 127.0.0.1 --advertise-address 127.0.0.1 --endpoint-reconciler-type none \
+    --cert-dir certificates --token-auth-file tokens.csv --service-cluster-ip-range 10.96.0.0/24 --service-account-issuer trial \
+    --service-account-key-file accounts.key --service-account-signing-key-file accounts.key >api.log 2>&1 &
+  servers+=($!)
+  {
+    kubectl config set-cluster trial --server https://127.0.0.1:6443 --certificate-authority "$work/certificates/apiserver.crt"
+    kubectl config set-credentials admin --token "$token"
+    kubectl config set-context trial --cluster trial --user admin --namespace streams
+    kubectl config use-context trial
+  } >/dev/null
+  expect '^ok$' kubectl get --raw /readyz
+  kube-controller-manager --kubeconfig "$KUBECONFIG" --leader-elect=false --secure-port 0 \
+    --controllers statefulset,serviceaccount,disruption,garbagecollector >controllers.log 2>&1 &
+  servers+=($!)
+  disown -a
+}
+
+address() { echo "10.89.7.$((10 + $1))"; }
+in_pod() { podman exec "trial-coreline-$1-coreline" "${@:2}"; }
+of_pod() { kubectl get pod "trial-coreline-$1" -o json | jq -r ".spec.containers[0] | $2"; }
+probe() { curl --silent --fail --noproxy '*' --max-time 5 "http://$(address "$1"):$(of_pod "$1" ".$2.httpGet | \"\\(.port)\\(.path)\"")"; }
+
+# Runs a pod as the API server has it. podman would run the probes with curl, and lacks the name service of Kubernetes.
+play() {
+  local aliases
+  aliases=$(for n in 0 1 2 3; do jq -n --arg ip "$(address $n)" --arg name "trial-coreline-$n.$nodes" '{$ip, hostnames: [$name]}'; done | jq -s .)
+  kubectl get configmap trial-coreline -o yaml >settings.yaml
+  kubectl get pod "trial-coreline-$1" -o json |
+    jq --argjson aliases "$aliases" '.spec.hostAliases = $aliases | del(.spec.containers[0] | .startupProbe, .livenessProbe)' >pod.json
+  podman kube play --quiet --network pods --ip "$(address "$1")" --configmap settings.yaml pod.json >/dev/null
+}
+
+# As the kubelet stops a pod: the hook, then SIGTERM.
+stop() {
+  local hook
+  mapfile -t hook < <(of_pod "$1" '.lifecycle.preStop.exec.command[]')
+  in_pod "$1" "${hook[@]}"
+  podman stop --time 60 "trial-coreline-$1-coreline" >/dev/null
+  expect '^0$' podman wait "trial-coreline-$1-coreline" >/dev/null
+  podman pod rm --force --time 0 "trial-coreline-$1" >/dev/null
+}
+
+echo "== $(helm version --short) and $(kube-apiserver --version): the policy admits the pods, and refuses a privileged one"
+helm lint --strict --quiet "$here/helm"
+expect 'replica' helm template "$here/helm" --set replica=3
+start_control_plane
+kubectl create namespace streams
+kubectl label namespace streams pod-security.kubernetes.io/{enforce,warn}=restricted
+expect 'violates PodSecurity' kubectl run other --image none --privileged
+helm install trial "$here/helm" --set image.tag=latest,settings.num.partitions=6,resources.limits.cpu=1,resources.requests.cpu=1
+expect 'trial-coreline-2' kubectl get pods
+expect 'data-trial-coreline-2' kubectl get persistentvolumeclaims
+expect '^3 1$' kubectl get poddisruptionbudget trial-coreline -o 'jsonpath={.status.expectedPods} {.spec.maxUnavailable}'
+
+echo "== the pods form one cluster, with fixed ids and an address each"
+build_image
+podman network create --subnet 10.89.7.0/24 --disable-dns pods >/dev/null
+{ cat /etc/hosts; for n in 0 1 2 3; do echo "$(address $n) trial-coreline-$n.$nodes"; done; } >hosts
+mount --bind hosts /etc/hosts
+for n in 0 1 2; do play $n; done
+for n in 0 1 2; do
+  expect '^ready' probe $n readinessProbe
+  expect '^ok' probe $n livenessProbe
+  expect "broker $((n + 1)) at trial-coreline-$n.$nodes:9092" kcat -b "$(address 0)" -L
+done
+expect '^CapEff:.0+$' in_pod 0 cat /proc/1/status
+in_pod 0 coreline topic create numbers
+expect 'with 6 partitions' kcat -b "$(address 0)" -L -t numbers
+send "$(address 0)" 1 1000
+
+echo "== each pod is drained, replaced and resumed"
+for n in 2 1 0; do
+  expect '^healthy: 3 brokers' in_pod $n coreline cluster health
+  stop $n
+  send "$(address $(((n + 1) % 3)))" $(((3 - n) * 1000 + 1)) $(((4 - n) * 1000))
+  play $n
+  expect '^ready' probe $n readinessProbe
+  expect '^0$' in_pod $n sh -c 'coreline cluster nodes >/tmp/nodes && grep -c drained /tmp/nodes'
+done
+has "$(address 0)" 4000
+
+echo "== an operator's drain outlasts a restart"
+expect '^healthy: 3 brokers' in_pod 1 coreline cluster health
+in_pod 1 coreline cluster drain 2
+stop 1
+play 1
+expect '^ready' probe 1 readinessProbe
+in_pod 1 test ! -e /var/lib/coreline/drained-for-a-stop
+expect 'node 2 is drained' in_pod 1 coreline cluster health
+
+echo "== a fourth node joins, and no pod has to restart"
+revision=$(kubectl get statefulset trial-coreline -o 'jsonpath={.status.updateRevision}')
+helm upgrade trial "$here/helm" --reuse-values --set replicas=4 >/dev/null
+expect "^4 $revision\$" kubectl get statefulset trial-coreline -o 'jsonpath={.status.replicas} {.status.updateRevision}'
+play 3
+expect '^healthy: 4 brokers' in_pod 3 coreline cluster health
+helm uninstall trial
+expect 'data-trial-coreline-3' kubectl get persistentvolumeclaims
+echo "all of it worked"

@@ -1,0 +1,16 @@
+#!/bin/sh
+# Starts the node of this pod, and takes back the drain of its last stop.
+set -eu
+id=$((${POD_NAME##*-} + 1))
+address=$POD_NAME.$NODES_DOMAIN
+
+if [ -e "$DRAINED_MARK" ]; then
+  (
+    until coreline ready && coreline cluster resume "$id" --local "$DATA_DIR"; do sleep 1; done >/dev/null 2>&1
+    rm "$DRAINED_MARK"
+  ) &
+fi
+
+# Variables of the chart's `env` come first, so that a secured cluster can name its own listeners.
+export KAFKA_ADVERTISED_LISTENERS="${KAFKA_ADVERTISED_LISTENERS:-PLAINTEXT://$address:9092}"
+exec coreline serve --config /etc/coreline/coreline.toml --kafka-env --data-dir "$DATA_DIR" --node-id "$id" --set "cluster.advertise=$address:9093"

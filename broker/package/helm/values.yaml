@@ -1,0 +1,45 @@
+# Number of nodes. Pod N is node N + 1. Decommission a node before you lower this.
+replicas: 3
+
+image:
+  repository: localhost/coreline
+  # Empty for the chart's version.
+  tag: ""
+  pullPolicy: IfNotPresent
+  pullSecrets: []
+
+# Settings of the broker, such as `num.partitions: 6`. A change restarts the pods one by one.
+settings: {}
+
+# Further variables, volumes and mounts, as in a pod: for KAFKA_* variables from secrets, and for certificates.
+env: []
+volumes: []
+volumeMounts: []
+
+storage:
+  size: 20Gi
+  # Empty for the cluster's default.
+  className: ""
+
+# A node fits itself to its limits. Whole CPUs, with requests that equal the limits, let the kubelet give it its own.
+resources:
+  requests: { cpu: "2", memory: 2Gi }
+  limits: { cpu: "2", memory: 2Gi }
+
+# Empty for the runtime's default profile, with which nodes use epoll. For io_uring, copy seccomp.json to /var/lib/kubelet/seccomp/ on
+# each host and name it here.
+seccompProfile: ""
+
+# The user and group. null lets the platform choose them, as OpenShift does.
+user: 9092
+
+# How long a pod may wait until it is safe to stop. It has another minute to stop.
+drainSeconds: 60
+
+clusterDomain: cluster.local
+
+# Empty: pods prefer different hosts.
+affinity: {}
+nodeSelector: {}
+tolerations: []
+podAnnotations: {}
