@@ -51,6 +51,8 @@ part_single-files() {
   style --line-length 140 --target-version py311 --config 'lint.select = ["B", "E", "F", "I", "RUF", "SIM", "UP"]' $trace
   style --line-length 140 --config bench-harness/soak/pyproject.toml $cost
   types $trace $cost
+  style --line-length 140 --config bench-harness/soak/pyproject.toml .ci/without-io-uring
+  types .ci/without-io-uring
   style --line-length 140 --target-version py311 --config 'lint.select = ["E4", "E9", "F", "I", "UP"]' broker/tests/faults/{proxy,sessions}.py
 }
 

@@ -119,6 +119,9 @@ pub struct TargetInfo {
     /// Its version, as far as it tells.
     #[serde(default)]
     pub version: Option<String>,
+    /// Coreline's I/O mode: `uring`, `epoll`, or `epoll and uring` for a cluster of both.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub io: Option<String>,
     /// Settings that differ from its defaults, for servers that the harness starts.
     #[serde(default)]
     pub settings: BTreeMap<String, String>,

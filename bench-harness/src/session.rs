@@ -10,7 +10,7 @@ use coreline_text::visible::harmless;
 use serde::Serialize;
 
 use crate::adapter::{Server, Watch};
-use crate::client::promise::version_of;
+use crate::client::promise::{io_of, version_of};
 use crate::client::topology::Topology;
 use crate::conclusion::conclude;
 use crate::cost::{HostCounts, Moment, ServerCost, SyscallCounter};
@@ -169,6 +169,7 @@ pub(crate) fn observe(
     observer.fill(&mut result, scenario.is_counted());
     if let Server::Local(local) = server {
         result.target.version = local.version().map(str::to_string);
+        result.target.io = local.io();
         result.target.sha256 = local.sha256().map(str::to_string);
         result.target.settings = local.settings().iter().cloned().chain(around.disk.iter().flat_map(Layout::settings)).collect();
         // Ctrl-C on a terminal does not reach the server, so a server that ends during an interruption was stopped by this program.
@@ -187,7 +188,11 @@ pub(crate) fn observe(
         let topics = cues.is_none().then_some(&topology.topics[..]);
         let is_alone = scope.is_everything() && scenario.neighbour.is_none();
         sampled.is_mixed = !is_alone && measured::is_mixed(&sampled.samples, topics, scope.client.as_deref(), produces);
-        let versions: BTreeSet<String> = sampled.samples.nodes.iter().map(|node| version_of(node.version.as_deref())).collect();
+        let versions: BTreeSet<String> = sampled.samples.nodes.iter().map(version_of).collect();
+        let modes: BTreeSet<String> = sampled.samples.nodes.iter().filter_map(io_of).collect();
+        if !modes.is_empty() {
+            result.target.io = Some(Vec::from_iter(modes).join(" and "));
+        }
         if result.target.pid.is_none() {
             result.target.version = Some(Vec::from_iter(versions).join(" and "));
         }

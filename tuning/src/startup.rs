@@ -6,7 +6,7 @@ use crate::{Facts, Severity, report};
 /// A line for the broker's log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Line {
-    /// The broker cannot start: io_uring, locked memory or open files.
+    /// The broker cannot start: too few open files.
     pub fatal: bool,
     /// The knob.
     pub id: &'static str,
@@ -18,13 +18,13 @@ pub struct Line {
 pub const OPEN_FILES_MIN: u64 = 1024;
 /// Open files below which it warns: enough for 10,000 partitions with 10,000 clients.
 pub const OPEN_FILES_WANTED: u64 = 65_536;
-/// Locked memory below which no executor starts, bytes.
+/// Locked memory below which a shard gets no ring, bytes.
 pub const LOCKED_BYTES_MIN: u64 = 512 * 1024;
 /// Locked memory that a shard registers with its three rings, bytes. With less it copies more.
 pub const LOCKED_BYTES_PER_SHARD: u64 = 3 * 256 * 1024;
 
 /// The only knobs that can stop a start.
-pub const FATAL: &[&str] = &["io_uring", "memlock", "open_files"];
+pub const FATAL: &[&str] = &["open_files"];
 
 /// Checks the host for data in `data_dir`; takes less than half a second and writes nothing.
 pub fn check(root: &Root, data_dir: &str) -> Vec<Line> {
@@ -52,7 +52,7 @@ mod tests {
     use crate::snapshot::Snapshot;
 
     #[test]
-    fn only_three_knobs_are_fatal_and_each_finding_is_one_line() {
+    fn only_open_files_are_fatal_and_each_finding_is_one_line() {
         let text = "/proc/sys/kernel/io_uring_disabled = 2\n/proc/sys/net/core/somaxconn = 128\n\
                     /proc/self/limits = Max locked memory 65536 65536 bytes\\nMax open files 1023 1023 files\n";
         let lines = lines(&Facts::of(Snapshot::parse(text).expect("parses"), "/data"));

@@ -245,7 +245,7 @@ fn findings_say_what_to_do_and_set_the_exit_code() {
     let (code, out, _) = tune(&["check", "--root", &root]);
     assert_eq!(code, 1, "{out}");
     assert!(out.starts_with("container on kvm"), "{out}");
-    assert!(out.contains("FATAL   io_uring") && out.contains("kernel.io_uring_disabled=0"), "{out}");
+    assert!(out.contains("advice  io_uring") && out.contains("kernel.io_uring_disabled=0"), "{out}");
     assert!(out.contains("why: ") && out.contains("how: "), "{out}");
     assert!(!out.contains('\x1b'), "no colour where there is no terminal");
     let (_dir, root) = host("cloud-metal-tuned");

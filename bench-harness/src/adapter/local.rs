@@ -190,6 +190,16 @@ impl Local {
         self.recipe.version.as_deref()
     }
 
+    /// Coreline's I/O mode, as the start of its log names it.
+    pub(crate) fn io(&self) -> Option<String> {
+        const BYTES_MAX: u64 = 64 * 1024;
+        let mut bytes = Vec::new();
+        fs::File::open(self.place.dir.join("server.log")).ok()?.take(BYTES_MAX).read_to_end(&mut bytes).ok()?;
+        let log = String::from_utf8_lossy(&bytes);
+        let (_, rest) = log.split_once("I/O mode: ")?;
+        Some(rest.chars().take_while(char::is_ascii_lowercase).collect())
+    }
+
     /// Checksum of the executable, if known.
     pub fn sha256(&self) -> Option<&str> {
         self.recipe.sha256.as_deref()

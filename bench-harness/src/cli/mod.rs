@@ -40,7 +40,7 @@ const SCHEMA: &str = include_str!("../../schema/result-v1.json");
 /// Exit code 0: done and valid; 1: result invalid or objective missed; 2: wrong input; 3: target or host failed;
 /// 4: cannot tell whether the objective holds, or what a neighbour does; 130: interrupted.
 #[derive(Parser)]
-#[command(name = "coreline-bench", version)]
+#[command(name = "coreline-bench", version = concat!(env!("CARGO_PKG_VERSION"), " (", env!("CORELINE_BUILD_COMMIT"), ")"))]
 struct Cli {
     #[command(subcommand)]
     command: Command,

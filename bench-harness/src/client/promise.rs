@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
-use coreline_status::latency::Scope;
+use coreline_status::latency::{NodeSamples, Scope};
 use coreline_text::visible::harmless;
 use coreline_wire::{ApiKey, ErrorCode, TopicId};
 use kafka_protocol::messages::create_partitions_request::{CreatePartitionsAssignment, CreatePartitionsTopic};
@@ -136,23 +136,31 @@ impl Admin {
         Ok(all.into_iter().map(|(key, values)| (key, Vec::from_iter(values).join(" or "))).collect())
     }
 
-    /// What the server tells of its version. Call it last: a server may close the connection instead.
-    pub(crate) fn server_version(&mut self) -> Option<String> {
+    /// What the server tells of its version and its I/O mode. Call it last: a server may close the connection instead.
+    pub(crate) fn server_version(&mut self) -> Option<(String, Option<String>)> {
         if let Ok(Some(described)) = self.latency_samples(NOW, &Scope::default()) {
-            return Some(version_of(described.samples.version.as_deref()));
+            return Some((version_of(&described.samples), io_of(&described.samples)));
         }
         // Servers without this API are also too old for version 3.
         self.versions().of(ApiKey::DescribeCluster)?;
         let request = ApiVersionsRequest::default().with_client_software_name(super::CLIENT_ID.into());
         let answer = self.call_at(3, &request.with_client_software_version(env!("CARGO_PKG_VERSION").into())).ok()?;
         let level = answer.finalized_features.iter().find(|feature| feature.name.as_str() == "metadata.version")?.max_version_level;
-        Some(format!("it tells no version; metadata.version is at level {level}"))
+        Some((format!("it tells no version; metadata.version is at level {level}"), None))
     }
 }
 
 /// The version of a Coreline node for people.
-pub(crate) fn version_of(told: Option<&str>) -> String {
-    told.map_or("coreline, an older release".to_owned(), |version| format!("coreline {}", harmless(version)))
+pub(crate) fn version_of(node: &NodeSamples) -> String {
+    match (&node.version, &node.commit) {
+        (None, _) => "coreline, an older release".to_owned(),
+        (Some(version), None) => format!("coreline {}", harmless(version)),
+        (Some(version), Some(commit)) => format!("coreline {} ({})", harmless(version), harmless(commit)),
+    }
+}
+
+pub(crate) fn io_of(node: &NodeSamples) -> Option<String> {
+    node.io.as_deref().map(harmless)
 }
 
 #[cfg(test)]

@@ -51,7 +51,7 @@ impl Server {
         setrlimit(Resource::RLIMIT_NOFILE, files, files)?;
         listener.set_nonblocking(true)?;
         poll.watch(listener, LISTENER)?;
-        self.disk.iter().try_for_each(|disk| poll.watch(disk.signal(), DISK))?;
+        self.disk.iter().flat_map(Disk::signals).try_for_each(|signal| poll.watch(signal, DISK))?;
         let mut last_token = DISK;
         let mut ready = Vec::new();
         let mut due = Vec::new();

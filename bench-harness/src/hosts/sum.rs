@@ -119,6 +119,7 @@ fn add_up(scenario: &Scenario, parts: &[Part]) -> RunResult {
     all.target.leaders.clear();
     // Only the host that asks the nodes may know it.
     all.target.version = results().find_map(|own| own.target.version.clone());
+    all.target.io = results().find_map(|own| own.target.io.clone());
     all.target.died = results().find_map(|own| own.target.died.clone());
     all.durability.clone_from(&longest.durability);
     all.phases.clone_from(&longest.phases);

@@ -46,7 +46,7 @@ pub(super) fn in_force(target: &TargetInfo) -> Option<String> {
 
 /// All that a latency must be quoted with, in one line.
 pub(crate) fn promise(result: &RunResult) -> String {
-    let more = in_force(&result.target).into_iter().chain(result.target.version.clone());
+    let more = in_force(&result.target).into_iter().chain(result.target.version.clone()).chain(io_mode(&result.target));
     std::iter::once(result.durability.clone()).chain(more).collect::<Vec<_>>().join("; ")
 }
 
@@ -445,10 +445,14 @@ pub(super) fn level_line(levels: Option<&Levels>, percent: Option<u32>) -> Optio
     Some(format!("at {} %, {} records/s", level.percent, number(level.rate)))
 }
 
+fn io_mode(target: &TargetInfo) -> Option<String> {
+    target.io.as_ref().map(|mode| format!("I/O mode {mode}"))
+}
+
 /// Its version and the checksum of the executable.
 pub(super) fn version(target: &TargetInfo) -> String {
     let sum = target.sha256.as_ref().map(|digits| format!("sha256 {digits}"));
-    let parts: Vec<String> = target.version.iter().chain(&target.commit).cloned().chain(sum).collect();
+    let parts: Vec<String> = target.version.iter().chain(&target.commit).cloned().chain(io_mode(target)).chain(sum).collect();
     if parts.is_empty() { String::new() } else { format!(" ({})", parts.join(", ")) }
 }
 

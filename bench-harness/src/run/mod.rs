@@ -144,6 +144,7 @@ pub(crate) fn run_on_cue(
         leaders: found.topology.as_ref().map(Topology::led).unwrap_or_default(),
         promise: found.promise,
         version: found.version,
+        io: found.io,
         died: outcome.died.clone(),
         ..Default::default()
     };
@@ -222,6 +223,7 @@ struct Found {
     brokers: u32,
     promise: BTreeMap<String, String>,
     version: Option<String>,
+    io: Option<String>,
     /// A node other than the one that the scenario takes down.
     survivor: Option<std::net::SocketAddr>,
     topology: Option<Topology>,
@@ -264,7 +266,10 @@ impl<'a> Run<'a> {
         // On a connection of its own, which a server that dislikes these questions may close.
         if let Ok(mut admin) = Admin::connect(address, self.target.tls(), self.flag) {
             self.found.promise = admin.promise(&topology.topics).unwrap_or_default();
-            self.found.version = self.target.pid().is_none().then(|| admin.server_version()).flatten();
+            if let Some((version, io)) = self.target.pid().is_none().then(|| admin.server_version()).flatten() {
+                self.found.version = Some(version);
+                self.found.io = io;
+            }
         }
         let (s, p) = (self.scenario, &self.scenario.producers);
         if self.found.promise.contains_key(CLEANUP) && p.count > 0 && p.key_bytes == 0 && s.tool.is_none() {

@@ -15,6 +15,7 @@ pub mod metrics;
 pub mod net;
 pub mod partition;
 pub mod peer;
+pub mod program;
 pub mod purgatory;
 pub mod quota;
 pub mod random;

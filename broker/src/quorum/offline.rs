@@ -50,7 +50,7 @@ pub fn change(
 pub fn on_disk(dir: &DataDir, work: impl AsyncFnOnce(HostDisk) -> Result<(), Fatal>) -> Result<(), Fatal> {
     let ran =
         Executor::default().run(async { work(HostDisk::open(dir.root()).await.map_err(|error| judge_storage(&error.into()))?).await });
-    ran.map_err(|error| Fatal::new(format!("cannot set up io_uring, which is needed to write the metadata log: {error}")))?
+    ran.map_err(|error| Fatal::new(format!("cannot start the executor that writes the metadata log: {error}")))?
 }
 
 /// Writes a log into `dir`, in place of what is there. It begins with a snapshot of `image` and has `member` as its only member.

@@ -31,6 +31,7 @@ pub use trends::record_trends;
 use crate::config::print;
 use crate::join::join_all;
 use crate::limits;
+use crate::metadata::Endpoint;
 use crate::metrics::registry::{CLUSTER_HEALTH, OPEN_PORTS};
 use crate::metrics::render::{Scope, render};
 use crate::metrics::vitals;
@@ -170,7 +171,17 @@ async fn answer(source: &Source, mut transport: Transport, peer: IpAddr) {
 
 fn not_ready(source: &Source) -> Option<String> {
     let shard = source.shard.get()?.upgrade()?;
-    hung_node(&shard).or_else(|| shard.quorum.as_ref()?.not_ready())
+    hung_node(&shard).or_else(|| shard.quorum.as_ref()?.not_ready()).or_else(|| without_own_address(&shard))
+}
+
+/// Containers from one image begin like this. Clients would reach only one of the nodes.
+fn without_own_address(shard: &Shard) -> Option<String> {
+    let (image, id) = (shard.image(), shard.node_id());
+    let own = &image.broker(id)?.endpoints;
+    let is_in = |others: &[Endpoint], one: &Endpoint| others.iter().any(|other| other.host == one.host && other.port == one.port);
+    let mut live = image.brokers().filter(|other| other.id != id && !other.fenced);
+    let twin = live.find(|other| !own.is_empty() && own.iter().all(|one| is_in(&other.endpoints, one)))?;
+    Some(format!("node {} advertises the same address: give each node its own in advertised.listeners", twin.id))
 }
 
 /// The verdict on the cluster, and this node's use of its limits. A node that is starting or stopping does not know.

@@ -18,6 +18,7 @@ use coreline_client::local::SOCKET_NAME;
 use coreline_tuning::Facts;
 use coreline_tuning::sysfs::Root;
 use flate2::write::GzEncoder;
+use nix::unistd::{AccessFlags, access};
 
 use super::preflight::trial;
 use crate::config::{Config, print};
@@ -70,14 +71,16 @@ fn write(bundle: &Bundle) -> Result<String, Failure> {
     let log = bundle.log.as_ref().map(|path| end_of(path).map_err(|error| Failure::Usage(format!("--log {}: {error}", path.display()))));
     let (log, now) = (log.transpose()?, chrono::DateTime::from_timestamp_millis(time::now_ms()).unwrap_or_default());
     let name = format!("coreline-bundle-{}", now.format("%Y%m%dT%H%M%SZ"));
-    let path = bundle.output.clone().unwrap_or_else(|| format!("{name}.tar.gz").into());
+    // In a container, the current directory is seldom writable.
+    let folder = if access(".", AccessFlags::W_OK).is_ok() { PathBuf::new() } else { std::env::temp_dir() };
+    let path = bundle.output.clone().unwrap_or_else(|| folder.join(format!("{name}.tar.gz")));
     let failed = |error| Failure::Failed(format!("cannot write {}: {error}; name another file with --output", path.display()));
     let file = File::options().write(true).create_new(true).mode(0o600).open(&path).map_err(failed)?;
     if let Err(problems) = &bundle.config {
         eprintln!("{problems}");
     }
     let Collected { mut files, missing } = collect(bundle, log);
-    files.insert("summary.txt".into(), format!("coreline {}, collected at {now}\n{missing}", env!("CARGO_PKG_VERSION")));
+    files.insert("summary.txt".into(), format!("coreline {}, collected at {now}\n{missing}", super::VERSION));
     for (name, text) in &mut files {
         if name.ends_with(".log") {
             *text = secrets::without_secrets(text, bundle.config.as_ref().ok());

@@ -174,7 +174,7 @@ impl From<ConfigError> for CliError {
 
 /// A Kafka-protocol broker for bare-metal Linux.
 #[derive(Parser, Debug)]
-#[command(name = "coreline", version, disable_help_subcommand = true)]
+#[command(name = "coreline", version = super::VERSION, disable_help_subcommand = true)]
 struct Arguments {
     #[command(subcommand)]
     action: Action,
@@ -403,7 +403,7 @@ mod tests {
         assert!(serve(&["--bogus"]).is_err_and(|e| e.contains("--bogus")));
         assert!(matches!(parse_from(["coreline"]), Err(CliError::Usage(_))));
         let Err(CliError::Usage(version)) = parse_from(["coreline", "--version"]) else { panic!("--version ends the run") };
-        assert_eq!((version.exit_code(), version.to_string()), (0, format!("coreline {}\n", env!("CARGO_PKG_VERSION"))));
+        assert_eq!((version.exit_code(), version.to_string()), (0, format!("coreline {}\n", crate::start::VERSION)));
         let Err(CliError::Usage(usage)) = parse_from(["coreline", "serve", "--bogus"]) else { panic!("refused") };
         assert_eq!(usage.exit_code(), EXIT_USAGE);
     }

@@ -6,6 +6,7 @@
 use std::fs;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use coreline_reactor::IoMode;
 use nix::sys::resource::{RLIM_INFINITY, Resource, getrlimit};
 
 use crate::sys;
@@ -22,7 +23,8 @@ impl Turn {
         let is_limited = getrlimit(Resource::RLIMIT_MEMLOCK).is_ok_and(|(soft, _)| soft != RLIM_INFINITY);
         let release = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
         let version: Vec<u32> = release.split(['.', '-']).map_while(|part| part.parse().ok()).collect();
-        (is_limited && version >= vec![6, 14]).then(|| Turn { _alone: STARTING.lock().unwrap_or_else(PoisonError::into_inner) })
+        (is_limited && IoMode::current() == IoMode::Uring && version >= vec![6, 14])
+            .then(|| Turn { _alone: STARTING.lock().unwrap_or_else(PoisonError::into_inner) })
     }
 }
 

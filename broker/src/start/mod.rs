@@ -31,3 +31,6 @@ pub mod shards;
 pub mod shutdown;
 pub mod simulated;
 mod stores;
+
+/// The number and the commit, as `--version` prints them.
+const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (", env!("CORELINE_BUILD_COMMIT"), ")");

@@ -4,11 +4,11 @@
 //! Pure functions decide on the facts that are read here. Each error is one sentence that says what to do. Callers: `main`, `shards`.
 
 pub(super) mod data_dir;
+mod io_mode;
 pub mod kept_paths;
 pub mod named_files;
 pub mod trial;
 
-use std::fs;
 use std::io;
 use std::path::Path;
 
@@ -16,10 +16,10 @@ use coreline_reactor::Executor;
 use coreline_tuning::process_settings::{self as hold, DmaLatency};
 use coreline_tuning::startup::{self, LOCKED_BYTES_MIN, LOCKED_BYTES_PER_SHARD, OPEN_FILES_MIN, OPEN_FILES_WANTED};
 use coreline_tuning::sysfs::Root;
-use nix::errno::Errno;
 use nix::sys::prctl;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
+use crate::config::Config;
 use crate::error::Fatal;
 use crate::sys;
 
@@ -48,9 +48,9 @@ const _: () = assert!(RINGS * IO_MEMORY as u64 == LOCKED_BYTES_PER_SHARD, "both 
 
 /// Checks the host and logs one line for each setting that costs latency or throughput. Changes nothing; takes up to half a second.
 ///
-/// Fatal findings are skipped: [`check`] has tested these things directly, which is more reliable than reading a kernel file.
+/// Fatal findings and io_uring are skipped: [`check`] has tested them directly, which is surer than reading a kernel file.
 pub fn advise(data_dir: &Path) {
-    for line in startup::check(&Root::at("/"), &data_dir.to_string_lossy()).iter().filter(|line| !line.fatal) {
+    for line in startup::check(&Root::at("/"), &data_dir.to_string_lossy()).iter().filter(|line| !line.fatal && line.id != "io_uring") {
         tracing::warn!("host: {}", line.text);
     }
 }
@@ -156,7 +156,17 @@ pub fn check(shards: i32, path: &Path) -> Result<Plan, Fatal> {
 
 /// The same for a data directory that may have the entries `named` before it is formatted.
 pub fn check_beside(shards: i32, path: &Path, named: &[String]) -> Result<Plan, Fatal> {
-    let plan = check_host(shards)?;
+    prepare_data_dir(check_host(shards, "auto")?, path, named)
+}
+
+/// The same with a node's settings.
+pub(super) fn check_node(config: &Config, shards: i32, path: &Path) -> Result<Plan, Fatal> {
+    let plan = prepare_data_dir(check_host(shards, &config.runtime_io)?, path, &named_files::in_data_dir(config))?;
+    io_mode::announce();
+    Ok(plan)
+}
+
+fn prepare_data_dir(plan: Plan, path: &Path, named: &[String]) -> Result<Plan, Fatal> {
     let reports_residency = data_dir::prepare(path, named)?;
     if !reports_residency {
         tracing::warn!("the kernel does not report page cache residency for the data directory: old records are read with direct I/O");
@@ -164,19 +174,19 @@ pub fn check_beside(shards: i32, path: &Path, named: &[String]) -> Result<Plan, 
     Ok(Plan { reports_residency, ..plan })
 }
 
-/// The part that changes nothing outside this process.
-fn check_host(shards: i32) -> Result<Plan, Fatal> {
+/// The part that changes nothing outside this process. `io` is `runtime.io`.
+fn check_host(shards: i32, io: &str) -> Result<Plan, Fatal> {
     if !Path::new(CPU_TOPOLOGY).exists() {
         return Err(Fatal::new(format!(
             "{CPU_TOPOLOGY} does not exist, so the CPU layout is unknown: mount /sys (`mount -t sysfs sysfs /sys`)"
         )));
     }
     let cpus = plan_cpus(&super::cpus::allowed()?, shards)?;
-    judge_io_uring(sys::probe_io_uring().map_err(|error| error.raw_os_error().unwrap_or(0)), io_uring_disabled())?;
     // It is resident from the start, which adds up over many shards.
     let most = if cpus.len() > super::cpu_plan::CREW_SHARDS { IO_MEMORY_MIN } else { IO_MEMORY };
-    let io_memory = prepare_locked_memory(cpus.len() as u64)?.min(most);
+    let io_memory = prepare_locked_memory(cpus.len() as u64).min(most);
     let descriptors = prepare_descriptors()?;
+    io_mode::choose(io)?;
     Ok(Plan { cpus, io_memory, descriptors, reports_residency: false })
 }
 
@@ -192,54 +202,15 @@ fn plan_cpus(allowed: &[usize], shards: i32) -> Result<Vec<usize>, Fatal> {
     Ok(allowed.iter().copied().cycle().take(count).collect())
 }
 
-/// `kernel.io_uring_disabled`, on kernels that have it (6.6 and later).
-fn io_uring_disabled() -> Option<i32> {
-    fs::read_to_string("/proc/sys/kernel/io_uring_disabled").ok()?.trim().parse().ok()
-}
-
-const ALLOW_IO_URING: &str = "add io_uring_setup, io_uring_enter and io_uring_register to the calls that the seccomp profile allows, \
-    or use the package's /usr/share/coreline/seccomp.json \
-    (Docker: --security-opt seccomp=FILE; Kubernetes: a seccompProfile of type Localhost; systemd: SystemCallFilter=)";
-
-const RAISE_LOCKED_MEMORY: &str = "raise the locked memory limit, which all processes of this user share (`ulimit -l unlimited`, \
-    LimitMEMLOCK=infinity in the unit file)";
-
 /// The error for an executor that does not start after all checks.
 pub(super) fn no_executor(shard: u16, cpu: Option<usize>, error: &io::Error) -> Fatal {
     let place = cpu.map(|cpu| format!(" on CPU {cpu}")).unwrap_or_default();
     let sentence = format!("cannot start the executor of shard {shard}{place}: {error}");
-    Fatal::new(if error.kind() == io::ErrorKind::OutOfMemory { format!("{sentence}: {RAISE_LOCKED_MEMORY}") } else { sentence })
-}
-
-/// Decides whether io_uring can be used; `probe` is the result of a trial set-up, or its error number.
-fn judge_io_uring(probe: Result<(), i32>, disabled: Option<i32>) -> Result<(), Fatal> {
-    let Err(number) = probe else { return Ok(()) };
-    let errno = Errno::from_raw(number);
-    Err(Fatal::new(match (errno, disabled) {
-        // Only a kernel with io_uring has the setting.
-        (Errno::ENOSYS, Some(_)) => format!("this kernel has io_uring, but a seccomp filter hides it from this process: {ALLOW_IO_URING}"),
-        (Errno::ENOSYS, None) => format!(
-            "io_uring is missing or hidden by a seccomp filter: Coreline needs Linux 5.15 or later, built with CONFIG_IO_URING; \
-             on such a kernel {ALLOW_IO_URING}"
-        ),
-        (Errno::EPERM | Errno::EACCES, Some(2)) => {
-            "io_uring is disabled on this host (kernel.io_uring_disabled = 2): run `sysctl -w kernel.io_uring_disabled=0` as root"
-                .to_string()
-        }
-        (Errno::EPERM | Errno::EACCES, Some(1)) => {
-            "io_uring is restricted to privileged processes on this host (kernel.io_uring_disabled = 1): \
-             run `sysctl -w kernel.io_uring_disabled=0` as root, or add this user's group to kernel.io_uring_group"
-                .to_string()
-        }
-        (Errno::EPERM | Errno::EACCES, _) => format!("io_uring is blocked for this process, most likely by a container: {ALLOW_IO_URING}"),
-        (Errno::ENOMEM, _) => {
-            format!("not enough memory for io_uring: {RAISE_LOCKED_MEMORY}")
-        }
-        (Errno::EMFILE | Errno::ENFILE, _) => {
-            "no file descriptor is left for io_uring: raise the limit (`ulimit -n 65536`, LimitNOFILE=65536 in the unit file)".to_string()
-        }
-        _ => format!("cannot set up io_uring: {}", io::Error::from_raw_os_error(number)),
-    }))
+    Fatal::new(if error.kind() == io::ErrorKind::OutOfMemory {
+        format!("{sentence}: {}, or set runtime.io=epoll", io_mode::RAISE_LOCKED_MEMORY)
+    } else {
+        sentence
+    })
 }
 
 /// How to get enough locked memory.
@@ -274,27 +245,13 @@ fn plan_memlock(soft: u64, hard: u64, shards: u64, may_raise_hard: bool) -> Opti
     }
 }
 
-fn prepare_locked_memory(shards: u64) -> Result<usize, Fatal> {
-    let (soft, hard) =
-        getrlimit(Resource::RLIMIT_MEMLOCK).map_err(|error| Fatal::new(format!("cannot read the locked memory limit: {error}")))?;
-    let refuse = || {
-        Fatal::new(format!(
-            "the locked memory limit is {} KiB, io_uring needs {} KiB: raise the limit (`ulimit -l unlimited`, \
-             LimitMEMLOCK=infinity in the unit file, --ulimit memlock=-1 with Docker)",
-            hard / 1024,
-            LOCKED_BYTES_MIN / 1024
-        ))
-    };
+/// Raises the limit as far as it helps, and returns the I/O memory for each shard. If it stays too low, the reactor gets no ring.
+fn prepare_locked_memory(shards: u64) -> usize {
+    let Ok((soft, hard)) = getrlimit(Resource::RLIMIT_MEMLOCK) else { return IO_MEMORY_MIN };
     // Try to raise the hard limit first.
-    for may_raise_hard in [true, false] {
-        let plan = plan_memlock(soft, hard, shards, may_raise_hard).ok_or_else(refuse)?;
-        match plan.raise {
-            None => return Ok(plan.io_memory),
-            Some((soft, hard)) if setrlimit(Resource::RLIMIT_MEMLOCK, soft, hard).is_ok() => return Ok(plan.io_memory),
-            Some(_) => {}
-        }
-    }
-    Err(refuse())
+    let mut plans = [true, false].into_iter().filter_map(|may_raise_hard| plan_memlock(soft, hard, shards, may_raise_hard));
+    let works = |plan: &MemlockPlan| plan.raise.is_none_or(|(soft, hard)| setrlimit(Resource::RLIMIT_MEMLOCK, soft, hard).is_ok());
+    plans.find(works).map_or(IO_MEMORY_MIN, |plan| plan.io_memory)
 }
 
 /// Raises the limit of file descriptors as far as the host allows, and returns it.
@@ -331,26 +288,6 @@ mod tests {
             (&[], 1, None),
         ] {
             assert_eq!(plan_cpus(allowed, shards).ok(), expected, "{allowed:?}, {shards} shards");
-        }
-    }
-
-    #[test]
-    fn each_io_uring_refusal_says_what_to_do() {
-        assert_eq!(judge_io_uring(Ok(()), Some(2)), Ok(()));
-        for (errno, disabled, expected) in [
-            (Errno::ENOSYS, None, "Linux 5.15"),
-            (Errno::ENOSYS, Some(0), "this kernel has io_uring"),
-            (Errno::EPERM, Some(2), "kernel.io_uring_disabled=0"),
-            (Errno::EPERM, Some(1), "kernel.io_uring_group"),
-            (Errno::EPERM, Some(0), "seccomp"),
-            (Errno::EPERM, None, "seccomp"),
-            (Errno::ENOMEM, None, "locked memory"),
-            (Errno::EMFILE, None, "ulimit -n"),
-            (Errno::EIO, None, "cannot set up io_uring"),
-        ] {
-            let sentence = judge_io_uring(Err(errno as i32), disabled).unwrap_err().sentence;
-            assert!(sentence.contains(expected), "{errno:?}: {sentence}");
-            assert_eq!(sentence.lines().count(), 1);
         }
     }
 

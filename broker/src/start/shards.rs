@@ -66,6 +66,7 @@ use crate::tls::Certificates;
 /// Runs the broker until it is stopped or fails. `read_again` reads the current configuration for a reload.
 pub fn run(config: Arc<Config>, read_again: impl Fn() -> Result<Config, String>) -> Result<(), Fatal> {
     let started = time::now();
+    tracing::info!("coreline {}", super::VERSION);
     for note in config.notes() {
         tracing::warn!("{note}");
     }
@@ -82,7 +83,8 @@ pub fn run(config: Arc<Config>, read_again: impl Fn() -> Result<Config, String>)
     let kerberos = Arc::new(Kerberos::start(&config).map_err(Fatal::new)?);
     let tier = crate::tier::NodeTier::open(&config).map_err(Fatal::new)?;
     let dirs = DataDirs::find(&config)?;
-    let plan = preflight::check_beside(budget.shards as i32, dirs.first(), &preflight::named_files::in_data_dir(&config))?;
+    let plan = preflight::check_node(&config, budget.shards as i32, dirs.first())?;
+    coreline_dataplane::program::describe(env!("CORELINE_BUILD_COMMIT"), coreline_reactor::IoMode::current().name());
     // Held until the process ends.
     let _idle_bound = preflight::hold_cpu_latency(config.runtime_cpu_latency_us);
     let dirs = dirs.take(&config, plan.cpus.len())?;

@@ -60,6 +60,10 @@ pub struct NodeActivity {
     pub node: i32,
     /// The version of its program.
     pub version: String,
+    /// The commit that it was built from. `None` before 0.2.0.
+    pub commit: Option<String>,
+    /// Its I/O mode, `uring` or `epoll`. `None` before 0.2.0.
+    pub io: Option<String>,
     /// When it began to serve, in milliseconds since 1970.
     pub started_ms: i64,
     /// The subject's rate in the last seconds.

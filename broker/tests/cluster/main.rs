@@ -28,6 +28,7 @@ mod distance;
 mod failover;
 mod growth;
 mod identity;
+mod io_modes;
 mod lag;
 mod latency;
 mod links;

@@ -13,6 +13,7 @@ mod figures;
 mod finished_jobs;
 mod group_cost;
 mod host;
+mod io_modes;
 mod lending;
 mod limits;
 mod listeners;

@@ -155,9 +155,10 @@ pub(crate) fn forbid(command: &mut Command, call: libc::c_long, errno: u32) {
 }
 
 #[test]
-fn a_host_without_io_uring_is_one_sentence() {
+fn a_host_without_io_uring_is_one_sentence_for_a_node_that_insists_on_it() {
     let data = dir();
     let args = ["--data-dir", data.path().to_str().unwrap(), "--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0"];
+    let args = [&args[..], &["--set", "runtime.io=uring"]].concat();
     for (errno, expected) in [(libc::EPERM, "seccomp"), (libc::ENOSYS, "seccomp filter")] {
         let (code, said) = refused(CORELINE, &args, |command| forbid(command, libc::SYS_io_uring_setup, errno as u32));
         assert_eq!((code, said.len()), (Some(1), 1), "{said:?}");
@@ -167,13 +168,19 @@ fn a_host_without_io_uring_is_one_sentence() {
 }
 
 #[test]
-fn little_locked_memory_is_enough_or_one_sentence() {
+fn little_locked_memory_is_enough_and_none_is_one_sentence_or_the_fallback() {
     let limits = |command: &mut Command, bytes: u64| limit(command, libc::RLIMIT_MEMLOCK, bytes);
     let data = dir();
     // Just what the executor insists on: the rings run with memory that is not registered.
     Broker::start_with(CORELINE, data.path(), &["--shards", "2"], |command| limits(command, 512 * 1024)).stop();
+    let broker = Broker::start_with(CORELINE, data.path(), &["--shards", "2"], |command| limits(command, 0));
+    assert!(broker.log.text().contains("I/O mode: epoll"));
+    broker.stop();
+    if !crate::io_modes::has_io_uring() {
+        return testkit::machine::skipped("the locked memory of a ring needs io_uring");
+    }
     let args = ["--data-dir", data.path().to_str().unwrap(), "--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0"];
-    let (code, said) = refused(CORELINE, &args, |command| limits(command, 0));
+    let (code, said) = refused(CORELINE, &[&args[..], &["--set", "runtime.io=uring"]].concat(), |command| limits(command, 0));
     assert_eq!((code, said.len()), (Some(1), 1), "{said:?}");
     assert!(said[0].contains("ulimit -l"), "{said:?}");
 }

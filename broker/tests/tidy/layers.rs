@@ -179,7 +179,22 @@ const BROKER_LAYERS: &[&[&str]] = &[
     &["purgatory"],
     &["metrics"],
     &["spare"],
-    &["error", "join", "limits", "log_level", "planted", "protocol_text", "random", "sandbox", "secret", "stage", "sys", "time", "visible"],
+    &[
+        "error",
+        "join",
+        "program",
+        "limits",
+        "log_level",
+        "planted",
+        "protocol_text",
+        "random",
+        "sandbox",
+        "secret",
+        "stage",
+        "sys",
+        "time",
+        "visible",
+    ],
 ];
 
 fn layer_of(layers: &[&[&str]], path: &str) -> Option<usize> {

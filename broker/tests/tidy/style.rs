@@ -91,8 +91,10 @@ pub(crate) const UNSAFE_RULE: &str = "`unsafe` has few homes, and each use says 
 nix, rustix or a safe type already do this?";
 
 /// Files and folders that may hold `unsafe`. The test of the process takes rights away from its child between fork and exec; the client
-/// program asks librdkafka for a member's generation, which no crate does.
+/// program asks librdkafka for a member's generation, which no crate does. The storing floor borrows a descriptor that its library gives
+/// only as a number.
 const UNSAFE_HOMES: &[&str] = &[
+    "bench-harness/src/floor/store/disk.rs",
     "storage/reactor/",
     "storage/src/io/",
     "broker/auth/src/kerberos/library.rs",

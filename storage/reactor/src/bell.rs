@@ -5,7 +5,7 @@
 
 #![allow(unsafe_code)]
 
-use std::os::fd::{AsRawFd, RawFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, RawFd};
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicBool, AtomicPtr};
 use std::sync::{Arc, Weak};
@@ -18,7 +18,7 @@ use crate::reactor::Reactor;
 
 /// What other threads share with a shard.
 pub(crate) struct Bell {
-    /// Never read: the ring reports each write, and the counter has 64 bits.
+    /// Never read: the ring or epoll reports each write, and the counter has 64 bits.
     event: EventFd,
     asleep: AtomicBool,
     /// The task that was woken last. The list owns one reference to each member.
@@ -42,6 +42,10 @@ impl Bell {
 
     pub(crate) fn fd(&self) -> RawFd {
         self.event.as_raw_fd()
+    }
+
+    pub(crate) fn alarm(self: &Arc<Bell>) -> Alarm {
+        Alarm(Arc::downgrade(self))
     }
 
     /// A waker for the task with this key. It works on any thread, and does nothing once the executor has ended.
@@ -108,6 +112,12 @@ impl Bell {
     }
 }
 
+impl AsFd for Bell {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.event.as_fd()
+    }
+}
+
 impl Drop for Bell {
     fn drop(&mut self) {
         self.take_woken(drop);
@@ -134,7 +144,7 @@ pub struct Alarm(Weak<Bell>);
 impl Alarm {
     /// For the executor of this thread, if it has one.
     pub fn of_this_thread() -> Option<Alarm> {
-        Reactor::try_current().map(|reactor| Alarm(Arc::downgrade(&reactor.bell)))
+        Reactor::try_current().map(|reactor| reactor.bell.alarm())
     }
 
     /// Whether another thread has woken a task and the executor has not noticed yet.

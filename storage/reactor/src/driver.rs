@@ -1,11 +1,12 @@
-//! The io_uring of a shard and its operations in flight.
+//! The operations that a shard has in flight, on its ring or on the fallback.
 //!
-//! An operation keeps its descriptor and memory here until the kernel has completed it, whether or not a task still waits. A task awaits
-//! what it starts, so the tasks bound the operations; completions beyond the ring's size wait in the kernel.
+//! An operation keeps its descriptor and memory here until the kernel or a thread has completed it, whether or not a task still waits. A
+//! task awaits what it starts, so the tasks bound the operations; completions beyond the ring's size wait in the kernel.
 
 #![allow(unsafe_code)]
 
 use std::any::Any;
+#[cfg(test)]
 use std::collections::VecDeque;
 use std::io;
 use std::mem::ManuallyDrop;
@@ -15,24 +16,24 @@ use std::sync::Arc;
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
-use io_uring::types::{Fd, SubmitArgs, Timespec};
-use io_uring::{EnterFlags, IoUring, cqueue, opcode, squeue};
+use io_uring::{opcode, squeue};
+use nix::sched::CpuSet;
 use slab::Slab;
 
 use crate::bell::Bell;
+use crate::fallback::Fallback;
+use crate::file::Lane;
+use crate::file_call::FileCall;
+use crate::mode::IoMode;
 use crate::pages;
+use crate::pollable::Descriptor;
+use crate::ring::Ring;
 use crate::socket_buffers::SocketBuffers;
 
-/// User data that is no key of an operation.
-const OF_BELL: u64 = u64::MAX;
-const OF_CANCELLATION: u64 = u64::MAX - 1;
-const COMPLETIONS_PER_ENTRY: u32 = 4;
-/// Threads of the kernel for operations on files that have to wait. Further ones queue.
-const WORKERS_MAX: u32 = 8;
-
-/// What is asked of the kernel. If it refuses, the ring does without. Tests ask for less.
+/// What is asked of the kernel. If it refuses a feature, the ring does without. Tests ask for less.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Kernel {
+    pub(crate) mode: IoMode,
     /// Linux 6.1: completions are processed when the shard asks for them, instead of interrupting it.
     pub(crate) defers_completions: bool,
     /// Linux 5.19: a receive takes its buffer when the bytes arrive.
@@ -42,7 +43,7 @@ pub(crate) struct Kernel {
 
 impl Kernel {
     pub(crate) fn newest() -> Kernel {
-        Kernel { defers_completions: true, provides_buffers: true, page_bytes: pages::page_bytes() }
+        Kernel { mode: IoMode::current(), defers_completions: true, provides_buffers: true, page_bytes: pages::page_bytes() }
     }
 }
 
@@ -81,7 +82,8 @@ pub(crate) type Held = [Option<Rc<dyn Any>>; 2];
 /// What the kernel has answered.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Outcome {
-    result: i32,
+    /// A count, a descriptor or the events of a poll; or an error's number, negated.
+    pub(crate) result: i32,
     /// The buffer that a receive has taken. It must be provided again.
     pub(crate) buffer: Option<u16>,
 }
@@ -105,86 +107,110 @@ enum State {
     Complete(Outcome),
 }
 
-pub(crate) struct Ring {
-    uring: IoUring,
+enum Backend {
+    Ring(Ring),
+    Fallback(Box<Fallback>),
+}
+
+pub(crate) struct Driver {
+    backend: Backend,
     operations: Slab<InFlight>,
-    /// Entries for the next call. They keep their order, so a cancellation never meets a later operation with the same key.
-    queued: VecDeque<squeue::Entry>,
     has_file_operations: bool,
     /// Operations on files that the kernel has not completed.
     on_files: usize,
-    bell: Arc<Bell>,
-    /// `None` before Linux 5.19.
+    /// `None` before Linux 5.19, and on the fallback. Without them, a socket only polls.
     pub(crate) buffers: Option<SocketBuffers>,
-    #[cfg(test)]
-    pub(crate) calls: usize,
     /// Errors that the next operations on files end with, without being submitted.
     #[cfg(test)]
     pub(crate) refusals: VecDeque<i32>,
 }
 
-/// Locked memory of a ring: its entries, its two queues with their heads, and the list of provided buffers.
-pub(crate) fn locked_bytes(entries: u32, page_bytes: usize) -> usize {
-    let queues = entries as usize * (size_of::<u32>() + COMPLETIONS_PER_ENTRY as usize * size_of::<cqueue::Entry>()) + 512;
-    [entries as usize * size_of::<squeue::Entry>(), queues, 1].iter().map(|bytes| bytes.next_multiple_of(page_bytes)).sum()
-}
-
-impl Ring {
-    pub(crate) fn new(entries: u32, kernel: Kernel, bell: Arc<Bell>) -> io::Result<Ring> {
-        let mut plain = IoUring::builder();
-        plain.setup_cqsize(entries * COMPLETIONS_PER_ENTRY);
-        let deferring = kernel.defers_completions.then(|| plain.clone().setup_single_issuer().setup_defer_taskrun().build(entries));
-        let uring = deferring.and_then(Result::ok).map_or_else(|| plain.build(entries), Ok)?;
-        // This feature came with the same release as polls that stay armed, which have no flag of their own.
-        if !uring.params().is_feature_resource_tagging() {
-            return Err(io::Error::new(io::ErrorKind::Unsupported, "this kernel's io_uring is too old: Linux 5.15 or later is needed"));
-        }
-        // SAFETY: `drop` frees the buffers only if no operation is in flight, and after the ring.
-        let buffers = kernel.provides_buffers.then(|| unsafe { SocketBuffers::register(&uring, kernel.page_bytes) }).flatten();
-        let mut ring = Ring {
-            uring,
+impl Driver {
+    /// The fallback's threads run on `helper_cpus`.
+    pub(crate) fn new(entries: u32, kernel: Kernel, bell: Arc<Bell>, helper_cpus: Option<CpuSet>) -> io::Result<Driver> {
+        let backend = match kernel.mode {
+            IoMode::Uring => Backend::Ring(Ring::new(entries, kernel, bell)?),
+            IoMode::Epoll => Backend::Fallback(Box::new(Fallback::new(&bell, helper_cpus)?)),
+        };
+        let buffers = match &backend {
+            // SAFETY: `drop` frees the buffers only if no operation is in flight, and after the ring.
+            Backend::Ring(ring) if kernel.provides_buffers => unsafe { SocketBuffers::register(&ring.uring, kernel.page_bytes) },
+            _ => None,
+        };
+        Ok(Driver {
+            backend,
             operations: Slab::new(),
-            queued: VecDeque::new(),
             has_file_operations: false,
             on_files: 0,
-            bell,
             buffers,
             #[cfg(test)]
-            calls: 0,
-            #[cfg(test)]
             refusals: VecDeque::new(),
-        };
-        ring.listen_to_bell();
-        // The kernel's own limit is the size of the thread's first ring, and glommio probes with one of a single entry.
-        ring.allow_workers(WORKERS_MAX);
-        Ok(ring)
+        })
     }
 
-    /// If the kernel refuses, its own limit stays.
+    /// The fallback keeps its own limit: its threads also do what a ring needs no worker for.
     pub(crate) fn allow_workers(&self, most: u32) {
-        let _ = self.uring.submitter().register_iowq_max_workers(&mut [most, 0]);
+        if let Backend::Ring(ring) = &self.backend {
+            ring.allow_workers(most);
+        }
     }
 
-    fn listen_to_bell(&mut self) {
-        self.queued.push_back(opcode::PollAdd::new(Fd(self.bell.fd()), libc::POLLIN as u32).multi(true).build().user_data(OF_BELL));
+    /// System calls that have looked for events.
+    #[cfg(test)]
+    pub(crate) fn calls(&self) -> usize {
+        match &self.backend {
+            Backend::Ring(ring) => ring.calls,
+            Backend::Fallback(fallback) => fallback.calls,
+        }
     }
 
-    /// Queues an operation and returns its key, which is valid until `poll` returns its outcome or `abandon` is called.
+    /// Starts a wait for `events` and returns its key, which is valid until `poll` returns its outcome or `abandon` is called.
+    #[inline]
+    pub(crate) fn start_poll(&mut self, fd: &Rc<Descriptor>, events: libc::c_short, waker: Option<Waker>) -> usize {
+        let key = self.operations.insert(InFlight { kind: Kind::Poll, held: [Some(fd.clone()), None], state: State::Awaited(waker) });
+        match &mut self.backend {
+            // SAFETY: the entry names only the descriptor, which is held.
+            Backend::Ring(ring) => unsafe { ring.queue(key, opcode::PollAdd::new(fd.number(), events as u32).build()) },
+            Backend::Fallback(fallback) => fallback.start_poll(key, fd, events),
+        }
+        key
+    }
+
+    /// The same for a receive or a send with [`Driver::buffers`].
     ///
     /// # Safety
-    /// `held` or this ring's buffers keep the entry's descriptor and memory valid. Only an entry that opens a file has `Kind::Open`.
+    /// `held` keeps the entry's descriptor valid, and it names no memory but that of the buffers.
     #[inline(always)]
-    pub(crate) unsafe fn start(&mut self, kind: Kind, entry: squeue::Entry, held: Held, waker: Option<Waker>) -> usize {
+    pub(crate) unsafe fn start_with_buffers(&mut self, kind: Kind, entry: squeue::Entry, held: Held, waker: Option<Waker>) -> usize {
+        let Backend::Ring(ring) = &mut self.backend else { unreachable!("only a ring has buffers") };
+        let key = self.operations.insert(InFlight { kind, held, state: State::Awaited(waker) });
+        // SAFETY: the caller has made the same promise.
+        unsafe { ring.queue(key, entry) };
+        key
+    }
+
+    /// The same for an operation on a file.
+    ///
+    /// # Safety
+    /// `held` keeps the call's descriptor and memory valid. Nobody changes that memory meanwhile, or looks at what the call reads into.
+    #[inline(always)]
+    pub(crate) unsafe fn start_file(&mut self, call: FileCall, lane: Lane, held: Held) -> usize {
+        let kind = if matches!(call, FileCall::Open { .. }) { Kind::Open } else { Kind::File };
         #[cfg(test)]
-        if kind.is_on_file()
-            && let Some(error) = self.refusals.pop_front()
-        {
+        if let Some(error) = self.refusals.pop_front() {
             return self.operations.insert(InFlight { kind, held, state: State::Complete(Outcome { result: -error, buffer: None }) });
         }
-        let key = self.operations.insert(InFlight { kind, held, state: State::Awaited(waker) });
-        self.queued.push_back(entry.user_data(key as u64));
-        self.has_file_operations |= kind.is_on_file();
-        self.on_files += usize::from(kind.is_on_file());
+        let key = self.operations.insert(InFlight { kind, held, state: State::Awaited(None) });
+        self.on_files += 1;
+        match &mut self.backend {
+            Backend::Ring(ring) => {
+                self.has_file_operations = true;
+                // SAFETY: the caller has made the same promise.
+                unsafe { ring.queue(key, call.entry()) };
+            }
+            // SAFETY: the same.
+            Backend::Fallback(fallback) => unsafe { fallback.files.start(key, call, lane) },
+        }
         key
     }
 
@@ -207,7 +233,7 @@ impl Ring {
         let operation = &mut self.operations[key];
         match std::mem::replace(&mut operation.state, State::Abandoned) {
             State::Complete(outcome) => self.discard(key, outcome),
-            _ if operation.kind.waits_for_peer() => self.queued.push_back(cancellation(key)),
+            _ if operation.kind.waits_for_peer() => self.backend.cancel(key),
             _ => {}
         }
     }
@@ -227,64 +253,24 @@ impl Ring {
         self.has_file_operations
     }
 
-    /// Submits what is queued and has the kernel post completions. May return early.
+    /// Submits what is queued and looks for completions. May return early.
     pub(crate) fn enter(&mut self, wait: Wait) {
         self.has_file_operations = false;
         self.buffers.iter_mut().for_each(SocketBuffers::turn_begins);
-        loop {
-            let mut submission = self.uring.submission();
-            // SAFETY: the callers of `start` have promised that; the other entries name no memory, and only the bell's descriptor.
-            while self.queued.front().is_some_and(|entry| unsafe { submission.push(entry) }.is_ok()) {
-                self.queued.pop_front();
-            }
-            drop(submission);
-            let is_last = self.queued.is_empty();
-            match self.call(if is_last { wait } else { Wait::No }) {
-                Ok(1..) if !is_last => {}
-                Ok(_) => return,
-                // The last three: the kernel wants its completions taken first, or is short of memory. The entries stay for the next turn.
-                Err(error) => match error.raw_os_error() {
-                    Some(libc::ETIME | libc::EINTR | libc::EBUSY | libc::EAGAIN | libc::ENOMEM) => return,
-                    _ => panic!("io_uring_enter failed: {error}"),
-                },
-            }
+        match &mut self.backend {
+            Backend::Ring(ring) => ring.enter(wait, self.on_files > 0),
+            Backend::Fallback(fallback) => fallback.enter(wait),
         }
-    }
-
-    fn call(&mut self, wait: Wait) -> io::Result<usize> {
-        #[cfg(test)]
-        {
-            self.calls += 1;
-        }
-        let (entries, completions) = (self.uring.submission().len() as u32, u32::from(wait != Wait::No));
-        // Deferred completions come only with GETEVENTS, also if the call does not wait.
-        let mut flags = EnterFlags::GETEVENTS;
-        // Otherwise the host shows every idle shard as a CPU that waits for its disk.
-        flags.set(EnterFlags::NO_IOWAIT, self.on_files == 0 && self.uring.params().is_feature_no_iowait());
-        if let Wait::AtMost(limit) = wait {
-            let (limit, flags) = (Timespec::from(limit), flags | EnterFlags::EXT_ARG);
-            // SAFETY: `SubmitArgs` is the argument that this flag announces, and `enter` has vouched for the entries.
-            return unsafe { self.uring.submitter().enter(entries, completions, flags.bits(), Some(&SubmitArgs::new().timespec(&limit))) };
-        }
-        // SAFETY: the call has no argument in memory, and `enter` has vouched for the entries.
-        unsafe { self.uring.submitter().enter::<libc::sigset_t>(entries, completions, flags.bits(), None) }
     }
 
     /// Records the next completion of an operation. Returns whom to wake and what to release.
     #[inline]
     pub(crate) fn next_completion(&mut self) -> Option<(Option<Waker>, Held)> {
-        loop {
-            let completion = self.uring.completion().next()?;
-            match completion.user_data() {
-                // The kernel disarms it if the completion queue is full.
-                OF_BELL if !cqueue::more(completion.flags()) => self.listen_to_bell(),
-                OF_BELL | OF_CANCELLATION => {}
-                key => {
-                    let outcome = Outcome { result: completion.result(), buffer: cqueue::buffer_select(completion.flags()) };
-                    return Some(self.complete(key as usize, outcome));
-                }
-            }
-        }
+        let (key, outcome) = match &mut self.backend {
+            Backend::Ring(ring) => ring.next_completion()?,
+            Backend::Fallback(fallback) => fallback.next_completion().map(|(key, result)| (key, Outcome { result, buffer: None }))?,
+        };
+        Some(self.complete(key, outcome))
     }
 
     #[inline(always)]
@@ -308,7 +294,7 @@ impl Ring {
     /// Cancels the waits of sockets that outlive the executor.
     pub(crate) fn cancel_waits(&mut self) {
         let waits = self.operations.iter().filter(|(_, one)| one.kind.waits_for_peer() && matches!(one.state, State::Awaited(_)));
-        self.queued.extend(waits.map(|(key, _)| cancellation(key)));
+        waits.for_each(|(key, _)| self.backend.cancel(key));
     }
 
     /// Whether the kernel has completed all operations.
@@ -317,15 +303,21 @@ impl Ring {
     }
 }
 
-impl Drop for Ring {
+impl Drop for Driver {
     fn drop(&mut self) {
         if !self.is_drained() {
-            // Closing a ring does not wait for its operations, so their memory stays until the process ends.
+            // Neither a ring that closes nor a thread in a call can be stopped, so their memory stays until the process ends.
             let _ = ManuallyDrop::new((std::mem::take(&mut self.operations), self.buffers.take()));
         }
     }
 }
 
-fn cancellation(key: usize) -> squeue::Entry {
-    opcode::AsyncCancel::new(key as u64).build().user_data(OF_CANCELLATION)
+impl Backend {
+    /// The wait completes soon, with ECANCELED unless it has ended already.
+    fn cancel(&mut self, key: usize) {
+        match self {
+            Backend::Ring(ring) => ring.cancel(key),
+            Backend::Fallback(fallback) => fallback.cancel(key),
+        }
+    }
 }

@@ -10,14 +10,16 @@ use std::task::{Context, Poll};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use glommio::{LocalExecutorBuilder, Placement, PoolPlacement};
+use nix::sched::sched_getaffinity;
+use nix::unistd::Pid;
 
 use crate::crew::{Crew, run_on_cpus};
+use crate::driver::Kernel;
 use crate::pages;
 use crate::pool::Pool;
 use crate::reactor::Reactor;
 use crate::ready::MAIN;
-use crate::ring::{self, Kernel};
+use crate::ring;
 use crate::task::TaskQueue;
 
 /// The settings of an executor.
@@ -88,21 +90,13 @@ impl Executor {
             Some(crew) => crew.shared(Path::new(""), || start(crew.threads()))?,
             None => Arc::new(start(self.pool_threads)?),
         };
+        let helper_cpus = sched_getaffinity(Pid::from_raw(0)).ok();
         // glommio would read the topology of all CPUs for each executor, and fail if the kernel does not know a socket or a node.
         if let Some(cpu) = self.cpu {
             run_on_cpus(0, &[cpu]).map_err(|error| io::Error::new(error.kind(), format!("cannot run on CPU {cpu}: {error}")))?;
         }
-        let glommio = LocalExecutorBuilder::new(Placement::Unbound)
-            .io_memory(self.io_memory)
-            .ring_depth(IDLE_RING_ENTRIES)
-            .preempt_timer(NEVER)
-            // No threads: its pool is never used.
-            .blocking_thread_pool_placement(PoolPlacement::Custom(Vec::new()))
-            .make()?;
-        let reactor = Reactor::start(self, kernel, pool)?;
-        // glommio returns when its queues are empty, so after the last turn of each task.
-        glommio.run(root(&reactor, main));
-        if let Some(panic) = reactor.finish() {
+        let reactor = Reactor::start(self, kernel, pool, helper_cpus)?;
+        if let Some(panic) = reactor.scheduler.run(root(&reactor, main), || reactor.finish()) {
             resume_unwind(panic);
         }
         Ok(())
@@ -126,7 +120,7 @@ async fn root(reactor: &Reactor, mut main: Main<'_>) {
                 });
                 reactor.turn_if_overdue();
                 // The root's queue has only this task. Without a change of queue, a main future that yields would let nobody else run.
-                crate::reactor::leave_queue();
+                reactor.scheduler.leave_queue();
             }
             if reactor.is_closing() {
                 return Poll::Ready(());
@@ -144,8 +138,3 @@ async fn root(reactor: &Reactor, mut main: Main<'_>) {
     })
     .await
 }
-
-/// Room for the timers and the read that glommio submits once.
-const IDLE_RING_ENTRIES: usize = 8;
-/// When glommio's preempt timer fires, it may park although tasks are ready.
-const NEVER: Duration = Duration::from_secs(100 * 365 * 86_400);

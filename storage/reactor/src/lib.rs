@@ -11,14 +11,20 @@
 //!
 //! While all ready tasks are of one queue, there are no shares to keep, so the root task polls them in their order without glommio.
 //!
-//! Except for [`channel`], [`Pool`], [`Tick`] and [`Alarm`], everything here panics outside [`Executor::run`].
+//! Where the kernel refuses a ring, `fallback/` stands in for it and for glommio's queues. [`IoMode`] decides that once.
+//!
+//! Except for [`IoMode`], [`channel`], [`Pool`], [`Tick`] and [`Alarm`], everything here panics outside [`Executor::run`].
 
 mod bell;
 pub mod channel;
 mod crew;
 pub mod deadlines;
+mod driver;
 mod executor;
+mod fallback;
 mod file;
+mod file_call;
+mod mode;
 mod operation;
 mod pages;
 mod pollable;
@@ -27,6 +33,7 @@ mod reactor;
 mod readings;
 mod ready;
 mod ring;
+mod scheduler;
 mod socket;
 mod socket_buffers;
 mod task;
@@ -38,15 +45,17 @@ mod timer;
 pub use bell::Alarm;
 pub use crew::{Crew, run_on_cpus};
 pub use executor::{Executor, prepare_process};
-pub use file::{DirectFile, Parts, allow_kernel_workers, begin_files_elsewhere};
-pub use glommio::allocate_dma_buffer;
+pub use file::{DirectFile, Lane, Parts, allow_kernel_workers};
+pub use file_call::begin_files_elsewhere;
 pub use glommio::io::DmaBuffer;
+pub use mode::{IoChoice, IoMode};
 pub use pollable::PollableFd;
 pub use pool::{Pool, spawn_blocking, tidy_pools_with};
 #[allow(deprecated)]
 pub use reactor::after_turns;
 pub use reactor::{after_each_turn, around_submissions, last_sleep_limit, turn};
 pub use readings::{poll_began, poll_ends};
+pub use scheduler::allocate_dma_buffer;
 pub use socket::RingSocket;
 pub use task::{Detached, Reserved, Task, TaskQueue, spawn};
 pub use tick::{Tick, epoch_ms};

@@ -1,15 +1,11 @@
-//! An operation on the ring as a future, which may be dropped at any time.
-
-#![allow(unsafe_code)]
+//! An operation of the driver as a future, which may be dropped at any time.
 
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 
-use io_uring::squeue;
-
+use crate::driver::{Driver, Outcome};
 use crate::reactor::Reactor;
-use crate::ring::{Held, Kind, Outcome};
 
 pub(crate) struct Operation {
     reactor: Rc<Reactor>,
@@ -18,14 +14,11 @@ pub(crate) struct Operation {
 }
 
 impl Operation {
-    /// Queues the entry for the next turn of this thread's reactor.
-    ///
-    /// # Safety
-    /// As for `Ring::start`.
-    pub(crate) unsafe fn start(kind: Kind, entry: squeue::Entry, held: Held) -> Operation {
+    /// `start` gets this thread's driver, and returns the key of the operation that it has started there.
+    #[inline(always)]
+    pub(crate) fn start(start: impl FnOnce(&mut Driver) -> usize) -> Operation {
         let reactor = Reactor::current();
-        // SAFETY: the caller has made the same promise.
-        let key = unsafe { reactor.ring.borrow_mut().start(kind, entry, held, None) };
+        let key = start(&mut reactor.driver.borrow_mut());
         Operation { reactor, key: Some(key) }
     }
 }
@@ -35,7 +28,7 @@ impl Future for Operation {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Outcome> {
         let key = self.key.expect("an operation is not polled after its end");
-        let outcome = ready!(self.reactor.ring.borrow_mut().poll(key, cx.waker()));
+        let outcome = ready!(self.reactor.driver.borrow_mut().poll(key, cx.waker()));
         self.key = None;
         Poll::Ready(outcome)
     }
@@ -44,7 +37,7 @@ impl Future for Operation {
 impl Drop for Operation {
     fn drop(&mut self) {
         if let Some(key) = self.key {
-            self.reactor.ring.borrow_mut().abandon(key);
+            self.reactor.driver.borrow_mut().abandon(key);
         }
     }
 }

@@ -1,29 +1,37 @@
 //! Waits until a descriptor is readable or writable; the caller does the I/O.
 
-#![allow(unsafe_code)]
-
+use std::cell::OnceCell;
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::rc::Rc;
 use std::time::Duration;
 
-use io_uring::{opcode, types};
+use io_uring::types;
 use nix::sys::epoll::{Epoll, EpollCreateFlags, EpollEvent, EpollFlags};
 
+use crate::driver::Held;
+use crate::fallback::Watches;
 use crate::operation::Operation;
-use crate::ring::{Held, Kind};
 
 /// The pause between two looks at a half-closed socket while the process has no descriptor to watch it with.
 const UNWATCHED_PAUSE: Duration = Duration::from_millis(20);
 
 /// A descriptor to wait for. If a wait was dropped, it closes in the next turn, so that its number is not used again too early.
 #[derive(Debug)]
-pub struct PollableFd(Rc<OwnedFd>);
+pub struct PollableFd(pub(crate) Rc<Descriptor>);
+
+/// Shared with the operations on it.
+#[derive(Debug)]
+pub(crate) struct Descriptor {
+    fd: OwnedFd,
+    /// Set by the fallback at the first wait.
+    pub(crate) watched_in: OnceCell<Rc<Watches>>,
+}
 
 impl PollableFd {
     /// Takes the descriptor and leaves its flags alone.
     pub fn new(fd: impl Into<OwnedFd>) -> PollableFd {
-        PollableFd(Rc::new(fd.into()))
+        PollableFd(Rc::new(Descriptor { fd: fd.into(), watched_in: OnceCell::new() }))
     }
 
     /// Waits for something to read or accept, the end of the stream, or an error.
@@ -53,13 +61,7 @@ impl PollableFd {
 
     /// Returns the events that have ended the wait.
     async fn until(&self, events: libc::c_short) -> io::Result<usize> {
-        let entry = opcode::PollAdd::new(self.number(), events as u32).build();
-        // SAFETY: the entry names only the descriptor, which is held.
-        unsafe { Operation::start(Kind::Poll, entry, self.held()) }.await.result()
-    }
-
-    pub(crate) fn number(&self) -> types::Fd {
-        types::Fd(self.0.as_raw_fd())
+        Operation::start(|driver| driver.start_poll(&self.0, events, None)).await.result()
     }
 
     pub(crate) fn held(&self) -> Held {
@@ -70,5 +72,25 @@ impl PollableFd {
 impl AsFd for PollableFd {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.0.as_fd()
+    }
+}
+
+impl Descriptor {
+    pub(crate) fn number(&self) -> types::Fd {
+        types::Fd(self.fd.as_raw_fd())
+    }
+}
+
+impl AsFd for Descriptor {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.fd.as_fd()
+    }
+}
+
+impl Drop for Descriptor {
+    fn drop(&mut self) {
+        if let Some(watches) = self.watched_in.get() {
+            watches.forget(self.fd.as_fd());
+        }
     }
 }

@@ -1,4 +1,4 @@
-//! The state of one executor, and its turn: submit to the ring, sleep if there is nothing to do, wake the tasks that have news.
+//! The state of one executor, and its turn: submit operations, sleep if there is nothing to do, wake the tasks that have news.
 
 use std::any::Any;
 use std::cell::{Cell, RefCell};
@@ -11,15 +11,16 @@ use std::sync::Arc;
 use std::task::{Poll, Waker};
 use std::time::{Duration, Instant};
 
-use futures_util::FutureExt;
+use nix::sched::CpuSet;
 
 use crate::bell::Bell;
 use crate::crew::Crew;
+use crate::driver::{Driver, Kernel, Wait};
 use crate::executor::Executor;
 use crate::pool::Pool;
 use crate::readings;
 use crate::ready::Ready;
-use crate::ring::{Kernel, Ring, Wait};
+use crate::scheduler::Scheduler;
 use crate::task::{IdleSlots, TaskQueue};
 use crate::tick::Tick;
 use crate::timer::Timers;
@@ -35,7 +36,8 @@ thread_local! {
 
 /// No borrow of a field is held while a task's waker is called or a task's value is dropped: either may come back here.
 pub(crate) struct Reactor {
-    pub(crate) ring: RefCell<Ring>,
+    pub(crate) driver: RefCell<Driver>,
+    pub(crate) scheduler: Scheduler,
     pub(crate) bell: Arc<Bell>,
     pub(crate) ready: Ready,
     pub(crate) timers: Timers,
@@ -103,19 +105,14 @@ pub fn last_sleep_limit() -> Option<Duration> {
     if let Wait::AtMost(limit) = Reactor::current().last_wait.get() { Some(limit) } else { None }
 }
 
-/// Makes glommio choose a queue anew after the current poll.
-pub(crate) fn leave_queue() {
-    // The first poll marks the queue; nobody needs to be woken for a second.
-    let _ = glommio::executor().yield_task_queue_now().now_or_never();
-}
-
 impl Reactor {
     /// Creates the reactor of this thread. `finish` must follow.
-    pub(crate) fn start(settings: &Executor, kernel: Kernel, pool: Arc<Pool<()>>) -> io::Result<Rc<Reactor>> {
+    pub(crate) fn start(settings: &Executor, kernel: Kernel, pool: Arc<Pool<()>>, helper_cpus: Option<CpuSet>) -> io::Result<Rc<Reactor>> {
         assert!(Reactor::try_current().is_none(), "this thread has an executor already");
         let (bell, now) = (Bell::new()?, Tick::now());
         let reactor = Rc::new(Reactor {
-            ring: RefCell::new(Ring::new(settings.ring_entries, kernel, Arc::clone(&bell))?),
+            scheduler: Scheduler::new(kernel.mode, settings.io_memory)?,
+            driver: RefCell::new(Driver::new(settings.ring_entries, kernel, Arc::clone(&bell), helper_cpus)?),
             bell,
             ready: Ready::default(),
             timers: Timers::new(now),
@@ -179,27 +176,27 @@ impl Reactor {
         let now = readings::between_polls();
         if now >= self.last_turn.get() + self.busy_max && !self.is_closing() {
             self.turn(now, Wait::No);
-            leave_queue();
+            self.scheduler.leave_queue();
         }
     }
 
     fn turn(&self, began: Tick, wait: Wait) {
         let mut entered = false;
         self.last_wait.set(Wait::No);
-        if self.ring.borrow().has_file_operations() {
+        if self.driver.borrow().has_file_operations() {
             readings::poll_begins();
-            self.around_submissions.get()(&mut || self.ring.borrow_mut().enter(Wait::No));
+            self.around_submissions.get()(&mut || self.driver.borrow_mut().enter(Wait::No));
             entered = true;
         } else if wait != Wait::No {
             self.bell.unless_woken(|| {
-                self.ring.borrow_mut().enter(wait);
+                self.driver.borrow_mut().enter(wait);
                 self.last_wait.set(wait);
                 entered = true;
             });
         }
         // Also with wake-ups waiting, because other shards could otherwise keep this one from its sockets.
         if !entered {
-            self.ring.borrow_mut().enter(Wait::No);
+            self.driver.borrow_mut().enter(Wait::No);
         }
         let now = readings::poll_ends();
         self.last_turn.set(now);
@@ -218,7 +215,7 @@ impl Reactor {
     }
 
     fn take_completions(&self) {
-        while let Some((waker, held)) = { self.ring.borrow_mut().next_completion() } {
+        while let Some((waker, held)) = { self.driver.borrow_mut().next_completion() } {
             drop(held);
             if let Some(waker) = waker {
                 waker.wake();
@@ -250,11 +247,11 @@ impl Reactor {
     /// Waits until the kernel has given back what the dropped tasks had lent it. Returns the first panic of a task.
     pub(crate) fn finish(&self) -> Option<Box<dyn Any + Send>> {
         let until = Instant::now() + DRAIN_MAX;
-        self.ring.borrow_mut().cancel_waits();
-        while !self.ring.borrow().is_drained()
+        self.driver.borrow_mut().cancel_waits();
+        while !self.driver.borrow().is_drained()
             && let Some(left) = until.checked_duration_since(Instant::now())
         {
-            self.ring.borrow_mut().enter(Wait::AtMost(left));
+            self.driver.borrow_mut().enter(Wait::AtMost(left));
             self.take_completions();
         }
         CURRENT.set(None);

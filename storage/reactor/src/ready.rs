@@ -1,6 +1,6 @@
-//! Which tasks are ready to run. glommio does not tell when it runs out of tasks, so they are counted here.
+//! Which tasks are ready to run. The scheduler does not tell when it runs out of tasks, so they are counted here.
 //!
-//! Standing relation: each entry that is ready is either among those `alike`, or among the `count` whose tasks glommio has in a queue.
+//! Standing relation: each entry that is ready is either among those `alike`, or among the `count` whose tasks the scheduler has queued.
 //! There are never both. At a count of zero the root task is woken, so glommio never parks.
 
 use std::cell::{Cell, RefCell};
@@ -17,7 +17,7 @@ pub(crate) const MAIN: usize = usize::MAX;
 
 /// A task as the root task sees it.
 pub(crate) trait RootPolled {
-    /// Polls it outside glommio's queues.
+    /// Polls it outside the scheduler's queues.
     fn run_in_root(self: Rc<Self>);
 }
 
@@ -42,18 +42,18 @@ struct Tasks {
 struct Entry {
     is_ready: bool,
     queue: TaskQueue,
-    /// glommio's waker, from the first poll on. It must not leave this thread.
-    in_glommio: Option<Waker>,
+    /// The scheduler's waker, from the first poll on. It must not leave this thread.
+    in_scheduler: Option<Waker>,
     task: Weak<dyn RootPolled>,
 }
 
 impl Ready {
-    /// Adds a task that glommio is about to poll, and returns its key.
+    /// Adds a task that the scheduler is about to poll, and returns its key.
     pub(crate) fn add(&self, task: Weak<dyn RootPolled>, queue: TaskQueue) -> usize {
         let tasks = &mut *self.tasks.borrow_mut();
         self.queue_alike(tasks);
         self.count.set(self.count.get() + 1);
-        tasks.all.insert(Entry { is_ready: true, queue, in_glommio: None, task })
+        tasks.all.insert(Entry { is_ready: true, queue, in_scheduler: None, task })
     }
 
     /// An old waker may name a key that is free or has another task by now. That costs at most a needless poll.
@@ -80,7 +80,7 @@ impl Ready {
         }
     }
 
-    /// Has glommio poll every task.
+    /// Has the scheduler poll every task.
     pub(crate) fn wake_all(&self) {
         let tasks = &mut *self.tasks.borrow_mut();
         self.queue_alike(tasks);
@@ -105,7 +105,7 @@ impl Ready {
 
     fn queue(&self, entry: &Entry) {
         self.count.set(self.count.get() + 1);
-        entry.in_glommio.as_ref().expect("a task is ready until its first poll").wake_by_ref();
+        entry.in_scheduler.as_ref().expect("a task is ready until its first poll").wake_by_ref();
     }
 
     /// The oldest ready task, if no other queue has one. It counts as polled from now on.
@@ -117,15 +117,15 @@ impl Ready {
         entry.task.upgrade()
     }
 
-    /// Has glommio poll a task, also if no other queue has a ready one.
+    /// Has the scheduler poll a task, also if no other queue has a ready one.
     pub(crate) fn wake_in_queue(&self, task: usize) {
         self.wake(task);
         self.queue_alike(&mut self.tasks.borrow_mut());
     }
 
-    pub(crate) fn poll_begins(&self, task: usize, in_glommio: &Waker) {
+    pub(crate) fn poll_begins(&self, task: usize, in_scheduler: &Waker) {
         let entry = &mut self.tasks.borrow_mut().all[task];
-        entry.in_glommio.get_or_insert_with(|| in_glommio.clone());
+        entry.in_scheduler.get_or_insert_with(|| in_scheduler.clone());
         assert!(std::mem::take(&mut entry.is_ready), "task {task} is polled without having been woken");
         self.count.set(self.count.get() - 1);
     }
@@ -162,9 +162,9 @@ impl Ready {
     }
 
     /// Has the root task polled again when the main future is ready, or no other task is.
-    pub(crate) fn root_waits(&self, in_glommio: &Waker) {
+    pub(crate) fn root_waits(&self, in_scheduler: &Waker) {
         assert!(self.count.get() > 0 || self.main.get(), "nothing would wake the root task");
-        if self.main.get() { in_glommio.wake_by_ref() } else { self.root.set(Some(in_glommio.clone())) }
+        if self.main.get() { in_scheduler.wake_by_ref() } else { self.root.set(Some(in_scheduler.clone())) }
     }
 
     fn wake_root(&self) {

@@ -13,9 +13,9 @@ use std::task::{Context, Poll, Waker, ready};
 
 use io_uring::{opcode, squeue};
 
+use crate::driver::{Driver, Kind, Outcome};
 use crate::pollable::PollableFd;
 use crate::reactor::Reactor;
-use crate::ring::{Kind, Outcome, Ring};
 use crate::socket_buffers::{BUFFER_BYTES, BUFFER_GROUP};
 
 /// `IORING_RECVSEND_POLL_FIRST`: the socket is known to be empty.
@@ -57,7 +57,7 @@ impl RingSocket {
         if let Some((buffer, start)) = outcome.buffer.zip(start) {
             // SAFETY: the kernel has filled the buffer this far, and does not touch it before it is provided again.
             take(unsafe { std::slice::from_raw_parts(start, outcome.result().unwrap_or(0)) });
-            self.ring().buffers.iter_mut().for_each(|buffers| buffers.provide(buffer));
+            self.driver().buffers.iter_mut().for_each(|buffers| buffers.provide(buffer));
         }
         match outcome.result() {
             result if kind == Kind::Poll => Poll::Ready(result.map(|_| None)),
@@ -77,45 +77,43 @@ impl RingSocket {
     }
 
     fn start_receive(&self, waker: &Waker) {
-        let mut ring = self.ring();
-        if ring.buffers.is_none() {
-            drop(ring);
+        let mut driver = self.driver();
+        if driver.buffers.is_none() {
+            drop(driver);
             return self.start_poll(waker);
         }
-        let receive = opcode::Recv::new(self.fd.number(), std::ptr::null_mut(), BUFFER_BYTES as u32);
+        let receive = opcode::Recv::new(self.fd.0.number(), std::ptr::null_mut(), BUFFER_BYTES as u32);
         let entry = receive.buf_group(BUFFER_GROUP).ioprio(POLL_FIRST).build().flags(squeue::Flags::BUFFER_SELECT);
         // SAFETY: the descriptor is held, and the kernel chooses one of the ring's own buffers.
-        let key = unsafe { ring.start(Kind::Receive, entry, self.fd.held(), Some(waker.clone())) };
+        let key = unsafe { driver.start_with_buffers(Kind::Receive, entry, self.fd.held(), Some(waker.clone())) };
         self.receive.set(Some((key, Kind::Receive)));
     }
 
     fn start_poll(&self, waker: &Waker) {
-        let entry = opcode::PollAdd::new(self.fd.number(), libc::POLLIN as u32).build();
-        // SAFETY: the entry names only the descriptor, which is held.
-        let key = unsafe { self.ring().start(Kind::Poll, entry, self.fd.held(), Some(waker.clone())) };
+        let key = self.driver().start_poll(&self.fd.0, libc::POLLIN, Some(waker.clone()));
         self.receive.set(Some((key, Kind::Poll)));
     }
 
     /// The outcome, and the address of its buffer.
     #[inline(always)]
     fn poll_received(&self, key: usize, waker: &Waker) -> Poll<(Outcome, Option<*const u8>)> {
-        let mut ring = self.ring();
-        let outcome = ready!(ring.poll(key, waker));
+        let mut driver = self.driver();
+        let outcome = ready!(driver.poll(key, waker));
         self.receive.set(None);
-        Poll::Ready((outcome, ring.buffers.as_ref().zip(outcome.buffer).map(|(buffers, buffer)| buffers.address(buffer))))
+        Poll::Ready((outcome, driver.buffers.as_ref().zip(outcome.buffer).map(|(buffers, buffer)| buffers.address(buffer))))
     }
 
     /// Sends a copy of the bytes in the reactor's next turn, if it is busy and they are few. `sent` must follow if this returns true.
     #[inline]
     pub fn send_with_others(&self, slices: &[IoSlice<'_>]) -> bool {
-        let mut ring = self.ring();
-        let Some((start, len)) = ring.buffers.as_mut().and_then(|buffers| buffers.collect(slices)) else { return false };
+        let mut driver = self.driver();
+        let Some((start, len)) = driver.buffers.as_mut().and_then(|buffers| buffers.collect(slices)) else { return false };
         // It never waits, so a client that does not read holds none of the shard's memory.
-        let entry = opcode::Send::new(self.fd.number(), start, len).flags(libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL).build();
+        let entry = opcode::Send::new(self.fd.0.number(), start, len).flags(libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL).build();
         // SAFETY: the descriptor is held, and the ring's buffers keep the bytes until the send has completed.
-        let key = unsafe { ring.start(Kind::Send, entry, self.fd.held(), None) };
+        let key = unsafe { driver.start_with_buffers(Kind::Send, entry, self.fd.held(), None) };
         if let Some(unawaited) = self.send.replace(Some(key)) {
-            ring.abandon(unawaited);
+            driver.abandon(unawaited);
         }
         true
     }
@@ -129,7 +127,7 @@ impl RingSocket {
     #[inline(always)]
     pub fn poll_sent(&self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
         let key = self.send.get().expect("one task waits for what it has started");
-        let outcome = ready!(self.reactor.ring.borrow_mut().poll(key, cx.waker()));
+        let outcome = ready!(self.reactor.driver.borrow_mut().poll(key, cx.waker()));
         self.send.set(None);
         Poll::Ready(outcome.result())
     }
@@ -145,16 +143,16 @@ impl RingSocket {
     }
 
     #[inline]
-    fn ring(&self) -> std::cell::RefMut<'_, Ring> {
+    fn driver(&self) -> std::cell::RefMut<'_, Driver> {
         assert!(!self.reactor.is_closing(), "a socket is used after the end of its executor");
-        self.reactor.ring.borrow_mut()
+        self.reactor.driver.borrow_mut()
     }
 }
 
 impl Drop for RingSocket {
     fn drop(&mut self) {
         for key in self.receive.get().map(|(key, _)| key).into_iter().chain(self.send.get()) {
-            self.reactor.ring.borrow_mut().abandon(key);
+            self.reactor.driver.borrow_mut().abandon(key);
         }
     }
 }

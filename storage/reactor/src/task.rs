@@ -1,4 +1,4 @@
-//! Tasks and their queues. A future runs in a slot: a glommio task that is never cancelled and serves one future after another.
+//! Tasks and their queues. A future runs in a slot: a task of the scheduler that is never cancelled and serves one future after another.
 //!
 //! So a warm shard starts a task without allocating, and a cancelled one leaves nothing behind, which is not so with glommio's own. A slot
 //! gets its next future only when the last one has ended and its handle is gone, so a handle never reaches another task.
@@ -10,7 +10,6 @@ use std::pin::Pin;
 use std::rc::{Rc, Weak};
 use std::task::{Context, Poll, Waker};
 
-use glommio::{Latency, Shares, TaskQueueHandle};
 use hashbrown::HashMap;
 
 use crate::reactor::Reactor;
@@ -25,12 +24,12 @@ pub(crate) type IdleSlots = HashMap<(TypeId, TaskQueue), Vec<Rc<dyn Any>>>;
 
 /// A queue of this thread's executor. Queues with ready tasks get the CPU in proportion to their shares.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub struct TaskQueue(TaskQueueHandle);
+pub struct TaskQueue(usize);
 
 impl TaskQueue {
     /// Creates a queue with 1 to 1,000 shares. It lasts as long as the executor.
     pub fn new(shares: usize, name: &str) -> TaskQueue {
-        TaskQueue(glommio::executor().create_task_queue(Shares::Static(shares), Latency::NotImportant, name))
+        TaskQueue(Reactor::current().scheduler.add_queue(shares, name))
     }
 
     /// Starts a task. It first runs after the caller has yielded. A panic in it ends the executor.
@@ -76,7 +75,7 @@ impl<F: Future> Reserved<F> {
 /// Starts a task in the queue of the current one, see [`TaskQueue::spawn`].
 pub fn spawn<F: Future + 'static>(future: F) -> Task<F::Output> {
     let reactor = Reactor::current();
-    // glommio charges each sleep to the root task's queue, so no other task may be in it.
+    // The scheduler charges each sleep to the root task's queue, so no other task may be in it.
     reactor.current_queue.get().unwrap_or(reactor.main_queue.get()).spawn(future)
 }
 
@@ -177,7 +176,7 @@ impl<F: Future + 'static> Slot<F> {
         });
         let served = Rc::clone(&slot);
         let serving = poll_fn(move |cx| served.serve(cx.waker()));
-        glommio::spawn_local_into(serving, queue.0).expect("the queue belongs to this executor").detach();
+        slot.reactor.scheduler.spawn(queue.0, serving);
         slot
     }
 
@@ -185,10 +184,10 @@ impl<F: Future + 'static> Slot<F> {
         self.reactor.ready.wake(self.key);
     }
 
-    /// One poll by glommio.
-    fn serve(self: &Rc<Self>, in_glommio: &Waker) -> Poll<()> {
+    /// One poll by the scheduler.
+    fn serve(self: &Rc<Self>, in_scheduler: &Waker) -> Poll<()> {
         let is_last = self.is_at_its_end();
-        self.reactor.ready.poll_begins(self.key, in_glommio);
+        self.reactor.ready.poll_begins(self.key, in_scheduler);
         self.run(is_last);
         self.reactor.ready.poll_ends(self.key, is_last);
         if is_last { Poll::Ready(()) } else { Poll::Pending }
@@ -246,7 +245,7 @@ impl<F: Future + 'static> Slot<F> {
 
 impl<F: Future + 'static> RootPolled for Slot<F> {
     fn run_in_root(self: Rc<Self>) {
-        // Only glommio can end its task.
+        // Only the scheduler can end its task.
         if self.is_at_its_end() { self.reactor.ready.wake_in_queue(self.key) } else { self.run(false) }
     }
 }

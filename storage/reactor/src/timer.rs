@@ -7,8 +7,8 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use crate::deadlines::{DeadlineKey, Deadlines};
+use crate::driver::Wait;
 use crate::reactor::Reactor;
-use crate::ring::Wait;
 use crate::tick::Tick;
 
 /// Longer waits end after this time: a hundred years.

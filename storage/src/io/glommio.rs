@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use coreline_reactor::{DirectFile, DmaBuffer, Tick};
+use coreline_reactor::{DirectFile, DmaBuffer, Lane, Tick};
 use nix::fcntl::{OFlag, PosixFadviseAdvice, posix_fadvise};
 
 use crate::io::DiskSpace;
@@ -62,6 +62,7 @@ struct Inner {
     check_threads: CheckThreads,
     memory: MemoryFiles,
     calls: Calls,
+    lane: Lane,
 }
 
 /// A file open for direct I/O. Clones share the descriptor.
@@ -140,6 +141,7 @@ impl GlommioDisk {
             check_threads,
             memory: MemoryFiles::default(),
             calls: Calls::default(),
+            lane: Lane::apart(),
         })))
     }
 
@@ -237,7 +239,7 @@ impl Disk for GlommioDisk {
         };
         let attempt = async || {
             let watched = self.0.calls.begin(if mode == OpenMode::CreateNew { Work::FileSystem } else { Work::Lookup });
-            let opened = watched.during(DirectFile::open(path, flags, super::blocking::mode_of_new(path))).await;
+            let opened = watched.during(DirectFile::open_in(self.0.lane, path, flags, super::blocking::mode_of_new(path))).await;
             opened.map_err(|e| IoError::new(IoOp::Open, path, None, e))
         };
         let opened = shortage::outlast(self, Waiting::begin, attempt).await;

@@ -35,7 +35,7 @@ const STATE_DIR: &str = "/var/lib/coreline-tune";
 /// Exit code 0: fine or done; 1: findings, no improvement measured, or a setting was skipped; 2: error; 130: interrupted, all settings are
 /// restored.
 #[derive(Parser)]
-#[command(name = "coreline-tune", version)]
+#[command(name = "coreline-tune", version = concat!(env!("CARGO_PKG_VERSION"), " (", env!("CORELINE_BUILD_COMMIT"), ")"))]
 struct Cli {
     #[command(flatten)]
     common: Common,

@@ -1,4 +1,4 @@
-//! Whether io_uring is allowed: no shard starts without it.
+//! Whether io_uring is allowed: without it, shards take a slower fallback.
 
 use super::{Class, Knob, Look};
 use crate::facts::Facts;
@@ -13,7 +13,7 @@ pub(super) const KNOB: Knob = Knob {
     group: "start",
     class: Class::Check,
     reads: &["/proc/sys/kernel/io_uring_disabled", "/proc/sys/kernel/io_uring_group", "/proc/self/status"],
-    effect: "the broker does all its I/O through io_uring and cannot start without it",
+    effect: "the broker falls back to epoll and threads, which cost CPU time and latency",
     why: "Some distributions and container runtimes switch io_uring off by default (1: allowed for one group and privileged processes, 2: disabled).",
     source: "kernel sysctl kernel.io_uring_disabled (since 6.6).",
     look,
@@ -40,11 +40,11 @@ fn look(facts: &Facts, _: &Value) -> Look {
             (Some(group), true) => Look::ok(format!("1: allowed for this user, a member of io_uring_group ({group})")).wanting("0"),
             (Some(group), false) => {
                 let remedy = format!("add the broker's user to the group {group} (usermod -aG) and restart the broker, or: {REMEDY}");
-                Look::fatal(format!("1 (only for the group {group} and privileged processes)"), "0").by(&remedy)
+                Look::off(format!("1 (only for the group {group} and privileged processes)"), "0").by(&remedy)
             }
-            (None, _) => Look::fatal("1 (only for privileged processes: io_uring_group names no group)", "0").by(REMEDY),
+            (None, _) => Look::off("1 (only for privileged processes: io_uring_group names no group)", "0").by(REMEDY),
         },
-        Some(n) => Look::fatal(format!("{n} (disabled)"), "0").by(REMEDY),
+        Some(n) => Look::off(format!("{n} (disabled)"), "0").by(REMEDY),
         // Kernels before 6.6 have no such setting; the broker itself tests a ring when it starts.
         None => Look::unseen("this kernel has no such setting").wanting("0"),
     }

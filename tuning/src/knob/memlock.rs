@@ -10,7 +10,7 @@ pub(super) const KNOB: Knob = Knob {
     group: "start",
     class: Class::Check,
     reads: &["/proc/self/limits", "/proc/self/status"],
-    effect: "shards cannot register their I/O memory: they fail to start or copy more",
+    effect: "shards cannot register their I/O memory: they copy more, and below 512 KiB fall back to epoll",
     why: "Each shard registers its I/O memory with three rings; the kernel counts it against RLIMIT_MEMLOCK of the user.",
     source: "io_uring_register(2), getrlimit(2).",
     look,
@@ -30,7 +30,6 @@ fn look(facts: &Facts, _: &Value) -> Look {
         Some(u64::MAX) => Look::ok("unlimited").wanting(wanted_text),
         Some(n) if n >= wanted => Look::ok(text(n)).wanting(wanted_text),
         Some(n) if facts.has_capability(CAP_SYS_RESOURCE) => Look::ok(format!("{}, this user may raise it", text(n))).wanting(wanted_text),
-        Some(n) if n < LOCKED_BYTES_MIN => Look::fatal(text(n), wanted_text).by(REMEDY),
         Some(n) => Look::off(text(n), wanted_text).by(REMEDY),
     }
 }

@@ -58,10 +58,10 @@ fn each_knob_is_found_when_it_is_off() {
     const NIC: &str = "/sys/class/net/eth0/device@ = 0000:01:00.0\n/sys/class/net/eth0/queues/rx-0/rps_cpus = 0\n/sys/class/net/eth0/queues/rx-1/rps_cpus = 0\n\
                        /sys/class/net/eth0/queues/tx-0/tx_timeout = 0\n/sys/class/net/eth0/queues/tx-1/tx_timeout = 0\n";
     let cases: &[(&str, Severity, &str)] = &[
-        ("io_uring", Fatal, "/proc/sys/kernel/io_uring_disabled = 2\n"),
-        ("io_uring", Fatal, "/proc/sys/kernel/io_uring_disabled = 1\n"),
+        ("io_uring", Advice, "/proc/sys/kernel/io_uring_disabled = 2\n"),
+        ("io_uring", Advice, "/proc/sys/kernel/io_uring_disabled = 1\n"),
         ("io_uring", Hint, "/proc/sys/kernel/io_uring_disabled = 0\n/proc/self/status = Name: x\\nSeccomp:\t2\n"),
-        ("memlock", Fatal, "/proc/self/limits = Max locked memory 65536 65536 bytes\n"),
+        ("memlock", Advice, "/proc/self/limits = Max locked memory 65536 65536 bytes\n"),
         ("memlock", Advice, "/proc/self/limits = Max locked memory 65536 1048576 bytes\n"),
         ("open_files", Fatal, "/proc/self/limits = Max open files 1023 1023 files\n"),
         ("open_files", Advice, "/proc/self/limits = Max open files 1024 4096 files\n"),
@@ -192,8 +192,8 @@ fn members_of_the_group_may_use_io_uring() {
     for (group, capabilities, severity, words) in [
         ("987", "0000000000000000", Severity::Ok, "io_uring_group (987)"),
         ("1000", "0000000000000000", Severity::Ok, "io_uring_group (1000)"),
-        ("988", "0000000000000000", Severity::Fatal, "the group 988"),
-        ("-1", "0000000000000000", Severity::Fatal, "names no group"),
+        ("988", "0000000000000000", Severity::Advice, "the group 988"),
+        ("-1", "0000000000000000", Severity::Advice, "names no group"),
         ("988", "0000000000200000", Severity::Ok, "privileged"),
     ] {
         let finding = finding(group, capabilities);

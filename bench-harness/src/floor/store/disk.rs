@@ -1,4 +1,4 @@
-//! `Disk`: the storing floor's files, with direct writes that the kernel does while the one thread goes on (io_uring).
+//! `Disk`: the storing floor's files, with direct writes that go on beside the one thread: by io_uring, or on threads without it.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
@@ -54,8 +54,7 @@ impl Disk {
             return Err(about(dir, &io::Error::other("it is not empty, and the floor cannot go on from earlier files")));
         }
         let signal = EventFd::from_flags(EfdFlags::EFD_CLOEXEC | EfdFlags::EFD_NONBLOCK)?;
-        let ring = Proactor::builder().register_eventfd(signal.as_raw_fd()).build();
-        let ring = ring.map_err(|error| io::Error::new(error.kind(), format!("the storing floor needs io_uring: {error}")))?;
+        let ring = Proactor::builder().register_eventfd(signal.as_raw_fd()).build()?;
         let mut disk = Disk { route, dir: dir.to_owned(), files: BTreeMap::new(), ring, signal, writes: Vec::new(), flushes: Vec::new() };
         for journal in [0, 1].map(FileId::Journal).into_iter().filter(|_| route != Route::Behind) {
             disk.prepare_journal(journal, sizes.journal).map_err(|error| about(&disk.path(journal), &error))?;
@@ -64,9 +63,16 @@ impl Disk {
         Ok(disk)
     }
 
-    /// Readable when `reap` has something to do.
-    pub(in crate::floor) fn signal(&self) -> BorrowedFd<'_> {
-        self.signal.as_fd()
+    /// One of them becomes readable when `reap` has something to do.
+    #[allow(unsafe_code)]
+    pub(in crate::floor) fn signals(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
+        // SAFETY: the driver keeps its descriptor open as long as it lives.
+        let of_threads = self.has_threads().then(|| unsafe { BorrowedFd::borrow_raw(self.ring.as_raw_fd()) });
+        std::iter::once(self.signal.as_fd()).chain(of_threads)
+    }
+
+    fn has_threads(&self) -> bool {
+        self.ring.driver_type().is_polling()
     }
 
     /// Begins what is due.
@@ -96,13 +102,18 @@ impl Disk {
 
     /// Hands new steps to the kernel and takes its answers, without waiting.
     fn enter(&mut self) -> io::Result<()> {
-        loop {
+        let has_answers = loop {
             match self.ring.poll(Some(Duration::ZERO)) {
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                Err(error) if error.kind() == ErrorKind::TimedOut => return Ok(()),
-                done => return done,
+                Err(error) if error.kind() == ErrorKind::TimedOut => break false,
+                done => break done.map(|()| true)?,
             }
+        };
+        // Threads signal only after `flush`, and not for the answers that were just taken.
+        if self.has_threads() && (self.ring.flush() || has_answers) {
+            self.signal.write(1)?;
         }
+        Ok(())
     }
 
     fn begin(&mut self, Step { purpose, action }: Step) -> io::Result<()> {
@@ -168,7 +179,7 @@ impl Disk {
 fn push<T: OpCode + 'static>(ring: &mut Proactor, operation: T) -> io::Result<Key<T>> {
     match ring.push(operation) {
         PushEntry::Pending(key) => Ok(key),
-        PushEntry::Ready(refused) => Err(refused.0.err().unwrap_or_else(|| io::Error::other("io_uring has not queued a request"))),
+        PushEntry::Ready(refused) => Err(refused.0.err().unwrap_or_else(|| io::Error::other("a request was not queued"))),
     }
 }
 

@@ -59,6 +59,8 @@ pub(super) fn status(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
             div { dt { "Address" } dd { (name(&node.address)) } }
             div { dt { "Rack" } dd { (name(node.rack.as_deref().unwrap_or(NONE))) } }
             div { dt { "Version" } dd { (name(&known(own.map(|own| &own.version)))) } }
+            div { dt { "Commit" } dd.mono { (name(&known(own.and_then(|own| own.commit.as_ref())))) } }
+            div { dt { "I/O mode" } dd { (name(&known(own.and_then(|own| own.io.as_ref())))) } }
             div { dt { "Started" } dd { (known(started)) } }
             div { dt { "Cluster id" } dd.mono { (name(&activity.cluster_id)) } }
             div { dt { "Metadata entries behind" } dd { (known(node.metadata_lag.map(number))) } }

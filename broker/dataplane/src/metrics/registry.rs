@@ -532,8 +532,11 @@ pub const HTTP_WAITING_READS: MetricSpec = MetricSpec {
     help: "Reads on http.listen that may wait for records, at most 64.",
 };
 /// Information about the build.
-pub const BUILD_INFO: MetricSpec =
-    MetricSpec { name: "coreline_build_info", kind: MetricKind::Gauge, help: "Always 1; the labels describe the build." };
+pub const BUILD_INFO: MetricSpec = MetricSpec {
+    name: "coreline_build_info",
+    kind: MetricKind::Gauge,
+    help: "Always 1; the labels have the version, the commit, and the I/O mode (`io`: uring or epoll).",
+};
 
 /// All declared metrics except those pushed by clients, which `telemetry/render.rs` writes, [`OF_TOPICS`], and those of security.
 pub fn all() -> Vec<MetricSpec> {

@@ -121,8 +121,9 @@ pub fn render(shards: &[ShardSnapshot], process: &ProcessFacts, scope: Scope) ->
     out.one(&registry::PROCESS_MAX_FDS, process.max_fds);
     out.one(&registry::PROCESS_THREADS, process.threads);
     out.one(&registry::PROCESS_START, process.start_seconds);
+    let [commit, io] = [crate::program::commit(), crate::program::io_mode()].map(|text| text.unwrap_or("unknown"));
     out.head(&registry::BUILD_INFO);
-    out.sample(registry::BUILD_INFO.name, &[("version", env!("CARGO_PKG_VERSION"))], 1);
+    out.sample(registry::BUILD_INFO.name, &[("version", crate::program::VERSION), ("commit", commit), ("io", io)], 1);
     match scope {
         Scope::Shards => super::seconds::append_twins(out.0),
         Scope::Node | Scope::Brief => super::seconds::with_twins(&out.0, false),

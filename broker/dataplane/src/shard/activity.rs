@@ -55,7 +55,9 @@ pub(super) async fn answer(shard: &Shard, subject: &Subject) -> Option<NodeActiv
     asked.set(Some(time::now()));
     let mut answer = NodeActivity {
         node: shard.node_id().get(),
-        version: env!("CARGO_PKG_VERSION").to_owned(),
+        version: crate::program::VERSION.to_owned(),
+        commit: crate::program::commit().map(str::to_owned),
+        io: crate::program::io_mode().map(str::to_owned),
         started_ms: started_ms.get(),
         ..NodeActivity::default()
     };

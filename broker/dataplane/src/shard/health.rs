@@ -165,6 +165,7 @@ pub async fn condition(shard: &Shard) -> Condition {
         bad_links: shard.quorum.iter().flat_map(|quorum| quorum.links()).filter(Link::is_bad).take(BAD_LINKS_MAX).collect(),
         clock_ahead_ms: Some(time::system_ms() - time::now_ms()).filter(|ms| shard.quorum.is_some() && ms.unsigned_abs() > AGREE_WITHIN_MS),
         expires_nothing: shard.quorum.is_some() && time::passed_ms() == 0,
+        io: crate::program::io_mode().map(str::to_owned),
         runs: Some(shard.lifecycle.attendance.runs()),
         ..*own
     };

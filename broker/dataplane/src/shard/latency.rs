@@ -128,6 +128,8 @@ pub async fn of_scope(shard: &Shard, window: Window, scope: Scope) -> Option<Nod
         sum.standstills = Some(standstills.between(since_ms.map_or(i64::MIN, interval_of).clamp(sum.from_ms, sum.until_ms), sum.until_ms));
         sum
     });
-    let (objective, version) = (shard.quotas.objective.describe(time::monotonic_us()), Some(env!("CARGO_PKG_VERSION").to_owned()));
-    Some(NodeSamples { node: shard.node_id().get(), objective, version, ..sum.await })
+    let objective = shard.quotas.objective.describe(time::monotonic_us());
+    let version = Some(crate::program::VERSION.to_owned());
+    let [commit, io] = [crate::program::commit(), crate::program::io_mode()].map(|text| text.map(str::to_owned));
+    Some(NodeSamples { node: shard.node_id().get(), objective, version, commit, io, ..sum.await })
 }

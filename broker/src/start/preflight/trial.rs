@@ -48,7 +48,10 @@ pub fn of_host(config: &Config) -> Vec<String> {
     let addresses = addresses.chain(config.http_address().map(|address| ("http.listen", address)));
     let binds = addresses.map(|(key, address)| may_bind(&address).map_err(|error| format!("{key}: cannot listen on {address}: {error}")));
     let outcomes = [
-        resources::divide(config).and_then(|(budget, _)| super::check_host(budget.shards as i32)).map(drop).map_err(|fatal| fatal.sentence),
+        resources::divide(config)
+            .and_then(|(budget, _)| super::check_host(budget.shards as i32, &config.runtime_io))
+            .map(drop)
+            .map_err(|fatal| fatal.sentence),
         data_dirs::inspect(config).map_err(|fatal| fatal.sentence),
         Providers::check_addresses(config),
     ];

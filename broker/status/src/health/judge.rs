@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use coreline_text::figures::{count, list, show_bytes};
 
 use super::{
-    Apart, Condition, Facts, Finding, Health, Node, Placed, Report, Symptom, UnwellRow, clocks, closed, defaults, limits, links, sick,
+    Apart, Condition, Facts, Finding, Health, Node, Placed, Report, Symptom, UnwellRow, clocks, closed, defaults, io_modes, limits, links,
+    sick,
 };
 use crate::state;
 
@@ -62,7 +63,8 @@ pub fn judge(facts: &Facts) -> Health {
         problems,
         unknown,
         refused: false,
-        notes: notes.into_iter().flatten().chain(of_open(facts)).chain(of_deleted(facts)).collect(),
+        io: io_modes::nodes(facts),
+        notes: notes.into_iter().flatten().chain(of_open(facts)).chain(of_deleted(facts)).chain(io_modes::note(facts)).collect(),
         moving: state.partitions.iter().filter(|p| p.moving_to.is_some()).count(),
     }
 }

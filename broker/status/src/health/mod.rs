@@ -6,6 +6,7 @@
 pub mod clocks;
 mod closed;
 mod defaults;
+mod io_modes;
 mod judge;
 pub mod limits;
 pub mod links;
@@ -210,6 +211,9 @@ pub struct Condition {
     pub clock_ahead_ms: Option<i64>,
     /// It cannot tell what time it is.
     pub expires_nothing: bool,
+    /// Its I/O mode, `uring` or `epoll`. `None` before 0.2.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub io: Option<String>,
 }
 
 /// Background work that has failed.
@@ -255,6 +259,8 @@ pub struct Health {
     pub moving: usize,
     /// The client will not see more by waiting.
     pub refused: bool,
+    /// The nodes that have told their I/O mode, by that mode.
+    pub io: BTreeMap<String, Vec<i32>>,
 }
 
 impl Health {

@@ -51,6 +51,7 @@ symptoms! {
     Limit: "a-limit-is-near",
     Certificate: "a-certificate-expires",
     LockedOut: "you-are-locked-out",
+    NoRing: "a-node-runs-without-io_uring",
     OpenPort: "a-port-has-no-authentication",
 }
 

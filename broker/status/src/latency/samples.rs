@@ -140,6 +140,12 @@ pub struct NodeSamples {
     /// The node's version. `None` from an older release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
+    /// The commit that it was built from. `None` before 0.2.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub commit: Option<String>,
+    /// Its I/O mode, `uring` or `epoll`. `None` before 0.2.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub io: Option<String>,
 }
 
 /// What a node does for its latency objective.

@@ -65,7 +65,7 @@ fn errors_keep_their_numbers() {
 fn each_operation_is_submitted_again_after_eagain_and_eintr_but_not_after_an_error_of_the_disk() {
     fn refuse(errors: &[i32]) {
         let reactor = Reactor::current();
-        let refusals = &mut reactor.ring.borrow_mut().refusals;
+        let refusals = &mut reactor.driver.borrow_mut().refusals;
         assert!(refusals.is_empty(), "the operation before has not met all its refusals");
         refusals.extend(errors);
     }
@@ -118,10 +118,12 @@ fn a_dropped_write_keeps_its_buffer_and_file_until_it_has_completed() {
 
 #[test]
 fn a_dropped_open_ends_before_the_executor_and_leaves_no_descriptor() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = dir.path().join("file");
-    assert!(Executor::default().run(poll_once(create(&path))).unwrap().is_none());
-    assert_eq!(descriptors_of(&path), 0);
+    for kernel in both_modes() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("file");
+        assert!(Executor::default().run_on(kernel, poll_once(create(&path))).unwrap().is_none());
+        assert_eq!(descriptors_of(&path), 0);
+    }
 }
 
 #[test]
@@ -135,7 +137,9 @@ fn operations_that_hang_leave_threads_for_others() {
         futures_util::future::try_join_all(ends.map(|end| DirectFile::open(&pipe, end | OFlag::O_CREAT, 0o600))).await.unwrap();
     }
     in_time(|| {
-        let _first = io_uring::IoUring::new(1).unwrap();
+        let Ok(_first) = io_uring::IoUring::new(1) else {
+            return eprintln!("SKIPPED: the workers of a ring need io_uring");
+        };
         let test = async {
             open_beside(4).await;
             crate::allow_kernel_workers(32);

@@ -32,7 +32,7 @@ fn has_buffers(kernel: Kernel) -> bool {
     let release = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap();
     let version: Vec<u32> = release.split(|c: char| !c.is_ascii_digit()).take(2).map(|n| n.parse().unwrap()).collect();
     // Distributions bring them to older kernels too.
-    kernel.provides_buffers && (version >= vec![5, 19] || Reactor::current().ring.borrow().buffers.is_some())
+    kernel.provides_buffers && (version >= vec![5, 19] || Reactor::current().driver.borrow().buffers.is_some())
 }
 
 #[test]
@@ -52,7 +52,7 @@ fn a_request_costs_one_call_of_the_ring() {
 #[test]
 fn the_list_of_buffers_begins_at_a_page_of_any_size() {
     on_each_kernel(async |kernel| {
-        let list = Reactor::current().ring.borrow().buffers.as_ref().map(|buffers| buffers.list.at(0, kernel.page_bytes).addr());
+        let list = Reactor::current().driver.borrow().buffers.as_ref().map(|buffers| buffers.list.at(0, kernel.page_bytes).addr());
         assert_eq!(list.map(|list| list % kernel.page_bytes), has_buffers(kernel).then_some(0));
     });
 }
@@ -140,13 +140,15 @@ fn a_full_socket_is_writable_after_its_client_has_read() {
 #[test]
 fn the_end_of_the_executor_closes_the_sockets_of_its_tasks() {
     in_time(|| {
-        let main = async {
-            let (socket, client) = pair();
-            spawn(async move { next(&socket).await }).detach();
-            turn().await;
-            client
-        };
-        assert_eq!(Executor::default().run(main).unwrap().read(&mut [0]).unwrap(), 0);
+        for kernel in both_modes() {
+            let main = async {
+                let (socket, client) = pair();
+                spawn(async move { next(&socket).await }).detach();
+                turn().await;
+                client
+            };
+            assert_eq!(Executor::default().run_on(kernel, main).unwrap().read(&mut [0]).unwrap(), 0);
+        }
     });
 }
 

@@ -9,7 +9,7 @@ use std::time::Instant;
 use futures_lite::future::{poll_once, yield_now};
 
 use super::*;
-use crate::ring::Wait;
+use crate::driver::Wait;
 use crate::task::IDLE_SLOTS_MAX;
 use crate::{Task, TaskQueue, sleep, spawn, turn};
 
@@ -126,7 +126,7 @@ fn idle_slots_are_bounded() {
 
 #[test]
 fn tasks_that_never_rest_leave_room_for_timers_and_share_the_cpu_by_their_queues() {
-    in_time(|| {
+    let on = |kernel| {
         let busy = |shares| {
             let polls = Rc::new(Cell::new(0_u64));
             let counted = Rc::clone(&polls);
@@ -145,8 +145,9 @@ fn tasks_that_never_rest_leave_room_for_timers_and_share_the_cpu_by_their_queues
             }
             assert!(many.get() > 2 * few.get(), "{many:?} against {few:?}");
         };
-        Executor { busy_max: Duration::ZERO, ..Executor::default() }.run(test).unwrap();
-    });
+        Executor { busy_max: Duration::ZERO, ..Executor::default() }.run_on(kernel, test).unwrap();
+    };
+    in_time(move || both_modes().into_iter().for_each(on));
 }
 
 #[test]
@@ -166,23 +167,25 @@ fn timers_are_never_early_and_a_dropped_one_leaves_nothing() {
 
 #[test]
 fn an_idle_executor_sleeps_unless_it_is_to_spin() {
-    let calls_with = |spin| {
+    let calls_with = |kernel, spin| {
         let test = async {
             for _ in 0..10 {
                 sleep(10 * MS).await;
             }
             calls()
         };
-        Executor { spin, ..Executor::default() }.run(test).unwrap()
+        Executor { spin, ..Executor::default() }.run_on(kernel, test).unwrap()
     };
-    assert!(calls_with(Duration::ZERO) <= 20);
-    assert!(calls_with(10 * MS) > 20);
+    for kernel in both_modes() {
+        assert!(calls_with(kernel, Duration::ZERO) <= 20);
+        assert!(calls_with(kernel, 10 * MS) > 20);
+    }
 }
 
 #[test]
 fn the_end_drops_all_tasks_and_the_reactor_also_after_a_panic() {
     in_time(|| {
-        for panics in [false, true] {
+        for (kernel, panics) in both_modes().into_iter().flat_map(|kernel| [(kernel, false), (kernel, true)]) {
             let (held, reactor) = (Rc::new(()), RefCell::default());
             let main = async {
                 reactor.replace(Rc::downgrade(&Reactor::current()));
@@ -190,7 +193,7 @@ fn the_end_drops_all_tasks_and_the_reactor_also_after_a_panic() {
                 spawn(sleep(Duration::MAX)).detach();
                 spawn(async move { assert!(!panics, "on purpose") }).await;
             };
-            let panic = catch_unwind(AssertUnwindSafe(|| Executor::default().run(main).unwrap())).err();
+            let panic = catch_unwind(AssertUnwindSafe(|| Executor::default().run_on(kernel, main).unwrap())).err();
             assert_eq!(panic.map(|panic| *panic.downcast::<&str>().unwrap()), panics.then_some("on purpose"));
             assert_eq!((Rc::strong_count(&held), reactor.take().strong_count()), (1, 0));
         }

@@ -17,6 +17,9 @@ subject! {
     log_format: String = "log.format" => Spec::new("human").one_of(&["human", "json"]);
     /// Lowest severity that is logged. Coreline's own.
     log_level: String = "log.level" => Spec::new("info").one_of(&["off", "error", "warn", "info", "debug", "trace"]);
+    /// How shards wait for sockets and files. `uring` is io_uring, and the node does not start without it. `epoll` uses epoll and threads,
+    /// with the same data and features at a higher cost. `auto` takes io_uring where it is allowed. Coreline's own.
+    runtime_io: String = "runtime.io" => Spec::new("auto").one_of(&["auto", "uring", "epoll"]);
     /// How long a shard that always has ready tasks may go on before it looks for new requests and completed I/O. Coreline's own.
     runtime_preempt_timer_ms: i64 = "runtime.preempt.timer.ms" => Spec::new("10").range(1, 3_600_000).unit(Unit::Ms);
     /// CPU time slice of shards and their kernel workers, in microseconds. With a slice shorter than that of other threads (about 3 ms)
