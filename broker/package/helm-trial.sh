@@ -53,14 +53,16 @@ in_pod() { podman exec "trial-coreline-$1-coreline" "${@:2}"; }
 of_pod() { kubectl get pod "trial-coreline-$1" -o json | jq -r ".spec.containers[0] | $2"; }
 probe() { curl --silent --fail --noproxy '*' --max-time 5 "http://$(address "$1"):$(of_pod "$1" ".$2.httpGet | \"\\(.port)\\(.path)\"")"; }
 
-# Runs a pod as the API server has it. podman would run the probes with curl, and lacks the name service of Kubernetes.
+# Runs a pod as the API server has it. podman lacks the name service of Kubernetes, and would run the probes with curl, publish the ports,
+# and give all pods the same empty folder.
 play() {
   local aliases
   aliases=$(for n in 0 1 2 3; do jq -n --arg ip "$(address $n)" --arg name "trial-coreline-$n.$nodes" '{$ip, hostnames: [$name]}'; done | jq -s .)
   kubectl get configmap trial-coreline -o yaml >settings.yaml
   kubectl get pod "trial-coreline-$1" -o json |
-    jq --argjson aliases "$aliases" '.spec.hostAliases = $aliases | del(.spec.containers[0] | .startupProbe, .livenessProbe)' >pod.json
-  podman kube play --quiet --network pods --ip "$(address "$1")" --configmap settings.yaml pod.json >/dev/null
+    jq --argjson aliases "$aliases" --arg tmp "tmp-$1" '.spec.hostAliases = $aliases | del(.spec.containers[0] | .startupProbe, .livenessProbe, .ports)
+      | (.spec.volumes[], .spec.containers[0].volumeMounts[] | select(.name == "tmp")).name = $tmp' >pod.json
+  podman --log-level error kube play --quiet --network pods --ip "$(address "$1")" --configmap settings.yaml pod.json >/dev/null
 }
 
 # As the kubelet stops a pod: the hook, then SIGTERM.
@@ -73,13 +75,13 @@ stop() {
   podman pod rm --force --time 0 "trial-coreline-$1" >/dev/null
 }
 
-echo "== $(helm version --short) and $(kube-apiserver --version): the policy admits the pods, and refuses a privileged one"
+echo "== $(helm version --short) and $(kube-apiserver --version): the policy admits the pods, and refuses a careless one"
 helm lint --strict --quiet "$here/helm"
-expect 'replica' helm template "$here/helm" --set replica=3
+expect 'replica.* not allowed' helm template "$here/helm" --set replica=3
 start_control_plane
 kubectl create namespace streams
 kubectl label namespace streams pod-security.kubernetes.io/{enforce,warn}=restricted
-expect 'violates PodSecurity' kubectl run other --image none --privileged
+expect 'violates PodSecurity' kubectl run other --image none
 helm install trial "$here/helm" --set image.tag=latest,settings.num.partitions=6,resources.limits.cpu=1,resources.requests.cpu=1
 expect 'trial-coreline-2' kubectl get pods
 expect 'data-trial-coreline-2' kubectl get persistentvolumeclaims

@@ -12,6 +12,8 @@ work=$target/public-items
 rm -rf "$work"
 mkdir -p "$work/earlier"
 git archive "$1" | tar -xm -C "$work/earlier"
+# Cargo would take the crates of one side for those of the other.
+[ "$(grep '^version' Cargo.toml)" != "$(grep '^version' "$work/earlier/Cargo.toml")" ] || { echo "$1 has this version; raise it" >&2; exit 1; }
 # The variable must not reach rustc, or each library would be compiled again.
 cat >"$work/rustdoc" <<'END'
 #!/bin/sh

@@ -11,6 +11,7 @@ mod reassignment_file;
 mod wait;
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use coreline_text::order::Order;
@@ -86,11 +87,17 @@ enum ClusterCommand {
         /// this node has are lost.
         #[arg(long)]
         now: bool,
+        /// Ask the broker that runs on this data directory, without a login. Overrides --brokers. For the broker's user and root.
+        #[arg(long, value_name = "DATA_DIR", help_heading = crate::remote::HEADING)]
+        local: Option<PathBuf>,
     },
     /// Let a drained node lead again.
     Resume {
         /// Id of the node.
         node: i32,
+        /// Ask the broker that runs on this data directory, without a login. Overrides --brokers. For the broker's user and root.
+        #[arg(long, value_name = "DATA_DIR", help_heading = crate::remote::HEADING)]
+        local: Option<PathBuf>,
     },
     /// Move all replicas off a node and take it out of the cluster for good.
     Decommission(DecommissionArgs),
@@ -112,7 +119,11 @@ pub(crate) fn run(args: &ClusterArgs) -> Result<(), Failure> {
     if let ClusterCommand::Latency(asked) = &args.command {
         return latency(&args.remote, asked);
     }
-    let mut session = args.remote.open()?;
+    let local = match &args.command {
+        ClusterCommand::Drain { local, .. } | ClusterCommand::Resume { local, .. } => local.clone(),
+        _ => None,
+    };
+    let mut session = args.remote.through(local).open()?;
     let session = &mut session;
     match &args.command {
         ClusterCommand::Info => info(session)?,
@@ -123,8 +134,8 @@ pub(crate) fn run(args: &ClusterArgs) -> Result<(), Failure> {
         ClusterCommand::Logdirs { broker, topics, partitions } => logdirs(session, *broker, topics, *partitions)?,
         ClusterCommand::Health(_) | ClusterCommand::Latency(_) => unreachable!("it connects by itself"),
         ClusterCommand::Nodes => nodes::nodes(session)?,
-        ClusterCommand::Drain { node, now } => nodes::drain(session, *node, *now)?,
-        ClusterCommand::Resume { node } => nodes::resume(session, *node)?,
+        ClusterCommand::Drain { node, now, .. } => nodes::drain(session, *node, *now)?,
+        ClusterCommand::Resume { node, .. } => nodes::resume(session, *node)?,
         ClusterCommand::Decommission(args) => decommission::decommission(session, args)?,
         ClusterCommand::Replace(args) => moves::replace(session, args)?,
         ClusterCommand::Move(args) => moves::move_partitions(session, args)?,

@@ -16,7 +16,7 @@ spec:
     metadata:
       labels: {{- include "coreline.labels" . | nindent 8 }}
       annotations:
-        checksum/settings: {{ include "coreline.settings" . | sha256sum }}
+        checksum/settings: {{ include "coreline.settings" . | sha256sum | trunc 32 | quote }}
         {{- with .Values.podAnnotations }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
