@@ -62,7 +62,8 @@ settings=(-v /run/coreline-1:/run/coreline -e KAFKA_JOURNAL_MEMORY_DIR=/run/core
 single "${settings[@]}" -e KAFKA_NUM_PARTITIONS=5
 expect 'Seccomp:.2' podman exec single cat /proc/1/status
 expect 'I/O mode: uring' podman logs single
-podman exec -w /tmp single sh -ec 'touch a; cp -a a b; ln -s a c; tar cf d.tar a b c; mv b e; ls -l 2>&1' | { ! grep 'not implemented'; }
+said=$(podman exec -w /tmp single sh -ec 'touch a; cp -a a b; ln -s a c; tar cf d.tar a b c; mv b e; ls -l >/dev/null' 2>&1)
+[ -z "$said" ] || { echo "$said" >&2; exit 1; }
 expect '^coreline_open_listeners 0' get 9644/metrics
 pid=$(podman inspect --format '{{.State.Pid}}' single)
 send 127.0.0.1:9092 1 1000

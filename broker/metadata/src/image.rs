@@ -100,6 +100,11 @@ pub struct Endpoint {
     pub port: u16,
 }
 
+impl Endpoint {
+    /// The listener that connections on the operator socket have. No broker advertises it.
+    pub const OPERATOR: &str = "OPERATOR";
+}
+
 /// A topic and its partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicImage {
@@ -339,9 +344,10 @@ impl BrokerImage {
         !self.fenced && !self.leaving
     }
 
-    /// The endpoint of a listener, if the broker advertises one of that name.
+    /// The endpoint of a listener, if the broker advertises one of that name. The operator socket sees every broker, by its first one.
     pub fn endpoint(&self, listener: &str) -> Option<&Endpoint> {
-        self.endpoints.iter().find(|endpoint| endpoint.name == listener)
+        let for_operator = || self.endpoints.first().filter(|_| listener == Endpoint::OPERATOR);
+        self.endpoints.iter().find(|endpoint| endpoint.name == listener).or_else(for_operator)
     }
 }
 

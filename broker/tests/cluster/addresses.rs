@@ -142,3 +142,17 @@ fn one_of_two_replicas_returns_and_leads_although_the_other_has_led_last_and_is_
     cluster.wait_for_failure(empty, "another process has registered");
     wait_for_records(&mut cluster, "pair");
 }
+
+#[test]
+fn a_node_is_drained_and_resumed_through_its_operator_socket() {
+    let mut cluster = Cluster::start(CORELINE, 3);
+    fill(&mut cluster, "triple", &[1, 0, 2]);
+    let number = cluster.id(1);
+    let (id, dir) = (number.to_string(), cluster.data_dir(1).display().to_string());
+    assert!(cluster.coreline(&["cluster", "drain", &id, "--local", &dir, "--timeout", "5m"]).contains("safe to stop"));
+    cluster.wait_for("another leader", |cluster| {
+        let topics: Value = serde_json::from_str(&cluster.try_coreline(0, &["topic", "describe", "triple", "--json"], "")?).unwrap();
+        if topics[0]["partitions"][0]["leader"] == number { Err(topics.to_string()) } else { Ok(()) }
+    });
+    assert!(cluster.coreline(&["cluster", "resume", &id, "--local", &dir]).contains("resumed"));
+}

@@ -22,6 +22,9 @@ fn with_orders(replicas: &str) -> Cluster {
     run(&cluster, &format!("topic create orders -r {}", replicas.split(',').count()));
     catch_up(&cluster);
     run(&cluster, &format!("cluster move orders --to {replicas} --wait"));
+    // If the node to be killed still led, its successor might not learn that the records are committed.
+    cluster.wait_for("the preferred leader", |cluster| cluster.try_coreline(0, &["cluster", "elect"], ""));
+    catch_up(&cluster);
     produce(&cluster, "orders", 0..100);
     cluster.wait_until_whole();
     cluster

@@ -14,7 +14,7 @@ pub(crate) fn has_io_uring() -> bool {
 }
 
 fn run(broker: &Broker, line: &str, input: &str) -> String {
-    let mut command = cli::command(CORELINE, &broker.addr.to_string(), &Vec::from_iter(line.split(' ')));
+    let mut command = cli::command(CORELINE, broker.addr, &Vec::from_iter(line.split(' ')));
     cli::feed(&mut command, input.as_bytes()).ok()
 }
 

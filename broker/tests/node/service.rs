@@ -63,6 +63,9 @@ fn shards_leave_a_limited_amount_of_locked_memory_to_rings() {
     if release.split(['.', '-']).map_while(|part| part.parse::<u32>().ok()).lt([6, 14]) {
         return machine::skipped("rings are locked memory only since Linux 6.14");
     }
+    if !crate::io_modes::has_io_uring() {
+        return machine::skipped("there are no rings without io_uring");
+    }
     let data = dir();
     let broker = Broker::start_by(CORELINE, &["sh", "-c", r#"ulimit -l 8192; exec "$0" "$@""#], data.path(), &["--shards=4"]);
     let open = std::fs::read_dir(format!("/proc/{}/fdinfo", broker.pid())).unwrap();

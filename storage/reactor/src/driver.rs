@@ -107,6 +107,7 @@ enum State {
     Complete(Outcome),
 }
 
+#[allow(clippy::large_enum_variant, reason = "a shard has one, and a box would cost the ring a step in each operation")]
 enum Backend {
     Ring(Ring),
     Fallback(Box<Fallback>),

@@ -26,14 +26,13 @@ use super::transport::Transport;
 use crate::config::{Config, Protocol};
 use crate::error::Fatal;
 use crate::limits::OPERATOR_CONNECTIONS_MAX;
+use crate::metadata::Endpoint;
 use crate::quota::WindowSpec;
 use crate::request::{ConnectionState, Principal};
 use crate::runtime::clock;
 use crate::runtime::task_queue::{self, Queue, Task};
 use crate::shard::Shard;
 
-/// Name of the listener in the audit log.
-const LISTENER: &str = "OPERATOR";
 /// Number of the first connection: no shard has this prefix.
 pub(super) const FIRST_ID: u64 = (u16::MAX as u64) << 48;
 
@@ -112,7 +111,7 @@ async fn accept_loop(shard: Rc<Shard>, net: Rc<Net>, listener: PollableFd) {
         }
         let Some(permit) = quota.free_permit().filter(|_| socket.set_nonblocking(true).is_ok()) else { continue };
         let peer = SocketAddr::from(([127, 0, 0, 1], 0));
-        let state = ConnectionState::new(id, peer, Arc::from(LISTENER), Protocol::Plaintext, Principal::OPERATOR);
+        let state = ConnectionState::new(id, peer, Arc::from(Endpoint::OPERATOR), Protocol::Plaintext, Principal::OPERATOR);
         let serving =
             connection::serve(Rc::clone(&shard), Rc::clone(&net), Transport::plain(socket.into()), state, permit, Stranger::known());
         task_queue::spawn(Queue::Net, "receive", serving).detach();
