@@ -131,4 +131,18 @@ play 3
 expect '^healthy: 4 brokers' in_pod 3 coreline cluster health
 helm uninstall trial
 expect 'data-trial-coreline-3' kubectl get persistentvolumeclaims
+
+echo "== a single node, with another user id"
+podman pod rm --all --force --time 0 >/dev/null
+podman volume rm --all >/dev/null
+expect 'No resources found' kubectl get pods
+helm install trial "$here/helm" --set image.tag=latest,replicas=1,user=12345 >/dev/null
+expect 'trial-coreline-0' kubectl get pods
+play 0
+expect '^ready' probe 0 readinessProbe
+send "$(address 0)" 1 100
+stop 0
+play 0
+expect '^ready' probe 0 readinessProbe
+has "$(address 0)" 100
 echo "all of it worked"

@@ -11,7 +11,8 @@ image:
 # Settings of the broker, such as `num.partitions: 6`. A change restarts the pods one by one.
 settings: {}
 
-# Further variables, volumes and mounts, as in a pod: for KAFKA_* variables from secrets, and for certificates.
+# Further variables, volumes and mounts, as in a pod: for KAFKA_* variables from secrets, and for certificates. For other listeners, set
+# KAFKA_ADVERTISED_LISTENERS to a value such as SASL_SSL://$(POD_NAME).$(NODES_DOMAIN):9092.
 env: []
 volumes: []
 volumeMounts: []

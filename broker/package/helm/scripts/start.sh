@@ -11,6 +11,9 @@ if [ -e "$DRAINED_MARK" ]; then
   ) &
 fi
 
-# Variables of the chart's `env` come first, so that a secured cluster can name its own listeners.
+# The chart's `env` comes first, so that a secured cluster can name its own listeners.
 export KAFKA_ADVERTISED_LISTENERS="${KAFKA_ADVERTISED_LISTENERS:-PLAINTEXT://$address:9092}"
-exec coreline serve --config /etc/coreline/coreline.toml --kafka-env --data-dir "$DATA_DIR" --node-id "$id" --set "cluster.advertise=$address:9093"
+if grep -q '^"cluster.join"' /etc/coreline/coreline.toml; then
+  export KAFKA_CLUSTER_ADVERTISE="$address:9093"
+fi
+exec coreline serve --config /etc/coreline/coreline.toml --kafka-env --data-dir "$DATA_DIR" --node-id "$id"

@@ -31,12 +31,15 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 
 {{- /* The first three pods found the cluster and later ones join them, so adding a node restarts none. */ -}}
 {{- define "coreline.settings" -}}
-{{- $all := dict "listeners" "PLAINTEXT://0.0.0.0:9092" "admin.listen" "0.0.0.0:9644" "cluster.listen" "0.0.0.0:9093" -}}
+{{- $all := dict "listeners" "PLAINTEXT://0.0.0.0:9092" "admin.listen" "0.0.0.0:9644" -}}
 {{- $join := list -}}
 {{- range until (int (min .Values.replicas 3)) -}}
 {{- $join = append $join (printf "%s-%d.%s" (include "coreline.name" $) . (include "coreline.nodesDomain" $)) -}}
 {{- end -}}
+{{- if gt (len $join) 1 -}}
 {{- $_ := set $all "cluster.join" (join "," $join) -}}
+{{- $_ := set $all "cluster.listen" "0.0.0.0:9093" -}}
+{{- end -}}
 {{- include "coreline.flatten" (dict "from" .Values.settings "into" $all "prefix" "") -}}
 {{- range $key, $value := $all }}
 {{ $key | quote }} = {{ toJson $value }}
