@@ -2,12 +2,13 @@
 # Fails if a crate lacks a public item that it had in an earlier commit: broker/package/public-items.sh COMMIT
 #
 # cargo-semver-checks decides. It gets descriptions that rustdoc has made in one run for each side, because by itself it would compile the
-# dependencies anew for each crate. What only breaks a struct literal or an exhaustive match is listed, and passes.
+# dependencies anew for each crate. Other findings, such as a new field or variant, are listed and pass.
 set -euo pipefail
 [ $# = 1 ] || { sed -n '2,5s/^# \{0,1\}//p' "$0" >&2; exit 2; }
 cd "$(dirname "$0")/../.."
 target=$(readlink -m "${CARGO_TARGET_DIR:-target}")
 work=$target/public-items
+GONE='^--- failure ([a-z_]*(missing|now_doc_hidden|changed_kind|parameter_count)|derive_trait_impl_removed)|is no longer (Send|Sync),'
 
 rm -rf "$work"
 mkdir -p "$work/earlier"
@@ -42,7 +43,7 @@ for before in "$work"/before/*.json; do
     >"$work/$crate.log" 2>&1 || grep -q 'Summary' "$work/$crate.log" || { cat "$work/$crate.log" >&2; exit 1; }
   lints=$(sed -n 's/^--- failure \([a-z_0-9]*\):.*/\1/p' "$work/$crate.log" | xargs)
   echo "$crate: ${lints:-no breaking change}"
-  if grep -qE 'missing|removed|now_doc_hidden|changed_kind|parameter_count' <<<"$lints"; then
+  if grep -qE "$GONE" "$work/$crate.log"; then
     cat "$work/$crate.log" >&2
     status=1
   fi
