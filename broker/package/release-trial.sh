@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs each file of a release outside the checkout and runs a broker from it, as root: broker/package/release-trial.sh FOLDER SYSROOT
 #
-# SYSROOT has glibc 2.28; release.sh names one. Each file gets a container of its own, with podman's default seccomp profile.
+# SYSROOT is that of the compiler in release.sh, with glibc 2.28. Each file gets a container of its own, with podman's default seccomp profile.
 # Ends at the first step that fails.
 set -euo pipefail
 if [ $# != 2 ] || [ ! -f "$1/SHA256SUMS" ] || [ "$(id -u)" != 0 ]; then sed -n '2,5s/^# \{0,1\}//p' "$0" >&2; exit 2; fi
@@ -43,7 +43,7 @@ installed() { # the command that installs, the command that removes
 echo "== the archive, with nothing but glibc 2.28 and libgcc"
 mkdir -p "$work"/old/{lib64,opt,tmp,data}
 cp -a "$sysroot"/lib64/{ld-*,lib{c,m,dl,rt,pthread}[.-]*so*} "$work/old/lib64"
-cp -L "$sysroot/../lib/libgcc_s.so.1" "$work/old/lib64"
+cp -L "$sysroot/../../lib/libgcc_s.so.1" "$work/old/lib64"
 ln -s lib64 "$work/old/lib"
 tar -xf coreline-*-linux-*.tar.gz -C "$work/old/opt" --strip-components 1
 tar -C "$work/old" -c . | podman import --quiet --change ENV=PATH=/opt/bin - localhost/old >/dev/null
