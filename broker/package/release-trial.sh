@@ -61,6 +61,6 @@ echo "== the RPM"
 installed 'rpm --install --nodeps /dist/*.rpm; rpm --verify --nodeps coreline' 'rpm --erase coreline'
 
 echo "== the image"
-podman load --quiet --input coreline-*-image-*.tar.gz
+podman load --quiet --input coreline-*-image-*.tar.xz
 serves -p 127.0.0.1:9092:9092 localhost/coreline
 echo "all of it worked"

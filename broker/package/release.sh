@@ -77,7 +77,7 @@ step_packages() {
   # shellcheck disable=SC2016 # The inner shell expands them.
   unshare --net --mount bash -ec '. "$1/trial/podman.sh"; own_podman "$2"; build_image; podman tag localhost/coreline "$3"
     podman save -q -m "$3" localhost/coreline' \
-    image "$here" "$work" "localhost/coreline:$version" | gzip -n >"$dist/$name-image-$machine.tar.gz"
+    image "$here" "$work" "localhost/coreline:$version" | xz -2 >"$dist/$name-image-$machine.tar.xz"
 
   helm package --version "$version" --app-version "$version" --destination "$dist" "$here/helm" >/dev/null
   (cd "$dist" && sha256sum -- * >"$work/sums" && mv "$work/sums" SHA256SUMS && ls -l)
