@@ -1,4 +1,4 @@
-//! Whether io_uring is allowed: without it, shards take a slower fallback.
+//! Whether io_uring is allowed: without it, shards take the fallback.
 
 use super::{Class, Knob, Look};
 use crate::facts::Facts;
@@ -13,7 +13,7 @@ pub(super) const KNOB: Knob = Knob {
     group: "start",
     class: Class::Check,
     reads: &["/proc/sys/kernel/io_uring_disabled", "/proc/sys/kernel/io_uring_group", "/proc/self/status"],
-    effect: "the broker falls back to epoll and threads, which cost CPU time and latency",
+    effect: "the broker falls back to epoll and threads, which can cost CPU time and latency",
     why: "Some distributions and container runtimes switch io_uring off by default (1: allowed for one group and privileged processes, 2: disabled).",
     source: "kernel sysctl kernel.io_uring_disabled (since 6.6).",
     look,

@@ -33,7 +33,7 @@ pub(super) fn announce() {
     match refusal {
         None => tracing::info!("I/O mode: {}", mode.name()),
         Some(refusal) => tracing::warn!(
-            "I/O mode: {}, which has all features but costs more CPU time and latency, because {}",
+            "I/O mode: {}, which has all features but can cost more CPU time and latency, because {}",
             mode.name(),
             explain(refusal, io_uring_disabled())
         ),

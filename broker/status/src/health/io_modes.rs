@@ -22,6 +22,6 @@ pub(super) fn nodes(facts: &Facts) -> BTreeMap<String, Vec<i32>> {
 pub(super) fn note(facts: &Facts) -> Option<Finding> {
     let on_epoll = nodes(facts).remove("epoll")?;
     let subject = if let [one] = on_epoll[..] { format!("node {one} uses") } else { format!("nodes {} use", list(&on_epoll)) };
-    let what = format!("{subject} epoll instead of io_uring, which costs CPU time and latency");
+    let what = format!("{subject} epoll instead of io_uring, which can cost CPU time and latency");
     Some(Symptom::NoRing.finding(what, "unless runtime.io asks for that, the node's log says how to allow io_uring"))
 }

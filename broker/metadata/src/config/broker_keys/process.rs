@@ -18,7 +18,7 @@ subject! {
     /// Lowest severity that is logged. Coreline's own.
     log_level: String = "log.level" => Spec::new("info").one_of(&["off", "error", "warn", "info", "debug", "trace"]);
     /// How shards wait for sockets and files. `uring` is io_uring, and the node does not start without it. `epoll` uses epoll and threads,
-    /// with the same data and features at a higher cost. `auto` takes io_uring where it is allowed. Coreline's own.
+    /// with the same data and features but more CPU time. `auto` takes io_uring where it is allowed. Coreline's own.
     runtime_io: String = "runtime.io" => Spec::new("auto").one_of(&["auto", "uring", "epoll"]);
     /// How long a shard that always has ready tasks may go on before it looks for new requests and completed I/O. Coreline's own.
     runtime_preempt_timer_ms: i64 = "runtime.preempt.timer.ms" => Spec::new("10").range(1, 3_600_000).unit(Unit::Ms);
