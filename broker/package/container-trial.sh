@@ -8,16 +8,8 @@ if [ $# != 1 ] || [ ! -f "$1" ] || [ "$(id -u)" != 0 ]; then sed -n '2,5s/^# \{0
 
 # shellcheck source=broker/package/trial/podman.sh
 . "$(dirname "$(readlink -f "$0")")/trial/podman.sh"
-if [ -z "${TRIAL_FOLDER:-}" ]; then
-  work=$(mktemp -d /var/tmp/coreline-containers.XXXXXX)
-  trap 'rm -rf --one-file-system "$work"' EXIT
-  prepare_image "$work" "$1"
-  TRIAL_FOLDER=$work unshare --net --mount "$0" "$1"
-  exit
-fi
-
+begin_trial "$1"
 cd "$(dirname "$0")"
-own_podman "$TRIAL_FOLDER"
 trap end_containers EXIT
 
 get() { curl --silent --show-error --fail --location --cookie '' --noproxy '*' --max-time 10 "http://127.0.0.1:$1"; }

@@ -9,15 +9,7 @@ if [ $# != 1 ] || [ ! -f "$1" ] || [ "$(id -u)" != 0 ]; then sed -n '2,5s/^# \{0
 here=$(dirname "$(readlink -f "$0")")
 # shellcheck source=broker/package/trial/podman.sh
 . "$here/trial/podman.sh"
-if [ -z "${TRIAL_FOLDER:-}" ]; then
-  work=$(mktemp -d /var/tmp/coreline-helm.XXXXXX)
-  trap 'rm -rf --one-file-system "$work"' EXIT
-  prepare_image "$work" "$1"
-  TRIAL_FOLDER=$work unshare --net --mount "$0" "$1"
-  exit
-fi
-
-own_podman "$TRIAL_FOLDER"
+begin_trial "$1"
 cd "$work"
 servers=()
 trap 'end_containers; kill -9 "${servers[@]}"' EXIT

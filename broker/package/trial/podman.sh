@@ -32,6 +32,18 @@ prepare_image() { # folder, program or package
   fi
 }
 
+# Runs the calling script again in new namespaces, with a temporary folder for `build_image`. It returns only there.
+begin_trial() { # program or package
+  if [ -z "${TRIAL_FOLDER:-}" ]; then
+    work=$(mktemp -d /var/tmp/coreline-containers.XXXXXX)
+    trap 'rm -rf --one-file-system "$work"' EXIT
+    prepare_image "$work" "$1"
+    TRIAL_FOLDER=$work unshare --net --mount "$0" "$1"
+    exit
+  fi
+  own_podman "$TRIAL_FOLDER"
+}
+
 import_base() {
   podman import --quiet --change ENV=PATH=/usr/sbin:/usr/bin:/sbin:/bin "$work/base.tar" localhost/base >/dev/null
 }
