@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use coreline_metadata::config::balance::{BalanceMode, BalanceSettings};
 use coreline_metadata::planted::planted;
+use coreline_metadata::racks::RackRules;
 use coreline_metadata::{MetadataImage, PartitionImage, cordon, placed};
 use coreline_wire::ids::{BrokerId, PartitionIndex, TopicId, TopicPartition};
 use serde::{Deserialize, Serialize};
@@ -86,7 +87,9 @@ fn may_begin(image: &MetadataImage, nodes: &Nodes, mode: BalanceMode, now: &Part
     let new_leader = asked.replicas.first().filter(|id| now.replicas.first() != Some(id));
     let is_fit = |id: &BrokerId| nodes.is_active(*id) && nodes.fitness(asked.partition, *id) == Fitness::Welcome && !image.is_cordoned(*id);
     let mode_needed = if added.is_empty() { BalanceMode::Leaders } else { BalanceMode::All };
-    mode >= mode_needed && may_move && keeps_factor && added.into_iter().chain(new_leader).all(is_fit)
+    let racks = RackRules::of(image, image.topic_name(asked.partition.topic).map_or("", |name| name));
+    let keeps_leader_rack = new_leader.is_none_or(|id| racks.rank(*id) <= racks.rank(now.replicas[0]));
+    mode >= mode_needed && may_move && keeps_factor && keeps_leader_rack && added.into_iter().chain(new_leader).all(is_fit)
 }
 
 /// Drops the notes of placements that still have these values, unless an operator's reassignment has not ended yet.

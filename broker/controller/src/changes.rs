@@ -1,9 +1,11 @@
 //! `Changes`: collects what one decision does to partitions, and turns it into records.
 
 use std::collections::BTreeMap;
+use std::rc::Rc;
 
 use coreline_metadata::config::promise::Promise;
 use coreline_metadata::planted::planted;
+use coreline_metadata::racks::RackRules;
 use coreline_metadata::record::MetadataRecord;
 use coreline_metadata::{MetadataImage, PartitionImage};
 use coreline_wire::ids::{TopicId, TopicPartition};
@@ -17,7 +19,7 @@ pub(super) struct Changes<'a> {
     pub(super) nodes: &'a Nodes,
     changed: BTreeMap<TopicPartition, PartitionImage>,
     /// Of the topic that was changed last.
-    promise: Option<(TopicId, Promise)>,
+    promise: Option<(TopicId, Promise, Rc<RackRules>)>,
     records: Vec<MetadataRecord>,
     /// The replicas that are absent during the unclean elections of this decision.
     spared: Spared,
@@ -35,13 +37,9 @@ impl<'a> Changes<'a> {
 
     /// Changes a partition. Returns the result of `change`, or `None` if the partition does not exist. No change writes no record.
     pub(super) fn edit<T>(&mut self, tp: TopicPartition, change: impl FnOnce(&mut ReplicaState<'_>) -> T) -> Option<T> {
-        let promise = match self.promise {
-            Some((topic, promise)) if topic == tp.topic => promise,
-            _ => Promise::of(self.image, self.image.topic_name(tp.topic)?),
-        };
-        self.promise = Some((tp.topic, promise));
+        let (promise, racks) = self.rules(tp.topic)?;
         let before = self.get(tp)?;
-        let mut state = ReplicaState::new(tp, before, promise, self.nodes);
+        let mut state = ReplicaState::new(tp, before, (promise, &racks), self.nodes);
         let result = change(&mut state);
         let after = state.finish();
         if after != *before {
@@ -55,6 +53,15 @@ impl<'a> Changes<'a> {
             self.changed.insert(tp, after);
         }
         Some(result)
+    }
+
+    /// What the settings of a topic ask for.
+    pub(super) fn rules(&mut self, topic: TopicId) -> Option<(Promise, Rc<RackRules>)> {
+        if self.promise.as_ref().is_none_or(|(known, ..)| *known != topic) {
+            let name = self.image.topic_name(topic)?;
+            self.promise = Some((topic, Promise::of(self.image, name), Rc::new(RackRules::of(self.image, name))));
+        }
+        self.promise.as_ref().map(|(_, promise, racks)| (*promise, Rc::clone(racks)))
     }
 
     /// Changes all partitions that pass a test.

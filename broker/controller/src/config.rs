@@ -11,6 +11,7 @@ use coreline_metadata::moved_shards::MOVED_SHARDS_KEY;
 use coreline_metadata::node::{DECOMMISSION_KEY, DRAINED_KEY, FormerDurability, VOTERS_KEY};
 use coreline_metadata::placement::LAYOUT_KEY;
 use coreline_metadata::probation::PROBATION_KEY;
+use coreline_metadata::racks::RackRules;
 use coreline_metadata::record::MetadataRecord;
 use coreline_metadata::replay::replay_batch;
 use coreline_metadata::{ConfigResource, ConfigResourceKind, MetadataDelta, MetadataImage, TopicImage, cordon};
@@ -55,6 +56,8 @@ pub fn alter_configs(image: &MetadataImage, resources: &[ConfigAlteration], vali
         super::security_acls::check_mode(alteration)?;
         super::tiers::check_alteration(now, alteration)?;
         alter_resource(now, alteration, &mut records)?;
+        let checked = super::racks::check_alteration(now, &alteration.resource, &records[start..]);
+        checked.inspect_err(|_| records.truncate(start))?;
         if let Some(after) = &mut after {
             replay_batch(after, &mut delta, &records[start..]);
         }
@@ -116,7 +119,7 @@ fn check_decommission(image: &MetadataImage, id: BrokerId) -> Result<(), String>
             "Topic {name} has {factor} replicas, but only {others} node(s) would remain. Add a node first, or keep fewer copies with \
              `coreline topic replicas {name} {others}`."
         )),
-        None => Ok(()),
+        None => super::racks::check_decommission(image, id),
     }
 }
 
@@ -140,7 +143,8 @@ fn follow_promises(before: &MetadataImage, after: &MetadataImage, delta: &Metada
                 FormerDurability { was_memory: earlier || was.class == DurabilityClass::Memory, until_epoch: highest_epoch(after) };
             records.push(MetadataRecord::FormerDurability { topic: topic.id, former });
         }
-        for partition in (0..topic.partitions.len() as i32).filter(|_| was != is) {
+        let has_changed = was != is || RackRules::of(before, &topic.name) != RackRules::of(after, &topic.name);
+        for partition in (0..topic.partitions.len() as i32).filter(|_| has_changed) {
             changes.edit(TopicPartition { topic: topic.id, partition }, |_| ());
         }
     }

@@ -139,17 +139,19 @@ pub(super) fn avoid_bad_disks(changes: &mut Changes<'_>) {
 }
 
 fn avoid(state: &mut ReplicaState<'_>, uses_reserve: bool) {
-    let (nodes, tp, min_isr) = (state.nodes, state.id, state.now.min_isr(state.promise.min_insync_replicas));
+    let (nodes, tp) = (state.nodes, state.id);
     let active: Vec<BrokerId> = state.now.isr.iter().copied().filter(|id| nodes.is_active(*id)).collect();
     let is_damaged = |id: BrokerId| nodes.disks.damaged.contains(&(id, tp));
-    let intact = active.iter().filter(|id| !is_damaged(**id) && !nodes.disks.refuses(**id, tp)).count();
+    let with_room = Vec::from_iter(active.iter().copied().filter(|id| !nodes.disks.refuses(*id, tp)));
+    let needed = if uses_reserve { state.needed(&with_room) } else { 1 };
+    let intact_suffice = state.suffice(&Vec::from_iter(with_room.into_iter().filter(|id| !is_damaged(*id))));
     let isr = state.now.isr.clone();
     for &id in isr.iter() {
-        if nodes.disks.stays_out((id, tp), &active, if uses_reserve { min_isr } else { 1 }) || is_damaged(id) && intact >= min_isr {
+        if nodes.disks.stays_out((id, tp), &active, needed) || is_damaged(id) && intact_suffice {
             state.leave_isr(id);
         }
     }
-    if let Some(better) = nodes.relief(tp, &state.now) {
+    if let Some(better) = state.relief() {
         state.pass_lead(better);
     }
     // A leader that cannot store the metadata never admits a follower to the ISR.

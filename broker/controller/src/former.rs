@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use coreline_metadata::config::promise::Promise;
 use coreline_metadata::planted::planted;
+use coreline_metadata::racks::RackRules;
 use coreline_metadata::record::MetadataRecord;
 use coreline_metadata::{BrokerImage, ConfigResource, MetadataImage, PartitionImage};
 use coreline_wire::ids::{BrokerId, LeaderEpoch, TopicId, TopicPartition};
@@ -128,8 +129,9 @@ fn still_eligible(
     before: &PartitionImage,
     now: &PartitionImage,
 ) -> Option<FormerReplica> {
-    let (promise, has_leader) = (Promise::of(image, image.topic_name(partition.topic)?), now.leader != BrokerId::NONE);
-    let acknowledges = has_leader && now.isr.len() >= now.min_isr(promise.min_insync_replicas);
+    let (topic, has_leader) = (image.topic_name(partition.topic)?, now.leader != BrokerId::NONE);
+    let needed = RackRules::of(image, topic).needed(&now.isr, now.min_isr(Promise::of(image, topic).min_insync_replicas));
+    let acknowledges = has_leader && now.isr.len() >= needed;
     let is_eligible = !acknowledges && now.unclean_epoch == before.unclean_epoch && now.replicas.contains(&id) && !now.isr.contains(&id);
     let partition_epoch = has_leader.then_some(now.partition_epoch);
     is_eligible.then_some(FormerReplica { partition, leader_epoch: now.leader_epoch, was_eligible: true, partition_epoch })

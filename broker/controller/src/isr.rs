@@ -42,7 +42,7 @@ pub(super) fn evict_followers(
             return refuse("An eviction admits no replica.");
         }
         if !image.has_floor(&state.nodes.disks, (state.id, &state.now), min_isr, |id| isr.contains(&id)) {
-            return refuse("The partition is moving, or too few replicas would stay in sync.");
+            return refuse("The partition is moving, or too few replicas or racks would stay in sync.");
         }
         Ok(())
     })
@@ -120,13 +120,13 @@ pub(super) fn may_take_over(state: &ReplicaState<'_>, id: BrokerId) -> bool {
 fn may_nominate(state: &ReplicaState<'_>, sender: BrokerId, nominee: BrokerId) -> bool {
     let now = &state.now;
     let is_outside = now.replicas.contains(&sender) && !now.isr.contains(&sender) && !now.elr.contains(&sender);
-    let is_short = now.isr.len() < now.min_isr(state.promise.min_insync_replicas);
+    let is_short = !state.suffice(&now.isr);
     is_outside && is_short && nominee != now.leader && now.isr.contains(&nominee) && can_replace_leader(state, nominee)
 }
 
 fn can_replace_leader(state: &ReplicaState<'_>, id: BrokerId) -> bool {
     let (now, nodes) = (&state.now, state.nodes);
     let is_able = |id: BrokerId| nodes.is_active(id) && nodes.fitness(state.id, id) <= Fitness::SetAside;
-    let others = now.replicas.iter().filter(|id| **id != now.leader && is_able(**id)).count();
-    is_able(id) && others >= now.min_isr(state.promise.min_insync_replicas)
+    let others = Vec::from_iter(now.replicas.iter().copied().filter(|id| *id != now.leader && is_able(*id)));
+    is_able(id) && state.suffice(&others)
 }

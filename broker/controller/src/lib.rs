@@ -54,6 +54,9 @@ mod probation;
 #[cfg(test)]
 mod probation_tests;
 pub mod producer_id;
+#[cfg(test)]
+mod rack_tests;
+mod racks;
 pub mod reassign;
 mod registration;
 pub mod repair;

@@ -4,6 +4,7 @@
 //! One round reads all partitions and changes a bounded number of them; the rest waits for the next round.
 
 use coreline_metadata::image::{GROUP_OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
+use coreline_metadata::racks::RackRules;
 use coreline_metadata::{MetadataImage, PartitionImage};
 use coreline_wire::ids::{BrokerId, TopicId, TopicPartition};
 
@@ -32,7 +33,7 @@ pub(super) fn maintain(
         let nodes = Nodes::of(image);
         let mut changes = Changes::new(image, &nodes);
         let leaving: Vec<BrokerId> = image.brokers().map(|broker| broker.id).filter(|id| image.is_decommissioning(*id)).collect();
-        move_leaders(&mut changes, if limits.leaders_return { steady } else { &[] });
+        move_leaders(&mut changes, steady, limits.leaders_return);
         avoid_bad_disks(&mut changes);
         super::probation::relieve_all(&mut changes, None);
         spare_full_disks(&mut changes, &leaving, &limits.room);
@@ -48,22 +49,28 @@ pub(super) fn maintain(
     Decision { records, answer: ControllerResponse::Maintained }
 }
 
-fn move_leaders(changes: &mut Changes<'_>, steady: &[BrokerId]) {
+/// A lead goes to a better rack also without `leaders_return`, because the topic has asked for that.
+fn move_leaders(changes: &mut Changes<'_>, steady: &[BrokerId], leaders_return: bool) {
     let (image, nodes) = (changes.image, changes.nodes);
-    let better = |tp: TopicPartition, partition: &PartitionImage| {
-        let first = partition.replicas.first().copied().filter(|id| *id != partition.leader && steady.contains(id));
-        nodes.relief(tp, partition).or(first.filter(|id| nodes.is_welcome(tp, partition, *id)))
-    };
-    for (tp, partition) in image.partitions() {
-        if changes.len() == CHANGES_PER_ROUND_MAX {
-            break;
+    for topic in image.topics() {
+        let racks = RackRules::of(image, &topic.name);
+        for (index, partition) in (0..).zip(&topic.partitions) {
+            if changes.len() == CHANGES_PER_ROUND_MAX {
+                return;
+            }
+            let tp = TopicPartition { topic: topic.id, partition: index };
+            let may_return = |id: BrokerId| leaders_return || racks.rank(id) < racks.rank(partition.leader);
+            let is_due = |id: &BrokerId| nodes.is_preferred(tp, partition, &racks, *id) && may_return(*id) && steady.contains(id);
+            let preferred = || partition.replicas.iter().copied().filter(is_due).min_by_key(|id| racks.rank(*id));
+            // A node may have come back with another rack.
+            let is_misordered = || racks.reordered(&partition.replicas, partition.leader, 0).is_some();
+            match nodes.relief(tp, partition, &racks).or_else(preferred) {
+                Some(leader) => changes.edit(tp, |state| state.pass_lead(leader)),
+                // An edit drops a successor that is no longer wanted, and orders the replicas.
+                None if partition.successor().is_some() || is_misordered() => changes.edit(tp, |_| ()),
+                None => None,
+            };
         }
-        match better(tp, partition) {
-            Some(leader) => changes.edit(tp, |state| state.pass_lead(leader)),
-            // An edit drops a successor that is no longer wanted.
-            None if partition.successor().is_some() => changes.edit(tp, |_| ()),
-            None => None,
-        };
     }
 }
 

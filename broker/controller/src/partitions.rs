@@ -2,6 +2,7 @@
 
 use coreline_metadata::image::{TRANSACTION_STATE_TOPIC, is_coordinator_topic};
 use coreline_metadata::protocol_text;
+use coreline_metadata::racks::RackRules;
 use coreline_metadata::record::MetadataRecord;
 use coreline_metadata::{MetadataImage, TopicImage};
 use coreline_wire::error_code::ErrorCode;
@@ -70,9 +71,10 @@ pub(super) fn grow(
     if total > limits.partitions_per_request_max || !super::topic::has_room(image, total, limits.partitions_max) {
         return Err(too_many_partitions());
     }
+    let racks = RackRules::of(image, &topic.name);
     let placed = match &request.assignments {
-        Some(assignments) => assigned(image, topic, added, assignments)?,
-        None => placement::spread(image, nodes, topic.id, added, replication_factor(topic))?,
+        Some(assignments) => placement::obey_racks(image, &racks, has as i32, assigned(image, topic, added, assignments)?)?,
+        None => placement::spread(image, nodes, topic.id, added, replication_factor(topic), &racks)?,
     };
     Ok(placed.into_iter().enumerate().map(|(index, replicas)| replicas.into_record(topic.id, (has + index) as i32)).collect())
 }

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use coreline_metadata::protocol_text;
+use coreline_metadata::racks::{MIN_RACKS_KEY, RackRules};
 use coreline_metadata::record::MetadataRecord;
 use coreline_metadata::replay::replay_batch;
 use coreline_metadata::{MetadataDelta, MetadataImage};
@@ -76,6 +77,7 @@ pub(super) fn spread(
     topic: TopicId,
     count: usize,
     factor: usize,
+    rules: &RackRules,
 ) -> Result<Vec<Replicas>, ApiError> {
     let registered = nodes.len();
     let refuse =
@@ -87,11 +89,31 @@ pub(super) fn spread(
     if factor > registered - nodes.cordoned() {
         return Err(refuse(&format!("{} of the {registered} broker(s) are cordoned; see cordoned.log.dirs.", nodes.cordoned())));
     }
+    let min = rules.min();
+    if factor < min {
+        return Err(refuse(&format!("{MIN_RACKS_KEY} is {min}.")));
+    }
+    super::racks::check_racks(image, min).map_err(|why| refuse(&format!("{MIN_RACKS_KEY} is {min}, and {why}.")))?;
     nodes.begin(image, topic);
     let first = image.topic(topic).map_or(0, |topic| topic.partitions.len() as PartitionIndex);
-    let place = |partition| Some(Replicas::of(image, nodes.partition(TopicPartition { topic, partition }, factor)?));
+    let place = |partition| Some(Replicas::of(image, nodes.partition(TopicPartition { topic, partition }, factor, rules)?));
     let partitions: Option<Vec<Replicas>> = (first..).take(count).map(place).collect();
     partitions.ok_or_else(|| refuse("no broker is live."))
+}
+
+/// Applies the rules of racks to the replicas that a client has chosen for the partitions from `first` on.
+pub(super) fn obey_racks(
+    image: &MetadataImage,
+    rules: &RackRules,
+    first: PartitionIndex,
+    chosen: Vec<Replicas>,
+) -> Result<Vec<Replicas>, ApiError> {
+    let one = |(index, Replicas { mut replicas, .. }): (PartitionIndex, Replicas)| {
+        super::racks::check_replicas(rules, index, &replicas)?;
+        replicas.sort_by_key(|id| rules.rank(*id));
+        Ok(Replicas::of(image, replicas))
+    };
+    (first..).zip(chosen).map(one).collect()
 }
 
 /// Checks the client's replica assignment for a new topic.

@@ -48,7 +48,7 @@ pub(super) fn relieve_all(changes: &mut Changes<'_>, helpless: Option<BrokerId>)
     for (tp, _) in image.partitions().filter(|(_, partition)| partition.isr.iter().any(|id| set_aside.contains(id))) {
         changes.edit(tp, |state| {
             let leader = state.now.leader;
-            match state.nodes.relief(tp, &state.now).filter(|_| set_aside.contains(&leader)) {
+            match state.relief().filter(|_| set_aside.contains(&leader)) {
                 Some(better) if helpless == Some(leader) || image.is_drained_now(leader) => state.lead(better),
                 Some(better) => state.pass_lead(better),
                 None => {}

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use coreline_metadata::image::is_coordinator_topic;
 use coreline_metadata::protocol_text;
+use coreline_metadata::racks::RackRules;
 use coreline_metadata::{MetadataImage, PartitionImage};
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{BrokerId, TopicPartition};
@@ -88,6 +89,11 @@ fn one(changes: &mut Changes<'_>, moves: &mut Moves, asked: &Reassignment, facto
         let message =
             format!("{name}:{index} would have {} replicas, but only {staying} node(s) remain after the decommission.", target.len());
         return Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, message));
+    }
+    let racks = RackRules::of(image, name);
+    // A partition that is in too few racks already may move to as many.
+    if racks.count(&target) < racks.count(partition.target()) {
+        super::racks::check_replicas(&racks, index, &target)?;
     }
     if !moves.admit(partition, &target) {
         changes.edit(tp, |state| state.now.planned = Arc::from(target));

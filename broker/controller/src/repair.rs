@@ -190,9 +190,11 @@ impl Round<'_> {
                     Err(why) => obstacle = why,
                 }
             }
+            // The absent replica is then the only way back to enough racks.
+            let loses_rack = self.changes.rules(partition.topic).is_some_and(|(_, racks)| racks.count(&target) < racks.count(now.target()));
             if replaced.is_empty() && obstacle == Obstacle::NoRoom {
                 self.counts.without_room += 1;
-            } else if replaced.is_empty() {
+            } else if replaced.is_empty() || loses_rack {
                 self.counts.without_node += 1;
             } else if moves.admit(now, &target) && self.changes.edit(partition, |state| state.move_to(&target)) == Some(true) {
                 self.counts.started += 1;

@@ -1,7 +1,8 @@
 //! The rules for the ISR, the ELR, the leader and the reassignment of one partition. Pure.
 //!
 //! They keep one promise: every member of the ISR and the ELR has all records below the high watermark. It holds because a leader moves
-//! the high watermark only while the ISR has at least min ISR members. A leader from outside both sets is noted as an unclean election.
+//! the high watermark only while the ISR has at least min ISR members, in enough racks. A leader from outside both sets is noted as an
+//! unclean election.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,6 +13,7 @@ use coreline_metadata::config::promise::Promise;
 use coreline_metadata::disks::Disks;
 use coreline_metadata::partition::min_isr;
 use coreline_metadata::planted::planted;
+use coreline_metadata::racks::RackRules;
 use coreline_metadata::{MetadataImage, PartitionImage};
 
 use super::repair_notes::{self, Repairs, Spared};
@@ -101,15 +103,22 @@ impl Nodes {
     }
 
     /// A replica in sync that is fitter than the leader.
-    pub(super) fn relief(&self, tp: TopicPartition, partition: &PartitionImage) -> Option<BrokerId> {
+    pub(super) fn relief(&self, tp: TopicPartition, partition: &PartitionImage, racks: &RackRules) -> Option<BrokerId> {
         let present = Some(self.fitness(tp, partition.leader)).filter(|fitness| *fitness != Fitness::Welcome)?;
-        self.best(tp, partition, &partition.isr).filter(|id| self.fitness(tp, *id) < present)
+        self.best(tp, partition, racks, &partition.isr).filter(|id| self.fitness(tp, *id) < present)
     }
 
-    /// The best leader among `candidates`: the first of the fittest active ones in the order of the replicas.
-    fn best(&self, tp: TopicPartition, partition: &PartitionImage, candidates: &[BrokerId]) -> Option<BrokerId> {
+    /// True if a follower is to get the lead although the leader is fit: it is in a better rack, or the first replica of one as good.
+    pub(super) fn is_preferred(&self, tp: TopicPartition, partition: &PartitionImage, racks: &RackRules, id: BrokerId) -> bool {
+        let (rank, present) = (racks.rank(id), racks.rank(partition.leader));
+        let first = partition.replicas.iter().copied().find(|replica| racks.rank(*replica) == present);
+        id != partition.leader && (rank < present || first == Some(id)) && self.is_welcome(tp, partition, id)
+    }
+
+    /// The best leader among `candidates`: of the fittest active ones those in the best rack, and of these the first replica.
+    fn best(&self, tp: TopicPartition, partition: &PartitionImage, racks: &RackRules, candidates: &[BrokerId]) -> Option<BrokerId> {
         let able = partition.replicas.iter().copied().filter(|id| candidates.contains(id) && self.can_lead(tp, *id));
-        able.min_by_key(|id| self.fitness(tp, *id))
+        able.min_by_key(|id| (self.fitness(tp, *id), racks.rank(*id)))
     }
 
     fn first_epoch(&self, id: BrokerId) -> Option<i64> {
@@ -122,6 +131,7 @@ pub(super) struct ReplicaState<'a> {
     pub(super) id: TopicPartition,
     pub(super) now: PartitionImage,
     pub(super) promise: Promise,
+    pub(super) racks: &'a RackRules,
     pub(super) nodes: &'a Nodes,
     /// The leader epoch rises even if the leader stays.
     new_epoch: bool,
@@ -131,12 +141,27 @@ pub(super) struct ReplicaState<'a> {
 }
 
 impl<'a> ReplicaState<'a> {
-    pub(super) fn new(id: TopicPartition, before: &PartitionImage, promise: Promise, nodes: &'a Nodes) -> ReplicaState<'a> {
+    pub(super) fn new(id: TopicPartition, before: &PartitionImage, (promise, racks): (Promise, &'a RackRules), nodes: &'a Nodes) -> ReplicaState<'a> {
         let (mut now, successor) = (before.clone(), before.successor());
         if successor.is_some() {
             now.last_leader = BrokerId::NONE;
         }
-        ReplicaState { id, now, promise, nodes, new_epoch: false, unclean: false, successor }
+        ReplicaState { id, now, promise, racks, nodes, new_epoch: false, unclean: false, successor }
+    }
+
+    /// The size that an ISR with these members needs for the high watermark to move.
+    pub(super) fn needed(&self, members: &[BrokerId]) -> usize {
+        self.racks.needed(members, self.now.min_isr(self.promise.min_insync_replicas))
+    }
+
+    /// True if they are enough.
+    pub(super) fn suffice(&self, members: &[BrokerId]) -> bool {
+        members.len() >= self.needed(members)
+    }
+
+    /// A replica in sync that is fitter than the leader.
+    pub(super) fn relief(&self) -> Option<BrokerId> {
+        self.nodes.relief(self.id, &self.now, self.racks)
     }
 
     /// Replaces the ISR. Those who leave it stay eligible, unless [`ReplicaState::finish`] finds it large enough.
@@ -169,7 +194,7 @@ impl<'a> ReplicaState<'a> {
     }
 
     fn best(&self, candidates: &[BrokerId]) -> Option<BrokerId> {
-        self.nodes.best(self.id, &self.now, candidates)
+        self.nodes.best(self.id, &self.now, self.racks, candidates)
     }
 
     /// Makes a member of the ISR the leader.
@@ -208,8 +233,7 @@ impl<'a> ReplicaState<'a> {
         if now.removing.contains(&now.leader) && self.is_move_complete() {
             return self.best(&select(&now.isr, |id| !now.removing.contains(&id)));
         }
-        let is_preferred = |id: BrokerId| now.replicas.first() == Some(&id) && nodes.is_welcome(self.id, now, id);
-        self.successor.filter(|id| *id != now.leader && (is_preferred(*id) || nodes.relief(self.id, now) == Some(*id)))
+        self.successor.filter(|id| nodes.is_preferred(self.id, now, self.racks, *id) || self.relief() == Some(*id))
     }
 
     /// Finds a leader if there is none: from the ISR, else from the ELR. Otherwise the partition waits, unless `unclean` allows a loss or
@@ -250,8 +274,14 @@ impl<'a> ReplicaState<'a> {
 
     /// Starts a reassignment, or replaces the one that runs. Returns false and changes nothing if that would drop the only replicas that
     /// have all records, which can be those that the replaced reassignment has added. If it would leave fewer of them than min ISR, they
-    /// stay until the new reassignment ends. So does a leader that has to hand over first.
+    /// stay until the new reassignment ends. So does a leader that has to hand over first. A target that gives up a rack which the topic
+    /// needs is refused too.
     pub(super) fn move_to(&mut self, target: &[BrokerId]) -> bool {
+        if self.racks.count(target) < self.racks.count(self.now.target()) {
+            return false;
+        }
+        let reordered = self.reordered(target);
+        let target = reordered.as_deref().unwrap_or(target);
         let origin = self.now.origin();
         let stays = |id: &BrokerId| target.contains(id) || origin.contains(id);
         let complete: &[BrokerId] = match (&*self.now.isr, &*self.now.elr) {
@@ -264,8 +294,7 @@ impl<'a> ReplicaState<'a> {
             return false;
         }
         let is_eligible = |id: &BrokerId| self.now.isr.contains(id) || self.now.elr.contains(id);
-        let too_few =
-            self.now.replicas.iter().filter(|id| stays(id) && is_eligible(id)).count() < self.now.min_isr(self.promise.min_insync_replicas);
+        let too_few = !self.suffice(&select(&self.now.replicas, |id| stays(&id) && is_eligible(&id)));
         let is_needed = |id: BrokerId| too_few && is_eligible(&id) || id == self.now.leader && self.can_hand_over();
         let removing = select(&self.now.replicas, |id| !target.contains(&id) && (origin.contains(&id) || is_needed(id)));
         self.set_replicas(target.iter().chain(&*removing).copied().collect());
@@ -284,6 +313,7 @@ impl<'a> ReplicaState<'a> {
         let staying = select(&now.isr, |id| target.contains(&id));
         let as_before = now.isr.iter().filter(|id| !now.adding.contains(id)).count().min(target.len());
         staying.len() >= min_isr(self.promise.min_insync_replicas, target.len()).max(as_before)
+            && self.racks.count(&staying) == self.racks.count(&target)
             && self.best(&staying).is_some()
             && !now.removing.iter().any(|id| self.must_keep(*id))
     }
@@ -303,6 +333,13 @@ impl<'a> ReplicaState<'a> {
         }
     }
 
+    /// These replicas in another order, if their first is not in the best rack.
+    fn reordered(&self, replicas: &[BrokerId]) -> Option<Vec<BrokerId>> {
+        // The topic counts too, or all topics with one partition would prefer the same node.
+        let turn = self.id.partition as usize + usize::from(self.id.topic.0[0]);
+        self.racks.reordered(replicas, self.now.leader, turn)
+    }
+
     fn set_replicas(&mut self, replicas: Arc<[BrokerId]>) {
         // A new leader epoch ends the fetches of removed replicas.
         self.new_epoch |= self.now.replicas.iter().any(|id| !replicas.contains(id));
@@ -317,8 +354,12 @@ impl<'a> ReplicaState<'a> {
     pub(super) fn finish(mut self) -> PartitionImage {
         self.elect(self.promise.unclean_leader_election_enable);
         self.complete_move();
+        // Tools and the balancer take the first replica for the preferred leader.
+        if let Some(replicas) = self.reordered(&self.now.replicas).filter(|_| !self.now.is_moving()) {
+            self.set_replicas(replicas.into());
+        }
         self.elect(false);
-        if self.now.isr.len() >= self.now.min_isr(self.promise.min_insync_replicas) && !planted!(ElrKept) {
+        if self.suffice(&self.now.isr) && !planted!(ElrKept) {
             self.now.elr = Arc::default();
         }
         if let Some(successor) = self.wanted_successor() {

@@ -9,6 +9,8 @@
 //! | down or drained | if no other is left | never |
 //! | full, or without room by `room.rs` | if no other is left in a rack that is as free | never |
 //! | cordoned or being decommissioned | never | never |
+//!
+//! The racks that `min.insync.racks` asks for come before all that: a partition without them could never take a record.
 
 use std::sync::Arc;
 
@@ -16,6 +18,7 @@ use coreline_wire::ids::{BrokerId, TopicId, TopicPartition};
 
 use coreline_metadata::MetadataImage;
 use coreline_metadata::placement::Layout;
+use coreline_metadata::racks::RackRules;
 
 use crate::room::{Budget, DiskChoice, Room};
 
@@ -134,19 +137,23 @@ impl Spread {
     }
 
     /// The replicas of a new partition, at most one per node. Fenced nodes come last. Returns `None` if no node is active.
-    pub(super) fn partition(&mut self, tp: TopicPartition, factor: usize) -> Option<Vec<BrokerId>> {
-        let active = self.in_turn(self.start).filter(|node| node.active);
+    pub(super) fn partition(&mut self, tp: TopicPartition, factor: usize, rules: &RackRules) -> Option<Vec<BrokerId>> {
+        let active = self.in_turn(self.start).filter(|node| node.active && (rules.min() == 1 || node.rack.is_some()));
         let leader = active.min_by_key(|node| {
-            (node.drained, node.is_short(), node.leaders[0], node.replicas[0], node.shards[node.shard(tp)].1, node.leaders[1])
+            let load = (node.leaders[0], node.replicas[0], node.shards[node.shard(tp)].1, node.leaders[1]);
+            (rules.rank(node.id), node.drained, node.is_short(), load)
         })?;
         let (mut replicas, round) = (vec![leader.id], leader.leaders[1]);
-        while replicas.len() < factor
-            && let Some(next) = self.best(tp, &replicas, self.start + round, |_| true)
-        {
+        while replicas.len() < factor {
+            let (taken, lacks_rack) = (self.racks_of(&replicas), !rules.are_met_by(&replicas));
+            let is_able = |node: &Load| !lacks_rack || node.rack.as_ref().is_some_and(|rack| !taken.contains(&rack));
+            let Some(next) = self.best(tp, &replicas, self.start + round, is_able) else { break };
             replicas.push(next.id);
         }
+        let is_active = |id: &BrokerId| self.find(*id).is_some_and(|at| self.nodes[at].active);
+        replicas.sort_by_key(|id| !is_active(id));
         // The second replica leads after a failure: vary it, so that the partitions of a failed node go to all others.
-        let followers = replicas[1..].iter().filter(|id| self.find(**id).is_some_and(|at| self.nodes[at].active)).count();
+        let followers = replicas[1..].iter().filter(|id| is_active(id)).count();
         replicas[1..=followers].sort_unstable();
         replicas[1..=followers].rotate_left(round % followers.max(1));
         self.count(tp, &replicas, 0..2);

@@ -22,7 +22,7 @@ impl Randomness for Seeded {
     }
 }
 
-/// Accepts three topic configurations. Its error messages are Kafka's.
+/// Accepts a few topic configurations. Its error messages are Kafka's.
 pub struct FewConfigs;
 
 impl ConfigValidator for FewConfigs {
@@ -30,7 +30,7 @@ impl ConfigValidator for FewConfigs {
         match key {
             "retention.ms" if value.parse::<i64>().is_ok() => Ok(()),
             "retention.ms" => Err(format!("Invalid value {value} for configuration retention.ms: It takes a 64-bit integer")),
-            "cleanup.policy" | "segment.ms" => Ok(()),
+            "cleanup.policy" | "segment.ms" | "min.insync.racks" | "leader.racks" => Ok(()),
             _ => Err(format!("{key} is not a setting of topics")),
         }
     }

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use coreline_metadata::config::tiering::{ENABLE_KEY, is_on};
 use coreline_metadata::image::{GROUP_OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
 use coreline_metadata::protocol_text;
+use coreline_metadata::racks::RackRules;
 use coreline_metadata::record::MetadataRecord;
 use coreline_metadata::topic_name::{self, CLUSTER_METADATA_TOPIC};
 use coreline_metadata::{ConfigResourceKind, MetadataImage, TopicImage};
@@ -87,7 +88,8 @@ pub(super) fn create_topic(
     check_name(image, &topic.name, taken)?;
     let configs = check_configs(image, topic, env)?;
     let id = id.unwrap_or_else(|| env.random.topic_id());
-    let partitions = place(image, topic, id, taken, env)?;
+    let racks = RackRules::with(image, |key| configs.get(key).map(String::as_str));
+    let partitions = place(image, (topic, &racks), id, taken, env)?;
     let count = partitions.len() as i32;
     let replication_factor = partitions.first().map_or(0, |replicas| replicas.replicas.len()) as i16;
 
@@ -135,6 +137,7 @@ fn check_configs(image: &MetadataImage, topic: &NewTopic, env: &Env<'_>) -> Resu
         let invalid = |message: String| ApiError::new(ErrorCode::InvalidConfig, message);
         let value = value.as_ref().ok_or_else(|| invalid(protocol_text::null_setting_of_new_topic(key)))?;
         env.configs.validate_topic_config(key, value).map_err(invalid)?;
+        super::racks::check_value(image, key, value)?;
         configs.insert(key.clone(), value.clone());
     }
     if coreline_metadata::image::is_internal_topic(&topic.name) && is_on(configs.get(ENABLE_KEY).map(String::as_str)) {
@@ -145,7 +148,7 @@ fn check_configs(image: &MetadataImage, topic: &NewTopic, env: &Env<'_>) -> Resu
 }
 
 /// Chooses the replicas of every partition of a new topic.
-fn place(image: &MetadataImage, topic: &NewTopic, id: TopicId, taken: &mut Taken, env: &Env<'_>) -> Result<Vec<Replicas>, ApiError> {
+fn place(image: &MetadataImage, (topic, racks): (&NewTopic, &RackRules), id: TopicId, taken: &mut Taken, env: &Env<'_>) -> Result<Vec<Replicas>, ApiError> {
     let limits = env.limits;
     let room = |count: usize| {
         // Diverges: Kafka does not limit the number of partitions in the cluster.
@@ -154,7 +157,7 @@ fn place(image: &MetadataImage, topic: &NewTopic, id: TopicId, taken: &mut Taken
     };
     if !topic.assignments.is_empty() {
         room(topic.assignments.len())?;
-        return placement::manual(image, topic);
+        return placement::obey_racks(image, racks, 0, placement::manual(image, topic)?);
     }
     let refuse = |code, message: &str| Err(ApiError::new(code, message));
     if topic.replication_factor < -1 || topic.replication_factor == 0 {
@@ -168,8 +171,8 @@ fn place(image: &MetadataImage, topic: &NewTopic, id: TopicId, taken: &mut Taken
     let nodes = taken.nodes(image, &limits.room);
     // The topics of coordinators get further replicas when a cordon ends (`maintain.rs`).
     let staying = if image.is_cluster() { nodes.len() - nodes.cordoned() } else { 1 };
-    let default = limits.coordinator_factor(&topic.name, staying).unwrap_or(limits.factor(staying));
-    placement::spread(image, nodes, id, count, usize::try_from(topic.replication_factor).unwrap_or(default))
+    let default = limits.coordinator_factor(&topic.name, staying).unwrap_or(limits.factor(staying)).max(racks.min());
+    placement::spread(image, nodes, id, count, usize::try_from(topic.replication_factor).unwrap_or(default), racks)
 }
 
 /// Whether the cluster may get so many more partitions. Deleted topics make way for them (`deletion_due.rs`).

@@ -30,6 +30,7 @@ pub mod planted;
 pub mod probation;
 pub mod protocol_text;
 pub mod publish;
+pub mod racks;
 pub mod record;
 pub mod removed_topics;
 pub mod replay;

@@ -7,6 +7,7 @@ use coreline_wire::ids::{BrokerId, TopicPartition};
 use crate::config::{Value, registry};
 use crate::disks::Disks;
 use crate::planted::planted;
+use crate::racks::RackRules;
 use crate::{ConfigResource, MetadataImage, PartitionImage};
 
 /// The setting with the p99 of Produce that the cluster tries to hold.
@@ -42,7 +43,8 @@ impl MetadataImage {
     }
 
     /// True if a partition can do without the members of its ISR that do not `stay`. A member that is drained, is stopping or has a bad
-    /// disk may be gone at any moment, so it does not count toward the floor.
+    /// disk may be gone at any moment, so it does not count toward the floor. The floor includes the racks that the topic asks for, and in any
+    /// case a second one if the replicas have one: nobody should lose a site's records for the sake of latency.
     pub fn has_floor(
         &self,
         disks: &Disks,
@@ -52,8 +54,15 @@ impl MetadataImage {
     ) -> bool {
         let has_sound_disk = |id: BrokerId| !disks.refuses(id, tp) && !disks.damaged.contains(&(id, tp));
         let is_firm = |id: BrokerId| stays(id) && self.is_active(id) && !self.is_drained(id) && has_sound_disk(id);
-        let firm = partition.isr.iter().filter(|id| is_firm(**id)).count();
-        !partition.is_moving() && firm >= isr_floor(partition.replicas.len(), min_isr)
+        let firm = Vec::from_iter(partition.isr.iter().copied().filter(|id| is_firm(*id)));
+        if partition.is_moving() || firm.len() < isr_floor(partition.replicas.len(), min_isr) {
+            return false;
+        }
+        // Otherwise there is no rack to lose, and the settings need not be read.
+        if !self.are_apart(&partition.replicas) || planted!(LastRackEvicted) {
+            return true;
+        }
+        self.are_apart(&firm) && self.topic_name(tp.topic).is_some_and(|topic| RackRules::of(self, topic).are_met_by(&firm))
     }
 }
 

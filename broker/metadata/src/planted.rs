@@ -60,6 +60,10 @@ pub mod bugs {
         EvictedBeforeCommit,
         /// Slow followers leave the ISR however few replicas stay.
         EvictedBelowFloor,
+        /// A slow follower leaves the ISR although it is the last one outside the leader's rack.
+        LastRackEvicted,
+        /// The high watermark moves although the ISR is in too few racks.
+        MinRacksIgnored,
         /// An append that has waited is placed although the lead was lost meanwhile.
         AppendAfterLostLead,
         /// Replicas stay eligible although the ISR is large enough for the high watermark to move without them.

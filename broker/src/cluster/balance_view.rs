@@ -1,5 +1,6 @@
 //! `View`: a metadata image as the balancer reads it. `Placements`: since when the controller knows what operators have placed. Pure.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,6 +12,7 @@ use coreline_wire::{TopicId, TopicPartition};
 use crate::metadata::image::is_coordinator_topic;
 use crate::metadata::moved_shards::MovedShards;
 use crate::metadata::placed::Placed;
+use crate::metadata::racks::RackRules;
 use crate::metadata::{BrokerImage, MetadataImage, PartitionImage, TopicImage};
 use crate::partition::load::PLACED_FOR;
 use crate::runtime::placement::Layout;
@@ -24,6 +26,8 @@ pub(super) struct View {
     members: Vec<Member>,
     layouts: Vec<Layout>,
     moved: Vec<MovedShards>,
+    /// The rules of the topic that was asked for last. The planner asks for the same one many times in a row.
+    racks: RefCell<(TopicId, RackRules)>,
 }
 
 impl View {
@@ -38,7 +42,7 @@ impl View {
         let members = image.brokers().map(member).collect();
         let layouts = image.brokers().map(|node| image.layout(node.id).unwrap_or(Layout::round_robin(1))).collect();
         let moved = image.brokers().map(|node| image.moved_shards(node.id)).collect();
-        View { image, members, layouts, moved }
+        View { image, members, layouts, moved, racks: RefCell::default() }
     }
 
     /// The partitions of a topic that have to stay where they are.
@@ -108,6 +112,15 @@ impl Metadata for View {
     fn may_change_shard(&self, node: usize, partition: TopicPartition) -> bool {
         let has_room = self.moved[node].room() > 0 || self.moved[node].get(partition).is_some();
         self.image.has_shard_moves() && has_room && self.image.topic_name(partition.topic).is_some_and(|name| !is_coordinator_topic(name))
+    }
+
+    fn leader_rank(&self, node: usize, partition: TopicPartition) -> usize {
+        let (topic, rules) = &mut *self.racks.borrow_mut();
+        if *topic != partition.topic {
+            *topic = partition.topic;
+            *rules = self.image.topic_name(partition.topic).map(|name| RackRules::of(&self.image, name)).unwrap_or_default();
+        }
+        rules.rank(self.members[node].id)
     }
 
     fn topic_name(&self, partition: TopicPartition) -> Option<&str> {

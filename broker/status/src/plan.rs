@@ -74,7 +74,8 @@ pub fn with_factor<'a>(state: &'a State, partitions: &[&'a Placed], factor: usiz
     changed(partitions.iter().map(one).collect())
 }
 
-/// Evens out the numbers of replicas, their bytes, and then the preferred leaders. No partition ends up in fewer racks.
+/// Evens out the numbers of replicas, their bytes, and then the preferred leaders. No partition ends up in fewer racks, and no preferred
+/// leader in a worse one.
 pub fn balance<'a>(state: &'a State, size: &dyn Fn(&Placed) -> i64) -> Plan<'a> {
     let mut plan: Plan<'_> = state.partitions.iter().map(|p| (p, p.target().to_vec())).collect();
     let (mut load, sizes) = (Load::default(), state.partitions.iter().map(size).collect::<Vec<_>>());
@@ -90,7 +91,8 @@ pub fn balance<'a>(state: &'a State, size: &dyn Fn(&Placed) -> i64) -> Plan<'a> 
     let mut leaders = Load::default();
     plan.iter().for_each(|(p, replicas)| leaders.add(p, &replicas[..replicas.len().min(1)], 1));
     while each(&mut plan, |p, replicas| {
-        let (_, place) = (1..replicas.len()).filter_map(|place| Some((leaders.gain(p, replicas[0], replicas[place])?, place))).max()?;
+        let places = (1..replicas.len()).filter(|place| state.leader_rank(p, replicas[*place]) <= state.leader_rank(p, replicas[0]));
+        let (_, place) = places.filter_map(|place| Some((leaders.gain(p, replicas[0], replicas[place])?, place))).max()?;
         leaders.add(p, &replicas[..1], -1);
         replicas.swap(0, place);
         leaders.add(p, &replicas[..1], 1);
@@ -99,8 +101,11 @@ pub fn balance<'a>(state: &'a State, size: &dyn Fn(&Placed) -> i64) -> Plan<'a> 
     changed(plan)
 }
 
-/// How many fewer replicas share a rack if `to` takes the place of `from`; `None` if more do.
-fn rack_gain(state: &State, replicas: &[i32], from: i32, to: i32) -> Option<usize> {
+/// How many fewer replicas share a rack if `to` takes the place of `from`; `None` if more do, or the lead would be in a worse rack.
+fn rack_gain(state: &State, p: &Placed, replicas: &[i32], from: i32, to: i32) -> Option<usize> {
+    if replicas.first() == Some(&from) && state.leader_rank(p, to) > state.leader_rank(p, from) {
+        return None;
+    }
     let rest: Vec<i32> = replicas.iter().copied().filter(|id| *id != from).collect();
     in_rack(state, &rest, from).checked_sub(in_rack(state, &rest, to))
 }
@@ -115,7 +120,7 @@ fn shift<'a>(load: &mut Load<'a>, p: &'a Placed, replicas: &mut [i32], from: i32
 fn even_counts<'a>(state: &State, load: &mut Load<'a>, p: &'a Placed, replicas: &mut [i32]) -> Option<()> {
     let others = state.nodes.iter().filter(|node| node.takes_replicas() && !node.full && !node.cordoned && !replicas.contains(&node.id));
     let steps = others.flat_map(|to| (0..replicas.len()).map(move |place| (place, to.id))).filter_map(|(place, to)| {
-        let (racks, gain) = (rack_gain(state, replicas, replicas[place], to)?, load.gain(p, replicas[place], to));
+        let (racks, gain) = (rack_gain(state, p, replicas, replicas[place], to)?, load.gain(p, replicas[place], to));
         (racks > 0 || gain.is_some()).then_some(((racks, gain, Reverse(load.of(p, to))), place, to))
     });
     let (_, place, to) = steps.max()?;
@@ -133,7 +138,7 @@ fn even_bytes<'a>(state: &State, load: &mut Load<'a>, plan: &mut Plan<'a>, sizes
     // The replicas that may go from one node to another, the smallest first.
     let movable = |from: i32, to: i32| {
         let mut all = held(from);
-        all.retain(|at| !plan[*at].1.contains(&to) && rack_gain(state, &plan[*at].1, from, to).is_some());
+        all.retain(|at| !plan[*at].1.contains(&to) && rack_gain(state, plan[*at].0, &plan[*at].1, from, to).is_some());
         all.sort_by_key(|at| sizes[*at]);
         all
     };
@@ -189,6 +194,13 @@ mod tests {
             .iter()
             .map(|node| state.partitions.iter().filter(|p| p.replicas.iter().take(places).any(|id| *id == node.id)).count())
             .collect()
+    }
+
+    #[test]
+    fn leaders_are_evened_out_only_within_their_rack() {
+        let mut state = State::sample(&["a", "a", "b", "b"], &[&[1, 2, 3, 4][..]; 8]);
+        state.leader_racks.insert("t".to_owned(), vec!["a".to_owned()]);
+        assert_eq!(counts(&after(&state, &balance(&state)), 1), [4, 4, 0, 0]);
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! `State`: the nodes, partitions and reassignments of a cluster at one moment.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use coreline_text::figures::count;
 
@@ -82,6 +82,8 @@ pub struct State {
     pub nodes: Vec<Node>,
     /// Sorted by name.
     pub partitions: Vec<Placed>,
+    /// `leader.racks` of the topics that have it. It is read only for a plan.
+    pub leader_racks: BTreeMap<String, Vec<String>>,
 }
 
 impl State {
@@ -95,6 +97,13 @@ impl State {
         self.find(id).is_some_and(|node| !node.fenced)
     }
 
+    /// The place of a node's rack in the `leader.racks` of a partition's topic. All other nodes share the last place.
+    pub(crate) fn leader_rank(&self, partition: &Placed, id: i32) -> usize {
+        let Some(racks) = self.leader_racks.get(&partition.name.0) else { return 0 };
+        let rack = self.find(id).and_then(|node| node.rack.as_ref());
+        racks.iter().position(|name| Some(name) == rack).unwrap_or(racks.len())
+    }
+
     /// Live nodes from 1 in these racks, and the topic `t` with these replicas, all in sync; for tests.
     pub fn sample(racks: &[&str], replicas: &[&[i32]]) -> State {
         let node = |(id, rack): (i32, &&str)| Node { id, rack: Some(rack.to_string()).filter(|rack| !rack.is_empty()), ..Node::default() };
@@ -106,7 +115,7 @@ impl State {
             ..Placed::default()
         };
         let (nodes, partitions) = ((1..).zip(racks).map(node).collect(), (0..).zip(replicas).map(placed).collect());
-        State { controller: Some(1), is_coreline: true, nodes, partitions }
+        State { controller: Some(1), is_coreline: true, nodes, partitions, leader_racks: BTreeMap::new() }
     }
 }
 

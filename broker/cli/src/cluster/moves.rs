@@ -218,7 +218,10 @@ pub(crate) fn replace(session: &mut Session, args: &ReplaceArgs) -> Result<(), F
 
 /// Evens out replicas, bytes and leaders.
 pub(crate) fn balance(session: &mut Session, args: &PlanArgs) -> Result<(), Failure> {
-    let state = state::read_whole(&mut session.cluster)?;
+    let mut state = state::read_whole(&mut session.cluster)?;
+    for (topic, racks) in state::setting(&mut session.cluster, &Vec::from_iter(&state.partitions), "leader.racks")? {
+        state.leader_racks.insert(topic, racks.split(',').map(|rack| rack.trim().to_owned()).collect());
+    }
     // The plan would be for a cluster that is about to change, and would copy the same partitions twice.
     if let Some(node) = state.nodes.iter().find(|node| !node.takes_replicas()) {
         let (id, why) = (node.id, if node.leaving { "being decommissioned" } else { "down" });

@@ -1,6 +1,6 @@
 //! `coreline cluster nodes`, `drain` and `resume`: the state of each node, and keeping leaders off one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use coreline_view::cluster::nodes::{NodeRow, node_rows};
 use coreline_view::cluster::quorum;
@@ -72,12 +72,15 @@ pub(crate) fn drain(session: &mut Session, id: i32, is_at_once: bool) -> Result<
     if is_at_once && !led.is_empty() {
         note!("node {id} is not asked: of {}, records with acks=1 or acks=0 that only it has are lost; none with acks=all", some_of(&led));
     }
-    let min_isr = state::min_isr(&mut session.cluster, &state.partitions.iter().filter(|p| p.is_on(id)).collect::<Vec<_>>())?;
+    let held = Vec::from_iter(state.partitions.iter().filter(|p| p.is_on(id)));
+    let min_isr = state::min_isr(&mut session.cluster, &held)?;
+    let min_racks = state::setting(&mut session.cluster, &held, "min.insync.racks")?;
     let mut wait = Wait::at_most(Some(session.cluster.timeout()));
     loop {
         let state = state::read(&mut session.cluster)?;
         let voters = session.cluster.retry(quorum::read)?.voters();
-        let Some((harm, may_pass)) = harm_of_stopping(&state, id, &min_isr, &voters) else { break };
+        let harm = harm_to_racks(&state, id, &min_racks).or_else(|| harm_of_stopping(&state, id, &min_isr, &voters));
+        let Some((harm, may_pass)) = harm else { break };
         if !may_pass || wait.pause(&harm).is_err() {
             let still_leads = state.partitions.iter().any(|p| p.leader == Some(id) && p.in_sync.len() > 1);
             let way_on =
@@ -115,6 +118,22 @@ fn harm_of_stopping(state: &State, id: i32, min_isr: &BTreeMap<Partition, usize>
     }
 }
 
+/// The same for `min.insync.racks`, which is given by topic.
+fn harm_to_racks(state: &State, id: i32, min_racks: &BTreeMap<String, String>) -> Option<(String, bool)> {
+    let are_too_few = |p: &Placed, nodes: &[i32]| {
+        let racks = nodes.iter().filter(|other| **other != id).filter_map(|other| state.find(*other)?.rack.as_ref());
+        let min: usize = min_racks.get(&p.name.0).and_then(|min| min.parse().ok()).unwrap_or(1);
+        min > 1 && p.in_sync.contains(&id) && BTreeSet::from_iter(racks).len() < min
+    };
+    let needs_it = Vec::from_iter(state.partitions.iter().filter(|p| are_too_few(p, p.target())));
+    let short = Vec::from_iter(state.partitions.iter().filter(|p| are_too_few(p, &p.in_sync)));
+    if !needs_it.is_empty() {
+        let next = "add a replica there with `coreline topic replicas`, or lower that setting";
+        return Some((format!("it is the only replica in its rack of {}, and min.insync.racks needs that; {next}", some_of(&needs_it)), false));
+    }
+    (!short.is_empty()).then(|| (format!("{} would have too few racks in sync; see `coreline cluster health`", some_of(&short)), true))
+}
+
 /// Lets a drained node lead again.
 pub(crate) fn resume(session: &mut Session, id: i32) -> Result<(), Failure> {
     let state = state::read(&mut session.cluster)?;
@@ -146,5 +165,15 @@ mod tests {
         assert!(harm(&state, 2, &[2]).contains("no majority"));
         state.partitions[0].in_sync = vec![1, 2];
         assert!(harm(&state, 2, &[1, 2, 3]).contains("too few replicas in sync"));
+    }
+
+    #[test]
+    fn the_last_replica_of_a_rack_that_is_needed_may_not_stop() {
+        let mut state = State::sample(&["a", "a", "b", "b"], &[&[1, 2, 3], &[1, 2, 3, 4]]);
+        let min_racks = BTreeMap::from([("t".to_owned(), "2".to_owned())]);
+        let may_pass = |state: &State, id| harm_to_racks(state, id, &min_racks).map(|(_, may_pass)| may_pass);
+        assert_eq!([1, 3, 4].map(|id| may_pass(&state, id)), [None, Some(false), None]);
+        state.partitions[1].in_sync = vec![1, 2, 4];
+        assert_eq!((may_pass(&state, 4), harm_to_racks(&state, 4, &BTreeMap::new())), (Some(true), None));
     }
 }

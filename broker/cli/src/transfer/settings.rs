@@ -155,8 +155,16 @@ pub(super) fn refusal<T>(result: Result<T, ClientError>) -> Result<Option<String
 
 /// The effective settings that a topic would get.
 fn try_out(target: &mut Cluster, values: &Values) -> Result<Values, ClientError> {
+    match try_out_with(target, values, 1) {
+        // One replica is too few for min.insync.racks. The default is enough for that, but Kafka's may be more than it has brokers.
+        Err(ClientError::Kafka { code: ErrorCode::InvalidReplicationFactor, .. }) => try_out_with(target, values, -1),
+        other => other,
+    }
+}
+
+fn try_out_with(target: &mut Cluster, values: &Values, factor: i16) -> Result<Values, ClientError> {
     let configs = values.iter().map(|(name, value)| CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(value))));
-    let topic = CreatableTopic::default().with_name(topic_name(UNUSED_NAME)).with_num_partitions(1).with_replication_factor(1);
+    let topic = CreatableTopic::default().with_name(topic_name(UNUSED_NAME)).with_num_partitions(1).with_replication_factor(factor);
     let request = CreateTopicsRequest::default().with_topics(vec![topic.with_configs(configs.collect())]).with_validate_only(true);
     let read = |answer: kafka_protocol::messages::CreateTopicsResponse| {
         let mut values = Values::new();

@@ -161,10 +161,18 @@ pub(super) fn check_min_isr<D: Disk>(partition: &Partition<D>, acks: Acks) -> Re
     }
 }
 
+/// What an ISR that is too small has, and the setting that asks for more.
+pub(super) fn shortage<D: Disk>(partition: &Partition<D>, in_sync: usize, min: usize) -> String {
+    let (config, isr) = (partition.config(), partition.isr());
+    match config.racks.are_met_by(&isr) {
+        true => format!("{in_sync} replica(s) in sync, and min.insync.replicas is {min}"),
+        false => format!("replicas in sync in {} rack(s), and min.insync.racks is {}", config.racks.count(&isr), config.racks.min()),
+    }
+}
+
 #[cold]
 fn too_few_in_sync<D: Disk>(partition: &Partition<D>, in_sync: usize, min: usize) -> Produced {
-    let message =
-        format!("{}-{} has {in_sync} replica(s) in sync, and min.insync.replicas is {min}", partition.name(), partition.id.partition);
+    let message = format!("{}-{} has {}", partition.name(), partition.id.partition, shortage(partition, in_sync, min));
     in_log(partition, Produced::failed(ErrorCode::NotEnoughReplicas, Some(message)))
 }
 

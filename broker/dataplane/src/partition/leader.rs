@@ -194,7 +194,7 @@ impl LeaderState {
         self.isr.len()
     }
 
-    /// The number of in-sync replicas that acks=all and the high watermark need.
+    /// The number of in-sync replicas that acks=all and the high watermark need. While the ISR lacks a rack, that is more than it has.
     pub fn min_isr(&self) -> usize {
         self.min_isr
     }

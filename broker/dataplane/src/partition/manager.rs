@@ -320,7 +320,9 @@ impl<D: Disk> PartitionManager<D> {
                 continue;
             }
             if let Ok(partition) = self.get(id) {
-                let config = if delta.configs_changed.is_empty() { partition.config() } else { configs.of(id.topic, &partition.topic) };
+                // A node that joins the ISR may be new, or have another rack.
+                let is_current = delta.configs_changed.is_empty() && !delta.features_changed && partition.config().racks.min() == 1;
+                let config = if is_current { partition.config() } else { configs.of(id.topic, &partition.topic) };
                 self.change(&partition, changed, config);
                 pace.steps(STEPS_OF_A_SETTING).await;
             }
@@ -381,7 +383,7 @@ impl<D: Disk> PartitionManager<D> {
         let of_kind = |kind: ConfigResourceKind| delta.configs_changed.iter().filter(move |resource| resource.kind == kind);
         // A node whose defaults are not known holds retention back, from its registration to its removal.
         let has_unknown_node = delta.brokers_changed.iter().any(|id| image.is_cluster() && keeping::reported(image, *id).is_none());
-        let concerned: Vec<Rc<Partition<D>>> = if has_unknown_node || of_kind(ConfigResourceKind::Broker).next().is_some() {
+        let concerned: Vec<Rc<Partition<D>>> = if has_unknown_node || delta.features_changed || of_kind(ConfigResourceKind::Broker).next().is_some() {
             self.all()
         } else {
             let mut concerned = Vec::new();

@@ -82,6 +82,7 @@ use crate::config::{Config, effective};
 use crate::error::storage_error_code;
 use crate::metadata::deleted::former_name;
 use crate::metadata::image::is_coordinator_topic;
+use crate::metadata::racks::RackRules;
 use crate::metadata::{MetadataImage, PartitionImage};
 use crate::purgatory::Watermark;
 use crate::runtime::task_queue::{self, Queue, Task};
@@ -103,6 +104,8 @@ pub struct PartitionConfig {
     pub log: LogConfig,
     /// `min.insync.replicas`.
     pub min_insync_replicas: i32,
+    /// `min.insync.racks`, with the racks of the nodes. It must come from the same image as the ISR.
+    pub(crate) racks: RackRules,
     /// `compression.type`: the codec of stored batches, or `None` to keep the producer's codec.
     pub compression: Option<Compression>,
     /// `compression.*.level` of that codec, `None` for its default.
@@ -158,6 +161,7 @@ impl PartitionConfig {
             closed,
             schemas: schema_check::SchemaRules::of(&settings),
             min_insync_replicas: settings.min_insync_replicas,
+            racks: RackRules::of(image, topic),
             evicts_slow_followers: settings.replica_slow_eviction_enable,
             compression,
             record_bytes_max: settings.max_decompressed_message_bytes,
@@ -165,6 +169,12 @@ impl PartitionConfig {
             throttled_leaders: ThrottledReplicas::of(&settings.leader_replication_throttled_replicas),
             throttled_followers: ThrottledReplicas::of(&settings.follower_replication_throttled_replicas),
         }
+    }
+
+    /// The size that this ISR needs for the high watermark to move.
+    fn needed_in_sync(&self, assigned: &PartitionImage) -> usize {
+        let min_isr = assigned.min_isr(self.min_insync_replicas);
+        if crate::planted::planted!(MinRacksIgnored) { min_isr } else { self.racks.needed(&assigned.isr, min_isr) }
     }
 }
 
@@ -335,7 +345,7 @@ impl<D: Disk> Partition<D> {
     fn take_role(&self) {
         let (assigned, mut role) = (self.assigned.borrow(), self.role.borrow_mut());
         let (led, epoch, high_watermark) = (role.leader().is_some(), role.epoch(), self.high_watermark.get());
-        let min_isr = assigned.min_isr(self.config.borrow().min_insync_replicas);
+        let min_isr = self.config.borrow().needed_in_sync(&assigned);
         // A node that is elected during a repair leads when that has ended.
         if !(self.repairing.get() && assigned.leader == self.broker) {
             let awaits_reset = !led && assigned.leader == self.broker && self.is_behind_tier();

@@ -253,6 +253,7 @@ mod tests {
             evicts_slow_followers: true,
             log,
             min_insync_replicas: 1,
+            racks: Default::default(),
             compression,
             compression_level: None,
             record_bytes_max: i32::MAX,

@@ -132,8 +132,9 @@ impl<D: Disk> Partition<D> {
     /// broker epoch of a node that can lead.
     pub(crate) fn nomination(&self, able: impl Fn(BrokerId) -> Option<i64>) -> Option<IsrChange> {
         let assigned = self.assigned.borrow();
-        let min_isr = assigned.min_isr(self.config().min_insync_replicas);
-        if self.is_electable() || assigned.isr.len() >= min_isr || assigned.replicas.len() <= min_isr {
+        let config = self.config();
+        let needs_all = assigned.replicas.len() <= assigned.min_isr(config.min_insync_replicas);
+        if self.is_electable() || assigned.isr.len() >= config.needed_in_sync(&assigned) || needs_all {
             return None;
         }
         let mut in_sync = assigned.isr.iter().copied().filter(|id| *id != assigned.leader);

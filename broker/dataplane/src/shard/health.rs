@@ -22,6 +22,7 @@ use crate::config::promise::Promise;
 use crate::config::{Config, HostPort, effective};
 use crate::metadata::disks::Disks;
 use crate::metadata::probation::Effect;
+use crate::metadata::racks::RackRules;
 use crate::metadata::{Endpoint, MetadataImage};
 use crate::planted::planted;
 use crate::runtime::yield_budget::{Pace, STEPS_PER_TURN};
@@ -41,6 +42,8 @@ const PATIENCE_MAX: u32 = 12;
 const DAMAGED_MAX: usize = 1_000;
 /// Most bad links that a node names.
 const BAD_LINKS_MAX: usize = 16;
+/// Most unknown racks that are named.
+const UNKNOWN_RACKS_MAX: usize = 8;
 /// Most troubles of tiered storage that a shard names.
 const TIER_TROUBLES_MAX: usize = 3;
 
@@ -255,13 +258,16 @@ async fn add_partitions(facts: &mut Facts, image: &MetadataImage) {
     let damaged_topics: BTreeSet<&str> = damaged.filter_map(|label| label.split(':').next()).collect();
     let numbers = |ids: &[BrokerId]| ids.iter().map(|id| id.get()).collect::<Vec<i32>>();
     let (mut pace, mut sorted) = (Pace::new(), std::collections::BTreeMap::new());
-    let staying = image.brokers().filter(|node| !image.is_decommissioning(node.id));
-    let racks = BTreeSet::from_iter(staying.filter_map(|node| node.rack.as_deref())).len();
+    let racks = image.open_racks().len();
+    let known_racks = BTreeSet::from_iter(image.brokers().filter_map(|node| node.rack.as_deref()));
     for topic in image.topics().filter(|topic| !topic.is_deleted()) {
         if let Some(closure) = image.closure(topic.id).filter(|_| !image.is_hidden(topic)) {
             facts.closed.insert(topic.name.to_string(), health::Closed::of(closure));
         }
         let (mut promise, is_damaged) = (None, damaged_topics.contains(&*topic.name));
+        let rules = RackRules::of(image, &topic.name);
+        let unknown = rules.leader_racks().iter().filter(|rack| !known_racks.contains(rack.as_str()));
+        facts.unknown_racks.extend(unknown.take(UNKNOWN_RACKS_MAX - facts.unknown_racks.len()).cloned());
         for (index, p) in (0..).zip(&topic.partitions) {
             pace.step().await;
             if racks > 1 && is_crowded(image, p.target(), racks) {
@@ -269,10 +275,12 @@ async fn add_partitions(facts: &mut Facts, image: &MetadataImage) {
             }
             let (leader, moves) = (Some(p.leader.get()).filter(|id| *id >= 0), p.is_moving() || !p.planned.is_empty());
             let is_short = leader.is_none() || p.isr.len() < p.replicas.len() && !planted!(ShortIsrUnreported);
-            if !(is_short || moves || is_damaged || p.replicas.len() == 1 && facts.state.nodes.len() > 1) {
+            let lacks_rack = leader.is_some() && !rules.are_met_by(&p.isr);
+            if !(is_short || lacks_rack || moves || is_damaged || p.replicas.len() == 1 && facts.state.nodes.len() > 1) {
                 continue;
             }
             let name = (topic.name.to_string(), index);
+            facts.min_racks.extend(lacks_rack.then(|| (name.clone(), rules.min())));
             if leader.is_none() {
                 facts.awaited.insert(name.clone(), numbers(&p.awaited(|id| image.is_active(id))));
             } else if is_short {

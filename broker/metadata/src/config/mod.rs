@@ -569,6 +569,11 @@ fn relations(config: &Config) -> Vec<Problem> {
         "max.connections.per.ip",
         "can be 0 only if max.connections.per.ip.overrides is set: otherwise no client could connect".into(),
     );
+    check(
+        config.min_insync_racks == 1 || config.is_clustered() && config.broker_rack.is_some(),
+        "min.insync.racks",
+        "needs a cluster whose nodes have racks: add --join and broker.rack".into(),
+    );
     cluster::port_clash(config).into_iter().for_each(|(key, reason)| check(false, key, reason));
     for (key, value) in [("cluster.listen", &config.cluster_listen), ("cluster.advertise", &config.cluster_advertise)] {
         check(value.is_none() || config.is_clustered(), key, "is only used by a node of a cluster: add --join".into());

@@ -9,14 +9,16 @@ use coreline_storage::config::DurabilityClass;
 use super::topic::{ConfigMap, ConfigSource, Overrides};
 use super::{Config, Value, balance, durability, registry};
 use crate::partition::MIN_ISR_BY_REPLICAS;
-use crate::{ConfigResource, MetadataImage, objective};
+use crate::{ConfigResource, MetadataImage, objective, racks};
 
 /// Name of the setting, for topics and brokers.
 pub const MIN_ISR_KEY: &str = "min.insync.replicas";
 
 /// The broker settings that no single node of a cluster can have.
-pub const CLUSTER_WIDE_KEYS: [&str; 10] = [
+pub const CLUSTER_WIDE_KEYS: [&str; 12] = [
     MIN_ISR_KEY,
+    racks::MIN_RACKS_KEY,
+    racks::LEADER_RACKS_KEY,
     "unclean.leader.election.enable",
     "log.durability.class",
     "log.flush.interval.messages",

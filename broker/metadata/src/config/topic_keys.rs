@@ -97,6 +97,9 @@ settings! {
         /// Bytes of log between two index entries.
         index_interval_bytes: i32 = "index.interval.bytes" =>
             Spec::new("4096").at_least(0).unit(Unit::Bytes).dynamic().synonym("log.index.interval.bytes");
+        /// The racks that are to lead, the best first. A replica in another rack leads only while none of these has one in sync.
+        /// Coreline's own.
+        leader_racks: Vec<String> = "leader.racks" => Spec::new("").dynamic().synonym("leader.racks").only_when_set();
         /// Leaders that serve replicas outside the ISR at `leader.replication.throttled.rate`: `partition:broker,...` or `*`.
         leader_replication_throttled_replicas: Vec<String> = "leader.replication.throttled.replicas" =>
             Spec::new("").check(throttled_replicas).dynamic();
@@ -130,6 +133,8 @@ settings! {
         /// Records younger than this are not compacted.
         min_compaction_lag_ms: i64 = "min.compaction.lag.ms" =>
             Spec::new("0").at_least(0).unit(Unit::Ms).dynamic().synonym("log.cleaner.min.compaction.lag.ms");
+        /// Racks in which a replica must be in sync for acks=all, and for consumers to see new records. Coreline's own.
+        min_insync_racks: i32 = "min.insync.racks" => Spec::new("1").at_least(1).dynamic().synonym("min.insync.racks").only_when_set();
         /// In-sync replicas that a produce request with acks=all needs, at most all replicas. Consumers see new records only while so many
         /// are in sync. Diverges: if it is not set, partitions with three or more replicas need 2.
         min_insync_replicas: i32 = "min.insync.replicas" =>

@@ -23,7 +23,8 @@ impl<M: Metadata> Planner<'_, M> {
             let (replicas, held) = (&self.forecast.replicas, &self.forecast.held);
             let sharing = self.forecast.rows[row].replicas.clone().filter(|at| self.in_rack(*at, replicas[*at].node) > 0);
             let Some(at) = sharing.max_by_key(|at| (!self.is_first(*at), held[replicas[*at].node].len())) else { continue };
-            let free: Vec<usize> = self.other_nodes(at).filter(|node| self.in_rack(at, *node) == 0).collect();
+            let is_open = |node: usize| self.standings[node] != Standing::Cordoned;
+            let free: Vec<usize> = self.other_nodes(at).filter(|node| self.in_rack(at, *node) == 0 && is_open(*node)).collect();
             if free.is_empty() {
                 continue;
             }

@@ -19,6 +19,10 @@ pub trait Metadata {
     fn may_change_shard(&self, _node: usize, _partition: TopicPartition) -> bool {
         false
     }
+    /// The place of a node's rack in a topic's `leader.racks`. No lead moves to a higher one.
+    fn leader_rank(&self, _node: usize, _partition: TopicPartition) -> usize {
+        0
+    }
     /// The name of a partition's topic.
     fn topic_name(&self, partition: TopicPartition) -> Option<&str>;
 }
@@ -123,7 +127,9 @@ impl Census {
     pub(super) fn of(metadata: &impl Metadata) -> Census {
         let members = metadata.members();
         let racks = racks_of(members);
-        let rack_count = racks.iter().enumerate().filter(|(node, rack)| node == *rack).count();
+        // The rack of a third voter that holds no partitions is of no use.
+        let open = racks.iter().zip(members).filter(|(_, member)| member.standing != Standing::Cordoned);
+        let rack_count = std::collections::BTreeSet::from_iter(open.map(|(rack, _)| rack)).len();
         let nodes = members.len();
         let mut census = Census { replicas: vec![0; nodes], leaders: vec![0; nodes], lags: vec![false; nodes], crowded: 0 };
         let mut used_racks = Vec::new();

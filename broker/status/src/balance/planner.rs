@@ -177,10 +177,18 @@ impl<'a, M: Metadata> Planner<'a, M> {
 
     /// Whether the replica `to` may take the lead from the replica `from`.
     pub(super) fn check_lead(&self, from: usize, to: usize, ceiling: Ceiling) -> Result<(), Obstacle> {
+        self.check_leader_rack(from, self.forecast.replicas[to].node)?;
         let (from, to) = (&self.forecast.replicas[from], &self.forecast.replicas[to]);
         self.check_standing(to.node)?;
         self.check_time(to.shard, (from.busy - to.busy).max(0.0), ceiling)?;
         self.check_lead_turn(to.node)
+    }
+
+    /// Whether a node may take the place of a replica, as far as that is the preferred leader.
+    fn check_leader_rack(&self, at: usize, node: usize) -> Result<(), Obstacle> {
+        let replica = &self.forecast.replicas[at];
+        let rank = |node: usize| self.metadata.leader_rank(node, self.forecast.rows[replica.row].assignment.id);
+        require(!self.is_first(at) || rank(node) <= rank(replica.node), Obstacle::LeaderRacks)
     }
 
     /// Whether a shard may get so much more to do.
@@ -200,6 +208,7 @@ impl<'a, M: Metadata> Planner<'a, M> {
         let assignment = &self.forecast.rows[replica.row].assignment;
         self.check_standing(node)?;
         require(self.in_rack(at, node) <= self.in_rack(at, replica.node), Obstacle::Racks)?;
+        self.check_leader_rack(at, node)?;
         let disk = self.forecast.levels.emptiest(node).ok_or(Obstacle::NoTarget)?;
         self.check_room(disk, replica.size_bytes, ceiling)?;
         let shard = self.forecast.shard_for(self.metadata, node, assignment.id);

@@ -80,6 +80,7 @@ pub(super) enum Obstacle {
     TooBusy,
     NoTarget,
     Racks,
+    LeaderRacks,
     Pinned,
     Resting,
     Unsettled,
@@ -87,7 +88,7 @@ pub(super) enum Obstacle {
     OtherFiles,
 }
 
-const EXPLANATIONS: [(Obstacle, &str); 12] = [
+const EXPLANATIONS: [(Obstacle, &str); 13] = [
     (Obstacle::Turn, "the nodes take part in enough moves already"),
     (Obstacle::Mode, "copying records needs balance.mode=all, and so does a move between shards"),
     (Obstacle::NoReturnOfLeaders, "moving leaders needs auto.leader.rebalance.enable"),
@@ -95,6 +96,7 @@ const EXPLANATIONS: [(Obstacle, &str); 12] = [
     (Obstacle::TooBusy, "the target would become too busy"),
     (Obstacle::NoTarget, "a possible target is drained, slow, full, cordoned or just started"),
     (Obstacle::Racks, "replicas would share a rack"),
+    (Obstacle::LeaderRacks, "leader.racks keeps leaders in their racks"),
     (Obstacle::Pinned, "partitions are pinned, closed or placed by an operator"),
     (Obstacle::Resting, "partitions rest after a move"),
     (Obstacle::Unsettled, "partitions are moving, out of sync or not on their preferred leader"),

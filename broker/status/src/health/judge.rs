@@ -6,7 +6,7 @@ use coreline_text::figures::{count, list, show_bytes};
 
 use super::{
     Apart, Condition, Facts, Finding, Health, Node, Placed, Report, Symptom, UnwellRow, clocks, closed, defaults, io_modes, limits, links,
-    sick,
+    racks, sick,
 };
 use crate::state;
 
@@ -23,6 +23,7 @@ pub fn judge(facts: &Facts) -> Health {
             None => "no leader",
             Some(id) if state.find(id).is_some_and(|node| is_damaged(facts, node, p)) => "damaged",
             Some(_) if is_below_min_isr(facts, p) => "below min ISR",
+            Some(_) if facts.min_racks.contains_key(&p.name) => "too few racks",
             Some(_) if !missing.is_empty() => "under-replicated",
             Some(_) => continue,
         };
@@ -39,6 +40,7 @@ pub fn judge(facts: &Facts) -> Health {
     let (reached, near) = limits::judge(facts);
     let problems = [
         of_partitions(facts),
+        racks::problems(facts),
         links::problems(facts),
         of_nodes(facts),
         of_stalls(facts),
@@ -53,7 +55,7 @@ pub fn judge(facts: &Facts) -> Health {
     let problems: Vec<Finding> = of_quorum(facts, controller).into_iter().chain(problems.into_iter().flatten()).collect();
     let silent = state.nodes.iter().filter_map(|node| unseen(facts, node));
     let unknown: Vec<Finding> = facts.unseen.iter().cloned().chain(silent).chain(closed.unknown).collect();
-    let notes = [links::notes(facts), clocks::notes(facts), notes(facts), near, closed.notes, defaults::notes(facts)];
+    let notes = [links::notes(facts), clocks::notes(facts), notes(facts), near, closed.notes, defaults::notes(facts), racks::notes(facts)];
     Health {
         healthy: unwell.is_empty() && problems.is_empty() && unknown.is_empty(),
         brokers: state.nodes.iter().filter(|node| !node.fenced).count(),
@@ -79,7 +81,7 @@ fn shown<'a>(facts: &Facts, p: &'a Placed) -> &'a str {
     if facts.hidden.contains(&p.name.0) { HIDDEN } else { &p.name.0 }
 }
 
-fn some_of(facts: &Facts, partitions: &[&Placed]) -> String {
+pub(super) fn some_of(facts: &Facts, partitions: &[&Placed]) -> String {
     state::some_labelled(partitions, |p| format!("{}:{}", shown(facts, p), p.name.1))
 }
 

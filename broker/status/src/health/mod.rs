@@ -11,6 +11,7 @@ mod judge;
 pub mod limits;
 pub mod links;
 mod majority;
+mod racks;
 mod sick;
 mod symptom;
 mod tails;
@@ -93,6 +94,10 @@ pub struct Facts {
     pub reports: BTreeMap<i32, Report>,
     /// The replicas that a partition needs in sync.
     pub min_isr: BTreeMap<(String, i32), usize>,
+    /// `min.insync.racks` of the partitions whose ISR is in fewer racks.
+    pub min_racks: BTreeMap<(String, i32), usize>,
+    /// The names in `leader.racks` that no node has as its rack.
+    pub unknown_racks: BTreeSet<String>,
     /// The nodes that a partition without a leader waits for.
     pub awaited: BTreeMap<(String, i32), Vec<i32>>,
     /// The live nodes that give each address to clients.
@@ -289,7 +294,7 @@ impl Health {
 pub struct UnwellRow {
     pub topic: String,
     pub partition: i32,
-    /// `no leader`, `damaged`, `below min ISR` or `under-replicated`.
+    /// `no leader`, `damaged`, `below min ISR`, `too few racks` or `under-replicated`.
     pub problem: String,
     pub leader: Option<i32>,
     /// Replicas that are out of sync.

@@ -41,6 +41,7 @@ symptoms! {
     NoLeader: "a-partition-has-no-leader",
     OutOfSync: "replicas-are-out-of-sync",
     TooFewCopies: "too-few-copies",
+    TooFewRacks: "too-few-racks",
     LateRecords: "records-that-return-too-late",
     DeletedTopic: "a-deleted-topic",
     ClosedTopic: "a-topic-stays-closed",

@@ -66,7 +66,7 @@ pub fn read(cluster: &mut Cluster) -> Result<State, ClientError> {
             let leader = Some(p.leader).filter(|leader| *leader >= 0);
             partitions.push(Placed { name, internal: topic.internal, leader, replicas, in_sync: p.in_sync.clone(), moving_to });
         }
-        Ok(State { controller: all.controller, is_coreline, nodes, partitions })
+        Ok(State { controller: all.controller, is_coreline, nodes, partitions, leader_racks: BTreeMap::new() })
     })
 }
 
@@ -204,6 +204,12 @@ pub fn min_isr(cluster: &mut Cluster, partitions: &[&Placed]) -> Result<BTreeMap
     let settings = rows::of_topics(cluster, &topics_of(partitions))?;
     let of = |p: &Placed| settings.get(&p.name.0)?.iter().find(|row| row.name == "min.insync.replicas")?.value.as_ref()?.parse().ok();
     Ok(partitions.iter().map(|p| (p.name.clone(), of(p).unwrap_or(1).min(p.replicas.len()))).into_tree())
+}
+
+/// The effective value of a setting, by topic, for those of these partitions' topics that list it.
+pub fn setting(cluster: &mut Cluster, partitions: &[&Placed], name: &str) -> Result<BTreeMap<String, String>, ClientError> {
+    let settings = rows::of_topics(cluster, &topics_of(partitions))?.into_iter();
+    Ok(settings.filter_map(|(topic, rows)| Some((topic, rows.into_iter().find(|row| row.name == name)?.value?))).into_tree())
 }
 
 /// The nodes that each of these partitions without a leader waits for: its eligible replicas, or else its last leader.

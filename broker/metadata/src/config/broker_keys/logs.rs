@@ -108,6 +108,10 @@ subject! {
     /// In-sync replicas that a produce request with acks=all needs. Diverges: if it is not set, partitions with three or more replicas
     /// need 2. A cluster has one value for all nodes: that of the founding node, until it is changed for all brokers.
     min_insync_replicas: i32 = "min.insync.replicas" => Spec::new("1").at_least(1).dynamic();
+    /// Racks in which a replica must be in sync for acks=all, also for offsets and transactions. One value for all nodes. Coreline's own.
+    min_insync_racks: i32 = "min.insync.racks" => Spec::new("1").at_least(1).dynamic().only_when_set();
+    /// The racks that are to lead, the best first. One value for all nodes. Coreline's own.
+    leader_racks: Vec<String> = "leader.racks" => Spec::new("").dynamic().only_when_set();
     /// Let a replica that is not in sync lead if no other is left, which loses acknowledged records. One value for all nodes.
     unclean_leader_election_enable: bool = "unclean.leader.election.enable" => Spec::new("false").dynamic();
     /// A follower that has not caught up with its leader for this long leaves the ISR. Diverges: Kafka's default is 30 s, for which one
