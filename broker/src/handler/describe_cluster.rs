@@ -13,7 +13,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use coreline_status::health::{ASK_CALLER, ASK_HEALTH, ASK_SPARED, Answer, Caller, Health, Report, Spared, TAG};
 use coreline_status::latency::samples;
-use coreline_status::{activity, balance, inspect};
+use coreline_status::{activity, balance, inspect, rack_loss};
 use coreline_wire::acl::{CLUSTER_NAME, EVERYBODY, ResourceType, WILDCARD, names_group};
 use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
@@ -46,28 +46,19 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
         response.unknown_tagged_fields.insert(TAG, own);
     }
     if let Some(question) = request.unknown_tagged_fields.get(&samples::TAG) {
-        response = match Box::pin(super::latency::answer(shard, &gate, question)).await {
-            Ok(json) => response.with_unknown_tagged_field(samples::TAG, json),
-            Err((code, message)) => response.with_error_code(code.code()).with_error_message(Some(message.into())),
-        };
+        response = with_field(response, samples::TAG, Box::pin(super::latency::answer(shard, &gate, question)).await);
     }
     if let Some(question) = request.unknown_tagged_fields.get(&activity::TAG) {
-        response = match Box::pin(super::activity::answer(shard, &gate, question)).await {
-            Ok(json) => response.with_unknown_tagged_field(activity::TAG, json),
-            Err((code, message)) => response.with_error_code(code.code()).with_error_message(Some(message.into())),
-        };
+        response = with_field(response, activity::TAG, Box::pin(super::activity::answer(shard, &gate, question)).await);
     }
     if request.unknown_tagged_fields.contains_key(&balance::TAG) {
-        response = match Box::pin(super::balance::answer(shard, &gate)).await {
-            Ok(json) => response.with_unknown_tagged_field(balance::TAG, json),
-            Err((code, message)) => response.with_error_code(code.code()).with_error_message(Some(message.into())),
-        };
+        response = with_field(response, balance::TAG, Box::pin(super::balance::answer(shard, &gate)).await);
     }
     if let Some(question) = request.unknown_tagged_fields.get(&coreline_tier::report::TAG) {
-        response = match Box::pin(super::tier::answer(shard, &gate, question)).await {
-            Ok(json) => response.with_unknown_tagged_field(coreline_tier::report::TAG, json),
-            Err((code, message)) => response.with_error_code(code.code()).with_error_message(Some(message.into())),
-        };
+        response = with_field(response, coreline_tier::report::TAG, Box::pin(super::tier::answer(shard, &gate, question)).await);
+    }
+    if let Some(question) = request.unknown_tagged_fields.get(&rack_loss::TAG) {
+        response = with_field(response, rack_loss::TAG, Box::pin(super::rack_loss::answer(shard, &gate, question)).await);
     }
     if request.unknown_tagged_fields.contains_key(&inspect::TAG)
         && let Some(collect) = shard.inspector.get().filter(|_| ctx.principal().is_operator())
@@ -77,6 +68,13 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
         response.unknown_tagged_fields.insert(inspect::TAG, json.into());
     }
     codec::encode(ctx, &response)
+}
+
+fn with_field(response: DescribeClusterResponse, tag: i32, answer: Result<Bytes, (ErrorCode, String)>) -> DescribeClusterResponse {
+    match answer {
+        Ok(json) => response.with_unknown_tagged_field(tag, json),
+        Err((code, message)) => response.with_error_code(code.code()).with_error_message(Some(message.into())),
+    }
 }
 
 /// The content of the tagged field. Topics that the client may not describe count, but are not named.

@@ -68,6 +68,7 @@ pub mod offset_delete;
 pub mod offset_fetch;
 pub mod offset_for_leader_epoch;
 pub mod push_telemetry;
+mod rack_loss;
 pub mod refused;
 pub mod renew_delegation_token;
 pub mod sasl_authenticate;

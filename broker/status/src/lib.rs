@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `state` | nodes, partitions and reassignments at one moment |
 //! | `health/` | the facts that nodes report, and the verdict |
+//! | `rack_loss` | what the loss of a rack would do |
 //! | `latency/` | the samples of requests, and why they are slow |
 //! | `activity` | the rates of topics, and the history of rates and lags |
 //! | `lag` | the lag of a group |
@@ -19,4 +20,5 @@ pub mod inspect;
 pub mod lag;
 pub mod latency;
 pub mod plan;
+pub mod rack_loss;
 pub mod state;

@@ -60,6 +60,11 @@ fn slow_followers_leave_the_isr_and_nothing_is_lost() {
 }
 
 #[test]
+fn records_are_in_enough_racks_and_the_loss_of_one_is_foretold() {
+    explore("records_are_in_enough_racks", cluster::run_with_racks, 6, cluster::COVERAGE_OF_RACKS);
+}
+
+#[test]
 fn partitions_move_between_shards_and_no_log_has_two_owners() {
     explore("partitions_move_between", cluster::run_with_balancer, 2, &[("random moves between shards", 2), ("balanced shards", 100)]);
 }

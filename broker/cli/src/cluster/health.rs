@@ -22,6 +22,9 @@ const CLOSED_FOR_MAX: Duration = Duration::from_secs(30);
 pub(crate) struct HealthArgs {
     #[command(flatten)]
     wait: WaitArg,
+    /// Show instead what would happen if all nodes of this rack failed now. Exit code 1 if anything would stop or could be lost.
+    #[arg(long, value_name = "RACK", conflicts_with = "wait")]
+    without_rack: Option<String>,
     /// Ask the broker that runs on this data directory, without a login. Overrides --brokers. For the broker's user and root.
     #[arg(long, value_name = "DATA_DIR", help_heading = crate::remote::HEADING)]
     local: Option<PathBuf>,
@@ -37,6 +40,9 @@ impl Row for UnwellRow {
 /// Prints the health; an error unless the cluster is healthy.
 pub(crate) fn health(remote: &Remote, args: &HealthArgs) -> Result<(), Failure> {
     let (remote, mut wait, mut closed_since) = (remote.through(args.local.clone()), args.wait.start(), None);
+    if let Some(rack) = &args.without_rack {
+        return super::rack_loss::without_rack(&mut remote.open()?, rack);
+    }
     let config = remote.client_config()?;
     let (health, gave_up) = loop {
         // The node that answers may be the one that has just been started, so a wait includes the connection.

@@ -7,6 +7,7 @@ pub(crate) mod health;
 pub(crate) mod moves;
 pub(crate) mod nodes;
 mod quorum;
+mod rack_loss;
 mod reassignment_file;
 mod wait;
 

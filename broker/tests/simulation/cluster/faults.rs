@@ -1,6 +1,8 @@
 //! `Faults`: rounds of faults that overlap and then heal. They stay within what the class `durable` survives: between two times at which
 //! the cluster is whole, at most one disk is lost, restored or has errors.
 
+mod rack_loss;
+
 use std::sync::Arc;
 use std::time::Duration;
 

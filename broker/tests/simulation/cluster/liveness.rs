@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use coreline_broker::config::promise::Promise;
 use coreline_broker::metadata::MetadataImage;
+use coreline_broker::metadata::racks::RackRules;
 use coreline_broker::runtime::clock;
 use coreline_wire::TopicPartition;
 use coreline_wire::ids::BrokerId;
@@ -56,7 +57,7 @@ pub(super) async fn check(probe: &Probe, faulty: usize) {
     nodes.add("writes resumed after more than 1 s", (nodes.now() - began > Duration::from_secs(1)).into());
 }
 
-/// True if the sound replicas are enough for `min.insync.replicas`, and one of them is known to have all records.
+/// True if the sound replicas are enough for min ISR and `min.insync.racks`, and one of them is known to have all records.
 fn has_enough_replicas(nodes: &Nodes, image: &MetadataImage, id: TopicPartition, faulty: usize) -> bool {
     let Some((partition, topic)) = image.partition(id).zip(image.topic_name(id.topic)) else { return false };
     let is_sound = |id: &BrokerId| {
@@ -64,6 +65,7 @@ fn has_enough_replicas(nodes: &Nodes, image: &MetadataImage, id: TopicPartition,
         let node = nodes.all().find(|node| facts.is_some_and(|facts| facts.address == address(*node)));
         node.is_some_and(|node| node != faulty)
     };
-    let sound = partition.replicas.iter().filter(|id| is_sound(id)).count();
-    sound >= partition.min_isr(Promise::of(image, topic).min_insync_replicas) && partition.isr.iter().chain(&*partition.elr).any(is_sound)
+    let sound = Vec::from_iter(partition.replicas.iter().copied().filter(is_sound));
+    let needed = RackRules::of(image, topic).needed(&sound, partition.min_isr(Promise::of(image, topic).min_insync_replicas));
+    sound.len() >= needed && partition.isr.iter().chain(&*partition.elr).any(is_sound)
 }

@@ -23,6 +23,7 @@ mod operator;
 #[cfg(debug_assertions)]
 mod planted;
 mod probe;
+mod racks;
 mod reach;
 mod repair;
 mod replicas;
@@ -121,6 +122,23 @@ pub(crate) fn run_with_objective(seed: u64, _: Plan) -> Ran {
     run_shape(&simulation, slow_followers::with_objective(shape, &mut rng), rng)
 }
 
+/// What the seeds with racks must not lose sight of.
+pub(crate) const COVERAGE_OF_RACKS: &[(&str, u64)] = &[(racks::LOSSES, 2), (racks::WENT_ON, 20), (racks::STOPPED, 20)];
+
+/// Each seed has racks, and loses one. Some also have transactions, an objective, repair or the balancer.
+pub(crate) fn run_with_racks(seed: u64, _: Plan) -> Ran {
+    let (simulation, mut rng) = (Simulation::new(seed), Rng::new(seed));
+    let shape = Shape::new(&mut rng);
+    let shape = match seed % 8 {
+        3 => shape.with_transactions(&mut rng),
+        5 => slow_followers::with_objective(shape, &mut rng),
+        6 if shape.nodes > 3 => shape.with_repair(),
+        7 if seed % 16 == 7 => shard_moves::with_balancer(shape, &mut rng),
+        _ => shape,
+    };
+    run_shape(&simulation, racks::with_racks(shape, &mut rng), rng)
+}
+
 /// The balancer is in every seed. A quarter have transactions, and another quarter a share group.
 pub(crate) fn run_with_balancer(seed: u64, _: Plan) -> Ran {
     run_mixed(seed, seed % 4 == 3, seed % 4 == 1, true)
@@ -189,6 +207,7 @@ async fn wait_until_whole(nodes: &Nodes, weak: &Load) {
 async fn create_topics(nodes: &Nodes, shape: &Shape) {
     let small = ("internal.segment.bytes", "65536");
     let mut topics = vec![(DURABLE, shape.partitions, shape.replicas, vec![small, ("min.insync.replicas", shape.min_isr)])];
+    topics[0].3.extend(shape.racks.setting());
     topics.extend(shape.weak.map(|class| (WEAK, 1, 3, vec![small, ("durability.class", class)])));
     topics.extend(shape.keyed.map(|cleanup| (keys::TOPIC, 1, 3, cleanup.configs().to_vec())));
     topics.extend(
@@ -255,6 +274,9 @@ async fn live(nodes: Nodes, shape: Shape, weak: Arc<Load>, mut rng: Rng) {
     for _ in 0..shape.rounds {
         faults.round().await;
     }
+    if !shape.racks.of_nodes.is_empty() {
+        faults.lose_a_rack().await;
+    }
 
     tracing::info!("FAULT: no more");
     loads.iter().for_each(|load| load.is_written.store(true, Ordering::Relaxed));
@@ -290,6 +312,9 @@ async fn live(nodes: Nodes, shape: Shape, weak: Arc<Load>, mut rng: Rng) {
     wait_for("the release of files and connections", async || replicas::hold_nothing_else(&nodes).await).await;
     if shape.is_long && rng.percent(25) {
         wait_for("the preferred leaders", async || replicas::are_led_by_preferred(&nodes)).await;
+    }
+    if !shape.racks.of_nodes.is_empty() && rng.percent(10) {
+        wait_for("the leaders' rack", async || racks::are_led_from_best_rack(&nodes)).await;
     }
     drop(restarting);
 }

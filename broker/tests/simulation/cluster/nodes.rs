@@ -1,6 +1,6 @@
 //! `Nodes`: the machines of a simulated cluster with their disks and processes, and the way of clients to them.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, Ref, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
@@ -20,6 +20,7 @@ use coreline_wire::ids::BrokerId;
 use super::client::{Failed, Network};
 use super::invariants::check_vote_on_disk;
 use super::moments::Moments;
+use super::racks::Racks;
 use super::shape::Shape;
 use crate::connection::Connection;
 use crate::world::SETTINGS;
@@ -107,6 +108,7 @@ struct Shared {
     machines: Vec<Machine>,
     network: MemoryNetwork,
     settings: Vec<String>,
+    racks: RefCell<Racks>,
     shards_max: u64,
     /// Added to the numbers of its nodes in the simulation.
     numbers_after: Cell<simulation::Node>,
@@ -142,7 +144,15 @@ impl Nodes {
         for node in nodes.all().filter(|_| shape.drift > 0) {
             simulation::set_drift(number(node), (nodes.random() % (2 * shape.drift + 1)) as i64 - shape.drift as i64);
         }
+        for (node, rack) in shape.racks.of_nodes.iter().enumerate() {
+            nodes.configure(node, &[&format!("broker.rack={rack}")]);
+        }
+        nodes.0.racks.replace(shape.racks.clone());
         nodes
+    }
+
+    pub(super) fn racks(&self) -> Ref<'_, Racks> {
+        self.0.racks.borrow()
     }
 
     /// Machines whose `node.id` is their index, with further settings. `{n}` in a setting stands for that index.
@@ -167,7 +177,7 @@ impl Nodes {
         let (mut rng, network, (moments, crawling, counts)) = (Rng::new(seed), MemoryNetwork::new(latency), Default::default());
         let machines = (0..count).map(|_| Machine::new(&mut rng)).collect();
         let (numbers_after, rng) = (Cell::new(0), RefCell::new(rng));
-        Nodes(Rc::new(Shared { machines, network, settings, shards_max, numbers_after, rng, moments, crawling, counts }))
+        Nodes(Rc::new(Shared { machines, network, settings, racks: RefCell::default(), shards_max, numbers_after, rng, moments, crawling, counts }))
     }
 
     /// Snapshots of all machines at this moment, in a network of their own. They can only be started and ended.

@@ -65,7 +65,7 @@ const OF_BALANCER: [(Option<Bug>, Option<OfStorage>); 3] =
 /// Searches the bugs with these names, or all. Prints the first seed that finds each, and what it has seen.
 fn search(names: Option<&str>) {
     let all = OF_BROKER.map(|bug| (Some(bug), None)).into_iter().chain(OF_STORAGE.map(|bug| (None, Some(bug)))).chain(OF_TRANSACTIONS);
-    let all = all.chain(OF_OBJECTIVE.map(|bug| (Some(bug), None))).chain(OF_BALANCER);
+    let all = all.chain(OF_OBJECTIVE.map(|bug| (Some(bug), None))).chain(OF_BALANCER).chain([(Some(Bug::MinRacksIgnored), None)]);
     let name = |of_broker: Option<Bug>, of_storage: Option<OfStorage>| {
         of_broker.map_or_else(|| format!("{:?}", of_storage.unwrap()), |bug| format!("{bug:?}"))
     };
@@ -79,6 +79,9 @@ fn search(names: Option<&str>) {
             plant(of_storage.filter(|_| is_planted));
             if of_broker.is_some_and(|bug| OF_OBJECTIVE.contains(&bug)) {
                 return outcome(super::run_with_objective, seed, Plan::default());
+            }
+            if of_broker == Some(Bug::MinRacksIgnored) {
+                return outcome(super::run_with_racks, seed, Plan::default());
             }
             if OF_BALANCER.contains(&(of_broker, of_storage)) {
                 return outcome(super::run_with_balancer, seed, Plan::default());

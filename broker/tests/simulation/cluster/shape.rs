@@ -9,6 +9,7 @@ use coreline_storage::io::sim::Rng;
 
 use super::faults::{KINDS, Kind};
 use super::keys::Cleanup;
+use super::racks::Racks;
 use super::transactional::Transactions;
 
 /// One of so many seeds is a long one.
@@ -31,6 +32,7 @@ pub(super) struct Shape {
     pub(super) partitions: i32,
     pub(super) replicas: i16,
     pub(super) min_isr: &'static str,
+    pub(super) racks: Racks,
     /// The class of the weak topic, if there is one.
     pub(super) weak: Option<&'static str>,
     pub(super) keyed: Option<Cleanup>,
@@ -86,6 +88,7 @@ impl Shape {
             partitions: pick(rng, &[1, 1, 1, 2]),
             replicas,
             min_isr,
+            racks: Racks::default(),
             weak: rng
                 .percent(if kinds.contains(&Kind::LostMemory) { 60 } else { 15 })
                 .then(|| pick(rng, &["replicated", "replicated", "memory"])),

@@ -5,5 +5,6 @@ mod exposure;
 mod facts;
 pub mod health;
 pub mod nodes;
+pub mod own_field;
 pub mod quorum;
 pub mod state;

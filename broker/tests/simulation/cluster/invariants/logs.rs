@@ -64,12 +64,14 @@ pub(super) struct Logs {
     rewound: BTreeSet<BrokerId>,
     /// By machine.
     last: BTreeMap<usize, Last>,
+    /// By machine: how far it has settled records. It may have lost its disk since, but has not cut them.
+    stored: BTreeMap<usize, Offset>,
 }
 
 impl Logs {
     pub(super) fn new(name: String, newest: &PartitionImage) -> Logs {
-        let (leaders, led_ends, epochs, settled, rewound, last) = Default::default();
-        Logs { name, newest: newest.clone(), leaders, led_ends, committed: Offset::ZERO, epochs, settled, rewound, last }
+        let (leaders, led_ends, epochs, settled, rewound, last, stored) = Default::default();
+        Logs { name, newest: newest.clone(), leaders, led_ends, committed: Offset::ZERO, epochs, settled, rewound, last, stored }
     }
 
     pub(super) fn metadata_changed(&mut self, newest: &PartitionImage) {
@@ -95,6 +97,8 @@ impl Logs {
         }
         assert!(look.settled <= look.end, "{name} on node {id}: more is settled than the log has: {look:?}");
         assert!(last_epoch <= look.epoch, "{name} on node {id}: it has records of epoch {last_epoch}, which it does not know: {look:?}");
+        let stored = self.stored.entry(node).or_insert(look.settled);
+        *stored = if before.is_some_and(|before| look.end < before.end) { look.settled } else { look.settled.max(*stored) };
         let leading = before.filter(|before| before.led.is_some() && before.epoch == look.epoch);
         if let Some((in_sync, is_below_min)) = look.led {
             assert!(look.start <= look.high_watermark, "{name}: the leader has deleted records above its high watermark: {look:?}");
@@ -106,6 +110,9 @@ impl Logs {
                     assert!(before.high_watermark <= look.high_watermark, "{name}: the high watermark falls: {before:?}, then {look:?}");
                     let stands = is_below_min && before.led == look.led;
                     assert!(!stands || before.high_watermark == look.high_watermark, "{name}: the high watermark moves below min ISR");
+                    if before.high_watermark < look.high_watermark {
+                        self.check_racks(nodes, &partition.topic, look.high_watermark);
+                    }
                     if before.led.is_some_and(|(was, _)| was != in_sync) {
                         note(nodes, Moment::IsrChanged, node, "changes of an ISR");
                     }
@@ -143,6 +150,14 @@ impl Logs {
         if before.is_none_or(|before| before.high_watermark != look.high_watermark) {
             self.check_agreement(id, partition, look);
         }
+    }
+
+    /// Records are committed only when machines in as many racks as the topic asks for have them.
+    fn check_racks(&self, nodes: &Nodes, topic: &str, high_watermark: Offset) {
+        let (racks, Logs { name, stored, .. }) = (nodes.racks(), self);
+        let holders = stored.iter().filter(|(_, end)| **end >= high_watermark);
+        let found = BTreeSet::from_iter(holders.filter_map(|(node, _)| racks.of_nodes.get(*node)));
+        assert!(found.len() >= racks.asked_by(topic) || racks.of_nodes.is_empty(), "{name}: {high_watermark} is committed only in {found:?}");
     }
 
     /// Every member of the ISR and the ELR has settled everything below the high watermark, even one that is down.
