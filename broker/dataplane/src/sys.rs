@@ -83,6 +83,12 @@ pub struct TcpCounts {
     pub sent_again: u32,
     /// Time since the other host has last acknowledged anything.
     pub silent_ms: u32,
+    /// Bytes that have arrived.
+    pub(crate) received: u64,
+    /// The smoothed round trip, which includes the queues of the network.
+    pub(crate) round_trip_us: u32,
+    /// The shortest one of the last minutes.
+    pub(crate) least_round_trip_us: u32,
 }
 
 /// The counters of a TCP socket.
@@ -95,12 +101,35 @@ pub fn tcp_counts(socket: BorrowedFd<'_>) -> Option<TcpCounts> {
         unsafe { libc::getsockopt(socket.as_raw_fd(), libc::IPPROTO_TCP, libc::TCP_INFO, info.as_mut_ptr().cast(), &raw mut size) };
     let field = |at: usize| info[at..].first_chunk().copied().map_or(0, u32::from_ne_bytes);
     let (last_ack_recv, total_retrans, bytes_acked, data_segs_out, dsack_dups) = (56, 100, 120, 156, 216);
+    let long_field = |at: usize| info[at..].first_chunk().copied().map_or(0, u64::from_ne_bytes);
+    let (rtt, bytes_received, min_rtt) = (68, 128, 148);
     (result == 0).then(|| TcpCounts {
-        acknowledged: info[bytes_acked..].first_chunk().copied().map_or(0, u64::from_ne_bytes),
+        acknowledged: long_field(bytes_acked),
+        received: long_field(bytes_received),
+        round_trip_us: field(rtt),
+        least_round_trip_us: field(min_rtt),
         packets: field(data_segs_out),
         sent_again: field(total_retrans).saturating_sub(field(dsack_dups)),
         silent_ms: field(last_ack_recv),
     })
+}
+
+/// Has the kernel send at most so many bytes per second on a socket, or as many as it can.
+pub(crate) fn limit_rate(socket: BorrowedFd<'_>, bytes_per_s: Option<u64>) -> io::Result<()> {
+    set_option(socket, libc::SO_MAX_PACING_RATE, bytes_per_s.and_then(|rate| u32::try_from(rate).ok()).unwrap_or(u32::MAX))
+}
+
+/// Leaves the buffers of a socket to the kernel again, after their sizes were set. Needs Linux 5.14.
+pub(crate) fn unlock_buffers(socket: BorrowedFd<'_>) -> io::Result<()> {
+    const SO_BUF_LOCK: libc::c_int = 72;
+    set_option(socket, SO_BUF_LOCK, 0)
+}
+
+fn set_option(socket: BorrowedFd<'_>, name: libc::c_int, value: u32) -> io::Result<()> {
+    let size = size_of_val(&value) as libc::socklen_t;
+    // SAFETY: the pointer and size describe a live integer, which the kernel only reads.
+    let result = unsafe { libc::setsockopt(socket.as_raw_fd(), libc::SOL_SOCKET, name, (&raw const value).cast(), size) };
+    if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
 /// Shows `look` each descriptor that this process has open. Its owner may close it meanwhile, so calls on it may fail or meet its heir.

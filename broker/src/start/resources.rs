@@ -31,11 +31,12 @@ pub(super) fn divide(config: &Config) -> Result<(Budget, Cpus), Fatal> {
     Ok((Budget::of(config, &resources).map_err(Fatal::new)?, cpus))
 }
 
-/// Sets the buffers that the connections of a listener inherit. If that fails, the kernel sizes them.
-pub(super) fn size_buffers(listener: &socket2::Socket, budget: &Budget) {
-    if let Some(bytes) = budget.socket_buffer_bytes {
-        let _ = listener.set_recv_buffer_size(bytes).and_then(|()| listener.set_send_buffer_size(bytes));
-    }
+/// Limits the buffers of clients' sockets, if the budget asks for that.
+pub(super) fn size_buffers(budget: &Budget) {
+    let Some(small_bytes) = budget.socket_buffer_bytes else { return };
+    let most = |name: &str| fs::read_to_string(format!("/proc/sys/net/ipv4/{name}")).ok()?.split_whitespace().nth(2)?.parse::<u64>().ok();
+    let socket_bytes = most("tcp_rmem").zip(most("tcp_wmem")).map(|(receiving, sending)| receiving + sending);
+    crate::net::socket_buffers::limit(small_bytes, socket_bytes.and_then(|bytes| budget.far_sockets_bytes.checked_div(bytes)).unwrap_or(0));
 }
 
 /// Directories on the same file system get equal parts of it.

@@ -98,7 +98,7 @@ pub fn run(config: Arc<Config>, read_again: impl Fn() -> Result<Config, String>)
     shutdown::signals::watch(Arc::clone(&lifecycle))?;
 
     let (listeners, endpoints) = bind_listeners(&config, &certificates, count)?;
-    listeners.iter().flatten().for_each(|listener| super::resources::size_buffers(&listener.socket, &budget));
+    super::resources::size_buffers(&budget);
     let (mut admin_listeners, admin_bound) = bind_admin(&config)?;
     tracing::info!("admin on http://{admin_bound}");
     let mut networks = if config.is_clustered() { bind_cluster(&config, &certificates, count)? } else { Vec::new() }.into_iter();

@@ -69,6 +69,12 @@ struct Choice {
     /// Add a knob, with its default value or another one.
     #[arg(long = "with", value_name = "KNOB[=VALUE]")]
     with: Vec<String>,
+    /// Size TCP's buffers for the farthest node or client, which is this many milliseconds away and back.
+    #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u64).range(1..=2000))]
+    round_trip_ms: Option<u64>,
+    /// The rate that one connection is to reach at that distance, in Mbit/s.
+    #[arg(long, value_name = "MBIT", default_value_t = 1000, requires = "round_trip_ms", value_parser = clap::value_parser!(u64).range(1..=400_000))]
+    rate_mbit: u64,
     /// Exclude a knob.
     #[arg(long = "without", value_name = "KNOB")]
     without: Vec<String>,
@@ -333,6 +339,11 @@ impl Choice {
         if self.only {
             profile.wishes.clear();
             "chosen".clone_into(&mut profile.name);
+        }
+        if let Some(round_trip_ms) = self.round_trip_ms {
+            // The kernel uses about half of a buffer for bytes in flight.
+            let bytes = 2 * round_trip_ms * self.rate_mbit * 1000 / 8;
+            profile.add(&format!("tcp_buffers={}", bytes.clamp(4 << 20, 1 << 30)))?;
         }
         self.with.iter().try_for_each(|w| profile.add(w))?;
         self.without.iter().try_for_each(|w| profile.remove(w))?;

@@ -12,7 +12,7 @@ pub(super) const KNOB: Knob = Knob {
     writes: &[Write::plain("/proc/sys/net/ipv4/tcp_rmem").spelled(Format::Words).raising(), Write::plain("/proc/sys/net/ipv4/tcp_wmem").spelled(Format::Words).raising()],
     param: Param::Number { default: 4194304, min: 65536, max: 1073741824, unit: "bytes" },
     effect: "a connection over a long distance is limited to one buffer per round trip",
-    why: "Three sizes: minimum, initial, maximum. 4 MiB is enough for 1 Gbit/s at 32 ms; connections between regions need more.",
+    why: "Three sizes: minimum, initial, maximum. 4 MiB is enough for 1 Gbit/s at 32 ms; connections between regions need more, which `--round-trip-ms` works out.",
     risk: "More kernel memory for each slow connection.",
     undo: "`coreline-tune rollback`, or write the old value back; lost at a reboot unless persisted.",
     source: "kernel ip-sysctl; tuned.",

@@ -110,7 +110,11 @@ impl Net {
         let mut seen_while_cut_off = Vec::new();
         for round in 1_u64.. {
             let (began, (worked, without_cpu)) = (time::now(), busy::totals());
+            let appended = self.metrics.counter(Counter::BatchesAppended);
             clock::sleep(Duration::from_secs(1)).await;
+            if self.metrics.counter(Counter::BatchesAppended) != appended {
+                super::connection::port::note_producers(time::monotonic_us());
+            }
             if let Some(shard) = self.shard.get().and_then(Weak::upgrade) {
                 // Here, because a timer of their own would wake an idle shard once more.
                 shard.partitions.sweep_watches();

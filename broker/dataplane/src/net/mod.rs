@@ -4,6 +4,7 @@ pub mod accept;
 pub mod connection;
 #[cfg(any(test, debug_assertions))]
 pub mod fuzz_input;
+mod giving_way;
 pub mod handshake;
 pub mod hang_up;
 pub(crate) mod lend;
@@ -16,6 +17,7 @@ pub mod receive_buffer;
 mod request_memory;
 pub mod send;
 pub mod sendfile;
+pub mod socket_buffers;
 pub mod strangers;
 pub mod throttle;
 pub mod tls;

@@ -25,7 +25,7 @@ pub(super) const ANSWER: u16 = 101;
 pub(super) const HEARTBEAT_US: u64 = 500_000;
 /// Most entries of one message. Further ones go into the next.
 pub(super) const ENTRIES_MAX: usize = 4096;
-/// Most answers that the follower has not confirmed. The leader then waits.
+/// Most answers that the follower has not confirmed, on a short link. The leader then waits; see `window.rs`.
 pub(super) const ANSWERS_AHEAD_MAX: u64 = 8;
 
 /// What the follower says of its logs outside the ISR, by the number of their new subscriptions.

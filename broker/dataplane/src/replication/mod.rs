@@ -4,7 +4,7 @@
 //!  follower's shard                                     leader's shard
 //!  fetcher (fetcher_state)  -- Fetch: what changed -->  session (session_state) --> partition/leader.rs: high watermark
 //!     |                     <-- records, offsets -----                          --> isr_keeper --> controller
-//!  repairs: truncation, log start                       pace, throttles: how fast replicas catch up
+//!  repairs: truncation, log start                       window, pace, throttles: how fast records are sent
 //!  append_probe: how long its appends take              slow (slow_state): followers that miss the latency objective
 //!  damage, disks: replicas that cannot be read or written
 //!                                                       slow_disk: a leader whose own disk misses the latency objective
@@ -40,6 +40,7 @@ mod slow_disk;
 mod slow_state;
 mod takeover;
 mod throttles;
+mod window;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -107,6 +108,8 @@ impl Replication {
             probe: RefCell::default(),
             repairs: Repairs::new(),
             throttles: Throttles::new(shard.quotas.catch_up()),
+            // As much as the responses that clients have not read.
+            windows: window::ShardWindows::new(shard.config.tail_memory_bytes.unsigned_abs() / 2),
             stopped: Watermark::new(0),
         });
         replicas.set_rates();
@@ -201,6 +204,7 @@ struct Replicas<D: Disk> {
     probe: RefCell<AppendProbe>,
     repairs: Repairs<D>,
     throttles: Throttles,
+    windows: Rc<window::ShardWindows>,
     /// 1 after the stop.
     stopped: Watermark<i64>,
 }

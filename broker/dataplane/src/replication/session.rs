@@ -49,7 +49,7 @@ const LOAD_WITHIN: Duration = Duration::from_millis(100);
 /// Runs until the connection or replication ends.
 pub(super) async fn serve<D: Disk>(replicas: Rc<Replicas<D>>, link: Link, number: u64) {
     let (follower, leader) = (link.other().node_id, &*replicas);
-    let state = RefCell::new(SessionState::new(follower, link.other().broker_epoch, number, monotonic_us()));
+    let state = RefCell::new(SessionState::new(follower, link.other().broker_epoch, number, monotonic_us()).within(Rc::clone(&leader.windows)));
     match replicas.unless_stopped(or(take_fetches(leader, &link, &state), send_answers(leader, &link, &state))).await {
         Some(Err(error)) if error.kind() == io::ErrorKind::InvalidData => {
             tracing::warn!(node = %follower, %error, "closed a follower's connection")
@@ -74,7 +74,9 @@ async fn take_fetches<D: Disk>(leader: &Replicas<D>, link: &Link, state: &RefCel
         if leader.partitions.image().broker(link.other().node_id).is_some_and(|node| node.epoch > link.other().broker_epoch) {
             return Err(io::Error::other("the follower has registered again"));
         }
-        state.borrow_mut().confirm(fetch.taken, fetch.pause_us, monotonic_us()).map_err(violation)?;
+        let now_us = monotonic_us();
+        state.borrow_mut().measure(|| Some(link.counts()?.round_trip_us.into()), now_us);
+        state.borrow_mut().confirm(fetch.taken, fetch.pause_us, now_us).map_err(violation)?;
         for change in fetch.changes {
             take_change(leader, &mut state.borrow_mut(), change, &histories).map_err(violation)?;
             pace.step().await;

@@ -1,7 +1,7 @@
 //! `SessionState`: the leader's side of one replica connection. It decides what the next answer contains, and when it is due. Pure.
 //!
 //! Only partitions that have reported a change are looked at, round robin. Answers for replicas in sync alternate with answers for replicas
-//! that catch up, which are smaller, keep a pace (`pace.rs`) and may use only half of the unconfirmed answers. Caller: `session.rs`.
+//! that catch up, which are smaller, keep a pace (`pace.rs`) and get only a part of the window (`window.rs`). Caller: `session.rs`.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
@@ -10,9 +10,11 @@ use coreline_storage::log::producer_state::ProducerAges;
 use coreline_wire::TopicPartition;
 use coreline_wire::ids::{BrokerId, LeaderEpoch, Offset};
 
-use super::messages::{ANSWERS_AHEAD_MAX, Change, ENTRIES_MAX, HEARTBEAT_US, News, Records};
+use super::messages::{Change, ENTRIES_MAX, HEARTBEAT_US, News, Records};
 use super::pace::{Allowance, PACED_BYTES};
 use super::places::Gaps;
+use super::throttles::PAUSE_MAX_US;
+use super::window::{ShardWindows, Window};
 use crate::partition::changes::{Changes, Number, NumberQueue};
 use crate::partition::divergence::LogPosition;
 use crate::partition::leader::{Refusal, Subscriber};
@@ -84,6 +86,7 @@ struct Draft {
     is_heartbeat: bool,
     bytes_left: u32,
     throttled_bytes_left: u32,
+    record_bytes: u64,
     entries: usize,
 }
 
@@ -103,6 +106,7 @@ pub(super) struct SessionState {
     allowance: Allowance,
     sent: u64,
     taken: u64,
+    window: Window,
     heartbeat_us: u64,
     draft: Draft,
 }
@@ -122,9 +126,20 @@ impl SessionState {
             allowance: Allowance::default(),
             sent: 0,
             taken: 0,
+            window: Window::default(),
             heartbeat_us: now_us + HEARTBEAT_US,
             draft: Draft::default(),
         }
+    }
+
+    /// Lets the window widen within the memory of this shard.
+    pub(super) fn within(self, shard: Rc<ShardWindows>) -> SessionState {
+        SessionState { window: Window::new(shard), ..self }
+    }
+
+    /// See [`Window::measure`]. Call it before [`SessionState::confirm`].
+    pub(super) fn measure(&mut self, round_trip_us: impl FnOnce() -> Option<u64>, now_us: u64) {
+        self.window.measure(round_trip_us, now_us);
     }
 
     pub(super) fn changes(&self) -> &Rc<Changes> {
@@ -137,9 +152,14 @@ impl SessionState {
             return Err(format!("the follower confirms {taken} answers after {}, and {} were sent", self.taken, self.sent));
         }
         let before = self.answer_due_us(0);
-        (self.taken, self.paused_until_us) = (taken, if pause_us == 0 { 0 } else { now_us.saturating_add(pause_us) });
+        self.window.confirm((taken - self.taken) as usize, now_us);
+        self.taken = taken;
+        // What is sent now arrives a round trip after the follower has spoken. The longest pause stands for any longer one.
+        let pause_us = if pause_us < PAUSE_MAX_US { pause_us.saturating_sub(self.window.round_trip_us()) } else { pause_us };
+        self.paused_until_us = if pause_us == 0 { 0 } else { now_us.saturating_add(pause_us) };
         self.check();
-        if self.answer_due_us(0) != before {
+        // A wide window may have opened before this call: by a new round trip, or because other connections have left room.
+        if self.answer_due_us(0) != before || self.window.round_trip_us() > 0 {
             self.changes.task.wake();
         }
         Ok(())
@@ -224,7 +244,7 @@ impl SessionState {
     /// When to begin the next answer; `None` until the follower confirms one. The leader's throttle allows nothing before `allowed_us`.
     pub(super) fn answer_due_us(&self, allowed_us: u64) -> Option<u64> {
         let due_us = if self.has_urgent() { 0 } else { self.heartbeat_us.min(self.catch_up_due_us(allowed_us)) };
-        (self.sent - self.taken < ANSWERS_AHEAD_MAX).then_some(due_us)
+        self.window.has_room().then_some(due_us)
     }
 
     /// Begins an answer, whose parts [`SessionState::step`] gives.
@@ -237,7 +257,7 @@ impl SessionState {
         let catches_up = self.catch_up_due_us(allowed_us) <= now_us && !(self.has_urgent() && self.draft.catches_up);
         let throttled_bytes_left = if allowed_us.max(self.paused_until_us) <= now_us { THROTTLED_BYTES } else { 0 };
         let bytes_left = if catches_up { self.allowance.piece(PIECE_BYTES) } else { ANSWER_BYTES };
-        self.draft = Draft { catches_up, is_heartbeat, bytes_left, throttled_bytes_left, entries: 0 };
+        self.draft = Draft { catches_up, is_heartbeat, bytes_left, throttled_bytes_left, record_bytes: 0, entries: 0 };
     }
 
     /// The next part of the answer; `None` when it is complete.
@@ -301,6 +321,7 @@ impl SessionState {
             self.allowance.spend(bytes, before.map_or(0, |before| standing.appended_bytes.saturating_sub(before)));
         }
         let (has_more, news) = (subscription.next < standing.log_end, subscription.tell(number, read.from, bytes, standing));
+        self.draft.record_bytes += u64::from(bytes);
         self.draft.bytes_left = self.draft.bytes_left.saturating_sub(bytes);
         if self.draft.catches_up && self.draft.bytes_left < PACED_BYTES / 4 {
             // Another read would bring at least one more batch, however little is left.
@@ -320,7 +341,10 @@ impl SessionState {
     /// Ends the answer; false if it is empty and need not be sent.
     pub(super) fn end_answer(&mut self) -> bool {
         let is_sent = self.draft.entries > 0 || self.draft.is_heartbeat;
-        self.sent += u64::from(is_sent);
+        if is_sent {
+            self.sent += 1;
+            self.window.sent(self.draft.record_bytes);
+        }
         self.check();
         self.new_subscriptions = 0;
         is_sent
@@ -329,7 +353,7 @@ impl SessionState {
     /// The standing relations. A message that would break one is refused before, as a violation of the protocol.
     fn check(&self) {
         let SessionState { taken, sent, ref draft, .. } = *self;
-        assert!((taken..=taken + ANSWERS_AHEAD_MAX).contains(&sent), "{taken} answers are confirmed and {sent} sent");
+        assert!(taken <= sent, "{taken} answers are confirmed and {sent} sent");
         assert!(draft.entries <= ENTRIES_MAX, "an answer has {} entries", draft.entries);
         assert!(draft.bytes_left <= ANSWER_BYTES, "an answer has room for {} bytes", draft.bytes_left);
         let (open, refused) = (self.subscriptions.len(), self.refused.len());
@@ -375,7 +399,7 @@ impl SessionState {
 
     fn catch_up_due_us(&self, allowed_us: u64) -> u64 {
         match (self.behind.is_empty(), self.throttled.is_empty()) {
-            _ if self.sent - self.taken >= ANSWERS_AHEAD_MAX / 2 => u64::MAX,
+            _ if !self.window.has_room_to_catch_up() => u64::MAX,
             (false, _) => self.allowance.due_us(),
             (true, false) => allowed_us.max(self.paused_until_us).max(self.allowance.due_us()),
             (true, true) => u64::MAX,
@@ -410,6 +434,7 @@ impl Subscription {
 mod tests {
     use std::cell::{Cell, RefCell};
 
+    use super::super::messages::ANSWERS_AHEAD_MAX;
     use super::*;
 
     const RECORD_BYTES: u32 = 1024;

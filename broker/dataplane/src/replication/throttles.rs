@@ -7,7 +7,7 @@ use crate::config::Settings;
 use crate::quota::byte_debt::{ByteDebt, CatchUpDebts};
 
 /// Longest pause that is announced. It is determined again before it ends, so that a new rate takes effect.
-const PAUSE_MAX_US: u64 = 1_000_000;
+pub(super) const PAUSE_MAX_US: u64 = 1_000_000;
 
 /// A shard's view of the throttles. Without a rate, nothing is counted and no lock is taken.
 pub(super) struct Throttles {

@@ -39,6 +39,8 @@ pub struct Budget {
     pub lowered: Vec<(&'static str, u64)>,
     /// For each direction of a client's socket. Left alone, the kernel keeps megabytes for each, which a cgroup counts.
     pub socket_buffer_bytes: Option<usize>,
+    /// Beside that, for the sockets of a few far clients whose buffers are left to the kernel.
+    pub far_sockets_bytes: u64,
     /// Why there are fewer shards than CPUs, and why defaults are lowered.
     pub notes: Vec<String>,
     /// What may fail under load.
@@ -160,6 +162,7 @@ impl Budget {
         if memory_bytes < SMALL_MEMORY_BYTES {
             sizes.push(("fetch.max.bytes", (memory_bytes / 64).max(MIB)));
             self.socket_buffer_bytes = Some((memory_bytes / 4096).max(MIB / 8) as usize);
+            self.far_sockets_bytes = memory_bytes / 8;
         }
         self.lower(config, &format!("{} MiB of memory", memory_bytes / MIB), &sizes);
         // Spare memory watches host and control group by itself, but knows nothing of this setting.

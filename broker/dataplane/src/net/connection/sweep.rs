@@ -41,6 +41,7 @@ impl Connection {
         self.sweep_stranger(now);
         self.sweep_session();
         self.sweep_loans();
+        self.sweep_port(now);
         self.state.fetched.borrow_mut().take_if(|(began, _)| now.saturating_duration_since(*began) >= limits::WATCHES_KEPT);
         // A slow client has until the next sweep to show what it has sent.
         let is_unread = self.progress.awaits_many.get() && self.wake_from(1).is_ok();
