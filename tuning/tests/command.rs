@@ -36,6 +36,16 @@ fn check_reads_this_host() {
 }
 
 #[test]
+fn tcp_buffers_are_sized_for_a_distance() {
+    let (_dir, root) = host("bare-metal-nvme");
+    let plan = |more: &[&str]| tune(&[&["plan", "--only", "--root", &root], more].concat());
+    assert!(plan(&["--round-trip-ms", "80"]).1.contains("4096 16384 20000000"));
+    assert!(plan(&["--round-trip-ms", "30", "--rate-mbit", "10000"]).1.contains("4096 16384 75000000"));
+    assert!(!plan(&["--round-trip-ms", "1"]).1.contains("tcp_wmem"), "the kernel's sizes are enough");
+    assert_eq!([plan(&["--rate-mbit", "10"]).0, plan(&["--round-trip-ms", "0"]).0], [2, 2]);
+}
+
+#[test]
 fn check_reads_all_of_a_large_host() {
     let (dir, root) = host("bare-metal-nvme");
     let write = |path: String, text: &str| {

@@ -139,6 +139,7 @@ pub const EXAMPLES: &[(&str, &[&str])] = &[
     ("cluster latency", &["coreline cluster latency", "coreline cluster latency --api produce --last 30s --until -2m"]),
     ("ready", &["coreline ready", "coreline ready node2:9644"]),
     ("cluster health", &["coreline cluster health && echo well", "coreline cluster health --wait=5m"]),
+    ("cluster self-test", &["coreline cluster self-test --yes"]),
     ("cluster nodes", &["coreline cluster nodes"]),
     (
         "cluster elect",

@@ -54,6 +54,10 @@ impl<D: Disk> Node<D> {
             } else {
                 link.send(CONTROL, frame.request, &reply, &[]).await?;
             }
+            // The load of a self-test never leaves the socket empty.
+            if frame.raw.len() > super::probing::PADDING.len() {
+                crate::runtime::task_queue::reactor_turn().await;
+            }
         }
     }
 

@@ -54,6 +54,10 @@ impl<D: Disk> QuorumSource for Node<D> {
         Box::pin(self.ask_for_balance())
     }
 
+    fn test_link(&self, peer: BrokerId) -> LocalBoxFuture<'_, coreline_status::self_test::Outcome> {
+        Box::pin(self.measure_link(peer))
+    }
+
     fn not_ready(&self) -> Option<String> {
         let (Some(member), Some(shard), true) = (self.member(), self.shard(), self.hears_leader() && !self.is_fenced()) else {
             return Some("out of touch with the controller".to_owned());

@@ -39,6 +39,7 @@ mod judging;
 mod leading;
 mod lease;
 mod lines;
+mod link_load;
 mod links;
 pub mod lives;
 mod living;

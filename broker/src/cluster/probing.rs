@@ -20,7 +20,7 @@ use crate::runtime::{blocking, clock};
 use crate::time;
 
 /// More than a jumbo frame.
-static PADDING: [u8; 9_216] = [0; 9_216];
+pub(super) static PADDING: [u8; 9_216] = [0; 9_216];
 /// Time between two probes of a link.
 const EVERY: Duration = Duration::from_millis(500);
 /// In a large cluster it is this much for each node, so that no node sends more than 20 probes a second.

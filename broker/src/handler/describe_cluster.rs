@@ -4,7 +4,7 @@
 //! - v2: fenced brokers on request (KIP-1073)
 //!
 //! Diverges: tagged fields of Coreline's own ask for health, samples of latency and the status of balancing, which need the right to
-//! describe the cluster, for rates and lags, and on the operator socket for the files of a debug bundle.
+//! describe the cluster, for rates and lags, for the steps of a self-test, and on the operator socket for the files of a debug bundle.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -13,7 +13,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use coreline_status::health::{ASK_CALLER, ASK_HEALTH, ASK_SPARED, Answer, Caller, Health, Report, Spared, TAG};
 use coreline_status::latency::samples;
-use coreline_status::{activity, balance, inspect, rack_loss};
+use coreline_status::{activity, balance, inspect, rack_loss, self_test};
 use coreline_wire::acl::{CLUSTER_NAME, EVERYBODY, ResourceType, WILDCARD, names_group};
 use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
@@ -59,6 +59,9 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
     }
     if let Some(question) = request.unknown_tagged_fields.get(&rack_loss::TAG) {
         response = with_field(response, rack_loss::TAG, Box::pin(super::rack_loss::answer(shard, &gate, question)).await);
+    }
+    if let Some(question) = request.unknown_tagged_fields.get(&self_test::TAG) {
+        response = with_field(response, self_test::TAG, Box::pin(super::self_test::answer(shard, &gate, question)).await);
     }
     if request.unknown_tagged_fields.contains_key(&inspect::TAG)
         && let Some(collect) = shard.inspector.get().filter(|_| ctx.principal().is_operator())

@@ -74,6 +74,7 @@ pub mod renew_delegation_token;
 pub mod sasl_authenticate;
 pub mod sasl_handshake;
 mod schema_parser;
+mod self_test;
 pub mod share_group_describe;
 pub mod share_group_heartbeat;
 mod share_offsets;

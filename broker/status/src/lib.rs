@@ -5,6 +5,7 @@
 //! | `state` | nodes, partitions and reassignments at one moment |
 //! | `health/` | the facts that nodes report, and the verdict |
 //! | `rack_loss` | what the loss of a rack would do |
+//! | `self_test/` | the figures of disks and links, and their outliers |
 //! | `latency/` | the samples of requests, and why they are slow |
 //! | `activity` | the rates of topics, and the history of rates and lags |
 //! | `lag` | the lag of a group |
@@ -21,4 +22,5 @@ pub mod lag;
 pub mod latency;
 pub mod plan;
 pub mod rack_loss;
+pub mod self_test;
 pub mod state;

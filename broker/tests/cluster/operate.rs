@@ -9,18 +9,18 @@ use crate::catch_up::catch_up;
 use crate::traffic::Traffic;
 
 /// Runs a line through the first running node. Waits get a limit, so that a trial fails instead of hanging.
-fn run(cluster: &Cluster, line: &str) -> Result<String, String> {
+pub(crate) fn run(cluster: &Cluster, line: &str) -> Result<String, String> {
     let words: Vec<&str> = line.split(' ').map(|word| if word == "--wait" { "--wait=90s" } else { word }).collect();
     cluster.try_coreline(cluster.running()[0], &words, "")
 }
 
 #[track_caller]
-fn ok(cluster: &Cluster, line: &str) -> String {
+pub(crate) fn ok(cluster: &Cluster, line: &str) -> String {
     run(cluster, line).unwrap_or_else(|said| panic!("{said}"))
 }
 
 #[track_caller]
-fn fails(cluster: &Cluster, line: &str, part: &str) {
+pub(crate) fn fails(cluster: &Cluster, line: &str, part: &str) {
     let said = run(cluster, line);
     assert!(said.as_ref().is_err_and(|said| said.contains(part)), "`{line}` should fail with {part:?}: {said:?}");
 }

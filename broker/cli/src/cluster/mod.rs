@@ -9,6 +9,7 @@ pub(crate) mod nodes;
 mod quorum;
 mod rack_loss;
 mod reassignment_file;
+mod self_test;
 mod wait;
 
 use std::collections::BTreeMap;
@@ -76,6 +77,8 @@ enum ClusterCommand {
     Health(health::HealthArgs),
     /// Show why the slowest requests were slow: stage, node, shard, topic and client.
     Latency(LatencyArgs),
+    /// Measure each disk and link, and name the outliers. Exit code 1 if there is one, or a part could not be measured.
+    SelfTest(self_test::SelfTestArgs),
     /// Show all cluster metadata: brokers, topics, partitions.
     Metadata,
     /// List nodes with their state, vote, leaders, replicas and size.
@@ -134,6 +137,7 @@ pub(crate) fn run(args: &ClusterArgs) -> Result<(), Failure> {
         ClusterCommand::Quorum { command } => quorum::quorum(session, command.as_ref())?,
         ClusterCommand::Logdirs { broker, topics, partitions } => logdirs(session, *broker, topics, *partitions)?,
         ClusterCommand::Health(_) | ClusterCommand::Latency(_) => unreachable!("it connects by itself"),
+        ClusterCommand::SelfTest(args) => self_test::self_test(session, args)?,
         ClusterCommand::Nodes => nodes::nodes(session)?,
         ClusterCommand::Drain { node, now, .. } => nodes::drain(session, *node, *now)?,
         ClusterCommand::Resume { node, .. } => nodes::resume(session, *node)?,

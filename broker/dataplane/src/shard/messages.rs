@@ -86,6 +86,8 @@ pub enum ShardRequest {
     PassLog(Box<PassingStep>),
     /// The status of the controller's balancer, from the metadata shard.
     Balance,
+    /// A step of the self-test, for the metadata shard.
+    TestLink(coreline_wire::ids::BrokerId),
     /// The tiered partitions that a shard leads.
     Tiers,
     /// Answered with `Pong` (health check, tests).
@@ -135,6 +137,8 @@ pub enum ShardReply {
     LogMoves(bool),
     /// To `Balance`; `None` if the controller does not answer.
     Balance(Option<Box<Status>>),
+    /// To `TestLink`.
+    LinkTested(Box<coreline_status::self_test::Outcome>),
     /// To `Tiers`.
     Tiers(Vec<coreline_tier::report::LedPartition>),
     /// To `Ping`.
@@ -158,7 +162,7 @@ impl MeshRequest for ShardRequest {
             ShardRequest::KeepSample(_) | ShardRequest::NewestSamples | ShardRequest::History => Kind::Ordinary,
             ShardRequest::Watch(_) | ShardRequest::Activity(_) => Kind::Ordinary,
             ShardRequest::Load(_) | ShardRequest::BalanceLog(..) | ShardRequest::Tiers => Kind::Ordinary,
-            ShardRequest::Balance => Kind::Parked,
+            ShardRequest::Balance | ShardRequest::TestLink(_) => Kind::Parked,
         }
     }
 
@@ -174,7 +178,7 @@ impl MeshRequest for ShardRequest {
             ShardRequest::Metrics | ShardRequest::Topics | ShardRequest::Ping => Queue::Background,
             ShardRequest::Health(_) | ShardRequest::Condition | ShardRequest::WasWritten(_) => Queue::Background,
             ShardRequest::KeepSample(_) | ShardRequest::NewestSamples | ShardRequest::History => Queue::Background,
-            ShardRequest::Watch(_) | ShardRequest::Activity(_) => Queue::Background,
+            ShardRequest::Watch(_) | ShardRequest::Activity(_) | ShardRequest::TestLink(_) => Queue::Background,
             ShardRequest::Load(_) | ShardRequest::BalanceLog(..) | ShardRequest::Balance | ShardRequest::Tiers => Queue::Background,
         }
     }
@@ -247,6 +251,10 @@ pub fn serve(shard: Rc<Shard>, from: ShardId, request: ShardRequest) -> BoxedFut
             ShardRequest::PassLog(step) => ShardReply::LogMoves(Box::pin(super::load::receive_log(&shard, *step)).await),
             ShardRequest::Tiers => ShardReply::Tiers(shard.partitions.tier_report().await),
             ShardRequest::Balance => ShardReply::Balance(super::load::status(&shard).await.map(Box::new)),
+            ShardRequest::TestLink(peer) => match &shard.quorum {
+                Some(quorum) => ShardReply::LinkTested(Box::new(quorum.test_link(peer).await)),
+                None => ShardReply::LinkTested(Box::new(super::quorum::without_links())),
+            },
             ShardRequest::Ping => ShardReply::Pong,
         }
     })

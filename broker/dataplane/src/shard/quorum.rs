@@ -5,6 +5,7 @@ use std::time::Duration;
 use coreline_status::balance::Status;
 use coreline_status::health::Facts;
 use coreline_status::health::links::Link;
+use coreline_status::self_test::Outcome;
 use coreline_wire::TopicPartition;
 use coreline_wire::ids::{BrokerId, LeaderEpoch};
 use futures_util::future::LocalBoxFuture;
@@ -37,10 +38,18 @@ pub trait QuorumSource {
     fn links(&self) -> Vec<Link> {
         Vec::new()
     }
+    /// Measures the link to another node, under load.
+    fn test_link(&self, _peer: BrokerId) -> LocalBoxFuture<'_, Outcome> {
+        Box::pin(async { without_links() })
+    }
     /// On the quorum's leader: for how long it has had entries to commit, and has committed none.
     fn uncommitted_for(&self) -> Duration {
         Duration::ZERO
     }
+}
+
+pub(super) fn without_links() -> Outcome {
+    Outcome::Skipped("the node runs alone".to_owned())
 }
 
 /// The state of the quorum.

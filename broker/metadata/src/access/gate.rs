@@ -141,6 +141,11 @@ impl<'a, W: Witness> Gate<'a, W> {
         self.allows(ResourceType::Cluster, CLUSTER_NAME)
     }
 
+    /// Whether the client may alter the cluster, for a request that otherwise needs less.
+    pub fn alters_cluster(&self) -> bool {
+        self.is_off() || self.check(Operation::Alter, ResourceType::Cluster, CLUSTER_NAME)
+    }
+
     /// Whether the request may do its work on at least one name of a type.
     pub fn allows_any(&self, resource: ResourceType) -> bool {
         let allowed = |operation| {

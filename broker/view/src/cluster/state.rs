@@ -84,6 +84,13 @@ pub fn hides_topics(cluster: &mut Cluster) -> Result<bool, ClientError> {
     Ok(matches!(answer, Some((_, Some(Answer { hides_topics: true, .. })))))
 }
 
+/// The bytes per second that clients write and read; `None` if a node does not tell.
+pub fn traffic(cluster: &mut Cluster) -> Result<Option<u64>, ClientError> {
+    let activity = crate::embed::activity::fetch(cluster, &crate::activity::Subject::Node)?;
+    let rate = activity.rate();
+    Ok(activity.missing.is_empty().then_some((rate.bytes_in + rate.bytes_out).ceil() as u64))
+}
+
 /// A node that the user has named.
 pub fn named_node(state: &State, id: i32) -> Result<&Node, Failure> {
     state.find(id).ok_or_else(|| Failure::Failed(format!("there is no node {id}; `coreline cluster nodes` lists them")))

@@ -10,7 +10,7 @@ use crate::client::{ClientError, Cluster, To};
 const NOT_KEPT: &str = "it runs an older release, which keeps no rates";
 
 /// Fails only if the node that is asked first does.
-pub(super) fn fetch(cluster: &mut Cluster, subject: &Subject) -> Result<Activity, ClientError> {
+pub(crate) fn fetch(cluster: &mut Cluster, subject: &Subject) -> Result<Activity, ClientError> {
     let (described, first) = ask(cluster, &To::Any, subject)?;
     let asked = first.as_ref().map(|activity| activity.node);
     let mut all = Activity { cluster_id: described.cluster_id.to_string(), nodes: Vec::from_iter(first), missing: Vec::new() };

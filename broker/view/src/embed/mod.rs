@@ -1,6 +1,6 @@
 //! `Client`: the data that commands print, for the web console, and the [`Command`]s that change something.
 
-mod activity;
+pub(crate) mod activity;
 mod command;
 mod key_home;
 
