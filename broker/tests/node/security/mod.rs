@@ -27,6 +27,7 @@ mod realm;
 mod renewals;
 mod rights;
 mod sasl_clients;
+mod self_test;
 mod server;
 mod stores;
 mod strangers;
