@@ -36,6 +36,7 @@ mod settings;
 mod several_disks;
 mod shrink;
 mod shrink_checks;
+mod stalled_readers;
 mod stored_settings;
 mod subscriptions;
 mod tool;
