@@ -15,7 +15,8 @@ use crate::reads::{batch, create, produce};
 use crate::requests::name;
 
 const TAIL_BYTES: usize = 32 << 20;
-const SETTINGS: &[&str] = &["--shards", "1", "--set", "tail.memory.bytes=33554432", "--set", "tail.spare.bytes=0"];
+const SETTINGS: &[&str] =
+    &["--shards", "1", "--set", "tail.memory.bytes=33554432", "--set", "tail.spare.bytes=0", "--set", "tail.lending=always"];
 const VALUE_BYTES: usize = 110_000;
 /// The batches of one response. Together they do not fit into a socket that nobody reads.
 const BATCHES: i64 = 50;
@@ -114,6 +115,26 @@ fn records_are_copied_where_splicing_is_forbidden() {
         stream.write_and_ask();
         stream.read_and_check();
         assert_eq!(broker.metric(LENT), 0.0);
+        broker.stop();
+    }
+}
+
+#[test]
+fn the_default_lends_unless_the_host_has_bbr() {
+    let has_bbr = std::fs::read_to_string("/proc/sys/net/ipv4/tcp_congestion_control").unwrap().starts_with("bbr");
+    for (setting, lends) in [("tail.lending=auto", !has_bbr), ("tail.lending=never", false)] {
+        let data = dir();
+        let broker = Broker::start(CORELINE, data.path(), &[&SETTINGS[..SETTINGS.len() - 1], &[setting]].concat());
+        let mut stream = Stream::new(&broker, "t", 0);
+        if lends {
+            stream.stall_with_a_loan(&broker);
+            stream.read_and_check();
+        }
+        for _ in 0..10 {
+            stream.write_and_ask();
+            stream.read_and_check();
+        }
+        assert_eq!(broker.metric(LENT) > 0.0, lends, "{setting}");
         broker.stop();
     }
 }

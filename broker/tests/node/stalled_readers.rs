@@ -72,7 +72,7 @@ fn ask(reader: &mut TcpStream, offset: i64) {
 fn two_hundred_stalled_readers_keep_a_small_node_within_its_memory() {
     let Some(group) = Group::limited() else { return skipped("this machine allows no control group with a limit of memory") };
     let (data, joins) = (dir(), format!("echo $$ > {}/cgroup.procs && exec \"$0\" \"$@\"", group.0.display()));
-    let broker = Broker::start_by(CORELINE, &["sh", "-c", &joins], data.path(), &["--shards", "1"]);
+    let broker = Broker::start_by(CORELINE, &["sh", "-c", &joins], data.path(), &["--shards", "1", "--set", "tail.lending=always"]);
     let (mut producer, records) = (broker.connect(), batch(7, VALUE_BYTES));
     create(&mut producer, "t", 1);
     let (mut stalled, mut most_bytes) = (Vec::new(), 0);

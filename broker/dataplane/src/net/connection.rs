@@ -137,7 +137,7 @@ impl Connection {
             muted_until: Cell::new(None),
             client_id: RefCell::default(),
             unread: Cell::new(None),
-            borrower: Borrower::default(),
+            borrower: Borrower::new(&shard.config),
             sent_in_steps_at: Cell::new(time::tick()),
             draining: Cell::new(false),
             ending: ending::Ending::new(),

@@ -11,7 +11,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use coreline_storage::io::{Loan, Scraps};
 use nix::errno::Errno;
 use nix::fcntl::{FcntlArg, OFlag, SpliceFFlags, fcntl, splice, vmsplice};
+use socket2::SockRef;
 
+use crate::config::Config;
 use crate::request::Chunk;
 use crate::sys;
 
@@ -88,9 +90,26 @@ impl Call {
     }
 }
 
-/// The loans of one connection.
+/// The values of `tail.lending`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Lending {
+    Auto,
+    Always,
+    #[default]
+    Never,
+}
+
+impl Lending {
+    /// Whether a socket with this congestion control borrows. BBR sets a timer after each step of a pipe, which costs more than the copy.
+    fn allows(self, congestion_control: &[u8]) -> bool {
+        self == Lending::Always || self == Lending::Auto && !congestion_control.starts_with(b"bbr")
+    }
+}
+
+/// The loans of one connection. The default takes none.
 #[derive(Default)]
 pub(crate) struct Borrower {
+    lending: Cell<Lending>,
     /// At most the bytes that the socket has taken: short responses are not counted.
     sent_bytes: Cell<u64>,
     is_proven: Cell<bool>,
@@ -99,13 +118,25 @@ pub(crate) struct Borrower {
 }
 
 impl Borrower {
+    pub(crate) fn new(config: &Config) -> Borrower {
+        let lending = match config.tail_lending.as_str() {
+            "auto" => Lending::Auto,
+            "always" => Lending::Always,
+            _ => Lending::Never,
+        };
+        Borrower { lending: Cell::new(lending), ..Borrower::default() }
+    }
+
     pub(super) fn has_loans(&self) -> bool {
         !self.loans.borrow().is_empty()
     }
 
     /// The reader has shown that it goes on. So it has probably read all that its host has acknowledged, and those loans end.
     pub(super) fn settle(&self, socket: BorrowedFd<'_>) {
-        let may_be_proven = !self.is_proven.get() && self.sent_bytes.get() >= PROVEN_BYTES;
+        let may_be_proven = self.lending.get() != Lending::Never && !self.is_proven.get() && self.sent_bytes.get() >= PROVEN_BYTES;
+        if may_be_proven && !self.lending.get().allows(&SockRef::from(&socket).tcp_congestion().unwrap_or_default()) {
+            return self.lending.set(Lending::Never);
+        }
         let Some(unacknowledged) = (may_be_proven || self.has_loans()).then(|| sys::unacknowledged_bytes(socket)).flatten() else { return };
         let taken = self.sent_bytes.get().saturating_sub(unacknowledged);
         self.is_proven.set(taken >= PROVEN_BYTES);
@@ -178,6 +209,12 @@ mod tests {
     use coreline_storage::io::ChunkPool;
 
     use super::*;
+
+    #[test]
+    fn by_default_a_socket_with_bbr_gets_copies() {
+        let of = |lending: Lending| ["cubic", "bbr", "bbr2"].map(|name| lending.allows(name.as_bytes()));
+        assert_eq!([Lending::Auto, Lending::Always, Lending::Never].map(of), [[true, false, false], [true; 3], [false; 3]]);
+    }
 
     #[test]
     fn only_a_call_with_much_of_the_tail_is_lent() {

@@ -49,7 +49,8 @@ const LOAD_WITHIN: Duration = Duration::from_millis(100);
 /// Runs until the connection or replication ends.
 pub(super) async fn serve<D: Disk>(replicas: Rc<Replicas<D>>, link: Link, number: u64) {
     let (follower, leader) = (link.other().node_id, &*replicas);
-    let state = RefCell::new(SessionState::new(follower, link.other().broker_epoch, number, monotonic_us()).within(Rc::clone(&leader.windows)));
+    let state =
+        RefCell::new(SessionState::new(follower, link.other().broker_epoch, number, monotonic_us()).within(Rc::clone(&leader.windows)));
     match replicas.unless_stopped(or(take_fetches(leader, &link, &state), send_answers(leader, &link, &state))).await {
         Some(Err(error)) if error.kind() == io::ErrorKind::InvalidData => {
             tracing::warn!(node = %follower, %error, "closed a follower's connection")
@@ -99,7 +100,7 @@ fn take_change<D: Disk>(leader: &Replicas<D>, state: &mut SessionState, change: 
 }
 
 async fn send_answers<D: Disk>(leader: &Replicas<D>, link: &Link, state: &RefCell<SessionState>) -> io::Result<Infallible> {
-    let (changes, borrower) = (Rc::clone(state.borrow().changes()), Borrower::default());
+    let (changes, borrower) = (Rc::clone(state.borrow().changes()), Borrower::new(&leader.shard.config));
     let allowed_us = || if state.borrow().has_throttled() { leader.throttles.sending_allowed_us(monotonic_us()) } else { 0 };
     let (mut news, mut chunks, mut pace) = (Vec::new(), VecDeque::new(), Pace::new());
     let (objective, mut paced, mut alarm) = (&leader.shard.quotas.objective, None, Alarm::default());

@@ -39,6 +39,9 @@ subject! {
     /// spend at most 0.125 CPU seconds per GB of records on getting it, or more once consumers have had to read from files. -1 means none
     /// if `tail.memory.bytes` is below its default. Coreline's own.
     tail_spare_bytes: i64 = "tail.spare.bytes" => Spec::new("-1").at_least(-1).unit(Unit::Bytes);
+    /// Whether plain sockets get the pages of recent records instead of a copy. With `auto` they do, except under the congestion control
+    /// BBR. Coreline's own.
+    tail_lending: String = "tail.lending" => Spec::new("auto").one_of(&["auto", "always", "never"]);
     /// Let busy shards keep records in huge pages where the host allows them, which makes direct I/O cheaper. Coreline's own.
     tail_huge_pages: bool = "tail.huge.pages" => Spec::new("true");
     /// Memory per shard for loaded segment indexes. At the limit the index loaded longest ago is dropped and loaded again when needed.
