@@ -149,8 +149,9 @@ fn check(image: &MetadataImage, update: &FeatureUpdate, node: BrokerId) -> Resul
         let range = if feature.min == feature.max { feature.min.to_string() } else { format!("{}-{}", feature.min, feature.max) };
         return refuse(format!("node {node} has the level(s) {range}"));
     }
-    let is_awaited =
-        [BALANCE, DELETION, RACK, SCHEMA, SHARD, TIER].contains(&feature.name) && image.is_cluster() && image.feature(feature.name).is_none();
+    let is_awaited = [BALANCE, DELETION, RACK, SCHEMA, SHARD, TIER].contains(&feature.name)
+        && image.is_cluster()
+        && image.feature(feature.name).is_none();
     match (update.level.cmp(&current), update.direction) {
         (std::cmp::Ordering::Less, UpgradeType::Upgrade) => refuse("that is a downgrade, and the request asks for an upgrade".to_owned()),
         (std::cmp::Ordering::Greater, UpgradeType::SafeDowngrade | UpgradeType::UnsafeDowngrade) => {

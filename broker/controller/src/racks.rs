@@ -102,7 +102,9 @@ pub(super) fn check_decommission(image: &MetadataImage, id: BrokerId) -> Result<
         };
         if rules.min() > 1 && !topic.partitions.iter().all(|partition| can_move(partition.target())) {
             let (name, min) = (image.public_name(topic), rules.min());
-            return Err(format!("Topic {name} has {MIN_RACKS_KEY}={min}, but too few racks would remain. First add a node, or lower that."));
+            return Err(format!(
+                "Topic {name} has {MIN_RACKS_KEY}={min}, but too few racks would remain. First add a node, or lower that."
+            ));
         }
     }
     Ok(())

@@ -141,7 +141,12 @@ pub(super) struct ReplicaState<'a> {
 }
 
 impl<'a> ReplicaState<'a> {
-    pub(super) fn new(id: TopicPartition, before: &PartitionImage, (promise, racks): (Promise, &'a RackRules), nodes: &'a Nodes) -> ReplicaState<'a> {
+    pub(super) fn new(
+        id: TopicPartition,
+        before: &PartitionImage,
+        (promise, racks): (Promise, &'a RackRules),
+        nodes: &'a Nodes,
+    ) -> ReplicaState<'a> {
         let (mut now, successor) = (before.clone(), before.successor());
         if successor.is_some() {
             now.last_leader = BrokerId::NONE;

@@ -148,7 +148,13 @@ fn check_configs(image: &MetadataImage, topic: &NewTopic, env: &Env<'_>) -> Resu
 }
 
 /// Chooses the replicas of every partition of a new topic.
-fn place(image: &MetadataImage, (topic, racks): (&NewTopic, &RackRules), id: TopicId, taken: &mut Taken, env: &Env<'_>) -> Result<Vec<Replicas>, ApiError> {
+fn place(
+    image: &MetadataImage,
+    (topic, racks): (&NewTopic, &RackRules),
+    id: TopicId,
+    taken: &mut Taken,
+    env: &Env<'_>,
+) -> Result<Vec<Replicas>, ApiError> {
     let limits = env.limits;
     let room = |count: usize| {
         // Diverges: Kafka does not limit the number of partitions in the cluster.

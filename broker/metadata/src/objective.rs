@@ -43,8 +43,8 @@ impl MetadataImage {
     }
 
     /// True if a partition can do without the members of its ISR that do not `stay`. A member that is drained, is stopping or has a bad
-    /// disk may be gone at any moment, so it does not count toward the floor. The floor includes the racks that the topic asks for, and in any
-    /// case a second one if the replicas have one: nobody should lose a site's records for the sake of latency.
+    /// disk may be gone at any moment, so it does not count toward the floor. The floor includes the racks that the topic asks for, and in
+    /// any case a second one if the replicas have one: nobody should lose a site's records for the sake of latency.
     pub fn has_floor(
         &self,
         disks: &Disks,

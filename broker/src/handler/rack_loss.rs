@@ -30,7 +30,11 @@ pub(super) async fn answer(shard: &Shard, gate: &Gate<'_>, question: &[u8]) -> R
     let image = shard.image();
     let racks = BTreeSet::from_iter(image.brokers().filter_map(|node| node.rack.as_deref()));
     let Some(rack) = racks.iter().copied().find(|rack| rack.as_bytes() == question) else {
-        let known = if racks.is_empty() { "none has a broker.rack".to_owned() } else { format!("they are in {}", Vec::from_iter(racks).join(", ")) };
+        let known = if racks.is_empty() {
+            "none has a broker.rack".to_owned()
+        } else {
+            format!("they are in {}", Vec::from_iter(racks).join(", "))
+        };
         return Err((ErrorCode::InvalidRequest, format!("no node is in that rack: {known}")));
     };
     let nodes = Vec::from_iter(image.brokers().filter(|node| node.rack.as_deref() == Some(rack)).map(|node| node.id.get()));

@@ -129,7 +129,10 @@ fn harm_to_racks(state: &State, id: i32, min_racks: &BTreeMap<String, String>) -
     let short = Vec::from_iter(state.partitions.iter().filter(|p| are_too_few(p, &p.in_sync)));
     if !needs_it.is_empty() {
         let next = "add a replica there with `coreline topic replicas`, or lower that setting";
-        return Some((format!("it is the only replica in its rack of {}, and min.insync.racks needs that; {next}", some_of(&needs_it)), false));
+        return Some((
+            format!("it is the only replica in its rack of {}, and min.insync.racks needs that; {next}", some_of(&needs_it)),
+            false,
+        ));
     }
     (!short.is_empty()).then(|| (format!("{} would have too few racks in sync; see `coreline cluster health`", some_of(&short)), true))
 }

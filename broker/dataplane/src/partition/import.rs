@@ -137,7 +137,10 @@ impl<'a, D: Disk> Filling<'a, D> {
 
     fn check_replicas(&self) -> Result<(), Refusal> {
         let Some((in_sync, min)) = self.partition.below_min_isr() else { return Ok(()) };
-        Err(Refusal::new(ErrorCode::NotEnoughReplicas, format!("the partition has {}", super::append::shortage(&self.partition, in_sync, min))))
+        Err(Refusal::new(
+            ErrorCode::NotEnoughReplicas,
+            format!("the partition has {}", super::append::shortage(&self.partition, in_sync, min)),
+        ))
     }
 
     async fn append(&mut self, mut batch: ValidBatch, run_bytes: usize) -> Result<(), Refusal> {

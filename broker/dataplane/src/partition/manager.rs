@@ -383,18 +383,19 @@ impl<D: Disk> PartitionManager<D> {
         let of_kind = |kind: ConfigResourceKind| delta.configs_changed.iter().filter(move |resource| resource.kind == kind);
         // A node whose defaults are not known holds retention back, from its registration to its removal.
         let has_unknown_node = delta.brokers_changed.iter().any(|id| image.is_cluster() && keeping::reported(image, *id).is_none());
-        let concerned: Vec<Rc<Partition<D>>> = if has_unknown_node || delta.features_changed || of_kind(ConfigResourceKind::Broker).next().is_some() {
-            self.all()
-        } else {
-            let mut concerned = Vec::new();
-            for topic in of_kind(ConfigResourceKind::Topic).filter_map(|resource| image.topic_by_any_name(&resource.name)) {
-                for index in 0..topic.partitions.len() as i32 {
-                    concerned.extend(self.get(TopicPartition { topic: topic.id, partition: index }).ok());
-                    pace.step().await;
+        let concerned: Vec<Rc<Partition<D>>> =
+            if has_unknown_node || delta.features_changed || of_kind(ConfigResourceKind::Broker).next().is_some() {
+                self.all()
+            } else {
+                let mut concerned = Vec::new();
+                for topic in of_kind(ConfigResourceKind::Topic).filter_map(|resource| image.topic_by_any_name(&resource.name)) {
+                    for index in 0..topic.partitions.len() as i32 {
+                        concerned.extend(self.get(TopicPartition { topic: topic.id, partition: index }).ok());
+                        pace.step().await;
+                    }
                 }
-            }
-            concerned
-        };
+                concerned
+            };
         for partition in concerned {
             let config = configs.of(partition.id.topic, &partition.topic);
             if partition.config() != config {

@@ -98,8 +98,26 @@ fn own_address(text: &str) -> Result<HostPort, String> {
     if text.starts_with(':') { with_port(&format!("0.0.0.0{text}")) } else { with_port(text) }
 }
 
+/// The settings of a cluster that do not fit the others, each with the reason.
+pub(super) fn contradictions(config: &Config) -> Vec<(&'static str, String)> {
+    let mut found = Vec::from_iter(port_clash(config));
+    for (key, value) in [("cluster.listen", &config.cluster_listen), ("cluster.advertise", &config.cluster_advertise)] {
+        if value.is_some() && !config.is_clustered() {
+            found.push((key, "is only used by a node of a cluster: add --join".into()));
+        }
+    }
+    if config.is_clustered() && config.broker_heartbeat_interval_ms >= config.broker_session_timeout_ms {
+        let reason = format!("must be shorter than broker.session.timeout.ms, which is {}", config.broker_session_timeout_ms);
+        found.push(("broker.heartbeat.interval.ms", reason));
+    }
+    if config.min_insync_racks > 1 && !(config.is_clustered() && config.broker_rack.is_some()) {
+        found.push(("min.insync.racks", "needs a cluster whose nodes have racks: add --join and broker.rack".into()));
+    }
+    found
+}
+
 /// A setting whose port another one has too, and the reason. The kernel would refuse it only after the cluster is founded.
-pub(super) fn port_clash(config: &Config) -> Option<(&'static str, String)> {
+fn port_clash(config: &Config) -> Option<(&'static str, String)> {
     let listeners = config.client_listeners().iter().map(|listener| (format!("listener {}", listener.name), listener.bind_address()));
     let mut taken: Vec<(String, HostPort)> = listeners.collect();
     let between_nodes = (config.is_clustered() && !taken.is_empty()).then(|| ("cluster.listen", config.cluster_bind_address()));

@@ -166,7 +166,10 @@ pub static ABSENT: &[Absent] = &[
         ],
         "each shard does this work for itself; see `shards`",
     ),
-    passed_over(&["socket.receive.buffer.bytes", "socket.send.buffer.bytes"], "the kernel sizes these buffers, except on a node with less than 2 GiB"),
+    passed_over(
+        &["socket.receive.buffer.bytes", "socket.send.buffer.bytes"],
+        "the kernel sizes these buffers, except on a node with less than 2 GiB",
+    ),
     passed_over(&["log.dir.failure.timeout.ms"], "a failed directory is reported at once"),
     passed_over(
         &["log.flush.scheduler.interval.ms", "log.flush.offset.checkpoint.interval.ms", "log.flush.start.offset.checkpoint.interval.ms"],

@@ -569,20 +569,7 @@ fn relations(config: &Config) -> Vec<Problem> {
         "max.connections.per.ip",
         "can be 0 only if max.connections.per.ip.overrides is set: otherwise no client could connect".into(),
     );
-    check(
-        config.min_insync_racks == 1 || config.is_clustered() && config.broker_rack.is_some(),
-        "min.insync.racks",
-        "needs a cluster whose nodes have racks: add --join and broker.rack".into(),
-    );
-    cluster::port_clash(config).into_iter().for_each(|(key, reason)| check(false, key, reason));
-    for (key, value) in [("cluster.listen", &config.cluster_listen), ("cluster.advertise", &config.cluster_advertise)] {
-        check(value.is_none() || config.is_clustered(), key, "is only used by a node of a cluster: add --join".into());
-    }
-    check(
-        !config.is_clustered() || config.broker_heartbeat_interval_ms < config.broker_session_timeout_ms,
-        "broker.heartbeat.interval.ms",
-        format!("must be shorter than broker.session.timeout.ms, which is {}", config.broker_session_timeout_ms),
-    );
+    cluster::contradictions(config).into_iter().for_each(|(key, reason)| check(false, key, reason));
     check(
         config.journal_max_bytes >= 3 * config.journal_file_bytes,
         "journal.max.bytes",

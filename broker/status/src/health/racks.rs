@@ -17,7 +17,8 @@ pub(super) fn problems(facts: &Facts) -> Vec<Finding> {
         (misplaced, "racks with a replica", "check each node's broker.rack; `coreline topic replicas` and `cluster balance` add racks"),
     ];
     let finding = |(partitions, what, next): (Vec<&Placed>, &str, &str)| {
-        Symptom::TooFewRacks.finding(format!("too few {what} for {}: producers with acks=all are refused", some_of(facts, &partitions)), next)
+        Symptom::TooFewRacks
+            .finding(format!("too few {what} for {}: producers with acks=all are refused", some_of(facts, &partitions)), next)
     };
     kinds.into_iter().filter(|(partitions, ..)| !partitions.is_empty()).map(finding).collect()
 }

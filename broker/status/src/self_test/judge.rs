@@ -76,7 +76,9 @@ impl Report {
     pub fn fault_of_link(&self, link: &LinkRow) -> Option<String> {
         let LinkRow { from, to, figures: own } = *link;
         let Some(own_rate) = own.bytes_per_s else {
-            return Some(format!("full-size packets from node {from} to node {to} vanish, and small ones pass: check the MTU on that path"));
+            return Some(format!(
+                "full-size packets from node {from} to node {to} vanish, and small ones pass: check the MTU on that path"
+            ));
         };
         let peers = self.peers_of(link);
         let round_trip_us = peers.iter().map(|other| other.figures.round_trip_us).min()?;

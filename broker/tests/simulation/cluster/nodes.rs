@@ -177,7 +177,18 @@ impl Nodes {
         let (mut rng, network, (moments, crawling, counts)) = (Rng::new(seed), MemoryNetwork::new(latency), Default::default());
         let machines = (0..count).map(|_| Machine::new(&mut rng)).collect();
         let (numbers_after, rng) = (Cell::new(0), RefCell::new(rng));
-        Nodes(Rc::new(Shared { machines, network, settings, racks: RefCell::default(), shards_max, numbers_after, rng, moments, crawling, counts }))
+        Nodes(Rc::new(Shared {
+            machines,
+            network,
+            settings,
+            racks: RefCell::default(),
+            shards_max,
+            numbers_after,
+            rng,
+            moments,
+            crawling,
+            counts,
+        }))
     }
 
     /// Snapshots of all machines at this moment, in a network of their own. They can only be started and ended.

@@ -50,7 +50,7 @@ impl Racks {
 
     /// The setting of the durable topic, if it needs one.
     pub(super) fn setting(&self) -> Option<(&'static str, &'static str)> {
-        (self.min > 1 && !self.is_default).then(|| ("min.insync.racks", if self.min == 2 { "2" } else { "3" }))
+        (self.min > 1 && !self.is_default).then_some(("min.insync.racks", if self.min == 2 { "2" } else { "3" }))
     }
 }
 
@@ -193,7 +193,8 @@ fn the_lead_leaves_its_rack_only_while_that_is_away_and_the_balancer_leaves_it_t
         scene.set_config(None, "min.insync.replicas", "1").await;
         let others = Vec::from_iter(scene.nodes.all().filter(|node| ![first, second].contains(node)));
         [first, second].into_iter().for_each(|node| cut(&scene, node, &others));
-        wait_for("the other rack to lead", async || (scene.partition().leader.get() == far as i32).then_some(()).ok_or(String::new())).await;
+        wait_for("the other rack to lead", async || (scene.partition().leader.get() == far as i32).then_some(()).ok_or(String::new()))
+            .await;
         scene.wait_for_isr(&[far]).await;
         assert_eq!(scene.produce(far, ALL, 10).await, Ok(0));
         scene.nodes.network().heal();

@@ -157,7 +157,10 @@ impl Logs {
         let (racks, Logs { name, stored, .. }) = (nodes.racks(), self);
         let holders = stored.iter().filter(|(_, end)| **end >= high_watermark);
         let found = BTreeSet::from_iter(holders.filter_map(|(node, _)| racks.of_nodes.get(*node)));
-        assert!(found.len() >= racks.asked_by(topic) || racks.of_nodes.is_empty(), "{name}: {high_watermark} is committed only in {found:?}");
+        assert!(
+            found.len() >= racks.asked_by(topic) || racks.of_nodes.is_empty(),
+            "{name}: {high_watermark} is committed only in {found:?}"
+        );
     }
 
     /// Every member of the ISR and the ELR has settled everything below the high watermark, even one that is down.
