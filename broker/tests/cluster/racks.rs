@@ -47,7 +47,7 @@ fn two_sites_and_a_third_voter_keep_every_record_when_a_site_is_lost() {
     assert!(ok(&cluster, "cluster health --without-rack third").contains("0 stop and 0 could lose"));
     assert!(!ok(&cluster, "cluster health --wait").contains("more racks"));
     assert_eq!(ok(&cluster, "cluster balance"), "nothing to move\n");
-    fails(&cluster, "cluster move orders:0 --to 1,2", "min.insync.racks is 2");
+    fails(&cluster, "topic replicas orders 1 --execute", "min.insync.racks is 2");
 
     cluster.kill(&[0, 1]);
     cluster.wait_for("a write in the west", |cluster| cluster.try_coreline(2, &["produce", "clicks"], "after\n"));

@@ -22,6 +22,7 @@ pub(crate) fn check(sources: &[Source]) -> Vec<String> {
         "broker/metadata/src/config/mod.rs",
         "broker/metadata/src/config/authorization.rs",
         "broker/metadata/src/config/budget.rs",
+        "broker/metadata/src/config/cluster.rs",
         "broker/metadata/src/config/console.rs",
         "broker/metadata/src/config/effective.rs",
         "broker/metadata/src/config/exposure.rs",
@@ -35,7 +36,8 @@ pub(crate) fn check(sources: &[Source]) -> Vec<String> {
     // The controller reads these from the metadata, by their names.
     let named_in = |file: &str| sources.iter().find(|s| s.path == format!("broker/metadata/src/config/{file}")).map_or("", Source::code);
     let of_topics = sources.iter().find(|s| s.path == "broker/controller/src/topic.rs").map_or("", Source::code);
-    let by_name = [named_in("balance.rs"), named_in("tiering.rs"), of_topics].concat();
+    let of_racks = sources.iter().find(|s| s.path == "broker/metadata/src/racks.rs").map_or("", Source::code);
+    let by_name = [named_in("balance.rs"), named_in("tiering.rs"), of_topics, of_racks].concat();
     let reads = |code: &str, key: &str| reads(code, key) || by_name.contains(&format!("\"{key}\""));
     for key in BROKER_KEYS {
         // A dynamic broker setting is the default of a topic setting, which is checked itself.

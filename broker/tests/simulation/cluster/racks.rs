@@ -121,10 +121,13 @@ pub(super) fn are_led_from_best_rack(nodes: &Nodes) -> Verdict {
 
 const ALL: i16 = -1;
 
-/// Restarts the nodes of a scene, with the first two replicas in rack a and all others in rack b.
+/// Restarts the nodes of a scene, with the first two replicas in rack a and the third in rack b. The other nodes have a rack each, so
+/// that rack a never gets two votes.
 async fn in_two_racks(scene: &Scene) {
     for node in scene.nodes.all() {
-        scene.nodes.configure(node, &[if scene.replicas[..2].contains(&node) { "broker.rack=a" } else { "broker.rack=b" }]);
+        let rack =
+            scene.replicas.iter().position(|replica| *replica == node).map_or(format!("c{node}"), |place| ["a", "a", "b"][place].into());
+        scene.nodes.configure(node, &[&format!("broker.rack={rack}")]);
         scene.nodes.kill(node, Loss::Process);
         scene.nodes.start(node);
         scene.come_to_rest().await;
