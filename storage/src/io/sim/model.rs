@@ -328,11 +328,13 @@ impl Model {
         if let Some(at) = self.entries.iter().position(|e| e.id == id) {
             let entry = self.entries.remove(at);
             apply_entry(&mut self.durable, &entry.op, entry.moved.as_ref());
-            // A name has one entry, so an earlier creation that has failed cannot replace this one.
-            if let Op::Create { path: name, .. } | Op::Rename { to: name, .. } = &entry.op {
-                self.entries
-                    .retain(|older| older.id > id || !older.doomed || !matches!(&older.op, Op::Create { path, .. } if path == name));
-            }
+            // A name has one entry, so an earlier creation that has failed cannot replace this one, or bring back a name that has moved.
+            let settles = |name: &PathBuf| match &entry.op {
+                Op::Create { path, .. } => path == name,
+                Op::Rename { from, to } => from == name || to == name,
+                _ => false,
+            };
+            self.entries.retain(|older| older.id > id || !older.doomed || !matches!(&older.op, Op::Create { path, .. } if settles(path)));
         }
     }
 

@@ -147,6 +147,21 @@ fn renames_replace_atomically_and_count_after_the_directory_flush() {
 }
 
 #[test]
+fn a_failed_creation_does_not_give_a_renamed_file_a_second_name() {
+    block_on(async {
+        let (disk, new, name) = (disk(5), Path::new("/d/new"), Path::new("/d/name"));
+        disk.fail(IoOp::Open, 0, libc::EIO);
+        disk.write_file(new, b"first").await.unwrap_err();
+        let disk = disk.kill(0, CrashMode::KeepAll);
+        assert!(disk.peek(new).is_some(), "the creation has taken effect after all");
+        disk.write_file(new, b"second").await.unwrap();
+        disk.rename(new, name).await.unwrap();
+        disk.sync_dir(Path::new("/d")).await.unwrap();
+        assert_eq!(disk.crash(0, CrashMode::KeepAll).peek(new), None);
+    });
+}
+
+#[test]
 fn injected_errors_and_a_full_device() {
     block_on(async {
         let disk = disk(6);
