@@ -36,7 +36,7 @@ impl Group {
         in_version(if is_version_one { ("memory", "memory.limit_in_bytes") } else { (".", "memory.max") })
     }
 
-    /// Without the page cache, which the kernel can take back. Lent pages count until the last socket has let go of them.
+    /// Without the page cache: if sockets pin that, the kernel kills the node. Lent pages count until the last socket has let go of them.
     fn held_bytes(&self) -> u64 {
         let read = |name: &str| fs::read_to_string(self.0.join(name));
         let used: u64 = read("memory.usage_in_bytes").or_else(|_| read("memory.current")).unwrap().trim().parse().unwrap();

@@ -1,5 +1,5 @@
-//! Sends file ranges with `sendfile` in steps, without waiting for the disk on the shard. If the broker encrypts or there is no socket,
-//! the steps are read into memory.
+//! Sends file ranges with `sendfile` in steps, without waiting for the disk on the shard. If the broker encrypts, has little memory or
+//! there is no socket, the steps are read into memory.
 //!
 //! A step whose pages are in the page cache is sent at once; otherwise `read_ahead` reads them first.
 //!
@@ -80,7 +80,10 @@ pub async fn step(transport: &Transport, span: &mut FileSpan, step_bytes: usize)
     if !has_sendfile && !transport.is_tls() {
         return read_step(span).await;
     }
-    let step_bytes = if transport.is_tls() { step_bytes.min(TLS_STEP_BYTES) } else { step_bytes };
+    // A socket keeps the whole folio of each byte, up to 2 MiB, so a few hundred stalled readers would pin all the memory of a small node.
+    let has_sendfile = has_sendfile && !super::socket_buffers::are_limited();
+    let step_bytes_max = if transport.is_tls() || !has_sendfile { TLS_STEP_BYTES } else { SENDFILE_STEP_BYTES };
+    let step_bytes = step_bytes.min(step_bytes_max);
     let read_ahead = read_ahead::of_process();
     let len = (span.len as usize).min(step_bytes);
     let end = span.position + len as u64;
@@ -95,7 +98,7 @@ pub async fn step(transport: &Transport, span: &mut FileSpan, step_bytes: usize)
         let missing = first_missing(read_ahead, &span.file, span.position, end);
         read_ahead.bring_in(&span.file, missing, span.position + u64::from(span.len) + u64::from(span.ahead)).await?;
     }
-    if span.position % READ_WINDOW_BYTES < if transport.is_tls() { TLS_STEP_BYTES } else { SENDFILE_STEP_BYTES } as u64 {
+    if span.position % READ_WINDOW_BYTES < step_bytes_max as u64 {
         keep_ahead(read_ahead, span);
     }
     let position = i64::try_from(span.position).map_err(|_| io::Error::from(io::ErrorKind::InvalidInput))?;
