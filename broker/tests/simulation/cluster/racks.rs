@@ -123,7 +123,7 @@ const ALL: i16 = -1;
 
 /// Restarts the nodes of a scene, with the first two replicas in rack a and the third in rack b. The other nodes have a rack each, so
 /// that rack a never gets two votes.
-async fn in_two_racks(scene: &Scene) {
+async fn into_racks(scene: &Scene) {
     for node in scene.nodes.all() {
         let rack =
             scene.replicas.iter().position(|replica| *replica == node).map_or(format!("c{node}"), |place| ["a", "a", "b"][place].into());
@@ -139,7 +139,7 @@ async fn in_two_racks(scene: &Scene) {
 
 fn one_rack_acknowledges_nothing() {
     play(&[], &[], async |scene| {
-        in_two_racks(&scene).await;
+        into_racks(&scene).await;
         let [leader, near, far] = scene.replicas;
         scene.set_config(None, "min.insync.racks", "2").await;
         assert_eq!(scene.produce(leader, ALL, 10).await, Ok(0));
@@ -170,7 +170,7 @@ fn one_rack_acknowledges_and_shows_nothing_so_the_other_survives_its_loss() {
 
 fn far_follower_stays() {
     play(&["latency.objective.ms=20"], &[], async |scene| {
-        in_two_racks(&scene).await;
+        into_racks(&scene).await;
         let [leader, _, far] = scene.replicas;
         scene.nodes.network().delay_node(&address(far), Duration::from_millis(40));
         for offset in 0..100 {
@@ -189,7 +189,7 @@ fn a_slow_follower_stays_if_it_is_the_last_outside_the_leaders_rack() {
 #[test]
 fn the_lead_leaves_its_rack_only_while_that_is_away_and_the_balancer_leaves_it_there() {
     play(&["balance.window.ms=10000"], &[], async |scene| {
-        in_two_racks(&scene).await;
+        into_racks(&scene).await;
         let [first, second, far] = scene.replicas;
         let mut client = Client::new(&scene.nodes);
         client.create_topic("many", 12, 4, &[("leader.racks", "a")]).await.unwrap();
