@@ -31,8 +31,11 @@ pub(super) fn divide(config: &Config) -> Result<(Budget, Cpus), Fatal> {
     Ok((Budget::of(config, &resources).map_err(Fatal::new)?, cpus))
 }
 
-/// Limits the buffers of clients' sockets, if the budget asks for that.
+/// Limits the page cache that sockets hold, and the buffers of clients' sockets, if the budget asks for that.
 pub(super) fn size_buffers(budget: &Budget) {
+    if let Some(bytes) = budget.pinned_cache_bytes {
+        crate::net::pinned_cache::limit(bytes);
+    }
     let Some(small_bytes) = budget.socket_buffer_bytes else { return };
     let most = |name: &str| fs::read_to_string(format!("/proc/sys/net/ipv4/{name}")).ok()?.split_whitespace().nth(2)?.parse::<u64>().ok();
     let socket_bytes = most("tcp_rmem").zip(most("tcp_wmem")).map(|(receiving, sending)| receiving + sending);

@@ -13,8 +13,9 @@ use nix::errno::Errno;
 use nix::fcntl::{FcntlArg, OFlag, SpliceFFlags, fcntl, splice, vmsplice};
 use socket2::SockRef;
 
+use super::pinned_cache::Pins;
 use crate::config::Config;
-use crate::request::Chunk;
+use crate::request::{Chunk, FileSpan};
 use crate::sys;
 
 /// A call with fewer bytes of the tail is cheaper with a copy, because the kernel passes a pipe's pages to TCP in small steps.
@@ -106,7 +107,7 @@ impl Lending {
     }
 }
 
-/// The loans of one connection. The default takes none.
+/// The pages that the socket of one connection refers to: loans of the tail, and pins in the page cache. The default takes no loans.
 #[derive(Default)]
 pub(crate) struct Borrower {
     lending: Cell<Lending>,
@@ -115,6 +116,7 @@ pub(crate) struct Borrower {
     is_proven: Cell<bool>,
     /// Oldest first, each with the value of `sent_bytes` after its bytes.
     loans: RefCell<VecDeque<(u64, Loan)>>,
+    pins: RefCell<Pins>,
 }
 
 impl Borrower {
@@ -127,19 +129,29 @@ impl Borrower {
         Borrower { lending: Cell::new(lending), ..Borrower::default() }
     }
 
-    pub(super) fn has_loans(&self) -> bool {
-        !self.loans.borrow().is_empty()
+    pub(super) fn holds_pages(&self) -> bool {
+        !self.loans.borrow().is_empty() || !self.pins.borrow().is_empty()
     }
 
-    /// The reader has shown that it goes on. So it has probably read all that its host has acknowledged, and those loans end.
+    /// Whether the next step of a file, of at most `step_bytes`, may go by `sendfile`. Its pages count as pinned then.
+    pub(super) fn pin(&self, span: &FileSpan, step_bytes: usize) -> bool {
+        let bytes = u64::from(span.len).min(step_bytes as u64);
+        self.pins.borrow_mut().take(span, bytes, self.sent_bytes.get() + bytes)
+    }
+
+    /// The reader has shown that it goes on. So it has probably read all that its host has acknowledged, and those loans and pins end.
     pub(super) fn settle(&self, socket: BorrowedFd<'_>) {
-        let may_be_proven = self.lending.get() != Lending::Never && !self.is_proven.get() && self.sent_bytes.get() >= PROVEN_BYTES;
+        let mut may_be_proven = self.lending.get() != Lending::Never && !self.is_proven.get() && self.sent_bytes.get() >= PROVEN_BYTES;
         if may_be_proven && !self.lending.get().allows(&SockRef::from(&socket).tcp_congestion().unwrap_or_default()) {
-            return self.lending.set(Lending::Never);
+            self.lending.set(Lending::Never);
+            may_be_proven = false;
         }
-        let Some(unacknowledged) = (may_be_proven || self.has_loans()).then(|| sys::unacknowledged_bytes(socket)).flatten() else { return };
+        let Some(unacknowledged) = (may_be_proven || self.holds_pages()).then(|| sys::unacknowledged_bytes(socket)).flatten() else {
+            return;
+        };
         let taken = self.sent_bytes.get().saturating_sub(unacknowledged);
-        self.is_proven.set(taken >= PROVEN_BYTES);
+        self.is_proven.set(self.lending.get() != Lending::Never && taken >= PROVEN_BYTES);
+        self.pins.borrow_mut().release(taken);
         let mut loans = self.loans.borrow_mut();
         while loans.pop_front_if(|(end, _)| *end <= taken).is_some() {}
     }

@@ -10,6 +10,7 @@ pub mod hang_up;
 pub(crate) mod lend;
 pub mod memory;
 pub mod operator;
+pub mod pinned_cache;
 pub mod pipeline;
 pub mod quota;
 pub mod read_ahead;

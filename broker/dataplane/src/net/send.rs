@@ -93,7 +93,7 @@ pub(crate) async fn send_timed(
     mut progress: impl FnMut(usize),
 ) -> io::Result<()> {
     let mut since_turn = 0;
-    transport.plain_socket().inspect(|socket| borrower.settle(*socket));
+    transport.socket().inspect(|socket| borrower.settle(*socket));
     sendfile::announce(parts.iter());
     // A piece of old records has megabytes. While the kernel copies it, neither the shard nor its write threads serve a producer.
     let gives_way = parts.iter().any(|part| part.len() >= SEND_STEP_BYTES) && backlog_meets_producers();
@@ -106,14 +106,17 @@ pub(crate) async fn send_timed(
         // A consumer of old records always has something to send, unlike most other tasks, so it yields after each file step.
         let turn_bytes = if matches!(front, Chunk::File(_)) { sendfile::step_bytes() } else { SEND_STEP_BYTES.min(call_bytes) };
         let (way, step) = match front {
-            Chunk::File(span) => match busy::timed(&mut waits.disk_us, || sendfile::step(transport, span, turn_bytes)).await {
-                Ok(Step::Sent(sent)) => (Counter::FileBytesSent, Ok(sent)),
-                Ok(Step::Read(bytes)) => {
-                    parts.push_front(Chunk::Bytes(bytes));
-                    continue;
+            Chunk::File(span) => {
+                let may_pin = |span: &_, bytes| borrower.pin(span, bytes);
+                match busy::timed(&mut waits.disk_us, || sendfile::limited_step(transport, span, turn_bytes, may_pin)).await {
+                    Ok(Step::Sent(sent)) => (Counter::FileBytesSent, Ok(sent)),
+                    Ok(Step::Read(bytes)) => {
+                        parts.push_front(Chunk::Bytes(bytes));
+                        continue;
+                    }
+                    Err(error) => (Counter::FileBytesSent, Err(error)),
                 }
-                Err(error) => (Counter::FileBytesSent, Err(error)),
-            },
+            }
             Chunk::Bytes(_) | Chunk::Tail(_) => {
                 if gives_way {
                     sendfile::let_journal_run();

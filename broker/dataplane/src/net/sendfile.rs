@@ -1,5 +1,5 @@
-//! Sends file ranges with `sendfile` in steps, without waiting for the disk on the shard. If the broker encrypts, has little memory or
-//! there is no socket, the steps are read into memory.
+//! Sends file ranges with `sendfile` in steps, without waiting for the disk on the shard. If the broker encrypts, there is no socket,
+//! or sockets hold too much of the page cache (`pinned_cache.rs`), the steps are read into memory.
 //!
 //! A step whose pages are in the page cache is sent at once; otherwise `read_ahead` reads them first.
 //!
@@ -76,12 +76,21 @@ pub enum Step {
 /// Sends or reads the next step of the range, at most `step_bytes` long, and removes it from the span. Fails with `WouldBlock` if the
 /// socket is full.
 pub async fn step(transport: &Transport, span: &mut FileSpan, step_bytes: usize) -> io::Result<Step> {
+    limited_step(transport, span, step_bytes, |_, _| true).await
+}
+
+/// The same, but the step is read into memory unless `may_pin` lets the socket hold the pages of so many bytes of the span.
+pub(super) async fn limited_step(
+    transport: &Transport,
+    span: &mut FileSpan,
+    step_bytes: usize,
+    may_pin: impl FnOnce(&FileSpan, usize) -> bool,
+) -> io::Result<Step> {
     let has_sendfile = transport.begin_sendfile();
     if !has_sendfile && !transport.is_tls() {
         return read_step(span).await;
     }
-    // A socket keeps the whole folio of each byte, up to 2 MiB, so a few hundred stalled readers would pin all the memory of a small node.
-    let has_sendfile = has_sendfile && !super::socket_buffers::are_limited();
+    let has_sendfile = has_sendfile && may_pin(span, step_bytes);
     let step_bytes_max = if transport.is_tls() || !has_sendfile { TLS_STEP_BYTES } else { SENDFILE_STEP_BYTES };
     let step_bytes = step_bytes.min(step_bytes_max);
     let read_ahead = read_ahead::of_process();

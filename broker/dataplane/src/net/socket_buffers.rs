@@ -25,11 +25,6 @@ pub fn limit(small_bytes: usize, places: u64) {
     LIMITS.get_or_init(|| Limits { small_bytes, free_places: AtomicU64::new(places) });
 }
 
-/// True on a node with little memory.
-pub(super) fn are_limited() -> bool {
-    LIMITS.get().is_some()
-}
-
 /// The buffers of one connection.
 #[derive(Default)]
 pub(super) struct Buffers {

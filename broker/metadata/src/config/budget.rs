@@ -41,6 +41,8 @@ pub struct Budget {
     pub socket_buffer_bytes: Option<usize>,
     /// Beside that, for the sockets of a few far clients whose buffers are left to the kernel.
     pub far_sockets_bytes: u64,
+    /// How much of the page cache sockets may keep from being reclaimed.
+    pub pinned_cache_bytes: Option<u64>,
     /// Why there are fewer shards than CPUs, and why defaults are lowered.
     pub notes: Vec<String>,
     /// What may fail under load.
@@ -159,6 +161,7 @@ impl Budget {
         let mut sizes = Vec::from(USES.each_ref().map(|of| (of.name, size(of, level))));
         sizes.push(("read.ahead.bytes", memory_bytes / 16 / MIB * MIB));
         sizes.push((GROUPS, (memory_bytes / BYTES_PER_GROUP).max(GROUPS_LEAST)));
+        self.pinned_cache_bytes = Some(memory_bytes / 16);
         if memory_bytes < SMALL_MEMORY_BYTES {
             sizes.push(("fetch.max.bytes", (memory_bytes / 64).max(MIB)));
             self.socket_buffer_bytes = Some((memory_bytes / 4096).max(MIB / 8) as usize);
@@ -299,7 +302,7 @@ mod tests {
 
     #[test]
     fn defaults_fit_every_host_and_stay_on_an_ample_one() {
-        assert_eq!(fitted(&[], &host(2, 8192, 8192)).0, Budget { shards: 2, ..Budget::default() });
+        assert_eq!(fitted(&[], &host(2, 8192, 8192)).0, Budget { shards: 2, pinned_cache_bytes: Some(512 * MIB), ..Budget::default() });
         for (cpus, memory, volume) in [(1, 128, 64), (2, 512, 1024), (64, 512, 1 << 20), (64, 65_536, 8192), (128, 1 << 20, 256)] {
             let (budget, config) = fitted(&[], &host(cpus, memory, volume));
             let store = effective::store_config(&config, 32);

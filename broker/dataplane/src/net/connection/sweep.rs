@@ -113,10 +113,10 @@ impl Connection {
         }
     }
 
-    /// Ends the loans of a client that has only had short responses since. One that is silent may not have read its last response.
+    /// Ends the loans and pins of a client that has only had short responses since. One that is silent may not have read its last response.
     fn sweep_loans(&self) {
         let has_gone_on = !self.is_sending.get() && self.progress.active_at.get() != self.sent_in_steps_at.get();
-        if let Some(socket) = self.transport.plain_socket().filter(|_| self.borrower.has_loans() && has_gone_on) {
+        if let Some(socket) = self.transport.socket().filter(|_| self.borrower.holds_pages() && has_gone_on) {
             self.borrower.settle(socket);
         }
     }
