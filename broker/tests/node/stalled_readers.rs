@@ -1,4 +1,4 @@
-//! Many readers that stop reading, on a node in a control group of 512 MiB: what the process, its lent pages and its sockets hold.
+//! Many readers that stop reading: what the process, its lent pages and its sockets hold, and how much of the page cache they pin.
 
 use std::fs;
 use std::net::TcpStream;
@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use coreline_testkit::frames::{receive, send};
 use coreline_testkit::machine::skipped;
-use coreline_testkit::waiting::uninterrupted;
+use coreline_testkit::waiting::{uninterrupted, wait_until};
 use coreline_testkit::{Broker, dir};
 use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -20,6 +20,7 @@ const READERS: i64 = 200;
 /// Each reader stalls on so many batches of its own. All together have more bytes than the node has memory.
 const BATCHES: i64 = 3;
 const VALUE_BYTES: usize = 1_000_000;
+const FILE_BYTES: &str = "coreline_sent_file_bytes_total";
 
 /// A control group with the memory controller of either version.
 struct Group(PathBuf);
@@ -91,5 +92,62 @@ fn two_hundred_stalled_readers_keep_a_small_node_within_its_memory() {
     println!("at most {} MiB were held, and {:.0} MB lent", most_bytes >> 20, lent_bytes / 1e6);
     assert!(most_bytes < MEMORY_BYTES && lent_bytes > 0.0, "{most_bytes} bytes were held, and {lent_bytes} lent");
     drop(stalled);
+    broker.stop();
+}
+
+/// Asks for the old records of two batches, and returns when the response has begun to arrive.
+fn ask_for_two(reader: &mut TcpStream, offset: i64) {
+    let partition = FetchPartition::default().with_fetch_offset(offset).with_partition_max_bytes(2 * VALUE_BYTES as i32 + 1000);
+    let topic = FetchTopic::default().with_topic(name("t")).with_partitions(vec![partition]);
+    send(reader, 11, &FetchRequest::default().with_max_bytes(i32::MAX).with_topics(vec![topic]));
+    uninterrupted(|| reader.peek(&mut [0])).unwrap();
+}
+
+fn read_and_check(reader: &mut TcpStream, offset: i64) {
+    let records = receive::<FetchRequest>(reader, 11).responses[0].partitions[0].records.take().unwrap();
+    let expected = batch(offset as u8, VALUE_BYTES);
+    assert!(records[16..expected.len()] == expected[16..], "other bytes at offset {offset}");
+}
+
+#[test]
+fn readers_that_stall_pin_a_sixteenth_of_the_memory_and_others_get_copies() {
+    const NODE_BYTES: u64 = 2 << 30;
+    const STORED: i64 = 200;
+    let data = dir();
+    let memory = format!("process.memory.bytes={NODE_BYTES}");
+    let settings = ["--shards", "1", "--set", &memory, "--set", "tail.memory.bytes=4194304", "--set", "tail.spare.bytes=0"];
+    let broker = Broker::start(CORELINE, data.path(), &[&settings[..], &["--set", "read.direct.bytes=0"]].concat());
+    let mut producer = broker.connect();
+    create(&mut producer, "t", 1);
+    (0..STORED + 10).for_each(|offset| produce(&mut producer, "t", 0..1, &batch(offset as u8, VALUE_BYTES)));
+    wait_until("everything is flushed", || broker.metric("coreline_unflushed_bytes") == 0.0);
+    let offsets = || (0..STORED).step_by(2);
+    let read_all = |reader: &mut TcpStream| {
+        let before = broker.metric(FILE_BYTES);
+        for offset in offsets() {
+            ask_for_two(reader, offset);
+            read_and_check(reader, offset);
+        }
+        (broker.metric(FILE_BYTES) - before) as u64
+    };
+    // For some seconds after the last producer, old records are read in paced pieces instead.
+    let mut steady = broker.connect();
+    wait_until("a reader that goes on gets more than the limit from files", || read_all(&mut steady) > NODE_BYTES / 16);
+
+    // The broker cannot tell whether a silent client has read its response, so these count as stalled, whatever their sockets take.
+    let pinned_by_silent_readers = || {
+        let before = broker.metric(FILE_BYTES);
+        let mut silent = Vec::new();
+        for offset in offsets() {
+            let mut reader = broker.connect();
+            ask_for_two(&mut reader, offset);
+            read_and_check(&mut reader, offset);
+            silent.push(reader);
+        }
+        (broker.metric(FILE_BYTES) - before) as u64
+    };
+    let pinned = pinned_by_silent_readers();
+    assert!((NODE_BYTES / 64..=NODE_BYTES / 16).contains(&pinned), "{pinned} bytes went by sendfile");
+    wait_until("the pins of closed connections end", || pinned_by_silent_readers() > NODE_BYTES / 64);
     broker.stop();
 }
