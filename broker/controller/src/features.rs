@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use coreline_metadata::config::balance::{self, BalanceMode};
-use coreline_metadata::feature::{BALANCE, CORELINE, DELETION, RACK, SCHEMA, SHARD, SHARE, STREAMS, TIER};
+use coreline_metadata::feature::{BALANCE, CORELINE, DELETION, RACK, SAFETY, SCHEMA, SHARD, SHARE, STREAMS, TIER, UNSTORED_ALONE};
 use coreline_metadata::record::MetadataRecord;
 use coreline_metadata::{ConfigResource, ConfigResourceKind, MetadataImage};
 use coreline_wire::api;
@@ -45,11 +45,12 @@ pub struct Feature {
 }
 
 /// The features that come on once all nodes have them.
-const OF_ALL_NODES: [Feature; 9] = [
+const OF_ALL_NODES: [Feature; 10] = [
     Feature { name: BALANCE, min: 0, max: 1, initial: 1 },
     Feature { name: CORELINE, min: 0, max: 1, initial: 1 },
     Feature { name: DELETION, min: 0, max: 1, initial: 1 },
     Feature { name: RACK, min: 0, max: 1, initial: 1 },
+    Feature { name: SAFETY, min: 0, max: 1, initial: 1 },
     Feature { name: SCHEMA, min: 0, max: 1, initial: 1 },
     Feature { name: SHARD, min: 0, max: 1, initial: 1 },
     Feature { name: SHARE, min: 0, max: 2, initial: 2 },
@@ -62,9 +63,9 @@ pub fn supported() -> impl Iterator<Item = Feature> {
     let group = Feature { name: GROUP_VERSION_FEATURE, min: 0, max: 1, initial: 1 };
     let metadata = Feature { name: METADATA_VERSION_FEATURE, min: METADATA_VERSION, max: METADATA_VERSION, initial: METADATA_VERSION };
     let group = api::find(CONSUMER_GROUP_HEARTBEAT).map(|_| group);
-    let [balance, own, deletion, rack, schema, shard, share, streams, tier] = OF_ALL_NODES;
+    let [balance, own, deletion, rack, safety, schema, shard, share, streams, tier] = OF_ALL_NODES;
     let transaction = Feature { name: TRANSACTION_VERSION_FEATURE, min: 0, max: 2, initial: 2 };
-    [balance, own, deletion].into_iter().chain(group).chain([metadata, rack, schema, shard, share, streams, tier, transaction])
+    [balance, own, deletion].into_iter().chain(group).chain([metadata, rack, safety, schema, shard, share, streams, tier, transaction])
 }
 
 pub(super) fn needs_all_nodes(name: &str) -> bool {
@@ -108,10 +109,10 @@ pub fn update_features(
             Err(error) => return Decision { records: Vec::new(), answer: Err(error) },
             Ok(current) if current != update.level => {
                 let level = match (update.name.as_str(), update.level) {
-                    (name, 1..) if coreline_metadata::feature::UNSTORED_ALONE.contains(&name) => 0,
+                    (name, 1..) if UNSTORED_ALONE.contains(&name) => 0,
                     (name, 0) if name == TRANSACTION_VERSION_FEATURE || needs_all_nodes(name) => SWITCHED_OFF,
                     // Older nodes may have joined meanwhile, so `after_upgrade` sets it.
-                    (BALANCE | CORELINE | DELETION | RACK | SCHEMA | SHARD | TIER, _) if image.is_cluster() => 0,
+                    (CORELINE, _) if image.is_cluster() => 0,
                     (_, level) => level,
                 };
                 records.push(MetadataRecord::FeatureLevel { name: update.name.clone(), level });
@@ -149,9 +150,7 @@ fn check(image: &MetadataImage, update: &FeatureUpdate, node: BrokerId) -> Resul
         let range = if feature.min == feature.max { feature.min.to_string() } else { format!("{}-{}", feature.min, feature.max) };
         return refuse(format!("node {node} has the level(s) {range}"));
     }
-    let is_awaited = [BALANCE, DELETION, RACK, SCHEMA, SHARD, TIER].contains(&feature.name)
-        && image.is_cluster()
-        && image.feature(feature.name).is_none();
+    let is_awaited = UNSTORED_ALONE.contains(&feature.name) && image.is_cluster() && image.feature(feature.name).is_none();
     match (update.level.cmp(&current), update.direction) {
         (std::cmp::Ordering::Less, UpgradeType::Upgrade) => refuse("that is a downgrade, and the request asks for an upgrade".to_owned()),
         (std::cmp::Ordering::Greater, UpgradeType::SafeDowngrade | UpgradeType::UnsafeDowngrade) => {

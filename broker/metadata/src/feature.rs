@@ -21,9 +21,11 @@ pub const SHARD: &str = "shard.version";
 pub const DELETION: &str = coreline_wire::message::deleted_topics::FEATURE;
 /// Level 1: every node speaks version 11 of the protocol between nodes, and obeys `min.insync.racks` and `leader.racks`.
 pub const RACK: &str = "rack.version";
+/// Level 1: every node speaks version 12 of the protocol between nodes, and reads the records and messages of release 0.3.0.
+pub const SAFETY: &str = "safety.version";
 /// The features that a node which runs alone has at level 1 without a record. An older release would keep such a record, also when it
 /// grows into a cluster of nodes that lack the feature.
-pub const UNSTORED_ALONE: &[&str] = &[BALANCE, DELETION, RACK, SCHEMA, SHARD, TIER];
+pub const UNSTORED_ALONE: &[&str] = &[BALANCE, DELETION, RACK, SAFETY, SCHEMA, SHARD, TIER];
 
 impl MetadataImage {
     /// The level of a feature, stored or [implied](UNSTORED_ALONE).

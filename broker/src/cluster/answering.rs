@@ -66,7 +66,7 @@ impl<D: Disk> Node<D> {
         if let Some((run, is_full)) = call.as_heartbeat() {
             let mut sessions = self.sessions.borrow_mut();
             sessions.beat(run, is_full, time::now());
-            if caller.obeys_racks() {
+            if caller.has_safety() {
                 sessions.note_upgraded(run);
             }
             // A run that has been replaced must not speak for its successor.

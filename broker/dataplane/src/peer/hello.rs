@@ -4,7 +4,7 @@ use coreline_wire::ids::BrokerId;
 use serde::{Deserialize, Serialize};
 
 /// The oldest and the newest version of the protocol between nodes that this build speaks.
-const VERSIONS: (u16, u16) = (1, 11);
+const VERSIONS: (u16, u16) = (1, 12);
 
 /// What a connection is for. Each purpose has its own connections, so that records never delay a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -125,6 +125,11 @@ impl Hello {
     /// True if the node obeys all that level 1 of `rack.version` allows.
     pub fn obeys_racks(&self) -> bool {
         self.versions.1 >= 11
+    }
+
+    /// True if the node can also read all that level 1 of `safety.version` allows.
+    pub fn has_safety(&self) -> bool {
+        self.versions.1 >= 12
     }
 
     /// Decides whether this node accepts a connection from `other`.
