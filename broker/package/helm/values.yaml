@@ -8,8 +8,19 @@ image:
   pullPolicy: IfNotPresent
   pullSecrets: []
 
-# Settings of the broker, such as `num.partitions: 6`. A change restarts the pods one by one.
+# Settings of the broker, such as `num.partitions: 6`. A change restarts the pods one by one. Passwords, keys and JAAS lines go to a Secret.
 settings: {}
+
+# Pods of the release's namespace reach every port but the one between nodes. Others reach nothing unless they are named here, as in the
+# `from` of a NetworkPolicy: `- namespaceSelector: { matchLabels: { kubernetes.io/metadata.name: shop } }`, or an `ipBlock`.
+networkPolicy:
+  enabled: true
+  # For the listeners, the console and the port for schemas and records.
+  clients: []
+  # For the admin port.
+  metrics: []
+  # Further ports for clients: those of a sidecar, or of listeners that `env` takes from a secret.
+  ports: []
 
 # Further variables, volumes and mounts, as in a pod: for KAFKA_* variables from secrets, and for certificates. For other listeners, set
 # KAFKA_ADVERTISED_LISTENERS to a value such as SASL_SSL://$(POD_NAME).$(NODES_DOMAIN):9092.

@@ -1,3 +1,4 @@
+{{- $sorted := include "coreline.sorted" . | fromJson -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -17,6 +18,10 @@ spec:
       labels: {{- include "coreline.labels" . | nindent 8 }}
       annotations:
         checksum/settings: {{ include "coreline.settings" . | sha256sum | trunc 32 | quote }}
+        {{- with $sorted.secret }}
+        # So short that it cannot confirm a guessed password.
+        checksum/secret: {{ toJson . | sha256sum | trunc 4 | quote }}
+        {{- end }}
         {{- with .Values.podAnnotations }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
@@ -64,13 +69,17 @@ spec:
           lifecycle:
             preStop:
               exec: { command: [sh, /etc/coreline/drain.sh] }
+          {{- if $sorted.secret }}
+          envFrom:
+            - secretRef: { name: {{ include "coreline.name" . }} }
+          {{- end }}
           env:
             - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
             - { name: NODES_DOMAIN, value: {{ include "coreline.nodesDomain" . | quote }} }
             - { name: DATA_DIR, value: /var/lib/coreline/data }
             - { name: DRAINED_MARK, value: /var/lib/coreline/drained-for-a-stop }
             - { name: DRAIN_SECONDS, value: {{ int .Values.drainSeconds | quote }} }
-            {{- with .Values.env }}
+            {{- with $sorted.env }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
           ports:
