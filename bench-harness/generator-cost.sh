@@ -32,7 +32,7 @@ with open(sys.argv[1], "wb") as out:
 PY
   s=$(cpu kcat -P -b "$server" -t "$topic" -l "$dir/lines" -X acks=1 -X batch.size=$batch -X linger.ms=5 -X queue.buffering.max.messages=1000000)
   row 'kcat (librdkafka)' "$size" "$count" "$s"
-  "$bench" run "$(dirname "$0")/scenarios/produce-only.toml" --target "$server" --no-probe -q --json "$dir/ours.json" --set producers.value_bytes="$size" --set producers.batch_bytes=$batch >/dev/null
+  "$bench" run "$(dirname "$0")/scenarios/produce-only.toml" --target "$server" --yes --no-probe -q --json "$dir/ours.json" --set producers.value_bytes="$size" --set producers.batch_bytes=$batch >/dev/null
   python3 - "$dir/ours.json" "$size" <<'PY'
 import json, sys
 r = json.load(open(sys.argv[1]))

@@ -57,7 +57,7 @@ def full_load(site: Site) -> None:
     site.scrape()
     settings = ["producers.acks=all", "warmup_max_s=0"]
     settings += ["topic.config.segment.bytes=33554432", "topic.config.retention.bytes=134217728"]
-    options = [f"--duration={site.minutes * 60}", *(f"--set={one}" for one in settings)]
+    options = ["--yes", f"--duration={site.minutes * 60}", *(f"--set={one}" for one in settings)]
     # Its own verdict is about the speed.
     run(
         [site.stage.bench, "run", "throughput", "--no-probe", "-b", site.bootstrap, *options],

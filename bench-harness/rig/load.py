@@ -51,7 +51,8 @@ def running(
 
 def common(server: Server, topic: str, result: Path) -> list[str]:
     where = ["-b", server.address, f'--set=topic.existing=["{topic}"]', f"--json={result}"]
-    return [*where, "--quiet", "--no-probe", "--set=warmup_max_s=0"]
+    # The trial has started this server, and some trials fill its disk on purpose.
+    return [*where, "--yes", "--may-fill-disk", "--quiet", "--no-probe", "--set=warmup_max_s=0"]
 
 
 def timed_options() -> list[str]:

@@ -11,6 +11,7 @@
 //! | [`result`](mod@result), [`latency`], [`merge`] | the result of a run; histograms; the sum of several load hosts |
 //! | [`hosts`] | one run on several load hosts, over `ssh` |
 //! | [`target`] | the interface of a server under test |
+//! | [`guard`] | what spares a running server: the question about its traffic, the watch on its disks |
 //! | [`adapter`] | servers that this program starts |
 //! | `tool`, [`disk`] | stock clients as the load; a loop device for the data |
 //! | [`floor`] | a server that stores nothing or as cheaply as can be, and the distance from it |
@@ -35,6 +36,7 @@ pub mod disk;
 pub mod error;
 pub mod figures;
 pub mod floor;
+pub mod guard;
 pub mod history;
 pub mod hosts;
 pub mod interrupt;

@@ -26,6 +26,9 @@ pub(crate) const NEIGHBOUR_RECORDS_PER_S: &str = "neighbour.records_per_s";
 pub struct RunResult {
     /// [`SCHEMA`].
     pub schema: u32,
+    /// Why the run was interrupted, if that was to spare a disk. The verdict has it too.
+    #[serde(skip)]
+    pub stopped: Option<String>,
     /// Version of the harness.
     pub tool_version: String,
     /// Name of the scenario.
@@ -450,6 +453,14 @@ pub struct GeneratorCheck {
 }
 
 impl RunResult {
+    /// An error if the run was stopped to spare a disk, so that no further run follows.
+    pub(crate) fn unless_stopped(self) -> Result<RunResult, crate::error::BenchError> {
+        match self.stopped {
+            Some(why) => Err(crate::error::BenchError::target(self.target.name, why)),
+            None => Ok(self),
+        }
+    }
+
     /// The histogram of a metric in the measured phase, if there is one.
     pub fn latency(&self, metric: Metric) -> Option<&Latency> {
         self.measured.latency.get(&metric)

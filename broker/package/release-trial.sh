@@ -49,7 +49,7 @@ tar -xf coreline-*-linux-*.tar.gz -C "$work/old/opt" --strip-components 1
 tar -C "$work/old" -c . | podman import --quiet --change ENV=PATH=/opt/bin - localhost/old >/dev/null
 expect 'stable release version 2\.28' podman run --rm localhost/old /lib64/libc.so.6
 serves --network host -v old:/data localhost/old coreline serve --data-dir /data
-podman exec tried coreline-bench run latency -b 127.0.0.1:9092 --duration 1 --warmup 0 --rate 100 --quiet >/dev/null || [ $? = 1 ]
+podman exec tried coreline-bench run latency -b 127.0.0.1:9092 --yes --duration 1 --warmup 0 --rate 100 --quiet >/dev/null || [ $? = 1 ]
 podman rm --force --time 0 tried >/dev/null
 
 import_base

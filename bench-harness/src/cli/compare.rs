@@ -6,9 +6,7 @@ use clap::Args;
 
 use super::floor::Floors;
 use super::progress::Live;
-use super::{
-    ScenarioArguments, ServerArguments, check_writable, interrupt, is_bounded, print, spec, to_json, warn_of_sharing, write_files,
-};
+use super::{ScenarioArguments, ServerArguments, check_writable, interrupt, print, spec, to_json, write_files};
 use crate::adapter::{Server, Spec};
 use crate::compare::{self, CompareResult, Plan, Series};
 use crate::disk::Disk;
@@ -140,13 +138,19 @@ impl Arguments {
         };
         compare::check(&scenario, &plan)?;
         check_writable(&[&self.json, &self.html])?;
-        targets.iter().for_each(|target| warn_of_sharing(target, is_bounded(&scenario)));
         Ok(Checked { scenario, targets, plan })
     }
 
-    /// Runs the blocks, on held servers where they fit.
-    fn blocks(&self, checked: &Checked, held: &mut Held, flag: &Flag, live: &mut Live) -> Result<CompareResult, BenchError> {
-        let Checked { scenario, targets, plan } = checked;
+    /// Runs the blocks, on held servers where they fit. `scenario` gets the guard of the running ones.
+    fn blocks(
+        &self,
+        checked: &Checked,
+        scenario: &mut Scenario,
+        held: &mut Held,
+        flag: &Flag,
+        live: &mut Live,
+    ) -> Result<CompareResult, BenchError> {
+        let Checked { targets, plan, .. } = checked;
         if held.options.as_ref() != Some(&self.server) {
             *held = Held::new(held.series);
             held.disk = self.server.make_disk()?;
@@ -159,6 +163,11 @@ impl Arguments {
         });
         let (a, b) = (a?, b?);
         let (series, mut servers) = (held.series.map(|series| Series { loaded_s: [a.1, b.1], ..series }), [a.0, b.0]);
+        // The number of runs and their rates are open in a warm-up, at load levels and in a search.
+        let is_planned = plan.keep.is_none_or(|seconds| seconds == 0) && plan.levels.is_empty() && plan.objective.is_none();
+        let runs = (2 * (plan.pairs + plan.noise_pairs)) as u64;
+        let bytes = scenario.bytes_max().filter(|_| is_planned).map(|bytes| bytes.saturating_mul(runs));
+        servers.iter_mut().try_for_each(|server| scenario.guard.admit(server, self.server.consent, bytes, flag))?;
         let live = std::cell::RefCell::new(live);
         let mut show = |event: Progress<'_>| live.borrow_mut().show(&event);
         let result = compare::run_in(series, scenario, &mut servers, plan, flag, &mut show, &mut |what, measured| {
@@ -176,12 +185,13 @@ impl Arguments {
     }
 
     pub(super) fn measure(&self, checked: &Checked, held: &mut Held, flag: &Flag) -> Result<u8, BenchError> {
-        let Checked { scenario, targets: [a, b], plan } = checked;
+        let Checked { targets: [a, b], plan, .. } = checked;
+        let scenario = &mut checked.scenario.clone();
         // Read now, so that it delays neither the measurement nor the end.
         let _ = probe::own_sha256();
         let mut live = Live::new(self.server.quiet);
         live.line(&format!("{}: {}\nA {}, B {}", scenario.name, scenario.title, self.a, self.b));
-        let outcome = self.blocks(checked, held, flag, &mut live);
+        let outcome = self.blocks(checked, scenario, held, flag, &mut live);
         live.end();
         let mut result = match outcome {
             Err(BenchError::Interrupted) => compare::interrupted(scenario, [&a.to_string(), &b.to_string()], plan),

@@ -101,7 +101,7 @@ impl Floors<'_> {
         let around = Around { probe: None, disk: None, ..server.around() };
         let result = session::run_fresh(&scenario, &mut server.prepare(floor, *disk, flag)?, &around, flag, &mut |event| live.show(&event));
         live.end();
-        let result = result?;
+        let result = result?.unless_stopped()?;
         match &result.target.died {
             _ if result.interrupted => Err(BenchError::Interrupted),
             Some(why) => Err(BenchError::target(floor.to_string(), why.clone())),

@@ -13,7 +13,7 @@ use crate::interrupt::is_raised;
 use crate::objective::Objective;
 use crate::result::RunResult;
 use crate::scenario::{self, Scenario};
-use crate::{run, units};
+use crate::{guard, run, units};
 
 // A doc comment would replace the help of the command.
 #[derive(Args)]
@@ -61,7 +61,7 @@ impl HostsArguments {
         if let Some(config) = &self.ssh_config {
             std::fs::metadata(config).map_err(|error| BenchError::Config(format!("--ssh-config {}: {error}", config.display())))?;
         }
-        let job = Job {
+        let mut job = Job {
             hosts: &names,
             ssh: Ssh { config: self.ssh_config.clone(), program: self.host_program.clone(), timeout_s: self.host_timeout },
             scenario,
@@ -70,11 +70,18 @@ impl HostsArguments {
             protection: protection.as_deref(),
             admin: server.admin.as_deref(),
             objective: asked.objective,
+            consent: server.consent,
         };
         let flag = interrupt()?;
         let mut live = Live::new(server.quiet);
         live.line(&format!("{}: {}\ntarget {brokers}, from {}", scenario.name, scenario.title, names.join(", ")));
-        let outcome = hosts::lead(&job, &flag, &mut |event| live.show(&event));
+        // The hosts look for traffic, because this one may not reach the cluster.
+        let outcome = hosts::lead(&job, &flag, &mut |event| live.show(&event)).or_else(|error| {
+            live.end();
+            guard::ask(error, &flag)?;
+            job.consent.yes = true;
+            hosts::lead(&job, &flag, &mut |event| live.show(&event))
+        });
         live.end();
         match outcome {
             Err(BenchError::Interrupted) => Ok((run::interrupted(scenario, &brokers), true)),

@@ -21,12 +21,12 @@ use std::time::Duration;
 
 use clap::{Args, CommandFactory, Parser, Subcommand};
 use coreline_tuning::manual;
-use coreline_tuning::prove::bench::is_loopback;
 use serde::Serialize;
 
 use crate::adapter::{Server, Spec, Surroundings, supervise};
 use crate::disk::{self, Disk, Layout};
 use crate::error::{BenchError, EXIT_INTERRUPTED, EXIT_OK};
+use crate::guard::Consent;
 use crate::interrupt::Flag;
 use crate::scenario::{self, ClientFiles, Named, Overrides, Scenario};
 use crate::session::Around;
@@ -293,6 +293,8 @@ struct ServerArguments {
     /// `HOST:PORT` of the metrics of a running Coreline broker, for its pauses and counters.
     #[arg(long, value_name = "HOST:PORT", value_parser = objective::admin_address)]
     admin: Option<String>,
+    #[command(flatten)]
+    consent: Consent,
     /// Do not show progress.
     #[arg(long, short)]
     quiet: bool,
@@ -514,28 +516,6 @@ fn write_files(outputs: &[Output<'_>], interrupted: bool) -> Result<(), BenchErr
 fn beside(path: &Path) -> PathBuf {
     let end = path.extension().map_or_else(String::new, |end| format!(".{}", end.to_string_lossy()));
     path.with_extension(format!("interrupted{end}"))
-}
-
-/// Warns before a load without a limit against a server with other users.
-fn warn_of_sharing(target: &Spec, is_bounded: bool) {
-    if !is_bounded {
-        let what = "will be loaded up to its limit: other clients will wait, and its disk may fill up";
-        warn_of_load(target, &format!("{what}; use `run --rate` to limit the load"));
-    }
-}
-
-/// Says what will happen to a server on another host.
-fn warn_of_load(target: &Spec, what: &str) {
-    if let Some(address) = target.running_at()
-        && !address.split(',').all(is_loopback)
-    {
-        let _ = writeln!(io::stderr(), "coreline-bench: warning: {address} {what}");
-    }
-}
-
-/// Whether a scenario has a rate or sends nothing.
-fn is_bounded(scenario: &Scenario) -> bool {
-    scenario.load.rate.is_some() || scenario.producers.count == 0
 }
 
 /// A flag that the first Ctrl-C (or SIGTERM) raises; the second one ends the program and its servers immediately.

@@ -6,10 +6,11 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 
 use super::progress::Live;
-use super::{ServerArguments, TargetArguments, check_writable, interrupt, print, spec, to_json, warn_of_load, write_files};
+use super::{ServerArguments, TargetArguments, check_writable, interrupt, print, spec, to_json, write_files};
 use crate::adapter::{Secured, Server, Spec, Surroundings};
 use crate::clock::unix_ms;
 use crate::error::{BenchError, EXIT_CANNOT_TELL, EXIT_INTERRUPTED, EXIT_OK, EXIT_TARGET};
+use crate::guard::{Consent, Guard};
 use crate::interrupt::{Flag, is_raised, on_thread};
 use crate::neighbours::{self, Kind, Listener, NeighboursResult, PARTITIONS_PER_TOPIC, Plan, Subject};
 use crate::result::SCHEMA;
@@ -77,6 +78,8 @@ pub(super) struct Arguments {
     /// Writes the result as JSON.
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
+    #[command(flatten)]
+    consent: Consent,
     /// Do not show progress.
     #[arg(long, short)]
     quiet: bool,
@@ -102,8 +105,11 @@ pub(super) fn run(arguments: &Arguments) -> Result<u8, BenchError> {
     check_writable(&[&arguments.json])?;
     let flag = interrupt()?;
     check_realtime(arguments.realtime, &flag)?;
-    let subjects = arguments.prepare(&targets, listener.as_ref(), &flag)?;
-    let result = arguments.measure(subjects, &flag);
+    let mut subjects = arguments.prepare(&targets, listener.as_ref(), &flag)?;
+    let mut plan = arguments.plan();
+    let bytes = plan.bytes_max();
+    subjects.iter_mut().try_for_each(|subject| plan.guard.admit(&mut subject.server, arguments.consent, bytes, &flag))?;
+    let result = arguments.measure(subjects, &plan, &flag);
     print(&report::neighbours::text(&result))?;
     // A run that has measured nothing must not replace an earlier result.
     if result.targets.iter().any(|measured| !measured.rows.is_empty()) {
@@ -162,7 +168,6 @@ impl Arguments {
         let options = self.server();
         let around = Surroundings { data_root: options.root(), ..options.surroundings(flag)? };
         let subject = |target: &Spec| {
-            warn_of_load(target, "gets loads that are meant to make its other clients wait");
             let server = Server::prepare_with_logins(&options.secured(target), &around)?;
             let own = server.local().and_then(|local| local.login_listener());
             let own = own.map(|(address, access)| Listener { address: address.to_owned(), access: access.clone() });
@@ -182,12 +187,12 @@ impl Arguments {
             partitions: self.partitions,
             in_flight: self.in_flight,
             realtime: self.realtime,
+            guard: Guard::default(),
         }
     }
 
-    fn measure(&self, subjects: Vec<Subject>, flag: &Flag) -> NeighboursResult {
+    fn measure(&self, subjects: Vec<Subject>, plan: &Plan, flag: &Flag) -> NeighboursResult {
         let started_unix_ms = unix_ms();
-        let plan = self.plan();
         let count = subjects.len();
         let mut live = Live::new(self.quiet);
         let mut targets = Vec::new();
@@ -198,7 +203,7 @@ impl Arguments {
             }
             let name = subject.server.target().name();
             live.label = format!("{}  ", name.split(',').next().unwrap_or_default());
-            targets.push(neighbours::measure(subject, &plan, flag, &mut |text| live.line(text)));
+            targets.push(neighbours::measure(subject, plan, flag, &mut |text| live.line(text)));
         }
         if let Some(last) = targets.get_mut(count - 1) {
             last.target.commit.clone_from(&self.commit);

@@ -9,10 +9,7 @@ use super::floor::Floors;
 use super::hosts::{Asked, HostsArguments};
 use super::objective;
 use super::progress::Live;
-use super::{
-    ScenarioArguments, ServerArguments, TargetArguments, check_writable, interrupt, is_bounded, print, to_json, warn_of_sharing,
-    write_files,
-};
+use super::{ScenarioArguments, ServerArguments, TargetArguments, check_writable, interrupt, print, to_json, write_files};
 use crate::adapter::Spec;
 use crate::conclusion::{Holds, decide};
 use crate::error::{BenchError, EXIT_CANNOT_TELL, EXIT_INTERRUPTED, EXIT_INVALID, EXIT_OK, EXIT_TARGET};
@@ -93,7 +90,7 @@ impl Outputs {
 pub(super) fn run(arguments: &Arguments) -> Result<u8, BenchError> {
     let objective = arguments.objective.as_deref().map(objective::parse).transpose()?;
     let load = if arguments.hosts.is_given() { ScenarioArguments::load_for_any_host } else { ScenarioArguments::load };
-    let scenario = load(&arguments.scenario, &arguments.server, arguments.target.spec()?.as_slice())?;
+    let mut scenario = load(&arguments.scenario, &arguments.server, arguments.target.spec()?.as_slice())?;
     let named = super::target_of(arguments.target.text(), &scenario).to_owned();
     arguments.outputs.check()?;
     let target = arguments.target.spec_for(&scenario)?;
@@ -104,7 +101,6 @@ pub(super) fn run(arguments: &Arguments) -> Result<u8, BenchError> {
         return Err(BenchError::Config(format!("{} restarts the server, and the floor forgets its topics", scenario.name)));
     }
     objective.iter().try_for_each(|objective| objective::check(&scenario, objective))?;
-    warn_of_sharing(&target, is_bounded(&scenario));
     if arguments.hosts.is_given() {
         let (result, is_interrupted) = arguments.hosts.run(&Asked {
             source: &arguments.scenario,
@@ -125,10 +121,11 @@ pub(super) fn run(arguments: &Arguments) -> Result<u8, BenchError> {
     live.line(&format!("{}: {}\ntarget {}", scenario.name, scenario.title, named));
     let around = Around { asks_nodes: true, objective, ..arguments.server.around() };
     let mut server = None;
-    let outcome = arguments
-        .server
-        .prepare(&target, disk.as_ref(), &flag)
-        .and_then(|prepared| session::run_fresh(&scenario, server.insert(prepared), &around, &flag, &mut |event| live.show(&event)));
+    let outcome = arguments.server.prepare(&target, disk.as_ref(), &flag).and_then(|prepared| {
+        let (server, bytes) = (server.insert(prepared), scenario.bytes_max());
+        scenario.guard.admit(server, arguments.server.consent, bytes, &flag)?;
+        session::run_fresh(&scenario, server, &around, &flag, &mut |event| live.show(&event))
+    });
     live.end();
     let mut result = match outcome {
         Err(BenchError::Interrupted) => runs::interrupted(&scenario, &target.to_string()),
@@ -148,6 +145,7 @@ fn finish(outputs: &Outputs, mut result: RunResult, objective: Option<&Objective
         result.objective = objective.map(|objective| decide(&result, objective).conclusion);
     }
     outputs.write(&result)?;
+    let result = result.unless_stopped()?;
     Ok(match result.objective.as_ref().map(|conclusion| conclusion.holds) {
         _ if is_interrupted => EXIT_INTERRUPTED,
         _ if result.target.died.is_some() => EXIT_TARGET,

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 
 use super::progress::Live;
-use super::{ScenarioArguments, ServerArguments, TargetArguments, check_writable, interrupt, print, to_json, warn_of_sharing, write_files};
+use super::{ScenarioArguments, ServerArguments, TargetArguments, check_writable, interrupt, print, to_json, write_files};
 use crate::error::{BenchError, EXIT_INTERRUPTED, EXIT_INVALID, EXIT_OK, EXIT_TARGET};
 use crate::probe;
 use crate::report::conclusion::{search_page, trial_line};
@@ -67,8 +67,6 @@ pub(super) fn run(arguments: &Arguments) -> Result<u8, BenchError> {
     check_writable(&[&arguments.json, &arguments.html])?;
     let target = arguments.target.spec_for(&scenario)?;
     arguments.server.check(&[&target])?;
-    // A search loads the target up to its limit.
-    warn_of_sharing(&target, false);
     let flag = interrupt()?;
     let disk = arguments.server.make_disk()?;
     // Read now, so that it delays neither the measurement nor the end.
@@ -78,6 +76,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<u8, BenchError> {
     let mut server = None;
     let outcome = arguments.server.prepare(&target, disk.as_ref(), &flag).and_then(|prepared| {
         let server = server.insert(prepared);
+        scenario.guard.admit(server, arguments.server.consent, None, &flag)?;
         server.start_fresh()?;
         let mut show = |event: Progress<'_>| live.borrow_mut().show(&event);
         slo::run(&scenario, &objective, &plan, server, &flag, &mut show, &mut |trial| live.borrow_mut().line(&trial_line(trial)))

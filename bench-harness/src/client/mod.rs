@@ -8,6 +8,7 @@
 //! | `promise` | the part of it that asks what topics promise, and gives nodes partitions to lead |
 //! | `members` | the part of it that asks for the nodes that are down or to be spared, and places replicas |
 //! | `names`, `obstacle` | the addresses of a host name; the errors that are the client's own |
+//! | `usage` | the part of it that asks for free space, rates and groups |
 //! | `tenants` | the part of it that sets quotas and creates users |
 //! | `versions`, `topology` | common API versions; leaders of the partitions |
 //! | `connection` | a non-blocking connection: bytes out, frames in |
@@ -34,6 +35,7 @@ mod standstill;
 pub mod stream;
 mod tenants;
 pub mod topology;
+pub(crate) mod usage;
 pub mod versions;
 
 /// The client id.

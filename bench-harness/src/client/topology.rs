@@ -104,6 +104,11 @@ impl Topology {
         self.counts.get(topic).copied().unwrap_or(self.partitions)
     }
 
+    /// Each topic with its number of partitions.
+    pub(crate) fn counted_topics(&self) -> Vec<(String, u32)> {
+        self.topics.iter().enumerate().map(|(index, topic)| (topic.clone(), self.partitions_of(index))).collect()
+    }
+
     /// Whether a number stands for a partition.
     pub fn exists(&self, number: PartitionNumber) -> bool {
         self.counts.is_empty() || number % self.partitions < self.partitions_of(self.split(number).0)

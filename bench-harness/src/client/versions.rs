@@ -3,7 +3,7 @@
 use coreline_wire::ApiKey;
 
 /// API and the versions this client speaks. Those of classic groups and of transactions end before the flexible ones.
-const SPOKEN: [(ApiKey, i16, i16); 29] = [
+const SPOKEN: [(ApiKey, i16, i16); 30] = [
     (ApiKey::Produce, 3, 13),
     (ApiKey::Fetch, 4, 18),
     (ApiKey::ListOffsets, 1, 7),
@@ -21,6 +21,7 @@ const SPOKEN: [(ApiKey, i16, i16); 29] = [
     (ApiKey::IncrementalAlterConfigs, 0, 1),
     (ApiKey::ShareFetch, 1, 2),
     (ApiKey::ConsumerGroupHeartbeat, 0, 1),
+    (ApiKey::ListGroups, 4, 5),
     (ApiKey::DeleteGroups, 0, 2),
     (ApiKey::AddPartitionsToTxn, 0, 2),
     (ApiKey::EndTxn, 0, 2),

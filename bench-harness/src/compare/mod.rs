@@ -242,7 +242,8 @@ pub(crate) fn run_in(
 ) -> Result<CompareResult, BenchError> {
     check(scenario, plan)?;
     let probe_dir = servers.iter().find_map(Server::local).map_or_else(|| plan.around.probe_dir.clone(), |local| local.place().dir.clone());
-    let probe = || plan.probe.and_then(|time| probe::disk_unless(flag, &probe_dir, time));
+    let probe =
+        || plan.probe.filter(|_| scenario.guard.allows_probe(&probe_dir)).and_then(|time| probe::disk_unless(flag, &probe_dir, time));
     let before = probe();
     let keep = plan.keep.filter(|_| scenario.start_up.is_none() && scenario.restart.is_none());
     let disk = before.clone().and_then(|before| serde_json::to_value(DiskProbes { before, after: None }).ok());
@@ -391,7 +392,7 @@ impl InTurns<'_> {
             }
             None => session::run_fresh(scenario, server, &Around { probe: None, ..self.plan.around.clone() }, self.flag, self.progress)?,
         };
-        if result.interrupted { Err(BenchError::Interrupted) } else { Ok(result) }
+        if result.interrupted { result.unless_stopped().and(Err(BenchError::Interrupted)) } else { Ok(result) }
     }
 
     /// Starts a server, gives it load until it is warm, and stops it with SIGSTOP. `None` without a warm-up.
@@ -419,6 +420,7 @@ impl InTurns<'_> {
             let preload = preload.map(|preload| Preload { drop_caches: false, ..preload });
             let load = Scenario { warmup_s: 0, warmup_max_s: 0, duration_s, preload, backlog: None, ..scenario.clone() };
             let result = session::measure(&load, server, &Around { probe: None, ..Around::default() }, self.flag, self.progress)?;
+            let result = result.unless_stopped()?;
             interrupt::check(self.flag)?;
             if let Some(why) = result.target.died {
                 return Err(BenchError::target(name, format!("during the warm-up: {why}")));

@@ -22,7 +22,7 @@ use super::{invalid, shares};
 
 const NODE: BrokerId = BrokerId(1);
 /// Each API with its versions, which end before the forms for several groups or members.
-const SERVED: [(ApiKey, i16, i16); 19] = [
+const SERVED: [(ApiKey, i16, i16); 20] = [
     (ApiKey::ApiVersions, 0, 4),
     (ApiKey::Metadata, 1, 12),
     (ApiKey::CreateTopics, 2, 5),
@@ -39,6 +39,7 @@ const SERVED: [(ApiKey, i16, i16); 19] = [
     (ApiKey::OffsetCommit, 2, 7),
     (ApiKey::OffsetFetch, 1, 7),
     (ApiKey::IncrementalAlterConfigs, 0, 1),
+    (ApiKey::DescribeLogDirs, 4, 4),
     (ApiKey::ShareGroupHeartbeat, 1, 1),
     (ApiKey::ShareFetch, 1, 2),
     (ApiKey::ShareAcknowledge, 1, 2),
@@ -97,6 +98,10 @@ impl Call<'_> {
                     AlterConfigsResourceResponse::default().with_resource_type(one.resource_type).with_resource_name(one.resource_name)
                 });
                 kafka::IncrementalAlterConfigsResponse::default().with_responses(ignored.collect())
+            }),
+            // A load may have any size if there is no directory. That of the storing floor has no known size.
+            ApiKey::DescribeLogDirs => self.reply(|_: kafka::DescribeLogDirsRequest| {
+                kafka::DescribeLogDirsResponse::default().with_results(topics.logs.iter().map(|_| Default::default()).collect())
             }),
             ApiKey::ShareGroupHeartbeat => self.reply(|asked| shares::heartbeat(asked, topics)),
             other => Err(invalid(format!("{} is not served", other.name()))),

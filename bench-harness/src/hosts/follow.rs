@@ -122,9 +122,11 @@ impl Job {
         let (protection, _files) = task.secrets.as_ref().map(Secrets::unpack).transpose()?.unzip();
         let mut server = Server::running(&task.brokers, protection.zip(task.secrets.map(|secrets| secrets.source)))?;
         let around = Around { asks_nodes: task.asks_nodes, admin: task.admin, ..Around::default() };
-        let observed = session::observe(&scenario, &mut server, &around, &self.flag, Some(&self.cues), &mut |event| self.tell(&event));
+        let admitted = scenario.guard.admit(&mut server, task.consent, task.bytes_max, &self.flag);
+        let observed = admitted
+            .and_then(|()| session::observe(&scenario, &mut server, &around, &self.flag, Some(&self.cues), &mut |event| self.tell(&event)));
         let mut done = match observed {
-            Ok((result, sampled)) => Done { result, stages: sampled.into() },
+            Ok((result, sampled)) => Done { result: result.unless_stopped()?, stages: sampled.into() },
             Err(BenchError::Interrupted) => Done { result: run::interrupted(&scenario, &task.brokers), stages: Stages::NotKept },
             Err(error) => return Err(error),
         };

@@ -17,6 +17,7 @@ use super::ssh::{COPY_IT, Ended, Session, Ssh};
 use super::sum::{self, Member};
 use crate::clock::{now_ns, unix_ms};
 use crate::error::BenchError;
+use crate::guard::Consent;
 use crate::interrupt::{self, Flag, LOOK};
 use crate::merge::add_histograms;
 use crate::objective::Objective;
@@ -41,6 +42,7 @@ pub(crate) struct Job<'a> {
     pub(crate) protection: Option<&'a Path>,
     pub(crate) admin: Option<&'a str>,
     pub(crate) objective: Option<&'a Objective>,
+    pub(crate) consent: Consent,
 }
 
 /// Runs it. A host that fails before the start is an error; one that fails later is missing in the result.
@@ -179,6 +181,8 @@ impl<'a> Links<'a> {
                 secrets: secrets.cloned(),
                 asks_nodes: host == 0,
                 admin: job.admin.filter(|_| host == 0).map(str::to_owned),
+                consent: job.consent,
+                bytes_max: job.scenario.bytes_max(),
             })));
         }
     }

@@ -52,6 +52,9 @@ pub(super) struct Task {
     /// One host asks the nodes for their stages, because the leader may not reach them.
     pub(super) asks_nodes: bool,
     pub(super) admin: Option<String>,
+    pub(super) consent: crate::guard::Consent,
+    /// What all hosts together write at most.
+    pub(super) bytes_max: Option<u64>,
 }
 
 /// From a load host.

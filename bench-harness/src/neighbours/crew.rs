@@ -76,6 +76,11 @@ impl Crew {
         Ok(())
     }
 
+    /// Raising it ends the threads.
+    pub(super) fn stop(&self) -> &Flag {
+        &self.tally.stop
+    }
+
     /// Since the start.
     pub(super) fn work(&self) -> Work {
         Work { count: self.tally.count.load(Ordering::Relaxed), bytes: self.tally.bytes.load(Ordering::Relaxed) }

@@ -34,11 +34,14 @@ pub(crate) use result::{NeighboursResult, Row, TargetRows};
 
 use crate::adapter::Server;
 use crate::error::BenchError;
+use crate::guard::Guard;
 use crate::interrupt::{self, Flag};
 use crate::result::TargetInfo;
 
 /// Records per second while a JVM warms up. At the quiet client's own rate, it would take minutes to compile the path of Produce.
 const JVM_WARM_UP_RATE: u32 = 2_000;
+/// A record of the quiet client with its batch.
+const QUIET_BATCH_BYTES: u64 = 170;
 
 /// What is measured on each target.
 #[derive(Clone, Debug)]
@@ -55,6 +58,20 @@ pub(crate) struct Plan {
     pub(crate) in_flight: u32,
     /// Real-time priority of the quiet client; 0: none.
     pub(crate) realtime: u32,
+    pub(crate) guard: Guard,
+}
+
+impl Plan {
+    /// About the most that the rows write to a node; `None` if only the server's speed limits it.
+    pub(crate) fn bytes_max(&self) -> Option<u64> {
+        let seconds = (self.warmup + self.duration).as_secs();
+        let of_row = |kind: &Kind| match kind {
+            Kind::Recompression | Kind::Zstd => None,
+            Kind::Quota => Some(seconds * u64::from(producers::QUOTA_BYTES_PER_S)),
+            _ => Some(0),
+        };
+        self.kinds.iter().map(|kind| Some(of_row(kind)? + seconds * u64::from(self.rate) * QUIET_BATCH_BYTES)).sum()
+    }
 }
 
 /// A server to measure.

@@ -14,7 +14,7 @@ use crate::client::client_id;
 
 const REQUESTS_PER_S_MAX: u64 = 100;
 const DRAIN: Duration = Duration::from_secs(30);
-const QUOTA_BYTES_PER_S: u32 = 1_000_000;
+pub(super) const QUOTA_BYTES_PER_S: u32 = 1_000_000;
 
 /// Nearly librdkafka's `batch.size` of 1,000,000 bytes.
 pub(super) const FULL_BATCH: Records = Records { count: 990, value_bytes: 1_000, codec: Compression::None };

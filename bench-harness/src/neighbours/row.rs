@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use super::crew::{Crew, Work};
@@ -12,6 +13,7 @@ use crate::client::topology::Topology;
 use crate::clock::now_ns;
 use crate::cpus;
 use crate::error::BenchError;
+use crate::guard::{DiskWatch, Extent};
 use crate::interrupt::{self, Flag};
 
 /// Longest wait for the neighbour's first piece of work. A new group waits for `group.initial.rebalance.delay.ms`.
@@ -64,10 +66,16 @@ fn conduct(site: &mut Site, listener: Option<&Listener>, plan: &Plan, row: &mut 
     let mut client = QuietClient::connect(&node, &topology, &flag).map_err(of_quiet_client)?;
 
     let mut crew = Crew::new(&flag);
+    let topics = vec![(site.name("quiet"), 1), (site.name("neighbour"), PARTITIONS.max(row.brokers))];
+    let under_way =
+        if matches!(kind, Kind::Recompression | Kind::Zstd) { u64::from(plan.in_flight) * producers::FULL_BATCH.bytes() } else { 0 };
+    let disks = DiskWatch::start(&plan.guard, Extent::Run(under_way), topics, crew.stop(), &flag).map_err(|error| error.to_string())?;
     let mut stage = Stage { site, crew: &mut crew, node: &node, plan, brokers: row.brokers };
-    start(&mut stage, kind, listener).map_err(|error| format!("the neighbour did not start: {error}"))?;
+    start(&mut stage, kind, listener).map_err(|error| disks.alarm().unwrap_or(format!("the neighbour did not start: {error}")))?;
 
-    let (samples, work) = observe(&mut client, &crew, kind, plan, &flag).map_err(of_quiet_client)?;
+    let observed = observe(&mut client, &crew, kind, plan, &flag);
+    disks.alarm().map_or(Ok(()), Err)?;
+    let (samples, work) = observed.map_err(of_quiet_client)?;
     row.samples = samples.latency.count();
     row.p50_ns = samples.latency.quantile(0.5);
     row.p99_ns = samples.latency.quantile(0.99);
@@ -96,7 +104,7 @@ fn start(stage: &mut Stage<'_>, kind: Kind, listener: Option<&Listener>) -> io::
         if let Some(failure) = stage.crew.failure() {
             return Err(io::Error::other(failure));
         }
-        if begun.elapsed() > FIRST_WORK_WAIT {
+        if begun.elapsed() > FIRST_WORK_WAIT || interrupt::is_raised(stage.crew.stop()) {
             let work = kind.describe(stage.crew.work(), begun.elapsed());
             return Err(io::Error::other(format!("{work} in {} s", FIRST_WORK_WAIT.as_secs())));
         }
@@ -116,15 +124,24 @@ fn observe(client: &mut QuietClient, crew: &Crew, kind: Kind, plan: &Plan, flag:
             unmeasured: records_in(plan.warmup),
             records: records_in(plan.warmup + plan.duration),
         };
-        client.run(&schedule, flag)
+        client.run(&schedule, crew.stop())
     };
     std::thread::scope(|scope| {
         let thread = std::thread::Builder::new().name("quiet".to_owned()).spawn_scoped(scope, send)?;
-        // An interruption ends the quiet client too, which reports it.
-        let _ = interrupt::pause(plan.warmup, flag);
+        // An interruption or a disk that fills ends the quiet client too, which reports it.
+        let wait_while = |goes_on: &dyn Fn() -> bool| {
+            while goes_on() && !thread.is_finished() {
+                if interrupt::pause(interrupt::LOOK, flag).is_err() {
+                    return crew.stop().store(true, Ordering::Relaxed);
+                }
+            }
+        };
+        let begun = Instant::now();
+        wait_while(&|| begun.elapsed() < plan.warmup);
         let before = crew.work();
-        let _ = interrupt::pause(plan.duration, flag);
+        wait_while(&|| begun.elapsed() < plan.warmup + plan.duration);
         let after = crew.work();
+        wait_while(&|| true);
         let samples = thread.join().map_err(|_| io::Error::other("its thread panicked"))??;
         // One throttle time can last longer than the measured phase, so the earlier ones count too.
         let count = if kind == Kind::Quota { after.count } else { after.count - before.count };

@@ -21,6 +21,7 @@ use crate::clock::{now_ns, own_cpu_seconds, unix_ms};
 use crate::cost::{HostCounts, steal_ticks};
 use crate::cpus;
 use crate::error::BenchError;
+use crate::guard::DiskWatch;
 use crate::interrupt::{self, Flag};
 use crate::load::cells::Part;
 use crate::load::shared::{Plan, Shared};
@@ -103,6 +104,7 @@ pub(super) struct Conductor<'a> {
     pub(super) shared: Arc<Shared>,
     /// Set if other load hosts take part.
     pub(super) cues: Option<&'a Cues>,
+    pub(super) disks: Arc<DiskWatch>,
     /// Set if the scenario has one.
     pub(super) neighbour: Option<NeighbourLoad>,
     /// Set if one node is to go down.
@@ -148,6 +150,7 @@ impl<'a> Conductor<'a> {
             progress,
             shared,
             cues: None,
+            disks: Arc::default(),
             neighbour: None,
             failing: None,
             informant: Cell::new(0),
@@ -282,7 +285,7 @@ impl<'a> Conductor<'a> {
             (self.progress)(Progress::Second(&seen));
             self.shown += 1;
         }
-        if interrupt::is_raised(self.flag) {
+        if interrupt::is_raised(self.flag) || self.disks.alarm().is_some() {
             self.out.interrupted = true;
             return false;
         }

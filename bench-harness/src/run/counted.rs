@@ -59,7 +59,7 @@ impl Run<'_> {
         let (wanted, before) = if tool.program == Program::JavaProducer { (tool.records, backlog) } else { (preloaded(self.scenario), 0) };
         let prepared = Prepared::new(self.scenario, tool, self.target, &topology.topics[0], wanted, self.flag)?;
         (self.progress)(Progress::PhaseStarted("measured"));
-        let report = prepared.run(self.target, self.flag)?;
+        let report = prepared.run(self.target, &self.disks, self.flag)?;
         (self.progress)(Progress::PhaseEnded("measured"));
         Ok(Counted { report, wanted, stored: self.stored(topology)?.saturating_sub(before) })
     }

@@ -27,6 +27,7 @@ use crate::client::topology::Topology;
 use crate::clock::{now_ns, unix_ms};
 use crate::delivery::Sent;
 use crate::error::BenchError;
+use crate::guard::{DiskWatch, Extent};
 use crate::interrupt::{self, Flag};
 use crate::latency::Latency;
 use crate::load::reader::ReaderSet;
@@ -114,9 +115,12 @@ pub(crate) fn run_on_cue(
     let fitted = if scenario.topic.existing.is_empty() { None } else { Some(lasting::fit(scenario, target, flag)?) };
     let scenario = fitted.as_ref().unwrap_or(scenario);
     let widened = OnceCell::new();
-    let mut run = Run { scenario, target, flag, cues, progress, run_id, found: Found::default() };
+    let mut run = Run { scenario, target, flag, cues, progress, run_id, found: Found::default(), disks: Arc::default() };
     let done = run.attempt(spread, &widened);
-    let Run { scenario, target, found, .. } = run;
+    let Run { scenario, target, found, disks, .. } = run;
+    // An alarm after the end of the load has stopped nothing.
+    let stopped = disks.alarm().filter(|_| !done.as_ref().is_ok_and(|(outcome, ..)| !outcome.interrupted));
+    drop(disks);
 
     // A dead server would not respond, and the data of a server started for an interrupted run is deleted anyway.
     let died = matches!(&done, Ok((outcome, ..)) if outcome.died.is_some());
@@ -136,6 +140,8 @@ pub(crate) fn run_on_cue(
     let mut result = compose(scenario, &plan, &mut outcome, preload);
     result.started_unix_ms = started_unix_ms;
     result.run_id = run_id;
+    result.verdict.reasons.splice(..0, stopped.clone());
+    result.stopped = stopped;
     result.target = TargetInfo {
         name: target.name(),
         bootstrap: target.bootstrap(),
@@ -210,6 +216,7 @@ struct Run<'a> {
     progress: &'a mut dyn FnMut(Progress<'_>),
     run_id: u32,
     found: Found,
+    disks: Arc<DiskWatch>,
 }
 
 /// Data collected during a run, also available after an interruption.
@@ -255,6 +262,10 @@ impl<'a> Run<'a> {
         let failing = self.scenario.restart.and_then(|restart| restart.node);
         self.found.survivor = failing.and_then(|id| topology.nodes.iter().find(|node| node.id != id)).map(|node| node.address);
         self.ask_promise(address, &topology)?;
+        let mut topics = topology.counted_topics();
+        topics.extend(self.scenario.neighbour.map(|neighbour| (self.neighbour_topic(), neighbour.partitions)));
+        let disks = DiskWatch::start(&self.scenario.guard, Extent::Run(0), topics, &Flag::default(), self.flag);
+        self.disks = Arc::new(disks.map_err(|error| BenchError::host("starting a thread", error))?);
         (self.progress)(Progress::TopicsReady(&topology));
         let measured = self.measure(&mut admin, address, &topology)?;
         (self.progress)(Progress::LoadEnded);
@@ -330,6 +341,7 @@ impl<'a> Run<'a> {
         let failing = failure::Failing::of(s.restart, topology)?;
         let mut conductor = Conductor::new(plan, topology.clone(), ids, places, self.target, self.flag, self.progress)?;
         conductor.cues = self.cues;
+        conductor.disks = Arc::clone(&self.disks);
         conductor.neighbour = neighbour;
         conductor.failing = failing;
         let plan = Arc::clone(&conductor.plan);
@@ -368,7 +380,8 @@ impl<'a> Run<'a> {
         let plan = Plan::new(&s, self.run_id ^ 0x8000_0000, None, each);
         let ids = self.producer_ids(admin)?;
         let begun = std::time::Instant::now();
-        let conductor = Conductor::new(plan, topology.clone(), ids, Places::default(), self.target, self.flag, self.progress)?;
+        let mut conductor = Conductor::new(plan, topology.clone(), ids, Places::default(), self.target, self.flag, self.progress)?;
+        conductor.disks = Arc::clone(&self.disks);
         let plan = Arc::clone(&conductor.plan);
         let outcome = conductor.run(Length::Records)?;
         if outcome.interrupted {

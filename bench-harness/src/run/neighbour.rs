@@ -41,11 +41,15 @@ pub(super) struct Reached {
 }
 
 impl Run<'_> {
+    pub(super) fn neighbour_topic(&self) -> String {
+        format!("coreline-bench-{:08x}-neighbour", self.run_id)
+    }
+
     /// Creates the neighbour's topic and connects its producers, which then wait for the start.
     pub(super) fn start_neighbour(&mut self, admin: &mut Admin, asked: Neighbour) -> Result<NeighbourLoad, BenchError> {
         let scenario = asked.scenario(self.scenario);
         let name = self.target.bootstrap();
-        let topics = [format!("coreline-bench-{:08x}-neighbour", self.run_id)];
+        let topics = [self.neighbour_topic()];
         self.found.topics.extend_from_slice(&topics);
         let topic = &scenario.topic;
         let created = admin.create_topics(&topics, topic.partitions, topic.replication, &topic.config);

@@ -1,11 +1,14 @@
 //! Set-up and tear-down of a run: reaching the target, topics, offsets, producer ids, coordinators, dropped caches.
 
 use std::collections::BTreeMap;
+use std::fs::File;
 use std::net::SocketAddr;
+use std::path::Path;
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 use coreline_wire::ErrorCode;
+use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 
 use crate::client::admin::Admin;
 use crate::client::obstacle::Obstacle;
@@ -31,7 +34,7 @@ const OFFSETS_WAIT: Duration = Duration::from_secs(300);
 const PAUSE: Duration = Duration::from_millis(20);
 
 /// The error of a failed request: the interruption, if there was one, otherwise an error of the target.
-pub(super) fn failed(name: &str, flag: &AtomicBool, why: impl std::fmt::Display) -> BenchError {
+pub(crate) fn failed(name: &str, flag: &AtomicBool, why: impl std::fmt::Display) -> BenchError {
     if interrupt::is_raised(flag) { BenchError::Interrupted } else { BenchError::target(name, why.to_string()) }
 }
 
@@ -235,28 +238,36 @@ pub(super) fn coordinators(
     Ok(found)
 }
 
-/// Restarts the server and drops the page cache, if possible; returns notes about failures.
-pub(super) fn drop_caches(target: &mut dyn Target, flag: &Flag) -> Result<Vec<String>, BenchError> {
-    let mut notes = Vec::new();
-    if target.pid().is_some() {
-        target.stop()?;
-    } else {
-        notes.push("the server was not restarted after the preload (this program did not start it): its caches are warm".to_string());
-    }
+/// Restarts a server that this program has started, and drops its files from the page cache; returns a note if its caches stay warm.
+pub(super) fn drop_caches(target: &mut dyn Target, flag: &Flag) -> Result<Option<String>, BenchError> {
+    let Some(dir) = target.data_dir() else {
+        return Ok(Some("the server was not restarted after the preload (this program did not start it): its caches are warm".to_owned()));
+    };
+    target.stop()?;
     // Writing back gigabytes takes time; an interrupted run does not wait for it.
-    let dropped = interrupt::on_thread(flag, Duration::ZERO, || {
-        nix::unistd::sync();
-        std::fs::write("/proc/sys/vm/drop_caches", "3")
-    });
-    interrupt::check(flag)?;
-    if let Some(Err(e)) = dropped {
-        notes.push(format!("the page cache was not dropped after the preload: {e}"));
+    let dropped = interrupt::on_thread(flag, Duration::ZERO, move || uncache(&dir)).ok_or(BenchError::Interrupted)?;
+    target.start()?;
+    connect(target, flag)?;
+    let why = dropped.map_or_else(|error| Some(error.to_string()), |files| (files == 0).then(|| "its directory has no files".to_owned()));
+    Ok(why.map(|why| format!("the page cache was not dropped after the preload: {why}")))
+}
+
+/// Drops the files below a directory from the page cache, and counts them. What other programs of this host have cached stays.
+fn uncache(dir: &Path) -> std::io::Result<u64> {
+    let mut files = 0;
+    for entry in std::fs::read_dir(dir)? {
+        let entry = entry?;
+        if entry.file_type()?.is_dir() {
+            files += uncache(&entry.path())?;
+        } else if entry.file_type()?.is_file() {
+            let file = File::open(entry.path())?;
+            // Dirty pages would stay.
+            file.sync_data()?;
+            posix_fadvise(&file, 0, 0, PosixFadviseAdvice::POSIX_FADV_DONTNEED)?;
+            files += 1;
+        }
     }
-    if notes.iter().all(|n| !n.contains("did not start it")) {
-        target.start()?;
-        connect(target, flag)?;
-    }
-    Ok(notes)
+    Ok(files)
 }
 
 /// Raises the limit of open files of this process.

@@ -1,7 +1,7 @@
 //! The keys of existing topics, transactions and a backlog, and the limits that concern a scenario as a whole.
 
 use super::reader::Reader;
-use super::{Assignment, Backlog, Scenario, Transactions};
+use super::{Assignment, Backlog, Program, Scenario, Shape, Transactions};
 use crate::report::number;
 
 /// Most streams (producer and partition) times their readers, which limits the memory of the delivery check.
@@ -14,6 +14,29 @@ const TOPICS_MAX: usize = 10_000;
 /// Most consumers of one set: with more, some would have no stream to read. What one host can connect is checked by its run.
 const MEMBERS_MAX: u64 = STREAMS_MAX;
 const WEEK_S: i64 = 604_800;
+/// What a record takes in a log beside its key and value, in a batch of its own.
+const RECORD_OVERHEAD_BYTES: u32 = 80;
+
+impl Scenario {
+    /// The most that a run writes to a node, without compression and retention; `None` if only the server's speed limits it.
+    pub(crate) fn bytes_max(&self) -> Option<u64> {
+        let p = &self.producers;
+        let seconds = f64::from(self.warmup_s.max(self.warmup_max_s) + self.backlog.map_or(0, |it| it.longest_s).max(self.duration_s));
+        let highest = |values: &[f64]| values.iter().copied().fold(0.0, f64::max);
+        let records = match (&self.tool, &self.load.shape) {
+            (Some(tool), _) if tool.program == Program::JavaProducer => tool.records as f64,
+            _ if self.is_counted() || p.count == 0 => 0.0,
+            (_, Shape::Constant) => seconds * self.load.rate?,
+            (_, Shape::Step { factors, .. }) => seconds * self.load.rate? * highest(factors),
+            (_, Shape::Sine { amplitude, .. }) => seconds * self.load.rate? * (1.0 + amplitude),
+            (_, Shape::Burst { factor, .. }) => seconds * self.load.rate? * factor.max(1.0),
+            (_, Shape::Replay { rates, .. }) => self.load.rate.map(|_| seconds * highest(rates))?,
+        };
+        let beside = self.neighbour.map_or(0.0, |it| seconds * it.rate * f64::from(it.value_bytes + RECORD_OVERHEAD_BYTES));
+        let timed = records * f64::from(p.value_bytes + p.key_bytes + RECORD_OVERHEAD_BYTES) + beside;
+        Some((timed as u64).saturating_add(self.preload.map_or(0, |preload| preload.bytes)))
+    }
+}
 
 pub(super) fn existing(r: &mut Reader) -> Result<Vec<String>, String> {
     const KEY: &str = "topic.existing";

@@ -40,6 +40,7 @@ pub use parse::{Overrides, load, load_with};
 pub use settings::{KeyDoc, key_table, keys};
 pub use show::show;
 
+use crate::guard::Guard;
 use crate::value_pool::ValuePool;
 
 /// Bytes at the front of every value that prove its delivery; see `payload`.
@@ -100,6 +101,8 @@ pub struct Scenario {
     pub notes: Vec<String>,
     /// The `bootstrap.servers` of a driver or of `-F`, unless the command line names a target.
     pub brokers: Option<String>,
+    /// The running servers whose disks a run must not fill.
+    pub guard: Guard,
 }
 
 impl Scenario {

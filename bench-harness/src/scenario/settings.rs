@@ -64,7 +64,11 @@ pub(super) fn build(r: &mut Reader, name: &str, consumers: &[String]) -> Result<
     };
     let neighbour = neighbour::read(r)?;
     let preload_bytes = r.int("preload.bytes", 0, 0..=1 << 44, "bytes of keys and values written before the run; 0: none")? as u64;
-    let drop_caches = r.flag("preload.drop_caches", true, "restart the server and drop the page cache after the preload, if possible")?;
+    let drop_caches = r.flag(
+        "preload.drop_caches",
+        true,
+        "after the preload, restart a server that was started, and drop its files from the page cache",
+    )?;
     let preload = (preload_bytes > 0).then_some(Preload { bytes: preload_bytes, drop_caches });
     let is_bulk = r.flag("preload.measured", false, "measure only the preload, until all of it is on the disk")?;
     let backlog = extent::backlog(r, duration_s)?;
@@ -129,6 +133,7 @@ pub(super) fn build(r: &mut Reader, name: &str, consumers: &[String]) -> Result<
         unused: Vec::new(),
         notes: Vec::new(),
         brokers: None,
+        guard: crate::guard::Guard::default(),
     };
     extent::check(r, &scenario)?;
     Ok(scenario)

@@ -194,7 +194,7 @@ pub fn run(
             Step::Try { rate, purpose } => (rate, purpose),
         };
         let scenario = at_rate(scenario, rate, objective, plan, trials.is_empty());
-        let result = match session::measure(&scenario, server, &around, flag, progress) {
+        let result = match session::measure(&scenario, server, &around, flag, progress).and_then(RunResult::unless_stopped) {
             Err(error) if !trials.is_empty() && !interrupt::is_raised(flag) => break (no_answer(FAILED), false, Some(error.to_string())),
             result => result?,
         };

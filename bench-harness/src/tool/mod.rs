@@ -18,6 +18,7 @@ pub(crate) use words::Report;
 
 use crate::adapter::fetch;
 use crate::error::BenchError;
+use crate::guard::DiskWatch;
 use crate::interrupt::{self, Flag};
 use crate::scenario::{Program, Scenario, Tool};
 use crate::target::Target;
@@ -63,7 +64,7 @@ impl<'a> Prepared<'a> {
     }
 
     /// Runs it to its end.
-    pub(crate) fn run(&self, target: &mut dyn Target, flag: &Flag) -> Result<Report, BenchError> {
+    pub(crate) fn run(&self, target: &mut dyn Target, disks: &DiskWatch, flag: &Flag) -> Result<Report, BenchError> {
         let name = self.tool.program.name();
         let failed = |error| BenchError::host(format!("running {} (is it installed?)", self.argv[0]), error);
         let (out, err) = (self.dir.path().join("out"), self.dir.path().join("err"));
@@ -72,7 +73,8 @@ impl<'a> Prepared<'a> {
         command.stdout(File::create(&out).map_err(failed)?).stderr(File::create(&err).map_err(failed)?);
         let (begun, cpu_before_s) = (Instant::now(), children_cpu_s());
         let mut child = command.spawn().map_err(failed)?;
-        let (status, busiest_ns) = self.wait(&mut child, target, flag).inspect_err(|_| _ = child.kill().and_then(|()| child.wait()))?;
+        let (status, busiest_ns) =
+            self.wait(&mut child, target, disks, flag).inspect_err(|_| _ = child.kill().and_then(|()| child.wait()))?;
         let seconds = begun.elapsed().as_secs_f64();
         let ((bytes, said), (_, complained)) = (end_of(&out).map_err(failed)?, end_of(&err).map_err(failed)?);
         let Some(report) = words::report(self.tool.program, &said, bytes, seconds).filter(|_| status.success()) else {
@@ -83,11 +85,14 @@ impl<'a> Prepared<'a> {
     }
 
     /// Also returns the CPU time of the client's busiest thread.
-    fn wait(&self, child: &mut Child, target: &mut dyn Target, flag: &Flag) -> Result<(ExitStatus, u64), BenchError> {
+    fn wait(&self, child: &mut Child, target: &mut dyn Target, disks: &DiskWatch, flag: &Flag) -> Result<(ExitStatus, u64), BenchError> {
         let (name, begun, mut busiest_ns, mut checks) = (self.tool.program.name(), Instant::now(), 0, 0u64);
         loop {
             if let Some(status) = child.try_wait().map_err(|error| BenchError::host(format!("waiting for {name}"), error))? {
                 return Ok((status, busiest_ns));
+            }
+            if disks.alarm().is_some() {
+                return Err(BenchError::Interrupted);
             }
             if let Some(status) = target.unasked_end() {
                 return Err(BenchError::target(target.name(), format!("the server exited ({status}) under {name}")));

@@ -49,6 +49,7 @@ use crate::client::topology::Topology;
 use crate::clock::{now_ns, unix_ms};
 use crate::conclusion::{Holds, decide};
 use crate::error::BenchError;
+use crate::guard::{DiskWatch, Extent, Guard, UNWATCHED_BYTES_MAX};
 use crate::interrupt::{self, Flag};
 use crate::objective::Objective;
 use crate::report::utc;
@@ -106,7 +107,8 @@ fn locked<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
     shared.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Runs until the flag is raised. It fails only for an error of this host, or if the cluster refuses its first requests.
+/// Runs until the flag is raised. It fails only for an error of this host, if the cluster refuses its first requests, or
+/// before its topic fills a disk.
 pub(crate) fn run(settings: Settings, listener: TcpListener, flag: &Flag) -> Result<(), BenchError> {
     crate::client::rename(NAME);
     let address = listener.local_addr().map_err(|error| BenchError::host("--listen", error))?;
@@ -125,16 +127,31 @@ pub(crate) fn run(settings: Settings, listener: TcpListener, flag: &Flag) -> Res
             Line::Missed(missed) => log(&missed.explained(&own)),
         });
     })?;
+    // A segment stays for up to twice the retention.
+    let kept = Scenario { duration_s: 2 * RETENTION_S as u32, ..settings.scenario.clone() }.bytes_max();
+    let is_heavy = kept.is_none_or(|bytes| bytes > UNWATCHED_BYTES_MAX);
+    let (mut guarded, mut disks) = (None, DiskWatch::default());
     let mut watch = Watch::new(settings, ledger, lines, flag);
     while !interrupt::is_raised(flag) {
         match news.recv_timeout(TURN) {
-            Ok(News::Seen(seen)) => watch.follow(*seen, now_ns())?,
+            Ok(News::Seen(seen)) => {
+                let (guard, topics) = (Guard::of(&seen.topology), seen.topology.counted_topics());
+                let wanted = Some((guard.clone(), topics.clone()));
+                if is_heavy && wanted != guarded {
+                    let started = DiskWatch::start(&guard, Extent::Endless, topics, &Flag::default(), flag);
+                    (guarded, disks) = (wanted, started.map_err(|error| BenchError::host("starting a thread", error))?);
+                }
+                watch.follow(*seen, now_ns())?;
+            }
             Ok(News::Blind(trouble)) => watch.go_blind(trouble),
             Ok(News::Refused(error)) => return Err(error),
             Err(RecvTimeoutError::Disconnected) if !interrupt::is_raised(flag) => {
                 return Err(BenchError::host("following the cluster", io::Error::other("its thread has ended")));
             }
             Err(_) => {}
+        }
+        if let Some(why) = disks.alarm() {
+            return Err(BenchError::target(watch.settings.seeds.join(","), why));
         }
         watch.turn(now_ns())?;
         is_stale.fetch_or(watch.trickle.as_ref().is_some_and(Trickle::take_stale), Ordering::Relaxed);

@@ -139,6 +139,8 @@ fn hosts_share_a_workload_whose_files_and_secrets_only_the_leader_has() {
         let html = leader.text("r.html");
         assert!(html.contains("shared by 2 load hosts</h1>") && html.contains("<td>b</td>") && !html.contains(PASSWORD));
         assert_eq!(site.ask("consume payments -e").matches(&PAYLOAD[32..]).count(), 100);
+        let refused = site.lead(ENDLESS).end(Some(3));
+        assert!(refused.contains("in topic payments") || refused.contains("in topic orders"), "that was traffic: {refused}");
         assert!(!site.ask("group list").contains("coreline-bench"));
     });
 }

@@ -12,6 +12,7 @@ mod fake_coordinator;
 mod features;
 mod floor;
 mod floor_files;
+mod guard;
 mod interrupt;
 mod kerberos;
 mod load_hosts;

@@ -170,7 +170,7 @@ impl Uneven {
 pub(crate) fn run(line: &str) -> (Value, String) {
     let dir = tempfile::tempdir().expect("a directory");
     let mut command = Command::new(env!("CARGO_BIN_EXE_coreline-bench"));
-    command.current_dir(&dir).arg("run").args(line.split_whitespace()).args(["--no-probe", "-q", "--json", "r.json"]);
+    command.current_dir(&dir).arg("run").args(line.split_whitespace()).args(["--yes", "--no-probe", "-q", "--json", "r.json"]);
     let out = process::run(&mut command, PATIENCE).expect("it ends");
     let said = String::from_utf8_lossy(&[out.stderr, out.stdout].concat()).into_owned();
     let result = serde_json::from_slice(&std::fs::read(dir.path().join("r.json")).expect(&said)).expect("JSON");

@@ -55,7 +55,7 @@ measure() {
     kill -0 "$broker" || { cat "$work/log"; exit 2; }
     sleep 0.2
   done
-  "$bench" run produce-only --target "$(grep -oPm1 'listening on \K\S+' "$work/log")" --set "producers.count=$producers" --warmup 6 --duration 12 --no-probe -q --json "$work/result" >/dev/null
+  "$bench" run produce-only --target "$(grep -oPm1 'listening on \K\S+' "$work/log")" --set "producers.count=$producers" --warmup 6 --duration 12 --may-fill-disk --no-probe -q --json "$work/result" >/dev/null
   rate=$(python3 -c 'import json, sys; m = json.load(sys.stdin)["measured"]; print(int(m["counts"]["acked"] / m["seconds"]))' <"$work/result")
   release
 }

@@ -222,7 +222,7 @@ fn measure(address: &str, latency: &str, more: &[&str]) -> Result<Said, String> 
         "--warmup",
         "0",
     ]);
-    command.args(["--set", "warmup_max_s=0", "--set", "generator.spin_us=0", "--no-probe", "-q", "--json"]).arg(&json).args(more);
+    command.args(["--set", "warmup_max_s=0", "--set", "generator.spin_us=0", "--yes", "--no-probe", "-q", "--json"]).arg(&json).args(more);
     let output = process::run(&mut command, PATIENCE)?;
     if output.status.code() != Some(1) {
         return Err(format!("{}: {}{}", output.status, process::tail(&output.stderr), process::tail(&output.stdout)));
