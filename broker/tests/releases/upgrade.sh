@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
 # Upgrades a cluster of an older release to this checkout, node by node and under load: upgrade.sh [COMMIT | PROGRAM]
 #
-# A commit (by default 83d87a4) is built once, below target/releases/. The trial itself is broker/tests/cluster/upgrade.rs.
+# A commit (by default 7cef745) is built once, below target/releases/. The trial itself is broker/tests/cluster/upgrade.rs.
 set -euo pipefail
-old=${1:-83d87a4}
+old=${1:-7cef745}
 [ ! -f "$old" ] || old=$(realpath "$old")
 cd "$(dirname "$0")/../../.."
 

@@ -139,6 +139,11 @@ fn a_cluster_of_83d87a4_keeps_records_transactions_offsets_and_rights() {
 }
 
 #[test]
+fn a_cluster_of_7cef745_keeps_records_transactions_offsets_and_rights() {
+    check_cluster("7cef745");
+}
+
+#[test]
 fn a_node_of_4f4e90a_keeps_a_bulk_load_a_shrunk_topic_a_queue_and_its_backup() {
     check_node("4f4e90a");
 }
@@ -149,6 +154,11 @@ fn a_node_of_83d87a4_keeps_a_bulk_load_a_shrunk_topic_a_queue_and_its_backup() {
 }
 
 #[test]
+fn a_node_of_7cef745_keeps_a_bulk_load_a_shrunk_topic_a_queue_and_its_backup() {
+    check_node("7cef745");
+}
+
+#[test]
 fn a_tier_of_4f4e90a_keeps_its_records_and_each_schema_its_id() {
     check_tier("4f4e90a");
 }
@@ -156,4 +166,9 @@ fn a_tier_of_4f4e90a_keeps_its_records_and_each_schema_its_id() {
 #[test]
 fn a_tier_of_83d87a4_keeps_its_records_and_each_schema_its_id() {
     check_tier("83d87a4");
+}
+
+#[test]
+fn a_tier_of_7cef745_keeps_its_records_and_each_schema_its_id() {
+    check_tier("7cef745");
 }
