@@ -85,6 +85,19 @@ fn a_reload_takes_what_is_dynamic_and_names_the_rest() {
 }
 
 #[test]
+fn a_node_without_a_terminal_reloads_below_a_supervisor_that_leads_the_session() {
+    needs!("setsid");
+    let data = dir();
+    let supervisor = ["setsid", "sh", "-c", r#"env --default-signal=HUP "$@" & echo "child $!" >&2; wait"#, "sh"];
+    let broker = Broker::start_by(CORELINE, &supervisor, data.path(), &[]);
+    let node = nix::unistd::Pid::from_raw(broker.log.wait_for("child ").unwrap().trim().parse().unwrap());
+    nix::sys::signal::kill(node, Signal::SIGHUP).unwrap();
+    let reloaded = broker.log.wait_for("configuration reloaded");
+    nix::sys::signal::kill(node, Signal::SIGTERM).unwrap();
+    assert!(reloaded.is_some() && broker.log.wait_for("SIGTERM: stopping").is_some(), "{}", broker.log.text());
+}
+
+#[test]
 fn a_closed_terminal_stops_the_broker_cleanly() {
     needs!("script");
     let (data, log) = (dir(), dir());

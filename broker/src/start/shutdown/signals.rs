@@ -3,8 +3,8 @@
 //! | signal | sent by | effect |
 //! |---|---|---|
 //! | SIGTERM, SIGINT | `kill`, a service manager, Ctrl-C | clean shutdown |
-//! | SIGHUP | a terminal or script that ended | clean shutdown |
-//! | SIGHUP | `systemctl reload`, `kill -HUP` of a service | configuration reload |
+//! | SIGHUP | a terminal that was closed | clean shutdown |
+//! | SIGHUP | `systemctl reload`, `kill -HUP` of a node without a terminal | configuration reload |
 //! | SIGPWR, SIGXCPU | a power failure, a CPU time limit | clean shutdown |
 //! | SIGCONT | whoever has stopped the process | names the cause of that standstill |
 //! | SIGQUIT | Ctrl-\, `kill -3` (a thread dump in Java) | ignored, logged |
@@ -51,7 +51,7 @@ const WATCHED: [Signal; 13] = [
     Signal::SIGIO,
 ];
 
-/// For a `service`, SIGHUP does not mean that the terminal or script which started the process has ended.
+/// For a `service`, SIGHUP does not mean that the terminal of the process was closed.
 fn request(signal: Signal, service: bool) -> Request {
     match signal {
         Signal::SIGTERM | Signal::SIGINT | Signal::SIGPWR | Signal::SIGXCPU => Request::Stop,
@@ -62,17 +62,15 @@ fn request(signal: Signal, service: bool) -> Request {
     }
 }
 
-/// Whether a process is a service, from its `/proc/self/stat` and `/proc/self/status`: it leads its own session without a terminal, as when
-/// started by systemd, a container or `setsid`, or it ignores SIGHUP (`nohup`). Any other process ends with its terminal or script.
+/// Whether a process is a service, from its `/proc/self/stat` and `/proc/self/status`: it has no terminal, or it ignores SIGHUP (`nohup`).
+/// Any other process ends with its terminal.
 fn is_service(stat: &str, status: &str) -> bool {
     let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:")).and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
     if ignored.unwrap_or(0) & (1 << (Signal::SIGHUP as u64 - 1)) != 0 {
         return true;
     }
     // Process id, name in parentheses, then state, parent, group, session, terminal.
-    let Some((front, rest)) = stat.rsplit_once(')') else { return true };
-    let fields: Vec<&str> = rest.split_whitespace().take(5).collect();
-    matches!(fields[..], [_, _, _, session, "0"] if front.split_whitespace().next() == Some(session))
+    stat.rsplit_once(')').and_then(|(_, fields)| fields.split_whitespace().nth(4)).is_none_or(|terminal| terminal == "0")
 }
 
 /// Blocks the signals for all threads started later, and starts the thread that waits for them. SIGXFSZ stays blocked: a write beyond the
@@ -104,13 +102,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_service_is_told_from_a_child_of_a_terminal_or_a_script() {
+    fn a_service_is_told_from_a_child_of_a_terminal() {
         let status = |ignored: &str| format!("Name:\tcoreline\nSigIgn:\t{ignored}\nSigCgt:\t0000000000000400\n");
         for (session, terminal, ignored, expected) in [
             (5813, 34816, "0000000000000000", false),
             (5813, 34816, "0000000000000001", true),
             (4397, 34816, "0000000000001000", false),
-            (5813, 0, "0000000000000000", false),
+            (5813, 0, "0000000000000000", true),
             (4397, 0, "0000000000000000", true),
         ] {
             let stat = format!("4397 (a ) b) R 14394 14394 {session} {terminal} -1 4194304 98 0");
