@@ -114,11 +114,6 @@ pub fn tcp_counts(socket: BorrowedFd<'_>) -> Option<TcpCounts> {
     })
 }
 
-/// Has the kernel send at most so many bytes per second on a socket, or as many as it can.
-pub(crate) fn limit_rate(socket: BorrowedFd<'_>, bytes_per_s: Option<u64>) -> io::Result<()> {
-    set_option(socket, libc::SO_MAX_PACING_RATE, bytes_per_s.and_then(|rate| u32::try_from(rate).ok()).unwrap_or(u32::MAX))
-}
-
 /// Leaves the buffers of a socket to the kernel again, after their sizes were set. Needs Linux 5.14.
 pub(crate) fn unlock_buffers(socket: BorrowedFd<'_>) -> io::Result<()> {
     const SO_BUF_LOCK: libc::c_int = 72;

@@ -27,6 +27,10 @@ const FIRST_PART: u32 = 10;
 const FACTOR_MAX: u32 = 20;
 /// Time for the planned handover of a node's leads. Those that it still has then move without its help.
 const HANDOVER_WITHIN: Duration = Duration::from_secs(2);
+/// A disk counts as loaded for this long after it was slow. One that hangs for longer is not merely loaded.
+const LOADED_FOR: Duration = Duration::from_secs(8);
+/// So many other nodes with loaded disks show that a node shares their load: the other two replicas of a partition.
+const LOADED_PEERS: usize = 2;
 
 /// The settings.
 #[derive(Clone, Copy, Debug)]
@@ -54,6 +58,9 @@ struct File {
     heard_at: Instant,
     /// Its session has ended since.
     has_lapsed: bool,
+    /// When its disk was last not quick, and last did not hang.
+    disk_slow_at: Option<Instant>,
+    disk_answered_at: Instant,
     sound_since: Instant,
     ruled_at: Instant,
 }
@@ -115,9 +122,21 @@ impl Symptom {
 impl Court {
     /// Takes a heartbeat of a node's present run.
     pub(super) fn hear(&mut self, (id, epoch): Run, evidence: Option<Evidence>, now: Instant) {
-        let new = File { epoch, evidence: None, heard_at: now, has_lapsed: false, sound_since: now, ruled_at: now };
+        let new = File {
+            epoch,
+            evidence: None,
+            heard_at: now,
+            has_lapsed: false,
+            disk_slow_at: None,
+            disk_answered_at: now,
+            sound_since: now,
+            ruled_at: now,
+        };
         let known = self.files.remove(&id).filter(|file| file.epoch == epoch).unwrap_or(new);
-        self.files.insert(id, File { evidence, heard_at: now, has_lapsed: false, ..known });
+        let disk = evidence.as_ref().map_or(DiskState::Quick, |own| own.disk);
+        let disk_slow_at = if disk == DiskState::Quick { known.disk_slow_at } else { Some(now) };
+        let disk_answered_at = if disk == DiskState::Hung { known.disk_answered_at } else { now };
+        self.files.insert(id, File { evidence, heard_at: now, has_lapsed: false, disk_slow_at, disk_answered_at, ..known });
     }
 
     /// Notes that the session of a node has ended in silence.
@@ -144,19 +163,33 @@ impl Court {
             (false, false) => Effect::Advised,
         };
         let follow_up = |(id, file): (&BrokerId, &File)| file.follow_up(image, *id, symptoms.get(id), effect, terms, now);
-        let ruling = self.files.iter().find_map(follow_up).or_else(|| self.accuse(image, &symptoms, effect))?;
+        let ruling = self.files.iter().find_map(follow_up).or_else(|| self.accuse(image, &symptoms, effect, terms, now))?;
         self.files.entry(ruling.id).and_modify(|file| file.ruled_at = now);
         Some(ruling)
     }
 
-    fn accuse(&self, image: &MetadataImage, symptoms: &BTreeMap<BrokerId, Symptom>, effect: Effect) -> Option<Ruling> {
+    fn accuse(
+        &self,
+        image: &MetadataImage,
+        symptoms: &BTreeMap<BrokerId, Symptom>,
+        effect: Effect,
+        terms: Terms,
+        now: Instant,
+    ) -> Option<Ruling> {
         let suspects = symptoms.iter().filter(|(id, _)| image.probation(**id).is_none());
         let (&id, symptom) = suspects.max_by_key(|(id, symptom)| (symptom.weight(), **id != image.controller_id))?;
         let file = self.files.get(&id)?;
         let is_impaired = |other: BrokerId| other == id || !image.is_active(other) || image.probation(other).is_some();
-        let is_minority = 2 * image.brokers().filter(|node| is_impaired(node.id)).count() < image.brokers().count();
-        if effect == Effect::Over || !is_minority {
+        let impaired = image.brokers().filter(|node| is_impaired(node.id)).count();
+        let is_minority = |impaired: usize| 2 * impaired < image.brokers().count();
+        if effect == Effect::Over || !is_minority(impaired - 1) {
             return None;
+        }
+        if !is_minority(impaired) {
+            // A node that has recovered gives up its place. The next review then accuses the sick one.
+            let mut recovered = self.files.iter().filter(|(_, file)| now - file.sound_since >= length(1, terms.return_after));
+            let (id, verdict) = recovered.find_map(|(id, _)| Some((*id, image.probation(*id)?)))?;
+            return Some(Ruling { id, verdict: Some(Verdict { effect: Effect::Over, ..verdict }), is_helpless: false });
         }
         let earlier = image.verdict(id).filter(|_| !planted!(RelapseForgotten)).map_or(0, |verdict| verdict.count);
         let verdict = Verdict { effect, epoch: file.epoch, count: earlier.saturating_add(1), reason: symptom.reason() };
@@ -232,6 +265,13 @@ impl Hearing<'_> {
         self.image.is_active(id) && !self.on_probation.contains(&id)
     }
 
+    /// True if the disks of other nodes are at their limit too. Such disks store in long steps, so each node is late in turn.
+    fn shares_load(&self, id: BrokerId, own: &File) -> bool {
+        let is_loaded = |file: &File| file.disk_slow_at.is_some_and(|at| self.now - at < LOADED_FOR);
+        let loaded_peers = self.files.iter().filter(|(other, file)| **other != id && is_loaded(file)).count();
+        loaded_peers >= LOADED_PEERS && self.now - own.disk_answered_at < LOADED_FOR
+    }
+
     fn symptom(&self, id: BrokerId) -> Option<Symptom> {
         let (file, broker) = (self.files.get(&id)?, self.image.broker(id)?);
         let own = file.evidence.as_ref().filter(|_| !broker.leaving)?;
@@ -255,7 +295,7 @@ impl Hearing<'_> {
             return None;
         }
         let witnesses = self.witnesses(id).filter(|(_, its)| its.late.contains(&id)).count();
-        if witnesses > 0 {
+        if witnesses > 0 && !self.shares_load(id, file) {
             return Some(Symptom::Late { witnesses, disk: own.disk });
         }
         // A large entry holds up all nodes alike.
@@ -305,6 +345,31 @@ mod tests {
         let changes = play(3, 2_200, TERMS, |_, _, is_aside| late(if is_aside { &[] } else { &[3] }));
         let seconds: Vec<u32> = changes.chunks_exact(2).map(|pair| pair[1].0 - pair[0].0).collect();
         assert_eq!(seconds, [3, 30, 60, 120, 240, 480, 600, 600]);
+    }
+
+    #[test]
+    fn disks_that_are_slow_alike_accuse_nobody_until_one_hangs_or_stays_slow_alone() {
+        let says = |disk| Some(Evidence { disk, late: broker_ids(&[3]), ..Evidence::default() });
+        let in_turn = |second: u32, node: i32| if second % 3 == node as u32 % 3 { DiskState::Hung } else { DiskState::Slow };
+        assert_eq!(play(3, 60, TERMS, |second, node, _| says(in_turn(second, node))), []);
+        let hangs = play(3, 60, TERMS, |second, node, _| says(if node == 3 && second >= 10 { DiskState::Hung } else { DiskState::Slow }));
+        assert_eq!(hangs, [(17, vec![3])]);
+        let alone = play(3, 60, TERMS, |second, node, _| says(if node == 3 || second < 10 { DiskState::Slow } else { DiskState::Quick }));
+        assert_eq!(alone, [(17, vec![3])]);
+    }
+
+    #[test]
+    fn a_node_that_has_recovered_makes_room_for_a_sick_one_and_a_sick_one_does_not() {
+        let sick = |second, third_stays_sick| match second {
+            0 | 10 => &[3][..],
+            11..20 if third_stays_sick => &[3],
+            20.. if third_stays_sick => &[2, 3],
+            20.. => &[2],
+            _ => &[],
+        };
+        let after_relapse = |stays| play(3, 60, TERMS, |second, _, _| late(sick(second, stays))).split_off(2);
+        assert_eq!(after_relapse(false), [(10, vec![3]), (20, vec![2])]);
+        assert_eq!(after_relapse(true), [(10, vec![3])]);
     }
 
     #[test]

@@ -110,14 +110,13 @@ impl Net {
         let mut seen_while_cut_off = Vec::new();
         for round in 1_u64.. {
             let (began, (worked, without_cpu)) = (time::now(), busy::totals());
-            let appended = self.metrics.counter(Counter::BatchesAppended);
+            let copied = || self.metrics.counter(Counter::ReplicaBytesSent) + self.metrics.counter(Counter::ReplicaBytesReceived);
+            let copied_before = copied();
             clock::sleep(Duration::from_secs(1)).await;
-            if self.metrics.counter(Counter::BatchesAppended) != appended {
-                super::connection::port::note_producers(time::monotonic_us());
-            }
             if let Some(shard) = self.shard.get().and_then(Weak::upgrade) {
                 // Here, because a timer of their own would wake an idle shard once more.
                 shard.partitions.sweep_watches();
+                shard.lifecycle.vitals.note_copied((copied() - copied_before) * u64::from(shard.count), Duration::from_secs(1));
                 let worked = (busy::totals().0 - worked).saturating_sub(busy::totals().1 - without_cpu);
                 let average = self.quota.connections() / usize::from(shard.count);
                 self.surplus.set(affinity::surplus(self.connections.borrow().len(), average, worked, time::now() - began));

@@ -10,7 +10,6 @@ mod ending;
 mod fetching;
 mod login;
 pub(super) mod moving;
-pub(super) mod port;
 pub(super) mod producing;
 mod reading;
 pub(super) mod ring_sends;
@@ -81,7 +80,7 @@ pub struct Connection {
     /// A large fetch response that the client may not have taken yet.
     unread: Cell<Option<StageStamps>>,
     borrower: Borrower,
-    port: port::Port,
+    buffers: RefCell<super::socket_buffers::Buffers>,
     /// The last activity when it last may have borrowed.
     sent_in_steps_at: Cell<Tick>,
     /// The writer has responses that it has not counted yet.
@@ -119,7 +118,7 @@ impl Connection {
         stranger: Stranger,
     ) -> Rc<Connection> {
         Rc::new(Connection {
-            port: port::Port::new(&transport),
+            buffers: RefCell::new(super::socket_buffers::Buffers::of(transport.socket())),
             transport,
             pipeline: RefCell::default(),
             unread_responses: UnreadResponses::new(&shard.unread_responses),
@@ -308,7 +307,6 @@ async fn run(shard: Rc<Shard>, net: Rc<Net>, connection: Rc<Connection>, buffer:
     if let Some((departure, buffer)) = reader.departure.take() {
         reader.end_waiting().await;
         writer.cancel().await;
-        connection.stop_giving_way();
         drop(connection);
         return rarely(|| moving::depart(reader, departure, buffer)).await;
     }

@@ -4,7 +4,6 @@ pub mod accept;
 pub mod connection;
 #[cfg(any(test, debug_assertions))]
 pub mod fuzz_input;
-mod giving_way;
 pub mod handshake;
 pub mod hang_up;
 pub(crate) mod lend;

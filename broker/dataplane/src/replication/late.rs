@@ -26,10 +26,6 @@ const LOOK_WITHIN: Duration = Duration::from_millis(500);
 const SAMPLED_FOR: Duration = Duration::from_secs(1);
 /// Most partitions in the sample.
 const SAMPLE_MAX: usize = 32;
-/// A node that sends its followers more between two looks is busy. A queue then makes its slowest replica late, which is no sickness.
-const BUSY_BYTES: u64 = 400_000;
-/// It counts as busy for this long, because a full window lets it send only in bursts.
-const BUSY_FOR: Duration = Duration::from_secs(2);
 
 /// The partitions that the next look may take.
 #[derive(Default)]
@@ -76,7 +72,7 @@ impl Debts {
 /// Runs until it is cancelled.
 pub(super) async fn run<D: Disk>(replicas: Rc<Replicas<D>>) {
     let (sample, shard, mut debts) = (&replicas.keeper.sample, &replicas.shard, Debts::default());
-    let (mut sampled, mut busy_at) = (BTreeMap::<TopicPartition, Instant>::new(), None);
+    let (mut sampled, vitals) = (BTreeMap::<TopicPartition, Instant>::new(), &shard.lifecycle.vitals);
     loop {
         sample.task.wait_until(|| !sampled.is_empty() || !sample.offered.borrow().is_empty()).await;
         let (began, sent) = (time::now(), shard.metrics.counter(Counter::ReplicaBytesSent));
@@ -91,13 +87,11 @@ pub(super) async fn run<D: Disk>(replicas: Rc<Replicas<D>>) {
                 sampled.insert(id, now);
             }
         }
-        if (shard.metrics.counter(Counter::ReplicaBytesSent) - sent) * u64::from(shard.count) > BUSY_BYTES {
-            busy_at = Some(now);
-        }
+        vitals.note_copied((shard.metrics.counter(Counter::ReplicaBytesSent) - sent) * u64::from(shard.count), LOOK_EVERY);
         let seen = Vec::from_iter(sampled.keys().flat_map(|id| stored_ends(&replicas, *id).into_iter().map(|end| (*id, end))));
-        for (node, by) in debts.look(&seen, busy_at.is_some_and(|at| now - at < BUSY_FOR), now) {
+        for (node, by) in debts.look(&seen, vitals.is_busy(), now) {
             tracing::debug!(%node, ?by, ends = ?seen, "a replica is later than its peers");
-            shard.lifecycle.vitals.note_late(node, by);
+            vitals.note_late(node, by);
         }
     }
 }

@@ -9,6 +9,12 @@ use std::time::Duration;
 use coreline_wire::ids::BrokerId;
 
 use crate::runtime::ShardId;
+use crate::time;
+
+/// A node that copies more bytes a second to or from others is busy. A queue then makes its slowest replica late, which is no sickness.
+const BUSY_RATE: f64 = 4e6;
+/// It counts as busy for this long, because a full window lets it copy only in bursts.
+const BUSY_FOR_US: u64 = 3_000_000;
 
 /// See the head of the file. The guard's part needs no lock, because a stuck shard might hold it.
 #[derive(Debug, Default)]
@@ -19,6 +25,8 @@ pub struct Vitals {
     is_ending: AtomicBool,
     has_live_peers: AtomicBool,
     is_cut_off: AtomicBool,
+    /// On the monotonic clock.
+    busy_until_us: AtomicU64,
     /// The most that each node was late since the last heartbeat.
     late: Mutex<BTreeMap<BrokerId, Duration>>,
 }
@@ -53,6 +61,17 @@ impl Vitals {
 
     pub(crate) fn is_cut_off(&self) -> bool {
         self.is_cut_off.load(Relaxed)
+    }
+
+    /// Notes what replication has carried in some time, if all shards did as much as the caller.
+    pub(crate) fn note_copied(&self, bytes: u64, within: Duration) {
+        if bytes as f64 > BUSY_RATE * within.as_secs_f64() {
+            self.busy_until_us.store(time::monotonic_us() + BUSY_FOR_US, Relaxed);
+        }
+    }
+
+    pub(crate) fn is_busy(&self) -> bool {
+        time::monotonic_us() < self.busy_until_us.load(Relaxed)
     }
 
     /// Notes that a node, which may be this one, still lacks records that the other replicas have had for so long.

@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 use std::io;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use super::{Closing, Connection};
 use crate::limits;
@@ -41,7 +41,10 @@ impl Connection {
         self.sweep_stranger(now);
         self.sweep_session();
         self.sweep_loans();
-        self.sweep_port(now);
+        if let Some(socket) = self.transport.socket() {
+            let is_active = now.saturating_duration_since(self.active_at()) < Duration::from_secs(1);
+            self.buffers.borrow_mut().review(socket, is_active);
+        }
         self.state.fetched.borrow_mut().take_if(|(began, _)| now.saturating_duration_since(*began) >= limits::WATCHES_KEPT);
         // A slow client has until the next sweep to show what it has sent.
         let is_unread = self.progress.awaits_many.get() && self.wake_from(1).is_ok();

@@ -202,10 +202,7 @@ impl Connection {
     fn send_in_steps(self: Rc<Self>, mut parts: VecDeque<Chunk>) -> BoxedFuture<(VecDeque<Chunk>, Waits, io::Result<()>)> {
         BoxedFuture::made_by(|| async move {
             let mut waits = Waits::default();
-            let progress = |bytes| {
-                self.count_sent(bytes);
-                self.give_way();
-            };
+            let progress = |bytes| self.count_sent(bytes);
             let result = send::send_timed(&self.transport, &self.borrower, &mut parts, &mut waits, progress).await;
             self.sent_in_steps_at.set(self.progress.active_at.get());
             (parts, waits, result)
