@@ -84,6 +84,8 @@ pub struct LogConfig {
     pub max_message_bytes: u32,
     /// Age at which segments are deleted, milliseconds, -1 = never (`retention.ms`). Default 7 days.
     pub retention_ms: i64,
+    /// Records that come late count their age from their arrival (`cleaner/retention/plan.rs`). Default false.
+    pub ages_from_arrival: bool,
     /// Size above which old segments are deleted, bytes, -1 = never (`retention.bytes`). Default -1.
     pub retention_bytes: i64,
     /// How long a deleted segment's file stays, milliseconds (`file.delete.delay.ms`). Default 60,000. Accepted, has no effect: a reader
@@ -128,6 +130,7 @@ impl Default for LogConfig {
             timestamp_after_max_ms: 60 * 60 * 1000,
             max_message_bytes: 1_048_588,
             retention_ms: 7 * DAY_MS,
+            ages_from_arrival: false,
             retention_bytes: -1,
             file_delete_delay_ms: 60_000,
             cleanup_policy: CleanupPolicy::default(),

@@ -40,6 +40,7 @@ mod console_property;
 mod consume;
 pub mod embed;
 pub mod examples;
+mod expiry;
 mod group;
 pub mod help;
 mod input;

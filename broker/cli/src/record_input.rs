@@ -71,9 +71,7 @@ fn written_time(time: Json<'_>, now_ms: i64) -> Result<Time, String> {
 /// The warning for milliseconds that were probably meant in another unit.
 pub(crate) fn odd_time_note(ms: i64) -> Option<&'static str> {
     match ms {
-        0..MILLISECONDS_MIN => Some(
-            "a timestamp is read as milliseconds and lies in 1970, so retention may delete its record at once; --timestamp now replaces it",
-        ),
+        0..MILLISECONDS_MIN => Some("a timestamp is read as milliseconds and lies in 1970; --timestamp now replaces it"),
         MILLISECONDS_MAX.. => Some("a timestamp is read as milliseconds and lies thousands of years ahead; --timestamp now replaces it"),
         _ => None,
     }

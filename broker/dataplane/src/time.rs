@@ -1,7 +1,8 @@
 //! What time it is. The only place of a shard that asks the system, so that a simulation can set the time of its thread.
 //!
 //! In a cluster, the time of day is the monotonic clock plus an origin that most nodes agree on (`cluster/clocks.rs`). A clock that is
-//! wrong, or jumps, therefore reaches no stamp and no decision.
+//! wrong, or jumps, therefore reaches no stamp and no decision. A node without others compares its clock with the time that it last
+//! believed (`start/clock_watch.rs`).
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -19,6 +20,11 @@ const UNKNOWN: i64 = i64::MIN + 1;
 
 /// The fields of [`Origins`], for all threads. Each is valid by itself.
 static ORIGINS: [AtomicI64; 3] = [const { AtomicI64::new(SYSTEM) }; 3];
+
+/// A clock that moves further than this against the monotonic one has jumped.
+pub const JUMP_MIN_MS: i64 = 600_000;
+/// The origin of the time that the node last believed, in milliseconds; [`SYSTEM`] before that.
+static BELIEVED: AtomicI64 = AtomicI64::new(SYSTEM);
 
 /// What a node of a cluster takes for the time of day at which [`monotonic_us`] was 0, in microseconds since 1970.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -101,7 +107,25 @@ pub fn now_ms() -> i64 {
 /// A time of day that has certainly passed, for decisions that remove or abort something. It is [`now_ms`] unless the clocks of the
 /// cluster are in dispute, and 0 if the node cannot tell.
 pub fn passed_ms() -> i64 {
-    time_of_day(Origin::Earliest)
+    let passed_ms = time_of_day(Origin::Earliest);
+    // In this order, so that a jump between the two readings does no harm.
+    if jump_ms().is_some() { 0 } else { passed_ms }
+}
+
+/// How far the clock has jumped ahead since [`believe`], if it has and no other node can tell whether it is right.
+pub fn jump_ms() -> Option<i64> {
+    let believed_ms = BELIEVED.load(Ordering::Relaxed);
+    if believed_ms == SYSTEM || SIMULATED.get().is_some() || ORIGINS[Origin::Now as usize].load(Ordering::Relaxed) != SYSTEM {
+        return None;
+    }
+    Some(system_ms() - believed_ms - (monotonic_us() / 1_000) as i64).filter(|ms| ms.abs() > JUMP_MIN_MS)
+}
+
+/// Takes this for the right time of day at this moment.
+pub fn believe(now_ms: i64) {
+    if SIMULATED.get().is_none() {
+        BELIEVED.store(now_ms - (monotonic_us() / 1_000) as i64, Ordering::Relaxed);
+    }
 }
 
 /// The latest that the time of day may be, for a stamp from which another node counts an expiry.

@@ -16,7 +16,7 @@ use coreline_wire::TopicPartition;
 use futures_lite::future::{or, zip};
 
 use crate::join::join_all;
-use crate::partition::PartitionManager;
+use crate::partition::{PartitionManager, log_retention};
 use crate::runtime::clock;
 use crate::runtime::task_queue::{self, Queue, Task};
 use crate::shard::Shard;
@@ -95,14 +95,20 @@ async fn retain<D: Disk>(shard: Rc<Shard>, store: Store<D>) {
         }
         // If the compaction loop is enabled, it applies retention to compacted logs, as in Kafka.
         let all = !shard.config.effective(&shard.image()).log_cleaner_enable;
-        apply_retention(&store, |policy| all || !policy.compact).await;
+        apply_retention(&shard, &store, |policy| all || !policy.compact).await;
         pause_ms = if store.setbacks().is_empty() { i64::MAX } else { RETRY_MS };
     }
 }
 
-async fn apply_retention<D: Disk>(store: &Store<D>, concerns: impl Fn(CleanupPolicy) -> bool) {
-    if let Err(error) = store.apply_retention_where(time::passed_ms(), concerns).await {
-        tracing::error!(%error, "cannot apply retention");
+async fn apply_retention<D: Disk>(shard: &Shard, store: &Store<D>, concerns: impl Fn(CleanupPolicy) -> bool) {
+    match store.apply_retention_where(time::passed_ms(), concerns).await {
+        Ok(report) => {
+            for (id, offsets) in report.removed {
+                log_retention(shard.image().topic_name(id.topic).map_or("", AsRef::as_ref), id.partition, offsets);
+                task_queue::reactor_turn().await;
+            }
+        }
+        Err(error) => tracing::error!(%error, "cannot apply retention"),
     }
 }
 
@@ -136,7 +142,7 @@ async fn compact<D: Disk>(shard: Rc<Shard>, store: Store<D>) {
         // At most once per backoff, not after each of many consecutive compactions.
         let backoff = Duration::from_millis(u64::try_from(settings.log_cleaner_backoff_ms).unwrap_or(0));
         if retained_at.is_none_or(|at| time::now() - at >= backoff) {
-            apply_retention(&store, |policy| policy.compact).await;
+            apply_retention(&shard, &store, |policy| policy.compact).await;
             retained_at = Some(time::now());
         }
     }

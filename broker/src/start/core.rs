@@ -284,7 +284,7 @@ impl<D: Disk> Core<D> {
         }
         let mut coordinating = self.coordinate();
         coordinating.push(self.coordinate_shares());
-        let maintaining = maintenance::start(&self.partitions);
+        let maintaining = maintenance::start(&self.partitions, self.shard.id.0 == 0 && !crate::runtime::simulation::is_running());
         let removed = self.boot.get().filter(|_| self.peers.is_none()).map_or(&[][..], |boot| &boot.removed);
         let mut cleaning = Vec::from(cleaner::start(&self.shard, &self.partitions, removed));
         cleaning.extend(self.keep_tiers());

@@ -1,10 +1,10 @@
-//! Periodic tasks of a shard: forget idle producers and removed partitions, and open partitions that lacked disk space.
+//! Periodic tasks of a shard: forget idle producers and removed partitions, open partitions that lacked disk space, and watch the clock.
 
 use std::rc::Rc;
 use std::time::Duration;
 
 use coreline_storage::io::Disk;
-use futures_util::future::join3;
+use futures_util::future::{OptionFuture, join4};
 
 use crate::metrics::Counter;
 use crate::partition::PartitionManager;
@@ -20,10 +20,11 @@ const REMOVED_KEPT: usize = 1024;
 const ROOM_EVERY: Duration = Duration::from_secs(5);
 
 /// Starts the tasks; cancel the returned task to end them.
-pub fn start<D: Disk>(partitions: &Rc<PartitionManager<D>>) -> Task<()> {
+pub fn start<D: Disk>(partitions: &Rc<PartitionManager<D>>, watches_clock: bool) -> Task<()> {
     let partitions = Rc::clone(partitions);
     task_queue::spawn(Queue::Background, "maintenance", async move {
-        join3(forget_producers(&partitions), forget_removed(&partitions), open_partitions(&partitions)).await;
+        let watching = OptionFuture::from(watches_clock.then(super::clock_watch::follow));
+        join4(forget_producers(&partitions), forget_removed(&partitions), open_partitions(&partitions), watching).await;
     })
 }
 

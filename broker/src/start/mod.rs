@@ -6,6 +6,7 @@ pub mod admin;
 pub mod bundle;
 pub mod cleaner;
 pub mod cli;
+mod clock_watch;
 pub mod clone;
 pub mod config_stored;
 mod console;

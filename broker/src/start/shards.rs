@@ -83,6 +83,7 @@ pub fn run(config: Arc<Config>, read_again: impl Fn() -> Result<Config, String>)
     let kerberos = Arc::new(Kerberos::start(&config).map_err(Fatal::new)?);
     let tier = crate::tier::NodeTier::open(&config).map_err(Fatal::new)?;
     let dirs = DataDirs::find(&config)?;
+    super::clock_watch::begin(dirs.first());
     let plan = preflight::check_node(&config, budget.shards as i32, dirs.first())?;
     coreline_dataplane::program::describe(env!("CORELINE_BUILD_COMMIT"), coreline_reactor::IoMode::current().name());
     // Held until the process ends.

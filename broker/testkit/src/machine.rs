@@ -46,3 +46,13 @@ pub fn allows_open_files(count: u64) -> bool {
     }
     most >= count
 }
+
+/// The library that shifts the clock of a program, for `LD_PRELOAD`; `None` after reporting it as [`missing`].
+pub fn faketime() -> Option<std::path::PathBuf> {
+    let folders = std::fs::read_dir("/usr/lib").into_iter().flatten().flatten();
+    let found = folders.map(|folder| folder.path().join("faketime/libfaketimeMT.so.1")).find(|path| path.exists());
+    if found.is_none() {
+        missing("libfaketime", "not below /usr/lib");
+    }
+    found
+}

@@ -184,10 +184,7 @@ fn stuck_clients_go_on_and_an_administrator_gets_back_in() {
 #[test]
 fn a_node_whose_clock_is_ahead_is_named_and_uses_the_time_of_the_others() {
     needs!("curl");
-    let folders = fs::read_dir("/usr/lib").unwrap().flatten();
-    let Some(library) = folders.map(|folder| folder.path().join("faketime/libfaketimeMT.so.1")).find(|path| path.exists()) else {
-        return machine::missing("libfaketime", "not below /usr/lib");
-    };
+    let Some(library) = machine::faketime() else { return };
     let mut cluster = with_orders("3");
     run(&cluster, "topic alter orders --set retention.ms=30m");
     cluster.stop(NODE);

@@ -23,6 +23,7 @@ mod mesh;
 mod moved_folders;
 mod neighbours;
 mod offsets_topic;
+mod old_records;
 mod operator;
 mod process;
 mod producing;

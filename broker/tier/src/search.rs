@@ -29,6 +29,8 @@ pub struct Found {
 pub struct Retention {
     /// Packs whose records are all older than this go.
     pub kept_since_ms: Option<i64>,
+    /// A pack is no older than its upload, because its records may have been old when they arrived.
+    pub ages_from_upload: bool,
     /// Packs go as long as the later ones have so many bytes. The local bytes above the tier end are already subtracted.
     pub kept_bytes: Option<u64>,
 }
@@ -36,7 +38,8 @@ pub struct Retention {
 impl Retention {
     /// Whether the oldest pack goes, if it has `bytes` together with all later ones.
     fn drops(&self, pack: &Pack, bytes: u64) -> bool {
-        self.kept_since_ms.is_some_and(|since_ms| pack.aged_from_ms() < since_ms)
+        let aged_from_ms = if self.ages_from_upload { pack.newest_ms.max(pack.written_ms) } else { pack.aged_from_ms() };
+        self.kept_since_ms.is_some_and(|since_ms| aged_from_ms < since_ms)
             || self.kept_bytes.is_some_and(|kept| bytes.saturating_sub(pack.bytes.into()) >= kept)
     }
 
@@ -149,5 +152,20 @@ impl Library {
             }
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::name::PackName;
+
+    #[test]
+    fn a_pack_of_old_records_can_age_from_its_upload() {
+        let name = PackName { end: Offset::new(1), epoch: 0.into(), random: 0 };
+        let pack = Pack { name, from: Offset::ZERO, position: 0, bytes: 1, index_bytes: 1, newest_ms: 10, written_ms: 500 };
+        let drops =
+            |since_ms, ages_from_upload| Retention { kept_since_ms: Some(since_ms), kept_bytes: None, ages_from_upload }.drops(&pack, 1);
+        assert_eq!([drops(500, false), drops(500, true), drops(501, true)], [true, false, true]);
     }
 }

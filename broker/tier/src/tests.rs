@@ -310,7 +310,7 @@ fn retention_drops_whole_packs_from_the_front_and_then_costs_nothing() {
         chain.change(&Change::Trim { log_start, first: None });
         let kept_since_ms = (seed % 3 != 2).then(|| chain.dice.below(120));
         let kept_bytes = (seed % 3 != 1).then(|| chain.dice.below(3_000) as u64);
-        let (retention, mut kept) = (Retention { kept_since_ms, kept_bytes }, chain.live_packs());
+        let (retention, mut kept) = (Retention { kept_since_ms, kept_bytes, ages_from_upload: false }, chain.live_packs());
         let bytes = |packs: &[Pack]| packs.iter().map(|pack| u64::from(pack.bytes)).sum::<u64>();
         while let [first, rest @ ..] = &kept[..]
             && (Some(first.newest_ms) < kept_since_ms || kept_bytes.is_some_and(|limit| bytes(rest) >= limit))

@@ -4,6 +4,7 @@
 //! left.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::path::PathBuf;
 use std::rc::Rc;
 
@@ -74,11 +75,11 @@ pub(crate) async fn delete_before<D: Disk>(
 }
 
 /// Moves the starts of many logs with one table write. Each comes with its cuts at the time of the decision; one that was cut since, is
-/// deleted or is further already is passed over.
+/// deleted or is further already is passed over. Returns the offsets that each has lost.
 pub(crate) async fn move_log_starts<D: Disk>(
     checkpoints: &Checkpoints<D>,
     moves: &[(Rc<LogInner<D>>, Offset, Cuts)],
-) -> Result<(), StorageError> {
+) -> Result<Vec<(TopicPartition, Range<Offset>)>, StorageError> {
     let store = &checkpoints.logs;
     let mut file = checkpoints.lock().await;
     store.poison.check()?;
@@ -93,11 +94,13 @@ pub(crate) async fn move_log_starts<D: Disk>(
         write_table(checkpoints, &mut file, &entries).await?;
     }
     let moved = || moves.iter().filter(|(log, ..)| entries.contains_key(&log.tp));
+    let lost = moved().map(|(log, to, _)| (log.tp, log.state.borrow().log_start..*to)).collect();
     moved().for_each(|(log, to, _)| log_start_moved(store, log, *to));
     // At once: on a full disk no checkpoint may succeed before there is room again.
     let gone = take_segments_below_start(checkpoints, moved().map(|(log, ..)| log)).await;
     drop(file);
-    gone.remove().await
+    gone.remove().await?;
+    Ok(lost)
 }
 
 /// The table that says so is durable.

@@ -41,6 +41,8 @@ pub struct Segment {
     pub first_timestamp_ms: Option<i64>,
     /// When its last batch was appended (after a restart: when retention saw it first), ms; `None` while not known.
     pub last_append_ms: Option<i64>,
+    /// The smallest timestamp in its batch headers, ms, and the size up to which retention has looked for that.
+    pub oldest_timestamp: Option<(i64, u32)>,
     /// Raised by each compaction that replaced its file and by each cut: positions of another generation mean nothing.
     pub generation: u32,
     /// The file exists.
@@ -86,6 +88,7 @@ impl Segment {
             first_append_ms: None,
             first_timestamp_ms: None,
             last_append_ms: None,
+            oldest_timestamp: None,
             generation: 0,
             on_disk: false,
             allocated: 0,

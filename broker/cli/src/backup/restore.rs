@@ -25,6 +25,7 @@ use crate::acl::rights;
 use crate::client::metadata::Topics;
 use crate::client::offsets::LATEST;
 use crate::client::{ClientError, Cluster};
+use crate::expiry;
 use crate::failure::Failure;
 use crate::moment::show_time;
 use crate::pattern::Pattern;
@@ -33,7 +34,7 @@ use crate::transfer::capacity::{self, Share};
 use crate::transfer::import::Importer;
 use crate::transfer::meter::Meter;
 use crate::transfer::restoring::{Restoring, connect};
-use crate::transfer::settings::Defaults;
+use crate::transfer::settings::{Defaults, Settings};
 use crate::transfer::{RESTORE_SOURCE, checks, groups, queues, rules, tiering};
 
 /// Partitions in one request.
@@ -100,7 +101,7 @@ pub(super) fn run(args: &Restore, remote: &Remote) -> Result<(), Failure> {
     let findings = verify::read(&catalog, manifest, cursors(cluster, manifest, closed)?, false);
     check_complete(manifest, &findings)?;
     super::warn_of_unproven(manifest);
-    let total = check_size_and_age(cluster, manifest, &begin, &findings)?;
+    let total = check_size_and_age(args, cluster, manifest, &begin, &findings)?;
     let is_own_cluster = survey.metadata.cluster_id.as_ref() == Some(&manifest.cluster_id);
     let mut schemas = if args.no_schemas { None } else { schemas::Restore::check(cluster, manifest, is_own_cluster)? };
     plan.schemas_added = schemas.as_ref().map_or(0, schemas::Restore::count);
@@ -292,7 +293,13 @@ fn cursors(cluster: &mut Cluster, manifest: &Manifest, closed: &[ClosedTopic]) -
 }
 
 /// Returns the bytes to copy.
-fn check_size_and_age(cluster: &mut Cluster, manifest: &Manifest, begin: &Begin, findings: &Findings) -> Result<u64, Failure> {
+fn check_size_and_age(
+    args: &Restore,
+    cluster: &mut Cluster,
+    manifest: &Manifest,
+    begin: &Begin,
+    findings: &Findings,
+) -> Result<u64, Failure> {
     let (sizes, mut stored, mut expired) = (checks::sizes(cluster)?, 0, Vec::new());
     let mut largest = 0;
     for (new, topic) in begin.topics.iter().zip(manifest.topics.values()) {
@@ -305,14 +312,11 @@ fn check_size_and_age(cluster: &mut Cluster, manifest: &Manifest, begin: &Begin,
             stored += local * u64::try_from(new.replicas).unwrap_or(sizes.free.len().min(3) as u64);
             largest = local.max(largest);
         }
-        let deletes = topic.settings.get("cleanup.policy").is_some_and(|policy| policy.contains("delete"));
-        let kept_ms = topic.settings.get("retention.ms").and_then(|ms| ms.parse::<i64>().ok()).filter(|ms| deletes && *ms >= 0);
-        expired.extend(kept_ms.is_some_and(|ms| logs.any(|(_, oldest)| crate::now_ms() - ms > *oldest)).then_some(&new.name));
+        let settings = Settings { topic: new.settings.iter().cloned().collect(), default: effective, ..Settings::default() };
+        expired.extend(logs.any(|(_, oldest_ms)| expiry::is_lost_at_once(&settings, *oldest_ms, crate::now_ms())).then_some(&new.name));
     }
     checks::space(&sizes, stored, largest)?;
-    if !expired.is_empty() {
-        note!("warning: retention will soon delete old records of {}; -c retention.ms=-1 keeps them", some_of(&expired));
-    }
+    args.common.check_expired(&expired)?;
     Ok(findings.logs.values().map(|(bytes, _)| bytes).sum())
 }
 

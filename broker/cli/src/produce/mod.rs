@@ -120,6 +120,9 @@ pub struct ProduceArgs {
     /// Timestamp of every record: date and time, or milliseconds since 1970 [default: the record's own, or the current time].
     #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     timestamp: Option<String>,
+    /// Also send records whose timestamps are so old that the topic's own retention.ms will delete them at once.
+    #[arg(long)]
+    allow_expired: bool,
     /// Compression codec [default: none].
     #[arg(short = 'z', long, value_name = "CODEC", value_enum, alias = "compression-codec")]
     compression: Option<Codec>,
@@ -242,6 +245,7 @@ pub(crate) fn run(args: &ProduceArgs) -> Result<(), Failure> {
         spread: spread(args, &config)?,
         is_deletion: args.tombstone,
         create: args.create,
+        allows_expired: args.allow_expired,
         verbose: args.verbose,
         records_per_flush: config
             .value(Key::BatchRecords, "a number above 0", |n| n.parse::<usize>().ok().filter(|n| *n > 0))?

@@ -9,11 +9,14 @@ use crate::client::partitioner::{Partitioner, Spread};
 use crate::client::produce::{Placed, Producer, Producing};
 use crate::decode::Part;
 use crate::decode::encode::Encoder;
+use crate::expiry::expired_before_ms;
 use crate::failure::Failure;
+use crate::moment::show_time;
 use crate::now_ms;
 use crate::remote::Session;
 use crate::template::read::Described;
 use crate::topic::show::count;
+use crate::transfer::settings;
 
 /// Where records go.
 #[derive(Debug)]
@@ -29,6 +32,7 @@ pub(crate) struct Target {
     pub(crate) is_deletion: bool,
     /// Missing topics may be created.
     pub(crate) create: bool,
+    pub(crate) allows_expired: bool,
     pub(crate) verbose: bool,
     pub(crate) records_per_flush: usize,
 }
@@ -75,6 +79,8 @@ pub(crate) struct Sender {
     counts: BTreeMap<String, u32>,
     /// By topic, from its first record with a key on.
     placements: BTreeMap<String, Placement>,
+    /// By topic, from its first record with a given timestamp on: the timestamp below which its records had expired then.
+    expiries: BTreeMap<String, Option<i64>>,
     /// Each is printed once.
     time_notes: BTreeSet<&'static str>,
     collected: usize,
@@ -105,6 +111,7 @@ impl Sender {
             partitioner,
             counts,
             placements: BTreeMap::new(),
+            expiries: BTreeMap::new(),
             time_notes: BTreeSet::new(),
             collected: 0,
             unanswered: 0,
@@ -188,10 +195,28 @@ impl Sender {
             Some(index) if index >= 0 && (index as u32) < count => index,
             Some(index) => return Err(no_partition(&topic, index, count)),
         };
+        if time.is_some() && !self.base.now && !self.target.allows_expired && self.has_expired(session, &topic, record.timestamp) {
+            let at = self.unit.map(|unit| format!("{unit} {place} of the input: ")).unwrap_or_default();
+            return Err(Failure::Failed(format!(
+                "{at}the timestamp {} is beyond the retention.ms of topic '{topic}', so the record would be deleted at once; \
+                 raise retention.ms, or add --timestamp now or --allow-expired",
+                show_time(record.timestamp)
+            )));
+        }
         self.collected += 1;
         self.place = place;
         let full = self.producer.push(&(topic, index), &record);
         if full || self.collected >= self.target.records_per_flush { self.flush(session) } else { Ok(()) }
+    }
+
+    /// False if the user may not read the topic's settings, since producing needs no such right.
+    fn has_expired(&mut self, session: &mut Session, topic: &str, timestamp_ms: i64) -> bool {
+        let limit_ms = self.expiries.get(topic).copied().unwrap_or_else(|| {
+            let settings = settings::read(&mut session.cluster, &[topic.to_owned()]).ok().and_then(|mut all| all.remove(topic));
+            let settings = settings.filter(|settings| settings.get("message.timestamp.type") != Some("LogAppendTime"));
+            *self.expiries.entry(topic.to_owned()).or_insert(settings.and_then(|settings| expired_before_ms(&settings, now_ms())))
+        });
+        limit_ms.is_some_and(|limit_ms| (0..limit_ms).contains(&timestamp_ms))
     }
 
     fn place_key(&mut self, session: &mut Session, topic: &str, count: u32, key: &[u8], origin: Origin) -> i32 {

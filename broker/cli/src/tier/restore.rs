@@ -208,7 +208,7 @@ fn prepare(args: &Restore, cluster: &mut Cluster, library: &Library, chosen: &[C
     let ends = begun(cluster, chosen)?;
     let is_stalled = !args.common.keep_local && has_unclaimed_store(cluster, library);
     let (mut defaults, sizes) = (Defaults::of(cluster)?, checks::sizes(cluster)?);
-    let mut begins = Vec::new();
+    let (mut begins, mut expired) = (Vec::new(), Vec::new());
     let (mut total, mut stored, mut largest) = (0, 0, 0);
     for topic in chosen {
         let (new, effective) = new_topic(args, cluster, &mut defaults, topic)?;
@@ -221,12 +221,17 @@ fn prepare(args: &Restore, cluster: &mut Cluster, library: &Library, chosen: &[C
             stored += local * replicas;
             largest = local.max(largest);
         }
-        warn_of_retention(topic, &effective);
+        let settings = settings::Settings { topic: new.settings.iter().cloned().collect(), default: effective, ..Default::default() };
+        let mut oldest = topic.logs.iter().filter_map(|log| log.packs.first());
+        expired.extend(
+            oldest.any(|pack| crate::expiry::is_lost_at_once(&settings, pack.aged_from_ms(), crate::now_ms())).then_some(&topic.name),
+        );
         begins.push(Begin { run: None, source: topic.source(), producers: Producers::Retire, topics: vec![new], validate_only: true });
     }
     let share = |topic: &Chosen| (topic.name.clone(), Share { partitions: topic.logs.len(), text_bytes: topic.source().len() });
     capacity::check(cluster, chosen.iter().map(share).into_tree())?;
     checks::space(&sizes, stored, largest)?;
+    args.common.check_expired(&expired)?;
     for begin in &begins {
         cluster.import_control(&Control::Begin(begin.clone()))?;
     }
@@ -298,14 +303,6 @@ fn new_topic(
         settings: fitted.values.clone().into_iter().collect(),
     };
     Ok((new, defaults.values.clone().into_iter().chain(fitted.values).into_tree()))
-}
-
-fn warn_of_retention(topic: &Chosen, effective: &settings::Values) {
-    let kept_ms = effective.get("retention.ms").and_then(|ms| ms.parse::<i64>().ok()).filter(|ms| *ms >= 0);
-    let oldest_ms = topic.logs.iter().filter_map(|log| log.packs.first()).map(|pack| pack.aged_from_ms()).min();
-    if kept_ms.zip(oldest_ms).is_some_and(|(kept_ms, oldest_ms)| crate::now_ms() - kept_ms > oldest_ms) {
-        note!("warning: retention will soon delete old records of {}; -c retention.ms=-1 keeps them", some_of(&[&topic.name]));
-    }
 }
 
 /// Creates the closed topics, copies their records, and opens them.

@@ -126,6 +126,12 @@ pub struct PartitionConfig {
     pub tier: Option<TierRules>,
 }
 
+/// Names the records that retention has removed.
+pub fn log_retention(topic: &str, partition: i32, offsets: std::ops::Range<Offset>) {
+    let (first_offset, last_offset) = (offsets.start.get(), offsets.end.get() - 1);
+    tracing::info!(%topic, partition, first_offset, last_offset, "retention removed records");
+}
+
 impl PartitionConfig {
     /// Derives the configuration from the effective settings of a topic.
     pub fn of_topic(config: &Config, image: &MetadataImage, topic: &str) -> PartitionConfig {
@@ -134,6 +140,7 @@ impl PartitionConfig {
         let compression = Compression::from_name(&settings.compression_type);
         let mut log = LogConfig {
             producer_id_expiration_ms: effective::producer_id_expiration_ms(config, image),
+            ages_from_arrival: !image.topic_config(topic).is_some_and(|own| own.contains_key("retention.ms")),
             ..effective::log_config(config, topic, &settings)
         };
         if is_coordinator_topic(topic) {

@@ -167,7 +167,8 @@ pub async fn condition(shard: &Shard) -> Condition {
         is_short: if simulation::is_running() { simulation::disk().is_some_and(|disk| disk.is_short()) } else { shortage::is_waiting() },
         bad_links: shard.quorum.iter().flat_map(|quorum| quorum.links()).filter(Link::is_bad).take(BAD_LINKS_MAX).collect(),
         clock_ahead_ms: Some(time::system_ms() - time::now_ms()).filter(|ms| shard.quorum.is_some() && ms.unsigned_abs() > AGREE_WITHIN_MS),
-        expires_nothing: shard.quorum.is_some() && time::passed_ms() == 0,
+        expires_nothing: shard.quorum.is_some() && time::passed_ms() == 0 && time::jump_ms().is_none(),
+        clock_jump_ms: time::jump_ms(),
         io: crate::program::io_mode().map(str::to_owned),
         runs: Some(shard.lifecycle.attendance.runs()),
         ..*own

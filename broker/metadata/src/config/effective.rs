@@ -153,6 +153,7 @@ pub fn log_config(config: &Config, topic: &str, settings: &TopicSettings) -> Log
         // 61 bytes is the size of a batch header: no record fits, as with the smaller value.
         max_message_bytes: non_negative(settings.max_message_bytes).max(61),
         retention_ms: settings.retention_ms,
+        ages_from_arrival: false,
         retention_bytes: settings.retention_bytes,
         file_delete_delay_ms: settings.file_delete_delay_ms,
         cleanup_policy: CleanupPolicy { delete: settings.is_deleted(), compact: settings.is_compacted() },

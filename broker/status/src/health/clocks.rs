@@ -31,6 +31,11 @@ pub(super) fn notes(facts: &Facts) -> Vec<Finding> {
         let what = format!("node {id} cannot confirm its clock with other nodes: {STOPPED}");
         notes.push(Symptom::WrongClock.finding(what, "if that lasts, check its links, and start or decommission the nodes that are down"));
     }
+    for (id, jump_ms) in facts.reports.keys().filter_map(|id| Some((id, condition(facts, *id)?.clock_jump_ms?))) {
+        let side = if jump_ms > 0 { "ahead" } else { "back" };
+        let what = format!("the clock of node {id} has jumped {} s {side}: {STOPPED}", seconds(jump_ms));
+        notes.push(Symptom::WrongClock.finding(what, "set the clock; if it is right, restart the node, or wait for up to a day"));
+    }
     let outvoted_by = |id: i32| condition(facts, id)?.clock_ahead_ms;
     for (id, ahead_ms) in facts.reports.keys().filter_map(|id| Some((id, outvoted_by(*id)?))) {
         let side = if ahead_ms > 0 { "ahead of" } else { "behind" };

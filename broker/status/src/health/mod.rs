@@ -216,6 +216,9 @@ pub struct Condition {
     pub clock_ahead_ms: Option<i64>,
     /// It cannot tell what time it is.
     pub expires_nothing: bool,
+    /// How far its clock has jumped ahead, while it has no other node to ask and does not believe that yet.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub clock_jump_ms: Option<i64>,
     /// Its I/O mode, `uring` or `epoll`. `None` before 0.2.0.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub io: Option<String>,

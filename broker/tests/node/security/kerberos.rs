@@ -142,10 +142,7 @@ fn the_largest_token_of_active_directory_is_read_and_a_much_larger_one_is_not() 
 
 #[test]
 fn an_expired_ticket_and_a_wrong_clock_are_told_apart() {
-    let folders = fs::read_dir("/usr/lib").unwrap().flatten();
-    let Some(library) = folders.map(|folder| folder.path().join("faketime/libfaketimeMT.so.1")).find(|path| path.exists()) else {
-        return machine::missing("libfaketime", "not below /usr/lib");
-    };
+    let Some(library) = machine::faketime() else { return };
     for (ticket_hours, cause) in [(1, "the ticket has expired"), (10, "the clock of this broker differs")] {
         let Some(realm) = Realm::start(REALM, ticket_hours * HOUR_SECONDS, &["root"]) else { return };
         let mut command = realm.broker_command("d", "SASL_PLAINTEXT", "");

@@ -5,9 +5,10 @@
 
 pub mod plan;
 
+use std::ops::Range;
 use std::rc::Rc;
 
-use coreline_wire::ids::Offset;
+use coreline_wire::ids::{Offset, TopicPartition};
 use coreline_wire::record::BatchHeader;
 use coreline_wire::record::batch::HEADER_BYTES;
 
@@ -25,10 +26,10 @@ use crate::segment::{Segment, name};
 use plan::{RetentionPlan, SegmentAge, plan};
 
 /// What a sweep did.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RetentionReport {
-    /// Logs whose start moved.
-    pub logs: usize,
+    /// The logs whose start moved, each with the offsets that it has lost.
+    pub removed: Vec<(TopicPartition, Range<Offset>)>,
     /// Segments below the new starts.
     pub segments: usize,
     /// Their bytes.
@@ -54,7 +55,7 @@ impl Limits {
 pub enum FutureRecords {
     /// As they say, so it stays.
     Stay,
-    /// As old as its last append. For a removal that leaves a copy elsewhere.
+    /// As old as its last append. For a removal that leaves a copy elsewhere, so late records go by their timestamps.
     AgeFromAppend,
 }
 
@@ -95,7 +96,6 @@ impl<D: Disk> Cleaner<D> {
             let cuts = log.state.borrow().cuts;
             match decide(store, &log, None, now_ms).await.inspect(|_| self.forget_setback(Chore::Retention, log.tp)) {
                 Ok(Some((to, segments, bytes))) => {
-                    report.logs += 1;
                     report.segments += segments;
                     report.bytes += bytes;
                     moves.push((log, to, cuts));
@@ -105,13 +105,7 @@ impl<D: Disk> Cleaner<D> {
             }
         }
         if !moves.is_empty() {
-            move_log_starts(&self.checkpoints, &moves).await?;
-            tracing::info!(
-                logs = report.logs,
-                segments = report.segments,
-                bytes = report.bytes,
-                "retention moved log start offsets forward"
-            );
+            report.removed = move_log_starts(&self.checkpoints, &moves).await?;
         }
         Ok(report)
     }
@@ -127,7 +121,10 @@ async fn decide<D: Disk>(
     let undated_from_ms = if matches!(instead, Some((_, FutureRecords::AgeFromAppend))) { now_ms.saturating_add(1) } else { i64::MAX };
     load_first_timestamp(store, log).await?;
     for _ in 0..SEGMENTS_MAX {
-        date_by_file(store, log, undated_from_ms, now_ms).await;
+        let config = rules(log, instead);
+        let is_late_possible = config.ages_from_arrival && config.retention_ms >= 0;
+        let dated_from_ms = if is_late_possible { now_ms.saturating_sub(config.retention_ms).max(0) } else { 0 };
+        date_by_file(store, log, dated_from_ms..undated_from_ms, now_ms).await;
         let decision = {
             let mut state = log.state.borrow_mut();
             if state.closed || state.cuts.is_running() {
@@ -141,17 +138,12 @@ async fn decide<D: Disk>(
                     next_offset: s.next_offset,
                     size: s.size,
                     max_timestamp_ms: s.max_timestamp_ms.map(|max| if max < undated_from_ms { max } else { i64::MAX }),
+                    min_timestamp_ms: s.oldest_timestamp.filter(|(_, size)| *size == s.size).map(|(ms, _)| ms),
                     last_append_ms: s.last_append_ms.unwrap_or(now_ms),
                 })
                 .collect();
             let high_watermark =
                 if planted!(RetentionAboveWatermark) { state.durable_end } else { state.high_watermark.min(state.durable_end) };
-            let mut config = LogConfig::clone(&log.config.borrow());
-            if let Some((limits, _)) = instead {
-                config.cleanup_policy.delete = true;
-                config.retention_ms = limits.ms;
-                config.retention_bytes = limits.bytes;
-            }
             let decision = plan(&config, &ages, state.log_start, high_watermark, now_ms);
             if let RetentionPlan::MoveLogStart { roll: true, .. } = decision {
                 state.roll_active();
@@ -171,19 +163,52 @@ async fn decide<D: Disk>(
                 }
                 done => done?,
             },
+            RetentionPlan::NeedOldest { segment_base } => load_oldest_timestamp(store, log, segment_base).await?,
             RetentionPlan::MoveLogStart { to, segments, bytes, .. } => return Ok(Some((to, segments, bytes))),
         }
     }
     Ok(None)
 }
 
-/// After a restart segments whose records have no timestamps are as old as their files; where that is not known, they age from now on.
-async fn date_by_file<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, undated_from_ms: i64, now_ms: i64) {
+/// The settings of the log, with other limits if the caller has some.
+fn rules<D: Disk>(log: &LogInner<D>, instead: Option<(Limits, FutureRecords)>) -> LogConfig {
+    let mut config = LogConfig::clone(&log.config.borrow());
+    if let Some((limits, future)) = instead {
+        config.cleanup_policy.delete = true;
+        config.retention_ms = limits.ms;
+        config.retention_bytes = limits.bytes;
+        config.ages_from_arrival &= future == FutureRecords::Stay;
+    }
+    config
+}
+
+/// Reads the batch headers of a segment for their smallest timestamp. Damage may hide any, so it counts as the oldest.
+async fn load_oldest_timestamp<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, base: Offset) -> Result<(), StorageError> {
+    let Some((size, generation)) = log.state.borrow().segments.get(base).map(|s| (s.size, s.generation)) else { return Ok(()) };
+    let mut oldest_ms = i64::MAX;
+    let note = |batch: &scan::ScannedBatch| {
+        let times = [batch.header.base_timestamp, batch.header.max_timestamp];
+        oldest_ms = times.into_iter().filter(|ms| *ms >= 0).fold(oldest_ms, i64::min);
+        true
+    };
+    match scan::scan(store, log, base, 0, size, note).await {
+        Err(error) if error.is_unreadable() => oldest_ms = 0,
+        done => done?,
+    }
+    if let Some(segment) = log.state.borrow_mut().segments.get_mut(base).filter(|s| s.generation == generation) {
+        segment.oldest_timestamp = Some((oldest_ms, size));
+    }
+    Ok(())
+}
+
+/// After a restart, a segment whose largest timestamp is outside `telling_ms` had its last append when its file was written. Where that is
+/// not known, it ages from now on.
+async fn date_by_file<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, telling_ms: Range<i64>, now_ms: i64) {
     // A date is kept, so an unknown time would make the segments look old for good.
     if now_ms == 0 {
         return;
     }
-    let is_undated = |s: &&Segment| s.last_append_ms.is_none() && s.max_timestamp_ms.is_some_and(|max| max < 0 || max >= undated_from_ms);
+    let is_undated = |s: &&Segment| s.last_append_ms.is_none() && s.max_timestamp_ms.is_some_and(|max| !telling_ms.contains(&max));
     let undated: Vec<Offset> = log.state.borrow().segments.iter().filter(is_undated).map(|s| s.base_offset).collect();
     for base in undated {
         let modified = store.disk.modified_ms(&log.path(&name::log_file(base))).await.ok().flatten();

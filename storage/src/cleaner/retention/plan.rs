@@ -2,6 +2,8 @@
 //!
 //! As in Kafka, size is checked first, then the largest timestamp of each segment; the search ends at the first segment that stays. If even
 //! the active segment has expired, it is rolled, and the log continues with an empty one. Caller: `retention/mod.rs`.
+//!
+//! Diverges: with `ages_from_arrival`, a segment also stays for [its late records](stays_for_late_records).
 
 use coreline_wire::ids::Offset;
 
@@ -18,7 +20,9 @@ pub struct SegmentAge {
     pub size: u32,
     /// Largest timestamp, ms; negative when its records have none; `None` if not loaded yet.
     pub max_timestamp_ms: Option<i64>,
-    /// When its last batch was appended, ms: what counts when the records have no timestamps.
+    /// Smallest timestamp, ms; `None` if not read yet.
+    pub min_timestamp_ms: Option<i64>,
+    /// When its last batch was appended, ms: what counts when the records have no timestamps, or came late.
     pub last_append_ms: i64,
 }
 
@@ -30,6 +34,11 @@ pub enum RetentionPlan {
     Keep,
     /// Find out the largest timestamp of this segment, then ask again.
     NeedTimestamp {
+        /// Its first offset.
+        segment_base: Offset,
+    },
+    /// Find out the smallest timestamp of this segment, then ask again.
+    NeedOldest {
         /// Its first offset.
         segment_base: Offset,
     },
@@ -80,6 +89,11 @@ pub fn plan(config: &LogConfig, segments: &[SegmentAge], log_start: Offset, high
             // A young segment that compaction has emptied does not stop the search, but goes only with an expired one after it.
             // Consumers whose offset is in it would be out of range, and might skip to the end of the log.
             if now_ms.saturating_sub(newest) > config.retention_ms {
+                match stays_for_late_records(config, segment, newest, now_ms) {
+                    Some(false) => {}
+                    Some(true) => break,
+                    None => return RetentionPlan::NeedOldest { segment_base: segment.base_offset },
+                }
                 gone = index + 1;
             } else if segment.size > 0 {
                 break;
@@ -95,6 +109,27 @@ pub fn plan(config: &LogConfig, segments: &[SegmentAge], log_start: Offset, high
     RetentionPlan::MoveLogStart { to, roll: gone == segments.len(), segments: gone, bytes }
 }
 
+/// Whether a segment that has expired by its timestamps stays: for a whole retention after its last append if some of its records had
+/// expired by then, and otherwise for the grace. `None` if that depends on its smallest timestamp.
+///
+/// Not every record counts from its arrival, because a replica that has just copied a log would then keep up to twice as much.
+fn stays_for_late_records(config: &LogConfig, segment: &SegmentAge, newest_ms: i64, now_ms: i64) -> Option<bool> {
+    let (retention_ms, grace_ms) = (config.retention_ms, config.retention_ms / GRACES_IN_RETENTION);
+    let stored_ms = now_ms.saturating_sub(segment.last_append_ms);
+    let age_at_arrival = |timestamp_ms| segment.last_append_ms.saturating_sub(timestamp_ms);
+    if !config.ages_from_arrival || segment.size == 0 || age_at_arrival(newest_ms) <= grace_ms || stored_ms > retention_ms {
+        return Some(false);
+    }
+    if age_at_arrival(newest_ms) > retention_ms || stored_ms <= grace_ms {
+        return Some(true);
+    }
+    // The first segment that a new replica copies always begins a little beyond the retention.
+    Some(age_at_arrival(segment.min_timestamp_ms?) > retention_ms.saturating_add(grace_ms))
+}
+
+/// The grace is this part of the retention: 8 hours of 7 days.
+const GRACES_IN_RETENTION: i64 = 21;
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -109,6 +144,7 @@ mod tests {
             next_offset: Offset::new(i as i64 * 10 + 10),
             size: 100,
             max_timestamp_ms: *max,
+            min_timestamp_ms: None,
             last_append_ms: NOW - 50,
         };
         newest.iter().enumerate().map(segment).collect()
@@ -148,6 +184,29 @@ mod tests {
                 *expected,
                 "row {index}"
             );
+        }
+    }
+
+    #[test]
+    fn late_records_stay_for_a_retention_after_their_arrival_and_punctual_ones_no_longer_than_in_kafka() {
+        // The retention is 2,100 ms, so the grace is 100. All times are ages.
+        let (stays, goes, unknown) = (RetentionPlan::Keep, to(10, true, 1), RetentionPlan::NeedOldest { segment_base: Offset::ZERO });
+        for (oldest, newest, stored, expected) in [
+            (None, 9_000, 0, stays),
+            (None, 9_000, 2_100, stays),
+            (None, 9_000, 2_101, goes),
+            (None, 2_101, 2_050, goes),
+            (None, 2_101, 100, stays),
+            (None, 2_101, 101, unknown),
+            (Some(2_301), 2_101, 101, goes),
+            (Some(2_302), 2_101, 101, stays),
+            (Some(9_000), 3_000, 2_100, stays),
+        ] {
+            let mut s = segments(&[Some(NOW - newest)]);
+            (s[0].min_timestamp_ms, s[0].last_append_ms) = (oldest.map(|age| NOW - age), NOW - stored);
+            let decide =
+                |ages_from_arrival| plan(&LogConfig { ages_from_arrival, ..config(2_100, -1) }, &s, Offset::ZERO, Offset::new(10), NOW);
+            assert_eq!([decide(true), decide(false)], [expected, goes], "{oldest:?} {newest} {stored}");
         }
     }
 

@@ -46,10 +46,14 @@ async fn beside<T>(store: &Store<SimDisk>, body: impl Future<Output = T>) -> T {
 }
 
 async fn append(log: &Log<SimDisk>, timestamp_ms: i64) -> i64 {
+    append_at(log, timestamp_ms, timestamp_ms).await
+}
+
+async fn append_at(log: &Log<SimDisk>, timestamp_ms: i64, now_ms: i64) -> i64 {
     let mut builder = BatchBuilder::new();
     builder.push(timestamp_ms, Some(b"key"), Some(&[7; 1000]), &[]);
     let batch = RawBatch::new(builder.build().unwrap()).validate(Origin::Client { zstd_allowed: true }).unwrap();
-    let ctx = AppendContext { now_ms: timestamp_ms, leader_epoch: LeaderEpoch::new(1), origin: AppendOrigin::Client };
+    let ctx = AppendContext { now_ms, leader_epoch: LeaderEpoch::new(1), origin: AppendOrigin::Client };
     let appended = log.append(&batch, ctx).unwrap();
     log.wait_durable(appended.last_offset.next()).await.unwrap();
     log.set_high_watermark(log.durable_end_offset());
@@ -161,10 +165,31 @@ fn size_bounds_many_logs_with_one_table_write() {
             until(|| store.stats().dirty_logs == 0).await;
             let before = disk.stats().syncs;
             let report = store.apply_retention(DAY).await.unwrap();
-            assert_eq!((report.logs, report.segments), (20, 40 - 20));
+            assert_eq!((report.removed.len(), report.segments), (20, 40 - 20));
             // A checkpoint may come beside it.
             assert!(disk.stats().syncs - before <= 8, "{} flushes", disk.stats().syncs - before);
             assert!(logs.iter().all(|log| log.log_start_offset().get() == 3));
+        })
+        .await;
+    });
+}
+
+#[test]
+fn one_record_that_had_expired_at_its_arrival_keeps_its_segment_for_a_whole_retention() {
+    block_on(async {
+        let disk = SimDisk::new(6);
+        disk.mkdir(ROOT);
+        let store = open(&disk).await;
+        beside(&store, async {
+            for (partition, second_ms) in [(0, DAY), (1, 9 * DAY + 2)] {
+                let log = store.open_log(tp(partition), LogConfig { ages_from_arrival: true, ..config() }).await.unwrap();
+                append_at(&log, 9 * DAY + 1, 10 * DAY).await;
+                append_at(&log, second_ms, 10 * DAY).await;
+            }
+            let removed = async |now_ms| store.apply_retention(now_ms).await.unwrap().removed;
+            assert_eq!(removed(10 * DAY + 1_000).await, []);
+            assert_eq!(removed(11 * DAY).await, [(tp(1), Offset::ZERO..Offset::new(2))]);
+            assert_eq!(removed(11 * DAY + 1).await, [(tp(0), Offset::ZERO..Offset::new(2))]);
         })
         .await;
     });

@@ -38,6 +38,7 @@ impl<D: Disk> Partition<D> {
         let pending = if total.bytes >= 0 { self.log.bytes_from(tier.entry.end).await.map_err(of_log)? } else { 0 };
         let retention = Retention {
             kept_since_ms: (total.ms >= 0).then(|| now_ms.saturating_sub(total.ms)),
+            ages_from_upload: self.config().log.ages_from_arrival,
             kept_bytes: u64::try_from(total.bytes).ok().map(|bytes| bytes.saturating_sub(pending)),
         };
         if !retention.is_due(&tier.entry) {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use coreline_storage::io::Disk;
+use coreline_tier::entry::Change;
 use coreline_tier::report::LedPartition;
 use coreline_wire::TopicPartition;
 use coreline_wire::ids::Offset;
@@ -306,16 +307,26 @@ async fn retain_in_tier<D: Disk>((partitions, tiering): (Partitions<D>, Rc<Tieri
         let round = async move {
             let mut pace = Pace::new();
             for some in own.tiered(|partition| partition.led_tier().is_some() && !partition.log.is_disk_hung()).await.chunks(CHANGES_MAX) {
-                let mut changes = Vec::new();
+                let (mut changes, mut trims) = (Vec::new(), Vec::new());
                 for partition in some {
                     let Some((tier, epoch)) = partition.led_tier().filter(|_| !tiering.is_stopping()) else { continue };
                     let expired = partition.expire(&tiering, &tier, epoch).await;
                     tiering.note(partition.id, Duty::Retention, &expired);
-                    changes.extend(expired.ok().flatten());
+                    if let Ok(Some(change)) = expired {
+                        if let Change::Trim { log_start, .. } = change.change {
+                            trims.push((changes.len(), partition, tier.entry.log_start..log_start));
+                        }
+                        changes.push(change);
+                    }
                     changes.extend(partition.sweep(&own, &tiering).await);
                     pace.steps(STEPS_OF_A_PARTITION).await;
                 }
-                tiering.commit(changes).await;
+                let granted = tiering.commit(changes).await;
+                for (_, partition, offsets) in
+                    trims.into_iter().filter(|(place, _, offsets)| granted.get(*place) == Some(&true) && !offsets.is_empty())
+                {
+                    crate::partition::log_retention(&partition.name(), partition.id.partition, offsets);
+                }
             }
             read_again(&own, &tiering);
         };
