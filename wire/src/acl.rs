@@ -177,11 +177,11 @@ impl fmt::Display for Acl {
     }
 }
 
-/// The rules of an administrator: everything on every type of resource. With `allow.everyone.if.no.acl.found` only on the cluster and on
-/// tokens, which that setting does not open: a rule on `*` names every resource and would shut out everybody else.
+/// The rules of an administrator: everything on the types of resource that all tools can read. That on the cluster covers tokens too. With
+/// `allow.everyone.if.no.acl.found` it is the only one: a rule on `*` names every resource and would shut out everybody else.
 pub fn admin_acls(user: &str, allow_everyone: bool) -> Vec<Acl> {
-    let closed = [ResourceType::Cluster, ResourceType::User, ResourceType::DelegationToken];
-    let types = ResourceType::ALL.iter().filter(|resource| !allow_everyone || closed.contains(resource));
+    let all = [ResourceType::Topic, ResourceType::Group, ResourceType::Cluster, ResourceType::TransactionalId];
+    let types = all.iter().filter(|resource| !allow_everyone || **resource == ResourceType::Cluster);
     let name = |resource| if resource == ResourceType::Cluster { CLUSTER_NAME } else { WILDCARD };
     types.map(|&resource| Acl::allow(&format!("User:{user}"), Operation::All, resource, name(resource))).collect()
 }

@@ -26,8 +26,8 @@ pub(super) fn prepare(spec: &Spec, place: &Place) -> Result<Option<LoginListener
     let address = format!("127.0.0.1:{}", ports[0]);
     let listeners = format!("PLAINTEXT://127.0.0.1:{},SASL_SSL://{address}", place.port);
     let mut settings = match spec {
-        // A listener with logins would turn ACLs on, which neither server has without it.
-        Spec::Coreline { .. } => vec![(LISTEN, listeners), ("authorization.mode", "off".into())],
+        // A listener with logins would turn ACLs on, which neither server has without it. Only a super user can then create users.
+        Spec::Coreline { .. } => vec![(LISTEN, listeners), ("authorization.mode", "off".into()), ("super.users", "User:ANONYMOUS".into())],
         Spec::Kafka { .. } => vec![
             ("listeners", format!("{listeners},CONTROLLER://127.0.0.1:{}", place.second_port)),
             ("advertised.listeners", listeners),

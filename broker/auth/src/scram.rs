@@ -7,6 +7,8 @@ use aws_lc_rs::{digest, hmac, pbkdf2};
 
 /// Characters of a salt. Kafka's tools make salts of the same form.
 pub const SALT_CHARS: usize = 25;
+/// Coreline's empty tagged field in AlterUserScramCredentials: the request replaces or deletes one user as a whole.
+pub const WHOLE_USER_TAG: i32 = 17_270;
 
 /// The hash function of a variant of SCRAM.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

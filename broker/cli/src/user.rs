@@ -3,10 +3,12 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use coreline_auth::scram;
+use coreline_auth::scram::{self, WHOLE_USER_TAG};
+use coreline_text::figures::count;
 pub(crate) use coreline_view::user::describe;
 use coreline_view::user::{MECHANISMS, UserRow};
 use coreline_wire::ErrorCode;
+use coreline_wire::acl::Permission;
 use kafka_protocol::messages::AlterUserScramCredentialsRequest;
 use kafka_protocol::messages::alter_user_scram_credentials_request::{ScramCredentialDeletion, ScramCredentialUpsertion};
 
@@ -40,13 +42,22 @@ enum UserCommand {
         #[arg(long)]
         if_not_exists: bool,
     },
-    /// Give a user a new password. Clients that are logged in stay connected.
-    Password(NewPassword),
-    /// Delete users and their tokens, and close their connections. Their ACLs stay.
+    /// Give a user a new password, and end its connections and tokens.
+    Password {
+        #[command(flatten)]
+        new: NewPassword,
+        /// Leave its connections and tokens, for a planned change of a password that has not leaked.
+        #[arg(long)]
+        keep_sessions: bool,
+    },
+    /// Delete users with their tokens and the ACLs that allow them something, and close their connections.
     Delete {
         /// Names of the users.
         #[arg(required = true, value_name = "USER", value_parser = name)]
         users: Vec<String>,
+        /// Leave their ACLs, for a later user or another kind of login with the same name.
+        #[arg(long)]
+        keep_acls: bool,
     },
 }
 
@@ -86,12 +97,16 @@ pub(crate) fn run(args: &UserArgs) -> Result<(), Failure> {
     let mut session = args.remote.remote().open()?;
     let outcome = match &args.command {
         UserCommand::List => return session.out.rows(&describe(&mut session.cluster, None)?).and_then(|()| session.out.flush()),
-        UserCommand::Delete { users } => return outcome::each(&mut session, "user", users, delete),
+        UserCommand::Delete { users, keep_acls } => {
+            return outcome::each(&mut session, "user", users, |session, user| delete(session, user, *keep_acls));
+        }
         UserCommand::Create { new, if_not_exists } => create(&mut session.cluster, new, *if_not_exists)?,
-        UserCommand::Password(new) if describe(&mut session.cluster, Some(&new.user))?.is_empty() => {
+        UserCommand::Password { new, .. } if describe(&mut session.cluster, Some(&new.user))?.is_empty() => {
             return Err(Failure::Failed(format!("user '{}' does not exist; create it with `coreline user create`", new.user)));
         }
-        UserCommand::Password(new) => set_password(&mut session.cluster, new).map(|()| Outcome::done(&new.user, "changed"))?,
+        UserCommand::Password { new, keep_sessions } => {
+            set_password(&mut session.cluster, new, !keep_sessions).map(|()| Outcome::done(&new.user, "changed"))?
+        }
     };
     report(&mut session.out, "user", &[outcome])
 }
@@ -103,7 +118,14 @@ fn create(cluster: &mut Cluster, new: &NewPassword, if_not_exists: bool) -> Resu
         return Err(Failure::Usage(format!("the name {user} is reserved; choose another one")));
     }
     let status = match describe(cluster, Some(user))?.is_empty() {
-        true => set_password(cluster, new).map(|()| "created")?,
+        true => {
+            set_password(cluster, new, false)?;
+            if let rules @ 1.. = if new.admin { 0 } else { allowances(cluster, user) } {
+                let user = harmless(&quoted(user));
+                note!("{user} has the rights of {} that existed before; `coreline acl list {user}` shows them", count(rules, "ACL"));
+            }
+            "created"
+        }
         false if if_not_exists && new.admin => acl::grant_admin(cluster, user).map(|()| "unchanged")?,
         false if if_not_exists => "unchanged",
         // The way back after a lock-out, whether the password or the rights were lost.
@@ -118,22 +140,26 @@ fn create(cluster: &mut Cluster, new: &NewPassword, if_not_exists: bool) -> Resu
 
 /// No rule is touched if the password cannot be set.
 fn reset(cluster: &mut Cluster, new: &NewPassword) -> Result<(), Failure> {
-    set_credentials(cluster, new)?;
+    set_credentials(cluster, new, true)?;
     acl::remove_denials(cluster, &new.user)?;
     acl::grant_admin(cluster, &new.user)
 }
 
-fn set_password(cluster: &mut Cluster, new: &NewPassword) -> Result<(), Failure> {
-    set_credentials(cluster, new)?;
+fn set_password(cluster: &mut Cluster, new: &NewPassword, ends_sessions: bool) -> Result<(), Failure> {
+    // The session of this command ends too.
+    if new.admin && ends_sessions && cluster.own_user() == Some(&new.user) {
+        return acl::grant_admin(cluster, &new.user).and_then(|()| set_credentials(cluster, new, true));
+    }
+    set_credentials(cluster, new, ends_sessions)?;
     if new.admin { acl::grant_admin(cluster, &new.user) } else { Ok(()) }
 }
 
-/// Kafka takes one credential of a user per request.
-fn set_credentials(cluster: &mut Cluster, new: &NewPassword) -> Result<(), Failure> {
+fn set_credentials(cluster: &mut Cluster, new: &NewPassword, ends_sessions: bool) -> Result<(), Failure> {
     if new.admin && new.user == "*" {
         return Err(Failure::Usage("--admin for the user * would allow everybody everything".into()));
     }
     let password = password::new_one(&new.user, new.password_file.as_deref()).map_err(Failure::Usage)?;
+    let mut credentials = Vec::new();
     for (code, hash) in MECHANISMS {
         let salt = scram::random_letters().map_err(Failure::Failed)?;
         let credential = ScramCredentialUpsertion::default()
@@ -142,16 +168,40 @@ fn set_credentials(cluster: &mut Cluster, new: &NewPassword) -> Result<(), Failu
             .with_iterations(new.iterations.cast_signed())
             .with_salted_password(hash.salted(password.as_bytes(), salt.as_bytes(), new.iterations).into())
             .with_salt(salt.into());
+        credentials.push(credential);
+    }
+    if ends_sessions && replace(cluster, AlterUserScramCredentialsRequest::default().with_upsertions(credentials.clone()))? {
+        return Ok(());
+    }
+    for (done, credential) in credentials.into_iter().enumerate() {
         alter(cluster, &AlterUserScramCredentialsRequest::default().with_upsertions(vec![credential])).inspect_err(|_| {
-            if hash != MECHANISMS[0].1 {
+            if done > 0 {
                 note!("the password is set for one mechanism only; set it again with `coreline user password`");
             }
         })?;
     }
+    if ends_sessions {
+        note!("the user's connections and tokens go on: only a cluster whose nodes all run Coreline 0.3.0 or later can end them");
+    }
     Ok(())
 }
 
-fn delete(session: &mut Session, user: &str) -> Result<Outcome, ClientError> {
+/// Replaces a user as a whole. False if the cluster cannot: Kafka and earlier releases refuse two changes of a user in one request.
+fn replace(cluster: &mut Cluster, request: AlterUserScramCredentialsRequest) -> Result<bool, ClientError> {
+    match alter(cluster, &request.with_unknown_tagged_field(WHOLE_USER_TAG, Default::default())) {
+        Err(ClientError::Kafka { code: ErrorCode::DuplicateResource | ErrorCode::ResourceNotFound, .. }) => Ok(false),
+        outcome => outcome.map(|()| true),
+    }
+}
+
+/// The number of rules that allow this user something; 0 also if they cannot be listed.
+fn allowances(cluster: &mut Cluster, user: &str) -> usize {
+    let principal = format!("User:{user}");
+    let acls = rights::describe(cluster).unwrap_or_default();
+    acls.iter().filter(|acl| acl.principal == principal && acl.permission == Permission::Allow).count()
+}
+
+fn delete(session: &mut Session, user: &str, keep_acls: bool) -> Result<Outcome, ClientError> {
     let cluster = &mut session.cluster;
     if cluster.own_user() == Some(user) {
         let why = "you are logged in as this user; delete it as another one, or with --local";
@@ -160,16 +210,17 @@ fn delete(session: &mut Session, user: &str) -> Result<Outcome, ClientError> {
     let Some(known) = describe(cluster, Some(user))?.pop() else {
         return Ok(Outcome::failed(user, ErrorCode::ResourceNotFound.code(), Some("there is no such user")));
     };
-    for (code, _) in MECHANISMS.into_iter().filter(|(_, hash)| known.mechanisms.contains_key(hash.mechanism())) {
-        let deletion = ScramCredentialDeletion::default().with_name(text(user)).with_mechanism(code);
-        match alter(cluster, &AlterUserScramCredentialsRequest::default().with_deletions(vec![deletion])) {
+    let deletion = |code| ScramCredentialDeletion::default().with_name(text(user)).with_mechanism(code);
+    let whole = AlterUserScramCredentialsRequest::default().with_deletions(MECHANISMS.map(|(code, _)| deletion(code)).into());
+    let is_gone = !keep_acls && replace(cluster, whole)?;
+    for (code, _) in MECHANISMS.into_iter().filter(|(_, hash)| !is_gone && known.mechanisms.contains_key(hash.mechanism())) {
+        match alter(cluster, &AlterUserScramCredentialsRequest::default().with_deletions(vec![deletion(code)])) {
             // An earlier try has done it.
             Ok(()) | Err(ClientError::Kafka { code: ErrorCode::ResourceNotFound, .. }) => {}
             Err(error) => return Err(error),
         }
     }
-    let principal = format!("User:{user}");
-    if rights::describe(cluster).is_ok_and(|acls| acls.iter().any(|acl| acl.principal == principal)) {
+    if !keep_acls && allowances(cluster, user) > 0 {
         let user = harmless(&quoted(user));
         note!("a new user {user} would get the ACLs of the old one; `coreline acl remove {user} --all` removes them");
     }

@@ -3,7 +3,7 @@
 //! In a cluster, a change of what a topic promises takes effect on its partitions in the same entry: an ELR that a lower min ISR would let
 //! fall behind is dropped, and a weaker durability class is remembered for the nodes that ran under it.
 
-use coreline_metadata::config::authorization::MODE_KEY;
+use coreline_metadata::config::authorization::{INHERITED_KEY, MODE_KEY};
 use coreline_metadata::config::promise::{CLUSTER_WIDE_KEYS, Promise};
 use coreline_metadata::config::{balance, keeping};
 use coreline_metadata::disks::{DAMAGED_KEY, FULL_KEY, Hindrance, SLOW_KEY};
@@ -171,7 +171,7 @@ fn alter_resource(image: &MetadataImage, alteration: &ConfigAlteration, records:
     };
     if let Some(before) = before.filter(|_| alteration.replace_all) {
         // A client that replaces all settings must not switch authorization off, or balancing on, by leaving it out.
-        let stays = |key: &str| key == MODE_KEY || key == balance::MODE_KEY || REPORTED_KEYS.contains(&key);
+        let stays = |key: &str| [MODE_KEY, INHERITED_KEY, balance::MODE_KEY].contains(&key) || REPORTED_KEYS.contains(&key);
         for key in before.keys().filter(|key| !stays(key) && !alteration.entries.iter().any(|(name, _)| **name == ***key)) {
             record(key, None);
         }

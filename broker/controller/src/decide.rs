@@ -29,7 +29,8 @@ pub fn decide_witnessed<W: Witness>(image: &MetadataImage, request: &ControllerR
     match refusal {
         Some(error) => Decision { records: Vec::new(), answer: ControllerResponse::Refused(error) },
         None => {
-            let decision = with_chosen_id(decide_allowed(image, request, env), env);
+            let mut decision = with_chosen_id(decide_allowed(image, request, env), env);
+            decision.records.extend(super::security_groups::follow(image, request, &decision.records));
             balance::with_placements(image, request, tiers::with_tiers(image, decision, env.random))
         }
     }
@@ -66,6 +67,7 @@ fn decide_allowed(image: &MetadataImage, request: &ControllerRequest, env: &mut 
         ControllerRequest::RegisterBroker(registration) => {
             let mut decision = broker::register(image, registration, env.random);
             decision.records.extend(super::security_acls::first_mode(image, env.limits));
+            decision.records.extend(super::security_acls::note_start(image, env.limits));
             decision
         }
         ControllerRequest::RegisterNode(node) => registration::register(image, node, env).map(ControllerResponse::NodeRegistered),

@@ -70,6 +70,7 @@ pub mod rules;
 pub mod schemas;
 pub mod security;
 pub mod security_acls;
+mod security_groups;
 pub mod security_tokens;
 pub mod security_users;
 pub mod shard_moves;

@@ -32,6 +32,9 @@ pub(super) fn refusal<W: Witness>(
     limits: &ControllerLimits,
 ) -> Option<ApiError> {
     let gate = Gate::<W>::of_caller(Authorizer::new(Arc::clone(&limits.policy), image), caller);
+    if let Some(error) = login_refusal(&gate, image, request) {
+        return Some(error);
+    }
     let topics = |api, names: &mut dyn Iterator<Item = &str>| {
         let gate = gate.as_for(api);
         names.filter_map(|name| gate.refusal(ResourceType::Topic, name)).next()
@@ -58,17 +61,45 @@ pub(super) fn refusal<W: Witness>(
         ControllerRequest::UnregisterBroker { .. } => whole(ApiKey::UnregisterBroker),
         ControllerRequest::Security(SecurityRequest::CreateAcls(_)) => whole(ApiKey::CreateAcls),
         ControllerRequest::Security(SecurityRequest::DeleteAcls(_)) => whole(ApiKey::DeleteAcls),
-        ControllerRequest::Security(SecurityRequest::AlterCredentials(_)) => whole(ApiKey::AlterUserScramCredentials),
+        ControllerRequest::Security(SecurityRequest::AlterCredentials(_) | SecurityRequest::ReplaceUser(_)) => {
+            whole(ApiKey::AlterUserScramCredentials)
+        }
         ControllerRequest::Security(SecurityRequest::Token { change: TokenChange::Create { owner, .. }, user, .. })
             if user.as_ref() != Some(owner) =>
         {
-            gate.as_for(ApiKey::CreateDelegationToken).refusal(ResourceType::User, &format!("User:{owner}"))
+            let is_granted = gate.as_for(ApiKey::CreateDelegationToken).grants(ResourceType::User, &format!("User:{owner}"));
+            (!is_granted).then_some(ErrorCode::DelegationTokenAuthorizationFailed)
         }
         ControllerRequest::Security(SecurityRequest::Token { .. }) => None,
         // Only nodes ask for the rest.
         _ => Some(ErrorCode::ClusterAuthorizationFailed),
     };
     code.map(|code| ApiError::new(code, "Not authorized: the ACLs do not allow this."))
+}
+
+/// Why a request would give a client a login that it must not have. The node that receives it asks too, since the controller may be of an
+/// earlier release, or have no listener with logins.
+pub fn login_refusal(gate: &Gate<'_, impl Witness>, image: &MetadataImage, request: &ControllerRequest) -> Option<ApiError> {
+    // A first password would outlive the certificate, ticket or OAuth token of whoever sets it.
+    let is_own = |user: &str| gate.is_user(user) && image.security.users.get(user).is_some();
+    let concerns_others = match request {
+        ControllerRequest::Security(SecurityRequest::Token { change: TokenChange::Create { owner, .. }, .. }) => {
+            // A token has no groups, so its user would escape their denials.
+            let escapes = owner == gate.user() && gate.is_ruled() && groups::has_denial(&image.security.acls, gate.groups());
+            return escapes.then_some(ApiError { code: ErrorCode::DelegationTokenRequestNotAllowed, message: None });
+        }
+        ControllerRequest::Security(SecurityRequest::AlterCredentials(changes) | SecurityRequest::ReplaceUser(changes)) => {
+            !changes.iter().all(|change| is_own(&change.user))
+        }
+        // Whoever changes rules or the mode can become an administrator.
+        ControllerRequest::Security(SecurityRequest::CreateAcls(_) | SecurityRequest::DeleteAcls(_)) => true,
+        ControllerRequest::AlterConfigs { resources, .. } => resources.iter().flat_map(|of| &of.entries).any(|(key, _)| key == MODE_KEY),
+        _ => false,
+    };
+    let message = "Not authorized: in every mode, only an administrator changes other users, ACLs or the mode. Make one on a node's host \
+                   with `coreline acl add USER --admin --local DATA_DIR`.";
+    (concerns_others && gate.has_unchecked_logins() && !gate.is_administrator())
+        .then(|| ApiError::new(ErrorCode::ClusterAuthorizationFailed, message))
 }
 
 /// Why a client may not bring back or purge these deleted topics. The handler asks the same.

@@ -36,12 +36,15 @@ pub enum SecurityRequest {
         /// Its credentials.
         credentials: Vec<(ScramMechanism, Credential)>,
     },
+    /// End the sessions and tokens of one user, and leave it only the credentials that these changes set. Without any, remove its rights
+    /// too. Needs `safety.version` 1.
+    ReplaceUser(Vec<CredentialChange>),
 }
 
 /// The answer to a [`SecurityRequest`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum SecurityResponse {
-    /// To `AlterCredentials`: one result per distinct user.
+    /// To `AlterCredentials` and `ReplaceUser`: one result per distinct user.
     AlterCredentials(Vec<(String, Result<(), ApiError>)>),
     /// To `Token`: the token after the change.
     Token(Result<DelegationToken, ApiError>),
@@ -63,6 +66,7 @@ pub fn decide(image: &MetadataImage, request: &SecurityRequest, env: &mut Env<'_
         SecurityRequest::AlterCredentials(changes) => {
             security_users::alter_within(&image.security, changes, env.limits.users_max, env.random).map(SecurityResponse::AlterCredentials)
         }
+        SecurityRequest::ReplaceUser(changes) => security_users::replace(image, changes, env).map(SecurityResponse::AlterCredentials),
         SecurityRequest::Bootstrap { user, credentials } => {
             Decision { records: security_users::bootstrap(image, user, credentials, env), answer: SecurityResponse::Bootstrapped }
         }

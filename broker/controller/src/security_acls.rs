@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use coreline_metadata::access::Principal;
 use coreline_metadata::config::authorization::{MODE_KEY, Mode};
 use coreline_metadata::record::MetadataRecord;
-use coreline_metadata::security::SecurityRecord;
+use coreline_metadata::security::{self, Note, SecurityRecord};
 use coreline_metadata::{ConfigResource, ConfigResourceKind, MetadataImage};
-use coreline_wire::acl::{Acl, AclFilter, AclIndex, CLUSTER_NAME, ResourceType, WILDCARD, admin_acls, hosts_of};
+use coreline_wire::acl::{Acl, AclFilter, AclIndex, CLUSTER_NAME, Permission, ResourceType, WILDCARD, admin_acls, hosts_of};
 use coreline_wire::error_code::ErrorCode;
 
 use super::api::{ApiError, ConfigAlteration};
@@ -62,17 +63,44 @@ pub fn admin_records(image: &MetadataImage, user: &str, env: &Env<'_>) -> Vec<Me
     create(&image.security.acls, &admin_acls(user, env.limits.policy.defaults.allows_everyone()), usize::MAX).records
 }
 
-/// The record that makes this node's mode that of the cluster, if it has none yet. A new cluster whose clients must log in starts with
-/// authorization on. One that was open stays open, so that adding a listener cuts nobody off.
+/// Removes the rules that allow a deleted user something. With `allow.everyone.if.no.acl.found`, a resource that loses its last rule would
+/// be open to all, so there the rule becomes a denial.
+pub(super) fn removal_of_rights(known: &AclIndex, user: &str, limits: &ControllerLimits) -> Vec<SecurityRecord> {
+    // The rules for these names are those of everybody, and of clients without a login.
+    if user == WILDCARD || user == Principal::ANONYMOUS.name() {
+        return Vec::new();
+    }
+    let principal = format!("{}:{user}", Principal::KIND);
+    let (own, others): (Vec<&Acl>, Vec<&Acl>) =
+        known.iter().partition(|acl| acl.principal == principal && acl.permission == Permission::Allow);
+    let mut covered: BTreeSet<_> = others.into_iter().map(|acl| (acl.resource, acl.pattern, &acl.name)).collect();
+    let mut records = Vec::new();
+    for acl in own {
+        records.push(SecurityRecord::RemoveAcl(acl.clone()));
+        if limits.policy.defaults.allows_everyone() && covered.insert((acl.resource, acl.pattern, &acl.name)) {
+            records.push(SecurityRecord::AddAcl(Acl { permission: Permission::Deny, ..acl.clone() }));
+        }
+    }
+    records
+}
+
+/// The record that makes this node's mode that of the cluster, if it has none yet. A new cluster with logins starts with
+/// authorization on. `off` is not stored, so that it lasts only as long as a file says so.
 pub(super) fn first_mode(image: &MetadataImage, limits: &ControllerLimits) -> Option<MetadataRecord> {
     let is_new = image.cluster_id.is_empty();
-    let mode = limits.policy.given.or((is_new && limits.policy.authenticates).then_some(Mode::On))?;
+    let mode = limits.policy.given.or((is_new && limits.policy.has_logins).then_some(Mode::On))?;
     (mode != Mode::Off && Mode::stored(image).is_none()).then(|| MetadataRecord::Config {
         kind: ConfigResourceKind::Broker,
         resource: String::new(),
         key: MODE_KEY.to_owned(),
         value: Some(mode.word().to_owned()),
     })
+}
+
+/// The note by which a node that runs alone later tells new logins from those that an earlier release has served without a mode.
+pub(super) fn note_start(image: &MetadataImage, limits: &ControllerLimits) -> Option<MetadataRecord> {
+    let needs_no_mode = !limits.policy.has_logins || limits.policy.given == Some(Mode::Off);
+    (needs_no_mode && security::notes(image, Note::Start).is_none()).then(|| Note::Start.record("noted", Some("true".to_owned())))
 }
 
 /// The mode is the same on all nodes, and ends only by being set to `off`.

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::api::ApiError;
 use super::decision::{Decision, Env, Randomness};
-use super::security_acls::admin_records;
+use super::security_acls::{admin_records, removal_of_rights};
 use crate::limits::{SCRAM_ITERATIONS, SCRAM_SALT_BYTES_MAX, USER_NAME_BYTES_MAX, USERS_MAX};
 
 /// The change of one credential, not yet validated.
@@ -58,6 +58,44 @@ pub(super) fn alter_within(
     let orphans = orphaned_tokens(image, &changed);
     records.extend(changed.into_iter().chain(orphans).map(MetadataRecord::Security));
     Decision { records, answer }
+}
+
+/// Deletes the user of the first change, and makes it anew with the credentials that are set. Its new id ends its sessions.
+pub(super) fn replace(
+    image: &MetadataImage,
+    changes: &[CredentialChange],
+    env: &mut Env<'_>,
+) -> Decision<Vec<(String, Result<(), ApiError>)>> {
+    let user = changes.first().map(|first| first.user.clone()).unwrap_or_default();
+    match replacement(&image.security, &user, changes, env) {
+        Ok(records) => Decision { records: records.into_iter().map(MetadataRecord::Security).collect(), answer: vec![(user, Ok(()))] },
+        Err(error) => Decision { records: Vec::new(), answer: vec![(user, Err(error))] },
+    }
+}
+
+fn replacement(
+    image: &SecurityImage,
+    user: &str,
+    changes: &[CredentialChange],
+    env: &mut Env<'_>,
+) -> Result<Vec<SecurityRecord>, ApiError> {
+    if changes.len() > ScramMechanism::ALL.len() || changes.iter().any(|change| change.user != user) {
+        return Err(ApiError::new(ErrorCode::InvalidRequest, "A request can replace one user, with one change for each mechanism"));
+    }
+    let known = image.users.get(user).ok_or_else(|| ApiError::new(ErrorCode::ResourceNotFound, "This user does not exist"))?;
+    let removal = |(mechanism, _)| SecurityRecord::RemoveCredential { user: user.to_owned(), mechanism };
+    let mut records: Vec<_> = known.credentials().map(removal).chain(tokens_of(image, &BTreeSet::from([user]))).collect();
+    let is_removal = |change: &CredentialChange| change.mechanism.is_some() && change.credential.is_none();
+    if changes.iter().all(is_removal) {
+        records.extend(removal_of_rights(&image.acls, user, env.limits));
+    }
+    let new_id = UserId(u128::from_le_bytes(env.random.bytes16()));
+    for change in changes.iter().filter(|change| !is_removal(change)) {
+        if let SecurityRecord::Credential { user, mechanism, credential, .. } = record(image, change, &mut 0, env.random)? {
+            records.push(SecurityRecord::Credential { user, id: new_id, mechanism, credential });
+        }
+    }
+    Ok(records)
 }
 
 /// The records of the first administrator; none if the cluster has had one, so that a file that is still there cannot bring it back.
@@ -131,13 +169,18 @@ fn record(
     Ok(SecurityRecord::Credential { user, id, mechanism, credential })
 }
 
-/// Removes the tokens of users who lose their last credential, and those that they created for others: they know their HMACs.
+/// Removes the tokens of users who lose their last credential.
 fn orphaned_tokens(image: &SecurityImage, changed: &[SecurityRecord]) -> Vec<SecurityRecord> {
     let removed = changed.iter().filter_map(|record| match record {
         SecurityRecord::RemoveCredential { user, .. } => Some(user.as_str()),
         _ => None,
     });
     let gone: BTreeSet<&str> = removed.filter(|user| image.users.get(*user).is_some_and(|user| user.credentials().count() == 1)).collect();
-    let orphans = image.tokens.iter().filter(|(_, token)| gone.contains(&*token.owner) || gone.contains(&*token.requester));
-    orphans.map(|(id, _)| SecurityRecord::RemoveToken { id: id.to_string() }).collect()
+    tokens_of(image, &gone)
+}
+
+/// Removes the tokens of these users, and those that they created for others: they know their HMACs.
+fn tokens_of(image: &SecurityImage, users: &BTreeSet<&str>) -> Vec<SecurityRecord> {
+    let theirs = image.tokens.iter().filter(|(_, token)| users.contains(&*token.owner) || users.contains(&*token.requester));
+    theirs.map(|(id, _)| SecurityRecord::RemoveToken { id: id.to_string() }).collect()
 }

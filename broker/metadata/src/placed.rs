@@ -38,9 +38,9 @@ impl Placed {
 }
 
 impl ConfigResource {
-    /// True for the note of a life or of a placement, which is nobody's setting.
+    /// True for a note of a life, of a placement or on security, which is nobody's setting.
     pub fn is_note(&self) -> bool {
-        self.is_life() || is_note(self.kind, &self.name)
+        self.is_life() || is_note(self.kind, &self.name) || crate::security::is_note(self.kind, &self.name)
     }
 }
 

@@ -9,8 +9,11 @@ use coreline_auth::secret::Secret;
 use coreline_wire::acl::{Acl, AclIndex};
 use serde::{Deserialize, Serialize};
 
+use super::image::ConfigMap;
+use super::record::MetadataRecord;
 use super::security_users::{Credential, DelegationToken, ScramMechanism, User, UserId};
 use super::shared_map::SharedMap;
+use super::{ConfigResource, ConfigResourceKind, MetadataImage};
 
 /// One fact about users or their rights.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -106,5 +109,51 @@ impl SecurityImage {
         records.extend(tokens.iter().map(|(_, token)| SecurityRecord::Token(DelegationToken::clone(token))));
         records.extend(acls.iter().cloned().map(SecurityRecord::AddAcl));
         records
+    }
+}
+
+/// Facts that are stored as the settings of a name that no topic can have. Earlier releases keep them, and no client can reach them.
+#[derive(Clone, Copy, Debug)]
+pub enum Note {
+    /// A node that runs alone has started under 0.3.0 or later, and not with logins that lack a mode.
+    Start,
+    /// By the id of a delegation token: the groups of the login that has made it, as a list in JSON.
+    TokenGroups,
+}
+
+impl Note {
+    fn name(self) -> &'static str {
+        match self {
+            Note::Start => "start with a chosen mode",
+            Note::TokenGroups => "groups of tokens",
+        }
+    }
+
+    /// True if this resource holds notes of this kind.
+    pub fn is(self, kind: ConfigResourceKind, resource: &str) -> bool {
+        kind == ConfigResourceKind::Topic && resource == self.name()
+    }
+
+    /// The record that writes or drops one.
+    pub fn record(self, key: &str, value: Option<String>) -> MetadataRecord {
+        MetadataRecord::Config { kind: ConfigResourceKind::Topic, resource: self.name().to_owned(), key: key.to_owned(), value }
+    }
+}
+
+/// The notes of one kind, if there are any.
+pub fn notes(image: &MetadataImage, note: Note) -> Option<&ConfigMap> {
+    image.config(&ConfigResource::topic(note.name())).map(AsRef::as_ref)
+}
+
+/// True if this resource holds notes of any kind.
+pub fn is_note(kind: ConfigResourceKind, resource: &str) -> bool {
+    Note::Start.is(kind, resource) || Note::TokenGroups.is(kind, resource)
+}
+
+impl MetadataImage {
+    /// True while there is nothing that clients could depend on: no topic, user, token, ACL, quota or schema.
+    pub fn is_unused(&self) -> bool {
+        let has_users = !self.security.users.is_empty() || !self.security.tokens.is_empty() || !self.security.acls.is_empty();
+        !has_users && self.topic_count() == 0 && self.client_quotas().is_empty() && self.schemas.is_unused() && self.tiers.is_idle()
     }
 }

@@ -18,15 +18,12 @@ use crate::peer::{PeerError, Purpose};
 
 /// True if the metadata have nothing that a client or an operator has made, and that a new cluster would not have too.
 pub(super) fn holds_nothing(image: &MetadataImage, config: &Config) -> bool {
-    let mode_returns = config.has_authenticating_listener() || Mode::given(config).is_some();
+    let mode_returns = config.has_logins() || Mode::given(config).is_some();
     // The node reports its cordoned directories again.
     let returns = |key: &str| mode_returns && key == MODE_KEY || key == crate::metadata::cordon::REPORT_KEY;
-    let settings = image.configs().filter(|(resource, _)| !resource.is_life());
+    let settings = image.configs().filter(|(resource, _)| !resource.is_note());
     let has_settings = settings.flat_map(|(_, settings)| settings.keys()).any(|key| !returns(key));
-    let security = &image.security;
-    let has_users = !security.users.is_empty() || !security.tokens.is_empty() || security.acls.iter().next().is_some();
-    let has_more = !image.schemas.is_unused() || !image.tiers.is_idle();
-    !image.is_cluster() && image.topic_count() == 0 && image.client_quotas().is_empty() && !has_settings && !has_users && !has_more
+    !image.is_cluster() && image.is_unused() && !has_settings
 }
 
 /// Makes a directory without partitions a new one. The metadata log goes first and at once, the identity last, so the next start can

@@ -13,7 +13,7 @@ use crate::metadata::deleted::{self, STAND_IN};
 use crate::metadata::import::ImportRecord;
 use crate::metadata::record::MetadataRecord;
 use crate::metadata::schemas::SchemaRecord;
-use crate::metadata::security::SecurityRecord;
+use crate::metadata::security::{self, SecurityRecord};
 use crate::metadata::{ConfigResourceKind, MetadataImage, placed};
 use crate::security::audit::{self, Change};
 use crate::security::authorizer::Caller;
@@ -102,7 +102,7 @@ fn changes(image: &MetadataImage, records: &[MetadataRecord]) -> Vec<Change> {
             MetadataRecord::PartitionChange { topic, .. } => count(TopicId(*topic), "change-partitions"),
             MetadataRecord::PartitionState { partition, .. } => count(partition.topic, "change-partitions"),
             // It follows from the request's other changes.
-            MetadataRecord::Config { kind, resource, .. } if placed::is_note(*kind, resource) => {}
+            MetadataRecord::Config { kind, resource, .. } if placed::is_note(*kind, resource) || security::is_note(*kind, resource) => {}
             MetadataRecord::Config { kind, resource, key, value } => {
                 let is_secret = registry::broker_key(key).is_some_and(|key| key.is_sensitive());
                 let name = format!("{kind:?} {resource}");

@@ -9,7 +9,7 @@ use coreline_wire::ids::TopicId;
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
-use crate::controller::{ApiError, ControllerError, ControllerRequest, ControllerResponse};
+use crate::controller::{ApiError, ControllerError, ControllerRequest, ControllerResponse, on_behalf};
 use crate::request::RequestContext;
 use crate::runtime::clock;
 use crate::security::audit::{self, Change};
@@ -40,6 +40,9 @@ pub async fn ask_controller(
 
 /// Sends a request to the controller in the name of the client, without a timeout of its own.
 pub async fn submit(shard: &Shard, ctx: &RequestContext, request: ControllerRequest) -> Result<ControllerResponse, ApiError> {
+    if let Some(error) = on_behalf::login_refusal(&shard.gate(ctx), &shard.image(), &request) {
+        return Err(error);
+    }
     // Without any security the request goes bare, so that a controller of an earlier release understands it.
     let is_bare = shard.gate(ctx).is_off()
         && ctx.principal().is_anonymous()

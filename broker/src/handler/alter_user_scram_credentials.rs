@@ -1,11 +1,14 @@
 //! AlterUserScramCredentials (key 51, v0, KIP-554): sets and removes the SCRAM credentials of users.
 //!
 //! The salted passwords, with which one could log in, stay on this shard: `controller/src/security_users.rs` gets only the keys.
+//!
+//! Diverges: with a tagged field of Coreline's own the request replaces one user as a whole, which ends its sessions and tokens.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_auth::scram::WHOLE_USER_TAG;
 use kafka_protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
 use kafka_protocol::messages::{AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse};
 
@@ -14,6 +17,7 @@ use super::codec;
 use crate::controller::security::{SecurityRequest, SecurityResponse};
 use crate::controller::security_users::CredentialChange;
 use crate::controller::{ApiError, ControllerRequest, ControllerResponse};
+use crate::metadata::feature::SAFETY;
 use crate::metadata::security_users::ScramMechanism;
 use crate::request::{HandlerResult, RequestContext};
 use crate::runtime::yield_budget::Pace;
@@ -37,8 +41,12 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
         changes.push(CredentialChange { user: new.name.to_string(), mechanism, credential });
         pace.steps(4).await;
     }
-    let ask = ControllerRequest::Security(SecurityRequest::AlterCredentials(changes));
-    let response = match ask_controller(shard, ctx, ask, TIMEOUT_MS).await {
+    let is_whole = request.unknown_tagged_fields.contains_key(&WHOLE_USER_TAG) && shard.image().has_level(SAFETY, 1);
+    let ask = if is_whole { SecurityRequest::ReplaceUser(changes) } else { SecurityRequest::AlterCredentials(changes) };
+    ctx.connection.changes_users.set(true);
+    let answer = ask_controller(shard, ctx, ControllerRequest::Security(ask), TIMEOUT_MS).await;
+    ctx.connection.changes_users.set(false);
+    let response = match answer {
         Ok(ControllerResponse::Security(SecurityResponse::AlterCredentials(results))) => {
             AlterUserScramCredentialsResponse::default().with_results(results.into_iter().map(row).collect())
         }

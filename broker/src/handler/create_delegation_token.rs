@@ -12,7 +12,6 @@ use kafka_protocol::messages::{CreateDelegationTokenRequest, CreateDelegationTok
 
 use super::{codec, tokens};
 use crate::controller::security_tokens::TokenChange;
-use crate::metadata::access::groups;
 use crate::request::{HandlerResult, Principal, RequestContext};
 use crate::security::token::TokenKey;
 use crate::shard::Shard;
@@ -54,11 +53,6 @@ fn creation(
     if (kind, owner) != (Principal::KIND, user) && !shard.gate(ctx).grants(ResourceType::User, &format!("{kind}:{owner}")) {
         return Err(ErrorCode::DelegationTokenAuthorizationFailed);
     }
-    // A token has no groups, so its user would escape their denials.
-    let gate = shard.gate(ctx);
-    if owner == user && gate.is_ruled() && groups::has_denial(&shard.image().security.acls, gate.groups()) {
-        return Err(ErrorCode::DelegationTokenRequestNotAllowed);
-    }
     if kind != Principal::KIND || request.renewers.iter().any(|renewer| renewer.principal_type.as_str() != Principal::KIND) {
         return Err(ErrorCode::InvalidPrincipalType);
     }
@@ -67,13 +61,14 @@ fn creation(
         requester_id: shard.image().security.users.get(user).map(|known| known.id),
         renewers: request.renewers.iter().map(|renewer| renewer.principal_name.to_string()).collect(),
         period_ms: shard.config.delegation_token_expiry_time_ms,
-        lifetime_ms: tokens::at_most(request.max_lifetime_ms, longest_ms(shard, ctx)),
+        lifetime_ms: tokens::at_most(request.max_lifetime_ms, longest_ms(shard, ctx).ok_or(ErrorCode::DelegationTokenRequestNotAllowed)?),
     })
 }
 
-/// A token does not outlive the OAuth token of its requester, unless the operator has asked for Kafka's tokens by setting their key.
-fn longest_ms(shard: &Shard, ctx: &RequestContext) -> i64 {
+/// A token does not outlive the OAuth token, ticket or certificate of its requester, unless the operator has asked for Kafka's tokens by
+/// setting their key. `None` if that has ended, which a connection outlasts.
+fn longest_ms(shard: &Shard, ctx: &RequestContext) -> Option<i64> {
     let has_key = shard.config.delegation_token_secret_key.as_ref().is_some_and(|key| !key.is_empty());
     let left_ms = ctx.connection.login_ends_ms.get().filter(|_| !has_key).map_or(i64::MAX, |end_ms| end_ms - time::now_ms());
-    left_ms.clamp(1, shard.config.delegation_token_max_lifetime_ms)
+    (left_ms > 0).then_some(left_ms.min(shard.config.delegation_token_max_lifetime_ms))
 }

@@ -129,8 +129,9 @@ async fn caller(shard: &Shard, gate: &Gate<'_>) -> Bytes {
         is_bound_to_hosts |= acl.host != WILDCARD && (is_of_user || names_group(&acl.principal, gate.groups()));
         pace.step().await;
     }
-    let has_groups = !gate.groups().is_empty();
-    let caller = Caller { user: user.to_owned(), is_bound_to_hosts, has_groups, node_reads_groups: shard.config.reads_groups() };
+    let (has_groups, is_administrator) = (!gate.groups().is_empty(), gate.is_administrator());
+    let caller =
+        Caller { user: user.to_owned(), is_bound_to_hosts, has_groups, node_reads_groups: shard.config.reads_groups(), is_administrator };
     serde_json::to_vec(&caller).expect("it has only a text and flags").into()
 }
 

@@ -204,7 +204,7 @@ mod tests {
             let set: Vec<_> = world.image.configs().filter(|(resource, _)| resource.kind as i8 == kind).collect();
             assert_eq!((set.len(), &*set[0].0.name, set[0].1.get(key).map(|v| &**v)), (1, name, Some(value)));
             assert_eq!(run(&mut world, asked(kind, name, &[(key, 1, None), ("no.such", 1, None)])), Ok(()));
-            assert_eq!(world.image.configs().count(), 0);
+            assert!(world.image.configs().all(|(resource, _)| resource.is_note()));
         }
     }
 

@@ -440,7 +440,7 @@ mod tests {
             .for_each(|acl| Arc::make_mut(&mut image.security).replay(&SecurityRecord::AddAcl(acl)));
         let bytes = content(&image).to_bytes();
         let read = SnapshotContent::from_bytes(&bytes).and_then(|content| content.to_image()).expect("it is read");
-        assert_eq!((read.security.acls.len(), &read.security), (6, &image.security));
+        assert_eq!((read.security.acls.len(), &read.security), (4, &image.security));
     }
 
     #[test]

@@ -68,12 +68,15 @@ fn clone(CloneCommand { data_dir: paths, name, dry_run }: &CloneCommand) -> Resu
         return Err(Failure::Usage(format!("{shown} has no metadata log")));
     }
     let id = id_of_clone(old, name);
+    let failed = |fatal: Fatal| Failure::Failed(fatal.sentence);
     if *found.image.cluster_id == id {
+        if !dry_run {
+            forget_original(&dir).map_err(failed)?;
+        }
         return Ok(format!(
             "{shown} is already node {node} of the clone '{name}' (cluster {id}). For another clone, choose another name.\n"
         ));
     }
-    let failed = |fatal: Fatal| Failure::Failed(fatal.sentence);
     refuse_original(&dir).map_err(failed)?;
     let next = match &file {
         None => "Start it like any data directory.\n".to_owned(),
@@ -108,15 +111,23 @@ fn refuse_original(dir: &DataDir) -> Result<(), Fatal> {
 
 /// The node's file changes first, because it decides whom the node talks to.
 fn rewrite((dir, all): (&DataDir, &[DataDir]), id: &str, file: Option<&NodeFile>, drops_log: bool) -> Result<(), Fatal> {
+    forget_original(dir)?;
     let other = dir.root().join(OLD_LOG);
-    let removed = if other.exists() { fs::remove_dir_all(&other) } else { Ok(()) };
-    let created = removed.and_then(|()| fs::create_dir_all(dir.quorum())).and_then(|()| fs::DirBuilder::new().mode(0o700).create(&other));
+    let created = fs::create_dir_all(dir.quorum()).and_then(|()| fs::DirBuilder::new().mode(0o700).create(&other));
     let written = created.and_then(|()| if drops_log { Ok(()) } else { rename::copy(&dir.quorum(), &other, id) });
     written.map_err(|error| Fatal::new(format!("cannot write {}: {error}", other.display())))?;
     for (dir, file) in all.iter().filter_map(|dir| Some((dir, file?))) {
         offline::on_disk(dir, async |disk| file.write(&disk, dir).await.map_err(|error| judge_storage(&error)))?;
     }
-    exchange_log(dir)
+    exchange_log(dir)?;
+    forget_original(dir)
+}
+
+/// The original's metadata log has the secret behind its tokens.
+fn forget_original(dir: &DataDir) -> Result<(), Fatal> {
+    let other = dir.root().join(OLD_LOG);
+    let removed = if other.exists() { fs::remove_dir_all(&other) } else { Ok(()) };
+    removed.map_err(|error| Fatal::new(format!("cannot remove {}: {error}", other.display())))
 }
 
 /// An id in Kafka's form. Its end is a checksum with the name, so that repeating the command leaves it as it is.

@@ -132,6 +132,8 @@ pub(super) async fn open<D: Disk>(
             }
         })
     };
+    // Before the registration, which replaces the listeners of the last run.
+    super::authorization::settle(config, None, &controller.image(), controller.client()).await?;
     let mut incarnation = [0; 16];
     random::fill(&mut incarnation).map_err(no_randomness)?;
     let registration = BrokerRegistration { id: config.broker_id(), incarnation, endpoints, rack: config.broker_rack.clone() };

@@ -3,6 +3,7 @@
 
 mod addresses;
 pub mod admin;
+mod authorization;
 pub mod bundle;
 pub mod cleaner;
 pub mod cli;

@@ -18,6 +18,7 @@ use super::metadata::{Boot, log_loss, log_recovery};
 use crate::cluster::further_dirs;
 use crate::cluster::joining::{Joining, Presence};
 use crate::config::effective;
+use crate::controller::ControllerClient;
 use crate::error::{Fatal, advise_in_cluster, judge_recovery, judge_storage};
 use crate::metadata::MetadataImage;
 use crate::peer::Peers;
@@ -42,9 +43,13 @@ pub(super) async fn open<D: Disk>(process: &Process, peers: &Rc<Peers>, disks: &
     joining.note_memory_loss(inventory.report.memory_loss);
     let generation_before = peers.identity().get().generation;
     joining.register(inventory.suspect.iter().copied().collect()).await?;
+    // At once, because this registration may be the one that ends an upgrade.
+    let registered = joining.controller().image();
     if old.is_none() {
         coreline_storage::begin_empty(disk, dir).await.map_err(not_recovered)?;
     }
+    let leader = ControllerClient::new(Rc::clone(joining.node()) as _);
+    super::authorization::settle(&process.config, old.as_deref(), &registered, leader).await?;
     joining.node().learn_the_time().await;
     // Only now are all replicas of this node known.
     let (id, newest) = (peers.identity().get().node_id, joining.controller().image());

@@ -141,3 +141,21 @@ fn a_token_logs_in_over_https_to_a_listener_that_is_advertised_elsewhere() {
     log_in(600).is(303, "; Secure");
     curl("/groups", &[]).is(200, "alice");
 }
+
+#[test]
+fn a_new_password_ends_a_session_and_authorization_comes_back_after_a_question() {
+    let node = Node::start(&[SECURED[0], "super.users=User:ANONYMOUS"]);
+    ["ann", "bob"].into_iter().for_each(|user| node.add_user(user, "--admin"));
+    let [ann, bob] = ["ann", "bob"].map(|user| node.logged_in(user));
+    ann.post("/change/acl-mode", "/change/acl-mode", "mode=off").is(200, "no rule would apply");
+    assert_eq!(node.run("acl mode", ""), "on\n");
+    for mode in ["off", "on"] {
+        assert!(ann.try_change("acl-mode", &format!("mode={mode}")).is_ok());
+        assert_eq!(node.run("acl mode", "").trim(), mode);
+    }
+    bob.get("/topics").is(200, "bob");
+    assert!(ann.try_change("set-password", "user=bob&password=new&again=new").is_ok());
+    bob.get("/topics").is(303, "ended=1");
+    assert!(ann.try_change("delete-user", "user=bob&confirm=bob").is_ok());
+    assert!(!node.run("acl list", "").contains("bob"));
+}

@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Upgrades a cluster of an older release to this checkout, node by node and under load: upgrade.sh [COMMIT | PROGRAM]
 #
-# A commit (by default 7cef745) is built once, below target/releases/. The trial itself is broker/tests/cluster/upgrade.rs.
+# A commit (by default 7cef745) is built once, below target/releases/. The trials are broker/tests/cluster/upgrade.rs and, for
+# clusters with logins, broker/tests/node/security/upgrade.rs.
 set -euo pipefail
 old=${1:-7cef745}
 [ ! -f "$old" ] || old=$(realpath "$old")
@@ -17,4 +18,4 @@ if [ ! -f "$old" ]; then
 		(cd "$folder" && cargo build --locked -p coreline-broker --target-dir target)
 	fi
 fi
-CORELINE_OLD_BINARY=$old exec cargo test --workspace --test cluster upgrade:: -- --ignored
+CORELINE_OLD_BINARY=$old exec cargo test --workspace --test cluster --test node upgrade:: -- --ignored

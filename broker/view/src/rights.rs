@@ -73,9 +73,17 @@ impl Rules {
 
 /// False also for Kafka and for earlier releases, which do not say.
 fn reads_groups(cluster: &mut Cluster) -> bool {
+    caller(cluster).is_some_and(|caller| caller.node_reads_groups)
+}
+
+/// Whether the client itself could change rules with authorization on. False also for Kafka and for earlier releases.
+pub fn is_administrator(cluster: &mut Cluster) -> bool {
+    caller(cluster).is_some_and(|caller| caller.is_administrator)
+}
+
+fn caller(cluster: &mut Cluster) -> Option<Caller> {
     let answer = cluster.call(&To::Any, |_| DescribeClusterRequest::default().with_unknown_tagged_field(TAG, ASK_CALLER.into()));
-    let caller = answer.ok().and_then(|answer| serde_json::from_slice::<Caller>(answer.unknown_tagged_fields.get(&TAG)?).ok());
-    caller.is_some_and(|caller| caller.node_reads_groups)
+    serde_json::from_slice(answer.ok()?.unknown_tagged_fields.get(&TAG)?).ok()
 }
 
 impl Rights {

@@ -103,9 +103,10 @@ impl Offered {
     }
 
     /// Checks the client's last message. As in Kafka, an authorization id in it is ignored: the ticket alone says who the client is.
-    pub fn finish(mut self, message: &[u8]) -> Result<(), Failure> {
+    /// Returns the end of the ticket in seconds since 1970, if the library tells it.
+    pub fn finish(mut self, message: &[u8]) -> Result<Option<u32>, Failure> {
         match allows_no_layer(&self.context.verify(message)?) {
-            true => Ok(()),
+            true => Ok(self.context.into_end()),
             false => Err(Failure::new(Cause::Other, "the client asks for a SASL security layer; use TLS instead")),
         }
     }

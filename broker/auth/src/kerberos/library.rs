@@ -69,6 +69,14 @@ struct Store {
     elements: *const StoreEntry,
 }
 
+/// The first fields of `gss_krb5_lucid_context_v1_t`.
+#[repr(C)]
+struct LucidHead {
+    _version: u32,
+    _initiate: u32,
+    endtime: u32,
+}
+
 /// Declares the table of functions, and how it is filled.
 macro_rules! functions {
     ($($name:ident($($argument:ty),*) $(-> $result:ty)?;)*) => {
@@ -106,6 +114,8 @@ functions! {
     gss_unwrap(*mut u32, Handle, *const Input<'_>, *mut Output, *mut c_int, *mut u32) -> u32;
     gss_display_status(*mut u32, u32, c_int, *const Oid, *mut u32, *mut Output) -> u32;
     gss_release_buffer(*mut u32, *mut Output) -> u32;
+    gss_krb5_export_lucid_sec_context(*mut u32, *mut Handle, u32, *mut *mut LucidHead) -> u32;
+    gss_krb5_free_lucid_sec_context(*mut u32, *mut LucidHead) -> u32;
     krb5_init_context(*mut Handle) -> i32;
     krb5_free_context(Handle);
     krb5_get_default_realm(Handle, *mut *mut c_char) -> i32;
@@ -346,6 +356,19 @@ impl Context {
             inquire(minor, context, &mut client.1, &mut service.1, null_mut(), null_mut(), null_mut(), null_mut(), null_mut())
         })?;
         Ok((client.text()?, service.text()?))
+    }
+
+    /// The end of the client's ticket, in seconds since 1970. `gss_inquire_context` would add the tolerance for clocks.
+    pub(super) fn into_end(mut self) -> Option<u32> {
+        let Context(library, context) = &mut self;
+        let mut lucid = null_mut();
+        // SAFETY: the context is live. After a success the library has freed it, and has set its handle to null.
+        library.call(|minor| unsafe { (library.0.gss_krb5_export_lucid_sec_context)(minor, context, 1, &mut lucid) }).ok()?;
+        // SAFETY: after a success this is the library's structure of version 1.
+        let end = unsafe { lucid.as_ref() }?.endtime;
+        // SAFETY: the structure is the library's, and is not used again.
+        unsafe { (library.0.gss_krb5_free_lucid_sec_context)(&mut 0, lucid) };
+        Some(end)
     }
 
     /// Signs a message with the key of this login.

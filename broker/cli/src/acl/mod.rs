@@ -50,7 +50,7 @@ enum AclCommand {
         /// Show the rules without adding them.
         #[arg(long)]
         dry_run: bool,
-        /// Go on even if nobody could change rules afterwards.
+        /// Go on even if nobody could change rules afterwards, or if a denial would have no effect yet.
         #[arg(long)]
         force: bool,
     },
@@ -91,6 +91,9 @@ enum AclCommand {
     Mode {
         /// The new mode.
         mode: Option<Mode>,
+        /// Say what the new mode would do, without changing it.
+        #[arg(long, requires = "mode")]
+        dry_run: bool,
         /// Switch on even if nobody could change rules afterwards.
         #[arg(long)]
         force: bool,
@@ -180,7 +183,7 @@ pub(crate) fn run(args: &AclArgs) -> Result<(), Failure> {
             let mode = Rules::settings(&mut session.cluster)?.mode;
             print_mode(&mut session.out, &mode)
         }
-        AclCommand::Mode { mode: Some(mode), force } => switch(&mut open()?, *mode, *force),
+        AclCommand::Mode { mode: Some(mode), dry_run, force } => switch(&mut open()?, *mode, *dry_run, *force),
     }
 }
 
@@ -229,6 +232,13 @@ fn add(session: &mut Session, selection: &Selection, dry_run: bool, force: bool)
     let before = Rights::read(&mut session.cluster, selection.admin)?;
     let acls = selection.acls(before.rules.defaults.allows_everyone());
     let after = before.with(before.acls.iter().chain(&acls).cloned().collect());
+    if before.rules.mode == "off" {
+        let why = "authorization is off, so no rule applies until `coreline acl mode on`";
+        if !force && acls.iter().any(|acl| acl.permission == Permission::Deny) {
+            return Err(Failure::Failed(format!("nothing was denied, because {why}; change the mode first, or add --force")));
+        }
+        note!("{why}");
+    }
     explain(&before, &after, &acls, force)?;
     if let Some(note) = crate::user::unknown(&mut session.cluster, &principal(&selection.user)) {
         note!("{}", harmless(&note));
@@ -242,7 +252,13 @@ fn add(session: &mut Session, selection: &Selection, dry_run: bool, force: bool)
 
 fn remove(session: &mut Session, selection: &Selection, all: bool, execute: bool, force: bool) -> Result<(), Failure> {
     let before = Rights::read(&mut session.cluster, false)?;
-    let (user, named) = (principal(&selection.user), selection.acls(false));
+    let (user, mut named) = (principal(&selection.user), selection.acls(false));
+    // Releases before 0.3.0 gave an administrator these too.
+    let on_tokens = |like: &Acl| {
+        [ResourceType::User, ResourceType::DelegationToken].map(|resource| Acl { resource, name: WILDCARD.into(), ..like.clone() })
+    };
+    let earlier = named.iter().find(|acl| selection.admin && acl.resource == ResourceType::Cluster).map(on_tokens);
+    named.extend(earlier.into_iter().flatten());
     let (acls, rest): (Vec<Acl>, Vec<Acl>) =
         before.acls.iter().cloned().partition(|acl| if all { acl.principal == user } else { named.contains(acl) });
     if acls.is_empty() {
@@ -287,7 +303,12 @@ fn check(
     let (verdict, mode) = (rights.decide_in(user, groups, host, asked), &rights.rules.mode);
     // No setting opens the tokens of others.
     let is_of_tokens = matches!(asked.1, ResourceType::User | ResourceType::DelegationToken);
-    let verdict = if is_of_tokens && matches!(verdict, Verdict::Unprotected) { Verdict::NoRule } else { verdict };
+    let on_cluster = |operation| rights.decide_in(user, groups, host, (operation, ResourceType::Cluster, CLUSTER_NAME));
+    let verdict = match (verdict, on_cluster(Operation::All)) {
+        (Verdict::NoRule | Verdict::Unprotected, all @ Verdict::Rule(_)) if is_of_tokens && on_cluster(Operation::Alter).allows() => all,
+        (Verdict::Unprotected, _) if is_of_tokens => Verdict::NoRule,
+        _ => verdict,
+    };
     let reason = match verdict {
         _ if is_off => "authorization is off".to_owned(),
         Verdict::SuperUser if rights.decide(user, host, asked) != Verdict::SuperUser => format!("a group of {user} is in super.users"),
@@ -320,20 +341,30 @@ fn check(
     if allowed { Ok(()) } else { Err(Failure::Reported) }
 }
 
-fn switch(session: &mut Session, mode: Mode, force: bool) -> Result<(), Failure> {
+fn switch(session: &mut Session, mode: Mode, dry_run: bool, force: bool) -> Result<(), Failure> {
     let word = format!("{mode:?}").to_lowercase();
     if mode == Mode::On && !force {
         let rules = Rules::settings(&mut session.cluster)?;
+        // While authorization is off, only the operator socket lists the rules.
         let acls = rights::describe(&mut session.cluster)
             .or_else(|error| if rules.mode == "off" { Ok(AclIndex::default()) } else { Err(error) })?;
-        if rules.mode != "on" && !(Rights { rules, acls }).has_administrator() {
-            let advice = "run `coreline acl mode report` and `coreline acl add USER --admin` first, or add --force";
+        let stays_in_charge = !session.cluster.is_local() && rights::is_administrator(&mut session.cluster);
+        if rules.mode != "on" && !stays_in_charge && !(Rights { rules, acls }).has_administrator() {
+            let advice = "run this as an administrator, make one with `coreline acl add USER --admin --local DATA_DIR`, or add --force";
             return Err(Failure::Failed(format!(
                 "nothing was changed, because no user is known who could change rules afterwards; {advice}"
             )));
         }
     }
-    rows::alter(&mut session.cluster, &Resource::Brokers, &[(MODE_KEY.to_owned(), Some(word.clone()))], false)?;
+    rows::alter(&mut session.cluster, &Resource::Brokers, &[(MODE_KEY.to_owned(), Some(word.clone()))], dry_run)?;
+    if dry_run {
+        let effect = match mode {
+            Mode::Off => "no rule would apply, so every client could read, write and delete everything",
+            Mode::Report => "every client could read, write and delete everything, and what the rules do not allow would be logged",
+            Mode::On => "whatever the rules do not allow would be refused",
+        };
+        note!("with the mode {word}, {effect}");
+    }
     print_mode(&mut session.out, &word)
 }
 

@@ -56,18 +56,18 @@ pub(super) const ALL: &[Change] = &[
     Change {
         name: "set-password",
         title: "Set password",
-        about: "Clients that are logged in stay connected.",
-        fields: &[USER, PASSWORD, AGAIN],
-        line: |p| with_password("user password", p),
+        about: "Ends the user's connections, sessions and tokens. If it is your own password, log in again afterwards.",
+        fields: &[USER, PASSWORD, AGAIN, Field("keep-sessions", "Keep them, because the change is planned", Check, "")],
+        line: |p| Ok(with_password("user password", p)?.flag("keep-sessions", p.has("keep-sessions"))),
         ..OF_USERS
     },
     Change {
         name: "delete-user",
         title: "Delete user",
-        about: "Ends the user's connections, sessions and tokens. The ACLs stay.",
-        fields: &[USER],
+        about: "Ends the user's connections, sessions and tokens, and removes the ACLs that allow it something.",
+        fields: &[USER, Field("keep-acls", "Keep the ACLs for the next user of this name", Check, "")],
         confirm: Some("user"),
-        line: |p| on_user("user delete", p),
+        line: |p| Ok(on_user("user delete", p)?.flag("keep-acls", p.has("keep-acls"))),
         ..OF_USERS
     },
     Change {
@@ -135,6 +135,7 @@ pub(super) const ALL: &[Change] = &[
         title: "Change mode",
         about: "It applies to the whole cluster at once, and to you too.",
         fields: &[Field("mode", "Authorization", Menu(MODES), "")],
+        preview: Some(Preview::WithDryRun),
         line: |p| Ok(Line::new("acl mode").name(p.need("mode")?)),
         ..OF_ACLS
     },

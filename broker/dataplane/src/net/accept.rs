@@ -13,6 +13,7 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use coreline_auth::certificate::Certificate;
 use coreline_reactor::PollableFd;
 use coreline_status::health::limits::Uses;
 use coreline_storage::io::{aligned, descriptors};
@@ -442,10 +443,11 @@ async fn admit(
         let entered = match &listener.tls {
             // Boxed, so that connections without TLS do not carry its state.
             Some(context) => Box::pin(secure(&net, plain, context, peer, &stranger)).await,
-            None => Some((plain, Principal::ANONYMOUS)),
+            None => Some((plain, Principal::ANONYMOUS, None)),
         };
         // A drain that began during the handshake does not know this connection.
-        let Some((transport, principal)) = entered.filter(|_| listener.tls.is_none() || shard.lifecycle.phase() < Phase::Draining) else {
+        let Some((transport, principal, ends_ms)) = entered.filter(|_| listener.tls.is_none() || shard.lifecycle.phase() < Phase::Draining)
+        else {
             return;
         };
         if !listener.protocol.is_sasl() {
@@ -453,26 +455,28 @@ async fn admit(
         }
         let mut state = ConnectionState::new(id, peer, listener.name, listener.protocol, principal);
         state.copies_files = !transport.may_sendfile();
+        state.login_ends_ms.set(ends_ms);
         connection::serve(shard, net, transport, state, permit, stranger).await;
     };
     task_queue::spawn(Queue::Net, "receive", serve).detach();
     Ok(())
 }
 
-/// Runs the TLS handshake of a client, and finds out who it is if its certificate says so.
+/// Runs the TLS handshake of a client, and finds out who it is and until when, if its certificate says so.
 async fn secure(
     net: &Net,
     plain: Transport,
     context: &TlsContext,
     peer: SocketAddr,
     stranger: &Stranger,
-) -> Option<(Transport, Principal)> {
+) -> Option<(Transport, Principal, Option<i64>)> {
     let reason = match handshake::run(&plain, context, Other::Client, stranger).await {
         Ok(session) => match session.certificate().map_or(Ok(None), |certificate| context.user(certificate)) {
             Ok(user) => {
                 net.metrics.inc(Counter::TlsHandshakes);
                 let principal = user.map(Principal::user).inspect(|principal| audit::login(principal, peer.ip(), context.name(), "TLS"));
-                return Some((plain.with_tls(session), principal.unwrap_or(Principal::ANONYMOUS)));
+                let ends_ms = session.certificate().and_then(Certificate::parse).map(|own| own.not_after.saturating_mul(1000));
+                return Some((plain.with_tls(session), principal.unwrap_or(Principal::ANONYMOUS), ends_ms));
             }
             Err(reason) => reason,
         },

@@ -241,8 +241,10 @@ pub struct ConnectionState {
     pub login: OnceCell<Principal>,
     /// The same with the groups of its latest login, if that has any.
     member: RefCell<Option<Principal>>,
-    /// When the token ends with which it has last authenticated, in milliseconds since 1970.
+    /// When the token, ticket or certificate ends with which it has last authenticated, in milliseconds since 1970.
     pub login_ends_ms: std::cell::Cell<Option<i64>>,
+    /// A change of users is under way. If that ends its own session, the client must still get the answer.
+    pub changes_users: Cell<bool>,
     /// Name of the listener that it came in by: clients are told the addresses of that one.
     pub listener: Arc<str>,
     /// The protocol of that listener.
@@ -275,6 +277,7 @@ impl ConnectionState {
             login: OnceCell::new(),
             member: RefCell::new(None),
             login_ends_ms: None.into(),
+            changes_users: Cell::new(false),
             listener,
             protocol,
             copies_files: false,

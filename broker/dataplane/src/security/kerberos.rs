@@ -97,7 +97,7 @@ impl Service {
     /// Checks the last message. As in Kafka, the session outlasts the ticket.
     pub(super) fn finish(&self, offered: Offered, message: &[u8]) -> Result<Identity, Refusal> {
         let client = offered.client().to_owned();
-        offered.finish(message).map_err(|failure| refusal(Some(client.clone()), failure))?;
+        let ends_s = offered.finish(message).map_err(|failure| refusal(Some(client.clone()), failure))?;
         let refuse = |reason, detail| Refusal { detail, ..Refusal::of(client.clone(), reason) };
         if client.starts_with(ANONYMOUS) {
             return Err(refuse("the ticket is anonymous", String::new()));
@@ -106,7 +106,9 @@ impl Service {
         if !is_name(&name) {
             return Err(refuse("the user's name is too long", String::new()));
         }
-        Ok(Identity { principal: Principal::user(name), basis: Basis::Ticket(client.into()), valid_for: None })
+        // A ticket whose end is not known makes no delegation token.
+        let basis = Basis::Ticket { principal: client.into(), ends_ms: ends_s.map_or(0, |seconds| i64::from(seconds) * 1000) };
+        Ok(Identity { principal: Principal::user(name), basis, valid_for: None })
     }
 }
 

@@ -77,14 +77,19 @@ pub struct Identity {
 /// What a session rests on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Basis {
-    /// This user of the metadata log. A new password does not end the session.
+    /// This user of the metadata log. `coreline user password` gives it another id.
     User(UserId),
     /// The delegation token with this id.
     Token(Arc<str>),
     /// A token of an identity provider, which cannot be taken back.
     Provider,
-    /// A Kerberos ticket of this principal, which cannot be taken back either.
-    Ticket(Arc<str>),
+    /// A Kerberos ticket, which cannot be taken back either.
+    Ticket {
+        /// Whose it is.
+        principal: Arc<str>,
+        /// Its end, in milliseconds since 1970.
+        ends_ms: i64,
+    },
 }
 
 #[derive(Debug)]
@@ -171,9 +176,11 @@ impl SaslState {
     pub fn revoked(&self, image: &SecurityImage, now_ms: i64) -> Option<&'static str> {
         let Identity { principal, basis, .. } = &self.session.as_ref()?.identity;
         match basis {
-            Basis::User(id) => image.users.get(principal.name()).is_none_or(|user| user.id != *id).then_some("the user was deleted"),
+            Basis::User(id) => {
+                image.users.get(principal.name()).is_none_or(|user| user.id != *id).then_some("the user was deleted, or has a new password")
+            }
             Basis::Token(id) => image.tokens.get(&**id).is_none_or(|token| token.is_expired(now_ms)).then_some("the token has expired"),
-            Basis::Provider | Basis::Ticket(_) => None,
+            Basis::Provider | Basis::Ticket { .. } => None,
         }
     }
 }

@@ -17,6 +17,7 @@ use futures_util::future::{join, join_all, join3};
 
 use super::lifecycle::Phase;
 use super::{Shard, ShardReply, ShardRequest, limit_uses, rebirth};
+use crate::config::authorization::Mode;
 use crate::config::keeping::{self, Difference};
 use crate::config::promise::Promise;
 use crate::config::{Config, HostPort, effective};
@@ -147,6 +148,7 @@ pub async fn condition(shard: &Shard) -> Condition {
     let ask = async |id| (id, clock::within(SHARD_WITHIN, shard.mesh.call(id, ShardRequest::Condition)).await);
     let (own, replies) = join(of_shard(shard), join_all(shard.mesh.shards().filter(|id| *id != shard.id).map(ask))).await;
     let is_named = shard.disks.volumes().iter().any(|volume| volume.hangs());
+    let mode = shard.authorizer.borrow().mode;
     let mut all = Condition {
         is_not_serving: shard.lifecycle.phase() != Phase::Serving,
         // Writes that stand still show as stalled partitions; reads show only here.
@@ -162,6 +164,7 @@ pub async fn condition(shard: &Shard) -> Condition {
         kept_tails: super::tails::kept(shard),
         bad_certificates: shard.net.certificates().in_trouble(),
         open: shard.config.open_ports().into_iter().map(|port| port.name).collect(),
+        unenforced_mode: (mode != Mode::On && shard.config.has_logins()).then(|| mode.word().to_owned()),
         has_slow_disk: shard.image().is_slow(shard.node_id()),
         slow_followers: shard.quotas.objective.slow_followers(),
         is_short: if simulation::is_running() { simulation::disk().is_some_and(|disk| disk.is_short()) } else { shortage::is_waiting() },

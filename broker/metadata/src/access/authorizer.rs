@@ -18,8 +18,8 @@ pub struct Policy {
     pub defaults: Defaults,
     /// The mode while the cluster has none stored.
     pub given: Option<Mode>,
-    /// Whether clients of some listener must prove who they are.
-    pub authenticates: bool,
+    /// Whether clients of some listener can prove who they are.
+    pub has_logins: bool,
 }
 
 impl Policy {
@@ -28,7 +28,7 @@ impl Policy {
         Policy {
             defaults: Defaults::new(&config.super_users, config.allow_everyone_if_no_acl_found),
             given: Mode::given(config),
-            authenticates: config.has_authenticating_listener(),
+            has_logins: config.has_logins(),
         }
     }
 }

@@ -116,14 +116,35 @@ impl<'a, W: Witness> Gate<'a, W> {
 
     /// Whether a rule or `super.users` expressly allows the request on this resource. Neither the mode nor
     /// `allow.everyone.if.no.acl.found` stands in for that: it is asked before a client gets the means to log in as another user.
+    ///
+    /// Where no rule decides, All on the cluster does. Its holder could add the rule, and many tools cannot read rules on users or tokens.
     pub fn grants(&self, resource: ResourceType, name: &str) -> bool {
         let Some(operation) = self.row.operation(resource) else { return false };
         let verdict = self.decide(operation, resource, name);
-        let is_granted = verdict.allows() && !matches!(verdict, Verdict::Unprotected);
+        let is_granted = match verdict {
+            Verdict::NoRule | Verdict::Unprotected => self.has_on_cluster(Operation::All) && self.is_administrator(),
+            _ => verdict.allows(),
+        };
         if !is_granted && !self.is_quiet {
             W::refused(self.who, &Refusal { api_key: self.api_key, operation, resource, name, enforced: true }, verdict);
         }
         is_granted
+    }
+
+    /// Whether a rule or `super.users` expressly lets the client change users and ACLs, whatever the mode. Nothing is logged.
+    pub fn is_administrator(&self) -> bool {
+        self.has_on_cluster(Operation::Alter)
+    }
+
+    /// True if clients log in, but their rights are not enforced.
+    pub fn has_unchecked_logins(&self) -> bool {
+        let has_logged_in = !self.who.principal.is_anonymous() && !self.who.principal.is_operator();
+        !self.is_on() && (self.authorizer.policy.has_logins || has_logged_in)
+    }
+
+    /// True if the client has logged in as this user, and not by a delegation token.
+    pub fn is_user(&self, name: &str) -> bool {
+        self.who.principal.without_groups() == Principal::user(name)
     }
 
     /// [`Gate::allows`] for a topic.
@@ -185,6 +206,11 @@ impl<'a, W: Witness> Gate<'a, W> {
 
     fn principal(&self) -> &Principal {
         self.member.as_ref().unwrap_or(self.who.principal)
+    }
+
+    fn has_on_cluster(&self, operation: Operation) -> bool {
+        let verdict = self.decide(operation, ResourceType::Cluster, CLUSTER_NAME);
+        verdict.allows() && verdict != Verdict::Unprotected
     }
 
     fn has_instead(&self, resource: ResourceType) -> bool {

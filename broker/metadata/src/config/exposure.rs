@@ -46,6 +46,17 @@ impl Config {
         self.client_listeners().iter().any(|listener| self.authenticates(listener))
     }
 
+    /// The listeners on which a client can prove who it is, whether it must or not.
+    pub fn listeners_with_logins(&self) -> impl Iterator<Item = &Listener> {
+        let asks = |listener: &Listener| listener.protocol.is_tls() && self.of_listener(&listener.name).ssl_client_auth != "none";
+        self.client_listeners().iter().filter(move |listener| listener.protocol.is_sasl() || asks(listener))
+    }
+
+    /// Whether there is such a listener.
+    pub fn has_logins(&self) -> bool {
+        self.listeners_with_logins().next().is_some()
+    }
+
     /// Whether `insecure.listeners` has this name.
     pub fn may_be_insecure(&self, name: &str) -> bool {
         self.insecure_listeners.iter().flatten().any(|named| named.eq_ignore_ascii_case(name))
@@ -135,7 +146,7 @@ pub(super) fn check_between_nodes(config: &Config, secures_brokers: bool) -> Opt
         format!("{INTER_BROKER_PROTOCOL} asks for security between brokers")
     } else if let Some((name, _)) = protocols.find(|(name, protocol)| is_for_nodes(name) && is_secured(protocol)) {
         format!("listener {name} is secured for the traffic between Kafka's nodes")
-    } else if listeners.iter().any(|listener| listener.protocol.is_tls() && config.of_listener(&listener.name).ssl_client_auth != "none") {
+    } else if config.has_logins() {
         "clients are known by their certificates".to_owned()
     } else if listeners.iter().all(|listener| listener.protocol.is_tls()) {
         "all listeners have TLS".to_owned()

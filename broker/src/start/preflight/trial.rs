@@ -11,6 +11,7 @@ use nix::unistd::{AccessFlags, access};
 use socket2::{Domain, Socket, Type};
 
 use super::{data_dir, kept_paths, named_files};
+use crate::config::authorization::NOT_CHOSEN;
 use crate::config::{Config, HostPort};
 use crate::error::Fatal;
 use crate::security::kerberos::Kerberos;
@@ -66,7 +67,7 @@ const FORBIDDEN: [&str; 5] =
 /// again.
 pub fn blames_files(config: &Config, fatal: &Fatal) -> bool {
     let is_port_denied = fatal.sentence.contains("cannot listen on") && fatal.sentence.contains("Permission denied");
-    if is_port_denied || FORBIDDEN.iter().any(|words| fatal.sentence.contains(words)) {
+    if is_port_denied || fatal.sentence.contains(NOT_CHOSEN) || FORBIDDEN.iter().any(|words| fatal.sentence.contains(words)) {
         return true;
     }
     // After any other failure no file is touched, because the disk may hang.

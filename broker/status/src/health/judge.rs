@@ -66,7 +66,14 @@ pub fn judge(facts: &Facts) -> Health {
         unknown,
         refused: false,
         io: io_modes::nodes(facts),
-        notes: notes.into_iter().flatten().chain(of_open(facts)).chain(of_deleted(facts)).chain(io_modes::note(facts)).collect(),
+        notes: notes
+            .into_iter()
+            .flatten()
+            .chain(of_open(facts))
+            .chain(of_unenforced(facts))
+            .chain(of_deleted(facts))
+            .chain(io_modes::note(facts))
+            .collect(),
         moving: state.partitions.iter().filter(|p| p.moving_to.is_some()).count(),
     }
 }
@@ -182,6 +189,13 @@ fn of_open(facts: &Facts) -> Option<Finding> {
     (!nodes.is_empty()).then(|| {
         Symptom::OpenPort.finding(format!("other hosts can use these listeners without authentication: {}", nodes.join("; ")), next)
     })
+}
+
+fn of_unenforced(facts: &Facts) -> Option<Finding> {
+    let mode_of = |id: &i32| Some(format!("{} on node {id}", condition(facts, *id)?.unenforced_mode.as_ref()?));
+    let modes = facts.reports.keys().filter_map(mode_of).collect::<Vec<_>>().join(", ");
+    let what = format!("clients log in, but no ACL is enforced, so every user may read and delete everything: authorization is {modes}");
+    (!modes.is_empty()).then(|| Symptom::NoAuthorization.finding(what, "add ACLs, and then run `coreline acl mode on`"))
 }
 
 fn of_quorum(facts: &Facts, controller: Option<i32>) -> Option<Finding> {

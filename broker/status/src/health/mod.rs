@@ -64,6 +64,9 @@ pub struct Caller {
     /// A listener of the node takes groups from OAuth tokens.
     #[serde(default)]
     pub node_reads_groups: bool,
+    /// An ACL or `super.users` lets it change ACLs, whatever the mode.
+    #[serde(default)]
+    pub is_administrator: bool,
 }
 
 /// The content of [`TAG`] in a response, as JSON.
@@ -200,6 +203,9 @@ pub struct Condition {
     pub kept_tails: Vec<KeptTails>,
     /// Listeners that other hosts can use without authentication.
     pub open: Vec<String>,
+    /// Its `authorization.mode`, if clients log in and that is not `on`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unenforced_mode: Option<String>,
     /// How much it uses of each limit.
     pub limits: limits::Uses,
     /// Some of the background work that has failed, and waits for its next attempt.

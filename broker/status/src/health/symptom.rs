@@ -52,6 +52,7 @@ symptoms! {
     Limit: "a-limit-is-near",
     Certificate: "a-certificate-expires",
     LockedOut: "you-are-locked-out",
+    NoAuthorization: "logins-without-acls",
     NoRing: "a-node-runs-without-io_uring",
     OpenPort: "a-port-has-no-authentication",
 }

@@ -46,12 +46,17 @@ pub(crate) fn start(data: &Path, args: &[&str]) -> (Vec<Broker>, String) {
     }
     let mut free = std::iter::repeat_with(|| format!("127.0.0.1:{}", free_port()));
     let [plain, login, between]: [Vec<String>; 3] = std::array::from_fn(|_| free.by_ref().take(folders.len()).collect());
+    let has_data = folders[0].join("quorum").exists();
     let serve = |node: usize| {
         let mut command = program();
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped()).env("NO_COLOR", "1");
         command.args(["serve", "--admin-listen", "127.0.0.1:0", "--data-dir"]).arg(&folders[node]).args(args);
         command.args(disks.iter().skip(1).flat_map(|disk| [Path::new("--data-dir"), disk]));
         command.args(["--listen", &format!("PLAINTEXT://{},SASL_PLAINTEXT://{}", plain[node], login[node])]);
+        // An archive may be of a broker without logins, which now gets one. A stored mode goes before this.
+        if has_data {
+            command.args(["--set", "authorization.mode=off"]);
+        }
         if folders.len() > 1 {
             command.args(["--cluster-listen", &between[node], "--join", &between.join(","), "--set", "insecure.listeners=CLUSTER"]);
         }

@@ -24,7 +24,7 @@ fn changes_are_listed_and_refusals_summed_up() {
     let (data, logs) = (testkit::dir(), testkit::dir());
     let (path, rotated) = (logs.path().join("audit.log"), logs.path().join("audit.log.1"));
     let (broker, mut admin) = protected(data.path(), &[&format!("audit.log.path={}", path.display())]);
-    until("the first changes", || (events(&path, "change", &[]).len() == 8).then_some(()));
+    until("the first changes", || (events(&path, "change", &[]).len() == 6).then_some(()));
     std::fs::rename(&path, rotated).unwrap();
 
     admin.topic("t");
@@ -58,7 +58,7 @@ fn without_room_in_the_audit_log_nothing_changes_and_no_line_is_lost() {
     let path = folder.join("audit.log");
     let (broker, mut admin) = protected(data.path(), &[&format!("audit.log.path={}", path.display())]);
     admin.topic("t");
-    until("the first changes", || (events(&path, "change", &[]).len() == 9).then_some(()));
+    until("the first changes", || (events(&path, "change", &[]).len() == 7).then_some(()));
     std::fs::rename(&folder, &away).unwrap();
     admin.add_acls(&Vec::from_iter((0..9000).map(|n| Acl::allow("User:a", Operation::Read, ResourceType::Group, &format!("{n:04}")))));
     broker.log.wait_for("cannot write the audit log").unwrap();
@@ -66,5 +66,5 @@ fn without_room_in_the_audit_log_nothing_changes_and_no_line_is_lost() {
     assert_eq!((admin.topic_id("u"), admin.produce("t")), (None, 0));
     std::fs::rename(&away, &folder).unwrap();
     admin.topic("u");
-    until("all changes", || (events(&path, "change", &[]).len() == 9 + 9000 + 1).then_some(()));
+    until("all changes", || (events(&path, "change", &[]).len() == 7 + 9000 + 1).then_some(()));
 }

@@ -58,6 +58,8 @@ fn a_login_with_a_keytab_or_a_cache_has_tls_rules_tokens_quotas_and_a_line_in_th
 
     let token: Value = serde_json::from_str(&run("token create --json -F alice.properties").ok()).unwrap();
     let [id, hmac] = ["id", "hmac"].map(|field| token[0][field].as_str().unwrap());
+    let left_seconds = token[0]["max_ms"].as_u64().unwrap() / 1000 - std::time::UNIX_EPOCH.elapsed().unwrap().as_secs();
+    assert!((HOUR_SECONDS / 2..=HOUR_SECONDS + 1).contains(&left_seconds), "it ends with the ticket, not in {left_seconds} s");
     let jaas = format!("a.ScramLoginModule required username=\"{id}\" password=\"{hmac}\" tokenauth=true;");
     realm.write("token.properties", &format!("sasl.mechanism=SCRAM-SHA-512\nsasl.jaas.config={jaas}\n"));
     run("offsets get t -F token.properties").ok();

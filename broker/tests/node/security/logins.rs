@@ -127,10 +127,10 @@ fn cve_2024_56128_and_cve_2017_12610_a_recorded_or_borrowed_login_is_refused() {
     // An old password counts neither in a login that has begun, nor where it is remembered.
     let (mut begun, proof) = begin();
     (0..8).for_each(|_| assert_eq!(Talker::to(address).plain("alice", "alice-secret"), Ok(0)));
-    shell(home.path(), "echo newer | coreline user password alice --local d").unwrap();
+    shell(home.path(), "echo newer | coreline user password alice --keep-sessions --local d").unwrap();
     assert_eq!(begun.say(proof).err(), Some(58));
     assert_eq!([Talker::to(address).plain("alice", "alice-secret"), Talker::to(address).plain("alice", "newer")], [Err(58), Ok(0)]);
-    assert!(first.is_served(), "a new password ends no session");
+    assert!(first.is_served(), "a planned change ends no session");
     assert_eq!(first.say(&recorded).err(), Some(34));
 }
 

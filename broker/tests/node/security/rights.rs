@@ -173,17 +173,13 @@ fn authorization_ends_only_when_an_administrator_says_so() {
 }
 
 #[test]
-fn only_a_new_cluster_with_logins_starts_protected() {
+fn a_new_cluster_with_logins_or_with_kafkas_authorizer_starts_protected() {
     let (logins, settings) = ([("SCRAM", "SASL_PLAINTEXT")], ["sasl.enabled.mechanisms=SCRAM-SHA-256"]);
     let [new, was_open] = [testkit::dir(), testkit::dir()];
     let broker = server::start(new.path(), &logins, &settings);
     broker.log.wait_for("authorization is on and there are no ACLs").unwrap();
     assert_eq!(Client::admin(broker.addr).produce("t"), 29);
     server::start(was_open.path(), &[], &[]).stop();
-    let broker = server::start(was_open.path(), &logins, &settings);
-    broker.log.wait_for("authorization is off, so every user may do everything").unwrap();
-    assert_eq!(Client::admin(broker.addr).produce("t"), 3);
-    broker.stop();
     let class = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
     let broker = server::start(was_open.path(), &[], &[class, "allow.everyone.if.no.acl.found=true"]);
     let said = ok(broker.addr, "acl add other --consume t");

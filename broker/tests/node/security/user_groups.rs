@@ -92,6 +92,22 @@ fn rules_for_groups_apply_once_the_claim_is_named_and_follow_each_login() {
     assert!(worker.token(&token.token_id, &coreline_cli::coding::base64(&token.hmac)).is_ok());
     assert_eq!(["t", "own"].map(|topic| writes_and_reads(&mut worker, topic)), [[NOT_AUTHORIZED; 2], [0; 2]]);
 
+    // A later denial ends the tokens of its group, and no others. In the mode `report` it waits for `on`.
+    let tokens = [&["late"][..], &["later", "other"]]
+        .map(|groups| member(&broker, &signer, groups).call(2, &CreateDelegationTokenRequest::default()));
+    let work = || {
+        [&tokens[0], &tokens[1], &token].map(|token| {
+            Talker::to(server::address(&broker, "OAUTH")).token(&token.token_id, &coreline_cli::coding::base64(&token.hmac)).is_ok()
+        })
+    };
+    says("acl add Group:late --deny read --topic own");
+    assert_eq!(work(), [false, true, true]);
+    says("acl mode report");
+    says("acl add Group:later --deny read --topic own");
+    assert_eq!(work(), [false, true, true]);
+    says("acl mode on");
+    assert_eq!(work(), [false, false, true]);
+
     let mut alice = member(&broker, &signer, &["sales"]);
     assert_eq!(writes_and_reads(&mut alice, "t"), [0; 2]);
     says("acl remove Group:sales --all --execute");

@@ -76,7 +76,7 @@ fn the_operator_socket_works_in_a_deep_directory_after_a_kill_and_at_max_connect
     let rules = shell(home.path(), &format!("coreline acl list --json --local {name}")).unwrap();
     assert_eq!(
         serde_json::from_str::<Vec<serde_json::Value>>(&rules).unwrap().len(),
-        3,
+        1,
         "rules on all topics or groups would shut out the others: {rules}"
     );
 

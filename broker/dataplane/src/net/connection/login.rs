@@ -45,10 +45,10 @@ impl Login {
 }
 
 impl Connection {
-    /// Closes the connection if its user was deleted or its token has ended, even while it only waits for records.
+    /// Closes the connection if its user was deleted or replaced or its token has ended, even while it only waits for records.
     pub(super) fn sweep_session(&self) {
         let revoked = |login: &Login| login.state.borrow().revoked(&login.shard.upgrade()?.image.borrow().security, time::now_ms());
-        if let Some(reason) = self.login.as_deref().and_then(revoked) {
+        if let Some(reason) = self.login.as_deref().filter(|_| !self.state.changes_users.get()).and_then(revoked) {
             self.close(fault(reason));
         }
     }
@@ -148,10 +148,12 @@ impl Reader {
             }
         };
         let reauth_ms = self.shard.config.reauth_ms_of(&known.listener, mechanism.name()).unwrap_or(settings.connections_max_reauth_ms);
-        let ends_ms = identity.valid_for.map(|left| time::now_ms() + left.as_millis().min(LIFETIME_MS_MAX) as i64);
+        let (kerberos, ends_ms) = match &identity.basis {
+            Basis::Ticket { principal, ends_ms } => (Arc::clone(principal), Some(*ends_ms)),
+            _ => (Arc::default(), identity.valid_for.map(|left| time::now_ms() + left.as_millis().min(LIFETIME_MS_MAX) as i64)),
+        };
         let longest = u64::try_from(reauth_ms).ok().filter(|ms| *ms > 0).map(Duration::from_millis);
         let principal = identity.principal.clone();
-        let kerberos = if let Basis::Ticket(name) = &identity.basis { Arc::clone(name) } else { Arc::default() };
         let established = state.borrow_mut().establish(identity, mechanism, longest, time::now());
         let lifetime = match established {
             Ok(lifetime) => lifetime,

@@ -6,8 +6,8 @@ use crate::config::key::Spec;
 
 subject! {
     /// Whether ACLs are enforced (`on`), only logged where they would refuse (`report`), or not used (`off`). One value for the whole
-    /// cluster, changed by `coreline acl mode`; a node's own counts until the cluster has one. By default `on` in a cluster that is
-    /// founded with a listener that authenticates, otherwise `off`. Coreline's own.
+    /// cluster, changed by `coreline acl mode`; a node's own counts until the cluster has one. By default `off` without logins, and
+    /// `on` in a cluster that is unused when it gets them. In one that is in use, a node with logins needs a value. Coreline's own.
     authorization_mode: Option<String> = "authorization.mode" =>
         Spec::unset().one_of(&["off", "report", "on"]).dynamic().only_when_set();
     /// Kafka's `org.apache.kafka.metadata.authorizer.StandardAuthorizer` means `authorization.mode=on`. Other classes are refused.
