@@ -8,7 +8,7 @@ use coreline_broker::sandbox;
 use coreline_broker::security::audit;
 use coreline_broker::start::cli::{self, Command, EXIT_USAGE};
 use coreline_broker::start::config_stored::MetadataLogs;
-use coreline_broker::start::{bundle, clone, dev, log_tool, logging, preflight, recover, shards};
+use coreline_broker::start::{bundle, clone, dev, log_tool, logging, preflight, private_files, recover, shards};
 use coreline_broker::sys::{self, Allocator};
 
 #[global_allocator]
@@ -22,7 +22,11 @@ fn main() -> ExitCode {
         sys::give_way(false);
         sys::lower_this_thread();
     });
-    let config = match cli::parse() {
+    let command = cli::parse();
+    if matches!(command, Command::Serve(_) | Command::Dev(_) | Command::Log(_) | Command::Recover(_) | Command::Clone(_)) {
+        private_files::keep_from_others();
+    }
+    let config = match command {
         Command::Serve(config) => *config,
         Command::Dev(command) => return ExitCode::from(u8::try_from(dev::run(&command)).unwrap_or(1)),
         Command::Log(command) => return ExitCode::from(u8::try_from(log_tool::run(&command)).unwrap_or(1)),

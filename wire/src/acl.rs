@@ -2,9 +2,11 @@
 //!
 //! [`AclIndex`] decides by them. The broker and the command line share both, so `coreline acl check` says what the broker does.
 
+mod flaws;
 mod groups;
 mod hosts;
 mod index;
+mod renaming;
 #[cfg(test)]
 mod tests;
 mod tree;
@@ -13,9 +15,11 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-pub use groups::{GROUP_PREFIX, names_group};
+pub use flaws::{Reach, has_stray_edge, user_flaw};
+pub use groups::{GROUP_PREFIX, POSSIBLE_MARK, are_groups_unknown, certain_groups, names_group};
 pub use hosts::hosts_of;
 pub use index::{AclIndex, Asker, Defaults, Member, Verdict};
+pub use renaming::Cover;
 
 /// The name of the one resource of the type cluster.
 pub const CLUSTER_NAME: &str = "kafka-cluster";

@@ -91,9 +91,14 @@ impl Trust {
         self.nodes.as_ref().map_or(Ok(()), |nodes| names_node(own, nodes))
     }
 
-    /// Whether both trust some authority.
+    /// Whether it accepts certificates that `other` is there for: it has a certificate of that one, or the authority that has issued one.
     pub fn overlaps(&self, other: &Trust) -> bool {
-        self.certificates.iter().any(|certificate| other.certificates.contains(certificate))
+        let ours = || self.certificates.iter().filter_map(|der| Certificate::parse(der));
+        let is_ours = |theirs: Certificate<'_>| {
+            let has_issued = |own: &Certificate<'_>| super::signature::has_issued(own, &theirs, self.algorithms.all) == Some(true);
+            ours().any(|own| own.key_info == theirs.key_info || own.subject == theirs.issuer && has_issued(&own))
+        };
+        other.certificates.iter().filter_map(|der| Certificate::parse(der)).any(is_ours)
     }
 
     /// Verifies a certificate for a purpose; `strictly` is the check of rustls.

@@ -1,6 +1,7 @@
 //! Decides AlterClientQuotas with Kafka's checks and messages. A refused entity does not affect the others.
 //!
 //! Diverges: an entity of type ip must be an address (Kafka also resolves host names), and the value NaN is refused.
+//! So is a new quota that would match nobody.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -8,6 +9,7 @@ use std::net::IpAddr;
 use coreline_metadata::MetadataImage;
 use coreline_metadata::client_quota::{QuotaEntity, QuotaEntityType, QuotaKey, QuotaValues};
 use coreline_metadata::record::MetadataRecord;
+use coreline_wire::acl::{has_stray_edge, user_flaw};
 use coreline_wire::error_code::ErrorCode;
 
 use super::decision::Decision;
@@ -73,6 +75,9 @@ fn alter_entity(
     }
     let entity = QuotaEntity::of(typed);
     let keys = keys_of(&entity)?;
+    if ops.iter().any(|(_, value)| value.is_some()) {
+        entity.parts().try_for_each(|(kind, name)| name.map_or(Ok(()), |name| check_name(image, kind, name)))?;
+    }
     let none = QuotaValues::new();
     let current = image.client_quotas().get(&entity).unwrap_or(&none);
     let mut records = Vec::new();
@@ -104,6 +109,19 @@ fn keys_of(entity: &QuotaEntity) -> Result<&'static [QuotaKey], ApiError> {
             Ok(&[QuotaKey::ProducerByteRate, QuotaKey::ConsumerByteRate, QuotaKey::RequestPercentage, QuotaKey::ControllerMutationRate])
         }
     }
+}
+
+/// Refuses a name that no client has. A quota that an earlier release has stored under one can still be removed.
+fn check_name(image: &MetadataImage, kind: QuotaEntityType, name: &str) -> Result<(), ApiError> {
+    let is_for_all = ["*", "<default>", "(default)"].contains(&name) || name.parse().is_ok_and(|address: IpAddr| address.is_unspecified());
+    let why = match kind {
+        QuotaEntityType::User if image.security.users.get(name).is_some() => None,
+        _ if is_for_all => Some("is no wildcard: the quota for all is that of the default entity"),
+        QuotaEntityType::User => user_flaw(name),
+        _ if name.ends_with('*') => Some("is one name, and * in it is no wildcard"),
+        _ => has_stray_edge(name).then_some("begins or ends with a space or an invisible character"),
+    };
+    why.map_or(Ok(()), |why| Err(refused(format!("This quota would limit nobody: the {} {name:?} {why}", kind.name()))))
 }
 
 fn check_value(keys: &[QuotaKey], name: &str, value: f64) -> Result<(), ApiError> {

@@ -147,6 +147,9 @@ fn record(
             None => Err(ApiError::new(ErrorCode::ResourceNotFound, "The user's password for this mechanism does not exist")),
         };
     };
+    if known.is_none() && coreline_wire::acl::has_stray_edge(&user) {
+        return unacceptable("A user's name cannot begin or end with a space or an invisible character");
+    }
     if !SCRAM_ITERATIONS.contains(&credential.iterations) {
         return unacceptable(if credential.iterations < *SCRAM_ITERATIONS.start() {
             "The iteration count is below the minimum"

@@ -4,8 +4,11 @@
 //! - v3: the resource type User (KIP-373)
 //!
 //! While authorization is off, the answer is that of Kafka without an authorizer, except on the operator socket.
+//!
+//! Diverges: a denial that would deny nothing is refused. That is decided here, because the controller's node may have no listeners.
 
 use std::rc::Rc;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use coreline_wire::acl::{Acl, Operation, PatternType, Permission, ResourceType};
@@ -32,7 +35,12 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
         return codec::encode(ctx, &failed(&request, &error));
     }
     let unknown = || ApiError::new(ErrorCode::InvalidRequest, "An ACL needs a known type, pattern type, operation and permission.");
-    let acls = request.creations.iter().map(|creation| acl(creation).ok_or_else(unknown)).collect();
+    let (image, policy) = (shard.image(), Arc::clone(&shard.authorizer.borrow().policy));
+    let effective = |acl: Acl| match policy.futility(&acl, &image) {
+        Some(why) => Err(ApiError::new(ErrorCode::InvalidRequest, format!("This denial would have no effect: {why}"))),
+        None => Ok(acl),
+    };
+    let acls = request.creations.iter().map(|creation| acl(creation).ok_or_else(unknown).and_then(effective)).collect();
     let ask =
         async |acls| match ask_controller(shard, ctx, ControllerRequest::Security(SecurityRequest::CreateAcls(acls)), TIMEOUT_MS).await? {
             ControllerResponse::Security(SecurityResponse::CreateAcls(results)) => Ok(results),

@@ -28,9 +28,13 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
     if body.len() > REQUEST_BYTES_MAX {
         return Err(HandlerError::close(format!("a DeletedTopics request of {} bytes exceeds {REQUEST_BYTES_MAX}", body.len())));
     }
-    let outcome = match import::decode(&body).map_err(|error| HandlerError::close(format!("DeletedTopics: {error}")))? {
+    let request = import::decode(&body).map_err(|error| HandlerError::close(format!("DeletedTopics: {error}")))?;
+    if let Some(refusal) = super::new_name::refusal(shard, ctx, &request) {
+        return super::import_control::respond(&Response::Err(refusal));
+    }
+    let outcome = match request {
         Request::List => Ok(list(shard, ctx).await),
-        Request::Undelete { id, name, replaces } => {
+        Request::Undelete { id, name, replaces } | Request::UndeleteDespiteAcls { id, name, replaces } => {
             change(shard, ctx, DeletionRequest::Undelete { id, name, replaces, now_ms: time::now_ms() }).await.map(|()| Vec::new())
         }
         Request::Purge(ids) => change(shard, ctx, DeletionRequest::Purge(ids)).await.map(|()| Vec::new()),

@@ -11,10 +11,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use coreline_status::health::{ASK_CALLER, ASK_HEALTH, ASK_SPARED, Answer, Caller, Health, Report, Spared, TAG};
+use coreline_status::health::{ASK_CALLER, ASK_HEALTH, ASK_SPARED, Answer, Caller, Facts, Health, Report, Spared, TAG};
 use coreline_status::latency::samples;
 use coreline_status::{activity, balance, inspect, rack_loss, self_test};
-use coreline_wire::acl::{CLUSTER_NAME, EVERYBODY, ResourceType, WILDCARD, names_group};
+use coreline_wire::acl::{CLUSTER_NAME, EVERYBODY, ResourceType, WILDCARD};
 use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use kafka_protocol::messages::{BrokerId, DescribeClusterRequest, DescribeClusterResponse};
@@ -94,6 +94,12 @@ async fn own_answer(shard: &Shard, gate: &Gate<'_>, with_health: bool) -> Result
     else {
         return Err(HandlerError::Stopping);
     };
+    hide_topics(gate, &mut facts).await;
+    Ok(health::verdict(*facts, move |health| json(Some(health))).await)
+}
+
+/// Marks the topics that a verdict would name and that the client may not describe.
+pub async fn hide_topics(gate: &Gate<'_>, facts: &mut Facts) {
     let names = facts.state.partitions.iter().map(|partition| &*partition.name.0).chain(facts.closed.keys().map(String::as_str));
     let reported = facts.reports.values().filter_map(|report| if let Report::Given(own) = report { Some(&own.setbacks) } else { None });
     let names = names.chain(reported.flatten().filter_map(|setback| Some(&*setback.partition.as_ref()?.0)));
@@ -103,7 +109,6 @@ async fn own_answer(shard: &Shard, gate: &Gate<'_>, with_health: bool) -> Result
         names.chain(facts.compacted_tiers.iter().chain(facts.crowded.iter().map(|(_, (topic, _))| topic)).map(String::as_str)),
     )
     .await;
-    Ok(health::verdict(*facts, move |health| json(Some(health))).await)
 }
 
 /// The watcher asks, so that it gives these nodes no partition.
@@ -126,7 +131,7 @@ async fn caller(shard: &Shard, gate: &Gate<'_>) -> Bytes {
     let mut is_bound_to_hosts = false;
     for acl in image.security.acls.iter().take_while(|_| is_ruled) {
         let is_of_user = acl.principal == EVERYBODY || acl.principal.strip_prefix("User:") == Some(user);
-        is_bound_to_hosts |= acl.host != WILDCARD && (is_of_user || names_group(&acl.principal, gate.groups()));
+        is_bound_to_hosts |= acl.host != WILDCARD && (is_of_user || acl.binds_group(gate.groups()));
         pace.step().await;
     }
     let (has_groups, is_administrator) = (!gate.groups().is_empty(), gate.is_administrator());

@@ -8,6 +8,7 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_wire::acl::ResourceType;
 use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::list_config_resources_response::ConfigResource;
 use kafka_protocol::messages::{ListConfigResourcesRequest, ListConfigResourcesResponse};
@@ -26,7 +27,9 @@ const GROUP: i8 = ConfigResourceKind::Group as i8;
 /// Responds from this shard's metadata image.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
     let request: ListConfigResourcesRequest = codec::decode(ctx, body)?;
-    codec::encode(ctx, &answer(&shard.image(), &request, ctx.api_version))
+    let (gate, mut response) = (shard.gate(ctx), answer(&shard.image(), &request, ctx.api_version));
+    response.config_resources.retain(|one| one.resource_type != TOPIC || !gate.is_kept_from(ResourceType::Topic, &one.resource_name));
+    codec::encode(ctx, &response)
 }
 
 fn answer(image: &MetadataImage, request: &ListConfigResourcesRequest, version: i16) -> ListConfigResourcesResponse {

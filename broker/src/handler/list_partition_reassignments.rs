@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_wire::acl::ResourceType;
 use kafka_protocol::messages::list_partition_reassignments_response::{OngoingPartitionReassignment, OngoingTopicReassignment};
 use kafka_protocol::messages::{ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, TopicName};
 
@@ -16,7 +17,9 @@ use crate::shard::Shard;
 /// Responds from this shard's metadata image. As in Kafka, missing partitions are omitted.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
     let request: ListPartitionReassignmentsRequest = codec::decode(ctx, body)?;
-    codec::encode(ctx, &answer(&shard.image(), &request))
+    let (gate, mut response) = (shard.gate(ctx), answer(&shard.image(), &request));
+    response.topics.retain(|topic| !gate.is_kept_from(ResourceType::Topic, &topic.name));
+    codec::encode(ctx, &response)
 }
 
 fn answer(image: &MetadataImage, request: &ListPartitionReassignmentsRequest) -> ListPartitionReassignmentsResponse {

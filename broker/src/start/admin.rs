@@ -29,6 +29,7 @@ pub use guard::Guard;
 pub use trends::record_trends;
 
 use crate::config::print;
+use crate::handler::describe_cluster::hide_topics;
 use crate::join::join_all;
 use crate::limits;
 use crate::metadata::Endpoint;
@@ -43,11 +44,12 @@ use crate::net::transport::Transport;
 use crate::request::Chunk;
 use crate::runtime::task_queue::{self, Queue, Task};
 use crate::runtime::{blocking, clock};
+use crate::security::gate::Gate;
 use crate::shard::Shard;
 use crate::shard::health::{disk_silence, facts, hung_node, verdict};
 use crate::shard::lifecycle::{Lifecycle, Phase};
 use crate::shard::messages::{ShardReply, ShardRequest};
-use guard::Refusal;
+use guard::{Reader, Refusal};
 
 /// The source of the responses.
 struct Source {
@@ -128,9 +130,9 @@ async fn answer(source: &Source, mut transport: Transport, peer: IpAddr) {
     let (status, kind, body) = match request {
         Request::Get { path: path @ (Path::Metrics(_) | Path::ClusterHealth), .. } => match source.shard.get().and_then(Weak::upgrade) {
             Some(shard) => match source.guard.check(&shard, &head, peer, transport.is_tls()).await {
-                Ok(()) => match path {
-                    Path::Metrics(scope) => (Status::Ok, TEXT_METRICS, metrics(&shard, scope).await),
-                    _ => cluster_health(&shard).await,
+                Ok(reader) => match path {
+                    Path::Metrics(scope) => (Status::Ok, TEXT_METRICS, metrics(&shard, scope, &reader).await),
+                    _ => cluster_health(&shard, &reader).await,
                 },
                 Err(Refusal::NeedsTls) => (Status::Forbidden, TEXT, "/metrics needs https\n".to_string()),
                 Err(Refusal::Unknown) => (Status::Unauthorized, TEXT, "/metrics needs the token, or a user and password\n".to_string()),
@@ -185,26 +187,31 @@ fn without_own_address(shard: &Shard) -> Option<String> {
 }
 
 /// The verdict on the cluster, and this node's use of its limits. A node that is starting or stopping does not know.
-async fn judged<T: Send + 'static>(shard: &Shard, render: fn(Health) -> T) -> (T, Uses) {
+async fn judged<T: Send + 'static>(shard: &Shard, gate: Option<Gate<'_>>, render: fn(Health) -> T) -> (T, Uses) {
     if shard.lifecycle.phase() != Phase::Serving {
         return (render(Health::default()), Uses::default());
     }
-    let facts = facts(shard, "").await;
+    let mut facts = facts(shard, "").await;
+    if let Some(gate) = gate {
+        hide_topics(&gate, &mut facts).await;
+    }
     let uses = if let Some(Report::Given(own)) = facts.reports.get(&shard.node_id().get()) { own.limits.clone() } else { Uses::default() };
     (verdict(facts, render).await, uses)
 }
 
-/// What `coreline cluster health --json` prints.
-async fn cluster_health(shard: &Shard) -> (Status, &'static str, String) {
+/// What `coreline cluster health --json` prints. A stranger gets only the verdict, as in the metrics.
+async fn cluster_health(shard: &Shard, reader: &Reader) -> (Status, &'static str, String) {
     let respond = |health: Health| {
         let json = serde_json::to_string(&health).expect("it has only texts and numbers");
         (if health.healthy { Status::Ok } else { Status::Unavailable }, "application/json", json + "\n")
     };
-    judged(shard, respond).await.0
+    let (status, kind, body) = judged(shard, reader.gate(shard), respond).await.0;
+    let verdict_alone = || format!("{}\n", serde_json::json!({ "healthy": matches!(status, Status::Ok) }));
+    (status, kind, if matches!(reader, Reader::Stranger) { verdict_alone() } else { body })
 }
 
 /// The metrics of all shards in Prometheus format, followed by those of topics, groups and clients.
-async fn metrics(shard: &Rc<Shard>, scope: Scope) -> String {
+async fn metrics(shard: &Rc<Shard>, scope: Scope, reader: &Reader) -> String {
     // All at once, because a busy shard with many partitions answers only after many turns.
     let asked = shard.mesh.shards().map(|id| async move {
         if id == shard.id {
@@ -230,15 +237,20 @@ async fn metrics(shard: &Rc<Shard>, scope: Scope) -> String {
     let mut certificates = String::new();
     shard.net.certificates().append_metrics(&mut certificates);
     text += &seconds::with_twins(&certificates, scope == Scope::Shards);
-    let ((), (found, uses)) =
-        futures_lite::future::zip(topics::append(&mut text, shard, scope), judged(shard, |health| health.state())).await;
+    let (sees, has_names) = (reader.sight(shard), !matches!(reader, Reader::Stranger));
+    let named = async {
+        if has_names {
+            topics::append(&mut text, shard, scope, &sees).await;
+        }
+    };
+    let ((), (found, uses)) = futures_lite::future::zip(named, judged(shard, None, |health| health.state())).await;
     crate::metrics::limits::append(&mut text, &uses);
     CLUSTER_HEALTH.append_head(&mut text);
     for state in Health::STATES {
         text += &format!("{}{{state=\"{}\"}} {}\n", CLUSTER_HEALTH.name, state.replace(' ', "_"), u8::from(state == found));
     }
-    if scope != Scope::Brief {
-        crate::telemetry::render::append(&mut text, &shard.telemetry, crate::time::monotonic_us() / 1000);
+    if scope != Scope::Brief && has_names {
+        crate::telemetry::render::append(&mut text, &shard.telemetry, crate::time::monotonic_us() / 1000, &sees);
     }
     text
 }
@@ -260,7 +272,7 @@ fn signs(shard: &Shard) -> vitals::Signs {
 /// What only the running broker can add to a debug bundle.
 pub(super) async fn inspect(shard: Rc<Shard>) -> Files {
     Files::from([
-        ("metrics.txt".into(), metrics(&shard, Scope::Shards).await),
+        ("metrics.txt".into(), metrics(&shard, Scope::Shards, &Reader::Trusted).await),
         (super::bundle::SETTINGS.into(), print::toml(&shard.config)),
         ("broker.log".into(), super::logging::recent()),
     ])

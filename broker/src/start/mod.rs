@@ -26,7 +26,7 @@ mod memory_dir;
 mod metadata;
 mod node;
 pub mod preflight;
-mod private_files;
+pub mod private_files;
 pub mod recover;
 mod resources;
 pub mod shards;

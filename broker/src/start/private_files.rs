@@ -1,4 +1,4 @@
-//! Narrows the metadata log and its snapshots, which hold the credentials of users, to their owner.
+//! Keeps a node's files from the other users of its host. The metadata log, which holds credentials, is for its owner alone.
 
 use std::fs::{self, Permissions};
 use std::io;
@@ -6,8 +6,15 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use coreline_storage::data_dir::DataDir;
+use nix::sys::stat::{Mode, umask};
 
 use crate::cluster::joining::OLD_LOG;
+
+/// From now on this process creates nothing that every user can read, whichever code writes records: segments, packs of a tier, repairs.
+/// What the umask says of the group stays. Call it before any thread starts.
+pub fn keep_from_others() {
+    umask(umask(Mode::S_IRWXO) | Mode::S_IRWXO);
+}
 
 /// Runs at each start, before clients are served. New files are created narrow (`storage/src/io/`).
 pub(super) fn narrow(dir: &DataDir) {

@@ -10,8 +10,8 @@ use crate::CORELINE;
 use crate::decoding::{ORDER, ORDER_HEX, register_order, send};
 use crate::visitor::{Node, SECURED};
 
-const CHROMIUM: &str = "chromium-headless-shell";
-static PLAYWRIGHT: Recipe = Recipe {
+pub(crate) const CHROMIUM: &str = "chromium-headless-shell";
+pub(crate) static PLAYWRIGHT: Recipe = Recipe {
     folder: "browser",
     needs: &[&["node", "--version"], &["npm", "--version"]],
     build: &[&["npm", "ci", "--omit=dev", "--no-audit", "--no-fund"]],
@@ -40,11 +40,16 @@ fn a_person_finds_a_record_resets_a_group_and_learns_the_slow_stage() {
     let padded = |n: usize| format!("{}:{}\n", if n.is_multiple_of(100) { "needle" } else { "hay" }, "x".repeat(100_000));
     node.run("produce logs --create -z zstd --batch-bytes 4000000 -X linger.ms=5000 -K :", (0..=100).map(padded).collect::<String>());
 
+    drive(&program, &node);
+    assert!(node.run("group describe --all --json", "").contains("\"committed\": 100") && !node.run("topic list", "").contains("orders"));
+}
+
+/// Runs a script against the console of a node.
+pub(crate) fn drive(program: &[String], node: &Node) {
     let chromium =
         std::env::split_paths(&std::env::var_os("PATH").unwrap()).map(|folder| folder.join(CHROMIUM)).find(|path| path.is_file());
     let mut command = Command::new(&program[0]);
     command.args(&program[1..]).arg(chromium.unwrap()).arg(format!("http://{}", node.visitor().address));
     let output = process::run(&mut command, PATIENCE).unwrap();
     assert!(output.status.success(), "{}\n{}", process::tail(&output.stdout), process::tail(&output.stderr));
-    assert!(node.run("group describe --all --json", "").contains("\"committed\": 100") && !node.run("topic list", "").contains("orders"));
 }

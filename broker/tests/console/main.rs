@@ -9,6 +9,7 @@ mod browser;
 mod certificates;
 mod cluster;
 mod decoding;
+mod denials;
 mod downloads;
 mod forms;
 mod groups;
@@ -22,6 +23,7 @@ mod records;
 mod search;
 mod tier;
 mod visitor;
+mod ways_in;
 
 /// The program under test.
 const CORELINE: &str = env!("CARGO_BIN_EXE_coreline");

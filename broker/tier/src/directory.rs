@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::hash::{BuildHasher, RandomState};
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use crate::name::PART_SUFFIX;
@@ -38,6 +38,10 @@ impl Directory {
                 _ => File::open(&folder)?.sync_all()?,
             }
             folder.push(part);
+            // Releases before 0.3.0 have left their packs readable by every user. Only its owner can close a folder, and may not be asked.
+            if let Some(mode) = fs::metadata(&folder).ok().map(|found| found.permissions().mode()).filter(|mode| mode & 0o007 != 0) {
+                let _ = fs::set_permissions(&folder, fs::Permissions::from_mode(mode & !0o007));
+            }
         }
         Ok(folder)
     }

@@ -6,8 +6,8 @@ use std::net::{IpAddr, Ipv4Addr};
 use coreline_status::health::{ASK_CALLER, Caller, TAG};
 use coreline_wire::ErrorCode;
 use coreline_wire::acl::{
-    self, Acl, AclIndex, Asker, CLUSTER_NAME, Defaults, GROUP_PREFIX, Member, Operation, PatternType, Permission, ResourceType, Verdict,
-    hosts_of,
+    self, Acl, AclIndex, Asker, CLUSTER_NAME, Defaults, EVERYBODY, GROUP_PREFIX, Member, Operation, PatternType, Permission, Reach,
+    ResourceType, Verdict, WILDCARD, hosts_of,
 };
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
@@ -32,8 +32,8 @@ pub struct Rules {
     /// Who is allowed without a rule.
     pub defaults: Defaults,
     has_super_users: bool,
-    /// Logins can have groups. Otherwise the rules for groups apply to nobody.
-    reads_groups: bool,
+    /// Whether logins can have groups; `None` if the cluster does not say, as Kafka does not.
+    reads_groups: Option<bool>,
 }
 
 /// See the module documentation.
@@ -55,7 +55,7 @@ impl Rules {
         let [mode, class, super_users, everyone] =
             names.map(|name| rows.iter().find(|row| row.name == name).and_then(|row| row.value.clone()).filter(|value| !value.is_empty()));
         let reads_groups = reads_groups(cluster);
-        let counts = |principal: &str| !principal.is_empty() && (reads_groups || !principal.starts_with(GROUP_PREFIX));
+        let counts = |principal: &str| !principal.is_empty() && (reads_groups == Some(true) || !principal.starts_with(GROUP_PREFIX));
         Ok(Rules {
             mode: mode.unwrap_or_else(|| if class.is_some() { "on" } else { "off" }.to_owned()),
             defaults: Defaults::new(super_users.as_deref().unwrap_or_default(), everyone.as_deref() == Some("true")),
@@ -66,14 +66,34 @@ impl Rules {
 
     /// The note for somebody who asks about groups, or changes their rules, on a cluster whose logins have none.
     pub fn groups_note(&self) -> Option<&'static str> {
-        (!self.reads_groups)
-            .then_some("rules for groups have no effect until a listener with OAUTHBEARER has sasl.oauthbearer.groups.claim.name")
+        (self.reads_groups != Some(true))
+            .then_some("rules for groups allow nothing until a listener with OAUTHBEARER has sasl.oauthbearer.groups.claim.name")
+    }
+
+    /// The same as [`Rules::settings`], with the defaults for a user who may not read settings.
+    pub fn settings_or_defaults(cluster: &mut Cluster) -> Result<Rules, ClientError> {
+        match Rules::settings(cluster) {
+            Err(ClientError::Kafka { code: ErrorCode::ClusterAuthorizationFailed, .. }) => {
+                Ok(Rules { reads_groups: reads_groups(cluster), ..Rules::default() })
+            }
+            rules => rules,
+        }
+    }
+
+    /// Why a rule would do nothing: a denial that the broker refuses, or any rule whose names match nothing.
+    pub fn futility(&self, cluster: &mut Cluster, acl: &Acl) -> Option<String> {
+        let why = |has_user| {
+            let reach = Reach { defaults: &self.defaults, reads_groups: self.reads_groups != Some(false), has_user };
+            acl.futility(reach).or_else(|| acl.flaw(has_user))
+        };
+        let mut exists = |name| crate::user::describe(cluster, Some(name)).is_ok_and(|users| !users.is_empty());
+        // Only an odd name costs a request.
+        why(true).or_else(|| why(false).filter(|_| !acl.principal.strip_prefix("User:").is_some_and(&mut exists)))
     }
 }
 
-/// False also for Kafka and for earlier releases, which do not say.
-fn reads_groups(cluster: &mut Cluster) -> bool {
-    caller(cluster).is_some_and(|caller| caller.node_reads_groups)
+fn reads_groups(cluster: &mut Cluster) -> Option<bool> {
+    caller(cluster).map(|caller| caller.node_reads_groups)
 }
 
 /// Whether the client itself could change rules with authorization on. False also for Kafka and for earlier releases.
@@ -90,12 +110,7 @@ impl Rights {
     /// Reads them. Whoever may change rules need not be allowed to read settings: unless they are `needed`, their defaults are assumed.
     pub fn read(cluster: &mut Cluster, needed: bool) -> Result<Rights, ClientError> {
         let acls = describe(cluster)?;
-        match Rules::settings(cluster) {
-            Err(ClientError::Kafka { code: ErrorCode::ClusterAuthorizationFailed, .. }) if !needed => {
-                Ok(Rights { rules: Rules { reads_groups: reads_groups(cluster), ..Rules::default() }, acls })
-            }
-            rules => Ok(Rights { rules: rules?, acls }),
-        }
+        Ok(Rights { rules: if needed { Rules::settings(cluster) } else { Rules::settings_or_defaults(cluster) }?, acls })
     }
 
     /// The same settings with other rules.
@@ -118,7 +133,9 @@ impl Rights {
     ) -> Verdict<'_> {
         let own_group = principal.strip_prefix(GROUP_PREFIX);
         let mut groups: Vec<String> = groups.iter().map(String::as_str).chain(own_group).map(str::to_owned).collect();
-        groups.retain(|_| self.rules.reads_groups);
+        if self.rules.reads_groups != Some(true) {
+            groups.iter_mut().for_each(|group| group.insert(0, acl::POSSIBLE_MARK));
+        }
         groups.sort_unstable();
         let principal = if own_group.is_some() { STRANGER } else { principal };
         let (kind, name) = principal.split_once(':').unwrap_or(("User", principal));
@@ -150,6 +167,13 @@ impl Rights {
                 _ => {}
             }
             notes.extend(self.rules.groups_note().filter(|_| user.starts_with(GROUP_PREFIX) && self.acls.contains(acl)).map(str::to_owned));
+            if acl.host != WILDCARD && self.acls.contains(acl) && !self.rules.defaults.has_super_user(user) {
+                let who = if user == EVERYBODY { "everybody but super.users" } else { user };
+                notes.insert(format!(
+                    "a rule for the host {} shuts {who} out of the console and the HTTP API, where brokers do not see a client's address",
+                    acl.host
+                ));
+            }
             let (is_there, may) = (self.acls.contains(acl), format!("{} {what}", acl.operation));
             notes.extend(match (is_there, acl.permission, self.decide(user, host, asked)) {
                 (_, _, Verdict::SuperUser) => Some(format!("{user} is in super.users, so no rule applies to it")),

@@ -89,6 +89,12 @@ impl Defaults {
         self.allow_everyone
     }
 
+    /// Whether `super.users` has this principal, as it is written.
+    pub fn has_super_user(&self, principal: &str) -> bool {
+        // A super user is never a wildcard for users.
+        principal != super::EVERYBODY && self.super_users.iter().any(|named| named == principal)
+    }
+
     fn is_super_user(&self, member: Member<'_>) -> bool {
         self.super_users.iter().any(|principal| member.is_named_by(principal))
     }
@@ -218,7 +224,7 @@ impl AclIndex {
         let of_groups = (!groups.is_empty()).then(move || {
             let by_type = |acl: &Acl| acl.principal.bytes().take(GROUP_PREFIX.len()).cmp(GROUP_PREFIX.bytes());
             let of_any = self.sorted.range(move |acl| pattern_of(acl).cmp(&pattern).then_with(|| by_type(acl)));
-            of_any.filter(move |acl| names_group(&acl.principal, groups))
+            of_any.filter(move |acl| acl.binds_group(groups))
         });
         let address = asker.address.to_canonical();
         let is_from = move |acl: &&Acl| acl.host == WILDCARD || super::hosts_of(&acl.host).is_some_and(|hosts| hosts.contains(&address));
@@ -238,7 +244,7 @@ fn pattern_of(acl: &Acl) -> Pattern<'_> {
 }
 
 /// Whether a rule says something about an operation. An ALLOW implies the right to look at what it allows; a DENY implies nothing.
-fn concerns(acl: &Acl, operation: Operation) -> bool {
+pub(super) fn concerns(acl: &Acl, operation: Operation) -> bool {
     use Operation::*;
     let implied = matches!((acl.operation, operation), (Read | Write | Delete | Alter, Describe) | (AlterConfigs, DescribeConfigs));
     acl.operation == All || acl.operation == operation || implied && acl.permission == Permission::Allow

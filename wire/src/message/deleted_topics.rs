@@ -27,6 +27,9 @@ pub enum Request {
     },
     /// Removes deleted topics for good. Other ids are skipped. Needs Delete.
     Purge(Vec<TopicId>),
+    /// The same as `Undelete`, which gets POLICY_VIOLATION if the ACLs of the new name allow more than those of the old one. From 0.3.0 on.
+    #[allow(missing_docs)]
+    UndeleteDespiteAcls { id: TopicId, name: String, replaces: bool },
 }
 
 /// A deleted topic that can be brought back.

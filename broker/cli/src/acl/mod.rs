@@ -225,12 +225,22 @@ fn list(session: &mut Session, principal: Option<String>, covered: Option<(Resou
     let mut rows: Vec<AclRow> = acls.iter().filter(of_user).filter(covers).map(AclRow::from).collect();
     rows.order_by(|a, b| a.principal.cmp(&b.principal));
     session.out.rows(&rows)?;
-    session.out.flush()
+    session.out.flush()?;
+    let mut denials = acls.iter().filter(of_user).filter(covers).filter(|acl| acl.permission == Permission::Deny).peekable();
+    if let Some(rules) = denials.peek().and_then(|_| Rules::settings_or_defaults(&mut session.cluster).ok()) {
+        for (acl, why) in denials.filter_map(|acl| Some((acl, rules.futility(&mut session.cluster, acl)?))) {
+            note!("{}", harmless(&format!("warning: the rule '{acl}' does not apply as it is written: {why}")));
+        }
+    }
+    Ok(())
 }
 
 fn add(session: &mut Session, selection: &Selection, dry_run: bool, force: bool) -> Result<(), Failure> {
     let before = Rights::read(&mut session.cluster, selection.admin)?;
-    let acls = selection.acls(before.rules.defaults.allows_everyone());
+    let acls = without_idle_pairs(selection.acls(before.rules.defaults.allows_everyone()));
+    if let Some(why) = acls.iter().find_map(|acl| before.rules.futility(&mut session.cluster, acl)) {
+        return Err(Failure::Failed(format!("nothing was added, because a rule would have no effect: {why}")));
+    }
     let after = before.with(before.acls.iter().chain(&acls).cloned().collect());
     if before.rules.mode == "off" {
         let why = "authorization is off, so no rule applies until `coreline acl mode on`";
@@ -248,6 +258,16 @@ fn add(session: &mut Session, selection: &Selection, dry_run: bool, force: bool)
     }
     let new = if dry_run { "would be added" } else { "added" };
     print_changed(&mut session.out, &acls, |acl| if before.acls.contains(acl) { "unchanged" } else { new })
+}
+
+/// `--deny read,write --topic t --group g` also pairs Write with the group. Such a pair goes if both of its halves are in other rules.
+fn without_idle_pairs(acls: Vec<Acl>) -> Vec<Acl> {
+    let real = || acls.iter().filter(|acl| acl.permission == Permission::Deny && acl.has_operation());
+    let is_idle = |acl: &Acl| {
+        let is_paired = real().any(|other| other.operation == acl.operation) && real().any(|other| other.resource == acl.resource);
+        acl.permission == Permission::Deny && !acl.has_operation() && is_paired
+    };
+    acls.iter().filter(|acl| !is_idle(acl)).cloned().collect()
 }
 
 fn remove(session: &mut Session, selection: &Selection, all: bool, execute: bool, force: bool) -> Result<(), Failure> {

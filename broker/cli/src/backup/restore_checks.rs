@@ -135,7 +135,12 @@ impl Plan {
         let was = manifest.protection.unwrap_or_else(|| Protection::assumed(manifest.rules.acls.as_ref(), own));
         let original = Guard { protection: was, acls: manifest.rules.acls.iter().flatten().cloned().collect() };
         let target = Guard { protection: now, acls: present.acls.iter().flatten().chain(self.rules.acls()).cloned().collect() };
-        Ok(protection::exposure(&original, &target, &chosen.originals))
+        let exposure = protection::exposure(&original, &target, &chosen.originals);
+        let renamed = chosen.originals.iter().find(|(name, was)| name != was).filter(|_| exposure.is_none() && present.acls.is_some());
+        let Some((name, was)) = renamed else { return Ok(exposure) };
+        // What the backup allowed may have been revoked.
+        let denials = original.acls.iter().filter(|acl| acl.permission == Permission::Deny).cloned().into_tree();
+        Ok(rules::widening(cluster, (was, &denials), (name, &target.acls.iter().cloned().into_tree()))?)
     }
 
     /// Prints a line for each rule and each group that is left out, and then the summary.

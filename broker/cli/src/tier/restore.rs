@@ -31,7 +31,7 @@ use crate::transfer::import::Importer;
 use crate::transfer::meter::Meter;
 use crate::transfer::restoring::{Restoring, connect};
 use crate::transfer::settings::{self, Defaults};
-use crate::transfer::{checks, tiering};
+use crate::transfer::{checks, rules, tiering};
 
 #[derive(Args, Debug)]
 pub(super) struct Restore {
@@ -51,6 +51,9 @@ pub(super) struct Restore {
     /// Restore the one chosen topic under this name.
     #[arg(long = "as", value_name = "NAME")]
     name: Option<String>,
+    /// Go on even if the ACLs of that name allow more than those of the old one.
+    #[arg(long, requires = "name")]
+    no_acls: bool,
     /// Replicas of each partition [default: the cluster's].
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
     replicas: Option<i16>,
@@ -205,6 +208,11 @@ fn check_choice(args: &Restore, chosen: &[Chosen]) -> Result<(), Failure> {
 fn prepare(args: &Restore, cluster: &mut Cluster, library: &Library, chosen: &[Chosen]) -> Result<(Vec<Begin>, u64), Failure> {
     let needed = Vec::from_iter(checks::TO_WRITE.iter().copied().filter(|(on, _)| *on != ResourceType::Group));
     checks::rights(cluster, "the cluster", &needed, Some(&Vec::from_iter(chosen.iter().map(|topic| topic.name.clone()))))?;
+    for topic in chosen.iter().filter(|topic| topic.name != topic.stored.context.topic && !args.no_acls) {
+        let Some(acls) = rules::acls(cluster)? else { break };
+        let gain = rules::widening(cluster, (&topic.stored.context.topic, &BTreeSet::new()), (&topic.name, &acls))?;
+        gain.map_or(Ok(()), |why| Err(refusal(why)))?;
+    }
     let ends = begun(cluster, chosen)?;
     let is_stalled = !args.common.keep_local && has_unclaimed_store(cluster, library);
     let (mut defaults, sizes) = (Defaults::of(cluster)?, checks::sizes(cluster)?);

@@ -109,7 +109,16 @@ pub(super) fn undelete(session: &mut Session, args: &UndeleteArgs) -> Result<(),
         };
         let new_name = args.new_name.as_deref().unwrap_or(name);
         let request = Request::Undelete { id: topic.id, name: new_name.to_owned(), replaces: args.replace };
-        match session.cluster.deleted_topics(&request) {
+        let outcome = match (session.cluster.deleted_topics(&request), request) {
+            // Only then, because an earlier release does not know that request.
+            (Err(ClientError::Kafka { code: ErrorCode::PolicyViolation, .. }), Request::Undelete { id, name, replaces })
+                if args.no_acls =>
+            {
+                session.cluster.deleted_topics(&Request::UndeleteDespiteAcls { id, name, replaces })
+            }
+            (outcome, _) => outcome,
+        };
+        match outcome {
             Ok(_) if new_name == name => Ok(Outcome::done(name, "undeleted")),
             Ok(_) => Ok(Outcome::done(name, &format!("undeleted as {new_name}"))),
             Err(ClientError::Kafka { code: code @ ErrorCode::TopicAlreadyExists, .. }) => {

@@ -146,6 +146,9 @@ pub(crate) struct UndeleteArgs {
     /// Bring the topic back under another name.
     #[arg(long = "as", value_name = "NAME")]
     pub(crate) new_name: Option<String>,
+    /// Go on even if the ACLs of that name allow more than those of the old one.
+    #[arg(long, requires = "new_name")]
+    pub(crate) no_acls: bool,
     /// If a topic has the name now, delete it in the same step. It can be brought back in turn.
     #[arg(long)]
     pub(crate) replace: bool,

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use coreline_text::order::{IntoTree, Order};
 use coreline_wire::ErrorCode;
-use coreline_wire::acl::{Acl, Permission, hosts_of};
+use coreline_wire::acl::{Acl, Cover, GROUP_PREFIX, Permission, hosts_of};
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::{AlterClientQuotasRequest, ApiKey, DescribeClientQuotasRequest, DescribeConfigsRequest};
@@ -119,7 +119,31 @@ pub(crate) fn without_authorization(present: &Rules, wanted: &Rules) -> Option<S
 pub(crate) fn acl_obstacle(target: &mut Cluster, present: &Rules, changes: &[RuleChange]) -> Option<String> {
     let adds_any = changes.iter().any(|change| matches!(change.rule, Rule::Acl(_)) && change.after.is_some());
     let most = adds_any.then(|| super::capacity::limit(target, "cluster.max.acls"))?;
-    acls_beyond(present, changes, most.unwrap_or(ACLS_MAX))
+    acls_beyond(present, changes, most.unwrap_or(ACLS_MAX)).or_else(|| {
+        // Left out, it would be missing when the groups come.
+        let denial = new_denials(changes).find(|acl| acl.principal.starts_with(GROUP_PREFIX) && acl.flaw(true).is_none())?;
+        let needs = "needs a listener with OAUTHBEARER and sasl.oauthbearer.groups.claim.name";
+        let rules = rights::Rules::settings_or_defaults(target).ok().filter(|_| present.acls.is_some())?;
+        rules.groups_note().map(|_| format!("the ACL '{denial}' {needs}"))
+    })
+}
+
+fn new_denials(changes: &[RuleChange]) -> impl Iterator<Item = &Acl> {
+    changes.iter().filter_map(|change| match &change.rule {
+        Rule::Acl(acl) if change.after.is_some() && acl.permission == Permission::Deny => Some(acl),
+        _ => None,
+    })
+}
+
+/// Says who would gain by the records of topic `old` getting the name `new`. `former` are further rules that the old name has had.
+pub(crate) fn widening(
+    cluster: &mut Cluster,
+    (old, former): (&str, &BTreeSet<Acl>),
+    (new, acls): (&str, &BTreeSet<Acl>),
+) -> Result<Option<String>, ClientError> {
+    let defaults = cluster.retry(rights::Rules::settings)?.defaults;
+    let gain = Cover::of(old, acls.iter().chain(former)).widening(&Cover::of(new, acls), &defaults);
+    Ok(gain.map(|gain| format!("ACLs do not follow the records to their new name: {gain}; change the ACLs or the name, or add --no-acls")))
 }
 
 fn acls_beyond(present: &Rules, changes: &[RuleChange], acls_max: usize) -> Option<String> {
@@ -145,9 +169,15 @@ pub(crate) fn apply(cluster: &mut Cluster, changes: &[RuleChange], dry_run: bool
     let mut by_group = BTreeMap::<&String, Vec<rows::Change>>::new();
     let mut new_acls = Vec::new();
     let mut old_acls = Vec::new();
+    let settings = new_denials(changes).next().map(|_| cluster.retry(rights::Rules::settings_or_defaults)).transpose()?;
     for change in changes {
         match &change.rule {
-            Rule::Acl(acl) if change.after.is_some() => new_acls.push(acl.clone()),
+            Rule::Acl(acl) if change.after.is_some() => {
+                match settings.as_ref().filter(|_| acl.permission == Permission::Deny).and_then(|rules| rules.futility(cluster, acl)) {
+                    None => new_acls.push(acl.clone()),
+                    why => refuse(change.rule.clone(), why),
+                }
+            }
             Rule::Acl(acl) => old_acls.push(acl.clone()),
             Rule::GroupSetting { group, name } => by_group.entry(group).or_default().push((name.clone(), change.after.clone())),
             Rule::Quota { entity, name } => {

@@ -13,7 +13,7 @@ use crate::parts::{NONE, command, count, name, notice, select, sentence, table};
 use crate::site::Visit;
 
 /// The fields of commands' rows that a preview shows, with their titles.
-const COLUMNS: [(&str, &str); 11] = [
+const COLUMNS: [(&str, &str); 13] = [
     ("topic", "Topic"),
     ("partition", "#Partition"),
     ("before", "#Offset now"),
@@ -21,10 +21,12 @@ const COLUMNS: [(&str, &str); 11] = [
     ("start", "#Afterwards"),
     ("end", "#End"),
     ("lag", "#Lag afterwards"),
+    ("principal", "User"),
     ("permission", "Permission"),
     ("operation", "Operation"),
     ("resource", "Resource"),
     ("name", "Name"),
+    ("host", "Host"),
 ];
 
 pub(super) fn form(visit: &Visit<'_>, change: &Change, section: Section, message: Markup, preview: Option<Markup>) -> Markup {

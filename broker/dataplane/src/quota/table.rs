@@ -2,6 +2,7 @@
 //!
 //! Built from the metadata whenever a quota changes, then read-only.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use crate::metadata::client_quota::{ClientQuotas, QuotaEntity, QuotaEntityType, QuotaKey};
@@ -28,7 +29,16 @@ impl QuotaTable {
     /// Builds the table from the metadata.
     pub fn new(quotas: &Arc<ClientQuotas>) -> QuotaTable {
         let set = QuotaKey::ALL.map(|key| quotas.values().any(|values| values.contains_key(key.name())));
-        QuotaTable { quotas: Arc::clone(quotas), set }
+        let mut table = QuotaTable { quotas: Arc::clone(quotas), set };
+        // An address has many spellings, and Java's differs from ours. It is looked up by ours.
+        for (entity, values) in quotas.iter() {
+            let address = entity.part(QuotaEntityType::Ip).flatten().and_then(|text| text.parse::<IpAddr>().ok());
+            let spelled = address.map(|address| QuotaEntity::of([(QuotaEntityType::Ip, Some(&*address.to_canonical().to_string()))]));
+            if let Some(spelled) = spelled.filter(|spelled| !quotas.contains_key(spelled)) {
+                Arc::make_mut(&mut table.quotas).insert(spelled, values.clone());
+            }
+        }
+        table
     }
 
     /// True if there is any quota with this key.
@@ -125,7 +135,9 @@ mod tests {
             (&[(ClientId, None)], "producer_byte_rate", 2.0),
             (&[(Ip, None)], "connection_creation_rate", 3.0),
             (&[(Ip, Some("10.0.0.1"))], "connection_creation_rate", 4.0),
+            (&[(Ip, Some("0:0:0:0:0:0:0:1"))], "connection_creation_rate", 5.0),
         ]);
+        assert_eq!(table.find_address("::1").map(|(_, bound)| bound), Some(5.0));
         assert_eq!(table.find(QuotaKey::ProducerByteRate, "u", "c").map(|(_, bound)| bound), Some(2.0));
         assert_eq!(table.find(QuotaKey::ConsumerByteRate, "u", "c").map(|(_, bound)| bound), Some(1.0));
         assert_eq!(table.find(QuotaKey::ConsumerByteRate, "v", "c"), None);

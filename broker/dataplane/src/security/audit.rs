@@ -33,7 +33,7 @@ pub fn login(principal: &Principal, address: IpAddr, listener: &str, mechanism: 
 pub(crate) fn login_as(who: Who<'_>, mechanism: &str, kerberos: &str) {
     if is_kept() {
         let line = about("login", who).with("mechanism", mechanism).with("kerberos", kerberos);
-        writer::offer(line.with("groups", who.principal.groups().join(",")));
+        writer::offer(line.with("groups", coreline_wire::acl::certain_groups(who.principal.groups()).join(",")));
     }
 }
 

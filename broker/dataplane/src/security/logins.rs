@@ -3,16 +3,17 @@
 //! PBKDF2 and signatures run on pool threads, one login at a time, so that strangers cannot take the threads that records need. The
 //! clients' addresses take turns. Kerberos tickets have a queue and a thread of their own.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use coreline_auth::scram::{Hash, letters};
 use coreline_auth::secret::Secret;
+use coreline_wire::acl::are_groups_unknown;
 
 use super::kerberos::{Kerberos, Service};
 use super::oauth::Providers;
@@ -23,6 +24,7 @@ use super::{credentials, sasl_messages};
 use crate::config::Settings;
 use crate::limits::{CHECKED_PASSWORDS_MAX, KERBEROS_CHECK_WITHIN, KERBEROS_MESSAGE_BYTES_MAX, LOGIN_CHECKS_MAX, SASL_MESSAGE_BYTES_MAX};
 use crate::metadata::MetadataImage;
+use crate::metadata::access::groups;
 use crate::metadata::security_users::{Credential, ScramMechanism};
 use crate::random;
 use crate::request::Principal;
@@ -43,6 +45,8 @@ pub struct Logins {
     checked: RefCell<BTreeMap<Box<str>, Secret>>,
     /// Random; `None` if the system gave no random numbers, and then no password is remembered.
     pepper: Option<[u8; 32]>,
+    /// When the rules were last searched for a login whose groups are not known.
+    warned_at: Cell<Option<Instant>>,
 }
 
 /// The result of one message.
@@ -84,7 +88,15 @@ impl Logins {
     pub fn new(providers: Arc<Providers>) -> Logins {
         let pool = FairQueue::new(LOGIN_CHECKS_MAX, LOGIN_CHECKS_MAX);
         let tickets = FairQueue::new(LOGIN_CHECKS_MAX, LOGIN_CHECKS_MAX);
-        Logins { providers, pool, kerberos: Arc::default(), tickets, checked: RefCell::default(), pepper: random_bytes() }
+        Logins {
+            providers,
+            pool,
+            kerberos: Arc::default(),
+            tickets,
+            checked: RefCell::default(),
+            pepper: random_bytes(),
+            warned_at: Cell::default(),
+        }
     }
 
     /// The same with the listeners that offer GSSAPI.
@@ -136,7 +148,11 @@ impl Logins {
                 let identity = self.plain(from, image, name, password).await;
                 Ok(Step::Done(Vec::new(), identity.ok_or_else(|| Refusal::of(name.to_owned(), WRONG_PASSWORD))?))
             }
-            (Mechanism::OAuthBearer, _) => self.bearer(from, listener, message).await.map(|identity| Step::Done(Vec::new(), identity)),
+            (Mechanism::OAuthBearer, _) => {
+                let identity = self.bearer(from, listener, message).await?;
+                self.warn_of_unknown_groups(image, listener, &identity.principal);
+                Ok(Step::Done(Vec::new(), identity))
+            }
             (Mechanism::Gssapi, _) => self.gssapi(from, listener, exchange, message.to_vec()).await,
         }
     }
@@ -221,6 +237,22 @@ impl Logins {
             return Err(Refusal::of(principal.name().to_owned(), "the authorization id differs from the token's subject"));
         }
         Ok(Identity { principal, basis: Basis::Provider, valid_for: Some(valid_for) })
+    }
+
+    /// At most once a minute, because it visits all rules.
+    fn warn_of_unknown_groups(&self, image: &MetadataImage, listener: &str, principal: &Principal) {
+        let now = time::now();
+        if !are_groups_unknown(principal.groups()) || self.warned_at.get().is_some_and(|at| now < at + Duration::from_secs(60)) {
+            return;
+        }
+        self.warned_at.set(Some(now));
+        if groups::has_denial(&image.security.acls, principal.groups()) {
+            let user = coreline_text::visible::visible(principal.name());
+            tracing::warn!(
+                "listener {listener} finds no claim with groups in the token of {user}, so every DENY for a group applies to it: check \
+                 sasl.oauthbearer.groups.claim.name, and have the provider put that claim into all tokens"
+            );
+        }
     }
 
     async fn gssapi(&self, from: Origin, listener: &str, mut exchange: Exchange, message: Vec<u8>) -> Result<Step, Refusal> {

@@ -15,6 +15,7 @@ use super::oauth_kept::Kept;
 use super::oauth_keys::KeySet;
 use super::oauth_source::{FETCH_WITHIN, Source};
 use crate::config::{Config, Settings};
+use crate::metadata::access::groups::claim_path;
 use crate::request::Principal;
 use crate::runtime::clock;
 use crate::time;
@@ -110,7 +111,8 @@ impl Provider {
             issuer: settings.sasl_oauthbearer_expected_issuer.clone().unwrap_or_default(),
             audiences: settings.sasl_oauthbearer_expected_audience.clone().unwrap_or_default(),
             name_claim: settings.sasl_oauthbearer_sub_claim_name.clone(),
-            groups_claim: settings.sasl_oauthbearer_groups_claim_name.clone(),
+            groups_claim: settings.sasl_oauthbearer_groups_claim_name.as_deref().map(claim_path).transpose()?,
+            is_groups_claim_optional: settings.sasl_oauthbearer_groups_claim_optional,
             algorithms: settings.sasl_oauthbearer_algorithms.clone(),
             skew_ms: i64::from(settings.sasl_oauthbearer_clock_skew_seconds) * 1000,
         };

@@ -29,6 +29,8 @@ pub(super) struct Expected {
     pub name_claim: String,
     /// The claim with the user's groups, if groups count.
     pub groups_claim: Option<String>,
+    /// A token without that claim has no groups.
+    pub is_groups_claim_optional: bool,
     /// Allowed values of `alg`.
     pub algorithms: Vec<String>,
     /// Tolerated difference between the provider's clock and ours, milliseconds.
@@ -77,27 +79,34 @@ fn check_claims(claims: &Map<String, Value>, expected: &Expected, now_ms: i64) -
     let name = claims.get(&expected.name_claim).and_then(Value::as_str).filter(|name| is_name(name) && !name.trim().is_empty());
     let name = name.ok_or("the token has no name in the claim sasl.oauthbearer.sub.claim.name")?;
     let groups = expected.groups_claim.as_deref().map(|claim| groups(claims, claim)).transpose()?;
-    Ok((Principal::member(name.to_owned(), groups.unwrap_or_default()), Duration::from_millis(left_ms)))
+    let groups = match groups {
+        Some(None) if expected.is_groups_claim_optional => Groups::default(),
+        // The path may be wrong, or the client has left out the scope that brings the claim.
+        groups => groups.flatten().unwrap_or_else(Groups::unknown),
+    };
+    Ok((Principal::member(name.to_owned(), groups), Duration::from_millis(left_ms)))
 }
 
-/// A token whose groups cannot be told is refused, because a denial for one of them would be missed.
-fn groups(claims: &Map<String, Value>, claim: &str) -> Result<Groups, &'static str> {
+/// `None` if the token lacks the claim. One whose groups cannot be read is refused.
+fn groups(claims: &Map<String, Value>, claim: &str) -> Result<Option<Groups>, &'static str> {
     const WRONG_TYPE: &str = "the claim sasl.oauthbearer.groups.claim.name is not a string or a list of strings";
     // Microsoft Entra ID leaves out a long list, and says where to ask for it (OpenID Connect Core, 5.6.2).
     let is_elsewhere = claims.get("_claim_names").is_some_and(|names| names.get(claim).is_some());
     if is_elsewhere || claim == "groups" && claims.contains_key("hasgroups") {
         return Err("the provider has left the groups out of the token, because the user has too many");
     }
-    let names = match nested(claims, claim).ok_or(WRONG_TYPE)? {
-        Value::Null => &[],
-        Value::Array(names) => names.as_slice(),
-        one => std::slice::from_ref(one),
+    let value = nested(claims, claim).ok_or(WRONG_TYPE)?;
+    let names: Vec<&str> = match value {
+        Value::Null => return Ok(None),
+        // RFC 8693, 4.2.
+        Value::String(scopes) if matches!(claim, "scope" | "scp") => scopes.split(' ').collect(),
+        Value::String(name) => vec![name],
+        other => other.as_array().and_then(|names| names.iter().map(Value::as_str).collect()).ok_or(WRONG_TYPE)?,
     };
     if names.len() > GROUPS_MAX {
         return Err("the token has too many groups");
     }
-    let names: Vec<String> = names.iter().map(|name| name.as_str().map(str::to_owned)).collect::<Option<_>>().ok_or(WRONG_TYPE)?;
-    Ok(names.into_iter().filter(|name| !name.is_empty()).collect::<Vec<_>>().into())
+    Ok(Some(Groups::of_claim(&names, value.is_array())))
 }
 
 /// The claim of this name, else the one that its dots lead to, else null. `None` if they lead into something other than an object.

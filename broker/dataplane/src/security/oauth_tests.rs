@@ -48,10 +48,18 @@ fn check(token: &str) -> Result<(String, Duration), &'static str> {
 }
 
 fn check_with(token: &str, groups_claim: Option<&str>) -> Result<(crate::request::Principal, Duration), &'static str> {
-    let groups_claim = groups_claim.map(str::to_owned);
+    let groups_claim = groups_claim.map(|claim| crate::metadata::access::groups::claim_path(claim).unwrap());
     let list = |names: &[&str]| names.iter().map(|name| name.to_string()).collect();
     let (audiences, algorithms) = (list(&["other", "kafka"]), list(&["EdDSA", "ES256", "RS256"]));
-    let expected = Expected { issuer: "idp".into(), audiences, name_claim: "sub".into(), groups_claim, algorithms, skew_ms: 30_000 };
+    let expected = Expected {
+        issuer: "idp".into(),
+        audiences,
+        name_claim: "sub".into(),
+        groups_claim,
+        is_groups_claim_optional: false,
+        algorithms,
+        skew_ms: 30_000,
+    };
     oauth_jwt::check(token, &KeySet::parse(&key_set()).unwrap(), &expected, NOW_MS)
 }
 
@@ -145,16 +153,24 @@ fn groups_come_only_from_the_named_claim_and_a_token_that_hides_them_is_refused(
     let groups = |claim: Option<&str>, more: Value| {
         let mut claims = claims();
         claims.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
-        check_with(&token(&json!({"alg": "EdDSA"}), &claims, by(1)), claim).ok().map(|(principal, _)| principal.groups().join("|"))
+        check_with(&token(&json!({"alg": "EdDSA"}), &claims, by(1)), claim)
+            .ok()
+            .map(|(principal, _)| principal.groups().join("|").replace('\0', "?"))
     };
-    assert_eq!(groups(None, json!({"groups": ["a"]})).as_deref(), Some(""));
+    assert_eq!(groups(None, json!({"groups": ["a"]})).as_deref(), Some("?*"));
     for (claim, more, expected) in [
         ("groups", json!({"groups": ["b", "", "a", "b"]}), Some("a|b")),
-        ("groups", json!({"groups": "Domain Users,x"}), Some("Domain Users,x")),
-        ("groups", json!({"roles": ["a"]}), Some("")),
-        ("groups", json!({"groups": null}), Some("")),
+        ("groups", json!({"groups": "Domain Users,x"}), Some("?Domain|?Domain Users|?Users|?x|Domain Users,x")),
+        ("groups", json!({"groups": ["Domain Users", "/a/b", "CN=c,O=d"]}), Some("?CN=c|?O=d|?a/b|?b|?c|/a/b|CN=c,O=d|Domain Users")),
+        ("groups", json!({"groups": []}), Some("")),
+        ("scope", json!({"scope": "b a"}), Some("a|b")),
+        ("$.realm_access.roles[*]", json!({"realm_access": {"roles": ["a"]}}), Some("a")),
+        ("$['https://a.example/groups']", json!({"https://a.example/groups": ["a"]}), Some("a")),
+        ("$.groups", json!({"hasgroups": true}), None),
+        ("groups", json!({"roles": ["a"]}), Some("?*")),
+        ("groups", json!({"groups": null}), Some("?*")),
         ("realm_access.roles", json!({"realm_access": {"roles": ["a"]}}), Some("a")),
-        ("realm_access.roles", json!({"realm_access": {}}), Some("")),
+        ("realm_access.roles", json!({"realm_access": {}}), Some("?*")),
         ("https://a.example/groups", json!({"https://a.example/groups": ["a"]}), Some("a")),
         ("access.my.app.roles", json!({"access": {"my.app": {"roles": ["a"]}}}), Some("a")),
         ("realm_access.roles", json!({"realm_access": ["a"]}), None),

@@ -12,6 +12,7 @@ use coreline_storage::io::in_flight::{self, Work};
 use coreline_storage::io::{Disk, shortage};
 use coreline_storage::log::producer_state::PRODUCERS_MAX;
 use coreline_wire::TopicPartition;
+use coreline_wire::acl::{GROUP_PREFIX, Permission};
 use coreline_wire::ids::BrokerId;
 use futures_util::future::{join, join_all, join3};
 
@@ -148,8 +149,11 @@ pub async fn condition(shard: &Shard) -> Condition {
     let ask = async |id| (id, clock::within(SHARD_WITHIN, shard.mesh.call(id, ShardRequest::Condition)).await);
     let (own, replies) = join(of_shard(shard), join_all(shard.mesh.shards().filter(|id| *id != shard.id).map(ask))).await;
     let is_named = shard.disks.volumes().iter().any(|volume| volume.hangs());
+    let (futile_denials, ignores_groups) = survey_denials(shard).await;
     let mode = shard.authorizer.borrow().mode;
     let mut all = Condition {
+        futile_denials,
+        ignores_groups,
         is_not_serving: shard.lifecycle.phase() != Phase::Serving,
         // Writes that stand still show as stalled partitions; reads show only here.
         failure: hung_node(shard).or_else(|| silent_for(STALLED_AFTER, [Work::Read, Work::Lookup]).filter(|_| !is_named)),
@@ -200,6 +204,22 @@ pub async fn condition(shard: &Shard) -> Condition {
         all.emptied_to = all.is_stamped.then_some(position);
     }
     all
+}
+
+/// See [`Condition::futile_denials`] and [`Condition::ignores_groups`].
+async fn survey_denials(shard: &Shard) -> (usize, bool) {
+    let (image, policy, mut pace) = (shard.image(), Arc::clone(&shard.authorizer.borrow().policy), Pace::new());
+    let (ignores_groups, serves_clients) = (shard.config.ignores_groups(), !shard.config.client_listeners().is_empty());
+    let (mut futile, mut binds_all) = (0, false);
+    for acl in image.security.acls.iter().take_while(|_| serves_clients) {
+        if ignores_groups && acl.permission == Permission::Deny && acl.principal.starts_with(GROUP_PREFIX) {
+            binds_all = true;
+        } else {
+            futile += usize::from(policy.futility(acl, &image).is_some());
+        }
+        pace.step().await;
+    }
+    (futile, binds_all)
 }
 
 /// The facts of the whole cluster, with the nodes' addresses on this listener.

@@ -5,15 +5,22 @@
 use std::fmt::Write;
 
 use coreline_text::visible;
+use coreline_wire::acl::ResourceType;
 
 use super::store::TelemetryStore;
 use super::subscription::ClientFacts;
 use crate::metrics::registry::{CLIENT_METRIC, CLIENT_METRIC_CLIENTS, CLIENT_METRIC_LEFT_OUT, CLIENT_METRIC_PUSHES, CLIENT_METRIC_TOTAL};
 
-/// Appends both families.
-pub fn append(text: &mut String, store: &TelemetryStore, now_ms: u64) {
+/// Appends both families, without the samples that name a topic or a group which the reader does not see.
+pub fn append(text: &mut String, store: &TelemetryStore, now_ms: u64, sees: &dyn Fn(ResourceType, &str) -> bool) {
     let (mut gauges, mut totals) = (String::new(), String::new());
     let (clients, pushes, left_out) = store.visit(now_ms, |facts, name, attributes, value, counted| {
+        let hides = |(key, value): &(String, String)| {
+            [ResourceType::Topic, ResourceType::Group].into_iter().any(|resource| key.contains(resource.word()) && !sees(resource, value))
+        };
+        if attributes.iter().any(hides) {
+            return;
+        }
         if counted {
             sample(&mut totals, CLIENT_METRIC_TOTAL.name, facts, name, attributes, value);
         } else {
@@ -88,7 +95,7 @@ mod tests {
         let (points, left_out) = read(&pushed).expect("valid");
         store.record(id, points, left_out);
         let mut text = String::new();
-        append(&mut text, &store, 1);
+        append(&mut text, &store, 1, &|_, _| true);
         let labels = r#"client_id="a\"b\\\n",client_instance_id="i",software="java 4",attribute_node="1""#;
         assert!(text.contains(&format!("coreline_client_metric{{metric=\"org.x\",{labels}}} 0.5\n")), "{text}");
         assert!(text.contains(&format!("coreline_client_metric_total{{metric=\"org.y\",{labels}}} 3\n")), "{text}");

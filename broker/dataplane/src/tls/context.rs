@@ -162,9 +162,9 @@ impl TlsContext {
         loaded.chain.first().zip(ServerName::try_from(host).ok()).is_some_and(|(own, host)| names_host(own, &host).is_err())
     }
 
-    pub(super) fn shares_authority(&self, other: &TlsContext) -> bool {
-        let [ours, theirs] = [self, other].map(|context| Arc::clone(&context.current().loaded));
-        ours.trust.as_ref().zip(theirs.trust.as_ref()).is_some_and(|(ours, theirs)| ours.overlaps(theirs))
+    /// Whom it trusts at present, if it asks for certificates.
+    pub(super) fn trust(&self) -> Option<Trust> {
+        self.current().loaded.trust.clone()
     }
 
     /// The days that the certificate or an authority has left, and whether newer files were refused.
@@ -181,8 +181,9 @@ impl TlsContext {
         expired.map_or_else(|| self.name.clone(), |first| format!("{} (the authority {} in its truststore)", self.name, first.subject))
     }
 
-    /// Takes over files that have changed and pass the checks. Each new reason not to is logged once.
-    pub(super) fn reload(&self) -> Result<(), String> {
+    /// Takes over files that have changed and pass the checks. Each new reason not to is logged once. `check` gets the new
+    /// truststore.
+    pub(super) fn reload(&self, check: impl Fn(&Trust) -> Result<(), String>) -> Result<(), String> {
         let _alone = self.reloading.lock().unwrap_or_else(PoisonError::into_inner);
         let Current { loaded: old, refusal: logged } = self.current().clone();
         let fresh = Texts::read(&self.sources).and_then(|texts| {
@@ -193,6 +194,7 @@ impl TlsContext {
             }
             let fresh = Loaded::new(&self.sources, texts)?;
             fresh.may_follow(&old, time::now_ms() / 1000)?;
+            fresh.trust.iter().try_for_each(check)?;
             Ok(Arc::new(fresh))
         });
         let refusal =

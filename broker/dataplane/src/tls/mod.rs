@@ -15,6 +15,7 @@ use std::io;
 use std::sync::Arc;
 
 use coreline_auth::certificate::Certificate;
+use coreline_auth::trust::Trust;
 use coreline_wire::ids::BrokerId;
 
 pub use context::{Beginning, TlsContext};
@@ -34,6 +35,8 @@ pub struct Certificates {
     pub cluster: Option<Arc<TlsContext>>,
     /// Of the admin listener.
     pub admin: Option<Arc<TlsContext>>,
+    /// The operator accepts that a client may pass for a node.
+    may_share_authority: bool,
 }
 
 impl Certificates {
@@ -51,15 +54,29 @@ impl Certificates {
             listeners: listeners.collect::<Result<_, _>>()?,
             cluster: cluster.map(|sources| TlsContext::load("CLUSTER", sources)).transpose()?,
             admin: admin.map(|sources| TlsContext::load("ADMIN", sources)).transpose()?,
+            may_share_authority: config.may_be_insecure("CLUSTER"),
         };
-        let by_id = all.cluster.as_ref().filter(|nodes| !nodes.knows_nodes_by_name());
-        for listener in all.listeners.iter().filter(|listener| by_id.is_some_and(|nodes| nodes.shares_authority(listener))) {
-            let harm =
-                "a client with a certificate for CN=node-1 is a node; give the nodes an authority of their own, or set cluster.ssl.nodes";
-            tracing::warn!("listener {} and the port between nodes trust the same authority: {harm}", listener.name());
+        if let Some(nodes) = &all.cluster {
+            nodes.trust().iter().try_for_each(|trust| all.check_apart(nodes, trust))?;
         }
         all.missing_names(config).iter().for_each(|note| tracing::warn!("{note}"));
         Ok(all)
+    }
+
+    /// Refuses a truststore for a port with which the authority of clients could issue the certificate of a node.
+    fn check_apart(&self, port: &TlsContext, trust: &Trust) -> Result<(), String> {
+        let Some(nodes) = self.cluster.as_ref().filter(|nodes| !nodes.knows_nodes_by_name() && !self.may_share_authority) else {
+            return Ok(());
+        };
+        let of = |context: &TlsContext| if std::ptr::eq(context, port) { Some(trust.clone()) } else { context.trust() };
+        let shares = |listener: &&Arc<TlsContext>| of(nodes).zip(of(listener)).is_some_and(|(nodes, clients)| nodes.overlaps(&clients));
+        self.listeners.iter().find(shares).map_or(Ok(()), |listener| {
+            Err(format!(
+                "listener {} and the port between nodes trust the same authority, so a client with a certificate for CN=node-1 would be a \
+                 node: set cluster.ssl.nodes, give the nodes an authority of their own, or add CLUSTER to insecure.listeners",
+                listener.name()
+            ))
+        })
     }
 
     /// A warning for each listener whose certificate clients would refuse for its name.
@@ -87,7 +104,7 @@ impl Certificates {
 
     /// Reads the files again, and blocks for that. Returns why those of a port cannot be used; that port keeps its old ones.
     pub fn reload(&self) -> Result<(), String> {
-        self.all().map(|context| context.reload()).fold(Ok(()), Result::and)
+        self.all().map(|context| context.reload(|trust| self.check_apart(context, trust))).fold(Ok(()), Result::and)
     }
 
     /// Starts a thread that reloads regularly, if any port has TLS. A mount that hangs then holds up nothing else.

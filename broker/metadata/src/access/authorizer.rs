@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use coreline_wire::acl::{AclIndex, Asker, Defaults, Member, Operation, ResourceType, Verdict};
+use coreline_wire::acl::{Acl, AclIndex, Asker, Defaults, Member, Operation, Reach, ResourceType, Verdict};
 use serde::{Deserialize, Serialize};
 
 use super::{Origin, Principal, Who};
@@ -20,6 +20,8 @@ pub struct Policy {
     pub given: Option<Mode>,
     /// Whether clients of some listener can prove who they are.
     pub has_logins: bool,
+    /// Whether some listener takes groups from OAuth tokens.
+    pub reads_groups: bool,
 }
 
 impl Policy {
@@ -29,7 +31,14 @@ impl Policy {
             defaults: Defaults::new(&config.super_users, config.allow_everyone_if_no_acl_found),
             given: Mode::given(config),
             has_logins: config.has_logins(),
+            reads_groups: config.reads_groups(),
         }
+    }
+
+    /// Why a rule is a denial that would deny nothing on this node.
+    pub fn futility(&self, acl: &Acl, image: &MetadataImage) -> Option<String> {
+        let has_user = acl.principal.strip_prefix("User:").is_some_and(|name| image.security.users.get(name).is_some());
+        acl.futility(Reach { defaults: &self.defaults, reads_groups: self.reads_groups, has_user })
     }
 }
 

@@ -188,6 +188,11 @@ impl<'a, W: Witness> Gate<'a, W> {
         self.authorizer.lets(self.principal(), self.who.address, Operation::Describe, resource, name)
     }
 
+    /// Whether a rule expressly denies that. It then hides a name also where Kafka asks only for a right on the cluster.
+    pub fn is_kept_from(&self, resource: ResourceType, name: &str) -> bool {
+        self.is_on() && matches!(self.decide(Operation::Describe, resource, name), verdict @ Verdict::Rule(_) if !verdict.allows())
+    }
+
     /// Kafka's "authorized operations": one bit for each operation that the client may do on a resource.
     pub fn operations(&self, resource: ResourceType, name: &str) -> i32 {
         let lets = |operation: &&Operation| self.authorizer.lets(self.principal(), self.who.address, **operation, resource, name);

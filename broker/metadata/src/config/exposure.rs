@@ -11,6 +11,7 @@ use super::{Config, Listener};
 const ADMIN: &str = "ADMIN";
 /// The name of the port between nodes there.
 const CLUSTER: &str = "CLUSTER";
+const CLIENT_AUTH: &str = "ssl.client.auth";
 /// Kafka's setting for security between brokers.
 pub(super) const INTER_BROKER_PROTOCOL: &str = "security.inter.broker.protocol";
 /// What to do about an open port between nodes.
@@ -62,6 +63,12 @@ impl Config {
         self.insecure_listeners.iter().flatten().any(|named| named.eq_ignore_ascii_case(name))
     }
 
+    /// Whether other hosts can use the admin listener without authentication, and `insecure.listeners` does not allow that.
+    pub fn is_admin_open(&self) -> bool {
+        let is_protected = self.admin_ssl_keystore_location.is_some() || self.admin_token_file.is_some();
+        self.admin_listen().is_public() && !is_protected && !self.may_be_insecure(ADMIN)
+    }
+
     /// The ports to warn of.
     pub fn open_ports(&self) -> Vec<OpenPort> {
         let port = |name: &str, what: String| OpenPort {
@@ -74,12 +81,9 @@ impl Config {
         };
         let mut ports: Vec<_> = self.open_listeners().map(listener).collect();
         let admin = self.admin_listen();
-        if admin.is_public()
-            && self.admin_ssl_keystore_location.is_none()
-            && self.admin_token_file.is_none()
-            && !self.may_be_insecure(ADMIN)
-        {
-            ports.push(port(ADMIN, format!("admin.listen {admin} has no authentication: whoever reaches it can read /metrics")));
+        if self.is_admin_open() {
+            let what = if self.has_logins() { "/metrics, so that names no topics or groups" } else { "/metrics" };
+            ports.push(port(ADMIN, format!("admin.listen {admin} has no authentication: whoever reaches it can read {what}")));
         }
         if self.is_open_between_nodes() && self.cluster_bind_address().is_public() {
             let address = self.cluster_bind_address();
@@ -116,6 +120,8 @@ pub(super) fn check(config: &Config) -> Vec<(&'static str, String)> {
     refusals.extend(super::console::check(config));
     refusals.extend(super::console::check_http(config));
     let listeners = config.client_listeners();
+    let unheeded = idle_client_auth(config).filter(|(is_required, _)| *is_required);
+    refusals.extend(unheeded.map(|(_, why)| (CLIENT_AUTH, why)));
     // Beside a secured listener, a name such as EXTERNAL hides that a listener is open; PLAINTEXT says so.
     if listeners.len() > 1 && listeners.iter().any(|listener| listener.protocol != Protocol::Plaintext) {
         for Listener { name, .. } in config.open_listeners().filter(|listener| Protocol::find(&listener.name).is_none()) {
@@ -126,6 +132,27 @@ pub(super) fn check(config: &Config) -> Vec<(&'static str, String)> {
         }
     }
     refusals
+}
+
+/// Where `ssl.client.auth` makes no client show a certificate, each with whether that leaves a `required` wholly without effect.
+fn idle_client_auth(config: &Config) -> impl Iterator<Item = (bool, String)> {
+    let of = |listener: &Listener| config.of_listener(&listener.name).ssl_client_auth.as_str();
+    let (general, listeners) = (config.ssl_client_auth.as_str(), config.client_listeners());
+    let has_own =
+        |listener: &Listener| config.listener_entries.iter().any(|own| own.listener == listener.name && own.key().name == CLIENT_AUTH);
+    let is_heeded =
+        listeners.iter().any(|listener| listener.protocol.is_tls() && (!listener.protocol.is_sasl() || of(listener) == general));
+    listeners.iter().filter_map(move |listener| {
+        let (name, is_tls) = (&listener.name, listener.protocol.is_tls());
+        let own_key = format!("listener.name.{}.{CLIENT_AUTH}", name.to_lowercase());
+        let (value, is_lost) = if has_own(listener) { (of(listener), true) } else { (general, !is_heeded) };
+        let why = match () {
+            () if !is_tls && is_lost => format!("listener {name} has no TLS: give it SSL or SASL_SSL, or remove the line"),
+            () if is_tls && of(listener) != value => format!("listener {name} has SASL and follows only {own_key}: set that instead"),
+            () => return None,
+        };
+        (value != "none").then(|| (value == "required" && is_lost, format!("no client has to show a certificate, because {why}")))
+    })
 }
 
 /// The refusal of a port between nodes that would undo what the settings ask for: whoever reaches it can read and change everything.
@@ -160,6 +187,11 @@ pub(super) fn check_between_nodes(config: &Config, secures_brokers: bool) -> Opt
 pub(super) fn note(config: &Config) -> Option<String> {
     let encrypted = config.client_listeners().iter().find(|listener| listener.protocol.is_tls() && config.is_open_between_nodes())?;
     Some(format!("listener {} has TLS, but its records go to other nodes unencrypted: {PROTECT_NODES}", encrypted.name))
+}
+
+/// The warnings for listeners that do not follow `ssl.client.auth`.
+pub(super) fn client_auth_notes(config: &Config) -> Vec<String> {
+    idle_client_auth(config).map(|(_, why)| format!("{CLIENT_AUTH}: {why}")).collect()
 }
 
 /// Whether the name of a protocol asks for more than plaintext. A misspelled one does.
@@ -220,6 +252,27 @@ mod tests {
         }
         let mixed = ["listeners=PLAINTEXT://localhost:1,SSL://localhost:2", both[1], "security.inter.broker.protocol=PLAINTEXT"];
         assert!(Config::with(&mixed).expect("starts").notes().iter().any(|note| note.ends_with(PROTECT_NODES)));
+    }
+
+    #[test]
+    fn required_certificates_apply_to_some_listener_or_stop_the_start() {
+        let (all, of_sasl) = ("ssl.client.auth=required", "listener.name.sasl_ssl.ssl.client.auth=required");
+        let (sasl, both) = ("listeners=SASL_SSL://localhost:1", "listeners=SASL_SSL://localhost:1,SSL://localhost:2");
+        for (pairs, expected) in [
+            (&[sasl, all][..], Err("follows only listener.name.sasl_ssl.ssl.client.auth")),
+            (&[all], Err("PLAINTEXT has no TLS")),
+            (&["listeners=PLAINTEXT://localhost:1,SSL://localhost:2", "listener.name.plaintext.ssl.client.auth=required"], Err("no TLS")),
+            (&[both, all], Ok(1)),
+            (&[sasl, "ssl.client.auth=requested"], Ok(1)),
+            (&[sasl, all, of_sasl], Ok(0)),
+            (&["listeners=PLAINTEXT://localhost:1,SSL://localhost:2", all], Ok(0)),
+            (&[sasl], Ok(0)),
+        ] {
+            match (Config::with(pairs), expected) {
+                (Ok(config), Ok(notes)) => assert_eq!(client_auth_notes(&config).len(), notes, "{pairs:?}"),
+                (outcome, _) => assert!(outcome.is_err_and(|why| expected.is_err_and(|part| why.to_string().contains(part))), "{pairs:?}"),
+            }
+        }
     }
 
     #[test]

@@ -520,6 +520,7 @@ impl ConfigBuilder {
         let mut config = Config { settings, client_listeners, listener_settings, entries, listener_entries, notes };
         config.notes.extend(sasl::notes(&config).into_iter().chain(kerberos::notes(&config)));
         config.notes.extend(mistakes::shown_passwords(&config).into_iter().chain(exposure::note(&config)));
+        config.notes.extend(exposure::client_auth_notes(&config));
         self.problems.extend(relations(&config));
         self.problems.extend(mistakes::unknown_listeners(&config));
         if let Some((key, reason)) = exposure::check_between_nodes(&config, self.secures_brokers) {

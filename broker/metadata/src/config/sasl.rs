@@ -15,9 +15,14 @@ impl Config {
         self.client_listeners().iter().filter(move |listener| listener.protocol.is_sasl() && offers(listener))
     }
 
-    /// Whether a listener takes groups from OAuth tokens. Without one, ACLs for `Group:NAME` apply to nobody.
+    /// Whether a listener takes groups from OAuth tokens. Without one, ACLs for `Group:NAME` allow nothing.
     pub fn reads_groups(&self) -> bool {
         self.listeners_with("OAUTHBEARER").any(|listener| self.of_listener(&listener.name).sasl_oauthbearer_groups_claim_name.is_some())
+    }
+
+    /// Whether a listener takes OAuth tokens and not their groups.
+    pub fn ignores_groups(&self) -> bool {
+        self.listeners_with("OAUTHBEARER").any(|listener| self.of_listener(&listener.name).sasl_oauthbearer_groups_claim_name.is_none())
     }
 
     /// Whether other hosts can listen in on a listener, and `insecure.listeners` does not allow that.
@@ -73,6 +78,10 @@ pub(super) fn notes(config: &Config) -> Vec<String> {
         notes.push("sasl.jaas.config is set, but no listener has the protocol SASL_PLAINTEXT or SASL_SSL: nobody logs in".into());
     }
     notes
+}
+
+pub(super) fn check_claim(text: &str) -> Result<(), String> {
+    crate::access::groups::claim_path(text).map(drop)
 }
 
 /// Users are records of the metadata log: a list in the configuration would look like protection and be none.

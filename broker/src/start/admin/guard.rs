@@ -1,4 +1,4 @@
-//! Who may read /metrics: everybody, unless the admin listener has TLS or a token.
+//! Who may read /metrics: everybody, unless the admin listener has TLS or a token. And which names a reader gets.
 
 use std::net::IpAddr;
 use std::rc::Rc;
@@ -9,9 +9,11 @@ use aws_lc_rs::digest::{Digest, SHA256, digest};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use coreline_text::text_file;
+use coreline_wire::acl::ResourceType;
 use coreline_wire::api::ApiKey;
 
 use crate::config::Config;
+use crate::config::authorization::Mode;
 use crate::runtime::clock;
 use crate::security::audit;
 use crate::security::authorizer::{Authorizer, Caller};
@@ -30,6 +32,33 @@ pub struct Guard {
     pub(super) tls: Option<Arc<TlsContext>>,
     /// Only hashes are compared, so that the time of a comparison says nothing about the token.
     token: Option<Digest>,
+    /// See [`Config::is_admin_open`].
+    is_open: bool,
+}
+
+/// Whose names of topics and groups a reader gets.
+#[derive(Debug)]
+pub(super) enum Reader {
+    /// All: it has the token, or the port needs no protection.
+    Trusted,
+    /// Those that this user may describe.
+    User(Caller),
+    /// None: it has not logged in, and the clients of the cluster must.
+    Stranger,
+}
+
+impl Reader {
+    /// The rules for a user.
+    pub(super) fn gate(&self, shard: &Shard) -> Option<Gate<'_>> {
+        let Reader::User(caller) = self else { return None };
+        Some(Gate::of_caller(Authorizer::clone(&shard.authorizer.borrow()), caller))
+    }
+
+    /// Tells whether it gets a name.
+    pub(super) fn sight(&self, shard: &Shard) -> impl Fn(ResourceType, &str) -> bool {
+        let (gate, is_trusted) = (self.gate(shard), matches!(self, Reader::Trusted));
+        move |resource, name| gate.as_ref().map_or(is_trusted, |gate| gate.sees(resource, name))
+    }
 }
 
 /// Why a request is not answered.
@@ -48,20 +77,24 @@ impl Guard {
             Ok(_) => Err(format!("admin.token.file {path} needs at least {TOKEN_CHARS_MIN} characters: openssl rand -hex 32 >{path}")),
             Err(error) => Err(format!("admin.token.file {path}: {error}")),
         });
-        Ok(Guard { tls, token: token.transpose()? })
+        Ok(Guard { tls, token: token.transpose()?, is_open: config.is_admin_open() })
     }
 
     /// Checks the head of a request.
-    pub(super) async fn check(&self, shard: &Rc<Shard>, head: &[u8], peer: IpAddr, is_tls: bool) -> Result<(), Refusal> {
+    pub(super) async fn check(&self, shard: &Rc<Shard>, head: &[u8], peer: IpAddr, is_tls: bool) -> Result<Reader, Refusal> {
         match (&self.tls, &self.token) {
-            (None, None) => return Ok(()),
+            (None, None) => {
+                // By the port's address and not the peer's, which is on loopback behind a proxy too.
+                let has_logins = shard.config.has_logins() || shard.authorizer.borrow().mode == Mode::On;
+                return Ok(if self.is_open && has_logins { Reader::Stranger } else { Reader::Trusted });
+            }
             (Some(_), _) if !is_tls => return Err(Refusal::NeedsTls),
             _ => {}
         }
         let (scheme, value) = authorization(head).ok_or(Refusal::Unknown)?;
         if scheme.eq_ignore_ascii_case("Bearer") {
             let is_right = self.token.is_some_and(|token| token.as_ref() == digest(&SHA256, value.as_bytes()).as_ref());
-            return if is_right { Ok(()) } else { Err(Refusal::Unknown) };
+            return if is_right { Ok(Reader::Trusted) } else { Err(Refusal::Unknown) };
         }
         let pair = STANDARD.decode(value).ok().and_then(|pair| String::from_utf8(pair).ok());
         let pair = pair.filter(|_| is_tls && scheme.eq_ignore_ascii_case("Basic")).ok_or(Refusal::Unknown)?;
@@ -73,8 +106,8 @@ impl Guard {
         };
         // That API needs the same right, Describe on the cluster.
         let caller = Caller { principal, address: peer, listener: LISTENER.to_owned(), api_key: ApiKey::DescribeLogDirs.code() };
-        let authorizer = Authorizer::clone(&shard.authorizer.borrow());
-        if Gate::of_caller(authorizer, &caller).admits() { Ok(()) } else { Err(Refusal::NotAllowed) }
+        let reader = Reader::User(caller);
+        if reader.gate(shard).is_some_and(|gate| gate.admits()) { Ok(reader) } else { Err(Refusal::NotAllowed) }
     }
 }
 

@@ -5,6 +5,7 @@ use std::rc::Rc;
 
 use coreline_text::visible;
 use coreline_wire::TopicId;
+use coreline_wire::acl::ResourceType;
 use coreline_wire::ids::{BrokerId, Offset};
 
 use super::share_lags::{self, ShareLag, Standing};
@@ -22,9 +23,12 @@ const BRIEF_TOPICS_MAX: usize = 200;
 const BRIEF_LAGS_MAX: usize = 400;
 const BRIEF_PARTITION_LAGS_MAX: usize = 200;
 
+/// Tells whether the reader gets the name of a topic or a group.
+type Sees<'a> = &'a dyn Fn(ResourceType, &str) -> bool;
+
 /// Appends the metrics of topics and the lags of groups. If a shard does not respond they are all left out, because a partial sum would
 /// look like a counter reset.
-pub(super) async fn append(text: &mut String, shard: &Rc<Shard>, scope: Scope) {
+pub(super) async fn append(text: &mut String, shard: &Rc<Shard>, scope: Scope, sees: Sees<'_>) {
     let is_brief = scope == Scope::Brief;
     let most = |setting: i32, brief: usize| usize::try_from(setting).unwrap_or(0).min(if is_brief { brief } else { usize::MAX });
     let topics_max = most(shard.config.metrics_topics_max, BRIEF_TOPICS_MAX);
@@ -43,7 +47,7 @@ pub(super) async fn append(text: &mut String, shard: &Rc<Shard>, scope: Scope) {
     let image = shard.image();
     if topics_max > 0 {
         let names = image.topics().filter(|topic| !topic.is_deleted()).map(|topic| (&*topic.name, topic.id, topic.partitions.len()));
-        let (shown, left_out) = shown(&topics, names, topics_max);
+        let (shown, left_out) = shown(&topics, names.filter(|(name, ..)| sees(ResourceType::Topic, name)), topics_max);
         pace.steps(image.topic_count()).await;
         let reported: Vec<_> = shown.iter().filter(|topic| reporter(&image, topic.name) == Some(shard.node_id())).cloned().collect();
         for family in FAMILIES.iter().filter(|(spec, _)| !is_brief || BRIEF_FAMILIES.contains(spec)) {
@@ -55,10 +59,10 @@ pub(super) async fn append(text: &mut String, shard: &Rc<Shard>, scope: Scope) {
     if lags_max > 0 {
         add_other_nodes(shard, &mut topics).await;
         let shared = share_lags::collect(shard).await;
-        let (by_topic, left_out) = lags(shard, &topics, &shared, lags_max, false).await;
+        let (by_topic, left_out) = lags(shard, &topics, &shared, lags_max, false, sees).await;
         append_lags(text, &by_topic, left_out);
         if partition_lags_max > 0 {
-            let (by_partition, left_out) = lags(shard, &topics, &shared, partition_lags_max, true).await;
+            let (by_partition, left_out) = lags(shard, &topics, &shared, partition_lags_max, true, sees).await;
             append_partition_lags(text, &by_partition, left_out);
         }
     }
@@ -88,8 +92,15 @@ fn reporter(image: &MetadataImage, topic: &str) -> Option<BrokerId> {
 const OFFSETS_PER_TURN: usize = 256;
 
 /// The `most` largest lags, sorted, and how many were left out.
-pub(super) async fn lags(shard: &Shard, topics: &Topics, shared: &[ShareLag], most: usize, by_partition: bool) -> (Vec<Lag>, usize) {
-    let mut behind = Behind { topics, most, by_partition, found: Vec::new(), left_out: 0 };
+pub(super) async fn lags(
+    shard: &Shard,
+    topics: &Topics,
+    shared: &[ShareLag],
+    most: usize,
+    by_partition: bool,
+    sees: Sees<'_>,
+) -> (Vec<Lag>, usize) {
+    let mut behind = Behind { topics, sees, most, by_partition, found: Vec::new(), left_out: 0 };
     let mut pace = Pace::new();
     let groups = shard.coordinator.as_ref();
     for slot in 0..groups.map_or(0, |groups| groups.inspect(|machine| machine.images().count())) {
@@ -124,6 +135,7 @@ fn lag_in(topics: &Topics, topic: TopicId, partition: i32, offset: Option<Offset
 /// The largest lags so far; at most twice the requested number are kept.
 struct Behind<'a> {
     topics: &'a Topics,
+    sees: Sees<'a>,
     most: usize,
     by_partition: bool,
     found: Vec<Lag>,
@@ -151,6 +163,9 @@ impl Behind<'_> {
     /// Notes the lags of all partitions of a topic, or their sum. If one is not known, the sum is left out, because a part of it would look
     /// like progress.
     fn note_all(&mut self, group: &str, topic: &str, lags: impl Iterator<Item = Option<u64>>) {
+        if !(self.sees)(ResourceType::Group, group) || !(self.sees)(ResourceType::Topic, topic) {
+            return;
+        }
         if self.by_partition {
             (0..).zip(lags).for_each(|(partition, lag)| self.note(group, topic, Some(partition), lag));
         } else if let Some(sum) = lags.reduce(|sum, lag| Some(sum? + lag?)) {
@@ -194,7 +209,7 @@ mod tests {
         let reading = |offset| vec![Reading { topic: "t".into(), id, offsets: vec![Some(offset)] }];
         let mut topics = Topics::new();
         topics.entry(id).or_default().add(&TopicShare::of_ends(id, &[(0, Offset::new(10_000))]));
-        let mut behind = Behind { topics: &topics, most: 3, by_partition: false, found: Vec::new(), left_out: 0 };
+        let mut behind = Behind { topics: &topics, sees: &|_, _| true, most: 3, by_partition: false, found: Vec::new(), left_out: 0 };
         let (mut last, mut turns, mut most) = (None::<String>, 0, 0);
         loop {
             let (seen, more) = behind

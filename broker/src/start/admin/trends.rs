@@ -49,7 +49,7 @@ async fn add_lags(shard: &Rc<Shard>, shares: &[TopicShare]) {
         add_other_nodes(shard, &mut topics).await;
         // The lag of a share group takes a call to the leader of each partition.
         let shared = if shard.activity.is_watched() { share_lags::collect(shard).await } else { Vec::new() };
-        found = lags(shard, &topics, &shared, LAGS_MAX, false).await.0;
+        found = lags(shard, &topics, &shared, LAGS_MAX, false, &|_, _| true).await.0;
     }
     shard.activity.trends.borrow_mut().add_lags(found);
 }

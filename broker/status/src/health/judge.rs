@@ -71,6 +71,7 @@ pub fn judge(facts: &Facts) -> Health {
             .flatten()
             .chain(of_open(facts))
             .chain(of_unenforced(facts))
+            .chain(super::denials::notes(facts))
             .chain(of_deleted(facts))
             .chain(io_modes::note(facts))
             .collect(),

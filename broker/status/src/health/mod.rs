@@ -6,6 +6,7 @@
 pub mod clocks;
 mod closed;
 mod defaults;
+mod denials;
 mod io_modes;
 mod judge;
 pub mod limits;
@@ -206,6 +207,10 @@ pub struct Condition {
     /// Its `authorization.mode`, if clients log in and that is not `on`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unenforced_mode: Option<String>,
+    /// The number of denials that deny nothing on it.
+    pub futile_denials: usize,
+    /// There are denials for groups, and a listener takes OAuth tokens without their groups.
+    pub ignores_groups: bool,
     /// How much it uses of each limit.
     pub limits: limits::Uses,
     /// Some of the background work that has failed, and waits for its next attempt.

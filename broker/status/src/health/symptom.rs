@@ -53,6 +53,7 @@ symptoms! {
     Certificate: "a-certificate-expires",
     LockedOut: "you-are-locked-out",
     NoAuthorization: "logins-without-acls",
+    FutileDenial: "a-denial-does-not-apply-as-written",
     NoRing: "a-node-runs-without-io_uring",
     OpenPort: "a-port-has-no-authentication",
 }

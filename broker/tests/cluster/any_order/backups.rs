@@ -64,7 +64,7 @@ impl World {
         let others = Vec::from_iter(saved.iter().filter(|other| **other != original).cloned());
         // A backup also has the topics that a migration has left behind, and those would have to be excluded too.
         let choice = if original != name {
-            format!("--topic {original} --as {name}")
+            format!("--topic {original} --as {name} --no-acls")
         } else if self.chance(2) && self.migration.is_none() {
             format!("--exclude {}", others.join(","))
         } else {

@@ -203,6 +203,10 @@ fn a_migration_from_a_kafka_with_only_kerberos_keeps_records_offsets_and_acls() 
     realm.kinit("root");
     let root = "-X security.protocol=SASL_PLAINTEXT -X sasl.mechanism=GSSAPI";
     let migrate = format!("migrate --from localhost:{port} --from-config mover.properties {root}");
+    // The target's logins have no groups, so it would miss that denial.
+    realm.run(&target, &format!("{migrate} --dry-run")).fails(1, "sasl.oauthbearer.groups.claim.name");
+    source("acl remove Group:temps --all --execute -F mover.properties", "").ok();
+    wait_until("Kafka's broker has dropped the ACL", || !source("acl list -F mover.properties", "").ok().contains("Group:temps"));
     println!("{}", realm.run(&target, &format!("{migrate} --cutover --verify --quiet-time 1s --watch 1s")).ok());
 
     for line in ["acl list", "consume orders -p 0 -e -f %o=%v,", "consume orders -p 1 -e -f %o=%v,"] {

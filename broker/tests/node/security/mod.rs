@@ -9,6 +9,7 @@ mod certificates;
 mod chains;
 mod clients;
 mod deleted_topics;
+mod denials;
 mod group_cases;
 mod imports;
 mod kerberos;

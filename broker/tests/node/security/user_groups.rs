@@ -49,13 +49,27 @@ fn rules_for_groups_apply_once_the_claim_is_named_and_follow_each_login() {
     let broker = Broker::run(command(home.path(), "d", &signer, &[]));
     says("acl add alice --produce own --consume own");
     says("acl add alice --allow create --topic t");
-    assert!(says("acl add Group:sales --produce t --consume t").contains("rules for groups have no effect until"));
-    says("acl add Group:temps --deny all --topic t --topic own");
+    assert!(says("acl add Group:sales --produce t --consume t").contains("rules for groups allow nothing until"));
+    assert!(says("acl add Group:temps --deny all --topic t --topic own").contains("no login has groups until"));
     let mut alice = member(&broker, &signer, &["sales", "temps", "admins"]);
     assert_eq!(["t", "own"].map(|topic| alice.call(7, &create_topics(topic, false)).topics[0].error_code), [0; 2]);
     assert_eq!(["t", "own"].map(|topic| writes_and_reads(&mut alice, topic)), [[NOT_AUTHORIZED; 2], [0; 2]]);
     assert!(says("acl check alice read topic t --member-of sales").contains("denied: no rule allows it"));
     broker.stop();
+
+    // A denial binds every login whose groups are not known: the token lacks the claim, the path is wrong, or the setting has gone.
+    let (wrong, optional) = ("sasl.oauthbearer.groups.claim.name=roles", "sasl.oauthbearer.groups.claim.optional=true");
+    for (settings, code) in [(&[wrong][..], NOT_AUTHORIZED), (&[wrong, optional], 0), (&[], NOT_AUTHORIZED)] {
+        let broker = Broker::run(command(home.path(), "d", &signer, settings));
+        says("acl add Group:temps --deny all --topic t --topic own");
+        says("acl add Group:* --produce t --consume t");
+        let mut alice = member(&broker, &signer, &["sales"]);
+        assert_eq!(["t", "own"].map(|topic| writes_and_reads(&mut alice, topic)), [[NOT_AUTHORIZED; 2], [code; 2]], "{settings:?}");
+        assert_eq!(says("cluster health").contains("applies to all OAuth logins"), settings.is_empty());
+        assert!(code == 0 || broker.log.wait_for("finds no claim with groups in the token of alice").is_some());
+        says("acl remove Group:* --all --execute");
+        broker.stop();
+    }
 
     let audit = home.path().join("audit.log");
     let broker = Broker::run(command(home.path(), "d", &signer, &[CLAIM, &format!("audit.log.path={}", audit.display())]));

@@ -184,7 +184,7 @@ pub(crate) const ALLOWED: &[Allowed] = &[
         "`--set` shows in the list of processes",
     ),
     row(&["ssl.*", "sasl.*", "connections.max.reauth.ms"], &["static"], &["", " "], "empty or refused", "the default", "nothing is set"),
-    row(&["ssl.client.auth"], &["static"], &["REQUIRED"], REFUSED, TAKEN, "the same word"),
+    row(&["ssl.client.auth"], &["static"], &["required", " required "], TAKEN, REFUSED, "only where it applies to no listener"),
     row(&["sasl.oauthbearer.*"], &["static"], &["-2", "-1", "0", "1", "9223372036854775807"], TAKEN, REFUSED, "times have bounds"),
     row(&["authorizer.class.name"], &[], &[], "any class", "only the standard one", "there are no Java plug-ins"),
     row(&["connection.failed.authentication.delay.ms"], &[], &["2147483647"], REFUSED, TAKEN, "Kafka compares it with the idle time"),

@@ -2,7 +2,7 @@
 
 use super::subject::subject;
 use crate::config::key::{Spec, Unit};
-use crate::config::sasl::{ALGORITHMS, check_jaas};
+use crate::config::sasl::{ALGORITHMS, check_claim, check_jaas};
 
 subject! {
     /// Listeners that other hosts may use without authentication or encryption, on purpose: the broker does not warn of them or refuse
@@ -30,7 +30,7 @@ subject! {
     /// Format of the truststore. Accepted, has no effect: the content decides. Diverges: Kafka's default is JKS.
     ssl_truststore_type: String = "ssl.truststore.type" => Spec::new("PEM").per_listener();
     /// Whether clients show a certificate. On an SSL listener it says who they are; without one a client is `User:ANONYMOUS`. As in
-    /// Kafka, a SASL_SSL listener follows only its own value.
+    /// Kafka, a SASL_SSL listener follows only its own value. The broker does not start if `required` applies to no listener.
     ssl_client_auth: String = "ssl.client.auth" => Spec::new("none").one_of_any_case(&["required", "requested", "none"]).per_listener();
     /// Rules that make a user's name of a certificate's subject: `RULE:PATTERN/REPLACEMENT/`, with `L` or `U` at the end for lower or
     /// upper case, or `DEFAULT` for the whole subject. The first rule that matches applies; without one the client is refused.
@@ -82,9 +82,13 @@ subject! {
     sasl_oauthbearer_expected_audience: Option<Vec<String>> = "sasl.oauthbearer.expected.audience" => Spec::unset().per_listener();
     /// The claim of a token that has the user's name.
     sasl_oauthbearer_sub_claim_name: String = "sasl.oauthbearer.sub.claim.name" => Spec::new("sub").per_listener();
-    /// The claim of a token that lists the user's groups; dots lead into nested objects. ACLs and `super.users` for `Group:NAME` apply
-    /// only if this is set. Coreline's own.
-    sasl_oauthbearer_groups_claim_name: Option<String> = "sasl.oauthbearer.groups.claim.name" => Spec::unset().per_listener();
+    /// The claim of a token that lists the user's groups; dots lead into nested objects, and `$.groups` means `groups`. Only with it
+    /// do ACLs and `super.users` for `Group:NAME` give rights. Coreline's own.
+    sasl_oauthbearer_groups_claim_name: Option<String> = "sasl.oauthbearer.groups.claim.name" =>
+        Spec::unset().check(check_claim).per_listener();
+    /// A token without that claim has no groups. Otherwise every DENY for a group applies to it. Set this only if the provider leaves
+    /// out nothing but an empty list, whatever scopes a client asks for. Coreline's own.
+    sasl_oauthbearer_groups_claim_optional: bool = "sasl.oauthbearer.groups.claim.optional" => Spec::new("false").per_listener();
     /// Tolerated difference between the clocks of the identity provider and the broker.
     sasl_oauthbearer_clock_skew_seconds: i32 = "sasl.oauthbearer.clock.skew.seconds" =>
         Spec::new("30").at_least(0).unit(Unit::Seconds).per_listener();
