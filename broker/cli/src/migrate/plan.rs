@@ -160,6 +160,7 @@ impl Plan {
         let mut defaults = Defaults::of(&mut clusters.target).on_target()?;
         let all = settings::read(&mut clusters.source, &survey.names()).on_source()?;
         let (mut topics, mut unsupported) = (Vec::new(), BTreeMap::<String, Vec<&str>>::new());
+        let mut weaker = BTreeMap::<String, Vec<&str>>::new();
         let has_tiers = all.values().any(settings::Settings::is_tiered);
         let whole_sizes = if has_tiers { crate::tier::reports::whole_sizes(&mut clusters.source) } else { BTreeMap::new() };
         for (topic, settings) in survey.copied.iter().filter_map(|topic| Some((topic, all.get(&topic.name)?))) {
@@ -182,12 +183,18 @@ impl Plan {
             let durability =
                 [&fitted.values, &defaults.values].iter().find_map(|of| of.get("durability.class")).cloned().unwrap_or_default();
             let begun = survey.target.topic(&name).map(|copy| replicas(copy) as i16);
+            let on_source = (settings, replicas(topic));
             let (partitions, replicas) = (topic.partitions.len(), begun.unwrap_or(new.replicas));
+            if let Some(why) = settings::weaker_promise(on_source, (&fitted.values, replicas as usize), &defaults.values) {
+                weaker.entry(why).or_default().push(&topic.name);
+            }
             self.needed_bytes += bytes.saturating_sub(copied_bytes) * replicas as u64;
             self.topics.push(TopicRow { name, partitions, replicas, bytes, copied_bytes, durability, settings: fitted.values });
             topics.push(new);
         }
         self.unsupported.extend(unsupported.iter().map(|(setting, topics)| format!("the setting {setting} of {}", topics.join(", "))));
+        let warning = |(why, names): (&String, &Vec<&str>)| format!("acks=all promises less in {}: {why}", crate::backup::some_of(names));
+        self.warnings.extend(weaker.iter().map(warning));
         Ok(topics)
     }
 

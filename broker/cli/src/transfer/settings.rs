@@ -14,6 +14,7 @@ use crate::config::rows::{self, Change, Resource};
 
 /// They name brokers of the source.
 const OF_PLACEMENT: [&str; 2] = ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
+const MIN_ISR: &str = "min.insync.replicas";
 /// A topic without them would lose records.
 const VITAL: [&str; 3] = ["cleanup.policy", "retention.ms", "retention.bytes"];
 /// Before Kafka 3.6 this one setting limited timestamps in both directions. Until 4.0 it counts where its successors set no limit.
@@ -66,10 +67,30 @@ impl Settings {
     /// What the topic has to set where these are the defaults.
     fn beyond(&self, defaults: &Values) -> Values {
         let of_default = self.default.iter().filter(|(name, value)| defaults.get(*name).is_some_and(|default| default != *value));
-        // Unset, min.insync.replicas depends on the number of replicas.
-        let of_broker = self.broker.iter().filter(|(name, value)| defaults.get(*name) != Some(value) || *name == "min.insync.replicas");
-        let all = of_default.chain(of_broker).chain(&self.topic).filter(|(name, _)| !OF_PLACEMENT.contains(&name.as_str()));
+        // Unset, min.insync.replicas depends on the number of replicas, and shows as 1 here. Kafka stores a broker-wide 1 by itself, so a
+        // value that the topic only inherits is carried over only if it promises more.
+        let promises_more = |value: &String| min_isr(Some(value)) > min_isr(defaults.get(MIN_ISR));
+        let of_broker = self.broker.iter().filter(|(name, value)| defaults.get(*name) != Some(value));
+        let inherited = of_default.chain(of_broker).filter(|(name, value)| *name != MIN_ISR || promises_more(value));
+        let all = inherited.chain(&self.topic).filter(|(name, _)| !OF_PLACEMENT.contains(&name.as_str()));
         all.map(|(name, value)| (name.clone(), value.clone())).into_tree()
+    }
+}
+
+fn min_isr(value: Option<&String>) -> usize {
+    value.and_then(|value| value.parse().ok()).unwrap_or(1)
+}
+
+/// Why `acks=all` is answered with fewer replicas for a copy than on its source, or than for a new topic of the target. Source and copy
+/// come with their numbers of replicas.
+pub(crate) fn weaker_promise(source: (&Settings, usize), (copy, replicas): (&Values, usize), defaults: &Values) -> Option<String> {
+    let usual = min_isr(defaults.get(MIN_ISR)).max(if replicas >= 3 { 2 } else { 1 }).min(replicas);
+    let needs = copy.get(MIN_ISR).map_or(usual, |own| min_isr(Some(own)).min(replicas));
+    let needed = source.0.get(MIN_ISR).and_then(|value| value.parse().ok()).unwrap_or(1).min(source.1);
+    if needs < needed {
+        Some(format!("{MIN_ISR} is in effect {needs} instead of the source's {needed}, for lack of replicas"))
+    } else {
+        (needs < usual).then(|| format!("the topic setting {MIN_ISR}={needs} is copied, and is below the {usual} that is usual here"))
     }
 }
 
@@ -214,6 +235,25 @@ mod tests {
         ] {
             let settings = Settings { topic: values(topic), broker: values(broker), default: values(default) };
             assert_eq!(settings.in_present_names().beyond(&values("before=none after=3600000")), values(expected), "{settings:?}");
+        }
+    }
+
+    #[test]
+    fn a_copy_needs_no_fewer_replicas_in_sync_without_a_word() {
+        let values = |value: &str| Values::from_iter((!value.is_empty()).then(|| (MIN_ISR.to_owned(), value.to_owned())));
+        for ([topic, broker, default], of_target, replicas, set, words) in [
+            (["", "1", ""], "1", 3, "", ""),
+            (["", "", "1"], "2", 3, "", ""),
+            (["", "2", ""], "3", 3, "", ""),
+            (["", "2", ""], "1", 2, "2", ""),
+            (["", "2", ""], "1", 1, "2", "in effect 1 instead of the source's 2"),
+            (["1", "", ""], "1", 3, "1", "min.insync.replicas=1 is copied"),
+            (["1", "", ""], "1", 1, "1", ""),
+        ] {
+            let source = Settings { topic: values(topic), broker: values(broker), default: values(default) };
+            let copy = source.beyond(&values(of_target));
+            let said = weaker_promise((&source, 3), (&copy, replicas), &values(of_target)).unwrap_or_default();
+            assert!(copy == values(set) && said.contains(words) && said.is_empty() == words.is_empty(), "{source:?}: {copy:?} {said}");
         }
     }
 
