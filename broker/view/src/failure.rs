@@ -82,6 +82,9 @@ impl From<ClientError> for Failure {
                 format!("{error}; check the KDC, and its address in krb5.conf")
             }
             ClientError::Unreachable { .. } => format!("{error}; start a broker there, or set its address with --brokers HOST:PORT"),
+            ClientError::Kafka { code: ErrorCode::InvalidRequest, message: Some(why), .. } if why.contains("configs dynamically") => {
+                format!("{error}; write the value into the file of each node, and restart the nodes one after the other")
+            }
             ClientError::Kafka { code, what, .. } => match advice(*code) {
                 None => error.to_string(),
                 Some(advice) => {

@@ -38,7 +38,9 @@ pub(crate) fn list(session: &mut Session, kind: Option<Kind>, all: bool) -> Resu
     let mut missing = Vec::new();
     for kind in kinds {
         for (resource, mut configs) in of_kind(session, kind, &mut missing)? {
-            configs.retain(|config| all || is_set(config, &resource));
+            // A value for all brokers is listed once, under the name by which it is set.
+            let is_repeated = |config: &ConfigRow| config.source == "brokers" && resource != Resource::Brokers;
+            configs.retain(|config| all || is_set(config, &resource) && !is_repeated(config));
             found.push((resource, configs));
         }
     }
@@ -66,7 +68,7 @@ fn of_kind(session: &mut Session, kind: Kind, missing: &mut Vec<LeftOut>) -> Res
             let found = rows::of_topics(cluster, &names)?;
             return Ok(found.into_iter().map(|(name, configs)| (Resource::Topic(name), configs)).collect());
         }
-        Kind::Broker => cluster.metadata(Topics::None)?.brokers.iter().map(|b| Resource::Broker(b.id)).collect(),
+        Kind::Broker => cluster.metadata(Topics::None)?.brokers.iter().map(|b| Resource::Broker(b.id)).chain([Resource::Brokers]).collect(),
         Kind::BrokerLogger => cluster.metadata(Topics::None)?.brokers.iter().map(|b| Resource::BrokerLogger(b.id)).collect(),
         Kind::Group | Kind::ClientMetrics => {
             // Older clusters support neither.

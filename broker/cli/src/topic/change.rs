@@ -13,7 +13,7 @@ use serde::Serialize;
 
 use crate::client::metadata::{Topic, Topics};
 use crate::client::offsets::by_topic;
-use crate::client::{ClientError, Partition, To, text, topic_name};
+use crate::client::{ClientError, Cluster, Partition, To, text, topic_name};
 use crate::config::rows::{self, Change, Resource};
 use crate::failure::Failure;
 use crate::out::{Row, harmless, or_dash};
@@ -22,6 +22,9 @@ use crate::pattern::Pattern;
 use crate::range::{self, Point};
 use crate::remote::Session;
 use crate::topic::{AddArgs, AlterArgs, CreateArgs, DeleteArgs, TrimArgs, deleted};
+
+/// The status of a topic that `--if-not-exists` leaves as it is.
+const EXISTS: &str = "exists";
 
 /// Creates topics.
 pub(crate) fn create(session: &mut Session, args: &CreateArgs, configs: &[(String, String)]) -> Result<(), Failure> {
@@ -39,19 +42,43 @@ pub(crate) fn create(session: &mut Session, args: &CreateArgs, configs: &[(Strin
                 .with_configs(configs);
             CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(timeout_ms).with_validate_only(args.dry_run)
         };
-        session.cluster.ask(&To::Controller, make, |answer| {
+        let outcome = session.cluster.ask(&To::Controller, make, |answer| {
             let Some(topic) = answer.topics.into_iter().next() else { return Ok(Outcome::done(name, "created")) };
             let code = ErrorCode::from_code(topic.error_code);
             Ok(match code {
                 ErrorCode::None => Outcome::done(name, if args.dry_run { "would be created" } else { "created" }),
-                ErrorCode::TopicAlreadyExists if args.if_not_exists => Outcome::done(name, "exists"),
+                ErrorCode::TopicAlreadyExists if args.if_not_exists => Outcome::done(name, EXISTS),
                 code if code.is_retriable() => {
                     return Err(ClientError::kafka(topic.error_code, topic.error_message.as_deref(), format!("topic '{name}'")));
                 }
                 _ => Outcome::failed(name, topic.error_code, topic.error_message.as_deref()),
             })
-        })
+        })?;
+        let other = if outcome.status == EXISTS { differences(&mut session.cluster, name, args, configs) } else { Vec::new() };
+        Ok(if other.is_empty() { outcome } else { Outcome::done(name, &format!("{EXISTS} with {}", other.join(", "))) })
     })
+}
+
+/// What a topic has instead of what `topic create` asks for. What the user may not see is left out: the command has done its work.
+fn differences(cluster: &mut Cluster, name: &str, args: &CreateArgs, configs: &[(String, String)]) -> Vec<String> {
+    let mut found = Vec::new();
+    let is_sized = args.partitions.is_some() || args.replicas.is_some();
+    if let Some(topic) = is_sized.then(|| cluster.topics(&[name.to_owned()], false).ok()?.pop()).flatten() {
+        // A partition that is being moved has more replicas for a while.
+        let replicas = topic.partitions.iter().map(|partition| partition.replicas.len()).min().unwrap_or(0);
+        for (asked, has, noun) in
+            [(args.partitions, topic.partitions.len(), "partition"), (args.replicas.map(i32::from), replicas, "replica")]
+        {
+            found.extend(asked.filter(|asked| usize::try_from(*asked) != Ok(has)).map(|_| crate::topic::show::count(has, noun)));
+        }
+    }
+    let described = (!configs.is_empty()).then(|| rows::describe(cluster, &Resource::Topic(name.to_owned()), None).ok());
+    for row in described.flatten().unwrap_or_default() {
+        let (Some((_, asked)), Some(has)) = (configs.iter().find(|(key, _)| *key == row.name), &row.value) else { continue };
+        let is_same = asked.replace(' ', "").eq_ignore_ascii_case(has) || asked.parse().is_ok_and(|number: f64| has.parse() == Ok(number));
+        found.extend((!is_same).then(|| format!("{}={has}", row.name)));
+    }
+    found
 }
 
 /// Deletes topics. Matches of a pattern are only listed unless `--execute` is given.
@@ -161,6 +188,9 @@ pub(crate) fn add_partitions(session: &mut Session, args: &AddArgs) -> Result<()
     let present: BTreeMap<String, i32> = topics.into_iter().map(|t| (t.name, t.partitions.len() as i32)).into_tree();
     each(session, "topic", &args.topics, |session, name| {
         let count = args.to.unwrap_or(present.get(name).copied().unwrap_or(0).saturating_add(args.num.unwrap_or(0)));
+        if present.get(name) == Some(&count) {
+            return Ok(Outcome::done(name, "unchanged"));
+        }
         let make = |_| {
             let topic = CreatePartitionsTopic::default().with_name(topic_name(name)).with_count(count).with_assignments(None);
             CreatePartitionsRequest::default().with_topics(vec![topic]).with_timeout_ms(timeout_ms).with_validate_only(args.dry_run)

@@ -60,7 +60,7 @@ pub(crate) struct CreateArgs {
     /// A topic setting; repeatable.
     #[arg(short = 'c', long = "config", value_name = "KEY=VALUE")]
     pub(crate) configs: Vec<String>,
-    /// Ignore topics that already exist.
+    /// Leave topics that already exist as they are, and show where they differ.
     #[arg(long)]
     pub(crate) if_not_exists: bool,
     /// Check the change without applying it.
