@@ -5,7 +5,7 @@
 
 use coreline_metadata::config::authorization::{INHERITED_KEY, MODE_KEY};
 use coreline_metadata::config::promise::{CLUSTER_WIDE_KEYS, Promise};
-use coreline_metadata::config::{balance, keeping};
+use coreline_metadata::config::{agreement, balance, keeping};
 use coreline_metadata::disks::{DAMAGED_KEY, FULL_KEY, Hindrance, SLOW_KEY};
 use coreline_metadata::moved_shards::MOVED_SHARDS_KEY;
 use coreline_metadata::node::{DECOMMISSION_KEY, DRAINED_KEY, FormerDurability, VOTERS_KEY};
@@ -26,13 +26,13 @@ use super::former::FORMER_KEY;
 use super::registration::highest_epoch;
 use super::repair_notes::{REPAIRS_KEY, SPARED_KEY};
 use super::replica_state::Nodes;
-use super::{disks, liveness};
-use crate::api::{ApiError, ConfigAlteration, ControllerResponse};
+use crate::api::{ApiError, ConfigAlteration};
 
-/// The settings of a node that hold its own reports. No client changes them.
-const REPORTED_KEYS: [&str; 14] = [
+/// The settings that hold the reports of nodes. No client changes them.
+const REPORTED_KEYS: [&str; 15] = [
     PROBATION_KEY,
     keeping::REPORT_KEY,
+    agreement::AGREED_KEY,
     cordon::REPORT_KEY,
     FULL_KEY,
     SLOW_KEY,
@@ -72,18 +72,12 @@ pub fn alter_configs(image: &MetadataImage, resources: &[ConfigAlteration], vali
     Decision { records, answer }
 }
 
-/// Notes the defaults in a node's file that decide which records stay.
-pub(super) fn report_defaults(image: &MetadataImage, id: BrokerId, epoch: i64, report: &str) -> Decision<ControllerResponse> {
-    let record = liveness::current(image, id, epoch).and_then(|_| disks::set(image, id, keeping::REPORT_KEY, Some(report.to_owned())));
-    Decision { records: Vec::from_iter(record), answer: ControllerResponse::Maintained }
-}
-
 /// Checks the settings of a single node against the cluster.
 fn check_node(image: &MetadataImage, alteration: &ConfigAlteration) -> Result<(), ApiError> {
     let resource = &alteration.resource;
-    let Some(id) = resource.name.parse().ok().filter(|_| resource.kind == ConfigResourceKind::Broker).map(BrokerId::new) else {
+    if resource.kind != ConfigResourceKind::Broker {
         return Ok(());
-    };
+    }
     let refuse = |message: String| Err(ApiError::new(ErrorCode::InvalidRequest, message));
     let stored = |key: &str| image.config(resource).and_then(|settings| settings.get(key)).map(|value| &**value);
     if let Some((key, _)) =
@@ -91,6 +85,7 @@ fn check_node(image: &MetadataImage, alteration: &ConfigAlteration) -> Result<()
     {
         return refuse(format!("{key} is reported by the node and cannot be changed; see `coreline cluster health`."));
     }
+    let Ok(id) = resource.name.parse().map(BrokerId::new) else { return Ok(()) };
     for (key, value) in alteration.entries.iter().filter_map(|(key, value)| Some((key.as_str(), value.as_deref()?))) {
         match key {
             DRAINED_KEY | DECOMMISSION_KEY if value == "true" && !image.is_cluster() => {
@@ -124,7 +119,7 @@ fn check_decommission(image: &MetadataImage, id: BrokerId) -> Result<(), String>
 }
 
 /// The changes of partitions that follow from changed promises.
-fn follow_promises(before: &MetadataImage, after: &MetadataImage, delta: &MetadataDelta) -> Vec<MetadataRecord> {
+pub(super) fn follow_promises(before: &MetadataImage, after: &MetadataImage, delta: &MetadataDelta) -> Vec<MetadataRecord> {
     let topics: Vec<_> = if delta.configs_changed.contains(&ConfigResource::broker_default()) {
         after.topics().collect()
     } else {

@@ -1,13 +1,14 @@
 //! What nodes and tools make of the settings that the controller has stored.
 
-use coreline_metadata::ConfigResource;
 use coreline_metadata::config::alter::{self, Scope};
 use coreline_metadata::config::effective::{self, broker_settings, stored_notes};
-use coreline_metadata::config::promise::{MIN_ISR_KEY, Promise};
-use coreline_metadata::config::{Config, Overrides, Value, describe, durability, keeping};
+use coreline_metadata::config::promise::{CLUSTER_WIDE_KEYS, MIN_ISR_KEY, Promise};
+use coreline_metadata::config::{Config, Overrides, Value, agreement, describe, durability, keeping, registry};
+use coreline_metadata::{ConfigResource, feature};
 use coreline_storage::config::DurabilityClass;
 use coreline_wire::ids::BrokerId;
 
+use crate::api::{FeatureUpdate, UpgradeType};
 use crate::testing::World;
 use crate::{ConfigAlteration, ControllerLimits, ControllerRequest};
 
@@ -66,11 +67,14 @@ fn the_founders_values_become_the_clusters() {
     let promise = Promise::of(&world.image, "t");
     assert_eq!((promise.min_insync_replicas, promise.class), (3, DurabilityClass::Replicated));
     assert_eq!(world.image.config(&own), None);
+    let stored = |overrides: &Overrides<'_>| describe::cluster_default(&config, overrides, None);
+    let stored = effective::with_topic_overrides(&config, &world.image, "", stored);
+    assert_eq!(Vec::from_iter(stored.iter().map(|row| row.key.name)), ["log.durability.class"], "the file is no operator");
     let refused = world.set(own, MIN_ISR_KEY, Some("1")).expect_err("refused");
     assert!(refused.message.is_some_and(|message| message.contains("must be the same on all nodes")));
     let other = Config::with(&["unclean.leader.election.enable=true"]).expect("valid");
     let notes = effective::stored_notes(&other, &world.image);
-    assert!(notes.len() == 1 && notes[0].starts_with("ignored unclean.leader.election.enable=true from --set"), "{notes:?}");
+    assert_eq!(notes, [""; 0], "the file of the only node is about to apply");
 }
 
 #[test]
@@ -109,7 +113,9 @@ fn file_of(id: i32, file: &str) -> Config {
 
 fn report(world: &mut World, id: i32, file: &str) -> Config {
     let config = file_of(id, file);
-    world.submit(&ControllerRequest::ReportDefaults { id: id.into(), epoch: world.epoch(id), report: keeping::report(&config) });
+    if let Some(report) = keeping::report(&config, &world.image) {
+        world.submit(&ControllerRequest::ReportDefaults { id: id.into(), epoch: world.epoch(id), report });
+    }
     config
 }
 
@@ -182,6 +188,118 @@ fn beside_a_node_of_an_earlier_release_only_a_chosen_retention_applies() {
     assert_eq!(["", "log.retention.hours=-1", "log.retention.hours=1"].map(|file| retention(&world, file)), [-1, -1, 3_600_000]);
     report(&mut world, 2, "");
     assert_eq!(["", "log.retention.hours=-1"].map(|file| retention(&world, file)), [604_800_000, -1]);
+}
+
+#[test]
+fn a_missing_line_never_shortens_what_is_kept_and_a_written_one_applies() {
+    for nodes in [1, 3] {
+        for (line, name, kept, built_in) in [
+            ("log.retention.ms=-1", "retention.ms", "-1", "604800000"),
+            ("log.retention.hours=169", "retention.ms", "608400000", "604800000"),
+            ("log.retention.hours=1", "retention.ms", "604800000", "604800000"),
+            ("log.retention.bytes=5", "retention.bytes", "-1", "-1"),
+            ("log.cleanup.policy=compact", "cleanup.policy", "compact", "delete"),
+            ("log.cleanup.policy=", "cleanup.policy", "", "delete"),
+            ("log.cleanup.policy=compact,delete", "cleanup.policy", "delete", "delete"),
+            ("log.cleaner.delete.retention.ms=86400001", "delete.retention.ms", "86400001", "86400000"),
+            ("log.cleaner.min.compaction.lag.ms=8", "min.compaction.lag.ms", "8", "0"),
+            ("log.segment.delete.delay.ms=999999999", "file.delete.delay.ms", "999999999", ""),
+            ("log.message.timestamp.type=LogAppendTime", "message.timestamp.type", "LogAppendTime", "CreateTime"),
+        ] {
+            let mut world = if nodes == 1 { World::new() } else { World::cluster(nodes) };
+            world.create_with_assignment("t", vec![vec![1]]);
+            let start_all = |world: &mut World, file: &str| Vec::from_iter((1..=nodes).map(|id| report(world, id, file)));
+            start_all(&mut world, line);
+            assert_eq!(shown(&world, &[file_of(1, "")], name), [kept], "before its report: {line}");
+            for _ in 0..2 {
+                let configs = start_all(&mut world, "");
+                assert!(shown(&world, &configs, name).iter().all(|value| value == kept), "{line}");
+                assert_eq!(stored_notes(&configs[0], &world.image).len(), usize::from(kept != built_in), "{line}");
+            }
+            let key = registry::topic_key(name).expect("declared");
+            let configs = start_all(&mut world, &format!("{}={}", key.synonym().expect("it has one"), key.default_value()));
+            assert_eq!(shown(&world, &configs[..1], name), [key.default_value().to_string()], "{line}");
+            assert_eq!(stored_notes(&configs[0], &world.image), [""; 0], "{line}");
+        }
+    }
+    let mut world = World::new();
+    assert_eq!(keeping::report(&file_of(1, "log.retention.ms=5"), &world.image), None, "nothing to remember");
+    report(&mut world, 1, "log.cleaner.enable=false");
+    assert!(!broker_settings(&file_of(1, ""), &world.image).log_cleaner_enable);
+}
+
+#[test]
+fn the_value_of_a_removed_node_goes_on_only_where_no_line_has_one() {
+    for (others, expected) in [("", "-1"), ("log.retention.ms=5", "5")] {
+        let (mut world, _) = with_files(&[others, others, "log.retention.ms=-1"]);
+        world.fence(3);
+        world.submit(&ControllerRequest::UnregisterBroker { id: 3.into() });
+        let configs = [1, 2].map(|id| report(&mut world, id, others));
+        assert_eq!(shown(&world, &configs, "retention.ms"), [expected; 2]);
+    }
+}
+
+#[test]
+fn a_cluster_wide_setting_changes_with_the_last_file() {
+    let values = ["3", "2", "b,a", "true", "memory", "7", "8", "advise", "9000", "9001", "11", "120"];
+    let files = |line: &str| format!("cluster.join=a broker.rack=a {line}");
+    for (name, value) in CLUSTER_WIDE_KEYS.into_iter().zip(values) {
+        let (mut world, mut configs) = with_files(&[""; 3]);
+        let key = registry::broker_key(name).expect("declared");
+        let mut applied = None;
+        for (line, next) in [(format!("{name}={value}"), Some(value.to_owned())), (String::new(), None)] {
+            for id in 1..=3 {
+                assert_eq!(world.image.cluster_value(name).map(|value| value.to_string()), applied, "{name} before node {id}");
+                configs[id - 1] = report(&mut world, id as i32, &files(&line));
+                let notes = stored_notes(&configs[0], &world.image);
+                assert_eq!(notes.concat().contains(&format!("{name} stays")), id < 3, "{notes:?}");
+            }
+            let resolved = effective::with_topic_overrides(&configs[0], &world.image, "", |all| configs[0].resolve_broker_key(key, all));
+            assert_eq!(next.is_some(), resolved.value.to_string() == value, "{name}");
+            applied = next;
+        }
+        assert_eq!(world.image.cluster_value(name), None);
+    }
+}
+
+#[test]
+fn a_stored_value_goes_before_the_files_and_the_advice_gives_theirs() {
+    let (mut world, _) = with_files(&["min.insync.replicas=1"; 3]);
+    let all = ConfigResource::broker_default();
+    world.set(all.clone(), MIN_ISR_KEY, Some("1")).expect("as a founder of an earlier release has stored it");
+    for (id, advice) in
+        [(1, "`coreline config set broker all min.insync.replicas=3`"), (2, "config set"), (3, "`coreline config unset broker all ")]
+    {
+        let notes = stored_notes(&report(&mut world, id, "min.insync.replicas=3"), &world.image);
+        assert!(notes.len() == 1 && notes[0].contains(advice), "{notes:?}");
+        assert_eq!(Promise::of(&world.image, "t").min_insync_replicas, 1);
+    }
+    assert!(world.set(all.clone(), agreement::AGREED_KEY, None).is_err());
+    world.alter(ConfigAlteration { resource: all, replace_all: true, entries: Vec::new() }).expect("emptied");
+    assert_eq!(Promise::of(&world.image, "t").min_insync_replicas, 3);
+}
+
+#[test]
+fn a_stronger_class_from_the_files_remembers_the_weaker_one_and_waits_for_a_node_that_is_down() {
+    let (mut world, _) = with_files(&["log.durability.class=memory"; 3]);
+    world.fence(3);
+    report(&mut world, 1, "log.durability.class=durable");
+    report(&mut world, 2, "");
+    assert_eq!(Promise::of(&world.image, "t").class, DurabilityClass::Memory);
+    world.submit(&ControllerRequest::UnregisterBroker { id: 3.into() });
+    assert_eq!(Promise::of(&world.image, "t").class, DurabilityClass::Durable);
+    assert!(world.image.former_durability[&world.first_of("t").topic].was_memory);
+}
+
+#[test]
+fn for_nodes_of_an_earlier_release_the_value_of_the_files_is_stored() {
+    let (mut world, _) = with_files(&["min.insync.replicas=3"; 2]);
+    let updates = vec![FeatureUpdate { name: feature::SAFETY.to_owned(), level: 0, direction: UpgradeType::SafeDowngrade }];
+    world.submit(&ControllerRequest::UpdateFeatures { updates, validate_only: false, node: 1.into() });
+    let configs = [1, 2].map(|id| report(&mut world, id, "min.insync.replicas=3 log.durability.class=memory"));
+    let stored = world.image.config(&ConfigResource::broker_default()).expect("stored");
+    assert_eq!(Vec::from_iter(stored.iter().map(|(name, value)| format!("{name}={value}"))), ["min.insync.replicas=3"]);
+    assert!(stored_notes(&configs[0], &world.image).concat().contains("finish the upgrade"));
 }
 
 #[test]

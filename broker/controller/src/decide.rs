@@ -10,8 +10,8 @@ use coreline_metadata::record::MetadataRecord;
 use super::decision::{Decision, Env};
 use super::on_behalf;
 use super::{
-    balance, broker, client_quota, config, deletion, disks, election, features, handover, import, isr, liveness, maintain, partitions,
-    placement, producer_id, reassign, registration, repair, schemas, security, shard_moves, tiers, topic,
+    balance, broker, client_quota, config, deletion, disks, election, features, handover, import, isr, liveness, maintain, node_files,
+    partitions, placement, producer_id, reassign, registration, repair, schemas, security, shard_moves, tiers, topic,
 };
 use crate::api::{ControllerRequest, ControllerResponse};
 
@@ -29,7 +29,7 @@ pub fn decide_witnessed<W: Witness>(image: &MetadataImage, request: &ControllerR
     match refusal {
         Some(error) => Decision { records: Vec::new(), answer: ControllerResponse::Refused(error) },
         None => {
-            let mut decision = with_chosen_id(decide_allowed(image, request, env), env);
+            let mut decision = node_files::with_files(image, with_chosen_id(decide_allowed(image, request, env), env));
             decision.records.extend(super::security_groups::follow(image, request, &decision.records));
             balance::with_placements(image, request, tiers::with_tiers(image, decision, env.random))
         }
@@ -92,7 +92,7 @@ fn decide_allowed(image: &MetadataImage, request: &ControllerRequest, env: &mut 
         ControllerRequest::MoveShards(moves) => shard_moves::move_shards(image, moves).map(ControllerResponse::Balanced),
         ControllerRequest::ReleasePlacements(notes) => balance::release(image, notes),
         ControllerRequest::ReportCordon { id, report } => balance::report_cordon(image, *id, report.as_deref()),
-        ControllerRequest::ReportDefaults { id, epoch, report } => config::report_defaults(image, *id, *epoch, report),
+        ControllerRequest::ReportDefaults { id, epoch, report } => node_files::report(image, *id, *epoch, report),
         ControllerRequest::ReportSlow { id, epoch, slow } => disks::report_slow(image, *id, *epoch, *slow),
         ControllerRequest::ReportHindered { id, epoch, changes } => disks::report_hindered(image, (*id, *epoch), changes),
         ControllerRequest::ReportRoom { id, epoch, full } => disks::report_room(image, *id, *epoch, *full),

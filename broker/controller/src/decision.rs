@@ -42,8 +42,8 @@ pub struct ControllerLimits {
     pub share_replication_factor: Option<usize>,
     /// `auto.leader.rebalance.enable`: preferred leaders return by themselves.
     pub leaders_return: bool,
-    /// This node's static values of the cluster-wide settings. They become the cluster's if this node founds one.
-    pub cluster_wide: Vec<(&'static str, String)>,
+    /// This node's static values of the cluster-wide settings, as `agreement::written` lists them. They apply if it founds a cluster.
+    pub cluster_wide: String,
     /// Maximum number of partitions that one request may create. Larger requests get POLICY_VIOLATION, as in Kafka.
     pub partitions_per_request_max: usize,
     /// `cluster.max.partitions`. Requests that would exceed it, or one of the next three, get POLICY_VIOLATION.
@@ -73,7 +73,7 @@ impl Default for ControllerLimits {
             transactions_replication_factor: None,
             share_replication_factor: None,
             leaders_return: true,
-            cluster_wide: Vec::new(),
+            cluster_wide: String::new(),
             partitions_per_request_max: 10_000,
             partitions_max: 1_000_000,
             acls_max: 100_000,

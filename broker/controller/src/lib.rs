@@ -45,6 +45,7 @@ mod isr;
 pub mod limits;
 mod liveness;
 mod maintain;
+mod node_files;
 #[cfg(test)]
 mod node_tests;
 pub mod on_behalf;

@@ -11,7 +11,8 @@ use crate::api::ApiError;
 
 /// True if a topic or the default asks for several racks.
 pub(super) fn is_min_set(image: &MetadataImage) -> bool {
-    image.configs().any(|(_, settings)| settings.get(MIN_RACKS_KEY).is_some_and(|value| asked_racks(value).is_some()))
+    let stored = image.configs().filter_map(|(_, settings)| settings.get(MIN_RACKS_KEY).map(|value| &**value));
+    stored.chain(image.cluster_texts(MIN_RACKS_KEY).next()).any(|value| asked_racks(value).is_some())
 }
 
 /// Checks one setting of a topic, or of all brokers, against the nodes.
@@ -41,7 +42,10 @@ pub(super) fn check_racks(image: &MetadataImage, min: usize) -> Result<(), Strin
 
 /// Checks the records that change the settings of one resource. A lower minimum is always accepted, because it is the way out of trouble.
 pub(super) fn check_alteration(image: &MetadataImage, resource: &ConfigResource, records: &[MetadataRecord]) -> Result<(), ApiError> {
-    let stored = image.config(resource).and_then(|settings| settings.get(MIN_RACKS_KEY)).and_then(|value| asked_racks(value));
+    let stored = match *resource == ConfigResource::broker_default() {
+        true => image.cluster_texts(MIN_RACKS_KEY).next().and_then(asked_racks),
+        false => image.config(resource).and_then(|settings| settings.get(MIN_RACKS_KEY)).and_then(|value| asked_racks(value)),
+    };
     let mut changes_min = false;
     for record in records {
         let MetadataRecord::Config { key, value, .. } = record else { continue };

@@ -14,7 +14,6 @@
 
 use std::collections::BTreeSet;
 
-use coreline_metadata::config::promise::CLUSTER_WIDE_KEYS;
 use coreline_metadata::disks::DAMAGED_KEY;
 use coreline_metadata::feature::CORELINE;
 use coreline_metadata::moved_shards::MOVED_SHARDS_KEY;
@@ -23,16 +22,16 @@ use coreline_metadata::placement::{LAYOUT_KEY, Layout};
 use coreline_metadata::planted::planted;
 use coreline_metadata::record::MetadataRecord;
 use coreline_metadata::replay::replay_batch;
-use coreline_metadata::{BrokerImage, ConfigResource, ConfigResourceKind, MetadataDelta, MetadataImage, PartitionImage};
+use coreline_metadata::{BrokerImage, MetadataDelta, MetadataImage, PartitionImage};
 use coreline_storage::config::DurabilityClass;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{BrokerId, TopicPartition};
 
 use super::broker::found_cluster;
 use super::changes::Changes;
-use super::decision::{ControllerLimits, Decision, Env};
+use super::decision::{Decision, Env};
 use super::replica_state::Nodes;
-use super::{addresses, disks, former, returning};
+use super::{addresses, disks, former, node_files, returning};
 use crate::api::{ApiError, NodeRegistration};
 
 /// In a directory's mark: a copy of any age will do.
@@ -51,7 +50,7 @@ pub(super) fn register(image: &MetadataImage, node: &NodeRegistration, env: &mut
     let mut records = found_cluster(image, env.random);
     records.extend(super::security_acls::first_mode(image, env.limits));
     if !image.is_cluster() {
-        records.extend(share_settings(image, id, env.limits));
+        records.extend(node_files::found(image, id, env.limits));
     }
     if let Some(previous) = previous {
         // The shared settings decide what the previous run has promised.
@@ -142,26 +141,6 @@ fn identify(image: &MetadataImage, node: &NodeRegistration) -> Result<BrokerId, 
         }
         _ => Ok(id),
     }
-}
-
-/// Makes the founder's own values of the cluster-wide settings those of all nodes, in their order of precedence.
-fn share_settings(image: &MetadataImage, founder: BrokerId, limits: &ControllerLimits) -> Vec<MetadataRecord> {
-    let stored = |resource: ConfigResource, key: &str| Some(image.config(&resource)?.get(key)?.to_string());
-    let mut records = Vec::new();
-    for key in CLUSTER_WIDE_KEYS {
-        let mut set = |resource: String, value| {
-            records.push(MetadataRecord::Config { kind: ConfigResourceKind::Broker, resource, key: key.to_owned(), value });
-        };
-        if let Some(own) = stored(ConfigResource::broker(founder), key) {
-            set(String::new(), Some(own));
-            set(founder.to_string(), None);
-        } else if let Some((_, given)) = limits.cluster_wide.iter().find(|(name, _)| *name == key)
-            && stored(ConfigResource::broker_default(), key).is_none()
-        {
-            set(String::new(), Some(given.clone()));
-        }
-    }
-    records
 }
 
 fn end_previous_run(image: &MetadataImage, previous: &BrokerImage, node: &NodeRegistration) -> Vec<MetadataRecord> {

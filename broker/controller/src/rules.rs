@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use coreline_metadata::MetadataImage;
 use coreline_metadata::access::authorizer::Policy;
-use coreline_metadata::config::{Config, Source, alter, promise};
+use coreline_metadata::config::{Config, Source, agreement, alter, promise};
 
 use super::decision::{ConfigValidator, ControllerLimits};
 
@@ -51,7 +51,7 @@ impl ControllerLimits {
             acls_max: usize::try_from(config.cluster_max_acls).unwrap_or(0),
             users_max: usize::try_from(config.cluster_max_users).unwrap_or(0),
             tokens_max: usize::try_from(config.cluster_max_delegation_tokens).unwrap_or(0),
-            cluster_wide: promise::given(config),
+            cluster_wide: agreement::written(config, promise::CLUSTER_WIDE_KEYS),
             policy: Arc::new(Policy::of(config)),
             ..ControllerLimits::default()
         }

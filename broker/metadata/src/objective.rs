@@ -4,11 +4,11 @@
 
 use coreline_wire::ids::{BrokerId, TopicPartition};
 
-use crate::config::{Value, registry};
+use crate::config::Value;
 use crate::disks::Disks;
 use crate::planted::planted;
 use crate::racks::RackRules;
-use crate::{ConfigResource, MetadataImage, PartitionImage};
+use crate::{MetadataImage, PartitionImage};
 
 /// The setting with the p99 of Produce that the cluster tries to hold.
 pub const OBJECTIVE_KEY: &str = "latency.objective.ms";
@@ -25,9 +25,8 @@ pub fn isr_floor(replicas: usize, min_isr: usize) -> usize {
 impl MetadataImage {
     /// The objective of a cluster in microseconds, if it has one. A node that runs alone may also have it in its own settings.
     pub fn latency_objective_us(&self) -> Option<u64> {
-        let stored = self.config(&ConfigResource::broker_default())?.get(OBJECTIVE_KEY)?;
-        match registry::broker_key(OBJECTIVE_KEY)?.parse(stored) {
-            Ok(Value::Int(ms)) => Some(ms.unsigned_abs() * 1_000),
+        match self.cluster_value(OBJECTIVE_KEY)? {
+            Value::Int(ms) => Some(ms.unsigned_abs() * 1_000),
             _ => None,
         }
     }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use coreline_wire::ids::BrokerId;
 
-use crate::{BrokerImage, ConfigResource, MetadataImage, feature};
+use crate::{BrokerImage, MetadataImage, feature};
 
 /// The setting with the number of racks that must have a record, for topics and for all brokers.
 pub const MIN_RACKS_KEY: &str = "min.insync.racks";
@@ -38,8 +38,7 @@ impl RackRules {
         if !image.has_rack_rules() {
             return RackRules::default();
         }
-        let cluster = image.config(&ConfigResource::broker_default());
-        let value = |key: &str| own(key).or_else(|| Some(cluster?.get(key)?));
+        let value = |key: &str| own(key).or_else(|| image.cluster_texts(key).next());
         let min = value(MIN_RACKS_KEY).and_then(asked_racks);
         let names = value(LEADER_RACKS_KEY).unwrap_or_default().split(',').map(str::trim);
         let leader_racks = Vec::from_iter(names.filter(|name| !name.is_empty()).map(str::to_owned));

@@ -9,18 +9,18 @@ use coreline_storage::io::Disk;
 
 use super::Node;
 use super::joining::OLD_LOG;
-use crate::config::Config;
 use crate::config::authorization::{MODE_KEY, Mode};
+use crate::config::{Config, keeping};
 use crate::error::Fatal;
 use crate::join::join_all;
-use crate::metadata::MetadataImage;
+use crate::metadata::{MetadataImage, cordon};
 use crate::peer::{PeerError, Purpose};
 
 /// True if the metadata have nothing that a client or an operator has made, and that a new cluster would not have too.
 pub(super) fn holds_nothing(image: &MetadataImage, config: &Config) -> bool {
     let mode_returns = config.has_logins() || Mode::given(config).is_some();
-    // The node reports its cordoned directories again.
-    let returns = |key: &str| mode_returns && key == MODE_KEY || key == crate::metadata::cordon::REPORT_KEY;
+    // The node reports its cordoned directories and its file again.
+    let returns = |key: &str| mode_returns && key == MODE_KEY || [cordon::REPORT_KEY, keeping::REPORT_KEY].contains(&key);
     let settings = image.configs().filter(|(resource, _)| !resource.is_note());
     let has_settings = settings.flat_map(|(_, settings)| settings.keys()).any(|key| !returns(key));
     !image.is_cluster() && image.is_unused() && !has_settings

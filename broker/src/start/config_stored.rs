@@ -17,7 +17,7 @@ use futures_lite::future::block_on;
 
 use crate::cluster::node_file::NodeFile;
 use crate::config::Config;
-use crate::config::registry;
+use crate::config::{agreement, keeping, registry};
 use crate::controller::config::alter_configs;
 use crate::error::{Fatal, judge_storage};
 use crate::handler::incremental_alter_configs::plan;
@@ -126,7 +126,9 @@ fn stored(image: &MetadataImage, resource: &Resource) -> Result<Vec<ConfigRow>, 
         }
     };
     let set = image.config(&ConfigResource { kind, name: name.as_str().into() });
-    Ok(set.into_iter().flat_map(|set| set.iter()).map(|(name, value)| row(name, value)).collect())
+    // What the files said is not a stored setting.
+    let is_setting = |name: &str| ![keeping::REPORT_KEY, agreement::AGREED_KEY].contains(&name);
+    Ok(set.into_iter().flat_map(|set| set.iter()).filter(|(name, _)| is_setting(name)).map(|(name, value)| row(name, value)).collect())
 }
 
 /// The same as [`owner_of`] for a directory that must have the metadata log.

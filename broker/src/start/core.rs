@@ -316,9 +316,9 @@ impl<D: Disk> Core<D> {
         tasks.push(task_queue::spawn(Queue::Background, "maintenance", async move { crate::shard::deleted_topics::expire(&shard).await }));
         if let Some((peers, _)) = &self.peers {
             transaction_lines::start(&self.shard, peers);
-            let shard = self.shard();
-            tasks.push(task_queue::spawn(Queue::Background, "maintenance", async move { defaults::report(&shard).await }));
         }
+        let shard = self.shard();
+        tasks.push(task_queue::spawn(Queue::Background, "maintenance", async move { defaults::report(&shard).await }));
         tasks.push(task_queue::spawn(Queue::Background, "coordinator", async move { groups.run().await }));
         tasks
     }

@@ -77,3 +77,22 @@ fn the_files_of_a_kafka_cluster_give_one_cluster_also_when_printed() {
     catch_up(&cluster);
     assert_eq!(run(&cluster, 0, "config get topic t min.insync.replicas").unwrap(), "2\n");
 }
+
+#[test]
+fn a_cluster_wide_setting_follows_the_files_once_they_agree() {
+    let mut cluster = Cluster::empty(CORELINE);
+    cluster.arguments = vec!["--set=log.durability.class=replicated".into()];
+    cluster.found(2);
+    run(&cluster, 0, "topic create t").unwrap();
+    cluster.arguments = vec!["--set=log.durability.class=durable".into()];
+    for (node, class) in [(0, "replicated\n"), (1, "durable\n")] {
+        cluster.stop(node);
+        cluster.spawn(node);
+        cluster.wait_until_whole();
+        cluster.wait_for("the class and its note", |cluster| {
+            let (shown, health) = (run(cluster, 1, "config get topic t durability.class")?, run(cluster, 1, "cluster health")?);
+            let is_named = health.contains("log.durability.class stays 'replicated' until the files of all nodes agree");
+            if shown == class && is_named == (node == 0) { Ok(()) } else { Err(shown + &health) }
+        });
+    }
+}

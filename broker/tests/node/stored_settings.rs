@@ -114,6 +114,47 @@ fn settings_of_a_stopped_broker_are_checked_like_those_of_a_running_one() {
 }
 
 #[test]
+fn a_start_without_the_settings_keeps_what_they_kept() {
+    let data = dir();
+    let shown = |settings: &[&str]| {
+        let broker = Broker::start(CORELINE, data.path(), &[&["--shards", "1"], settings].concat());
+        let ask = |line: &str| coreline(&Vec::from_iter(line.split(' ').chain(["-b", &broker.addr.to_string()]))).1;
+        ask("topic create t --if-not-exists");
+        let found = (ask("config get topic t retention.ms") + &ask("config get topic t cleanup.policy"), ask("cluster health"));
+        broker.kill();
+        found
+    };
+    let (kept, health) = shown(&["--set=log.retention.hours=-1", "--set=log.cleanup.policy=compact"]);
+    assert!(kept == "-1\ncompact\n" && !health.contains("log.retention"), "{kept} {health}");
+    let (still, health) = shown(&[]);
+    assert!(still == kept && health.contains("log.retention.ms is not in the file, and stays '-1'"), "{still} {health}");
+    assert_eq!(shown(&["--set=log.retention.hours=1"]).0, "3600000\ncompact\n");
+}
+
+#[test]
+fn commands_that_a_deployment_repeats_say_what_there_is() {
+    let data = dir();
+    let broker = Broker::start(CORELINE, data.path(), &["--shards", "1", "--set", "message.max.bytes=5000"]);
+    let address = broker.addr.to_string();
+    for (line, expected, words) in [
+        ("topic create t -p 6 -c cleanup.policy=compact", 0, "t created"),
+        ("topic create t -p 6 -r 1 -c cleanup.policy=compact --if-not-exists", 0, "t exists ."),
+        ("topic create t -p 12 -c cleanup.policy=delete --if-not-exists", 0, "t exists with 6 partitions, cleanup.policy=compact"),
+        ("topic add-partitions t --to 6", 0, "t unchanged"),
+        ("topic add-partitions t --to 5", 1, "INVALID_PARTITIONS"),
+        ("config set broker all num.partitions=3", 1, "write the value into the file of each node"),
+        ("config set broker all message.max.bytes=7000", 0, ""),
+        ("config list broker", 0, "broker all message.max.bytes 7000 brokers"),
+        ("cluster health", 0, "on node 1, message.max.bytes is 7000, a dynamic value that overrides 5000"),
+    ] {
+        let (code, out, errors) = coreline(&Vec::from_iter(line.split(' ').chain(["-b", &address])));
+        let said = Vec::from_iter(out.split_whitespace().chain(["."]).chain(errors.split_whitespace())).join(" ");
+        assert!(code == Some(expected) && said.contains(words) && !said.contains("broker 1 message.max.bytes 7000"), "{line}: {said}");
+    }
+    broker.stop();
+}
+
+#[test]
 fn a_broker_starts_with_kafkas_server_properties() {
     let data = dir();
     let file = data.path().join("server.properties");

@@ -1,4 +1,4 @@
-//! Tells the controller those defaults of this node's file that decide which records stay; see `config/keeping.rs`.
+//! Tells the controller what this node's file says of retention and of the cluster-wide settings; see `config/keeping.rs`.
 
 use std::time::Duration;
 
@@ -14,13 +14,13 @@ const RETRY: Duration = Duration::from_secs(1);
 pub async fn report(shard: &Shard) {
     loop {
         let (changes, image, id) = (shard.settings_changes.get(), shard.image(), shard.node_id());
-        let report = keeping::report(&shard.config);
-        match image.broker(id).filter(|_| keeping::reported(&image, id) != Some(&report)).map(|node| node.epoch) {
+        let report = keeping::report(&shard.config, &image).filter(|report| keeping::reported(&image, id) != Some(report));
+        match image.broker(id).map(|node| node.epoch).zip(report) {
             None => {
                 drop(image);
                 shard.settings_changes.at_least(changes + 1).await;
             }
-            Some(epoch) => {
+            Some((epoch, report)) => {
                 // The image tells the outcome.
                 let _ = shard.controller.submit(ControllerRequest::ReportDefaults { id, epoch, report }).await;
                 clock::within(RETRY, shard.settings_changes.at_least(changes + 1)).await;

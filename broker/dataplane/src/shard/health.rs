@@ -21,6 +21,7 @@ use super::{Shard, ShardReply, ShardRequest, limit_uses, rebirth};
 use crate::config::authorization::Mode;
 use crate::config::keeping::{self, Difference};
 use crate::config::promise::Promise;
+use crate::config::unapplied;
 use crate::config::{Config, HostPort, effective};
 use crate::metadata::disks::Disks;
 use crate::metadata::probation::Effect;
@@ -169,6 +170,7 @@ pub async fn condition(shard: &Shard) -> Condition {
         bad_certificates: shard.net.certificates().in_trouble(),
         open: shard.config.open_ports().into_iter().map(|port| port.name).collect(),
         unenforced_mode: (mode != Mode::On && shard.config.has_logins()).then(|| mode.word().to_owned()),
+        unapplied: unapplied::of(&shard.config, &shard.image()).into_iter().map(|note| (note.what, note.next)).collect(),
         has_slow_disk: shard.image().is_slow(shard.node_id()),
         slow_followers: shard.quotas.objective.slow_followers(),
         is_short: if simulation::is_running() { simulation::disk().is_some_and(|disk| disk.is_short()) } else { shortage::is_waiting() },

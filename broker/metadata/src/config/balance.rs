@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{Value, registry};
-use crate::{ConfigResource, MetadataImage, feature};
+use crate::{MetadataImage, feature};
 
 /// The setting that says what the cluster may move by itself.
 pub const MODE_KEY: &str = "balance.mode";
@@ -53,11 +53,7 @@ pub struct BalanceSettings {
 impl BalanceSettings {
     /// Reads the values for all brokers.
     pub fn of(image: &MetadataImage) -> BalanceSettings {
-        let stored = image.config(&ConfigResource::broker_default());
-        let value = |name: &str| {
-            let key = registry::broker_key(name)?;
-            Some(stored.and_then(|stored| key.parse(stored.get(name)?).ok()).unwrap_or_else(|| key.default_value()))
-        };
+        let value = |name: &str| image.cluster_value(name).or_else(|| Some(registry::broker_key(name)?.default_value()));
         let duration = |name: &str| match value(name) {
             Some(Value::Int(ms)) => u64::try_from(ms).ok().map(Duration::from_millis),
             _ => None,

@@ -9,9 +9,9 @@ use coreline_storage::limits::{ALIGNMENT_MAX, SHARED_MEMORY_BYTES_MAX, SHARED_ME
 
 use super::authorization;
 use super::broker_keys::Settings;
-use super::promise::{CLUSTER_WIDE_KEYS, Promise};
+use super::promise::Promise;
 use super::topic::{ConfigSource, Overrides};
-use super::{BROKER_KEYS, Config, Key, Source, TopicSettings, Value, durability, keeping, registry};
+use super::{BROKER_KEYS, Config, Key, TopicSettings, Value, durability, keeping, registry, unapplied};
 use crate::image::is_coordinator_topic;
 use crate::{ConfigResource, MetadataImage};
 
@@ -68,34 +68,11 @@ pub fn broker_settings(config: &Config, image: &MetadataImage) -> Settings {
     settings
 }
 
-/// Warnings about stored settings, one sentence each: dynamic values that override the file or the command line, and invalid values.
+/// Warnings about stored settings, one sentence each: those of the file that do not apply, and invalid values.
 pub fn stored_notes(config: &Config, image: &MetadataImage) -> Vec<String> {
     let of_broker = image.config(&ConfigResource::broker(config.broker_id())).map(AsRef::as_ref);
     let of_all = image.config(&ConfigResource::broker_default()).map(AsRef::as_ref);
-    let given = config.entries().filter(|(key, entry)| entry.source != Source::Default && key.name != authorization::MODE_KEY);
-    let overriding = given.filter_map(|(key, entry)| {
-        let resolved = with_topic_overrides(config, image, "", |overrides| config.resolve_broker_key(key, overrides));
-        let whose = match resolved.source {
-            ConfigSource::DynamicBroker => config.node_id.to_string(),
-            ConfigSource::DynamicDefaultBroker => "all".to_owned(),
-            ConfigSource::Default if CLUSTER_WIDE_KEYS.contains(&key.name) && entry.value != Value::Unset => {
-                let (name, value, source) = (key.name, &entry.value, &entry.source);
-                return Some(format!(
-                    "ignored {name}={value} from {source}, because all nodes must agree on it: use `coreline config set broker all {name}={value}`"
-                ));
-            }
-            _ => return None,
-        };
-        (resolved.value != entry.value).then(|| {
-            format!(
-                "{name} is {}, a dynamic value that overrides {} from {}: remove it with `coreline config unset broker {whose} {name}`, adding --data-dir if the broker is stopped",
-                resolved.value,
-                entry.value,
-                entry.source,
-                name = key.name
-            )
-        })
-    });
+    let unapplied = unapplied::of(config, image).into_iter().map(|note| format!("{}: {}", note.what, note.next));
     let stored = [(of_broker, config.node_id.to_string()), (of_all, "all".to_owned())];
     let invalid =
         stored.iter().flat_map(|(set, whose)| set.iter().flat_map(|set| set.iter()).map(move |(name, value)| (name, value, whose)));
@@ -105,7 +82,7 @@ pub fn stored_notes(config: &Config, image: &MetadataImage) -> Vec<String> {
             "ignored {name}={value}, stored by an earlier version ({why}): remove it with `coreline config unset broker {whose} {name}`"
         ))
     });
-    overriding.chain(invalid).chain(authorization::note(config, image)).collect()
+    unapplied.chain(invalid).chain(authorization::note(config, image)).collect()
 }
 
 /// How long the state of an idle producer is kept, in milliseconds (`producer.id.expiration.ms`).

@@ -33,10 +33,10 @@ pub struct Environment {
 }
 
 impl Environment {
-    /// Picks them from all variables. `KAFKA_CFG_X` overrides `KAFKA_X`.
+    /// Picks them from all variables. `KAFKA_CFG_X` overrides `KAFKA_X`, unless it is empty.
     pub fn new(all: impl IntoIterator<Item = (OsString, OsString)>, is_taken: bool) -> Environment {
         let mut all: Vec<_> = all.into_iter().filter_map(|(name, value)| Some((name.into_string().ok()?, value))).collect();
-        all.sort_by_key(|(name, _)| name.starts_with("KAFKA_CFG_"));
+        all.sort_by_key(|(name, value)| (!value.is_empty(), name.starts_with("KAFKA_CFG_")));
         Environment { variables: all.into_iter().filter_map(|(name, value)| Some((setting(&name)?, (name, value)))).collect(), is_taken }
     }
 }

@@ -11,7 +11,7 @@ pub(super) fn translate(file: &mut FileLines) -> Vec<(usize, String, String)> {
     let providers = value(lines, "config.providers").is_some_and(|names| !names.is_empty());
     // If both names are set, Kafka uses the first.
     for (first, other) in [("log.dirs", "log.dir"), ("node.id", "broker.id")] {
-        let both = lines.iter().any(|line| line.key == first);
+        let both = lines.iter().any(|line| line.key == first && !line.value.text().is_empty());
         lines.retain(|line| line.key != other || !(both || line.value.text() == "-1"));
         debug_assert_eq!(registry::broker_alias(other), first);
     }

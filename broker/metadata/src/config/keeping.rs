@@ -2,31 +2,38 @@
 //!
 //! Followers delete what their leader has deleted, so a single node with a shorter default would delete for the whole cluster. Each node
 //! therefore reports the values of its file to the metadata. A report counts for as long as its node is registered, also while it is down.
+//!
+//! The report is also the memory of a node, in a cluster or alone. If a line is missing from its file, the value that it has reported
+//! before stays, unless the built-in default keeps at least as much.
 
 use std::collections::BTreeMap;
 
 use coreline_wire::ids::BrokerId;
 
-use super::topic::{ConfigSource, Overrides, Resolved, Synonym};
-use super::{Config, Key, Value, registry};
+use super::promise::CLUSTER_WIDE_KEYS;
+use super::topic::{ConfigSource, Resolved, Synonym};
+use super::{Config, Key, MS_PER_HOUR, Value, agreement, registry};
 use crate::planted::planted;
 use crate::{ConfigResource, MetadataImage};
 
-/// The setting of a node that holds its report: `NAME=VALUE;NAME=VALUE`. Earlier releases ignore it.
+/// The setting of a node that holds its report: `NAME=VALUE;NAME=VALUE`, then `;|` and what [is written](agreement::written) in its file.
+/// Release 0.2.0 writes and reads only the first part, and earlier ones ignore both.
 pub const REPORT_KEY: &str = "broker.file.defaults";
+const WRITTEN_MARK: &str = ";|";
 /// Stands for the same setting in minutes and hours too.
 pub const RETENTION_KEY: &str = "log.retention.ms";
 /// How long the offsets of an empty group stay.
 pub const OFFSETS_KEY: &str = "offsets.retention.minutes";
 const CLEANER_KEY: &str = "log.cleaner.enable";
 
-const KEYS: [(&str, KeepsMost); 9] = [
+const KEYS: [(&str, KeepsMost); 10] = [
     (RETENTION_KEY, KeepsMost::Largest),
     ("log.retention.bytes", KeepsMost::Largest),
     ("log.cleanup.policy", KeepsMost::CommonItems),
     ("log.cleaner.delete.retention.ms", KeepsMost::Largest),
     ("log.cleaner.min.compaction.lag.ms", KeepsMost::Largest),
     ("log.cleaner.max.compaction.lag.ms", KeepsMost::Largest),
+    ("log.segment.delete.delay.ms", KeepsMost::Largest),
     // With the producer's timestamp, a record may have expired when it arrives.
     ("log.message.timestamp.type", KeepsMost::Only("LogAppendTime")),
     (CLEANER_KEY, KeepsMost::Only("false")),
@@ -69,19 +76,79 @@ impl KeepsMost {
     }
 }
 
-/// What a node with this configuration reports.
-pub fn report(config: &Config) -> String {
-    let of_file = |key: &'static Key| match config.resolve_broker_key(key, &Overrides::default()).value {
-        _ if key.name == RETENTION_KEY => Value::Int(config.retention_ms()),
-        // Equal values must give equal texts.
+/// What the node with this configuration reports. `None` for one that runs alone and has nothing to remember.
+pub fn report(config: &Config, image: &MetadataImage) -> Option<String> {
+    let previous = reported(image, config.broker_id());
+    let own = |key: &'static Key| config.written(key.name).map(|(value, _)| value).or_else(|| remembered(config, key, previous));
+    let is_due = image.is_cluster() || previous.is_some() || keys().any(|(key, _)| own(key).is_some_and(|own| is_above_default(key, &own)));
+    is_due.then(|| text(own, &agreement::written(config, KEYS.into_iter().map(|(name, _)| name).chain(CLUSTER_WIDE_KEYS))))
+}
+
+fn text(value: impl Fn(&'static Key) -> Option<Value>, written: &str) -> String {
+    let pairs = keys().map(|(key, _)| format!("{}={}", key.name, in_normal_form(value(key).unwrap_or_else(|| built_in(key)))));
+    format!("{}{WRITTEN_MARK}{written}", Vec::from_iter(pairs).join(";"))
+}
+
+/// Equal values must give equal texts.
+pub(super) fn in_normal_form(value: Value) -> Value {
+    match value {
         Value::Int(number) => Value::Int(number.max(-1)),
         Value::List(mut items) => {
             items.sort_unstable();
             Value::List(items)
         }
         value => value,
+    }
+}
+
+/// The second part of a report.
+pub(super) fn written_part(report: &str) -> Option<&str> {
+    Some(report.split_once(WRITTEN_MARK)?.1)
+}
+
+/// A value in the first part.
+fn in_report(report: &str, key: &Key) -> Option<Value> {
+    key.parse(report.split(';').find_map(|pair| pair.strip_prefix(key.name)?.strip_prefix('='))?).ok()
+}
+
+/// The value of a node that was never given one.
+pub(super) fn built_in(key: &Key) -> Value {
+    match (key.name == RETENTION_KEY).then(|| registry::broker_key("log.retention.hours").map(Key::default_value)) {
+        Some(Some(Value::Int(hours))) => Value::Int(hours * MS_PER_HOUR),
+        _ => key.default_value(),
+    }
+}
+
+/// True if the built-in default would remove a record that this value keeps.
+fn is_above_default(key: &Key, value: &Value) -> bool {
+    rule_of(key.name).is_some_and(|rule| rule.of(built_in(key), value.clone()) != built_in(key))
+}
+
+fn rule_of(name: &str) -> Option<KeepsMost> {
+    KEYS.into_iter().find(|(known, _)| *known == name).map(|(_, rule)| rule)
+}
+
+/// The value from a node's report that stands in for a line which is missing from its file.
+pub(super) fn remembered(config: &Config, key: &Key, report: Option<&str>) -> Option<Value> {
+    let report = report.filter(|_| rule_of(key.name).is_some() && config.written(key.name).is_none())?;
+    in_report(report, key).filter(|value| is_above_default(key, value))
+}
+
+/// The report of a node once another, which had reported `left`, is removed. Where only that one kept more than the built-in default, and
+/// this one has no line, the value goes on here. `None` for a node of an earlier release.
+pub fn inherit(image: &MetadataImage, heir: BrokerId, left: &str) -> Option<String> {
+    let own = reported(image, heir)?;
+    let written = written_part(own)?;
+    let value = |key: &'static Key| {
+        let stays =
+            |value: &Value| image.brokers().any(|node| reported(image, node.id).and_then(|of| in_report(of, key)).as_ref() == Some(value));
+        let ending = in_report(left, key).filter(|value| is_above_default(key, value) && !stays(value));
+        match (ending.filter(|_| agreement::find(written, key.name).is_none()), in_report(own, key)) {
+            (Some(ending), Some(own)) if is_above_default(key, &own) => Some(rule_of(key.name)?.of(own, ending)),
+            (ending, own) => ending.or(own),
+        }
     };
-    Vec::from_iter(keys().map(|(key, _)| format!("{}={}", key.name, of_file(key)))).join(";")
+    Some(text(value, written))
 }
 
 /// The report that the metadata have of a node.
@@ -92,8 +159,7 @@ pub fn reported(image: &MetadataImage, id: BrokerId) -> Option<&str> {
 /// Raises a topic's default on this node to what the other nodes keep.
 pub(super) fn widen(image: &MetadataImage, own: BrokerId, mut resolved: Resolved) -> Resolved {
     let synonym = resolved.key.synonym().filter(|_| resolved.source != ConfigSource::Topic && !planted!(OwnDefaultDeletes));
-    let rule = KEYS.into_iter().find(|(name, _)| Some(*name) == synonym);
-    let Some((key, rule)) = rule.and_then(|(name, rule)| Some((registry::broker_key(name)?, rule))) else { return resolved };
+    let Some((rule, key)) = synonym.and_then(|name| Some((rule_of(name)?, registry::broker_key(name)?))) else { return resolved };
     for (value, source) in image.brokers().filter(|node| node.id != own).filter_map(|node| of_node(image, node.id, key)) {
         let value = rule.of(resolved.value.clone(), value);
         if value != resolved.value {
@@ -107,8 +173,7 @@ pub(super) fn widen(image: &MetadataImage, own: BrokerId, mut resolved: Resolved
 
 /// The value of a broker setting that keeps most, among the nodes whose value is known.
 pub fn of_cluster(image: &MetadataImage, name: &str) -> Option<Value> {
-    let (_, rule) = KEYS.into_iter().find(|(known, _)| *known == name)?;
-    let key = registry::broker_key(name)?;
+    let (rule, key) = (rule_of(name)?, registry::broker_key(name)?);
     let values = image.brokers().filter_map(|node| of_node(image, node.id, key));
     values.map(|(value, _)| value).reduce(|one, other| rule.of(one, other))
 }
@@ -146,10 +211,7 @@ fn keys() -> impl Iterator<Item = (&'static Key, KeepsMost)> {
 /// The value that a node would apply by itself.
 fn of_node(image: &MetadataImage, id: BrokerId, key: &'static Key) -> Option<(Value, ConfigSource)> {
     let stored = |resource: ConfigResource, source| Some((key.parse(image.config(&resource)?.get(key.name)?).ok()?, source));
-    let of_file = || {
-        let text = reported(image, id)?.split(';').find_map(|pair| pair.strip_prefix(key.name)?.strip_prefix('='))?;
-        Some((key.parse(text).ok()?, ConfigSource::StaticBroker))
-    };
+    let of_file = || Some((in_report(reported(image, id)?, key)?, ConfigSource::StaticBroker));
     stored(ConfigResource::broker(id), ConfigSource::DynamicBroker)
         .or_else(|| stored(ConfigResource::broker_default(), ConfigSource::DynamicDefaultBroker))
         .or_else(of_file)

@@ -7,6 +7,7 @@
 //!
 //! Only [`Config::load`], which reads the file, does I/O.
 
+pub mod agreement;
 pub mod alter;
 pub mod authorization;
 pub mod balance;
@@ -18,6 +19,7 @@ mod console;
 pub mod describe;
 pub mod durability;
 pub mod effective;
+mod empty;
 mod environment;
 pub mod exposure;
 pub mod file;
@@ -42,6 +44,7 @@ mod sasl;
 pub mod tiering;
 pub mod topic;
 pub mod topic_keys;
+pub mod unapplied;
 pub mod value;
 
 use std::fmt;
@@ -380,6 +383,7 @@ impl ConfigBuilder {
             return self.problem(flag.into(), "", format!("stands for the unknown key {key}"));
         };
         match found(BROKER_KEYS[index].parse(value), value) {
+            _ if self.passes_over_empty(key, &FileValue::Plain(value.to_owned()), &Source::Flag(flag)) => {}
             Ok(value) => self.entries[index] = Entry { value, source: Source::Flag(flag) },
             Err(reason) => self.problem(flag.into(), "", reason),
         }
@@ -388,15 +392,14 @@ impl ConfigBuilder {
     /// With `strangers`, unknown names are ignored unless they look like typing errors.
     fn apply(&mut self, name: &str, value: &FileValue, source: Source, strangers: bool) {
         let name = registry::broker_alias(name);
+        if self.passes_over_empty(name, value, &source) {
+            return;
+        }
         self.kafka_quorum.note(name, value, &source);
         let own = per_listener::split(name);
         if let Some(index) = own.as_ref().map(|(_, index)| *index).or_else(|| registry::broker_index(name)) {
             let key = &BROKER_KEYS[index];
-            // Templates of Kafka's file leave the security settings that they do not use empty.
-            if key.spec.per_listener && value.text().is_empty() {
-                return;
-            }
-            if key.is_sensitive() && source == Source::Set && !mistakes::is_store_password(key) && !value.text().is_empty() {
+            if key.is_sensitive() && source == Source::Set && !mistakes::is_store_password(key) {
                 let why = "is a secret, which --set would show in the list of processes: write it into the file of --config";
                 return self.problem(source.to_string(), name, why.into());
             }

@@ -1,15 +1,13 @@
 //! The settings that decide what an acknowledgement promises. In a cluster they come from the metadata log alone.
 //!
 //! Leaders, followers and the controller must agree on them, or a replica that lacks acknowledged records could be elected. So a value
-//! counts per topic or for all nodes, and a node's own file and dynamic settings are ignored. The values of the founding node become those
-//! of the cluster.
+//! counts per topic or for all nodes. A node's own dynamic settings are ignored, and its file counts only through `agreement.rs`.
 
 use coreline_storage::config::DurabilityClass;
 
-use super::topic::{ConfigMap, ConfigSource, Overrides};
-use super::{Config, Value, balance, durability, registry};
+use super::{Value, balance, durability, registry};
 use crate::partition::MIN_ISR_BY_REPLICAS;
-use crate::{ConfigResource, MetadataImage, objective, racks};
+use crate::{MetadataImage, objective, racks};
 
 /// Name of the setting, for topics and brokers.
 pub const MIN_ISR_KEY: &str = "min.insync.replicas";
@@ -44,12 +42,10 @@ pub struct Promise {
 impl Promise {
     /// The promise of the topic with this name.
     pub fn of(image: &MetadataImage, topic: &str) -> Promise {
-        let levels = [image.topic_config(topic), image.config(&ConfigResource::broker_default())];
-        let [own, cluster] = levels.map(|level| level.map(AsRef::as_ref));
+        let own = image.topic_config(topic);
         let value = |name: &str| {
             let key = registry::topic_key(name)?;
-            let at = |level: Option<&ConfigMap>, name: &str| key.parse(level?.get(name)?).ok();
-            at(own, name).or_else(|| at(cluster, key.synonym()?))
+            own.and_then(|own| key.parse(own.get(name)?).ok()).or_else(|| image.cluster_value(key.synonym()?))
         };
         let number = |name: &str| if let Some(Value::Int(number)) = value(name) { Some(number) } else { None };
         let class = value(durability::KEY).and_then(|class| class.text()).unwrap_or_default();
@@ -59,11 +55,4 @@ impl Promise {
             unclean_leader_election_enable: value("unclean.leader.election.enable") == Some(Value::Bool(true)),
         }
     }
-}
-
-/// The cluster-wide settings that this node's file or command line gives.
-pub fn given(config: &Config) -> Vec<(&'static str, String)> {
-    let keys = CLUSTER_WIDE_KEYS.into_iter().filter_map(registry::broker_key);
-    let resolved = keys.map(|key| config.resolve_broker_key(key, &Overrides::default()));
-    resolved.filter(|set| set.source == ConfigSource::StaticBroker).map(|set| (set.key.name, set.value.to_string())).collect()
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use super::key::Key;
 use super::value::Value;
-use super::{Config, Source, TOPIC_KEYS, TopicSettings, keeping, promise, registry};
+use super::{Config, Entry, Source, TOPIC_KEYS, TopicSettings, agreement, keeping, promise, registry};
 use crate::MetadataImage;
 use crate::partition::{MIN_ISR_BY_REPLICAS, min_isr};
 
@@ -152,28 +152,49 @@ impl Config {
         let own_counts = overrides.replicas_in_cluster.is_none() || !promise::CLUSTER_WIDE_KEYS.contains(&key.name);
         push_dynamic(synonyms, key, overrides.broker.filter(|_| own_counts), ConfigSource::DynamicBroker);
         push_dynamic(synonyms, key, overrides.cluster, ConfigSource::DynamicDefaultBroker);
-        if let Some((_, entry)) = self.entry(key.name).filter(|_| own_counts)
-            && entry.source != Source::Default
-            && entry.value != Value::Unset
-        {
-            synonyms.push(Synonym { name: key.name, value: entry.value.clone(), source: ConfigSource::StaticBroker });
-        }
+        let of_file = match own_counts {
+            true => self.given(key.name).map(|entry| entry.value.clone()).or_else(|| {
+                keeping::remembered(self, key, overrides.broker.and_then(|own| own.get(keeping::REPORT_KEY)).map(|report| &**report))
+            }),
+            false => agreement::agreed(overrides.cluster, key.name).and_then(|text| key.parse(text).ok()),
+        };
+        synonyms.extend(of_file.map(|value| Synonym { name: key.name, value, source: ConfigSource::StaticBroker }));
         let default = self.lowered(key.name).cloned().unwrap_or_else(|| default_value(key, overrides));
         if let value @ (Value::Bool(_) | Value::Int(_) | Value::Double(_) | Value::Text(_) | Value::List(_)) = default {
             synonyms.push(Synonym { name: key.name, value, source: ConfigSource::Default });
         }
     }
 
+    fn given(&self, name: &str) -> Option<&Entry> {
+        self.entry(name).map(|(_, entry)| entry).filter(|entry| entry.source != Source::Default && entry.value != Value::Unset)
+    }
+
+    /// The value that the file or the command line gives to a broker setting, also in minutes or hours, and where.
+    pub(super) fn written(&self, name: &str) -> Option<(Value, &Source)> {
+        match self.in_any_unit(name) {
+            Some((ms, others)) => {
+                let entry = self.given(name).or_else(|| others.iter().find_map(|other| self.given(other)))?;
+                Some((Value::Int(ms), &entry.source))
+            }
+            None => self.given(name).map(|entry| (entry.value.clone(), &entry.source)),
+        }
+    }
+
+    /// The value of a broker setting in milliseconds, and its names in other units.
+    fn in_any_unit(&self, name: &str) -> Option<(i64, &'static [&'static str])> {
+        match name {
+            keeping::RETENTION_KEY => Some((self.retention_ms(), &["log.retention.minutes", "log.retention.hours"])),
+            "log.roll.ms" => Some((self.roll_ms(), &["log.roll.hours"])),
+            "log.roll.jitter.ms" => Some((self.roll_jitter_ms(), &["log.roll.jitter.hours"])),
+            _ => None,
+        }
+    }
+
     /// Values that the configuration file has in minutes or hours. They are not synonyms, because synonyms have the key's unit.
     fn other_unit(&self, key: &Key) -> Option<(Value, ConfigSource)> {
-        let (value, names): (i64, &[&str]) = match key.name {
-            "retention.ms" => (self.retention_ms(), &["log.retention.minutes", "log.retention.hours"]),
-            "segment.ms" => (self.roll_ms(), &["log.roll.hours"]),
-            "segment.jitter.ms" => (self.roll_jitter_ms(), &["log.roll.jitter.hours"]),
-            _ => return None,
-        };
-        let is_set = names.iter().any(|name| self.entry(name).is_some_and(|(_, e)| e.source != Source::Default));
-        Some((Value::Int(value), if is_set { ConfigSource::StaticBroker } else { ConfigSource::Default }))
+        let name = key.synonym()?;
+        let (ms, _) = self.in_any_unit(name)?;
+        Some((Value::Int(ms), if self.written(name).is_some() { ConfigSource::StaticBroker } else { ConfigSource::Default }))
     }
 }
 

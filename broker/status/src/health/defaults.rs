@@ -1,10 +1,12 @@
-//! What health says of the defaults that decide which records stay. Pure.
+//! What health says of the defaults that decide which records stay, and of files whose values do not apply. Pure.
 //!
 //! Nodes that differ are only a note: a change of every node's file passes through that state, and waits for health at each step.
 
+use std::collections::BTreeMap;
+
 use coreline_text::figures::{count, list};
 
-use super::judge::HIDDEN;
+use super::judge::{HIDDEN, condition};
 use super::{Facts, Finding, Symptom, UnequalDefault};
 
 pub(super) fn problems(facts: &Facts) -> Vec<Finding> {
@@ -21,7 +23,18 @@ pub(super) fn notes(facts: &Facts) -> Vec<Finding> {
         let what = format!("the retention of node {nodes} is not known, so the others do not apply the built-in default of 7 days");
         Symptom::Defaults.finding(what, "finish the upgrade, or choose one with `coreline config set broker all log.retention.ms=...`")
     });
-    facts.unequal_defaults.iter().map(of_unequal).chain(unknown).collect()
+    facts.unequal_defaults.iter().map(of_unequal).chain(unknown).chain(of_unapplied(facts)).collect()
+}
+
+/// One note for all nodes that say the same.
+fn of_unapplied(facts: &Facts) -> Vec<Finding> {
+    let mut nodes: BTreeMap<&(String, String), Vec<i32>> = BTreeMap::new();
+    for (id, own) in facts.reports.keys().filter_map(|id| Some((*id, condition(facts, *id)?))) {
+        for note in &own.unapplied {
+            nodes.entry(note).or_default().push(id);
+        }
+    }
+    nodes.into_iter().map(|((what, next), ids)| Symptom::Defaults.finding(format!("on node {}, {what}", list(&ids)), next)).collect()
 }
 
 fn of_unequal(UnequalDefault { name, applied, nodes }: &UnequalDefault) -> Finding {

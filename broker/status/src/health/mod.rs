@@ -211,6 +211,9 @@ pub struct Condition {
     pub futile_denials: usize,
     /// There are denials for groups, and a listener takes OAuth tokens without their groups.
     pub ignores_groups: bool,
+    /// The settings in which it does not do what its file says: a sentence, and the next step.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unapplied: Vec<(String, String)>,
     /// How much it uses of each limit.
     pub limits: limits::Uses,
     /// Some of the background work that has failed, and waits for its next attempt.

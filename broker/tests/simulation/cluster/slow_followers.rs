@@ -154,7 +154,9 @@ fn a_slow_follower_leaves_keeps_copying_is_named_and_returns_when_it_is_quick_ag
 
 #[test]
 fn a_silent_follower_leaves_at_once_and_returns_when_a_setting_or_a_drain_asks_for_it() {
-    play(FOR_AN_HOUR, &[], async |scene| {
+    play(&["replica.slow.return.ms=3600000"], &[], async |scene| {
+        // Not in the files, whose value would apply when this one is removed.
+        scene.set_cluster_config(OBJECTIVE_KEY, "20").await;
         let ([_, second, slow], writer) = (scene.replicas, Writer::start(&scene).await);
         pause(number(slow));
         expect_isr(&scene, &scene.replicas[..2], 700).await;

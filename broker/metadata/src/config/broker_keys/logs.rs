@@ -106,7 +106,7 @@ subject! {
     /// Flush after this time; no limit if not set, 0 makes topics `durable`. See the topic's `flush.ms`.
     log_flush_interval_ms: Option<i64> = "log.flush.interval.ms" => Spec::unset().at_least(0).unit(Unit::Ms).dynamic();
     /// In-sync replicas that a produce request with acks=all needs. Diverges: if it is not set, partitions with three or more replicas
-    /// need 2. A cluster has one value for all nodes: that of the founding node, until it is changed for all brokers.
+    /// need 2. One value for all nodes.
     min_insync_replicas: i32 = "min.insync.replicas" => Spec::new("1").at_least(1).dynamic();
     /// Racks in which a replica must be in sync for acks=all, also for offsets and transactions. One value for all nodes. Coreline's own.
     min_insync_racks: i32 = "min.insync.racks" => Spec::new("1").at_least(1).dynamic().only_when_set();
