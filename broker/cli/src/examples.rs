@@ -74,7 +74,13 @@ pub const EXAMPLES: &[(&str, &[&str])] = &[
         ],
     ),
     ("topic describe", &["coreline topic describe orders", "coreline topic describe 'pay*' --all-configs"]),
-    ("topic alter", &["coreline topic alter orders --set retention.ms=604800000 --unset max.message.bytes"]),
+    (
+        "topic alter",
+        &[
+            "coreline topic alter orders --set retention.ms=604800000 --unset max.message.bytes",
+            "coreline topic alter payments --set retention.ms=1h --execute",
+        ],
+    ),
     (
         "topic add-partitions",
         &["coreline topic add-partitions orders -n 1", "coreline topic add-partitions orders payments --to 6 --dry-run"],

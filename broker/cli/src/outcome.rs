@@ -22,19 +22,67 @@ pub(crate) struct Outcome {
     pub(crate) error: Option<&'static str>,
     /// The reason for a failure, with advice.
     pub(crate) message: Option<String>,
+    /// The settings or quotas that get another value.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) changes: Vec<Difference>,
+    /// Set if a change of settings deletes records at once, or may.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) deletes: Option<Deletion>,
+}
+
+/// A setting or a quota with its old and its new value.
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct Difference {
+    pub(crate) setting: String,
+    /// Null if it had no value, or that is not known.
+    pub(crate) old: Option<String>,
+    /// The old value was not the item's own.
+    pub(crate) was_default: bool,
+    /// Null if it goes back to its default.
+    pub(crate) new: Option<String>,
+}
+
+/// How much a change of settings deletes.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub(crate) struct Deletion {
+    /// At most so many, where they could be counted.
+    pub(crate) records: u64,
+    pub(crate) unknown_partitions: u64,
+}
+
+impl std::fmt::Display for Difference {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let old = match &self.old {
+            Some(old) if self.was_default => format!("the default {old}"),
+            Some(old) => old.clone(),
+            None => "the default".to_owned(),
+        };
+        write!(f, "{} from {old} to {}", self.setting, self.new.as_deref().unwrap_or("the default"))
+    }
 }
 
 impl Row for Outcome {
     const HEAD: &'static [&'static str] = &["NAME", "STATUS"];
     fn cells(&self) -> Vec<String> {
-        vec![self.name.clone(), self.status.clone()]
+        let changes = Vec::from_iter(self.changes.iter().map(Difference::to_string)).join("; ");
+        vec![self.name.clone(), if changes.is_empty() { self.status.clone() } else { format!("{}: {changes}", self.status) }]
     }
 }
 
 impl Outcome {
     /// A success.
     pub(crate) fn done(name: &str, status: &str) -> Outcome {
-        Outcome { name: name.to_string(), status: status.to_string(), error: None, message: None }
+        Outcome { name: name.to_string(), status: status.to_string(), error: None, message: None, changes: Vec::new(), deletes: None }
+    }
+
+    /// The success of a command that sets values, which may have been set already.
+    pub(crate) fn of_changes(name: &str, changes: Vec<Difference>, dry_run: bool) -> Outcome {
+        let status = match () {
+            () if changes.is_empty() => "unchanged",
+            () if dry_run => "would be changed",
+            () => "changed",
+        };
+        Outcome { changes, ..Outcome::done(name, status) }
     }
 
     /// A failure with an error code other than 0.
@@ -42,7 +90,7 @@ impl Outcome {
         let code = ErrorCode::from_code(code);
         let said = message.filter(|m| !m.is_empty()).map_or_else(|| code.to_string(), |m| format!("{code}: {}", m.trim_end_matches('.')));
         let message = advice(code).map_or(said.clone(), |advice| format!("{said}; {}", advice.replace("NAME", &quoted(name))));
-        Outcome { name: name.to_string(), status: "failed".into(), error: Some(code.name()), message: Some(message) }
+        Outcome { error: Some(code.name()), message: Some(message), ..Outcome::done(name, "failed") }
     }
 }
 
@@ -100,6 +148,11 @@ pub(crate) fn each<T: AsRef<str>>(
     }
     let reported = report(&mut session.out, noun, &outcomes);
     if interrupted { Err(session.interrupted("interrupted".into())) } else { reported }
+}
+
+/// For a command that sets one value and prints it: says whether it was another before.
+pub(crate) fn say_change(old: &str, new: &str) {
+    if old == new { note!("unchanged") } else { note!("changed from {old} to {new}") }
 }
 
 /// Names the nodes that a printed list lacks. A script must not take such a list for whole, so it is a failure.

@@ -9,7 +9,7 @@ use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryDat
 use crate::client::{ClientError, To, text};
 use crate::failure::Failure;
 use crate::out::Row;
-use crate::outcome::{Outcome, report};
+use crate::outcome::{Difference, Outcome, report};
 use crate::remote::Remote;
 
 /// Manage client quotas.
@@ -145,6 +145,19 @@ fn list(remote: &Remote, entity: &Entity) -> Result<(), Failure> {
 fn alter(remote: &Remote, entity: &[(&str, Option<String>)], ops: &[(String, Option<f64>)], dry_run: bool) -> Result<(), Failure> {
     let mut session = remote.open()?;
     let name = entity.iter().map(|(kind, name)| format!("{kind}={}", name.as_deref().unwrap_or("(default)"))).collect::<Vec<_>>().join(",");
+    // The change says what is wrong with the entity, and needs another right than the look.
+    let mut present = match describe(&mut session.cluster, entity) {
+        Err(ClientError::Kafka { .. }) => None,
+        rows => Some(rows?),
+    };
+    let parts = |row: &QuotaRow| [&row.user, &row.client_id, &row.ip].into_iter().flatten().count();
+    present.iter_mut().for_each(|rows| rows.retain(|row| parts(row) == entity.len()));
+    let difference = |(quota, new): &(String, Option<f64>)| {
+        let old = present.iter().flatten().find(|row| row.quota == *quota).map(|row| row.value.to_string());
+        let new = new.map(|value| value.to_string());
+        (old != new || present.is_none()).then(|| Difference { setting: quota.clone(), was_default: old.is_none(), old, new })
+    };
+    let done = Outcome::of_changes(&name, ops.iter().filter_map(difference).collect(), dry_run);
     let make = |_| {
         let entity = entity
             .iter()
@@ -157,9 +170,9 @@ fn alter(remote: &Remote, entity: &[(&str, Option<String>)], ops: &[(String, Opt
         AlterClientQuotasRequest::default().with_entries(vec![entry]).with_validate_only(dry_run)
     };
     let outcome = session.cluster.ask(&To::Controller, make, |answer| {
-        let Some(entry) = answer.entries.into_iter().next() else { return Ok(Outcome::done(&name, "changed")) };
+        let Some(entry) = answer.entries.into_iter().next() else { return Ok(done.clone()) };
         Ok(match ErrorCode::from_code(entry.error_code) {
-            ErrorCode::None => Outcome::done(&name, if dry_run { "would be changed" } else { "changed" }),
+            ErrorCode::None => done.clone(),
             code if code.is_retriable() => {
                 return Err(ClientError::kafka(entry.error_code, entry.error_message.as_deref(), format!("quotas of {name}")));
             }

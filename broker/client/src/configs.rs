@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use coreline_text::order::Order;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
@@ -9,7 +10,7 @@ use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsRe
 use kafka_protocol::messages::{
     DescribeClusterRequest, DescribeConfigsRequest, IncrementalAlterConfigsRequest, ListConfigResourcesRequest,
 };
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::{ClientError, Cluster, To, text};
 
@@ -239,27 +240,94 @@ pub fn changes(resource: &Resource, changes: &[Change]) -> AlterConfigsResource 
         .with_configs(configs.collect())
 }
 
+/// The tagged field of IncrementalAlterConfigs that asks for the [`Effect`], and has it as JSON in the result of each resource.
+pub const EFFECT_TAG: i32 = 17_260;
+/// Most topics that an [`Effect`] names.
+const LOSSES_MAX: usize = 20;
+
+/// What a change of settings does beside storing them.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Effect {
+    /// The topics that lose most.
+    pub losses: Vec<Loss>,
+    /// The number of all topics that lose records, or may.
+    pub topics: usize,
+    /// The records that they are known to lose, at most.
+    pub records: u64,
+    /// Their partitions whose records could not be counted.
+    pub unknown_partitions: u64,
+    /// The names in the change that are no settings.
+    pub unknown_names: Vec<String>,
+}
+
+/// The records of one topic that a change of settings deletes at once.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Loss {
+    /// `None` if the user may not describe it.
+    pub topic: Option<String>,
+    /// At most so many, in the partitions whose leader has answered.
+    pub records: u64,
+    /// The other partitions.
+    pub unknown_partitions: u32,
+    /// The settings that delete them.
+    pub cause: String,
+}
+
+impl Effect {
+    /// Adds the losses up, and keeps the largest.
+    pub fn new(mut losses: Vec<Loss>, unknown_names: Vec<String>) -> Effect {
+        let records = losses.iter().fold(0, |sum: u64, loss| sum.saturating_add(loss.records));
+        let (topics, unknown_partitions) = (losses.len(), losses.iter().map(|loss| u64::from(loss.unknown_partitions)).sum());
+        losses.order_by(|a, b| (b.records, &a.topic).cmp(&(a.records, &b.topic)));
+        losses.truncate(LOSSES_MAX);
+        Effect { losses, topics, records, unknown_partitions, unknown_names }
+    }
+}
+
+/// Follows "the change".
+impl std::fmt::Display for Loss {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let Loss { records, unknown_partitions: unknown, cause, .. } = self;
+        let topic = self.topic.as_ref().map_or_else(|| "a topic that you may not describe".to_owned(), |name| format!("topic '{name}'"));
+        match records {
+            0 => write!(f, "may delete records of {topic} at once, by {cause}")?,
+            1 => write!(f, "deletes 1 record of {topic} at once, by {cause}")?,
+            _ => write!(f, "deletes up to {records} records of {topic} at once, by {cause}")?,
+        }
+        if *unknown > 0 { write!(f, "; no leader can tell how many go in {unknown} of its partitions") } else { Ok(()) }
+    }
+}
+
 /// Changes settings of a resource; `dry_run` only validates the change.
 pub fn alter(cluster: &mut Cluster, resource: &Resource, changes: &[Change], dry_run: bool) -> Result<(), ClientError> {
-    // Brokers accept the removal of settings that do not exist, so a mistyped name would appear to work.
-    if matches!(resource, Resource::Topic(_) | Resource::Broker(_)) && changes.iter().any(|(_, value)| value.is_none()) {
-        let known = describe(cluster, resource, None)?;
-        if let Some((name, _)) = changes.iter().find(|(name, value)| value.is_none() && !known.iter().any(|row| row.name == *name)) {
-            let why = format!("there is no setting '{name}'");
-            return Err(ClientError::kafka(40, Some(&why), format!("cannot change settings of {resource}")));
-        }
-    }
-    let make =
-        |_| IncrementalAlterConfigsRequest::default().with_resources(vec![self::changes(resource, changes)]).with_validate_only(dry_run);
+    send(cluster, resource, changes, &IncrementalAlterConfigsRequest::default().with_validate_only(dry_run)).map(drop)
+}
+
+/// Validates a change, and asks what it would do. `None` from a broker that cannot tell, such as Kafka.
+pub fn preview(cluster: &mut Cluster, resource: &Resource, changes: &[Change]) -> Result<Option<Effect>, ClientError> {
+    let request = IncrementalAlterConfigsRequest::default().with_validate_only(true).with_unknown_tagged_field(EFFECT_TAG, Bytes::new());
+    let effect = send(cluster, resource, changes, &request)?.map(|json| serde_json::from_slice(&json)).transpose();
+    effect.map_err(|error| ClientError::Protocol { at: format!("settings of {resource}"), why: error.to_string() })
+}
+
+/// Returns the field [`EFFECT_TAG`] of the result.
+fn send(
+    cluster: &mut Cluster,
+    resource: &Resource,
+    changes: &[Change],
+    request: &IncrementalAlterConfigsRequest,
+) -> Result<Option<Bytes>, ClientError> {
+    let make = |_| request.clone().with_resources(vec![self::changes(resource, changes)]);
     let to = match resource {
         Resource::Broker(_) | Resource::BrokerLogger(_) => resource.to(cluster)?,
         _ => To::Controller,
     };
     cluster.ask(&to, make, |answer| {
-        let Some(result) = answer.responses.into_iter().next() else { return Ok(()) };
+        let Some(mut result) = answer.responses.into_iter().next() else { return Ok(None) };
         if let (3, Resource::Topic(topic)) = (result.error_code, resource) {
             return Err(ClientError::NoTopic { topic: topic.clone() });
         }
-        ClientError::check(result.error_code, result.error_message.as_deref(), || format!("cannot change settings of {resource}"))
+        ClientError::check(result.error_code, result.error_message.as_deref(), || format!("cannot change settings of {resource}"))?;
+        Ok(result.unknown_tagged_fields.remove(&EFFECT_TAG))
     })
 }

@@ -72,6 +72,15 @@ pub fn alter_configs(image: &MetadataImage, resources: &[ConfigAlteration], vali
     Decision { records, answer }
 }
 
+/// The metadata with the settings that an alteration would give, whether or not it would be accepted.
+pub fn image_after(image: &MetadataImage, alteration: &ConfigAlteration) -> MetadataImage {
+    let (mut after, mut records) = (image.clone(), Vec::new());
+    if alter_resource(image, alteration, &mut records).is_ok() {
+        replay_batch(&mut after, &mut MetadataDelta::default(), &records);
+    }
+    after
+}
+
 /// Checks the settings of a single node against the cluster.
 fn check_node(image: &MetadataImage, alteration: &ConfigAlteration) -> Result<(), ApiError> {
     let resource = &alteration.resource;

@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use coreline_metadata::config::shortening::{how_to_unprotect, is_protected};
 use coreline_metadata::config::tiering::{ENABLE_KEY, is_on};
 use coreline_metadata::image::{GROUP_OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
 use coreline_metadata::protocol_text;
@@ -187,9 +188,6 @@ pub(super) fn has_room(image: &MetadataImage, added: usize, partitions_max: usiz
     image.partition_count() + added <= partitions_max || image.live_partition_count() + added <= partitions_max
 }
 
-/// The setting of a topic that forbids its deletion.
-const PROTECTION_KEY: &str = "delete.protection.enable";
-
 /// Diverges: Kafka deletes the topic with the offsets of all groups, and creates it again.
 const KEPT: &str =
     "__consumer_offsets holds the offsets of all groups and cannot be deleted: delete the groups that are not needed instead.";
@@ -209,13 +207,12 @@ pub fn delete_topics(image: &MetadataImage, topics: &[TopicSelector]) -> Decisio
 pub(super) fn check_deletion(image: &MetadataImage, topic: &TopicImage) -> Result<(), ApiError> {
     let name = &*topic.name;
     let refuse = |why: &str| Err(ApiError::new(ErrorCode::TopicDeletionDisabled, why));
-    let is_protected = is_on(image.topic_config(name).and_then(|own| own.get(PROTECTION_KEY)).map(|value| &**value));
     match name {
         GROUP_OFFSETS_TOPIC => refuse(KEPT),
         TRANSACTION_STATE_TOPIC => refuse(STATE_KEPT),
         SHARE_STATE_TOPIC => refuse(SHARE_KEPT),
         _ if image.shrink_of(topic.id).is_some() => Err(super::import::is_closed(image, topic)),
-        _ if is_protected => refuse(&format!("The topic is protected: first run `coreline topic alter {name} --unset {PROTECTION_KEY}`.")),
+        _ if is_protected(image, name) => refuse(&format!("The topic is protected: {}.", how_to_unprotect(name))),
         _ => Ok(()),
     }
 }

@@ -13,6 +13,7 @@ use crate::controller::api::NodeRegistration;
 use crate::controller::{ControllerError, ControllerRequest, ControllerResponse};
 use crate::peer::Link;
 use crate::runtime::clock;
+use crate::shard::losses::Part;
 use crate::shard::quorum::QuorumView;
 
 /// Frame kind of calls and their replies.
@@ -55,7 +56,7 @@ pub(super) enum Call {
 }
 
 /// A question that every node answers for itself, with the reply of the same name.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) enum Inquiry {
     Condition,
     Ends,
@@ -69,6 +70,8 @@ pub(super) enum Inquiry {
     MoveLog(TopicPartition, usize),
     /// Only the quorum's leader has an answer.
     Balance,
+    /// Only for a node that has `safety.version`.
+    Losses(Vec<Part>),
 }
 
 /// The reply to a [`Call`].
@@ -104,6 +107,8 @@ pub(super) enum Reply {
     SetAside { epoch: Option<i64>, index: u64 },
     /// To `Probe`: the node's time of day.
     Probed { now_ms: i64 },
+    /// The records that each partition would lose, where the node can tell.
+    Losses(Vec<Option<u64>>),
 }
 
 /// A value that a pool thread encodes and decodes, so that a shard only copies it. serde would handle a `Vec<u8>` byte by byte.

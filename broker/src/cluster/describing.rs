@@ -22,6 +22,7 @@ use crate::metrics::{Counter, Gauge, ShardMetrics};
 use crate::quorum::member::QuorumStatus;
 use crate::quorum::{MetadataLog, QuorumHandle};
 use crate::runtime::clock;
+use crate::shard::losses::Part;
 use crate::shard::quorum::{QuorumMember, QuorumSource, QuorumView};
 use crate::time;
 
@@ -48,6 +49,10 @@ impl<D: Disk> QuorumSource for Node<D> {
 
     fn ends(&self) -> LocalBoxFuture<'_, Vec<TopicShare>> {
         Box::pin(self.ends_of_others())
+    }
+
+    fn losses(&self, node: BrokerId, parts: Vec<Part>) -> LocalBoxFuture<'_, Option<Vec<Option<u64>>>> {
+        Box::pin(self.losses_of_other(node, parts))
     }
 
     fn balance(&self) -> LocalBoxFuture<'_, Option<Status>> {

@@ -19,7 +19,7 @@ use crate::metrics::topics::TopicShare;
 use crate::peer::{PeerError, Purpose};
 use crate::runtime::clock;
 use crate::shard::quorum::{QuorumMember, QuorumSource};
-use crate::shard::{health, load, topics};
+use crate::shard::{health, load, losses, topics};
 use crate::time;
 
 /// The first version of the protocol between nodes that has `Call::Inquire`.
@@ -48,6 +48,7 @@ impl<D: Disk> Node<D> {
             Inquiry::Load { with_replicas } => balancing::answer_load(&shard, with_replicas).await?,
             Inquiry::MoveLog(partition, disk) => Reply::LogMoves(load::move_log(&shard, partition, disk).await),
             Inquiry::Balance => self.answer_balance().await?,
+            Inquiry::Losses(parts) => Reply::Losses(losses::of_node(&shard, &parts).await?),
             Inquiry::Ends => {
                 let led = topics::of_node(&shard).await?.into_iter().filter(|share| !share.logs.is_empty());
                 Reply::Ends(led.map(|share| (share.topic, share.to_ends())).collect())
@@ -78,7 +79,7 @@ impl<D: Disk> Node<D> {
         let member = image.broker(id).and_then(|broker| broker.node.as_ref()).ok_or("it is not registered")?.member;
         let asking = async {
             let link = self.dial_member(member, Purpose::Control).await?;
-            if link.other().versions.1 < INQUIRIES_SINCE {
+            if link.other().versions.1 < INQUIRIES_SINCE || matches!(inquiry, Inquiry::Losses(_)) && !link.other().has_safety() {
                 Ok(None)
             } else {
                 exchange(&link, &Call::Inquire(inquiry), limit).await.map(Some)
@@ -90,7 +91,7 @@ impl<D: Disk> Node<D> {
     async fn inquire_of_all(&self, inquiry: Inquiry) -> Vec<(BrokerId, Result<Option<Reply>, String>)> {
         let (image, own) = (self.image(), self.peers.identity().get().node_id);
         let others = image.live_brokers().map(|broker| broker.id).filter(|id| *id != own);
-        join_all(others.map(async |id| (id, self.inquire(&image, id, inquiry, ANSWERED_WITHIN).await))).await
+        join_all(others.map(async |id| (id, self.inquire(&image, id, inquiry.clone(), ANSWERED_WITHIN).await))).await
     }
 
     pub(super) async fn survey_others(&self) -> Facts {
@@ -146,6 +147,11 @@ impl<D: Disk> Node<D> {
         let replies = self.inquire_of_all(Inquiry::Ends).await.into_iter();
         let ends = replies.filter_map(|(_, reply)| if let Ok(Some(Reply::Ends(ends))) = reply { Some(ends) } else { None });
         ends.flatten().map(|(topic, ends)| TopicShare::of_ends(topic, &ends)).collect()
+    }
+
+    pub(super) async fn losses_of_other(&self, id: BrokerId, parts: Vec<losses::Part>) -> Option<Vec<Option<u64>>> {
+        let reply = self.inquire(&self.image(), id, Inquiry::Losses(parts), losses::COUNTED_WITHIN).await;
+        if let Ok(Some(Reply::Losses(counts))) = reply { Some(counts) } else { None }
     }
 
     /// The lease stands in only for a node whose release cannot answer: the lead can move without the end of a session.

@@ -34,6 +34,7 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
     let request: AlterConfigsRequest = codec::decode(ctx, body)?;
     let mut plans = plan(&shard.config, &shard.image(), &request.resources).await;
     authorize(&shard.gate(ctx), request.resources.iter().map(|r| (r.resource_type, r.resource_name.as_str())), &mut plans);
+    super::config_losses::check(shard, ctx, &mut plans, false).await;
     let results = submit(shard, ctx, plans, request.validate_only).await;
     let responses = request.resources.into_iter().zip(results).map(|(asked, result)| {
         let (code, message) = code_and_message(result);

@@ -1,8 +1,8 @@
 //! DeleteRecords (key 21, v0-2): deletes records before an offset (KIP-107).
 //!
-//! Offset -1 means the high watermark; a higher offset returns OFFSET_OUT_OF_RANGE. Topics without the `delete` cleanup policy return
-//! POLICY_VIOLATION, and internal ones INVALID_TOPIC_EXCEPTION. The response omits topics without partitions, and is sent when the new log
-//! start offset is durable on the leader and on every follower that is connected or in sync.
+//! Offset -1 means the high watermark; a higher offset returns OFFSET_OUT_OF_RANGE. Protected topics and those without the `delete` cleanup
+//! policy return POLICY_VIOLATION, and internal ones INVALID_TOPIC_EXCEPTION. The response omits topics without partitions, and is sent
+//! when the new log start offset is durable on the leader and on every follower that is connected or in sync.
 
 use std::rc::Rc;
 
@@ -15,6 +15,7 @@ use kafka_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 
 use super::admin::announce;
 use super::codec;
+use crate::config::shortening::is_protected;
 use crate::partition::messages::{PartitionReply, PartitionRequest, RecordsDeleted};
 use crate::request::{HandlerResult, RequestContext};
 use crate::runtime::yield_budget::Pace;
@@ -41,6 +42,7 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
             outcomes.push(match located {
                 _ if !is_allowed => Some(RecordsDeleted { error: ErrorCode::TopicAuthorizationFailed, ..unknown }),
                 Some(topic) if topic.is_internal() => Some(internal),
+                Some(topic) if is_protected(&image, &topic.name) => Some(RecordsDeleted { error: ErrorCode::PolicyViolation, ..unknown }),
                 Some(topic) => {
                     let partition = TopicPartition { topic: topic.id, partition: p.partition_index };
                     parts.push((outcomes.len(), partition, (partition, Offset::new(p.offset))));

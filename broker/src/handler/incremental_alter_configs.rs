@@ -1,6 +1,6 @@
 //! IncrementalAlterConfigs (key 44, v0-1, KIP-339): sets, deletes, appends to and subtracts from single dynamic settings.
 //!
-//! - v1: flexible
+//! - v1: flexible. A tagged field of Coreline's own asks for the records that each change deletes.
 //!
 //! List operations start from the effective value in this shard's metadata image. If two clients append to the same list concurrently, one
 //! change may be lost. Changes of different keys are never lost.
@@ -8,20 +8,21 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_client::configs::{EFFECT_TAG, Effect};
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
 use kafka_protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
 
 use super::alter_configs::{self, Plan};
 use super::broker_logger::{self, BROKER_LOGGER};
-use super::codec;
+use super::{codec, config_losses};
 use crate::config::alter::{self, AlterEntry, AlterError, AlterOp};
 use crate::config::effective::with_topic_overrides;
 use crate::config::resource::{self, Target};
-use crate::config::{Config, ConfigMap, certificate_reload};
+use crate::config::{Config, ConfigMap, certificate_reload, registry};
 use crate::controller::ApiError;
 use crate::controller::api::ConfigAlteration;
-use crate::metadata::MetadataImage;
+use crate::metadata::{ConfigResourceKind, MetadataImage};
 use crate::request::{HandlerResult, RequestContext};
 use crate::runtime::blocking;
 use crate::runtime::yield_budget::Pace;
@@ -33,6 +34,8 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
     let request: IncrementalAlterConfigsRequest = codec::decode(ctx, body)?;
     let mut plans = plan(&shard.config, &shard.image(), &request.resources).await;
     alter_configs::authorize(&shard.gate(ctx), request.resources.iter().map(|r| (r.resource_type, r.resource_name.as_str())), &mut plans);
+    let wants_effect = request.unknown_tagged_fields.contains_key(&EFFECT_TAG);
+    let losses = config_losses::check(shard, ctx, &mut plans, wants_effect).await;
     if !request.validate_only {
         let fine = request.resources.iter().zip(&plans).filter(|(asked, plan)| asked.resource_type == BROKER_LOGGER && plan.is_ok());
         for changes in fine.filter_map(|(asked, _)| broker_logger::changes(&shard.config, asked).ok()) {
@@ -44,15 +47,27 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
     if !request.validate_only {
         reload_certificates(shard, ctx, &request.resources, &mut results).await;
     }
-    let responses = request.resources.into_iter().zip(results).map(|(asked, result)| {
+    let responses = request.resources.into_iter().zip(results).zip(losses).map(|((asked, result), losses)| {
+        let effect = (wants_effect && result.is_ok()).then(|| Effect::new(losses, unknown_names(&asked)));
+        let field = effect.and_then(|effect| serde_json::to_vec(&effect).ok()).map(|json| (EFFECT_TAG, Bytes::from(json)));
         let (code, message) = alter_configs::code_and_message(result);
         AlterConfigsResourceResponse::default()
+            .with_unknown_tagged_fields(field.into_iter().collect())
             .with_error_code(code)
             .with_error_message(message)
             .with_resource_type(asked.resource_type)
             .with_resource_name(asked.resource_name)
     });
     codec::encode(ctx, &IncrementalAlterConfigsResponse::default().with_responses(responses.collect()))
+}
+
+/// The names that no topic and no broker has as a setting. DescribeConfigs leaves out some settings while they are not set.
+fn unknown_names(asked: &AlterConfigsResource) -> Vec<String> {
+    let is_known = |name: &str| match ConfigResourceKind::from_code(asked.resource_type) {
+        Some(ConfigResourceKind::Topic) => registry::topic_key(name).is_some(),
+        _ => registry::altered_broker_key(name).is_some(),
+    };
+    asked.configs.iter().filter(|entry| !is_known(&entry.name)).map(|entry| entry.name.to_string()).collect()
 }
 
 /// Reads the certificates again if an accepted change of this broker asks for it. Files that cannot be used become its error.

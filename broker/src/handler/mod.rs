@@ -18,6 +18,7 @@ pub mod alter_user_scram_credentials;
 pub mod api_versions;
 mod balance;
 pub mod broker_logger;
+pub(crate) mod config_losses;
 pub mod consumer_group_describe;
 pub mod consumer_group_heartbeat;
 pub mod create_acls;

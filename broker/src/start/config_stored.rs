@@ -2,12 +2,14 @@
 //!
 //! This repairs a stored setting that prevents clients from connecting. It fails while a broker uses the directory.
 
+use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
+use std::sync::Arc;
 
 use coreline_cli::StoredSettings;
 use coreline_cli::config_command::Kind;
-use coreline_cli::config_rows::{self, Change, ConfigRow, Resource};
+use coreline_cli::config_rows::{self, Change, ConfigRow, Effect, Loss, Resource};
 use coreline_cli::failure::Failure;
 use coreline_storage::StorageError;
 use coreline_storage::data_dir::{DataDir, DataDirLock};
@@ -17,11 +19,14 @@ use futures_lite::future::block_on;
 
 use crate::cluster::node_file::NodeFile;
 use crate::config::Config;
+use crate::config::shortening::{Shortening, is_protected};
 use crate::config::{agreement, keeping, registry};
-use crate::controller::config::alter_configs;
+use crate::controller::api::ConfigAlteration;
+use crate::controller::config::{alter_configs, image_after};
 use crate::error::{Fatal, judge_storage};
+use crate::handler::config_losses::{refusal_of, shortened};
 use crate::handler::incremental_alter_configs::plan;
-use crate::metadata::{ConfigResource, ConfigResourceKind, MetadataImage};
+use crate::metadata::{ConfigResource, ConfigResourceKind, MetadataImage, TopicImage};
 use crate::quorum::offline;
 use crate::start::log_tool::metadata::{self, Found};
 
@@ -58,7 +63,7 @@ impl StoredSettings for MetadataLogs {
         Ok(rows)
     }
 
-    fn alter(&self, path: &Path, resource: &Resource, changes: &[Change], dry_run: bool) -> Result<(), Failure> {
+    fn alter(&self, path: &Path, resource: &Resource, changes: &[Change], dry_run: bool) -> Result<Effect, Failure> {
         let dir = DataDir::new(path);
         drop(dir.lock_existing().map_err(|error| refuse(path, &error))?);
         let node_id = node_of(&dir)?;
@@ -69,6 +74,7 @@ impl StoredSettings for MetadataLogs {
         check_owner(path)?;
         let _lock: DataDirLock = dir.lock().map_err(|error| refuse(path, &error))?;
         let config = Config::with(&[&format!("node.id={node_id}")]).map_err(|error| Failure::Failed(error.to_string()))?;
+        let mut effect = Effect::default();
         let changed = offline::change(&dir, config.broker_id(), |image| {
             let planned = block_on(plan(&config, image, &[config_rows::changes(resource, changes)]));
             let alterations = planned
@@ -76,10 +82,31 @@ impl StoredSettings for MetadataLogs {
                 .collect::<Result<Vec<_>, _>>()
                 .map_err(|error| Fatal::new(if error.message.is_empty() { format!("{resource} does not exist") } else { error.message }))?;
             let alterations: Vec<_> = alterations.into_iter().flatten().collect();
+            if let Some(alteration) = alterations.first() {
+                effect = Effect::new(possible_losses(&config, image, alteration)?, Vec::new());
+            }
             Ok(alter_configs(image, &alterations, dry_run).records)
         });
-        changed.map_err(|fatal| Failure::Failed(format!("cannot change settings of {resource}: {}", fatal.sentence)))
+        changed.map(|()| effect).map_err(|fatal| Failure::Failed(format!("cannot change settings of {resource}: {}", fatal.sentence)))
     }
+}
+
+/// The topics that would keep less. Their logs are not read, and the node's file is not known: it may keep more than the defaults do.
+fn possible_losses(config: &Config, image: &MetadataImage, alteration: &ConfigAlteration) -> Result<Vec<Loss>, Fatal> {
+    let own = format!("node.id={}", config.node_id);
+    let keeps_all = Config::with(&[&own, "log.retention.ms=-1"]).map_err(|error| Fatal::new(error.to_string()))?;
+    let compacts = Config::with(&[&own, "log.cleanup.policy=compact"]).map_err(|error| Fatal::new(error.to_string()))?;
+    let after = image_after(image, alteration);
+    let mut topics = BTreeMap::new();
+    for file in [&compacts, &keeps_all, config] {
+        topics.extend(block_on(shortened(file, (image, &after), &alteration.resource, |_| true)));
+    }
+    let of_topic = |(topic, shortening): (&Arc<TopicImage>, Shortening)| {
+        let unknown_partitions = topic.partitions.len() as u32;
+        let loss = Loss { topic: Some(topic.name.to_string()), records: 0, unknown_partitions, cause: shortening.cause() };
+        if is_protected(image, &topic.name) { Err(Fatal::new(refusal_of(&loss).message)) } else { Ok(loss) }
+    };
+    topics.into_iter().filter_map(|(id, shortening)| Some((image.topic(id)?, shortening))).map(of_topic).collect()
 }
 
 fn read(path: &Path) -> Result<MetadataImage, Failure> {

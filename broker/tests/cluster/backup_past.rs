@@ -68,9 +68,9 @@ fn a_gap_is_judged_by_the_records_whatever_the_settings_are_by_now() {
     let first_log = log_id("updated");
 
     run(&cluster, "produce switched -k 7 --tombstone");
-    run(&cluster, "topic alter switched --set cleanup.policy=compact --set delete.retention.ms=1");
+    run(&cluster, "topic alter switched --set cleanup.policy=compact --set delete.retention.ms=1 --execute");
     compact(&mut cluster, "switched", "7", 0);
-    run(&cluster, "topic alter switched --unset cleanup.policy --unset delete.retention.ms");
+    run(&cluster, "topic alter switched --unset cleanup.policy --unset delete.retention.ms --execute");
     run(&cluster, "produce updated -k 7 -v between");
     run(&cluster, "produce updated -k 7 -v last");
     compact(&mut cluster, "updated", "7", 1);

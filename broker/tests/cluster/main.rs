@@ -52,6 +52,7 @@ mod schema_moves;
 mod schemas;
 mod self_test;
 mod several_disks;
+mod shortening;
 mod sick;
 mod signs;
 mod stock;

@@ -16,9 +16,9 @@ fn sides() -> (Side, Side) {
 
 /// Compacts `t` until `is_done` holds for its offsets and values, and then gives it back the cluster's defaults.
 fn purge(source: &Side, is_done: impl Fn(&str) -> bool) {
-    source.ok(&format!("config set topic t {EAGER}"));
+    source.ok(&format!("config set topic t {EAGER} --execute"));
     until(|| source.ok("produce t -k filler -v new") + &source.ok("consume t -e -f %k=%v, --isolation uncommitted"), is_done);
-    source.ok("config unset topic t cleanup.policy delete.retention.ms segment.ms min.cleanable.dirty.ratio");
+    source.ok("config unset topic t cleanup.policy delete.retention.ms segment.ms min.cleanable.dirty.ratio --execute");
 }
 
 #[test]
@@ -42,7 +42,7 @@ fn a_doubt_outlasts_the_command_that_had_it() {
     target.migrate(&source, "--once").ok();
     source.ok("produce t -k deleted --tombstone");
     purge(&source, |records| !records.contains("deleted"));
-    source.ok("config set topic t cleanup.policy=compact");
+    source.ok("config set topic t cleanup.policy=compact --execute");
     let ends = |side: &Side| side.ok("offsets get t");
     let gap_end: usize = source.ok("consume t -e -f %o,").trim_end_matches(',').rsplit(',').next().unwrap().parse().unwrap();
     source.feed("produce t -K : --batch-bytes 1000", &String::from_iter((0..5000).map(|key| format!("{key}:value\n")))).ok();
@@ -66,7 +66,7 @@ fn aborted_records_whose_marker_is_gone_are_not_committed_by_the_next_one() {
     producer.end(true).unwrap();
     // These records have no keys, so no comparison of last values could tell.
     purge(&source, |records| !records.contains("aborted") && !has_batch_at(&source, 1));
-    source.ok("config set topic t cleanup.policy=compact");
+    source.ok("config set topic t cleanup.policy=compact --execute");
     target.migrate(&source, CUTOVER).fails(0, "the end of the transaction at offset 0 may be gone");
     assert!(!target.ok("consume t -e").contains("aborted"));
 }

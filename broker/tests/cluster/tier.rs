@@ -13,6 +13,12 @@ use crate::tier_trial::{
     BATCH, EARLIEST, EARLIEST_LOCAL, EARLIEST_PENDING_UPLOAD, HOUR_MS, LATEST, LATEST_TIERED, MAX_TIMESTAMP, RESPONSE, Trial, metric,
 };
 
+/// Changes settings of the topic `t`, and returns the number of records that the command says it deletes.
+fn deleted_by(trial: &Trial, change: &str) -> serde_json::Value {
+    let rows: serde_json::Value = serde_json::from_str(&trial.run(&format!("topic alter t {change} --execute --json"))).unwrap();
+    rows[0]["deletes"]["records"].clone()
+}
+
 #[test]
 fn a_directory_keeps_records_from_upload_to_deletion() {
     from_upload_to_deletion(Trial::start(Store::directory, 1));
@@ -61,18 +67,18 @@ fn from_upload_to_deletion(mut trial: Trial) {
     trial.wait_for_packs(8);
     trial.read("t", 250..1100);
 
-    trial.run(&format!("topic alter t --set retention.ms={}", 8 * HOUR_MS));
+    assert_eq!(deleted_by(&trial, "--set retention.ms=8h"), 350);
     trial.wait_for_offset("t", EARLIEST, 600);
     trial.wait_for_packs(4);
 
     // A batch has 11 kB. As in Kafka at least the limit stays: the local batch and two packs.
-    trial.run("topic alter t --set retention.bytes=28000");
+    assert_eq!(deleted_by(&trial, "--set retention.bytes=28000"), 200);
     trial.wait_for_offset("t", EARLIEST, 800);
     trial.wait_for_packs(2);
     trial.read("t", 800..1100);
     assert_eq!(ends(&mut trial), [800, 1000, 999, 1000, 1100]);
 
-    trial.run("topic alter t --set remote.storage.enable=false --set remote.log.delete.on.disable=true");
+    assert_eq!(deleted_by(&trial, "--set remote.storage.enable=false --set remote.log.delete.on.disable=true"), 200);
     trial.wait_for_packs(0);
     assert_eq!(ends(&mut trial), [1000, 1000, -1, -1, 1100]);
     trial.read("t", 1000..1100);

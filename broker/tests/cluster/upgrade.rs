@@ -94,7 +94,8 @@ impl Upgrade {
         self.transactors.iter_mut().for_each(|transactor| transactor.end(commits).unwrap());
         for through in 0..3 {
             let value = (1_000_000_000 + 3 * round + through).to_string();
-            let set = ["config", "set", "topic", LEDGER, &format!("retention.ms={value}")];
+            // A leader of an earlier release cannot tell that nothing is deleted.
+            let set = ["config", "set", "topic", LEDGER, &format!("retention.ms={value}"), "--execute"];
             cluster.wait_for("a change of a setting", |cluster| cluster.try_coreline(through, &set, ""));
             cluster.wait_for("the setting on another node", |cluster| {
                 let found = cluster.try_coreline((through + 1) % 3, &["config", "get", "topic", LEDGER, "retention.ms"], "")?;

@@ -64,7 +64,7 @@ fn a_refusal_names_its_cause_and_changes_nothing() {
     ok("topic create t -p 4 -c cleanup.policy=compact");
     refused("5", "cannot shrink to 5");
     refused("3 --ignore-keys", "a compacted topic");
-    ok("topic alter t --unset cleanup.policy");
+    ok("topic alter t --unset cleanup.policy --execute");
     refused("3", "--ignore-keys");
 
     let sockets = Sockets::new();
@@ -76,7 +76,7 @@ fn a_refusal_names_its_cause_and_changes_nothing() {
         producer.end(commits).unwrap();
     }
     until("the markers", || (producer.state().unwrap() == "CompleteAbort").then_some(()));
-    ok("topic alter t --set retention.bytes=400");
+    ok("topic alter t --set retention.bytes=400 --execute");
     refused("1", "retention.bytes=400 would delete records");
     ok("topic alter t --unset retention.bytes");
 

@@ -82,9 +82,9 @@ fn a_key_in_two_merged_partitions_needs_an_option_and_is_refused_if_compacted() 
     node.ok("topic trim t -o 1 -p 2");
     node.refuses("t --to 2", "1 key has records in two partitions that are merged ('both' in partitions 0 and 2)");
     node.refuses("t --to 1", "2 keys have records");
-    node.ok("topic alter t --set cleanup.policy=compact");
+    node.ok("topic alter t --set cleanup.policy=compact --execute");
     node.refuses("t --to 2 --ignore-keys", "compaction could then keep an old value");
-    node.ok("topic alter t --unset cleanup.policy");
+    node.ok("topic alter t --unset cleanup.policy --execute");
     let shrunk = node.run("topic shrink t --to 2 --ignore-keys --execute");
     assert!(shrunk.code == Some(0) && shrunk.err.contains("warning: 1 key has records"), "{}", shrunk.err);
     node.refuses("t --to 1", "1 key has records in two partitions that are merged ('apart' in partitions 0 and 1)");

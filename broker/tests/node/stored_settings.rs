@@ -99,12 +99,17 @@ fn settings_of_a_stopped_broker_are_checked_like_those_of_a_running_one() {
         (&["set", "broker", "1", "num.partitions=3"], "Cannot update these configs dynamically: [num.partitions]"),
         (&["set", "broker", "2", "max.connections=5"], "This is broker 1"),
         (&["set", "topic", "u", "retention.ms=5"], "topic 'u'"),
+        (&["set", "topic", "t", "retention.ms=5000"], "may delete records of topic 't'"),
+        (&["set", "broker", "all", "log.retention.ms=30d"], "add --execute"),
         (&["get", "topic", "t", "retention.ms"], "is not stored"),
     ] {
         let (code, _, why) = stored(data.path(), args);
         assert!(code == Some(1) && why.contains(words), "{args:?}: {why}");
     }
-    assert_eq!(stored(data.path(), &["set", "topic", "t", "retention.ms=5000"]).0, Some(0));
+    assert_eq!(stored(data.path(), &["set", "topic", "t", "retention.ms=5000", "--execute"]).0, Some(0));
+    assert!(stored(data.path(), &["set", "topic", "t", "retention.ms=5s"]).1.contains("unchanged"));
+    assert_eq!(stored(data.path(), &["set", "topic", "t", "delete.protection.enable=true"]).0, Some(0));
+    assert!(stored(data.path(), &["set", "topic", "t", "retention.ms=1", "--execute"]).2.contains("is protected"));
     assert_eq!(stored(data.path(), &["set", "broker", "all", "num.io.threads=16"]).0, Some(0));
     let broker = Broker::start(CORELINE, data.path(), &["--shards", "1"]);
     let address = broker.addr.to_string();

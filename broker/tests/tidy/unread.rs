@@ -35,9 +35,8 @@ pub(crate) fn check(sources: &[Source]) -> Vec<String> {
     let readers = outside("broker/metadata/src/config") + &used;
     // The controller reads these from the metadata, by their names.
     let named_in = |file: &str| sources.iter().find(|s| s.path == format!("broker/metadata/src/config/{file}")).map_or("", Source::code);
-    let of_topics = sources.iter().find(|s| s.path == "broker/controller/src/topic.rs").map_or("", Source::code);
     let of_racks = sources.iter().find(|s| s.path == "broker/metadata/src/racks.rs").map_or("", Source::code);
-    let by_name = [named_in("balance.rs"), named_in("tiering.rs"), of_topics, of_racks].concat();
+    let by_name = [named_in("balance.rs"), named_in("tiering.rs"), named_in("shortening.rs"), of_racks].concat();
     let reads = |code: &str, key: &str| reads(code, key) || by_name.contains(&format!("\"{key}\""));
     for key in BROKER_KEYS {
         // A dynamic broker setting is the default of a topic setting, which is checked itself.

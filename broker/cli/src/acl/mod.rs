@@ -376,6 +376,7 @@ fn switch(session: &mut Session, mode: Mode, dry_run: bool, force: bool) -> Resu
             )));
         }
     }
+    let before = Rules::settings(&mut session.cluster);
     rows::alter(&mut session.cluster, &Resource::Brokers, &[(MODE_KEY.to_owned(), Some(word.clone()))], dry_run)?;
     if dry_run {
         let effect = match mode {
@@ -384,6 +385,8 @@ fn switch(session: &mut Session, mode: Mode, dry_run: bool, force: bool) -> Resu
             Mode::On => "whatever the rules do not allow would be refused",
         };
         note!("with the mode {word}, {effect}");
+    } else if let Ok(before) = before {
+        crate::outcome::say_change(&before.mode, &word);
     }
     print_mode(&mut session.out, &word)
 }

@@ -5,12 +5,13 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand, ValueEnum};
 
+use super::change::{self, Consent};
 use super::overview;
-use super::rows::{self, Change, ConfigRow, Resource};
+use super::rows::{self, Change, ConfigRow, Effect, Resource};
 use super::units;
 use crate::failure::Failure;
 use crate::out::Out;
-use crate::outcome::{Outcome, report};
+use crate::outcome::report;
 use crate::remote::Remote;
 
 /// Settings of a running cluster or a stopped broker.
@@ -47,7 +48,7 @@ pub enum ConfigCommand {
         #[arg(required = true, value_name = "CONFIG")]
         names: Vec<String>,
     },
-    /// Change settings.
+    /// Change settings. A change that deletes records at once says how many, and needs --execute.
     Set {
         /// The cluster.
         #[command(flatten)]
@@ -58,11 +59,11 @@ pub enum ConfigCommand {
         /// Settings to change. Times and sizes may have a unit, such as 7d or 1GiB.
         #[arg(required = true, value_name = "CONFIG=VALUE")]
         changes: Vec<String>,
-        /// Check the change without applying it.
-        #[arg(long)]
-        dry_run: bool,
+        /// How far it may go.
+        #[command(flatten)]
+        consent: Consent,
     },
-    /// Reset settings to their defaults.
+    /// Reset settings to their defaults. A change that deletes records at once says how many, and needs --execute.
     Unset {
         /// The cluster.
         #[command(flatten)]
@@ -73,9 +74,9 @@ pub enum ConfigCommand {
         /// Names of the settings.
         #[arg(required = true, value_name = "CONFIG")]
         names: Vec<String>,
-        /// Check the change without applying it.
-        #[arg(long)]
-        dry_run: bool,
+        /// How far it may go.
+        #[command(flatten)]
+        consent: Consent,
     },
 }
 
@@ -150,7 +151,7 @@ pub trait StoredSettings {
     /// The stored settings of a resource, sorted by name; for a broker, including those of all brokers.
     fn describe(&self, dir: &Path, resource: &Resource) -> Result<Vec<ConfigRow>, Failure>;
     /// Changes stored settings, with the same checks as a running broker.
-    fn alter(&self, dir: &Path, resource: &Resource, changes: &[Change], dry_run: bool) -> Result<(), Failure>;
+    fn alter(&self, dir: &Path, resource: &Resource, changes: &[Change], dry_run: bool) -> Result<Effect, Failure>;
 }
 
 /// Runs a command.
@@ -190,14 +191,14 @@ pub fn run(command: &ConfigCommand, settings: &dyn StoredSettings) -> Result<(),
             }
             out.flush()
         }
-        ConfigCommand::Set { remote, target, changes, dry_run } => {
+        ConfigCommand::Set { remote, target, changes, consent } => {
             let changes: Vec<Change> =
                 changes.iter().map(|c| units::setting(c).map(|(name, value)| (name, Some(value)))).collect::<Result<_, _>>()?;
-            alter(remote, target, &changes, *dry_run, settings)
+            alter(remote, target, &changes, *consent, settings)
         }
-        ConfigCommand::Unset { remote, target, names, dry_run } => {
+        ConfigCommand::Unset { remote, target, names, consent } => {
             let changes: Vec<Change> = names.iter().map(|name| (name.clone(), None)).collect();
-            alter(remote, target, &changes, *dry_run, settings)
+            alter(remote, target, &changes, *consent, settings)
         }
     }
 }
@@ -231,19 +232,19 @@ pub fn is_set(row: &ConfigRow, resource: &Resource) -> bool {
     }
 }
 
-fn alter(remote: &Remote, target: &Target, changes: &[Change], dry_run: bool, settings: &dyn StoredSettings) -> Result<(), Failure> {
+fn alter(remote: &Remote, target: &Target, changes: &[Change], consent: Consent, settings: &dyn StoredSettings) -> Result<(), Failure> {
     let resource = target.resource()?;
-    let mut out = match &target.stored.data_dir {
+    let (outcome, mut out) = match &target.stored.data_dir {
         Some(dir) => {
-            settings.alter(dir, &resource, changes, dry_run)?;
-            remote.out()
+            let effect = settings.alter(dir, &resource, changes, true)?;
+            let differences = change::differences(&resource, Some(&settings.describe(dir, &resource)?), changes);
+            let apply = || settings.alter(dir, &resource, changes, false).map(drop);
+            (change::conclude(&resource, differences, &effect, consent, apply)?, remote.out())
         }
         None => {
             let mut session = remote.open()?;
-            rows::alter(&mut session.cluster, &resource, changes, dry_run)?;
-            session.out
+            (change::in_cluster(&mut session.cluster, &resource, changes, consent)?, session.out)
         }
     };
-    let status = if dry_run { "would be changed" } else { "changed" };
-    report(&mut out, "config", &[Outcome::done(&target.name, status)])
+    report(&mut out, "config", &[outcome])
 }

@@ -1,5 +1,6 @@
 //! `coreline config` for a running cluster: the command, and the rows of settings that other commands show too.
 
+pub(crate) mod change;
 pub mod command;
 mod overview;
 pub(crate) mod units;

@@ -177,7 +177,10 @@ pub(crate) fn run(args: &GroupArgs) -> Result<(), Failure> {
 }
 
 /// Reads an offsets file, or standard input.
-fn offsets_of(path: &Path, group: &str) -> Result<BTreeMap<Partition, i64>, Failure> {
+pub(crate) fn offsets_of(path: &Path, group: &str) -> Result<BTreeMap<Partition, i64>, Failure> {
+    if let Some(given) = crate::embed::hosted::input() {
+        return file::read(&String::from_utf8_lossy(&given), group).map_err(Failure::Usage);
+    }
     let (name, path) = match path.as_os_str() == "-" {
         true => ("standard input".to_string(), Path::new("/dev/stdin")),
         false => (path.display().to_string(), path),

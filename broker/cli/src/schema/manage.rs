@@ -16,6 +16,7 @@ use super::{failure, open};
 use crate::client::schemas::SchemaError;
 use crate::failure::Failure;
 use crate::out::{Out, Row, harmless, quoted};
+use crate::outcome::say_change;
 use crate::pattern::Pattern;
 use crate::remote::Remote;
 
@@ -178,7 +179,11 @@ pub(super) fn register(remote: &Remote, candidate: &Candidate) -> Result<(), Fai
     let proposal = candidate.proposal()?;
     let refused = candidate.refusal(proposal.schema.schema_type);
     let mut session = open(remote)?;
+    let before = session.cluster.schemas().versions(&candidate.subject, Deleted::Hidden).unwrap_or_default();
     let version = session.cluster.schemas().register(proposal).map_err(refused)?;
+    if before.contains(&version.version) {
+        note!("unchanged");
+    }
     let line = format!("subject {} has the schema as version {}, with id {}", quoted(&version.subject), version.version, version.id);
     conclude(&mut session.out, &json!(VersionRow::of(&version)), &line)
 }
@@ -210,6 +215,10 @@ pub(super) fn delete(remote: &Remote, subject: &str, version: Option<Version>, p
 pub(super) fn config(remote: &Remote, subject: Option<&str>, change: Config, unset: bool) -> Result<(), Failure> {
     let mut session = open(remote)?;
     let mut schemas = session.cluster.schemas();
+    let show = |config: &Config| {
+        format!("{}{}", config.compatibility.unwrap_or_default().name(), if config.normalize == Some(true) { ", normalized" } else { "" })
+    };
+    let before = if unset || !change.is_empty() { schemas.config(subject, true).ok() } else { None };
     if unset {
         schemas.delete_config(subject).map_err(failure)?;
     } else if !change.is_empty() {
@@ -218,7 +227,10 @@ pub(super) fn config(remote: &Remote, subject: Option<&str>, change: Config, uns
     let config = schemas.config(subject, true).map_err(failure)?;
     let level = config.compatibility.unwrap_or_default().name();
     let normalize = config.normalize.unwrap_or(false);
-    let line = format!("{level}{}", if normalize { ", normalized" } else { "" });
+    let line = show(&config);
+    if let Some(before) = before {
+        say_change(&show(&before), &line);
+    }
     conclude(&mut session.out, &json!({ "subject": subject, "compatibility": level, "normalize": normalize }), &line)
 }
 
@@ -229,12 +241,16 @@ pub(super) fn mode(remote: &Remote, subject: Option<&str>, set: Option<Mode>, fo
     }
     let mut session = open(remote)?;
     let mut schemas = session.cluster.schemas();
+    let before = if unset || set.is_some() { schemas.mode(subject, true).ok() } else { None };
     if unset {
         schemas.delete_mode(subject).map_err(failure)?;
     } else if let Some(mode) = set {
         schemas.set_mode(subject, mode, force).map_err(failure)?;
     }
     let mode = schemas.mode(subject, true).map_err(failure)?.name();
+    if let Some(before) = before {
+        say_change(before.name(), mode);
+    }
     conclude(&mut session.out, &json!({ "subject": subject, "mode": mode }), mode)
 }
 

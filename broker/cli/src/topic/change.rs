@@ -14,6 +14,7 @@ use serde::Serialize;
 use crate::client::metadata::{Topic, Topics};
 use crate::client::offsets::by_topic;
 use crate::client::{ClientError, Cluster, Partition, To, text, topic_name};
+use crate::config::change::in_cluster;
 use crate::config::rows::{self, Change, Resource};
 use crate::failure::Failure;
 use crate::out::{Row, harmless, or_dash};
@@ -175,8 +176,7 @@ fn delete_named(session: &mut Session, names: &[String], if_exists: bool, purges
 /// Changes settings.
 pub(crate) fn alter(session: &mut Session, args: &AlterArgs, changes: &[Change]) -> Result<(), Failure> {
     each(session, "topic", &args.topics, |session, name| {
-        rows::alter(&mut session.cluster, &Resource::Topic(name.to_string()), changes, args.dry_run)?;
-        Ok(Outcome::done(name, if args.dry_run { "would be changed" } else { "changed" }))
+        in_cluster(&mut session.cluster, &Resource::Topic(name.to_string()), changes, args.consent)
     })
 }
 
@@ -201,6 +201,7 @@ pub(crate) fn add_partitions(session: &mut Session, args: &AddArgs) -> Result<()
             let verb = if args.dry_run { "would have" } else { "has" };
             Ok(match code {
                 ErrorCode::None => Outcome::done(name, &format!("{verb} {count} partitions")),
+                ErrorCode::InvalidPartitions if present.get(name) == Some(&count) => Outcome::done(name, "unchanged"),
                 code if code.is_retriable() => return Err(ClientError::kafka(result.error_code, None, format!("topic '{name}'"))),
                 _ => Outcome::failed(name, result.error_code, result.error_message.as_deref()),
             })
@@ -226,12 +227,45 @@ impl Row for TrimRow {
     }
 }
 
+/// Where the partitions of a topic are to begin.
+pub(crate) enum Before {
+    /// The same kind of position in all partitions, or in these.
+    Point(Point, Option<Vec<i32>>),
+    Offsets(BTreeMap<Partition, i64>),
+}
+
+/// The setting for which brokers refuse a trim; they do not name it. `None` also if the user may not see the settings.
+fn obstacle(session: &mut Session, topic: &str) -> Option<Failure> {
+    const PROTECTION: &str = "delete.protection.enable";
+    let settings = rows::describe(&mut session.cluster, &Resource::Topic(topic.to_owned()), None).ok()?;
+    let value = |name: &str| settings.iter().find(|row| row.name == name).and_then(|row| row.value.as_deref()).unwrap_or_default();
+    let (policy, how) = (value("cleanup.policy"), format!("`coreline topic alter {topic} --unset {PROTECTION}`"));
+    let why = match () {
+        () if value(PROTECTION) == "true" => format!("it is protected; first run {how}"),
+        () if policy.contains("compact") && !policy.contains("delete") => {
+            format!("its cleanup.policy is {policy}, and a trim needs delete")
+        }
+        () => return None,
+    };
+    Some(Failure::Failed(format!("cannot trim topic '{topic}': POLICY_VIOLATION: {why}")))
+}
+
 /// Deletes records before a position.
-pub(crate) fn trim(session: &mut Session, args: &TrimArgs, point: Point, only: Option<&[i32]>) -> Result<(), Failure> {
+pub(crate) fn trim(session: &mut Session, args: &TrimArgs, before: Before) -> Result<(), Failure> {
     let topics = session.cluster.topics(std::slice::from_ref(&args.topic), false)?;
-    let partitions = crate::choose_partitions(&topics, only)?;
+    let only = match &before {
+        Before::Point(_, only) => only.clone(),
+        Before::Offsets(offsets) => match offsets.keys().find(|(topic, _)| *topic != args.topic) {
+            Some((other, _)) => return Err(Failure::Usage(format!("the file has offsets of another topic, '{other}'"))),
+            None => Some(offsets.keys().map(|(_, index)| *index).collect()),
+        },
+    };
+    let partitions = crate::choose_partitions(&topics, only.as_deref())?;
     let bounds = range::bounds(&mut session.cluster, &partitions, false)?;
-    let mut targets = range::resolve(&mut session.cluster, point, &bounds, false)?;
+    let mut targets = match before {
+        Before::Point(point, _) => range::resolve(&mut session.cluster, point, &bounds, false)?,
+        Before::Offsets(offsets) => offsets,
+    };
     // Skip partitions that already begin at or after the position.
     targets.retain(|p, offset| bounds.get(p).is_none_or(|b| *offset > b.start));
     if let Some((p, offset)) = targets.iter().find(|(p, offset)| bounds.get(*p).is_some_and(|b| **offset > b.end)) {
@@ -240,10 +274,11 @@ pub(crate) fn trim(session: &mut Session, args: &TrimArgs, point: Point, only: O
     }
     let mut starts: BTreeMap<Partition, i64> = bounds.iter().map(|(p, b)| (p.clone(), b.start)).into_tree();
     if args.dry_run {
+        obstacle(session, &args.topic).map_or(Ok(()), Err)?;
         starts.extend(targets);
     } else {
         let timeout_ms = session.cluster.timeout_ms();
-        session.cluster.retry(|cluster| {
+        let trimmed = session.cluster.retry(|cluster| {
             let open: Vec<Partition> = targets.keys().cloned().collect();
             for (node, partitions) in cluster.by_leader(&open)? {
                 let answer = cluster.call(&To::Node(node), |_| {
@@ -266,7 +301,11 @@ pub(crate) fn trim(session: &mut Session, args: &TrimArgs, point: Point, only: O
                 }
             }
             Ok(())
-        })?;
+        });
+        if matches!(trimmed, Err(ClientError::Kafka { code: ErrorCode::PolicyViolation, .. })) {
+            obstacle(session, &args.topic).map_or(Ok(()), Err)?;
+        }
+        trimmed?;
     }
     let row = |(p, b): (&Partition, &range::Bounds)| TrimRow {
         topic: p.0.clone(),

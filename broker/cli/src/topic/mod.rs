@@ -4,9 +4,13 @@ mod change;
 mod deleted;
 pub(crate) mod show;
 
+use std::path::PathBuf;
+
 use clap::{Args, Subcommand};
 
+use self::change::Before;
 use crate::cluster::moves::{self, ReplicasArgs};
+use crate::config::change::Consent;
 use crate::config::units;
 use crate::failure::Failure;
 use crate::pattern::Pattern;
@@ -30,7 +34,7 @@ enum TopicCommand {
     List(ListArgs),
     /// Show settings and partitions of topics, with leaders and offsets.
     Describe(DescribeArgs),
-    /// Change the settings of topics.
+    /// Change the settings of topics. A change that deletes records at once says how many, and needs --execute.
     Alter(AlterArgs),
     /// Delete topics with all their records. They can be brought back for file.delete.delay.ms, a minute by default.
     Delete(DeleteArgs),
@@ -108,9 +112,8 @@ pub(crate) struct AlterArgs {
     /// A setting to reset to its default; repeatable.
     #[arg(short = 'u', long = "unset", value_name = "KEY")]
     pub(crate) unset: Vec<String>,
-    /// Check the change without applying it.
-    #[arg(long)]
-    pub(crate) dry_run: bool,
+    #[command(flatten)]
+    pub(crate) consent: Consent,
 }
 
 #[derive(Args, Debug)]
@@ -179,8 +182,11 @@ pub(crate) struct TrimArgs {
     #[arg(value_name = "TOPIC")]
     pub(crate) topic: String,
     /// Delete records before this position: an offset, end, -N before the end, or @TIME.
-    #[arg(short = 'o', long, value_name = "OFFSET", allow_hyphen_values = true)]
-    pub(crate) offset: String,
+    #[arg(short = 'o', long, value_name = "OFFSET", allow_hyphen_values = true, required_unless_present = "from_file")]
+    offset: Option<String>,
+    /// Read an offset for each partition from this file, or from standard input for `-`, as `group reset --from-file` does.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["offset", "partitions"])]
+    from_file: Option<PathBuf>,
     /// Only these partitions, such as 0,2 or 0-3.
     #[arg(short = 'p', long, value_name = "LIST")]
     pub(crate) partitions: Option<String>,
@@ -237,9 +243,12 @@ pub(crate) fn run(args: &TopicArgs) -> Result<(), Failure> {
         TopicCommand::Shrink(fewer) => shrink::run(&args.remote, fewer),
         TopicCommand::Replicas(replicas) => moves::replicas(&mut args.remote.open()?, replicas),
         TopicCommand::Trim(trim) => {
-            let point = crate::range::point(&trim.offset)?;
             let only = trim.partitions.as_deref().map(crate::partition_list).transpose().map_err(Failure::Usage)?;
-            change::trim(&mut args.remote.open()?, trim, point, only.as_deref())
+            let before = match &trim.from_file {
+                Some(path) => Before::Offsets(crate::group::offsets_of(path, "")?),
+                None => Before::Point(crate::range::point(trim.offset.as_deref().unwrap_or_default())?, only),
+            };
+            change::trim(&mut args.remote.open()?, trim, before)
         }
     }
 }

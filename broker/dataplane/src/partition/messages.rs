@@ -19,6 +19,7 @@ use super::append_order::Sender;
 use super::claim::Claim;
 use super::watch::Signal;
 use super::watch_list::{Change, ListId};
+use crate::config::shortening::Shortening;
 use crate::fetch_session::FetchWant;
 use crate::request::Chunk;
 use crate::spare::List;
@@ -415,6 +416,8 @@ pub enum PartitionRequest {
         /// Milliseconds to wait for followers at most.
         timeout_ms: i32,
     },
+    /// The records that logs would lose by a change of settings.
+    Losses(List<(TopicPartition, Shortening)>),
     /// Bytes of logs.
     LogSizes(List<TopicPartition>),
     /// Move logs to the disks with these indexes.
@@ -447,6 +450,8 @@ pub enum PartitionReply {
     Epochs(Vec<EpochFound>),
     /// To `DeleteRecords`.
     Deleted(Vec<RecordsDeleted>),
+    /// To `Losses`: `None` if this node cannot tell.
+    Losses(Vec<Option<u64>>),
     /// To `LogSizes`: `None` for a partition that is not here or cannot be used.
     LogSizes(Vec<Option<LogSize>>),
     /// To `MoveLogs`.

@@ -19,6 +19,7 @@ pub mod fetch;
 pub mod first_batch;
 mod follower_wait;
 pub mod following;
+mod forecast;
 pub mod handover;
 pub mod import;
 pub mod isr;

@@ -157,6 +157,7 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
             PartitionRequest::Import { run, parts, timeout_ms } => {
                 reply!(PartitionReply::Imported(import::import(&self, run, &parts, timeout_ms).await))
             }
+            PartitionRequest::Losses(parts) => reply!(PartitionReply::Losses(super::forecast::losses(&self, &parts).await)),
             PartitionRequest::LogSizes(parts) => reply!(PartitionReply::LogSizes(lookup::log_sizes(&self, &parts).await)),
             PartitionRequest::Producers(parts) => reply!(PartitionReply::Producers(lookup::producers(&self, &parts).await)),
         }

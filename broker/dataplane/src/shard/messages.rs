@@ -68,6 +68,8 @@ pub enum ShardRequest {
     Topics,
     /// Whether a topic has or had records on any node, from the metadata shard.
     WasWritten(coreline_wire::TopicId),
+    /// The records that another node's partitions would lose by a change of settings, from the metadata shard.
+    Losses(BrokerId, Vec<super::losses::Part>),
     /// A sample of latency for the history on the metadata shard; answered with `Pong`.
     KeepSample(Arc<Part>),
     /// A shard's samples that the history may lack.
@@ -123,6 +125,8 @@ pub enum ShardReply {
     Topics(Vec<TopicShare>),
     /// To `WasWritten`; `None` if a leader does not answer.
     WasWritten(Option<bool>),
+    /// To `Losses`; `None` if the node does not answer.
+    Losses(Option<Vec<Option<u64>>>),
     /// To `NewestSamples`.
     NewestSamples(Vec<Arc<Part>>),
     /// To `History`.
@@ -162,7 +166,7 @@ impl MeshRequest for ShardRequest {
             ShardRequest::KeepSample(_) | ShardRequest::NewestSamples | ShardRequest::History => Kind::Ordinary,
             ShardRequest::Watch(_) | ShardRequest::Activity(_) => Kind::Ordinary,
             ShardRequest::Load(_) | ShardRequest::BalanceLog(..) | ShardRequest::Tiers => Kind::Ordinary,
-            ShardRequest::Balance | ShardRequest::TestLink(_) => Kind::Parked,
+            ShardRequest::Balance | ShardRequest::TestLink(_) | ShardRequest::Losses(..) => Kind::Parked,
         }
     }
 
@@ -175,7 +179,7 @@ impl MeshRequest for ShardRequest {
             }
             ShardRequest::Partition(_) | ShardRequest::Share(_) => Queue::Fetch,
             ShardRequest::Connection(_) => Queue::Net,
-            ShardRequest::Metrics | ShardRequest::Topics | ShardRequest::Ping => Queue::Background,
+            ShardRequest::Metrics | ShardRequest::Topics | ShardRequest::Losses(..) | ShardRequest::Ping => Queue::Background,
             ShardRequest::Health(_) | ShardRequest::Condition | ShardRequest::WasWritten(_) => Queue::Background,
             ShardRequest::KeepSample(_) | ShardRequest::NewestSamples | ShardRequest::History => Queue::Background,
             ShardRequest::Watch(_) | ShardRequest::Activity(_) | ShardRequest::TestLink(_) => Queue::Background,
@@ -234,6 +238,10 @@ pub fn serve(shard: Rc<Shard>, from: ShardId, request: ShardRequest) -> BoxedFut
             ShardRequest::Metrics => ShardReply::Metrics(sys::uncounted_polls(async { Box::new(shard.snapshot_in_turns().await) }).await),
             ShardRequest::Topics => ShardReply::Topics(super::topics::shares(&shard).await),
             ShardRequest::WasWritten(topic) => ShardReply::WasWritten(Box::pin(super::topics::was_written(&shard, topic)).await),
+            ShardRequest::Losses(node, parts) => match &shard.quorum {
+                Some(quorum) => ShardReply::Losses(quorum.losses(node, parts).await),
+                None => ShardReply::Losses(None),
+            },
             ShardRequest::Health(listener) => ShardReply::Health(Box::new(Box::pin(super::health::facts(&shard, &listener)).await)),
             ShardRequest::Condition => ShardReply::Condition(super::health::of_shard(&shard).await),
             ShardRequest::KeepSample(part) => {

@@ -41,6 +41,7 @@ pub mod reload;
 pub mod resource;
 pub mod resource_keys;
 mod sasl;
+pub mod shortening;
 pub mod tiering;
 pub mod topic;
 pub mod topic_keys;

@@ -241,7 +241,7 @@ impl World {
     fn change_policy(&mut self, name: &str) {
         let is_compacted = !self.topic(name).is_compacted;
         self.tell(policy(is_compacted));
-        self.site(name).ok(&format!("topic alter {name} --set cleanup.policy={}", policy(is_compacted)));
+        self.site(name).ok(&format!("topic alter {name} --set cleanup.policy={} --execute", policy(is_compacted)));
         let topic = self.topic(name);
         topic.is_compacted = is_compacted;
         topic.was_compacted |= is_compacted;
@@ -249,7 +249,7 @@ impl World {
 
     /// Deletes keys, has compaction remove tombstones and markers, and sets back what that took: no setting tells of it afterwards.
     fn purge(&mut self, name: &str) {
-        self.site(name).ok(&format!("topic alter {name} --set cleanup.policy=compact,delete --set delete.retention.ms=0"));
+        self.site(name).ok(&format!("topic alter {name} --set cleanup.policy=compact,delete --set delete.retention.ms=0 --execute"));
         // Earlier tombstones and markers may have been given a day by a compaction before this one.
         let ends = Vec::from_iter(self.topic(name).partitions.iter().map(Partition::end));
         let commits = self.chance(4);
@@ -279,7 +279,7 @@ impl World {
         topic.was_compacted = true;
         topic.partitions.iter_mut().for_each(Partition::purge);
         let policy = policy(topic.is_compacted);
-        self.site(name).ok(&format!("topic alter {name} --set cleanup.policy={policy} --unset delete.retention.ms"));
+        self.site(name).ok(&format!("topic alter {name} --set cleanup.policy={policy} --unset delete.retention.ms --execute"));
     }
 
     fn trim(&mut self, name: &str) {

@@ -3,6 +3,7 @@
 //! `plan.rs` decides, this file executes: one table write for all logs of a sweep. The broker calls it every
 //! `log.retention.check.interval.ms`, and for compacted logs every `log.cleaner.backoff.ms`, between compactions.
 
+mod forecast;
 pub mod plan;
 
 use std::ops::Range;

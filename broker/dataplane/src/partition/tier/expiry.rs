@@ -34,13 +34,7 @@ impl<D: Disk> Partition<D> {
             let start = start.filter(|start| *start > tier.entry.log_start);
             return Ok(start.map(|log_start| self.tier_change(tier, epoch, Change::Trim { log_start, first: None })));
         }
-        // Local bytes below the tier end are in packs too, and count once.
-        let pending = if total.bytes >= 0 { self.log.bytes_from(tier.entry.end).await.map_err(of_log)? } else { 0 };
-        let retention = Retention {
-            kept_since_ms: (total.ms >= 0).then(|| now_ms.saturating_sub(total.ms)),
-            ages_from_upload: self.config().log.ages_from_arrival,
-            kept_bytes: u64::try_from(total.bytes).ok().map(|bytes| bytes.saturating_sub(pending)),
-        };
+        let retention = self.retention_of_packs(tier, total, now_ms).await.map_err(of_log)?;
         if !retention.is_due(&tier.entry) {
             return Ok(None);
         }
@@ -50,6 +44,37 @@ impl<D: Disk> Partition<D> {
         let (folder, entry) = (tier.folder, Arc::clone(&tier.entry));
         let change = tiering.run(Lane::Upkeep, move |library| library.expire(folder, &entry, retention)).await;
         Ok(Some(self.tier_change(tier, epoch, change.map_err(|flaw| flaw.to_string())?)))
+    }
+
+    async fn retention_of_packs(&self, tier: &Tier, total: Limits, now_ms: i64) -> Result<Retention, StorageError> {
+        // Local bytes below the tier end are in packs too, and count once.
+        let pending = if total.bytes >= 0 { self.log.bytes_from(tier.entry.end).await? } else { 0 };
+        Ok(Retention {
+            kept_since_ms: (total.ms >= 0).then(|| now_ms.saturating_sub(total.ms)),
+            ages_from_upload: self.config().log.ages_from_arrival,
+            kept_bytes: u64::try_from(total.bytes).ok().map(|bytes| bytes.saturating_sub(pending)),
+        })
+    }
+
+    /// The log start that these limits would lead to; `None` if that cannot be told. `local` is the same for the local log alone, which
+    /// counts once no pack is left.
+    pub(in crate::partition) async fn tier_start_with(
+        &self,
+        tiering: &Tiering,
+        total: Limits,
+        now_ms: i64,
+        local: Offset,
+    ) -> Option<Offset> {
+        let tier = self.tier()?;
+        // The change may be the topic's first own `retention.ms`.
+        let retention = Retention { ages_from_upload: false, ..self.retention_of_packs(&tier, total, now_ms).await.ok()? };
+        let (folder, mut entry) = (tier.folder, tier.entry);
+        while retention.is_due(&entry) {
+            let present = Arc::clone(&entry);
+            let change = tiering.run(Lane::Upkeep, move |library| library.expire(folder, &present, retention)).await.ok()?;
+            entry = Arc::new(entry.after(&change).filter(|next| *next != *entry)?);
+        }
+        Some(if entry.packs.is_some() { entry.log_start } else { entry.log_start.max(local) })
     }
 
     /// Removes a leader's packs below the log start, once `file.delete.delay.ms` has passed for readers that are under way.
