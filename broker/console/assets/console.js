@@ -278,6 +278,26 @@ document.addEventListener('keydown', (event) => {
   }
 });
 
+/**
+ * Writes out the browser's zone in a time such as `2026-11-22 10:00 local`, as it is on that day. The node may have another one.
+ * @param {string} text
+ */
+function withZone(text) {
+  return text.replace(/(\d{4}-\d\d-\d\d)(?:[Tt ](\d\d?:\d\d(?::[\d.]+)?))? *local/g, (whole, date, time = '00:00') => {
+    const clock = time.replace(/^\d:/, '0$&');
+    const ahead = -new Date(`${date}T${clock}`).getTimezoneOffset();
+    const [hours, minutes] = [Math.abs(ahead) / 60, Math.abs(ahead) % 60].map((part) => String(Math.floor(part)).padStart(2, '0'));
+    return Number.isNaN(ahead) ? whole : `${date}T${clock}${ahead < 0 ? '-' : '+'}${hours}:${minutes}`;
+  });
+}
+
+document.addEventListener('formdata', ({ formData }) => {
+  for (const name of ['at', 'position', 'offset', ...(formData.get('match') === 'json' ? ['q'] : [])]) {
+    const text = formData.get(name);
+    if (typeof text === 'string') formData.set(name, withZone(text));
+  }
+});
+
 // A second click must not produce a second record.
 document.addEventListener('submit', (event) => {
   const form = event.target;

@@ -11,7 +11,7 @@
 //! | `site`, `login`, `sessions` | routes, and who the user is |
 //! | `pages/`, `changes/` | what is shown, and the forms |
 //! | `records/` | finding records and showing their bytes |
-//! | `layout`, `parts`, `sorting`, `params`, `reply` | the frame and parts of pages; fields of requests; responses |
+//! | `layout`, `parts`, `sorting`, `params`, `times`, `reply` | the frame and parts of pages; fields of requests; responses |
 //! | `outlet` | downloads that are sent while they are made |
 //! | `limits`, `memory`, `pace` | all bounds, and sharing the CPU |
 //! | [`api`] | a second port, for programs: schemas and records |
@@ -35,6 +35,7 @@ mod sessions;
 mod site;
 mod sorting;
 mod stream;
+mod times;
 
 use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

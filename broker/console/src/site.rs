@@ -212,7 +212,7 @@ fn welcome(Caller { user, is_bound_to_hosts, .. }: Caller) -> Result<String, Tro
 impl Visit<'_> {
     fn route(&mut self) -> Result<Reply, Trouble> {
         let request = self.request;
-        self.params.check_lengths(if request.path == "/change/produce" { &["key", "value", "headers"] } else { &[] })?;
+        self.params.check_lengths(if request.path == "/change/produce" { &["key", "value", "headers"] } else { &["previewed"] })?;
         match (request.path.strip_prefix("/change/"), request.is_post) {
             (None, true) if request.path == "/logout" => Ok(login::leave(self)),
             (None, true) => Err(Trouble::new(405, "This page takes no form.")),

@@ -18,6 +18,10 @@ pub(crate) static PLAYWRIGHT: Recipe = Recipe {
     run: &["node", "./main.js"],
 };
 
+pub(crate) fn chromium() -> std::path::PathBuf {
+    std::env::split_paths(&std::env::var_os("PATH").unwrap()).map(|folder| folder.join(CHROMIUM)).find(|path| path.is_file()).unwrap()
+}
+
 #[test]
 #[cfg_attr(not(any(debug_assertions, feature = "planted-delay")), ignore = "this build plants no delay")]
 fn a_person_finds_a_record_resets_a_group_and_learns_the_slow_stage() {
@@ -46,10 +50,8 @@ fn a_person_finds_a_record_resets_a_group_and_learns_the_slow_stage() {
 
 /// Runs a script against the console of a node.
 pub(crate) fn drive(program: &[String], node: &Node) {
-    let chromium =
-        std::env::split_paths(&std::env::var_os("PATH").unwrap()).map(|folder| folder.join(CHROMIUM)).find(|path| path.is_file());
     let mut command = Command::new(&program[0]);
-    command.args(&program[1..]).arg(chromium.unwrap()).arg(format!("http://{}", node.visitor().address));
+    command.args(&program[1..]).arg(chromium()).arg(format!("http://{}", node.visitor().address));
     let output = process::run(&mut command, PATIENCE).unwrap();
     assert!(output.status.success(), "{}\n{}", process::tail(&output.stdout), process::tail(&output.stderr));
 }

@@ -16,6 +16,7 @@ mod groups;
 mod lag;
 mod lists;
 mod logins;
+mod previews;
 #[allow(dead_code)]
 #[path = "../node/security/provider.rs"]
 mod provider;

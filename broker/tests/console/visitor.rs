@@ -133,8 +133,7 @@ impl Visitor {
         let path = format!("/change/{name}");
         let mut page = self.post(&path, &path, fields);
         if page.status() == 200 {
-            let line: String = page.all("name=\"previewed\" value=\"", "\"")[0].bytes().map(|byte| format!("%{byte:02x}")).collect();
-            page = self.post(&path, &path, &format!("{fields}&previewed={line}"));
+            page = self.post(&path, &path, &format!("{fields}&{}", page.previewed()));
         }
         if page.status() == 303 { Ok(self.get(&page.all("location: ", "\r")[0])) } else { Err(page) }
     }
@@ -160,6 +159,12 @@ impl Page {
     pub(crate) fn all(&self, before: &str, after: &str) -> Vec<String> {
         let texts = self.0.split(before).skip(1).map(|rest| rest.split(after).next().unwrap());
         texts.map(|text| text.replace("&quot;", "\"").replace("&amp;", "&")).collect()
+    }
+
+    /// The field that confirms the page's preview.
+    pub(crate) fn previewed(&self) -> String {
+        let value: String = self.all("name=\"previewed\" value=\"", "\"")[0].bytes().map(|byte| format!("%{byte:02x}")).collect();
+        format!("previewed={value}")
     }
 
     pub(crate) fn token(&self) -> String {

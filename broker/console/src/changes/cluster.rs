@@ -2,6 +2,7 @@
 
 use super::Kind::{Fixed, Menu, Optional};
 use super::line::Line;
+use super::plan::Promise;
 use super::{Change, Field, PLAIN, Preview};
 use crate::params::{Params, link};
 use crate::reply::Trouble;
@@ -33,6 +34,7 @@ pub(super) const ALL: &[Change] = &[
             Field("topic", "Only this topic", Optional, "`orders`, or some partitions: `orders:0,2`. If empty, all that have offsets."),
         ],
         preview: Some(Preview::WithoutExecute),
+        promise: Promise::Offsets("after"),
         line: reset,
         then: |p| link("/group", &[("group", p.get("group"))]),
         ..PLAIN

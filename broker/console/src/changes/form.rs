@@ -5,6 +5,7 @@ use coreline_view::embed::Ran;
 use maud::{Markup, html};
 use serde_json::Value;
 
+use super::plan::Promise;
 use super::{Change, Field, Kind};
 use crate::layout::Section;
 use crate::limits::ROWS;
@@ -29,12 +30,18 @@ const COLUMNS: [(&str, &str); 13] = [
     ("host", "Host"),
 ];
 
-pub(super) fn form(visit: &Visit<'_>, change: &Change, section: Section, message: Markup, preview: Option<Markup>) -> Markup {
-    let (params, shown) = (visit.params, change.shown(visit.params));
+pub(super) fn form(visit: &Visit<'_>, change: &Change, section: Section, message: Markup, preview: Option<(Markup, String)>) -> Markup {
+    let params = visit.params;
+    let plan = preview.as_ref().map(|(_, plan)| plan.as_str()).or_else(|| change.confirmed(params));
+    let shown = change.shown(params, plan.is_some());
+    let previewed = plan.map(|plan| format!("{plan}|{}", change.shown(params, false)));
     let (fixed, open): (Vec<&Field>, Vec<&Field>) = change.fields.iter().partition(|field| field.2 == Kind::Fixed);
     // In the address, because a browser changes the line ends in the fields of a form.
     let action = link(&visit.request.path, &fixed.iter().map(|field| (field.0, params.get(field.0))).collect::<Vec<_>>());
-    let may_apply = change.preview.is_none() || preview.is_some() || params.get("previewed") == shown;
+    // Such a change shows its preview by itself, if it deletes anything.
+    let has_preview_button = change.preview.is_some() && change.promise != Promise::Deletion;
+    let may_apply = !has_preview_button || plan.is_some();
+    let confirm = change.confirm.filter(|_| change.preview.is_none() || plan.is_some());
     let back = if fixed.is_empty() && section == Section::Topics { section.entry().1.to_owned() } else { (change.then)(params) };
     html! {
         form.card.fields #change method="post" action=(action) autocomplete="off" {
@@ -47,18 +54,18 @@ pub(super) fn form(visit: &Visit<'_>, change: &Change, section: Section, message
                 }
             }
             @for (place, one) in open.iter().enumerate() { (field(one, params.get(one.0), place == 0 && preview.is_none())) }
-            @if let Some(preview) = &preview { (preview) }
-            @if let Some(wanted) = change.confirm.filter(|_| may_apply) {
+            @if let Some((preview, _)) = &preview { (preview) }
+            @if let Some(wanted) = confirm {
                 label { span { "Type " code { (harmless(params.get(wanted))) } " to confirm" } input name="confirm" required autofocus; }
             }
             div { small { "The same in a terminal" } (command(&shown)) }
             .actions {
                 @if may_apply {
-                    button.primary.danger[change.confirm.is_some()] name="previewed" value=[change.preview.map(|_| &shown)] {
+                    button.primary.danger[confirm.is_some()] name="previewed" value=[previewed] {
                         (change.title)
                     }
                 }
-                @if change.preview.is_some() { button.primary[!may_apply] formnovalidate[may_apply] { "Preview" } }
+                @if has_preview_button { button.primary[!may_apply] formnovalidate[may_apply] { "Preview" } }
                 a.button href=(back) { "Cancel" }
             }
         }
@@ -93,6 +100,22 @@ fn cell(value: &Value) -> Markup {
     }
 }
 
+/// The old and the new value of each setting that a row changes.
+fn differences(row: &Value) -> Markup {
+    let value = |value: &Value| {
+        if value.is_null() {
+            html! { "the default" }
+        } else {
+            cell(value)
+        }
+    };
+    html! {
+        @for one in row["changes"].as_array().into_iter().flatten() {
+            p { (cell(&one["setting"])) " from " (value(&one["old"])) " to " (value(&one["new"])) }
+        }
+    }
+}
+
 pub(super) fn preview(ran: &Ran) -> Markup {
     let all = ran.output.as_array().map_or(&[][..], Vec::as_slice);
     let (keys, titles): (Vec<&str>, Vec<&str>) = COLUMNS.into_iter().filter(|(key, _)| ran.output[0].get(key).is_some()).unzip();
@@ -106,6 +129,7 @@ pub(super) fn preview(ran: &Ran) -> Markup {
             h3 { "Preview " span.muted { "Nothing is changed yet." } }
             (table(&titles, rows))
             @if all.len() > ROWS { small { "And " (count(all.len() - ROWS, "more row")) "." } }
+            (differences(&ran.output[0]))
             @for note in ran.notes.iter().take(ROWS) { (notice("warn", note)) }
         }
     }
@@ -122,6 +146,7 @@ pub(super) fn done(change: &Change, ran: &Ran, shown: &str) -> Markup {
                 }
                 @else { (change.title) ": done" }
             }
+            (differences(first))
             @for note in ran.notes.iter().take(5) { p { (sentence(note)) } }
             (command(shown))
         }

@@ -42,6 +42,16 @@ impl Line {
         self
     }
 
+    /// The time that an option gives as a position.
+    pub(crate) fn time(&self) -> Option<&str> {
+        self.options.windows(2).find(|pair| ["--to", "--offset"].contains(&&*pair[0])).and_then(|pair| pair[1].strip_prefix('@'))
+    }
+
+    /// The same command with a file of offsets in place of all its options.
+    pub(crate) fn with_offsets(self, file: Vec<u8>) -> Line {
+        Line { options: Vec::new(), input: file, ..self }.value("from-file", "-")
+    }
+
     pub(crate) fn words(&self) -> Vec<String> {
         let command: Vec<String> = self.command.split(' ').map(str::to_owned).collect();
         match self.names.iter().any(|name| name.starts_with('-')) {

@@ -5,12 +5,28 @@ use serde_json::json;
 
 use super::Kind::{Check, Fixed, Lines, Menu, Number, Optional, Required};
 use super::line::{Line, quoted};
+use super::plan::Promise;
 use super::{Change, Field, PLAIN, Preview};
 use crate::params::{Params, link};
 use crate::reply::Trouble;
 
 const TOPIC: Field = Field("topic", "Topic", Fixed, "");
 const SETTING: Field = Field("setting", "Setting", Fixed, "");
+const VALUE: Field = Field(
+    "value",
+    "Value",
+    Optional,
+    "Times and sizes may have a unit, such as `7d` or `1 GiB`. `coreline config --docs` explains every setting.",
+);
+const OF_SETTINGS: Change = Change {
+    about: "It applies at once. If it would delete records, a preview says how many first.",
+    confirm: Some("topic"),
+    preview: Some(Preview::Both),
+    promise: Promise::Deletion,
+    line: |p| Ok(on_topic("topic alter", p)?.value("set", &format!("{}={}", p.need("setting")?.trim(), p.get("value").trim()))),
+    then: |p| page("/topic/settings", p),
+    ..PLAIN
+};
 const CODINGS: &[(&str, &str)] = &[("text", "Text"), ("hex", "Hex")];
 /// Settings or headers of one form.
 const PAIRS_MAX: usize = 200;
@@ -36,32 +52,20 @@ pub(super) const ALL: &[Change] = &[
         then: |p| page("/records", p),
         ..PLAIN
     },
+    Change { name: "set-setting", title: "Change setting", fields: &[TOPIC, SETTING, VALUE], ..OF_SETTINGS },
     Change {
-        name: "set-setting",
-        title: "Change setting",
-        about: "It applies at once. A lower retention deletes records.",
-        fields: &[
-            TOPIC,
-            SETTING,
-            Field(
-                "value",
-                "Value",
-                Optional,
-                "Times and sizes may have a unit, such as `7d` or `1 GiB`. `coreline config --docs` explains every setting.",
-            ),
-        ],
-        line: |p| Ok(on_topic("topic alter", p)?.value("set", &format!("{}={}", p.need("setting")?, p.get("value").trim()))),
-        then: |p| page("/topic/settings", p),
-        ..PLAIN
+        name: "add-setting",
+        title: "Add setting",
+        fields: &[TOPIC, Field("setting", "Setting", Required, "Such as `delete.protection.enable`, with the value `true`."), VALUE],
+        ..OF_SETTINGS
     },
     Change {
         name: "unset-setting",
         title: "Use the default",
-        about: "The topic follows the brokers' setting again. A lower retention deletes records.",
+        about: "The topic follows the brokers' setting again. If that would delete records, a preview says how many first.",
         fields: &[TOPIC, SETTING],
         line: |p| Ok(on_topic("topic alter", p)?.value("unset", p.need("setting")?)),
-        then: |p| page("/topic/settings", p),
-        ..PLAIN
+        ..OF_SETTINGS
     },
     Change {
         name: "add-partitions",
@@ -83,6 +87,7 @@ pub(super) const ALL: &[Change] = &[
         ],
         confirm: Some("topic"),
         preview: Some(Preview::WithDryRun),
+        promise: Promise::Offsets("start"),
         line: |p| Ok(on_topic("topic trim", p)?.value("offset", p.need("offset")?.trim()).option("partitions", p.get("partitions").trim())),
         then: |p| page("/topic/partitions", p),
         ..PLAIN

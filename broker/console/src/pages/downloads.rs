@@ -69,9 +69,10 @@ fn selected(visit: &mut Visit<'_>, topic: &Topic, file: &mut File<'_>) -> Result
         return Err(Trouble::new(409, format!("The download would be incomplete. {why}")));
     }
     let bounds = visit.kafka()?.bounds(&partitions, committed)?;
-    let starts = visit.kafka()?.resolve(records::start(params)?.unwrap_or(coreline_view::embed::Point::Earliest), &bounds)?;
+    let start = records::start(params)?;
+    let starts = records::starts(visit.kafka()?, params, start, &bounds)?;
     let decoder = sieve::decoder(visit, &topic.name, filter.is_some())?;
-    let mut sieve = Sieve { filter, decoder, memory: &visit.site.memory };
+    let mut sieve = Sieve { filter, since_ms: records::since_ms(start), decoder, memory: &visit.site.memory };
     let mut export = Export { committed, file, records: 0, flushed: Instant::now(), is_lowered: false };
     for ((partition, bounds), first) in bounds.iter().zip(starts.values()) {
         export.partition(visit, &mut sieve, partition, bounds.start.max(*first)..bounds.end)?;

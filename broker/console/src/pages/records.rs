@@ -6,14 +6,13 @@ use std::time::Instant;
 use coreline_text::order::IntoTree;
 use coreline_view::coding::hex;
 use coreline_view::decode::{SchemaId, show_schema};
-use coreline_view::embed::{KeyHome, Partition, Point, Topic, parse_point, show_bytes};
+use coreline_view::embed::{Bounds, Client, KeyHome, Partition, Point, Topic, parse_point, show_bytes};
 use coreline_view::{now_ms, partition_list};
 use maud::{Markup, html};
 
 use super::search::{self, NO_PROGRESS, Progress};
 use super::verdict::{self, Reach};
 use super::{record, topics};
-use crate::Work;
 use crate::layout::Page;
 use crate::limits::{BROWSE_MAX, PARTITIONS_READ_MAX, ROWS, SEARCH_MAX, SEARCH_STEP_MAX};
 use crate::params::{Params, link};
@@ -26,6 +25,7 @@ use crate::records::sieve::{self, FORM_FIELDS, FORMS, Sieve};
 use crate::records::tally::Claim;
 use crate::reply::Trouble;
 use crate::site::Visit;
+use crate::{Work, times};
 
 const STARTS: &[(&str, &str)] =
     &[("newest", "Newest"), ("oldest", "Oldest"), ("offset", "Offset"), ("time", "Time"), ("live", "Live tail")];
@@ -50,6 +50,9 @@ struct Found {
     /// With this step.
     progress: Progress,
     home: Option<KeyHome>,
+    since_ms: Option<i64>,
+    /// The field `starts`.
+    starts: String,
 }
 
 pub(super) fn page(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
@@ -76,21 +79,45 @@ pub(super) fn show_places(all: &mut dyn Iterator<Item = (i32, i64)>) -> String {
     all.map(|(partition, offset)| format!("{partition}.{offset}")).collect::<Vec<_>>().join("_")
 }
 
-/// Where to read forwards from; `None` is backwards from the end.
+/// Where to read forwards from; `None` is backwards from the end. The links of a list have the field `since`, so that `-20s` stays the
+/// time that it was for the first page.
 pub(super) fn start(params: &Params) -> Result<Option<Point>, Trouble> {
     let at = params.get("at").trim();
-    let text = match params.choice("from", STARTS)? {
+    let point = match params.choice("from", STARTS)? {
         from @ ("offset" | "time") if at.is_empty() => return Err(Trouble::input(format!("Give the {from} to start at."))),
-        "offset" => at.to_owned(),
-        "time" => format!("@{}", at.trim_start_matches('@')),
-        "oldest" => return Ok(Some(Point::Earliest)),
+        "offset" if !at.starts_with('@') => parse_point(at, now_ms()).map_err(Trouble::input)?,
+        "offset" | "time" if params.has("since") => Point::Time(params.number("since")?),
+        "offset" | "time" => Point::Time(times::read(at)?),
+        "oldest" => Point::Earliest,
         _ => return Ok(None),
     };
-    match parse_point(&text, now_ms()).map_err(Trouble::input)? {
-        // Negative times have other meanings in ListOffsets.
-        Point::Time(..0) => Ok(Some(Point::Earliest)),
-        point => Ok(Some(point)),
+    // Negative times have other meanings in ListOffsets.
+    Ok(Some(if matches!(point, Point::Time(..0)) { Point::Earliest } else { point }))
+}
+
+/// The time before which no record is wanted. Timestamps may be out of order, so such records can follow the start.
+pub(super) fn since_ms(start: Option<Point>) -> Option<i64> {
+    if let Some(Point::Time(ms)) = start { Some(ms) } else { None }
+}
+
+/// Whether the start moves with the ends of the log. The links of a list then have its offsets in the field `starts`.
+fn is_relative(start: Option<Point>) -> bool {
+    matches!(start, Some(Point::Latest | Point::FromEnd(_) | Point::FromStart(_)))
+}
+
+/// The first offset of each partition.
+pub(super) fn starts(
+    client: &mut Client,
+    params: &Params,
+    start: Option<Point>,
+    bounds: &BTreeMap<Partition, Bounds>,
+) -> Result<BTreeMap<Partition, i64>, Trouble> {
+    let mut starts = client.resolve(start.unwrap_or(Point::Earliest), bounds)?;
+    if is_relative(start) {
+        let earlier = places(params.get("starts"))?.into_iter().into_tree::<BTreeMap<_, _>>();
+        starts.iter_mut().for_each(|((_, index), first)| *first = earlier.get(index).copied().unwrap_or(*first));
     }
+    Ok(starts)
 }
 
 pub(super) fn is_committed(params: &Params) -> Result<bool, Trouble> {
@@ -146,7 +173,7 @@ fn find(visit: &mut Visit<'_>, topic: &Topic) -> Result<Found, Trouble> {
     if bounds.iter().any(|(partition, bounds)| written.get(partition).is_some_and(|end| *end > bounds.end)) {
         warnings.push("An open transaction holds back newer records. Choose All under Transactions to see them.".into());
     }
-    let starts = client.resolve(start.unwrap_or(Point::Earliest), &bounds)?;
+    let (starts, since_ms) = (starts(client, params, start, &bounds)?, since_ms(start));
     let ranges = bounds.iter().zip(starts.values()).filter_map(|(((_, index), bounds), first)| {
         let offsets = match cursor.get(index) {
             None if !cursor.is_empty() => return None,
@@ -167,7 +194,7 @@ fn find(visit: &mut Visit<'_>, topic: &Topic) -> Result<Found, Trouble> {
         client,
         topic: &topic.name,
         is_paced: filter.is_some() || is_live,
-        sieve: Sieve { filter, decoder, memory },
+        sieve: Sieve { filter, since_ms, decoder, memory },
         shows_stored,
         rows_max: ROWS - progress.listed.len(),
         committed,
@@ -212,7 +239,8 @@ fn find(visit: &mut Visit<'_>, topic: &Topic) -> Result<Found, Trouble> {
     }
     // A partition that has no leader for a moment keeps its place in a live tail.
     let ends = after.into_iter().chain(bounds.iter().map(|(partition, bounds)| (partition.1, bounds.end))).into_tree();
-    Ok(Found { rows, rest, is_backward, ends, effort: reader.effort, warnings, claim, reach, progress, home })
+    let starts = show_places(&mut starts.iter().filter(|_| is_relative(start)).map(|((_, index), first)| (*index, *first)));
+    Ok(Found { rows, rest, is_backward, ends, effort: reader.effort, warnings, claim, reach, progress, home, since_ms, starts })
 }
 
 fn toolbar(params: &Params) -> Markup {
@@ -252,6 +280,7 @@ fn results(visit: &Visit<'_>, found: &Found) -> Markup {
         .results {
             // The script keeps these from step to step, and replaces the doubts.
             .notes {
+                @if let Some(ms) = found.since_ms { (notice("info", &times::understood(ms))) }
                 @if let Some(home) = &found.home { (search::home_notice(visit, home)) }
                 @for warning in &found.warnings { (notice("warn", warning)) }
                 (undecoded(&found.rows))
@@ -301,7 +330,9 @@ fn pager(visit: &Visit<'_>, found: &Found) -> Markup {
     let saved = if runs_on { progress.save(&effort.tally, rest) } else { Default::default() };
     let home = search::home_field(found.home.as_ref());
     let carried = NO_PROGRESS.iter().zip(&saved).map(|((field, _), value)| (*field, value.as_str()));
-    let next: Vec<(&str, &str)> = carried.chain([("cursor", cursor.as_str()), ("home", home.as_str())]).collect();
+    let since = found.since_ms.map(|ms| ms.to_string()).unwrap_or_default();
+    let start = [("since", since.as_str()), ("starts", found.starts.as_str())];
+    let next: Vec<(&str, &str)> = carried.chain([("cursor", cursor.as_str()), ("home", home.as_str())]).chain(start).collect();
     let has_more = !cursor.is_empty() || !progress.is_first_page;
     html! {
         span role=[runs_on.then_some("status")] {
@@ -321,8 +352,8 @@ fn pager(visit: &Visit<'_>, found: &Found) -> Markup {
                 a.button.small href=(link("/records/export", &[("topic", topic), ("list", &listed), ("format", "csv")])) { "CSV" }
             }
             @if has_more && !listed.is_empty() {
-                a.button.small href=(export(params, "jsonl")) title=(EXPORT_HINT) { "Download all" }
-                a.button.small href=(export(params, "csv")) title=(EXPORT_HINT) { "All as CSV" }
+                a.button.small href=(export(params, &start, "jsonl")) title=(EXPORT_HINT) { "Download all" }
+                a.button.small href=(export(params, &start, "csv")) title=(EXPORT_HINT) { "All as CSV" }
             }
         }
         @if runs_on {
@@ -338,8 +369,8 @@ fn pager(visit: &Visit<'_>, found: &Found) -> Markup {
 }
 
 /// The address of a download of everything that the form selects, on all its pages and in all its partitions.
-fn export(params: &Params, format: &str) -> String {
-    params.link("/records/export", &[&NO_PROGRESS[..], &[("format", format), ("cursor", ""), ("home", ""), ("list", "")]].concat())
+fn export(params: &Params, start: &[(&str, &str)], format: &str) -> String {
+    params.link("/records/export", &[&NO_PROGRESS[..], start, &[("format", format), ("cursor", ""), ("home", ""), ("list", "")]].concat())
 }
 
 fn row(params: &Params, row: &Row) -> Markup {

@@ -324,13 +324,15 @@ pub(super) fn settings(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
             }
         } }
     };
-    frame(visit, &topic, false, html! { .card { (table(&["Setting", "Value", "Set by", ""], rows)) } })
+    let add = action(visit, "", "Add setting", "add-setting", &[("topic", &topic.name)]);
+    frame(visit, &topic, false, html! { p { (add) } .card { (table(&["Setting", "Value", "Set by", ""], rows)) } })
 }
 
 /// A time or a size in words.
 pub(super) fn readable(row: &ConfigRow) -> Option<String> {
     match (row.name.rsplit('.').next()?, row.value.as_ref()?.parse().ok()?) {
         ("ms" | "bytes", -1 | i64::MAX) => Some("no limit".to_owned()),
+        ("ms", ms @ 0..1_000) => Some(format!("{ms} ms")),
         ("ms", ms @ 1_000..) => Some(duration(ms)),
         ("bytes", bytes @ 1_024..) => Some(show_bytes(bytes)),
         _ => None,

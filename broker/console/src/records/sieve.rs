@@ -74,6 +74,8 @@ pub(crate) fn decoder(visit: &mut Visit<'_>, topic: &str, is_wanted: bool) -> Re
 pub(crate) struct Sieve<'a> {
     /// Without one, every record matches.
     pub(crate) filter: Option<Filter>,
+    /// No record from before this time matches.
+    pub(crate) since_ms: Option<i64>,
     pub(crate) decoder: Decoder,
     pub(crate) memory: &'a Memory,
 }
@@ -123,6 +125,9 @@ impl Sieve<'_> {
         /// What a search holds for each header, beside its bytes.
         const HEADER_BYTES: usize = 128;
         crate::pace::step();
+        if self.since_ms.is_some_and(|since_ms| record.timestamp < since_ms) {
+            return Judged { verdict: Verdict::Miss, fields_seen: 0 };
+        }
         let Some(filter) = &self.filter else { return Judged { verdict: Verdict::Match, fields_seen: 0 } };
         let texts: usize = readings.iter().filter_map(|reading| reading.text()).map(str::len).sum();
         let copies = self.memory.lease(COPIES_MAX * (size(record) + texts) + HEADER_BYTES * record.headers.len());

@@ -1,0 +1,70 @@
+//! The console carries out what it has shown. The steps in Chromium are in `clients/browser/previews.js`.
+
+use std::process::Command;
+
+use coreline_testkit::toolchain::{Recipe, prepare};
+use coreline_testkit::{PATIENCE, needs, process};
+
+use crate::CORELINE;
+use crate::browser::{CHROMIUM, PLAYWRIGHT, chromium};
+use crate::visitor::{Node, SECURED};
+
+static PREVIEWS: Recipe = Recipe { run: &["node", "./previews.js"], ..PLAYWRIGHT };
+
+fn in_browser(case: &str) {
+    needs!(CHROMIUM);
+    let Some(program) = prepare(&PREVIEWS) else { return };
+    let node = Node::start_in(&[("TZ", "EST5")], &["offsets.topic.num.partitions=1", "share.coordinator.state.topic.num.partitions=1"]);
+    let mut command = Command::new(&program[0]);
+    command.args(&program[1..]).arg(chromium()).arg(format!("http://{}", node.visitor().address));
+    command.args([CORELINE, &node.broker.addr.to_string(), case]).env("XDG_CONFIG_HOME", "/nonexistent").env_remove("CORELINE_PROFILE");
+    let output = process::run(&mut command, PATIENCE).unwrap();
+    assert!(output.status.success(), "{}\n{}", process::tail(&output.stdout), process::tail(&output.stderr));
+}
+
+#[test]
+fn a_reset_to_a_time_commits_the_offsets_of_its_preview() {
+    in_browser("reset");
+}
+
+#[test]
+fn a_trim_spares_what_was_written_after_its_preview() {
+    in_browser("trim");
+}
+
+#[test]
+fn a_download_begins_where_its_list_began() {
+    in_browser("download");
+}
+
+#[test]
+fn a_local_time_is_that_of_the_browser_and_is_shown_as_it_was_understood() {
+    in_browser("zone");
+}
+
+#[test]
+fn no_record_from_before_the_chosen_time_is_listed_or_downloaded() {
+    in_browser("disorder");
+}
+
+#[test]
+fn a_retention_that_deletes_is_previewed_and_a_harmless_one_applies_at_once() {
+    in_browser("retention");
+}
+
+#[test]
+fn a_trim_of_a_compacted_or_protected_topic_is_refused_at_its_preview() {
+    in_browser("refusal");
+}
+
+#[test]
+fn a_rule_that_is_added_after_the_preview_is_not_removed_unseen() {
+    let node = Node::start(SECURED);
+    node.add_user("admin", "--admin");
+    node.run("acl add bob --allow read --topic a", "");
+    let (visitor, path) = (node.logged_in("admin"), "/change/remove-acls");
+    let previewed = visitor.post(path, path, "user=bob").previewed();
+    node.run("acl add bob --deny read --topic b", "");
+    visitor.post(path, path, &format!("user=bob&confirm=bob&{previewed}")).is(200, "no longer that of the last preview");
+    assert_eq!(node.run("acl list", "").matches("bob").count(), 2);
+}
