@@ -123,7 +123,7 @@ def stale_metadata(site: Site) -> None:
     controller = site.controller()
     site.devices[controller % 3 + 1].hang()
     for change in range(120):
-        line = f"topic alter orders --set retention.ms={1_000_000 + change}"
+        line = f"topic alter orders --set retention.ms={1_000_000 + change} --execute"
         site.stage.ask_until_done(site.nodes[controller], *line.split())
     site.fires("StaleMetadata")
 
