@@ -201,7 +201,6 @@ pub(crate) fn add_partitions(session: &mut Session, args: &AddArgs) -> Result<()
             let verb = if args.dry_run { "would have" } else { "has" };
             Ok(match code {
                 ErrorCode::None => Outcome::done(name, &format!("{verb} {count} partitions")),
-                ErrorCode::InvalidPartitions if present.get(name) == Some(&count) => Outcome::done(name, "unchanged"),
                 code if code.is_retriable() => return Err(ClientError::kafka(result.error_code, None, format!("topic '{name}'"))),
                 _ => Outcome::failed(name, result.error_code, result.error_message.as_deref()),
             })
