@@ -14,7 +14,7 @@ use coreline_wire::ids::{LeaderEpoch, Offset, TopicPartition};
 use futures_util::future::{Either, select, try_join3};
 
 use crate::checkpoint::table::{BASE_NAME, CheckpointEntry, CheckpointFile, CheckpointTable, checkpoint_dir, journal_table_name};
-use crate::checkpoint::{Checkpoints, background, cycle, log_start};
+use crate::checkpoint::{Checkpoints, Resting, background, cycle, log_start};
 use crate::cleaner::Cleaner;
 use crate::cleaner::compaction::{CompactionConfig, CompactionReport};
 use crate::cleaner::pace::Pacer;
@@ -160,6 +160,19 @@ impl<D: Disk> Store<D> {
         self.0.recovered.borrow_mut().insert(tp, entry);
     }
 
+    /// At a start: keeps the entry of a log that rests, so that it can be opened later.
+    pub(crate) fn keep_unopened(&self, tp: TopicPartition) {
+        let Some(entry) = self.0.recovered.borrow_mut().remove(&tp) else { return };
+        let listing = self.0.listing.borrow();
+        let bytes = listing.iter().filter_map(|all| all.get(&tp)).flatten().map(|(_, bytes)| bytes).sum();
+        self.0.checkpoints.keep_resting(tp, Resting { entry, bytes, is_in_base: true });
+    }
+
+    /// Has a log that rests opened by its entry.
+    pub(crate) fn recall(&self, tp: TopicPartition) {
+        self.0.checkpoints.resting.borrow().get(&tp).inspect(|resting| self.know_log(tp, resting.entry.clone()));
+    }
+
     /// Whether a checkpoint knows a log that was not opened since the start: what is not there of it is lost, not new.
     pub fn has_saved(&self, tp: TopicPartition) -> bool {
         self.0.recovered.borrow().contains_key(&tp)
@@ -217,6 +230,7 @@ impl<D: Disk> Store<D> {
     pub async fn delete_log(&self, tp: TopicPartition) -> Result<(), StorageError> {
         self.0.logs.remove(tp);
         self.0.recovered.borrow_mut().remove(&tp);
+        self.0.checkpoints.forget_resting(tp);
         self.0.deferred.borrow_mut().remove(&tp);
         self.0.cleaner.remove_directory(tp);
         Ok(())

@@ -22,10 +22,11 @@ pub(crate) fn read(text: &[u8], now_ms: i64) -> Result<Described, String> {
     let headers = given.set("headers").map(headers).transpose()?.unwrap_or_default();
     let record = NewRecord { key: given.bytes("key")?, value: given.bytes("value")?, headers, timestamp: 0 };
     let topic = given.set("topic").map(|topic| topic.string().ok_or_else(|| topic.wrong("\"topic\"", "a string"))).transpose()?;
+    let topic_id = given.set("topic_id").map(|id| id.string().ok_or_else(|| id.wrong("\"topic_id\"", "a string"))).transpose()?;
     let partition =
         given.set("partition").map(|index| index.parse().ok_or_else(|| index.wrong("\"partition\"", "a whole number, such as 0")));
     let time = time(&given, now_ms)?;
-    Ok(Described { record, topic, partition: partition.transpose()?, timestamp: time.ms, time_note: time.note, place: 0 })
+    Ok(Described { record, topic, topic_id, partition: partition.transpose()?, timestamp: time.ms, time_note: time.note, place: 0 })
 }
 
 #[derive(Default)]
@@ -241,6 +242,7 @@ const RECORD_FIELDS: &[&[&str]] = &[
     &["headers"],
     &["timestamp", "ts"],
     &["topic"],
+    &["topic_id"],
     &["partition"],
     &["key_base64"],
     &["value_base64"],

@@ -68,7 +68,7 @@ pub fn unregister(image: &MetadataImage, id: BrokerId) -> Decision<Result<(), Ap
                 ErrorCode::InvalidRequest,
                 format!(
                     "Broker {id} still has replicas of {held} partition(s); `coreline cluster decommission {id}` moves them and removes it{}",
-                    if image.deletion_notes().is_some() { ". Those of `coreline topic list --deleted` count too" } else { "" }
+                    if image.deletions().next().is_some() { ". Those of `coreline topic list --deleted` count too" } else { "" }
                 ),
             ),
         },
@@ -78,7 +78,7 @@ pub fn unregister(image: &MetadataImage, id: BrokerId) -> Decision<Result<(), Ap
 
 /// The records that remove a node of a cluster with its settings. The error is the number of partitions that still need it.
 pub(super) fn forget(image: &MetadataImage, id: BrokerId) -> Result<Vec<MetadataRecord>, usize> {
-    let held = image.partitions().filter(|(_, partition)| partition.replicas.contains(&id) || partition.planned.contains(&id)).count();
+    let held = image.all_partitions().filter(|(_, partition)| partition.replicas.contains(&id) || partition.planned.contains(&id)).count();
     if held > 0 {
         return Err(held);
     }
@@ -123,14 +123,14 @@ fn leader_change(tp: TopicPartition, leader: BrokerId) -> MetadataRecord {
     MetadataRecord::PartitionChange { topic: tp.topic.0, partition: tp.partition, leader: Some(leader), isr: None, replicas: None }
 }
 
-/// Visits partitions in the order of topic name and partition number, so that the record order of a decision is fixed.
+/// Visits the partitions that do not rest, in the order of topic name and partition number, so that the order of records is fixed.
 fn each_partition(image: &MetadataImage, mut visit: impl FnMut(TopicPartition, &PartitionImage)) {
     let visit_topic = |topic: &TopicImage| {
         for (index, partition) in topic.partitions.iter().enumerate() {
             visit(TopicPartition { topic: topic.id, partition: index as i32 }, partition);
         }
     };
-    image.topics_sorted().into_iter().map(|topic| &**topic).for_each(visit_topic);
+    image.topics_sorted().into_iter().filter(|topic| !image.is_inert(topic)).map(|topic| &**topic).for_each(visit_topic);
 }
 
 #[cfg(test)]

@@ -2,18 +2,24 @@
 //!
 //! Whether a topic may be deleted at all is decided in `topic.rs`, and when a kept one goes in `deletion_due.rs`.
 
-use coreline_metadata::deleted::{self, former_name};
+use coreline_metadata::claim::Marker;
+use coreline_metadata::deleted::{DeletionRecord, Note, former_name, hidden_name_of, legacy};
 use coreline_metadata::image::is_internal_topic;
 use coreline_metadata::record::MetadataRecord;
 use coreline_metadata::replay::replay_batch;
 use coreline_metadata::{MetadataDelta, MetadataImage, TopicImage, feature};
 use coreline_wire::error_code::ErrorCode;
-use coreline_wire::ids::TopicId;
+use coreline_wire::ids::{LeaderEpoch, PartitionIndex, TopicId};
 use serde::{Deserialize, Serialize};
 
+use super::changes::Changes;
 use super::decision::Decision;
-use super::topic;
+use super::replica_state::Nodes;
+use super::{disks, topic};
 use crate::api::{ApiError, ControllerResponse, TopicSelector};
+
+/// Most markers that one deleted topic is owed. Further transactions wait for its return or its removal.
+const OWED_MAX: usize = 100_000;
 
 /// A request about deleted topics. Variants are only added at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,14 +48,18 @@ pub enum DeletionRequest {
     Purge(Vec<TopicId>),
     /// Drop these notes with the topics that they keep, unless they were written anew. Only nodes ask for it.
     End(Vec<Ending>),
+    /// Keep a marker for these partitions of an inert topic. Only nodes ask for it, at `safety.version` 1.
+    Owe(TopicId, Marker, Vec<PartitionIndex>),
+    /// These partitions have got that marker. Likewise.
+    Deliver(TopicId, Marker, Vec<PartitionIndex>),
 }
 
 /// Names the note of one deletion.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ending {
-    /// See [`deleted::Note`].
+    /// The name that the topic got at that deletion.
     pub hidden_name: String,
-    /// Likewise.
+    /// See [`Note`].
     pub position: u64,
 }
 
@@ -61,14 +71,22 @@ pub(super) fn decide(image: &MetadataImage, request: &DeletionRequest) -> Decisi
                 true => vec![MetadataRecord::RemoveTopic { id: topic.id.0 }],
                 false => delete(image, topic, *now_ms),
             };
-            return topic::delete_topics_by(image, topics, remove).map(ControllerResponse::DeleteTopics);
+            let mut decision = topic::delete_topics_by(image, topics, remove);
+            decision.records.extend(disks::forget_names(image, &decision.records));
+            return decision.map(ControllerResponse::DeleteTopics);
         }
         DeletionRequest::Undelete { id, name, replaces, now_ms } => undelete(image, *id, name, replaces.then_some(*now_ms)),
         DeletionRequest::Purge(ids) => {
             let distinct = std::collections::BTreeSet::from_iter(ids);
-            Ok(distinct.into_iter().filter_map(|id| image.deleted_topic(*id)).flat_map(|topic| purge(topic)).collect())
+            Ok(distinct.into_iter().filter_map(|id| image.deleted_topic(*id)).flat_map(|topic| purge(image, topic)).collect())
         }
         DeletionRequest::End(endings) => Ok(endings.iter().flat_map(|ending| end(image, ending)).collect()),
+        DeletionRequest::Owe(id, marker, partitions) => owe(image, *id, *marker, partitions),
+        DeletionRequest::Deliver(id, marker, partitions) => {
+            let is_owed = |partition: &i32| image.past(*id).and_then(|past| past.owed_to(marker.producer.id, *partition)) == Some(marker);
+            let delivered = Some(Vec::from_iter(partitions.iter().copied().filter(is_owed))).filter(|some| !some.is_empty());
+            Ok(delivered.map_or_else(Vec::new, |some| stored(image, DeletionRecord::Deliver(*id, marker.producer.id, some))))
+        }
     };
     match outcome {
         Ok(records) => Decision { records, answer: ControllerResponse::Deletion(Ok(())) },
@@ -88,9 +106,15 @@ fn not_kept() -> ApiError {
     ApiError::new(ErrorCode::InvalidTopicException, "No deleted topic with this id is kept.")
 }
 
+/// A change in the form that all nodes can read.
+fn stored(image: &MetadataImage, record: DeletionRecord) -> Vec<MetadataRecord> {
+    if image.has_inert_deletions() { vec![MetadataRecord::Deletion(record)] } else { legacy::records(image, &record).unwrap_or_default() }
+}
+
 /// The records that remove a deleted topic for good.
-pub(super) fn purge(topic: &TopicImage) -> [MetadataRecord; 2] {
-    [MetadataRecord::RemoveTopic { id: topic.id.0 }, deleted::drop_note(&topic.name)]
+pub(super) fn purge(image: &MetadataImage, topic: &TopicImage) -> Vec<MetadataRecord> {
+    let forget = stored(image, DeletionRecord::Forget(topic.id, former_name(&topic.name).to_owned()));
+    [vec![MetadataRecord::RemoveTopic { id: topic.id.0 }], forget].concat()
 }
 
 fn delete(image: &MetadataImage, topic: &TopicImage, now_ms: i64) -> Vec<MetadataRecord> {
@@ -98,10 +122,7 @@ fn delete(image: &MetadataImage, topic: &TopicImage, now_ms: i64) -> Vec<Metadat
     if image.closure(topic.id).is_some() || check_feature(image).is_err() {
         return vec![MetadataRecord::RemoveTopic { id: topic.id.0 }];
     }
-    let hidden_name = deleted::hidden_name(topic);
-    let mut records = deleted::rename(image, topic, &hidden_name);
-    records.push(deleted::note(image, &hidden_name, now_ms));
-    records
+    stored(image, DeletionRecord::Delete { id: topic.id, position: image.position.index, deleted_at_ms: now_ms })
 }
 
 /// With `replace_at_ms`, a topic that has the name is deleted at that time.
@@ -119,25 +140,45 @@ fn undelete(image: &MetadataImage, id: TopicId, name: &str, replace_at_ms: Optio
     if let Some((present, now_ms)) = image.topic_by_name(name).zip(replace_at_ms) {
         topic::check_deletion(image, present)?;
         records = delete(image, present, now_ms);
+        records.extend(disks::forget_names(image, &records));
     }
-    let mut freed = image.clone();
-    replay_batch(&mut freed, &mut MetadataDelta::default(), &records);
-    topic::check_name(&freed, name, &topic::Taken::default())?;
-    records.extend(deleted::rename(image, topic, name));
-    let old_name = former_name(&topic.name);
-    records.push(match image.deletions_of(old_name).find(|note| note.id == id) {
-        // Open transactions still know it by its old name. Their time counts from now.
-        Some(note) if name != old_name => deleted::note(image, &topic.name, note.deleted_at_ms),
-        _ => deleted::drop_note(&topic.name),
-    });
-    Ok(records)
+    let mut after = image.clone();
+    replay_batch(&mut after, &mut MetadataDelta::default(), &records);
+    topic::check_name(&after, name, &topic::Taken::default())?;
+    // Clients ignore a leader whose epoch is below the one that they have seen under the name.
+    let epochs = [Some(topic), image.topic_by_name(name)].into_iter().flatten().flat_map(|topic| &topic.partitions);
+    let leader_epoch = epochs.map(|partition| partition.leader_epoch).max().unwrap_or(LeaderEpoch::ZERO).next();
+    let back = stored(image, DeletionRecord::Return { id, name: name.to_owned(), position: image.position.index, leader_epoch });
+    replay_batch(&mut after, &mut MetadataDelta::default(), &back);
+    let (nodes, deleted_in) = (Nodes::of(&after), image.note_of(topic).map_or(0, |note| note.deleted_in));
+    let mut changes = Changes::new(&after, &nodes);
+    for (tp, _) in topic.numbered().filter(|(tp, _)| image.is_resting(*tp)) {
+        changes.edit(tp, |state| state.wake(image, deleted_in));
+    }
+    Ok([records, back, changes.into_records()].concat())
 }
 
 fn end(image: &MetadataImage, ending: &Ending) -> Vec<MetadataRecord> {
-    let is_meant = |note: &deleted::Note<'_>| **note.hidden_name == *ending.hidden_name && note.position == ending.position;
-    let Some(note) = image.deletions_of(former_name(&ending.hidden_name)).find(is_meant) else { return Vec::new() };
-    match image.kept(&note) {
-        Some(topic) => purge(topic).into(),
-        None => vec![deleted::drop_note(note.hidden_name)],
+    let name = former_name(&ending.hidden_name);
+    let is_meant = |note: &&Note| note.position == ending.position && hidden_name_of(name, note.id) == ending.hidden_name;
+    let Some(note) = image.deletions_of(name).iter().find(is_meant) else { return Vec::new() };
+    match image.kept(name, note) {
+        Some(topic) => purge(image, topic),
+        None => stored(image, DeletionRecord::Forget(note.id, name.to_owned())),
+    }
+}
+
+/// Only the first marker of a producer counts, because the topic has taken no later transaction. It is refused once the topic is back,
+/// so every leader that takes the producer's next transaction knows of it.
+fn owe(image: &MetadataImage, id: TopicId, marker: Marker, partitions: &[PartitionIndex]) -> Result<Vec<MetadataRecord>, ApiError> {
+    let (topic, past) = (image.topic(id).filter(|topic| image.is_inert(topic)).ok_or_else(not_kept)?, image.past(id));
+    let is_new =
+        |index: &i32| topic.partition(*index).is_some() && past.is_none_or(|past| past.owed_to(marker.producer.id, *index).is_none());
+    match Vec::from_iter(partitions.iter().copied().filter(is_new)) {
+        new if new.is_empty() => Ok(Vec::new()),
+        _ if past.is_some_and(|past| past.owed.len() >= OWED_MAX) => {
+            Err(ApiError::new(ErrorCode::PolicyViolation, "The deleted topic is owed too many markers."))
+        }
+        new => Ok(stored(image, DeletionRecord::Owe(id, marker, new))),
     }
 }

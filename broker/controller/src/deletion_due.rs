@@ -27,6 +27,8 @@ pub enum Reason {
     Space,
     /// There are too many partitions or deleted topics.
     Limit,
+    /// The deleted topics take more than their share of a node's memory.
+    Memory,
 }
 
 impl Reason {
@@ -36,6 +38,9 @@ impl Reason {
             Reason::Expired => "file.delete.delay.ms has passed",
             Reason::Space => "a disk is short of space",
             Reason::Limit => "the cluster has too many partitions or deleted topics",
+            Reason::Memory => {
+                "the deleted topics have more partitions than deleted.topics.max.partitions, which follows this node's memory"
+            }
         }
     }
 }
@@ -43,8 +48,8 @@ impl Reason {
 /// The places of the notes that end now. `waiting` has the oldest first.
 ///
 /// `excess_partitions` is what the cluster has beyond its limit, and `None` on a node that is not the controller. Such a node judges only
-/// its own disks, so that one node's settings and count decide about the time.
-pub fn due(waiting: &[Waiting], excess_partitions: Option<usize>) -> Vec<(usize, Reason)> {
+/// its own disks and its memory, which allows for `kept_max` partitions, so that one node's settings and count decide about the time.
+pub fn due(waiting: &[Waiting], excess_partitions: Option<usize>, kept_max: usize) -> Vec<(usize, Reason)> {
     let is_controller = excess_partitions.is_some();
     let own_reason = |one: &Waiting| match one {
         _ if is_controller && one.waited >= one.delay => Some(Reason::Expired),
@@ -52,14 +57,14 @@ pub fn due(waiting: &[Waiting], excess_partitions: Option<usize>) -> Vec<(usize,
         _ => None,
     };
     let mut due = Vec::from_iter(waiting.iter().enumerate().filter_map(|(place, one)| Some((place, own_reason(one)?))));
-    let Some(excess_partitions) = excess_partitions else { return due };
-    let mut excess_partitions = excess_partitions.saturating_sub(due.iter().map(|(place, _)| waiting[*place].partitions).sum());
-    let mut excess_notes = (waiting.len() - due.len()).saturating_sub(DELETIONS_MAX);
+    let mut freed: usize = due.iter().map(|(place, _)| waiting[*place].partitions).sum();
+    let excess_kept = waiting.iter().map(|one| one.partitions).sum::<usize>().saturating_sub(kept_max);
     for (place, one) in waiting.iter().enumerate().filter(|(_, one)| own_reason(one).is_none()) {
-        if excess_notes > 0 || excess_partitions > 0 && one.partitions > 0 {
-            due.push((place, Reason::Limit));
-            excess_notes = excess_notes.saturating_sub(1);
-            excess_partitions = excess_partitions.saturating_sub(one.partitions);
+        let frees = |excess: usize| freed < excess && one.partitions > 0;
+        let is_beyond_limit = excess_partitions.is_some_and(|excess| frees(excess) || waiting.len() - due.len() > DELETIONS_MAX);
+        if is_beyond_limit || frees(excess_kept) {
+            due.push((place, if is_beyond_limit { Reason::Limit } else { Reason::Memory }));
+            freed += one.partitions;
         }
     }
     due
@@ -71,6 +76,16 @@ mod tests {
 
     const FRESH: Waiting =
         Waiting { waited: Duration::from_millis(59_999), delay: Duration::from_secs(60), partitions: 3, takes_scarce_space: false };
+
+    fn due(waiting: &[Waiting], excess_partitions: Option<usize>) -> Vec<(usize, Reason)> {
+        super::due(waiting, excess_partitions, usize::MAX)
+    }
+
+    #[test]
+    fn any_node_frees_the_oldest_that_its_memory_does_not_allow_for() {
+        assert_eq!(super::due(&[FRESH; 3], None, 9), []);
+        assert_eq!(super::due(&[FRESH; 3], None, 5), [(0, Reason::Memory), (1, Reason::Memory)]);
+    }
 
     #[test]
     fn nothing_goes_early_and_only_the_controller_counts_the_time() {

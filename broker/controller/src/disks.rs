@@ -94,6 +94,22 @@ pub(super) fn report_hindered(
     follow(image, Hindrance::ALL.into_iter().filter_map(record), |changes| changed.iter().for_each(|(tp, _)| _ = changes.edit(*tp, |_| ())))
 }
 
+/// The records that take topics off the nodes' lists when `records` take their names. The next topic with such a name is another one.
+pub(super) fn forget_names(image: &MetadataImage, records: &[MetadataRecord]) -> Vec<MetadataRecord> {
+    if records.is_empty() || Disks::of(image).are_well() {
+        return Vec::new();
+    }
+    let mut after = image.clone();
+    replay_batch(&mut after, &mut MetadataDelta::default(), records);
+    let stays = |item: &&str| item.split_once(':').is_some_and(|(name, _)| image.topic_id(name) == after.topic_id(name));
+    let shorten = |(id, key): (BrokerId, &str)| {
+        let items = Vec::from_iter(image.config(&ConfigResource::broker(id))?.get(key)?.split(',').filter(stays));
+        set(image, id, key, (!items.is_empty()).then(|| items.join(",")))
+    };
+    let keys = || Hindrance::ALL.into_iter().map(Hindrance::key).chain([DAMAGED_KEY]);
+    image.brokers().flat_map(|node| keys().map(|key| (node.id, key))).filter_map(shorten).collect()
+}
+
 /// The record that gives a setting of a node this value, unless it has it.
 pub(super) fn set(image: &MetadataImage, id: BrokerId, key: &str, value: Option<String>) -> Option<MetadataRecord> {
     let stored = image.config(&ConfigResource::broker(id)).and_then(|settings| settings.get(key));

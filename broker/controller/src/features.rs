@@ -168,8 +168,13 @@ fn check(image: &MetadataImage, update: &FeatureUpdate, node: BrokerId) -> Resul
         (std::cmp::Ordering::Less, _) if [CORELINE, TIER].contains(&feature.name) && *image.tiers != Default::default() => {
             refuse("older nodes cannot read the metadata once tiered storage was used".to_owned())
         }
-        (std::cmp::Ordering::Less, _) if [CORELINE, DELETION].contains(&feature.name) && image.topics().any(|topic| topic.is_deleted()) => {
-            refuse("older nodes would show the deleted topics that are still kept; see `coreline topic list --deleted`".to_owned())
+        (std::cmp::Ordering::Less, _) if [CORELINE, DELETION, SAFETY].contains(&feature.name) && image.has_deletion_records() => {
+            refuse("older nodes cannot read the metadata once a topic was deleted and kept at safety.version 1".to_owned())
+        }
+        (std::cmp::Ordering::Less, _)
+            if [CORELINE, DELETION, SAFETY].contains(&feature.name) && image.topics().any(|topic| topic.is_deleted()) =>
+        {
+            refuse("older nodes would open the deleted topics that are still kept; see `coreline topic list --deleted`".to_owned())
         }
         (std::cmp::Ordering::Less, _) if [CORELINE, RACK].contains(&feature.name) && super::racks::is_min_set(image) => {
             refuse("older nodes would ignore min.insync.racks; first remove it from the topics and the brokers".to_owned())

@@ -84,7 +84,7 @@ pub(super) fn note_replacement(
     let mut all = of_node(after, id);
     let elsewhere: BTreeSet<TopicPartition> = all.iter().flat_map(|former| &former.replicas).map(|replica| replica.partition).collect();
     // The partition's `last_leader` remembers the directory of an only replica.
-    let shared = image.partitions().filter(|(_, now)| now.replicas.len() > 1 && now.replicas.contains(&id));
+    let shared = image.all_partitions().filter(|(_, now)| now.replicas.len() > 1 && now.replicas.contains(&id));
     let note = |(partition, now): (TopicPartition, &PartitionImage)| match (now.leader, now.elr.contains(&id)) {
         (BrokerId::NONE, was_eligible) => {
             Some(FormerReplica { partition, leader_epoch: now.leader_epoch, was_eligible, partition_epoch: None })

@@ -189,7 +189,7 @@ impl Draft {
     fn create(&mut self, new: &NewTopic, id: Option<TopicId>, closure: Closure, env: &mut Env<'_>) -> Outcome<TopicId> {
         // The copy takes the place of a deleted topic with its id.
         if let Some(deleted) = id.and_then(|id| self.image.deleted_topic(id)).cloned() {
-            self.extend(super::deletion::purge(&deleted));
+            self.extend(super::deletion::purge(&self.image, &deleted));
         }
         if let Some(other) = id.and_then(|id| self.image.topic_name(id)) {
             return refuse(ErrorCode::TopicAlreadyExists, format!("Topic '{other}' has its id."));

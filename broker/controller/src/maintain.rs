@@ -52,7 +52,7 @@ pub(super) fn maintain(
 /// A lead goes to a better rack also without `leaders_return`, because the topic has asked for that.
 fn move_leaders(changes: &mut Changes<'_>, steady: &[BrokerId], leaders_return: bool) {
     let (image, nodes) = (changes.image, changes.nodes);
-    for topic in image.topics() {
+    for topic in image.topics().filter(|topic| !image.is_inert(topic)) {
         let racks = RackRules::of(image, &topic.name);
         for (index, partition) in (0..).zip(&topic.partitions) {
             if changes.len() == CHANGES_PER_ROUND_MAX {
@@ -99,7 +99,7 @@ fn move_replicas(changes: &mut Changes<'_>, leaving: &[BrokerId], limits: &Contr
             || partition.replicas.iter().any(|id| leaving.contains(id) && !partition.removing.contains(id))
             || partition.replicas.len() < factor_min(tp.topic) && !partition.is_moving()
     };
-    let mut due = image.partitions().filter(is_due).peekable();
+    let mut due = image.all_partitions().filter(is_due).peekable();
     if due.peek().is_none() {
         return;
     }
@@ -118,8 +118,10 @@ fn move_replicas(changes: &mut Changes<'_>, leaving: &[BrokerId], limits: &Contr
         while let Some(place) = target.iter().position(|id| leaving.contains(id)) {
             match spread.one_more(tp, &target, &[]).ok() {
                 Some(other) => target[place] = other,
-                // Only the topics of coordinators shrink with the cluster, as they have grown with it.
-                None if own_factor(tp.topic).is_some() && target.len() > staying.max(1) => drop(target.remove(place)),
+                // The topics of coordinators shrink with the cluster, as they have grown with it. A deleted one must not hold it up.
+                None if (own_factor(tp.topic).is_some() || image.deleted_topic(tp.topic).is_some()) && target.len() > staying.max(1) => {
+                    target.remove(place);
+                }
                 None => break,
             }
         }
@@ -130,7 +132,12 @@ fn move_replicas(changes: &mut Changes<'_>, leaving: &[BrokerId], limits: &Contr
         }
         let is_new = !partition.planned.is_empty() || target != partition.target();
         if is_new && moves.admit(partition, &target) {
-            changes.edit(tp, |state| state.move_to(&target));
+            let note = image.topic(tp.topic).filter(|_| image.is_resting(tp)).and_then(|topic| image.note_of(topic));
+            changes.edit(tp, |state| {
+                if let (true, Some(note)) = (state.move_to(&target), note) {
+                    state.wake(image, note.deleted_in);
+                }
+            });
         }
     }
 }

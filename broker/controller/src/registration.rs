@@ -30,7 +30,7 @@ use coreline_wire::ids::{BrokerId, TopicPartition};
 use super::broker::found_cluster;
 use super::changes::Changes;
 use super::decision::{Decision, Env};
-use super::replica_state::Nodes;
+use super::replica_state::{Nodes, ReplicaState};
 use super::{addresses, disks, former, node_files, returning};
 use crate::api::{ApiError, NodeRegistration};
 
@@ -166,7 +166,7 @@ fn end_previous_run(image: &MetadataImage, previous: &BrokerImage, node: &NodeRe
             || [id, copy_mark(id)].contains(&partition.last_leader)
             || marks.contains(&partition.last_leader)
     };
-    changes.edit_where(counts_on_it, |tp, state| {
+    let end_run = |tp: TopicPartition, state: &mut ReplicaState<'_>| {
         let was_copy = state.now.last_leader == copy_mark(id);
         let is_copy = was_copy || damaged.contains(&NodeRegistration::COPY) && state.now.origin().len() > 1;
         let holder = if is_copy { copy_mark(id) } else { id };
@@ -181,7 +181,11 @@ fn end_previous_run(image: &MetadataImage, previous: &BrokerImage, node: &NodeRe
         let former = image.former_durability.get(&tp.topic).filter(|former| previous.epoch <= former.until_epoch);
         let spoiled = replaced || restored || damaged.contains(&tp);
         if !spoiled && !is_copy && survives(state.promise.class) && former.is_none_or(|former| survives(former.class())) {
-            return state.leave_isr(id);
+            // One that rests misses nothing. `ReplicaState::wake` takes it out.
+            if !image.is_resting(tp) {
+                state.leave_isr(id);
+            }
+            return;
         }
         state.distrust(id);
         // Other replicas may have more than this one now, and an operator may find the lost disk: it must not return as leader by itself.
@@ -192,7 +196,10 @@ fn end_previous_run(image: &MetadataImage, previous: &BrokerImage, node: &NodeRe
         } else if state.now.last_leader == id {
             state.now.last_leader = holder;
         }
-    });
+    };
+    for (tp, _) in image.all_partitions().filter(|(_, partition)| counts_on_it(partition)) {
+        changes.edit(tp, |state| end_run(tp, state));
+    }
     for partition in returning::complete_replicas(image, id, node) {
         changes.edit(partition, |state| state.trust_again(id));
     }

@@ -192,6 +192,13 @@ impl<'a> ReplicaState<'a> {
         self.now.elr = select(&self.now.elr, |member| member != id);
     }
 
+    /// Ends the rest of a partition that was deleted at this position of the metadata log. The nodes that have stopped or restarted since
+    /// leave the ISR now, as they would have then.
+    pub(super) fn wake(&mut self, image: &MetadataImage, deleted_in: u64) {
+        let has_run_since = |id| image.broker(id).is_some_and(|node| node.is_active() && node.epoch.unsigned_abs() <= deleted_in);
+        self.set_isr(&select(&self.now.isr, has_run_since));
+    }
+
     /// Puts a replica back into the ELR of a partition whose high watermark has stood still since the replica left it. If it can move now,
     /// [`ReplicaState::finish`] empties the ELR.
     pub(super) fn trust_again(&mut self, id: BrokerId) {

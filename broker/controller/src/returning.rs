@@ -28,7 +28,7 @@ pub(super) fn decide(image: &MetadataImage, successor: &BrokerImage, node: &Node
     let id = successor.id;
     let address = successor.node.as_ref().map_or("another address", |now| &now.address);
     let refuse = |code, rest: String| Err(ApiError::new(code, format!("another data directory has replaced this one as node {id}{rest}")));
-    let held = || image.partitions().filter(|(_, partition)| partition.replicas.contains(&id));
+    let held = || image.all_partitions().filter(|(_, partition)| partition.replicas.contains(&id));
     let marks = marks(node);
     let kept = former::find(image, id, node.facts.directory).map(|former| former.replicas).unwrap_or_default();
     let is_awaited = kept.iter().any(|replica| replica.was_eligible) || held().any(|(_, now)| marks.contains(&now.last_leader));

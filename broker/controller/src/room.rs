@@ -77,8 +77,9 @@ impl Room {
     #[must_use]
     pub fn with_replicas(mut self, image: &MetadataImage, replicas: &BTreeMap<(TopicPartition, BrokerId), u64>) -> Room {
         let mut sizes = BTreeMap::new();
-        for (tp, partition) in image.partitions() {
-            let Some(&size) = replicas.get(&(tp, partition.leader)) else { continue };
+        for (tp, partition) in image.all_partitions() {
+            // A partition that rests needs no room, because a disk that runs short frees it.
+            let Some(&size) = replicas.get(&(tp, partition.leader)).or(image.is_resting(tp).then_some(&0)) else { continue };
             sizes.insert(tp, size);
             for &id in partition.replicas.iter() {
                 // Replicas in sync differ in size by their segments.

@@ -115,7 +115,7 @@ pub(crate) fn with_tiers<T>(image: &MetadataImage, mut decision: Decision<T>, ra
     for record in &decision.records {
         match record {
             // A renamed topic keeps its tier.
-            MetadataRecord::Topic { id, .. } if *id == coreline_metadata::deleted::STAND_IN.0 => return decision,
+            MetadataRecord::Topic { id, .. } if *id == coreline_metadata::deleted::legacy::STAND_IN.0 => return decision,
             MetadataRecord::Topic { id, name } => _ = created.insert(name.as_str(), TopicId(*id)),
             MetadataRecord::RemoveTopic { id } => _ = removed.insert(TopicId(*id)),
             MetadataRecord::Config { kind: ConfigResourceKind::Topic, resource, key, value } if key == ENABLE_KEY => {

@@ -117,10 +117,7 @@ impl Cluster {
 
     /// False if no topic was deleted and kept, brought back or purged between the two views.
     pub(crate) fn has_other_deletions_than(&self, other: &Cluster) -> bool {
-        match (self.0.deletion_notes(), other.0.deletion_notes()) {
-            (Some(own), Some(others)) => !Arc::ptr_eq(own, others),
-            (own, others) => own.is_some() || others.is_some(),
-        }
+        self.0.has_other_deletions_than(&other.0)
     }
 
     /// The present name and the id of the topic that an offset is of, if a deletion or its undoing has renamed that topic since the
@@ -129,14 +126,14 @@ impl Cluster {
         let topic = if id == TopicId::ZERO {
             // Earlier releases stored some offsets without an id.
             let has_successor = self.0.topic_id(stored_as).is_some();
-            let later = self.0.deletions_of(stored_as).filter(|note| !has_successor || committed_ms < note.deleted_at_ms);
+            let later = self.0.deletions_of(stored_as).iter().filter(|note| !has_successor || committed_ms < note.deleted_at_ms);
             self.0.topic(later.min_by_key(|note| note.position)?.id)?
         } else {
             self.0.topic(id)?
         };
         // A shrink renames topics too, but its command writes the offsets.
         let by_deletion =
-            || topic.is_deleted() || is_hidden_name(stored_as) || self.0.deletions_of(stored_as).any(|note| note.id == topic.id);
+            || topic.is_deleted() || is_hidden_name(stored_as) || self.0.deletions_of(stored_as).iter().any(|note| note.id == topic.id);
         let is_of_earlier_life = || self.0.imports.reborn.contains_key(&topic.id);
         (*topic.name != *stored_as && by_deletion() && !is_of_earlier_life()).then_some((&*topic.name, topic.id))
     }

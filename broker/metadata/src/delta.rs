@@ -46,7 +46,7 @@ impl MetadataDelta {
             topics_created: image.topics().map(|topic| topic.id).collect(),
             topics_deleted: BTreeMap::new(),
             topics_renamed: BTreeSet::new(),
-            partitions_created: image.partitions().map(|(tp, _)| tp).collect(),
+            partitions_created: image.all_partitions().map(|(tp, _)| tp).collect(),
             partitions_changed: BTreeSet::new(),
             tiers_changed: BTreeSet::new(),
             configs_changed: image.configs().map(|(resource, _)| resource.clone()).collect(),
@@ -65,7 +65,7 @@ impl MetadataDelta {
             delta.topic_deleted(topic);
         }
         delta.topics_created = after.topics().map(|topic| topic.id).filter(|id| before.topic(*id).is_none()).collect();
-        for (tp, partition) in after.partitions() {
+        for (tp, partition) in after.all_partitions() {
             match before.partition(tp) {
                 None => delta.partition_created(tp),
                 Some(was) if was != partition => delta.partition_changed(tp),
@@ -80,6 +80,8 @@ impl MetadataDelta {
         let brokers = before.brokers().chain(after.brokers()).map(|broker| broker.id);
         delta.brokers_changed = brokers.filter(|id| before.broker(*id) != after.broker(*id)).collect();
         crate::import::between(before, after, &mut delta);
+        let with_other_past = after.pasts().iter().filter(|(id, past)| before.past(**id) != Some(past));
+        delta.configs_changed.extend(with_other_past.filter_map(|(id, _)| Some(ConfigResource::topic(after.topic_name(*id)?))));
         crate::tiers::between(before, after, &mut delta);
         delta.features_changed = before.features != after.features;
         delta.client_quotas_changed = before.client_quotas != after.client_quotas;

@@ -62,6 +62,7 @@ pub struct MetadataImage {
     /// The weaker classes that topics had before their present ones.
     pub former_durability: Arc<BTreeMap<TopicId, FormerDurability>>,
     pub(crate) partition_count: usize,
+    pub(crate) deletions: super::deleted::Deletions,
     /// The topics that were deleted.
     pub removed_topics: RemovedTopics,
 }
@@ -261,15 +262,18 @@ impl MetadataImage {
         self.partition_count
     }
 
-    /// All partitions, in unspecified order.
+    /// The partitions that do not [rest](MetadataImage::is_resting), in unspecified order.
     pub fn partitions(&self) -> impl Iterator<Item = (TopicPartition, &PartitionImage)> {
-        self.topics().flat_map(|topic| {
-            topic
-                .partitions
-                .iter()
-                .enumerate()
-                .map(|(index, partition)| (TopicPartition { topic: topic.id, partition: index as PartitionIndex }, partition))
+        let has_inert = self.has_inert_deletions();
+        self.topics().flat_map(move |topic| {
+            let is_inert = has_inert && topic.is_deleted();
+            topic.numbered().filter(move |(_, partition)| !is_inert || partition.is_moving())
         })
+    }
+
+    /// The same with those that rest, for whatever concerns their files.
+    pub fn all_partitions(&self) -> impl Iterator<Item = (TopicPartition, &PartitionImage)> {
+        self.topics().flat_map(|topic| topic.numbered())
     }
 
     /// Client quotas by entity.
@@ -330,6 +334,11 @@ impl TopicImage {
     /// A partition by its number.
     pub fn partition(&self, index: PartitionIndex) -> Option<&PartitionImage> {
         self.partitions.get(usize::try_from(index).ok()?)
+    }
+
+    /// Its partitions with their ids.
+    pub fn numbered(&self) -> impl Iterator<Item = (TopicPartition, &PartitionImage)> {
+        (0..).zip(&self.partitions).map(|(partition, state)| (TopicPartition { topic: self.id, partition }, state))
     }
 
     /// True for internal topics.

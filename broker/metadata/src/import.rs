@@ -35,7 +35,7 @@ pub enum ImportRecord {
     Close(TopicId, Closure),
     /// A topic is opened. If it is one of a shrink, the other one is deleted.
     Open(TopicId),
-    /// The two topics of a shrink or a [renaming](crate::deleted::rename) exchange their names. Settings stay with the names.
+    /// The two topics of a shrink or a [renaming](crate::deleted::legacy) exchange their names. Settings stay with the names.
     Exchange(TopicId, TopicId),
     /// The cluster's own producer ids begin here.
     OwnProducersFrom(ProducerId),

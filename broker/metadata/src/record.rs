@@ -3,12 +3,13 @@
 //! A batch of records is one log entry and takes effect as a whole. It is encoded as one byte of format version followed by postcard. To
 //! keep logs readable, variants are only added at the end, and a record whose fields change becomes a new variant. A reader rejects a log
 //! with an unknown version or variant. A node that runs alone writes no variant from `RegisterNode` on, except `Security` and
-//! those of imports, schemas and tiers.
+//! those of imports, schemas, tiers and deletions.
 
 use coreline_wire::ids::{BrokerId, LeaderEpoch, PartitionIndex, ProducerId, TopicId, TopicPartition};
 use serde::{Deserialize, Serialize};
 
 use crate::client_quota::QuotaEntityType;
+use crate::deleted::DeletionRecord;
 use crate::import::ImportRecord;
 use crate::node::FormerDurability;
 use crate::schemas::SchemaRecord;
@@ -179,6 +180,8 @@ pub enum MetadataRecord {
     Schema(SchemaRecord),
     /// A change of tiered storage. Needs `tier.version` 1.
     Tier(TierRecord),
+    /// A change of a deleted topic. Needs `safety.version` 1.
+    Deletion(DeletionRecord),
 }
 
 impl MetadataRecord {

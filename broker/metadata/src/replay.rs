@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use coreline_wire::ids::{BrokerId, TopicId, TopicPartition};
 
+use crate::deleted::{self, legacy};
 use crate::image::{ConfigMap, PartitionImage, TopicImage};
 use crate::node::DirectoryEpochs;
 use crate::record::MetadataRecord;
@@ -50,6 +51,9 @@ pub fn replay(image: &mut MetadataImage, delta: &mut MetadataDelta, record: &Met
         MetadataRecord::Partition { .. } => partition(image, delta, record),
         MetadataRecord::PartitionChange { .. } => partition_change(image, delta, record),
         MetadataRecord::RemoveTopic { id } => remove_topic(image, delta, TopicId(*id)),
+        MetadataRecord::Config { kind, resource, key, value } if legacy::is_note(*kind, resource) => {
+            legacy::read_note(image, key, value.as_deref());
+        }
         MetadataRecord::Config { kind, resource, key, value } => {
             let resource = ConfigResource { kind: *kind, name: Arc::from(resource.as_str()) };
             config(image, delta, resource, key, value.as_deref());
@@ -65,6 +69,7 @@ pub fn replay(image: &mut MetadataImage, delta: &mut MetadataDelta, record: &Met
         MetadataRecord::Import(record) => crate::import::replay(image, delta, record),
         MetadataRecord::Schema(record) => Arc::make_mut(&mut image.schemas).replay(record),
         MetadataRecord::Tier(record) => crate::tiers::replay(image, delta, record),
+        MetadataRecord::Deletion(record) => deleted::replay(image, delta, record),
         MetadataRecord::ProducerIdBlock { next_producer_id, .. } => {
             // Never reuse ids, whatever the record says.
             image.next_producer_id = image.next_producer_id.max(*next_producer_id);
@@ -135,6 +140,7 @@ fn topic(image: &mut MetadataImage, delta: &mut MetadataDelta, id: TopicId, name
         tracing::error!(topic = name, %id, "ignored Topic record: the topic already exists");
         return;
     }
+    deleted::name_taken(image, name);
     let name: Arc<str> = Arc::from(name);
     image.topic_ids.insert(Arc::clone(&name), id);
     if topic_name::may_collide(&name) {
@@ -198,11 +204,12 @@ pub(crate) fn remove_topic(image: &mut MetadataImage, delta: &mut MetadataDelta,
         tracing::error!(topic = %id, "ignored RemoveTopic record: the topic does not exist");
         return;
     };
-    if id == crate::deleted::STAND_IN {
+    if id == legacy::STAND_IN {
         delta.topics_renamed.remove(&id);
     } else {
         image.removed_topics.note(id);
     }
+    deleted::forget_past(image, id);
     crate::tiers::drop_tier(image, id, topic.partitions.len());
     if image.closure(id).is_some() {
         let imports = Arc::make_mut(&mut image.imports);

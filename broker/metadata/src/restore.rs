@@ -6,6 +6,7 @@ use std::sync::Arc;
 use coreline_wire::ids::{BrokerId, TopicPartition};
 
 use crate::client_quota::{QuotaEntity, QuotaValues};
+use crate::deleted::legacy;
 use crate::image::ConfigMap;
 use crate::{BrokerImage, ConfigResource, MetadataImage, PartitionImage, TopicImage, topic_name};
 
@@ -42,6 +43,9 @@ impl Restore<'_> {
 
     /// Adds the settings of a resource.
     pub fn add_config(&mut self, resource: ConfigResource, overrides: ConfigMap) {
+        if legacy::is_note(resource.kind, &resource.name) {
+            return overrides.iter().for_each(|(key, value)| _ = legacy::read_note(self.0, key, Some(value)));
+        }
         self.0.configs.insert(resource, Arc::new(overrides));
     }
 

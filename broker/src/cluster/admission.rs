@@ -26,7 +26,7 @@ pub(super) fn is_too_old(image: &MetadataImage, node: &Hello) -> Option<&'static
     if image.has_level(feature::RACK, 1) && !node.obeys_racks() {
         return Some("the cluster is at rack.version 1, which this node's release lacks: install the release of the other nodes");
     }
-    if image.has_level(feature::SAFETY, 1) && !node.has_safety() {
+    if (image.has_level(feature::SAFETY, 1) || image.has_deletion_records()) && !node.has_safety() {
         return Some("the cluster is at safety.version 1, which this node's release lacks: install the release of the other nodes");
     }
     (image.has_level(feature::TIER, 1) && !node.has_balance())

@@ -94,14 +94,13 @@ impl Metadata for View {
     fn assignments(&self) -> impl Iterator<Item = Assignment<'_>> {
         self.image.topics().flat_map(|topic| {
             let pinned = self.pinned(topic);
-            (0..)
-                .zip(&topic.partitions)
-                .map(move |(partition, now)| assignment(TopicPartition { topic: topic.id, partition }, now, &pinned))
+            let is_inert = self.image.is_inert(topic);
+            topic.numbered().filter(move |(_, now)| !is_inert || now.is_moving()).map(move |(id, now)| assignment(id, now, &pinned))
         })
     }
 
     fn assignment(&self, id: TopicPartition) -> Option<Assignment<'_>> {
-        let topic = self.image.topic(id.topic)?;
+        let topic = self.image.topic(id.topic).filter(|_| !self.image.is_resting(id))?;
         Some(assignment(id, topic.partition(id.partition)?, &self.pinned(topic)))
     }
 

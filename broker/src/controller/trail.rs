@@ -9,7 +9,8 @@ use coreline_wire::ids::TopicId;
 
 use super::api::{ApiError, ControllerError, ControllerRequest};
 use crate::config::registry;
-use crate::metadata::deleted::{self, STAND_IN};
+use crate::metadata::deleted::legacy::{self, STAND_IN};
+use crate::metadata::deleted::{self, DeletionRecord};
 use crate::metadata::import::ImportRecord;
 use crate::metadata::record::MetadataRecord;
 use crate::metadata::schemas::SchemaRecord;
@@ -69,12 +70,17 @@ fn changes(image: &MetadataImage, records: &[MetadataRecord]) -> Vec<Change> {
             MetadataRecord::Topic { name, id } if *id == STAND_IN.0 => new_name = Some(name),
             MetadataRecord::RemoveTopic { id } if *id == STAND_IN.0 => new_name = None,
             MetadataRecord::Config { kind: ConfigResourceKind::Topic, .. } if new_name.is_some() => {}
-            MetadataRecord::Config { kind, resource, .. } if deleted::is_note(*kind, resource) => {}
+            MetadataRecord::Config { kind, resource, .. } if legacy::is_note(*kind, resource) => {}
             MetadataRecord::Import(ImportRecord::Exchange(id, STAND_IN)) => match image.topic(*id).zip(new_name) {
                 Some((topic, name)) if topic.is_deleted() => add("undelete-topic", name, format!("id {id}")),
                 Some((topic, _)) => add("delete-topic", &topic.name, format!("id {id}")),
                 None => {}
             },
+            MetadataRecord::Deletion(DeletionRecord::Delete { id, .. }) => {
+                add("delete-topic", &image.topic_name(*id).map_or("", |name| name), format!("id {id}"));
+            }
+            MetadataRecord::Deletion(DeletionRecord::Return { id, name, .. }) => add("undelete-topic", name, format!("id {id}")),
+            MetadataRecord::Deletion(_) => {}
             MetadataRecord::RemoveTopic { id } if image.deleted_topic(TopicId(*id)).is_some() => {
                 let name = image.topic_name(TopicId(*id)).map_or("", |name| deleted::former_name(name));
                 add("purge-topic", &name, format!("id {}", TopicId(*id)));

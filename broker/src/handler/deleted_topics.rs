@@ -2,10 +2,12 @@
 //! `controller/src/deletion.rs` decides.
 
 use std::rc::Rc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use coreline_controller::deletion::{DeletionRequest, check_feature};
 use coreline_controller::on_behalf::deletion_refusal;
+use coreline_text::figures::count;
 use coreline_wire::acl::ResourceType;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::message::deleted_topics::{KeptTopic, Request, Response};
@@ -14,14 +16,19 @@ use coreline_wire::message::import::{self, Refusal};
 use super::admin::{submit, wrong_answer};
 use crate::controller::{ApiError, ControllerRequest, ControllerResponse};
 use crate::error::HandlerError;
-use crate::metadata::deleted::former_name;
 use crate::request::{HandlerResult, RequestContext};
+use crate::runtime::clock;
 use crate::runtime::yield_budget::Pace;
+use crate::shard::transaction::relay::{self, Call, Reply};
 use crate::shard::{Shard, deleted_topics};
 use crate::time;
 
 /// Longest request: enough for the ids of all topics that can be kept.
 const REQUEST_BYTES_MAX: usize = 256 << 10;
+/// A consumer that has just ended may still have a fetch that waits. So the nodes are asked so many times, with this pause.
+const LOOKS: (usize, Duration) = (8, Duration::from_millis(250));
+/// Most groups that a refusal names.
+const GROUPS_NAMED_MAX: usize = 20;
 
 /// Responds when the change is made on every shard.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
@@ -32,12 +39,14 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
     if let Some(refusal) = super::new_name::refusal(shard, ctx, &request) {
         return super::import_control::respond(&Response::Err(refusal));
     }
+    let undelete = |id, name, replaces| DeletionRequest::Undelete { id, name, replaces, now_ms: time::now_ms() };
     let outcome = match request {
         Request::List => Ok(list(shard, ctx).await),
         Request::Undelete { id, name, replaces } | Request::UndeleteDespiteAcls { id, name, replaces } => {
-            change(shard, ctx, DeletionRequest::Undelete { id, name, replaces, now_ms: time::now_ms() }).await.map(|()| Vec::new())
+            change(shard, ctx, undelete(id, name, replaces), true).await
         }
-        Request::Purge(ids) => change(shard, ctx, DeletionRequest::Purge(ids)).await.map(|()| Vec::new()),
+        Request::UndeleteBesideConsumers(id, name, replaces) => change(shard, ctx, undelete(id, name, replaces), false).await,
+        Request::Purge(ids) => change(shard, ctx, DeletionRequest::Purge(ids), false).await,
     };
     let response: Response = outcome.map_err(|error| Refusal::new(error.code, error.message.unwrap_or_default()));
     super::import_control::respond(&response)
@@ -46,30 +55,34 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
 async fn list(shard: &Shard, ctx: &RequestContext) -> Vec<KeptTopic> {
     let (gate, image, mut pace) = (shard.gate(ctx), shard.image(), Pace::new());
     let mut notes = Vec::from_iter(image.deletions());
-    notes.sort_by_key(|note| note.position);
+    notes.sort_unstable_by_key(|(name, note)| (note.position, *name));
     let mut topics = Vec::new();
-    for note in notes {
+    for (name, note) in notes {
         pace.step().await;
-        let name = former_name(note.hidden_name);
-        let Some(topic) = image.kept(&note).filter(|_| gate.sees(ResourceType::Topic, name)) else { continue };
+        let Some(topic) = image.kept(name, note).filter(|_| gate.sees(ResourceType::Topic, name)) else { continue };
         topics.push(KeptTopic {
-            name: name.to_owned(),
+            name: name.to_string(),
             hidden_name: topic.name.to_string(),
             id: topic.id,
             partitions: topic.partitions.len() as i32,
             deleted_at_ms: note.deleted_at_ms,
-            left_ms: i64::try_from(deleted_topics::time_left(shard, &image, &note).as_millis()).unwrap_or(i64::MAX),
+            left_ms: i64::try_from(deleted_topics::time_left(shard, &image, (name, note)).as_millis()).unwrap_or(i64::MAX),
         });
     }
     topics
 }
 
-async fn change(shard: &Shard, ctx: &RequestContext, request: DeletionRequest) -> Result<(), ApiError> {
+async fn change(
+    shard: &Rc<Shard>,
+    ctx: &RequestContext,
+    request: DeletionRequest,
+    minds_consumers: bool,
+) -> Result<Vec<KeptTopic>, ApiError> {
     let image = shard.image();
     deletion_refusal(&shard.gate(ctx), &image, &request).map_or(Ok(()), Err)?;
     match (check_feature(&image), &request) {
         // Nothing is kept, and a controller of an earlier release could not read the request.
-        (Err(_), DeletionRequest::Purge(_)) if image.deletion_notes().is_none() => return Ok(()),
+        (Err(_), DeletionRequest::Purge(_)) if image.deletions().next().is_none() => return Ok(Vec::new()),
         (checked, _) => checked?,
     }
     let deletes = match &request {
@@ -79,8 +92,55 @@ async fn change(shard: &Shard, ctx: &RequestContext, request: DeletionRequest) -
     if deletes && !shard.config.effective(&image).delete_topic_enable {
         return Err(ApiError::new(ErrorCode::TopicDeletionDisabled, "delete.topic.enable is false."));
     }
+    if let DeletionRequest::Undelete { id, name, replaces, .. } = &request
+        && let Some(topic) = image.deleted_topic(*id)
+        && minds_consumers
+        && (*replaces || image.topic_id(name).is_none())
+        && image.had_other_holder(name, topic)
+    {
+        check_consumers(shard, ctx, name).await.map_err(|why| ApiError::new(ErrorCode::GroupSubscribedToTopic, why))?;
+    }
     match submit(shard, ctx, ControllerRequest::Deletion(request)).await? {
-        ControllerResponse::Deletion(outcome) => outcome,
+        ControllerResponse::Deletion(outcome) => outcome.map(|()| Vec::new()),
         _ => Err(wrong_answer()),
     }
+}
+
+/// Consumers keep their positions by name. They would take those of the other topic into the one that returns, and commit them.
+async fn check_consumers(shard: &Rc<Shard>, ctx: &RequestContext, name: &str) -> Result<(), String> {
+    let harm = format!("Consumers that have read another topic named '{name}' would skip or repeat records of this one.");
+    if !shard.image().has_inert_deletions() {
+        return Err(format!("{harm} Until all nodes are upgraded, the cluster cannot tell which there are, and producers may end."));
+    }
+    let mut running = Vec::new();
+    for look in 0..LOOKS.0 {
+        clock::sleep(LOOKS.1 * u32::from(look > 0)).await;
+        running = consumers(shard, ctx, name).await;
+        if running.is_empty() {
+            return Ok(());
+        }
+    }
+    Err(format!("{harm} Stop them first: {}.", running.join("; ")))
+}
+
+/// A phrase for the groups, and one for each node with connections that read or without an answer.
+async fn consumers(shard: &Rc<Shard>, ctx: &RequestContext, name: &str) -> Vec<String> {
+    let image = shard.image();
+    let ask = async |node| (node, relay::call(shard, node, Call::Readers(name.to_owned(), image.topic_id(name))).await);
+    let (mut groups, mut phrases) = (Vec::new(), Vec::new());
+    for (node, reply) in futures_util::future::join_all(image.live_brokers().map(|node| ask(node.id))).await {
+        let Some(Reply::Readers(Some(some), connections)) = reply else {
+            phrases.push(format!("node {node} cannot tell which it has"));
+            continue;
+        };
+        groups.extend(some);
+        phrases.extend((connections > 0).then(|| format!("node {node} has {} reading it", count(connections, "connection"))));
+    }
+    groups.sort_unstable();
+    let (gate, all) = (shard.gate(ctx), groups.len());
+    let visible = groups.into_iter().filter(|group| gate.sees(ResourceType::Group, group)).take(GROUPS_NAMED_MAX);
+    let mut named = Vec::from_iter(visible.map(|group| format!("group '{group}' has members")));
+    let others = all - named.len();
+    named.extend((others > 0).then(|| format!("there are members in {}", count(others, "further group"))));
+    [named, phrases].concat()
 }

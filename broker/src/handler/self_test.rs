@@ -95,7 +95,9 @@ async fn test_disk(dir: PathBuf, reserve_bytes: i64) -> Result<Outcome, Outcome>
 fn measure(dir: &Path, reserve_bytes: i64) -> io::Result<Outcome> {
     let volume = nix::sys::statvfs::statvfs(dir)?;
     let free_bytes = i64::try_from(volume.blocks_available().saturating_mul(volume.fragment_size())).unwrap_or(i64::MAX);
-    let needed_bytes = ROOM_BYTES.saturating_add(if reserve_bytes < 0 { RESERVE_BYTES_MAX } else { reserve_bytes });
+    let reserve_bytes = if reserve_bytes < 0 { RESERVE_BYTES_MAX } else { reserve_bytes };
+    // Deleted topics are purged a quarter above the reserve.
+    let needed_bytes = ROOM_BYTES.saturating_add(reserve_bytes).saturating_add(reserve_bytes / 4);
     if free_bytes < needed_bytes {
         return Ok(Outcome::Skipped(format!("it has {} free, and the test needs {}", show_bytes(free_bytes), show_bytes(needed_bytes))));
     }

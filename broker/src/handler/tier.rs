@@ -68,7 +68,12 @@ pub(super) async fn answer(shard: &Shard, gate: &Gate<'_>, question: &[u8]) -> R
         }
         let entries = (0..topic.partitions.len() as i32)
             .map(|index| tier.entries.get(&index).map_or_else(Entry::default, |entry| Entry::clone(entry)));
-        report.topics.push(TieredTopic { name: topic.name.to_string(), tier: tier.id, entries: entries.collect() });
+        report.topics.push(TieredTopic {
+            name: topic.name.to_string(),
+            is_deleted: topic.is_deleted(),
+            tier: tier.id,
+            entries: entries.collect(),
+        });
         pace.steps(topic.partitions.len()).await;
     }
     for id in shard.mesh.shards() {

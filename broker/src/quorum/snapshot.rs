@@ -6,7 +6,7 @@
 //! A node that runs alone writes version 1. Version 2 is for clusters: the bytes of version 1, then `snapshot_cluster.rs` in postcard, its
 //! length as a u64, and a magic. Version 3 is written once there are users or rights: the bytes of version 1 or 2, then the security
 //! records in the same way. Version 4 adds the imports likewise, once there has been one, and version 5 the records of the schema
-//! registry, once it is used. Version 6 adds those of tiered storage.
+//! registry, once it is used. Version 6 adds those of tiered storage, and version 7 the deletions, once they have records of their own.
 //! The bytes name their version themselves, because they also travel between nodes.
 //!
 //! In every version the deleted topics come first, where earlier releases overlook them: rkyv reads from the end.
@@ -21,6 +21,7 @@ use rkyv::util::AlignedVec;
 use super::snapshot_cluster::ClusterContent;
 use super::stored::{StoredLogId, StoredMembershipConfig};
 use crate::metadata::client_quota::{QuotaEntity, QuotaEntityType, QuotaValues};
+use crate::metadata::deleted::{StoredDeletions, legacy};
 use crate::metadata::image::{ConfigMap, PartitionImage};
 use crate::metadata::import::ImportImage;
 use crate::metadata::node::DirectoryEpochs;
@@ -33,7 +34,7 @@ use crate::metadata::{BrokerImage, ConfigResource, ConfigResourceKind, Endpoint,
 use crate::planted::planted;
 
 /// Newest version of the content that this build reads and writes.
-pub const CONTENT_VERSION: u32 = 6;
+pub const CONTENT_VERSION: u32 = 7;
 /// The end of version 2. Version 1 ends with the length of a short list, so never with this.
 const CLUSTER_MAGIC: &[u8; 8] = b"CLQSvrs2";
 /// The end of version 3.
@@ -44,6 +45,8 @@ const IMPORTS_MAGIC: &[u8; 8] = b"CLQSvrs4";
 const SCHEMAS_MAGIC: &[u8; 8] = b"CLQSvrs5";
 /// The end of version 6.
 const TIERS_MAGIC: &[u8; 8] = b"CLQSvrs6";
+/// The end of version 7.
+const DELETIONS_MAGIC: &[u8; 8] = b"CLQSvrs7";
 /// The start of a snapshot with the deleted topics. Their length as a u64 follows, then they in postcard, then zeros up to [`ALIGNMENT`].
 const REMOVED_MAGIC: &[u8; 8] = b"CLQSgone";
 /// What rkyv needs of the place of its bytes.
@@ -54,6 +57,7 @@ pub const CONTENT_BYTES_MAX: usize = 1024 * 1024 * 1024;
 /// The version of encoded content.
 pub fn version_of(bytes: &[u8]) -> u32 {
     match bytes.last_chunk() {
+        Some(DELETIONS_MAGIC) => 7,
         Some(TIERS_MAGIC) => 6,
         Some(SCHEMAS_MAGIC) => 5,
         Some(IMPORTS_MAGIC) => 4,
@@ -90,6 +94,8 @@ pub struct SnapshotContent {
     schemas: Vec<SchemaRecord>,
     #[rkyv(with = rkyv::with::Skip)]
     tiers: Vec<TierRecord>,
+    #[rkyv(with = rkyv::with::Skip)]
+    deletions: Option<StoredDeletions>,
     #[rkyv(with = rkyv::with::Skip)]
     removed: RemovedTopics,
 }
@@ -139,7 +145,8 @@ impl SnapshotContent {
         membership_id: Option<StoredLogId>,
         membership: StoredMembershipConfig,
     ) -> SnapshotContent {
-        let mut configs: Vec<_> = image.configs().collect();
+        let notes = legacy::notes(image);
+        let mut configs: Vec<_> = image.configs().chain(notes.iter().map(|(resource, notes)| (resource, notes))).collect();
         configs.sort_unstable_by_key(|(resource, _)| *resource);
         SnapshotContent {
             last,
@@ -162,6 +169,7 @@ impl SnapshotContent {
             imports: Arc::clone(&image.imports),
             schemas: image.schemas.records(),
             tiers: image.tiers.records(),
+            deletions: StoredDeletions::of(image),
             removed: if planted!(OldOffsetServed) { RemovedTopics::unknown() } else { image.removed_topics.clone() },
         }
     }
@@ -187,12 +195,16 @@ impl SnapshotContent {
         if !self.tiers.is_empty() {
             append_part(&mut bytes, &self.tiers, TIERS_MAGIC);
         }
+        if let Some(deletions) = &self.deletions {
+            append_part(&mut bytes, deletions, DELETIONS_MAGIC);
+        }
         bytes
     }
 
     /// Decodes untrusted bytes. The error is a message.
     pub fn from_bytes(bytes: &[u8]) -> Result<SnapshotContent, String> {
         let invalid = |why: &dyn std::fmt::Display| format!("the metadata snapshot is invalid: {why}");
+        let (bytes, deletions) = take_part(bytes, DELETIONS_MAGIC).map_err(|why| invalid(&format!("its part for deletions: {why}")))?;
         let (bytes, tiers) = take_part(bytes, TIERS_MAGIC).map_err(|why| invalid(&format!("its part for tiers: {why}")))?;
         let (bytes, schemas) = take_part(bytes, SCHEMAS_MAGIC).map_err(|why| invalid(&format!("its part for schemas: {why}")))?;
         let (bytes, imports) = take_part(bytes, IMPORTS_MAGIC).map_err(|why| invalid(&format!("its part for imports: {why}")))?;
@@ -208,6 +220,7 @@ impl SnapshotContent {
             imports: Arc::new(imports.unwrap_or_default()),
             schemas: schemas.unwrap_or_default(),
             tiers: tiers.unwrap_or_default(),
+            deletions,
             removed,
             ..content
         })
@@ -247,6 +260,7 @@ impl SnapshotContent {
         self.security.iter().for_each(|record| Arc::make_mut(&mut image.security).replay(record));
         self.schemas.iter().for_each(|record| Arc::make_mut(&mut image.schemas).replay(record));
         self.tiers.iter().for_each(|record| tiers::replay(&mut image, &mut Default::default(), record));
+        self.deletions.iter().for_each(|deletions| deletions.add_to(&mut image));
         Ok(image)
     }
 }
@@ -462,6 +476,21 @@ mod tests {
         let bytes = content(&image).to_bytes();
         let read = SnapshotContent::from_bytes(&bytes).and_then(|content| content.to_image()).expect("it is read");
         assert_eq!((version_of(&bytes), read.tiers.records().len(), &read.tiers), (6, 4, &image.tiers));
+    }
+
+    #[test]
+    fn kept_topics_survive_a_snapshot_in_the_old_form_until_they_have_a_record_of_their_own() {
+        use crate::metadata::deleted::DeletionRecord;
+        use crate::metadata::record::MetadataRecord;
+        let mut image = sample();
+        for (name, version) in [("b.c", 1), ("d", 7)] {
+            let record = DeletionRecord::Delete { id: image.topic_id(name).expect("it exists"), position: 3, deleted_at_ms: 4 };
+            let records = legacy::records(&image, &record).filter(|_| version == 1).unwrap_or(vec![MetadataRecord::Deletion(record)]);
+            crate::metadata::replay::replay_batch(&mut image, &mut Default::default(), &records);
+            let bytes = content(&image).to_bytes();
+            let read = SnapshotContent::from_bytes(&bytes).and_then(|content| content.to_image()).expect("it is read");
+            assert_eq!((version_of(&bytes), read.deletions_of(name).len(), read.content()), (version, 1, image.content()));
+        }
     }
 
     #[test]

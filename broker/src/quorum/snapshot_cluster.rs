@@ -44,7 +44,7 @@ impl ClusterContent {
             highest_node_id: image.highest_node_id,
             nodes: nodes.collect(),
             partitions: image
-                .partitions()
+                .all_partitions()
                 .filter(|(_, partition)| has_more(partition))
                 .map(|(tp, partition)| (tp, partition.clone()))
                 .collect(),

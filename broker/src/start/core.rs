@@ -46,7 +46,7 @@ use crate::shard::lifecycle::{Lifecycle, Phase};
 use crate::shard::messages::Mesh;
 use crate::shard::remote::{MeshController, MeshGroups, MeshPublisher};
 use crate::shard::share::ShareGroups;
-use crate::shard::transaction::{self, hanging, markers, relay};
+use crate::shard::transaction::{self, hanging, markers, owed, relay};
 use crate::shard::{Connections, Shard, cordon, defaults};
 use crate::start::metadata::{self, Boot, Metadata};
 use crate::start::{cleaner, first_user, maintenance, node, stores};
@@ -137,7 +137,8 @@ impl<D: Disk> Core<D> {
                     return Err(metadata::belongs_to_cluster(dir));
                 }
                 let (formatted, directory_id) = identify(&config, disk, dir).await.map_err(|error| judge_storage(&error))?;
-                let (opened, metadata) = metadata::open(&config, &disks, (formatted, directory_id), endpoints, {
+                let freed = lifecycle.deletions.freed.get().map_or(&[][..], Vec::as_slice);
+                let (opened, metadata) = metadata::open(&config, &disks, (formatted, directory_id), (endpoints, freed), {
                     let lifecycle = Arc::clone(&lifecycle);
                     move |fatal| lifecycle.fail(fatal)
                 })
@@ -314,6 +315,8 @@ impl<D: Disk> Core<D> {
         tasks.push(task_queue::spawn(Queue::Background, "maintenance", async move { cordon::report(&shard).await }));
         let shard = self.shard();
         tasks.push(task_queue::spawn(Queue::Background, "maintenance", async move { crate::shard::deleted_topics::expire(&shard).await }));
+        let shard = self.shard();
+        tasks.push(task_queue::spawn(Queue::Background, "maintenance", async move { owed::deliver(&shard).await }));
         if let Some((peers, _)) = &self.peers {
             transaction_lines::start(&self.shard, peers);
         }

@@ -95,7 +95,7 @@ pub(super) fn inspect(config: &Config) -> Result<(), Fatal> {
 }
 
 /// `try_out` is called for those that are formatted.
-fn survey(config: &Config, try_out: fn(&Path) -> Result<(), Fatal>) -> Result<Survey, Fatal> {
+pub(super) fn survey(config: &Config, try_out: fn(&Path) -> Result<(), Fatal>) -> Result<Survey, Fatal> {
     let (paths, is_clustered) = (config.data_dirs(), config.is_clustered());
     if let [only] = &paths[..] {
         // Without a usable identity, the start itself says what is wrong.

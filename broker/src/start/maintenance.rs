@@ -1,10 +1,11 @@
-//! Periodic tasks of a shard: forget idle producers and removed partitions, open partitions that lacked disk space, and watch the clock.
+//! Periodic tasks of a shard: forget idle producers and removed partitions, close the logs of deleted topics, open partitions that
+//! lacked disk space, and watch the clock.
 
 use std::rc::Rc;
 use std::time::Duration;
 
 use coreline_storage::io::Disk;
-use futures_util::future::{OptionFuture, join4};
+use futures_util::future::{OptionFuture, join5};
 
 use crate::metrics::Counter;
 use crate::partition::PartitionManager;
@@ -18,13 +19,22 @@ const PRODUCERS_EVERY: Duration = Duration::from_secs(60);
 const REMOVED_KEPT: usize = 1024;
 /// How often disk space is checked.
 const ROOM_EVERY: Duration = Duration::from_secs(5);
+/// How often the logs of deleted topics are closed.
+const RESTING_EVERY: Duration = Duration::from_secs(1);
 
 /// Starts the tasks; cancel the returned task to end them.
 pub fn start<D: Disk>(partitions: &Rc<PartitionManager<D>>, watches_clock: bool) -> Task<()> {
     let partitions = Rc::clone(partitions);
     task_queue::spawn(Queue::Background, "maintenance", async move {
         let watching = OptionFuture::from(watches_clock.then(super::clock_watch::follow));
-        join4(forget_producers(&partitions), forget_removed(&partitions), open_partitions(&partitions), watching).await;
+        join5(
+            forget_producers(&partitions),
+            forget_removed(&partitions),
+            close_resting(&partitions),
+            open_partitions(&partitions),
+            watching,
+        )
+        .await;
     })
 }
 
@@ -46,6 +56,18 @@ async fn forget_removed<D: Disk>(partitions: &PartitionManager<D>) {
         clock::sleep(PRODUCERS_EVERY).await;
         if let Err(error) = partitions.stores().drop_remains(REMOVED_KEPT).await {
             tracing::warn!(%error, "cannot drop the notes of removed partitions yet");
+        }
+    }
+}
+
+async fn close_resting<D: Disk>(partitions: &PartitionManager<D>) {
+    let mut has_freed = false;
+    loop {
+        clock::sleep(RESTING_EVERY).await;
+        let has_closed = partitions.stores().close_resting().await > 0;
+        // At the end of a series. The nodes of a simulation share one heap.
+        if std::mem::replace(&mut has_freed, has_closed) && !has_closed && !crate::runtime::simulation::is_running() {
+            crate::sys::release_empty_pages();
         }
     }
 }

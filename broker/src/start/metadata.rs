@@ -4,6 +4,8 @@
 use std::rc::Rc;
 use std::sync::{Arc, Mutex};
 
+use coreline_controller::deletion::{DeletionRequest, Ending};
+use coreline_controller::deletion_due::Reason;
 use coreline_storage::data_dir::DataDir;
 use coreline_storage::disks::start::{Inventory, OpenDisks};
 use coreline_storage::io::Disk;
@@ -100,12 +102,12 @@ impl<D: Disk> Metadata<D> {
 }
 
 /// Opens the quorum, registers this broker with its endpoints, recovers the store of the whole process. The first directory
-/// comes with whether it was formatted just now, and with its id.
+/// comes with whether it was formatted just now, and with its id. `freed` are deleted topics whose files are gone.
 pub(super) async fn open<D: Disk>(
     config: &Arc<Config>,
     disks: &OpenDisks<D>,
     (formatted, directory_id): (bool, [u8; 16]),
-    endpoints: Vec<Endpoint>,
+    (endpoints, freed): (Vec<Endpoint>, &[coreline_wire::TopicId]),
     fail: impl Fn(Fatal) + 'static,
 ) -> Result<(Boot, Metadata<D>), Fatal> {
     let (disk, dir) = disks.first();
@@ -139,6 +141,14 @@ pub(super) async fn open<D: Disk>(
     let registration = BrokerRegistration { id: config.broker_id(), incarnation, endpoints, rack: config.broker_rack.clone() };
     let registered = controller.client().submit(ControllerRequest::RegisterBroker(registration)).await;
     registered.map_err(|error| Fatal::new(format!("cannot register this broker in the metadata: {error}")))?;
+    // Before the recovery, which would put their last records aside.
+    let before = controller.image();
+    for topic in freed.iter().filter_map(|id| before.deleted_topic(*id)) {
+        let ending = before.note_of(topic).map(|note| Ending { hidden_name: topic.name.to_string(), position: note.position });
+        let ended = controller.client().submit(ControllerRequest::Deletion(DeletionRequest::End(Vec::from_iter(ending)))).await;
+        ended.map_err(|error| Fatal::new(format!("cannot remove a deleted topic from the metadata: {error}")))?;
+        crate::shard::deleted_topics::log_removal(&topic.name, Reason::Space);
+    }
     controller.wait_for_room();
 
     let image = controller.first_image();
@@ -152,7 +162,7 @@ pub(super) async fn open<D: Disk>(
     };
     let mut inventory = recovered.map_err(|error| judge_recovery(&error, &dir.topics()))?;
     let mut lost = inventory.disown(&lives);
-    lost.extend(disks.account_for(&mut inventory, image.partitions().map(|(id, _)| id)));
+    lost.extend(disks.account_for(&mut inventory, image.all_partitions().map(|(id, _)| id)));
     log_loss(&Vec::from_iter(lost));
     let (report, path) = (&inventory.report, |tp: &TopicPartition| disks.node.volumes()[inventory.homes[tp]].dir.partition(*tp));
     // Check this before a journal is opened with a new generation: its records of such a partition are kept until the metadata are

@@ -17,6 +17,7 @@ mod cpus;
 mod data_dirs;
 pub mod dev;
 mod first_user;
+mod full_disk;
 mod guarding;
 mod locked_memory;
 pub mod log_tool;

@@ -56,7 +56,7 @@ pub(super) async fn open<D: Disk>(process: &Process, peers: &Rc<Peers>, disks: &
     let lives = newest.lives();
     let noted_lives = newest.noted_lives();
     let emptied = inventory.disown(&lives);
-    let mut lost = disks.account_for(&mut inventory, newest.partitions().filter(|(_, p)| p.replicas.contains(&id)).map(|(tp, _)| tp));
+    let mut lost = disks.account_for(&mut inventory, newest.all_partitions().filter(|(_, p)| p.replicas.contains(&id)).map(|(tp, _)| tp));
     lost.retain(|partition| !emptied.contains(partition));
     lost.extend(emptied);
     if !lost.is_empty() {

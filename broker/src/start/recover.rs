@@ -179,7 +179,7 @@ fn describe_gaps(dir: &DataDir, readable: &Readable) -> String {
 /// Registers the nodes that have replicas and whose registration is lost, as far as `dirs` are theirs: they would count as taken out of
 /// the cluster. Returns lines on the others.
 fn register_again(image: &mut MetadataImage, dirs: &[&DataDir]) -> Result<String, Fatal> {
-    let replicas = image.partitions().flat_map(|(_, partition)| partition.replicas.iter().copied());
+    let replicas = image.all_partitions().flat_map(|(_, partition)| partition.replicas.iter().copied());
     let unknown = BTreeSet::from_iter(replicas.filter(|id| image.broker(*id).is_none()));
     let identities = Vec::from_iter(dirs.iter().filter_map(|dir| block_on(dir.read_meta(&OfflineDisk)).ok().flatten()));
     let mut text = String::new();
@@ -226,7 +226,7 @@ pub(super) fn leap(mut image: MetadataImage, node: BrokerId) -> MetadataImage {
         let records = decide(&image, &ControllerRequest::FenceBroker { id, epoch }, &mut env).records;
         replay_batch(&mut image, &mut MetadataDelta::default(), &records);
     }
-    let leaps = image.partitions().map(|(partition, known)| {
+    let leaps = image.all_partitions().map(|(partition, known)| {
         let leader_epoch = LeaderEpoch::new(known.leader_epoch.get() + EPOCHS);
         // A leader that the lost entries had taken out of the ISR may lack records, and its followers must still follow it.
         let state =

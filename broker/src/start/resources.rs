@@ -43,7 +43,7 @@ pub(super) fn size_buffers(budget: &Budget) {
 }
 
 /// Directories on the same file system get equal parts of it.
-fn volumes(dirs: Vec<PathBuf>) -> Vec<Volume> {
+pub(super) fn volumes(dirs: Vec<PathBuf>) -> Vec<Volume> {
     let (answer, answers) = mpsc::channel();
     for dir in dirs {
         let answer = answer.clone();

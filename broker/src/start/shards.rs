@@ -73,6 +73,7 @@ pub fn run(config: Arc<Config>, read_again: impl Fn() -> Result<Config, String>)
     for port in config.open_ports() {
         tracing::warn!("{}", port.warning);
     }
+    let freed = super::full_disk::free_deleted(&config);
     let (budget, mut cpus) = super::resources::divide(&config)?;
     budget.notes.iter().for_each(|note| tracing::info!("{note}"));
     budget.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
@@ -96,6 +97,7 @@ pub fn run(config: Arc<Config>, read_again: impl Fn() -> Result<Config, String>)
 
     let (events, received) = mpsc::channel();
     let lifecycle = Arc::new(Lifecycle::new(events));
+    lifecycle.deletions.freed.get_or_init(|| freed);
     shutdown::signals::watch(Arc::clone(&lifecycle))?;
 
     let (listeners, endpoints) = bind_listeners(&config, &certificates, count)?;

@@ -60,7 +60,17 @@ fn a_disk_that_is_found_after_a_recovery_gives_its_records_back() {
     });
     assert_eq!(keys(&cluster), Vec::from_iter((0..100).chain(200..300)));
     wait_for_finding(&mut cluster, "may have the only copy", "records-that-return-too-late");
+    // The records follow their topic, and not its name.
+    run(&cluster, "topic alter t --set file.delete.delay.ms=1h");
+    let (lost, send) = (run(&cluster, &format!("log lost {}", cluster.data_dir(0).display())), ["produce", "-f", "json"]);
+    ["topic delete t", "topic create t"].into_iter().for_each(|line| drop(run(&cluster, line)));
+    assert!(cluster.try_coreline(0, &send, &lost).unwrap_err().contains("coreline topic undelete"));
+    run(&cluster, "topic undelete t --as old");
+    crate::catch_up::catch_up(&cluster);
     steps("records-that-return-too-late", 1).on(&cluster.data_dir(0)).run(&cluster);
+    assert_eq!(run(&cluster, "consume t -e"), "");
+    ["topic delete old", "topic undelete old --as t --replace"].into_iter().for_each(|line| drop(run(&cluster, line)));
+    crate::catch_up::catch_up(&cluster);
     assert_eq!(keys(&cluster), Vec::from_iter(0..300));
     fs::remove_dir_all(cluster.data_dir(0).join("lost/tails")).unwrap();
     wait_for_health(&mut cluster, 2, |said| said.contains("healthy") && !said.contains("coreline log lost"));

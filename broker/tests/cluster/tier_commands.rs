@@ -101,6 +101,27 @@ fn between(all: &[Value], start: i64, end: i64) -> Vec<Value> {
 }
 
 #[test]
+fn the_store_learns_of_a_deletion_and_of_a_new_name() {
+    let mut cluster = with_store();
+    run(&cluster, &format!("topic create events {TIERED} -c file.delete.delay.ms=1h"));
+    write_packs(&mut cluster, "events", 1);
+    let restore = format!("tier restore {}", store(&cluster).display());
+    let wait_for_row = |cluster: &mut Cluster, wanted: Value| {
+        cluster.wait_for("the description", |cluster| {
+            let row = json(cluster, &format!("{restore} --list"))[0].take();
+            if serde_json::json!([row["topic"], row["deleted"]]) == wanted { Ok(()) } else { Err(row.to_string()) }
+        });
+    };
+    run(&cluster, "topic delete events");
+    wait_for_row(&mut cluster, serde_json::json!(["events", true]));
+    assert!(run(&cluster, "tier status").contains("0 tiered topics"));
+    assert!(backup::attempt(&cluster, &format!("{restore} --dry-run")).unwrap_err().contains("was deleted and is left out"));
+    run(&cluster, "topic undelete events --as archive");
+    wait_for_row(&mut cluster, serde_json::json!(["archive", false]));
+    assert_eq!(records(&cluster, "archive").len(), 8);
+}
+
+#[test]
 fn status_shows_both_tiers_and_the_examples_work() {
     let mut cluster = with_store();
     run(&cluster, &format!("topic create orders -p 2 {TIERED} -c local.retention.bytes=1"));

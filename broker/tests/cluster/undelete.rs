@@ -1,5 +1,6 @@
 //! Trials of `coreline topic undelete`: what comes back, each wrong turn, and the ends of the wait. `any_order/` mixes it with the rest.
 
+use coreline_testkit::frames::http;
 use coreline_testkit::nodes::Cluster;
 use coreline_testkit::transactor::Transactor;
 use serde_json::Value;
@@ -91,6 +92,7 @@ fn a_single_node_brings_a_topic_back_and_names_each_wrong_turn() {
     produce(&cluster, "t", 100..110);
     wait_for_offsets(&mut cluster, "t=-1");
     commit(&cluster, "t", 3);
+    assert!(run(&cluster, "cluster health").contains("1 of them has been made anew with other"));
     refused(&cluster, "topic undelete t", "--replace");
     refused(&cluster, "topic undelete t --as no/name", "INVALID_TOPIC");
     run(&cluster, "topic undelete t --as old");
@@ -177,7 +179,7 @@ fn a_disk_that_is_short_of_space_frees_a_deleted_topic() {
 }
 
 #[test]
-fn a_transaction_waits_for_a_deleted_partition_without_a_leader_only_if_it_began_before() {
+fn no_transaction_waits_for_a_deleted_partition_and_its_end_counts_at_the_return() {
     let mut cluster = Cluster::start(CORELINE, 3);
     run(&cluster, KEEP);
     run(&cluster, "topic create t -p 1 -r 1");
@@ -193,6 +195,9 @@ fn a_transaction_waits_for_a_deleted_partition_without_a_leader_only_if_it_began
     run(&cluster, "topic delete t");
     run(&cluster, "topic create t -p 1 -r 2");
     earlier.end(true).unwrap();
+    // Its next transaction could not begin while a marker is missing.
+    earlier.write("t", 0, "aborted").unwrap();
+    earlier.end(false).unwrap();
     let mut later = Transactor::start(&cluster.sockets, "later", true, 900_000).unwrap();
     later.write("t", 0, "new").unwrap();
     later.end(true).unwrap();
@@ -207,4 +212,97 @@ fn a_transaction_waits_for_a_deleted_partition_without_a_leader_only_if_it_began
     cluster.wait_until_whole();
     run(&cluster, "topic undelete t --as u");
     wait_for_record(&mut cluster, "u", "committed");
+}
+
+/// Waits until a gauge of every running node has this value.
+fn wait_for_gauge(cluster: &mut Cluster, name: &str, value: usize) {
+    cluster.wait_for(name, |cluster| {
+        let pages =
+            cluster.running().into_iter().map(|node| http(cluster.admin_address(node).parse().unwrap(), "GET /metrics/node HTTP/1.1").1);
+        let lines = Vec::from_iter(pages.flat_map(|page| page.lines().find(|line| line.starts_with(name)).map(str::to_owned)));
+        if lines.iter().all(|line| line.ends_with(&format!(" {value}"))) && !lines.is_empty() { Ok(()) } else { Err(lines.join("\n")) }
+    });
+}
+
+#[test]
+fn no_log_of_a_deleted_topic_is_open_and_restarts_and_a_decommission_cost_it_no_record() {
+    let mut cluster = Cluster::start(CORELINE, 3);
+    run(&cluster, KEEP);
+    run(&cluster, "topic create wide -p 2 -r 3");
+    run(&cluster, "topic create thin -p 3 -r 1");
+    catch_up(&cluster);
+    let before = ["wide", "thin"].map(|topic| {
+        produce(&cluster, topic, 0..100);
+        records(&cluster, topic)
+    });
+    run(&cluster, "topic delete wide thin");
+    wait_for_gauge(&mut cluster, "coreline_partitions", 0);
+    for node in 0..3 {
+        cluster.kill(&[node]);
+        cluster.spawn(node);
+        cluster.wait_until_whole();
+    }
+    wait_for_gauge(&mut cluster, "coreline_partitions", 0);
+    assert!(deleted(&cluster).iter().all(|topic| topic["bytes"].as_u64() > Some(10_000)));
+    let leaving = cluster.id(2);
+    run(&cluster, &format!("cluster decommission {leaving}"));
+    cluster.wait_for("its end", |cluster| if json(cluster, "cluster nodes").len() == 2 { Ok(()) } else { Err(String::new()) });
+    cluster.kill(&[2]);
+    assert!(run(&cluster, "topic undelete *i*").contains("would be undeleted") && deleted(&cluster).len() == 2);
+    run(&cluster, "topic undelete *i* --execute");
+    catch_up(&cluster);
+    assert_eq!(["wide", "thin"].map(|topic| records(&cluster, topic)), before);
+}
+
+#[test]
+fn a_node_keeps_only_the_newest_that_its_memory_allows_for_and_none_is_held_against_it() {
+    let mut cluster = alone();
+    run(&cluster, KEEP);
+    cluster.expect_errors(&["the partition is fenced"]);
+    run(&cluster, "topic create first second broken -p 2");
+    produce(&cluster, "broken", 0..100);
+    let id = id_of(&cluster, "broken");
+    cluster.stop(0);
+    let segments = files(&cluster.data_dir(0).join("topics"), ".log");
+    segments.iter().filter(|path| path.to_string_lossy().contains(&id)).for_each(|path| std::fs::remove_file(path).unwrap());
+    cluster.arguments.push("--set=deleted.topics.max.partitions=5".to_owned());
+    cluster.spawn(0);
+    cluster.wait_until_whole();
+    wait_for_gauge(&mut cluster, "coreline_fenced_partitions", 2);
+    let first = id_of(&cluster, "first");
+    run(&cluster, "topic delete first second broken");
+    wait_for_gauge(&mut cluster, "coreline_fenced_partitions", 0);
+    wait_until_gone(&mut cluster, &first);
+    // What has lost its files does not come back as an empty topic.
+    run(&cluster, "topic undelete second broken");
+    wait_for_gauge(&mut cluster, "coreline_fenced_partitions", 2);
+}
+
+#[test]
+fn a_name_passes_only_without_consumers_and_its_producers_go_on() {
+    let mut cluster = alone();
+    run(&cluster, KEEP);
+    run(&cluster, "topic create t");
+    // Its sequences go on from one transaction to the next.
+    let mut producer = Transactor::start(&cluster.sockets, "books", false, 900_000).unwrap();
+    let mut send = |value: &str| producer.write("t", 0, value).and_then(|()| producer.end(true)).unwrap();
+    send("old");
+    let id = id_of(&cluster, "t");
+    ["topic delete t", "topic create t"].into_iter().for_each(|line| drop(run(&cluster, line)));
+    send("new");
+    for (options, named) in [(&["-g", "shop"][..], "group 'shop' has members"), (&[], "connection")] {
+        let mut command = std::process::Command::new(CORELINE);
+        command.args(["consume", "t", "-o", "start", "-b", &cluster.address(0)]).args(options).stdout(std::process::Stdio::piped());
+        let mut consumer = command.spawn().unwrap();
+        std::io::Read::read_exact(consumer.stdout.as_mut().unwrap(), &mut [0; 3]).unwrap();
+        let said = attempt(&cluster, "topic undelete t --replace");
+        nix::sys::signal::kill(nix::unistd::Pid::from_raw(consumer.id() as i32), nix::sys::signal::SIGINT).unwrap();
+        consumer.wait().unwrap();
+        assert!(said.as_ref().is_err_and(|said| said.contains(named)), "{said:?}");
+    }
+    cluster.wait_for("the end of the consumers", |cluster| attempt(cluster, &format!("topic undelete t --id {id} --replace")));
+    send("back");
+    cluster.wait_for("both records", |cluster| {
+        attempt(cluster, "consume t -e").and_then(|read| if read == "old\nback\n" { Ok(()) } else { Err(read) })
+    });
 }

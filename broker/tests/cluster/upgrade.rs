@@ -55,6 +55,31 @@ fn a_cluster_is_upgraded_node_by_node_under_load() {
     trial.finish();
 }
 
+#[test]
+#[ignore = "long: needs the program of an older release: run tests/releases/upgrade.sh"]
+fn topics_that_are_deleted_during_an_upgrade_come_back() {
+    use crate::backup::{attempt, produce, records, run};
+    let mut cluster = Cluster::empty(CORELINE);
+    cluster.program = Some(std::env::var("CORELINE_OLD_BINARY").expect("CORELINE_OLD_BINARY names the older program"));
+    cluster.found(3);
+    run(&cluster, "config set broker all log.segment.delete.delay.ms=1h");
+    run(&cluster, "topic create t0 t1 t2 back -p 2");
+    crate::catch_up::catch_up(&cluster);
+    ["t0", "t1", "t2", "back"].into_iter().for_each(|topic| produce(&cluster, topic, 0..50));
+    cluster.program = None;
+    for node in 0..3 {
+        for line in [&format!("topic delete t{node} back"), "topic undelete back"] {
+            run(&cluster, line);
+        }
+        cluster.stop(node);
+        cluster.spawn(node);
+        cluster.wait_until_whole();
+    }
+    cluster.wait_for("the return", |cluster| attempt(cluster, "topic undelete t? --execute"));
+    cluster.wait_until_whole();
+    ["t0", "t1", "t2", "back"].into_iter().for_each(|topic| assert_eq!(records(&cluster, topic).len(), 50, "{topic}"));
+}
+
 impl Upgrade {
     fn start(old: String) -> Upgrade {
         let mut cluster = Cluster::empty(CORELINE);

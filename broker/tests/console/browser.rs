@@ -1,4 +1,5 @@
-//! Chromium logs in, creates, produces, searches, decodes, resets and deletes, by keyboard. The steps are in `clients/browser/main.js`.
+//! Chromium logs in, creates, produces, searches, decodes, resets, deletes and undeletes, by keyboard.
+//! The steps are in `clients/browser/main.js`.
 
 use std::process::Command;
 
@@ -32,6 +33,7 @@ fn a_person_finds_a_record_resets_a_group_and_learns_the_slow_stage() {
         Node::start_in(&[("CORELINE_PLANTED_DELAY", "device_write:500000")], &[SECURED, &["log.durability.class=replicated"]].concat());
     node.add_user("admin", "--admin");
     node.run("topic create events -p 1", "");
+    node.run("config set broker all log.segment.delete.delay.ms=1h", "");
     let records: String = (0..120).map(|n| format!("{{\"n\":{n}}}\n")).collect();
     node.run(r"produce events -f %v\n", [records.as_bytes(), b"\xff\0<b>\n"].concat());
     let group = "<img src=x onerror=alert(1)>";
@@ -46,6 +48,7 @@ fn a_person_finds_a_record_resets_a_group_and_learns_the_slow_stage() {
 
     drive(&program, &node);
     assert!(node.run("group describe --all --json", "").contains("\"committed\": 100") && !node.run("topic list", "").contains("orders"));
+    assert_eq!(node.run("consume takings -e -f %o", ""), "01");
 }
 
 /// Runs a script against the console of a node.

@@ -37,6 +37,7 @@ const CHANGES: &[(&str, &str, &str)] = &[
     ("trim-topic", "topic=t&offset=1&partitions=0&confirm=t", "topic trim t -o end"),
     ("delete-group", "group=g&confirm=g", "group delete g --if-exists"),
     ("delete-topic", "topic=t&confirm=t", "topic delete b"),
+    ("undelete-topic", "topic=t", "topic undelete b"),
     ("resume-node", "node=1", "cluster resume 1"),
     ("create-user", "user=a&password=p&again=p", "user create b"),
     ("set-password", "user=a&password=q&again=q", "user password b"),

@@ -14,6 +14,12 @@ const TOPICS: &str = "topics";
 /// A topic as the metadata had it. The object is its JSON, followed by a checksum.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Description {
+    /// Its name, or the one that it had if it is deleted. Earlier releases have not written it.
+    #[serde(default)]
+    pub name: Option<String>,
+    /// It is deleted, and can still be brought back.
+    #[serde(default)]
+    pub is_deleted: bool,
     /// Its number of partitions.
     pub partitions: i32,
     /// Its own settings.

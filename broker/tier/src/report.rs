@@ -73,6 +73,8 @@ pub struct Report {
 pub struct TieredTopic {
     /// Its name.
     pub name: String,
+    /// It is deleted and kept, so no partition has a leader at work.
+    pub is_deleted: bool,
     /// Its tier.
     pub tier: Id,
     /// What is committed for each partition, by number.

@@ -471,7 +471,14 @@ fn newer_packs_count_as_lost_unless_the_leader_adopts_them() {
 fn a_description_is_replaced_and_its_damage_is_found() {
     let chain = Chain::of(0, 1);
     let settings = vec![("retention.ms".to_owned(), "-1".to_owned())];
-    let of = |partitions| Description { partitions, settings: settings.clone(), written_ms: 5, ends: [(1, 70)].into() };
+    let of = |partitions| Description {
+        name: Some("t".into()),
+        is_deleted: true,
+        partitions,
+        settings: settings.clone(),
+        written_ms: 5,
+        ends: [(1, 70)].into(),
+    };
     (2..=3).for_each(|partitions| chain.library().describe(FOLDER.tier, &of(partitions)).unwrap());
     assert_eq!(chain.library().descriptions(), Ok([(FOLDER.tier, Ok(of(3)))].into()));
     let object = format!("topics/{}", FOLDER.tier);

@@ -499,11 +499,19 @@ pub(crate) async fn write_table<D: Disk>(
     checkpoints.departed.borrow().iter().map(departed).for_each(|(tp, entry)| draft.add(tp, &entry));
     checkpoints.has_departure.set(false);
     checkpoints.expected.borrow().iter().for_each(|(tp, entry)| draft.add(*tp, entry));
-    for (index, log) in store.snapshot().values().enumerate() {
+    // Both at once, or a log that is opened meanwhile could be in neither.
+    let (resting, open) = (Rc::clone(&checkpoints.resting.borrow()), store.snapshot());
+    for (index, (tp, resting)) in resting.iter().filter(|(_, resting)| !resting.is_in_base).enumerate() {
+        store.give_way(index).await;
+        draft.add(*tp, &resting.entry);
+    }
+    drop(resting);
+    for (index, log) in open.values().enumerate() {
         store.give_way(index).await;
         let tp = log.inner().tp;
         draft.add(tp, instead.get(&tp).unwrap_or(&log.inner().state.borrow().saved));
     }
+    drop(open);
     let written = draft.write(&store.disk, file, head).await;
     if written.is_ok() {
         checkpoints.table_behind.set(false);

@@ -28,6 +28,16 @@ use table::{CheckpointFile, SavedCut};
 /// Most logs whose departure the tables of one run record. The next start takes care of further ones.
 const DEPARTED_MAX: usize = 65_536;
 
+/// What stays in memory of a log that rests.
+#[derive(Clone)]
+pub(crate) struct Resting {
+    pub(crate) entry: table::CheckpointEntry,
+    /// The size of its segments.
+    pub(crate) bytes: u64,
+    /// It has not been open since the start, so the base table has this entry.
+    pub(crate) is_in_base: bool,
+}
+
 /// The checkpoints of one shard's logs.
 pub(crate) struct Checkpoints<D: Disk> {
     logs: Rc<ShardLogs<D>>,
@@ -53,6 +63,8 @@ pub(crate) struct Checkpoints<D: Disk> {
     has_departure: Cell<bool>,
     /// Logs that are about to arrive from another disk, or that pass between two shards, with their entries.
     expected: RefCell<BTreeMap<TopicPartition, table::CheckpointEntry>>,
+    /// See `disks/resting.rs`. Shared with a table that is being written, and copied if it changes meanwhile.
+    pub(crate) resting: RefCell<Rc<BTreeMap<TopicPartition, Resting>>>,
     /// Tasks that wait for the running checkpoint.
     awaited: Cell<usize>,
     /// How long the last checkpoint has waited for other shards.
@@ -76,6 +88,7 @@ impl<D: Disk> Checkpoints<D> {
             departed: RefCell::default(),
             has_departure: Cell::new(false),
             expected: RefCell::default(),
+            resting: RefCell::default(),
             awaited: Cell::new(0),
             idled: Cell::default(),
         }
@@ -113,6 +126,7 @@ impl<D: Disk> Checkpoints<D> {
     pub(crate) fn note_arrival(&self, tp: TopicPartition) {
         self.departed.borrow_mut().remove(&tp);
         self.expected.borrow_mut().remove(&tp);
+        self.forget_resting(tp);
     }
 
     /// No table or journal has a log any more, so later tables need not say that it has left.

@@ -101,7 +101,7 @@ impl<D: Disk> Checkpoints<D> {
     }
 
     /// Nothing is written after the last checkpoint, or after a failure of the disk.
-    async fn lock_while_open(&self) -> StorageResult<MutexGuard<'_, CheckpointFile>> {
+    pub(crate) async fn lock_while_open(&self) -> StorageResult<MutexGuard<'_, CheckpointFile>> {
         let file = self.lock().await;
         self.logs.poison.check()?;
         if self.logs.is_closing() { Err(StorageError::Closed) } else { Ok(file) }

@@ -8,6 +8,7 @@
 //! | `misplaced.rs`, `whereabouts.rs`, `folder.rs` | folders that an operator has moved: the steps, the decision, and the look at one |
 //! | `twice.rs` | chooses between the logs that several disks have of a partition |
 //! | `remains.rs` | what is left of partitions that are not open |
+//! | `resting.rs` | the logs of deleted topics, which are closed while they are kept |
 //! | `lives.rs` | the stamp that shows a copy from before the return of a topic id |
 //! | `stores.rs`, `stats.rs` | the stores of one shard as one |
 //! | `mover.rs`, `copy.rs`, `staging.rs` | the move of a partition: its steps, its files, and what a crash leaves |
@@ -20,6 +21,7 @@ mod misplaced;
 mod mover;
 mod passing;
 mod remains;
+mod resting;
 pub mod roster;
 pub(crate) mod staging;
 pub mod start;

@@ -82,6 +82,10 @@ impl Moves {
         self.changed.notify();
     }
 
+    pub(super) fn is_wished(&self, tp: TopicPartition) -> bool {
+        self.wishes.borrow().contains_key(&tp) || self.running.get().is_some_and(|(moving, _)| moving == tp)
+    }
+
     fn wants(&self, tp: TopicPartition, disk: usize) -> bool {
         !self.is_stopped.get() && self.wishes.borrow().get(&tp) == Some(&disk)
     }

@@ -33,6 +33,8 @@ pub(super) struct Parts<D: Disk> {
     homes: RefCell<BTreeMap<TopicPartition, usize>>,
     pub(super) moves: Moves,
     pub(super) remains: Remains,
+    /// The logs that are to rest and are still open.
+    pub(super) closing: RefCell<BTreeSet<TopicPartition>>,
     /// The position with which this shard has stamped all directories.
     pub(super) stamped: Mutex<u64>,
 }
@@ -47,8 +49,8 @@ impl<D: Disk> From<Store<D>> for Stores<D> {
 
 impl<D: Disk> Stores<D> {
     fn new(node: Arc<NodeDisks>, stores: Vec<Option<Store<D>>>) -> Stores<D> {
-        let (homes, moves, remains, stamped) = Default::default();
-        Stores(Rc::new(Parts { node, stores, homes, moves, remains, stamped }))
+        let (homes, moves, remains, closing, stamped) = Default::default();
+        Stores(Rc::new(Parts { node, stores, homes, moves, remains, closing, stamped }))
     }
 
     /// Opens the stores of a shard, which share the memory of `config`. `spare` names its journal on a disk that has none for it yet.
@@ -193,6 +195,8 @@ impl<D: Disk> Stores<D> {
 
     /// A new log goes to the disk with the most room for it.
     pub async fn open_log_unloaded(&self, tp: TopicPartition, config: LogConfig) -> StorageResult<Log<D>> {
+        self.0.closing.borrow_mut().remove(&tp);
+        self.of(tp).inspect(|store| store.recall(tp));
         let trace = self.0.remains.of(tp);
         match &trace {
             // Otherwise a start would apply the journal entries of the earlier log to this one.
@@ -287,6 +291,7 @@ impl<D: Disk> Stores<D> {
             self.set_home(tp, None);
         }
         self.0.remains.forget(tp);
+        self.0.closing.borrow_mut().remove(&tp);
         let renewed = async { self.working(self.home_or_new(tp))?.renew_log(tp, config).await };
         renewed.await.inspect_err(|_| self.0.remains.note(tp, Trace::Removed))
     }

@@ -2,7 +2,7 @@
 //!
 //! All of it comes from the producer state, which a log that was just opened may not have read yet: see [`Log::knows_producers`].
 
-use coreline_wire::ids::{Offset, ProducerId};
+use coreline_wire::ids::{LeaderEpoch, Offset, ProducerId};
 use coreline_wire::record::BatchHeader;
 
 use super::aborted::{Aborted, AbortedIndex};
@@ -84,6 +84,14 @@ impl<D: Disk> Log<D> {
     pub fn is_duplicate(&self, header: &BatchHeader) -> bool {
         let verdict = |batch| self.0.state.borrow().producers.check_as(&batch, header.attributes.is_transactional());
         matches!(producer_batch(header).map(verdict), Some(Ok(ProducerVerdict::Duplicate(_))))
+    }
+
+    /// Lets a client's batch begin with any sequence if the log has nothing of its producer from this leader epoch on.
+    pub fn release_sequence(&self, header: &BatchHeader, since: LeaderEpoch) {
+        let Some(batch) = producer_batch(header).filter(|_| !header.attributes.is_control() && self.knows_producers()) else { return };
+        let state = &mut *self.0.state.borrow_mut();
+        let first = state.epochs.entries().iter().rev().take_while(|one| one.epoch >= since).last();
+        state.producers.release(&batch, header.max_timestamp, first.map_or(Offset::MAX, |one| one.start_offset));
     }
 
     /// The open transactions, by producer.

@@ -5,6 +5,7 @@
 //! holds the log's transactions (`transactions.rs`).
 
 mod ages;
+mod release;
 
 use std::collections::VecDeque;
 
@@ -332,6 +333,10 @@ impl ProducerTable {
     #[inline]
     pub fn apply(&mut self, batch: &ProducerBatch, base_offset: Offset, timestamp_ms: i64, now_ms: i64, producers_max: usize) {
         let producer = self.touch(batch.producer_id, batch.epoch, now_ms, producers_max);
+        if producer.marks.back().is_some_and(|last| sequence_after(last.last_sequence, 1) != batch.first_sequence) {
+            // Its leader has released the sequence, so a later batch may have the numbers of an earlier one without being its retry.
+            producer.marks.retain(|mark| mark.last_sequence < batch.first_sequence);
+        }
         if producer.marks.len() == BATCHES_KEPT {
             producer.marks.pop_front();
         }

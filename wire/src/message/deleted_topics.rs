@@ -17,6 +17,7 @@ pub enum Request {
     /// Is answered with the deleted topics that the client may describe, the oldest first.
     List,
     /// Brings a topic back. Needs Delete on its old name and Create on the new one, and Read on the old name if they differ.
+    /// The error is GROUP_SUBSCRIBED_TO_TOPIC while consumers may have positions in another topic with that name.
     Undelete {
         /// The deleted topic.
         id: TopicId,
@@ -30,6 +31,8 @@ pub enum Request {
     /// The same as `Undelete`, which gets POLICY_VIOLATION if the ACLs of the new name allow more than those of the old one. From 0.3.0 on.
     #[allow(missing_docs)]
     UndeleteDespiteAcls { id: TopicId, name: String, replaces: bool },
+    /// The same again, whatever consumers there are. It follows only GROUP_SUBSCRIBED_TO_TOPIC, so the ACLs are not compared again.
+    UndeleteBesideConsumers(TopicId, String, bool),
 }
 
 /// A deleted topic that can be brought back.

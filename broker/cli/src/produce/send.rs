@@ -81,6 +81,8 @@ pub(crate) struct Sender {
     placements: BTreeMap<String, Placement>,
     /// By topic, from its first record with a given timestamp on: the timestamp below which its records had expired then.
     expiries: BTreeMap<String, Option<i64>>,
+    /// The names of all topics by id, from the first record with an id on.
+    names: Option<BTreeMap<String, String>>,
     /// Each is printed once.
     time_notes: BTreeSet<&'static str>,
     collected: usize,
@@ -112,6 +114,7 @@ impl Sender {
             counts,
             placements: BTreeMap::new(),
             expiries: BTreeMap::new(),
+            names: None,
             time_notes: BTreeSet::new(),
             collected: 0,
             unanswered: 0,
@@ -148,7 +151,10 @@ impl Sender {
 
     /// Adds a record, and sends the collected ones once there are enough.
     pub(crate) fn add(&mut self, session: &mut Session, described: Described) -> Result<(), Failure> {
-        let Described { mut record, topic, partition, timestamp, time_note, place } = described;
+        let Described { mut record, mut topic, topic_id, partition, timestamp, time_note, place } = described;
+        if let Some(id) = topic_id.filter(|_| self.target.topic.is_none()) {
+            topic = Some(self.name_of(session, &id, topic.as_deref().unwrap_or_default())?);
+        }
         let is_empty_line =
             self.unit == Some("line") && record.key.is_none() && record.value.as_ref().is_some_and(|value| value.trim_ascii().is_empty());
         record.key = record.key.or_else(|| self.base.key.clone());
@@ -217,6 +223,23 @@ impl Sender {
             *self.expiries.entry(topic.to_owned()).or_insert(settings.and_then(|settings| expired_before_ms(&settings, now_ms())))
         });
         limit_ms.is_some_and(|limit_ms| (0..limit_ms).contains(&timestamp_ms))
+    }
+
+    /// The present name of a topic that was once named `former`.
+    fn name_of(&mut self, session: &mut Session, id: &str, former: &str) -> Result<String, Failure> {
+        if self.names.is_none() {
+            let all = session.cluster.retry(|cluster| cluster.metadata(crate::client::metadata::Topics::All))?.topics;
+            self.names =
+                Some(all.into_iter().map(|topic| (coreline_wire::TopicId(topic.id.into_bytes()).to_string(), topic.name)).collect());
+        }
+        if let Some(name) = self.names.as_ref().and_then(|names| names.get(id)) {
+            return Ok(name.clone());
+        }
+        self.flush(session)?;
+        Err(Failure::Failed(format!(
+            "a record is of topic '{former}' with the id {id}, which is deleted, shrunk or hidden from you; bring it back with \
+             `coreline topic undelete`, or name the topic that is to get the records: `coreline produce TOPIC -f json`"
+        )))
     }
 
     fn place_key(&mut self, session: &mut Session, topic: &str, count: u32, key: &[u8], origin: Origin) -> i32 {

@@ -19,6 +19,8 @@ use crate::template::{Coding, Field, Form, Piece};
 pub(crate) struct Described {
     pub(crate) record: NewRecord,
     pub(crate) topic: Option<String>,
+    /// It counts before the name, which may have passed to another topic.
+    pub(crate) topic_id: Option<String>,
     pub(crate) partition: Option<i32>,
     pub(crate) timestamp: Option<i64>,
     /// What the user should know if that timestamp is used.

@@ -31,9 +31,11 @@ pub(super) struct Inventory<'a> {
 /// The folder of one topic.
 pub(super) struct StoredTopic {
     pub(super) tier: Id,
-    /// That of the pack that was written last, with the topic's name, and the partitions and settings of a later description.
+    /// That of the pack that was written last, with the name, partitions and settings of a later description.
     pub(super) context: Context,
     pub(super) written_ms: i64,
+    /// It was deleted, and waited for its removal.
+    pub(super) is_deleted: bool,
     /// Why the settings may be older than the topic's last ones.
     pub(super) doubt: Option<String>,
     /// How far its description says that the partitions were uploaded; empty if that is not known.
@@ -74,7 +76,14 @@ impl<'a> Inventory<'a> {
             let known = by_tier.entry(folder.tier).or_default();
             let Some((_, Index { label, context, .. })) = self.newest(*folder, None, &mut Vec::new())? else { continue };
             let partitions = known.as_ref().map_or(0, |topic| topic.context.partitions).max(context.partitions);
-            let found = StoredTopic { tier: folder.tier, context, written_ms: label.written_ms, doubt: None, ends: BTreeMap::new() };
+            let found = StoredTopic {
+                tier: folder.tier,
+                context,
+                written_ms: label.written_ms,
+                is_deleted: false,
+                doubt: None,
+                ends: BTreeMap::new(),
+            };
             let mut later = known.take().filter(|topic| topic.written_ms > found.written_ms).unwrap_or(found);
             // The clocks of nodes differ, and a tiered topic only grows.
             later.context.partitions = partitions;
@@ -167,6 +176,10 @@ impl StoredTopic {
     fn follow(&mut self, description: Description) {
         self.context.partitions = self.context.partitions.max(description.partitions);
         self.ends = description.ends;
+        // Whatever the clocks say: a pack may have been on its way at the change.
+        if let Some(name) = description.name {
+            (self.context.topic, self.is_deleted) = (name, description.is_deleted);
+        }
         // A controller of an earlier release does not keep it up to date.
         if description.written_ms >= self.written_ms {
             self.context.settings = description.settings;

@@ -45,7 +45,7 @@ pub(super) struct Restore {
     list: bool,
     #[command(flatten)]
     choice: Choice,
-    /// Only the topic with this tier, as --list shows it; repeatable. It tells apart topics that had the same name.
+    /// Only the topic with this tier, as --list shows it; repeatable. For a deleted topic, or one of several with a name.
     #[arg(long = "tier", value_name = "ID")]
     tiers: Vec<Id>,
     /// Restore the one chosen topic under this name.
@@ -78,6 +78,8 @@ struct TopicRow {
     partitions: usize,
     bytes: u64,
     last_upload: String,
+    /// It was deleted, and its cluster could still have brought it back.
+    deleted: bool,
     damage: Vec<String>,
 }
 
@@ -133,6 +135,9 @@ fn choose(args: &Restore, library: &Library) -> Result<Vec<Chosen>, Failure> {
     }
     let is_chosen = args.choice.filter(&Vec::from_iter(topics.iter().map(|topic| topic.context.topic.clone())), &store)?;
     topics.retain(|topic| is_chosen(&topic.context.topic) && (args.tiers.is_empty() || args.tiers.contains(&topic.tier)));
+    for topic in topics.extract_if(.., |topic| topic.is_deleted && !args.list && args.tiers.is_empty()) {
+        note!("topic {} was deleted and is left out; --tier {} restores it", some_of(&[&topic.context.topic]), topic.tier);
+    }
     let with_logs = |stored: StoredTopic| {
         let name = args.name.clone().unwrap_or_else(|| stored.context.topic.clone());
         let chosen = Chosen { name, logs: inventory.logs(&stored, args.skip_damaged)?, stored };
@@ -175,6 +180,7 @@ fn list(chosen: &[Chosen], out: &mut Out) -> Result<(), Failure> {
         partitions: topic.logs.len(),
         bytes: topic.logs.iter().map(|log| log.bytes_above(0)).sum(),
         last_upload: show_time(topic.stored.written_ms),
+        deleted: topic.stored.is_deleted,
         damage: topic.logs.iter().flat_map(|log| log.damage.clone()).collect(),
     };
     out.rows(&Vec::from_iter(chosen.iter().map(row)))?;
@@ -408,8 +414,9 @@ impl Row for TopicRow {
     const HEAD: &'static [&'static str] = &["TOPIC", "TIER", "PARTITIONS", "SIZE", "LAST-UPLOAD", "DAMAGE"];
 
     fn cells(&self) -> Vec<String> {
-        let TopicRow { topic, tier, partitions, bytes, last_upload, damage } = self;
-        vec![topic.clone(), tier.clone(), partitions.to_string(), size(*bytes), last_upload.clone(), or_dash(damage.first())]
+        let TopicRow { topic, tier, partitions, bytes, last_upload, deleted, damage } = self;
+        let topic = if *deleted { format!("{topic} (deleted)") } else { topic.clone() };
+        vec![topic, tier.clone(), partitions.to_string(), size(*bytes), last_upload.clone(), or_dash(damage.first())]
     }
 }
 

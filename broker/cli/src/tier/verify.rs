@@ -288,7 +288,7 @@ mod tests {
     fn what_was_deleted_during_the_check_is_no_damage() {
         let topics = |tier, log_start| {
             let entries = vec![Entry { log_start: Offset::new(log_start), ..Entry::default() }];
-            Topics::from([("t".to_owned(), TieredTopic { name: "t".into(), tier: Id([tier; 16]), entries })])
+            Topics::from([("t".to_owned(), TieredTopic { is_deleted: false, name: "t".into(), tier: Id([tier; 16]), entries })])
         };
         let left = |now: Topics| {
             let mut verdict = Verdict::default();

@@ -1,6 +1,6 @@
 //! The deleted topics that are still kept: `coreline topic list --deleted`, `undelete`, and `delete --purge`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use coreline_text::figures::{count, show_bytes};
 use coreline_view::cluster::state;
@@ -9,6 +9,7 @@ use coreline_wire::message::deleted_topics::{KeptTopic, Request};
 use coreline_wire::{ErrorCode, TopicId};
 use serde::Serialize;
 
+use crate::client::metadata::Topics;
 use crate::client::{ClientError, Cluster};
 use crate::failure::Failure;
 use crate::out::{Row, harmless, or_dash};
@@ -16,6 +17,9 @@ use crate::outcome::{Outcome, each, report};
 use crate::pattern::Pattern;
 use crate::remote::Session;
 use crate::topic::{DeleteArgs, UndeleteArgs};
+
+/// Most ids that a message offers.
+const CHOICES_MAX: usize = 4;
 
 #[derive(Serialize)]
 struct DeletedRow {
@@ -97,58 +101,114 @@ pub(super) fn tell_way_back(session: &mut Session, ids: &[TopicId]) {
     }
 }
 
-/// Brings topics back.
-pub(super) fn undelete(session: &mut Session, args: &UndeleteArgs) -> Result<(), Failure> {
+/// Brings topics back. Matches of a pattern are only listed unless `--execute` is given.
+pub(super) fn undelete(session: &mut Session, args: &UndeleteArgs, patterns: &[Pattern]) -> Result<(), Failure> {
     check_support(&mut session.cluster)?;
-    let all = kept(&mut session.cluster)?;
-    each(session, "topic", &args.topics, |session, name| {
+    let mut by_name: BTreeMap<String, Vec<KeptTopic>> = BTreeMap::new();
+    kept(&mut session.cluster)?.into_iter().for_each(|topic| by_name.entry(topic.name.clone()).or_default().push(topic));
+    let mut names = Vec::new();
+    for pattern in patterns {
+        let known = names.len();
+        match pattern.is_open() {
+            true => names.extend(by_name.keys().map(String::as_str).filter(|name| pattern.fits_own(name))),
+            false => names.push(pattern.text()),
+        }
+        if names.len() == known {
+            return Err(Failure::Failed(format!("no deleted topic matches '{}'; see `coreline topic list --deleted`", pattern.text())));
+        }
+    }
+    let mut seen = BTreeSet::new();
+    names.retain(|name| seen.insert(*name));
+    let is_preview = args.dry_run || !args.execute && patterns.iter().any(Pattern::is_open);
+    let taken = if is_preview { session.cluster.metadata(Topics::All)?.topics } else { Vec::new() };
+    let taken = BTreeSet::from_iter(taken.iter().map(|topic| topic.name.as_str()));
+    let reported = each(session, "topic", &names, |session, name| {
         let failed = |message: String| Outcome { message: Some(message), ..Outcome::done(name, "failed") };
-        let topic = match choose(&all, name, args.id.as_deref()) {
+        let topic = match choose(by_name.get(name).map_or(&[], Vec::as_slice), args.id.as_deref()) {
             Ok(topic) => topic,
             Err(why) => return Ok(failed(why)),
         };
         let new_name = args.new_name.as_deref().unwrap_or(name);
-        let request = Request::Undelete { id: topic.id, name: new_name.to_owned(), replaces: args.replace };
-        let outcome = match (session.cluster.deleted_topics(&request), request) {
-            // Only then, because an earlier release does not know that request.
-            (Err(ClientError::Kafka { code: ErrorCode::PolicyViolation, .. }), Request::Undelete { id, name, replaces })
-                if args.no_acls =>
-            {
-                session.cluster.deleted_topics(&Request::UndeleteDespiteAcls { id, name, replaces })
-            }
-            (outcome, _) => outcome,
+        let status = if new_name == name { "undeleted".to_owned() } else { format!("undeleted as {new_name}") };
+        let is_taken = || {
+            let why = format!(
+                "a topic named '{new_name}' exists, perhaps because a client has created it; add --as NAME to use another name, or \
+                 --replace to delete that topic in the same step"
+            );
+            Outcome { error: Some(ErrorCode::TopicAlreadyExists.name()), ..failed(why) }
         };
-        match outcome {
-            Ok(_) if new_name == name => Ok(Outcome::done(name, "undeleted")),
-            Ok(_) => Ok(Outcome::done(name, &format!("undeleted as {new_name}"))),
-            Err(ClientError::Kafka { code: code @ ErrorCode::TopicAlreadyExists, .. }) => {
-                let why = format!(
-                    "a topic named '{new_name}' exists, perhaps because a client has created it; add --as NAME to use another name, or \
-                     --replace to delete that topic in the same step"
-                );
+        match (is_preview, taken.contains(new_name)) {
+            (true, true) if args.replace => return Ok(Outcome::done(name, &format!("would be {status}, and the present topic deleted"))),
+            (true, true) => return Ok(is_taken()),
+            (true, false) => return Ok(Outcome::done(name, &format!("would be {status}"))),
+            (false, _) => {}
+        }
+        match bring_back(&mut session.cluster, args, topic.id, new_name) {
+            Ok(()) => Ok(Outcome::done(name, &status)),
+            Err(ClientError::Kafka { code: ErrorCode::TopicAlreadyExists, .. }) => Ok(is_taken()),
+            Err(ClientError::Kafka { code: code @ ErrorCode::GroupSubscribedToTopic, message, .. }) => {
+                let why = format!("{}. Or use --as NAME; --ignore-consumers accepts the harm", message.unwrap_or_default());
                 Ok(Outcome { error: Some(code.name()), ..failed(why) })
             }
             Err(error) => Err(error),
         }
-    })
+    });
+    if is_preview {
+        note!("nothing was brought back; add --execute");
+    }
+    reported
 }
 
-/// The one deleted topic that a name and perhaps an id mean, or why there is none.
-fn choose<'a>(all: &'a [KeptTopic], name: &str, id: Option<&str>) -> Result<&'a KeptTopic, String> {
-    let named = Vec::from_iter(all.iter().filter(|topic| topic.name == name));
-    let choices = || {
-        let one = |topic: &&KeptTopic| format!("--id {} (deleted at {})", topic.id, show_time(topic.deleted_at_ms));
-        Vec::from_iter(named.iter().map(one)).join(" or ")
+fn bring_back(cluster: &mut Cluster, args: &UndeleteArgs, id: TopicId, name: &str) -> Result<(), ClientError> {
+    // The other requests follow only their errors, because an earlier release does not know them.
+    let answer = match cluster.deleted_topics(&Request::Undelete { id, name: name.to_owned(), replaces: args.replace }) {
+        Err(ClientError::Kafka { code: ErrorCode::PolicyViolation, .. }) if args.no_acls => {
+            cluster.deleted_topics(&Request::UndeleteDespiteAcls { id, name: name.to_owned(), replaces: args.replace })
+        }
+        answer => answer,
     };
-    match (&named[..], id) {
+    match answer {
+        Err(ClientError::Kafka { code: ErrorCode::GroupSubscribedToTopic, .. }) if args.ignore_consumers => {
+            cluster.deleted_topics(&Request::UndeleteBesideConsumers(id, name.to_owned(), args.replace))?;
+        }
+        answer => drop(answer?),
+    }
+    warn_of_racks(cluster, name);
+    Ok(())
+}
+
+/// The brokers' `min.insync.racks` may have been raised while the topic was deleted.
+fn warn_of_racks(cluster: &mut Cluster, name: &str) {
+    let names = [name.to_owned()];
+    let settings = crate::transfer::settings::read(cluster, &names).unwrap_or_default();
+    let min = settings.get(name).and_then(|settings| settings.get("min.insync.racks")?.parse::<usize>().ok());
+    let Some(min) = min.filter(|min| *min > 1) else { return };
+    let topics = cluster.topics(&names, false).unwrap_or_default();
+    if topics.iter().flat_map(|topic| &topic.partitions).any(|partition| partition.replicas.len() < min) {
+        let name = harmless(name);
+        note!("warning: topic '{name}' takes no records, because min.insync.racks is {min}; run `coreline topic replicas {name} {min}`");
+    }
+}
+
+/// The one of the topics that were deleted under a name that perhaps an id means, or why there is none.
+fn choose<'a>(named: &'a [KeptTopic], id: Option<&str>) -> Result<&'a KeptTopic, String> {
+    let choices = || {
+        let one = |topic: &KeptTopic| format!("--id {} (deleted at {})", topic.id, show_time(topic.deleted_at_ms));
+        match named.len() {
+            ..=CHOICES_MAX => Vec::from_iter(named.iter().map(one)).join(" or "),
+            _ => format!("--id with one of those that `coreline topic list --deleted {}` shows", named[0].name),
+        }
+    };
+    match (named, id) {
         ([], _) => Err("no deleted topic with this name is kept, or you may not describe it; see `coreline topic list --deleted`. \
-                        After file.delete.delay.ms, a purge or a shortage of space, only `coreline backup restore` brings a topic back"
+                        After file.delete.delay.ms, a purge, a shortage of space or memory, or beyond cluster.max.partitions, only \
+                        `coreline backup restore` brings a topic back"
             .to_owned()),
         ([only], None) => Ok(only),
         // The newest one is often an empty topic that a client has made anew, so nothing is guessed.
         (_, None) => Err(format!("{} were deleted under this name; add {}", count(named.len(), "topic"), choices())),
         (_, Some(id)) => {
-            let found = named.iter().copied().find(|topic| topic.id.to_string() == id);
+            let found = named.iter().find(|topic| topic.id.to_string() == id);
             found.ok_or_else(|| format!("no deleted topic with this name has the id {id}; use {}", choices()))
         }
     }

@@ -143,9 +143,18 @@ pub(crate) struct DeleteArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct UndeleteArgs {
-    /// The names that the topics had; `coreline topic list --deleted` shows them.
-    #[arg(required = true, value_name = "TOPIC")]
+    /// The names that the topics had, or patterns: * matches any text, ? one character. `coreline topic list --deleted` shows them.
+    #[arg(required = true, value_name = "TOPIC|PATTERN")]
     pub(crate) topics: Vec<String>,
+    /// Treat the patterns as regular expressions that match the whole name.
+    #[arg(short = 'r', long)]
+    pub(crate) regex: bool,
+    /// Bring back the topics that a pattern matches, instead of only listing them. Not needed for plain names.
+    #[arg(long)]
+    pub(crate) execute: bool,
+    /// Only show what would be brought back.
+    #[arg(long, conflicts_with = "execute")]
+    pub(crate) dry_run: bool,
     /// Bring the topic back under another name.
     #[arg(long = "as", value_name = "NAME")]
     pub(crate) new_name: Option<String>,
@@ -155,6 +164,9 @@ pub(crate) struct UndeleteArgs {
     /// If a topic has the name now, delete it in the same step. It can be brought back in turn.
     #[arg(long)]
     pub(crate) replace: bool,
+    /// Go on although consumers have read another topic with the name. They may then skip or repeat records.
+    #[arg(long)]
+    pub(crate) ignore_consumers: bool,
     /// The id of the topic, if several were deleted under this name.
     #[arg(long, value_name = "ID", allow_hyphen_values = true)]
     pub(crate) id: Option<String>,
@@ -234,10 +246,11 @@ pub(crate) fn run(args: &TopicArgs) -> Result<(), Failure> {
             }
         }
         TopicCommand::Undelete(undelete) => {
-            if undelete.topics.len() > 1 && (undelete.new_name.is_some() || undelete.id.is_some()) {
+            let patterns = Pattern::parse_all(&undelete.topics, undelete.regex)?;
+            if (patterns.len() > 1 || patterns.iter().any(Pattern::is_open)) && (undelete.new_name.is_some() || undelete.id.is_some()) {
                 return Err(Failure::Usage("--as and --id are for one topic".into()));
             }
-            deleted::undelete(&mut args.remote.open()?, undelete)
+            deleted::undelete(&mut args.remote.open()?, undelete, &patterns)
         }
         TopicCommand::AddPartitions(add) => change::add_partitions(&mut args.remote.open()?, add),
         TopicCommand::Shrink(fewer) => shrink::run(&args.remote, fewer),

@@ -95,10 +95,27 @@ pub(super) const ALL: &[Change] = &[
     Change {
         name: "delete-topic",
         title: "Delete topic",
-        about: "Deletes the topic with all its records. Only coreline topic undelete brings it back, by default within a minute.",
+        about: "Deletes the topic with all its records. It can be brought back from Deleted topics, by default within a minute.",
         fields: &[TOPIC],
         confirm: Some("topic"),
         line: |p| on_topic("topic delete", p),
+        then: |_| "/topics".to_owned(),
+        ..PLAIN
+    },
+    Change {
+        name: "undelete-topic",
+        title: "Undelete topic",
+        about: "Brings the topic back with its records, its settings and the offsets of its groups.",
+        fields: &[
+            TOPIC,
+            Field("id", "Id", Fixed, ""),
+            Field("name", "New name", Optional, "The old one if empty."),
+            Field("replace", "Delete a topic that has the name now; its consumers must be stopped", Check, ""),
+        ],
+        line: |p| {
+            let line = on_topic("topic undelete", p)?.option("id", p.get("id")).option("as", p.get("name").trim());
+            Ok(line.flag("replace", p.has("replace")))
+        },
         then: |_| "/topics".to_owned(),
         ..PLAIN
     },

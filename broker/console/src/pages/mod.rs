@@ -29,6 +29,7 @@ pub(crate) fn answer(visit: &mut Visit<'_>) -> Result<Reply, Trouble> {
         "/node/partitions" => node::partitions,
         "/node/settings" => node::settings,
         "/topics" => topics::list,
+        "/topics/deleted" => topics::deleted,
         "/topic/partitions" => topics::partitions,
         "/topic/tier" => tier::page,
         "/topic/traffic" => topics::traffic,

@@ -92,8 +92,38 @@ pub(super) fn list(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
             }
         }
     };
-    let actions = action(visit, "primary", "Create topic", "create-topic", &[]);
+    let actions =
+        html! { a.button href="/topics/deleted" { "Deleted topics" } (action(visit, "primary", "Create topic", "create-topic", &[])) };
     Ok(Page { actions, ..Page::new(Section::Topics, "Topics", body).live(partitions) })
+}
+
+/// The topics that can still be brought back, the newest first.
+pub(super) fn deleted(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
+    let mut all = visit.kafka()?.deleted_topics()?;
+    all.retain(|topic| passes_filter(visit, &topic.name));
+    all.reverse();
+    let (shown, pager) = paged(visit, "page", &all)?;
+    let rows = html! {
+        @for topic in shown { tr {
+            td.name { (name(&topic.name)) }
+            td { (topic.id.to_string()) }
+            td.n { (number(topic.partitions.into())) }
+            td { (crate::parts::time(topic.deleted_at_ms)) }
+            td.n { (duration(topic.left_ms)) }
+            td { (action(visit, "small", "Undelete", "undelete-topic", &[("topic", &topic.name), ("id", &topic.id.to_string())])) }
+        } }
+    };
+    let body = html! {
+        .card {
+            (filter(visit, "Filter deleted topics", html! {}))
+            @if shown.is_empty() {
+                (empty("No deleted topic is kept", "A deleted topic stays for `file.delete.delay.ms`, unless space or memory is short."))
+            } @else {
+                (table(&["Topic", "Id", "#Partitions", "Deleted", "#Time left", ""], rows)) (pager)
+            }
+        }
+    };
+    Ok(Page::new(Section::Topics, "Deleted topics", body).live(all.len()))
 }
 
 /// Over all topics, not only those of the page.

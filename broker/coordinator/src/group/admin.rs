@@ -22,6 +22,19 @@ const CLASSIC: &str = "classic";
 const TOMBSTONES_PER_WRITE: usize = 1_000;
 
 impl GroupCoordinator {
+    /// The groups whose members subscribe to a topic and keep positions in it; `None` while groups are being loaded.
+    pub fn subscribers(&self, topic: &str) -> Option<Vec<String>> {
+        let mut found = Vec::new();
+        for slot in &self.slots {
+            if slot.state == SlotState::Loading {
+                return None;
+            }
+            let running = slot.groups.iter().filter(|(_, group)| group.classic().is_none_or(|group| !group.members.is_empty()));
+            found.extend(running.filter(|(id, _)| slot.is_subscribed(id, topic)).map(|(id, _)| id.to_string()));
+        }
+        Some(found)
+    }
+
     /// The groups of all partitions that match the filters.
     pub(crate) fn list(&self, request: &ListGroups) -> ListAnswer {
         if self.slots.iter().any(|slot| slot.state == SlotState::Loading) {

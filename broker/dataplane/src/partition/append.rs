@@ -241,6 +241,9 @@ pub(super) fn append<D: Disk>(
             _ => return Err(Produced::failed(ErrorCode::NotEnoughReplicas, Some(closed.reason(&partition.name())))),
         }
     }
+    if partition.has_past() && !partition.make_way_for(batch.header(), claim) {
+        return Err(refuse(ErrorCode::NotEnoughReplicas));
+    }
     check_min_isr(partition, acks)?;
     // A log that does not know its producers takes no batch.
     if is_transactional && partition.log.knows_producers() {

@@ -71,7 +71,7 @@ impl<D: Disk> PartitionManager<D> {
 
     pub(super) async fn move_log(&self, id: TopicPartition, disk: usize) -> ErrorCode {
         // KIP-1066. A replica's own disk cancels its move, cordoned or not.
-        let is_at_home = self.get(id).is_ok() && self.stores().home(id) == Some(disk);
+        let is_at_home = (self.get(id).is_ok() || self.rests(id)) && self.stores().home(id) == Some(disk);
         if self.stores().node().volumes()[disk].is_cordoned() && !is_at_home {
             return ErrorCode::InvalidReplicaAssignment;
         }
@@ -85,6 +85,7 @@ impl<D: Disk> PartitionManager<D> {
             },
             Err(code @ ErrorCode::KafkaStorageError) => code,
             Err(_) if !self.stores().node().are_several() => ErrorCode::None,
+            Err(_) if self.rests(id) => Box::pin(self.move_resting(id, disk)).await,
             Err(_) => {
                 self.stores().prefer(id, disk);
                 ErrorCode::ReplicaNotAvailable

@@ -162,12 +162,13 @@ pub async fn log_sizes<D: Disk>(partitions: &PartitionManager<D>, asked: &[Topic
     let (mut pace, mut all) = (Pace::new(), Vec::with_capacity(asked.len()));
     for id in asked {
         pace.step().await;
-        all.push(partitions.get(*id).ok().zip(partitions.stores().home(*id)).map(|(partition, disk)| {
+        let open = partitions.get(*id).ok().zip(partitions.stores().home(*id)).map(|(partition, disk)| {
             let (bytes, records) = (partition.log.size_bytes(), partition.log.log_end_offset() - partition.log.log_start_offset());
             let lag = |copied: u64| (records as f64 * bytes.saturating_sub(copied) as f64 / bytes.max(1) as f64).ceil() as i64;
             let future = partitions.stores().arrival(*id).map(|arrival| (arrival, lag(arrival.bytes)));
             LogSize { bytes, offset_lag: partition.offset_lag(), disk, future }
-        }));
+        });
+        all.push(open.or_else(|| partitions.resting_size(*id)));
     }
     all
 }

@@ -4,7 +4,7 @@
 //! produce to a new topic at once. Every request looks up its partitions here.
 
 use std::cell::{Cell, OnceCell, RefCell};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
@@ -26,6 +26,7 @@ use super::first_batch::{AskCoordinator, AskReplicas};
 use super::messages::CurrentLeader;
 use super::owners::{Owners, Stay};
 use super::refused::RefusedBatches;
+use super::resting::STEPS_OF_A_CLOSING;
 use super::{Partition, PartitionConfig};
 use crate::config::keeping;
 use crate::metadata::{ConfigResource, ConfigResourceKind, MetadataDelta, MetadataImage, PartitionImage, TopicImage};
@@ -63,8 +64,6 @@ pub trait Replicator<D: Disk> {
 /// Maximum number of logs that are opened at the same time. It limits the files and reads in flight.
 const OPENING_MAX: usize = 32;
 
-/// Deleting a partition takes about as long as this number of lookups, because its memory is freed.
-const STEPS_OF_A_DELETION: usize = 8;
 /// New settings take about as long as this number of lookups, because they may have to be resolved for each topic.
 const STEPS_OF_A_SETTING: usize = 8;
 
@@ -100,6 +99,8 @@ pub struct PartitionManager<D: Disk> {
     pub(super) fenced: RefCell<HashSet<TopicPartition>>,
     /// Fenced partitions that are not damaged: their disk was full when they were created, hangs or is offline.
     pub(super) roomless: RefCell<HashSet<TopicPartition>>,
+    /// The replicas of deleted topics that are not open; see `resting.rs`.
+    pub(super) resting: RefCell<BTreeMap<TopicPartition, bool>>,
     /// Replicas that have come to this node or left it, and are not open; see `moves.rs`.
     pub(super) moved: RefCell<BTreeSet<TopicPartition>>,
     /// Those that wait until their logs are compared with their leaders'.
@@ -158,6 +159,7 @@ impl<D: Disk> PartitionManager<D> {
             in_order: RefCell::default(),
             fenced: RefCell::default(),
             roomless: RefCell::default(),
+            resting: RefCell::default(),
             moved: RefCell::default(),
             passed_over: Default::default(),
             image: RefCell::new(Arc::new(MetadataImage::empty())),
@@ -209,14 +211,21 @@ impl<D: Disk> PartitionManager<D> {
         self.len() == 0
     }
 
-    /// Number of partitions whose files cannot be used.
+    /// The partitions whose files cannot be used, unless they rest.
+    pub(super) fn unusable(&self) -> Vec<TopicPartition> {
+        let image = self.image.borrow();
+        self.fenced.borrow().iter().copied().filter(|id| !image.is_resting(*id)).collect()
+    }
+
+    /// Their number.
     pub fn fenced_count(&self) -> usize {
-        self.fenced.borrow().len()
+        self.unusable().len()
     }
 
     /// The partitions whose files are damaged.
     pub fn fenced_ids(&self) -> Vec<TopicPartition> {
-        let mut ids: Vec<TopicPartition> = self.fenced.borrow().difference(&self.roomless.borrow()).copied().collect();
+        let mut ids = self.unusable();
+        ids.retain(|id| !self.roomless.borrow().contains(id));
         ids.sort_unstable();
         ids
     }
@@ -327,7 +336,7 @@ impl<D: Disk> PartitionManager<D> {
                 pace.steps(STEPS_OF_A_SETTING).await;
             }
             let has_moved = match changed.replicas.contains(&self.broker) {
-                true => !self.partitions.borrow().contains_key(&id) && !self.fenced.borrow().contains(&id),
+                true => !self.partitions.borrow().contains_key(&id) && !self.fenced.borrow().contains(&id) && !self.rests(id),
                 false => self.remove(id),
             };
             if has_moved {
@@ -340,7 +349,7 @@ impl<D: Disk> PartitionManager<D> {
                 if self.remove(id) {
                     self.stores.delete_log(id).await?;
                 }
-                pace.steps(STEPS_OF_A_DELETION).await;
+                pace.steps(STEPS_OF_A_CLOSING).await;
             }
         }
         self.void_earlier_lives().await;
@@ -351,9 +360,14 @@ impl<D: Disk> PartitionManager<D> {
                 && let Some(topic) = image.topic(id.topic)
                 && topic.partition(id.partition).is_some_and(|partition| partition.replicas.contains(&self.broker))
                 && !self.partitions.borrow().contains_key(&id)
-                && (delta.partitions_created.contains(&id) || self.fenced.borrow().contains(&id))
             {
-                wanted.push((id, topic.clone()));
+                // A fenced log whose entry is no longer known would begin empty.
+                let is_retried = self.fenced.borrow().contains(&id) && !delta.topics_renamed.contains(&id.topic);
+                match (delta.partitions_created.contains(&id), image.is_resting(id)) {
+                    (true, true) => self.rest(id, false),
+                    (is_new, false) if is_new || is_retried || self.rests(id) => wanted.push((id, topic.clone())),
+                    _ => {}
+                }
             }
         }
         for some in wanted.chunks(OPENING_MAX) {
@@ -362,6 +376,7 @@ impl<D: Disk> PartitionManager<D> {
             pace.steps(STEPS_PER_TURN).await;
         }
         self.reconfigure(image, delta, &mut configs, &mut pace).await;
+        self.rest_deleted(image, delta, &mut pace).await;
         if let Some(replicator) = self.replicator() {
             replicator.published(delta);
         }
@@ -411,6 +426,7 @@ impl<D: Disk> PartitionManager<D> {
             return Ok(());
         }
         let Some(partition_image) = topic.partition(id.partition) else { return Ok(()) };
+        let is_proven = self.resting.borrow_mut().remove(&id).unwrap_or(true);
         let opened = match config.closed.is_some_and(|closed| closed.is_reborn) {
             true if self.stores.has_remains_of(id.topic) => {
                 self.wait_for_disk(id);
@@ -448,12 +464,17 @@ impl<D: Disk> PartitionManager<D> {
             self.send_away(id);
             return Ok(());
         }
+        if self.image().is_resting(id) {
+            self.remove(id);
+            self.rest(id, false);
+            return Ok(());
+        }
         let name = match topic.is_deleted() {
             true => Arc::clone(&config.name),
             false => Arc::clone(self.image().public_name(topic)),
         };
         let tiered = super::tier::TierState::new(self.image().tiers.of(id));
-        let partition = Partition::with_tier(id, name, self.broker, partition_image, config, log, tiered);
+        let partition = Partition::with_tier(id, name, self.broker, partition_image, config, log, (tiered, is_proven));
         self.partitions.borrow_mut().insert(id, Rc::clone(&partition));
         self.in_order.borrow_mut().insert(id);
         if self.roomless.borrow_mut().remove(&id) {
@@ -475,7 +496,7 @@ impl<D: Disk> PartitionManager<D> {
                 let image = self.image();
                 let Some(topic) = image.topic(id.topic) else { continue };
                 self.open(id, topic, Rc::new((self.resolve)(&image, &topic.name))).await?;
-                if !self.partitions.borrow().contains_key(&id) {
+                if !self.partitions.borrow().contains_key(&id) && !self.rests(id) {
                     continue;
                 }
                 self.fenced.borrow_mut().remove(&id);
@@ -494,7 +515,8 @@ impl<D: Disk> PartitionManager<D> {
             partition.close();
             self.assigned(partition);
         }
-        self.fenced.borrow_mut().remove(&id) || gone.is_some()
+        let has_rested = self.resting.borrow_mut().remove(&id).is_some();
+        self.fenced.borrow_mut().remove(&id) || gone.is_some() || has_rested
     }
 
     /// Ends every wait, because the shard is stopping or its log directory accepts no more writes.

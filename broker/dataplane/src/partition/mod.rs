@@ -43,6 +43,7 @@ mod reborn;
 pub mod recode;
 pub mod refused;
 mod relations;
+mod resting;
 pub mod role;
 pub mod schema_check;
 pub mod serve;
@@ -81,7 +82,7 @@ pub use manager::PartitionManager;
 use crate::config::tiering::TierRules;
 use crate::config::{Config, effective};
 use crate::error::storage_error_code;
-use crate::metadata::deleted::former_name;
+use crate::metadata::deleted::{Past, former_name};
 use crate::metadata::image::is_coordinator_topic;
 use crate::metadata::racks::RackRules;
 use crate::metadata::{MetadataImage, PartitionImage};
@@ -92,7 +93,7 @@ use crate::time;
 use changes::{Changes, Number};
 use closed::Closed;
 use divergence::LogShape;
-use role::Role;
+use role::{LostLeads, Role};
 use succession::Trust;
 use throttled::ThrottledReplicas;
 
@@ -121,6 +122,8 @@ pub struct PartitionConfig {
     pub evicts_slow_followers: bool,
     /// Set while the topic is closed to clients.
     pub closed: Option<Closed>,
+    /// Set if the topic was ever deleted.
+    pub(crate) past: Option<Arc<Past>>,
     /// Set if the topic validates the schema ids of records.
     pub schemas: Option<schema_check::SchemaRules>,
     /// Set if the topic has a tier.
@@ -167,6 +170,7 @@ impl PartitionConfig {
             log,
             tier,
             closed,
+            past: image.topic_id(topic).and_then(|id| image.past(id)).cloned(),
             schemas: schema_check::SchemaRules::of(&settings),
             min_insync_replicas: settings.min_insync_replicas,
             racks: RackRules::of(image, topic),
@@ -201,14 +205,6 @@ impl Watcher {
     fn tell(&self) {
         self.changes.push(self.number);
     }
-}
-
-/// The times that this node has lost the lead of a partition. While their number stays the same, its log is not truncated.
-#[derive(Clone, Copy, Debug, Default)]
-struct LostLeads {
-    count: u64,
-    /// The high watermark at the last one.
-    high_watermark: Offset,
 }
 
 /// One partition of which this shard has a replica.
@@ -280,7 +276,7 @@ impl<D: Disk> Partition<D> {
         config: Rc<PartitionConfig>,
         log: Log<D>,
     ) -> Rc<Partition<D>> {
-        Partition::with_tier(id, topic, broker, image, config, log, tier::TierState::default())
+        Partition::with_tier(id, topic, broker, image, config, log, (tier::TierState::default(), true))
     }
 
     fn with_tier(
@@ -290,7 +286,7 @@ impl<D: Disk> Partition<D> {
         image: &PartitionImage,
         config: Rc<PartitionConfig>,
         log: Log<D>,
-        tiered: tier::TierState,
+        (tiered, is_proven): (tier::TierState, bool),
     ) -> Rc<Partition<D>> {
         // Start with the high watermark from before the restart. If this node is the only in-sync replica, the high watermark then moves to
         // the end of its log at once.
@@ -310,7 +306,7 @@ impl<D: Disk> Partition<D> {
             placed_at: Cell::new(None),
             broker,
             role: RefCell::new(Role::follower(LeaderEpoch::NONE)),
-            trust: RefCell::new(Trust::at_opening(image, broker)),
+            trust: RefCell::new(Trust::at_opening(image, broker, is_proven)),
             lone_election_us: Cell::new(None),
             absence: Cell::default(),
             only_copy: only_copy::Keeping::default(),
@@ -550,16 +546,9 @@ impl<D: Disk> Partition<D> {
         let was_deleted = self.is_deleted();
         *self.config.borrow_mut() = config;
         if self.is_deleted() && !was_deleted {
-            // Requests that wait end as they do when the lead is lost, which they check anyway.
-            self.lost_leads.set(LostLeads { count: self.lost_leads.get().count + 1, high_watermark: self.high_watermark.get() });
-            [&self.high_watermark, &self.stable, &self.ack_end, &self.acks_limit].into_iter().for_each(Watermark::interrupt);
+            self.end_waits();
         }
         self.take_role();
-    }
-
-    /// True while its topic is deleted and kept.
-    fn is_deleted(&self) -> bool {
-        self.closed().is_some_and(|closed| closed.is_deleted)
     }
 
     /// Checks the leader epoch that a client sent (KIP-320). -1 means that it sent none.

@@ -70,7 +70,7 @@ impl<D: Disk> PartitionManager<D> {
     async fn settle(&self, id: TopicPartition) -> Result<(), StorageError> {
         // A change during the previous call has queued it again.
         let is_offline = self.stores().trouble_of(id) == Some(Trouble::Offline);
-        if self.get(id).is_ok() || !self.owners().holds(id) || is_offline && self.fenced.borrow().contains(&id) {
+        if self.get(id).is_ok() || self.rests(id) || !self.owners().holds(id) || is_offline && self.fenced.borrow().contains(&id) {
             return Ok(());
         }
         if let Some(log) = self.stores().log(id).filter(|_| !is_offline) {

@@ -250,6 +250,7 @@ mod tests {
             throttled_leaders: none.clone(),
             throttled_followers: none,
             closed: None,
+            past: None,
             evicts_slow_followers: true,
             log,
             min_insync_replicas: 1,

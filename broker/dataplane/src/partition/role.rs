@@ -7,6 +7,14 @@ use super::leader::LeaderState;
 use crate::metadata::PartitionImage;
 use crate::planted::planted;
 
+/// The times that this node has lost the lead of a partition. While their number stays the same, its log is not truncated.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct LostLeads {
+    pub(super) count: u64,
+    /// The high watermark at the last one.
+    pub(super) high_watermark: Offset,
+}
+
 /// The role that the metadata assigns to this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Role {

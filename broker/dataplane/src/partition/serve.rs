@@ -9,9 +9,9 @@ use coreline_storage::cleaner::setbacks::Setback;
 use coreline_storage::io::Disk;
 use coreline_storage::log::producer_state::ActiveProducer;
 use coreline_storage::{StorageError, StoreStats};
-use coreline_wire::TopicPartition;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{LeaderEpoch, Offset};
+use coreline_wire::{TopicId, TopicPartition};
 use futures_util::future::LocalBoxFuture;
 
 use super::append::ProduceOptions;
@@ -72,6 +72,10 @@ pub trait Partitions<R> {
     fn stalled(&self, limit: Duration) -> LocalBoxFuture<'_, usize>;
     /// Has the watches of consumers look at their partitions again. Called once a second.
     fn sweep_watches(&self);
+    /// The number of connections that have been fetching from a topic and are still open.
+    fn readers(&self, _topic: TopicId) -> usize {
+        0
+    }
     /// One partition, for share groups.
     fn led(&self, id: TopicPartition) -> Result<Rc<dyn LedPartition>, ErrorCode>;
     /// The size and the offsets of each log.
@@ -176,7 +180,7 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
     }
 
     fn condition(&self) -> (Vec<TopicPartition>, StoreStats) {
-        (self.fenced.borrow().iter().copied().chain(self.stores().damaged_logs()).collect(), self.stores().stats())
+        (self.unusable().into_iter().chain(self.stores().damaged_logs()).collect(), self.stores().stats())
     }
 
     fn survey(&self) -> LocalBoxFuture<'_, Survey> {
@@ -208,6 +212,10 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
 
     fn sweep_watches(&self) {
         self.watches.sweep();
+    }
+
+    fn readers(&self, topic: TopicId) -> usize {
+        self.watches.readers(topic)
     }
 
     fn led(&self, id: TopicPartition) -> Result<Rc<dyn LedPartition>, ErrorCode> {

@@ -30,9 +30,14 @@ pub(super) enum Trust {
 }
 
 impl Trust {
-    /// Of a replica that is being opened. A registration takes its node out of every ISR, so only a new partition has it in sync.
-    pub(super) fn at_opening(image: &PartitionImage, broker: BrokerId) -> Trust {
-        if image.isr.contains(&broker) || planted!(RestartedLogTrusted) { Trust::Proven } else { Trust::Unproven }
+    /// Of a replica that is being opened. A registration takes its node out of every ISR, so only a new partition has it in sync,
+    /// or one that has rested. That one is not `proven` unless it was when it came to rest.
+    pub(super) fn at_opening(image: &PartitionImage, broker: BrokerId, is_proven: bool) -> Trust {
+        if image.isr.contains(&broker) && (is_proven || image.replicas.len() == 1) || planted!(RestartedLogTrusted) {
+            Trust::Proven
+        } else {
+            Trust::Unproven
+        }
     }
 }
 

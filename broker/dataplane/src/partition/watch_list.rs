@@ -344,6 +344,12 @@ impl<D: Disk> WatchLists<D> {
         }
     }
 
+    /// The number of consumers whose list has a partition of this topic.
+    pub(super) fn readers(&self, topic: coreline_wire::TopicId) -> usize {
+        let reads = |list: &WatchList<D>| list.entries.borrow().iter().flatten().any(|entry| entry.part.partition.topic == topic);
+        self.all.borrow().iter().filter(|list| list.id.strong_count() > 0 && reads(list)).count()
+    }
+
     fn remove_ended(&self) {
         let mut all = self.all.borrow_mut();
         let mut ended = Vec::new();

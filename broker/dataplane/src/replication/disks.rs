@@ -17,7 +17,7 @@ const REPORTED_MAX: usize = 5_000;
 pub(super) async fn report<D: Disk>(replicas: &Replicas<D>) {
     let (shard, image, id) = (&replicas.shard, replicas.partitions.image(), replicas.shard.node_id());
     let hindrance = |trouble| Some(if trouble == Trouble::Offline { Hindrance::Offline } else { Hindrance::Blocked });
-    let troubled = replicas.partitions.stores().troubled().into_iter().filter(|(tp, _)| image.contains(*tp));
+    let troubled = replicas.partitions.stores().troubled().into_iter().filter(|(tp, _)| image.contains(*tp) && !image.is_resting(*tp));
     let mut changes: BTreeMap<_, _> = troubled.map(|(tp, trouble)| (tp, hindrance(trouble))).collect();
     for (tp, listed) in replicas.disks.borrow().hindered_on(id).filter(|(tp, _)| shard.owners.holds(*tp)) {
         if *changes.entry(tp).or_default() == Some(listed) {

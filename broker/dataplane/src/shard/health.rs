@@ -238,7 +238,11 @@ pub async fn facts(shard: &Shard, listener: &str) -> Facts {
     facts.reports.insert(shard.node_id().get(), Report::Given(own));
     let image = shard.image();
     (facts.state.is_coreline, facts.partitions) = (true, image.live_partition_count());
-    facts.deleted_topics = image.deletions().filter(|note| image.kept(note).is_some()).count();
+    let shape = |topic: &crate::metadata::TopicImage| (topic.partitions.len(), image.topic_config(&topic.name));
+    for (name, topic) in image.deletions().filter_map(|(name, note)| Some((name, image.kept(name, note)?))) {
+        facts.deleted_topics += 1;
+        facts.unlike_successors += usize::from(image.topic_by_name(name).is_some_and(|successor| shape(successor) != shape(topic)));
+    }
     add_nodes(&mut facts, &image, listener);
     add_partitions(&mut facts, &image).await;
     add_defaults(&mut facts, &shard.config, &image).await;

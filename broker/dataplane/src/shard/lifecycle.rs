@@ -93,7 +93,7 @@ pub struct Lifecycle {
     /// The imports and shrinks whose command is connected to any shard.
     pub attendance: super::attendance::Attendance,
     /// Since when this node knows each deleted topic.
-    pub deletions: super::deleted_topics::FirstSeen,
+    pub deletions: super::deleted_topics::KnownDeletions,
     /// The signs of the node's health.
     pub vitals: super::vitals::Vitals,
 }

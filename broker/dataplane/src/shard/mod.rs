@@ -239,11 +239,14 @@ impl Shard {
             self.metrics.keep_topics(|id| publication.image.topic(id).is_some());
         }
         latency::name_topics(self);
-        *self.image.borrow_mut() = publication.image.clone();
+        let has_deletions = publication.image.has_other_deletions_than(&self.image.replace(publication.image.clone()));
+        if self.id == ShardId::METADATA && (is_first || has_deletions) {
+            self.lifecycle.deletions.see(&publication.image);
+        }
         if has_settings {
             self.limit_groups();
         }
-        if has_settings || publication.delta.configs_changed.iter().any(ConfigResource::has_deletions) {
+        if has_settings || has_deletions || !publication.delta.topics_renamed.is_empty() {
             self.settings_changes.advance(self.settings_changes.get() + 1);
         }
         self.begin_generation();

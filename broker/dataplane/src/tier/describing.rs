@@ -1,5 +1,5 @@
-//! Writes a tiered topic's partitions, settings and ends to the store when they change. A restore then does not depend on a later pack,
-//! and notices when the newest ones are lost.
+//! Writes a tiered topic's name, partitions, settings and ends to the store when they change. A restore then does not depend on a later
+//! pack, and notices when the newest ones are lost.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -12,6 +12,7 @@ use coreline_tier::name::Id;
 
 use super::lease::Images;
 use super::{Lane, Tiering, ownership};
+use crate::metadata::deleted::former_name;
 use crate::metadata::image::ConfigMap;
 use crate::runtime::yield_budget::Pace;
 use crate::time;
@@ -24,6 +25,7 @@ const ENDS_EVERY: Duration = Duration::from_secs(5);
 type Written = BTreeMap<Id, Described>;
 
 struct Described {
+    name: Arc<str>,
     partitions: usize,
     settings: Option<Arc<ConfigMap>>,
     ends: BTreeMap<i32, i64>,
@@ -54,10 +56,18 @@ async fn write_changed(tiering: &Tiering, images: &Images, written: &mut Written
         let Some(topic) = image.topic(*id) else { continue };
         let ends = tier.entries.iter().filter(|(_, entry)| entry.packs.is_some()).map(|(partition, entry)| (*partition, entry.end.get()));
         let (tier, settings) = (tier.id, image.topic_config(&topic.name));
-        let present = Described { partitions: topic.partitions.len(), settings: settings.cloned(), ends: ends.collect(), at: time::now() };
+        let present = Described {
+            name: Arc::clone(image.public_name(topic)),
+            partitions: topic.partitions.len(),
+            settings: settings.cloned(),
+            ends: ends.collect(),
+            at: time::now(),
+        };
         let is_recent = |last: &Described| present.at - last.at < tiering.node.lease_period.min(ENDS_EVERY);
         let is_up_to_date = |last: &Described| {
-            last.partitions == present.partitions && last.settings == present.settings && (last.ends == present.ends || is_recent(last))
+            (&last.name, last.partitions) == (&present.name, present.partitions)
+                && last.settings == present.settings
+                && (last.ends == present.ends || is_recent(last))
         };
         if let Some(last) = before.remove(&tier).filter(is_up_to_date) {
             written.insert(tier, last);
@@ -68,6 +78,8 @@ async fn write_changed(tiering: &Tiering, images: &Images, written: &mut Written
         }
         let settings = settings.into_iter().flat_map(|own| own.iter()).map(|(key, value)| (key.to_string(), value.to_string()));
         let description = Description {
+            name: Some(former_name(&present.name).to_owned()),
+            is_deleted: topic.is_deleted(),
             partitions: present.partitions as i32,
             settings: settings.collect(),
             written_ms: time::now_ms(),

@@ -86,6 +86,8 @@ const PROCESS_DESCRIPTORS: u64 = 32;
 const GROUPS: &str = "group.coordinator.max.groups";
 const BYTES_PER_GROUP: u64 = 12 * 1024;
 const GROUPS_LEAST: u64 = 100_000;
+/// Likewise for the partitions of deleted topics, which get a twelfth of it at most.
+const BYTES_PER_DELETED_PARTITION: u64 = 12 * 1024;
 
 impl Budget {
     /// Divides `resources`.
@@ -161,6 +163,7 @@ impl Budget {
         let mut sizes = Vec::from(USES.each_ref().map(|of| (of.name, size(of, level))));
         sizes.push(("read.ahead.bytes", memory_bytes / 16 / MIB * MIB));
         sizes.push((GROUPS, (memory_bytes / BYTES_PER_GROUP).max(GROUPS_LEAST)));
+        sizes.push(("deleted.topics.max.partitions", memory_bytes / BYTES_PER_DELETED_PARTITION));
         self.pinned_cache_bytes = Some(memory_bytes / 16);
         if memory_bytes < SMALL_MEMORY_BYTES {
             sizes.push(("fetch.max.bytes", (memory_bytes / 64).max(MIB)));

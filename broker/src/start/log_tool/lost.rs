@@ -1,4 +1,5 @@
 //! `coreline log lost`: prints the records in `lost/tails/` as `coreline consume -f json` would, which is what `coreline produce` takes.
+//! Each has the id of its topic too, because the name may have passed to another one.
 //!
 //! The files never change, so it needs no lock. It reads those of a partition twice: first for the ends of their transactions.
 
@@ -19,6 +20,8 @@ use coreline_wire::record::control::EndTransactionMarker;
 use coreline_wire::record::{BatchHeader, Origin, RawBatch, ValidBatch, validate};
 
 use super::BATCH_BYTES_MAX;
+use super::metadata::{self, Found};
+use crate::metadata::deleted::former_name;
 use crate::metadata::image::is_coordinator_topic;
 
 /// Longer than the first line with any topic's name.
@@ -30,7 +33,7 @@ pub struct Lost {
     /// Data directories, or single files from their lost/tails/.
     #[arg(value_name = "DATA_DIR", required = true)]
     paths: Vec<PathBuf>,
-    /// Only this topic. Internal topics are printed only if they are named.
+    /// Only this topic, by its name or id. Internal topics are printed only if they are named.
     #[arg(long, value_name = "NAME")]
     topic: Option<String>,
     /// Also print the records of transactions whose end is not in the files.
@@ -64,6 +67,15 @@ pub(super) fn run(args: &Lost) -> Result<(), Failure> {
 fn print(args: &Lost, out: &mut impl Write) -> Result<Tally, Failure> {
     let mut files = BTreeMap::new();
     args.paths.iter().try_for_each(|path| find(path, &mut files))?;
+    let mut found = Found::default();
+    if let Some(dir) = args.paths.iter().map(DataDir::new).find(|dir| dir.quorum().is_dir() && !files.is_empty()) {
+        futures_lite::future::block_on(metadata::read(&dir, &mut found));
+    }
+    // Health names the topics as they are named now.
+    let renamed = |file: TailFile| match found.image.topic(file.tail.partition.topic) {
+        Some(topic) => TailFile { topic: former_name(found.image.public_name(topic)).to_owned(), ..file },
+        None => file,
+    };
     let mut tally = Tally::default();
     for of_partition in Vec::from_iter(files).chunk_by(|(one, _), (next, _)| one.partition == next.partition) {
         let mut outcomes = Outcomes::new();
@@ -76,8 +88,8 @@ fn print(args: &Lost, out: &mut impl Write) -> Result<Tally, Failure> {
             }
         }
         for (tail, path) in of_partition {
-            let damage = match TailFile::open(*tail, path) {
-                Ok(file) if args.wants(&file.topic) => print_file(args, file, &mut outcomes, &mut tally, out)?,
+            let damage = match TailFile::open(*tail, path).map(renamed) {
+                Ok(file) if args.wants(&file) => print_file(args, file, &mut outcomes, &mut tally, out)?,
                 Ok(_) => None,
                 Err(why) => Some(why),
             };
@@ -88,9 +100,10 @@ fn print(args: &Lost, out: &mut impl Write) -> Result<Tally, Failure> {
 }
 
 impl Lost {
-    fn wants(&self, topic: &str) -> bool {
+    fn wants(&self, file: &TailFile) -> bool {
+        let (topic, id) = (&file.topic, file.tail.partition.topic);
         // Coordinators alone write to internal topics.
-        self.topic.as_ref().map_or(!is_coordinator_topic(topic), |named| named == topic)
+        self.topic.as_ref().map_or(!is_coordinator_topic(topic), |named| named == topic || *named == id.to_string())
     }
 }
 
@@ -148,7 +161,8 @@ fn print_file(
                 line.clear();
                 record_json::write(&fetched(header, &record, &topic, tail.partition.partition, offset), &mut line)
                     .map_err(Failure::Failed)?;
-                out.write_all(&line)?;
+                out.write_all(&line[..line.len() - "}\n".len()])?;
+                writeln!(out, r#","topic_id":"{}"}}"#, tail.partition.topic)?;
                 tally.printed += 1;
             }
         }

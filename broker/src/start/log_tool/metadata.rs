@@ -156,6 +156,7 @@ pub(crate) async fn read(dir: &DataDir, found: &mut Found) {
     for (_, records) in std::mem::take(&mut found.records).iter().filter(|(index, _)| Some(*index) > in_snapshot) {
         replay_batch(&mut found.image, &mut MetadataDelta::default(), records);
     }
+    found.names.extend(found.image.topics().map(|topic| (topic.id, topic.name.to_string())));
     if let Some(last) = content.last() {
         found.image.position = found.image.position.max(ImagePosition { quorum_epoch: *last.leader_id, index: last.index });
     }

@@ -80,7 +80,11 @@ pub fn judge(facts: &Facts) -> Health {
 }
 
 fn of_deleted(facts: &Facts) -> Option<Finding> {
-    let what = format!("the disks still have the files of {}", count(facts.deleted_topics, "deleted topic"));
+    let mut what = format!("the disks still have the files of {}", count(facts.deleted_topics, "deleted topic"));
+    if let unlike @ 1.. = facts.unlike_successors {
+        what +=
+            &format!("; {unlike} of them {} been made anew with other partitions or settings", if unlike == 1 { "has" } else { "have" });
+    }
     let next = "`coreline topic list --deleted` shows sizes and the time left; `coreline topic undelete` brings one back";
     (facts.deleted_topics > 0).then(|| Symptom::DeletedTopic.finding(what, next))
 }

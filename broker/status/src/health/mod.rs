@@ -130,6 +130,8 @@ pub struct Facts {
     pub probations: BTreeMap<i32, Probation>,
     /// The number of deleted topics that can be brought back.
     pub deleted_topics: usize,
+    /// Those of them whose name a topic with other partitions or settings has now.
+    pub unlike_successors: usize,
     /// The nodes that an operator has drained with `--now`.
     pub drained_now: BTreeSet<i32>,
 }

@@ -210,6 +210,19 @@ async function resetAndDelete() {
   }
 }
 
+async function undelete() {
+  await page.goto('/change/delete-topic?topic=sales');
+  await field('Type sales to confirm').fill('sales');
+  await follow('button', 'Delete topic');
+  await follow('link', 'Deleted topics');
+  await look('deleted');
+  await page.goto('/topics/deleted?q=sales');
+  await follow('link', 'Undelete');
+  await field('New name').fill('takings');
+  await follow('button', 'Undelete topic');
+  await sees('sales: undeleted as takings');
+}
+
 async function explainLatency() {
   await follow('link', 'Latency');
   assert.match((await page.locator('.verdict h2').textContent()) ?? '', /device_write/);
@@ -224,7 +237,7 @@ async function explainLatency() {
 }
 
 try {
-  for (const step of [logIn, createAndProduce, search, searchOnAndStop, readSchemas, sortAndVisitNode, resetAndDelete, explainLatency]) {
+  for (const step of [logIn, createAndProduce, search, searchOnAndStop, readSchemas, sortAndVisitNode, resetAndDelete, undelete, explainLatency]) {
     await step();
   }
   await page.goto('/access/acls');

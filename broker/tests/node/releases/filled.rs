@@ -129,6 +129,26 @@ fn check_tier(release: &str) {
 }
 
 #[test]
+fn a_deleted_topic_of_7cef745_comes_back_beside_its_successor() {
+    let data = unpacked("7cef745", "deleted", "node", &["data"]);
+    let has_values = |broker: &Broker, topic: &str, word: &str, count: u32| {
+        prints(broker, &["consume", topic, "-e", "-f", "%o=%v\n"], (0..count).map(|number| format!("{number}={word} {number}")));
+    };
+    // The second round finds it deleted by today's program.
+    open_twice(data.path(), &["--set", "broker.rack=east"], |broker, _| {
+        let name = ask(broker, &["topic", "list", "--deleted"])[0]["name"].as_str().unwrap().to_owned();
+        run(broker, &["topic", "undelete", &name, "--as", "orders-old"]);
+        has_values(broker, "orders-old", "old", 500);
+        has_values(broker, "orders", "new", 40);
+        let offsets = ask(broker, &["offsets", "get", "-g", "billing"]);
+        assert_eq!(Value::from_iter(offsets.iter().map(|one| json!([one["topic"], one["offset"]]))), json!([["orders-old", 120]]));
+        cli::run(CORELINE, broker.addr, &["topic", "delete", "orders"], "").fails(1, "delete.protection.enable");
+        assert_eq!(run(broker, &["config", "get", "topic", "orders", "leader.racks"]), "east\n");
+        run(broker, &["topic", "delete", "orders-old"]);
+    });
+}
+
+#[test]
 fn a_cluster_of_4f4e90a_keeps_records_transactions_offsets_and_rights() {
     check_cluster("4f4e90a");
 }

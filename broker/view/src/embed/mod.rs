@@ -259,6 +259,12 @@ impl<C> ClientWith<C> {
         Ok(self.0.metadata(Topics::All)?.topics)
     }
 
+    /// As `topic list --deleted`; the oldest first.
+    pub fn deleted_topics(&mut self) -> Result<Vec<coreline_wire::message::deleted_topics::KeptTopic>, Failure> {
+        let list = coreline_wire::message::deleted_topics::Request::List;
+        Ok(if self.0.can_undelete()? { self.0.deleted_topics(&list)? } else { Vec::new() })
+    }
+
     /// One topic, also if partitions have no leader. It is never created.
     pub fn topic(&mut self, name: &str) -> Result<Option<Topic>, Failure> {
         let found = self.0.metadata(Topics::Named(&[name.to_owned()]))?.topics.pop();

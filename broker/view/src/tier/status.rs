@@ -94,7 +94,7 @@ impl TierStatus {
     /// What these reports say together.
     pub fn of(reports: &Reports) -> TierStatus {
         let led = reports.led();
-        let topics = reports.topics().into_values().map(|topic| {
+        let topics = reports.topics().into_values().filter(|topic| !topic.is_deleted).map(|topic| {
             let row = |(index, entry)| TierPartition::of(&topic.name, index, entry, led.get(&(topic.name.clone(), index)).copied());
             let partitions = Vec::from_iter((0..).zip(&topic.entries).map(row));
             TierTopic::of(topic.name, topic.tier.to_string(), partitions)

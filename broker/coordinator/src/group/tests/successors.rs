@@ -220,11 +220,12 @@ impl World {
     fn rename_old(&mut self, name: Option<&str>, has_successor: bool) {
         let mut image = MetadataImage::empty();
         let topic = |name: &str, id| TopicImage { id, name: name.into(), partitions: Vec::new() };
-        let hidden_name = deleted::hidden_name(&topic("t", OLD));
-        assert!(Restore(&mut image).add_topic(topic(name.unwrap_or(&hidden_name), OLD)));
+        assert!(Restore(&mut image).add_topic(topic("t", OLD)));
+        let deletion = deleted::DeletionRecord::Delete { id: OLD, position: 0, deleted_at_ms: self.now.wall_ms };
+        let back = name.map(|name| deleted::DeletionRecord::Return { id: OLD, name: name.into(), position: 0, leader_epoch: 1.into() });
+        let records = Vec::from_iter([deletion].into_iter().chain(back).map(coreline_metadata::record::MetadataRecord::Deletion));
+        replay_batch(&mut image, &mut Default::default(), &records);
         assert!(!has_successor || Restore(&mut image).add_topic(topic("t", NEW)));
-        let notes = Vec::from_iter((name != Some("t")).then(|| deleted::note(&image, &hidden_name, self.now.wall_ms)));
-        replay_batch(&mut image, &mut Default::default(), &notes);
         let cluster = Cluster::new(image.into());
         let change =
             ClusterChange { cluster, topics: Default::default(), deleted: Rc::from([]), names_changed: true, rights_changed: false };

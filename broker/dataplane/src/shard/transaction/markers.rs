@@ -11,8 +11,8 @@ use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{BrokerId, LeaderEpoch};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
-use super::TransactionDriver;
 use super::relay::{self, Call, Reply};
+use super::{TransactionDriver, owed};
 use crate::coordinator::messages::{GroupRequest, GroupResponse};
 use crate::coordinator::transaction::Confirmed;
 use crate::coordinator::transaction::messages::{Delivery, Request, Response};
@@ -20,10 +20,10 @@ use crate::coordinator::transaction::record::Named;
 use crate::metadata::MetadataImage;
 use crate::metadata::image::GROUP_OFFSETS_TOPIC;
 use crate::metrics::Timing;
-use crate::partition::claim::{Cause, Claim, Marker};
+use crate::partition::claim::{Claim, Marker};
 use crate::partition::messages::{Acks, Appender, PartitionReply, PartitionRequest, ProducePart};
 use crate::runtime::clock;
-use crate::shard::{Shard, ShardReply, ShardRequest, deleted_topics};
+use crate::shard::{Shard, ShardReply, ShardRequest};
 use crate::spare::List;
 use crate::stage::StageStamps;
 use crate::time::{self, monotonic_us};
@@ -57,7 +57,7 @@ async fn deliver(shard: &Rc<Shard>, driver: &TransactionDriver, Delivery { id, m
     while driver.inspect(|machine| machine.waits_for(&id, marker)) && !is_deposed(shard, &id, marker) {
         // One image for both steps, or a topic that is deleted between them would get no marker.
         let image = shard.image();
-        let held = to_former_owners(shard, &image, (marker, began_ms), &partitions).await;
+        let held = owed::to_former_owners(shard, &image, (marker, began_ms), &partitions).await;
         let mut last_error = held.values().next().copied().unwrap_or(ErrorCode::None);
         let free = Vec::from_iter(partitions.extract_if(.., |named| !held.contains_key(named)));
         let (by_leader, deleted) = by_leader(&image, free);
@@ -88,35 +88,8 @@ async fn deliver(shard: &Rc<Shard>, driver: &TransactionDriver, Delivery { id, m
 }
 
 /// A higher producer epoch in the partition says that this transaction is over there.
-fn is_done((_, error): &(Named, ErrorCode)) -> bool {
+pub(super) fn is_done((_, error): &(Named, ErrorCode)) -> bool {
     matches!(error, ErrorCode::None | ErrorCode::InvalidProducerEpoch)
-}
-
-/// Ends the transaction in the topics that were deleted under the names of its partitions, because they may be brought back. Returns the
-/// partitions for which that has failed. `began_ms` is the beginning of the transaction on the monotonic clock, if that is known.
-async fn to_former_owners(
-    shard: &Rc<Shard>,
-    image: &MetadataImage,
-    (marker, began_ms): (Marker, Option<i64>),
-    partitions: &[Named],
-) -> BTreeMap<Named, ErrorCode> {
-    let (Cause::Coordinator(number), Some(_)) = (marker.cause, image.deletion_notes()) else { return BTreeMap::new() };
-    let mut by_leader: BTreeMap<BrokerId, Vec<Target>> = BTreeMap::new();
-    for named in partitions {
-        let successor = image.topic_id(&named.0);
-        for note in image.deletions_of(&named.0).filter(|note| Some(note.id) != successor) {
-            let id = TopicPartition { topic: note.id, partition: named.1 };
-            // A topic may be made anew because its replicas are lost. The transactions of the new one must not wait for them.
-            let may_have_written = || successor.is_none() || began_ms.is_none_or(|ms| !deleted_topics::was_known_at(shard, &note, ms));
-            let Some(partition) = image.partition(id).filter(|found| found.leader != BrokerId::NONE || may_have_written()) else {
-                continue;
-            };
-            by_leader.entry(partition.leader).or_default().push((named.clone(), (id, partition.leader_epoch)));
-        }
-    }
-    let marker = Marker { cause: Cause::FormerName(number), ..marker };
-    let attempts: FuturesUnordered<_> = by_leader.into_iter().map(|(node, some)| attempt(shard, node, marker, some)).collect();
-    attempts.concat().await.into_iter().filter(|outcome| !is_done(outcome)).collect()
 }
 
 /// Whether the metadata have a later coordinator, which the machine is about to hear. An old marker must not get a leader epoch that began
@@ -126,7 +99,7 @@ fn is_deposed(shard: &Shard, id: &str, marker: Marker) -> bool {
 }
 
 /// A partition with its id and leader epoch.
-type Target = (Named, (TopicPartition, LeaderEpoch));
+pub(super) type Target = (Named, (TopicPartition, LeaderEpoch));
 
 /// The partitions by their leaders, and those that do not exist any more. This node's metadata are at least as new as those of the
 /// coordinator that let records in, because they have its own election.
@@ -144,7 +117,7 @@ fn by_leader(image: &MetadataImage, partitions: Vec<Named>) -> (BTreeMap<BrokerI
     (by_leader, deleted)
 }
 
-async fn attempt(shard: &Rc<Shard>, node: BrokerId, marker: Marker, targets: Vec<Target>) -> Vec<(Named, ErrorCode)> {
+pub(super) async fn attempt(shard: &Rc<Shard>, node: BrokerId, marker: Marker, targets: Vec<Target>) -> Vec<(Named, ErrorCode)> {
     let (names, partitions): (Vec<_>, Vec<_>) = targets.into_iter().unzip();
     let errors = match relay::call(shard, node, Call::Write(marker, partitions)).await {
         Some(Reply::Written(errors)) => errors,

@@ -4,10 +4,12 @@
 //! |---|---|
 //! | `relay.rs` | what partitions and coordinators ask each other, on this node or another |
 //! | `markers.rs` | takes markers to the leaders of their partitions, and writes them there |
+//! | `owed.rs` | the markers of topics that were deleted during a transaction |
 //! | `hanging.rs` | aborts transactions that no coordinator knows |
 
 pub mod hanging;
 pub mod markers;
+pub mod owed;
 pub mod relay;
 
 use std::cell::OnceCell;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use coreline_wire::TopicPartition;
 use coreline_wire::error_code::ErrorCode;
-use coreline_wire::ids::{BrokerId, LeaderEpoch, Offset, ProducerId};
+use coreline_wire::ids::{BrokerId, LeaderEpoch, Offset, ProducerId, TopicId};
 use futures_util::future::{LocalBoxFuture, join_all};
 use serde::{Deserialize, Serialize};
 
@@ -44,6 +44,8 @@ pub enum Call {
         /// The epoch whose end is wanted.
         asked: LeaderEpoch,
     },
+    /// For any node: who reads under this name, which this topic has now? Sent only at `safety.version` 1.
+    Readers(String, Option<TopicId>),
 }
 
 /// The reply to a [`Call`], variant by variant.
@@ -59,6 +61,8 @@ pub enum Reply {
     Confirmed(bool),
     /// To `EpochEnd`: the largest epoch that is not above the asked one, and its end.
     EpochEnd(Option<(LeaderEpoch, Offset)>),
+    /// To `Readers`: the groups with members, unless some are being loaded, and the number of connections.
+    Readers(Option<Vec<String>>, usize),
 }
 
 /// The connections to the other nodes of a cluster.
@@ -146,6 +150,16 @@ pub async fn serve(shard: &Rc<Shard>, call: Call) -> Option<Reply> {
             let lists = replies.into_iter().map(|reply| if let Some(Reply::Strangers(some)) = reply { Some(some) } else { None });
             return Some(Reply::Strangers(lists.collect::<Option<Vec<_>>>()?.concat()));
         }
+        Call::Readers(..) => {
+            let (mut groups, mut connections) = (Vec::new(), 0);
+            for to in shard.mesh.shards() {
+                let Reply::Readers(some, count) = call_on(shard, to, shard.node_id(), call.clone()).await? else { return None };
+                groups.extend(some?);
+                // One connection may read from several shards.
+                connections = count.max(connections);
+            }
+            return Some(Reply::Readers(Some(groups), connections));
+        }
     };
     call_on(shard, to, shard.node_id(), call).await
 }
@@ -173,6 +187,10 @@ async fn carry_out(shard: &Rc<Shard>, call: Call) -> Option<Reply> {
             Call::EpochEnd { partition, current, asked } => {
                 Reply::EpochEnd(epoch_end(shard, EpochQuery { partition, leader_epoch: asked, current_leader_epoch: current }).await)
             }
+            Call::Readers(name, topic) => Reply::Readers(
+                shard.coordinator.as_ref().map_or(Some(Vec::new()), |groups| groups.inspect(|machine| machine.subscribers(&name))),
+                topic.map_or(0, |topic| shard.partitions.readers(topic)),
+            ),
             Call::Strangers(producer, id) => {
                 let strangers = named(&image, id).map(|partition| driver.inspect(|machine| machine.strangers_to(producer, &partition)));
                 Reply::Strangers(strangers.unwrap_or_default())

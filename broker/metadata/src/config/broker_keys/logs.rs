@@ -49,6 +49,9 @@ subject! {
     /// How long a deleted topic can be brought back with `coreline topic undelete`, and how long expired remote segments stay.
     /// The files of a single segment are removed at once, and readers that have them open finish.
     log_segment_delete_delay_ms: i64 = "log.segment.delete.delay.ms" => Spec::new("60000").at_least(0).unit(Unit::Ms).dynamic();
+    /// Most partitions of deleted topics that can be brought back. Each takes up to a kilobyte of memory on every node. Beyond it the
+    /// oldest deleted topics go for good. With less than 7.5 GiB of memory the default is lower. Coreline's own.
+    deleted_topics_max_partitions: i64 = "deleted.topics.max.partitions" => Spec::new("640000").at_least(0);
     /// How often the retention of all logs is checked.
     log_retention_check_interval_ms: i64 =
         "log.retention.check.interval.ms" => Spec::new("300000").at_least(1).unit(Unit::Ms);
