@@ -182,6 +182,11 @@ impl<D: Disk> Store<D> {
         self.0.recovered.borrow().get(&tp).map(|entry| entry.epochs.latest())
     }
 
+    /// Whether a log that is not open may have acknowledged records above its high watermark.
+    pub(crate) fn has_lone_records(&self, tp: TopicPartition) -> bool {
+        self.0.recovered.borrow().get(&tp).is_some_and(|entry| entry.has_lone_records())
+    }
+
     /// Opens a partition's log, or creates it.
     pub async fn open_log(&self, tp: TopicPartition, config: LogConfig) -> Result<Log<D>, StorageError> {
         let log = self.open_log_unloaded(tp, config).await?;

@@ -69,7 +69,7 @@ pub(super) async fn cycle<D: Disk>(
     if last {
         for log in store.open_logs() {
             let mut state = log.inner().state.borrow_mut();
-            state.saved.high_watermark = state.high_watermark;
+            (state.saved.high_watermark, state.saved.lone_end) = (state.high_watermark, state.lone_end);
         }
         stale_snapshots.extend(leave_no_changes(checkpoints, &mut file).await?);
     }
@@ -306,6 +306,7 @@ impl<D: Disk> Flushed<D> {
         state.saved = CheckpointEntry {
             log_start: state.log_start,
             high_watermark: state.high_watermark,
+            lone_end: state.lone_end,
             sums,
             point,
             epochs,

@@ -197,6 +197,8 @@ struct EntryOnDisk {
     topic: [u8; 16],
     partition: i32,
     log_start: i64,
+    /// With all bits inverted if records above it may have been acknowledged. An earlier release then begins with the log start, which
+    /// is as right as any hint that is too low, so no node needs a new version for this.
     high_watermark: i64,
     segment_base: i64,
     position: u32,
@@ -271,7 +273,7 @@ pub(super) fn encode_changes<'a>(
             topic: tp.topic.0,
             partition: tp.partition,
             log_start: e.log_start.get(),
-            high_watermark: e.high_watermark.get(),
+            high_watermark: if e.has_lone_records() { !e.high_watermark.get() } else { e.high_watermark.get() },
             segment_base: e.point.segment_base.get(),
             position: e.point.position,
             offset: e.point.offset.get(),
@@ -332,7 +334,8 @@ fn decode_changes(version: u32, bytes: &[u8]) -> Result<(TableHead, CheckpointTa
             .collect();
         let entry = CheckpointEntry {
             log_start: Offset::new(e.log_start),
-            high_watermark: Offset::new(e.high_watermark),
+            high_watermark: Offset::new(e.high_watermark.max(!e.high_watermark)),
+            lone_end: if e.high_watermark < 0 { Offset::new(e.offset) } else { Offset::ZERO },
             point: RecoveryPoint { segment_base: Offset::new(e.segment_base), position: e.position, offset: Offset::new(e.offset) },
             sums: SavedSums { first: e.sums_first, full: e.sums, prefix: u32::try_from(e.sums_prefix).ok() },
             epochs: LeaderEpochs::from_entries(epochs).map_err(|why| format!("{tp}: {why}"))?,
@@ -383,6 +386,7 @@ mod tests {
         CheckpointEntry {
             log_start: Offset::new(5),
             high_watermark: Offset::new(9),
+            lone_end: Offset::ZERO,
             point: RecoveryPoint { segment_base: Offset::new(5), position: 4711, offset: Offset::new(offset) },
             sums: SavedSums { first: 3, full: vec![1, 2], prefix: Some(77) },
             epochs: LeaderEpochs::from_entries(vec![EpochStart { epoch: LeaderEpoch::new(1), start_offset: Offset::new(5) }]).unwrap(),
@@ -409,6 +413,7 @@ mod tests {
             (tp(0), entry(10)),
             (tp(1), CheckpointEntry { producers: SavedProducers::File(Offset::new(44)), ..entry(11) }),
             (tp(2), CheckpointEntry::empty(Offset::new(0))),
+            (tp(3), CheckpointEntry { lone_end: Offset::new(12), ..entry(12) }),
         ]
         .into();
         let cut = SavedCut { journal: 0xab, frame: FrameId { generation: 3, sequence: Ticket(80) }, unfinished: true };

@@ -93,7 +93,8 @@ impl<D: Disk> Stores<D> {
                 // Work that had begun before the log was held has changed it. The next attempt saves that.
                 return Err(StorageError::Closed);
             }
-            let listing = Listing::Log(CheckpointEntry { high_watermark: state.high_watermark, ..state.saved.clone() });
+            let listing =
+                Listing::Log(CheckpointEntry { high_watermark: state.high_watermark, lone_end: state.lone_end, ..state.saved.clone() });
             store.checkpoints().keep_listing(tp, listing.clone());
             parcel.listings.push((disk, listing));
             parcel.sent = state.segments.iter().filter(|one| one.sent > 0).map(|one| (one.base_offset, one.sent)).collect();

@@ -207,12 +207,14 @@ impl<D: Disk> Stores<D> {
             }
             Some(Trace::Unopened | Trace::Foreign | Trace::Unreadable(_)) | None => {}
         }
-        let last_epoch = self.saved_epoch(tp).unwrap_or(LeaderEpoch::NONE);
+        let (last_epoch, is_lone) = (self.saved_epoch(tp).unwrap_or(LeaderEpoch::NONE), self.has_lone_records(tp));
         let opened = self.open_on_its_disk(tp, config).await;
         match (&opened, trace) {
             (Ok(_), _) => self.0.remains.forget(tp),
-            // A damaged replica is removed once its leader has all records.
-            (Err(_), Some(Trace::Unopened)) if !self.is_linked(tp).await => self.0.remains.note(tp, Trace::Unreadable(last_epoch)),
+            // A damaged replica is removed once its leader has all records. Nobody can tell that of those with `acks=1`.
+            (Err(_), Some(Trace::Unopened)) if !is_lone && !self.is_linked(tp).await => {
+                self.0.remains.note(tp, Trace::Unreadable(last_epoch))
+            }
             (Err(_), Some(Trace::Unopened)) => self.0.remains.note(tp, Trace::Foreign),
             (Err(_), _) => {}
         }
@@ -248,6 +250,11 @@ impl<D: Disk> Stores<D> {
     /// The leader epoch of the last batch of such a log.
     pub fn saved_epoch(&self, tp: TopicPartition) -> Option<LeaderEpoch> {
         self.of(tp)?.saved_epoch(tp)
+    }
+
+    /// Whether a log that is not open may have acknowledged records above its high watermark.
+    pub fn has_lone_records(&self, tp: TopicPartition) -> bool {
+        self.of(tp).is_some_and(|store| store.has_lone_records(tp))
     }
 
     /// Files on a disk that is offline stay until a start finds them.

@@ -98,7 +98,7 @@ fn entry_head(header: &EntryHeader, fragment: Fragment, len: usize) -> [u8; ENTR
     head[56..60].copy_from_slice(&(len as u32).to_le_bytes());
     head[60..64].copy_from_slice(&fragment.at.to_le_bytes());
     head[64..68].copy_from_slice(&fragment.total.to_le_bytes());
-    head[68..72].copy_from_slice(&[header.kind as u8, 0, 0, 0]);
+    head[68..72].copy_from_slice(&[header.kind as u8, header.is_lone.into(), 0, 0]);
     head
 }
 
@@ -236,6 +236,7 @@ pub(super) fn take_entry<'a>(rest: &mut &'a [u8]) -> Result<(EntryHeader, Fragme
         last_offset: Offset::new(u64_at(head, 48) as i64),
         leader_epoch: LeaderEpoch::new(u32_at(head, 20) as i32),
         kind,
+        is_lone: head[69] != 0,
     };
     *rest = &body[len.next_multiple_of(ENTRY_ALIGNMENT)..];
     Ok((header, fragment, &body[..len]))
@@ -263,6 +264,7 @@ mod tests {
             last_offset: Offset::new(i64::MAX - n),
             leader_epoch: LeaderEpoch::new(-1),
             kind,
+            is_lone: n % 2 == 1,
         }
     }
 

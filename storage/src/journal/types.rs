@@ -65,6 +65,8 @@ pub struct EntryHeader {
     pub leader_epoch: LeaderEpoch,
     /// What the bytes are.
     pub kind: EntryKind,
+    /// They begin below the log's [`lone_end`](crate::Log::lone_end).
+    pub is_lone: bool,
 }
 
 /// Settings of a journal.

@@ -332,6 +332,18 @@ impl<D: Disk> Log<D> {
         state.producers.settle(offset);
     }
 
+    /// A leader may have acknowledged batches that begin below this offset before they were committed (`acks=1`).
+    #[inline]
+    pub fn lone_end(&self) -> Offset {
+        self.0.state.borrow().lone_end
+    }
+
+    /// Sets [`Log::lone_end`]. If that comes before the append of such a batch, it outlasts every crash that the batch does.
+    #[inline]
+    pub fn set_lone_end(&self, offset: Offset) {
+        self.0.state.borrow_mut().lone_end = offset;
+    }
+
     /// Calls `f` with the new acknowledged end whenever it has advanced. Replaces an earlier one. `f` may append.
     pub fn on_ack_end(&self, f: impl Fn(Offset) + 'static) {
         *self.0.on_ack_end.borrow_mut() = Some(Rc::new(f));

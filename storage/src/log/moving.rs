@@ -126,6 +126,7 @@ impl<D: Disk> LogInner<D> {
         let offsets = (copy.log_start_offset(), copy.log_end_offset());
         assert_eq!((state.log_start, state.log_end()), offsets, "partition {}: the log and its copy differ", self.tp);
         copy.set_high_watermark(state.high_watermark);
+        copy.set_lone_end(state.lone_end);
         copy.0.config.replace(self.config.borrow().clone());
         copy.0.on_ack_end.replace(self.on_ack_end.take());
         copy.0.on_log_start.replace(self.on_log_start.take());

@@ -27,6 +27,8 @@ pub struct CheckpointEntry {
     pub log_start: Offset,
     /// High watermark at the time; a hint.
     pub high_watermark: Offset,
+    /// See [`Log::lone_end`](crate::Log::lone_end). The disk has only whether it lies above the high watermark.
+    pub lone_end: Offset,
     /// Where recovery starts.
     pub point: RecoveryPoint,
     /// Checksums of the segment's bytes below the recovery point, as far as the sidecar does not have them.
@@ -85,12 +87,18 @@ impl CheckpointEntry {
         CheckpointEntry {
             log_start: offset,
             high_watermark: offset,
+            lone_end: Offset::ZERO,
             point: RecoveryPoint { segment_base: offset, position: 0, offset },
             sums: SavedSums::empty(),
             epochs: LeaderEpochs::default(),
             producers: SavedProducers::None,
             cut: None,
         }
+    }
+
+    /// Whether records above the high watermark may have been acknowledged.
+    pub(crate) fn has_lone_records(&self) -> bool {
+        self.lone_end > self.high_watermark
     }
 
     /// Whether a cut has taken the log back to nothing. Without a directory, that is a log which has left this node.

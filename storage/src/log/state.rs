@@ -77,6 +77,8 @@ pub struct LogState {
     pub ack_progress: AckProgress,
     /// The high watermark that the broker has set last.
     pub high_watermark: Offset,
+    /// See [`Log::lone_end`](crate::Log::lone_end).
+    pub lone_end: Offset,
     /// Ticket of the newest batch.
     pub last_ticket: Ticket,
     /// Batches without a journal entry.
@@ -116,6 +118,7 @@ impl LogState {
             durable_end: segments.active().next_offset,
             ack_progress: AckProgress::new(segments.active().next_offset),
             high_watermark: saved.high_watermark,
+            lone_end: saved.lone_end,
             last_ticket: Ticket(0),
             loose: Loose::default(),
             read_marks: VecDeque::new(),

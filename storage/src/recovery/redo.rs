@@ -112,6 +112,7 @@ pub struct Redo {
     went_back: bool,
     /// The journal has an anchor: the files may have loose batches after the end.
     anchored: bool,
+    lone_end: Offset,
     alignment: u32,
 }
 
@@ -130,6 +131,7 @@ impl Redo {
             stopped: None,
             went_back: false,
             anchored: false,
+            lone_end: Offset::ZERO,
             alignment,
         }
     }
@@ -142,6 +144,11 @@ impl Redo {
     /// Where the log ends.
     pub fn end(&self) -> RecoveryPoint {
         self.end
+    }
+
+    /// The end of the last entry taken that a leader may have acknowledged alone.
+    pub(crate) fn lone_end(&self) -> Offset {
+        self.lone_end
     }
 
     /// Whether a segment's file has bytes after the end, which only this journal can have put there.
@@ -224,6 +231,9 @@ impl Redo {
             }
             EntryKind::Loose => self.offer_loose(header, data),
         };
+        if header.is_lone && verdict == Ok(RedoVerdict::Taken) {
+            self.lone_end = self.end.offset;
+        }
         verdict.unwrap_or_else(|why| {
             self.stopped = Some(format!("{:?} at position {} of segment {}: {why}", header.kind, header.position, header.segment_base));
             RedoVerdict::Stopped
@@ -376,6 +386,7 @@ mod tests {
             last_offset: Offset::new(last_offset),
             leader_epoch: LeaderEpoch::new(1),
             kind,
+            is_lone: false,
         }
     }
 

@@ -51,6 +51,7 @@ pub(crate) async fn put_back_all<D: Disk>(
     }
     let work = work.into_iter().map(async |(tp, mut entry, redo)| {
         let mut notes = Vec::new();
+        entry.lone_end = entry.lone_end.max(redo.lone_end());
         let done = match put_back(disk, (tp, &dir.partition(tp), &dir.journals()), &mut entry, redo, now_ms, &mut notes).await {
             // Its files are not what the checkpoint says: the others continue.
             Err(error) if matches!(&error, StorageError::Corrupt { path, .. } if *path != dir.journals()) || error.is_not_found() => {

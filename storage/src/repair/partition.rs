@@ -130,7 +130,14 @@ pub(super) fn plan(
         }
     };
     let obsolete = listed.into_iter().map(|file| file.name).filter(is_obsolete).collect();
-    let entry = CheckpointEntry { high_watermark, point, epochs, producers, ..CheckpointEntry::empty(log_start) };
+    let entry = CheckpointEntry {
+        high_watermark,
+        lone_end: saved.lone_end.min(end),
+        point,
+        epochs,
+        producers,
+        ..CheckpointEntry::empty(log_start)
+    };
     Ok(PartitionPlan { outcome, entry, segments, obsolete })
 }
 

@@ -70,7 +70,10 @@ pub(crate) fn drain(session: &mut Session, id: i32, is_at_once: bool) -> Result<
     switch_all(session, &state, id, if is_at_once { &[DRAINED, DRAINED_NOW] } else { &[DRAINED] }, true)?;
     let led: Vec<&Placed> = state.partitions.iter().filter(|p| p.leader == Some(id) && p.in_sync.len() > 1).collect();
     if is_at_once && !led.is_empty() {
-        note!("node {id} is not asked: of {}, records with acks=1 or acks=0 that only it has are lost; none with acks=all", some_of(&led));
+        note!(
+            "node {id} is not asked: of {}, records with acks=1 that only it has go to its lost/tails/, and those with acks=0 are lost; none with acks=all",
+            some_of(&led)
+        );
     }
     let held = Vec::from_iter(state.partitions.iter().filter(|p| p.is_on(id)));
     let min_isr = state::min_isr(&mut session.cluster, &held)?;

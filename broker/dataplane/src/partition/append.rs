@@ -262,6 +262,9 @@ pub(super) fn append<D: Disk>(
     // Nearly always the log has records and nothing was refused lately, which saves looking up the producer.
     let may_overtake = origin == AppendOrigin::Client && (committed == Offset::ZERO || partitions.refused.has_recent(began_us));
     let first = if may_overtake { check_first_batch(partitions, partition, batch, began_us)? } else { None };
+    if acks == Acks::Leader && partitions.replicator().is_some() {
+        partition.note_lone_end(partition.log.log_end_offset().next());
+    }
     match partition.log.append(batch, context) {
         Ok(appended) => {
             if !appended.duplicate {

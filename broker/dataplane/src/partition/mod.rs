@@ -33,7 +33,7 @@ pub mod manager;
 pub mod messages;
 mod moves;
 mod new_replica;
-mod only_copy;
+pub(crate) mod only_copy;
 mod own_appends;
 pub mod own_watch;
 pub mod owners;
@@ -375,6 +375,7 @@ impl<D: Disk> Partition<D> {
         if is_new {
             self.watchers.borrow_mut().clear();
             self.unreadable.take();
+            self.settle_lone_end(led && !leads);
         }
         self.check_role();
         self.move_high_watermark();

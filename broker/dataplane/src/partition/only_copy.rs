@@ -1,10 +1,12 @@
 //! Keeps what a follower is about to cut, if it may have been acknowledged and no other replica has it. Caller: `following.rs`.
 //!
-//! That can only be after an unclean election, and `coreline cluster recover` counts as one. A follower's high watermark lags, so it cannot
-//! tell which of those records were acknowledged, and keeps all.
+//! That can be in two cases. After an unclean election or `coreline cluster recover`, a follower's high watermark lags, so it cannot tell
+//! which of those records were acknowledged, and keeps all. After any other change of leader, only records with `acks=1` can be among
+//! them. The leader marks those in its log before it appends them, and tells its followers, because its own disk may never return.
 
 use std::cell::Cell;
 
+use coreline_storage::Log;
 use coreline_storage::io::Disk;
 use coreline_storage::log::KeepError;
 use coreline_wire::ids::Offset;
@@ -21,6 +23,18 @@ pub(super) struct Keeping {
     needed: Cell<u64>,
 }
 
+/// Whether a log may have records with `acks=1` that are not committed.
+pub(super) fn has_lone_records<D: Disk>(log: &Log<D>) -> bool {
+    log.lone_end() > log.recovered_high_watermark()
+}
+
+/// Where the copy of a log begins that agrees with its leader's up to `agreed`; `None` if nobody was told of any later record.
+pub(crate) fn first_to_keep<D: Disk>(log: &Log<D>, agreed: Offset, is_unclean: bool) -> Option<Offset> {
+    // A clean election keeps all that was committed.
+    let (floor, end) = if is_unclean { (log.log_start_offset(), Offset::MAX) } else { (log.recovered_high_watermark(), log.lone_end()) };
+    Some(agreed.max(floor)).filter(|from| *from < end.min(log.log_end_offset()))
+}
+
 impl<D: Disk> Partition<D> {
     /// Comes before the repair of a mismatch that leaves the log at `end`. The log must stay as it is after an error.
     pub(super) async fn keep_only_copy(&self, mismatch: Mismatch, end: Offset, bytes_max: u64) -> Result<(), RepairError> {
@@ -33,7 +47,7 @@ impl<D: Disk> Partition<D> {
         let file = kept.map_err(|why| RepairError::NotKept { from, to, why })?;
         tracing::warn!(
             partition = %self.id, topic = %self.topic, %from, %to,
-            "the leader lacks these records after an unclean election: they stay in {}, which `coreline log lost` reads", file.display()
+            "the leader lacks these records, which may have been acknowledged: they stay in {}, which `coreline log lost` reads", file.display()
         );
         Ok(())
     }
@@ -43,10 +57,29 @@ impl<D: Disk> Partition<D> {
         Some(self.only_copy.needed.get()).filter(|needed| *needed > 0 && !self.is_electable()).unwrap_or(0)
     }
 
-    /// The first of the records that an unclean election may have passed over.
+    /// Notes that a leader may acknowledge the batches that begin below `end` without waiting for followers.
+    #[inline]
+    pub(crate) fn note_lone_end(&self, end: Offset) {
+        self.log.set_lone_end(self.log.lone_end().max(end));
+    }
+
+    /// What a leader tells its followers of that; `None` if all such records are committed.
+    #[inline]
+    pub(crate) fn lone_end_to_tell(&self) -> Option<Offset> {
+        Some(self.log.lone_end().min(self.acks_limit.get())).filter(|end| *end > self.high_watermark.get())
+    }
+
+    /// After a change of leader. The mark must not cover the next leader's records, nor those whose answers a handover has held back.
+    pub(super) fn settle_lone_end(&self, has_lost_lead: bool) {
+        let answered = if has_lost_lead { self.acks_limit.get() } else { Offset::MAX };
+        self.log.set_lone_end(self.log.lone_end().min(self.log.log_end_offset()).min(answered));
+    }
+
+    /// The first of the records that an election may have passed over.
     fn passed_over_from(&self, mismatch: Mismatch, end: Offset) -> Option<Offset> {
         // A log with a batch of a later leader has been compared with that leader's before.
-        if self.assigned.borrow().unclean_epoch <= self.log.latest_epoch() {
+        let is_unclean = self.assigned.borrow().unclean_epoch > self.log.latest_epoch();
+        if !is_unclean && !has_lone_records(&self.log) {
             return None;
         }
         let from = match mismatch {
@@ -55,6 +88,6 @@ impl<D: Disk> Partition<D> {
             Mismatch::StartAt(_) => self.agrees_with_tier_up_to()?,
             Mismatch::Misplaced(_) => return None,
         };
-        Some(from.max(self.log.log_start_offset())).filter(|from| *from < self.log.log_end_offset())
+        first_to_keep(&self.log, from, is_unclean)
     }
 }

@@ -1,4 +1,4 @@
-//! Holds back a damaged or departing replica from being emptied, if an unclean election may have passed over its records.
+//! Holds back a damaged or departing replica from being emptied, if an election may have passed over acknowledged records of it.
 //!
 //! Such a replica does not follow, so `only_copy.rs` never sees it. `replication/comparisons.rs` asks the leader and keeps what it lacks.
 
@@ -11,6 +11,7 @@ use coreline_wire::TopicPartition;
 use coreline_wire::ids::LeaderEpoch;
 
 use super::PartitionManager;
+use super::only_copy::has_lone_records;
 use crate::metadata::MetadataImage;
 use crate::planted::planted;
 
@@ -32,6 +33,7 @@ impl<D: Disk> PartitionManager<D> {
     pub async fn give_up_found(&self, image: &MetadataImage, id: TopicPartition) -> Result<(), StorageError> {
         let has_left = image.partition(id).is_some_and(|partition| !partition.replicas.contains(&self.broker));
         let is_doubted = self.stores().saved_epoch(id).is_some_and(|last_epoch| may_be_passed_over(image, id, last_epoch));
+        let is_doubted = is_doubted || self.stores().has_lone_records(id);
         if let Some(name) = image.topic_name(id.topic).filter(|_| has_left && is_doubted) {
             if self.stores().open_log_unloaded(id, (self.resolve)(image, name).log).await.is_ok() {
                 self.moved.borrow_mut().insert(id);
@@ -45,7 +47,7 @@ impl<D: Disk> PartitionManager<D> {
     /// True if the log must not be emptied yet. It returns to `moves.rs` after [`PartitionManager::end_comparison`].
     pub(super) fn awaits_comparison(&self, id: TopicPartition, log: &Log<D>) -> bool {
         let is_compared = self.passed_over.compared.borrow_mut().remove(&id);
-        let waits = !is_compared && may_be_passed_over(&self.image(), id, log.latest_epoch());
+        let waits = !is_compared && (may_be_passed_over(&self.image(), id, log.latest_epoch()) || has_lone_records(log));
         let mut waiting = self.passed_over.waiting.borrow_mut();
         match waits {
             true => waiting.insert(id),

@@ -15,6 +15,7 @@ use coreline_wire::ids::{BrokerId, LeaderEpoch, Offset};
 
 use super::Replicas;
 use crate::metadata::{PartitionImage, feature};
+use crate::partition::only_copy::first_to_keep;
 use crate::runtime::clock;
 use crate::shard::transaction::relay::{self, Call, Reply};
 
@@ -73,12 +74,11 @@ async fn keep_only_copy<D: Disk>(replicas: &Replicas<D>, id: TopicPartition) -> 
         true => replicas.unless_stopped(agrees_up_to(replicas, &log, id, partition)).await.flatten().ok_or(Obstacle::NoLeader)?,
         false => Offset::ZERO,
     };
-    let from = agreed.max(log.log_start_offset());
-    if from < log.log_end_offset() {
+    if let Some(from) = first_to_keep(&log, agreed, partition.unclean_epoch > log.latest_epoch()) {
         let file = log.keep_tail(image.public_name(topic), from, bytes_max).await?;
         tracing::warn!(
             partition = %id, topic = %topic.name, %from, to = %log.log_end_offset().previous(),
-            "the leader lacks these records after an unclean election: they stay in {}, which `coreline log lost` reads", file.display()
+            "the leader lacks these records, which may have been acknowledged: they stay in {}, which `coreline log lost` reads", file.display()
         );
     }
     Ok(())

@@ -164,6 +164,14 @@ async fn take_answers<D: Disk>(follower: &Replicas<D>, link: &Link, state: &RefC
                     take_records(follower, state, records, sent, &mut pace).await;
                 }
                 News::Ended { number, why } => take_end(follower, state, number, why),
+                News::Lone { number, end } => {
+                    if let Some((id, epoch)) = state.borrow().resolve(number)
+                        && let Ok(partition) = follower.partitions.get(id)
+                        && partition.following(epoch).is_some()
+                    {
+                        partition.note_lone_end(end);
+                    }
+                }
                 News::Producers { number, known_from, recent_from } => {
                     if let Some((id, epoch)) = state.borrow().resolve(number)
                         && let Ok(partition) = follower.partitions.get(id)

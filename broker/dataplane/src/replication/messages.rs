@@ -78,6 +78,8 @@ pub(super) enum News {
     Producers { number: Number, known_from: Offset, recent_from: Offset },
     /// [`News::Records`] with what confirms their offsets and epochs. From version 8.
     Proven(Records, Proof),
+    /// Before records: the leader may acknowledge the batches that begin below `end` without its followers. From version 12.
+    Lone { number: Number, end: Offset },
 }
 
 /// Whole batches, and the leader's offsets.

@@ -120,10 +120,16 @@ async fn send_answers<D: Disk>(leader: &Replicas<D>, link: &Link, state: &RefCel
             {
                 news.extend(state.borrow_mut().tell_ages(read, ages));
             }
-            news.push(match step {
+            let next = match step {
                 Step::Tell(news) => news,
-                Step::Read(read) => add_records(leader, state, &read, proves, &mut chunks).await,
-            });
+                Step::Read(read) => {
+                    let partition = leader.partitions.get(read.partition).ok();
+                    let end = partition.as_ref().filter(|_| link.other().has_safety()).and_then(|partition| partition.lone_end_to_tell());
+                    news.extend(end.map(|end| News::Lone { number: read.number, end }));
+                    add_records(leader, partition, state, &read, proves, &mut chunks).await
+                }
+            };
+            news.push(next);
             pace.steps(2).await;
         }
         if state.borrow_mut().end_answer() {
@@ -149,12 +155,13 @@ async fn producer_ages<D: Disk>(leader: &Replicas<D>, id: TopicPartition) -> Opt
 
 async fn add_records<D: Disk>(
     leader: &Replicas<D>,
+    partition: Option<Rc<Partition<D>>>,
     state: &RefCell<SessionState>,
     read: &Read,
     proves: bool,
     chunks: &mut VecDeque<Chunk>,
 ) -> News {
-    let (before, partition) = (chunks.len(), leader.partitions.get(read.partition).ok());
+    let before = chunks.len();
     let (mut found, mut proof) = (None, None);
     if let Some(partition) = &partition {
         match read_log(partition, read, proves, chunks).await {
@@ -193,7 +200,7 @@ async fn add_records<D: Disk>(
         News::Records(records) if read.standing.throttled && partition.is_some_and(|partition| partition.is_throttled_leader()) => {
             leader.throttles.sent(records.bytes, monotonic_us());
         }
-        News::Records(_) | News::Producers { .. } | News::Proven(..) => {}
+        News::Records(_) | News::Producers { .. } | News::Proven(..) | News::Lone { .. } => {}
     }
     match (news, proof) {
         (News::Records(records), Some(proof)) => News::Proven(records, proof),

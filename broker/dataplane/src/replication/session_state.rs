@@ -69,7 +69,7 @@ pub(super) enum Step {
 /// Records to read: at least one batch.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Read {
-    number: Number,
+    pub(super) number: Number,
     pub(super) partition: TopicPartition,
     pub(super) from: Offset,
     pub(super) max_bytes: u32,

@@ -51,7 +51,7 @@ pub(super) fn notes(facts: &Facts) -> Vec<Finding> {
         let mut named = Vec::from_iter(first.iter().map(describe));
         named.extend((*files > first.len()).then(|| count(files - first.len(), "further range")));
         let what =
-            format!("node {id} may have the only copy of records that an unclean election or a recovery has lost: {}", named.join(", "));
+            format!("node {id} may have the only copy of records that a change of leader or a recovery has lost: {}", named.join(", "));
         let send = format!("`coreline log lost {directory} | coreline produce -f json`");
         Symptom::LateRecords.finding(what, format!("on that node, {send} sends them again; then remove {directory}/lost/tails"))
     };

@@ -1,4 +1,4 @@
-//! Scenes in which a replica returns with acknowledged records that an unclean election has passed over.
+//! Scenes in which a replica returns with acknowledged records that an election has passed over.
 
 use std::path::PathBuf;
 
@@ -10,7 +10,7 @@ use coreline_storage::data_dir::tails::Tail;
 use coreline_storage::io::Disk;
 use coreline_wire::record::{Batches, Origin};
 
-use super::nodes::Loss;
+use super::nodes::{Loss, State};
 use super::replication::cut;
 use super::scene::{Scene, finds, play, sleep_ms};
 use super::wait_for;
@@ -49,13 +49,15 @@ async fn kept(scene: &Scene, node: usize) -> Vec<Vec<i64>> {
     all
 }
 
-async fn wait_for_health(scene: &Scene, what: &str, holds: impl Fn(&Health) -> bool) {
-    let shard = scene.nodes.broker(scene.outsider).unwrap().shards().swap_remove(0);
-    wait_for(what, async || {
-        let health = judge(&health::facts(&shard, "PLAINTEXT").await);
-        if holds(&health) { Ok(()) } else { Err(format!("{health:?}")) }
-    })
-    .await;
+impl Scene {
+    pub(super) async fn wait_for_health(&self, what: &str, holds: impl Fn(&Health) -> bool) {
+        let shard = self.nodes.broker(self.outsider).unwrap().shards().swap_remove(0);
+        wait_for(what, async || {
+            let health = judge(&health::facts(&shard, "PLAINTEXT").await);
+            if holds(&health) { Ok(()) } else { Err(format!("{health:?}")) }
+        })
+        .await;
+    }
 }
 
 fn names(health: &Health, offsets: &str) -> bool {
@@ -83,9 +85,9 @@ fn the_records_are_kept_once_and_named_until_they_are_removed() {
             scene.nodes.heal();
             scene.come_to_rest().await;
             assert_eq!(kept(&scene, only).await, [Vec::from_iter(9..49)], "the only copy is erased");
-            wait_for_health(&scene, "a note", |health| health.healthy && names(health, ": scene:0 offsets 9 to 48")).await;
+            scene.wait_for_health("a note", |health| health.healthy && names(health, ": scene:0 offsets 9 to 48")).await;
             scene.nodes.disk(only).remove_dir_all("/data/lost".as_ref()).await.unwrap();
-            wait_for_health(&scene, "no note", |health| health.healthy && !names(health, "9 to 48")).await;
+            scene.wait_for_health("no note", |health| health.healthy && !names(health, "9 to 48")).await;
         });
     };
     scene();
@@ -103,34 +105,126 @@ fn a_replica_whose_records_do_not_fit_keeps_them_in_its_log_until_there_is_room(
         pass_over(&scene, 2, 10, Loss::Process).await;
         scene.nodes.start(only);
         let names_limit = |health: &Health| health.problems.iter().any(|problem| problem.next.contains("log.dir.lost.max.bytes"));
-        wait_for_health(&scene, "a problem", names_limit).await;
+        scene.wait_for_health("a problem", names_limit).await;
         assert_eq!(scene.replica(only).unwrap().log.log_end_offset().get(), 12);
         assert_eq!(kept(&scene, only).await, [Vec::from_iter(1..11)]);
         scene.nodes.disk(only).remove_dir_all("/data/lost".as_ref()).await.unwrap();
         scene.come_to_rest().await;
         assert_eq!(kept(&scene, only).await, [Vec::from_iter(2..12)]);
-        wait_for_health(&scene, "health", |health| health.healthy).await;
+        scene.wait_for_health("health", |health| health.healthy).await;
     });
 }
 
 #[test]
-fn nothing_is_kept_after_a_clean_election_or_with_a_bound_of_0() {
+fn nothing_is_kept_with_a_bound_of_0() {
     play(&["log.dir.lost.max.bytes=0"], UNCLEAN, async |scene| {
         pass_over(&scene, 1, 3, Loss::Process).await;
         scene.nodes.start(scene.replicas[0]);
         scene.come_to_rest().await;
         assert!(kept(&scene, scene.replicas[0]).await.is_empty());
     });
+}
+
+/// What becomes of a leader that has lost its lead.
+#[derive(Clone, Copy, Debug)]
+enum Fate {
+    RunsOn,
+    /// It starts again so many times, and at first reaches nobody.
+    Restarts(Loss, usize),
+    StopsCleanly,
+    MovesAway,
+}
+
+/// The leader commits a record with `acks=1`, is cut off, and takes two more records with these acks. Returns what it keeps.
+async fn fail_over(scene: &Scene, acks: i16, fate: Fate) -> Vec<Vec<i64>> {
+    let [old, second, third] = scene.replicas;
+    assert_eq!(scene.produce(old, 1, 10).await, Ok(0));
+    scene.come_to_rest().await;
+    cut(scene, old, &Vec::from_iter(scene.nodes.all().filter(|node| *node != old)));
+    for offset in 1..3 {
+        let sent = scene.send_batch(old, acks, &[("key", None)]);
+        wait_for(
+            "the record",
+            async || if scene.replica(old).unwrap().ack_end.get() > offset.into() { Ok(()) } else { Err(String::new()) },
+        )
+        .await;
+        drop(sent);
+    }
+    match fate {
+        Fate::RunsOn => {}
+        Fate::Restarts(loss, _) => scene.nodes.kill(old, loss),
+        Fate::StopsCleanly => {
+            scene.nodes.stop(old);
+            while scene.nodes.state(old) != State::Down {
+                sleep_ms(10).await;
+            }
+        }
+        Fate::MovesAway => scene.nodes.kill(old, Loss::Process),
+    }
+    let new = scene.wait_for_isr(&[second, third]).await;
+    assert_eq!(scene.produce(new, ALL, 10).await, Ok(1));
+    if let Fate::Restarts(loss, times) = fate {
+        for _ in 1..times {
+            scene.nodes.start(old);
+            sleep_ms(5_000).await;
+            scene.nodes.kill(old, loss);
+        }
+    }
+    if let Fate::MovesAway = fate {
+        scene.reassign(&[second, third, scene.outsider]).await;
+        scene.wait_for_isr(&[second, third, scene.outsider]).await;
+    }
+    scene.nodes.network().heal();
+    if !matches!(fate, Fate::RunsOn) {
+        scene.nodes.start(old);
+    }
+    if let Fate::MovesAway = fate {
+        wait_until_emptied(scene, old).await
+    } else {
+        scene.come_to_rest().await
+    }
+    kept(scene, old).await
+}
+
+const FATES: [Fate; 5] =
+    [Fate::RunsOn, Fate::Restarts(Loss::Process, 1), Fate::Restarts(Loss::Power, 2), Fate::StopsCleanly, Fate::MovesAway];
+
+#[test]
+fn a_failover_keeps_the_records_with_acks_1() {
+    for fate in FATES {
+        play(&[], &[], async move |scene| {
+            assert_eq!(fail_over(&scene, 1, fate).await, [[1, 2]], "{fate:?}");
+            scene.wait_for_health("a note", |health| health.healthy && names(health, ": scene:0 offsets 1 to 2")).await;
+        });
+    }
+}
+
+#[test]
+fn a_failover_keeps_nothing_that_nobody_was_told_of() {
+    // A second start has only the table, which does not say which of its uncommitted records had `acks=1`.
+    for fate in FATES.into_iter().filter(|fate| !matches!(fate, Fate::Restarts(_, 2..))) {
+        play(&[], &[], async move |scene| {
+            assert!(fail_over(&scene, ALL, fate).await.is_empty(), "{fate:?}");
+            scene
+                .wait_for_health("no note", |health| health.healthy && !health.notes.iter().any(|note| note.what.contains("only copy")))
+                .await;
+        });
+    }
+}
+
+#[test]
+fn a_follower_keeps_records_with_acks_1_while_their_leader_is_gone() {
     play(&[], &[], async |scene| {
         let [old, second, third] = scene.replicas;
         assert_eq!(scene.produce(old, ALL, 10).await, Ok(0));
-        cut(&scene, old, &Vec::from_iter(scene.nodes.all().filter(|node| *node != old)));
+        cut(&scene, old, &[second]);
         assert_eq!(scene.produce(old, 1, 10).await, Ok(1));
-        let new = scene.wait_for_isr(&[second, third]).await;
-        assert_eq!(scene.produce(new, ALL, 10).await, Ok(1));
-        scene.nodes.network().heal();
-        scene.come_to_rest().await;
-        assert!(kept(&scene, old).await.is_empty());
+        wait_for("the copy", async || if scene.replica(third).unwrap().ack_end.get() > 1.into() { Ok(()) } else { Err(String::new()) })
+            .await;
+        scene.nodes.kill(old, Loss::Power);
+        assert_eq!(scene.wait_for_isr(&[second, third]).await, second);
+        assert_eq!(scene.produce(second, ALL, 10).await, Ok(1));
+        assert_eq!(kept(&scene, third).await, [[1]]);
     });
 }
 
@@ -145,7 +239,7 @@ fn a_replica_that_was_moved_away_meanwhile_keeps_only_what_the_leader_lacks() {
             scene.nodes.start(only);
             wait_until_emptied(&scene, only).await;
             assert_eq!(kept(&scene, only).await, [Vec::from_iter(9..49)], "the only copy is erased");
-            wait_for_health(&scene, "a note", |health| names(health, ": scene:0 offsets 9 to 48")).await;
+            scene.wait_for_health("a note", |health| names(health, ": scene:0 offsets 9 to 48")).await;
         });
     };
     scene();

@@ -89,6 +89,7 @@ async fn truncated<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>, offset:
     };
     let end = prepared.entry.point.offset;
     prepared.entry.high_watermark = log.state.borrow().high_watermark.clamp(prepared.entry.log_start, end);
+    prepared.entry.lone_end = log.state.borrow().lone_end.min(end);
     prepared.producers = producers::at(store, log, point).await?;
     prepared.entry.producers = producers::save(store, log, &prepared.producers, end).await?;
     Ok(prepared)

@@ -33,7 +33,7 @@ pub(super) fn apply(state: &mut LogState, cut: Prepared, alignment: u32) -> Rele
     (state.written_head, state.flushed_head) = (head.clone(), head);
 
     state.epochs = entry.epochs.clone();
-    (state.log_start, state.high_watermark) = (entry.log_start, entry.high_watermark);
+    (state.log_start, state.high_watermark, state.lone_end) = (entry.log_start, entry.high_watermark, entry.lone_end);
     // The entry may name the snapshot that was there before.
     let saved_void_below = state.saved_void_below;
     state.set_producers(producers, true);

@@ -52,6 +52,7 @@ fn header(n: u64) -> EntryHeader {
         last_offset: Offset::new(n as i64 + 1),
         leader_epoch: LeaderEpoch::new(5),
         kind: if n.is_multiple_of(9) { EntryKind::BlockImage } else { EntryKind::Batch },
+        is_lone: n.is_multiple_of(5),
     }
 }
 

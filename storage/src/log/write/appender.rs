@@ -153,6 +153,7 @@ fn try_append<D: Disk>(log: &Rc<LogInner<D>>, store: &ShardLogs<D>, batch: &Vali
         last_offset: place.next_offset.previous(),
         leader_epoch: place.leader_epoch,
         kind: EntryKind::Batch,
+        is_lone: place.base_offset < state.lone_end,
     };
     let pushed = match is_loose(store, state, class, bytes, ctx.now_ms) {
         true => push_loose(log, store, state, entry, data, (class, after)),

@@ -428,6 +428,7 @@ impl World {
 fn take_news(node: &mut Node, fetcher: &mut FetcherState, news: News, records: &[Record], now_us: u64, seen: &mut Seen) -> Checked {
     let (News::Ended { number, .. }
     | News::Producers { number, .. }
+    | News::Lone { number, .. }
     | News::Records(Records { number, .. })
     | News::Proven(Records { number, .. }, _)) = news;
     let Some((_, epoch)) = fetcher.resolve(number) else { return Ok(()) };
@@ -455,7 +456,7 @@ fn take_news(node: &mut Node, fetcher: &mut FetcherState, news: News, records: &
             *node.role.borrow_mut() = Role::follower(epoch);
             fetcher.failed(number, now_us);
         }
-        News::Producers { .. } => {}
+        News::Producers { .. } | News::Lone { .. } => {}
         News::Ended { .. } => fetcher.failed(number, now_us),
     }
     Ok(())

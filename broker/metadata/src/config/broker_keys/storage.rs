@@ -70,8 +70,8 @@ subject! {
     /// Free bytes from which produce requests are accepted again, at least `log.dir.free.min.bytes`. -1 takes a quarter more than that.
     /// Coreline's own.
     log_dir_free_resume_bytes: i64 = "log.dir.free.resume.bytes" => Spec::new("-1").at_least(-1).unit(Unit::Bytes);
-    /// Most bytes in `lost/tails/` of each data directory, where a replica keeps the records that it cuts after an unclean election or
-    /// `coreline cluster recover`. A replica whose records do not fit keeps them in its log and stays out of sync. 0 keeps nothing, as
-    /// Kafka does. Coreline's own.
+    /// Most bytes in `lost/tails/` of each data directory, where a replica keeps acknowledged records that its leader lacks: those with
+    /// `acks=1` after a failover, and all after an unclean election or `coreline cluster recover`. A replica whose records do not fit keeps
+    /// them in its log and stays out of sync. 0 keeps nothing, as Kafka does. Coreline's own.
     log_dir_lost_max_bytes: i64 = "log.dir.lost.max.bytes" => Spec::new("10737418240").at_least(0).unit(Unit::Bytes);
 }

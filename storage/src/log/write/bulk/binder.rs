@@ -143,6 +143,7 @@ async fn place<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, run: &Run) -> R
 /// Pushes the entry of a run that is placed, or else its batches.
 fn bind<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>, run: &Run, placed: Option<Vec<u8>>) -> Result<(), StorageError> {
     let state = &mut *log.state.borrow_mut();
+    let lone_end = state.lone_end;
     let entry = |kind, position: u32, first: &BatchHeader, last: &BatchHeader| EntryHeader {
         partition: log.tp,
         segment_base: run.segment_base,
@@ -151,6 +152,7 @@ fn bind<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>, run: &Run, placed:
         last_offset: Offset::new(last.last_offset()),
         leader_epoch: LeaderEpoch::new(last.partition_leader_epoch),
         kind,
+        is_lone: first.base_offset < lone_end.get(),
     };
     let batches: Vec<_> = state.tail.whole_batches(run.segment_base, run.from, run.to).collect();
     let (Some((_, first, _)), Some((_, last, _))) = (batches.first(), batches.last()) else {
