@@ -131,6 +131,7 @@ basic.auth.credentials.source bearer.auth.credentials.source";
 struct Given {
     place: String,
     value: String,
+    is_option: bool,
 }
 
 /// Settings of a client.
@@ -155,7 +156,7 @@ impl ClientConfig {
             let place = format!("-X {}", name.trim());
             of_options.set(name.trim(), value.trim(), place).map_err(BadSetting)?;
         }
-        config.0.extend(of_options.0);
+        config.0.extend(of_options.0.into_iter().map(|(key, given)| (key, Given { is_option: true, ..given })));
         sasl::forget_user(&mut config.1, &of_options.1);
         config.1.0.extend(of_options.1.0);
         Ok((config, note))
@@ -178,7 +179,7 @@ impl ClientConfig {
         // librdkafka uses this prefix for topic settings.
         let bare = name.strip_prefix("topic.").filter(|bare| known().any(|k| k == *bare)).unwrap_or(name).to_ascii_lowercase();
         if let Some((_, key)) = USED.iter().find(|(used, _)| *used == bare) {
-            self.0.insert(*key, Given { place, value: value.to_string() });
+            self.0.insert(*key, Given { place, value: value.to_string(), is_option: false });
             return Ok(());
         }
         if SecurityProperties::takes(&bare) {
@@ -200,6 +201,11 @@ impl ClientConfig {
     /// The value of a setting, if it is set.
     pub fn text(&self, key: Key) -> Option<&str> {
         self.0.get(&key).map(|given| given.value.as_str()).filter(|value| !value.is_empty())
+    }
+
+    /// The value of a setting that `-X` has given, and not the file.
+    pub fn option(&self, key: Key) -> Option<&str> {
+        self.text(key).filter(|_| self.0.get(&key).is_some_and(|given| given.is_option))
     }
 
     /// The parsed value of a setting; `wanted` describes the valid values.

@@ -251,7 +251,14 @@ fn options_of_other_tools() {
     std::fs::write(&file, text).expect("written");
     let path = file.display().to_string();
     assert_eq!(run(nowhere, &["consume", "t-1", "-e", "--command-config", &path], b"").ok(), "1\n2\n");
-    assert_eq!(run(nowhere, &["consume", "t-1", "-e", "-F", &path], b"").ok(), "", "the group was there");
+    assert_eq!(
+        run(nowhere, &["consume", "t-1", "-e", "-F", &path, "-X", "group.id=shop"], b"").ok(),
+        "1\n2\n",
+        "the file has moved its group"
+    );
+    assert_eq!(run(nowhere, &["consume", "t-1", "-e", "-F", &path, "-g", "shop"], b"").ok(), "", "the group was there");
+    assert_eq!(run(nowhere, &["consume", "t-1", "-e", "-F", &path], b"").ok(), "1\n2\n", "the file has joined its group");
+    run(nowhere, &["consume", "t-1", "--share", "-F", &path], b"").fails_with(2, &["group.id is ignored", "--share needs --group"]);
     run(nowhere, &["topic", "list", "-F", &path], b"").ok();
     run(at, &["topic", "list", "-F", &path, "-X", "bootstrap.servers=127.0.0.1:2"], b"").fails_with(1, &["127.0.0.1:2"]);
     run(at, &["topic", "list", "-X", "bootstrap.servers=127.0.0.1:2", "-b", &addr], b"").ok();

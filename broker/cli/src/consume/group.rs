@@ -43,7 +43,7 @@ pub(crate) fn terms(group: &str, instance: Option<&str>, no_commit: bool, config
     let interval = config.millis(Key::CommitInterval)?.unwrap_or(COMMIT_INTERVAL);
     Ok(Terms {
         group: group.to_string(),
-        instance: instance.or(config.text(Key::Instance)).map(str::to_string),
+        instance: instance.or(config.option(Key::Instance)).map(str::to_string),
         commit: commits.then_some(interval),
         session: config.millis(Key::SessionTimeout)?.unwrap_or(SESSION),
         rebalance: config.millis(Key::RebalanceTimeout)?.unwrap_or(REBALANCE),

@@ -160,8 +160,14 @@ pub(crate) fn run(args: &ConsumeArgs) -> Result<(), Failure> {
             "with --group, --offset must be `earliest` or `end`; use `coreline group reset` to move the group".into(),
         ));
     }
-    // A group id in a configuration file applies only when reading as a group.
-    let group = args.group.as_deref().or(config.text(Key::Group).filter(|_| group_range && args.partitions.is_none()));
+    // A file is often an application's, borrowed for its login. As that member, this command would take the application's records.
+    let group = args.group.as_deref().or(config.option(Key::Group).filter(|_| group_range && args.partitions.is_none()));
+    let is_of_file = |key| config.text(key).is_some() && config.option(key).is_none();
+    if group.is_none() && is_of_file(Key::Group) {
+        eprintln!("coreline: the file's group.id is ignored, so no offset moves; -g joins a group");
+    } else if group.is_some() && args.instance.is_none() && is_of_file(Key::Instance) {
+        eprintln!("coreline: the file's group.instance.id is ignored, so no member is fenced; --instance names one");
+    }
     if group.is_none() && (args.instance.is_some() || args.no_commit) {
         return Err(Failure::Usage("--instance and --no-commit need --group".into()));
     }
