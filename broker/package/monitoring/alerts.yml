@@ -199,6 +199,20 @@ groups:
           summary: "Group {{ $labels.consumergroup }} is {{ $value | humanize }} records behind in {{ $labels.topic }}."
           description: "Run `coreline group describe`."
           runbook: "docs/operate/troubleshooting.md#a-consumer-falls-behind"
+      - alert: CorelineQueueGivesUp
+        expr: sum by (job, instance) (increase(coreline_share_exhausted_records_total[10m])) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "A share group has given records up at its delivery limit."
+          description: "Read its dead-letter topic, or the log of {{ $labels.instance }} if it has none."
+          runbook: "docs/operate/troubleshooting.md#a-queue-gives-records-up"
+      - alert: CorelineDeadLettersLost
+        expr: sum by (job, instance) (increase(coreline_share_lost_dead_letters_total[10m])) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "A share group has dropped dead letters."
+          description: "Read the log of {{ $labels.instance }}."
+          runbook: "docs/operate/troubleshooting.md#a-queue-gives-records-up"
       - alert: CorelineLongTransaction
         expr: max by (job, instance) (coreline_oldest_open_transaction_seconds) > 60
         labels: { severity: warning }

@@ -109,6 +109,7 @@ pub async fn hide_topics(gate: &Gate<'_>, facts: &mut Facts) {
         names.chain(facts.compacted_tiers.iter().chain(facts.crowded.iter().map(|(_, (topic, _))| topic)).map(String::as_str)),
     )
     .await;
+    facts.hide_queues(|queue| gate.sees(ResourceType::Group, &queue.group) && gate.sees(ResourceType::Topic, &queue.topic));
 }
 
 /// The watcher asks, so that it gives these nodes no partition.

@@ -62,6 +62,8 @@ pub struct Tally {
     pub expired: u64,
     /// Given up at the delivery limit.
     pub exhausted: u64,
+    /// The offset of the last of those.
+    pub last_exhausted: Offset,
 }
 
 /// The session that a lock belongs to. Unique on its node.
@@ -267,6 +269,7 @@ impl Run {
         self.state = State::Available;
         if self.deliveries >= rules.deliveries_max {
             tally.exhausted += self.records();
+            tally.last_exhausted = self.end.previous();
             self.give_up(rules, false);
         }
     }

@@ -199,7 +199,7 @@ metrics! {
         ShareExhausted = "coreline_share_exhausted_records_total",
         /// Records written to dead-letter topics.
         DeadLettersWritten = "coreline_share_dead_letters_total",
-        /// Dead letters that were dropped because their topic is set up wrongly.
+        /// Dead letters that were dropped because the group stopped naming a topic while they waited for it.
         DeadLettersLost = "coreline_share_lost_dead_letters_total",
         /// Writes to `__share_group_state` that had to be repeated.
         ShareStateRetries = "coreline_share_state_retries_total",

@@ -124,6 +124,7 @@ async fn gather(shard: &Shard) -> Condition {
     Condition {
         limits,
         setbacks: setbacks.collect(),
+        stuck_queues: super::share::dead_letters::stuck(shard),
         leaderless_ends: survey.leaderless.into_iter().filter_map(|(tp, end)| Some((label(&image, tp)?, end.get()))).collect(),
         tier_troubles: tier.troubles.into_iter().take(TIER_TROUBLES_MAX).collect(),
         tier_pending_bytes: tier.pending_bytes,
@@ -189,6 +190,7 @@ pub async fn condition(shard: &Shard) -> Condition {
             all.stalled += part.stalled;
             all.limits.merge(part.limits);
             all.setbacks.extend(part.setbacks);
+            all.stuck_queues.extend(part.stuck_queues);
             all.leaderless_ends.extend(part.leaderless_ends);
             all.tier_troubles.extend(part.tier_troubles);
             all.tier_pending_bytes += part.tier_pending_bytes;

@@ -141,6 +141,7 @@ fn of_background(facts: &Facts) -> Vec<Finding> {
                 Symptom::StoppedWork.finding(format!("node {id} waits for a file descriptor or for memory, and cannot open files"), next),
             );
         }
+        found.extend(super::queues::problems(*id, own));
         for setback in &own.setbacks {
             let (partition, why) = match &setback.partition {
                 // The error names a path.

@@ -12,6 +12,7 @@ mod judge;
 pub mod limits;
 pub mod links;
 mod majority;
+mod queues;
 mod racks;
 mod sick;
 mod symptom;
@@ -27,6 +28,7 @@ pub use crate::state::{Node, Placed, State};
 pub use closed::{ANY_RUN, Closed, RESTORE_SOURCE, TIER_RESTORE_SOURCE};
 pub use judge::judge;
 pub use majority::lost_majority;
+pub use queues::StuckQueue;
 pub use sick::Probation;
 pub use symptom::Symptom;
 pub use tails::{KeptTail, KeptTails};
@@ -220,6 +222,9 @@ pub struct Condition {
     pub limits: limits::Uses,
     /// Some of the background work that has failed, and waits for its next attempt.
     pub setbacks: Vec<Setback>,
+    /// Some of the share groups whose dead letters wait for their topic.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub stuck_queues: BTreeSet<StuckQueue>,
     /// Work on files waits for a file descriptor or for memory.
     pub is_short: bool,
     /// The end offsets of some of its replicas without a leader, by `TOPIC:PARTITION`.

@@ -43,6 +43,7 @@ symptoms! {
     TooFewCopies: "too-few-copies",
     TooFewRacks: "too-few-racks",
     LateRecords: "records-that-return-too-late",
+    GivenUpJobs: "a-queue-gives-records-up",
     DeletedTopic: "a-deleted-topic",
     ClosedTopic: "a-topic-stays-closed",
     Defaults: "a-default-does-not-apply",

@@ -21,6 +21,7 @@ use super::nodes::{Loss, Nodes, address};
 use super::replicas::newest_image;
 use super::scene::{Scene, TOPIC, play, sleep_ms};
 use super::share_load::{GROUP, LETTERS, SETTINGS, letters, on_node};
+use super::wait_for;
 
 type Session = ShareSession<Nodes>;
 
@@ -343,7 +344,7 @@ fn a_group_that_reads_committed_gets_neither_open_nor_aborted_transactions() {
 }
 
 #[test]
-fn dead_letters_name_their_record_and_cause_and_never_reach_another_topic() {
+fn dead_letters_name_their_record_and_cause() {
     play(&[SETTINGS[0], "errors.deadletterqueue.auto.create.topics.enable=true"], &[("compression.type", "lz4")], async |scene| {
         let (leader, mut client, name) = (scene.replicas[0], Client::new(&scene.nodes), "errors.deadletterqueue.topic.name");
         scene
@@ -360,11 +361,41 @@ fn dead_letters_name_their_record_and_cause_and_never_reach_another_topic() {
         let found: Vec<_> = letters(&mut client).await.unwrap().into_iter().map(|letter| Vec::from_iter(letter.into_values())).collect();
         let (rejected, exhausted, value) = (protocol_text::dead_letter_rejected(), protocol_text::dead_letter_exhausted(), "v".repeat(100));
         assert_eq!(found, [["1", GROUP, &rejected, "0", "0", TOPIC, &value], ["2", GROUP, &exhausted, "1", "0", TOPIC, &value]]);
-        client.create_topic("dlq.ordinary", 1, 3, &[]).await.unwrap();
-        scene.configure(&[(name, "dlq.ordinary")]).await;
-        gets(&mut session, 1, 2..3, 1).await;
-        scene.say(&mut session, 2..3, REJECT).await.unwrap();
-        sleep_ms(100).await;
-        assert_eq!((scene.progress().await, scene.counter(leader, Counter::DeadLettersLost)), (Some((3, 0)), 1));
+    });
+}
+
+#[test]
+fn dead_letters_wait_for_their_topic_and_fail_health_meanwhile() {
+    play(&[SETTINGS[0]], &[], async |scene| {
+        let (leader, mut client, name) = (scene.replicas[0], Client::new(&scene.nodes), "errors.deadletterqueue.topic.name");
+        let stuck = async |topic: &str, why: &str| {
+            scene.configure(&[(name, topic)]).await;
+            let names = |what: &str| what.contains(topic) && what.contains(GROUP) && what.contains(why);
+            scene.wait_for_health(why, |health| !health.healthy && health.problems.iter().any(|problem| names(&problem.what))).await;
+        };
+        let finished = async |end| {
+            wait_for("finished records", async || if scene.progress().await == Some((end, 2 - end)) { Ok(()) } else { Err(String::new()) })
+                .await;
+            scene.wait_for_health("health", |health| health.healthy).await;
+            [Counter::DeadLettersWritten, Counter::DeadLettersLost].map(|counter| scene.counter(leader, counter))
+        };
+        scene.configure(&[(name, "elsewhere")]).await;
+        scene.fill(leader, 2).await;
+        let mut session = scene.session(leader, "a").await;
+        gets(&mut session, 1, 0..1, 1).await;
+        scene.say(&mut session, 0..1, REJECT).await.unwrap();
+        stuck("elsewhere", "must start with").await;
+        stuck(LETTERS, "does not exist").await;
+        client.create_topic(LETTERS, 1, 3, &[]).await.unwrap();
+        stuck(LETTERS, "group.enable is false").await;
+        scene.set_topic_config(LETTERS, "errors.deadletterqueue.group.enable", "true").await;
+        assert_eq!(finished(1).await, [1, 0]);
+
+        scene.configure(&[(name, "dlq.missing")]).await;
+        gets(&mut session, 1, 1..2, 1).await;
+        scene.say(&mut session, 1..2, REJECT).await.unwrap();
+        stuck("dlq.missing", "does not exist").await;
+        scene.configure(&[(name, "")]).await;
+        assert_eq!(finished(2).await, [1, 1]);
     });
 }

@@ -26,7 +26,7 @@ use crate::time;
 
 /// Time for all partitions of a request, with their retries.
 const PATIENCE: Duration = Duration::from_secs(10);
-pub(super) const CALLS_AT_ONCE: usize = 256;
+pub(in crate::shard) const CALLS_AT_ONCE: usize = 256;
 
 /// How far a group has come in a partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -107,7 +107,7 @@ async fn standing(
 }
 
 /// Log start offset and high watermark, if the leader answers in time.
-pub(super) async fn log_range(shard: &Rc<Shard>, id: TopicPartition, deadline: Instant) -> Option<Range<Offset>> {
+pub(in crate::shard) async fn log_range(shard: &Rc<Shard>, id: TopicPartition, deadline: Instant) -> Option<Range<Offset>> {
     match clock::within(deadline.saturating_duration_since(time::now()), calls::call(shard, id, Errand::Bounds)).await {
         Some(Ok(Done::Bounds(start, end))) => Some(start..end),
         _ => None,

@@ -1,11 +1,13 @@
 //! Writes the records that a share group has rejected or given up on to its dead-letter topic (KIP-1191).
 //!
-//! The debt is stored first and cleared afterwards, so a failover may repeat a dead letter but loses none. As in Kafka, a topic that is set
-//! up wrongly does not hold the group up: the records are archived with an error in the log. Diverges: a topic that is only unavailable is
-//! waited for, where Kafka gives up after five attempts.
+//! The debt is stored first and cleared afterwards, so a failover may repeat a dead letter but loses none. Diverges: the letters wait for a topic
+//! that is unavailable or set up wrongly, where Kafka drops them. Without such a topic, the log names the records that are given up.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
+use std::time::Duration;
 
+use coreline_status::health::StuckQueue;
 use coreline_wire::TopicPartition;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::Offset;
@@ -13,13 +15,14 @@ use coreline_wire::record::BatchBuilder;
 
 use super::batches::ReadBatches;
 use super::calls::{self, Backoff, Errand};
-use super::queue::{ShareQueue, now_ms};
+use super::queue::ShareQueue;
 use crate::config::effective;
 use crate::controller::{ControllerRequest, ControllerResponse, NewTopic};
 use crate::coordinator::share::delivery::{DeadLetters, Delivery};
 use crate::limits;
 use crate::metrics::Counter;
 use crate::protocol_text;
+use crate::runtime::clock;
 use crate::runtime::yield_budget::Pace;
 use crate::shard::Shard;
 use crate::time;
@@ -28,8 +31,10 @@ use crate::time;
 const BATCH_BYTES: usize = 256 << 10;
 /// Enough for the lengths and deltas of a record with six headers.
 const FRAMING_BYTES: usize = 48;
-/// Shortest time between two log lines about lost letters of a queue.
-const LOGGED_EVERY_MS: i64 = 60_000;
+/// Shortest time between two log lines about the records that a queue gives up.
+const LOGGED_EVERY: Duration = Duration::from_secs(1);
+/// Most stuck queues that a shard names.
+const NAMED_MAX: usize = 8;
 
 /// Why letters were not written.
 enum Failure {
@@ -51,7 +56,7 @@ pub(super) fn are_due(queue: &ShareQueue) -> bool {
 
 /// Runs until the queue is retired.
 pub(super) async fn run(shard: &Rc<Shard>, queue: &ShareQueue) {
-    let (mut backoff, mut quiet_until_ms) = (Backoff::default(), 0);
+    let mut backoff = Backoff::default();
     let (group, partition) = (queue.key.group(), queue.key.partition);
     loop {
         queue.keeper.wait_until(|| are_due(queue)).await;
@@ -61,27 +66,64 @@ pub(super) async fn run(shard: &Rc<Shard>, queue: &ShareQueue) {
         }
         let terms = queue.terms();
         let topic = &terms.settings.errors_deadletterqueue_topic_name;
-        let (end, counter) = match Box::pin(write(shard, queue, topic, &letters)).await {
-            Ok(end) => (end, Counter::DeadLettersWritten),
+        let written = if topic.is_empty() { Ok(Offset::MAX) } else { Box::pin(write(shard, queue, topic, &letters)).await };
+        let end = match written {
+            Ok(end) => end,
             Err(Failure::Passing(error)) => {
+                queue.obstacle.take();
                 if backoff.wait().await {
                     tracing::warn!(group, %partition, topic, %error, "cannot write dead letters; trying again");
                 }
                 continue;
             }
             Err(Failure::Lasting(reason)) => {
-                if now_ms() >= quiet_until_ms {
-                    quiet_until_ms = now_ms() + LOGGED_EVERY_MS;
-                    let offset = letters[0].offsets.start;
-                    tracing::error!(group, %partition, %offset, topic, reason, "records were archived without their dead letters");
+                if queue.obstacle.borrow().as_ref() != Some(&reason) {
+                    tracing::warn!(group, %partition, topic, reason, "dead letters wait until their topic is set up");
+                    queue.obstacle.replace(Some(reason));
                 }
-                (Offset::MAX, Counter::DeadLettersLost)
+                backoff.wait().await;
+                continue;
             }
+        };
+        queue.obstacle.take();
+        let counter = if topic.is_empty() {
+            let offset = letters[0].offsets.start;
+            tracing::warn!(group, %partition, %offset, "dead letters that waited are dropped: the group no longer names a topic for them");
+            Counter::DeadLettersLost
+        } else {
+            Counter::DeadLettersWritten
         };
         shard.metrics.add(counter, letters.iter().map(|some| (some.offsets.end.min(end) - some.offsets.start).max(0) as u64).sum());
         queue.change(|delivery| delivery.archive(&letters, end));
         backoff = Backoff::default();
     }
+}
+
+/// Logs the records that reach the delivery limit without a dead-letter topic. Runs until it is cancelled.
+pub(super) async fn log_given_up(shard: &Shard, queue: &ShareQueue) {
+    loop {
+        queue.keeper.wait_until(|| queue.given_up.get().0 > 0).await;
+        let ((records, last_offset), id) = (queue.given_up.take(), queue.key.partition);
+        tracing::warn!(
+            group = queue.key.group(), topic = shard.image().topic_name(id.topic).map(|name| &**name), partition = id.partition, records, %last_offset,
+            "a share group without a dead-letter topic gives records up at share.delivery.count.limit"
+        );
+        clock::sleep(LOGGED_EVERY).await;
+    }
+}
+
+/// The groups of this shard whose letters wait for the operator.
+pub(in crate::shard) fn stuck(shard: &Shard) -> BTreeSet<StuckQueue> {
+    let describe = |queue: &Rc<ShareQueue>| {
+        let why = queue.obstacle.borrow().clone()?;
+        Some(StuckQueue {
+            group: queue.key.group().to_owned(),
+            topic: queue.terms().settings.errors_deadletterqueue_topic_name.clone(),
+            why,
+        })
+    };
+    let of_group = |queues: &BTreeMap<TopicPartition, Rc<ShareQueue>>| queues.values().find_map(describe);
+    shard.share.queues.borrow().values().filter_map(of_group).take(NAMED_MAX).collect()
 }
 
 /// Appends one batch. Returns the offset below which it has all letters.
@@ -97,7 +139,7 @@ async fn write(shard: &Rc<Shard>, queue: &ShareQueue, topic: &str, letters: &[De
 async fn destination(shard: &Shard, name: &str, source: i32) -> Result<(TopicPartition, usize), Failure> {
     let lasting = |reason: &str| Err(Failure::Lasting(reason.to_owned()));
     let broker = shard.config.effective(&shard.image());
-    if name.is_empty() || name.starts_with("__") || !name.starts_with(&broker.errors_deadletterqueue_topic_name_prefix) {
+    if name.starts_with("__") || !name.starts_with(&broker.errors_deadletterqueue_topic_name_prefix) {
         return lasting("the topic's name must start with the broker's errors.deadletterqueue.topic.name.prefix");
     }
     if shard.image().topic_by_name(name).is_none() {

@@ -39,7 +39,8 @@ pub(super) async fn run(shard: Rc<Shard>, queue: Rc<ShareQueue>, found: Bounds) 
         };
         queue.retire(if why == ErrorCode::FencedLeaderEpoch { ErrorCode::NotLeaderOrFollower } else { why });
     };
-    let chores = or(or(watch_log(&queue), watch_time(&queue)), dead_letters::run(&shard, &queue));
+    let chores =
+        or(or(watch_log(&queue), watch_time(&queue)), or(dead_letters::run(&shard, &queue), dead_letters::log_given_up(&shard, &queue)));
     or(queue.keeper.wait_until(|| queue.is_retired()), or(storing, chores)).await;
     queue.retire(ErrorCode::FencedStateEpoch);
     shard.share.remove(&queue);

@@ -9,7 +9,7 @@
 pub mod admin;
 mod batches;
 pub mod calls;
-mod dead_letters;
+pub(super) mod dead_letters;
 pub mod fetch;
 mod keeper;
 mod queue;

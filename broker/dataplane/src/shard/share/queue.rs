@@ -52,6 +52,10 @@ pub(super) struct ShareQueue {
     pub(super) used_ms: Cell<i64>,
     /// Wakes its task in `keeper.rs`.
     pub(super) keeper: WakerCell,
+    /// Why its dead letters cannot be written until an operator acts.
+    pub(super) obstacle: RefCell<Option<String>>,
+    /// The records that were given up without a dead letter and are not logged yet, and the offset of the last one.
+    pub(super) given_up: Cell<(u64, Offset)>,
     terms: RefCell<Rc<Terms>>,
     /// Nothing is delivered until this version is stored.
     doubted: Cell<u64>,
@@ -83,6 +87,8 @@ impl ShareQueue {
             leased_ms: Cell::new(None),
             used_ms: Cell::new(now_ms()),
             keeper: WakerCell::default(),
+            obstacle: RefCell::default(),
+            given_up: Cell::default(),
             terms: RefCell::new(terms),
             doubted: Cell::new(0),
             waiters: RefCell::default(),
@@ -126,6 +132,9 @@ impl ShareQueue {
         self.metrics.add(Counter::ShareRejected, tally.rejected);
         self.metrics.add(Counter::ShareExpired, tally.expired);
         self.metrics.add(Counter::ShareExhausted, tally.exhausted);
+        if tally.exhausted > 0 && !self.terms.borrow().rules.has_dead_letters {
+            self.given_up.set((self.given_up.get().0 + tally.exhausted, tally.last_exhausted));
+        }
         self.keeper.wake();
         self.wake_oldest();
         Some(outcome)
