@@ -151,6 +151,8 @@ fn of_unequal_defaults_every_node_applies_the_one_that_keeps_most() {
     let lag = |topic| effective::topic_settings(&configs[1], &world.image, topic).min_compaction_lag_ms;
     assert_eq!([lag("t"), lag("__consumer_offsets")], [i64::MAX, 0]);
     assert_eq!(keeping::of_cluster(&world.image, keeping::OFFSETS_KEY), Some(Value::Int(99_999)));
+    assert!(keeping::has_node_with_idle_offsets(&world.image));
+    assert!(!keeping::has_node_with_idle_offsets(&with_files(&["offsets.retention.minutes=10080"; 2]).0.image));
     let (world, _) = with_files(&[
         "log.retention.hours=1 log.cleanup.policy=compact,delete",
         "log.retention.minutes=60 log.cleanup.policy=delete,compact",

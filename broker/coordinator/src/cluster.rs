@@ -17,6 +17,8 @@ use coreline_metadata::deleted::{former_name, hidden_name, is_hidden_name};
 use coreline_metadata::image::GROUP_OFFSETS_TOPIC;
 use coreline_metadata::{ConfigResource, ConfigResourceKind, MetadataImage, Publication};
 
+use crate::config::GroupConfig;
+
 /// The cluster at one position of the metadata log.
 #[derive(Clone)]
 pub struct Cluster(Arc<MetadataImage>);
@@ -34,6 +36,13 @@ pub struct ClusterChange {
     pub names_changed: bool,
     /// Whether members may see other topics now.
     pub rights_changed: bool,
+}
+
+/// How long unused offsets stay.
+pub(crate) struct OffsetsRetention {
+    pub(crate) ms: i64,
+    /// After that time, they stay as long as their records.
+    pub(crate) keeps_idle: bool,
 }
 
 /// A deleted topic.
@@ -97,12 +106,13 @@ impl Cluster {
         names.into_iter().filter_map(|name| self.0.topic_by_name(name)).map(|topic| topic.partitions.len()).sum()
     }
 
-    /// The longest time for which any node keeps the offsets of an empty group.
-    pub fn offsets_retention_ms(&self, own_ms: i64) -> i64 {
-        match keeping::of_cluster(&self.0, keeping::OFFSETS_KEY) {
-            Some(Value::Int(minutes)) => own_ms.max(minutes.saturating_mul(60_000)),
-            _ => own_ms,
-        }
+    /// The most that any node keeps of unused offsets.
+    pub(crate) fn offsets_retention(&self, own: &GroupConfig) -> OffsetsRetention {
+        let ms = match keeping::of_cluster(&self.0, keeping::OFFSETS_KEY) {
+            Some(Value::Int(minutes)) => own.offsets_retention_ms.max(minutes.saturating_mul(60_000)),
+            _ => own.offsets_retention_ms,
+        };
+        OffsetsRetention { ms, keeps_idle: own.keeps_idle_offsets || keeping::has_node_with_idle_offsets(&self.0) }
     }
 
     /// A topic's name, unless it is deleted.

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use coreline_metadata::config::Config;
 use coreline_metadata::config::group::GroupDefaults;
+use coreline_metadata::config::{Config, keeping};
 use coreline_wire::record::Compression;
 
 use super::group::Assignor;
@@ -59,6 +59,8 @@ pub struct GroupConfig {
     pub offset_metadata_max_bytes: usize,
     /// `offsets.retention.minutes`, in ms: how long unused offsets are kept. Default 7 days.
     pub offsets_retention_ms: i64,
+    /// That setting is not given, so older offsets last as long as their records.
+    pub keeps_idle_offsets: bool,
     /// `offsets.retention.check.interval.ms`: how often expired offsets and empty groups without offsets are removed. Default 10 min.
     pub retention_check_interval_ms: i64,
     /// How long the JoinGroup of a member without an id may stay parked. Default 5 min, as in Kafka.
@@ -107,6 +109,7 @@ impl Default for GroupConfig {
             max_size: 1_000,
             offset_metadata_max_bytes: 4_096,
             offsets_retention_ms: 7 * 24 * 3_600_000,
+            keeps_idle_offsets: true,
             retention_check_interval_ms: 600_000,
             new_member_join_timeout_ms: 300_000,
             max_groups: 640_000,
@@ -185,6 +188,7 @@ impl From<&Config> for GroupConfig {
             max_size: usize::try_from(config.group_max_size).unwrap_or(1),
             offset_metadata_max_bytes: usize::try_from(config.offset_metadata_max_bytes).unwrap_or(0),
             offsets_retention_ms: i64::from(config.offsets_retention_minutes) * 60_000,
+            keeps_idle_offsets: keeping::keeps_idle_offsets(config),
             retention_check_interval_ms: config.offsets_retention_check_interval_ms,
             consumer_session_timeout_ms: config.group_consumer_session_timeout_ms,
             consumer_min_session_timeout_ms: config.group_consumer_min_session_timeout_ms,

@@ -356,6 +356,8 @@ pub struct FetchedOffset {
     pub leader_epoch: LeaderEpoch,
     /// Metadata string of the client.
     pub metadata: String,
+    /// Nothing is committed, and the offset stands for the partition's first record, which only its leader knows.
+    pub is_start: bool,
     /// `UNSTABLE_OFFSET_COMMIT`, or none.
     pub error: ErrorCode,
 }
@@ -363,7 +365,14 @@ pub struct FetchedOffset {
 impl FetchedOffset {
     /// The result for a partition without a committed offset.
     pub fn none(partition: i32) -> Self {
-        FetchedOffset { partition, offset: Offset::NONE, leader_epoch: LeaderEpoch::NONE, metadata: String::new(), error: ErrorCode::None }
+        FetchedOffset {
+            partition,
+            offset: Offset::NONE,
+            leader_epoch: LeaderEpoch::NONE,
+            metadata: String::new(),
+            is_start: false,
+            error: ErrorCode::None,
+        }
     }
 }
 

@@ -8,7 +8,8 @@
 //! - v9: member epochs (KIP-848); consumer groups check them and return STALE_MEMBER_EPOCH
 //! - v10: topic ids; unknown ones return UNKNOWN_TOPIC_ID
 //!
-//! Partitions without a committed offset return offset -1 without an error, even if the group does not exist.
+//! Partitions without a committed offset return offset -1 without an error, even if the group does not exist. Diverges: one that was
+//! added after the group's first offset in its topic returns its log start offset.
 
 use std::rc::Rc;
 
@@ -69,7 +70,7 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
 }
 
 /// Asks the coordinator. Topics that the client may not describe have no offsets, and are left out unless the request names them.
-async fn fetch(shard: &Shard, ctx: &RequestContext, gate: &Gate<'_>, asked: OffsetFetch) -> FetchAnswer {
+async fn fetch(shard: &Rc<Shard>, ctx: &RequestContext, gate: &Gate<'_>, asked: OffsetFetch) -> FetchAnswer {
     if let Some(error) = gate.refusal(ResourceType::Group, &asked.group_id) {
         return FetchAnswer { error, topics: Vec::new() };
     }
@@ -90,6 +91,7 @@ async fn fetch(shard: &Shard, ctx: &RequestContext, gate: &Gate<'_>, asked: Offs
     for (_, partitions) in answer.topics.iter_mut().filter(|(name, _)| is_named && !gate.topic(name)) {
         partitions.iter_mut().for_each(|offset| *offset = FetchedOffset::none(offset.partition));
     }
+    crate::shard::log_starts::fill_in(shard, &mut answer).await;
     answer
 }
 
@@ -252,8 +254,7 @@ mod tests {
     }
 
     fn answer() -> FetchAnswer {
-        let offset =
-            FetchedOffset { error: ErrorCode::None, partition: 0, offset: 42.into(), leader_epoch: 5.into(), metadata: "note".into() };
+        let offset = FetchedOffset { offset: 42.into(), leader_epoch: 5.into(), metadata: "note".into(), ..FetchedOffset::none(0) };
         FetchAnswer { error: ErrorCode::None, topics: vec![("t".into(), vec![offset, FetchedOffset::none(1)])] }
     }
 

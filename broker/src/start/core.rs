@@ -317,6 +317,8 @@ impl<D: Disk> Core<D> {
         tasks.push(task_queue::spawn(Queue::Background, "maintenance", async move { crate::shard::deleted_topics::expire(&shard).await }));
         let shard = self.shard();
         tasks.push(task_queue::spawn(Queue::Background, "maintenance", async move { owed::deliver(&shard).await }));
+        let shard = self.shard();
+        tasks.push(task_queue::spawn(Queue::Background, "maintenance", async move { crate::shard::log_starts::report(&shard).await }));
         if let Some((peers, _)) = &self.peers {
             transaction_lines::start(&self.shard, peers);
         }

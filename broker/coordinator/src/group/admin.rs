@@ -170,11 +170,7 @@ impl Slot {
 
     /// Whether offsets of this topic are in use.
     pub(super) fn is_subscribed(&self, group_id: &str, topic: &str) -> bool {
-        match self.groups.get(group_id) {
-            None => false,
-            Some(Group::Classic(group)) => group.is_subscribed(topic),
-            Some(_) => self.image.subscribes(group_id, topic),
-        }
+        self.groups.get(group_id).is_some_and(|group| group.reads(&self.image, group_id, topic))
     }
 }
 

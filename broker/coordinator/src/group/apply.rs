@@ -45,7 +45,12 @@ impl Machine for GroupCoordinator {
                 }
                 self.writes.forget(partition)
             }
-            Event::Request { token, request, nonce } => self.request(token, request, nonce, now),
+            Event::Request { token, request, nonce } => {
+                // Afterwards, so that a group which returns is no longer idle.
+                let mut actions = self.request(token, request, nonce, now);
+                actions.extend(self.make_room(now));
+                actions
+            }
             Event::Cancelled { token, key } => self.cancelled(token, &key, now),
             Event::Expired(timer) => self.expired(timer, now),
             Event::Appended(write) => self.written(write, Ok(()), now),
@@ -55,6 +60,10 @@ impl Machine for GroupCoordinator {
             Event::Own(GroupEvent::TopicsDeleted { partition, topics }) => self.topics_deleted(partition, &topics, now),
             Event::Own(GroupEvent::GroupsMax(most)) => {
                 self.config.max_groups = most;
+                Vec::new()
+            }
+            Event::Own(GroupEvent::LogStarts(starts)) => {
+                self.idle.log_starts = starts;
                 Vec::new()
             }
             Event::Own(GroupEvent::Search(mut search)) => {
@@ -135,7 +144,9 @@ impl GroupCoordinator {
         // The previous coordinator may have ended before it moved them.
         slot.may_have_misplaced = true;
         slot.follow_renamed(&mut ctx);
+        slot.count_partitions(&mut ctx);
         let actions = ctx.actions;
+        self.idle.search_from_ms = now.ticks_ms;
         self.log_when_loaded();
         actions
     }

@@ -117,6 +117,7 @@ mod tests {
             commit_timestamp_ms: 0,
             expire_timestamp_ms: -1,
             topic_id: coreline_wire::TopicId::ZERO,
+            first_partitions: None,
         });
         Record::Offset { group: "g".into(), topic: "t".into(), partition, value }
     }

@@ -4,6 +4,7 @@
 //! persists its changes with an [`Action::Append`]; its responses wait for [`Event::Appended`] or [`Event::AppendFailed`]. Requests that
 //! wait for other members are parked under their [`Token`]. Used by the driver and the tests.
 
+mod added_partitions;
 mod admin;
 mod apply;
 mod classic;
@@ -12,6 +13,7 @@ mod deleted_topics;
 mod embedded;
 mod flow;
 mod heartbeat;
+mod idle;
 mod image;
 mod join;
 mod kind;
@@ -45,7 +47,7 @@ use std::rc::Rc;
 
 use coreline_metadata::config::GroupSettings;
 use coreline_wire::error_code::ErrorCode;
-use coreline_wire::ids::LeaderEpoch;
+use coreline_wire::ids::{LeaderEpoch, Offset, TopicPartition};
 
 pub use classic::ClassicGroup;
 pub(crate) use consumer::Regexes;
@@ -125,6 +127,8 @@ pub enum GroupEvent {
     Search(Search),
     /// The value of `group.coordinator.max.groups` from now on.
     GroupsMax(usize),
+    /// The log start offsets above 0, as far as their leaders have told them.
+    LogStarts(BTreeMap<TopicPartition, Offset>),
 }
 
 /// An event for the group coordinator.
@@ -147,6 +151,7 @@ pub struct GroupCoordinator {
     regexes: Regexes,
     /// The group that is nearest to its limit of members, as far as requests have shown.
     fullest: String,
+    idle: idle::Idle,
 }
 
 /// One partition of `__consumer_offsets` and its groups.
@@ -161,6 +166,8 @@ struct Slot {
     deleted_topics: BTreeSet<Deletion>,
     /// Some offsets may be stored under a name that their topic no longer has.
     may_have_misplaced: bool,
+    /// The last check of retention has kept an offset only because its record may exist.
+    has_idle_offsets: bool,
     /// Groups that a write in flight converts to the other kind.
     converting: BTreeSet<Rc<str>>,
     /// Events that wait for a write, by group. At most `max_pending_writes` per group.
@@ -192,6 +199,7 @@ struct Context<'a> {
     writes: &'a mut Writes,
     cluster: &'a Cluster,
     regexes: &'a mut Regexes,
+    idle: &'a idle::Idle,
     partition: i32,
     actions: Vec<Action>,
     /// Set if the next write completes a removal of several writes. If an earlier part failed, the whole removal has failed.
@@ -235,6 +243,7 @@ impl GroupCoordinator {
             cluster: Cluster::default(),
             regexes: Regexes::default(),
             fullest: String::new(),
+            idle: idle::Idle::default(),
         }
     }
 
@@ -386,6 +395,7 @@ impl GroupCoordinator {
             writes: &mut self.writes,
             cluster: &self.cluster,
             regexes: &mut self.regexes,
+            idle: &self.idle,
             partition,
             actions: Vec::new(),
             parts: None,
@@ -410,6 +420,11 @@ impl GroupCoordinator {
 impl Slot {
     fn is_loaded(&self) -> bool {
         self.state == SlotState::Loaded
+    }
+
+    /// Whether a write or a transaction may still change what the image has of a group.
+    fn is_in_use(&self, ctx: &Context<'_>, group_id: &str) -> bool {
+        ctx.writes.any_of_group(group_id) || self.converting.contains(group_id) || self.image.pending.has_group(group_id)
     }
 
     /// Called after every change of a group: checks its invariants, and removes it if nothing is left of it.

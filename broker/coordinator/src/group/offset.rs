@@ -1,11 +1,14 @@
 //! OffsetCommit, TxnOffsetCommit and OffsetFetch: checks who may commit, and returns the committed offsets.
 
-use coreline_wire::error_code::ErrorCode;
-use coreline_wire::ids::LeaderEpoch;
+use std::collections::BTreeSet;
 
+use coreline_wire::error_code::ErrorCode;
+use coreline_wire::ids::{LeaderEpoch, Offset};
+
+use super::added_partitions::{added, first_partitions};
 use super::state::ClassicState;
 use super::write::PendingWrite;
-use super::{ClassicGroup, Context, Group, Slot, TEXT_BYTES_MAX, Token};
+use super::{ClassicGroup, Context, Group, Image, Slot, TEXT_BYTES_MAX, Token};
 use crate::group::record::{OffsetValue, Record};
 use crate::messages::{CommitAnswer, FetchAnswer, FetchedOffset, GroupResponse, OffsetCommit, OffsetFetch, TopicCommit};
 
@@ -24,7 +27,7 @@ impl Slot {
             // The commit may be for a new topic that has the name of a deleted one.
             self.move_offsets(ctx, &request.group_id);
         }
-        let (records, answer) = commit_records(ctx, request);
+        let (records, answer) = commit_records(ctx, &self.image, request);
         if records.is_empty() {
             return ctx.answer(token, GroupResponse::Commit(answer));
         }
@@ -50,23 +53,29 @@ impl Slot {
         let known = after_moves.as_ref().or_else(|| self.image.offsets.get(&request.group_id));
         // Its tombstone may be in flight, or wait for a transaction. It must not pass for an offset of a new topic with that name.
         let is_valid = |value: &OffsetValue| !ctx.cluster.is_gone(value.topic_id) && !ctx.cluster.is_kept(value.topic_id);
-        let mut topics: Vec<(String, Vec<FetchedOffset>)> = match request.topics {
-            Some(topics) => {
-                let fetch = |name: &str, partition| match known.and_then(|topics| topics.get(name)?.get(&partition)) {
-                    Some(value) if is_valid(value) => fetched(partition, value),
-                    _ => FetchedOffset::none(partition),
-                };
-                let partitions = |name: &str, partitions: &[i32]| partitions.iter().map(|p| fetch(name, *p)).collect();
-                topics.into_iter().map(|(name, wanted)| (name.clone(), partitions(&name, &wanted))).collect()
-            }
-            None => {
-                let all = known.into_iter().flatten().map(|(name, partitions)| {
-                    let valid = partitions.iter().filter(|(_, value)| is_valid(value));
-                    (name.clone(), Vec::from_iter(valid.map(|(partition, value)| fetched(*partition, value))))
-                });
-                all.filter(|(_, partitions)| !partitions.is_empty()).collect()
-            }
+        let of_topic = |name: &str, wanted: Vec<i32>| {
+            let Some(stored) = known.and_then(|topics| topics.get(name)) else {
+                return wanted.into_iter().map(FetchedOffset::none).collect();
+            };
+            let added = added(ctx.cluster, name, stored);
+            let fetch = |partition| match stored.get(&partition).filter(|value| is_valid(value)) {
+                Some(value) => fetched(partition, value),
+                None if added.contains(&partition) => {
+                    FetchedOffset { offset: Offset::ZERO, is_start: true, ..FetchedOffset::none(partition) }
+                }
+                None => FetchedOffset::none(partition),
+            };
+            Vec::from_iter(wanted.into_iter().map(fetch))
         };
+        let all = || {
+            let named = known.into_iter().flatten().map(|(name, stored)| {
+                let valid = stored.iter().filter(|(_, value)| is_valid(value)).map(|(partition, _)| *partition);
+                (name.clone(), Vec::from_iter(BTreeSet::from_iter(valid.chain(added(ctx.cluster, name, stored)))))
+            });
+            named.filter(|(_, partitions)| !partitions.is_empty()).collect()
+        };
+        let topics = request.topics.unwrap_or_else(all).into_iter().map(|(name, wanted)| (name.clone(), of_topic(&name, wanted)));
+        let mut topics: Vec<(String, Vec<FetchedOffset>)> = topics.collect();
         if request.require_stable && self.image.pending.has_group(&request.group_id) {
             for (topic, partitions) in &mut topics {
                 for offset in
@@ -82,15 +91,14 @@ impl Slot {
 
 fn fetched(partition: i32, value: &OffsetValue) -> FetchedOffset {
     FetchedOffset {
-        partition,
         offset: value.offset,
         leader_epoch: value.leader_epoch,
         metadata: value.metadata.clone(),
-        error: ErrorCode::None,
+        ..FetchedOffset::none(partition)
     }
 }
 
-fn commit_records(ctx: &Context<'_>, request: OffsetCommit) -> (Vec<Record>, CommitAnswer) {
+fn commit_records(ctx: &Context<'_>, image: &Image, request: OffsetCommit) -> (Vec<Record>, CommitAnswer) {
     // Despite the name of the setting, Kafka counts Java characters (UTF-16 units).
     let fits = |metadata: &str| {
         let most = ctx.config.offset_metadata_max_bytes;
@@ -106,6 +114,8 @@ fn commit_records(ctx: &Context<'_>, request: OffsetCommit) -> (Vec<Record>, Com
         // The topic was deleted or replaced after the handler looked it up. The record would overwrite an offset of its successor.
         let is_deleted = || ctx.cluster.is_gone(topic_id) || ctx.cluster.is_kept(topic_id);
         let is_outdated = ctx.cluster.name(topic_id).map_or_else(is_deleted, |name| name != topic);
+        let stored = image.offsets.get(&request.group_id).and_then(|topics| topics.get(&topic));
+        let first_partitions = first_partitions(ctx.cluster, (&topic, topic_id), stored);
         for commit in partitions {
             if is_outdated {
                 outcomes.push((commit.partition, ErrorCode::CoordinatorLoadInProgress));
@@ -126,6 +136,7 @@ fn commit_records(ctx: &Context<'_>, request: OffsetCommit) -> (Vec<Record>, Com
                 // The record version with an expiry has no field for the epoch, so do not return it before a restart either.
                 leader_epoch: if has_expiry { LeaderEpoch::NONE } else { commit.leader_epoch },
                 topic_id,
+                first_partitions,
                 metadata,
                 commit_timestamp_ms,
                 expire_timestamp_ms,

@@ -22,18 +22,22 @@ pub struct Reading {
 }
 
 impl GroupCoordinator {
-    /// The groups of one partition of `__consumer_offsets` in the order of their names, each with what it reads.
-    pub fn readings<'a>(&'a self, partition: usize, after: Option<&'a str>) -> impl Iterator<Item = (&'a str, Vec<Reading>)> {
+    /// The groups of one partition of `__consumer_offsets` in the order of their names, each with what it reads. A topic is left out
+    /// once the retention of all its offsets is over at `now_ms`, so that an idle group fires no alert.
+    pub fn readings<'a>(&'a self, partition: usize, after: Option<&'a str>, now_ms: i64) -> impl Iterator<Item = (&'a str, Vec<Reading>)> {
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
+        let retention_ms = self.cluster.offsets_retention(&self.config).ms;
         self.slots.get(partition).into_iter().flat_map(move |slot| {
             let groups = slot.groups.range::<str, _>((from, Bound::Unbounded));
-            groups.map(|(id, group)| (&**id, slot.readings(id, group, &self.cluster)))
+            groups.map(move |(id, group)| {
+                (&**id, slot.readings(id, group, &self.cluster, |value| group.is_overdue(value, now_ms, retention_ms)))
+            })
         })
     }
 }
 
 impl Slot {
-    fn readings(&self, group_id: &str, group: &Group, cluster: &Cluster) -> Vec<Reading> {
+    fn readings(&self, group_id: &str, group: &Group, cluster: &Cluster, is_overdue: impl Fn(&OffsetValue) -> bool) -> Vec<Reading> {
         let assigned = self.assigned_topics(group_id, group, cluster);
         let committed = self.image.offsets.get(group_id);
         let topics: BTreeSet<&String> = assigned.iter().chain(committed.into_iter().flat_map(BTreeMap::keys)).collect();
@@ -44,7 +48,12 @@ impl Slot {
             let applies = |value: &&OffsetValue| [id, TopicId::ZERO].contains(&value.topic_id) && value.offset >= Offset::ZERO;
             let offsets =
                 Vec::from_iter((0..partitions).map(|partition| stored?.get(&partition).filter(applies).map(|value| value.offset)));
-            (assigned.contains(topic) || offsets.iter().any(Option::is_some)).then(|| Reading { topic: topic.clone(), id, offsets })
+            let is_idle = !group.reads(&self.image, group_id, topic) && stored.into_iter().flat_map(BTreeMap::values).all(&is_overdue);
+            (assigned.contains(topic) || !is_idle && offsets.iter().any(Option::is_some)).then(|| Reading {
+                topic: topic.clone(),
+                id,
+                offsets,
+            })
         };
         topics.into_iter().filter_map(reading).collect()
     }

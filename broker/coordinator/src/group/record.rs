@@ -7,8 +7,9 @@
 //!
 //! Everything is big-endian. Strings have an i16 length and blobs an i32 length; v4 has compact lengths and tagged fields, of which only
 //! the topic id is known. A record without a value is a tombstone. Like Kafka 4.3, this writes offset key v1 with value v4 (v3 without a
-//! topic id, v1 with an individual expiry), and group key v2 with value v3. Unlike Kafka, it puts the topic id after a value v1. Records of
-//! consumer groups are in `consumer_record`, those of share groups and streams groups in `roster`. Other key versions are skipped.
+//! topic id, v1 with an individual expiry), and group key v2 with value v3. Unlike Kafka, it puts the topic id after a value v1, and a count
+//! of partitions (i32) after that id or under tag 10,000 of v4. Records of consumer groups are in `consumer_record`, those of share groups
+//! and streams groups in `roster`. Other key versions are skipped.
 //!
 //! Used by the driver for both directions and by `group::image` for replay.
 
@@ -66,6 +67,8 @@ pub struct OffsetValue {
     pub expire_timestamp_ms: i64,
     /// Id of the topic; zero when unknown.
     pub topic_id: TopicId,
+    /// How many partitions that topic had at the group's first offset in it; see `added_partitions.rs`. Stored only with a topic id.
+    pub first_partitions: Option<i32>,
 }
 
 /// The state of a classic group between rebalances.
@@ -138,6 +141,8 @@ const OFFSET_VALUE_VERSION: i16 = 3;
 const OFFSET_VALUE_VERSION_WITH_EXPIRY: i16 = 1;
 const GROUP_VALUE_VERSION: i16 = 3;
 const TOPIC_ID_TAG: u32 = 0;
+/// Far from the tags that Kafka will give next. Its tools and earlier releases skip it.
+const FIRST_PARTITIONS_TAG: u32 = 10_000;
 const NEWEST_VALUE_VERSION: i16 = 4;
 const FIRST_FLEXIBLE_VALUE_VERSION: i16 = 4;
 /// Smallest encoding of a member: two empty strings and a session timeout, two empty blobs, one member id (flexible form).
@@ -198,7 +203,7 @@ impl LogRecord for Record {
 }
 
 fn encode_offset(value: &OffsetValue) -> Result<Vec<u8>, RecordError> {
-    let mut out = Vec::with_capacity(32 + value.metadata.len());
+    let mut out = Vec::with_capacity(64 + value.metadata.len());
     if value.expire_timestamp_ms >= 0 {
         out.put_i16(OFFSET_VALUE_VERSION_WITH_EXPIRY);
         out.put_i64(value.offset.get());
@@ -208,6 +213,7 @@ fn encode_offset(value: &OffsetValue) -> Result<Vec<u8>, RecordError> {
         // No version has both fields. Kafka's tools and earlier releases ignore what follows the last one.
         if value.topic_id != TopicId::ZERO {
             out.put_slice(&value.topic_id.0);
+            out.extend(value.first_partitions.into_iter().flat_map(i32::to_be_bytes));
         }
     } else if value.topic_id != TopicId::ZERO {
         out.put_i16(OFFSET_VALUE_VERSION_WITH_TOPIC_ID);
@@ -215,10 +221,15 @@ fn encode_offset(value: &OffsetValue) -> Result<Vec<u8>, RecordError> {
         out.put_i32(value.leader_epoch.get());
         put_compact_text(&mut out, &value.metadata)?;
         out.put_i64(value.commit_timestamp_ms);
-        put_varint(&mut out, 1);
+        put_varint(&mut out, 1 + u32::from(value.first_partitions.is_some()));
         put_varint(&mut out, TOPIC_ID_TAG);
         put_varint(&mut out, value.topic_id.0.len() as u32);
         out.put_slice(&value.topic_id.0);
+        if let Some(count) = value.first_partitions {
+            put_varint(&mut out, FIRST_PARTITIONS_TAG);
+            put_varint(&mut out, size_of::<i32>() as u32);
+            out.put_i32(count);
+        }
     } else {
         out.put_i16(OFFSET_VALUE_VERSION);
         out.put_i64(value.offset.get());
@@ -239,12 +250,14 @@ fn decode_offset(mut bytes: &[u8]) -> Result<OffsetValue, RecordError> {
     let commit_timestamp_ms = get_i64(cursor)?;
     let expire_timestamp_ms = if version == 1 { get_i64(cursor)? } else { -1 };
     let mut topic_id = cursor.first_chunk().filter(|_| version == 1).map_or(TopicId::ZERO, |id| TopicId(*id));
-    form.tags(cursor, |tag, bytes| {
-        if let (TOPIC_ID_TAG, Ok(id)) = (tag, bytes.try_into()) {
-            topic_id = TopicId(id);
-        }
+    let count = |bytes: &[u8]| bytes.try_into().ok().map(i32::from_be_bytes);
+    let mut first_partitions = cursor.get(size_of::<TopicId>()..).filter(|_| version == 1).and_then(count);
+    form.tags(cursor, |tag, bytes| match tag {
+        TOPIC_ID_TAG => topic_id = bytes.try_into().map_or(topic_id, TopicId),
+        FIRST_PARTITIONS_TAG => first_partitions = count(bytes),
+        _ => {}
     })?;
-    Ok(OffsetValue { offset, leader_epoch, metadata, commit_timestamp_ms, expire_timestamp_ms, topic_id })
+    Ok(OffsetValue { offset, leader_epoch, metadata, commit_timestamp_ms, expire_timestamp_ms, topic_id, first_partitions })
 }
 
 fn encode_group(value: &GroupValue) -> Result<Vec<u8>, RecordError> {

@@ -2,16 +2,18 @@
 //!
 //! Runs once per `offsets.retention.check.interval.ms`. The offsets of an empty group expire `offsets.retention.minutes` after it became
 //! empty. Offsets that were committed without group management, or whose topic no consumer of a stable group subscribes to, expire that
-//! long after their commit. Offsets with an individual retention (OffsetCommit v2 to v4) expire after that time.
+//! long after their commit. Offsets with an individual retention (OffsetCommit v2 to v4) expire after that time. For the others,
+//! `idle.rs` applies unless the setting is given.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
+use std::rc::Rc;
 
 use coreline_wire::error_code::ErrorCode;
 
 use super::admin::{append_in_parts, tombstone};
 use super::state::ClassicState;
 use super::write::{PendingWrite, Removal};
-use super::{Action, ClassicGroup, Context, Group, GroupCoordinator, Slot, Timer};
+use super::{Action, ClassicGroup, Context, Group, GroupCoordinator, Image, Slot, Timer};
 use crate::Now;
 use crate::group::record::{OffsetValue, Record};
 
@@ -28,23 +30,27 @@ impl GroupCoordinator {
             let deleted = std::mem::take(&mut slot.deleted_topics);
             slot.forget_topics(&mut ctx, deleted.into_iter().collect());
             slot.follow_renamed(&mut ctx);
-            slot.retention(&mut ctx);
+            slot.retention(&mut ctx, &BTreeSet::new());
+            slot.count_partitions(&mut ctx);
             slot.consumer_retention(&mut ctx);
             slot.streams_retention(&mut ctx);
             actions.append(&mut ctx.actions);
         }
+        actions.extend(self.make_room(now));
         actions
     }
 }
 
 impl Slot {
-    fn retention(&mut self, ctx: &mut Context<'_>) {
-        let retention_ms = ctx.cluster.offsets_retention_ms(ctx.config.offsets_retention_ms);
-        for (id, group) in &mut self.groups {
-            let is_in_use = ctx.writes.any_of_group(id) || self.converting.contains(id) || self.image.pending.has_group(id);
-            if is_in_use || ctx.writes.len() >= ctx.config.max_pending_writes {
+    /// The offsets of the `evicted` groups go although their records exist.
+    pub(super) fn retention(&mut self, ctx: &mut Context<'_>, evicted: &BTreeSet<Rc<str>>) {
+        let retention = ctx.cluster.offsets_retention(ctx.config);
+        self.has_idle_offsets = false;
+        for id in &Vec::from_iter(self.groups.keys().cloned()) {
+            if self.is_in_use(ctx, id) || ctx.writes.len() >= ctx.config.max_pending_writes {
                 continue;
             }
+            let Some(group) = self.groups.get_mut(id) else { continue };
             let offsets = self.image.offsets.get(&**id);
             if let (Group::Classic(group), Some(_)) = (&mut *group, offsets)
                 && group.unwritten
@@ -53,13 +59,27 @@ impl Slot {
                 group.write_state(ctx);
                 continue;
             }
-            let expiry = match offsets {
-                Some(offsets) => group.expire(offsets, |topic| self.image.subscribes(id, topic), ctx.now.passed_ms(), retention_ms),
-                None => Some(Expiry::NOTHING_LEFT),
-            };
-            let Some(Expiry { mut expired, all }) = expiry else { continue };
+            let (mut expired, mut all) = (Vec::new(), true);
+            for (topic, partitions) in offsets.into_iter().flatten() {
+                let is_read = group.reads(&self.image, id, topic);
+                for (partition, value) in partitions {
+                    let key = (topic.as_str(), *partition);
+                    let is_due = !is_read && group.is_overdue(value, ctx.now.passed_ms(), retention.ms);
+                    let may_stay = retention.keeps_idle && value.expire_timestamp_ms < 0 && !evicted.contains(id);
+                    let is_idle = is_due && may_stay && ctx.idle.may_have_record(ctx.cluster, key, value);
+                    self.has_idle_offsets |= is_idle;
+                    if is_due && !is_idle {
+                        expired.push(key);
+                    } else {
+                        all = false;
+                    }
+                }
+            }
             // No member can subscribe to a deleted topic, so that says nothing about its offsets.
             expired.retain(|(topic, _)| all || !coreline_metadata::deleted::is_hidden_name(topic));
+            if let Some((topic, _)) = expired.first() {
+                tracing::info!(group = &**id, topic, offsets = expired.len(), for_room = evicted.contains(id), "offsets of a group expire");
+            }
             let mut records: Vec<Record> = expired.into_iter().map(|(topic, partition)| tombstone(id, topic, partition)).collect();
             let Group::Classic(group) = group else {
                 if !records.is_empty() {
@@ -99,49 +119,23 @@ impl Slot {
     }
 }
 
-/// The expired offsets of a group, and whether these are all its offsets.
-struct Expiry<'a> {
-    expired: Vec<(&'a str, i32)>,
-    all: bool,
-}
-
-impl Expiry<'_> {
-    const NOTHING_LEFT: Expiry<'static> = Expiry { expired: Vec::new(), all: true };
-}
-
-/// Offsets of one group, by topic and partition.
-type Offsets = BTreeMap<String, BTreeMap<i32, OffsetValue>>;
-
 impl Group {
-    /// The expired offsets of the group; `None` if none can expire in its current state. Offsets of subscribed topics never expire.
-    fn expire<'a>(&self, offsets: &'a Offsets, is_read: impl Fn(&str) -> bool, now_ms: i64, retention_ms: i64) -> Option<Expiry<'a>> {
-        let is_subscribed = |topic: &str| match self {
-            Group::Classic(group) => group.is_subscribed(topic),
-            _ => is_read(topic),
-        };
-        let since_ms = match self {
-            Group::Classic(group) => group.expires_since_ms()?,
-            _ => None,
-        };
-        let mut expiry = Expiry { expired: Vec::new(), all: true };
-        for (topic, partitions) in offsets {
-            if is_subscribed(topic) {
-                expiry.all = false;
-                continue;
-            }
-            for (partition, value) in partitions {
-                let is_expired = match value.expire_timestamp_ms {
-                    at_ms @ 0.. => now_ms >= at_ms,
-                    _ => now_ms.saturating_sub(since_ms.unwrap_or(value.commit_timestamp_ms)) >= retention_ms,
-                };
-                if is_expired {
-                    expiry.expired.push((topic, *partition));
-                } else {
-                    expiry.all = false;
-                }
-            }
-        }
-        Some(expiry)
+    /// Whether members subscribe to a topic. Its offsets never expire then.
+    pub(super) fn reads(&self, image: &Image, id: &str, topic: &str) -> bool {
+        self.classic().map_or_else(|| image.subscribes(id, topic), |group| group.is_subscribed(topic))
+    }
+
+    /// The time from which the retention of an offset counts; `None` if none can expire in the group's current state.
+    pub(super) fn unused_since_ms(&self, value: &OffsetValue) -> Option<i64> {
+        Some(self.classic().map_or(Some(None), ClassicGroup::expires_since_ms)?.unwrap_or(value.commit_timestamp_ms))
+    }
+
+    /// Whether the retention of an offset is over, provided that nobody reads its topic.
+    pub(super) fn is_overdue(&self, value: &OffsetValue, now_ms: i64, retention_ms: i64) -> bool {
+        self.unused_since_ms(value).is_some_and(|since_ms| match value.expire_timestamp_ms {
+            at_ms @ 0.. => now_ms >= at_ms,
+            _ => now_ms.saturating_sub(since_ms) >= retention_ms,
+        })
     }
 }
 
@@ -161,7 +155,7 @@ impl ClassicGroup {
         }
     }
 
-    fn is_unused(&self) -> bool {
+    pub(super) fn is_unused(&self) -> bool {
         self.is(ClassicState::Empty) && self.pending_joins.is_empty()
     }
 }

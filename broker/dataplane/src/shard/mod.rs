@@ -24,6 +24,7 @@ pub mod latency;
 pub mod lifecycle;
 pub(crate) mod limit_uses;
 pub mod load;
+pub mod log_starts;
 pub mod losses;
 pub mod messages;
 pub mod producer_ids;

@@ -151,6 +151,17 @@ pub fn inherit(image: &MetadataImage, heir: BrokerId, left: &str) -> Option<Stri
     Some(text(value, written))
 }
 
+/// True if a node does not set the retention of offsets, so that they last as long as their records.
+pub fn keeps_idle_offsets(config: &Config) -> bool {
+    config.written(OFFSETS_KEY).is_none()
+}
+
+/// True if any node has reported that.
+pub fn has_node_with_idle_offsets(image: &MetadataImage) -> bool {
+    let mut files = image.brokers().filter_map(|node| written_part(reported(image, node.id)?));
+    files.any(|written| agreement::find(written, OFFSETS_KEY).is_none())
+}
+
 /// The report that the metadata have of a node.
 pub fn reported(image: &MetadataImage, id: BrokerId) -> Option<&str> {
     image.config(&ConfigResource::broker(id))?.get(REPORT_KEY).map(|text| &**text)

@@ -107,7 +107,8 @@ pub(super) async fn lags(
         let mut last: Option<String> = None;
         // A few groups at a time. Concurrent changes may or may not be included.
         while let Some(groups) = groups {
-            let (seen, more) = groups.inspect(|machine| behind.some_groups(machine.readings(slot, last.as_deref())));
+            let (seen, more) =
+                groups.inspect(|machine| behind.some_groups(machine.readings(slot, last.as_deref(), crate::time::passed_ms())));
             pace.steps(seen).await;
             if more.is_none() {
                 break;

@@ -31,6 +31,7 @@ fn sample_offset() -> OffsetValue {
         commit_timestamp_ms: 1_700_000_000_000,
         expire_timestamp_ms: -1,
         topic_id: TopicId::ZERO,
+        first_partitions: None,
     }
 }
 
@@ -162,6 +163,18 @@ fn the_topic_id_follows_a_value_v1() {
     let value = value.expect("a value");
     assert_eq!(value, hex("0001 000000000000002a 0004 6e6f7465 0000018bcfe56800 0000000000000001 07070707070707070707070707070707"));
     assert_eq!(known(&key, Some(&value)), record);
+}
+
+#[test]
+fn the_count_of_partitions_follows_the_topic_id() {
+    let counted = OffsetValue { leader_epoch: LeaderEpoch::NONE, topic_id: TopicId([7; 16]), first_partitions: Some(3), ..sample_offset() };
+    for (expire_timestamp_ms, end) in [(1, "0707 00000003"), (-1, "0707 904e 04 00000003")] {
+        let record = offset_record(OffsetValue { expire_timestamp_ms, ..counted.clone() });
+        let (key, value) = record.encode().expect("encodes");
+        let value = value.expect("a value");
+        assert!(value.ends_with(&hex(end)), "{value:x?}");
+        assert_eq!(known(&key, Some(&value)), record);
+    }
 }
 
 #[test]
@@ -304,10 +317,12 @@ proptest! {
     #[test]
     fn an_offset_survives_its_bytes(
         group in ".{0,20}", topic in ".{0,9}", partition in any::<i32>(), offset in any::<i64>(), leader_epoch in any::<i32>(),
-        metadata in ".{0,30}", commit_timestamp_ms in any::<i64>(), topic_id in 0u8..3,
+        metadata in ".{0,30}", commit_timestamp_ms in any::<i64>(), topic_id in 0u8..3, count in any::<Option<i32>>(),
     ) {
         let (offset, leader_epoch, topic_id) = (Offset::new(offset), LeaderEpoch::new(leader_epoch), TopicId([topic_id; 16]));
-        let value = Some(OffsetValue { offset, leader_epoch, metadata, commit_timestamp_ms, expire_timestamp_ms: -1, topic_id });
+        let first_partitions = count.filter(|_| topic_id != TopicId::ZERO);
+        let value =
+            Some(OffsetValue { offset, leader_epoch, metadata, commit_timestamp_ms, expire_timestamp_ms: -1, topic_id, first_partitions });
         let record = Record::Offset { group, topic, partition, value };
         let (key, value) = record.encode().expect("encodes");
         prop_assert_eq!(Record::decode(&key, value.as_deref()), Ok(Some(record)));

@@ -157,6 +157,7 @@ impl World {
             max_size: 5,
             retention_check_interval_ms: 60_000,
             offsets_retention_ms: OFFSETS_RETENTION_MS,
+            keeps_idle_offsets: false,
             ..GroupConfig::default()
         };
         let client = |n: usize| Client {

@@ -4,6 +4,7 @@ mod describe;
 mod history;
 mod history_rules;
 mod parts;
+mod places;
 mod successors;
 mod table;
 mod transcript;

@@ -209,7 +209,7 @@ impl Runner {
                 "max_size" => self.config.max_size = number as usize,
                 "max_groups" => self.config.max_groups = number as usize,
                 "max_pending_writes" => self.config.max_pending_writes = number as usize,
-                "retention" => self.config.offsets_retention_ms = number,
+                "retention" => (self.config.offsets_retention_ms, self.config.keeps_idle_offsets) = (number, false),
                 "check" => self.config.retention_check_interval_ms = number,
                 "metadata_max" => self.config.member_metadata_max_bytes = number as usize,
                 other => panic!("no such setting: {other}"),

@@ -67,7 +67,8 @@ subject! {
         "offsets.topic.segment.bytes" => Spec::new("104857600").at_least(SEGMENT_BYTES_MIN).unit(Unit::Bytes);
     /// Codec of batches written to `__consumer_offsets`: 0 none, 1 gzip, 2 snappy, 3 lz4, 4 zstd.
     offsets_topic_compression_codec: i32 = "offsets.topic.compression.codec" => Spec::new("0").range(0, 4);
-    /// How long committed offsets are kept after the group has no members, or no member subscribes to the topic.
+    /// How long committed offsets are kept after the group has no members, or no member subscribes to the topic. Unless it is set,
+    /// they stay after that time for as long as their records do.
     offsets_retention_minutes: i32 = "offsets.retention.minutes" => Spec::new("10080").at_least(1).unit(Unit::Minutes);
     /// How often the group coordinator removes expired offsets and empty groups.
     offsets_retention_check_interval_ms: i64 =

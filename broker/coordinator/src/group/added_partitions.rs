@@ -1,0 +1,64 @@
+//! Tells which partitions were added to a topic after a group's first offset in it. The group starts those at their first record.
+//!
+//! Each offset carries the number of partitions that its topic had at that moment, and hands it on to the next commit. So the answer needs
+//! no clock, and no coordinator has to see the topic grow.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use coreline_wire::TopicId;
+use coreline_wire::ids::Offset;
+
+use super::admin::append_in_parts;
+use super::deleted_topics::look_again_soon;
+use super::write::{PendingWrite, Removal};
+use super::{Context, Slot};
+use crate::cluster::Cluster;
+use crate::group::record::{OffsetValue, Record};
+
+/// The offsets of one group in one topic.
+type Stored = BTreeMap<i32, OffsetValue>;
+
+/// Offsets of a deleted topic with the same name do not count, and -1 is how clients commit none.
+fn is_place_in(value: &OffsetValue, id: TopicId) -> bool {
+    value.topic_id == id && value.offset >= Offset::ZERO
+}
+
+fn carried(stored: &Stored, id: TopicId) -> Option<i32> {
+    stored.values().filter(|value| is_place_in(value, id)).find_map(|value| value.first_partitions)
+}
+
+/// The number for a commit in the topic with this name and id.
+pub(super) fn first_partitions(cluster: &Cluster, (name, id): (&str, TopicId), stored: Option<&Stored>) -> Option<i32> {
+    let present = || cluster.topic(name).filter(|(live, _)| *live == id).map(|(_, count)| count);
+    stored.and_then(|stored| carried(stored, id)).or_else(present)
+}
+
+/// The partitions that a topic has got since the first of these offsets.
+pub(super) fn added(cluster: &Cluster, name: &str, stored: &Stored) -> Range<i32> {
+    cluster.topic(name).and_then(|(id, count)| Some(carried(stored, id)?..count)).unwrap_or_default()
+}
+
+impl Slot {
+    /// Writes one offset of each topic again if earlier releases have stored all of them. A stopped group would never commit the number.
+    pub(super) fn count_partitions(&self, ctx: &mut Context<'_>) {
+        let cluster = ctx.cluster;
+        for (group, topics) in &self.image.offsets {
+            let counted = |(topic, stored): (&String, &Stored)| {
+                let (id, count) = cluster.topic(topic).filter(|(id, _)| carried(stored, *id).is_none())?;
+                let (partition, value) = stored.iter().find(|(_, value)| is_place_in(value, id))?;
+                let value = Some(OffsetValue { first_partitions: Some(count), ..value.clone() });
+                Some(Record::Offset { group: group.clone(), topic: topic.clone(), partition: *partition, value })
+            };
+            let records = Vec::from_iter(topics.iter().filter_map(counted));
+            // The record would take the place of a newer one.
+            if records.is_empty() || self.is_in_use(ctx, group) {
+                continue;
+            }
+            if ctx.writes.len() >= ctx.config.max_pending_writes / 2 {
+                return look_again_soon(ctx);
+            }
+            append_in_parts(ctx, records, PendingWrite::Offsets(Removal::default()));
+        }
+    }
+}
