@@ -197,8 +197,7 @@ struct EntryOnDisk {
     topic: [u8; 16],
     partition: i32,
     log_start: i64,
-    /// With all bits inverted if records above it may have been acknowledged. An earlier release then begins with the log start, which
-    /// is as right as any hint that is too low, so no node needs a new version for this.
+    /// See [`pack_watermark`].
     high_watermark: i64,
     segment_base: i64,
     position: u32,
@@ -273,7 +272,7 @@ pub(super) fn encode_changes<'a>(
             topic: tp.topic.0,
             partition: tp.partition,
             log_start: e.log_start.get(),
-            high_watermark: if e.has_lone_records() { !e.high_watermark.get() } else { e.high_watermark.get() },
+            high_watermark: pack_watermark(e),
             segment_base: e.point.segment_base.get(),
             position: e.point.position,
             offset: e.point.offset.get(),
@@ -304,6 +303,25 @@ pub(super) fn encode_changes<'a>(
     EncodedTable { version, bytes: bytes.expect("plain data into memory does not fail").into_vec() }
 }
 
+/// The high watermark, or a negative number that also has the end of the acknowledged records above it. An earlier release takes that for
+/// a hint that is too low and begins with the log start, so a node can go back.
+fn pack_watermark(entry: &CheckpointEntry) -> i64 {
+    if !entry.has_lone_records() {
+        return entry.high_watermark.get();
+    }
+    // Both bounds err on the safe side. The journal has what lies above the recovery point.
+    let below_point = (entry.point.offset - entry.lone_end).clamp(0, u16::MAX.into());
+    !((entry.high_watermark.get().min(i64::MAX >> u16::BITS) << u16::BITS) | below_point)
+}
+
+/// The high watermark and the lone end of an entry whose recovery point has this offset.
+fn unpack_watermark(packed: i64, point: i64) -> (Offset, Offset) {
+    match packed {
+        0.. => (Offset::new(packed), Offset::ZERO),
+        _ => (Offset::new(!packed >> u16::BITS), Offset::new(point.saturating_sub(!packed & i64::from(u16::MAX)))),
+    }
+}
+
 /// Reads a table's bytes, which must be aligned for rkyv. An error text for what `encode` cannot have written.
 pub fn decode(version: u32, bytes: &[u8]) -> Result<(TableHead, CheckpointTable), String> {
     decode_changes(version, bytes).map(|(head, table, _)| (head, table))
@@ -332,10 +350,11 @@ fn decode_changes(version: u32, bytes: &[u8]) -> Result<(TableHead, CheckpointTa
             .into_iter()
             .map(|(epoch, start_offset)| EpochStart { epoch: LeaderEpoch::new(epoch), start_offset: Offset::new(start_offset) })
             .collect();
+        let (high_watermark, lone_end) = unpack_watermark(e.high_watermark, e.offset);
         let entry = CheckpointEntry {
             log_start: Offset::new(e.log_start),
-            high_watermark: Offset::new(e.high_watermark.max(!e.high_watermark)),
-            lone_end: if e.high_watermark < 0 { Offset::new(e.offset) } else { Offset::ZERO },
+            high_watermark,
+            lone_end,
             point: RecoveryPoint { segment_base: Offset::new(e.segment_base), position: e.position, offset: Offset::new(e.offset) },
             sums: SavedSums { first: e.sums_first, full: e.sums, prefix: u32::try_from(e.sums_prefix).ok() },
             epochs: LeaderEpochs::from_entries(epochs).map_err(|why| format!("{tp}: {why}"))?,
@@ -413,7 +432,7 @@ mod tests {
             (tp(0), entry(10)),
             (tp(1), CheckpointEntry { producers: SavedProducers::File(Offset::new(44)), ..entry(11) }),
             (tp(2), CheckpointEntry::empty(Offset::new(0))),
-            (tp(3), CheckpointEntry { lone_end: Offset::new(12), ..entry(12) }),
+            (tp(3), CheckpointEntry { lone_end: Offset::new(11), ..entry(14) }),
         ]
         .into();
         let cut = SavedCut { journal: 0xab, frame: FrameId { generation: 3, sequence: Ticket(80) }, unfinished: true };

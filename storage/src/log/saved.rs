@@ -27,7 +27,7 @@ pub struct CheckpointEntry {
     pub log_start: Offset,
     /// High watermark at the time; a hint.
     pub high_watermark: Offset,
-    /// See [`Log::lone_end`](crate::Log::lone_end). The disk has only whether it lies above the high watermark.
+    /// See [`Log::lone_end`](crate::Log::lone_end). The disk has it only while it lies above the high watermark.
     pub lone_end: Offset,
     /// Where recovery starts.
     pub point: RecoveryPoint,

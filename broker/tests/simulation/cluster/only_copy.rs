@@ -179,9 +179,13 @@ async fn fail_over(scene: &Scene, acks: i16, fate: Fate) -> Vec<Vec<i64>> {
         scene.nodes.start(old);
     }
     if let Fate::MovesAway = fate {
-        wait_until_emptied(scene, old).await
+        // Only the start writes these few records to a segment.
+        while scene.nodes.state(old) != State::Ready {
+            sleep_ms(10).await;
+        }
+        wait_until_emptied(scene, old).await;
     } else {
-        scene.come_to_rest().await
+        scene.come_to_rest().await;
     }
     kept(scene, old).await
 }
@@ -201,8 +205,7 @@ fn a_failover_keeps_the_records_with_acks_1() {
 
 #[test]
 fn a_failover_keeps_nothing_that_nobody_was_told_of() {
-    // A second start has only the table, which does not say which of its uncommitted records had `acks=1`.
-    for fate in FATES.into_iter().filter(|fate| !matches!(fate, Fate::Restarts(_, 2..))) {
+    for fate in FATES {
         play(&[], &[], async move |scene| {
             assert!(fail_over(&scene, ALL, fate).await.is_empty(), "{fate:?}");
             scene
