@@ -9,6 +9,8 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
+from confluent_kafka import AcknowledgeType, ShareConsumer
+
 from alerts.site import WATCH_TOPIC, Site, Trial
 from rig.stage import TrialError, free_port, run
 from sick.faults import PTRACE_DETACH, PTRACE_INTERRUPT, PTRACE_SEIZE
@@ -263,6 +265,28 @@ def stalled_producer(site: Site) -> None:
     site.kill(leader)
     site.fires("TransactionsTimeOut", "MarkersStuck")
     del producer
+
+
+@tries("QueueGivesUp DeadLettersLost")
+def failing_jobs(site: Site) -> None:
+    """a worker fails on every job, and the group gives up its missing dead-letter topic"""
+    site.start(1)
+    site.ask("topic create jobs")
+    letters = "errors.deadletterqueue.topic.name"
+    site.ask(f"config set group workers {letters}=dlq.missing share.delivery.count.limit=2")
+    site.load("jobs", 10)
+    site.scrape()
+    settings = {"group.id": "workers", "share.acknowledgement.mode": "explicit", "log_level": 0}
+    worker = ShareConsumer({"bootstrap.servers": site.bootstrap, **settings})
+    worker.subscribe(["jobs"])
+
+    def fail() -> None:
+        for job in worker.poll(1):
+            worker.acknowledge(job, AcknowledgeType.RELEASE)
+
+    site.fires("QueueGivesUp", meanwhile=fail)
+    site.ask(f"config unset group workers {letters}")
+    site.fires("DeadLettersLost")
 
 
 @tries("TransactionsLost")

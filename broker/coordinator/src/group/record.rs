@@ -7,9 +7,9 @@
 //!
 //! Everything is big-endian. Strings have an i16 length and blobs an i32 length; v4 has compact lengths and tagged fields, of which only
 //! the topic id is known. A record without a value is a tombstone. Like Kafka 4.3, this writes offset key v1 with value v4 (v3 without a
-//! topic id, v1 with an individual expiry), and group key v2 with value v3. Unlike Kafka, it puts the topic id after a value v1, and a count
-//! of partitions (i32) after that id or under tag 10,000 of v4. Records of consumer groups are in `consumer_record`, those of share groups
-//! and streams groups in `roster`. Other key versions are skipped.
+//! topic id, v1 with an individual expiry), and group key v2 with value v3. Unlike Kafka, it puts the topic id after a value v1, and a
+//! count of partitions (i32) after that id or under tag 10,000 of v4. Records of consumer groups are in `consumer_record`, those of share
+//! groups and streams groups in `roster`. Other key versions are skipped.
 //!
 //! Used by the driver for both directions and by `group::image` for replay.
 

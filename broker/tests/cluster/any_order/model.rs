@@ -172,6 +172,20 @@ impl Topic {
         Topic { partitions, is_compacted, was_compacted: is_compacted, is_tiered: false, offsets: Offsets::new(), queue: None }
     }
 
+    /// Lets a group start the partitions from this one on at their first records, unless it has offsets there.
+    pub(super) fn start_from(&mut self, group: &str, first: usize) {
+        let offsets = self.offsets.entry(group.to_owned()).or_default();
+        (first..self.partitions.len()).for_each(|index| _ = offsets.entry(index).or_insert(0));
+    }
+
+    /// Where these offsets lead. That of an added partition moves with the log start until its group commits, or a copy has it.
+    pub(super) fn places(&self, mut offsets: Offsets) -> Offsets {
+        for (index, offset) in offsets.values_mut().flatten() {
+            *offset = (*offset).max(self.partitions[*index].start);
+        }
+        offsets
+    }
+
     pub(super) fn records_mut(&mut self) -> impl Iterator<Item = &mut Record> {
         self.partitions.iter_mut().flat_map(|partition| &mut partition.records)
     }

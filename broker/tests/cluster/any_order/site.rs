@@ -206,7 +206,7 @@ impl Site {
                 }
             }
             let offsets = site.committed(name, topic.partitions.len());
-            if offsets != topic.offsets {
+            if topic.places(offsets.clone()) != topic.places(topic.offsets.clone()) {
                 return Err(format!("{name}: the groups' offsets are {offsets:?} instead of {:?}", topic.offsets));
             }
             Ok(())

@@ -20,6 +20,8 @@ pub(super) struct Transaction {
 pub(super) struct PendingOffset {
     pub(super) topic: String,
     offset: i64,
+    /// Those of the topic when the offset was sent.
+    partitions: usize,
 }
 
 impl World {
@@ -44,7 +46,7 @@ impl World {
         if !has_records || self.chance(2) {
             let neighbours = Vec::from_iter(self.site(name).topics.keys().cloned());
             let topic = self.pick(&neighbours);
-            let pending = PendingOffset { offset: self.draw_offset(&topic, 0), topic };
+            let pending = PendingOffset { offset: self.draw_offset(&topic, 0), partitions: self.topic(&topic).partitions.len(), topic };
             transactor.write_offset(&pending.topic, pending.offset).unwrap();
             self.tell(&format!("with offset {} of {}-0", pending.offset, pending.topic));
             offset = Some(pending);
@@ -66,8 +68,9 @@ impl Site {
             topic.end_transaction(if commits { Fate::Committed } else { Fate::Aborted });
         }
         if let Some(pending) = transaction.offset.filter(|_| commits) {
-            let offsets = &mut self.topics.get_mut(&pending.topic).unwrap().offsets;
-            offsets.entry(TRANSACTIONAL.to_owned()).or_default().insert(0, pending.offset);
+            let topic = self.topics.get_mut(&pending.topic).unwrap();
+            topic.start_from(TRANSACTIONAL, pending.partitions);
+            topic.offsets.entry(TRANSACTIONAL.to_owned()).or_default().insert(0, pending.offset);
         }
     }
 }

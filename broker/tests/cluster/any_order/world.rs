@@ -232,7 +232,10 @@ impl World {
         self.tell(&format!("to {to}"));
         self.site(name).ok(&format!("topic add-partitions {name} --to {to}"));
         self.site(name).wait_for_partitions(name, to);
-        self.topic(name).partitions.resize(to, Partition::default());
+        let topic = self.topic(name);
+        let before = topic.partitions.len();
+        topic.partitions.resize(to, Partition::default());
+        Vec::from_iter(topic.offsets.keys().cloned()).iter().for_each(|group| topic.start_from(group, before));
         if !self.chance(3) {
             self.produce(name);
         }

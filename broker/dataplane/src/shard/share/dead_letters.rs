@@ -1,7 +1,7 @@
 //! Writes the records that a share group has rejected or given up on to its dead-letter topic (KIP-1191).
 //!
-//! The debt is stored first and cleared afterwards, so a failover may repeat a dead letter but loses none. Diverges: the letters wait for a topic
-//! that is unavailable or set up wrongly, where Kafka drops them. Without such a topic, the log names the records that are given up.
+//! The debt is stored first and cleared afterwards, so a failover may repeat a dead letter but loses none. Diverges: the letters wait for a
+//! topic that is unavailable or set up wrongly, where Kafka drops them. Without such a topic, the log names the records that are given up.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
