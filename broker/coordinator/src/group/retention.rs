@@ -10,6 +10,7 @@ use std::rc::Rc;
 
 use coreline_wire::error_code::ErrorCode;
 
+use super::added_partitions::added;
 use super::admin::{append_in_parts, tombstone};
 use super::state::ClassicState;
 use super::write::{PendingWrite, Removal};
@@ -62,11 +63,13 @@ impl Slot {
             let (mut expired, mut all) = (Vec::new(), true);
             for (topic, partitions) in offsets.into_iter().flatten() {
                 let is_read = group.reads(&self.image, id, topic);
+                // The place in an added partition is its first record, and would go with the last offset in the topic.
+                let has_unread = !is_read && added(ctx.cluster, topic, partitions).any(|partition| !partitions.contains_key(&partition));
                 for (partition, value) in partitions {
                     let key = (topic.as_str(), *partition);
                     let is_due = !is_read && group.is_overdue(value, ctx.now.passed_ms(), retention.ms);
                     let may_stay = retention.keeps_idle && value.expire_timestamp_ms < 0 && !evicted.contains(id);
-                    let is_idle = is_due && may_stay && ctx.idle.may_have_record(ctx.cluster, key, value);
+                    let is_idle = is_due && may_stay && (has_unread || ctx.idle.may_have_record(ctx.cluster, key, value));
                     self.has_idle_offsets |= is_idle;
                     if is_due && !is_idle {
                         expired.push(key);

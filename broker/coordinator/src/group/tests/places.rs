@@ -152,6 +152,9 @@ fn an_idle_offset_lasts_as_long_as_its_record_and_has_no_lag() {
     world.rest(1);
     assert_eq!(["behind", "level", "fresh"].map(|group| world.offsets(group)), [[-1], [5], [1]]);
     assert_eq!(world.machine.group_count(), 2);
+    world.grow(2);
+    world.rest(8);
+    assert_eq!(world.offsets("fresh"), [1, 0], "the place in the added partition is lost");
 }
 
 #[test]
@@ -176,6 +179,8 @@ fn near_the_limit_the_oldest_idle_groups_go_and_no_others() {
             count += 1;
             world.now.ticks_ms += 1_000;
             world.commit(&format!("new-{count}"), 0, 1);
+            // The group exists once its commit is written, and any later request makes room.
+            world.offsets("other");
         }
         ["oldest", "idle", "new-1"].map(|group| world.offsets(group)[0])
     };
