@@ -73,7 +73,7 @@ impl<D: Disk> Stores<D> {
         }
         let is_moving = moving.stage() != Stage::Resting || moving.leaving().is_some();
         let is_busy = is_moving || moving.has_readers() || state.cuts.is_running() || store.cleaner().is_compacting(tp);
-        let entry = || CheckpointEntry { high_watermark: state.high_watermark, ..state.saved.clone() };
+        let entry = || CheckpointEntry { high_watermark: state.high_watermark, lone_end: state.lone_end, ..state.saved.clone() };
         (!is_busy).then(|| Resting { entry: entry(), bytes: log.size_bytes(), is_in_base: false })
     }
 }
