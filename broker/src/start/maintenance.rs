@@ -19,8 +19,10 @@ const PRODUCERS_EVERY: Duration = Duration::from_secs(60);
 const REMOVED_KEPT: usize = 1024;
 /// How often disk space is checked.
 const ROOM_EVERY: Duration = Duration::from_secs(5);
-/// How often the logs of deleted topics are closed.
+/// Time between two attempts to close the logs of deleted topics.
 const RESTING_EVERY: Duration = Duration::from_secs(1);
+/// So many closed logs free about a megabyte, which then returns to the system.
+const CLOSED_PER_RELEASE: usize = 256;
 
 /// Starts the tasks; cancel the returned task to end them.
 pub fn start<D: Disk>(partitions: &Rc<PartitionManager<D>>, watches_clock: bool) -> Task<()> {
@@ -61,13 +63,15 @@ async fn forget_removed<D: Disk>(partitions: &PartitionManager<D>) {
 }
 
 async fn close_resting<D: Disk>(partitions: &PartitionManager<D>) {
-    let mut has_freed = false;
+    let mut closed = 0;
     loop {
+        partitions.wait_for_logs_to_close().await;
         clock::sleep(RESTING_EVERY).await;
-        let has_closed = partitions.stores().close_resting().await > 0;
-        // At the end of a series. The nodes of a simulation share one heap.
-        if std::mem::replace(&mut has_freed, has_closed) && !has_closed && !crate::runtime::simulation::is_running() {
-            crate::sys::release_empty_pages();
+        closed += partitions.stores().close_resting().await;
+        // The nodes of a simulation share one heap.
+        if closed >= CLOSED_PER_RELEASE && !partitions.stores().has_logs_to_close() && !crate::runtime::simulation::is_running() {
+            closed = 0;
+            crate::sys::give_back_memory();
         }
     }
 }

@@ -28,6 +28,11 @@ impl<D: Disk> Stores<D> {
         Some(store.log(tp).map_or_else(closed, |log| log.size_bytes()))
     }
 
+    /// True while [`Stores::close_resting`] has work.
+    pub fn has_logs_to_close(&self) -> bool {
+        !self.0.closing.borrow().is_empty()
+    }
+
     /// Closes the logs that are to rest and are ready for it, and returns their number. It may be dropped at any time.
     pub async fn close_resting(&self) -> usize {
         self.0.closing.borrow_mut().retain(|tp| self.log(*tp).is_some() && self.home(*tp).is_some_and(|disk| self.is_online(disk)));

@@ -101,6 +101,8 @@ pub struct PartitionManager<D: Disk> {
     pub(super) roomless: RefCell<HashSet<TopicPartition>>,
     /// The replicas of deleted topics that are not open; see `resting.rs`.
     pub(super) resting: RefCell<BTreeMap<TopicPartition, bool>>,
+    /// The task that closes their logs.
+    pub(super) closer: crate::runtime::credits::WakerCell,
     /// Replicas that have come to this node or left it, and are not open; see `moves.rs`.
     pub(super) moved: RefCell<BTreeSet<TopicPartition>>,
     /// Those that wait until their logs are compared with their leaders'.
@@ -160,6 +162,7 @@ impl<D: Disk> PartitionManager<D> {
             fenced: RefCell::default(),
             roomless: RefCell::default(),
             resting: RefCell::default(),
+            closer: Default::default(),
             moved: RefCell::default(),
             passed_over: Default::default(),
             image: RefCell::new(Arc::new(MetadataImage::empty())),

@@ -45,6 +45,12 @@ impl<D: Disk> PartitionManager<D> {
     pub(super) fn rest(&self, id: TopicPartition, is_proven: bool) {
         self.resting.borrow_mut().insert(id, is_proven);
         self.stores().rest_log(id);
+        self.closer.wake();
+    }
+
+    /// Waits until a log that is to rest is open.
+    pub async fn wait_for_logs_to_close(&self) {
+        self.closer.wait_until(|| self.stores().has_logs_to_close()).await;
     }
 
     pub(super) fn rests(&self, id: TopicPartition) -> bool {
@@ -67,6 +73,7 @@ impl<D: Disk> PartitionManager<D> {
         };
         let moving = moving.await;
         self.stores().rest_log(id);
+        self.closer.wake();
         moving.map_or(ErrorCode::KafkaStorageError, |()| ErrorCode::None)
     }
 }

@@ -23,9 +23,9 @@ use crate::runtime::clock;
 use crate::runtime::yield_budget::Pace;
 use crate::time;
 
-/// Time between two looks at the clock and the disks while a deleted topic waits.
+/// Time between two looks at the disks while a deleted topic waits and records are written.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
-/// The same after a look that has asked the shards or the controller in vain.
+/// The same on an idle node, and after a look that has asked the shards or the controller in vain.
 const RETRY: Duration = Duration::from_secs(1);
 /// Longest wait for the sizes of the logs, which a stuck shard never tells.
 const SIZES_WITHIN: Duration = Duration::from_secs(2);
@@ -144,8 +144,7 @@ pub async fn expire(shard: &Rc<Shard>) {
         }
         let partitions_max = ControllerLimits::from_config(&shard.config).partitions_max;
         // What the last look that found nothing has seen, and when the next topic expires.
-        let mut calm = None;
-        // Each round is a pause too, so that a series of deletions does not have all notes read for each.
+        let (mut calm, mut claimed) = (None, None);
         while shard.settings_changes.get() == changes {
             let image = shard.image();
             let is_tight = shard.disks.volumes().iter().any(|volume| volume.claims.is_tight());
@@ -159,7 +158,15 @@ pub async fn expire(shard: &Rc<Shard>) {
                     continue;
                 }
             }
-            clock::sleep(LOOK_EVERY).await;
+            let claimed_now: u64 = shard.disks.volumes().iter().map(|volume| volume.claims.claimed()).sum();
+            if claimed.replace(claimed_now) == Some(claimed_now) {
+                let left_ms = calm.map_or(0, |(_, until_ms)| until_ms.saturating_sub(monotonic_ms()));
+                let pause = Duration::from_millis(u64::try_from(left_ms).unwrap_or(0)).clamp(LOOK_EVERY, RETRY);
+                clock::within(pause, shard.settings_changes.at_least(changes + 1)).await;
+            } else {
+                // No change ends this pause, so that a series of deletions does not have all notes read for each.
+                clock::sleep(LOOK_EVERY).await;
+            }
         }
     }
 }
