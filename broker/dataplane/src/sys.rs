@@ -114,7 +114,7 @@ pub fn tcp_counts(socket: BorrowedFd<'_>) -> Option<TcpCounts> {
     })
 }
 
-/// Leaves the buffers of a socket to the kernel again, after their sizes were set. Needs Linux 5.14.
+/// Leaves the buffers of a socket to the kernel again, after their sizes were set. Needs Linux 5.15.
 pub(crate) fn unlock_buffers(socket: BorrowedFd<'_>) -> io::Result<()> {
     const SO_BUF_LOCK: libc::c_int = 72;
     set_option(socket, SO_BUF_LOCK, 0)

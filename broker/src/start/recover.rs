@@ -16,6 +16,7 @@ use coreline_storage::io::OfflineDisk;
 use coreline_storage::verify::Severity;
 use coreline_wire::ids::{BrokerId, LeaderEpoch};
 use futures_lite::future::block_on;
+use nix::errno::Errno;
 use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 
 use super::config_stored::{check_owner, node_of};
@@ -255,7 +256,14 @@ fn replace_log(dir: &DataDir, image: &MetadataImage, file: &NodeFile) -> Result<
 /// Exchanges the metadata log and the one in `quorum.old/`, durably.
 pub(super) fn exchange_log(dir: &DataDir) -> Result<(), Fatal> {
     let other = dir.root().join(OLD_LOG);
-    let exchanged = renameat2(AT_FDCWD, &other, AT_FDCWD, &dir.quorum(), RenameFlags::RENAME_EXCHANGE).map_err(std::io::Error::from);
+    let exchanged = match renameat2(AT_FDCWD, &other, AT_FDCWD, &dir.quorum(), RenameFlags::RENAME_EXCHANGE) {
+        // NFS and some sandboxes lack the flag. A crash between these steps leaves the old log in `quorum.aside/`.
+        Err(Errno::EINVAL | Errno::ENOSYS | Errno::EOPNOTSUPP | Errno::EPERM) => {
+            let (log, aside) = (dir.quorum(), dir.root().join("quorum.aside"));
+            [(&log, &aside), (&other, &log), (&aside, &other)].into_iter().try_for_each(|(from, to)| std::fs::rename(from, to))
+        }
+        outcome => outcome.map_err(std::io::Error::from),
+    };
     let flushed = exchanged.and_then(|()| std::fs::File::open(dir.root())?.sync_all());
     flushed.map_err(|error| Fatal::new(format!("cannot exchange {} and {}: {error}", other.display(), dir.quorum().display())))
 }

@@ -49,6 +49,23 @@ fn whichever_call_is_refused_the_node_serves_and_its_log_says_how_to_allow_it() 
 }
 
 #[test]
+fn a_bulk_load_outlasts_a_kill_where_the_optional_calls_are_refused() {
+    let optional = [libc::SYS_io_uring_setup, libc::SYS_pwritev2, libc::SYS_preadv2, libc::SYS_fallocate, libc::SYS_vmsplice];
+    let lines = format!("{}\n", "x".repeat(19_999)).repeat(600);
+    for errno in [libc::EOPNOTSUPP, libc::EPERM] {
+        let data = dir();
+        let refuse = |command: &mut std::process::Command| optional.into_iter().for_each(|call| forbid(command, call, errno as u32));
+        let broker = Broker::start_with(CORELINE, data.path(), &["--shards", "1"], refuse);
+        run(&broker, "produce bulk --create", &lines);
+        broker.log.wait_for("no writes with RWF_DSYNC").unwrap();
+        broker.kill();
+        let broker = Broker::start_with(CORELINE, data.path(), &["--shards", "1"], refuse);
+        assert!(run(&broker, "consume bulk -e", "") == lines, "error {errno}");
+        broker.stop();
+    }
+}
+
+#[test]
 fn records_outlast_kills_between_which_the_mode_changes() {
     let (data, mut written) = (dir(), String::new());
     let by_default = if has_io_uring() { "uring" } else { "epoll" };

@@ -59,6 +59,7 @@ impl FileCall {
                 FileCall::Open { path, flags, mode } => libc::openat(libc::AT_FDCWD, path, flags, mode) as isize,
                 FileCall::Read { fd, into, len, position } => libc::pread(fd, into.cast(), len as usize, position as i64),
                 FileCall::Write { fd, from, len, position } => libc::pwrite(fd, from.cast(), len as usize, position as i64),
+                FileCall::WriteParts { fd, parts, count, position, flags: 0 } => libc::pwritev(fd, parts, count as i32, position as i64),
                 FileCall::WriteParts { fd, parts, count, position, flags } => {
                     libc::pwritev2(fd, parts, count as i32, position as i64, flags)
                 }

@@ -271,7 +271,7 @@ impl Disk for GlommioDisk {
             .blocking(IoOp::Open, path, move || {
                 let file = File::options().read(true).custom_flags(libc::O_NOATIME).open(&owned).or_else(|e| {
                     // Only the owner may use O_NOATIME.
-                    if e.raw_os_error() == Some(libc::EPERM) { File::open(&owned) } else { Err(e) }
+                    if super::probe::is_lacking(&e) { File::open(&owned) } else { Err(e) }
                 })?;
                 // Disables the kernel's read-ahead. The broker reads ahead itself, because only it knows how far the bytes are final,
                 // and it must know which pages are still being read. An error is harmless apart from that.

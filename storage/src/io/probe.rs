@@ -61,6 +61,11 @@ impl DiskProbe {
     }
 }
 
+/// Whether an optional call has failed because the kernel, the file system or a sandbox lacks it or one of its flags.
+pub(super) fn is_lacking(error: &io::Error) -> bool {
+    matches!(error.raw_os_error(), Some(libc::EOPNOTSUPP | libc::ENOSYS | libc::EPERM | libc::EINVAL))
+}
+
 /// Memory and offset alignment of a file below `root`; `None` if the file system reports none (0 or no support).
 fn dio_alignment(root: &Path) -> io::Result<Option<(u32, u32)>> {
     let known = root.join(FLUSH_FILE);
@@ -82,7 +87,8 @@ fn statx_dio(path: &Path) -> io::Result<Option<(u32, u32)>> {
     // SAFETY: `path` is NUL-terminated and `out` is valid for writing one `statx`; both outlive the call.
     let result = unsafe { libc::statx(libc::AT_FDCWD, path.as_ptr(), 0, libc::STATX_DIOALIGN, out.as_mut_ptr()) };
     if result != 0 {
-        return Err(io::Error::last_os_error());
+        let error = io::Error::last_os_error();
+        return if is_lacking(&error) { Ok(None) } else { Err(error) };
     }
     // SAFETY: zeroed memory is a valid `statx` (integers only), whether or not the kernel filled it.
     let out = unsafe { out.assume_init() };

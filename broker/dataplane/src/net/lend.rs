@@ -30,6 +30,8 @@ const PROVEN_BYTES: u64 = 1 << 20;
 const LOANS_MAX: usize = 1024;
 /// A user's pipes may have 64 MiB in all, which is this much for each of 128 shards.
 const PIPE_BYTES: usize = 512 << 10;
+/// After a pipe that is too small, so many calls are copied before the next attempt.
+const COPIES_WITHOUT_PIPE: u32 = 1024;
 
 /// A filter of system calls forbids splicing.
 static IS_REFUSED: AtomicBool = AtomicBool::new(false);
@@ -37,6 +39,7 @@ static IS_REFUSED: AtomicBool = AtomicBool::new(false);
 thread_local! {
     /// Always empty here, so that no byte can reach another connection.
     static PIPE: Cell<Option<Pipe>> = const { Cell::new(None) };
+    static COPIES_LEFT: Cell<u32> = const { Cell::new(0) };
     static SCRAPS: RefCell<Scraps> = RefCell::default();
 }
 
@@ -48,8 +51,15 @@ struct Pipe {
 impl Pipe {
     fn open() -> Option<Pipe> {
         let (output, input) = nix::unistd::pipe2(OFlag::O_CLOEXEC | OFlag::O_NONBLOCK).ok()?;
-        // A smaller one only takes more calls.
-        let _ = fcntl(&input, FcntlArg::F_SETPIPE_SZ(PIPE_BYTES as i32));
+        // Beyond the user's limit a pipe has two pages, and so many calls cost more than the copy.
+        if let Err(error) = fcntl(&input, FcntlArg::F_SETPIPE_SZ(PIPE_BYTES as i32)) {
+            static IS_LOGGED: AtomicBool = AtomicBool::new(false);
+            if !IS_LOGGED.swap(true, Ordering::Relaxed) {
+                tracing::warn!(%error, "cannot enlarge a pipe: recent records are copied to sockets meanwhile; raise fs.pipe-user-pages-soft");
+            }
+            COPIES_LEFT.set(COPIES_WITHOUT_PIPE);
+            return None;
+        }
         Some(Pipe { output, input })
     }
 
@@ -166,6 +176,10 @@ impl Borrower {
     pub(super) fn send(&self, socket: BorrowedFd<'_>, parts: &VecDeque<Chunk>) -> Option<io::Result<usize>> {
         let call = self.is_proven.get().then(|| Call::of(parts))??;
         if IS_REFUSED.load(Ordering::Relaxed) || self.loans.borrow().len() + call.parts > LOANS_MAX {
+            return None;
+        }
+        if let Some(left) = COPIES_LEFT.get().checked_sub(1) {
+            COPIES_LEFT.set(left);
             return None;
         }
         let result = SCRAPS.with_borrow_mut(|scraps| self.pass(socket, parts, &call, scraps));

@@ -6,6 +6,7 @@ use std::ops::Range;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::path::Path;
 use std::rc::Rc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use coreline_reactor::DmaBuffer;
@@ -14,7 +15,7 @@ use futures_util::StreamExt;
 use super::{FileInner, GlommioFile, READ_BYTES_MAX, READS_AT_ONCE};
 use crate::io::in_flight::Work;
 use crate::io::write_threads::Written;
-use crate::io::{Chunk, DiskFile, Gathered, IoError, IoOp, IoResult, Piece, block_sums, descriptors, partial};
+use crate::io::{Chunk, DiskFile, Gathered, IoError, IoOp, IoResult, Piece, block_sums, descriptors, partial, probe};
 
 impl FileInner {
     fn error(&self, op: IoOp, position: Option<u64>, source: io::Error) -> IoError {
@@ -124,7 +125,7 @@ impl GlommioFile {
     fn count_reservation(&self, result: io::Result<()>, position: u64) -> IoResult<()> {
         let result = match result {
             // Some file systems, for example NFS, cannot reserve space; then there is no reservation.
-            Err(e) if e.raw_os_error() == Some(libc::EOPNOTSUPP) => Ok(()),
+            Err(e) if probe::is_lacking(&e) => Ok(()),
             other => other,
         };
         let result = result.map_err(|e| self.0.error(IoOp::Allocate, Some(position), e));
@@ -168,9 +169,23 @@ impl DiskFile for GlommioFile {
     }
 
     async fn write_gathered_durably(&self, bytes: Rc<Gathered<DmaBuffer>>, position: u64) -> IoResult<()> {
+        /// The platform has refused a write that flushes itself, as gVisor does. Such a call has written nothing.
+        static IS_LACKING: AtomicBool = AtomicBool::new(false);
+        if IS_LACKING.load(Ordering::Relaxed) {
+            self.write_gathered(bytes, position).await?;
+            return self.sync().await;
+        }
         let _watched = self.0.disk.calls.begin(Work::Write);
         self.0.check_aligned(IoOp::Write, position, bytes.buffer.len())?;
         let written = self.0.file.write_parts_durably_at(bytes.clone(), position).await;
+        if let Some(error) = written.as_ref().err().filter(|error| probe::is_lacking(error)) {
+            // If it was the disk after all, this fails too.
+            self.write_gathered(bytes, position).await?;
+            if !IS_LACKING.swap(true, Ordering::Relaxed) {
+                tracing::info!(%error, "this platform has no writes with RWF_DSYNC: bulk loads are written and then flushed");
+            }
+            return self.sync().await;
+        }
         match written.map_err(|e| self.0.error(IoOp::Write, Some(position), e)) {
             Ok(done) if done < bytes.buffer.len() => {
                 self.count_write(self.0.write_rest(&bytes.to_vec(), position, done).await)?;

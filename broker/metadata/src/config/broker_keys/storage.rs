@@ -42,7 +42,8 @@ subject! {
     /// Whether plain sockets get the pages of recent records instead of a copy. With `auto` they do, except under the congestion control
     /// BBR. Coreline's own.
     tail_lending: String = "tail.lending" => Spec::new("auto").one_of(&["auto", "always", "never"]);
-    /// Let busy shards keep records in huge pages where the host allows them, which makes direct I/O cheaper. Coreline's own.
+    /// Let busy shards keep records in huge pages where the host allows them, which makes direct I/O cheaper. Before Linux 6.18
+    /// that needs the host's setting `madvise`. Coreline's own.
     tail_huge_pages: bool = "tail.huge.pages" => Spec::new("true");
     /// Memory per shard for loaded segment indexes. At the limit the index loaded longest ago is dropped and loaded again when needed.
     /// Coreline's own.
