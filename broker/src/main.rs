@@ -27,6 +27,7 @@ fn main() -> ExitCode {
         private_files::keep_from_others();
     }
     let config = match command {
+        Command::Serve(_) if !dev::end_with_keeper() => return ExitCode::FAILURE,
         Command::Serve(config) => *config,
         Command::Dev(command) => return ExitCode::from(u8::try_from(dev::run(&command)).unwrap_or(1)),
         Command::Log(command) => return ExitCode::from(u8::try_from(log_tool::run(&command)).unwrap_or(1)),

@@ -190,7 +190,7 @@ pub const EXAMPLES: &[(&str, &[&str])] = &[
     ("topic undelete", &["coreline topic undelete orders --as old-orders", "coreline topic undelete 'test-*' --execute"]),
     ("config", &["coreline config", "coreline config --set num.partitions=3 | grep num.partitions", "coreline config --docs"]),
     ("serve", &["coreline serve", "coreline serve --data-dir /var/lib/coreline --listen 0.0.0.0:9092 --advertise broker.example.com:9092"]),
-    ("dev", &["coreline dev --nodes 3", "coreline dev --json --set num.partitions=4"]),
+    ("dev", &["coreline dev --nodes 3", "coreline dev --json --set num.partitions=4", "coreline dev --json --login --nodes 2"]),
     (
         "cluster recover",
         &["coreline cluster recover --data-dir /var/lib/coreline", "coreline cluster recover --data-dir /var/lib/coreline --execute"],

@@ -91,6 +91,36 @@ fn a_killed_keeper_takes_the_cluster_with_it() {
 }
 
 #[test]
+fn with_a_login_killed_nodes_start_again_with_their_records_and_end_with_both_processes() {
+    let dev = Dev::start(&format!("exec {}", example(2)));
+    let cluster: Value = serde_json::from_str(&dev.printed()).unwrap();
+    let text = |pointer: &str| cluster.pointer(pointer).and_then(Value::as_str).unwrap();
+    let pids = |cluster: &Value| [0, 1].map(|node| Pid::from_raw(cluster["nodes"][node]["pid"].as_i64().unwrap() as i32));
+    let run = |words: &[&str]| process::run(Command::new(CORELINE).args(words), PATIENCE).unwrap();
+    let as_admin = |words: &str| {
+        let output = run(&[&Vec::from_iter(words.split(' '))[..], &["--timeout", "200s", "-F", text("/login/file")]].concat());
+        assert!(output.status.success(), "{words}: {}", process::tail(&output.stderr));
+        String::from_utf8(output.stdout).unwrap()
+    };
+    assert!(fs::read_to_string(text("/login/file")).unwrap().contains(text("/login/password")));
+    assert!(!run(&["topic", "list", "--timeout", "1s", "-b", text("/bootstrap_servers")]).status.success());
+    assert_eq!(as_admin("config get broker 1 group.initial.rebalance.delay.ms"), "0\n");
+    as_admin("produce orders --create -v book");
+
+    pids(&cluster).into_iter().for_each(|pid| kill(pid, Signal::SIGKILL).unwrap());
+    let again: Value = serde_json::from_slice(&run(&["dev", "--json", "--restart", text("/directory")]).stdout).unwrap();
+    assert_eq!((&again["bootstrap_servers"], &again["login"]), (&cluster["bootstrap_servers"], &cluster["login"]));
+    assert_eq!(as_admin("consume orders -n 1"), "book\n");
+    assert_eq!(run(&["dev", "--restart", "/"]).status.code(), Some(2));
+
+    let both = [nix::unistd::getpgid(Some(pids(&again)[0])).unwrap(), dev.pid()];
+    for signal in [Signal::SIGSTOP, Signal::SIGKILL] {
+        both.into_iter().for_each(|pid| kill(pid, signal).unwrap());
+    }
+    wait_until("the nodes end", || dev.remains().iter().all(|path| !path.starts_with("/proc")));
+}
+
+#[test]
 fn a_failed_start_names_its_cause_and_leaves_nothing() {
     for (line, code, cause) in [
         ("coreline dev --nodes 0", 2, "1..=16"),

@@ -8,17 +8,18 @@ use std::process::{Child, Command, Stdio};
 use std::thread;
 use std::time::Duration;
 
+use coreline_auth::scram::random_letters;
 use coreline_cli::failure::Failure;
 use coreline_cli::health::Health;
 use socket2::{Domain, Socket, Type};
 
-use super::plan::{self, Node};
-use super::{DevCommand, failed, note, pause, program, remove};
+use super::plan::{self, Addresses, Node};
+use super::{DevCommand, KEEPER_VARIABLE, failed, note, pause, program, remove, restart};
 use crate::start::cli;
 use crate::time;
 
 /// A cluster that is not ready after this time is given up.
-const START_MAX: Duration = Duration::from_secs(180);
+pub(super) const START_MAX: Duration = Duration::from_secs(180);
 /// How long nodes that are ready may take to be healthy too. A problem of the host, such as a nearly full disk, does not pass.
 const SETTLING_MAX: Duration = Duration::from_secs(20);
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
@@ -41,50 +42,70 @@ fn keep(command: &DevCommand, directory: &Path) -> Result<(), Failure> {
     let input = thread::Builder::new().spawn(|| io::copy(&mut io::stdin(), &mut io::sink())).map_err(failed("start a thread"))?;
     let mut ports = Ports::default();
     let nodes = (1..=command.nodes).map(|id| ports.for_node(id)).collect::<io::Result<Vec<_>>>().map_err(failed("find a free port"))?;
-    let mut processes = Vec::new();
-    for node in &nodes {
-        processes.push(Process::start(node, &node.arguments(&nodes, &command.set), directory)?);
-    }
+    let password = command.login.then(|| create_login(&nodes, directory)).transpose()?;
+    let start = |node| Process::start(node, &Node::arguments(node, &nodes, &command.set, command.login), directory);
+    let mut processes = nodes.iter().map(start).collect::<Result<Vec<_>, _>>()?;
+    let until_ready = |processes: &mut [Process<'_>], starts_again: bool| {
+        let (began, mut ready_since) = (time::now(), None);
+        // A node that was killed just before the request may still be ending.
+        let mut may_start = vec![starts_again; nodes.len()];
+        while !input.is_finished() {
+            for (process, may_start) in processes.iter_mut().zip(&mut may_start) {
+                match process.ending(directory) {
+                    Some(_) if std::mem::take(may_start) => {
+                        process.start_again().map_err(|error| format!("cannot start a node: {error}"))?
+                    }
+                    Some(ending) => return Err(ending),
+                    None => {}
+                }
+            }
+            let now = time::now();
+            match nodes.iter().try_for_each(check_ready) {
+                Err(why) if now - began > START_MAX => return Err(format!("no cluster after {START_MAX:?}: {why}")),
+                Err(_) => ready_since = None,
+                Ok(()) => match nodes.iter().try_for_each(|node| check_health(node, nodes.len())) {
+                    Ok(()) => break,
+                    Err(why) if now - *ready_since.get_or_insert(now) > SETTLING_MAX => {
+                        note(&format!("warning: {why}"));
+                        break;
+                    }
+                    Err(_) => {}
+                },
+            }
+            pause();
+        }
+        Ok(Addresses::of(&nodes, &Vec::from_iter(processes.iter().map(|process| process.child.id())), directory, password.as_deref()))
+    };
 
-    let began = time::now();
-    let mut ready_since = None;
-    loop {
-        if input.is_finished() {
-            return Ok(());
-        }
-        if let Some(ending) = processes.iter_mut().find_map(|process| process.ending(directory)) {
-            note(&ending);
-            return Err(Failure::Reported);
-        }
-        let now = time::now();
-        match nodes.iter().try_for_each(check_ready) {
-            Err(why) if now - began > START_MAX => return Err(Failure::Failed(format!("no cluster after {START_MAX:?}: {why}"))),
-            Err(_) => ready_since = None,
-            Ok(()) => match nodes.iter().try_for_each(|node| check_health(node, nodes.len())) {
-                Ok(()) => break,
-                Err(why) if now - *ready_since.get_or_insert(now) > SETTLING_MAX => break note(&format!("warning: {why}")),
-                Err(_) => {}
-            },
-        }
-        pause();
+    let addresses = until_ready(&mut processes, false).map_err(Failure::Failed)?;
+    if input.is_finished() {
+        return Ok(());
     }
-
-    let pids = Vec::from_iter(processes.iter().map(|process| process.child.id()));
-    let addresses = if command.json { plan::json(&nodes, &pids, directory) } else { plan::table(&nodes, &pids) };
-    if coreline_cli::print(&addresses) != 0 {
-        return Err(Failure::Reported);
-    }
+    addresses.print(command.json)?;
     note(&format!("the cluster is ready; Ctrl-C removes it, with its data and logs in {}", directory.display()));
 
-    // A node that ends stays down: people kill one to see the others take over.
+    // A node that ends stays down until it is asked for: people kill one to see the others take over.
     while !input.is_finished() {
-        processes.retain_mut(|process| process.ending(directory).inspect(|ending| note(ending)).is_none());
-        if processes.is_empty() {
-            return Err(Failure::Failed("all nodes have ended".into()));
+        for process in processes.iter_mut().filter(|process| !process.is_reported) {
+            if let Some(ending) = process.ending(directory) {
+                process.is_reported = true;
+                note(&format!("{ending}\n  `coreline dev --restart {}` starts it again", directory.display()));
+            }
+        }
+        if let Some(request) = restart::waiting(directory) {
+            restart::answer(&request, &until_ready(&mut processes, true))?;
         }
         pause();
     }
     Ok(())
+}
+
+/// Writes the files of the first administrator, and returns its password. Only this user can enter the directory.
+fn create_login(nodes: &[Node], directory: &Path) -> Result<String, Failure> {
+    let password = random_letters().map_err(Failure::Failed)?;
+    let files = [(plan::USER_FILE, format!("{}:{password}\n", plan::USER)), (plan::CLIENT_FILE, plan::client_properties(nodes, &password))];
+    files.into_iter().try_for_each(|(name, text)| fs::write(directory.join(name), text)).map_err(failed("write the login"))?;
+    Ok(password)
 }
 
 /// Sockets that are bound and do not listen. The kernel offers their ports to nobody else, but lets the nodes bind them by number.
@@ -116,7 +137,10 @@ impl Ports {
 /// The process of a node. It is killed when this is dropped.
 struct Process<'a> {
     node: &'a Node,
+    command: Command,
     child: Child,
+    /// Its end has been reported.
+    is_reported: bool,
 }
 
 impl<'a> Process<'a> {
@@ -130,9 +154,15 @@ impl<'a> Process<'a> {
         let mut command = Command::new(program()?);
         command.args(arguments).current_dir(directory);
         // The nodes are not the service that a service manager may be waiting for.
-        command.env_remove("NOTIFY_SOCKET");
+        command.env_remove("NOTIFY_SOCKET").env(KEEPER_VARIABLE, std::process::id().to_string());
         let child = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log).spawn().map_err(failed("start a node"))?;
-        Ok(Process { node, child })
+        Ok(Process { node, command, child, is_reported: false })
+    }
+
+    /// With the same ports, data and log.
+    fn start_again(&mut self) -> io::Result<()> {
+        (self.child, self.is_reported) = (self.command.spawn()?, false);
+        Ok(())
     }
 
     /// How the node has ended, if it has.

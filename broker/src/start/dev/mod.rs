@@ -8,10 +8,11 @@
 //! ```
 //!
 //! A process cannot clean up after its own SIGKILL, which is how many tests end a child. So there are two, and each removes the cluster
-//! when the other has ended.
+//! when the other has ended. If both are killed, the kernel ends the nodes.
 
 mod keeper;
 mod plan;
+mod restart;
 
 use std::io::{self, Write};
 use std::os::unix::process::CommandExt;
@@ -31,6 +32,8 @@ use nix::unistd::{Pid, getpid, getppid, getsid, mkdtemp};
 
 /// All nodes share this host's memory and CPUs.
 const NODES_MAX: i64 = 16;
+/// The variable in which a node gets the process id of its keeper.
+const KEEPER_VARIABLE: &str = "CORELINE_DEV_KEEPER";
 const STOP_SIGNALS: [Signal; 4] = [Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP, Signal::SIGQUIT];
 
 /// The options of `coreline dev`.
@@ -45,6 +48,12 @@ pub struct DevCommand {
     /// Set a broker setting on every node; repeatable.
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = plan::setting)]
     set: Vec<String>,
+    /// Require a login with SASL and enforce ACLs; the first administrator's password is printed.
+    #[arg(long)]
+    login: bool,
+    /// Start the ended nodes of the cluster in this directory again, and print its addresses once all are ready.
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["nodes", "set", "login"])]
+    restart: Option<PathBuf>,
     /// Be the keeper of a cluster in this empty directory.
     #[arg(long, value_name = "DIR", hide = true)]
     keeper: Option<PathBuf>,
@@ -52,10 +61,19 @@ pub struct DevCommand {
 
 /// Runs the command and returns its exit code.
 pub fn run(command: &DevCommand) -> i32 {
-    match &command.keeper {
-        Some(directory) => coreline_cli::exit_code(keeper::run(command, directory)),
-        None => run_with_keeper(command).unwrap_or_else(|failure| coreline_cli::exit_code(Err(failure))),
+    match (&command.keeper, &command.restart) {
+        (Some(directory), _) => coreline_cli::exit_code(keeper::run(command, directory)),
+        (_, Some(directory)) => coreline_cli::exit_code(restart::ask(directory, command.json)),
+        _ => run_with_keeper(command).unwrap_or_else(|failure| coreline_cli::exit_code(Err(failure))),
     }
+}
+
+/// In a node of a throw-away cluster: has the kernel kill it when its keeper ends. False if that has ended already.
+pub fn end_with_keeper() -> bool {
+    let Ok(keeper) = std::env::var(KEEPER_VARIABLE) else { return true };
+    // Without the call, the two processes above still end the node.
+    let _ = prctl::set_pdeathsig(Signal::SIGKILL);
+    getppid().to_string() == keeper
 }
 
 fn run_with_keeper(command: &DevCommand) -> Result<i32, Failure> {
@@ -67,8 +85,8 @@ fn run_with_keeper(command: &DevCommand) -> Result<i32, Failure> {
     for signal in STOP_SIGNALS {
         signal_hook::flag::register(signal as i32, Arc::clone(&is_stopped)).map_err(failed("watch signals"))?;
     }
-    // The nodes of a killed keeper become children of this process, which can then wait for their end.
-    prctl::set_child_subreaper(true).map_err(failed("adopt the nodes"))?;
+    // The nodes of a killed keeper become children of this process, which can then wait for their end. Older gVisor lacks the call.
+    let _ = prctl::set_child_subreaper(true);
     let temporary = std::path::absolute(std::env::temp_dir()).map_err(failed("use TMPDIR"))?;
     let directory = mkdtemp(&temporary.join("coreline-dev-XXXXXX"))
         .map_err(failed(&format!("create a directory in {} (TMPDIR chooses another place)", temporary.display())))?;
@@ -90,7 +108,7 @@ fn is_adopted_by(parent: Pid) -> bool {
 fn watch_keeper(command: &DevCommand, directory: &Path, is_over: impl Fn() -> bool) -> Result<i32, Failure> {
     let mut keeper = Command::new(program()?);
     keeper.args(["dev", "--nodes", &command.nodes.to_string(), "--keeper"]).arg(directory);
-    keeper.args(command.json.then_some("--json"));
+    keeper.args(command.json.then_some("--json")).args(command.login.then_some("--login"));
     keeper.args(command.set.iter().map(|pair| format!("--set={pair}")));
     // Its own group keeps a signal for the caller's group, such as Ctrl-C, from the keeper and the nodes.
     let keeper = keeper.stdin(Stdio::piped()).process_group(0).spawn().map_err(failed("start the cluster"))?;

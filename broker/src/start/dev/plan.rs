@@ -1,9 +1,20 @@
-//! What a throw-away cluster looks like: the arguments of its nodes, and how its addresses are printed. No I/O.
+//! What a throw-away cluster looks like: the arguments of its nodes, and how its addresses are printed.
 
 use std::net::SocketAddr;
 use std::path::Path;
 
+use coreline_cli::failure::Failure;
+use serde::{Deserialize, Serialize};
 use serde_json::json;
+
+/// A file that the directory of every cluster has.
+pub(super) const FIRST_LOG: &str = "node-1.log";
+/// With `--login`: the first administrator, the file from which the nodes take it, and the settings for its clients.
+pub(super) const USER: &str = "admin";
+pub(super) const USER_FILE: &str = "first-user";
+pub(super) const CLIENT_FILE: &str = "client.properties";
+const PROTOCOL: &str = "SASL_PLAINTEXT";
+const MECHANISM: &str = "SCRAM-SHA-256";
 
 /// The settings that make the cluster a throw-away one, with their aliases.
 const OWN_SETTINGS: [&str; 12] = [
@@ -22,7 +33,10 @@ const OWN_SETTINGS: [&str; 12] = [
 ];
 
 /// `--set` overrides these.
-const DEFAULTS: [&str; 2] = [
+const DEFAULTS: [&str; 4] = [
+    // A test would spend most of its time waiting for further members.
+    "group.initial.rebalance.delay.ms=0",
+    "group.streams.initial.rebalance.delay.ms=0",
     // The nodes share this host's CPUs.
     "shards=1",
     // A killed node would leave its memory in /dev/shm.
@@ -55,12 +69,12 @@ impl Node {
     }
 
     /// The arguments that start this one of `all` nodes in the cluster's directory.
-    pub(super) fn arguments(&self, all: &[Node], settings: &[String]) -> Vec<String> {
+    pub(super) fn arguments(&self, all: &[Node], settings: &[String], login: bool) -> Vec<String> {
         let mut arguments = vec![
             "serve".to_owned(),
             format!("--node-id={}", self.id),
             format!("--data-dir=node-{}", self.id),
-            format!("--listen={}", self.kafka),
+            format!("--listen={}://{}", if login { PROTOCOL } else { "PLAINTEXT" }, self.kafka),
             format!("--admin-listen={}", self.admin),
             format!("--console-listen={}", self.console),
             format!("--http-listen={}", self.http),
@@ -68,6 +82,12 @@ impl Node {
         if all.len() > 1 {
             arguments.push(format!("--cluster-listen={}", self.cluster));
             arguments.push(format!("--join={}", address_list(all, |node| node.cluster)));
+        }
+        if login {
+            arguments.push(format!("--set=bootstrap.user.file={USER_FILE}"));
+            arguments.push("--set=sasl.enabled.mechanisms=SCRAM-SHA-256,SCRAM-SHA-512,PLAIN".to_owned());
+            // The login is there to test clients, and all ports are on loopback.
+            arguments.push("--set=insecure.listeners=CLUSTER".to_owned());
         }
         let settings = DEFAULTS.into_iter().chain(settings.iter().map(String::as_str));
         arguments.extend(settings.map(|pair| format!("--set={pair}")));
@@ -79,8 +99,37 @@ fn address_list(nodes: &[Node], address: fn(&Node) -> SocketAddr) -> String {
     Vec::from_iter(nodes.iter().map(|node| address(node).to_string())).join(",")
 }
 
-/// The cluster for a person. `pids` are in the order of `nodes`.
-pub(super) fn table(nodes: &[Node], pids: &[u32]) -> String {
+/// The content of [`CLIENT_FILE`], for Java's clients and for `coreline -F`.
+pub(super) fn client_properties(nodes: &[Node], password: &str) -> String {
+    format!(
+        "bootstrap.servers={}\nsecurity.protocol={PROTOCOL}\nsasl.mechanism={MECHANISM}\nsasl.jaas.config=\
+         org.apache.kafka.common.security.scram.ScramLoginModule required username=\"{USER}\" password=\"{password}\";\n",
+        address_list(nodes, |node| node.kafka)
+    )
+}
+
+/// What is printed of a cluster that is ready, in both forms.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Addresses {
+    table: String,
+    json: String,
+}
+
+impl Addresses {
+    /// `pids` are in the order of `nodes`.
+    pub(super) fn of(nodes: &[Node], pids: &[u32], directory: &Path, password: Option<&str>) -> Addresses {
+        let file = directory.join(CLIENT_FILE);
+        let login = password.map(|password| format!("# Log in as {USER} with the password {password}, or with -F {}\n", file.display()));
+        Addresses { table: table(nodes, pids) + &login.unwrap_or_default(), json: json(nodes, pids, directory, password) }
+    }
+
+    pub(super) fn print(&self, json: bool) -> Result<(), Failure> {
+        if coreline_cli::print(if json { &self.json } else { &self.table }) == 0 { Ok(()) } else { Err(Failure::Reported) }
+    }
+}
+
+/// The cluster for a person.
+fn table(nodes: &[Node], pids: &[u32]) -> String {
     let mut text = format!("{:<6}{:<9}{:<17}{:<24}{:<24}ADMIN\n", "NODE", "PID", "KAFKA", "CONSOLE", "SCHEMAS AND HTTP");
     for (Node { id, kafka, admin, console, http, .. }, pid) in nodes.iter().zip(pids) {
         text += &format!("{id:<6}{pid:<9}{kafka:<17}http://{console:<17}http://{http:<17}http://{admin}\n");
@@ -89,7 +138,7 @@ pub(super) fn table(nodes: &[Node], pids: &[u32]) -> String {
 }
 
 /// The cluster for a program, in one line.
-pub(super) fn json(nodes: &[Node], pids: &[u32], directory: &Path) -> String {
+fn json(nodes: &[Node], pids: &[u32], directory: &Path, password: Option<&str>) -> String {
     let describe = |(node, pid): (&Node, &u32)| {
         json!({
             "id": node.id,
@@ -101,10 +150,15 @@ pub(super) fn json(nodes: &[Node], pids: &[u32], directory: &Path) -> String {
             "log": directory.join(node.log()).to_string_lossy(),
         })
     };
-    let cluster = json!({
+    let mut cluster = json!({
         "bootstrap_servers": address_list(nodes, |node| node.kafka),
         "directory": directory.to_string_lossy(),
         "nodes": Vec::from_iter(nodes.iter().zip(pids).map(describe)),
     });
+    if let Some(password) = password {
+        let file = directory.join(CLIENT_FILE);
+        cluster["login"] =
+            json!({ "protocol": PROTOCOL, "mechanism": MECHANISM, "user": USER, "password": password, "file": file.to_string_lossy() });
+    }
     format!("{cluster}\n")
 }
