@@ -7,6 +7,7 @@ use std::path::Path;
 
 use coreline_client::access::Protection;
 use coreline_text::properties;
+use coreline_text::providers::Providers;
 
 use super::import::{Import, Named};
 use super::parse::read_text;
@@ -112,6 +113,22 @@ pub(super) fn parse(text: &str, file: &str, side: Side, line_of: impl Fn(usize) 
     Ok(all.into_iter().map(setting).collect())
 }
 
+/// Replaces the placeholders in the settings of one file. Those in a setting that is not used may be for another program.
+pub(super) fn resolve(mut settings: Vec<Setting>) -> Result<Vec<Setting>, String> {
+    let mut providers = Providers::default();
+    providers.declare(settings.extract_if(.., |setting| Providers::takes(&setting.name)).map(|setting| (setting.name, setting.value)));
+    for setting in &mut settings {
+        match providers.resolve(&setting.name, &setting.value) {
+            Ok(value) => setting.value = value,
+            Err(why) if Protection::takes(&setting.name) || BROKERS.contains(&setting.name.as_str()) => {
+                return Err(format!("{}: {why}", setting.place));
+            }
+            Err(_) => {}
+        }
+    }
+    Ok(settings)
+}
+
 /// The settings of `-F`.
 pub(super) fn read(path: &Path, import: &mut Import) -> Result<Vec<Setting>, String> {
     let file = path.display().to_string();
@@ -119,7 +136,7 @@ pub(super) fn read(path: &Path, import: &mut Import) -> Result<Vec<Setting>, Str
         import.skip(&file, "a pipe can be read only once, so only its settings of TLS and SASL are used");
         return Ok(Vec::new());
     }
-    parse(&read_text(path).map_err(|why| format!("{file}: {why}"))?, &file, Side::Both, |line| line)
+    parse(&read_text(path).map_err(|why| format!("{file}: {why}"))?, &file, Side::Both, |line| line).and_then(resolve)
 }
 
 /// The settings of a driver, then those of `-F`. TLS and SASL come from one file, so that no password goes with another file's user.

@@ -127,7 +127,7 @@ fn clients(document: &mut Document) -> Result<Vec<Setting>, String> {
             settings.extend(block(&item, &document.file, side)?);
         }
     }
-    Ok(settings)
+    client_settings::resolve(settings)
 }
 
 /// The settings of a block, which are Java properties in a text, or a map.

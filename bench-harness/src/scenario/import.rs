@@ -45,7 +45,7 @@ pub(crate) fn protection_settings(path: &Path) -> Result<Vec<(String, String)>, 
     let settings = super::driver::client_settings_of(path).unwrap_or_else(|| {
         let file = path.display().to_string();
         let text = text_file::read(path, super::parse::FILE_BYTES_MAX).map_err(|error| format!("{file}: {error}"))?;
-        client_settings::parse(&text, &file, Side::Both, |line| line)
+        client_settings::parse(&text, &file, Side::Both, |line| line).and_then(client_settings::resolve)
     })?;
     let own = settings.into_iter().filter(|setting| Protection::takes(&setting.name));
     Ok(own.map(|setting| (setting.name.to_ascii_lowercase(), setting.value.trim().to_owned())).collect())

@@ -10,15 +10,15 @@ pub struct Jaas {
 }
 
 impl Jaas {
-    /// Reads `MODULE FLAG [NAME=VALUE...];`, whose values may be quoted. The error never repeats the text.
+    /// Reads `MODULE FLAG [NAME=VALUE...];`, with quotes and comments as in Java. The error never repeats the text.
     pub fn parse(text: &str) -> Result<Jaas, &'static str> {
         const MALFORMED: &str = "is not MODULE required NAME=\"VALUE\" ...;";
         let (module, rest) = word(text).ok_or(MALFORMED)?;
         let (_, mut rest) = word(rest).ok_or(MALFORMED)?;
         let mut options = BTreeMap::new();
-        while !matches!(rest.trim(), "" | ";") {
+        while !skip(skip(rest).strip_prefix(';').unwrap_or(rest)).is_empty() {
             let (name, after) = word(rest).ok_or(MALFORMED)?;
-            let (value, after) = after.trim_start().strip_prefix('=').and_then(word).ok_or(MALFORMED)?;
+            let (value, after) = skip(after).strip_prefix('=').and_then(word).ok_or(MALFORMED)?;
             options.insert(name, value);
             rest = after;
         }
@@ -46,12 +46,25 @@ impl Jaas {
     }
 }
 
+/// The text after its leading spaces and comments.
+fn skip(mut text: &str) -> &str {
+    loop {
+        text = text.trim_start();
+        text = match (text.strip_prefix("/*"), text.strip_prefix("//")) {
+            (Some(comment), _) => comment.split_once("*/").map_or("", |(_, rest)| rest),
+            (_, Some(comment)) => comment.split_once('\n').map_or("", |(_, rest)| rest),
+            _ => return text,
+        };
+    }
+}
+
 /// The next word or quoted text, and what follows it.
 fn word(text: &str) -> Option<(String, &str)> {
-    let text = text.trim_start();
+    let text = skip(text);
     let mut chars = text.chars();
     let Some(quote) = chars.next().filter(|c| matches!(c, '"' | '\'')) else {
-        let (word, rest) = text.split_at(text.find(|c: char| c.is_whitespace() || "=;".contains(c)).unwrap_or(text.len()));
+        let ends = [text.find(|c: char| c.is_whitespace() || "=;".contains(c)), text.find("/*")];
+        let (word, rest) = text.split_at(ends.into_iter().flatten().min().unwrap_or(text.len()));
         return (!word.is_empty()).then(|| (word.to_owned(), rest));
     };
     let mut word = String::new();
@@ -75,6 +88,14 @@ mod tests {
 
     use super::*;
 
+    #[test]
+    fn comments_are_skipped_except_in_quotes() {
+        let line = "/* a */ a.B required /* x=1; */ y=true/**/ // z=1\n keyTab = /* b */ \"/*//*/\" cache=file:///c; // end";
+        let jaas = Jaas::parse(line).expect("valid");
+        let options = ["x", "y", "z", "keyTab", "cache"].map(|name| jaas.option(name));
+        assert_eq!(options, [None, Some("true"), None, Some("/*//*/"), Some("file:///c")]);
+    }
+
     proptest! {
         #[test]
         fn a_quoted_value_is_read_back(value in ".{1,20}", gap in "[ \t\n]{1,3}") {
@@ -85,7 +106,7 @@ mod tests {
         }
 
         #[test]
-        fn no_line_panics(line in r#"[aä =;"'\\]{0,16}"#) {
+        fn no_line_panics(line in r#"[aä =;"'/*\\]{0,16}"#) {
             let _ = Jaas::parse(&line);
         }
     }

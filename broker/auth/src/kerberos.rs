@@ -13,6 +13,7 @@
 mod acceptor;
 mod failure;
 mod initiator;
+mod keytab;
 #[allow(unsafe_code, reason = "calls a C library")]
 mod library;
 
@@ -45,7 +46,7 @@ fn readable_keytab(name: &str) -> Result<String, Failure> {
     let read = std::fs::File::open(path).and_then(|mut file| std::io::Read::read(&mut file, &mut first));
     match read {
         Ok(1) if first == [MARK] => Ok(format!("FILE:{path}")),
-        Ok(_) => Err(Failure::new(Cause::Keytab, format!("{path} is not a keytab"))),
-        Err(error) => Err(Failure::new(Cause::Keytab, format!("cannot read the keytab {path}: {error}"))),
+        Ok(_) => Err(Failure::new(Cause::Host, format!("{path} is not a keytab"))),
+        Err(error) => Err(Failure::new(Cause::Host, format!("cannot read the keytab {path}: {error}"))),
     }
 }

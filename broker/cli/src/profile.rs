@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::client::address;
 use crate::client::security::SecurityProperties;
-use crate::client_config::ClientConfig;
+use crate::client_config::{ClientConfig, Key};
 use crate::failure::Failure;
 use crate::moment::parse_duration;
 use crate::out::{Colour, Out, Row, or_dash};
@@ -97,9 +97,9 @@ enum ProfileCommand {
     Create {
         /// Name of the profile.
         name: String,
-        /// Broker addresses.
-        #[arg(short = 'b', long, value_name = "HOST:PORT,...")]
-        brokers: String,
+        /// Broker addresses [default: bootstrap.servers of the file of -F].
+        #[arg(short = 'b', long, value_name = "HOST:PORT,...", required_unless_present = "command_config")]
+        brokers: Option<String>,
         /// Longest time for one operation.
         #[arg(long, value_name = "DURATION")]
         timeout: Option<String>,
@@ -169,6 +169,9 @@ pub(crate) fn run(args: &ProfileArgs) -> Result<(), Failure> {
         ProfileCommand::Create { name, brokers, timeout, properties, user, command_config, force } => {
             let properties: Vec<String> =
                 properties.iter().cloned().chain(user.iter().map(|user| format!("sasl.username={user}"))).collect();
+            let (of_file, _) = ClientConfig::read(command_config.as_deref(), &[])?;
+            let brokers = brokers.as_deref().or(of_file.text(Key::Brokers));
+            let brokers = brokers.ok_or_else(|| Failure::Usage("the file has no bootstrap.servers: add --brokers HOST:PORT".into()))?;
             let created = create(&mut file, name, brokers, timeout.as_deref(), *force)?;
             *created = created.clone().with_security(command_config.as_deref(), &properties)?;
             write(&path, &file)?;

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use coreline_text::nearest::nearest;
 use coreline_text::properties;
+use coreline_text::providers::Providers;
 use coreline_text::text_file;
 
 use crate::sasl;
@@ -107,7 +108,7 @@ const USED: &[(&str, Key)] = &[
 /// Settings of Kafka's clients or librdkafka that have no effect here.
 const UNUSED: &str = "\
 allow.auto.create.topics api.version.fallback.ms api.version.request api.version.request.timeout.ms bootstrap.controllers broker.address.family \
-broker.address.ttl broker.version.fallback buffer.memory builtin.features check.crcs client.dns.lookup client.rack compression.lz4.level config.providers \
+broker.address.ttl broker.version.fallback buffer.memory builtin.features check.crcs client.dns.lookup client.rack compression.lz4.level \
 connections.max.idle.ms consume.callback.max.messages coordinator.query.interval.ms debug delivery.report.only.error enable.auto.offset.store \
 enable.gapless.guarantee enable.metrics.push enable.partition.eof enable.random.seed enabled_events exclude.internal.topics fetch.error.backoff.ms \
 fetch.max.bytes fetch.message.max.bytes fetch.min.bytes fetch.queue.backoff.ms group.protocol group.protocol.type group.remote.assignor \
@@ -143,9 +144,11 @@ impl ClientConfig {
     pub fn read(file: Option<&Path>, options: &[String]) -> Result<(ClientConfig, Option<String>), BadSetting> {
         let mut config = ClientConfig::default();
         let mut note = None;
+        let mut providers = Providers::default();
+        providers.declare(options.iter().filter_map(|option| option.split_once('=')));
         if let Some(path) = file {
             let text = text_file::read(path, FILE_BYTES_MAX).map_err(|e| BadSetting(format!("{}: {e}", path.display())))?;
-            note = config.take_file(&path.display().to_string(), &text).map_err(BadSetting)?;
+            note = config.take_file(&path.display().to_string(), &text, &mut providers).map_err(BadSetting)?;
         }
         let mut of_options = ClientConfig::default();
         for option in options {
@@ -154,7 +157,8 @@ impl ClientConfig {
                 .filter(|(name, _)| !name.trim().is_empty())
                 .ok_or_else(|| BadSetting(format!("-X {option}: write NAME=VALUE, such as -X client.id=me")))?;
             let place = format!("-X {}", name.trim());
-            of_options.set(name.trim(), value.trim(), place).map_err(BadSetting)?;
+            let value = resolve(&providers, name.trim(), value.trim(), &place).map_err(BadSetting)?;
+            of_options.set(name.trim(), &value, place).map_err(BadSetting)?;
         }
         config.0.extend(of_options.0.into_iter().map(|(key, given)| (key, Given { is_option: true, ..given })));
         sasl::forget_user(&mut config.1, &of_options.1);
@@ -164,13 +168,21 @@ impl ClientConfig {
 
     /// Reads the settings of a file. Unknown ones cause a warning, not an error: Java clients do the same, and other tools keep settings in
     /// the same file.
-    fn take_file(&mut self, path: &str, text: &str) -> Result<Option<String>, String> {
-        let mut unknown = Vec::new();
-        for property in properties::parse(text).map_err(|(line, why)| format!("{path}:{line}: {why}"))? {
+    fn take_file(&mut self, path: &str, text: &str, providers: &mut Providers) -> Result<Option<String>, String> {
+        let all = properties::parse(text).map_err(|(line, why)| format!("{path}:{line}: {why}"))?;
+        let mut own = Providers::default();
+        own.declare(all.iter().map(|property| (&property.key, &property.value)));
+        *providers = own.overridden_by(providers);
+        let (mut unknown, mut unresolved) = (Vec::new(), Vec::new());
+        for property in all {
             let place = format!("{path}:{}: {}", property.line, property.key);
-            if let Err(why) = self.set(&property.key, &property.value, place) {
-                unknown.push(why);
+            match resolve(providers, &property.key, &property.value, &place) {
+                Ok(value) => unknown.extend(self.set(&property.key, &value, place).err()),
+                Err(why) => unresolved.push(why),
             }
+        }
+        if !unresolved.is_empty() {
+            return Err(unresolved.join("\n"));
         }
         Ok((!unknown.is_empty()).then(|| format!("settings without effect: {}", unknown.join("; "))))
     }
@@ -186,7 +198,7 @@ impl ClientConfig {
             self.1.0.insert(bare, value.trim().to_string());
             return Ok(());
         }
-        if known().any(|k| k == bare) || bare.ends_with("_cb") {
+        if known().any(|k| k == bare) || bare.ends_with("_cb") || Providers::takes(&bare) {
             return Ok(());
         }
         let near = nearest(&bare, known()).map_or(String::new(), |near| format!("; did you mean {near}?"));
@@ -225,6 +237,15 @@ impl ClientConfig {
     }
 }
 
+/// The value without its placeholders. Those in a setting without effect may be for another program.
+fn resolve(providers: &Providers, name: &str, value: &str, place: &str) -> Result<String, String> {
+    let name = name.to_ascii_lowercase();
+    match SecurityProperties::takes(&name) || USED.iter().any(|(used, _)| *used == name.trim_start_matches("topic.")) {
+        true => providers.resolve(&name, value).map_err(|why| format!("{place}: {why}")),
+        false => Ok(value.to_owned()),
+    }
+}
+
 /// All setting names of all clients.
 fn known() -> impl Iterator<Item = &'static str> {
     USED.iter().map(|(name, _)| *name).chain([PROTOCOL]).chain(UNUSED.split_ascii_whitespace())
@@ -250,6 +271,19 @@ mod tests {
         assert_eq!((config.text(Key::Brokers), config.text(Key::Acks), note), (Some("b:2"), Some("all"), None));
         assert_eq!(config.millis(Key::Linger), Ok(Some(Duration::from_millis(7))));
         assert_eq!(config.flag(Key::Idempotence), Ok(None));
+    }
+
+    #[test]
+    fn a_placeholder_is_never_taken_for_the_password() {
+        let secrets = tempfile::NamedTempFile::new().expect("a file");
+        std::fs::write(secrets.path(), "a=hunter2").expect("written");
+        let line = format!("sasl.password=${{f:{}:a}}", secrets.path().display());
+        let declared = "config.providers=f\nconfig.providers.f.class=org.apache.kafka.common.config.provider.FileConfigProvider\n";
+        for read in [read(&format!("{line}\n{declared}interceptor.classes=${{other:a}}"), &[]), read(declared, &[&line])] {
+            let (config, note) = read.expect("read");
+            assert_eq!((config.security().get("sasl.password"), note), (Some("hunter2"), None));
+        }
+        assert!(read(&line, &[]).is_err_and(|why| why.starts_with("F:1: sasl.password: has a placeholder")));
     }
 
     #[test]

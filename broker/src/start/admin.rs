@@ -91,7 +91,7 @@ async fn accept_loop(source: Rc<Source>, listener: PollableFd) {
         let (source, open) = (Rc::clone(&source), Rc::clone(&open));
         open.set(open.get() + 1);
         task_queue::spawn(Queue::Background, "admin", async move {
-            let answered = answer(&source, transport, peer.ip());
+            let answered = answer(&source, transport, peer.ip().to_canonical());
             let deadline = clock::sleep(Duration::from_secs(limits::ADMIN_SECONDS));
             futures_lite::pin!(answered, deadline);
             futures_util::future::select(answered, deadline).await;

@@ -50,7 +50,7 @@ use crate::security::oauth::Providers;
 use crate::shard::Shard;
 use crate::shard::lifecycle::{Event, Lifecycle, Phase};
 use crate::shard::messages::{ShardReply, ShardRequest};
-use crate::start::addresses::{resolve, resolve_port};
+use crate::start::addresses::resolve_port;
 use crate::start::admin;
 use crate::start::core::{Core, Place, Process};
 use crate::start::cpu_plan::Seat;
@@ -251,6 +251,17 @@ fn bind_listeners(config: &Config, certificates: &Certificates, shards: u16) -> 
         for (of_shard, socket) in by_shard.iter_mut().zip(sockets) {
             of_shard.push(BoundListener { entrance: entrance.clone(), socket });
         }
+        if let Some(second) = config.second_listener_address() {
+            match accept::bind(resolve_port(&second, true, "listeners")?, shards, "the advertised port") {
+                Ok((sockets, bound)) => {
+                    tracing::info!("listener {} also on {bound}", listener.name);
+                    let bound = sockets.into_iter().map(|socket| BoundListener { entrance: entrance.clone(), socket });
+                    by_shard.iter_mut().zip(bound).for_each(|(of_shard, bound)| of_shard.push(bound));
+                }
+                // It may be published to the first one.
+                Err(fatal) => tracing::warn!("listener {} is only on {bound}: {}", listener.name, fatal.sentence),
+            }
+        }
         let mut advertised = listener.advertised(bound);
         // Clients would refuse a host name that the certificate does not have.
         if let Some((address, tls)) = advertised.as_mut().zip(entrance.tls).filter(|_| listener.advertises_host_name())
@@ -270,7 +281,7 @@ fn bind_listeners(config: &Config, certificates: &Certificates, shards: u16) -> 
 
 /// Binds the admin listener. Several nodes of a cluster may run on one host, so there the default port gives way to a free one.
 fn bind_admin(config: &Config) -> Result<(Vec<Socket>, SocketAddr), Fatal> {
-    let address = resolve(&config.admin_listen(), "admin.listen")?;
+    let address = resolve_port(&config.admin_listen(), config.admin_listen.starts_with(':'), "admin.listen")?;
     if !config.is_clustered() || config.entry("admin.listen").is_some_and(|(_, entry)| entry.source != Source::Default) {
         return accept::bind(address, 1, "admin.listen");
     }

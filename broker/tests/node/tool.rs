@@ -395,6 +395,13 @@ fn profiles_and_usage() {
     user.run(&["profile", "create", "prod", "-b", "127.0.0.1:2,127.0.0.1:3"]).ok();
     user.run(&["profile", "create", "prod", "-b", "h"]).fails(2, "--force");
     user.run(&["profile", "create", "test", "-b", "127.0.0.1:4", "--timeout", "5s"]).ok();
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let from_file = ["profile", "create", "zone", "-F", file.path().to_str().unwrap()];
+    user.run(&from_file).fails(2, "add --brokers");
+    std::fs::write(file.path(), "bootstrap.servers=127.0.0.1:5").unwrap();
+    user.run(&from_file).ok();
+    user.run(&["topic", "list", "--profile", "zone"]).fails(1, "127.0.0.1:5: Connection refused");
+    user.run(&["profile", "delete", "zone"]).ok();
     user.run(&["profile", "use", "test"]).ok();
     let listed = user.json(&["profile", "list"]);
     assert_eq!((&listed[1]["name"], &listed[1]["current"], &listed[0]["current"]), (&"test".into(), &true.into(), &false.into()));

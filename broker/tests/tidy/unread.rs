@@ -24,6 +24,7 @@ pub(crate) fn check(sources: &[Source]) -> Vec<String> {
         "broker/metadata/src/config/budget.rs",
         "broker/metadata/src/config/cluster.rs",
         "broker/metadata/src/config/console.rs",
+        "broker/metadata/src/config/container.rs",
         "broker/metadata/src/config/effective.rs",
         "broker/metadata/src/config/exposure.rs",
         "broker/metadata/src/config/durability.rs",

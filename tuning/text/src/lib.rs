@@ -5,5 +5,6 @@ pub mod figures;
 pub mod nearest;
 pub mod order;
 pub mod properties;
+pub mod providers;
 pub mod text_file;
 pub mod visible;

@@ -1,14 +1,23 @@
 //! `Acceptor`: the broker's side of a login. It reads the keytab for each ticket, so a new key counts at once. It never asks the KDC.
+//!
+//! For a named principal the library would try only the key of the ticket's version, which keytabs for Active Directory often get wrong.
+//! Without a name it tries every key. So it gets no name, and a copy of the keytab in memory with only the keys of the service.
 
 use std::fmt;
+use std::fs::File;
+use std::io::{Read, Write};
+use std::os::fd::AsRawFd;
 use std::path::Path;
+
+use nix::sys::memfd::{MFdFlags, memfd_create};
 
 use super::failure::{Cause, Failure};
 use super::library::{Context, Credential, Library, Usage};
-use super::{NO_LAYER, allows_no_layer, readable_keytab};
+use super::{NO_LAYER, allows_no_layer, keytab, keytab_path, readable_keytab};
 
 /// The tag with which the first message of every GSSAPI mechanism begins (RFC 2743, 3.1).
 const FIRST_MESSAGE_TAG: u8 = 0x60;
+const KEYTAB_BYTES_MAX: u64 = 16 << 20;
 
 /// Whose tickets are accepted.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,7 +68,7 @@ impl Acceptor {
         if message.first() != Some(&FIRST_MESSAGE_TAG) {
             return Err(malformed());
         }
-        let credential = self.credential()?;
+        let (credential, _keys) = self.credential()?;
         let mut context = self.library.context();
         // The library's words for a malformed message add nothing.
         let plainer = |failure: Failure| if failure.cause == Cause::Malformed { malformed() } else { failure };
@@ -68,26 +77,36 @@ impl Acceptor {
         if !is_complete {
             return Err(malformed());
         }
-        let (client, service) = context.principals()?;
-        if let Service::OnAnyHost(name) = &self.service
-            && service.split_once('/').is_none_or(|(first, _)| first != name)
-        {
-            return Err(Failure::new(Cause::Service, format!("it is for {service}, and the service is {name}")));
-        }
+        let (client, _) = context.principals()?;
         let offer = context.sign(&NO_LAYER)?;
         let (answer, unsent) = if proof.is_empty() { (offer, None) } else { (proof, Some(offer)) };
         Ok((answer, Offered { context, client, unsent }))
     }
 
-    fn credential(&self) -> Result<Credential, Failure> {
-        let keytab = readable_keytab(&self.keytab)?;
-        let name = match &self.service {
-            Service::Principal(name) => Some(self.library.principal(name)?),
-            Service::OnAnyHost(_) => None,
+    /// The credential reads the file, which must stay open.
+    fn credential(&self) -> Result<(Credential, File), Failure> {
+        readable_keytab(&self.keytab)?;
+        let in_keytab = |why: &dyn fmt::Display| Failure::new(Cause::Host, format!("{}: {why}", self.keytab));
+        let mut all = Vec::new();
+        let read = File::open(keytab_path(&self.keytab)).and_then(|file| file.take(KEYTAB_BYTES_MAX).read_to_end(&mut all));
+        read.map_err(|error| in_keytab(&error))?;
+        let wanted = match &self.service {
+            Service::Principal(name) if name.contains('@') => name.clone(),
+            Service::Principal(name) => format!("{name}@{}", self.default_realm().ok_or_else(|| in_keytab(&"no default realm is known"))?),
+            Service::OnAnyHost(name) => format!("{name}/"),
         };
-        let store = [(c"keytab", keytab.as_str()), (c"rcache", self.replay_cache.as_str())];
-        let in_keytab = |failure| Failure::new(Cause::Keytab, format!("{}: {failure}", self.keytab));
-        self.library.credential(name.as_ref(), Usage::Accept, &store).map_err(in_keytab)
+        // Java and Active Directory ignore the case.
+        let is_wanted = |name: &str| match self.service {
+            Service::Principal(_) => name.eq_ignore_ascii_case(&wanted),
+            Service::OnAnyHost(_) => name.get(..wanted.len()).is_some_and(|first| first.eq_ignore_ascii_case(&wanted)),
+        };
+        let own = keytab::only(&all, is_wanted).ok_or_else(|| in_keytab(&format!("there is no key for {wanted}")))?;
+        let mut copy =
+            File::from(memfd_create("keytab", MFdFlags::MFD_CLOEXEC).map_err(|error| in_keytab(&format!("memfd_create: {error}")))?);
+        copy.write_all(&own).map_err(|error| in_keytab(&error))?;
+        let name = format!("FILE:/proc/self/fd/{}", copy.as_raw_fd());
+        let store = [(c"keytab", name.as_str()), (c"rcache", self.replay_cache.as_str())];
+        Ok((self.library.credential(None, Usage::Accept, &store).map_err(|failure| in_keytab(&failure))?, copy))
     }
 }
 

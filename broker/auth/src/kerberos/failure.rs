@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use nix::errno::Errno;
+
 /// A cause, and the library's words for it. These name principals and versions of keys, but never hold a key or a ticket.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
@@ -26,8 +28,10 @@ pub enum Cause {
     WrongKey,
     /// The ticket is for another service, or the KDC does not know the service.
     Service,
-    /// The keytab cannot be read, or lacks the principal.
+    /// The keytab has no key of the ticket's type.
     Keytab,
+    /// This host cannot use its keytab or its replay cache, or lacks memory or file descriptors.
+    Host,
     /// The client has no ticket.
     NoTicket,
     /// No KDC answers.
@@ -65,6 +69,9 @@ impl Cause {
             (45, _) => Cause::Keytab,
             (KDC_UNREACHABLE, _) => Cause::NoKdc,
             (NOT_IN_CACHE | NO_CACHE_FILE, _) => Cause::NoTicket,
+            (REPLAY_CACHE_FIRST..=REPLAY_CACHE_LAST, _) => Cause::Host,
+            // A number of the operating system. The library uses EINVAL for bad input too.
+            _ if (1..ERRORS_OF_TABLE).contains(&minor) && minor != Errno::EINVAL as u32 => Cause::Host,
             (39 | 40, _) | (_, BAD_MECHANISM | BAD_SIGNATURE | DEFECTIVE_TOKEN) => Cause::Malformed,
             // The library gives no reason for a request that it cannot decode.
             (_, FAILURE) if minor == 0 => Cause::Malformed,
@@ -81,6 +88,8 @@ const ERRORS_OF_TABLE: u32 = 256;
 /// The library's own codes in the first of these.
 const NOT_IN_CACHE: u32 = 141;
 const KDC_UNREACHABLE: u32 = 156;
+const REPLAY_CACHE_FIRST: u32 = 167;
+const REPLAY_CACHE_LAST: u32 = 175;
 const NO_CACHE_FILE: u32 = 195;
 /// Routine errors of RFC 2744, 3.9.1.
 const BAD_MECHANISM: u32 = 1;

@@ -110,9 +110,16 @@ impl Initiator {
             let detail = format!("no ticket for {service}/{host}: {failure}");
             self.advised(Failure::new(failure.cause, detail))
         };
-        let service = library.service(service, host).map_err(for_service)?;
-        let mut context = library.context();
-        let (_, message) = context.initiate(&credential, &service, &[]).map_err(for_service)?;
+        let begin = |name: Result<Name, Failure>| {
+            let (name, mut context) = (name?, library.context());
+            context.initiate(&credential, &name, &[]).map(|(_, message)| (name, context, message))
+        };
+        // The library looks the host up first, and may get another name. Java uses the given one. The empty realm is the KDC's choice.
+        let as_given = |first: Failure| match first.cause {
+            Cause::NoKdc => Err(first),
+            _ => begin(library.principal(&format!("{service}/{}@", host.to_ascii_lowercase()))).map_err(|_| first),
+        };
+        let (service, context, message) = begin(library.service(service, host)).or_else(as_given).map_err(for_service)?;
         let attempt = Attempt { initiator: self.clone(), generation, credential, service, context, stage: Stage::Proof };
         Ok((message, attempt))
     }

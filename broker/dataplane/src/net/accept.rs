@@ -373,7 +373,7 @@ async fn accept_loop(acceptor: Rc<Acceptor>, listener: Entrance, socket: Pollabl
                 let peer = address.as_socket().map(|peer| SocketAddr::new(peer.ip().to_canonical(), peer.port()));
                 if let Err(error) = admit(&acceptor, &listener, socket, peer, permit).await {
                     net.metrics.inc(Counter::ConnectionsRefused);
-                    if listener.protocol == Protocol::Plaintext || peer.is_some_and(|peer| net.may_log(peer.ip())) {
+                    if peer.is_some_and(|peer| net.may_log(peer.ip())) {
                         tracing::warn!(?peer, %error, "refused a connection");
                     }
                 }

@@ -121,8 +121,9 @@ fn refusal(claimed: Option<String>, Failure { cause, detail }: Failure) -> Refus
         Cause::WrongKey => "the key in the keytab is wrong for the ticket, or the ticket is damaged",
         Cause::Service => "the ticket is for an unknown service name; check the client's sasl.kerberos.service.name and the host name",
         Cause::Keytab => "the keytab has no key for the ticket",
+        Cause::Host => "this broker cannot check tickets now; check its keytab and the disk of its data directory",
         Cause::Malformed => "the Kerberos message is cut short or malformed",
         Cause::NoTicket | Cause::NoKdc | Cause::Other => "the Kerberos library has refused the login",
     };
-    Refusal { claimed, detail, ..Refusal::from(reason) }
+    Refusal { claimed, reason, detail, is_undecided: cause == Cause::Host }
 }

@@ -109,7 +109,8 @@ impl Provider {
         };
         let expected = Expected {
             issuer: settings.sasl_oauthbearer_expected_issuer.clone().unwrap_or_default(),
-            audiences: settings.sasl_oauthbearer_expected_audience.clone().unwrap_or_default(),
+            audiences: Some(settings.sasl_oauthbearer_expected_audience.clone().unwrap_or_default())
+                .filter(|all| !all.is_empty() || !settings.sasl_oauthbearer_allow_unverified_audience),
             name_claim: settings.sasl_oauthbearer_sub_claim_name.clone(),
             groups_claim: settings.sasl_oauthbearer_groups_claim_name.as_deref().map(claim_path).transpose()?,
             is_groups_claim_optional: settings.sasl_oauthbearer_groups_claim_optional,

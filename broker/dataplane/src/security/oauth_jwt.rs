@@ -23,8 +23,8 @@ pub(super) const UNKNOWN_KEY: &str = "the token is signed with a key that the pr
 pub(super) struct Expected {
     /// The one value of `iss`.
     pub issuer: String,
-    /// `aud` must have one of these.
-    pub audiences: Vec<String>,
+    /// `aud` must have one of these; `None` if it is not checked.
+    pub audiences: Option<Vec<String>>,
     /// The claim with the user's name.
     pub name_claim: String,
     /// The claim with the user's groups, if groups count.
@@ -60,8 +60,8 @@ fn check_claims(claims: &Map<String, Value>, expected: &Expected, now_ms: i64) -
         return Err("the token's iss is not sasl.oauthbearer.expected.issuer");
     }
     let audiences = claims.get("aud").map_or(&[][..], |aud| aud.as_array().map_or(std::slice::from_ref(aud), Vec::as_slice));
-    let is_ours = |aud: &Value| expected.audiences.iter().any(|ours| aud == ours.as_str());
-    if !audiences.iter().all(Value::is_string) || !audiences.iter().any(is_ours) {
+    let is_ours = |aud: &Value| expected.audiences.iter().flatten().any(|ours| aud == ours.as_str());
+    if expected.audiences.is_some() && !(audiences.iter().all(Value::is_string) && audiences.iter().any(is_ours)) {
         return Err("the token's aud is not in sasl.oauthbearer.expected.audience");
     }
     let moment_ms = |name: &str| {

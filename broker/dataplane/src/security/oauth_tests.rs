@@ -50,7 +50,7 @@ fn check(token: &str) -> Result<(String, Duration), &'static str> {
 fn check_with(token: &str, groups_claim: Option<&str>) -> Result<(crate::request::Principal, Duration), &'static str> {
     let groups_claim = groups_claim.map(|claim| crate::metadata::access::groups::claim_path(claim).unwrap());
     let list = |names: &[&str]| names.iter().map(|name| name.to_string()).collect();
-    let (audiences, algorithms) = (list(&["other", "kafka"]), list(&["EdDSA", "ES256", "RS256"]));
+    let (audiences, algorithms) = (Some(list(&["other", "kafka"])), list(&["EdDSA", "ES256", "RS256"]));
     let expected = Expected {
         issuer: "idp".into(),
         audiences,
@@ -81,6 +81,15 @@ fn a_valid_token_names_its_user_and_its_time() {
     for (claim, value) in [("exp", json!(970)), ("nbf", json!(1031)), ("iss", json!("idp2")), ("aud", json!(["x"]))] {
         assert!(with(claim, value).is_err(), "{claim}");
     }
+}
+
+#[test]
+fn a_token_without_an_audience_needs_the_operators_word() {
+    let oauth = "listeners=SASL_PLAINTEXT://localhost:1 sasl.enabled.mechanisms=OAUTHBEARER sasl.oauthbearer.expected.issuer=idp \
+                 sasl.oauthbearer.jwks.endpoint.url=file:k";
+    let start = |more: &str| crate::config::Config::with(&Vec::from_iter(oauth.split(' ').chain([more])));
+    let allowed = "sasl.oauthbearer.allow.unverified.audience=true";
+    assert!(start("shards=1").is_err_and(|why| why.to_string().ends_with(allowed)) && start(allowed).is_ok());
 }
 
 #[test]

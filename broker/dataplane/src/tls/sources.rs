@@ -144,7 +144,13 @@ impl Sources {
         let (keystore, truststore) = match (&config.cluster_ssl_keystore_location, &config.cluster_ssl_truststore_location) {
             (None, None) if config.cluster_ssl_nodes.is_none() => return Ok(None),
             (Some(keystore), Some(truststore)) => (keystore, truststore),
-            _ => return Err("TLS between nodes needs both cluster.ssl.keystore.location and cluster.ssl.truststore.location".into()),
+            _ => {
+                let names =
+                    if config.cluster_ssl_nodes.is_none() { ", and cluster.ssl.nodes unless certificates have CN=node-ID" } else { "" };
+                return Err(format!(
+                    "TLS between nodes needs both cluster.ssl.keystore.location and cluster.ssl.truststore.location{names}"
+                ));
+            }
         };
         let rule = match &config.cluster_ssl_nodes {
             Some(_) if !config.is_clustered() => {

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 
 use super::file::{FileLine, FileLines, FileValue};
-use super::kafka_absent::matches;
-use super::{ConfigBuilder, Source, kafka_file, mistakes};
+use super::kafka_absent::{self, Absent, matches};
+use super::{ConfigBuilder, Source, kafka_file, mistakes, per_listener};
 
 /// Where variables are, in warnings.
 pub(super) const PLACE: &str = "environment";
@@ -39,13 +39,26 @@ impl Environment {
         all.sort_by_key(|(name, value)| (!value.is_empty(), name.starts_with("KAFKA_CFG_")));
         Environment { variables: all.into_iter().filter_map(|(name, value)| Some((setting(&name)?, (name, value)))).collect(), is_taken }
     }
+
+    /// The settings that are taken, with their values.
+    pub(super) fn settings(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.variables.iter().filter(|_| self.is_taken).filter_map(|(key, (_, value))| Some((key.as_str(), value.to_str()?)))
+    }
 }
 
 /// One underscore is a dot, two are an underscore, three a dash.
 fn setting(variable: &str) -> Option<String> {
     let name = variable.strip_prefix("KAFKA_CFG_").or(variable.strip_prefix("KAFKA_"))?;
     let is_setting = !NO_SETTINGS.iter().any(|pattern| matches(pattern, variable));
-    is_setting.then(|| name.to_ascii_lowercase().replace('_', ".").replace("...", "-").replace("..", "_"))
+    is_setting.then(|| name.to_ascii_lowercase().replace('_', ".").replace("...", "-").replace("..", "_")).map(with_whole_listener)
+}
+
+/// Bitnami's image has single underscores also in the names of listeners and mechanisms: `LISTENER_NAME_SASL_SSL_SCRAM_SHA_256_...`.
+fn with_whole_listener(name: String) -> String {
+    let Some(rest) = name.strip_prefix("listener.name.") else { return name };
+    let rest = rest.replace(".scram.sha.", ".scram-sha-");
+    let is_known = |name: &String| per_listener::split(name).is_some() || kafka_absent::find(name).is_some_and(Absent::protects);
+    (0..3).map(|dots| format!("listener.name.{}", rest.replacen('.', "_", dots))).find(is_known).unwrap_or(name)
 }
 
 impl ConfigBuilder {
@@ -86,6 +99,19 @@ mod tests {
     fn load(variables: &[(&str, &str)], is_taken: bool) -> Result<Config, String> {
         let environment = Environment::new(variables.iter().map(|(name, value)| (name.into(), value.into())), is_taken);
         Config::load_in(&environment, None, &["num.partitions=2".into()], &[]).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn single_underscores_may_be_in_the_name_of_a_listener() {
+        for (variable, meant) in [
+            ("SASL_PLAINTEXT_GSSAPI_SASL_JAAS_CONFIG", "sasl_plaintext.gssapi.sasl.jaas.config"),
+            ("SASL_SSL_SCRAM_SHA_256_SASL_JAAS_CONFIG", "sasl_ssl.scram-sha-256.sasl.jaas.config"),
+            ("SASL_SSL_SSL_CLIENT_AUTH", "sasl_ssl.ssl.client.auth"),
+            ("SASL_SSL_CLIENT_AUTH", "sasl.ssl.client.auth"),
+            ("A_B_C", "a.b.c"),
+        ] {
+            assert_eq!(setting(&format!("KAFKA_CFG_LISTENER_NAME_{variable}")), Some(format!("listener.name.{meant}")));
+        }
     }
 
     #[test]

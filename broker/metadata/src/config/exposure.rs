@@ -15,8 +15,8 @@ const CLIENT_AUTH: &str = "ssl.client.auth";
 /// Kafka's setting for security between brokers.
 pub(super) const INTER_BROKER_PROTOCOL: &str = "security.inter.broker.protocol";
 /// What to do about an open port between nodes.
-pub(super) const PROTECT_NODES: &str =
-    "set cluster.ssl.keystore.location and cluster.ssl.truststore.location, or add CLUSTER to insecure.listeners";
+pub(super) const PROTECT_NODES: &str = "set cluster.ssl.keystore.location, cluster.ssl.truststore.location and cluster.ssl.nodes (the host names in the nodes' \
+     certificates), or add CLUSTER to insecure.listeners";
 
 /// DescribeConfigs lists the open ports of a broker under this name, for `coreline cluster health`. It cannot be set.
 pub(super) static OPEN_KEY: Key = Key {
@@ -165,14 +165,14 @@ pub(super) fn check_between_nodes(config: &Config, secures_brokers: bool) -> Opt
         config.is_controller_listener(name) || config.inter_broker_listener_name.as_ref().is_some_and(|own| own.eq_ignore_ascii_case(name))
     };
     let mut protocols = config.mapped_listeners().chain(listeners.iter().map(|listener| (&*listener.name, listener.protocol.name())));
-    let asked = if config.has_authenticating_listener() {
+    let asked = if let Some((name, _)) = protocols.find(|(name, protocol)| is_for_nodes(name) && is_secured(protocol)) {
+        format!("listener {name} is secured for the traffic between Kafka's nodes, and its settings do not apply between these")
+    } else if config.has_authenticating_listener() {
         "clients must authenticate".to_owned()
     } else if Mode::given(config) == Some(Mode::On) {
         "authorization is on".to_owned()
     } else if secures_brokers {
         format!("{INTER_BROKER_PROTOCOL} asks for security between brokers")
-    } else if let Some((name, _)) = protocols.find(|(name, protocol)| is_for_nodes(name) && is_secured(protocol)) {
-        format!("listener {name} is secured for the traffic between Kafka's nodes")
     } else if config.has_logins() {
         "clients are known by their certificates".to_owned()
     } else if listeners.iter().all(|listener| listener.protocol.is_tls()) {
@@ -180,7 +180,7 @@ pub(super) fn check_between_nodes(config: &Config, secures_brokers: bool) -> Opt
     } else {
         return None;
     };
-    Some(("cluster.join", format!("{asked}, but the port between nodes would let anybody in: {PROTECT_NODES}")))
+    Some(("cluster.join", format!("{asked}; the port between nodes would let anybody in: {PROTECT_NODES}")))
 }
 
 /// The warning for a cluster with TLS beside a plaintext listener.

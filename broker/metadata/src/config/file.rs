@@ -44,8 +44,8 @@ pub struct FileLine {
 }
 
 impl FileValue {
-    /// Converts the value to the key's type. The types must match, except that integers are valid floating point numbers and a text is a
-    /// valid list.
+    /// Converts the value to the key's type. The types must match, except that integers are valid floating point numbers, and a text is
+    /// read as in Kafka's file.
     pub fn to_value(&self, key: &Key) -> Result<Value, String> {
         if key.is_sensitive() && matches!(self, FileValue::Plain(_) | FileValue::Text(_)) {
             return key.parse(&self.text());
@@ -60,7 +60,7 @@ impl FileValue {
             (FileValue::Bool(b), Kind::Boolean) => b.to_string(),
             (FileValue::Int(n), Kind::Int | Kind::Short | Kind::Long | Kind::Double) => n.to_string(),
             (FileValue::Float(x), Kind::Double) => x.to_string(),
-            (FileValue::Text(t), Kind::String | Kind::List) => t.clone(),
+            (FileValue::Text(t), _) => t.clone(),
             (FileValue::List(items), Kind::List) => items.join(","),
             _ => return Err(format!("expected {}, found {}", wanted(key.kind), self.name())),
         };

@@ -45,7 +45,7 @@ impl Absent {
 pub fn find(name: &str) -> Option<&'static Absent> {
     let own = name.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.')).map_or(name, |(_, own)| own);
     let own = super::per_listener::without_mechanism(own);
-    ABSENT.iter().chain(GONE).find(|absent| absent.has(own))
+    ABSENT.iter().chain(GONE).find(|absent| absent.has(own) || absent.has(name))
 }
 
 /// Whether a name matches a pattern.
@@ -123,7 +123,7 @@ pub static ABSENT: &[Absent] = &[
         "there are no Java plug-ins: only ACLs restrict new topics and changes of settings",
     ),
     passed_over(&["sasl.server.max.receive.size"], "a request before the login has at most 64 KiB, and a Kerberos token 128 KiB"),
-    passed_over(&["sasl.oauthbearer.allow.unverified.*"], "`sasl.oauthbearer.expected.*` alone say what is checked"),
+    passed_over(&["sasl.oauthbearer.allow.unverified.issuer"], "the issuer is always checked"),
     passed_over(&["sasl.*"], "nodes do not log in to each other by SASL, so they need no ticket or token of their own"),
     passed_over(&["security.*"], "there are no Java plug-ins"),
     passed_over(&["delegation.token.*"], "expired tokens are removed when a new one is created"),
@@ -176,8 +176,13 @@ pub static ABSENT: &[Absent] = &[
         "the journal makes records durable",
     ),
     passed_over(&["offsets.load.buffer.size"], "offsets are loaded 1 MiB at a time"),
+    passed_over(&["config.providers"], "providers resolve only a node's own configuration, and no stored value"),
     passed_over(
-        &["client.quota.callback.class", "config.providers", "metric.reporters", "kafka.metrics.*", "metrics.*"],
+        &["listener.name.*.max.connections", "listener.name.*.max.connection.creation.rate"],
+        "these limits are only for the whole broker",
+    ),
+    passed_over(
+        &["client.quota.callback.class", "metric.reporters", "kafka.metrics.*", "metrics.*"],
         "these name Java classes; metrics are at `/metrics`",
     ),
 ];
@@ -274,6 +279,7 @@ mod tests {
         assert_eq!(may_be("security.inter.broker.protocol", "PLAINTEXT"), Some(true));
         assert_eq!(may_be("num.io.threads", "8"), Some(true));
         assert_eq!(may_be("zookeeper.connect", "a:2181"), Some(true));
+        assert_eq!(may_be("listener.name.external.max.connections", "8"), Some(true));
         assert!(find("num.partitions").is_none() && find("nonsense").is_none());
     }
 

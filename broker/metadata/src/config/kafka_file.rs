@@ -1,14 +1,12 @@
 //! What Kafka's configuration says in other words: roles, two names for one setting, lists where one value is meant. Pure.
 
-use super::file::{FileLine, FileLines, FileValue};
+use super::file::{FileLines, FileValue};
 use super::registry;
 
 /// Rewrites the lines of a file for this broker. Returns line, key and reason of each error.
 pub(super) fn translate(file: &mut FileLines) -> Vec<(usize, String, String)> {
     let lines = &mut file.lines;
     let mut problems = Vec::new();
-    let value = |lines: &[FileLine], key: &str| lines.iter().find(|line| line.key == key).map(|line| line.value.text());
-    let providers = value(lines, "config.providers").is_some_and(|names| !names.is_empty());
     // If both names are set, Kafka uses the first.
     for (first, other) in [("log.dirs", "log.dir"), ("node.id", "broker.id")] {
         let both = lines.iter().any(|line| line.key == first && !line.value.text().is_empty());
@@ -31,9 +29,6 @@ pub(super) fn translate(file: &mut FileLines) -> Vec<(usize, String, String)> {
             "log.dirs" | "log.dir" if text.matches(',').count() == 1 && (text.starts_with(',') || text.ends_with(',')) => {
                 line.value = FileValue::Plain(text.replace(',', ""));
                 Ok(())
-            }
-            _ if providers && text.contains("${") => {
-                Err("uses config.providers, which are not supported: write the value itself".to_owned())
             }
             _ => Ok(()),
         };

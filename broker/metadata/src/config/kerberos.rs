@@ -3,10 +3,11 @@
 use coreline_auth::jaas::Jaas;
 use coreline_auth::kerberos::{MECHANISM, Service};
 
-use super::{Config, Listener};
+use super::{Config, Listener, Source};
 
 /// The setting with the JAAS line.
 pub(super) const JAAS_KEY: &str = "sasl.jaas.config";
+const MECHANISMS_KEY: &str = "sasl.enabled.mechanisms";
 const SERVICE_KEY: &str = "sasl.kerberos.service.name";
 /// The setting that makes a user's name of a principal.
 pub const RULES_KEY: &str = "sasl.kerberos.principal.to.local.rules";
@@ -28,6 +29,23 @@ impl Config {
         self.listeners_with(MECHANISM).next().is_some()
     }
 
+    /// GSSAPI is Kafka's default, so a file for Kerberos need not name it.
+    pub(super) fn offer_kerberos_by_default(&mut self) {
+        if self.entry(MECHANISMS_KEY).is_some_and(|(_, entry)| entry.source != Source::Default) {
+            return;
+        }
+        for (index, listener) in self.client_listeners.iter().enumerate() {
+            let has_own = self.listener_entries.iter().any(|own| own.listener == listener.name && own.key().name == MECHANISMS_KEY);
+            if !has_own && self.has_kerberos_settings(listener) {
+                self.listener_settings[index].sasl_enabled_mechanisms.push(MECHANISM.to_owned());
+            }
+        }
+    }
+
+    fn has_kerberos_settings(&self, Listener { name, protocol, .. }: &Listener) -> bool {
+        protocol.is_sasl() && (self.kerberos_line(name).is_some() || self.of_listener(name).sasl_kerberos_service_name.is_some())
+    }
+
     /// The keys of a listener that offers GSSAPI. The error is about `sasl.jaas.config`, and never repeats its value.
     pub fn service_keys(&self, listener: &str) -> Result<ServiceKeys, String> {
         let jaas = self.kerberos_module(listener)?;
@@ -45,10 +63,14 @@ impl Config {
     }
 
     /// Kafka reads only the line with listener and mechanism in its name. One with less in its name can only be meant for them too.
-    fn kerberos_module(&self, listener: &str) -> Result<Jaas, String> {
+    fn kerberos_line(&self, listener: &str) -> Option<&str> {
         let own = self.text_of_mechanism(listener, MECHANISM, JAAS_KEY);
         let others = [&self.of_listener(listener).sasl_jaas_config, &self.sasl_jaas_config];
-        let line = own.or(others.into_iter().flatten().map(String::as_str).find(|line| line.contains("Krb5LoginModule")));
+        own.or(others.into_iter().flatten().map(String::as_str).find(|line| line.contains("Krb5LoginModule")))
+    }
+
+    fn kerberos_module(&self, listener: &str) -> Result<Jaas, String> {
+        let line = self.kerberos_line(listener);
         let jaas = line.map(Jaas::parse).transpose().map_err(|why| format!("the line for GSSAPI on listener {listener} {why}"))?;
         jaas.filter(Jaas::is_kerberos).ok_or_else(|| {
             format!(
@@ -79,7 +101,9 @@ pub(super) fn notes(config: &Config) -> Vec<String> {
             format!("{SERVICE_KEY} is {service}, but listener {name} has a principal of {first}: its clients must ask for {first}")
         })
     };
-    config.listeners_with(MECHANISM).filter_map(differs).collect()
+    let is_unused = !config.offers_kerberos() && config.client_listeners().iter().any(|listener| config.has_kerberos_settings(listener));
+    let unused = is_unused.then(|| format!("the settings of Kerberos have no effect, because {MECHANISMS_KEY} lacks {MECHANISM}"));
+    config.listeners_with(MECHANISM).filter_map(differs).chain(unused).collect()
 }
 
 #[cfg(test)]
@@ -118,6 +142,22 @@ mod tests {
         assert_eq!(config.service_keys("IN").map(|keys| keys.service), Ok(Service::OnAnyHost("bus".into())));
         let config = read(&format!("sasl.jaas.config={MODULE} keyTab=\"/k\" principal=\"kafka/h\";\n{SERVICE_KEY}=bus")).expect("valid");
         assert!(config.notes().concat().contains("must ask for kafka"));
+    }
+
+    #[test]
+    fn settings_of_kerberos_offer_it_unless_the_mechanisms_are_set() {
+        let offered = |lines: &str| {
+            let mut builder = ConfigBuilder::new();
+            builder.file("a.properties", &format!("listeners=SASL_PLAINTEXT://localhost:1\n{lines}\n"));
+            let config = builder.finish().map_err(|error| error.to_string())?;
+            Ok::<_, String>((config.offers_kerberos(), config.notes().concat().contains("lacks GSSAPI")))
+        };
+        let line = format!("sasl.jaas.config={MODULE} keyTab=\"/k\" principal=\"kafka/h\";");
+        assert_eq!([offered(""), offered(&line)], [Ok((false, false)), Ok((true, false))]);
+        for prefix in ["", "listener.name.sasl_plaintext."] {
+            assert_eq!(offered(&format!("{line}\n{prefix}{MECHANISMS_KEY}=SCRAM-SHA-256")), Ok((false, true)));
+        }
+        assert!(offered(&format!("{SERVICE_KEY}=kafka")).is_err_and(|why| why.contains("a JAAS file is not read")));
     }
 
     #[test]

@@ -210,7 +210,7 @@ impl ListenerSettings<'_> {
         parse_address(address).ok()
     }
 
-    fn is_controller(&self, name: &str) -> bool {
+    pub(super) fn is_controller(&self, name: &str) -> bool {
         match self.controllers.unwrap_or_default() {
             [] => name.eq_ignore_ascii_case("CONTROLLER"),
             names => names.iter().any(|controller| controller.eq_ignore_ascii_case(name)),
@@ -292,13 +292,13 @@ fn names(listeners: &[Listener]) -> String {
 }
 
 /// Names and addresses of a list as they are written. An address without a name is that of PLAINTEXT.
-fn items(text: &str) -> impl Iterator<Item = (&str, &str)> {
+pub(super) fn items(text: &str) -> impl Iterator<Item = (&str, &str)> {
     let items = text.split(',').map(str::trim).filter(|item| !item.is_empty());
     items.map(|item| item.split_once("://").unwrap_or(("PLAINTEXT", item)))
 }
 
 /// `HOST:PORT` or `:PORT`.
-fn parse_address(text: &str) -> Result<HostPort, String> {
+pub(super) fn parse_address(text: &str) -> Result<HostPort, String> {
     match text.strip_prefix(':') {
         Some(port) => format!("{ALL_ADDRESSES}:{port}").parse().map(|address: HostPort| HostPort { host: String::new(), ..address }),
         None => text.parse(),
@@ -312,7 +312,7 @@ pub(super) fn host_name() -> String {
 }
 
 pub(super) fn check_host_port(text: &str) -> Result<(), String> {
-    text.parse::<HostPort>().map(|_| ())
+    parse_address(text).map(|_| ())
 }
 
 /// Checks the form of a list of listeners. Whether names, protocols and addresses fit together, `ListenerSettings::resolve` says.

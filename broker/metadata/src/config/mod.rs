@@ -5,7 +5,7 @@
 //! records of the metadata log and override static ones (`topic.rs`). All keys are declared in `broker_keys/`, `topic_keys.rs` and
 //! `resource_keys.rs`.
 //!
-//! Only [`Config::load`], which reads the file, does I/O.
+//! Only [`Config::load`] does I/O: it reads the file, and those that placeholders name.
 
 pub mod agreement;
 pub mod alter;
@@ -16,6 +16,7 @@ pub mod budget;
 pub mod certificate_reload;
 mod cluster;
 mod console;
+mod container;
 pub mod describe;
 pub mod durability;
 pub mod effective;
@@ -34,7 +35,9 @@ pub mod listener;
 mod mistakes;
 pub mod node_keys;
 mod per_listener;
+mod placeholders;
 pub mod print;
+mod problem;
 pub mod promise;
 pub mod registry;
 pub mod reload;
@@ -48,10 +51,10 @@ pub mod topic_keys;
 pub mod unapplied;
 pub mod value;
 
-use std::fmt;
 use std::ops::Deref;
 use std::path::{Path, PathBuf};
 
+use coreline_text::providers::Providers;
 use coreline_text::text_file::{self, TextError};
 use coreline_wire::ids::BrokerId;
 
@@ -63,83 +66,11 @@ pub use key::{Applies, Key, Kind, Unit};
 use listener::ListenerSettings;
 pub use listener::{HostPort, Listener, Protocol};
 use per_listener::ListenerEntry;
+pub use problem::{ConfigError, Problem, Source};
 pub use resource_keys::{CLIENT_METRICS_KEYS, ClientMetricsSettings, GROUP_KEYS, GroupSettings};
 pub use topic::{ConfigMap, ConfigSource, Overrides, Resolved, Synonym};
 pub use topic_keys::{TOPIC_KEYS, TopicSettings};
 pub use value::Value;
-
-/// The source of a static value.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Source {
-    /// Not set.
-    Default,
-    /// A line of the configuration file, from 1.
-    File {
-        /// The file's path as given.
-        path: String,
-        /// The line of the key.
-        line: usize,
-    },
-    /// `--set KEY=VALUE`.
-    Set,
-    /// A dedicated flag, such as `--shards`.
-    Flag(&'static str),
-    /// The environment variable of this name.
-    Variable(String),
-}
-
-impl fmt::Display for Source {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Source::Default => f.write_str("default"),
-            Source::File { path, line } => write!(f, "{path}:{line}"),
-            Source::Set => f.write_str("--set"),
-            Source::Flag(flag) => f.write_str(flag),
-            Source::Variable(name) => f.write_str(name),
-        }
-    }
-}
-
-/// An error in a configuration: place, key and reason.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Problem {
-    /// `FILE:LINE`, `--set` or the flag; empty if several values contradict each other.
-    pub place: String,
-    /// The key; empty if the place itself cannot be read.
-    pub key: String,
-    /// Why the value is invalid.
-    pub reason: String,
-}
-
-impl fmt::Display for Problem {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match (self.place.as_str(), self.key.as_str()) {
-            ("", key) => write!(f, "{key}: {}", self.reason),
-            (place, "") => write!(f, "{place}: {}", self.reason),
-            // `--set num.partitions: reason`, as it was typed; for a file, `FILE:LINE: key: reason`.
-            (place, key) if place.starts_with("--") => write!(f, "{place} {key}: {}", self.reason),
-            (place, key) => write!(f, "{place}: {key}: {}", self.reason),
-        }
-    }
-}
-
-/// All errors in a configuration, one line each.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ConfigError(pub Vec<Problem>);
-
-impl fmt::Display for ConfigError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (i, problem) in self.0.iter().enumerate() {
-            if i > 0 {
-                f.write_str("\n")?;
-            }
-            write!(f, "{problem}")?;
-        }
-        Ok(())
-    }
-}
-
-impl std::error::Error for ConfigError {}
 
 /// A value and its source.
 #[derive(Clone, Debug, PartialEq)]
@@ -197,6 +128,7 @@ impl Config {
         flags: &[(&'static str, &'static str, String)],
     ) -> Result<Config, ConfigError> {
         let mut builder = ConfigBuilder::new();
+        builder.providers.declare(environment.settings().chain(sets.iter().filter_map(|pair| pair.split_once('='))));
         if let Some(path) = file {
             let name = path.display().to_string();
             match text_file::read(path, FILE_BYTES_MAX) {
@@ -277,7 +209,7 @@ impl Config {
 
     /// Address of the admin listener.
     pub fn admin_listen(&self) -> HostPort {
-        self.settings.admin_listen.parse().expect("checked when it was set")
+        listener::parse_address(&self.settings.admin_listen).expect("checked when it was set")
     }
 
     /// How long a connection may be idle, milliseconds; a negative setting means for ever.
@@ -322,6 +254,7 @@ pub struct ConfigBuilder {
     /// Kafka's `security.inter.broker.protocol` is set to one with TLS or SASL.
     secures_brokers: bool,
     kafka_quorum: kafka_quorum::KafkaQuorum,
+    providers: Providers,
 }
 
 impl Default for ConfigBuilder {
@@ -341,6 +274,7 @@ impl ConfigBuilder {
             passed_over: Vec::new(),
             secures_brokers: false,
             kafka_quorum: Default::default(),
+            providers: Providers::default(),
         }
     }
 
@@ -361,6 +295,9 @@ impl ConfigBuilder {
         for (line, key, reason) in kafka_file::translate(&mut file) {
             self.problem(format!("{name}:{line}"), &key, reason);
         }
+        let mut own = Providers::default();
+        own.declare(file.lines.iter().map(|line| (&line.key, line.value.text())));
+        self.providers = own.overridden_by(&self.providers);
         for line in file.lines {
             let source = Source::File { path: name.to_string(), line: line.line };
             self.apply(&line.key, &line.value, source, file.is_properties);
@@ -393,6 +330,7 @@ impl ConfigBuilder {
     /// With `strangers`, unknown names are ignored unless they look like typing errors.
     fn apply(&mut self, name: &str, value: &FileValue, source: Source, strangers: bool) {
         let name = registry::broker_alias(name);
+        let Some(value) = &self.resolved(name, value, &source) else { return };
         if self.passes_over_empty(name, value, &source) {
             return;
         }
@@ -475,6 +413,7 @@ impl ConfigBuilder {
 
     /// The configuration, or all that is wrong with it.
     pub fn finish(mut self) -> Result<Config, ConfigError> {
+        self.derive_listeners();
         let runs_alone = self.follow_kafka_quorum();
         let values: Vec<Value> = self.entries.iter().map(|e| e.value.clone()).collect();
         let settings = Settings::from_values(&values);
@@ -522,6 +461,7 @@ impl ConfigBuilder {
         let listener_settings = per_listener::settings(&client_listeners, &values, &self.listener_entries);
         let (entries, listener_entries) = (std::mem::take(&mut self.entries), std::mem::take(&mut self.listener_entries));
         let mut config = Config { settings, client_listeners, listener_settings, entries, listener_entries, notes };
+        config.offer_kerberos_by_default();
         config.notes.extend(sasl::notes(&config).into_iter().chain(kerberos::notes(&config)));
         config.notes.extend(mistakes::shown_passwords(&config).into_iter().chain(exposure::note(&config)));
         config.notes.extend(exposure::client_auth_notes(&config));

@@ -55,10 +55,16 @@ pub(super) fn check(config: &Config) -> Vec<(&'static str, String)> {
         let needed = [
             ("sasl.oauthbearer.jwks.endpoint.url", own.sasl_oauthbearer_jwks_endpoint_url.is_some()),
             ("sasl.oauthbearer.expected.issuer", own.sasl_oauthbearer_expected_issuer.is_some()),
-            ("sasl.oauthbearer.expected.audience", own.sasl_oauthbearer_expected_audience.as_ref().is_some_and(|all| !all.is_empty())),
         ];
         let missing = needed.into_iter().filter(|(_, is_set)| !is_set);
         refusals.extend(missing.map(|(key, _)| (key, format!("must be set, because listener {name} offers OAUTHBEARER"))));
+        if own.sasl_oauthbearer_expected_audience.as_ref().is_none_or(Vec::is_empty) && !own.sasl_oauthbearer_allow_unverified_audience {
+            let instead = "for tokens without aud, set sasl.oauthbearer.allow.unverified.audience=true";
+            refusals.push((
+                "sasl.oauthbearer.expected.audience",
+                format!("must be set, because listener {name} offers OAUTHBEARER; {instead}"),
+            ));
+        }
     }
     refusals
 }

@@ -31,7 +31,7 @@ fn bad_lines_are_refused_with_file_line_key_and_reason() {
         vec![
             "c.toml:1: num.partitions: It takes at least 1, found 0",
             "c.toml:2: num.partition: unknown key; did you mean num.partitions?",
-            "c.toml:3: shards: expected an integer, found a string",
+            "c.toml:3: shards: It takes a 32-bit integer, found two",
             "c.toml:4: retention.ms: is a topic setting; the broker setting for its default is log.retention.ms",
             "c.toml:6: log.segment.bytes: It takes a 32-bit integer, found 99999999999",
             "c.toml:7: log.cleanup.policy: The choices are compact, delete, found delete,burn",

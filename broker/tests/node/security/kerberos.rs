@@ -105,7 +105,7 @@ fn a_replayed_cut_foreign_or_misdirected_ticket_is_refused_and_the_log_names_the
     realm.replace_key(SERVICE, 1, 1);
     realm.add("http/localhost");
     realm.kinit("root");
-    refuses(&broker, &realm.unused_token(&format!("{BY_CACHE} -X sasl.kerberos.service.name=http")), "ticket for http/localhost");
+    refuses(&broker, &realm.unused_token(&format!("{BY_CACHE} -X sasl.kerberos.service.name=http")), "http/localhost@EXAMPLE.COM");
     realm.run(&broker, "topic list -F eve-admin.properties").fails(1, REFUSED);
     assert!(broker.log.wait_for("eve/admin@EXAMPLE.COM").unwrap().contains("local.rules give no name: no rule matches"));
 
@@ -128,6 +128,37 @@ fn a_replayed_cut_foreign_or_misdirected_ticket_is_refused_and_the_log_names_the
     assert!(thief.begin("GSSAPI", &token).is_ok());
     let offer = thief.say("").unwrap().auth_bytes;
     assert_eq!(thief.say(offer).err(), Some(58));
+}
+
+#[test]
+fn any_key_of_the_service_counts_and_the_brokers_own_trouble_is_no_refusal() {
+    let Some(realm) = Realm::start(REALM, HOUR_SECONDS, &["root"]) else { return };
+    realm.replace_key(SERVICE, 1, 7);
+    let broker = realm.broker("d", "");
+    realm.run(&broker, "topic list -F root.properties").ok();
+
+    // The library makes another name of the broker's, which the KDC does not know.
+    let settings = fs::read_to_string(realm.path("krb5.conf")).unwrap();
+    realm.write("krb5.conf", &settings.replace("qualify_shortname = \"\"", "qualify_shortname = other.test"));
+    realm.run(&broker, "topic list -F root.properties").ok();
+    assert!(realm.log().contains("kafka/localhost.other.test"));
+
+    let gets_no_answer = |cause: &str| {
+        let mut talker = Talker::to(address(&broker));
+        talker.call(1, &handshake("GSSAPI"));
+        talker.write(&framed(2, &message(realm.unused_token("-F root.properties"))));
+        assert!(talker.is_closed(), "{cause}");
+        broker.log.wait_for(cause).unwrap();
+    };
+    fs::write(realm.keytab(SERVICE), [5, 2, 0]).unwrap();
+    gets_no_answer("there is no key for kafka/localhost");
+    realm.replace_key(SERVICE, 1, 1);
+    let replay_cache = realm.path("d/kerberos.rcache2");
+    fs::remove_file(&replay_cache).unwrap();
+    fs::create_dir(&replay_cache).unwrap();
+    gets_no_answer("Is a directory");
+    fs::remove_dir(&replay_cache).unwrap();
+    realm.run(&broker, "topic list -F root.properties").ok();
 }
 
 #[test]
@@ -212,7 +243,7 @@ fn after_handshake_v0_the_messages_are_bare_and_the_last_has_no_answer() {
     realm.add("host/localhost");
     realm.write_key(&realm.keytab(SERVICE), "host/localhost", 1, 1);
     realm.kinit("root");
-    refuses(&broker, &realm.unused_token(&format!("{BY_CACHE} -X sasl.kerberos.service.name=host")), "it is for host/localhost");
+    refuses(&broker, &realm.unused_token(&format!("{BY_CACHE} -X sasl.kerberos.service.name=host")), "host/localhost@EXAMPLE.COM");
 }
 
 #[test]

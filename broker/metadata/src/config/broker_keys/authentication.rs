@@ -45,7 +45,7 @@ subject! {
     ssl_kernel_enable: String = "ssl.kernel.enable" => Spec::new("off").one_of_any_case(&["probe", "off"]);
 
     /// How clients log in on SASL listeners: any of SCRAM-SHA-256, SCRAM-SHA-512, PLAIN, OAUTHBEARER and GSSAPI (Kerberos). Diverges:
-    /// Kafka's default is GSSAPI.
+    /// Kafka's default is GSSAPI. Here that is added to the default of a listener with a Kerberos JAAS line or service name.
     sasl_enabled_mechanisms: Vec<String> = "sasl.enabled.mechanisms" => Spec::new("SCRAM-SHA-256,SCRAM-SHA-512").per_listener();
     /// For GSSAPI, a line for `Krb5LoginModule` with `keyTab` and `principal`, usually as `listener.name.NAME.gssapi.sasl.jaas.config`.
     /// Other modules are ignored, and a list of users is refused: users are created with `coreline user create`.
@@ -80,6 +80,10 @@ subject! {
     sasl_oauthbearer_expected_issuer: Option<String> = "sasl.oauthbearer.expected.issuer" => Spec::unset().per_listener();
     /// The claim `aud` of accepted tokens has one of these. Required for OAUTHBEARER.
     sasl_oauthbearer_expected_audience: Option<Vec<String>> = "sasl.oauthbearer.expected.audience" => Spec::unset().per_listener();
+    /// Lets OAUTHBEARER do without `sasl.oauthbearer.expected.audience`, for tokens that have no `aud`. Then every token of the issuer
+    /// is accepted, also one for another service.
+    sasl_oauthbearer_allow_unverified_audience: bool = "sasl.oauthbearer.allow.unverified.audience" =>
+        Spec::new("false").per_listener().only_when_set();
     /// The claim of a token that has the user's name.
     sasl_oauthbearer_sub_claim_name: String = "sasl.oauthbearer.sub.claim.name" => Spec::new("sub").per_listener();
     /// The claim of a token that lists the user's groups; dots lead into nested objects, and `$.groups` means `groups`. Only with it

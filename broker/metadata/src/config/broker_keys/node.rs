@@ -18,6 +18,9 @@ subject! {
     /// Addresses that clients connect to, in the form of `listeners`; by default the listeners' own, or this host's name for one that
     /// binds all addresses (0.0.0.0 or [::]). Clients see the address of the listener that they are connected to.
     advertised_listeners: Option<String> = "advertised.listeners" => Spec::unset().check(check_listeners);
+    /// Derive the listeners as Kafka's container images do; the image sets this. Without `listeners`, each advertised port is bound on
+    /// all addresses, and a single listener also has port 9092. Without either setting, clients are told 127.0.0.1:9092. Coreline's own.
+    container_listeners: bool = "container.listeners" => Spec::new("false").only_when_set();
     /// Protocols of listeners, `NAME:PROTOCOL,...`. The protocols are PLAINTEXT, SSL, SASL_PLAINTEXT and SASL_SSL.
     listener_security_protocol_map: String = "listener.security.protocol.map" =>
         Spec::new("SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT");
@@ -25,7 +28,8 @@ subject! {
     controller_listener_names: Option<Vec<String>> = "controller.listener.names" => Spec::unset();
     /// Listener for other brokers. With several listeners it must be an advertised one.
     inter_broker_listener_name: Option<String> = "inter.broker.listener.name" => Spec::unset();
-    /// Address of the HTTP listener for /metrics, /health and /ready, `HOST:PORT`. Port 0 takes a free port. Coreline's own.
+    /// Address of the HTTP listener for /metrics, /health and /ready: `HOST:PORT`, or `:PORT` for all addresses. Port 0 takes a free
+    /// port. Coreline's own.
     admin_listen: String = "admin.listen" => Spec::new("127.0.0.1:9644").check(check_host_port);
     /// Keystore with a key and its certificates for HTTPS on `admin.listen`. With it, /metrics needs HTTPS and either a user who may
     /// describe the cluster (Basic) or the token of `admin.token.file`. /health and /ready stay free, also over HTTP. Coreline's own.
