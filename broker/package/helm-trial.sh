@@ -46,13 +46,15 @@ of_pod() { kubectl get pod "trial-coreline-$1" -o json | jq -r ".spec.containers
 probe() { curl --silent --fail --noproxy '*' --max-time 5 "http://$(address "$1"):$(of_pod "$1" ".$2.httpGet | \"\\(.port)\\(.path)\"")"; }
 
 # Runs a pod as the API server has it. podman lacks the name service of Kubernetes, and would run the probes with curl, publish the ports,
-# and give all pods the same empty folder.
+# give all pods the same empty folder, and not know their addresses.
 play() {
   local aliases
   aliases=$(for n in 0 1 2 3; do jq -n --arg ip "$(address $n)" --arg name "trial-coreline-$n.$nodes" '{$ip, hostnames: [$name]}'; done | jq -s .)
   kubectl get configmap trial-coreline -o yaml >settings.yaml
   kubectl get pod "trial-coreline-$1" -o json |
-    jq --argjson aliases "$aliases" --arg tmp "tmp-$1" '.spec.hostAliases = $aliases | del(.spec.containers[0] | .startupProbe, .livenessProbe, .ports)
+    jq --argjson aliases "$aliases" --arg tmp "tmp-$1" --arg ip "$(address "$1")" '.spec.hostAliases = $aliases
+      | del(.spec.containers[0] | .startupProbe, .livenessProbe, .ports)
+      | (.spec.containers[0].env[] | select(.name == "POD_IP")) |= {name, value: $ip}
       | (.spec.volumes[], .spec.containers[0].volumeMounts[] | select(.name == "tmp")).name = $tmp' >pod.json
   podman --log-level error kube play --quiet --network pods --ip "$(address "$1")" --configmap settings.yaml pod.json >/dev/null
 }
@@ -67,6 +69,41 @@ stop() {
   podman pod rm --force --time 0 "trial-coreline-$1" >/dev/null
 }
 
+# No change of `replicas` may need a restart of a pod.
+scale() {
+  local revision
+  revision=$(kubectl get statefulset trial-coreline -o 'jsonpath={.status.updateRevision}')
+  helm upgrade trial "$here/helm" --reuse-values --set "replicas=$1" >/dev/null
+  expect "^$1 $revision\$" kubectl get statefulset trial-coreline -o 'jsonpath={.status.replicas} {.status.updateRevision}'
+}
+
+decommission() { # pod
+  in_pod 0 coreline cluster decommission $(($1 + 1)) --wait
+  expect '^0$' podman wait "trial-coreline-$1-coreline" >/dev/null
+  podman start "trial-coreline-$1-coreline" >/dev/null
+  expect 'is decommissioned: lower replicas' podman logs "trial-coreline-$1-coreline"
+  podman pod rm --force --time 0 "trial-coreline-$1" >/dev/null
+}
+
+report_ready() { # pod, True or False
+  kubectl patch pod "trial-coreline-$1" --subresource status --patch "{status: {conditions: [{type: Ready, status: '$2'}]}}" >/dev/null
+}
+
+render() { helm template "$here/helm" --values <(echo "$1") "${@:2}"; }
+
+echo "== settings are text, secrets are apart, and nothing is overridden without a word"
+expect '"balance.mode" = "off"' render 'settings: {balance.mode: off}'
+expect '"a" = "9223372036854775807"' render 'settings: {a: 9223372036854775807}'
+expect '"super.users" = "User:a;User:b"' render 'settings: {super.users: ["User:a", "User:b"]}'
+expect '"log.retention.hours" = "720"' render 'settings: {log.retention.hours: 24}' --set settings.log.retention.hours=720
+expect 'broker.rack has two values' render 'settings: {broker.rack: a}' --set settings.broker.rack=b
+expect 'overridden by KAFKA_SHARDS.*node.id follows' render '{settings: {shards: 1, node.id: 1}, env: [{name: KAFKA_SHARDS, value: "2"}]}'
+expect 'give all pods one address' render 'settings: {advertised.listeners: "a:1"}'
+expect '"KAFKA_SSL_KEY_PASSWORD": "aHVudGVyMg=="' render 'settings: {ssl.key.password: hunter2}'
+if render 'settings: {ssl.key.password: hunter2}' | grep hunter2; then exit 1; fi
+expect 'join: ""' render '{replicas: 1, settings: {listeners: "SASL_SSL://:9094"}}'
+expect 'port: 9094' render 'settings: {listeners: "SASL_SSL://:9094"}' --show-only templates/network-policy.yaml
+
 echo "== $(helm version --short) and $(kube-apiserver --version): the policy admits the pods, and refuses a careless one"
 helm lint --strict --quiet "$here/helm"
 expect 'replica.* not allowed' helm template "$here/helm" --set replica=3
@@ -74,26 +111,31 @@ start_control_plane
 kubectl create namespace streams
 kubectl label namespace streams pod-security.kubernetes.io/{enforce,warn}=restricted
 expect 'violates PodSecurity' kubectl run other --image none
-helm install trial "$here/helm" --set image.tag=latest,settings.num.partitions=6,resources.limits.cpu=1,resources.requests.cpu=1
-expect 'trial-coreline-2' kubectl get pods
-expect 'data-trial-coreline-2' kubectl get persistentvolumeclaims
-expect '^3 1$' kubectl get poddisruptionbudget trial-coreline -o 'jsonpath={.status.expectedPods} {.spec.maxUnavailable}'
+helm install trial "$here/helm" --set image.tag=latest,replicas=1,settings.num.partitions=6,resources.limits.cpu=1,resources.requests.cpu=1
+expect 'trial-coreline-0' kubectl get pods
+expect 'trial-coreline' kubectl get networkpolicy
 
-echo "== the pods form one cluster, with fixed ids and an address each"
+echo "== one pod grows to three, with fixed ids and an address each"
 build_image
 podman network create --subnet 10.89.7.0/24 --disable-dns pods >/dev/null
 { cat /etc/hosts; for n in 0 1 2 3; do echo "$(address $n) trial-coreline-$n.$nodes"; done; } >hosts
 mount --bind hosts /etc/hosts
-for n in 0 1 2; do play $n; done
+play 0
+expect '^ready' probe 0 readinessProbe
+in_pod 0 coreline topic create numbers
+send "$(address 0)" 1 1000
+scale 3
+expect 'data-trial-coreline-2' kubectl get persistentvolumeclaims
+expect '^3 1$' kubectl get poddisruptionbudget trial-coreline -o 'jsonpath={.status.expectedPods} {.spec.maxUnavailable}'
+for n in 1 2; do play $n; done
 for n in 0 1 2; do
   expect '^ready' probe $n readinessProbe
   expect '^ok' probe $n livenessProbe
   expect "broker $((n + 1)) at trial-coreline-$n.$nodes:9092" kcat -b "$(address 0)" -L
 done
 expect '^CapEff:.0+$' in_pod 0 cat /proc/1/status
-in_pod 0 coreline topic create numbers
 expect 'with 6 partitions' kcat -b "$(address 0)" -L -t numbers
-send "$(address 0)" 1 1000
+in_pod 0 coreline topic replicas --all 3 --wait
 
 echo "== each pod is drained, replaced and resumed"
 for n in 2 1 0; do
@@ -114,13 +156,31 @@ play 1
 expect '^ready' probe 1 readinessProbe
 in_pod 1 test ! -e /var/lib/coreline/drained-for-a-stop
 expect 'node 2 is drained' in_pod 1 coreline cluster health
+in_pod 1 coreline cluster resume 2
 
-echo "== a fourth node joins, and no pod has to restart"
-revision=$(kubectl get statefulset trial-coreline -o 'jsonpath={.status.updateRevision}')
-helm upgrade trial "$here/helm" --reuse-values --set replicas=4 >/dev/null
-expect "^4 $revision\$" kubectl get statefulset trial-coreline -o 'jsonpath={.status.replicas} {.status.updateRevision}'
+echo "== a fourth node joins, leaves, and joins again on its old volume"
+scale 4
 play 3
 expect '^healthy: 4 brokers' in_pod 3 coreline cluster health
+in_pod 0 coreline cluster balance --wait
+decommission 3
+scale 3
+scale 4
+play 3
+expect '^healthy: 4 brokers' in_pod 3 coreline cluster health
+send "$(address 3)" 4001 5000
+
+echo "== four pods shrink to one, but only after their nodes have left"
+for n in 2 3; do report_ready $n True; done
+expect 'nodes 4, 3 still serve' helm upgrade trial "$here/helm" --reuse-values --set replicas=1
+for n in 2 3; do report_ready $n False; done
+in_pod 0 coreline topic replicas --all 1 --execute --wait
+for n in 3 2 1; do decommission $n; done
+scale 1
+stop 0
+play 0
+expect '^healthy: 1 broker' in_pod 0 coreline cluster health
+has "$(address 0)" 5000
 helm uninstall trial
 expect 'data-trial-coreline-3' kubectl get persistentvolumeclaims
 

@@ -9,6 +9,7 @@ image:
   pullSecrets: []
 
 # Settings of the broker, such as `num.partitions: 6`. A change restarts the pods one by one. Passwords, keys and JAAS lines go to a Secret.
+# Each listener on all addresses is advertised with the pod's name. In a value of your own, $(POD_NAME) and $(NODES_DOMAIN) are replaced.
 settings: {}
 
 # Pods of the release's namespace reach every port but the one between nodes. Others reach nothing unless they are named here, as in the
@@ -22,8 +23,7 @@ networkPolicy:
   # Further ports for clients: those of a sidecar, or of listeners that `env` takes from a secret.
   ports: []
 
-# Further variables, volumes and mounts, as in a pod: for KAFKA_* variables from secrets, and for certificates. For other listeners, set
-# KAFKA_ADVERTISED_LISTENERS to a value such as SASL_SSL://$(POD_NAME).$(NODES_DOMAIN):9092.
+# Further variables, volumes and mounts, as in a pod: for KAFKA_* variables from secrets, and for certificates.
 env: []
 volumes: []
 volumeMounts: []
@@ -49,6 +49,10 @@ user: 9092
 drainSeconds: 60
 
 clusterDomain: cluster.local
+
+# Spreads the pods evenly over zones, and makes each pod's zone its broker.rack. Kubernetes tells a pod its zone since 1.35, and since 1.33
+# with the feature PodTopologyLabelsAdmission.
+zoneAsRack: false
 
 # Empty: pods prefer different hosts.
 affinity: {}

@@ -49,7 +49,7 @@ pub(super) fn decide(own: [u8; 16], answers: &[(String, Result<Neighbour, String
         answered().next().filter(|_| count(answers) > 1 || answered().all(|(_, node)| node.incarnation != own))
     else {
         return Step::GiveUp(
-            "--join names only this node, and its data directory is empty: name the other nodes too, or omit --join".into(),
+            "--join names only this node, and its data directory is empty: name the others too, add --cluster-id, or omit --join".into(),
         );
     };
     if first.incarnation != own {

@@ -379,8 +379,9 @@ impl<D: Disk> Joining<D> {
             let answers = join_all(addresses.iter().map(ask)).await;
             node.first.set(answers.first().and_then(|(_, answer)| Some(answer.as_ref().ok()?.incarnation)));
             self.neighbours = founding::count(&answers);
-            // A node that has run alone may name only itself, and be joined later.
-            let stays_alone = self.emptied && answers.iter().all(|(_, answer)| answer.as_ref().is_ok_and(|node| node.incarnation == own));
+            // A node that has run alone, or that is given the id of its new cluster, may name only itself, and be joined later.
+            let may_be_alone = self.emptied || node.config.cluster_founding_id.is_some();
+            let stays_alone = may_be_alone && answers.iter().all(|(_, answer)| answer.as_ref().is_ok_and(|node| node.incarnation == own));
             match if stays_alone { Step::Found } else { founding::decide(own, &answers) } {
                 Step::Join(_) if !founding::is_next(own, &answers) && time::now() < *turn_by.get_or_insert(time::now() + TURN_WITHIN) => {
                     clock::sleep(TICK / 2).await;

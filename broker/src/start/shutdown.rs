@@ -106,6 +106,11 @@ pub fn supervise(
     loop {
         let event = events.recv().map_err(|_| Fatal::new("all shards have stopped"))?;
         match &event {
+            Event::Signal(why) => notify::if_decommissioned(why),
+            Event::Failed(fatal) => notify::if_decommissioned(&fatal.sentence),
+            _ => {}
+        }
+        match &event {
             Event::Signal(name) if supervisor.signalled => {
                 tracing::info!("{name}: already stopping; SIGKILL ends the process immediately, and the next start recovers");
             }

@@ -155,6 +155,20 @@ pub(crate) fn forbid(command: &mut Command, call: libc::c_long, errno: u32) {
 }
 
 #[test]
+fn a_node_that_names_only_itself_founds_a_cluster_only_with_an_id_for_it() {
+    let (data, own) = (dir(), format!("127.0.0.1:{}", testkit::probe::free_port()));
+    let args = ["--shards", "1", "--join", &own, "--cluster-listen", &own];
+    let ports = ["--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0", "--data-dir", data.path().to_str().unwrap()];
+    let (_, said) = refused(CORELINE, &[&args[..], &ports].concat(), |_| {});
+    assert!(said.concat().contains("add --cluster-id"), "{said:?}");
+    for more in [&["--cluster-id", "one"][..], &[]] {
+        let broker = Broker::start(CORELINE, data.path(), &[&args[..], more].concat());
+        broker.log.wait_for("registered as node 1").unwrap();
+        broker.stop();
+    }
+}
+
+#[test]
 fn a_host_without_io_uring_is_one_sentence_for_a_node_that_insists_on_it() {
     let data = dir();
     let args = ["--data-dir", data.path().to_str().unwrap(), "--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0"];

@@ -1,12 +1,50 @@
-{{- /* `--set settings.num.partitions=6` arrives as nested maps. This joins their keys again. */ -}}
+{{- /* `--set settings.num.partitions=6` arrives as nested maps. This joins their keys again, and lists the values of each name. */ -}}
 {{- define "coreline.flatten" -}}
 {{- range $key, $value := .from -}}
-{{- if kindIs "map" $value -}}
-{{- include "coreline.flatten" (dict "from" $value "into" $.into "prefix" (printf "%s%s." $.prefix $key)) -}}
-{{- else -}}
-{{- $_ := set $.into (printf "%s%s" $.prefix $key) $value -}}
+  {{- $name := print $.prefix $key -}}
+  {{- if kindIs "map" $value -}}
+    {{- include "coreline.flatten" (dict "from" $value "into" $.into "prefix" (print $name ".")) -}}
+  {{- else -}}
+    {{- $_ := set $.into $name (append (get $.into $name | default list) $value) -}}
+  {{- end -}}
 {{- end -}}
 {{- end -}}
+
+{{- /* The text that was written, of a value whose type YAML has guessed. */ -}}
+{{- define "coreline.text" -}}
+{{- $quoteIt := printf "settings: %s: write it in quotes, or give it with --set-string" .name -}}
+{{- if kindIs "invalid" .value -}}
+{{- else if kindIs "string" .value }}{{ .value }}
+{{- else if include "coreline.isSecret" (dict "name" .name "text" "") }}{{ fail $quoteIt }}
+{{- else if kindIs "slice" .value -}}
+  {{- $items := list -}}
+  {{- range .value }}{{ $items = append $items (include "coreline.text" (dict "name" $.name "value" .)) }}{{ end -}}
+  {{- join (ternary ";" "," (eq .name "super.users")) $items -}}
+{{- else if kindIs "bool" .value -}}
+  {{- if regexMatch `\.(mode|listen|level)$|^ssl\.kernel\.enable$` .name }}{{ ternary "on" "off" .value }}
+  {{- else if eq .name "broker.rack" }}{{ fail $quoteIt }}
+  {{- else }}{{ .value }}{{ end -}}
+{{- else if kindIs "float64" .value -}}
+  {{- /* Helm reads the numbers of a file as floats. Kafka's "no limit", the largest long, is the only larger one that can be told. */ -}}
+  {{- if eq .value 9223372036854775807.0 }}9223372036854775807
+  {{- else if or (ge .value 9007199254740992.0) (le .value -9007199254740992.0) }}{{ fail $quoteIt }}
+  {{- else }}{{ toJson .value }}{{ end -}}
+{{- else if kindIs "map" .value }}{{ fail $quoteIt }}
+{{- else }}{{ .value }}{{ end -}}
+{{- end -}}
+
+{{- /* The text of a setting that may have come in two forms. Helm does not tell their order, but only --set gives integers. */ -}}
+{{- define "coreline.latest" -}}
+{{- $all := list }}{{ $ofSet := list -}}
+{{- range .values -}}
+  {{- $text := include "coreline.text" (dict "name" $.name "value" .) -}}
+  {{- $all = append $all $text }}{{ if kindIs "int64" . }}{{ $ofSet = append $ofSet $text }}{{ end -}}
+{{- end -}}
+{{- $latest := $ofSet | default $all | uniq -}}
+{{- if gt (len $latest) 1 -}}
+  {{- fail (printf "settings: %s has two values, one under that name and one in nested maps, which --set makes of dots. To override the first, write --set 'settings.%s=VALUE'" .name (replace "." "\\." .name)) -}}
+{{- end -}}
+{{- first $latest -}}
 {{- end -}}
 
 {{- /* Not empty for a setting or a variable that no ConfigMap and no pod may show. A URL with a password counts too. */ -}}
@@ -14,33 +52,18 @@
 {{- if or (regexMatch "(?i)(password|secret|secret.(access.)?key|jaas.config|keystore.key|[._]token|user.info)$" .name) (regexMatch "://[^/,]*:[^/,]*@" .text) }}true{{ end -}}
 {{- end -}}
 
-{{- define "coreline.variable" -}}
-KAFKA_{{ . | replace "_" "__" | replace "-" "___" | replace "." "_" | upper }}
-{{- end -}}
-
 {{- /*
-Sorts `settings` and `env`, as JSON:
+Sorts `settings` and `env`, as JSON, and refuses all that would not apply:
   file    the settings of the ConfigMap
   secret  the variables of the Secret
   env     the variables of the pod
   given   the text of each setting by the name of its variable; "?" for one that only the pod can read
 */ -}}
 {{- define "coreline.sorted" -}}
-{{- $all := dict }}{{ $file := dict }}{{ $secret := dict }}{{ $env := list }}{{ $given := dict -}}
-{{- include "coreline.flatten" (dict "from" .Values.settings "into" $all "prefix" "") -}}
-{{- range $name, $value := $all -}}
-  {{- $variable := include "coreline.variable" $name }}{{ $text := toString $value -}}
-  {{- $_ := set $given $variable $text -}}
-  {{- if include "coreline.isSecret" (dict "name" $name "text" $text) -}}
-    {{- if not (kindIs "string" $value) }}{{ fail (printf "settings: %s: write it in quotes, or give it with --set-string" $name) }}{{ end -}}
-    {{- $_ := set $secret $variable $text -}}
-  {{- else -}}
-    {{- $_ := set $file $name $value -}}
-  {{- end -}}
-{{- end -}}
+{{- $all := dict }}{{ $file := dict }}{{ $secret := dict }}{{ $env := list }}{{ $given := dict }}{{ $wrong := list -}}
 {{- range .Values.env -}}
   {{- $text := ternary "?" (toString (.value | default "")) (hasKey . "valueFrom") -}}
-  {{- if hasPrefix "KAFKA_" .name }}{{ $_ := set $given (.name | replace "KAFKA_CFG_" "KAFKA_") $text }}{{ end -}}
+  {{- if and $text (hasPrefix "KAFKA_" .name) }}{{ $_ := set $given (.name | replace "KAFKA_CFG_" "KAFKA_") $text }}{{ end -}}
   {{- /* Kubernetes expands $(NAME) only in a pod. */ -}}
   {{- if and .value (not (contains "$(" $text)) (include "coreline.isSecret" (dict "name" .name "text" $text)) -}}
     {{- $_ := set $secret .name $text -}}
@@ -48,21 +71,54 @@ Sorts `settings` and `env`, as JSON:
     {{- $env = append $env . -}}
   {{- end -}}
 {{- end -}}
+{{- include "coreline.flatten" (dict "from" .Values.settings "into" $all "prefix" "") -}}
+{{- range $name, $values := $all -}}
+  {{- $text := include "coreline.latest" (dict "name" $name "values" $values) -}}
+  {{- $variable := print "KAFKA_" ($name | replace "_" "__" | replace "-" "___" | replace "." "_" | upper) -}}
+  {{- /* A name without a value is not set. An empty text may mean something, as for journal.memory.dir. */ -}}
+  {{- if or $text (has "" $values) -}}
+    {{- if and $text (ne (get $given $variable | default $text) $text) -}}
+      {{- $wrong = append $wrong (printf "%s would be overridden by %s in env: remove one of them" $name $variable) -}}
+    {{- end -}}
+    {{- if $text }}{{ $_ := set $given $variable $text }}{{ end -}}
+    {{- if include "coreline.isSecret" (dict "name" $name "text" $text) -}}
+      {{- $_ := set $secret $variable $text -}}
+    {{- else if contains "$(POD_NAME)" $text -}}
+      {{- $env = append $env (dict "name" $variable "value" $text) -}}
+    {{- else -}}
+      {{- $_ := set $file $name $text -}}
+    {{- end -}}
+  {{- end -}}
+{{- end -}}
+{{- range $name, $why := dict "log.dirs" "its volume" "log.dir" "its volume" "node.id" "its number" "broker.id" "its number" -}}
+  {{- if hasKey $given (print "KAFKA_" ($name | replace "." "_" | upper)) -}}
+    {{- $wrong = append $wrong (printf "%s follows for each pod from %s: remove it" $name $why) -}}
+  {{- end -}}
+{{- end -}}
+{{- range $name, $port := dict "admin.listen" "9644" "cluster.listen" "9093" -}}
+  {{- $address := get $given (print "KAFKA_" ($name | replace "." "_" | upper)) -}}
+  {{- if and (regexMatch ":[0-9]+$" $address) (not (hasSuffix (print ":" $port) $address)) -}}
+    {{- $wrong = append $wrong (printf "%s must have port %s, which the services and the probes use" $name $port) -}}
+  {{- end -}}
+{{- end -}}
+{{- range $name := list "advertised.listeners" "cluster.advertise" -}}
+  {{- if and (gt (int $.Values.replicas) 1) (get $file $name) (not (contains "${" (get $file $name))) -}}
+    {{- $wrong = append $wrong (printf "%s would give all pods one address: put $(POD_NAME) into it, here or in env" $name) -}}
+  {{- end -}}
+{{- end -}}
+{{- if and .Values.zoneAsRack $given.KAFKA_BROKER_RACK }}{{ $wrong = append $wrong "broker.rack is set, and zoneAsRack too: remove one of them" }}{{ end -}}
+{{- if $wrong }}{{ fail (print "settings: " (join "; " $wrong)) }}{{ end -}}
 {{- toJson (dict "file" $file "secret" $secret "env" $env "given" $given) -}}
 {{- end -}}
 
-{{- /* The first three pods found the cluster and later ones join them, so adding a node restarts none. */ -}}
-{{- define "coreline.settings" -}}
-{{- $all := dict "listeners" "PLAINTEXT://0.0.0.0:9092" "admin.listen" "0.0.0.0:9644" -}}
-{{- $join := list -}}
-{{- range until (int (min .Values.replicas 3)) -}}
-{{- $join = append $join (printf "%s-%d.%s" (include "coreline.name" $) . (include "coreline.nodesDomain" $)) -}}
-{{- end -}}
-{{- if gt (len $join) 1 -}}
-{{- $_ := set $all "cluster.join" (join "," $join) -}}
-{{- $_ := set $all "cluster.listen" "0.0.0.0:9093" -}}
-{{- end -}}
-{{- range $key, $value := mergeOverwrite $all (include "coreline.sorted" . | fromJson).file }}
-{{ $key | quote }} = {{ toJson $value }}
-{{- end }}
+{{- /*
+Not empty for a single pod that must keep the port between nodes closed, because its clients may have to log in and nothing protects that
+port. Every other single pod is a cluster of one node, which further pods can join while it runs.
+*/ -}}
+{{- define "coreline.isClosed" -}}
+{{- $given := (include "coreline.sorted" . | fromJson).given -}}
+{{- $protocols := list $given.KAFKA_LISTENERS $given.KAFKA_LISTENER_SECURITY_PROTOCOL_MAP $given.KAFKA_SECURITY_INTER_BROKER_PROTOCOL -}}
+{{- $isSecured := regexMatch "(?i)ssl|sasl|authoriz|[?]" (concat (keys $given) (compact $protocols) | join ",") -}}
+{{- $mayOpen := or $given.KAFKA_CLUSTER_SSL_KEYSTORE_LOCATION $given.KAFKA_CLUSTER_JOIN (regexMatch `(?i)\bCLUSTER\b` ($given.KAFKA_INSECURE_LISTENERS | default "")) -}}
+{{- if and (eq (int .Values.replicas) 1) $isSecured (not $mayOpen) }}true{{ end -}}
 {{- end -}}

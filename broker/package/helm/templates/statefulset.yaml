@@ -17,7 +17,7 @@ spec:
     metadata:
       labels: {{- include "coreline.labels" . | nindent 8 }}
       annotations:
-        checksum/settings: {{ include "coreline.settings" . | sha256sum | trunc 32 | quote }}
+        checksum/settings: {{ toJson $sorted.file | sha256sum | trunc 32 | quote }}
         {{- with $sorted.secret }}
         # So short that it cannot confirm a guessed password.
         checksum/secret: {{ toJson . | sha256sum | trunc 4 | quote }}
@@ -58,6 +58,14 @@ spec:
                 labelSelector:
                   matchLabels: {{- include "coreline.selector" $ | nindent 20 }}
         {{- end }}
+      {{- if .Values.zoneAsRack }}
+      topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: topology.kubernetes.io/zone
+          whenUnsatisfiable: DoNotSchedule
+          labelSelector:
+            matchLabels: {{- include "coreline.selector" . | nindent 14 }}
+      {{- end }}
       nodeSelector: {{ toJson .Values.nodeSelector }}
       tolerations: {{ toJson .Values.tolerations }}
       imagePullSecrets: {{ toJson .Values.image.pullSecrets }}
@@ -75,6 +83,10 @@ spec:
           {{- end }}
           env:
             - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
+            - { name: POD_IP, valueFrom: { fieldRef: { fieldPath: status.podIP } } }
+            {{- if .Values.zoneAsRack }}
+            - { name: POD_ZONE, valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } } }
+            {{- end }}
             - { name: NODES_DOMAIN, value: {{ include "coreline.nodesDomain" . | quote }} }
             - { name: DATA_DIR, value: /var/lib/coreline/data }
             - { name: DRAINED_MARK, value: /var/lib/coreline/drained-for-a-stop }

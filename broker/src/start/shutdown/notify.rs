@@ -28,6 +28,14 @@ pub fn reloading() {
     notify("RELOADING=1");
 }
 
+/// Creates the file that the Helm chart names, if this is why the node ends. A controller of any release says so only in these words.
+pub fn if_decommissioned(why: &str) {
+    let mark = std::env::var_os("CORELINE_DECOMMISSIONED_MARK").filter(|_| why.contains("was taken out of the cluster"));
+    if let Some(Err(error)) = mark.map(std::fs::File::create) {
+        tracing::warn!("cannot create the file of CORELINE_DECOMMISSIONED_MARK: {error}");
+    }
+}
+
 fn notify(message: &str) {
     let Some(name) = std::env::var_os("NOTIFY_SOCKET").filter(|name| !name.is_empty()) else { return };
     if let Err(error) = send(&name, message) {

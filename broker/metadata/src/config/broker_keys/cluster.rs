@@ -10,7 +10,8 @@ subject! {
     /// cluster is founded by the first one when all of them answer and are empty. Coreline's own.
     cluster_join: Option<Vec<String>> = "cluster.join" => Spec::unset().check(check_addresses);
     /// The id that a new cluster gets, such as that of the Kafka cluster which it replaces; by default a random one. A node of a
-    /// cluster with another id does not start. Coreline's own.
+    /// cluster with another id does not start. With it, a node that names only itself in `cluster.join` founds
+    /// a cluster. Coreline's own.
     cluster_founding_id: Option<String> = "cluster.founding.id" => Spec::unset().check(check_id);
     /// Address of the port between nodes, `HOST[:PORT]`; by default port 9093 on the host of the first listener. Without
     /// `cluster.ssl.keystore.location` it belongs in a private network. A node that runs alone does not open it. Coreline's own.
