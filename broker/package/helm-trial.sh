@@ -52,7 +52,7 @@ play() {
   aliases=$(for n in 0 1 2 3; do jq -n --arg ip "$(address $n)" --arg name "trial-coreline-$n.$nodes" '{$ip, hostnames: [$name]}'; done | jq -s .)
   kubectl get configmap trial-coreline -o yaml >settings.yaml
   kubectl get pod "trial-coreline-$1" -o json |
-    jq --argjson aliases "$aliases" --arg tmp "tmp-$1" --arg ip "$(address "$1")" '.spec.hostAliases = $aliases
+    jq --argjson aliases "$aliases" --arg tmp "tmp-$1" --arg ip "$(address "$1")" '.spec.hostAliases = $aliases | .spec.restartPolicy = "Never"
       | del(.spec.containers[0] | .startupProbe, .livenessProbe, .ports)
       | (.spec.containers[0].env[] | select(.name == "POD_IP")) |= {name, value: $ip}
       | (.spec.volumes[], .spec.containers[0].volumeMounts[] | select(.name == "tmp")).name = $tmp' >pod.json
