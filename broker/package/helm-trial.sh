@@ -86,7 +86,7 @@ decommission() { # pod
 }
 
 report_ready() { # pod, True or False
-  kubectl patch pod "trial-coreline-$1" --subresource status --patch "{status: {conditions: [{type: Ready, status: '$2'}]}}" >/dev/null
+  kubectl patch pod "trial-coreline-$1" --subresource status --patch "status: {conditions: [{type: Ready, status: '$2'}]}" >/dev/null
 }
 
 render() { helm template "$here/helm" --values <(echo "$1") "${@:2}"; }

@@ -14,12 +14,13 @@ use super::{BROKER_KEYS, Config, Key, Problem, Protocol, Source, exposure, regis
 /// Our settings that decide who gets in.
 const SECURITY: [&str; 4] = ["ssl.*", "sasl.*", "delegation.token.*", "connections.max.reauth.ms"];
 /// Names that Kafka, its clients or its images have, and that resemble one of those.
-const LOOKALIKES: [&str; 12] = [
+const LOOKALIKES: [&str; 13] = [
     "delegation.token.expiry.check.interval.ms",
     "delegation.token.master.key",
     "sasl.client.callback.handler.class",
     "sasl.login.*",
     "sasl.mechanism.*",
+    "sasl.oauthbearer.allow.unverified.issuer",
     "sasl.oauthbearer.assertion.*",
     "sasl.oauthbearer.jwt.retriever.class",
     "sasl.oauthbearer.scope*",
