@@ -16,8 +16,8 @@ default() { # setting, value
   [ -n "$(given "$1")" ] || export "KAFKA_$(echo "$1" | tr 'a-z.' 'A-Z_')=$2"
 }
 
-# A decommissioned node stays out while the pod lasts in which it served. A later pod is a new node. Each pod gets its own copy of this file.
-pod=$(stat -L -c %y /etc/coreline/start.sh)
+# A decommissioned node stays out while the pod lasts in which it served. A later pod is a new node. Each pod gets a new /tmp.
+pod="${POD_IP:-} $(stat -c '%i %w' /tmp)"
 served=$DATA_DIR-served-in
 export CORELINE_DECOMMISSIONED_MARK="$DATA_DIR-is-decommissioned"
 if [ -e "$CORELINE_DECOMMISSIONED_MARK" ]; then
