@@ -115,6 +115,12 @@ fn check_node(image: &MetadataImage, alteration: &ConfigAlteration) -> Result<()
 /// Checks that the other nodes are enough for all replicas. Internal topics shrink with the cluster.
 fn check_decommission(image: &MetadataImage, id: BrokerId) -> Result<(), String> {
     let others = image.brokers().filter(|broker| broker.id != id && !image.is_decommissioning(broker.id)).count();
+    if let Some((name, value)) = keeping::held_by(image, id) {
+        return Err(format!(
+            "Only node {id} has {name}={value}, so the cluster would delete records without it. Run `coreline config set broker all \
+             {name}=VALUE`, and `coreline config unset broker ID {name}` for each node that has a value of its own."
+        ));
+    }
     let too_wide = |topic: &TopicImage| topic.partitions.iter().map(|partition| partition.target().len()).find(|factor| *factor > others);
     match image.topics().filter(|topic| !topic.is_internal() && !topic.is_deleted()).find_map(|topic| Some((&topic.name, too_wide(topic)?)))
     {

@@ -183,6 +183,20 @@ fn a_shorter_retention_applies_once_it_is_in_every_file_or_set_for_all() {
 }
 
 #[test]
+fn a_decommission_does_not_bring_a_shorter_retention_that_single_nodes_have_stored() {
+    let (mut world, _) = with_files(&[""; 3]);
+    let holders = |world: &World| [1, 2, 3].map(|id| keeping::held_by(&world.image, id.into()).is_some());
+    world.set(ConfigResource::broker(1.into()), keeping::RETENTION_KEY, Some("2")).expect("set");
+    assert_eq!(holders(&world), [false; 3]);
+    world.set(ConfigResource::broker(2.into()), keeping::RETENTION_KEY, Some("2")).expect("set");
+    assert_eq!(holders(&world), [false, false, true]);
+    let refusal = world.set(ConfigResource::broker(3.into()), coreline_metadata::node::DECOMMISSION_KEY, Some("true"));
+    assert!(format!("{refusal:?}").contains("Only node 3 has log.retention.ms=604800000"), "{refusal:?}");
+    world.set(ConfigResource::broker(1.into()), keeping::RETENTION_KEY, Some("-1")).expect("set");
+    assert_eq!(holders(&world), [true, false, false]);
+}
+
+#[test]
 fn beside_a_node_of_an_earlier_release_only_a_chosen_retention_applies() {
     let mut world = World::cluster(2);
     world.create_with_assignment("t", vec![vec![1]]);

@@ -86,8 +86,10 @@ mod tests {
     #[test]
     fn a_node_of_a_cluster_removes_no_only_copy() {
         let mut world = World::cluster(2);
-        world.create_with_assignment("t", vec![vec![1, 2], vec![1]]);
-        let verdicts = world.image.partitions().map(|(_, partition)| may_go(&world.image, partition, BrokerId::new(1)));
-        assert_eq!(Vec::from_iter(verdicts), [true, false]);
+        for (name, replicas, expected) in [("copied", vec![1, 2], true), ("single", vec![1], false)] {
+            world.create_with_assignment(name, vec![replicas]);
+            let partition = world.image.topic_by_name(name).and_then(|topic| topic.partition(0)).expect("it was created");
+            assert_eq!(may_go(&world.image, partition, BrokerId::new(1)), expected, "{name}");
+        }
     }
 }

@@ -27,6 +27,7 @@ use coreline_reactor::{Crew, Executor, run_on_cpus};
 use socket2::Socket;
 
 use crate::config::live::Reloads;
+use crate::config::promise::CLUSTER_WIDE_KEYS;
 use crate::config::{Config, Source, effective};
 use crate::error::{Fatal, judge_storage};
 use crate::limits;
@@ -223,7 +224,8 @@ fn reload(start: &Config, reloads: &Reloads, fresh: Result<Config, String>) {
         return tracing::error!("configuration not applied: too many reloads; restart the broker to apply further changes");
     }
     for change in &outcome.taken {
-        tracing::info!("configuration reloaded: {change} applied");
+        let is_shared = start.is_clustered() && CLUSTER_WIDE_KEYS.iter().any(|key| change.starts_with(&format!("{key}:")));
+        tracing::info!("configuration reloaded: {change} {}", if is_shared { "applies once all nodes' files agree" } else { "applied" });
     }
     if let Some(level) = level {
         log_level::alter([(log_level::ROOT, Some(level))]);

@@ -154,7 +154,8 @@ fn nodes_on_one_host_keep_off_each_others_cpus_unless_they_are_told_to() {
     for name in ["pool-", "write-", "check-", "log"] {
         assert_eq!(cpus_of(&told, name)[0], [last], "{name}");
     }
-    for (list, expected) in [("0,1023", "names CPU 1023"), ("3-1", "such as 0-7,16"), ("", "such as 0-7,16")] {
+    // An empty list is no value, so that start gets as far as the directory.
+    for (list, expected) in [("0,1023", "names CPU 1023"), ("3-1", "such as 0-7,16"), ("", "is in use by another process")] {
         let (_, said) = refused(CORELINE, &["--cpus", list, "--data-dir", data[0].path().to_str().unwrap()], |_| {});
         assert!(said.concat().contains(expected), "{said:?}");
     }

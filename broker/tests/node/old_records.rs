@@ -88,6 +88,17 @@ fn commands_refuse_records_that_a_topics_own_retention_would_delete_at_once() {
 }
 
 #[test]
+fn a_protected_topic_refuses_a_size_that_only_its_active_segment_exceeds() {
+    let data = dir();
+    let broker = Broker::start(CORELINE, data.path(), &[]);
+    run(&broker, "topic create table -c delete.protection.enable=true").ok();
+    run(&broker, "produce table -v a -v b").ok();
+    run(&broker, "topic alter table --set retention.bytes=1 --execute").fails(1, "up to 2 records");
+    run(&broker, "topic alter table --set retention.bytes=1GiB").ok();
+    broker.stop();
+}
+
+#[test]
 fn a_single_node_deletes_nothing_after_its_clock_has_jumped_and_says_so() {
     let Some(library) = machine::faketime() else { return };
     let (data, etc) = (dir(), dir());

@@ -127,12 +127,13 @@ fn host_text(host: IpAddr) -> String {
     }
 }
 
-/// The principal of a user, who may be given with or without `User:`, or of a group.
+/// The principal of a user, who may be given with or without `User:`, or of a group. The prefixes may be in lower case.
 pub(crate) fn principal(user: &str) -> String {
-    if user.starts_with(GROUP_PREFIX) {
-        return user.to_owned();
+    match user.split_once(':') {
+        Some((kind, name)) if kind.eq_ignore_ascii_case("Group") => format!("{GROUP_PREFIX}{name}"),
+        Some((kind, name)) if kind.eq_ignore_ascii_case("User") => format!("User:{name}"),
+        _ => format!("User:{user}"),
     }
-    format!("User:{}", user.strip_prefix("User:").unwrap_or(user))
 }
 
 /// Parses an operation, also in Kafka's spelling (`DescribeConfigs`).

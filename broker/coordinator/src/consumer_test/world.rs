@@ -101,6 +101,8 @@ pub(super) struct World {
     next_topic: u8,
     position: u64,
     committed: BTreeMap<Key, i64>,
+    /// The partitions that were added to a topic after its creation.
+    added: BTreeSet<(String, i32)>,
     pub(super) calm: bool,
     /// Set while a write is reported as overdue.
     late: bool,
@@ -134,6 +136,7 @@ impl World {
             next_topic: 3,
             position: 1,
             committed: BTreeMap::new(),
+            added: BTreeSet::new(),
             calm: false,
             late: false,
             seen: Seen::default(),
@@ -225,7 +228,10 @@ impl World {
                 self.topics.insert(name, (self.next_topic, count));
                 self.next_topic += 1;
             }
-            Some((number, count)) if self.chance(60) => drop(self.topics.insert(name, (number, count + 1))),
+            Some((number, count)) if self.chance(60) => {
+                self.topics.insert(name, (number, count + 1));
+                self.added.insert((name.to_owned(), count as i32));
+            }
             Some(_) if self.topics.len() > 1 => drop(self.topics.remove(name)),
             Some(_) => {}
         }
@@ -436,7 +442,9 @@ impl World {
                 for (topic, fetched) in answer.topics {
                     for fetched in fetched {
                         let key = (self.clients[who].group.clone(), topic.clone(), fetched.partition);
-                        let expected = self.committed.get(&key).copied().unwrap_or(-1);
+                        let has_read_topic = self.committed.keys().any(|(group, name, _)| (group, name) == (&key.0, &topic));
+                        let starts = fetched.is_start && has_read_topic && self.added.contains(&(topic.clone(), fetched.partition));
+                        let expected = self.committed.get(&key).copied().unwrap_or(if starts { 0 } else { -1 });
                         assert_eq!(fetched.offset.get(), expected, "the offset of {key:?} went back");
                     }
                 }

@@ -8,7 +8,7 @@ use coreline_wire::TopicPartition;
 use coreline_wire::ids::{LeaderEpoch, Offset};
 
 use super::{Partition, PartitionManager};
-use crate::config::shortening::{Compaction, Shortening};
+use crate::config::shortening::{Compaction, Shortening, is_protected};
 use crate::runtime::yield_budget::Pace;
 use crate::time;
 
@@ -32,6 +32,11 @@ async fn loss<D: Disk>(partitions: &PartitionManager<D>, id: TopicPartition, sho
     let mut kept_from = log.start_with(limits, at_ms).await.ok()?;
     if partition.has_tier() && !shortening.drops_tier {
         kept_from = Box::pin(partition.tier_start_with(partitions.tiering.get()?, limits, at_ms, kept_from)).await?;
+    }
+    // The active segment stays only until it is rolled, which the next write may do.
+    let is_too_large = u64::try_from(limits.bytes).is_ok_and(|most| log.size_bytes() > most);
+    if kept_from <= start && is_too_large && is_protected(&partitions.image(), &partition.name()) {
+        kept_from = log.log_end_offset();
     }
     let compacted = match shortening.compaction {
         Some(compaction) => newly_compacted(&partition, compaction, kept_from, at_ms).await.ok()?,

@@ -189,6 +189,18 @@ pub fn of_cluster(image: &MetadataImage, name: &str) -> Option<Value> {
     values.map(|(value, _)| value).reduce(|one, other| rule.of(one, other))
 }
 
+/// A default that would keep less without this node, with its value now, if any single node has a stored value for it. Nothing has
+/// counted the records that such a value deletes.
+pub fn held_by(image: &MetadataImage, id: BrokerId) -> Option<(&'static str, Value)> {
+    keys().find_map(|(key, rule)| {
+        let values = || image.brokers().filter_map(|node| Some((node.id, of_node(image, node.id, key)?)));
+        let staying = values().filter(|(node, _)| *node != id && !image.is_decommissioning(*node)).map(|(_, (value, _))| value);
+        let (then, (own, _)) = (staying.reduce(|one, other| rule.of(one, other))?, of_node(image, id, key)?);
+        let now = rule.of(then.clone(), own);
+        (now != then && values().any(|(_, (_, source))| source == ConfigSource::DynamicBroker)).then_some((key.name, now))
+    })
+}
+
 /// True if a node has switched compaction off.
 pub fn has_node_without_cleaner(image: &MetadataImage) -> bool {
     of_cluster(image, CLEANER_KEY) == Some(Value::Bool(false))

@@ -54,6 +54,8 @@ fn a_denial_or_a_quota_that_would_match_nobody_is_refused() {
     assert_eq!(ok(broker.addr, "acl list").lines().count(), 1 + sound.len());
     refused(&broker, "acl add Group:temps --deny read --topic t --dry-run", "sasl.oauthbearer.groups.claim.name");
     refused(&broker, "acl add bob --deny write --group g", "no request needs write on a group");
+    refused(&broker, "acl add bob --deny read --topic t --host 0.0.0.0", "* stands for all hosts");
+    refused(&broker, "acl add group:temps --deny read --topic t", "sasl.oauthbearer.groups.claim.name");
     assert_eq!(ok(broker.addr, "acl add bob --deny read,write --topic t --group g").matches("added").count(), 3);
 
     for entity in ["--user User:bob", "--user *", "--user <default>", "--user Group:temps", "--client-id *", "--client-id app-*"] {
