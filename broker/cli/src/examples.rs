@@ -187,7 +187,7 @@ pub const EXAMPLES: &[(&str, &[&str])] = &[
     ("tier claim", &["coreline tier claim", "coreline tier claim --execute"]),
     ("group delete", &["coreline group delete shop", "coreline group delete 'test-*' --if-exists"]),
     ("topic delete", &["coreline topic delete orders", "coreline topic delete 'pri*'", "coreline topic delete 'pri*' --execute"]),
-    ("topic undelete", &["coreline topic undelete orders --as old-orders", "coreline topic undelete 'test-*' --execute"]),
+    ("topic undelete", &["coreline topic undelete orders --as old-orders", "coreline topic undelete 'pri*' --execute"]),
     ("config", &["coreline config", "coreline config --set num.partitions=3 | grep num.partitions", "coreline config --docs"]),
     ("serve", &["coreline serve", "coreline serve --data-dir /var/lib/coreline --listen 0.0.0.0:9092 --advertise broker.example.com:9092"]),
     ("dev", &["coreline dev --nodes 3", "coreline dev --json --set num.partitions=4", "coreline dev --json --login --nodes 2"]),

@@ -168,7 +168,7 @@ fn authorization_ends_only_when_an_administrator_says_so() {
     let broker = server::start(data.path(), &[], &["authorization.mode=off"]);
     broker.log.wait_for("authorization.mode is on for the whole cluster").unwrap();
     assert_eq!(Client::new(broker.addr, APP).produce("t"), 29);
-    assert_eq!(ok(broker.addr, "acl mode off"), "off\n");
+    assert_eq!(ok(broker.addr, "acl mode off"), "off\ncoreline: changed from on to off\n");
     assert_eq!(Client::new(broker.addr, APP).produce("t"), 3);
 }
 
