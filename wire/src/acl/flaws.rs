@@ -64,7 +64,7 @@ impl Acl {
                 Some("no login has groups until a listener with OAUTHBEARER has sasl.oauthbearer.groups.claim.name".to_owned())
             }
             () if reach.defaults.has_super_user(principal) => Some(format!("{principal} is in super.users, so no rule applies to it")),
-            () if self.host.parse().is_ok_and(|host: std::net::IpAddr| host.is_unspecified()) => {
+            () if self.host.parse().is_ok_and(|host: core::net::IpAddr| host.is_unspecified()) => {
                 Some(format!("no client has the address {}: * stands for all hosts", self.host))
             }
             () => self.flaw(reach.has_user),
