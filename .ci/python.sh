@@ -62,9 +62,9 @@ part_examples() {
 }
 
 part_queue() {
-  cd broker/tests/clients/queue
-  style --config "$examples" .
-  types --config-file "$examples" .
+  cd broker/tests/clients
+  style --config "$examples" queue operations
+  types --config-file "$examples" queue operations
 }
 
 part_serializers() {

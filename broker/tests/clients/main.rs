@@ -4,6 +4,7 @@
 
 mod groups;
 mod interop;
+mod operations;
 mod queues;
 mod serializers;
 mod start;
