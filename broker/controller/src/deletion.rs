@@ -111,6 +111,14 @@ fn stored(image: &MetadataImage, record: DeletionRecord) -> Vec<MetadataRecord> 
     if image.has_inert_deletions() { vec![MetadataRecord::Deletion(record)] } else { legacy::records(image, &record).unwrap_or_default() }
 }
 
+/// The leader epoch with which a topic takes a name: above those of the topics that clients may still know by it.
+///
+/// librdkafka ignores a leader with a lower epoch than it has seen under the name, and would send to the old one for ever.
+pub(super) fn first_epoch(image: &MetadataImage, name: &str) -> LeaderEpoch {
+    let holders = image.deletions_of(name).iter().filter_map(|note| image.topic(note.id)).chain(image.topic_by_name(name));
+    holders.flat_map(|topic| &topic.partitions).map(|partition| partition.leader_epoch.next()).max().unwrap_or(LeaderEpoch::ZERO)
+}
+
 /// The records that remove a deleted topic for good.
 pub(super) fn purge(image: &MetadataImage, topic: &TopicImage) -> Vec<MetadataRecord> {
     let forget = stored(image, DeletionRecord::Forget(topic.id, former_name(&topic.name).to_owned()));
@@ -145,9 +153,7 @@ fn undelete(image: &MetadataImage, id: TopicId, name: &str, replace_at_ms: Optio
     let mut after = image.clone();
     replay_batch(&mut after, &mut MetadataDelta::default(), &records);
     topic::check_name(&after, name, &topic::Taken::default())?;
-    // Clients ignore a leader whose epoch is below the one that they have seen under the name.
-    let epochs = [Some(topic), image.topic_by_name(name)].into_iter().flatten().flat_map(|topic| &topic.partitions);
-    let leader_epoch = epochs.map(|partition| partition.leader_epoch).max().unwrap_or(LeaderEpoch::ZERO).next();
+    let leader_epoch = topic.partitions.iter().map(|partition| partition.leader_epoch.next()).fold(first_epoch(image, name), Ord::max);
     let back = stored(image, DeletionRecord::Return { id, name: name.to_owned(), position: image.position.index, leader_epoch });
     replay_batch(&mut after, &mut MetadataDelta::default(), &back);
     let (nodes, deleted_in) = (Nodes::of(&after), image.note_of(topic).map_or(0, |note| note.deleted_in));

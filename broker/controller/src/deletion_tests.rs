@@ -70,6 +70,21 @@ fn delete_and_undo(has_old_nodes: bool) {
 }
 
 #[test]
+fn the_leader_epochs_under_a_name_only_rise() {
+    let mut world = World::with_topics(&["t"]);
+    world.set_safety(true);
+    let epoch = |world: &World, name| world.image.topic_by_name(name).expect("it exists").partitions[0].leader_epoch.get();
+    let old = world.delete("t").expect("deleted");
+    for name in ["t", "other"] {
+        world.create(NewTopic::with_defaults(name)).expect("created");
+    }
+    assert_eq!([epoch(&world, "t"), epoch(&world, "other")], [1, 0]);
+    world.delete("t").expect("deleted");
+    assert_eq!(world.undelete(old, "t", false), Ok(()));
+    assert_eq!(epoch(&world, "t"), 2);
+}
+
+#[test]
 fn a_name_that_is_taken_or_invalid_changes_nothing_and_a_replaced_topic_is_kept() {
     let mut world = World::with_topics(&["t", "a.b"]);
     let old = world.delete("t").expect("deleted");
