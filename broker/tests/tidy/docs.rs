@@ -49,8 +49,12 @@ fn api_table() -> String {
 fn metric_table() -> String {
     let mut all = registry::declared();
     all.sort_by_key(|metric| metric.name);
-    let rows = all.iter().map(|metric| format!("| `{}` | {} | {} |\n", metric.name, metric.kind.name(), metric.help.trim()));
-    std::iter::once("| metric | type | meaning |\n|---|---|---|\n".to_owned()).chain(rows).collect()
+    let section = |(title, kind): (&str, &str)| {
+        let of_kind = all.iter().filter(|metric| metric.kind.name() == kind);
+        let rows = String::from_iter(of_kind.map(|metric| format!("| `{}` | {} |\n", metric.name, metric.help.trim())));
+        format!("## {title}\n\n| metric | meaning |\n|---|---|\n{rows}")
+    };
+    [("Counters", "counter"), ("Gauges", "gauge"), ("Histograms", "histogram")].map(section).join("\n")
 }
 
 fn limit_table() -> Result<String, String> {

@@ -57,7 +57,8 @@ pub fn json(config: &Config) -> String {
 /// The documentation of every key as Markdown tables: the broker keys that matter first, all broker keys by subject, the keys of nodes,
 /// topics, groups and client metrics subscriptions, and last the keys without effect.
 pub fn docs() -> String {
-    let mut sections = vec![first_keys(), "## Broker settings\n".to_owned(), subject_links()];
+    let intro = "## Broker settings\n\nA dynamic setting can change while the broker runs. The others need a restart.\n";
+    let mut sections = vec![first_keys(), intro.to_owned(), subject_links()];
     for subject in SUBJECTS {
         sections.extend(table(&format!("### {}", subject.title), subject.keys.iter().filter(|key| key.has_effect())));
     }
@@ -111,18 +112,27 @@ fn subject_links() -> String {
 
 /// A heading and the table of these keys; `None` without keys.
 fn table<'a>(heading: &str, keys: impl Iterator<Item = &'a Key>) -> Option<String> {
-    let mut rows = String::new();
-    for key in keys {
-        let unit = if key.unit().name().is_empty() { String::new() } else { format!(", {}", key.unit().name()) };
-        let changes = if key.applies() == Applies::Dynamic { "at once" } else { "at restart" };
-        let default = shown_default(key);
-        let _ =
-            writeln!(rows, "| `{}` | {}{unit} | {default} | {} | {changes} | {} |", key.name, key.kind, key.valid_text(), key.doc_text());
-    }
-    if rows.is_empty() {
+    let keys = Vec::from_iter(keys);
+    if keys.is_empty() {
         return None;
     }
-    Some(format!("{heading}\n\n| key | type | default | accepted | changes | meaning |\n|---|---|---|---|---|---|\n{rows}"))
+    let is_dynamic = |key: &Key| key.applies() == Applies::Dynamic;
+    let are_all_dynamic = keys.iter().all(|key| is_dynamic(key));
+    let note = if are_all_dynamic { "All of these are dynamic.\n\n" } else { "" };
+    let mut out = format!("{heading}\n\n{note}| key | default | values | meaning |\n|---|---|---|---|\n");
+    for key in keys {
+        let mark = if is_dynamic(key) && !are_all_dynamic { " Dynamic." } else { "" };
+        let _ = writeln!(out, "| `{}` | {} | {} | {}{mark} |", key.name, shown_default(key), shown_values(key), key.doc_text());
+    }
+    Some(out)
+}
+
+/// The type, the unit unless the key's name ends with it, and the bounds.
+fn shown_values(key: &Key) -> String {
+    let unit = key.unit().name();
+    let unit = if key.name.ends_with(".ms") || key.name.ends_with(unit) { "" } else { unit };
+    let parts = [key.kind.to_string(), unit.to_owned(), key.valid_text()];
+    Vec::from_iter(parts.into_iter().filter(|part| !part.is_empty())).join(", ")
 }
 
 fn shown_default(key: &Key) -> String {

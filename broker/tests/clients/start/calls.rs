@@ -74,15 +74,15 @@ impl Row {
         self.results.iter().filter_map(failure).collect()
     }
 
-    /// Its line of the matrix.
+    /// Its line of the table, which names each call that did not get the right answer.
     fn line(&self) -> String {
-        let cell = |(name, _): &(&str, &str)| match self.results.get(*name) {
-            None => " ",
-            Some(Ok(())) => "yes",
-            Some(Err(_)) if neither(&self.client, name).is_some() => "as Kafka",
-            Some(Err(_)) => "NO",
+        let exception = |(name, _): &(&str, &str)| match self.results.get(*name) {
+            None => Some((*name).to_owned()),
+            Some(Ok(())) => None,
+            Some(Err(_)) if neither(&self.client, name).is_some() => Some(format!("{name} (as Kafka)")),
+            Some(Err(_)) => Some(format!("{name} (WRONG)")),
         };
-        format!("| {} | {} |\n", self.client, CALLS.iter().map(cell).collect::<Vec<_>>().join(" | "))
+        format!("| {} | {} |\n", self.client, CALLS.iter().filter_map(exception).collect::<Vec<_>>().join(", "))
     }
 }
 
@@ -90,10 +90,10 @@ fn neither(client: &str, call: &str) -> Option<&'static str> {
     NEITHER.iter().find(|(whose, name, _)| *whose == client && *name == call).map(|(.., why)| *why)
 }
 
-/// Clients and their releases by calls.
+/// The calls, and for each release of a client those that it lacks.
 pub(crate) fn matrix(rows: &[Row]) -> String {
     let names: Vec<&str> = CALLS.iter().map(|(name, _)| *name).collect();
     let notes = NEITHER.map(|(client, call, why)| format!("\nAs Kafka: {client}, {call}: {why}.\n")).concat();
     let lines: String = rows.iter().map(Row::line).collect();
-    format!("| client | {} |\n|---|{}\n{lines}{notes}", names.join(" | "), "---|".repeat(names.len()))
+    format!("The calls are: {}.\n\n| client | calls that it lacks |\n|---|---|\n{lines}{notes}", names.join(", "))
 }
