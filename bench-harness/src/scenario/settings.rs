@@ -23,14 +23,14 @@ pub struct KeyDoc {
     pub meaning: &'static str,
 }
 
-/// All keys, in the order of the README's table.
+/// All keys, in the order in which `list --keys` prints them.
 pub fn keys() -> Vec<KeyDoc> {
     let mut reader = Reader::new("", BTreeMap::from([("consumers.NAME".to_string(), Found::table())]));
     let _ = build(&mut reader, "", &["NAME".to_string()]);
     reader.docs
 }
 
-/// All keys as the README's table.
+/// All keys as a Markdown table.
 pub fn key_table() -> String {
     let mut text = String::from("| key | values | default | meaning |\n|---|---|---|---|\n");
     for k in keys() {

@@ -17,31 +17,6 @@ fn host_prints_the_facts_of_this_host() {
     assert!(json["kernel_release"].is_string(), "{json}");
 }
 
-/// Replaces what stands between `<!-- name -->` and `<!-- /name -->`.
-fn filled(text: &str, name: &str, content: &str) -> String {
-    let (open, close) = (format!("<!-- {name} -->\n"), format!("<!-- /{name} -->"));
-    let (before, rest) = text.split_once(&open).expect("the opening mark");
-    let (_, after) = rest.split_once(&close).expect("the closing mark");
-    format!("{before}{open}{content}{close}{after}")
-}
-
-#[test]
-fn the_readme_lists_every_scenario_and_every_key() {
-    use coreline_bench::scenario::{Overrides, key_table, load, names};
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/README.md");
-    let text = std::fs::read_to_string(path).expect("README");
-    let mut table = String::from("| name | measures |\n|---|---|\n");
-    for name in names() {
-        table.push_str(&format!("| `{name}` | {} |\n", load(name, &Overrides::default()).expect("parses").title));
-    }
-    let wanted = filled(&filled(&text, "scenarios", &table), "keys", &key_table());
-    if std::env::var_os("CORELINE_UPDATE_DOCS").is_some() {
-        std::fs::write(path, &wanted).expect("written");
-    } else {
-        assert!(text == wanted, "stale; rewrite with CORELINE_UPDATE_DOCS=1 cargo test -p coreline-bench --test bench command::");
-    }
-}
-
 #[test]
 fn the_published_tables_are_those_of_the_result_files() {
     needs!("python3");

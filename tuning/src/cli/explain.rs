@@ -44,7 +44,7 @@ fn proof(knob: &Knob) -> String {
 }
 
 /// The built-in profiles that set a knob, with the value.
-pub(crate) fn profiles(knob: &Knob) -> Vec<String> {
+fn profiles(knob: &Knob) -> Vec<String> {
     let loaded = BUILT_IN.iter().filter_map(|(name, _)| Profile::load(name).ok());
     loaded.filter_map(|p| Some(format!("{} ({})", p.name, p.wishes.get(knob.id)?))).collect()
 }

@@ -7,9 +7,6 @@ mod status;
 mod stop;
 mod table;
 
-#[cfg(test)]
-pub(crate) use explain::profiles;
-
 use std::ffi::OsString;
 use std::io::{self, IsTerminal, Write};
 use std::path::{Path, PathBuf};

@@ -1,8 +1,8 @@
 //! The knobs: one file each with the settings it reads and may write, the reason, the risk and the undo; and the list of all knobs.
 //!
 //! A knob's `look` is pure: it turns facts and a value into a [`Look`]. It sees the paths in `reads` and the facts of its devices. The
-//! patterns in `writes` are all that is ever written for it (`plan` and `tree` both enforce this). To add a knob: a file here, its name in
-//! `ALL`, its row in the README (a test checks it).
+//! patterns in `writes` are all that is ever written for it (`plan` and `tree` both enforce this). To add a knob: a file here, and its name
+//! in `ALL`.
 
 #![allow(clippy::needless_update, reason = "knobs start from one base, whether or not they set every field")]
 

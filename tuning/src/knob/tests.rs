@@ -222,33 +222,3 @@ fn the_nearest_name_is_found() {
     assert_eq!(nearest("nosuch"), None, "nothing is like it");
     assert!(find("cpu_governor").is_some() && find("").is_none());
 }
-
-/// Rows of the README's table.
-fn rows() -> String {
-    let cell = |text: String| if text.is_empty() { "-".to_owned() } else { text };
-    let row = |knob: &Knob| {
-        let raised = |w: &Write| if w.raise_only { " (raised only)" } else { "" };
-        let writes = knob.writes.iter().map(|w| format!("`{}`{}", w.pattern, raised(w))).collect::<Vec<_>>().join(", ");
-        let profiles = crate::cli::profiles(knob).join(", ");
-        let cells = [format!("`{}`", knob.id), knob.class.name().into(), writes, knob.effect.into(), knob.risk.into(), profiles];
-        format!("| {} |\n", cells.map(cell).join(" | "))
-    };
-    ALL.iter().map(row).collect()
-}
-
-/// `CORELINE_UPDATE_DOCS=1 cargo test -p coreline-tuning --lib` writes the table anew.
-#[test]
-fn the_readme_has_a_row_for_every_knob() {
-    const HEAD: &str = "| knob | class | writes | if not set | risk | profiles |\n|---|---|---|---|---|---|\n";
-    let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("README.md");
-    let readme = std::fs::read_to_string(&path).expect("the README is there");
-    let (before, table) = readme.split_once(HEAD).expect("the README has the table");
-    let (table, after) = table.split_at(table.find("<!-- /knobs -->").expect("the table's end is marked"));
-    if std::env::var_os("CORELINE_UPDATE_DOCS").is_some() {
-        return std::fs::write(&path, format!("{before}{HEAD}{}{after}", rows())).expect("the README is writable");
-    }
-    for (row, wanted) in table.lines().zip(rows().lines()) {
-        assert_eq!(row, wanted);
-    }
-    assert_eq!(table.lines().count(), ALL.len());
-}
