@@ -1,4 +1,4 @@
-"""Draws the README's chart of produce latency against load, from a result with load levels."""
+"""Draws the chart of produce latency against load, from a result with load levels."""
 
 import math
 from typing import Any, NamedTuple

@@ -1,6 +1,5 @@
-"""The table of `coreline-bench neighbours` for Kafka and Coreline, and its row for the README."""
+"""The table of `coreline-bench neighbours` for Kafka and Coreline."""
 
-from collections.abc import Callable
 from typing import Any, NamedTuple
 
 Json = dict[str, Any]
@@ -98,29 +97,6 @@ def table(result: Json | None) -> str:
             if row["cannot_tell"]
         ]
     return "\n\n".join(part for part in ("\n".join(out), "\n".join(reasons), how(result)) if part)
-
-
-def headline(result: Json | None, who_flushes: Callable[[Json], str]) -> list[str]:
-    """The row of the neighbour that delays Coreline's client most; none unless all rows tell."""
-    if result is None or not all(pair.tells() for pair in pairs(result)):
-        return []
-    worst = max(
-        (pair for pair in pairs(result) if pair.name != "alone"),
-        key=lambda pair: pair.coreline["p99_ns"],
-    )
-    kafka, coreline = (measured["target"] for measured in result["targets"])
-    link = "[seven neighbours](bench-harness/baseline/README.md#neighbours)"
-    cells = [
-        f"{result['rate']:,} single records a second beside {NEIGHBOURS[worst.name]}, "
-        f"Coreline's worst of {link}",
-        who_flushes({"a": kafka, "b": coreline}),
-        "produce latency, p99",
-        f"{milliseconds(worst.kafka['p99_ns'])} ms",
-        f"{milliseconds(worst.coreline['p99_ns'])} ms",
-        f"{worst.ratio():.3g} (one pair)",
-        "too few pairs",
-    ]
-    return [f"| {' | '.join(cells)} |"]
 
 
 def is_of(result: Json, sha256: str) -> bool:
