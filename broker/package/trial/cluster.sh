@@ -28,7 +28,7 @@ goes_on() {
 	timeout 600 coreline consume orders -o end -n 1 --timeout 5m || { cat producer.log && return 1; }
 }
 
-# Steps 2 and 3 of upgrade.md.
+# Steps 2 and 3 of the rolling upgrade in releases.md.
 upgrade_node() {
 	# shellcheck disable=SC2154 # It is of service.sh.
 	runuser -u coreline -- coreline config --config "$settings" >/dev/null
