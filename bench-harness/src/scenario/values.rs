@@ -157,10 +157,10 @@ pub(super) fn from_files(path: &Path, by_lines: bool) -> Result<ValuePool, Strin
         if !by_lines {
             check_size(bytes.len() - at).map_err(|why| format!("{name} {why}"))?;
             values.push(Weighted { range: at..bytes.len(), weight: 1.0 });
-        } else if [b"\xFF\xFE", b"\xFE\xFF"].iter().any(|mark| bytes[at..].starts_with(*mark)) {
-            return Err(format!("{name} is UTF-16; save it as UTF-8 to use its lines"));
-        } else {
-            at += if bytes[at..].starts_with(b"\xEF\xBB\xBF") { 3 } else { 0 };
+        } else if bytes.len() <= POOL_BYTES_MAX {
+            let text = coreline_text::encoding::to_utf8(&bytes[at..]).map_err(|why| format!("{name} {why}"))?;
+            bytes.truncate(at);
+            bytes.extend(text);
             for (number, line) in bytes[at..].split(|byte| *byte == b'\n').enumerate() {
                 let value = line.strip_suffix(b"\r").unwrap_or(line);
                 if !value.is_empty() && values.len() <= POOL_VALUES_MAX {

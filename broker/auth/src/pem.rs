@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use coreline_text::encoding;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::sign::CertifiedKey;
 
@@ -36,7 +37,11 @@ impl Pem {
         let mut bytes = Vec::new();
         match std::fs::File::open(path).and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)) {
             Ok(len) if len as u64 > FILE_BYTES_MAX => Err(format!("{path} is too large for keys and certificates")),
-            Ok(_) => Ok(Pem { place: path.to_owned(), bytes, password: None, key_password: None }),
+            Ok(_) => {
+                // No binary format of a store begins with a byte order mark.
+                let bytes = encoding::to_utf8(&bytes).map_err(|why| format!("{path} {why}"))?;
+                Ok(Pem { place: path.to_owned(), bytes, password: None, key_password: None })
+            }
             Err(error) => Err(format!("cannot read {path}: {error}")),
         }
     }

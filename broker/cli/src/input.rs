@@ -2,21 +2,20 @@
 
 use std::io::{ErrorKind, Read};
 
+use coreline_text::encoding::Decoder;
+
 /// Longest field.
 pub(crate) const FIELD_BYTES_MAX: usize = 256 << 20;
 /// Bytes read from the input at a time.
 const CHUNK_BYTES: usize = 64 << 10;
-/// The UTF-8 byte order mark.
-pub(crate) const MARK: &[u8] = b"\xef\xbb\xbf";
 
 /// Buffered input that is consumed piece by piece.
 pub(crate) struct Input<R> {
     inner: R,
-    encoding: Encoding,
+    /// `None` if the input is bytes and not text.
+    decoder: Option<Decoder>,
     /// Buffer for reads.
     chunk: Box<[u8]>,
-    /// Bytes of an incomplete character.
-    raw: Vec<u8>,
     /// Bytes that were read; those before `at` are consumed.
     buffer: Vec<u8>,
     at: usize,
@@ -25,22 +24,10 @@ pub(crate) struct Input<R> {
     lines: u64,
 }
 
-/// How the bytes of the input are interpreted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Encoding {
-    /// Text whose encoding is determined by its first bytes.
-    Open,
-    /// Plain bytes.
-    Bytes,
-    /// UTF-16 text.
-    Utf16 { little: bool },
-}
-
 impl<R: Read> Input<R> {
     /// With `text`, a byte order mark is removed, and UTF-16 that begins with one is converted.
     pub(crate) fn new(inner: R, text: bool) -> Input<R> {
-        let encoding = if text { Encoding::Open } else { Encoding::Bytes };
-        Input { inner, encoding, chunk: vec![0; CHUNK_BYTES].into(), raw: Vec::new(), buffer: Vec::new(), at: 0, ended: false, lines: 0 }
+        Input { inner, decoder: text.then(Decoder::default), chunk: vec![0; CHUNK_BYTES].into(), buffer: Vec::new(), at: 0, ended: false, lines: 0 }
     }
 
     /// The line of the next byte, from 1.
@@ -65,11 +52,11 @@ impl<R: Read> Input<R> {
                 }
             };
             self.ended = read == 0;
-            if self.encoding == Encoding::Bytes {
-                self.buffer.extend_from_slice(&self.chunk[..read]);
-            } else {
-                self.raw.extend_from_slice(&self.chunk[..read]);
-                self.decode()?;
+            match &mut self.decoder {
+                Some(decoder) => decoder
+                    .push(&self.chunk[..read], self.ended, &mut self.buffer)
+                    .map_err(|why| format!("the input {why}, or send its bytes unchanged with -f '%v\\n'"))?,
+                None => self.buffer.extend_from_slice(&self.chunk[..read]),
             }
         }
         Ok(self.buffer.len() - self.at >= len)
@@ -184,59 +171,10 @@ impl<R: Read> Input<R> {
         }
         Ok(self.take(i).to_vec())
     }
-
-    /// Moves whole characters from `raw` to `buffer`.
-    fn decode(&mut self) -> Result<(), String> {
-        if self.encoding == Encoding::Open {
-            let Some((encoding, mark)) = encoding(&self.raw, self.ended)? else { return Ok(()) };
-            self.encoding = encoding;
-            self.raw.drain(..mark);
-        }
-        let Encoding::Utf16 { little } = self.encoding else {
-            self.buffer.append(&mut self.raw);
-            return Ok(());
-        };
-        let units: Vec<u16> = self
-            .raw
-            .chunks_exact(2)
-            .map(|b| if little { u16::from_le_bytes([b[0], b[1]]) } else { u16::from_be_bytes([b[0], b[1]]) })
-            .collect();
-        // The second half of a character may not have arrived yet.
-        let whole = units.len() - usize::from(!self.ended && units.last().is_some_and(|u| (0xd800..0xdc00).contains(u)));
-        let lines_before = self.lines + self.unread().iter().filter(|b| **b == b'\n').count() as u64;
-        let text: Result<String, _> = char::decode_utf16(units[..whole].iter().copied()).collect();
-        let Some(text) = text.ok().filter(|_| !self.ended || self.raw.len() == whole * 2) else {
-            return Err(format!("the input begins as UTF-16, but is invalid after line {}; save it as UTF-8", lines_before.max(1)));
-        };
-        self.raw.drain(..whole * 2);
-        self.buffer.extend_from_slice(text.as_bytes());
-        Ok(())
-    }
 }
 
 fn too_long() -> String {
     format!("a field is longer than {FIELD_BYTES_MAX} bytes; check the format")
-}
-
-/// The encoding of a text, from its first bytes, and the length of its byte order mark. `None` while more bytes are needed.
-fn encoding(raw: &[u8], ended: bool) -> Result<Option<(Encoding, usize)>, String> {
-    if raw.starts_with(MARK) {
-        return Ok(Some((Encoding::Bytes, MARK.len())));
-    }
-    let wide = [b"\xff\xfe\0\0", b"\0\0\xfe\xff", b"\xfe\xff\0\0"].iter().any(|mark| mark[..2].starts_with(&raw[..raw.len().min(2)]));
-    if !ended && (MARK.starts_with(raw) || (raw.len() < 4 && wide)) {
-        return Ok(None);
-    }
-    match raw {
-        [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => Err("the input is UTF-32; save it as UTF-8".into()),
-        [0xff, 0xfe, ..] => Ok(Some((Encoding::Utf16 { little: true }, 2))),
-        [0xfe, 0xff, ..] => Ok(Some((Encoding::Utf16 { little: false }, 2))),
-        [a, b, c, d, ..] if *a != 0 && *c != 0 && (*b, *d) == (0, 0) || (*a, *c) == (0, 0) && *b != 0 && *d != 0 => {
-            Err("the input looks like UTF-16 without a byte order mark; save it as UTF-8, or send its bytes unchanged with -f '%v\\n'"
-                .into())
-        }
-        _ => Ok(Some((Encoding::Bytes, 0))),
-    }
 }
 
 fn position(haystack: &[u8], needle: &[u8]) -> Option<usize> {
@@ -248,6 +186,8 @@ fn position(haystack: &[u8], needle: &[u8]) -> Option<usize> {
 
 #[cfg(test)]
 mod tests {
+    use coreline_text::encoding::MARK;
+
     use super::*;
 
     /// One byte at a time, as a slow pipe gives it.

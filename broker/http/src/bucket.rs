@@ -12,6 +12,7 @@ use std::time::Duration;
 use base64::Engine;
 use coreline_auth::pem::Pem;
 use coreline_auth::trust::Trust;
+use coreline_text::text_file;
 use md5::{Digest, Md5};
 use rustls::pki_types::ServerName;
 use rusty_s3::{Credentials, S3Action};
@@ -23,6 +24,7 @@ use super::listing::{self, Entry, Next};
 
 /// How long a signature is valid, which covers all tries.
 const VALID: Duration = Duration::from_secs(2 * 3600);
+const KEYS_FILE_BYTES_MAX: usize = 1 << 20;
 /// The pauses between tries, in milliseconds.
 const PAUSES: [u64; 6] = [100, 400, 1000, 2000, 4000, 8000];
 /// A server keeps a connection for each of its threads, because a new one costs more round trips than a read of 1 MiB.
@@ -310,9 +312,9 @@ impl fmt::Display for Bucket {
 
 /// Reads a file in the form of AWS's `credentials`, with one profile. The error quotes nothing of it.
 fn read_keys(file: &Path) -> Result<Credentials, String> {
-    let text = std::fs::read_to_string(file).map_err(|error| format!("cannot read the keys in {}: {error}", file.display()))?;
+    let text = text_file::read(file, KEYS_FILE_BYTES_MAX).map_err(|error| format!("cannot read the keys in {}: {error}", file.display()))?;
     let value = |name: &str| {
-        let mut pairs = text.trim_start_matches('\u{feff}').lines().filter_map(|line| line.split_once('='));
+        let mut pairs = text.lines().filter_map(|line| line.split_once('='));
         pairs.find(|(key, _)| key.trim().eq_ignore_ascii_case(name)).map(|(_, value)| value.trim())
     };
     match ["aws_access_key_id", "aws_secret_access_key", "aws_session_token"].map(value) {

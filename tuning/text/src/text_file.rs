@@ -1,11 +1,13 @@
 //! Reads text files in the formats that editors and spreadsheets write: with a byte order mark, in UTF-16, with any kind of line ends.
 //!
-//! Callers: profiles, scenarios of the load tester, and the files that `coreline` reads.
+//! Every text file of a user is read here, except the stream of `produce` and files that may also be binary. Those use `encoding`.
 
 use std::fmt;
 use std::fs::File;
-use std::io::{ErrorKind, Read};
+use std::io::{self, ErrorKind, Read};
 use std::path::Path;
+
+use crate::encoding;
 
 /// Why a file cannot be read as text.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,52 +35,43 @@ impl TextError {
 
 /// The text of a file of at most `bytes_max` bytes, see [`decode`]. The path may be a pipe. The error does not name the path.
 pub fn read(path: &Path, bytes_max: usize) -> Result<String, TextError> {
-    let refuse = |error: std::io::Error| {
-        TextError::whole(match error.kind() {
-            ErrorKind::NotFound => "there is no such file".to_owned(),
-            ErrorKind::IsADirectory => "is a folder; name a file in it".to_owned(),
-            ErrorKind::PermissionDenied => "permission denied".to_owned(),
-            _ => format!("cannot be read: {error}"),
-        })
-    };
+    read_from(File::open(path).map_err(unreadable)?, bytes_max)
+}
+
+/// The same, with `-` for standard input.
+pub fn read_argument(path: &Path, bytes_max: usize) -> Result<String, TextError> {
+    if path.as_os_str() == "-" { read_from(io::stdin(), bytes_max) } else { read(path, bytes_max) }
+}
+
+fn read_from(source: impl Read, bytes_max: usize) -> Result<String, TextError> {
     let mut bytes = Vec::new();
-    let file = File::open(path).map_err(refuse)?;
-    file.take(bytes_max as u64 + 1).read_to_end(&mut bytes).map_err(refuse)?;
+    source.take(bytes_max as u64 + 1).read_to_end(&mut bytes).map_err(unreadable)?;
     if bytes.len() > bytes_max {
         return Err(TextError::whole(format!("has more than {bytes_max} bytes")));
     }
     decode(&bytes)
 }
 
-/// The text that bytes hold: UTF-8, or UTF-16 with or without a byte order mark. Without the mark, and with `\n` as the only line end.
+fn unreadable(error: io::Error) -> TextError {
+    TextError::whole(match error.kind() {
+        ErrorKind::NotFound => "there is no such file".to_owned(),
+        ErrorKind::IsADirectory => "is a folder; name a file in it".to_owned(),
+        ErrorKind::PermissionDenied => "permission denied".to_owned(),
+        _ => format!("cannot be read: {error}"),
+    })
+}
+
+/// The text that bytes hold: UTF-8, or UTF-16 with a byte order mark. Without the mark, and with `\n` as the only line end.
 pub fn decode(bytes: &[u8]) -> Result<String, TextError> {
-    let text = match bytes {
-        [0xFF, 0xFE, rest @ ..] => utf16(rest, u16::from_le_bytes)?,
-        [0xFE, 0xFF, rest @ ..] => utf16(rest, u16::from_be_bytes)?,
-        // No mark: one half of an ASCII letter is zero.
-        [1..=u8::MAX, 0, ..] => utf16(bytes, u16::from_le_bytes)?,
-        [0, 1..=u8::MAX, ..] => utf16(bytes, u16::from_be_bytes)?,
-        bytes => utf8(bytes.strip_prefix(b"\xEF\xBB\xBF").unwrap_or(bytes))?,
-    };
+    let text = String::from_utf8(encoding::to_utf8(bytes).map_err(TextError::whole)?).map_err(|error| {
+        let (bytes, at) = (error.as_bytes(), error.utf8_error().valid_up_to());
+        TextError { line: Some(line_at(bytes, at)), reason: format!("is not UTF-8 (byte 0x{:02X}): save the file as UTF-8", bytes[at]) }
+    })?;
     let text = if text.contains('\r') { text.replace("\r\n", "\n").replace('\r', "\n") } else { text };
     match text.find('\0') {
         Some(at) => Err(TextError { line: Some(line_at(text.as_bytes(), at)), reason: "has a zero byte: not a text file".to_owned() }),
         None => Ok(text),
     }
-}
-
-fn utf8(bytes: &[u8]) -> Result<String, TextError> {
-    std::str::from_utf8(bytes).map(str::to_owned).map_err(|error| {
-        let at = error.valid_up_to();
-        let reason = format!("is not UTF-8 (byte 0x{:02X}): save the file as UTF-8", bytes[at]);
-        TextError { line: Some(line_at(bytes, at)), reason }
-    })
-}
-
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, TextError> {
-    let (pairs, rest) = bytes.as_chunks::<2>();
-    let text = char::decode_utf16(pairs.iter().map(|pair| unit(*pair))).collect::<Result<String, _>>().ok().filter(|_| rest.is_empty());
-    text.ok_or_else(|| TextError::whole("is neither UTF-8 nor valid UTF-16: save the file as UTF-8"))
 }
 
 /// The line of a position, from 1, with any kind of line ends.
@@ -105,8 +98,6 @@ mod tests {
             ("mark", [b"\xEF\xBB\xBF", CLEAN.as_bytes()].concat()),
             ("utf-16 le", [&[0xFF, 0xFE], &units(&windows, u16::to_le_bytes)[..]].concat()),
             ("utf-16 be", [&[0xFE, 0xFF], &units(CLEAN, u16::to_be_bytes)[..]].concat()),
-            ("utf-16 le without mark", units(CLEAN, u16::to_le_bytes)),
-            ("utf-16 be without mark", units(CLEAN, u16::to_be_bytes)),
         ] {
             assert_eq!(decode(&bytes).as_deref(), Ok(CLEAN), "{form}");
         }
@@ -120,7 +111,9 @@ mod tests {
             (&b"a\r\nb\r\nc = \xE9\r\n"[..], "line 3 is not UTF-8 (byte 0xE9): save the file as UTF-8"),
             (b"ab\n\0\0\0", "line 2 has a zero byte: not a text file"),
             (b"\xFF\xFEa\0b", "is neither UTF-8 nor valid UTF-16: save the file as UTF-8"),
-            (b"\xFF\xFE\0\0a\0\0\0", "line 1 has a zero byte: not a text file"),
+            (b"\xFF\xFE\0\0a\0\0\0", "is UTF-32: save the file as UTF-8"),
+            (b"a\0=\0", "looks like UTF-16 without a byte order mark: save the file as UTF-8"),
+            (b"\0a\0=", "looks like UTF-16 without a byte order mark: save the file as UTF-8"),
         ] {
             assert_eq!(decode(bytes).map_err(|e| e.to_string()), Err(words.to_owned()), "{bytes:?}");
         }

@@ -1,14 +1,15 @@
 //! Reads the JSON file of `kafka-reassign-partitions.sh`: the replicas that each partition shall have.
 
 use std::collections::BTreeSet;
-use std::io::Read;
 use std::path::Path;
 
 use coreline_text::order::IntoTree;
+use coreline_text::text_file;
 use serde::Deserialize;
 
 use crate::failure::Failure;
-use crate::input::Input;
+
+const FILE_BYTES_MAX: usize = 256 << 20;
 
 /// Other fields are ignored, as Kafka's tool does.
 #[derive(Deserialize)]
@@ -29,22 +30,16 @@ pub(super) struct Reassignment {
 
 /// `-` is standard input.
 pub(super) fn read(path: &Path) -> Result<Vec<Reassignment>, Failure> {
-    let parsed = match path.as_os_str() == "-" {
-        true => parse(std::io::stdin()),
-        false => std::fs::File::open(path).map_err(|error| error.to_string()).and_then(parse),
-    };
+    let parsed = text_file::read_argument(path, FILE_BYTES_MAX).map_err(|error| error.to_string()).and_then(|text| parse(&text));
     parsed.map_err(|why| Failure::Usage(format!("{}: {why}", path.display())))
 }
 
-fn parse(source: impl Read) -> Result<Vec<Reassignment>, String> {
-    let mut input = Input::new(source, true);
-    let (length, _) = input.find(&[])?;
-    let text = input.take(length);
+fn parse(text: &str) -> Result<Vec<Reassignment>, String> {
     // Which of the two plans is meant cannot be told: the first one undoes the second.
-    if text.trim_ascii_start().starts_with(b"Current partition replica assignment") {
+    if text.trim_start().starts_with("Current partition replica assignment") {
         return Err("it has the whole output of --generate; keep only the JSON below \"Proposed partition reassignment\"".into());
     }
-    let file: File = serde_json::from_slice(text).map_err(|error| format!("{error}; {FORM}"))?;
+    let file: File = serde_json::from_str(text).map_err(|error| format!("{error}; {FORM}"))?;
     if let Some(version) = file.version.filter(|version| *version != 1) {
         return Err(format!("it has version {version}, and only version 1 is known"));
     }
@@ -84,7 +79,7 @@ mod tests {
         let text = with(r#"{"topic":"t","partition":1,"replicas":[3,1],"log_dirs":["any","any"],"note":"x"}"#) + "\r\n";
         let utf16: Vec<u8> = format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect();
         for bytes in [text.clone().into_bytes(), format!("\u{feff}{text}").into_bytes(), utf16] {
-            let all = parse(&bytes[..]).unwrap();
+            let all = parse(&text_file::decode(&bytes).unwrap()).unwrap();
             assert_eq!(Vec::from_iter(all.iter().map(|one| (&*one.topic, one.partition, &*one.replicas))), [("t", 1, &[3, 1][..])]);
         }
     }
@@ -102,7 +97,7 @@ mod tests {
             (r#"{"version":1,"topics":[{"topic":"t"}]}"#.to_owned(), "lists no \"partitions\""),
             (format!("Current partition replica assignment\n{}", with(sound)), "keep only"),
         ] {
-            let why = parse(text.as_bytes()).unwrap_err();
+            let why = parse(&text).unwrap_err();
             assert!(why.contains(words), "{text}: {why}");
         }
     }

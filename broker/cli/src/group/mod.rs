@@ -179,14 +179,11 @@ pub(crate) fn run(args: &GroupArgs) -> Result<(), Failure> {
 /// Reads an offsets file, or standard input.
 pub(crate) fn offsets_of(path: &Path, group: &str) -> Result<BTreeMap<Partition, i64>, Failure> {
     if let Some(given) = crate::embed::hosted::input() {
-        return file::read(&String::from_utf8_lossy(&given), group).map_err(Failure::Usage);
+        let text = text_file::decode(&given).map_err(|error| error.to_string());
+        return text.and_then(|text| file::read(&text, group)).map_err(Failure::Usage);
     }
-    let (name, path) = match path.as_os_str() == "-" {
-        true => ("standard input".to_string(), Path::new("/dev/stdin")),
-        false => (path.display().to_string(), path),
-    };
-    let text = text_file::read(path, FILE_BYTES_MAX);
-    let text = text.map_err(|error| Failure::Usage(format!("{name}: {error}")))?;
+    let name = if path.as_os_str() == "-" { "standard input".to_string() } else { path.display().to_string() };
+    let text = text_file::read_argument(path, FILE_BYTES_MAX).map_err(|error| Failure::Usage(format!("{name}: {error}")))?;
     file::read(&text, group).map_err(|error| Failure::Usage(format!("{name}: {error}")))
 }
 

@@ -18,7 +18,7 @@ use crate::pattern::Pattern;
 use crate::remote::{Remote, Session, Source};
 
 /// Many times the default limit of a registry.
-const FILE_BYTES_MAX: u64 = 1 << 30;
+const FILE_BYTES_MAX: usize = 1 << 30;
 
 #[derive(Args, Debug)]
 pub(super) struct Import {

@@ -1,6 +1,5 @@
 //! `coreline schema list|get|register|test|delete|config|mode`: single subjects and settings.
 
-use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -8,6 +7,7 @@ use coreline_registry::{
     Code, Config, Deleted, Guid, Listing, Mode, Proposal, Reference, SCHEMA_BYTES_MAX, SchemaId, SchemaType, SubjectVersion, TextFormat,
     Version,
 };
+use coreline_text::text_file;
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -256,7 +256,7 @@ pub(super) fn mode(remote: &Remote, subject: Option<&str>, set: Option<Mode>, fo
 
 impl Candidate {
     fn proposal(&self) -> Result<Proposal, Failure> {
-        let text = read_text(&self.file, SCHEMA_BYTES_MAX as u64)?;
+        let text = read_text(&self.file, SCHEMA_BYTES_MAX)?;
         let unusable = |why| Failure::Usage(format!("{}: {why}. For a single schema, --type names the format", self.file.display()));
         let mut schema = schema_in(&self.file, text, self.schema_type).map_err(unusable)?;
         if !self.references.is_empty() {
@@ -277,18 +277,9 @@ impl Candidate {
     }
 }
 
-/// A file, or standard input for `-`. Editors on Windows write a byte order mark, and PowerShell writes UTF-16.
-pub(super) fn read_text(file: &Path, bytes_max: u64) -> Result<String, Failure> {
-    let unreadable = |why: &dyn std::fmt::Display| Failure::Usage(format!("cannot read {}: {why}", file.display()));
-    let source: Box<dyn Read> = match file.to_str() {
-        Some("-") => Box::new(std::io::stdin()),
-        _ => Box::new(std::fs::File::open(file).map_err(|error| unreadable(&error))?),
-    };
-    let mut input = crate::input::Input::new(source, true);
-    if input.fill(bytes_max as usize + 1).map_err(|why| unreadable(&why))? {
-        return Err(unreadable(&format!("it has more than {} MiB", bytes_max >> 20)));
-    }
-    String::from_utf8(input.unread().to_vec()).map_err(|_| unreadable(&"it is not UTF-8"))
+/// A file, or standard input for `-`.
+pub(super) fn read_text(file: &Path, bytes_max: usize) -> Result<String, Failure> {
+    text_file::read_argument(file, bytes_max).map_err(|why| Failure::Usage(format!("cannot read {}: {why}", file.display())))
 }
 
 fn parse_reference(text: &str) -> Result<Reference, String> {

@@ -6,9 +6,11 @@
 
 use std::io::Read;
 
+use coreline_text::encoding::MARK;
+
 use crate::client::produce::NewRecord;
 use crate::coding;
-use crate::input::{Input, MARK};
+use crate::input::Input;
 use crate::moment::parse_time;
 use crate::record_input;
 use crate::template::table::{Columns, Table};
