@@ -12,7 +12,7 @@
 //! | `out` | output |
 //! | `template/`, `record_input`, `console_property` | parsing and printing of records and their formats |
 //! | `pattern`, `kafka_words` | name patterns and options of Kafka's own tools |
-//! | `input` | the input of `produce` |
+//! | `input`, `csv` | the input of `produce`; rows and fields of CSV |
 //! | `topic/`, `group/`, `transaction/`, `offsets/`, `config/`, `quota`, `acl/`, `cluster/`, `produce/`, `consume/` | the commands |
 //! | `user`, `token`, `password`, `local` | users and tokens, their secrets, and the operator socket |
 //! | `transfer/`, `migrate/` | what commands that copy a cluster's data share; moving from another cluster |
@@ -38,6 +38,7 @@ pub mod completions;
 mod config;
 mod console_property;
 mod consume;
+mod csv;
 pub mod embed;
 pub mod examples;
 mod expiry;

@@ -6,6 +6,7 @@ use coreline_text::order::IntoTree;
 use serde_json::Value;
 
 use crate::client::Partition;
+use crate::csv;
 
 /// Titles of the column with the offset to commit, in order of preference: a plan has the new and the old offset.
 const OFFSET_TITLES: [&str; 7] = ["after", "new-offset", "offset", "committed", "committed-offset", "current-offset", "offsets"];
@@ -150,21 +151,10 @@ fn separator(line: &str) -> Option<char> {
 
 /// The fields of a line, without quotes and surrounding spaces.
 fn fields(line: &str, separator: Option<char>) -> Vec<String> {
-    let Some(separator) = separator else {
-        return line.split_whitespace().map(|field| field.trim_matches('"').to_string()).collect();
-    };
-    let (mut fields, mut field, mut quoted) = (Vec::new(), String::new(), false);
-    let mut rest = line.chars().peekable();
-    while let Some(c) = rest.next() {
-        match c {
-            '"' if quoted && rest.peek() == Some(&'"') => field.extend(rest.next()),
-            '"' if quoted || field.trim().is_empty() => quoted = !quoted,
-            c if c == separator && !quoted => fields.push(std::mem::take(&mut field)),
-            c => field.push(c),
-        }
+    match separator {
+        Some(separator) => csv::cells(line, &separator.to_string(), false).iter().map(|field| field.trim().to_string()).collect(),
+        None => line.split_whitespace().map(|field| field.trim_matches('"').to_string()).collect(),
     }
-    fields.push(field);
-    fields.iter().map(|field| field.trim().to_string()).collect()
 }
 
 /// Reads JSON as printed by these commands or accepted by Kafka's tools: every object with a topic, a partition and an offset.

@@ -10,6 +10,7 @@ use coreline_text::encoding::MARK;
 
 use crate::client::produce::NewRecord;
 use crate::coding;
+use crate::csv;
 use crate::input::Input;
 use crate::moment::parse_time;
 use crate::record_input;
@@ -249,9 +250,9 @@ impl<R: Read> Reader<R> {
     /// `None` if the record has no such literal and does not need one.
     fn text(&mut self, behind: Option<&[u8]>, last: bool) -> Result<Option<Vec<u8>>, String> {
         if self.rules.csv && self.input.next_is(b"\"")? {
-            let first = self.quoted()?;
-            let has_columns = last && matches!(behind, Some(b"\n")) && self.input.fill(1)? && b",;\t|".contains(&self.input.unread()[0]);
-            return if has_columns { self.columns(&first).map(Some) } else { Ok(Some(first)) };
+            let first = csv::quoted_field(&mut self.input)?;
+            let has_columns = last && matches!(behind, Some(b"\n")) && self.input.fill(1)? && csv::DELIMITERS.contains(&self.input.unread()[0].into());
+            return if has_columns { csv::rest_of_row(&mut self.input, &first).map(Some) } else { Ok(Some(first)) };
         }
         let Some(behind) = behind else {
             let (len, _) = self.input.find(&[])?;
@@ -306,40 +307,6 @@ impl<R: Read> Reader<R> {
             }
         }
         Ok(())
-    }
-
-    /// The rest of a row as it is written, for a value of several columns whose first one was quoted.
-    fn columns(&mut self, first: &[u8]) -> Result<Vec<u8>, String> {
-        let written = |field: &[u8]| [&b"\""[..], &Vec::from_iter(field.split(|byte| *byte == b'"')).join(&b"\"\""[..]), b"\""].concat();
-        let (mut row, separator) = (written(first), self.input.unread()[0]);
-        while self.input.next_is(&[separator])? {
-            row.extend_from_slice(self.input.take(1));
-            if self.input.next_is(b"\"")? {
-                row.extend(written(&self.quoted()?));
-            }
-            let (len, _) = self.input.find(&[&[separator], b"\n"])?;
-            row.extend_from_slice(self.input.take(len));
-        }
-        row.pop_if(|byte| *byte == b'\r');
-        Ok(row)
-    }
-
-    /// A quoted field, in which quotes are doubled.
-    fn quoted(&mut self) -> Result<Vec<u8>, String> {
-        self.input.take(1);
-        let mut raw = Vec::new();
-        loop {
-            let (len, found) = self.input.find(&[b"\""])?;
-            if found.is_none() {
-                return Err("the input ends inside quotes".into());
-            }
-            raw.extend_from_slice(self.input.take(len));
-            self.input.take(1);
-            if !self.input.next_is(b"\"")? {
-                return Ok(raw);
-            }
-            raw.extend_from_slice(self.input.take(1));
-        }
     }
 
     /// Headers, `NAME=VALUE,...`: a name alone has a null value; names and values with special characters are written as JSON strings.

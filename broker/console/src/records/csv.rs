@@ -1,4 +1,6 @@
 //! Writes records as CSV that a spreadsheet opens without running or reformatting what clients have sent. It copies no record.
+//!
+//! The crate `csv` takes only whole fields, so each value would be copied for its apostrophe or its base64.
 
 use std::io::{self, Write};
 
