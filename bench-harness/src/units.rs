@@ -2,6 +2,8 @@
 
 use std::ops::RangeInclusive;
 
+use coreline_text::units::{duration, quantity, size};
+
 /// The unit of a number without one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unit {
@@ -17,31 +19,6 @@ pub enum Unit {
     Rate,
 }
 
-/// Names in lower case and their values in seconds.
-const TIMES: &[(&[&str], f64)] = &[
-    (&["ns"], 1e-9),
-    (&["us", "µs", "μs"], 1e-6),
-    (&["ms", "msec", "msecs", "millis"], 1e-3),
-    (&["s", "sec", "secs", "second", "seconds"], 1.0),
-    (&["m", "min", "mins", "minute", "minutes"], 60.0),
-    (&["h", "hr", "hrs", "hour", "hours"], 3_600.0),
-    (&["d", "day", "days"], 86_400.0),
-];
-/// The same in bytes.
-const SIZES: &[(&[&str], f64)] = &[
-    (&["b", "byte", "bytes"], 1.0),
-    (&["k", "kib"], 1024.0),
-    (&["m", "mib"], 1_048_576.0),
-    (&["g", "gib"], 1_073_741_824.0),
-    (&["t", "tib"], 1_099_511_627_776.0),
-    (&["kb"], 1e3),
-    (&["mb"], 1e6),
-    (&["gb"], 1e9),
-    (&["tb"], 1e12),
-];
-/// The same in records per second.
-const RATES: &[(&[&str], f64)] = &[(&["/s"], 1.0), (&["k", "k/s"], 1e3), (&["m", "m/s"], 1e6)];
-
 impl Unit {
     /// The unit at the end of a scenario key's name.
     pub fn of_key(key: &str) -> Option<Unit> {
@@ -52,23 +29,6 @@ impl Unit {
             "us" => Some(Unit::Micros),
             "bytes" => Some(Unit::Bytes),
             _ => None,
-        }
-    }
-
-    fn table(self) -> &'static [(&'static [&'static str], f64)] {
-        match self {
-            Unit::Seconds | Unit::Millis | Unit::Micros => TIMES,
-            Unit::Bytes => SIZES,
-            Unit::Rate => RATES,
-        }
-    }
-
-    /// The value of this unit in the unit of the table.
-    fn own(self) -> f64 {
-        match self {
-            Unit::Seconds | Unit::Bytes | Unit::Rate => 1.0,
-            Unit::Millis => 1e-3,
-            Unit::Micros => 1e-6,
         }
     }
 
@@ -88,24 +48,20 @@ impl Unit {
             let comma = if text.contains(',') { " (commas are not allowed; use a point for decimals)" } else { "" };
             format!("`{text}` is not {}{comma}", self.wanted())
         };
-        let (mut rest, mut sum, mut parts) = (text.trim(), 0.0, 0);
-        while !rest.is_empty() || parts == 0 {
-            let end = rest.find(|c: char| !c.is_ascii_digit() && c != '.' && c != '_').unwrap_or(rest.len());
-            let number: f64 = rest[..end].replace('_', "").parse().map_err(|_| refuse())?;
-            let behind = rest[end..].trim_start();
-            let end = behind.find(|c: char| c.is_ascii_digit() || c.is_whitespace()).unwrap_or(behind.len());
-            let name = behind[..end].to_lowercase();
-            rest = behind[end..].trim_start();
-            parts += 1;
-            sum += match self.table().iter().find(|(names, _)| names.contains(&name.as_str())) {
-                Some((_, worth)) => number * worth,
-                None if name.is_empty() && rest.is_empty() && parts == 1 => number * self.own(),
-                None => return Err(refuse()),
-            };
-        }
-        // Only times have several parts. The rounding removes errors of the factors (0.0015 s are 1.5 ms).
-        let value = (sum / self.own() * 1e9).round() / 1e9;
-        if parts == 1 || self.table() == TIMES { Ok(value) } else { Err(refuse()) }
+        let plain = text.replace('_', "");
+        let (amount, unit) = quantity(&plain);
+        let time = |own_ns: f64| duration(&plain).ok().map(|time| time.as_nanos() as f64 / own_ns);
+        let value = match (self, unit.to_lowercase().as_str()) {
+            (_, "") | (Unit::Rate, "/s") => amount.parse().ok(),
+            (Unit::Rate, "k" | "k/s") => format!("{amount}e3").parse().ok(),
+            (Unit::Rate, "m" | "m/s") => format!("{amount}e6").parse().ok(),
+            (Unit::Rate, _) => None,
+            (Unit::Seconds, _) => time(1e9),
+            (Unit::Millis, _) => time(1e6),
+            (Unit::Micros, _) => time(1e3),
+            (Unit::Bytes, _) => size(&plain).map(|bytes| bytes as f64),
+        };
+        value.ok_or_else(refuse)
     }
 }
 

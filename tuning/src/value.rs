@@ -100,8 +100,8 @@ pub fn list_of(cpus: &CpuSet) -> String {
 
 /// A time in UTC to the minute: `2026-11-22 19:51 UTC`.
 pub fn date(unix_ms: u64) -> String {
-    let time = i64::try_from(unix_ms).ok().and_then(chrono::DateTime::from_timestamp_millis);
-    time.map_or_else(|| format!("{unix_ms} ms after 1970"), |time| time.format("%F %R UTC").to_string())
+    let date = i64::try_from(unix_ms).ok().and_then(|ms| coreline_text::dates::utc(ms, "%F %R UTC"));
+    date.unwrap_or_else(|| format!("{unix_ms} ms after 1970"))
 }
 
 /// The CPUs of a list such as `0-3,8`; `None` for anything else.

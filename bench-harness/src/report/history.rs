@@ -99,7 +99,7 @@ fn told(series: &Series, line: &Line, change: &Change) -> String {
 
 /// The UTC date of milliseconds since 1970.
 fn day(unix_ms: i64) -> String {
-    chrono::DateTime::from_timestamp_millis(unix_ms).map_or_else(|| "unknown day".to_owned(), |time| time.format("%F").to_string())
+    coreline_text::dates::utc(unix_ms, "%F").unwrap_or_else(|| "unknown day".to_owned())
 }
 
 fn minute(unix_ms: i64) -> String {

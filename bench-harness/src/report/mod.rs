@@ -30,9 +30,9 @@ pub(crate) fn metric_name(metric: Metric) -> &'static str {
     }
 }
 
-/// A time as UTC, in one of chrono's formats.
+/// A time as UTC, in a format of `strftime`.
 pub(crate) fn utc(unix_ms: i64, format: &str) -> String {
-    chrono::DateTime::from_timestamp_millis(unix_ms).map_or_else(String::new, |time| time.format(format).to_string())
+    coreline_text::dates::utc(unix_ms, format).unwrap_or_default()
 }
 
 /// A number with four significant digits, or all digits of its integer part.

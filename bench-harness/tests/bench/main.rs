@@ -6,6 +6,7 @@ mod browser;
 mod command;
 mod disk;
 mod drawn_causes;
+mod durations;
 mod engine;
 mod fake;
 mod fake_coordinator;

@@ -69,8 +69,9 @@ pub fn run(bundle: &Bundle) -> i32 {
 
 fn write(bundle: &Bundle) -> Result<String, Failure> {
     let log = bundle.log.as_ref().map(|path| end_of(path).map_err(|error| Failure::Usage(format!("--log {}: {error}", path.display()))));
-    let (log, now) = (log.transpose()?, chrono::DateTime::from_timestamp_millis(time::now_ms()).unwrap_or_default());
-    let name = format!("coreline-bundle-{}", now.format("%Y%m%dT%H%M%SZ"));
+    let (log, now_ms) = (log.transpose()?, time::now_ms());
+    let now = |format: &str| coreline_text::dates::utc(now_ms, format).unwrap_or_default();
+    let name = format!("coreline-bundle-{}", now("%Y%m%dT%H%M%SZ"));
     // In a container, the current directory is seldom writable.
     let folder = if access(".", AccessFlags::W_OK).is_ok() { PathBuf::new() } else { std::env::temp_dir() };
     let path = bundle.output.clone().unwrap_or_else(|| folder.join(format!("{name}.tar.gz")));
@@ -80,14 +81,14 @@ fn write(bundle: &Bundle) -> Result<String, Failure> {
         eprintln!("{problems}");
     }
     let Collected { mut files, missing } = collect(bundle, log);
-    files.insert("summary.txt".into(), format!("coreline {}, collected at {now}\n{missing}", super::VERSION));
+    files.insert("summary.txt".into(), format!("coreline {}, collected at {}\n{missing}", super::VERSION, now("%F %T%.3f UTC")));
     for (name, text) in &mut files {
         if name.ends_with(".log") {
             *text = secrets::without_secrets(text, bundle.config.as_ref().ok());
         }
         *text = secrets::without_logins(text);
     }
-    pack(file, &name, &files, now.timestamp().unsigned_abs()).inspect_err(|_| drop(fs::remove_file(&path))).map_err(failed)?;
+    pack(file, &name, &files, now_ms.unsigned_abs() / 1_000).inspect_err(|_| drop(fs::remove_file(&path))).map_err(failed)?;
     let names = files.into_keys().collect::<Vec<_>>().join(", ");
     Ok(format!("{missing}wrote {}: {names}\nIt names hosts, users, topics and clients, but has no secrets or records.\n", path.display()))
 }

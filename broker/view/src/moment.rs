@@ -2,34 +2,19 @@
 
 use std::time::Duration;
 
-use chrono::{DateTime, Local, NaiveDate, NaiveDateTime, NaiveTime, TimeZone};
+use coreline_text::dates::CalendarTime;
+pub use coreline_text::dates::show_time;
 pub use coreline_text::figures::show_bytes;
+use coreline_text::units::{self, DurationError};
 
-/// Parses a duration: a number with `ms`, `s`, `m`, `h` or `d`, in seconds without a unit, or in the form of Kafka's tools, `P1DT2H`.
+/// Parses a duration with units, or in the form of Kafka's tools, `P1DT2H`. A number without a unit is in seconds.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    if let Some((days, time)) = text.strip_prefix('P').map(|iso| iso.split_once('T').unwrap_or((iso, ""))) {
-        let parts = days.split_inclusive(char::is_alphabetic).chain(time.split_inclusive(char::is_alphabetic));
-        let mut parts = parts.map(|part| parse_duration(&part.to_lowercase()));
-        let add = |sum: Duration, part: Result<Duration, String>| sum.checked_add(part?).ok_or_else(|| format!("'{text}' is too long"));
-        // Months and years vary in length.
-        return if days.contains(['M', 'Y']) {
-            Err(format!("'{text}' has no fixed length; use days"))
-        } else {
-            parts.try_fold(Duration::ZERO, add)
-        };
-    }
-    let split = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
-    let (number, unit) = text.split_at(split);
-    let scale = match unit {
-        "ms" => 0.001,
-        "" | "s" => 1.0,
-        "m" => 60.0,
-        "h" => 3600.0,
-        "d" => 86_400.0,
-        _ => return Err(format!("'{text}' is not a duration; use a number with ms, s, m, h or d, such as 30s")),
-    };
-    let number: f64 = number.parse().map_err(|_| format!("'{text}' is not a duration; use for example 30s"))?;
-    Duration::try_from_secs_f64(number * scale).map_err(|_| format!("'{text}' is too long"))
+    let (_, unit) = units::quantity(text.strip_prefix("PT").unwrap_or(text));
+    let implied = if unit.is_empty() { "s" } else { "" };
+    units::duration(&format!("{text}{implied}")).map_err(|error| match error {
+        DurationError::Malformed => format!("'{text}' is not a duration; use a number with ms, s, min, h, d or w, such as 30s or 1h30m"),
+        DurationError::TooLong => format!("'{text}' is too long"),
+    })
 }
 
 /// Parses a point in time into milliseconds since 1970: milliseconds (11 digits or more), seconds (fewer), a date, a date with time (UTC
@@ -49,13 +34,7 @@ pub fn parse_time(text: &str, now_ms: i64) -> Result<i64, String> {
         let number: i64 = text.parse().map_err(|_| wrong())?;
         return if text.len() >= 11 { Ok(number) } else { Ok(number * 1000) };
     }
-    let (time, zone) = calendar(text).ok_or_else(wrong)?;
-    let at = match zone {
-        Zone::None => Some(time.and_utc().timestamp_millis()),
-        Zone::Ahead(minutes) => Some(time.and_utc().timestamp_millis() - minutes * 60_000),
-        // When clocks are set back, a time occurs twice: take the first.
-        Zone::Local => Local.from_local_datetime(&time).earliest().map(|at| at.timestamp_millis()),
-    };
+    let at = CalendarTime::parse(text).ok_or_else(wrong)?.unix_ms();
     at.ok_or_else(|| format!("'{text}' does not exist: clocks are set forward at that time"))
 }
 
@@ -64,8 +43,8 @@ pub fn zone_note(text: &str) -> Option<String> {
     let note = |part: &str| {
         // A colon may separate the time from the end of the range.
         let ends = std::iter::once(part.len()).chain(part.rmatch_indices(':').map(|(at, _)| at));
-        let found = ends.filter_map(|end| calendar(&part[..end]).map(|(_, zone)| (&part[..end], zone))).next();
-        let (time, _) = found.filter(|(_, zone)| *zone == Zone::None)?;
+        let found = ends.filter_map(|end| CalendarTime::parse(&part[..end]).map(|time| (&part[..end], time.has_zone()))).next();
+        let (time, _) = found.filter(|(_, has_zone)| !has_zone)?;
         Some(format!("'{time}' is read as UTC; use '{time} local' for local time, or append a zone such as Z or +01:00"))
     };
     text.split('@').find_map(note)
@@ -76,49 +55,6 @@ pub fn say_zone(text: &str) {
     if let Some(note) = zone_note(text) {
         crate::notes::note(note);
     }
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Zone {
-    None,
-    /// The zone's offset from UTC, in minutes.
-    Ahead(i64),
-    Local,
-}
-
-fn calendar(text: &str) -> Option<(NaiveDateTime, Zone)> {
-    let date = text.get(..10).filter(|date| date.bytes().all(|b| b.is_ascii_digit() || b == b'-'))?;
-    let rest = &text[10..];
-    let (rest, zone) = match rest.strip_suffix("local") {
-        Some(rest) => (rest.trim_end(), Zone::Local),
-        None => match (rest.strip_suffix(['Z', 'z']), rest.rfind(['+', '-'])) {
-            (Some(rest), _) => (rest, Zone::Ahead(0)),
-            (None, Some(at)) => (&rest[..at], Zone::Ahead(minutes(&rest[at..])?)),
-            (None, None) => (rest, Zone::None),
-        },
-    };
-    let date = NaiveDate::parse_from_str(date, "%Y-%m-%d").ok()?;
-    let time = match rest.strip_prefix(['T', 't', ' ']) {
-        None if rest.is_empty() => NaiveTime::MIN,
-        None => return None,
-        Some(time) => ["%H:%M:%S%.f", "%H:%M"].iter().find_map(|format| NaiveTime::parse_from_str(time, format).ok())?,
-    };
-    Some((date.and_time(time), zone))
-}
-
-/// `+01:30` or `-0500`.
-fn minutes(zone: &str) -> Option<i64> {
-    let digits: String = zone[1..].chars().filter(|c| *c != ':').collect();
-    let number = |part: &str| part.bytes().all(|b| b.is_ascii_digit()).then(|| part.parse::<i64>().ok())?;
-    let (hours, minutes) = (number(digits.get(..2)?)?, number(digits.get(2..).filter(|m| m.len() == 2)?)?);
-    let all = hours * 60 + minutes;
-    (hours < 24 && minutes < 60).then_some(if zone.starts_with('-') { -all } else { all })
-}
-
-/// Formats a point in time in UTC: `2026-11-22T10:00:00.000Z`. One outside the calendar's range is printed as a number.
-pub fn show_time(ms: i64) -> String {
-    let at = DateTime::from_timestamp_millis(ms);
-    at.map_or_else(|| ms.to_string(), |at| at.format("%Y-%m-%dT%H:%M:%S%.3fZ").to_string())
 }
 
 #[cfg(test)]
@@ -177,8 +113,6 @@ mod tests {
             assert_eq!(note.is_some(), wanted.is_some(), "{text}: {note:?}");
             assert!(note.is_none_or(|note| note.contains(&format!("'{} local'", wanted.unwrap_or_default()))), "{text}");
         }
-        let local = parse_time("2025-11-22 10:00 local", 0).expect("a time");
-        assert_eq!(Some(local), Local.with_ymd_and_hms(2025, 11, 22, 10, 0, 0).earliest().map(|at| at.timestamp_millis()));
     }
 
     #[test]

@@ -1,6 +1,7 @@
-//! Text that people write and read: files as editors save them, Java properties, typing errors, figures, and escapes for untrusted names.
+//! Text that people write and read: files as editors save them, properties, dates, units, typing errors, and escapes for names.
 
 pub mod cpu_list;
+pub mod dates;
 pub mod encoding;
 pub mod figures;
 pub mod nearest;
@@ -8,4 +9,5 @@ pub mod order;
 pub mod properties;
 pub mod providers;
 pub mod text_file;
+pub mod units;
 pub mod visible;

@@ -2,6 +2,8 @@
 //!
 //! A setting's name tells its unit, so this also works with Kafka. Everything that the console shows beside a value is understood.
 
+use coreline_text::units::{self, DurationError};
+
 use crate::failure::Failure;
 
 /// Parses `NAME=VALUE`. A value without a unit, or of a setting without one, stays as it is.
@@ -15,9 +17,6 @@ fn plain(name: &str, value: &str) -> Result<Option<String>, String> {
     if ["no limit", "unlimited", "infinite", "forever"].iter().any(|word| value.eq_ignore_ascii_case(word)) {
         return Ok(no_limit(name).map(|number| number.to_string()));
     }
-    if !value.starts_with(|c: char| c.is_ascii_digit()) || value.parse::<f64>().is_ok() {
-        return Ok(None);
-    }
     let own_ms = match name.rsplit('.').next() {
         Some("ms") => Some(1),
         Some("seconds") => Some(SECOND),
@@ -25,6 +24,11 @@ fn plain(name: &str, value: &str) -> Result<Option<String>, String> {
         Some("hours") => Some(HOUR),
         _ => None,
     };
+    let is_iso = own_ms.is_some() && value.starts_with(['P', 'p']);
+    let has_unit = value.starts_with(|c: char| c.is_ascii_digit()) && value.parse::<f64>().is_err();
+    if !is_iso && !has_unit {
+        return Ok(None);
+    }
     let is_rate = [".bytes.per.second", ".throttled.rate", "_byte_rate"].iter().any(|end| name.ends_with(end));
     let number = match own_ms {
         Some(own_ms) => time(value, own_ms)?,
@@ -48,86 +52,30 @@ fn no_limit(name: &str) -> Option<i64> {
     }
 }
 
-/// A sum such as `1h30m`, in units of `own_ms`.
+/// A duration in units of `own_ms`.
 fn time(text: &str, own_ms: u128) -> Result<u128, String> {
-    let wrong = || format!("'{text}' is not a time; use a number with ms, s, min, h, d or w, such as 7d or 1h30m");
-    let mut rest = text;
-    let mut scaled = 0;
-    while !rest.is_empty() {
-        let (amount, unit, after) = quantity(rest).ok_or_else(wrong)?;
-        // `M` is also a month or a million.
-        let unit_ms = worth(TIMES, unit).filter(|_| unit != "M").ok_or_else(wrong)?;
-        // The console groups the digits of days. Elsewhere a comma may be a decimal comma.
-        let amount = if unit == "days" && is_grouped(amount) { amount.replace(',', "") } else { amount.to_owned() };
-        scaled += scaled_by(&amount, unit_ms).ok_or_else(wrong)?;
-        rest = after;
-    }
-    match scaled % (own_ms * SCALE) {
-        0 => Ok(scaled / (own_ms * SCALE)),
+    // The console groups the digits of days. Elsewhere a comma may be a decimal comma.
+    let is_grouped = |days: &str| !days.starts_with('0') && days.trim_end().split(',').skip(1).all(|group| group.len() == 3);
+    let plain = if text.strip_suffix("days").is_some_and(is_grouped) { text.replace(',', "") } else { text.to_owned() };
+    let duration = units::duration(&plain).map_err(|error| match error {
+        DurationError::Malformed => format!("'{text}' is not a time; use a number with ms, s, min, h, d or w, such as 7d or 1h30m"),
+        DurationError::TooLong => format!("'{text}' is too large"),
+    })?;
+    match duration.as_nanos() % (own_ms * 1_000_000) {
+        0 => Ok(duration.as_millis() / own_ms),
         _ => Err(format!("'{text}' is not a whole number in the unit of this setting")),
     }
 }
 
-/// Rounded to whole bytes.
 fn size(text: &str) -> Result<u128, String> {
-    let scaled =
-        quantity(text).filter(|(_, _, after)| after.is_empty()).and_then(|(amount, unit, _)| scaled_by(amount, worth(SIZES, unit)?));
     let wrong =
         || format!("'{text}' is not a size; use a number with KiB, MiB, GiB, TiB (powers of 1024) or kB, MB, GB, TB, such as 1.5GiB");
-    scaled.map(|scaled| (scaled + SCALE / 2) / SCALE).ok_or_else(wrong)
+    units::size(text).ok_or_else(wrong)
 }
 
-/// The amount, the unit, and the text after them.
-fn quantity(text: &str) -> Option<(&str, &str, &str)> {
-    let (amount, rest) = text.split_at(text.find(|c: char| !c.is_ascii_digit() && c != '.' && c != ',')?);
-    let rest = rest.trim_start();
-    let (unit, after) = rest.split_at(rest.find(|c: char| !c.is_ascii_alphabetic()).unwrap_or(rest.len()));
-    Some((amount, unit, after.trim_start()))
-}
-
-fn is_grouped(amount: &str) -> bool {
-    !amount.starts_with('0') && amount.split(',').skip(1).all(|group| group.len() == 3)
-}
-
-fn worth(table: &[(&[&str], u128)], unit: &str) -> Option<u128> {
-    table.iter().find(|(names, _)| names.iter().any(|name| name.eq_ignore_ascii_case(unit))).map(|(_, worth)| *worth)
-}
-
-/// The amount times `worth` times [`SCALE`], exactly.
-fn scaled_by(amount: &str, worth: u128) -> Option<u128> {
-    let (whole, fraction) = amount.split_once('.').unwrap_or((amount, ""));
-    // With these lengths nothing overflows.
-    if whole.is_empty() || whole.len() > 15 || fraction.len() > DECIMALS {
-        return None;
-    }
-    Some(format!("{whole}{fraction:0<DECIMALS$}").parse::<u128>().ok()? * worth)
-}
-
-const DECIMALS: usize = 6;
-const SCALE: u128 = 10u128.pow(DECIMALS as u32);
 const SECOND: u128 = 1_000;
 const MINUTE: u128 = 60 * SECOND;
 const HOUR: u128 = 60 * MINUTE;
-const TIMES: &[(&[&str], u128)] = &[
-    (&["ms"], 1),
-    (&["s", "sec", "secs", "second", "seconds"], SECOND),
-    (&["m", "min", "mins", "minute", "minutes"], MINUTE),
-    (&["h", "hr", "hrs", "hour", "hours"], HOUR),
-    (&["d", "day", "days"], 24 * HOUR),
-    (&["w", "week", "weeks"], 7 * 24 * HOUR),
-];
-const SIZES: &[(&[&str], u128)] = &[
-    (&["b", "byte", "bytes"], 1),
-    (&["k", "ki", "kib"], 1 << 10),
-    (&["m", "mi", "mib"], 1 << 20),
-    (&["g", "gi", "gib"], 1 << 30),
-    (&["t", "ti", "tib"], 1 << 40),
-    (&["pib"], 1 << 50),
-    (&["kb"], 1_000),
-    (&["mb"], 1_000_000),
-    (&["gb"], 1_000_000_000),
-    (&["tb"], 1_000_000_000_000),
-];
 
 #[cfg(test)]
 mod tests {

@@ -87,7 +87,8 @@ impl ShareStart {
     }
 }
 
-/// Reads an ISO 8601 duration of the form `PnDTnHnMn.nS`.
+/// Reads an ISO 8601 duration of the form `PnDTnHnMn.nS`, as Java does. jiff also takes `P1W` and `PT1.5H`, which Kafka refuses, and
+/// refuses values that may be stored, such as `PT1.S`.
 fn duration_ms(text: &str) -> Option<i64> {
     let rest = text.strip_prefix('P').filter(|rest| !rest.is_empty() && !rest.ends_with('T'))?;
     let (days, time) = rest.split_once('T').unwrap_or((rest, ""));

@@ -43,9 +43,9 @@ impl Line {
 
     /// Appends the line as JSON, with its line break.
     pub(super) fn put_json(&self, out: &mut String) {
-        let time = chrono::DateTime::from_timestamp_millis(self.at_ms).unwrap_or_default();
+        let time = coreline_text::dates::show_time(self.at_ms);
         // Writing to a string cannot fail.
-        let _ = write!(out, r#"{{"time":"{}","event":"{}""#, time.to_rfc3339_opts(chrono::SecondsFormat::Millis, true), self.event);
+        let _ = write!(out, r#"{{"time":"{time}","event":"{}""#, self.event);
         for (name, value) in &self.fields {
             let _ = write!(out, r#","{name}":""#);
             let _ = Text::new(out, Form::Json).write_str(value);
