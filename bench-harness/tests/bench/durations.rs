@@ -8,15 +8,8 @@ use serde_json::Value;
 use crate::beside;
 
 /// The seconds are at least a minute, so that half of them outlast a slow test.
-const DURATIONS: [(&str, u32); 7] = [
-    ("5min", 300),
-    ("1m30s", 90),
-    ("1w", 604_800),
-    ("PT5M", 300),
-    ("1.5d", 129_600),
-    ("2 hours", 7_200),
-    ("P1DT12H", 129_600),
-];
+const DURATIONS: [(&str, u32); 7] =
+    [("5min", 300), ("1m30s", 90), ("1w", 604_800), ("PT5M", 300), ("1.5d", 129_600), ("2 hours", 7_200), ("P1DT12H", 129_600)];
 
 #[test]
 fn a_duration_means_the_same_in_retention_in_consume_and_in_the_load_tester() {

@@ -27,7 +27,15 @@ pub(crate) struct Input<R> {
 impl<R: Read> Input<R> {
     /// With `text`, a byte order mark is removed, and UTF-16 that begins with one is converted.
     pub(crate) fn new(inner: R, text: bool) -> Input<R> {
-        Input { inner, decoder: text.then(Decoder::default), chunk: vec![0; CHUNK_BYTES].into(), buffer: Vec::new(), at: 0, ended: false, lines: 0 }
+        Input {
+            inner,
+            decoder: text.then(Decoder::default),
+            chunk: vec![0; CHUNK_BYTES].into(),
+            buffer: Vec::new(),
+            at: 0,
+            ended: false,
+            lines: 0,
+        }
     }
 
     /// The line of the next byte, from 1.

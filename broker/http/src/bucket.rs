@@ -312,7 +312,8 @@ impl fmt::Display for Bucket {
 
 /// Reads a file in the form of AWS's `credentials`, with one profile. The error quotes nothing of it.
 fn read_keys(file: &Path) -> Result<Credentials, String> {
-    let text = text_file::read(file, KEYS_FILE_BYTES_MAX).map_err(|error| format!("cannot read the keys in {}: {error}", file.display()))?;
+    let text =
+        text_file::read(file, KEYS_FILE_BYTES_MAX).map_err(|error| format!("cannot read the keys in {}: {error}", file.display()))?;
     let value = |name: &str| {
         let mut pairs = text.lines().filter_map(|line| line.split_once('='));
         pairs.find(|(key, _)| key.trim().eq_ignore_ascii_case(name)).map(|(_, value)| value.trim())

@@ -12,7 +12,6 @@ mod job;
 pub mod json;
 mod json_schema;
 mod misfit;
-mod number;
 mod parsers;
 mod protobuf;
 mod recognize;

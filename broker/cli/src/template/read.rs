@@ -251,7 +251,8 @@ impl<R: Read> Reader<R> {
     fn text(&mut self, behind: Option<&[u8]>, last: bool) -> Result<Option<Vec<u8>>, String> {
         if self.rules.csv && self.input.next_is(b"\"")? {
             let first = csv::quoted_field(&mut self.input)?;
-            let has_columns = last && matches!(behind, Some(b"\n")) && self.input.fill(1)? && csv::DELIMITERS.contains(&self.input.unread()[0].into());
+            let has_columns =
+                last && matches!(behind, Some(b"\n")) && self.input.fill(1)? && csv::DELIMITERS.contains(&self.input.unread()[0].into());
             return if has_columns { csv::rest_of_row(&mut self.input, &first).map(Some) } else { Ok(Some(first)) };
         }
         let Some(behind) = behind else {

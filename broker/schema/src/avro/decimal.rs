@@ -3,8 +3,8 @@
 use super::{Properties, property};
 use crate::job::TWO_READINGS;
 use crate::json::Json;
+use crate::json::number::Exact;
 use crate::misfit::Misfit;
-use crate::number::Exact;
 
 /// The logical type: an integer in two's complement, big-endian, that is to be divided by ten to the power of `scale`.
 #[derive(Clone, Copy)]

@@ -8,9 +8,9 @@ use super::{Avro, Body, Field, Primitive, Properties, Type, default};
 use crate::escape::unescaped;
 use crate::frame::write_zigzag;
 use crate::job::Style;
+use crate::json::number::{self, NOT_FINITE};
 use crate::json::{DEPTH_MAX, Json};
 use crate::misfit::Misfit;
-use crate::number::{self, NOT_FINITE};
 
 /// For one record.
 pub(super) struct Encoder<'a> {

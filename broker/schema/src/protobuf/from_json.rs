@@ -11,8 +11,8 @@ use super::strings::{from_bytes, to_bytes};
 use crate::escape::escaped;
 use crate::job::TWO_READINGS;
 use crate::json::Json;
+use crate::json::number::{float, whole};
 use crate::misfit::Misfit;
-use crate::number::{float, whole};
 
 const BASE64: GeneralPurpose = GeneralPurpose::new(
     &alphabet::STANDARD,

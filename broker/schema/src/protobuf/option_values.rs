@@ -12,7 +12,7 @@ use super::options::lists;
 use super::print::option_value;
 use super::repair::respelled;
 use super::tokens::{quoted, significant, unquoted};
-use crate::number::Exact;
+use crate::json::number::Exact;
 
 pub(super) fn in_one_spelling(mut file: FileDescriptorProto) -> FileDescriptorProto {
     for list in lists(&mut file) {

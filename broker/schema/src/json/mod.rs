@@ -2,13 +2,15 @@
 //!
 //! `serde_json` can do both only through features that would change it for the whole program.
 
+pub(crate) mod number;
+
 use std::collections::BTreeMap;
 use std::fmt::{self, Write};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
-use crate::number::Exact;
+use self::number::Exact;
 
 /// A JSON value. It prints compactly, on one line.
 #[derive(Clone, Debug, PartialEq, Eq)]
