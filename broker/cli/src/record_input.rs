@@ -3,7 +3,9 @@
 //! An error names the field, what it holds and what it may hold. JSON that is given as a key or a value keeps the spelling of its
 //! numbers and the order of its keys.
 
-use serde::de::IgnoredAny;
+use std::borrow::Cow;
+
+use coreline_schema::json::Raw;
 
 use crate::client::produce::NewRecord;
 use crate::coding;
@@ -15,16 +17,16 @@ pub(crate) fn read(text: &[u8], now_ms: i64) -> Result<Described, String> {
     if !text.starts_with(b"{") {
         return Err(r#"not a record; write an object such as {"key":"a","value":"b"}, without comments"#.into());
     }
-    let given = Fields::of(Json::check(text)?, RECORD_FIELDS)?;
+    let given = Fields::of(checked(text)?, RECORD_FIELDS)?;
     if given.get("value").is_none() && given.set("value_base64").is_none() {
         return Err("\"value\" is missing; use \"value\": null for a record that deletes its key".into());
     }
     let headers = given.set("headers").map(headers).transpose()?.unwrap_or_default();
     let record = NewRecord { key: given.bytes("key")?, value: given.bytes("value")?, headers, timestamp: 0 };
-    let topic = given.set("topic").map(|topic| topic.string().ok_or_else(|| topic.wrong("\"topic\"", "a string"))).transpose()?;
-    let topic_id = given.set("topic_id").map(|id| id.string().ok_or_else(|| id.wrong("\"topic_id\"", "a string"))).transpose()?;
+    let topic = given.set("topic").map(|topic| string(topic, "\"topic\"")).transpose()?;
+    let topic_id = given.set("topic_id").map(|id| string(id, "\"topic_id\"")).transpose()?;
     let partition =
-        given.set("partition").map(|index| index.parse().ok_or_else(|| index.wrong("\"partition\"", "a whole number, such as 0")));
+        given.set("partition").map(|index| index.text().parse().map_err(|_| wrong(index, "\"partition\"", "a whole number, such as 0")));
     let time = time(&given, now_ms)?;
     Ok(Described { record, topic, topic_id, partition: partition.transpose()?, timestamp: time.ms, time_note: time.note, place: 0 })
 }
@@ -40,19 +42,19 @@ fn time(given: &Fields<'_>, now_ms: i64) -> Result<Time, String> {
         let unread = Time { ms: None, note: Some("\"time\" is not a time and is ignored; use \"timestamp\"") };
         return Ok(given.set("time").map_or_else(Time::default, |time| written_time(time, now_ms).unwrap_or(unread)));
     };
-    match timestamp.parse() {
+    match timestamp.text().parse() {
         // A tool has printed this record, so the number is in milliseconds, however odd. A copy must keep it.
-        Some(ms) if given.get("timestamp_type").is_some() => Ok(Time { ms: Some(ms), note: None }),
+        Ok(ms) if given.get("timestamp_type").is_some() => Ok(Time { ms: Some(ms), note: None }),
         _ => written_time(timestamp, now_ms),
     }
 }
 
-fn written_time(time: Json<'_>, now_ms: i64) -> Result<Time, String> {
-    let text = time.string().unwrap_or_else(|| String::from_utf8_lossy(time.0).into_owned());
+fn written_time(time: Raw<'_>, now_ms: i64) -> Result<Time, String> {
+    let text = time.string().unwrap_or(Cow::Borrowed(time.text()));
     let text = text.trim();
     let Some(number) = text.parse::<f64>().ok().filter(|number| number.is_finite()) else {
         let forms = "milliseconds or seconds since 1970, or a string such as \"2026-11-22T10:00:00Z\" or \"-2h\"";
-        let ms = if text == "now" { now_ms } else { parse_time(text, now_ms).map_err(|_| time.wrong("\"timestamp\"", forms))? };
+        let ms = if text == "now" { now_ms } else { parse_time(text, now_ms).map_err(|_| wrong(time, "\"timestamp\"", forms))? };
         let note = zone_note(text).map(|_| "times without a zone are read as UTC; append a zone such as Z or +01:00");
         return Ok(Time { ms: Some(ms), note });
     };
@@ -78,60 +80,54 @@ pub(crate) fn odd_time_note(ms: i64) -> Option<&'static str> {
     }
 }
 
-fn headers(given: Json<'_>) -> Result<Vec<(String, Option<Vec<u8>>)>, String> {
-    let wrong =
-        |part: Json<'_>, what| part.wrong(what, "{\"NAME\":\"VALUE\"}, [{\"name\":\"NAME\",\"value\":\"VALUE\"}] or [\"NAME\",\"VALUE\"]");
-    let pair = |pair: &[Json<'_>]| match pair {
-        [name, value] => Ok((name.string().ok_or_else(|| name.wrong("the name of a header", "a string"))?, value.bytes("headers")?)),
+fn headers(given: Raw<'_>) -> Result<Vec<(String, Option<Vec<u8>>)>, String> {
+    let forms = r#"{"NAME":"VALUE"}, [{"name":"NAME","value":"VALUE"}] or ["NAME","VALUE"]"#;
+    let pair = |pair: &[Raw<'_>]| match pair {
+        [name, value] => Ok((string(*name, "the name of a header")?, content(*value, "headers")?)),
         _ => Err("\"headers\" must be alternating names and values".to_owned()),
     };
-    let named = |header: Json<'_>| {
+    let named = |header: Raw<'_>| {
         let fields = Fields::of(header, HEADER_FIELDS)?;
-        let name = fields.get("name").ok_or("\"name\" is missing")?;
-        Ok((name.string().ok_or_else(|| name.wrong("\"name\"", "a string"))?, fields.bytes("value")?))
+        Ok((string(fields.get("name").ok_or("\"name\" is missing")?, "\"name\"")?, fields.bytes("value")?))
     };
-    if !given.is_object() && !given.is_array() {
-        return Err(wrong(given, "\"headers\""));
-    }
-    let parts = given.parts();
-    if given.is_object() || parts.first().is_some_and(|first| first.string().is_some()) {
+    let parts = Vec::from_iter(given.elements().or(given.names_and_values()).ok_or_else(|| wrong(given, "\"headers\"", forms))?);
+    if parts.first().is_some_and(|first| first.text().starts_with('"')) {
         return parts.chunks(2).map(pair).collect();
     }
-    let header = |(number, header): (usize, Json<'_>)| match header {
-        _ if header.is_object() => named(header).map_err(|why: String| format!("header {number} of \"headers\": {why}")),
-        _ if header.is_array() => pair(&header.parts()),
-        _ => Err(wrong(header, "an element of \"headers\"")),
+    let header = |(number, header): (usize, Raw<'_>)| match header.elements() {
+        Some(elements) => pair(&Vec::from_iter(elements)),
+        None if header.members().is_some() => named(header).map_err(|why: String| format!("header {number} of \"headers\": {why}")),
+        None => Err(wrong(header, "an element of \"headers\"", forms)),
     };
     (1..).zip(parts).map(header).collect()
 }
 
 /// The members of an object, by our names for them.
-struct Fields<'a>(Vec<(&'static str, Json<'a>)>);
+struct Fields<'a>(Vec<(&'static str, Raw<'a>)>);
 
 impl<'a> Fields<'a> {
     /// An unknown field is an error, because it may be a misspelt `value`.
-    fn of(object: Json<'a>, known: &[&[&'static str]]) -> Result<Fields<'a>, String> {
+    fn of(object: Raw<'a>, known: &[&[&'static str]]) -> Result<Fields<'a>, String> {
         let mut fields = Fields(Vec::new());
-        for member in object.parts().chunks_exact(2) {
-            let name = member[0].string().unwrap_or_default();
-            let Some(own) = known.iter().find(|names| names.contains(&name.as_str())).map(|names| names[0]) else {
+        for (name, value) in object.members().into_iter().flatten() {
+            let Some(own) = known.iter().find(|names| names.contains(&&*name)).map(|names| names[0]) else {
                 let all = known.iter().map(|names| names[0]).collect::<Vec<_>>().join(", ");
                 return Err(format!("unknown field `{name:.40}`; the fields are {all}. To send each line as a value, leave out -f json"));
             };
             if fields.get(own).is_some() {
                 return Err(format!("\"{own}\" is given twice"));
             }
-            fields.0.push((own, member[1]));
+            fields.0.push((own, value));
         }
         Ok(fields)
     }
 
-    fn get(&self, name: &str) -> Option<Json<'a>> {
+    fn get(&self, name: &str) -> Option<Raw<'a>> {
         self.0.iter().find(|(own, _)| *own == name).map(|(_, json)| *json)
     }
 
     /// The same, but null counts as missing.
-    fn set(&self, name: &str) -> Option<Json<'a>> {
+    fn set(&self, name: &str) -> Option<Raw<'a>> {
         self.get(name).filter(|json| !json.is_null())
     }
 
@@ -140,7 +136,7 @@ impl<'a> Fields<'a> {
         let coded_name = if name == "key" { "key_base64" } else { "value_base64" };
         match (self.set(name), self.set(coded_name)) {
             (Some(_), Some(_)) => Err(format!("both \"{name}\" and \"{coded_name}\" are set; use one of them")),
-            (plain, None) => plain.map_or(Ok(None), |plain| plain.bytes(name)),
+            (plain, None) => plain.map_or(Ok(None), |plain| content(plain, name)),
             (None, Some(coded)) => {
                 let bytes = coded.string().and_then(|text| coding::from_base64(text.as_bytes()));
                 bytes.map(Some).ok_or_else(|| format!("\"{coded_name}\" is not base64 in a string"))
@@ -149,90 +145,36 @@ impl<'a> Fields<'a> {
     }
 }
 
-/// The text of one valid JSON value, without white space around it.
-#[derive(Clone, Copy)]
-struct Json<'a>(&'a [u8]);
+fn checked(text: &[u8]) -> Result<Raw<'_>, String> {
+    let text = str::from_utf8(text).map_err(|_| "it is not UTF-8; save the file as UTF-8, or use \"value_base64\" for bytes")?;
+    Raw::parse(text).map_err(|error| {
+        let why = error.to_string();
+        let line = if error.line() > 1 { format!("line {} of the record, ", error.line()) } else { String::new() };
+        format!("not a record in JSON: {} at {line}column {}", why.split(" at line ").next().unwrap_or(&why), error.column())
+    })
+}
 
-impl<'a> Json<'a> {
-    fn check(text: &'a [u8]) -> Result<Json<'a>, String> {
-        let checked = str::from_utf8(text).map_err(|_| "it is not UTF-8; save the file as UTF-8, or use \"value_base64\" for bytes")?;
-        match serde_json::from_str::<IgnoredAny>(checked) {
-            Ok(_) => Ok(Json(text.trim_ascii())),
-            Err(error) => {
-                let why = error.to_string();
-                let line = if error.line() > 1 { format!("line {} of the record, ", error.line()) } else { String::new() };
-                Err(format!("not a record in JSON: {} at {line}column {}", why.split(" at line ").next().unwrap_or(&why), error.column()))
-            }
-        }
-    }
+fn string(json: Raw<'_>, what: &str) -> Result<String, String> {
+    json.string().map(Cow::into_owned).ok_or_else(|| wrong(json, what, "a string"))
+}
 
-    fn is_null(self) -> bool {
-        self.0 == b"null"
+/// The content of a string, and other JSON without the white space between its tokens.
+fn content(json: Raw<'_>, name: &str) -> Result<Option<Vec<u8>>, String> {
+    if !json.text().starts_with('"') {
+        return Ok((!json.is_null()).then(|| json.compact()));
     }
+    let text = json.string().ok_or_else(|| format!("\"{name}\" has half of a surrogate pair in a \\u escape"))?;
+    Ok(Some(text.into_owned().into_bytes()))
+}
 
-    fn is_object(self) -> bool {
-        self.0.starts_with(b"{")
-    }
-
-    fn is_array(self) -> bool {
-        self.0.starts_with(b"[")
-    }
-
-    /// The elements of an array, or the keys and values of an object in turn.
-    fn parts(self) -> Vec<Json<'a>> {
-        let mut parts = Vec::new();
-        let mut rest = self.0;
-        // One sign stands before each part: the opening bracket, a comma or a colon.
-        while let [b'{' | b'[' | b',' | b':', after @ ..] = rest.trim_ascii_start() {
-            let mut values = serde_json::Deserializer::from_slice(after).into_iter::<IgnoredAny>();
-            let Some(Ok(_)) = values.next() else { break };
-            let (part, after) = after.split_at(values.byte_offset());
-            parts.push(Json(part.trim_ascii()));
-            rest = after;
-        }
-        parts
-    }
-
-    fn string(self) -> Option<String> {
-        serde_json::from_slice(self.0).ok()
-    }
-
-    fn parse<T: std::str::FromStr>(self) -> Option<T> {
-        str::from_utf8(self.0).ok()?.parse().ok()
-    }
-
-    /// The content of a string, and other JSON without the white space between its tokens.
-    fn bytes(self, name: &str) -> Result<Option<Vec<u8>>, String> {
-        if self.is_null() {
-            return Ok(None);
-        }
-        if self.0.starts_with(b"\"") {
-            let text = self.string().ok_or_else(|| format!("\"{name}\" has half of a surrogate pair in a \\u escape"))?;
-            return Ok(Some(text.into_bytes()));
-        }
-        let mut is_in_string = false;
-        let mut is_escaped = false;
-        let is_kept = |byte: &u8| {
-            is_in_string ^= *byte == b'"' && !is_escaped;
-            is_escaped = *byte == b'\\' && !is_escaped;
-            is_in_string || !byte.is_ascii_whitespace()
-        };
-        Ok(Some(self.0.iter().copied().filter(is_kept).collect()))
-    }
-
-    fn kind(self) -> String {
-        let shown = String::from_utf8_lossy(&self.0[..self.0.len().min(160)]);
-        match self.0.first() {
-            Some(b'{') => "an object".to_owned(),
-            Some(b'[') => "an array".to_owned(),
-            Some(b'"') => format!("the string {shown:.40}"),
-            _ => format!("{shown:.40}"),
-        }
-    }
-
-    fn wrong(self, what: &str, forms: &str) -> String {
-        format!("{what} is {}; use {forms}", self.kind())
-    }
+fn wrong(json: Raw<'_>, what: &str, forms: &str) -> String {
+    let kind = match json.text().as_bytes() {
+        [b'{', ..] => "an object".to_owned(),
+        [b'[', ..] => "an array".to_owned(),
+        [b'"', ..] => format!("the string {:.40}", json.text()),
+        _ => format!("{:.40}", json.text()),
+    };
+    format!("{what} is {kind}; use {forms}")
 }
 
 /// Our name first, then those of other tools. The last three are set by the broker.

@@ -5,13 +5,13 @@ use std::collections::btree_map::Entry;
 
 use coreline_registry::{self as registry, Deleted, Guid, Proposal, SchemaType, SubjectVersion, TextFormat};
 use coreline_schema::frame::{self, Framed, SchemaId};
+use coreline_schema::json::Raw;
 use coreline_schema::{Message, Reference, Schema, Style};
 use coreline_view::coding::{base64, from_base64};
 
 use super::answer::Refusal;
 use super::limits::PARSED_WITHIN;
 use super::media::Format;
-use super::raw::Raw;
 use super::records::Column;
 use super::service::Call;
 
@@ -240,7 +240,7 @@ fn to_json(format: Format, bytes: &[u8]) -> Result<String, String> {
         Format::String => {
             str::from_utf8(bytes).map(|text| serde_json::Value::from(text).to_string()).map_err(|_| "it is not UTF-8".to_owned())
         }
-        _ => Raw::parse(bytes).map(|json| json.text().to_owned()).map_err(|why| format!("it is not JSON: {why}")),
+        _ => Raw::of_bytes(bytes).map(|json| json.text().to_owned()).map_err(|why| format!("it is not JSON: {why}")),
     }
 }
 

@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 
 use coreline_client::offsets::{Committed, OUTSIDE, by_topic};
 use coreline_client::{ClientError, Partition};
+use coreline_schema::json::Raw;
 use coreline_wire::ErrorCode;
 
 use super::answer::{Answer, Refusal, shown};
 use super::limits::{ITEMS_MAX, NAME_BYTES_MAX};
-use super::raw::{Array, Object, Raw};
+use super::raw::{Array, Object, body_members};
 use super::service::Call;
 use super::topics;
 
@@ -51,7 +52,7 @@ fn listed(offsets: &BTreeMap<Partition, Committed>) -> Answer {
 }
 
 fn parse(body: &[u8]) -> Result<BTreeMap<Partition, Committed>, Refusal> {
-    let list = Raw::body(body)?.find(|(name, _)| name == "offsets").and_then(|(_, list)| list.elements());
+    let list = body_members(body)?.find(|(name, _)| name == "offsets").and_then(|(_, list)| list.elements());
     let mut offsets = BTreeMap::new();
     for (at, element) in list.ok_or_else(|| Refusal::new(422, "The body needs a list named offsets."))?.enumerate() {
         if at == ITEMS_MAX {

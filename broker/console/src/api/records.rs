@@ -2,11 +2,12 @@
 
 use std::borrow::Cow;
 
+use coreline_schema::json::Raw;
 use coreline_view::coding::from_base64;
 
 use super::answer::{Refusal, shown};
 use super::limits::ITEMS_MAX;
-use super::raw::Raw;
+use super::raw::body_members;
 
 #[derive(Default)]
 pub(super) struct Posted<'a> {
@@ -37,7 +38,7 @@ pub(super) struct Envelope {
 impl<'a> Posted<'a> {
     pub(super) fn parse(body: &'a [u8]) -> Result<Posted<'a>, Refusal> {
         let mut posted = Posted::default();
-        for (name, value) in Raw::body(body)? {
+        for (name, value) in body_members(body)? {
             match name.split_once('_') {
                 None if name == "records" => posted.add_all(value)?,
                 Some(("key", property)) => posted.keys.set(&name, property, value)?,

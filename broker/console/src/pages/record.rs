@@ -2,6 +2,7 @@
 
 use std::io::Write;
 
+use coreline_schema::json::is_valid;
 use coreline_view::decode::{Reading, Readings, show_schema};
 use coreline_view::embed::{Fetched, Partition, Topic, show_bytes, write_json};
 use maud::{Markup, html};
@@ -94,7 +95,7 @@ fn block(title: &str, stored: Option<&[u8]>, reading: &Reading, view: &str, has_
     let shown = bytes::cut(whole, VALUE_BYTES_SHOWN);
     let (kind, content) = match view {
         _ if reading.text().is_some() => ("JSON", json::indented(shown)),
-        "auto" | "json" if json::is_valid(whole) => ("JSON", json::indented(shown)),
+        "auto" | "json" if is_valid(whole) => ("JSON", json::indented(shown)),
         "json" => ("not JSON", bytes::text(shown)),
         "auto" if str::from_utf8(shown).is_err() => ("not UTF-8", html! { (bytes::dump(shown)) }),
         "auto" if reading.doubt().is_some() && bytes::is_binary(shown) => ("hex", html! { (bytes::dump(shown)) }),

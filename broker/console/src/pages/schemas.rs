@@ -1,6 +1,7 @@
 //! The cluster's schema registry: its subjects, those of a topic, and one version with its text, references and changes.
 
 use coreline_registry::{Deleted, Guid, SchemaType, Subject, SubjectVersion, TextFormat, Version};
+use coreline_schema::json::is_valid;
 use coreline_view::decode::SchemaId;
 use coreline_view::embed::SchemaError;
 use maud::{Markup, PreEscaped, html};
@@ -242,7 +243,7 @@ fn references(shown: &SubjectVersion) -> Markup {
 /// The lines of a text as markup, JSON indented. No element spans two lines.
 fn lines(text: &str) -> Vec<String> {
     let shown = bytes::cut(text.as_bytes(), SCHEMA_BYTES_SHOWN);
-    let markup = if json::is_valid(text.as_bytes()) { json::indented(shown) } else { bytes::text(shown) };
+    let markup = if is_valid(text.as_bytes()) { json::indented(shown) } else { bytes::text(shown) };
     markup.0.lines().map(str::to_owned).collect()
 }
 

@@ -6,9 +6,10 @@
 use std::cmp::Ordering;
 use std::iter::Peekable;
 
-use super::json::{self, Tokens};
-use super::number::Number;
-use super::query::{CONDITIONS_MAX, Condition, Logic, Operator, Query, STEPS_MAX, Step, Value, instant};
+use coreline_schema::json::{Tokens, is_valid, tokens};
+
+use super::json;
+use super::query::{CONDITIONS_MAX, Condition, Logic, Operator, Query, STEPS_MAX, Step, Value, instant, number};
 use super::text::folded;
 
 /// A part of a record in which paths begin.
@@ -113,7 +114,7 @@ impl Walk<'_> {
             return self.document(document, start | named & !whole, 0);
         }
         let positions = if is_content && root.header.is_none() { named | start } else { named };
-        if document.starts_with(b"\"") && json::is_valid(document) {
+        if document.starts_with(b"\"") && is_valid(document) {
             self.document(document, positions, 0);
         } else if positions & self.end() != 0 {
             self.leaf(Leaf::Text(bytes));
@@ -122,7 +123,7 @@ impl Walk<'_> {
 
     /// A record may hold several values, one on each line.
     fn document(&mut self, json: &[u8], positions: Positions, depth: usize) {
-        let mut tokens = json::tokens(json).peekable();
+        let mut tokens = tokens(json).peekable();
         while positions != 0 && tokens.peek().is_some() {
             self.value(&mut tokens, positions, depth);
         }
@@ -267,7 +268,7 @@ enum Leaf<'a> {
 impl Leaf<'_> {
     /// `None` if the two have types that cannot be compared.
     fn compare(self, wanted: &Value, is_ordering: bool, strictness: Strictness) -> Option<Ordering> {
-        let as_numbers = |text| Some(Number::parse(text)?.compare(wanted.number.as_ref()?));
+        let as_numbers = |text| Some(number(text)?.compare(wanted.number.as_ref()?));
         if let Some(wanted_ms) = wanted.instant
             && let Some(ms) = self.instant()
         {
@@ -292,7 +293,7 @@ impl Leaf<'_> {
             Leaf::Text(text) => match as_numbers(text).filter(|_| is_ordering || !wanted.is_quoted || strictness == Strictness::Loose) {
                 Some(order) => Some(order),
                 None if is_ordering && wanted.number.is_some() && !wanted.is_quoted => None,
-                None if is_ordering && (wanted.instant.is_some() || Number::parse(text).is_some()) => None,
+                None if is_ordering && (wanted.instant.is_some() || number(text).is_some()) => None,
                 // `2026-04` sorts like the text of a date, but `2026/04/01` and `2026-4-1` do not.
                 None if is_ordering && instant(text).is_some() && !is_written_alike(text, wanted.text.as_bytes()) => None,
                 None if strictness == Strictness::Loose => Some(folded(text).trim().cmp(folded(wanted.text.as_bytes()).trim())),

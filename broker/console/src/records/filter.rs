@@ -5,6 +5,7 @@
 
 use std::borrow::Cow;
 
+use coreline_schema::json::{is_valid, tokens};
 use coreline_view::decode::{Part, Readings};
 use coreline_view::embed::Fetched;
 
@@ -291,7 +292,7 @@ impl Subject<'_> {
         let is_opaque = |root: &Root<'_>| {
             let document = json::unframed(root.bytes.unwrap_or_default());
             let is_expected = root.part == "value" || self.place == "key" || document.starts_with(b"{");
-            is_expected && !document.is_empty() && !json::is_valid(document)
+            is_expected && !document.is_empty() && !is_valid(document)
         };
         let result = self.is_opaque.unwrap_or_else(|| self.roots.iter().any(is_opaque));
         *self.is_opaque.insert(result)
@@ -306,6 +307,6 @@ impl Subject<'_> {
 
 /// A key that is JSON may be typed with other spaces, and a string without its quotes.
 fn is_key(key: &[u8], wanted: &[u8]) -> bool {
-    let is_json = || matches!(key.first(), Some(b'{' | b'[' | b'"')) && json::is_valid(key);
-    key == wanted || is_json() && (json::unquoted(key) == wanted || json::tokens(key).eq(json::tokens(wanted)))
+    let is_json = || matches!(key.first(), Some(b'{' | b'[' | b'"')) && is_valid(key);
+    key == wanted || is_json() && (json::unquoted(key) == wanted || tokens(key).eq(tokens(wanted)))
 }

@@ -1,7 +1,8 @@
-//! Reads and indents JSON by tokens, so that numbers, the order of keys and repeated keys stay as they were written. Pure.
+//! Shows JSON as it was written, but indented, and resolves its escapes for searches. The JSON may be broken or cut off. Pure.
 
 use std::borrow::Cow;
 
+use coreline_schema::json::{is_valid, tokens};
 use coreline_text::visible::steers;
 use maud::{Markup, html};
 
@@ -9,10 +10,6 @@ use super::bytes;
 
 /// Deeper levels are not indented further, or 16 KiB of brackets would become 250 MB.
 const DEPTH_MAX: usize = 16;
-
-pub(crate) fn is_valid(bytes: &[u8]) -> bool {
-    serde_json::from_slice::<serde::de::IgnoredAny>(bytes).is_ok()
-}
 
 /// Whether the text begins as an object or an array does.
 pub(super) fn is_nested(text: &[u8]) -> bool {
@@ -26,34 +23,6 @@ pub(super) fn unframed(bytes: &[u8]) -> &[u8] {
         _ => bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes),
     }
     .trim_ascii_start()
-}
-
-/// Strings, words and punctuation; none is empty. The text may end anywhere.
-pub(super) struct Tokens<'a> {
-    rest: &'a [u8],
-}
-
-pub(super) fn tokens(json: &[u8]) -> Tokens<'_> {
-    Tokens { rest: json }
-}
-
-impl<'a> Iterator for Tokens<'a> {
-    type Item = &'a [u8];
-
-    fn next(&mut self) -> Option<&'a [u8]> {
-        self.rest = self.rest.trim_ascii_start();
-        let length = if *self.rest.first()? == b'"' {
-            let mut at = 1;
-            while let Some(byte) = self.rest.get(at).filter(|byte| **byte != b'"') {
-                at += if *byte == b'\\' { 2 } else { 1 };
-            }
-            self.rest.len().min(at + 1)
-        } else {
-            let ends = |byte: &u8| matches!(byte, b'{' | b'}' | b'[' | b']' | b':' | b',' | b'"') || byte.is_ascii_whitespace();
-            self.rest.iter().position(ends).unwrap_or(self.rest.len()).max(1)
-        };
-        self.rest.split_off(..length)
-    }
 }
 
 pub(crate) fn indented(json: &[u8]) -> Markup {

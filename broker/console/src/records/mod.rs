@@ -1,7 +1,7 @@
 //! Finding records and showing them: `scan` decides what to read, `reader` fetches it, `bytes` and `json` display, `csv` exports.
 //!
 //! `sieve` decodes what is fetched. `filter` judges a record. It reads the search as text or a regular expression (`text`), or as
-//! conditions on JSON fields (`query`, `fields`, `number`).
+//! conditions on JSON fields (`query`, `fields`).
 //! `tally` adds up the verdicts, and decides what a search without a match may claim.
 
 pub(crate) mod bytes;
@@ -9,7 +9,6 @@ pub(crate) mod csv;
 mod fields;
 pub(crate) mod filter;
 pub(crate) mod json;
-mod number;
 mod query;
 pub(crate) mod reader;
 pub(crate) mod scan;

@@ -11,10 +11,10 @@
 
 use std::cmp::Ordering;
 
+use coreline_schema::json::Exact;
 use coreline_view::embed::{Point, parse_point};
 
 use super::json;
-use super::number::Number;
 
 #[derive(Debug, PartialEq)]
 pub(super) struct Query {
@@ -63,7 +63,7 @@ pub(super) enum Operator {
 #[derive(Debug, PartialEq)]
 pub(super) struct Value {
     pub(super) text: String,
-    pub(super) number: Option<Number>,
+    pub(super) number: Option<Exact>,
     /// Milliseconds since 1970, if it is a date.
     pub(super) instant: Option<i64>,
     pub(super) is_quoted: bool,
@@ -86,7 +86,7 @@ impl Operator {
 
 impl Value {
     fn new(text: String, is_quoted: bool) -> Value {
-        Value { number: Number::parse(text.as_bytes()), instant: instant(text.as_bytes()), text, is_quoted, typed: None }
+        Value { number: number(text.as_bytes()), instant: instant(text.as_bytes()), text, is_quoted, typed: None }
     }
 
     fn with_escapes(typed: &str, is_quoted: bool) -> Value {
@@ -102,6 +102,11 @@ pub(super) fn instant(text: &[u8]) -> Option<i64> {
         Ok(Point::Time(ms)) => Some(ms),
         _ => None,
     }
+}
+
+/// Text of more than 2,000 bytes is not taken for a number, so that no field is copied whole.
+pub(super) fn number(text: &[u8]) -> Option<Exact> {
+    Exact::parse(str::from_utf8(text).ok().filter(|text| text.len() <= 2_000)?)
 }
 
 impl Query {

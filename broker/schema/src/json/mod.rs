@@ -1,8 +1,18 @@
 //! JSON that keeps the order of members and every digit of numbers.
 //!
-//! `serde_json` can do both only through features that would change it for the whole program.
+//! `serde_json` can do both only through features that would change it for the whole program. It still checks the grammar.
+//!
+//! | file | owns |
+//! |---|---|
+//! | `token` | the tokens of any text, also of broken JSON |
+//! | `raw` | [`Raw`]: valid JSON that stays text, for large bodies and records |
+//! | `reader`, and this file | [`Json`]: a tree, for schemas |
+//! | `number` | [`Exact`]: the value of a number |
 
 pub(crate) mod number;
+mod raw;
+mod reader;
+mod token;
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write};
@@ -10,7 +20,9 @@ use std::fmt::{self, Write};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
-use self::number::Exact;
+pub use self::number::Exact;
+pub use self::raw::{Parts, Raw, is_valid};
+pub use self::token::{Tokens, tokens};
 
 /// A JSON value. It prints compactly, on one line.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,12 +50,12 @@ const RAW: &str = "@bytes";
 impl Json {
     /// Parses one value. The error has the line and column.
     pub fn parse(text: &str) -> Result<Json, String> {
-        Reader { text, at: 0, comments: false }.whole()
+        reader::read(text)
     }
 
     /// Also skips `/* */` and `//` comments, as Java's parser of Avro schemas does.
     pub(crate) fn parse_with_comments(text: &str) -> Result<Json, String> {
-        Reader { text, at: 0, comments: true }.whole()
+        reader::read(&token::without_comments(text))
     }
 
     /// The last member of an object with this name.
@@ -230,137 +242,6 @@ pub(crate) fn write_string(out: &mut impl Write, text: &str) -> fmt::Result {
     out.write_char('"')
 }
 
-struct Reader<'a> {
-    text: &'a str,
-    at: usize,
-    comments: bool,
-}
-
-/// What was expected at the reader's position.
-type Expected = &'static str;
-
-impl Reader<'_> {
-    fn whole(mut self) -> Result<Json, String> {
-        let value = self.value(0).and_then(|value| if self.peek().is_none() { Ok(value) } else { Err("the end of the text") });
-        value.map_err(|expected| {
-            let before = &self.text[..self.text.floor_char_boundary(self.at)];
-            let line = before.matches('\n').count() + 1;
-            let column = before.chars().rev().take_while(|c| *c != '\n').count() + 1;
-            format!("invalid JSON at line {line}, column {column}: expected {expected}")
-        })
-    }
-
-    fn value(&mut self, depth: usize) -> Result<Json, Expected> {
-        match self.peek() {
-            Some(b'[' | b'{') if depth == DEPTH_MAX => Err("at most 400 levels of nesting"),
-            Some(b'[') => self.list(b']', |reader| reader.value(depth + 1)).map(Json::Array),
-            Some(b'{') => self.list(b'}', |reader| reader.member(depth + 1)).map(Json::Object),
-            Some(b'"') => self.string().map(Json::String),
-            Some(b'-' | b'0'..=b'9') => self.number(),
-            _ if self.take("null") => Ok(Json::Null),
-            _ if self.take("true") => Ok(Json::Bool(true)),
-            _ if self.take("false") => Ok(Json::Bool(false)),
-            _ => Err("a value"),
-        }
-    }
-
-    fn list<T>(&mut self, end: u8, item: impl Fn(&mut Self) -> Result<T, Expected>) -> Result<Vec<T>, Expected> {
-        self.at += 1;
-        let mut items = Vec::new();
-        while self.peek() != Some(end) {
-            if !items.is_empty() && !self.take(",") {
-                return Err(if end == b']' { "`,` or `]`" } else { "`,` or `}`" });
-            }
-            items.push(item(self)?);
-        }
-        self.at += 1;
-        Ok(items)
-    }
-
-    fn member(&mut self, depth: usize) -> Result<(String, Json), Expected> {
-        if self.peek() != Some(b'"') {
-            return Err("a name in double quotes");
-        }
-        let name = self.string()?;
-        if self.peek() != Some(b':') {
-            return Err("`:`");
-        }
-        self.at += 1;
-        Ok((name, self.value(depth)?))
-    }
-
-    fn string(&mut self) -> Result<String, Expected> {
-        let start = self.at;
-        let mut is_plain = true;
-        loop {
-            self.at += 1;
-            match self.text.as_bytes().get(self.at) {
-                Some(b'"') => break,
-                Some(b'\\') => {
-                    is_plain = false;
-                    self.at += 1;
-                }
-                Some(0x20..) => {}
-                _ => return Err("the closing `\"`"),
-            }
-        }
-        self.at += 1;
-        if is_plain {
-            return Ok(self.text[start + 1..self.at - 1].to_string());
-        }
-        serde_json::from_str(&self.text[start..self.at]).map_err(|_| "valid escapes in the string before")
-    }
-
-    fn number(&mut self) -> Result<Json, Expected> {
-        let start = self.at;
-        self.take("-");
-        if !self.take("0") {
-            self.digits()?;
-        }
-        if self.take(".") {
-            self.digits()?;
-        }
-        if self.take("e") || self.take("E") {
-            if !self.take("+") {
-                self.take("-");
-            }
-            self.digits()?;
-        }
-        Ok(Json::Number(self.text[start..self.at].to_string()))
-    }
-
-    fn digits(&mut self) -> Result<(), Expected> {
-        let count = self.rest().iter().take_while(|byte| byte.is_ascii_digit()).count();
-        self.at += count;
-        if count == 0 { Err("a digit") } else { Ok(()) }
-    }
-
-    /// The next byte after white space.
-    fn peek(&mut self) -> Option<u8> {
-        loop {
-            self.at += match self.rest() {
-                [b' ' | b'\t' | b'\n' | b'\r', ..] => 1,
-                [b'/', b'/', rest @ ..] if self.comments => 2 + rest.iter().take_while(|byte| **byte != b'\n').count(),
-                [b'/', b'*', rest @ ..] if self.comments => match rest.windows(2).position(|pair| pair == b"*/") {
-                    Some(length) => length + 4,
-                    None => return Some(b'/'),
-                },
-                rest => return rest.first().copied(),
-            };
-        }
-    }
-
-    fn take(&mut self, word: &str) -> bool {
-        let is_next = self.rest().starts_with(word.as_bytes());
-        self.at += if is_next { word.len() } else { 0 };
-        is_next
-    }
-
-    fn rest(&self) -> &[u8] {
-        &self.text.as_bytes()[self.at..]
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -380,5 +261,9 @@ mod tests {
         assert_eq!(Json::parse("[1,\n ä]").unwrap_err(), "invalid JSON at line 2, column 2: expected a value");
         assert!(Json::parse(&"[".repeat(100_000)).unwrap_err().contains("400 levels"));
         assert_eq!(Json::parse_with_comments("/* a */ 1 // b"), Ok(Json::Number("1".into())));
+        assert_eq!(Json::parse_with_comments(r#"/* " */ "\"//" // ""#), Ok(Json::from("\"//")));
+        for bad in ["1/**/2", "1 /*/", "1 /"] {
+            assert!(Json::parse_with_comments(bad).is_err(), "{bad}");
+        }
     }
 }

@@ -3,15 +3,16 @@
 use std::borrow::Cow;
 
 use coreline_registry::{Code, Config, Mode, Proposal, Reference, SCHEMA_BYTES_MAX, Schema};
+use coreline_schema::json::Raw;
 
 use crate::api::answer::Refusal;
 use crate::api::query::Query;
-use crate::api::raw::Raw;
+use crate::api::raw::body_members;
 
 pub(super) fn proposal(subject: &str, query: &Query, body: &[u8]) -> Result<Proposal, Refusal> {
     let mut proposal = Proposal { normalize: query.flag("normalize"), ..Proposal::new(subject, Schema::default()) };
     let schema = &mut proposal.schema;
-    for (name, value) in Raw::body(body)? {
+    for (name, value) in body_members(body)? {
         let wrong = |what: &str| Refusal::from(Code::InvalidSchema.because(format!("Invalid schema: the field {name} must be {what}")));
         match &*name {
             "schema" => {
@@ -55,7 +56,7 @@ fn references(list: Raw<'_>) -> Result<Vec<Reference>, Refusal> {
 
 pub(super) fn config(body: &[u8]) -> Result<Config, Refusal> {
     let mut config = Config::default();
-    for (name, value) in Raw::body(body)? {
+    for (name, value) in body_members(body)? {
         let refused = |what: &str| Refusal::from(Code::InvalidCompatibility.because(format!("The setting {name} {what}")));
         let text = || value.string().map(Cow::into_owned).ok_or_else(|| refused("must be a string"));
         match &*name {
@@ -88,7 +89,7 @@ pub(super) fn config(body: &[u8]) -> Result<Config, Refusal> {
 }
 
 pub(super) fn mode(body: &[u8]) -> Result<Mode, Refusal> {
-    let named = Raw::body(body)?.find(|(name, _)| name == "mode").and_then(|(_, value)| value.string());
+    let named = body_members(body)?.find(|(name, _)| name == "mode").and_then(|(_, value)| value.string());
     Ok(named.unwrap_or_default().parse()?)
 }
 
