@@ -132,7 +132,7 @@ fn shell(command: String) -> Vec<String> {
 
 /// The arguments as a line for the shell.
 fn line(arguments: &[String]) -> String {
-    arguments.iter().map(|argument| format!("'{}'", argument.replace('\'', r"'\''"))).collect::<Vec<_>>().join(" ")
+    arguments.iter().map(|argument| coreline_text::visible::quoted(argument)).collect::<Vec<_>>().join(" ")
 }
 
 #[cfg(test)]

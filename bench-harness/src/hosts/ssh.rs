@@ -78,7 +78,7 @@ impl Ssh {
     /// For the login shell, which begins in the home folder.
     fn remote_command(&self) -> String {
         let program = self.program.strip_prefix("~/").map_or_else(|| self.program.clone(), |below| format!("./{below}"));
-        format!("exec '{}' load-host --timeout {}", program.replace('\'', r"'\''"), self.timeout_s)
+        format!("exec {} load-host --timeout {}", coreline_text::visible::quoted(&program), self.timeout_s)
     }
 
     /// Why a host has ended before its first word.

@@ -3,8 +3,6 @@
 //! `der` and `x509-cert` decode. The fields stay slices of the signed bytes: the owned form of `x509-cert` sorts the parts of names, which
 //! would rename users, and refuses serial numbers and object ids that Java takes.
 
-use std::fmt::Write;
-
 use der::asn1::{AnyRef, BitStringRef, ObjectIdentifier, OctetStringRef};
 use der::oid::AssociatedOid;
 use der::{Decode, Encode, Reader, Sequence, SliceReader, Tag, TagMode, TagNumber, Tagged};
@@ -204,10 +202,7 @@ fn attribute_text(id: &[u8], value: AnyRef<'_>) -> Option<String> {
     let keyword = KEYWORDS.iter().find(|(known, _)| *known == id).map(|(_, keyword)| *keyword);
     let mut out = keyword.map(str::to_owned).or_else(|| dotted(id))? + "=";
     let Some(text) = text(value).filter(|_| keyword.is_some()) else {
-        return Some(value.to_der().ok()?.iter().fold(out + "#", |mut out, byte| {
-            let _ = write!(out, "{byte:02x}");
-            out
-        }));
+        return Some(format!("{out}#{}", hex::encode(value.to_der().ok()?)));
     };
     let inner = text.len() - text.trim_start_matches([' ', '\r']).len()..text.trim_end_matches([' ', '\r']).len();
     for (at, c) in text.char_indices() {

@@ -1,7 +1,8 @@
 //! Parser for Java properties files, such as Kafka's `server.properties` and `client.properties`: `key=value`, `key: value` or `key value`,
 //! comment lines with `#` or `!`, continuation lines after a backslash, and escapes such as `\t` and `\u00E9`.
 //!
-//! Callers: the broker's configuration, and `--command-config`.
+//! The crate `java-properties` does not serve here. It refuses the surrogate pairs that Java writes, such as `\uD834\uDD1E`, and it
+//! silently drops a last line that ends with a backslash.
 
 /// One property.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -103,7 +103,7 @@ impl Write for Text<'_> {
     }
 }
 
-/// Quotes a name for a shell, for commands that can be copied.
+/// Quotes a name for a shell, for commands that can be copied. `shlex` would fail on a zero byte, which a client may put in a name.
 pub fn quoted(name: &str) -> String {
     let plain = !name.is_empty() && name.chars().all(|c| c.is_alphanumeric() || "._-:@".contains(c));
     if plain { name.to_string() } else { format!("'{}'", name.replace('\'', r"'\''")) }
