@@ -6,7 +6,7 @@
 //!
 //! | file, in the order of a request | owns |
 //! |---|---|
-//! | `stream`, `server` | TLS, connections, bodies, and the threads that do the work |
+//! | `server`, `message` | headers, bodies, and the threads that do the work |
 //! | `guard` | which requests come from the console's own pages |
 //! | `site`, `login`, `sessions` | routes, and who the user is |
 //! | `pages/`, `changes/` | what is shown, and the forms |
@@ -23,6 +23,7 @@ mod layout;
 mod limits;
 mod login;
 mod memory;
+mod message;
 mod outlet;
 mod pace;
 mod pages;
@@ -34,7 +35,6 @@ mod server;
 mod sessions;
 mod site;
 mod sorting;
-mod stream;
 mod times;
 
 use std::net::{IpAddr, SocketAddr, TcpListener};

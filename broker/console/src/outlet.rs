@@ -6,24 +6,20 @@
 use std::cell::RefCell;
 use std::io::{self, Write};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, ready};
-use std::time::Instant;
 
 use bytes::Bytes;
+use coreline_http::server::Deadline;
 use hyper::body::{Body, Frame};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::limits::{CHUNK_BYTES, CHUNKS_WAITING_MAX, CONNECTION_LIFE, DOWNLOAD_STALL_MAX};
-use crate::locked;
 use crate::reply::{Reply, Trouble};
-
-/// When a connection is closed. A download that makes progress postpones it.
-pub(crate) type Deadline = Arc<Mutex<Instant>>;
 
 pub(crate) struct Outlet {
     state: RefCell<State>,
+    /// A download that makes progress postpones the end of its connection.
     deadline: Deadline,
     runtime: Handle,
 }
@@ -73,8 +69,7 @@ impl Outlet {
             self.state.replace(State::Closed);
             return Err(io::Error::other("the browser does not take the download"));
         }
-        let mut deadline = locked(&self.deadline);
-        *deadline = (*deadline).max(Instant::now() + DOWNLOAD_STALL_MAX + CONNECTION_LIFE);
+        self.deadline.extend(DOWNLOAD_STALL_MAX + CONNECTION_LIFE);
         Ok(())
     }
 }

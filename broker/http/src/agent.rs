@@ -1,7 +1,9 @@
 //! HTTP clients: `ureq` over connections that trust certificates by the same rules as all others here. Blocks.
 
-use std::io::{ErrorKind, Read, Write};
+use std::io::{self, ErrorKind, Read, Write};
+use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
@@ -11,6 +13,24 @@ use ureq::unversioned::transport::{
     Buffers, ConnectionDetails, Connector, LazyBuffers, NextTimeout, TcpConnector, Transport, TransportAdapter,
 };
 use ureq::{Agent, Error};
+
+/// The status and the body of a GET without TLS. `within` limits the connection, the head and the body, each.
+///
+/// An answer that is not HTTP, is cut off or has more than `bytes_max` gives an error of the kind `InvalidData`.
+pub fn get(address: SocketAddr, path: &str, within: Duration, bytes_max: u64) -> io::Result<(u16, String)> {
+    let failed = |error: Error| match error {
+        Error::Timeout(_) => io::Error::from(ErrorKind::TimedOut),
+        // A listener of another protocol may close or reset the connection.
+        Error::Io(error) if !matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset) => error,
+        Error::ConnectionFailed => error.into_io(),
+        error => io::Error::new(ErrorKind::InvalidData, error),
+    };
+    let config = Agent::config_builder().proxy(None).max_redirects(0).http_status_as_error(false);
+    let config = config.timeout_connect(Some(within)).timeout_recv_response(Some(within)).timeout_recv_body(Some(within));
+    let mut answer = agent(config.build(), None).get(format!("http://{address}{path}")).call().map_err(failed)?;
+    let body = answer.body_mut().with_config().limit(bytes_max).read_to_vec().map_err(failed)?;
+    Ok((answer.status().as_u16(), String::from_utf8_lossy(&body).into_owned()))
+}
 
 /// An agent for one host, which is reached with TLS if `tls` is given.
 pub fn agent(config: Config, tls: Option<(Arc<ClientConfig>, ServerName<'static>)>) -> Agent {
@@ -38,7 +58,7 @@ impl<Socket: Transport> Connector<Socket> for Tls {
 
     /// The handshake comes with the first write, under its deadline.
     fn connect(&self, details: &ConnectionDetails<'_>, socket: Option<Socket>) -> Result<Option<Encrypted>, Error> {
-        let session = ClientConnection::new(Arc::clone(&self.config), self.host.clone()).map_err(std::io::Error::other)?;
+        let session = ClientConnection::new(Arc::clone(&self.config), self.host.clone()).map_err(io::Error::other)?;
         Ok(socket.map(|socket| Encrypted {
             stream: StreamOwned::new(session, TransportAdapter::new(socket.boxed(), Arc::clone(&details.current_time))),
             plain: LazyBuffers::new(details.config.input_buffer_size(), details.config.output_buffer_size()),
