@@ -1,12 +1,11 @@
 //! The metrics of `watch` in Prometheus' text format, and the listener that serves them.
 
 use std::fmt::{Display, Write as _};
-use std::io::{self, Read, Write};
-use std::net::{TcpListener, TcpStream};
-use std::sync::Mutex;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use std::net::TcpListener;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
+use coreline_http::server::{self, Connection, Handler, Limits, Pending, Request};
 use coreline_status::latency::BOUNDS_US;
 
 use super::ledger::{Ledger, WINDOWS};
@@ -14,49 +13,28 @@ use super::ledger::{Ledger, WINDOWS};
 /// A client has so long for its request, and again for the response.
 const PATIENCE: Duration = Duration::from_secs(5);
 const REQUEST_BYTES_MAX: usize = 8 << 10;
-/// Clients that are served at once, each by a thread. Further connections are closed.
+/// Clients that are served at once. Further connections are closed.
 const CLIENTS_MAX: usize = 16;
 /// No record is quicker, so lower bounds are left out.
 const BOUND_US_MIN: u64 = 200;
 
-/// Never returns.
-pub(super) fn serve(listener: &TcpListener, ledger: &Mutex<Ledger>) {
-    let clients = AtomicUsize::new(0);
-    std::thread::scope(|scope| {
-        for stream in listener.incoming() {
-            let Ok(stream) = stream else {
-                #[allow(clippy::disallowed_methods, reason = "not a shard; without a free file descriptor it would spin")]
-                std::thread::sleep(crate::interrupt::LOOK);
-                continue;
-            };
-            let clients = &clients;
-            let work = move || {
-                let _ = answer(stream, ledger);
-                clients.fetch_sub(1, Ordering::Relaxed);
-            };
-            if clients.fetch_add(1, Ordering::Relaxed) >= CLIENTS_MAX || std::thread::Builder::new().spawn_scoped(scope, work).is_err() {
-                clients.fetch_sub(1, Ordering::Relaxed);
-            }
-        }
-    });
+/// Returns only if it cannot begin.
+pub(super) fn serve(listener: TcpListener, ledger: Arc<Mutex<Ledger>>) -> std::io::Result<()> {
+    server::serve(listener, Limits::for_probes(CLIENTS_MAX, PATIENCE, REQUEST_BYTES_MAX), Arc::new(Exporter(ledger)))
 }
 
-fn answer(mut stream: TcpStream, ledger: &Mutex<Ledger>) -> io::Result<()> {
-    let (begun, mut request, mut len) = (Instant::now(), [0; REQUEST_BYTES_MAX], 0);
-    while !request[..len].windows(3).any(|end| end == b"\n\r\n" || end.ends_with(b"\n\n")) {
-        stream.set_read_timeout(Some(PATIENCE.checked_sub(begun.elapsed()).ok_or(io::ErrorKind::TimedOut)?))?;
-        match stream.read(&mut request[len..])? {
-            0 => return Ok(()),
-            more => len += more,
-        }
+struct Exporter(Arc<Mutex<Ledger>>);
+
+impl Handler for Exporter {
+    fn respond<'a>(&'a self, request: Request, connection: &'a Connection) -> Pending<'a> {
+        let (status, body) = match (request.method().as_str(), request.uri().path()) {
+            ("GET", "/metrics") => (200, text(&super::locked(&self.0))),
+            _ => (404, "The metrics are at /metrics.\n".to_owned()),
+        };
+        connection.deadline.set(PATIENCE);
+        let response = server::response(status, [("content-type", "text/plain; version=0.0.4; charset=utf-8")], body.into());
+        Box::pin(std::future::ready(Some(response)))
     }
-    let (status, body) = match request.starts_with(b"GET /metrics ") || request.starts_with(b"GET /metrics?") {
-        true => ("200 OK", text(&super::locked(ledger))),
-        false => ("404 Not Found", "The metrics are at /metrics.\n".to_owned()),
-    };
-    stream.set_write_timeout(Some(PATIENCE))?;
-    let head = "Content-Type: text/plain; version=0.0.4; charset=utf-8\r\nConnection: close";
-    stream.write_all(format!("HTTP/1.1 {status}\r\n{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len()).as_bytes())
 }
 
 /// The text being written. Labels are numbers, names of errors and terms, which need no escaping.

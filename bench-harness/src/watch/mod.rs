@@ -120,7 +120,7 @@ pub(crate) fn run(settings: Settings, listener: TcpListener, flag: &Flag) -> Res
     let (lines, unexplained) = sync_channel(UNEXPLAINED_MAX);
     let (keeper, shown, own) = (Keeper::new(&settings, &is_stale, flag), Arc::clone(&ledger), Arc::clone(&settings));
     spawn("keeper", move || keeper.run(&seen))?;
-    spawn("metrics", move || export::serve(&listener, &shown))?;
+    spawn("metrics", move || export::serve(listener, shown).unwrap_or_else(|error| log(&format!("no metrics: {error}"))))?;
     spawn("judge", move || {
         unexplained.into_iter().for_each(|line| match line {
             Line::Ready(line) => log(&line),

@@ -107,6 +107,8 @@ pub fn run(config: Arc<Config>, read_again: impl Fn() -> Result<Config, String>)
     tracing::info!("admin on http://{admin_bound}");
     let mut networks = if config.is_clustered() { bind_cluster(&config, &certificates, count)? } else { Vec::new() }.into_iter();
     super::console::start(&config, &certificates, listeners.first().map_or(&[], Vec::as_slice), &endpoints)?;
+    let admin_calls = admin_listeners.pop().map(|socket| admin::listen(socket, guard)).transpose();
+    let mut admin_calls = admin_calls.map_err(|error| Fatal::new(format!("admin listener: {error}")))?;
     let boot_id = if config.is_clustered() { boot_id() } else { [0; 16] };
 
     certificates.watch().map_err(|error| Fatal::new(format!("cannot start the thread for certificates: {error}")))?;
@@ -157,7 +159,7 @@ pub fn run(config: Arc<Config>, read_again: impl Fn() -> Result<Config, String>)
             pulse: Arc::clone(pulse),
             mesh,
             listeners,
-            admin: if i == 0 { admin_listeners.pop().map(|socket| (socket, guard.clone())) } else { None },
+            admin: admin_calls.take(),
             operator: operator_socket.take(),
             network: networks.next(),
             quota: Arc::clone(&quota),
@@ -340,7 +342,7 @@ struct Setup {
     mesh: MeshEnd<ShardRequest, ShardReply>,
     listeners: Vec<BoundListener>,
     /// The admin listener, on shard 0.
-    admin: Option<(Socket, admin::Guard)>,
+    admin: Option<admin::Calls>,
     /// The operator socket, on shard 0.
     operator: Option<Socket>,
     /// Only on a node of a cluster.
@@ -433,13 +435,7 @@ async fn shard_main(setup: Setup) -> Result<(), Fatal> {
     let pokes = watchdog::answer_pokes(id, Arc::clone(&pulse));
     let mesh = record_path::join_mesh(mesh).await;
     let known = Rc::new(OnceCell::new());
-    let admin = match admin {
-        Some((listener, guard)) => {
-            let answering = admin::start(Arc::clone(&lifecycle), Rc::clone(&known), listener, guard);
-            Some(answering.map_err(|error| failed("admin listener", &error))?)
-        }
-        None => None,
-    };
+    let admin = admin.map(|calls| admin::start(Arc::clone(&lifecycle), Rc::clone(&known), calls));
 
     if mesh.count() == 1 && !dirs.node.are_several() {
         // Under full load, more of them gain 5 % of rate and make the p99 half as long again.

@@ -61,6 +61,7 @@ const CRATE_TABLE: &[(&str, &[&str])] = &[
             "controller",
             "coordinator",
             "client",
+            "http",
             "tier",
             "status",
             "cli",
@@ -68,7 +69,7 @@ const CRATE_TABLE: &[(&str, &[&str])] = &[
             "schema",
         ],
     ),
-    ("bench-harness", &["wire", "text", "tuning", "client", "status"]),
+    ("bench-harness", &["wire", "text", "tuning", "client", "http", "status"]),
     ("testkit", &["wire", "storage"]),
 ];
 

@@ -1,6 +1,5 @@
 //! Who may read /metrics: everybody, unless the admin listener has TLS or a token. And which names a reader gets.
 
-use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,6 +11,7 @@ use coreline_text::text_file;
 use coreline_wire::acl::ResourceType;
 use coreline_wire::api::ApiKey;
 
+use super::port::Call;
 use crate::config::Config;
 use crate::config::authorization::Mode;
 use crate::runtime::clock;
@@ -80,8 +80,9 @@ impl Guard {
         Ok(Guard { tls, token: token.transpose()?, is_open: config.is_admin_open() })
     }
 
-    /// Checks the head of a request.
-    pub(super) async fn check(&self, shard: &Rc<Shard>, head: &[u8], peer: IpAddr, is_tls: bool) -> Result<Reader, Refusal> {
+    /// Decides who the caller is.
+    pub(super) async fn check(&self, shard: &Rc<Shard>, call: &Call) -> Result<Reader, Refusal> {
+        let (peer, is_tls) = (call.peer, call.is_tls);
         match (&self.tls, &self.token) {
             (None, None) => {
                 // By the port's address and not the peer's, which is on loopback behind a proxy too.
@@ -91,7 +92,8 @@ impl Guard {
             (Some(_), _) if !is_tls => return Err(Refusal::NeedsTls),
             _ => {}
         }
-        let (scheme, value) = authorization(head).ok_or(Refusal::Unknown)?;
+        let (scheme, value) = call.authorization.trim().split_once(' ').ok_or(Refusal::Unknown)?;
+        let value = value.trim();
         if scheme.eq_ignore_ascii_case("Bearer") {
             let is_right = self.token.is_some_and(|token| token.as_ref() == digest(&SHA256, value.as_bytes()).as_ref());
             return if is_right { Ok(Reader::Trusted) } else { Err(Refusal::Unknown) };
@@ -109,11 +111,4 @@ impl Guard {
         let reader = Reader::User(caller);
         if reader.gate(shard).is_some_and(|gate| gate.admits()) { Ok(reader) } else { Err(Refusal::NotAllowed) }
     }
-}
-
-/// Scheme and value of the Authorization header.
-fn authorization(head: &[u8]) -> Option<(&str, &str)> {
-    let mut headers = std::str::from_utf8(head).ok()?.lines().skip(1).filter_map(|line| line.split_once(':'));
-    let (scheme, value) = headers.find(|(name, _)| name.eq_ignore_ascii_case("Authorization"))?.1.trim().split_once(' ')?;
-    Some((scheme, value.trim()))
 }
