@@ -1,8 +1,8 @@
 //! The keeper of a throw-away cluster: starts its nodes, prints their addresses when they are ready, and removes them when its input ends.
 
 use std::fs::{self, File};
-use std::io::{self, Read, Write};
-use std::net::{Ipv4Addr, SocketAddr, TcpStream};
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::thread;
@@ -23,7 +23,7 @@ pub(super) const START_MAX: Duration = Duration::from_secs(180);
 /// How long nodes that are ready may take to be healthy too. A problem of the host, such as a nearly full disk, does not pass.
 const SETTLING_MAX: Duration = Duration::from_secs(20);
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
-/// A longer answer of the admin port is cut, and so counts as none.
+/// A longer answer of the admin port counts as none.
 const ANSWER_BYTES_MAX: u64 = 1 << 20;
 /// So many lines of its log are shown for a node that has ended.
 const LOG_LINES: usize = 3;
@@ -209,13 +209,6 @@ fn check_health(node: &Node, brokers: usize) -> Result<(), String> {
 
 /// The body of the admin port's answer, whatever its status.
 fn ask(node: &Node, path: &str) -> Result<String, String> {
-    let exchange = || -> io::Result<String> {
-        let mut stream = TcpStream::connect_timeout(&node.admin, ANSWER_TIME_MAX)?;
-        stream.set_read_timeout(Some(ANSWER_TIME_MAX))?;
-        stream.write_all(format!("GET {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n").as_bytes())?;
-        let answer = io::read_to_string(stream.take(ANSWER_BYTES_MAX))?;
-        let (_, body) = answer.split_once("\r\n\r\n").ok_or(io::ErrorKind::UnexpectedEof)?;
-        Ok(body.to_owned())
-    };
-    exchange().map_err(|error| format!("node {} does not answer {path}: {error}", node.id))
+    let answer = coreline_http::get(node.admin, path, ANSWER_TIME_MAX, ANSWER_BYTES_MAX);
+    answer.map(|(_, body)| body).map_err(|error| format!("node {} does not answer {path}: {error}", node.id))
 }
