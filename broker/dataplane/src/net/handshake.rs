@@ -37,9 +37,9 @@ pub enum Other {
 /// Why there is no session.
 #[derive(Debug, thiserror::Error)]
 pub enum HandshakeError {
-    /// It has begun with these bytes.
+    /// Its first byte is not that of a handshake.
     #[error("the client does not speak TLS, but this listener does: check its security.protocol and the port")]
-    NotTls(BytesMut),
+    NotTls,
     /// The connection has ended, as those of health checks do.
     #[error("the connection was closed in the TLS handshake")]
     Closed,
@@ -113,7 +113,7 @@ async fn exchange(socket: &RingSocket, negotiation: &mut Negotiation, awaits_hel
     }
     while !negotiation.is_done() {
         if awaits_hello && negotiation.incoming.first().is_some_and(|kind| *kind != TLS_HANDSHAKE[0]) {
-            return Err(HandshakeError::NotTls(negotiation.incoming.split()));
+            return Err(HandshakeError::NotTls);
         }
         if negotiation.has_record() {
             break;

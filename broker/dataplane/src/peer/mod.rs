@@ -226,7 +226,7 @@ impl Peers {
         if let Some(context) = self.network.tls() {
             match clock::within(HELLO_WITHIN, handshake::run(&transport, context, Other::Caller, &Stranger::known())).await {
                 Some(Ok(session)) => transport = transport.with_tls(session),
-                Some(Err(HandshakeError::NotTls(_))) => return self.refuse(&Stream::new(transport), secure::TLS_REQUIRED.to_owned()).await,
+                Some(Err(HandshakeError::NotTls)) => return self.refuse(&Stream::new(transport), secure::TLS_REQUIRED.to_owned()).await,
                 Some(Err(HandshakeError::Failed(why))) => return self.log_refusal(&why),
                 Some(Err(HandshakeError::Closed)) | None => return,
             }
