@@ -4,6 +4,8 @@ use std::io;
 
 use nix::sched::{CpuSet, sched_getaffinity, sched_setaffinity};
 use nix::unistd::{Pid, gettid};
+use procfs_core::FromRead;
+use procfs_core::process::Schedstat;
 
 /// Parses a list in the kernel's format: `0-2,5`; may be empty.
 pub fn parse(text: &str) -> Result<Vec<usize>, String> {
@@ -58,9 +60,7 @@ pub fn thread_id() -> i32 {
 
 /// How long a thread of this process ran and how long it waited for a CPU, nanoseconds. `None` if the kernel does not count it.
 pub fn times(thread: i32) -> Option<(u64, u64)> {
-    let text = std::fs::read_to_string(format!("/proc/self/task/{thread}/schedstat")).ok()?;
-    let mut numbers = text.split_whitespace().map(str::parse);
-    Some((numbers.next()?.ok()?, numbers.next()?.ok()?))
+    Schedstat::from_file(format!("/proc/self/task/{thread}/schedstat")).ok().map(|times| (times.sum_exec_runtime, times.run_delay))
 }
 
 #[cfg(test)]

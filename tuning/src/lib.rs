@@ -20,6 +20,7 @@ mod netlink;
 pub mod persist;
 pub mod plan;
 pub mod platform;
+pub mod proc;
 pub mod process_settings;
 pub mod profile;
 pub mod prove;

@@ -6,6 +6,7 @@
 
 use serde::Serialize;
 
+use crate::proc::mounts;
 use crate::snapshot::Snapshot;
 
 /// Paths that [`Platform::of`] reads.
@@ -187,7 +188,7 @@ fn container(snapshot: &Snapshot, evidence: &mut Vec<String>) -> bool {
     if let Some(word) = ["docker", "kubepods", "containerd", "lxc", "libpod", "crio", "garden"].iter().find(|w| cgroup.contains(**w)) {
         say("cgroup of process 1", word, 2);
     }
-    let mounts = mounts(snapshot.get("/proc/self/mountinfo").unwrap_or(""));
+    let mounts = mounts::parse(snapshot.get("/proc/self/mountinfo").unwrap_or(""));
     if let Some(root) = mounts.iter().rev().find(|m| m.point == "/") {
         if matches!(root.kind.as_str(), "overlay" | "aufs" | "fuse-overlayfs") {
             say("root file system", &root.kind, 2);
@@ -224,55 +225,6 @@ fn laptop(snapshot: &Snapshot) -> bool {
     // SMBIOS chassis types: 8 portable, 9 laptop, 10 notebook, 14 sub-notebook, 31 convertible, 32 detachable.
     let chassis = snapshot.number("/sys/class/dmi/id/chassis_type").is_some_and(|t| matches!(t, 8 | 9 | 10 | 14 | 31 | 32));
     chassis || snapshot.matching("/sys/class/power_supply/*/type").any(|(_, e)| e.text == "Battery")
-}
-
-/// A line of `mountinfo`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Mount {
-    /// Where.
-    pub point: String,
-    /// File system type.
-    pub kind: String,
-    /// Device or other source.
-    pub device: String,
-    /// Major and minor number of the device, such as `259:0`.
-    #[serde(skip)]
-    pub number: String,
-    /// Options of the mount and of the file system.
-    pub options: String,
-    /// Mounted read-only here (the file system itself may be writable elsewhere).
-    pub read_only: bool,
-}
-
-/// Parses `mountinfo`; lines that make no sense are left out.
-pub fn mounts(text: &str) -> Vec<Mount> {
-    let parse = |line: &str| {
-        let (left, right) = line.split_once(" - ")?;
-        let (left, right): (Vec<&str>, Vec<&str>) = (left.split(' ').collect(), right.split(' ').collect());
-        let options = format!("{},{}", left.get(5)?, right.get(2).unwrap_or(&""));
-        let read_only = left.get(5)?.split(',').any(|o| o == "ro");
-        Some(Mount {
-            point: left.get(4)?.replace("\\040", " ").replace("\\011", "\t").replace("\\134", "\\"),
-            number: (*left.get(2)?).to_owned(),
-            kind: (*right.first()?).to_owned(),
-            device: (*right.get(1)?).to_owned(),
-            options,
-            read_only,
-        })
-    };
-    text.lines().filter_map(parse).collect()
-}
-
-/// True if `path` is `point` or below it.
-pub fn is_below(path: &str, point: &str) -> bool {
-    point == "/" || path.strip_prefix(point).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-}
-
-/// The mount of `path`: the last of the longest points above it.
-pub fn mount_of<'a>(mounts: &'a [Mount], path: &str) -> Option<&'a Mount> {
-    let above =
-        |m: &&Mount| m.point == "/" || path == m.point || path.strip_prefix(m.point.as_str()).is_some_and(|rest| rest.starts_with('/'));
-    mounts.iter().filter(above).max_by_key(|m| m.point.len())
 }
 
 #[cfg(test)]
@@ -314,15 +266,5 @@ mod tests {
     #[test]
     fn wsl_is_told_by_its_kernel() {
         assert_eq!(of("/proc/sys/kernel/osrelease = 5.15.153.1-microsoft-standard-WSL2\n").kind, Kind::Wsl);
-    }
-
-    #[test]
-    fn the_longest_mount_point_wins() {
-        let text = "1 0 8:1 / / rw,relatime - ext4 /dev/sda1 rw\n2 1 0:5 / /sys ro,nosuid - sysfs sysfs rw\n3 1 8:2 / /data rw,noatime - xfs /dev/nvme0n1 rw,noquota\nbad\n";
-        let all = mounts(text);
-        assert_eq!(all.len(), 3);
-        assert_eq!(mount_of(&all, "/data/x").map(|m| (m.kind.as_str(), m.options.as_str())), Some(("xfs", "rw,noatime,rw,noquota")));
-        assert_eq!(mount_of(&all, "/database").map(|m| m.point.as_str()), Some("/"));
-        assert!(mount_of(&all, "/sys/block").is_some_and(|m| m.read_only));
     }
 }

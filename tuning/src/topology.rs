@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use crate::proc::cgroups;
 use crate::value::cpu_list;
 
 /// One hardware thread. The order is that in which shards take them: physical cores first, node by node.
@@ -43,28 +44,29 @@ pub fn quota_millis(read: impl Fn(&str) -> Option<String>) -> Option<u64> {
         let file = |name| ["cpu", controllers].iter().find_map(|mount| read(&format!("/sys/fs/cgroup/{mount}{group}/cpu.cfs_{name}_us")));
         ratio(&file("quota")?, &file("period")?)
     };
-    cpu_groups(&read("/proc/self/cgroup")?).filter_map(|(controllers, group)| of_group(controllers, group)).min()
+    cpu_groups(&read("/proc/self/cgroup")?).iter().filter_map(|(controllers, group)| of_group(controllers, group)).min()
 }
 
 /// For how long the quotas of those groups have kept their threads from running so far, in microseconds, summed over the CPUs.
 pub fn throttled_us(read: impl Fn(&str) -> Option<String>) -> u64 {
     let number = |stat: String, name: &str| stat.lines().find_map(|line| line.strip_prefix(name)?.trim().parse::<u64>().ok());
-    let of_group = |(controllers, group): (&str, &str)| {
+    let of_group = |controllers: &str, group: &str| {
         if controllers.is_empty() {
             return number(read(&format!("/sys/fs/cgroup{group}/cpu.stat"))?, "throttled_usec ");
         }
         let stat = ["cpu", controllers].iter().find_map(|mount| read(&format!("/sys/fs/cgroup/{mount}{group}/cpu.stat")))?;
         Some(number(stat, "throttled_time ")? / 1000)
     };
-    cpu_groups(&read("/proc/self/cgroup").unwrap_or_default()).filter_map(of_group).sum()
+    cpu_groups(&read("/proc/self/cgroup").unwrap_or_default()).iter().filter_map(|(controllers, group)| of_group(controllers, group)).sum()
 }
 
 /// The controllers (none in version 2) and the path of each group that may limit the CPU time, from `/proc/self/cgroup`.
-fn cpu_groups(own_groups: &str) -> impl Iterator<Item = (&str, &str)> {
-    let lines = own_groups.lines().filter_map(|line| line.split_once(':')?.1.split_once(':'));
-    let of_cpu = lines.filter(|(controllers, _)| controllers.split(',').any(|name| matches!(name, "" | "cpu")));
-    // A limit may be on any group above. A container may see its own group at the root.
-    of_cpu.flat_map(|(controllers, group)| {
-        Path::new(group).ancestors().filter_map(move |group| Some((controllers, group.to_str()?.trim_end_matches('/'))))
-    })
+fn cpu_groups(own_groups: &str) -> Vec<(String, String)> {
+    let mut found = Vec::new();
+    for own in cgroups::parse(own_groups).iter().filter(|own| own.hierarchy == 0 || own.controllers.iter().any(|name| name == "cpu")) {
+        // A limit may be on any group above. A container may see its own group at the root.
+        let paths = Path::new(&own.pathname).ancestors().filter_map(Path::to_str);
+        found.extend(paths.map(|path| (own.controllers.join(","), path.trim_end_matches('/').to_owned())));
+    }
+    found
 }

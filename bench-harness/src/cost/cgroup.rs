@@ -8,6 +8,9 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
+use coreline_tuning::proc::cgroups;
+use coreline_tuning::proc::mounts::{self, Mount};
+
 /// Prefix of the directories' names, followed by the process id of their creator.
 pub(super) const PREFIX: &str = "coreline-bench-";
 
@@ -66,21 +69,13 @@ pub fn remove_group(path: &Path) {
 
 /// Directory of the v2 group that this process is in.
 fn own_group() -> Option<PathBuf> {
-    let mounts = fs::read_to_string("/proc/self/mountinfo").ok()?;
-    let membership = fs::read_to_string("/proc/self/cgroup").ok()?;
-    let own = membership.lines().find_map(|line| line.strip_prefix("0::"))?;
-    Some(mount_point(&mounts)?.join(own.trim_start_matches('/')))
+    let own = cgroups::path(&fs::read_to_string("/proc/self/cgroup").ok()?, None)?;
+    Some(mount_point(&mounts::read("self"))?.join(own))
 }
 
 /// Mount point of the v2 hierarchy; the first writable one.
-fn mount_point(mountinfo: &str) -> Option<PathBuf> {
-    let point = |line: &str| {
-        let (left, right) = line.split_once(" - ")?;
-        let fields: Vec<&str> = left.split(' ').collect();
-        let writable = fields.get(5)?.split(',').any(|option| option == "rw");
-        (right.starts_with("cgroup2 ") && writable).then(|| PathBuf::from(fields[4]))
-    };
-    mountinfo.lines().find_map(point)
+fn mount_point(mounts: &[Mount]) -> Option<PathBuf> {
+    mounts.iter().find(|mount| mount.kind == "cgroup2" && !mount.read_only).map(|mount| PathBuf::from(&mount.point))
 }
 
 /// Removes the groups of killed runs; groups in use cannot be removed.
@@ -107,11 +102,11 @@ mod tests {
     fn the_v2_mount_is_found_in_every_layout() {
         let hybrid = "30 25 0:26 / /sys/fs/cgroup rw - tmpfs tmpfs rw\n31 30 0:27 / /sys/fs/cgroup/cpu rw shared:9 - cgroup cgroup rw,cpu\n\
                       38 30 0:34 / /sys/fs/cgroup/unified rw,relatime - cgroup2 cgroup2 rw\n";
-        assert_eq!(mount_point(hybrid), Some("/sys/fs/cgroup/unified".into()));
+        assert_eq!(mount_point(&mounts::parse(hybrid)), Some("/sys/fs/cgroup/unified".into()));
         let pure = "30 25 0:26 / /sys/fs/cgroup rw,nosuid shared:4 - cgroup2 cgroup2 rw,nsdelegate\n";
-        assert_eq!(mount_point(pure), Some("/sys/fs/cgroup".into()));
+        assert_eq!(mount_point(&mounts::parse(pure)), Some("/sys/fs/cgroup".into()));
         let container = "30 25 0:26 / /sys/fs/cgroup ro,nosuid - cgroup2 cgroup rw\n";
-        assert_eq!(mount_point(container), None);
+        assert_eq!(mount_point(&mounts::parse(container)), None);
     }
 
     #[test]

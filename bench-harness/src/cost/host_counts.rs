@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::fs;
 
+use coreline_tuning::proc::steal::{self, TICK_US};
+use procfs_core::{DiskStat, ExplicitSystemInfo, FromReadSI, KernelStats, parse_pressure_record};
 use serde::{Deserialize, Serialize};
-
-use super::process::TICKS_PER_SECOND;
 
 /// Counters of the host at one time. `None` if not available.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -40,11 +40,10 @@ pub struct HostLoad {
 impl HostCounts {
     /// Reads them.
     pub fn read() -> HostCounts {
-        let stat = fs::read_to_string("/proc/stat").unwrap_or_default();
-        let (idle_us, steal_us) = cpu(&stat).unzip();
+        let cpu = cpu(&fs::read_to_string("/proc/stat").unwrap_or_default());
         let pressure = |what: &str| fs::read_to_string(format!("/proc/pressure/{what}")).ok().and_then(|text| stalled(&text));
         let disks_us = disks(&fs::read_to_string("/proc/diskstats").unwrap_or_default());
-        HostCounts { cpus: cpu_count(&stat), idle_us, steal_us, pressure_us: ["cpu", "io", "memory"].map(pressure), disks_us }
+        HostCounts { pressure_us: ["cpu", "io", "memory"].map(pressure), disks_us, ..cpu.unwrap_or_default() }
     }
 
     /// CPUs that are online.
@@ -80,38 +79,27 @@ pub fn steal_ticks(cpus: &[usize]) -> Option<u64> {
 }
 
 fn stolen(stat: &str, cpus: &[usize]) -> Option<u64> {
-    let of = |name: &str| {
-        let line = stat.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '))?;
-        line.split_whitespace().nth(7)?.parse::<u64>().ok()
-    };
-    if cpus.is_empty() { of("cpu") } else { cpus.iter().map(|cpu| of(&format!("cpu{cpu}"))).sum() }
+    let of = |wanted: &usize| steal::by_cpu(stat).find(|(cpu, _)| cpu == wanted).map(|(_, ticks)| ticks);
+    if cpus.is_empty() { steal::total(stat) } else { cpus.iter().map(of).sum() }
 }
 
-fn cpu_count(stat: &str) -> usize {
-    stat.lines().filter(|line| line.starts_with("cpu") && !line.starts_with("cpu ")).count()
-}
-
-/// Idle and stolen time of all CPUs together, microseconds.
-fn cpu(stat: &str) -> Option<(u64, u64)> {
-    let line = stat.lines().find_map(|line| line.strip_prefix("cpu "))?;
-    let ticks: Vec<u64> = line.split_whitespace().map_while(|field| field.parse().ok()).collect();
-    let at = |i: usize| ticks.get(i).copied().unwrap_or(0);
-    let tick_us = 1_000_000 / TICKS_PER_SECOND;
-    // user nice system idle iowait irq softirq steal
-    (ticks.len() >= 4).then(|| ((at(3) + at(4)) * tick_us, at(7) * tick_us))
+/// The number of CPUs, and their idle and stolen time.
+fn cpu(stat: &str) -> Option<HostCounts> {
+    // Only the ticks matter for this file.
+    let units = ExplicitSystemInfo { ticks_per_second: 1_000_000 / TICK_US, boot_time_secs: 0, page_size: 0, is_little_endian: true };
+    let KernelStats { total, cpu_time, .. } = KernelStats::from_read(stat.as_bytes(), &units).ok()?;
+    let [idle_us, steal_us] = [total.idle + total.iowait.unwrap_or(0), total.steal.unwrap_or(0)].map(|ticks| Some(ticks * TICK_US));
+    Some(HostCounts { cpus: cpu_time.len(), idle_us, steal_us, ..HostCounts::default() })
 }
 
 fn disks(stats: &str) -> BTreeMap<String, u64> {
-    let busy = |line: &str| {
-        let mut fields = line.split_whitespace();
-        Some((fields.nth(2)?.to_owned(), fields.nth(9)?.parse::<u64>().ok()?.saturating_mul(1000)))
-    };
-    stats.lines().filter_map(busy).collect()
+    let disks = stats.lines().filter_map(|line| DiskStat::from_line(line).ok());
+    disks.map(|disk| (disk.name, disk.time_in_progress.saturating_mul(1000))).collect()
 }
 
-/// `total` of the `some` line.
+/// `total` of the `some` line, which is the first. Older kernels have no other for the CPU.
 fn stalled(pressure: &str) -> Option<u64> {
-    pressure.lines().find(|line| line.starts_with("some "))?.rsplit_once("total=")?.1.trim().parse().ok()
+    parse_pressure_record(pressure.lines().next()?).ok().map(|some| some.total)
 }
 
 #[cfg(test)]
@@ -120,12 +108,13 @@ mod tests {
 
     #[test]
     fn recorded_counters_are_read() {
-        let tick_us = 1_000_000 / TICKS_PER_SECOND;
-        assert_eq!(cpu("cpu  10 1 20 900 50 2 3 7 0 0\ncpu0 1 1 1 1\n"), Some((950 * tick_us, 7 * tick_us)));
+        let counts = |stat: &str| cpu(&format!("{stat}ctxt 1\nbtime 2\nprocesses 3\n")).expect("whole");
+        let one = counts("cpu  10 1 20 900 50 2 3 7 0 0\ncpu0 1 1 1 1\n");
+        assert_eq!((one.idle_us, one.steal_us), (Some(950 * TICK_US), Some(7 * TICK_US)));
         assert_eq!(cpu("intr 5\n"), None);
         let stat =
             "cpu  10 1 20 900 50 2 3 17 0 0\ncpu0 1 1 1 1 1 1 1 5 0 0\ncpu1 1 1 1 1 1 1 1 9 0 0\ncpu11 1 1 1 1 1 1 1 3 0 0\nintr 5\n";
-        assert_eq!(cpu_count(stat), 3);
+        assert_eq!(counts(stat).cpus, 3);
         assert_eq!((stolen(stat, &[]), stolen(stat, &[1]), stolen(stat, &[0, 11])), (Some(17), Some(9), Some(8)));
         assert_eq!((stolen(stat, &[2]), stolen("cpu  1 2 3 4\n", &[])), (None, None), "no such CPU, no such column");
         assert_eq!(stalled("some avg10=2.03 avg60=1.51 avg300=2.87 total=5419243973\nfull avg10=0.00 total=0\n"), Some(5_419_243_973));

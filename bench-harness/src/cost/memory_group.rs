@@ -8,6 +8,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use coreline_tuning::proc::{cgroups, mounts};
+
 use super::cgroup::{Cgroup, PREFIX, remove_group, remove_leftovers};
 use crate::units::Unit;
 
@@ -54,20 +56,10 @@ impl Drop for MemoryGroup {
 
 /// Directory of the group of version 1's memory controller that this process is in.
 fn version_one(mountinfo: &str, membership: &str) -> Option<PathBuf> {
-    let has_memory = |list: &str| list.split(',').any(|name| name == "memory");
-    let mount = mountinfo.lines().find_map(|line| {
-        let (left, right) = line.split_once(" - ")?;
-        let fields: Vec<&str> = left.split(' ').collect();
-        let is_memory = right.starts_with("cgroup ") && has_memory(right.rsplit(' ').next()?);
-        // If the group is mounted as a root, its own path is unknown.
-        (is_memory && fields.get(3) == Some(&"/")).then(|| PathBuf::from(fields[4]))
-    })?;
-    let own = membership.lines().find_map(|line| {
-        let (_, rest) = line.split_once(':')?;
-        let (controllers, path) = rest.split_once(':')?;
-        has_memory(controllers).then_some(path)
-    })?;
-    Some(mount.join(own.trim_start_matches('/')))
+    let is_memory = |mount: &mounts::Mount| mount.kind == "cgroup" && mount.options.split(',').any(|name| name == "memory");
+    // If the group is mounted as a root, its own path is unknown.
+    let mount = mounts::parse(mountinfo).into_iter().find(|mount| is_memory(mount) && mount.root == "/")?;
+    Some(Path::new(&mount.point).join(cgroups::path(membership, Some("memory"))?))
 }
 
 /// Parses a memory size.

@@ -3,6 +3,10 @@
 use std::collections::BTreeMap;
 use std::fs;
 
+use coreline_tuning::proc::steal::TICK_US;
+use procfs_core::FromRead;
+use procfs_core::process::{Io, Stat, Status};
+
 /// Sums over processes. A process or figure that cannot be read counts as zero.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ProcessCounts {
@@ -38,33 +42,38 @@ impl ProcessCounts {
         let mut sum = ProcessCounts::default();
         let mut seen = false;
         for pid in processes {
-            let Some(stat) = fs::read_to_string(format!("/proc/{pid}/stat")).ok().and_then(|text| Stat::parse(&text)) else { continue };
+            let Ok(stat) = Stat::from_file(format!("/proc/{pid}/stat")) else { continue };
             if !seen {
-                sum.first = (*pid, stat.start_ticks);
+                sum.first = (*pid, stat.starttime);
                 seen = true;
             }
-            let tick_us = 1_000_000 / TICKS_PER_SECOND;
-            sum.user_us += stat.user_ticks * tick_us;
-            sum.system_us += stat.system_ticks * tick_us;
+            sum.add_times(&stat);
             sum.add_status(*pid);
-            let io = fs::read_to_string(format!("/proc/{pid}/io")).unwrap_or_default();
-            sum.disk_read_bytes += field(&io, "read_bytes:");
-            sum.disk_written_bytes += field(&io, "write_bytes:");
-            sum.read_call_bytes += field(&io, "rchar:");
-            sum.write_call_bytes += field(&io, "wchar:");
+            if let Ok(io) = Io::from_file(format!("/proc/{pid}/io")) {
+                sum.disk_read_bytes += io.read_bytes;
+                sum.disk_written_bytes += io.write_bytes;
+                sum.read_call_bytes += io.rchar;
+                sum.write_call_bytes += io.wchar;
+            }
         }
         seen.then_some(sum)
     }
 
+    fn add_times(&mut self, stat: &Stat) {
+        self.user_us += stat.utime.saturating_add_signed(stat.cutime) * TICK_US;
+        self.system_us += stat.stime.saturating_add_signed(stat.cstime) * TICK_US;
+    }
+
     fn add_status(&mut self, pid: u32) {
-        let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
-        self.rss_bytes += field(&status, "VmRSS:") * 1024;
-        self.rss_peak_bytes += field(&status, "VmHWM:") * 1024;
+        if let Ok(status) = Status::from_file(format!("/proc/{pid}/status")) {
+            self.rss_bytes += status.vmrss.unwrap_or(0) * 1024;
+            self.rss_peak_bytes += status.vmhwm.unwrap_or(0) * 1024;
+        }
         for thread in fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten() {
-            let status = fs::read_to_string(thread.path().join("status")).unwrap_or_default();
             self.threads += 1;
-            self.voluntary_switches += field(&status, "voluntary_ctxt_switches:");
-            self.involuntary_switches += field(&status, "nonvoluntary_ctxt_switches:");
+            let Ok(status) = Status::from_file(thread.path().join("status")) else { continue };
+            self.voluntary_switches += status.voluntary_ctxt_switches.unwrap_or(0);
+            self.involuntary_switches += status.nonvoluntary_ctxt_switches.unwrap_or(0);
         }
     }
 }
@@ -74,8 +83,8 @@ pub(crate) fn descendants(pid: u32) -> Vec<u32> {
     let mut children: BTreeMap<u32, Vec<u32>> = BTreeMap::new();
     for entry in fs::read_dir("/proc").into_iter().flatten().flatten() {
         let Some(child) = entry.file_name().to_str().and_then(|name| name.parse::<u32>().ok()) else { continue };
-        if let Some(stat) = fs::read_to_string(entry.path().join("stat")).ok().and_then(|text| Stat::parse(&text)) {
-            children.entry(stat.parent).or_default().push(child);
+        if let Ok(stat) = Stat::from_file(entry.path().join("stat")) {
+            children.entry(stat.ppid.unsigned_abs()).or_default().push(child);
         }
     }
     let (mut all, mut next) = (vec![pid], 0);
@@ -86,45 +95,19 @@ pub(crate) fn descendants(pid: u32) -> Vec<u32> {
     all
 }
 
-struct Stat {
-    parent: u32,
-    user_ticks: u64,
-    system_ticks: u64,
-    start_ticks: u64,
-}
-
-impl Stat {
-    /// Fields by position after the name, which may contain blanks and parentheses.
-    fn parse(text: &str) -> Option<Stat> {
-        let fields: Vec<&str> = text.rsplit_once(')')?.1.split_whitespace().collect();
-        let number = |position: usize| fields.get(position)?.parse::<u64>().ok();
-        Some(Stat {
-            parent: fields.get(1)?.parse().ok()?,
-            user_ticks: number(11)? + number(13)?,
-            system_ticks: number(12)? + number(14)?,
-            start_ticks: number(19)?,
-        })
-    }
-}
-
-fn field(text: &str, name: &str) -> u64 {
-    let value = text.lines().find_map(|line| line.strip_prefix(name));
-    value.and_then(|rest| rest.split_whitespace().next()?.parse().ok()).unwrap_or(0)
-}
-
-/// Clock ticks per second in `/proc` (USER_HZ): 100 on every architecture this builds for.
-pub(super) const TICKS_PER_SECOND: u64 = 100;
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn a_recorded_stat_is_read_whatever_the_name_is() {
-        let text = "77 (a) b (c) S 5 77 77 0 -1 4194560 100 0 0 0 11 22 3 4 20 0 9 0 123456 1000 200 18446744073709551615\n";
-        let stat = Stat::parse(text).expect("reads");
-        assert_eq!((stat.parent, stat.user_ticks, stat.system_ticks, stat.start_ticks), (5, 14, 26, 123_456));
-        assert!(Stat::parse("77 (cut").is_none() && Stat::parse("").is_none());
+        let text = "77 (a) b (c) S 5 77 77 0 -1 4194560 100 0 0 0 11 22 3 4 20 0 9 0 123456 1000 200 18446744073709551615 \
+                    0 0 0 0 0 0 0 0 0 0 0 0\n";
+        let read = |text: &str| Stat::from_read(text.as_bytes());
+        let (stat, mut counts) = (read(text).expect("reads"), ProcessCounts::default());
+        counts.add_times(&stat);
+        assert_eq!((stat.ppid, counts.user_us, counts.system_us, stat.starttime), (5, 140_000, 260_000, 123_456));
+        assert!(read("77 (cut").is_err() && read("").is_err());
     }
 
     #[test]

@@ -8,6 +8,7 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use coreline_tuning::proc::cgroups;
 use nix::sys::stat::{major, minor};
 
 use crate::cost::remove_group;
@@ -29,9 +30,8 @@ impl Cap {
     }
 
     fn below(root: &Path, membership: &str, pid: u32, device: &str, rate: u64) -> io::Result<Cap> {
-        let own = |mark: &str| membership.lines().find_map(|line| Some(line.split_once(mark)?.1));
         let mut cap = Cap::default();
-        if let Some(own) = own(":blkio:/") {
+        if let Some(own) = cgroups::path(membership, Some("blkio")) {
             let root = root.join("blkio");
             // Only the real root has this file.
             if !root.join("release_agent").exists() {
@@ -40,7 +40,7 @@ impl Cap {
                 ));
             }
             for file in ["blkio.throttle.write_bps_device", "blkio.throttle.read_bps_device"] {
-                for group in [&root, &root.join(own)] {
+                for group in [&root, &root.join(&own)] {
                     write(&group.join(file), &format!("{device} {rate}"))?;
                     cap.undo.push((group.join(file), format!("{device} 0")));
                 }
@@ -49,7 +49,9 @@ impl Cap {
         }
         let control = root.join("cgroup.subtree_control");
         let enabled = fs::read_to_string(&control).unwrap_or_default();
-        let Some(own) = own("0::/").filter(|_| ["io", "memory"].iter().all(|name| enabled.split_whitespace().any(|on| on == *name))) else {
+        let Some(own) = cgroups::path(membership, None)
+            .filter(|_| ["io", "memory"].iter().all(|name| enabled.split_whitespace().any(|on| on == *name)))
+        else {
             return Err(io::Error::other(format!("--disk-rate needs two controllers: echo +io +memory >{}", control.display())));
         };
         let group = root.join(format!("coreline-bench-{}-disk", std::process::id()));

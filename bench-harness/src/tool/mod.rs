@@ -12,6 +12,8 @@ use std::time::{Duration, Instant};
 
 use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::TimeValLike;
+use procfs_core::FromRead;
+use procfs_core::process::Schedstat;
 use tempfile::TempDir;
 
 pub(crate) use words::Report;
@@ -123,7 +125,7 @@ fn pairs(config: &BTreeMap<String, String>) -> impl Iterator<Item = String> {
 }
 
 fn busiest_thread_ns(pid: u32) -> Option<u64> {
-    let ran_ns = |thread: fs::DirEntry| fs::read_to_string(thread.path().join("schedstat")).ok()?.split(' ').next()?.parse().ok();
+    let ran_ns = |thread: fs::DirEntry| Schedstat::from_file(thread.path().join("schedstat")).ok().map(|times| times.sum_exec_runtime);
     fs::read_dir(format!("/proc/{pid}/task")).ok()?.flatten().filter_map(ran_ns).max()
 }
 

@@ -3,6 +3,8 @@
 
 use std::path::Path;
 
+use coreline_tuning::proc::mounts::{self, Mount};
+
 /// `ProtectHome=` hides these.
 const HOMES: [&str; 3] = ["/home/", "/root/", "/run/user/"];
 const READ_ONLY: &str = "Read-only file system";
@@ -15,29 +17,18 @@ pub fn explain(sentence: &str) -> String {
 
 /// The mounts of this process.
 pub struct Sandbox {
-    /// The text of `mountinfo`.
-    mounts: String,
-}
-
-/// A line of `mountinfo`.
-struct Mount<'a> {
-    /// The folder of its file system that is mounted.
-    source: &'a str,
-    point: &'a str,
-    is_read_only: bool,
-    /// The file system is read-only for all processes, as after an error of its disk.
-    is_read_only_for_all: bool,
+    mounts: Vec<Mount>,
 }
 
 impl Sandbox {
     /// Without `/proc`, no sandbox is seen.
     pub fn read() -> Sandbox {
-        Sandbox { mounts: String::from_utf8_lossy(&std::fs::read("/proc/self/mountinfo").unwrap_or_default()).into_owned() }
+        Sandbox { mounts: mounts::read("self") }
     }
 
     /// Refuses a path in a folder that systemd deletes when the service stops. Links are not followed.
     pub fn refuse_private(&self, setting: &str, path: &Path) -> Result<(), String> {
-        let Some(mount) = self.mount_of(path).filter(|mount| mount.source.contains("/systemd-private-")) else { return Ok(()) };
+        let Some(mount) = self.mount_of(path).filter(|mount| mount.root.contains("/systemd-private-")) else { return Ok(()) };
         Err(format!(
             "{setting}: {} is in the service's own {} (PrivateTmp=), which systemd deletes at each stop: choose another place",
             path.display(),
@@ -50,13 +41,13 @@ impl Sandbox {
             return sentence.to_owned();
         }
         let paths = || sentence.split([' ', '"', '`', ':', '=']).map(Path::new).filter(|word| word.is_absolute());
-        let is_hidden = |path: &&Path| self.mount_of(path).is_some_and(|mount| mount.source.ends_with("/inaccessible/dir"));
+        let is_hidden = |path: &&Path| self.mount_of(path).is_some_and(|mount| mount.root.ends_with("/inaccessible/dir"));
         if let Some(home) = paths().filter(is_hidden).find_map(|path| HOMES.into_iter().find(|home| path.starts_with(home))) {
             // The owner is not the cause then.
             let what = sentence.split(": change its owner").next().unwrap_or(sentence);
             return format!("{what}; the service cannot see {home} (ProtectHome=): choose another place");
         }
-        let is_disks_fault = paths().filter_map(|path| self.mount_of(path)).any(|mount| mount.is_read_only_for_all);
+        let is_disks_fault = paths().filter_map(|path| self.mount_of(path)).any(|mount| mount.read_only_for_all);
         if sentence.contains(READ_ONLY) && self.is_strict() && !is_disks_fault {
             return format!("{sentence}; the service may write only where ReadWritePaths= allows it (`systemctl edit coreline`)");
         }
@@ -65,20 +56,11 @@ impl Sandbox {
 
     /// `ProtectSystem=strict` makes the root read-only. So do containers, but only systemd mounts its own folders.
     fn is_strict(&self) -> bool {
-        self.mount_of(Path::new("/")).is_some_and(|root| root.is_read_only) && self.all().any(|mount| mount.source.contains("/systemd"))
+        self.mount_of(Path::new("/")).is_some_and(|root| root.read_only) && self.mounts.iter().any(|mount| mount.root.contains("/systemd"))
     }
 
-    /// The last of the deepest mounts above `path`.
-    fn mount_of(&self, path: &Path) -> Option<Mount<'_>> {
-        self.all().filter(|mount| path.starts_with(mount.point)).max_by_key(|mount| mount.point.len())
-    }
-
-    fn all(&self) -> impl Iterator<Item = Mount<'_>> {
-        self.mounts.lines().filter_map(|line| {
-            let mut fields = line.splitn(4, ' ').nth(3)?.split(' ');
-            let (source, point, own, shared) = (fields.next()?, fields.next()?, fields.next()?, fields.next_back()?);
-            Some(Mount { source, point, is_read_only: own.starts_with("ro"), is_read_only_for_all: shared.starts_with("ro") })
-        })
+    fn mount_of(&self, path: &Path) -> Option<&Mount> {
+        mounts::mount_of(&self.mounts, path)
     }
 }
 
@@ -92,11 +74,11 @@ mod tests {
                       3 1 254:0 /var/tmp/systemd-private-5f-coreline.service-Qx/tmp /var/tmp rw - ext4 /dev/vda rw\n\
                       4 3 254:16 / /var/tmp/disk rw - ext4 /dev/vdb rw\n\
                       5 1 254:32 / /mnt/failed rw - ext4 /dev/vdc ro,errors=remount-ro\n";
-        Sandbox { mounts: mounts.to_owned() }
+        Sandbox { mounts: mounts::parse(mounts) }
     }
 
     fn shell() -> Sandbox {
-        Sandbox { mounts: "1 0 254:0 / / rw - ext4 /dev/vda rw\n".to_owned() }
+        Sandbox { mounts: mounts::parse("1 0 254:0 / / rw - ext4 /dev/vda rw\n") }
     }
 
     #[test]

@@ -4,6 +4,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use coreline_storage::io::shared_memory::DEFAULT_DIR;
+use coreline_tuning::proc::mounts::{self, Mount};
 
 /// The value that leaves the choice to the broker.
 const AUTO: &str = "auto";
@@ -25,7 +26,7 @@ struct Host<'a> {
 
 /// The directory; `None` for none. `setting` is empty, [`AUTO`] or a path.
 pub(super) fn choose(setting: &str) -> Option<PathBuf> {
-    let [own, first] = ["self", "1"].map(|process| std::fs::read_to_string(format!("/proc/{process}/mountinfo")).unwrap_or_default());
+    let [own, first] = ["self", "1"].map(mounts::read);
     // A shell inherits the variable from the service that has started it.
     let runtime_directory = std::env::var("RUNTIME_DIRECTORY").ok().filter(|_| std::os::unix::process::parent_id() == 1);
     let host = Host {
@@ -44,10 +45,9 @@ pub(super) fn choose(setting: &str) -> Option<PathBuf> {
     }
 }
 
-/// The device number of the topmost mount that has `/dev/shm`, from the text of a `mountinfo`.
-fn memory_device(mounts: &str) -> Option<&str> {
-    let at = |point| mounts.lines().rfind(|line| line.split(' ').nth(4) == Some(point));
-    at(DEFAULT_DIR).or_else(|| at("/dev"))?.split(' ').nth(2)
+/// The device number of the topmost mount that has `/dev/shm`.
+fn memory_device(mounts: &[Mount]) -> Option<&str> {
+    mounts::mount_of(mounts, DEFAULT_DIR).filter(|mount| mount.point != "/").map(|mount| mount.number.as_str())
 }
 
 /// An error says why no memory is known to outlive the process.
@@ -94,7 +94,7 @@ mod tests {
         let mounts =
             ["24 27 0:6 / /dev rw - devtmpfs dev rw", "25 24 0:23 / /dev/shm rw - tmpfs a rw", "90 25 0:51 / /dev/shm rw - tmpfs b rw"];
         for (count, device) in [None, Some("0:6"), Some("0:23"), Some("0:51")].into_iter().enumerate() {
-            assert_eq!(memory_device(&mounts[..count].join("\n")), device);
+            assert_eq!(memory_device(&mounts::parse(&mounts[..count].join("\n"))), device);
         }
     }
 }

@@ -1,6 +1,10 @@
 //! How much memory this process may have and could still get, by the host and by its control groups (version 1 or 2).
+//!
+//! `procfs` refuses `/proc/meminfo` as a whole if one of 17 lines is missing, so the two lines that count are read like those of a group.
 
 use std::path::Path;
+
+use procfs_core::{FromRead, ProcessCGroups};
 
 /// Where a hierarchy is mounted, its files with limits, that with the usage, and the line of `memory.stat` with cache that is easily freed.
 type Hierarchy = (&'static str, &'static [&'static str], &'static str, &'static str);
@@ -24,14 +28,14 @@ impl HostMemory {
         let host = read(Path::new("/proc/meminfo"));
         let [mut total, mut available] = ["MemTotal:", "MemAvailable:"].map(|name| number(&host, name).unwrap_or(0).saturating_mul(1024));
         let host_total = total;
-        for line in read(Path::new("/proc/self/cgroup")).lines() {
-            let ((root, limits, usage, cache), group) = match line.splitn(3, ':').collect::<Vec<_>>()[..] {
-                [_, "", group] => (V2, group),
-                [_, names, group] if names.split(',').any(|name| name == "memory") => (V1, group),
+        for own in ProcessCGroups::from_read(read(Path::new("/proc/self/cgroup")).as_bytes()).into_iter().flatten() {
+            let (root, limits, usage, cache) = match &own.controllers[..] {
+                [] => V2,
+                names if names.iter().any(|name| name == "memory") => V1,
                 _ => continue,
             };
             // A limit may be on any group above. A container may see its own group at the root.
-            for group in Path::new(group.trim_start_matches('/')).ancestors() {
+            for group in Path::new(own.pathname.trim_start_matches('/')).ancestors() {
                 let value = |file: &str, name| number(&read(&Path::new(root).join(group).join(file)), name);
                 // In version 1, only this line shows a limit on a group that is above all that a container can see.
                 let inherited = value("memory.stat", "hierarchical_memory_limit ");

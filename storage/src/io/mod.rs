@@ -66,6 +66,7 @@ pub use glommio::GlommioDisk as HostDisk;
 pub use in_flight::JournalIo;
 pub use links::Resolved;
 pub use loans::Loan;
+pub use lost_cpu::PROC_UNITS;
 pub use offline::OfflineDisk;
 pub use poison::Poison;
 pub use probe::DiskProbe;

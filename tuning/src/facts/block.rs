@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use super::part;
-use crate::platform::Mount;
+use crate::proc::mounts::Mount;
 use crate::snapshot::Snapshot;
 use crate::sysfs::bracketed;
 

@@ -20,7 +20,9 @@ pub use net::{Interrupt, Nic};
 use crate::ballast;
 use crate::knob;
 use crate::layout::{Layout, Mode};
-use crate::platform::{self, Mount, Platform};
+use crate::platform::{self, Platform};
+use crate::proc::mounts::{self, Mount};
+use crate::proc::steal;
 use crate::snapshot::Snapshot;
 use crate::sysfs::{Root, bracketed};
 use crate::value::{CpuSet, cpu_list};
@@ -192,7 +194,7 @@ impl Facts {
         let cpuinfo = snapshot.get("/proc/cpuinfo").unwrap_or("");
         let mut cgroup = by_name("/sys/fs/cgroup/*.max");
         cgroup.extend(by_name("/sys/fs/cgroup/cpuset.cpus.effective"));
-        let mounts = platform::mounts(snapshot.get("/proc/self/mountinfo").unwrap_or(""));
+        let mounts = mounts::parse(snapshot.get("/proc/self/mountinfo").unwrap_or(""));
         let kernel_mounts = |read_only: bool| -> Vec<String> {
             let of_kernel = |point: &str| point.starts_with("/proc") || point.starts_with("/sys");
             mounts.iter().filter(|m| m.read_only == read_only && of_kernel(&m.point)).map(|m| m.point.clone()).collect()
@@ -234,11 +236,11 @@ impl Facts {
             somaxconn: snapshot.number("/proc/sys/net/core/somaxconn"),
             cgroup,
             pressure: by_name("/proc/pressure/*"),
-            steal_ticks: snapshot.get("/proc/stat").and_then(|s| s.lines().next()?.split_whitespace().nth(8)?.parse().ok()),
+            steal_ticks: snapshot.get("/proc/stat").and_then(steal::total),
             data_dir: data_dir.to_owned(),
             not_seen: snapshot.denied().map(str::to_owned).collect(),
             cut_short: snapshot.cut_short,
-            mount: platform::mount_of(&mounts, data_dir).cloned(),
+            mount: mounts::mount_of(&mounts, data_dir).cloned(),
             host_cpus: HostCpus::of(&snapshot),
             layout: Layout::default(),
             snapshot: Snapshot::default(),
@@ -309,7 +311,7 @@ impl Facts {
 
     /// Why `path` cannot be written: a read-only mount or file mode.
     pub fn unwritable(&self, path: &str) -> Option<&'static str> {
-        let depth = |points: &[String]| points.iter().filter(|p| platform::is_below(path, p)).map(String::len).max();
+        let depth = |points: &[String]| points.iter().filter(|p| mounts::is_below(path, p)).map(String::len).max();
         // The nearest mount above the path decides.
         if depth(&self.read_only) > depth(&self.writable) {
             let is_service = self.platform.systemd && self.platform.kind != platform::Kind::Container;

@@ -11,7 +11,7 @@ use super::bench::Bench;
 use crate::facts::Facts;
 use crate::knob::{DEVICE_TRAFFIC, Knob};
 use crate::plan::Step;
-use crate::platform::mount_of;
+use crate::proc::mounts::mount_of;
 
 /// Most layers of devices (LVM on RAID on a partition).
 const DEPTH_MAX: usize = 8;

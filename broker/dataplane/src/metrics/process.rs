@@ -1,6 +1,10 @@
 //! Process metrics, read from `/proc`.
 
+use coreline_storage::io::PROC_UNITS;
 use coreline_storage::io::page_cache::page_bytes;
+use nix::sys::resource::{Resource, getrlimit};
+use procfs_core::process::Stat;
+use procfs_core::{FromRead, FromReadSI, KernelStats};
 
 /// The process metrics in `/metrics`.
 #[derive(Clone, Debug, PartialEq, Default)]
@@ -24,11 +28,9 @@ pub struct ProcessFacts {
 impl ProcessFacts {
     /// Reads `/proc`; unreadable values are 0. Takes tens of microseconds, without disk access.
     pub fn read() -> ProcessFacts {
-        let text = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
-        ProcessFacts {
-            open_fds: open_fds(),
-            ..parse(&text("/proc/self/stat"), &text("/proc/self/limits"), &text("/proc/stat"), page_bytes())
-        }
+        let boot_seconds = KernelStats::from_file("/proc/stat", &PROC_UNITS).map_or(0, |system| system.btime);
+        let own = Stat::from_file("/proc/self/stat").map(|stat| of_stat(&stat, boot_seconds, page_bytes())).unwrap_or_default();
+        ProcessFacts { open_fds: open_fds(), max_fds: getrlimit(Resource::RLIMIT_NOFILE).map_or(0, |(soft, _)| soft), ..own }
     }
 }
 
@@ -41,24 +43,15 @@ fn open_fds() -> u64 {
     }
 }
 
-/// Ticks per second in `/proc`: fixed at 100 by the kernel's user interface on every architecture we build for.
-const TICKS_PER_SECOND: f64 = 100.0;
-
-fn parse(stat: &str, limits: &str, system: &str, page_bytes: u64) -> ProcessFacts {
-    // The second field is the program name in parentheses, which may itself contain spaces and parentheses: start after the last one.
-    let fields: Vec<&str> = stat.rsplit_once(')').map_or(Vec::new(), |(_, rest)| rest.split_whitespace().collect());
-    // `man 5 proc`: the field after the name is number 3.
-    let field = |number: usize| fields.get(number - 3).and_then(|text| text.parse::<u64>().ok()).unwrap_or(0);
-    let boot_seconds = system.lines().find_map(|line| line.strip_prefix("btime ")?.trim().parse::<u64>().ok()).unwrap_or(0);
-    let max_fds = limits.lines().find_map(|line| line.strip_prefix("Max open files")?.split_whitespace().next()?.parse().ok()).unwrap_or(0);
+fn of_stat(stat: &Stat, boot_seconds: u64, page_bytes: u64) -> ProcessFacts {
+    let seconds = |ticks: u64| ticks as f64 / PROC_UNITS.ticks_per_second as f64;
     ProcessFacts {
-        cpu_seconds: (field(14) + field(15)) as f64 / TICKS_PER_SECOND,
-        threads: field(20),
-        start_seconds: boot_seconds as f64 + field(22) as f64 / TICKS_PER_SECOND,
-        virtual_bytes: field(23),
-        resident_bytes: field(24) * page_bytes,
-        max_fds,
-        open_fds: 0,
+        cpu_seconds: seconds(stat.utime + stat.stime),
+        threads: stat.num_threads.unsigned_abs(),
+        start_seconds: boot_seconds as f64 + seconds(stat.starttime),
+        virtual_bytes: stat.vsize,
+        resident_bytes: stat.rss * page_bytes,
+        ..ProcessFacts::default()
     }
 }
 
@@ -68,9 +61,9 @@ mod tests {
 
     #[test]
     fn a_recorded_process_is_read() {
-        let stat = "4242 (a (strange) name) S 1 4242 4242 0 -1 4194560 2000 0 1 0 250 150 0 0 20 0 5 0 12345 104857600 7680 18446744073709551615 1 1";
-        let limits = "Limit                     Soft Limit           Hard Limit           Units\nMax open files            1024                 524288               files\n";
-        let facts = parse(stat, limits, "cpu  1 2 3\nbtime 1700000000\nprocesses 5\n", 16_384);
+        let stat = "4242 (a (strange) name) S 1 4242 4242 0 -1 4194560 2000 0 1 0 250 150 0 0 20 0 5 0 12345 104857600 7680 18446744073709551615 \
+                    1 1 0 0 0 0 0 0 0 0 0 0";
+        let facts = of_stat(&Stat::from_read(stat.as_bytes()).unwrap(), 1_700_000_000, 16_384);
         assert_eq!(
             facts,
             ProcessFacts {
@@ -78,17 +71,18 @@ mod tests {
                 resident_bytes: 7680 * 16_384,
                 virtual_bytes: 104_857_600,
                 open_fds: 0,
-                max_fds: 1024,
+                max_fds: 0,
                 threads: 5,
                 start_seconds: 1_700_000_123.45
             }
         );
-        assert_eq!(parse("", "", "", 4096), ProcessFacts::default());
+        assert!(Stat::from_read(&b""[..]).is_err());
     }
 
     #[test]
     fn this_process_has_memory_threads_and_descriptors() {
         let facts = ProcessFacts::read();
         assert!(facts.resident_bytes > 100_000 && facts.threads >= 1 && facts.open_fds >= 3 && facts.start_seconds > 1e9, "{facts:?}");
+        assert!(facts.max_fds >= facts.open_fds, "{facts:?}");
     }
 }

@@ -1,6 +1,7 @@
 //! Decides why a shard stood still, from what it has noticed and from the kernel's counters before and after. Pure.
 
 use coreline_status::latency::samples::StandstillCause;
+use coreline_tuning::proc::steal;
 
 /// A time in which a shard did not run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,14 +66,9 @@ impl Suspected {
     }
 }
 
-/// The eighth number of each CPU's line in `/proc/stat`, which counts hundredths of a second.
+/// [`Counters::stolen_us`] from the text of `/proc/stat`.
 pub(super) fn stolen_us(stat: &str) -> Vec<(usize, u64)> {
-    let of_line = |line: &str| {
-        let mut words = line.split_ascii_whitespace();
-        let cpu = words.next()?.strip_prefix("cpu")?.parse().ok()?;
-        Some((cpu, words.nth(7)?.parse::<u64>().ok()?.saturating_mul(10_000)))
-    };
-    stat.lines().filter_map(of_line).collect()
+    steal::by_cpu(stat).map(|(cpu, ticks)| (cpu, ticks.saturating_mul(steal::TICK_US))).collect()
 }
 
 #[cfg(test)]

@@ -18,6 +18,8 @@ use std::time::{Duration, Instant};
 
 use coreline_reactor::Alarm;
 use futures_util::task::AtomicWaker;
+use procfs_core::FromRead;
+use procfs_core::process::Stat;
 
 use crate::runtime::ShardId;
 use crate::runtime::standstill::Standstills;
@@ -151,10 +153,8 @@ impl Pulse {
         if self.inside.load(Ordering::Relaxed) {
             return false;
         }
-        let stat = std::fs::read(format!("/proc/self/task/{}/stat", self.tid.load(Ordering::Relaxed))).unwrap_or_default();
-        // The state is the letter after the name in parentheses.
-        let state = stat.iter().rposition(|b| *b == b')').and_then(|at| stat.get(at + 2));
-        state.is_none_or(|state| *state == b'S')
+        let stat = Stat::from_file(format!("/proc/self/task/{}/stat", self.tid.load(Ordering::Relaxed)));
+        stat.ok().is_none_or(|stat| stat.state == 'S')
     }
 
     /// Call on the shard before polling a task; `turn_ends` must follow.

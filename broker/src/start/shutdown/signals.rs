@@ -16,6 +16,8 @@
 use std::sync::Arc;
 
 use nix::sys::signal::{SigSet, Signal};
+use procfs_core::FromRead;
+use procfs_core::process::Stat;
 
 use crate::error::Fatal;
 use crate::runtime::standstill;
@@ -62,23 +64,16 @@ fn request(signal: Signal, service: bool) -> Request {
     }
 }
 
-/// Whether a process is a service, from its `/proc/self/stat` and `/proc/self/status`: it has no terminal, or it ignores SIGHUP (`nohup`).
-/// Any other process ends with its terminal.
-fn is_service(stat: &str, status: &str) -> bool {
-    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:")).and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
-    if ignored.unwrap_or(0) & (1 << (Signal::SIGHUP as u64 - 1)) != 0 {
-        return true;
-    }
-    // Process id, name in parentheses, then state, parent, group, session, terminal.
-    stat.rsplit_once(')').and_then(|(_, fields)| fields.split_whitespace().nth(4)).is_none_or(|terminal| terminal == "0")
+/// Whether a process is a service: it has no terminal, or it ignores SIGHUP (`nohup`). Any other process ends with its terminal.
+fn is_service(stat: Option<Stat>) -> bool {
+    stat.is_none_or(|stat| stat.tty_nr == 0 || stat.sigignore & (1 << (Signal::SIGHUP as u64 - 1)) != 0)
 }
 
 /// Blocks the signals for all threads started later, and starts the thread that waits for them. SIGXFSZ stays blocked: a write beyond the
 /// file size limit (`ulimit -f`) then returns an error, which is treated as a full disk, instead of ending the process.
 pub fn watch(lifecycle: Arc<Lifecycle>) -> Result<(), Fatal> {
     let refused = |error: &dyn std::fmt::Display| Fatal::new(format!("cannot watch signals: {error}"));
-    let read = |file: &str| std::fs::read_to_string(file).unwrap_or_default();
-    let service = is_service(&read("/proc/self/stat"), &read("/proc/self/status"));
+    let service = is_service(Stat::from_file("/proc/self/stat").ok());
     let watched: SigSet = WATCHED.into_iter().collect();
     watched.thread_block().map_err(|error| refused(&error))?;
     let ignored: SigSet = [Signal::SIGXFSZ].into_iter().collect();
@@ -103,18 +98,14 @@ mod tests {
 
     #[test]
     fn a_service_is_told_from_a_child_of_a_terminal() {
-        let status = |ignored: &str| format!("Name:\tcoreline\nSigIgn:\t{ignored}\nSigCgt:\t0000000000000400\n");
-        for (session, terminal, ignored, expected) in [
-            (5813, 34816, "0000000000000000", false),
-            (5813, 34816, "0000000000000001", true),
-            (4397, 34816, "0000000000001000", false),
-            (5813, 0, "0000000000000000", true),
-            (4397, 0, "0000000000000000", true),
-        ] {
-            let stat = format!("4397 (a ) b) R 14394 14394 {session} {terminal} -1 4194304 98 0");
-            assert_eq!(is_service(&stat, &status(ignored)), expected, "{session} {terminal} {ignored}");
+        for (session, terminal, ignored, expected) in
+            [(5813, 34816, 0, false), (5813, 34816, 1, true), (4397, 34816, 4096, false), (5813, 0, 0, true), (4397, 0, 0, true)]
+        {
+            let stat = format!("4397 (a ) b) R 14394 14394 {session} {terminal} -1{} {ignored} 1024 0 0 0", " 0".repeat(24));
+            let stat = Stat::from_read(stat.as_bytes()).unwrap();
+            assert_eq!(is_service(Some(stat)), expected, "{session} {terminal} {ignored}");
         }
-        assert!(is_service("", ""), "without /proc it goes on");
+        assert!(is_service(None), "without /proc it goes on");
     }
 
     #[test]
