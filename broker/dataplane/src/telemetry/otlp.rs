@@ -2,6 +2,12 @@
 //!
 //! It reads gauges and sums of numbers with their attributes, which is what clients send. Histograms, summaries and unknown fields are
 //! skipped. Lengths are checked against the available bytes, and no memory is allocated from them.
+//!
+//! `prost` decodes each field. Its derived messages are not used, because they hold all repeated fields before a limit can apply: two bytes
+//! of a push would become a whole struct in a shard's memory.
+
+use bytes::Buf;
+use prost::encoding::{WireType, decode_key, decode_varint};
 
 /// One number of a metric.
 #[derive(Clone, Debug, PartialEq)]
@@ -27,10 +33,10 @@ pub enum PointKind {
     Delta,
 }
 
-/// The position of an error in a message.
+/// A message that is not valid protobuf.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the metrics cannot be read at byte {0} of a part")]
-pub struct Malformed(usize);
+#[error("the metrics cannot be read")]
+pub struct Malformed;
 
 /// Most points of one push; further ones are dropped.
 pub const POINTS_MAX: usize = 5_000;
@@ -43,11 +49,11 @@ const TEXT_BYTES_MAX: usize = 128;
 pub fn read(bytes: &[u8]) -> Result<(Vec<Point>, usize), Malformed> {
     let mut out = Points::default();
     // MetricsData: 1 = ResourceMetrics; in it 2 = ScopeMetrics; in it 2 = Metric.
-    for field in Fields::of(bytes) {
+    for field in fields(bytes) {
         let Field::Bytes(1, resource) = field? else { continue };
-        for field in Fields::of(resource) {
+        for field in fields(resource) {
             let Field::Bytes(2, scope) = field? else { continue };
-            for field in Fields::of(scope) {
+            for field in fields(scope) {
                 let Field::Bytes(2, metric) = field? else { continue };
                 out.metric(metric)?;
             }
@@ -66,18 +72,18 @@ impl Points {
     /// Metric: 1 = name, 5 = Gauge, 7 = Sum.
     fn metric(&mut self, metric: &[u8]) -> Result<(), Malformed> {
         let mut name = String::new();
-        for field in Fields::of(metric) {
+        for field in fields(metric) {
             if let Field::Bytes(1, text) = field? {
                 name = cut(text);
             }
         }
-        for field in Fields::of(metric) {
+        for field in fields(metric) {
             match field? {
                 Field::Bytes(5, gauge) => self.data(&name, PointKind::Gauge, gauge)?,
                 Field::Bytes(7, sum) => {
                     // Sum: 2 = temporality, of which 1 is delta.
                     let mut kind = PointKind::Cumulative;
-                    for field in Fields::of(sum) {
+                    for field in fields(sum) {
                         if let Field::Varint(2, 1) = field? {
                             kind = PointKind::Delta;
                         }
@@ -92,10 +98,10 @@ impl Points {
 
     /// Gauge and Sum: 1 = NumberDataPoint; in it 4 = double, 6 = integer, 7 = attribute.
     fn data(&mut self, name: &str, kind: PointKind, data: &[u8]) -> Result<(), Malformed> {
-        for field in Fields::of(data) {
+        for field in fields(data) {
             let Field::Bytes(1, point) = field? else { continue };
             let (mut value, mut attributes) = (None, Vec::new());
-            for field in Fields::of(point) {
+            for field in fields(point) {
                 match field? {
                     Field::Fixed64(4, bits) => value = Some(f64::from_bits(bits)),
                     Field::Fixed64(6, bits) => value = Some(bits as i64 as f64),
@@ -119,11 +125,11 @@ impl Points {
 /// KeyValue: 1 = key, 2 = AnyValue, of which 1 is a string, 2 a boolean, 3 an integer, 4 a double.
 fn key_value(bytes: &[u8]) -> Result<(String, String), Malformed> {
     let (mut key, mut value) = (String::new(), String::new());
-    for field in Fields::of(bytes) {
+    for field in fields(bytes) {
         match field? {
             Field::Bytes(1, text) => key = cut(text),
             Field::Bytes(2, any) => {
-                for field in Fields::of(any) {
+                for field in fields(any) {
                     value = match field? {
                         Field::Bytes(1, text) => cut(text),
                         Field::Varint(2, flag) => (flag != 0).to_string(),
@@ -146,77 +152,29 @@ fn cut(text: &[u8]) -> String {
 
 /// A field of a protobuf message, with its number.
 enum Field<'a> {
-    Varint(u64, u64),
-    Fixed64(u64, u64),
-    Bytes(u64, &'a [u8]),
+    Varint(u32, u64),
+    Fixed64(u32, u64),
+    Bytes(u32, &'a [u8]),
     Other,
 }
 
 /// The fields of a message; ends after the first error.
-struct Fields<'a> {
-    bytes: &'a [u8],
-    at: usize,
+fn fields(mut rest: &[u8]) -> impl Iterator<Item = Result<Field<'_>, Malformed>> {
+    std::iter::from_fn(move || (!rest.is_empty()).then(|| take_field(&mut rest).ok_or(Malformed).inspect_err(|_| rest = &[])))
 }
 
-impl<'a> Fields<'a> {
-    fn of(bytes: &'a [u8]) -> Fields<'a> {
-        Fields { bytes, at: 0 }
-    }
-
-    fn varint(&mut self) -> Option<u64> {
-        let mut value = 0u64;
-        for shift in (0..64).step_by(7) {
-            let byte = *self.bytes.get(self.at)?;
-            self.at += 1;
-            value |= u64::from(byte & 0x7f) << shift;
-            if byte & 0x80 == 0 {
-                return Some(value);
-            }
+fn take_field<'a>(rest: &mut &'a [u8]) -> Option<Field<'a>> {
+    let (number, wire_type) = decode_key(rest).ok()?;
+    Some(match wire_type {
+        WireType::Varint => Field::Varint(number, decode_varint(rest).ok()?),
+        WireType::SixtyFourBit => Field::Fixed64(number, rest.try_get_u64_le().ok()?),
+        WireType::ThirtyTwoBit => rest.try_get_u32_le().map(|_| Field::Other).ok()?,
+        WireType::LengthDelimited => {
+            let len = usize::try_from(decode_varint(rest).ok()?).ok()?;
+            Field::Bytes(number, rest.split_off(..len)?)
         }
-        None
-    }
-
-    fn take(&mut self, len: usize) -> Option<&'a [u8]> {
-        let taken = self.bytes.get(self.at..self.at.checked_add(len)?)?;
-        self.at += len;
-        Some(taken)
-    }
-
-    fn field(&mut self) -> Option<Field<'a>> {
-        let tag = self.varint()?;
-        let number = tag >> 3;
-        Some(match tag & 7 {
-            0 => Field::Varint(number, self.varint()?),
-            1 => Field::Fixed64(number, u64::from_le_bytes(self.take(8)?.try_into().ok()?)),
-            2 => {
-                let len = usize::try_from(self.varint()?).ok()?;
-                Field::Bytes(number, self.take(len)?)
-            }
-            5 => {
-                self.take(4)?;
-                Field::Other
-            }
-            _ => return None,
-        })
-    }
-}
-
-impl<'a> Iterator for Fields<'a> {
-    type Item = Result<Field<'a>, Malformed>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        if self.at >= self.bytes.len() {
-            return None;
-        }
-        let at = self.at;
-        match self.field() {
-            Some(field) => Some(Ok(field)),
-            None => {
-                self.at = self.bytes.len();
-                Some(Err(Malformed(at)))
-            }
-        }
-    }
+        WireType::StartGroup | WireType::EndGroup => return None,
+    })
 }
 
 #[cfg(test)]
