@@ -6,8 +6,10 @@
 use std::io;
 use std::time::Instant;
 
+use netlink_packet_core::{NLA_F_NESTED as NESTED, NLM_F_ACK};
+
 use crate::facts::part;
-use crate::netlink::{ACK, Channel, NESTED, attributes, put};
+use crate::netlink::{Channel, attributes, put};
 use crate::snapshot::Snapshot;
 
 const FAMILY: &str = "ethtool";
@@ -122,7 +124,7 @@ pub(crate) fn write(path: &str, text: &str) -> io::Result<()> {
         _ => bytes.to_vec(),
     };
     let setting = if question.is_features() { wanted_switch(attribute.name, value == [1]) } else { put(attribute.id, &value) };
-    Channel::open(FAMILY)?.ask(question.set, ACK, &[device_header(device), setting].concat()).map(drop)
+    Channel::open(FAMILY)?.ask(question.set, NLM_F_ACK, &[device_header(device), setting].concat()).map(drop)
 }
 
 /// A request that changes one feature.
@@ -180,7 +182,7 @@ fn switches(question: &Question, answer: &[u8]) -> Vec<(&'static str, u32)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::netlink::{ERROR, payload, request};
+    use crate::netlink::{payload, request};
 
     fn answer() -> Vec<u8> {
         let list =
@@ -226,7 +228,8 @@ mod tests {
 
     #[test]
     fn an_error_of_the_kernel_is_an_error() {
-        let mut message = request(ERROR, 0, 0, &[]);
+        const NLMSG_ERROR: u16 = 2;
+        let mut message = request(NLMSG_ERROR, 0, 0, &[]);
         message[16..20].copy_from_slice(&(-95_i32).to_ne_bytes());
         assert_eq!(payload(&message).map_err(|e| e.raw_os_error()), Err(Some(95)));
         message[16..20].copy_from_slice(&0_i32.to_ne_bytes());

@@ -3,6 +3,9 @@
 use std::io::{self, IoSlice, IoSliceMut};
 use std::os::fd::{AsRawFd, OwnedFd};
 
+use netlink_packet_core::{
+    DefaultMessage, DefaultNla, Emitable, NLM_F_REQUEST, NetlinkHeader, NetlinkMessage, NetlinkPayload, NlasIterator,
+};
 use nix::sys::socket::{
     AddressFamily, MsgFlags, NetlinkAddr, SockFlag, SockProtocol, SockType, recvmsg, sendmsg, setsockopt, socket, sockopt::ReceiveTimeout,
 };
@@ -17,10 +20,6 @@ const CONTROL_FAMILY: u16 = 16;
 const GET_FAMILY: u8 = 3;
 const FAMILY_ID: u16 = 1;
 const FAMILY_NAME: u16 = 2;
-const REQUEST: u16 = 1;
-pub(crate) const ACK: u16 = 4;
-pub(crate) const ERROR: u16 = 2;
-pub(crate) const NESTED: u16 = 0x8000;
 
 /// A netlink socket with the id of a family.
 pub(crate) struct Channel {
@@ -44,7 +43,7 @@ impl Channel {
 
     /// Sends a request and returns the attributes of the response.
     pub(crate) fn ask(&self, command: u8, flags: u16, attributes: &[u8]) -> io::Result<Vec<u8>> {
-        let message = request(self.family, command, REQUEST | flags, attributes);
+        let message = request(self.family, command, NLM_F_REQUEST | flags, attributes);
         let kernel = NetlinkAddr::new(0, 0);
         sendmsg(self.socket.as_raw_fd(), &[IoSlice::new(&message)], &[], MsgFlags::empty(), Some(&kernel))?;
         let mut buffer = vec![0; ANSWER_BYTES_MAX];
@@ -56,47 +55,33 @@ impl Channel {
 
 /// A whole message.
 pub(crate) fn request(family: u16, command: u8, flags: u16, attributes: &[u8]) -> Vec<u8> {
-    let bytes = 16 + 4 + attributes.len();
-    let mut message = Vec::with_capacity(bytes);
-    message.extend(u32::try_from(bytes).unwrap_or(u32::MAX).to_ne_bytes());
-    message.extend(family.to_ne_bytes());
-    message.extend(flags.to_ne_bytes());
-    message.extend(1_u32.to_ne_bytes());
-    message.extend(0_u32.to_ne_bytes());
-    message.extend([command, 1, 0, 0]);
-    message.extend(attributes);
-    message
+    // The header of generic netlink: the command, version 1 and two unused bytes.
+    let body = DefaultMessage::new(family, [&[command, 1, 0, 0], attributes].concat());
+    encode(&NetlinkMessage::new(NetlinkHeader::new(flags, 1, 0), NetlinkPayload::InnerMessage(body)))
 }
 
 /// One attribute, padded to four bytes.
 pub(crate) fn put(id: u16, value: &[u8]) -> Vec<u8> {
-    let mut attribute = Vec::new();
-    attribute.extend(u16::try_from(4 + value.len()).unwrap_or(u16::MAX).to_ne_bytes());
-    attribute.extend(id.to_ne_bytes());
-    attribute.extend(value);
-    attribute.resize(attribute.len().next_multiple_of(4), 0);
-    attribute
+    encode(&[DefaultNla::new(id, value.to_vec())])
+}
+
+fn encode(part: &impl Emitable) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    part.emit(&mut bytes).expect("requests hold only numbers and short names");
+    bytes
 }
 
 /// The attributes of a response; empty for an acknowledgement.
 pub(crate) fn payload(message: &[u8]) -> io::Result<Vec<u8>> {
-    let bad = || io::Error::from(io::ErrorKind::InvalidData);
-    let kind = u16::from_ne_bytes(message.get(4..6).and_then(|b| b.try_into().ok()).ok_or_else(bad)?);
-    let bytes = u32::from_ne_bytes(message.get(..4).and_then(|b| b.try_into().ok()).ok_or_else(bad)?) as usize;
-    if kind == ERROR {
-        let code = i32::from_ne_bytes(message.get(16..20).and_then(|b| b.try_into().ok()).ok_or_else(bad)?);
-        return if code == 0 { Ok(Vec::new()) } else { Err(io::Error::from_raw_os_error(code.wrapping_neg())) };
+    match NetlinkMessage::<DefaultMessage>::deserialize(message).map(|message| message.payload) {
+        Ok(NetlinkPayload::Error(error)) if error.code == 0 => Ok(Vec::new()),
+        Ok(NetlinkPayload::Error(error)) => Err(error.to_io()),
+        Ok(NetlinkPayload::InnerMessage(body)) if body.payload().len() >= 4 => Ok(body.payload()[4..].to_vec()),
+        _ => Err(io::ErrorKind::InvalidData.into()),
     }
-    Ok(message.get(20..bytes).ok_or_else(bad)?.to_vec())
 }
 
-/// The attributes of a list: id without flags, and value. Ends at an invalid one.
-pub(crate) fn attributes(mut list: &[u8]) -> impl Iterator<Item = (u16, &[u8])> {
-    std::iter::from_fn(move || {
-        let bytes = usize::from(u16::from_ne_bytes(list.get(..2)?.try_into().ok()?));
-        let id = u16::from_ne_bytes(list.get(2..4)?.try_into().ok()?) & 0x3fff;
-        let value = list.get(4..bytes)?;
-        list = list.get(bytes.next_multiple_of(4)..).unwrap_or(&[]);
-        Some((id, value))
-    })
+/// The attributes of a list: id without flags, and value. An invalid list has none.
+pub(crate) fn attributes(list: &[u8]) -> impl Iterator<Item = (u16, &[u8])> {
+    NlasIterator::new(list).into_iter().flatten().map(|attribute| (attribute.kind_bare(), attribute.value()))
 }
