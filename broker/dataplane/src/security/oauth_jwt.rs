@@ -2,6 +2,9 @@
 //!
 //! The settings and the key decide on the algorithm; the token can only choose among these (CVE-2026-33557). A claim of the wrong type is
 //! an error, never a claim that is absent (CVE-2026-25537). Errors are for the log and never repeat what the client sent.
+//!
+//! The crate `jsonwebtoken` cannot take its place: it lacks ES512, which `sasl.oauthbearer.algorithms` allows, and it judges `exp` and
+//! `nbf` by the host's clock instead of the broker's.
 
 use std::time::Duration;
 

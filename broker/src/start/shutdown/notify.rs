@@ -1,6 +1,7 @@
 //! Notifies the service manager of the broker's state (`sd_notify`, for units with `Type=notify`), if `NOTIFY_SOCKET` is set.
 //!
 //! Each message is one datagram to the socket in `NOTIFY_SOCKET`: a path, or an abstract name after an `@`.
+//! The crate `sd-notify` takes such a name for a path, and blocks while the service manager is busy.
 
 use std::ffi::OsStr;
 use std::io;
