@@ -229,7 +229,7 @@ pub enum ControllerRequest {
     Tier(TierRequest),
     /// Make the balancer's moves between the shards of a node, as far as they still fit. The answer is `Balanced`.
     MoveShards(Vec<super::shard_moves::ShardMove>),
-    /// Note what a node's file says of retention and cluster-wide settings. Sent only from version 7 of the protocol between nodes on. The
+    /// Note what a node's file says of retention and cluster-wide settings. The
     /// answer is `Maintained`.
     ReportDefaults {
         /// Its node id.

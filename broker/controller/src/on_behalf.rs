@@ -130,21 +130,6 @@ pub fn deletion_refusal(gate: &Gate<'_, impl Witness>, image: &MetadataImage, re
     }
 }
 
-/// What to send in place of a request with groups to a controller of a release without them; `None` for any other request. That controller
-/// judges by the user alone. So it would miss a denial for a group, and the request is refused if there is any.
-pub fn without_groups(image: &MetadataImage, request: &ControllerRequest) -> Result<Option<ControllerRequest>, ApiError> {
-    let ControllerRequest::OnBehalf { caller, request } = request else { return Ok(None) };
-    if caller.principal.groups().is_empty() {
-        return Ok(None);
-    }
-    if Mode::stored(image) == Some(Mode::On) && groups::has_denial(&image.security.acls, caller.principal.groups()) {
-        let message = "An ACL denies something to a group of this user, and the controller's release knows no groups: upgrade all nodes.";
-        return Err(ApiError::new(ErrorCode::ClusterAuthorizationFailed, message));
-    }
-    let caller = Caller { principal: caller.principal.without_groups(), ..caller.clone() };
-    Ok(Some(ControllerRequest::OnBehalf { caller, request: request.clone() }))
-}
-
 fn is_for_dead_letters(image: &MetadataImage, topic: &str) -> bool {
     image.configs().any(|(_, set)| set.get("errors.deadletterqueue.topic.name").is_some_and(|name| **name == *topic))
 }
@@ -190,8 +175,6 @@ fn config_refusal(gate: &Gate<'_, impl Witness>, alteration: &ConfigAlteration) 
 mod tests {
     use coreline_metadata::ConfigResource;
     use coreline_metadata::access::Principal;
-    use coreline_metadata::security::SecurityRecord;
-    use coreline_wire::acl::{Acl, Operation, Permission};
 
     use super::*;
     use crate::testing::World;
@@ -215,22 +198,5 @@ mod tests {
         for request in [create("__consumer_offsets"), by(Principal::OPERATOR, delete)] {
             assert!(!world.decide(&request).records.is_empty(), "{request:?}");
         }
-    }
-
-    #[test]
-    fn an_older_controller_gets_no_groups_and_no_request_whose_denial_it_could_miss() {
-        let mut world = World::with_topics(&["t"]);
-        world.set(ConfigResource::broker_default(), MODE_KEY, Some("on")).expect("set");
-        let mut image = MetadataImage::clone(&world.image);
-        let deny = Acl { permission: Permission::Deny, ..Acl::allow("Group:temps", Operation::Delete, ResourceType::Topic, "t") };
-        Arc::make_mut(&mut image.security).replay(&SecurityRecord::AddAcl(deny));
-        let by = |groups: &[&str]| {
-            let principal = Principal::member("ann".into(), Vec::from_iter(groups.iter().map(|name| name.to_string())).into());
-            let caller = Caller { principal, address: [127, 0, 0, 1].into(), listener: "OAUTH".into(), api_key: 20 };
-            ControllerRequest::OnBehalf { caller, request: Box::new(ControllerRequest::DeleteTopics { topics: Vec::new() }) }
-        };
-        assert_eq!(without_groups(&image, &by(&[])), Ok(None));
-        assert_eq!(without_groups(&image, &by(&["sales"])), Ok(Some(by(&[]))));
-        assert!(without_groups(&image, &by(&["temps", "sales"])).is_err());
     }
 }

@@ -92,8 +92,8 @@ pub mod bugs {
         EligibleDirectoryForgotten,
         /// A replica takes the producers of all batches that it copies as just seen.
         CopiedProducersKept,
-        /// A leader sends nothing that confirms the offsets and epochs of its batches, like earlier releases.
-        PlacesUnproven,
+        /// A follower does not check the offsets and epochs of its leader's batches.
+        PlacesUnchecked,
         /// A follower keeps nothing of what it cuts after an unclean election.
         OnlyCopyErased,
         /// Health does not ask the leaders whether their writes stand still.

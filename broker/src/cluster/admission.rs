@@ -8,29 +8,8 @@ use crate::peer::Hello;
 
 /// Why the node's release cannot take part, if it cannot.
 pub(super) fn is_too_old(image: &MetadataImage, node: &Hello) -> Option<&'static str> {
-    if image.has_level(feature::CORELINE, 1) && !node.is_upgraded() {
-        return Some("the cluster is at coreline.version 1, which this node's release lacks: install the release of the other nodes");
-    }
-    if image.has_level(feature::SCHEMA, 1) && !node.has_schemas() {
-        return Some("the cluster is at schema.version 1, which this node's release lacks: install the release of the other nodes");
-    }
-    if image.has_level(feature::BALANCE, 1) && !node.has_balance() {
-        return Some("the cluster is at balance.version 1, which this node's release lacks: install the release of the other nodes");
-    }
-    if image.has_level(feature::SHARD, 1) && !node.has_shard_moves() {
-        return Some("the cluster is at shard.version 1, which this node's release lacks: install the release of the other nodes");
-    }
-    if image.has_level(feature::DELETION, 1) && !node.keeps_deleted_topics() {
-        return Some("the cluster is at deletion.version 1, which this node's release lacks: install the release of the other nodes");
-    }
-    if image.has_level(feature::RACK, 1) && !node.obeys_racks() {
-        return Some("the cluster is at rack.version 1, which this node's release lacks: install the release of the other nodes");
-    }
-    if (image.has_level(feature::SAFETY, 1) || image.has_deletion_records()) && !node.has_safety() {
-        return Some("the cluster is at safety.version 1, which this node's release lacks: install the release of the other nodes");
-    }
-    (image.has_level(feature::TIER, 1) && !node.has_balance())
-        .then_some("the cluster is at tier.version 1, which this node's release lacks: install the release of the other nodes")
+    ((image.has_level(feature::SAFETY, 1) || image.has_deletion_records()) && !node.has_safety())
+        .then_some("the cluster is at safety.version 1, which this node's release lacks: install the release of the other nodes")
 }
 
 /// Why the node's log must be replaced, if it must. `generations` are that of the node's log and that of the leader's.

@@ -37,14 +37,15 @@ impl<D: Disk> Node<D> {
             let is_ours = other.cluster_id == own.cluster_id && other.generation == own.generation;
             let claimed = match &call {
                 Call::Register { registration, .. } => Some(registration.id.unwrap_or(BrokerId::NONE)),
-                other => other.as_heartbeat().map(|((id, _), _)| id),
+                Call::Heartbeat { id, .. } => Some(*id),
+                _ => None,
             };
             if let Some(id) = claimed.filter(|id| !link.may_be(*id)) {
                 self.peers.log_refusal(&format!("{} speaks for node {id} without its certificate", other.address));
                 return Ok(());
             }
-            if let Some((run, _)) = call.as_heartbeat() {
-                *beating = Some(run).filter(|_| is_ours);
+            if let Call::Heartbeat { id, epoch, .. } = call {
+                *beating = Some((id, epoch)).filter(|_| is_ours);
             }
             let is_long = call.has_long_reply();
             let reply =
@@ -63,16 +64,15 @@ impl<D: Disk> Node<D> {
 
     pub(super) async fn reply(&self, call: Call, caller: &Hello) -> Reply {
         let member = self.member();
-        if let Some((run, is_full)) = call.as_heartbeat() {
-            let mut sessions = self.sessions.borrow_mut();
-            sessions.beat(run, is_full, time::now());
+        if let Call::Heartbeat { id, epoch, is_full, evidence } = &call {
+            let (run, mut sessions) = ((*id, *epoch), self.sessions.borrow_mut());
+            sessions.beat(run, *is_full, time::now());
             if caller.has_safety() {
                 sessions.note_upgraded(run);
             }
             // A run that has been replaced must not speak for its successor.
             if self.image().broker(run.0).is_some_and(|broker| broker.epoch == run.1) {
-                let evidence = if let Call::HeartbeatWithEvidence { evidence, .. } = &call { Some(evidence.clone()) } else { None };
-                sessions.hear(run, evidence, time::now());
+                sessions.hear(run, evidence.clone(), time::now());
             }
         }
         match (call, member.clone().filter(|_| self.leads())) {
@@ -87,7 +87,7 @@ impl<D: Disk> Node<D> {
             }
             (Call::Inquire(inquiry), _) => Box::pin(self.answer_inquiry(inquiry)).await.unwrap_or(Reply::NotLeader),
             (Call::Probe, _) => Reply::Probed { now_ms: time::system_ms() },
-            (_, None) => Reply::NotLeader,
+            (Call::Reserved2 | Call::Reserved5, _) | (_, None) => Reply::NotLeader,
             (Call::Register { registration, old_log }, Some(member)) => {
                 let founding = "A new cluster has the features of the first node of --join: to found one with older nodes, name one first";
                 let too_old =
@@ -104,11 +104,11 @@ impl<D: Disk> Node<D> {
                 // The features may have come on just before its registration.
                 Reply::Admission(too_old().unwrap_or(admission))
             }
-            (Call::HeartbeatWithEvidence { id, .. }, Some(member)) if member.quorum.image().is_set_aside(id) => {
+            (Call::Heartbeat { id, .. }, Some(member)) if member.quorum.image().is_set_aside(id) => {
                 let image = member.quorum.image();
                 Reply::SetAside { epoch: image.broker(id).map(|broker| broker.epoch), index: image.position.index }
             }
-            (Call::Heartbeat { id, .. } | Call::HeartbeatOfFull { id, .. } | Call::HeartbeatWithEvidence { id, .. }, Some(member)) => {
+            (Call::Heartbeat { id, .. }, Some(member)) => {
                 let image = member.quorum.image();
                 Reply::Standing { epoch: image.broker(id).map(|broker| broker.epoch), index: image.position.index }
             }

@@ -144,7 +144,7 @@ impl<D: Disk> Node<D> {
             let answer = clock::within(ANSWERED_WITHIN, Box::pin(self.answer_inquiry(inquiry))).await.ok_or("timed out")?;
             return Ok(answer.unwrap_or(Reply::NotLeader));
         }
-        self.inquire(image, id, inquiry, ANSWERED_WITHIN).await?.ok_or_else(|| "it runs an older release".to_owned())
+        self.inquire(image, id, inquiry, ANSWERED_WITHIN).await
     }
 
     /// Returns the steps that have certainly not begun. The next round sees what has become of the others.

@@ -8,7 +8,6 @@ use coreline_wire::{TopicId, TopicPartition};
 use serde::{Deserialize, Serialize};
 
 use super::evidence::Evidence;
-use super::sessions::Run;
 use crate::controller::api::NodeRegistration;
 use crate::controller::{ControllerError, ControllerRequest, ControllerResponse};
 use crate::peer::Link;
@@ -31,27 +30,21 @@ pub(super) enum Call {
         registration: Box<NodeRegistration>,
         old_log: Option<u64>,
     },
+    /// No node sends it. It keeps the numbers of the later variants.
+    Reserved2,
+    Submit(ControllerRequest),
+    DescribeQuorum,
+    /// Like `Reserved2`.
+    Reserved5,
+    Inquire(Inquiry),
     Heartbeat {
         id: BrokerId,
         epoch: i64,
-    },
-    Submit(ControllerRequest),
-    DescribeQuorum,
-    /// The heartbeat of a node whose disk is full. It is no request of its own, because such a node may be unable to follow the metadata.
-    HeartbeatOfFull {
-        id: BrokerId,
-        epoch: i64,
-    },
-    /// From version 2 of the protocol on.
-    Inquire(Inquiry),
-    /// From version 8 on, in place of the other two heartbeats.
-    HeartbeatWithEvidence {
-        id: BrokerId,
-        epoch: i64,
+        /// This is no request of its own, because a node with a full disk may be unable to follow the metadata.
         is_full: bool,
         evidence: Evidence,
     },
-    /// From version 8 on. Its raw part makes it fill whole packets.
+    /// Its raw part makes it fill whole packets.
     Probe,
 }
 
@@ -62,7 +55,6 @@ pub(super) enum Inquiry {
     Ends,
     LeaderEpoch(TopicPartition),
     Reaches(BrokerId),
-    /// This and the following are sent only at `balance.version` 1.
     Load {
         with_replicas: bool,
     },
@@ -103,7 +95,7 @@ pub(super) enum Reply {
     LogMoves(bool),
     /// The balancer's `Status` as JSON.
     Balance(String),
-    /// To `HeartbeatWithEvidence`, in place of `Standing`: the node is set aside as of the log's entry `index`.
+    /// To `Heartbeat`, in place of `Standing`: the node is set aside as of the log's entry `index`.
     SetAside { epoch: Option<i64>, index: u64 },
     /// To `Probe`: the node's time of day.
     Probed { now_ms: i64 },
@@ -154,16 +146,6 @@ pub(super) enum Admission {
 }
 
 impl Call {
-    /// Of a heartbeat: the run that it is from, and whether that node's disk is full.
-    pub(super) fn as_heartbeat(&self) -> Option<(Run, bool)> {
-        match *self {
-            Call::Heartbeat { id, epoch } => Some(((id, epoch), false)),
-            Call::HeartbeatOfFull { id, epoch } => Some(((id, epoch), true)),
-            Call::HeartbeatWithEvidence { id, epoch, is_full, .. } => Some(((id, epoch), is_full)),
-            _ => None,
-        }
-    }
-
     /// Whether the reply grows with the number of partitions.
     pub(super) fn has_long_reply(&self) -> bool {
         matches!(self, Call::Inquire(Inquiry::Load { with_replicas: true }))
@@ -177,4 +159,16 @@ pub(super) async fn exchange(link: &Link, call: &Call, limit: Duration) -> io::R
         if call.has_long_reply() { link.receive_long().await } else { link.receive().await?.decode() }
     };
     clock::within(limit, exchanging).await.unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn calls_have_the_numbers_of_the_last_release() {
+        let heartbeat = Call::Heartbeat { id: BrokerId::new(1), epoch: 1, is_full: false, evidence: Evidence::default() };
+        let calls = [Call::Ask, Call::DescribeQuorum, Call::Inquire(Inquiry::Ends), heartbeat, Call::Probe];
+        assert_eq!(calls.map(|call| postcard::to_stdvec(&call).unwrap()[0]), [0, 4, 6, 7, 8]);
+    }
 }

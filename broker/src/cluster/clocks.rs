@@ -31,8 +31,6 @@ enum Heard {
     Origin(i64),
     /// No probe has been answered yet.
     Silence,
-    /// Its release answers none, so it has no say.
-    OlderRelease,
 }
 
 /// Another node in the metadata.
@@ -45,7 +43,7 @@ pub(super) struct Other {
 /// The decision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Standing {
-    /// No other node has a say.
+    /// There is no other node.
     Alone,
     /// A node that should answer has not yet.
     Unheard,
@@ -89,11 +87,6 @@ impl Clocks {
         self.others.entry(id).or_insert(Heard::Silence);
     }
 
-    /// Notes that a node's release answers no probes.
-    pub(super) fn exempt(&mut self, id: BrokerId) {
-        self.others.insert(id, Heard::OlderRelease);
-    }
-
     /// Forgets a node that has left the cluster.
     pub(super) fn forget(&mut self, id: BrokerId) {
         self.others.remove(&id);
@@ -101,25 +94,21 @@ impl Clocks {
 
     /// Decides. `is_only_voter` says that this node can be in the cluster without reaching any other.
     pub(super) fn judge(&self, others: &[Other], is_only_voter: bool) -> Standing {
+        if others.is_empty() {
+            return Standing::Alone;
+        }
         let mut origins = vec![self.own_us];
-        let mut with_say = 1;
         let mut is_one_awaited = false;
-        let mut is_one_older = false;
         for other in others {
-            let heard = self.others.get(&other.id);
-            with_say += usize::from(heard != Some(&Heard::OlderRelease));
-            match heard {
+            match self.others.get(&other.id) {
                 Some(Heard::Origin(origin_us)) => origins.push(*origin_us),
                 Some(Heard::Silence) => is_one_awaited |= other.is_live,
-                Some(Heard::OlderRelease) => is_one_older = true,
                 None => is_one_awaited = true,
             }
         }
-        if with_say == 1 {
-            return Standing::Alone;
-        }
+        let nodes = others.len() + 1;
         let agree = |one_us: i64, other_us: i64| one_us.abs_diff(other_us) <= AGREE_WITHIN_MS * 1_000;
-        let has_majority = |origin_us: &i64| 2 * origins.iter().filter(|other_us| agree(*origin_us, **other_us)).count() > with_say;
+        let has_majority = |origin_us: &i64| 2 * origins.iter().filter(|other_us| agree(*origin_us, **other_us)).count() > nodes;
         if has_majority(&self.own_us) {
             return Standing::Confirmed;
         }
@@ -129,7 +118,7 @@ impl Clocks {
             return Standing::Outvoted { origin_us };
         }
         // This node has registered with the help of another, whatever its metadata say of that one.
-        let is_cut_off = origins.len() == 1 && !is_only_voter && !is_one_older;
+        let is_cut_off = origins.len() == 1 && !is_only_voter;
         if is_one_awaited || is_cut_off {
             return Standing::Unheard;
         }
@@ -172,7 +161,6 @@ mod tests {
         Untried,
         SilentAndLive,
         Down,
-        Older,
     }
     use Peer::*;
 
@@ -185,7 +173,6 @@ mod tests {
                 At(seconds) => _ = clocks.others.insert(id, Heard::Origin(seconds * SECOND)),
                 Untried => {}
                 SilentAndLive | Down => clocks.note_attempt(id),
-                Older => clocks.exempt(id),
             }
             others.push(Other { id, is_live: !matches!(peer, Down) });
         }
@@ -199,15 +186,12 @@ mod tests {
         let disputed = |earliest, latest| Standing::Disputed { earliest_us: earliest * SECOND, latest_us: latest * SECOND };
         for (own, peers, expected) in [
             (600, &[][..], Standing::Alone),
-            (600, &[Older, Older], Standing::Alone),
             (4, &[At(0), At(0)], Standing::Confirmed),
             (0, &[At(600), At(1)], Standing::Confirmed),
             (0, &[At(1), Untried], Standing::Confirmed),
             (0, &[At(1), Down, Down], Standing::Confirmed),
-            (600, &[Older, Down], Standing::Confirmed),
             (600, &[At(0), At(0)], outvoted(0)),
             (-600, &[At(0), At(2), At(1), At(900)], outvoted(1)),
-            (600, &[At(0), At(0), Older, Older], outvoted(0)),
             (600, &[Untried, Untried], Standing::Unheard),
             (600, &[At(0), SilentAndLive], Standing::Unheard),
             (600, &[Down, Down], Standing::Unheard),
@@ -227,7 +211,7 @@ mod tests {
         assert_eq!(origins(30, At(0)), Origins { now_us: 30 * SECOND, earliest_us: Some(0), latest_us: 30 * SECOND });
         assert_eq!(origins(0, At(600)), Origins { now_us: 0, earliest_us: None, latest_us: 600 * SECOND });
         assert_eq!(origins(0, Untried).earliest_us, None);
-        assert_eq!(judged(600, &[Older], false).1, None);
+        assert_eq!(judged(600, &[], false).1, None);
     }
 
     #[test]

@@ -11,9 +11,8 @@ use futures_util::future::LocalBoxFuture;
 
 use super::calls::{CONTROL, Call, Reply};
 use super::{Member, Node, RETRY, TICK};
-use crate::controller::{ControllerError, ControllerRequest, ControllerResponse, ControllerTransport, on_behalf};
+use crate::controller::{ControllerError, ControllerRequest, ControllerResponse, ControllerTransport};
 use crate::peer::{Link, Purpose};
-use crate::quorum::MetadataLog;
 use crate::runtime::clock;
 use crate::shard::lifecycle::Phase;
 use crate::time;
@@ -68,20 +67,8 @@ impl<D: Disk> Node<D> {
         let connecting = async { self.link_to(leader).await };
         let Some(link) = futures_lite::future::or(connecting, replaced(member, leader)).await else { return Some(Reply::NotLeader) };
         let calling = async {
-            // An earlier release could not decode the call, and would close the connection.
-            if matches!(call, Call::Submit(ControllerRequest::ReportDefaults { .. })) && !link.other().takes_defaults() {
-                return Some(Reply::Submitted { answer: Err(ControllerError::TimedOut), index: 0 });
-            }
-            let older = match call {
-                Call::Submit(request) if !link.other().takes_groups() => on_behalf::without_groups(&member.quorum.image(), request),
-                _ => Ok(None),
-            };
-            let older = match older {
-                Ok(request) => request.map(Call::Submit),
-                Err(refusal) => return Some(Reply::Submitted { answer: Ok(ControllerResponse::Refused(refusal)), index: 0 }),
-            };
             // The leader ignores a frame that is not complete.
-            if link.send(CONTROL, 0, older.as_ref().unwrap_or(call), &[]).await.is_err() {
+            if link.send(CONTROL, 0, call, &[]).await.is_err() {
                 return Some(Reply::NotLeader);
             }
             link.receive().await.and_then(|frame| frame.decode()).ok()

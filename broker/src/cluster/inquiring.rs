@@ -2,6 +2,7 @@
 //!
 //! Each question has a connection of its own, so nothing is kept or sent while nobody asks.
 
+use std::io;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -22,8 +23,6 @@ use crate::shard::quorum::{QuorumMember, QuorumSource};
 use crate::shard::{health, load, losses, topics};
 use crate::time;
 
-/// The first version of the protocol between nodes that has `Call::Inquire`.
-const INQUIRIES_SINCE: u16 = 2;
 /// Time for the connection and the answer. It is longer than a node waits for its shards.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(3);
 /// The same for a question that the metadata shard answers by itself.
@@ -64,14 +63,14 @@ impl<D: Disk> Node<D> {
             || clock::within(health::STALLED_AFTER, member.controller.reached(index)).await.is_none()
     }
 
-    /// `None` if the node's release knows no such questions. The error is a few words.
+    /// Asks one other node. The error is a few words.
     pub(super) async fn inquire(
         &self,
         image: &MetadataImage,
         id: BrokerId,
         inquiry: Inquiry,
         limit: Duration,
-    ) -> Result<Option<Reply>, String> {
+    ) -> Result<Reply, String> {
         let counted = Rc::clone(&self.inquiries);
         if Rc::strong_count(&counted) > OPEN_MAX {
             return Err("too many questions are open".to_owned());
@@ -79,16 +78,15 @@ impl<D: Disk> Node<D> {
         let member = image.broker(id).and_then(|broker| broker.node.as_ref()).ok_or("it is not registered")?.member;
         let asking = async {
             let link = self.dial_member(member, Purpose::Control).await?;
-            if link.other().versions.1 < INQUIRIES_SINCE || matches!(inquiry, Inquiry::Losses(_)) && !link.other().has_safety() {
-                Ok(None)
-            } else {
-                exchange(&link, &Call::Inquire(inquiry), limit).await.map(Some)
+            if matches!(inquiry, Inquiry::Losses(_)) && !link.other().has_safety() {
+                return Err(io::Error::other("it runs an older release"));
             }
+            exchange(&link, &Call::Inquire(inquiry), limit).await
         };
         clock::within(limit, asking).await.ok_or("timed out")?.map_err(|error| error.to_string())
     }
 
-    async fn inquire_of_all(&self, inquiry: Inquiry) -> Vec<(BrokerId, Result<Option<Reply>, String>)> {
+    async fn inquire_of_all(&self, inquiry: Inquiry) -> Vec<(BrokerId, Result<Reply, String>)> {
         let (image, own) = (self.image(), self.peers.identity().get().node_id);
         let others = image.live_brokers().map(|broker| broker.id).filter(|id| *id != own);
         join_all(others.map(async |id| (id, self.inquire(&image, id, inquiry.clone(), ANSWERED_WITHIN).await))).await
@@ -98,11 +96,10 @@ impl<D: Disk> Node<D> {
         let (mut facts, replies, apart) = join3(self.survey_quorum(), self.inquire_of_all(Inquiry::Condition), self.find_apart()).await;
         for (id, reply) in replies {
             let report = match reply {
-                Ok(Some(Reply::Condition(json))) => {
+                Ok(Reply::Condition(json)) => {
                     serde_json::from_str(&json).map_or_else(|why| Report::Missing(why.to_string()), Report::Given)
                 }
-                Ok(Some(_)) => Report::Missing("it is starting".to_owned()),
-                Ok(None) => Report::OlderRelease,
+                Ok(_) => Report::Missing("it is starting".to_owned()),
                 Err(why) => Report::Missing(why),
             };
             facts.reports.insert(id.get(), report);
@@ -145,24 +142,20 @@ impl<D: Disk> Node<D> {
 
     pub(super) async fn ends_of_others(&self) -> Vec<TopicShare> {
         let replies = self.inquire_of_all(Inquiry::Ends).await.into_iter();
-        let ends = replies.filter_map(|(_, reply)| if let Ok(Some(Reply::Ends(ends))) = reply { Some(ends) } else { None });
+        let ends = replies.filter_map(|(_, reply)| if let Ok(Reply::Ends(ends)) = reply { Some(ends) } else { None });
         ends.flatten().map(|(topic, ends)| TopicShare::of_ends(topic, &ends)).collect()
     }
 
     pub(super) async fn losses_of_other(&self, id: BrokerId, parts: Vec<losses::Part>) -> Option<Vec<Option<u64>>> {
         let reply = self.inquire(&self.image(), id, Inquiry::Losses(parts), losses::COUNTED_WITHIN).await;
-        if let Ok(Some(Reply::Losses(counts))) = reply { Some(counts) } else { None }
+        if let Ok(Reply::Losses(counts)) = reply { Some(counts) } else { None }
     }
 
-    /// The lease stands in only for a node whose release cannot answer: the lead can move without the end of a session.
+    /// True if none of these nodes knows a later epoch. The lease cannot stand in: the lead can move without the end of a session.
     pub(super) async fn confirm_epoch(&self, tp: TopicPartition, epoch: LeaderEpoch, nodes: Vec<BrokerId>) -> bool {
         let image = self.image();
         let replies = join_all(nodes.into_iter().map(|id| self.inquire(&image, id, Inquiry::LeaderEpoch(tp), ANSWERED_WITHIN))).await;
-        replies.iter().all(|reply| match reply {
-            Ok(Some(Reply::LeaderEpoch(known))) => *known <= epoch,
-            Ok(None) => self.has_lease(),
-            _ => false,
-        })
+        replies.iter().all(|reply| matches!(reply, Ok(Reply::LeaderEpoch(known)) if *known <= epoch))
     }
 
     /// A new leader comes from the ISR or the ELR, and knows its epoch before it takes a record. So this node leads if none of them knows
@@ -176,7 +169,7 @@ impl<D: Disk> Node<D> {
         }
         let rivals = partition.isr.iter().chain(&*partition.elr).filter(|id| **id != own);
         let replies = join_all(rivals.map(|id| self.inquire(&image, *id, Inquiry::LeaderEpoch(tp), PROMPTLY))).await;
-        let agreed = replies.iter().all(|reply| matches!(reply, Ok(Some(Reply::LeaderEpoch(epoch))) if *epoch <= partition.leader_epoch));
+        let agreed = replies.iter().all(|reply| matches!(reply, Ok(Reply::LeaderEpoch(epoch)) if *epoch <= partition.leader_epoch));
         if agreed {
             self.confirmed.borrow_mut().insert(tp, asked_at);
         }

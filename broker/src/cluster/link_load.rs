@@ -44,9 +44,6 @@ impl<D: Disk> Node<D> {
         };
         let measuring = async {
             let link = self.dial_member(member, Purpose::Control).await?;
-            if !link.other().takes_evidence() {
-                return Ok(Outcome::Skipped(format!("node {peer} runs an older release")));
-            }
             // What is left in the socket at the end must not go on loading the link.
             link.transport().socket().map(|socket| SockRef::from(&socket).set_linger(Some(Duration::ZERO))).transpose()?;
             measure(&link).await.map(Outcome::Link)

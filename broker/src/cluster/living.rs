@@ -50,7 +50,7 @@ impl<D: Disk> Node<D> {
             let is_full = self.watch_disk(&mut hung_looks, &mut suspect_until) || refuses_records || self.metadata_lack_room();
             self.probe_new_nodes(id);
             self.review_clocks();
-            let call = Call::HeartbeatWithEvidence { id, epoch, is_full, evidence: self.testify(id) };
+            let call = Call::Heartbeat { id, epoch, is_full, evidence: self.testify(id) };
             let sent_at = time::now();
             match self.heartbeat(&mut link, call).await {
                 Ok((epoch, index)) => {
@@ -137,7 +137,7 @@ impl<D: Disk> Node<D> {
         hangs
     }
 
-    async fn heartbeat(&self, link: &mut Option<Link>, mut call: Call) -> Result<(Option<i64>, u64), String> {
+    async fn heartbeat(&self, link: &mut Option<Link>, call: Call) -> Result<(Option<i64>, u64), String> {
         if link.is_none() {
             let known = self.member().and_then(|member| Some((member.quorum.leader().filter(|(_, here)| !here)?.0, member)));
             if let Some((leader, member)) = known.filter(|_| self.hears_leader()) {
@@ -149,14 +149,6 @@ impl<D: Disk> Node<D> {
             && let Leader::There(found) = self.find_leader().await?
         {
             *link = Some(*found);
-        }
-        if let Call::HeartbeatWithEvidence { id, epoch, is_full, .. } = call
-            && link.as_ref().is_some_and(|link| !link.other().takes_evidence())
-        {
-            if self.lifecycle.vitals.is_withdrawn() {
-                return Err("this node cannot serve, and lets its session end".to_owned());
-            }
-            call = if is_full { Call::HeartbeatOfFull { id, epoch } } else { Call::Heartbeat { id, epoch } };
         }
         let reply = match link {
             Some(link) => exchange(link, &call, REPLY_WITHIN).await.map_err(|error| format!("{}: {error}", link.other().address))?,

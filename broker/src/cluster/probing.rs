@@ -99,10 +99,6 @@ impl<D: Disk> Node<D> {
         if link.other().node_id != id {
             return Err(Reach::Refused);
         }
-        if !link.other().takes_evidence() {
-            self.clocks.borrow_mut().exempt(id);
-            return Err(Reach::Unknown);
-        }
         let patience = ANSWERED_WITHIN + 2 * (time::now() - began);
         let peer = link.transport().socket().and_then(|socket| SockRef::from(&socket).peer_addr().ok()?.as_socket());
         let has_doubts = self.links.borrow().get(&id).is_some_and(LinkRecord::doubts_old_connections);

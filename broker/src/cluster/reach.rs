@@ -52,7 +52,7 @@ impl<D: Disk> Node<D> {
         let own = self.peers.identity().get().node_id;
         let try_out = async |((voter, id), lost): ((u64, BrokerId), BrokerId)| {
             let reaches = async |other| {
-                matches!(self.inquire(image, id, Inquiry::Reaches(other), ANSWERED_WITHIN).await, Ok(Some(Reply::Reaches(true))))
+                matches!(self.inquire(image, id, Inquiry::Reaches(other), ANSWERED_WITHIN).await, Ok(Reply::Reaches(true)))
             };
             let asking = async {
                 if !reaches(lost).await {

@@ -49,8 +49,8 @@ impl Sessions {
     }
 
     /// Takes the evidence of a heartbeat from a registered run.
-    pub(super) fn hear(&mut self, run: Run, evidence: Option<Evidence>, now: Instant) {
-        if evidence.as_ref().is_some_and(|evidence| evidence.is_withdrawn) && self.live.contains_key(&run) {
+    pub(super) fn hear(&mut self, run: Run, evidence: Evidence, now: Instant) {
+        if evidence.is_withdrawn && self.live.contains_key(&run) {
             self.withdrawn.insert(run);
         }
         self.court.hear(run, evidence, now);

@@ -6,8 +6,7 @@
 //! ```
 //! The verdicts are in the metadata. What is kept here begins anew with each election, so a new controller waits longer and never shorter.
 //!
-//! The rails: only a minority is ever on probation or fenced, and a node on probation accuses no other. Nobody is judged while a node
-//! sends heartbeats without evidence, because its leaders would not keep a sick node out.
+//! The rails: only a minority is ever on probation or fenced, and a node on probation accuses no other.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -53,8 +52,7 @@ pub(super) struct Court {
 #[derive(Debug)]
 struct File {
     epoch: i64,
-    /// `None` from an earlier release.
-    evidence: Option<Evidence>,
+    evidence: Evidence,
     heard_at: Instant,
     /// Its session has ended since.
     has_lapsed: bool,
@@ -121,22 +119,14 @@ impl Symptom {
 
 impl Court {
     /// Takes a heartbeat of a node's present run.
-    pub(super) fn hear(&mut self, (id, epoch): Run, evidence: Option<Evidence>, now: Instant) {
-        let new = File {
-            epoch,
-            evidence: None,
-            heard_at: now,
-            has_lapsed: false,
-            disk_slow_at: None,
-            disk_answered_at: now,
-            sound_since: now,
-            ruled_at: now,
-        };
-        let known = self.files.remove(&id).filter(|file| file.epoch == epoch).unwrap_or(new);
-        let disk = evidence.as_ref().map_or(DiskState::Quick, |own| own.disk);
-        let disk_slow_at = if disk == DiskState::Quick { known.disk_slow_at } else { Some(now) };
-        let disk_answered_at = if disk == DiskState::Hung { known.disk_answered_at } else { now };
-        self.files.insert(id, File { evidence, heard_at: now, has_lapsed: false, disk_slow_at, disk_answered_at, ..known });
+    pub(super) fn hear(&mut self, (id, epoch): Run, evidence: Evidence, now: Instant) {
+        let known = self.files.remove(&id).filter(|file| file.epoch == epoch);
+        let (disk_slow_at, disk_answered_at, sound_since, ruled_at) =
+            known.map_or((None, now, now, now), |file| (file.disk_slow_at, file.disk_answered_at, file.sound_since, file.ruled_at));
+        let disk_slow_at = if evidence.disk == DiskState::Quick { disk_slow_at } else { Some(now) };
+        let disk_answered_at = if evidence.disk == DiskState::Hung { disk_answered_at } else { now };
+        let file = File { epoch, evidence, heard_at: now, has_lapsed: false, disk_slow_at, disk_answered_at, sound_since, ruled_at };
+        self.files.insert(id, file);
     }
 
     /// Notes that the session of a node has ended in silence.
@@ -156,12 +146,7 @@ impl Court {
         for (id, file) in &mut self.files {
             file.sound_since = if cleared.contains(id) { file.sound_since } else { now };
         }
-        let has_older_node = self.files.iter().any(|(id, file)| file.evidence.is_none() && image.is_active(*id));
-        let effect = match (has_older_node, terms.is_enforced) {
-            (true, _) => Effect::Over,
-            (false, true) => Effect::Enforced,
-            (false, false) => Effect::Advised,
-        };
+        let effect = if terms.is_enforced { Effect::Enforced } else { Effect::Advised };
         let follow_up = |(id, file): (&BrokerId, &File)| file.follow_up(image, *id, symptoms.get(id), effect, terms, now);
         let ruling = self.files.iter().find_map(follow_up).or_else(|| self.accuse(image, &symptoms, effect, terms, now))?;
         self.files.entry(ruling.id).and_modify(|file| file.ruled_at = now);
@@ -182,7 +167,7 @@ impl Court {
         let is_impaired = |other: BrokerId| other == id || !image.is_active(other) || image.probation(other).is_some();
         let impaired = image.brokers().filter(|node| is_impaired(node.id)).count();
         let is_minority = |impaired: usize| 2 * impaired < image.brokers().count();
-        if effect == Effect::Over || !is_minority(impaired - 1) {
+        if !is_minority(impaired - 1) {
             return None;
         }
         if !is_minority(impaired) {
@@ -247,7 +232,7 @@ struct Hearing<'a> {
 
 impl Hearing<'_> {
     fn evidence(&self, id: BrokerId) -> Option<&Evidence> {
-        self.files.get(&id).filter(|file| self.now - file.heard_at < self.terms.fresh_for)?.evidence.as_ref()
+        self.files.get(&id).filter(|file| self.now - file.heard_at < self.terms.fresh_for).map(|file| &file.evidence)
     }
 
     /// True if the node is there to show that it is sound. Replicas on a disk that hangs or is full get no records to be late with.
@@ -274,7 +259,7 @@ impl Hearing<'_> {
 
     fn symptom(&self, id: BrokerId) -> Option<Symptom> {
         let (file, broker) = (self.files.get(&id)?, self.image.broker(id)?);
-        let own = file.evidence.as_ref().filter(|_| !broker.leaving)?;
+        let own = Some(&file.evidence).filter(|_| !broker.leaving)?;
         if let Some(shard) = own.stuck_shard.filter(|_| own.is_withdrawn) {
             return Some(Symptom::Stuck(shard));
         }
@@ -315,7 +300,7 @@ mod tests {
 
     /// Plays so many seconds, in which `says(second, node, is_anybody_aside)` is each node's evidence. Returns each change of the nodes
     /// that are set aside, with its second.
-    fn play(nodes: i32, seconds: u32, terms: Terms, says: impl Fn(u32, i32, bool) -> Option<Evidence>) -> Vec<(u32, Vec<i32>)> {
+    fn play(nodes: i32, seconds: u32, terms: Terms, says: impl Fn(u32, i32, bool) -> Evidence) -> Vec<(u32, Vec<i32>)> {
         let (mut world, mut court, start) = (World::cluster(nodes), Court::default(), crate::time::now());
         let mut changes = Vec::new();
         for beat in 0..2 * seconds {
@@ -330,12 +315,12 @@ mod tests {
         changes
     }
 
-    fn late(nodes: &[i32]) -> Option<Evidence> {
-        Some(Evidence { late: broker_ids(nodes), ..Evidence::default() })
+    fn late(nodes: &[i32]) -> Evidence {
+        Evidence { late: broker_ids(nodes), ..Evidence::default() }
     }
 
-    fn drops_large(nodes: &[i32]) -> Option<Evidence> {
-        Some(Evidence { drops_large: broker_ids(nodes), ..Evidence::default() })
+    fn drops_large(nodes: &[i32]) -> Evidence {
+        Evidence { drops_large: broker_ids(nodes), ..Evidence::default() }
     }
 
     #[test]
@@ -349,7 +334,7 @@ mod tests {
 
     #[test]
     fn disks_that_are_slow_alike_accuse_nobody_until_one_hangs_or_stays_slow_alone() {
-        let says = |disk| Some(Evidence { disk, late: broker_ids(&[3]), ..Evidence::default() });
+        let says = |disk| Evidence { disk, late: broker_ids(&[3]), ..Evidence::default() };
         let in_turn = |second: u32, node: i32| if second % 3 == node as u32 % 3 { DiskState::Hung } else { DiskState::Slow };
         assert_eq!(play(3, 60, TERMS, |second, node, _| says(in_turn(second, node))), []);
         let hangs = play(3, 60, TERMS, |second, node, _| says(if node == 3 && second >= 10 { DiskState::Hung } else { DiskState::Slow }));
@@ -396,13 +381,12 @@ mod tests {
     }
 
     #[test]
-    fn the_rails_leave_a_majority_alone_and_judge_nobody_beside_an_older_release_or_as_advice() {
+    fn the_rails_leave_a_majority_alone_and_judge_nobody_as_advice() {
         let sizes = [2, 3, 4, 5].map(|nodes| play(nodes, 20, TERMS, |_, node, _| late(&[node])).last().map_or(0, |(_, all)| all.len()));
         assert_eq!(sizes, [0, 1, 1, 2]);
-        assert_eq!(play(3, 20, TERMS, |second, node, _| late(&[3]).filter(|_| node != 2 || second < 5)), [(0, vec![3]), (5, vec![])]);
         assert_eq!(play(3, 20, Terms { is_enforced: false, ..TERMS }, |_, _, _| late(&[3])), []);
-        assert_eq!(play(3, 20, TERMS, |_, _, _| Some(Evidence { has_still_metadata: true, ..Evidence::default() })), []);
+        assert_eq!(play(3, 20, TERMS, |_, _, _| Evidence { has_still_metadata: true, ..Evidence::default() }), []);
         let one_of_several = Evidence { disk: DiskState::OneHung, late: broker_ids(&[3]), ..Evidence::default() };
-        assert_eq!(play(3, 20, TERMS, |_, _, _| Some(one_of_several.clone())), []);
+        assert_eq!(play(3, 20, TERMS, |_, _, _| one_of_several.clone()), []);
     }
 }

@@ -57,8 +57,6 @@ pub enum Mismatch {
     },
     /// The follower has no record that the leader still has. Its log has to begin anew at this offset.
     StartAt(Offset),
-    /// The follower's last batch, from this offset on, has arrived with a wrong offset. It finds that out itself: no leader sends this.
-    Misplaced(Offset),
 }
 
 /// Compares a follower's position with the log of the leader of `epoch`. Returns the offset from which the follower needs records.
@@ -91,7 +89,6 @@ impl Repair {
     pub fn of(log: &impl LogShape, current: LeaderEpoch, high_watermark: Offset, mismatch: Mismatch) -> Repair {
         let end = match mismatch {
             Mismatch::StartAt(start) => return Repair::Reset(start),
-            Mismatch::Misplaced(end) => end,
             _ if planted!(TruncatedAtWatermark) && high_watermark < log.position().end => high_watermark,
             Mismatch::Diverging { epoch, end } if epoch == LeaderEpoch::NONE || planted!(OwnEpochEndIgnored) => end,
             Mismatch::Diverging { epoch, end } => end.min(log.epoch_end(epoch, current).1),

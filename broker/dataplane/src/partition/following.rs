@@ -205,9 +205,7 @@ impl<D: Disk> Partition<D> {
             return Err(RepairError::AwaitsProof);
         }
         let loses_records = repair.loses_records(own, high_watermark);
-        if matches!(mismatch, Mismatch::Misplaced(_)) {
-            tracing::warn!(%partition, %topic, from = %end, "a batch has arrived with a wrong offset: copying it again");
-        } else if !loses_records && end.max(own.start) < own.end && !self.assigned.borrow().isr.contains(&self.broker) {
+        if !loses_records && end.max(own.start) < own.end && !self.assigned.borrow().isr.contains(&self.broker) {
             // The stored high watermark lags, so a replica that returns cannot know what was committed.
             tracing::warn!(
                 %partition, %topic, from = %end, to = %own.end,

@@ -86,7 +86,6 @@ impl<D: Disk> Partition<D> {
             Mismatch::Diverging { .. } => end,
             // The leader has removed all these offsets. Without a tier, they are deleted.
             Mismatch::StartAt(_) => self.agrees_with_tier_up_to()?,
-            Mismatch::Misplaced(_) => return None,
         };
         first_to_keep(&self.log, from, is_unclean)
     }

@@ -3,8 +3,8 @@
 use coreline_wire::ids::BrokerId;
 use serde::{Deserialize, Serialize};
 
-/// The oldest and the newest version of the protocol between nodes that this build speaks.
-const VERSIONS: (u16, u16) = (1, 12);
+/// The oldest and the newest version of the protocol between nodes that this build speaks. The oldest is that of release 0.2.0.
+const VERSIONS: (u16, u16) = (11, 12);
 
 /// What a connection is for. Each purpose has its own connections, so that records never delay a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -17,7 +17,7 @@ pub enum Purpose {
     Replica,
     /// Questions to transaction coordinators, and their markers.
     Transaction,
-    /// State and dead letters of share groups. From version 3.
+    /// State and dead letters of share groups.
     Share,
 }
 
@@ -72,62 +72,7 @@ impl Hello {
         }
     }
 
-    /// True if the node can read all that level 1 of `coreline.version` allows.
-    pub fn is_upgraded(&self) -> bool {
-        self.versions.1 >= 3
-    }
-
-    /// True if the node can also read all that level 1 of `schema.version` allows.
-    pub fn has_schemas(&self) -> bool {
-        self.versions.1 >= 4
-    }
-
-    /// True if the node can also read all that level 1 of `balance.version` and of `tier.version` allows.
-    pub fn has_balance(&self) -> bool {
-        self.versions.1 >= 5
-    }
-
-    /// True if the node can also read all that level 1 of `shard.version` allows.
-    pub fn has_shard_moves(&self) -> bool {
-        self.versions.1 >= 6
-    }
-
-    /// True if the node, as the controller, takes reports of the defaults that decide which records stay.
-    pub fn takes_defaults(&self) -> bool {
-        self.versions.1 >= 7
-    }
-
-    /// True if the node, as a follower, can be told how old the producers of a log are.
-    pub fn takes_producer_ages(&self) -> bool {
-        self.versions.1 >= 7
-    }
-
-    /// True if the node sends and takes checksums of the offsets and epochs on a replica connection.
-    pub(crate) fn checks_places(&self) -> bool {
-        self.versions.1 >= 8
-    }
-
-    /// True if the node answers probes of its links, and as the controller takes heartbeats with evidence.
-    pub fn takes_evidence(&self) -> bool {
-        self.versions.1 >= 8
-    }
-
-    /// True if the node can also read all that level 1 of `deletion.version` allows.
-    pub fn keeps_deleted_topics(&self) -> bool {
-        self.versions.1 >= 9
-    }
-
-    /// True if the node, as the controller, can read a client's principal with its groups.
-    pub fn takes_groups(&self) -> bool {
-        self.versions.1 >= 10
-    }
-
-    /// True if the node obeys all that level 1 of `rack.version` allows.
-    pub fn obeys_racks(&self) -> bool {
-        self.versions.1 >= 11
-    }
-
-    /// True if the node can also read all that level 1 of `safety.version` allows.
+    /// True if the node can read all that level 1 of `safety.version` allows.
     pub fn has_safety(&self) -> bool {
         self.versions.1 >= 12
     }
@@ -142,7 +87,9 @@ impl Hello {
         let other_process = self.incarnation != other.incarnation;
         // Two data directories that have both been this node: the controller decides between them, and may be one of them.
         let is_succession = other.purpose == Purpose::Control && both_belong && self.broker_epoch >= 0 && other.broker_epoch >= 0;
-        if self.versions.0 > other.versions.1 || other.versions.0 > self.versions.1 {
+        if other.versions.1 < self.versions.0 {
+            Err(format!("{there} runs a release before 0.2.0: upgrade all nodes to 0.2.0 first, or stop all nodes and upgrade them together"))
+        } else if self.versions.1 < other.versions.0 {
             let ((a, b), (c, d)) = (self.versions, other.versions);
             Err(format!(
                 "{here} speaks versions {a} to {b} of the protocol between nodes, {there} speaks {c} to {d}: upgrade the older one"
@@ -187,6 +134,7 @@ mod tests {
     fn each_wrong_identity_has_its_own_sentence() {
         let replica = Hello { purpose: Purpose::Replica, ..node(2) };
         for (other, expected) in [
+            (Hello { versions: (1, 10), ..node(2) }, "n2:9093 runs a release before 0.2.0: upgrade all nodes to 0.2.0 first"),
             (Hello { versions: (98, 99), ..node(2) }, "n2:9093 speaks 98 to 99"),
             (Hello { cluster_id: "d".into(), ..node(2) }, "n2:9093 to cluster d"),
             (Hello { directory: [1; 16], ..node(2) }, "copies of one data directory"),
@@ -198,7 +146,8 @@ mod tests {
             let sentence = node(1).accepts(&other).expect_err(expected);
             assert!(sentence.contains(expected), "{sentence}");
         }
-        for other in [node(1), replica, Hello::new("new:9093".into(), [9; 16], 1), Hello { generation: 5, ..node(2) }] {
+        let last_release = Hello { versions: (1, 11), ..node(2) };
+        for other in [node(1), last_release, replica, Hello::new("new:9093".into(), [9; 16], 1), Hello { generation: 5, ..node(2) }] {
             assert_eq!(node(1).accepts(&other), Ok(()), "{other:?}");
         }
     }

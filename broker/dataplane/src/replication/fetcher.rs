@@ -29,6 +29,7 @@ use crate::partition::divergence::{LogPosition, Mismatch};
 use crate::partition::leader::Refusal;
 use crate::partition::role::FollowerState;
 use crate::peer::{Link, Purpose};
+use crate::planted::planted;
 use crate::runtime::clock::Alarm;
 use crate::runtime::yield_budget::Pace;
 use crate::runtime::{ShardId, clock, task_queue};
@@ -58,6 +59,7 @@ pub(super) struct LeaderShard {
 /// The batches of one [`Records`].
 struct Sent {
     batches: Bytes,
+    /// `None` only without batches.
     proof: Option<Proof>,
 }
 
@@ -156,7 +158,8 @@ async fn take_answers<D: Disk>(follower: &Replicas<D>, link: &Link, state: &RefC
         for news in answer {
             let proof = if let News::Proven(_, proof) = news { Some(proof) } else { None };
             match news {
-                News::Records(records) | News::Proven(records, _) if records.bytes as usize > raw.len() => {
+                News::Records(records) if records.bytes > 0 => return Err(violation("an answer has records without a proof".to_owned())),
+                News::Proven(records, _) if records.bytes as usize > raw.len() => {
                     return Err(violation(format!("an answer announces {} bytes of records and has {}", records.bytes, raw.len())));
                 }
                 News::Records(records) | News::Proven(records, _) => {
@@ -250,15 +253,14 @@ async fn append_all<D: Disk>(
     let own = partition.follower_position(epoch()?).ok_or(Failure::NotNow)?;
     let mut is_empty = own.start == own.end;
     if !state.borrow().continues(partition.id, own, from) {
-        if let Some(end) = state.borrow().misplaced_from(partition.id, own, from) {
-            follower.repairs.repair(Rc::clone(partition), epoch()?, Mismatch::Misplaced(end));
-        }
         return Err(Failure::Position { from, end: own.end });
     }
-    let unproven_gap = places::check(&batches, from, proof).map_err(|doubt| match doubt {
-        Doubt::Changed => Failure::Changed { from },
-        Doubt::Gap => Failure::NotNow,
-    })?;
+    if let Some(proof) = proof.filter(|_| !planted!(PlacesUnchecked)) {
+        places::check(&batches, from, proof).map_err(|doubt| match doubt {
+            Doubt::Changed => Failure::Changed { from },
+            Doubt::Gap => Failure::NotNow,
+        })?;
+    }
     for batch in Batches::new(batches) {
         let batch = batch?.1.validate(Origin::Log)?;
         let base_offset = Offset::new(batch.header().base_offset);
@@ -285,7 +287,7 @@ async fn append_all<D: Disk>(
         pace.steps(STEPS_OF_AN_APPEND + batch.size_bytes() / BYTES_PER_STEP).await;
     }
     if bytes > 0 && epoch().is_ok() {
-        state.borrow_mut().copied(partition.id, partition.log.log_end_offset(), unproven_gap);
+        state.borrow_mut().copied(partition.id, partition.log.log_end_offset());
     }
     Ok(())
 }

@@ -31,8 +31,6 @@ struct Followed {
     failures: u32,
     /// The log end after the last records of this subscription.
     copied_to: Option<Offset>,
-    /// Where the gap before their last batch begins, if nothing has confirmed it.
-    unproven_gap: Option<Offset>,
 }
 
 #[derive(Clone, Copy)]
@@ -108,17 +106,11 @@ impl FetcherState {
         }
     }
 
-    /// Notes the log end after a subscription's records were appended, and what `places::check` has said of them.
-    pub(super) fn copied(&mut self, id: TopicPartition, end: Offset, unproven_gap: Option<Offset>) {
+    /// Notes the log end after a subscription's records were appended.
+    pub(super) fn copied(&mut self, id: TopicPartition, end: Offset) {
         if let Some(followed) = self.partitions.get_mut(&id) {
             followed.copied_to = Some(end);
-            followed.unproven_gap = unproven_gap;
         }
-    }
-
-    /// Where to cut a log that ends beyond what the leader has sent, which is `from`: its last batch has arrived with too high an offset.
-    pub(super) fn misplaced_from(&self, id: TopicPartition, own: LogPosition, from: Offset) -> Option<Offset> {
-        self.partitions.get(&id).filter(|followed| from < own.end && followed.copied_to == Some(own.end))?.unproven_gap
     }
 
     /// Whether a read of the leader from `from` continues a log. The log accepts gaps, so it would not notice lost records. An empty one
@@ -247,7 +239,7 @@ impl FetcherState {
     }
 
     fn wait(&mut self, id: TopicPartition, epoch: LeaderEpoch, failures: u32, until_us: u64) {
-        self.partitions.insert(id, Followed { epoch, phase: Phase::Waiting { until_us }, failures, copied_to: None, unproven_gap: None });
+        self.partitions.insert(id, Followed { epoch, phase: Phase::Waiting { until_us }, failures, copied_to: None });
         self.waiting.insert((until_us, id));
         self.check();
         self.changes.task.wake();

@@ -16,7 +16,7 @@ use crate::partition::divergence::LogPosition;
 use crate::partition::doubt::History;
 use crate::partition::leader::Refusal;
 
-/// Frame kind of [`Fetch`]. Its raw part is empty or [`Histories`]; earlier releases neither send nor read that.
+/// Frame kind of [`Fetch`]. Its raw part is empty or [`Histories`].
 pub(super) const FETCH: u16 = 100;
 /// Frame kind of an answer: a list of [`News`], with their records as the raw part in the same order.
 pub(super) const ANSWER: u16 = 101;
@@ -31,7 +31,7 @@ pub(super) const ANSWERS_AHEAD_MAX: u64 = 8;
 /// What the follower says of its logs outside the ISR, by the number of their new subscriptions.
 pub(super) type Histories = BTreeMap<Number, History>;
 
-/// The raw part of a fetch. Its checksum follows it, where earlier releases do not look.
+/// The raw part of a fetch. Its checksum follows it.
 pub(super) fn encode_histories(histories: &Histories) -> Vec<u8> {
     let mut raw = postcard::to_stdvec(histories).expect("it has no sequence of unknown length");
     raw.extend(crc32c(&raw).to_be_bytes());
@@ -39,8 +39,8 @@ pub(super) fn encode_histories(histories: &Histories) -> Vec<u8> {
 }
 
 /// Reads the raw part of a fetch. The error is the rest of a sentence about the histories.
-pub(super) fn decode_histories(raw: &[u8], has_checksum: bool) -> Result<Histories, String> {
-    if has_checksum && raw.split_last_chunk().is_none_or(|(covered, sum)| crc32c(covered) != u32::from_be_bytes(*sum)) {
+pub(super) fn decode_histories(raw: &[u8]) -> Result<Histories, String> {
+    if raw.split_last_chunk().is_none_or(|(covered, sum)| crc32c(covered) != u32::from_be_bytes(*sum)) {
         return Err("do not match their checksum".to_owned());
     }
     postcard::from_bytes(raw).map_err(|error| format!("cannot be read: {error}"))
@@ -70,13 +70,13 @@ pub(super) enum Change {
 /// What has changed on the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum News {
-    /// The follower's log is accepted, and continues with these records, if any.
+    /// The follower's log is accepted, and these are the leader's offsets. Batches travel only as [`News::Proven`].
     Records(Records),
     /// The subscription is refused or has ended.
     Ended { number: Number, why: Refusal },
-    /// `ProducerAges`, once before committed records. From version 7 of the protocol between nodes.
+    /// `ProducerAges`, once before committed records.
     Producers { number: Number, known_from: Offset, recent_from: Offset },
-    /// [`News::Records`] with what confirms their offsets and epochs. From version 8.
+    /// [`News::Records`] with what confirms their offsets and epochs.
     Proven(Records, Proof),
     /// Before records: the leader may acknowledge the batches that begin below `end` without its followers. From version 12.
     Lone { number: Number, end: Offset },
@@ -98,17 +98,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn changed_histories_are_refused_and_earlier_releases_read_them_as_before() {
+    fn changed_histories_are_refused() {
         let history: History = postcard::from_bytes(&[0; 16]).unwrap();
         let histories = Histories::from([(7, history)]);
         let raw = encode_histories(&histories);
-        assert_eq!(decode_histories(&raw, true).as_ref(), Ok(&histories));
-        assert_eq!(postcard::from_bytes(&raw).as_ref(), Ok(&histories));
-        assert_eq!(decode_histories(&postcard::to_stdvec(&histories).unwrap(), false), Ok(histories));
+        assert_eq!(decode_histories(&raw).as_ref(), Ok(&histories));
         for bit in 0..raw.len() * 8 {
             let mut changed = raw.clone();
             changed[bit / 8] ^= 1 << (bit % 8);
-            assert!(decode_histories(&changed, true).is_err(), "bit {bit}");
+            assert!(decode_histories(&changed).is_err(), "bit {bit}");
         }
     }
 }

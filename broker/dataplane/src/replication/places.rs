@@ -34,15 +34,13 @@ pub(super) enum Doubt {
     Gap,
 }
 
-/// Checks the batches that were read from `from`. An earlier release sends no proof, so a gap before its last batch is confirmed only by
-/// the next read: the result is then the offset at which that gap begins.
+/// Checks the batches that were read from `from`.
 #[inline]
-pub(super) fn check(batches: &[u8], from: Offset, proof: Option<Proof>) -> Result<Option<Offset>, Doubt> {
+pub(super) fn check(batches: &[u8], from: Offset, proof: Proof) -> Result<(), Doubt> {
     match proof {
-        Some(Proof::Sum(sum)) if PlaceSum::of(batches) == sum => Ok(None),
-        Some(Proof::Sum(_)) => Err(Doubt::Changed),
-        Some(Proof::Unbroken { epoch, end }) => check_unbroken(batches, from, epoch, end).map(|()| None),
-        None => check_order(batches, from),
+        Proof::Sum(sum) if PlaceSum::of(batches) == sum => Ok(()),
+        Proof::Sum(_) => Err(Doubt::Changed),
+        Proof::Unbroken { epoch, end } => check_unbroken(batches, from, epoch, end),
     }
 }
 
@@ -56,20 +54,6 @@ fn check_unbroken(batches: &[u8], from: Offset, epoch: LeaderEpoch, end: Offset)
         reached = header.next_offset();
     }
     if has_gap || reached < end.get() { Err(Doubt::Gap) } else { Ok(()) }
-}
-
-fn check_order(batches: &[u8], from: Offset) -> Result<Option<Offset>, Doubt> {
-    let (mut reached, mut last_gap) = (None, None);
-    for header in headers(batches) {
-        // The first batch may begin before `from`.
-        if reached.is_some_and(|reached| header.base_offset < reached) {
-            return Err(Doubt::Changed);
-        }
-        let expected = reached.unwrap_or(from.get());
-        last_gap = (header.base_offset > expected).then(|| Offset::new(expected));
-        reached = Some(header.next_offset());
-    }
-    Ok(last_gap)
 }
 
 /// Ends at bytes that are no whole batch. The append reports those.
@@ -102,15 +86,15 @@ mod tests {
         base_offsets.iter().flat_map(batch).collect()
     }
 
-    fn unbroken(end: i64) -> Option<Proof> {
-        Some(Proof::Unbroken { epoch: LeaderEpoch::new(3), end: Offset::new(end) })
+    fn unbroken(end: i64) -> Proof {
+        Proof::Unbroken { epoch: LeaderEpoch::new(3), end: Offset::new(end) }
     }
 
     #[test]
     fn either_proof_refuses_every_changed_bit() {
         let sound = batches(&[4, 6, 8]);
-        for proof in [Some(Proof::Sum(PlaceSum::of(&sound))), unbroken(10)] {
-            assert_eq!(check(&sound, FROM, proof), Ok(None));
+        for proof in [Proof::Sum(PlaceSum::of(&sound)), unbroken(10)] {
+            assert_eq!(check(&sound, FROM, proof), Ok(()));
             for (batch, bit) in (0..3).flat_map(|batch| (0..16 * 8).map(move |bit| (batch, bit))) {
                 let mut changed = sound.clone();
                 changed[batch * sound.len() / 3 + bit / 8] ^= 1 << (bit % 8);
@@ -125,15 +109,8 @@ mod tests {
     #[test]
     fn only_a_sum_confirms_a_gap() {
         let compacted = batches(&[4, 7]);
-        assert_eq!(check(&compacted, FROM, Some(Proof::Sum(PlaceSum::of(&compacted)))), Ok(None));
+        assert_eq!(check(&compacted, FROM, Proof::Sum(PlaceSum::of(&compacted))), Ok(()));
         assert_eq!(check(&compacted, FROM, unbroken(9)), Err(Doubt::Gap));
         assert_eq!(check(&batches(&[4, 6]), FROM, unbroken(9)), Err(Doubt::Gap), "a changed bit has closed the gap");
-    }
-
-    #[test]
-    fn without_a_proof_each_batch_is_confirmed_by_the_next() {
-        let checked = |offsets: &[i64]| check(&batches(offsets), FROM, None).map(|gap| gap.map(Offset::get));
-        assert_eq!([checked(&[3, 5]), checked(&[10, 12]), checked(&[])], [Ok(None); 3]);
-        assert_eq!([checked(&[5]), checked(&[4, 7]), checked(&[5, 6])], [Ok(Some(4)), Ok(Some(6)), Err(Doubt::Changed)]);
     }
 }

@@ -35,7 +35,6 @@ use crate::partition::fetch::into_chunk;
 use crate::partition::leader::{LeaderState, Refusal, Subscriber};
 use crate::partition::leading::Standing;
 use crate::peer::{Link, frame_head};
-use crate::planted::planted;
 use crate::request::Chunk;
 use crate::runtime::clock::Alarm;
 use crate::runtime::yield_budget::Pace;
@@ -69,7 +68,7 @@ async fn take_fetches<D: Disk>(leader: &Replicas<D>, link: &Link, state: &RefCel
     let (mut pace, mut alarm) = (Pace::new(), Alarm::default());
     loop {
         let (fetch, raw) = receive::<Fetch>(link, FETCH, &mut alarm).await?;
-        let histories = if raw.is_empty() { Ok(Histories::new()) } else { decode_histories(&raw, link.other().checks_places()) };
+        let histories = if raw.is_empty() { Ok(Histories::new()) } else { decode_histories(&raw) };
         let histories = histories.map_err(|why| violation(format!("the histories after a fetch {why}")))?;
         // The follower has to connect again, because only its current broker epoch can join an ISR.
         if leader.partitions.image().broker(link.other().node_id).is_some_and(|node| node.epoch > link.other().broker_epoch) {
@@ -104,7 +103,6 @@ async fn send_answers<D: Disk>(leader: &Replicas<D>, link: &Link, state: &RefCel
     let allowed_us = || if state.borrow().has_throttled() { leader.throttles.sending_allowed_us(monotonic_us()) } else { 0 };
     let (mut news, mut chunks, mut pace) = (Vec::new(), VecDeque::new(), Pace::new());
     let (objective, mut paced, mut alarm) = (&leader.shard.quotas.objective, None, Alarm::default());
-    let proves = link.other().checks_places() && !planted!(PlacesUnproven);
     loop {
         until_due(&changes, &mut alarm, || state.borrow().answer_due_us(allowed_us())).await;
         let now_us = monotonic_us();
@@ -114,7 +112,6 @@ async fn send_answers<D: Disk>(leader: &Replicas<D>, link: &Link, state: &RefCel
         state.borrow_mut().begin_answer(leader.throttles.sending_allowed_us(now_us), now_us);
         while let Some(step) = { state.borrow_mut().step(leader) } {
             if let Step::Read(read) = &step
-                && link.other().takes_producer_ages()
                 && state.borrow().owes_ages(read)
                 && let Some(ages) = Box::pin(producer_ages(leader, read.partition)).await
             {
@@ -126,7 +123,7 @@ async fn send_answers<D: Disk>(leader: &Replicas<D>, link: &Link, state: &RefCel
                     let partition = leader.partitions.get(read.partition).ok();
                     let end = partition.as_ref().filter(|_| link.other().has_safety()).and_then(|partition| partition.lone_end_to_tell());
                     news.extend(end.map(|end| News::Lone { number: read.number, end }));
-                    add_records(leader, partition, state, &read, proves, &mut chunks).await
+                    add_records(leader, partition, state, &read, &mut chunks).await
                 }
             };
             news.push(next);
@@ -158,13 +155,12 @@ async fn add_records<D: Disk>(
     partition: Option<Rc<Partition<D>>>,
     state: &RefCell<SessionState>,
     read: &Read,
-    proves: bool,
     chunks: &mut VecDeque<Chunk>,
 ) -> News {
     let before = chunks.len();
     let (mut found, mut proof) = (None, None);
     if let Some(partition) = &partition {
-        match read_log(partition, read, proves, chunks).await {
+        match read_log(partition, read, chunks).await {
             Ok((next, source)) => {
                 let (mut places, mut bytes) = (Some(PlaceSum::default()), 0);
                 for chunk in chunks.range(before..) {
@@ -179,7 +175,7 @@ async fn add_records<D: Disk>(
                     state.borrow_mut().saw(read, places.offsets() < next - read.from);
                 }
                 let unbroken = || Proof::Unbroken { epoch: partition.log.leader_epoch_at(read.from), end: next };
-                proof = proves.then(|| places.map_or_else(unbroken, |places| Proof::Sum(places.sum())));
+                proof = Some(places.map_or_else(unbroken, |places| Proof::Sum(places.sum())));
             }
             // Retention or a deletion came in between.
             Err(ReadError::OffsetOutOfRange { .. } | ReadError::Storage(StorageError::Closed)) => {}
@@ -219,7 +215,6 @@ enum Source {
 async fn read_log<D: Disk>(
     partition: &Partition<D>,
     read: &Read,
-    proves: bool,
     chunks: &mut VecDeque<Chunk>,
 ) -> Result<(Offset, Source), ReadError> {
     let (log, Standing { high_watermark, log_end, .. }) = (&partition.log, read.standing);
@@ -228,7 +223,7 @@ async fn read_log<D: Disk>(
     }
     let request = ReadRequest { offset: read.from, max_bytes: read.max_bytes, upper: log_end, at_least_one: true };
     let mut plan = ReadPlan::empty(read.from);
-    if !read.is_paced && (!proves || read.gaps == Gaps::NoneSeen) {
+    if !read.is_paced && read.gaps == Gaps::NoneSeen {
         // Only a read that stays below the high watermark can use `sendfile`, and its proof names one epoch.
         let (_, epoch_end) = log.epoch_end_offset(log.leader_epoch_at(read.from), log.latest_epoch());
         let upper = if read.from < high_watermark { high_watermark } else { log_end }.min(epoch_end);

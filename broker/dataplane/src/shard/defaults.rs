@@ -7,7 +7,7 @@ use crate::config::keeping;
 use crate::controller::ControllerRequest;
 use crate::runtime::clock;
 
-/// Time between two attempts to report. A controller of an earlier release takes none.
+/// Time between two attempts to report.
 const RETRY: Duration = Duration::from_secs(1);
 
 /// Keeps the node's report in the metadata up to date. It runs on the metadata shard, and sleeps until a setting changes.

@@ -17,7 +17,6 @@ enum Who {
     Operator,
     User(#[serde(with = "crate::stored_arc")] Arc<str>),
     TokenOwner(#[serde(with = "crate::stored_arc")] Arc<str>),
-    /// Sent to another node only from version 10 of the protocol between nodes on.
     Member(Arc<Member>),
 }
 

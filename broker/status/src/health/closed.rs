@@ -108,7 +108,7 @@ fn command_of(facts: &Facts, closed: Closed) -> Command {
     for node in facts.state.nodes.iter().filter(|node| !node.fenced) {
         let runs = match facts.reports.get(&node.id) {
             Some(Report::Given(condition)) => condition.runs.as_ref(),
-            Some(Report::OlderRelease | Report::Missing(_)) | None => None,
+            Some(Report::Missing(_)) | None => None,
         };
         match runs {
             Some(runs) if runs.contains(&closed.run) || runs.contains(&ANY_RUN) => return Command::InOrder,

@@ -104,7 +104,7 @@ pub(super) fn condition(facts: &Facts, id: i32) -> Option<&Condition> {
 fn unseen(facts: &Facts, node: &Node) -> Option<Finding> {
     let why = match facts.reports.get(&node.id) {
         _ if node.fenced => return None,
-        Some(Report::Given(_) | Report::OlderRelease) => return None,
+        Some(Report::Given(_)) => return None,
         Some(Report::Missing(why)) => why,
         None => "it was not asked",
     };
@@ -376,12 +376,6 @@ fn notes(facts: &Facts) -> Vec<Finding> {
     }
     for node in state.nodes.iter().filter(|node| !node.fenced) {
         let id = node.id;
-        if matches!(facts.reports.get(&id), Some(Report::OlderRelease)) {
-            notes.push(
-                Symptom::Maintenance
-                    .finding(format!("node {id} runs an older release, which does not report a disk that hangs"), "upgrade it"),
-            );
-        }
         if node.leaving {
             let has_drained = state.nodes.iter().any(|other| other.drained && !other.leaving);
             let obstacle = if has_drained { "; drained nodes take none of its replicas" } else { "" };
@@ -502,11 +496,10 @@ mod tests {
         fn says(facts: &mut Facts, condition: Condition) {
             facts.reports.insert(1, Report::Given(condition));
         }
-        let cases: [(fn(&mut Facts), &str); 15] = [
+        let cases: [(fn(&mut Facts), &str); 14] = [
             (|facts| says(facts, Condition { stalled: 1, ..Condition::default() }), "not healthy"),
             (|facts| says(facts, Condition { lacks_metadata: true, ..Condition::default() }), "not healthy"),
             (|facts| says(facts, Condition { is_not_serving: true, ..Condition::default() }), "not healthy"),
-            (|facts| _ = facts.reports.insert(2, Report::OlderRelease), "healthy"),
             (|facts| facts.apart.push(("n4".into(), Apart::Silent)), "healthy"),
             (|facts| _ = facts.reports.remove(&2), "unknown"),
             (|facts| _ = facts.reports.insert(2, Report::Missing("timed out".into())), "unknown"),

@@ -155,8 +155,6 @@ pub struct UnequalDefault {
 pub enum Report {
     /// It has answered.
     Given(Condition),
-    /// Its release reports only through the metadata.
-    OlderRelease,
     /// It has not answered, for this reason.
     Missing(String),
 }

@@ -78,21 +78,5 @@ fn a_follower_refuses_a_batch_with_any_changed_bit_of_its_place() {
         });
     };
     scene();
-    finds(Bug::PlacesUnproven, "was stored", scene);
-}
-
-#[test]
-#[cfg(debug_assertions)]
-fn a_follower_that_has_got_ahead_of_a_leader_without_proofs_cuts_back() {
-    use coreline_broker::planted::bugs::PLANTED;
-
-    PLANTED.set(Some(Bug::PlacesUnproven));
-    play(&[], &[], async |scene| {
-        // The next batches are on their way before the leader hears of the first.
-        scene.nodes.network().set_latency(std::time::Duration::from_millis(20));
-        // Offset 0 arrives as 1.
-        produce_with_changed(&scene, 63).await;
-        assert_eq!(of_followers(&scene, Counter::ReplicaTruncations), 1);
-    });
-    PLANTED.set(None);
+    finds(Bug::PlacesUnchecked, "was stored", scene);
 }
