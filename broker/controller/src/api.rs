@@ -185,16 +185,16 @@ pub enum ControllerRequest {
         /// The ids and broker epochs of the nodes that have stamped theirs.
         stamped: Vec<(BrokerId, i64)>,
     },
-    /// Change the schema registry. Sent only at `schema.version` 1, so the controller knows this request.
+    /// Change the schema registry. It needs `schema.version` 1.
     Schemas(SchemaRequest),
-    /// Let the successors of a leader's partitions lead. Sent only at `balance.version` 1. The answer is `Maintained`.
+    /// Let the successors of a leader's partitions lead. The answer is `Maintained`.
     HandOver {
         /// The leader.
         leader: BrokerId,
         /// The partitions whose successor has every acknowledged record.
         ready: Vec<Handover>,
     },
-    /// Note whether a node's disk is slow. Sent only at `balance.version` 1. The answer is `DiskReported`.
+    /// Note whether a node's disk is slow. The answer is `DiskReported`.
     ReportSlow {
         /// Its node id.
         id: BrokerId,
@@ -209,7 +209,7 @@ pub enum ControllerRequest {
     Balance(Vec<BalanceMove>),
     /// Let the balancer move what operators have placed: drop these notes if they still have these values. The answer is `Maintained`.
     ReleasePlacements(Vec<(TopicId, String)>),
-    /// Note whether all data directories of a node are cordoned. Sent only at `balance.version` 1. The answer is `DiskReported`.
+    /// Note whether all data directories of a node are cordoned. The answer is `DiskReported`.
     ReportCordon {
         /// Its node id.
         id: BrokerId,
@@ -229,8 +229,7 @@ pub enum ControllerRequest {
     Tier(TierRequest),
     /// Make the balancer's moves between the shards of a node, as far as they still fit. The answer is `Balanced`.
     MoveShards(Vec<super::shard_moves::ShardMove>),
-    /// Note what a node's file says of retention and cluster-wide settings. The
-    /// answer is `Maintained`.
+    /// Note what a node's file says of retention and cluster-wide settings. The answer is `Maintained`.
     ReportDefaults {
         /// Its node id.
         id: BrokerId,
@@ -241,7 +240,7 @@ pub enum ControllerRequest {
     },
     /// Note a verdict on a node, or forget the last one. Only the quorum's leader submits it. The answer is `Maintained`.
     Judge(super::probation::Ruling),
-    /// Delete topics and keep them, bring one back, or remove kept ones. Sent to another node only at `deletion.version` 1.
+    /// Delete topics and keep them, bring one back, or remove kept ones.
     Deletion(super::deletion::DeletionRequest),
 }
 

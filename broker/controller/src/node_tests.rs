@@ -383,9 +383,8 @@ fn placement_spreads_over_racks_nodes_and_successors() {
 }
 
 #[test]
-fn a_layout_holds_for_a_run_and_is_round_robin_while_older_nodes_may_follow() {
+fn a_layout_holds_for_a_run() {
     use coreline_metadata::placement::{LAYOUT_KEY, Layout};
-    use coreline_metadata::record::MetadataRecord::FeatureLevel;
     let mut world = World::cluster(0);
     let start = |world: &mut World, id, shards| {
         let mut node = world.registration(id);
@@ -397,8 +396,7 @@ fn a_layout_holds_for_a_run_and_is_round_robin_while_older_nodes_may_follow() {
     let (adapted, mut run) = start(&mut world, 2, 17);
     assert_ne!(adapted, Layout::round_robin(17));
     assert!(world.set(ConfigResource::broker(BrokerId::new(2)), LAYOUT_KEY, None).is_err());
-    world.apply(&[FeatureLevel { name: coreline_metadata::feature::CORELINE.to_owned(), level: 0 }]);
-    assert_eq!(start(&mut world, 1, 64).0, Layout::round_robin(64));
+    start(&mut world, 1, 32);
     run.damaged.push(crate::api::NodeRegistration::COPY);
     world.start(run).expect("registered again");
     assert_eq!(world.image.layout(BrokerId::new(2)), Some(adapted));

@@ -15,7 +15,6 @@
 use std::collections::BTreeSet;
 
 use coreline_metadata::disks::DAMAGED_KEY;
-use coreline_metadata::feature::CORELINE;
 use coreline_metadata::moved_shards::MOVED_SHARDS_KEY;
 use coreline_metadata::partition::{copy_mark, directory_mark};
 use coreline_metadata::placement::{LAYOUT_KEY, Layout};
@@ -64,7 +63,7 @@ pub(super) fn register(image: &MetadataImage, node: &NodeRegistration, env: &mut
         records.extend(disks::set(&image, id, DAMAGED_KEY, None));
     }
     if previous.is_none_or(|previous| previous.incarnation != node.incarnation) {
-        records.extend(disks::set(image, id, LAYOUT_KEY, choose_layout(image, &records, id, node).setting(node.incarnation)));
+        records.extend(disks::set(image, id, LAYOUT_KEY, choose_layout(image, id, node).setting(node.incarnation)));
         records.extend(disks::set(image, id, MOVED_SHARDS_KEY, None));
     }
     let epoch = (highest_epoch(image) + 1).max(image.position.index as i64 + 1);
@@ -81,16 +80,11 @@ pub fn ousted_member(image: &MetadataImage, node: &NodeRegistration) -> Option<u
     (successor.directory != node.facts.directory).then_some(successor.member)
 }
 
-/// The layout of a new run. `records` come before its registration, and may found the cluster.
-fn choose_layout(image: &MetadataImage, records: &[MetadataRecord], id: BrokerId, node: &NodeRegistration) -> Layout {
-    let finalizes = |record: &MetadataRecord| matches!(record, MetadataRecord::FeatureLevel { name, level: 1.. } if name == CORELINE);
-    let shards = node.facts.shards.max(1);
-    if !image.has_level(CORELINE, 1) && !records.iter().any(finalizes) {
-        return Layout::round_robin(shards);
-    }
+/// The layout of a new run.
+fn choose_layout(image: &MetadataImage, id: BrokerId, node: &NodeRegistration) -> Layout {
     let by_age: BTreeSet<_> = image.brokers().filter(|other| other.id != id).map(|other| (other.epoch, other.id)).collect();
     let others: Vec<Layout> = by_age.into_iter().filter_map(|(_, other)| image.layout(other)).collect();
-    Layout::beside(shards, &others)
+    Layout::beside(node.facts.shards.max(1), &others)
 }
 
 /// The highest broker epoch of all nodes. Every later registration gets a higher one.

@@ -1,25 +1,28 @@
 //! The features that hold back new records and messages until every node can read them. `controller/src/features.rs` sets their levels.
+//!
+//! Every node that is admitted has all of them but [`SAFETY`]. Their levels can still be low: at the first start of an old cluster, or
+//! after `kafka-features downgrade`. Nodes of 0.2.0 obey a low level, and earlier releases may get the data back. So a level is asked
+//! before a record is stored, and wherever all nodes must act alike. A message alone needs no level but [`SAFETY`].
 
 use crate::MetadataImage;
 
-/// Level 1: every node speaks version 3 of the protocol between nodes, and reads the records that came with it.
+/// Level 1: the metadata may hold imports and shrinks. Below it, no other feature of this file counts.
 pub const CORELINE: &str = "coreline.version";
 /// Level 1: share groups (KIP-932). Level 2: their dead-letter topics (KIP-1191).
 pub const SHARE: &str = "share.version";
 /// Level 1: streams groups (KIP-1071).
 pub const STREAMS: &str = "streams.version";
-/// Level 1: every node speaks version 4 of the protocol between nodes, and the metadata may hold schemas.
+/// Level 1: the metadata may hold schemas.
 pub const SCHEMA: &str = coreline_registry::FEATURE;
-/// Level 1: every node speaks version 5 of the protocol between nodes: planned changes of leader, slow nodes, repair and balancing.
+/// Level 1: planned changes of leader, slow nodes, repair and balancing.
 pub const BALANCE: &str = "balance.version";
-
-/// Level 1: every node speaks version 5 of the protocol between nodes, and the metadata may hold tiers.
+/// Level 1: the metadata may hold tiers.
 pub const TIER: &str = "tier.version";
-/// Level 1: every node speaks version 6 of the protocol between nodes, and follows moves of partitions between the shards of a node.
+/// Level 1: every node follows moves of partitions between the shards of a node.
 pub const SHARD: &str = "shard.version";
-/// Level 1: every node speaks version 9 of the protocol between nodes, and hides the deleted topics that are kept.
+/// Level 1: every node hides the deleted topics that are kept.
 pub const DELETION: &str = coreline_wire::message::deleted_topics::FEATURE;
-/// Level 1: every node speaks version 11 of the protocol between nodes, and obeys `min.insync.racks` and `leader.racks`.
+/// Level 1: every node obeys `min.insync.racks` and `leader.racks`.
 pub const RACK: &str = "rack.version";
 /// Level 1: every node speaks version 12 of the protocol between nodes, and reads the records and messages of release 0.3.0.
 pub const SAFETY: &str = "safety.version";

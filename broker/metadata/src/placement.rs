@@ -53,7 +53,7 @@ pub struct Layout {
 }
 
 impl Layout {
-    /// Round robin over all shards, which is all that nodes without `coreline.version` know.
+    /// Round robin over all shards, for a node that has no stored layout.
     pub fn round_robin(shards: u16) -> Layout {
         Layout::new(shards, 0, shards)
     }

@@ -13,7 +13,6 @@ use super::forwarding::replaced;
 use super::{Node, RETRY, TICK, voters};
 use crate::controller::{ControllerRequest, ControllerResponse, ControllerTransport};
 use crate::error::Fatal;
-use crate::metadata::feature::CORELINE;
 use crate::peer::{Link, Purpose};
 use crate::planted::planted;
 use crate::quorum::MetadataLog;
@@ -85,13 +84,12 @@ impl<D: Disk> Node<D> {
         }
     }
 
-    /// With several disks, the replicas of those that do not work are reported one by one, once the controller understands that.
+    /// With several disks, the replicas of those that do not work are reported one by one.
     fn refuses_records(&self, id: BrokerId) -> bool {
         let Some(shard) = self.shard().filter(|shard| shard.disks.are_several()) else {
             return self.room.get().map_or_else(|| self.image().is_full(id), Claims::is_short);
         };
-        let troubled = shard.disks.volumes().iter().filter(|volume| volume.trouble().is_some()).count();
-        troubled == shard.disks.volumes().len() || troubled > 0 && !self.image().has_level(CORELINE, 1)
+        shard.disks.volumes().iter().all(|volume| volume.trouble().is_some())
     }
 
     fn metadata_lack_room(&self) -> bool {

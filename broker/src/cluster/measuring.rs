@@ -61,8 +61,8 @@ impl<D: Disk> Node<D> {
 
     async fn measure(&self, member: &Member<D>, with_replicas: bool) {
         let (image, began) = (member.quorum.image(), time::now());
-        // Earlier releases do not report their load. A partition without a leader has no size, which would hide the planted bug.
-        if !image.has_balance() || image.brokers().count() < 2 || planted!(RepairWithoutLeader) {
+        // A partition without a leader has no size, which would hide the planted bug.
+        if image.brokers().count() < 2 || planted!(RepairWithoutLeader) {
             return;
         }
         let of_node = async |id: BrokerId| match self.ask_node(&image, id, Inquiry::Load { with_replicas }).await {

@@ -23,7 +23,7 @@ use super::admin::{ask_controller, text, topic_id, uuid, within_mutation_quota, 
 use super::codec;
 use crate::config::effective;
 use crate::controller::{ApiError, ControllerRequest, ControllerResponse, DeletedTopic, TopicSelector};
-use crate::metadata::{MetadataImage, feature};
+use crate::metadata::MetadataImage;
 use crate::request::{HandlerResult, RequestContext};
 use crate::security::gate::Gate;
 use crate::shard::Shard;
@@ -84,10 +84,6 @@ async fn delete(
     };
     let elements = topics.iter().map(|topic| (known(topic).map_or(0, |topic| topic.partitions.len()), topic.clone())).collect();
     let request = |topics: Vec<TopicSelector>| {
-        // A controller of an earlier release could not read the other request.
-        if !image.has_level(feature::DELETION, 1) {
-            return ControllerRequest::DeleteTopics { topics };
-        }
         let has_no_delay = |name: &str| effective::file_delete_delay_ms(&shard.config, &image, name) == 0;
         let at_once = topics.iter().filter_map(known).filter(|topic| has_no_delay(&topic.name)).map(|topic| topic.id).collect();
         ControllerRequest::Deletion(DeletionRequest::Delete { topics, at_once, now_ms: crate::time::now_ms() })

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use coreline_controller::deletion::{DeletionRequest, check_feature};
+use coreline_controller::deletion::DeletionRequest;
 use coreline_controller::on_behalf::deletion_refusal;
 use coreline_text::figures::count;
 use coreline_wire::acl::ResourceType;
@@ -80,11 +80,6 @@ async fn change(
 ) -> Result<Vec<KeptTopic>, ApiError> {
     let image = shard.image();
     deletion_refusal(&shard.gate(ctx), &image, &request).map_or(Ok(()), Err)?;
-    match (check_feature(&image), &request) {
-        // Nothing is kept, and a controller of an earlier release could not read the request.
-        (Err(_), DeletionRequest::Purge(_)) if image.deletions().next().is_none() => return Ok(Vec::new()),
-        (checked, _) => checked?,
-    }
     let deletes = match &request {
         DeletionRequest::Undelete { name, replaces, .. } => *replaces && image.topic_id(name).is_some(),
         _ => true,

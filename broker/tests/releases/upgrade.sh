@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Upgrades a cluster of an older release to this checkout, node by node and under load: upgrade.sh [COMMIT | PROGRAM]
+# Upgrades a cluster of release 0.2.0 or later to this checkout, node by node and under load: upgrade.sh [COMMIT | PROGRAM]
 #
-# A commit (by default 7cef745) is built once, below target/releases/. The trials are broker/tests/cluster/upgrade.rs and, for
+# A commit (by default 7cef745, which is 0.2.0) is built once, below target/releases/. The trials are broker/tests/cluster/upgrade.rs and, for
 # clusters with logins, broker/tests/node/security/upgrade.rs.
 set -euo pipefail
 old=${1:-7cef745}

@@ -14,7 +14,7 @@ use coreline_wire::TopicPartition;
 use coreline_wire::ids::{BrokerId, LeaderEpoch, Offset};
 
 use super::Replicas;
-use crate::metadata::{PartitionImage, feature};
+use crate::metadata::PartitionImage;
 use crate::partition::only_copy::first_to_keep;
 use crate::runtime::clock;
 use crate::shard::transaction::relay::{self, Call, Reply};
@@ -68,9 +68,7 @@ async fn keep_only_copy<D: Disk>(replicas: &Replicas<D>, id: TopicPartition) -> 
     let bytes_max = replicas.shard.config.log_dir_lost_max_bytes.unsigned_abs();
     let Some(topic) = image.topic(id.topic).filter(|_| bytes_max > 0) else { return Ok(()) };
     let Some((log, partition)) = replicas.partitions.stores().log(id).zip(topic.partition(id.partition)) else { return Ok(()) };
-    // A leader of an earlier release could not read the question.
-    let can_ask = partition.leader != replicas.shard.node_id() && image.has_level(feature::DELETION, 1);
-    let agreed = match can_ask {
+    let agreed = match partition.leader != replicas.shard.node_id() {
         true => replicas.unless_stopped(agrees_up_to(replicas, &log, id, partition)).await.flatten().ok_or(Obstacle::NoLeader)?,
         false => Offset::ZERO,
     };

@@ -8,7 +8,6 @@ use coreline_storage::io::Disk;
 use super::Replicas;
 use crate::controller::ControllerRequest;
 use crate::metadata::disks::Hindrance;
-use crate::metadata::feature::CORELINE;
 
 /// Most replicas that one request reports. Further ones go into the next.
 const REPORTED_MAX: usize = 5_000;
@@ -24,8 +23,7 @@ pub(super) async fn report<D: Disk>(replicas: &Replicas<D>) {
             changes.remove(&tp);
         }
     }
-    // Until all nodes know this request, the heartbeats report the whole node as full.
-    if !changes.is_empty() && image.has_level(CORELINE, 1) {
+    if !changes.is_empty() {
         let (epoch, changes) = (replicas.peers.identity().get().broker_epoch, changes.into_iter().take(REPORTED_MAX).collect());
         let _ = shard.controller.submit(ControllerRequest::ReportHindered { id, epoch, changes }).await;
     }

@@ -102,8 +102,7 @@ async fn ask<D: Disk>(replicas: &Replicas<D>) {
     loop {
         handovers.asking.wait_until(|| !handovers.ready.borrow().is_empty()).await;
         let ready = handovers.ready.take().into_iter().map(|(partition, partition_epoch)| Handover { partition, partition_epoch });
-        // After a downgrade the controller may not know this request. It drops the successors by itself.
-        let ready: Vec<Handover> = ready.filter(|_| replicas.partitions.image().has_balance()).collect();
+        let ready = Vec::from_iter(ready);
         for some in ready.chunks(CHANGES_MAX) {
             let request = ControllerRequest::HandOver { leader: replicas.shard.node_id(), ready: some.to_vec() };
             let answer = clock::within(ANSWER_WITHIN, replicas.shard.controller.submit(request)).await;

@@ -184,7 +184,7 @@ pub(super) async fn submit<D: Disk>(replicas: &Replicas<D>, changes: Vec<IsrChan
 
 /// The same for followers that are only slow.
 async fn submit_evictions<D: Disk>(replicas: &Replicas<D>, changes: Vec<IsrChange>) -> bool {
-    // A request that was open when the feature level fell must still be settled, by a controller of any release.
+    // A request that was open when the feature level fell must still be settled, and the controller now refuses every eviction.
     if !replicas.partitions.image().has_balance() {
         return submit(replicas, changes).await;
     }

@@ -127,7 +127,7 @@ async fn report<D: Disk>(replicas: &Replicas<D>, slow: bool) {
     // The controller believes one node at a time.
     let has_slow_node = image.brokers().any(|node| image.is_slow(node.id));
     let is_due = if slow { !has_slow_node && image.is_active(id) } else { image.is_slow(id) };
-    if !is_due || !image.has_balance() {
+    if !is_due {
         return;
     }
     let request = ControllerRequest::ReportSlow { id, epoch: replicas.peers.identity().get().broker_epoch, slow };

@@ -68,7 +68,7 @@ pub fn for_appends(shard: &Rc<Shard>) -> CatchUpForAppend {
 /// Waits until the controller has been silent for `patience`, and at least for `least`.
 async fn wait(shard: &Rc<Shard>, patience: Duration, least: Duration) -> bool {
     let image = shard.image();
-    // A controller of an earlier release could not read the request.
+    // The registry may be about to come on, so no schema counts as unknown yet.
     if check_feature(&image).is_err() {
         return false;
     }

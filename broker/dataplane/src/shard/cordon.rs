@@ -9,7 +9,7 @@ use super::Shard;
 use crate::config::balance::CORDONED_KEY;
 use crate::config::effective;
 use crate::controller::{ConfigAlteration, ControllerRequest};
-use crate::metadata::{ConfigResource, MetadataImage, cordon, feature};
+use crate::metadata::{ConfigResource, MetadataImage, cordon};
 use crate::runtime::{ShardId, clock};
 
 /// Time between two attempts to report.
@@ -58,7 +58,7 @@ pub async fn report(shard: &Shard) {
         checked = entries;
         let report = is_whole.then(|| image.cordon_report(id));
         let stored = image.config(&ConfigResource::broker(id)).and_then(|settings| settings.get(cordon::REPORT_KEY));
-        if report == stored.map(|stored| &**stored) || !image.has_level(feature::BALANCE, 1) {
+        if report == stored.map(|stored| &**stored) {
             shard.settings_changes.at_least(changes + 1).await;
         } else {
             // The image tells the outcome.

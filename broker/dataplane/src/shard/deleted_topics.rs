@@ -17,7 +17,7 @@ use super::{Shard, ask, route};
 use crate::config::effective;
 use crate::controller::{ControllerRequest, ControllerResponse};
 use crate::metadata::deleted::{Note, hidden_name_of};
-use crate::metadata::{MetadataImage, feature};
+use crate::metadata::MetadataImage;
 use crate::partition::messages::{PartitionReply, PartitionRequest};
 use crate::runtime::clock;
 use crate::runtime::yield_budget::Pace;
@@ -187,10 +187,6 @@ async fn entries(shard: &Shard) -> Vec<Entry> {
 async fn look(shard: &Rc<Shard>, entries: &[Entry], (partitions_max, is_tight, started_in): (usize, bool, u64)) -> Option<i64> {
     let image = shard.image();
     let is_controller = is_controller(shard, &image);
-    // A controller of an earlier release could not read the request.
-    if !is_controller && !image.has_level(feature::DELETION, 1) {
-        return None;
-    }
     let mut scarce =
         if is_tight { clock::within(SIZES_WITHIN, on_tight_disks(shard, entries)).await.flatten() } else { None }.unwrap_or_default();
     let freed = BTreeSet::from_iter(shard.lifecycle.deletions.freed.get().into_iter().flatten());

@@ -70,7 +70,7 @@ impl BalanceSettings {
 }
 
 impl MetadataImage {
-    /// True in a cluster whose nodes all understand the requests and records of `balance.version` 1.
+    /// True in a cluster at `balance.version` 1.
     pub fn has_balance(&self) -> bool {
         self.is_cluster() && self.has_level(feature::BALANCE, 1)
     }

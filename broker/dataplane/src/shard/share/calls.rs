@@ -96,9 +96,8 @@ pub(super) async fn call(shard: &Rc<Shard>, partition: TopicPartition, errand: E
     if leader == shard.node_id() {
         return carry_out(shard, Call { partition, errand }).await;
     }
-    let others = shard.share.other_nodes.get().filter(|_| shard.image().has_level(feature::CORELINE, 1));
+    let others = shard.share.other_nodes.get().ok_or(ErrorCode::LeaderNotAvailable)?;
     others
-        .ok_or(ErrorCode::LeaderNotAvailable)?
         .call(leader, Call { partition, errand })
         .await
         .unwrap_or(Err(ErrorCode::LeaderNotAvailable))

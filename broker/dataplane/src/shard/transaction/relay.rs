@@ -35,7 +35,7 @@ pub enum Call {
     Strangers(ProducerId, TopicPartition),
     /// Never sent to another node: is this still the newest leader epoch of the partition on all of these nodes?
     Confirm(TopicPartition, LeaderEpoch, Vec<BrokerId>),
-    /// For a partition's leader, from a replica that does not follow it. Sent only at `deletion.version` 1.
+    /// For a partition's leader, from a replica that does not follow it.
     EpochEnd {
         /// The partition.
         partition: TopicPartition,
