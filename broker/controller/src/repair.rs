@@ -1,7 +1,7 @@
 //! Decides the replacement of replicas whose node or disk has been absent for `balance.repair.after.ms`. Pure.
 //!
 //! A repair is an ordinary reassignment, which `repair_notes.rs` remembers as the cluster's own. It never lowers the number of replicas,
-//! and it never drops a replica that may have records which no other has. The broker's `cluster/absences.rs` keeps the time.
+//! and it never drops a replica that may have records which no other has. The broker's `cluster/controller/absences.rs` keeps the time.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

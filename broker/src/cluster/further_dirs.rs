@@ -5,9 +5,10 @@ use coreline_storage::disks::start::OpenDisks;
 use coreline_storage::error::{StorageError, StorageResult};
 use coreline_storage::io::Disk;
 
-use super::joining::OLD_LOG;
+use super::join::ran_alone;
+use super::join::register::OLD_LOG;
 use super::node_file::NodeFile;
-use super::{place_file, ran_alone};
+use super::place_file;
 use crate::quorum::member;
 
 /// Runs after the last registration of a start, before the node serves.

@@ -5,8 +5,8 @@ use std::sync::{Arc, LazyLock};
 
 use coreline_wire::ids::BrokerId;
 
-use super::answering::is_leaders_own;
-use super::calls::{Call, Reply};
+use super::rpc::messages::{Call, Reply};
+use super::rpc::server::is_leaders_own;
 use crate::config::ConfigBuilder;
 use crate::controller::api::{NewTopic, NodeRegistration};
 use crate::controller::decide::decide;

@@ -1,63 +1,34 @@
 //! A node's life in a cluster: it founds or joins, takes part in the quorum, reaches the controller, sends heartbeats, and leaves.
 //!
-//! | file | owns |
+//! | folder or file | answers |
 //! |---|---|
-//! | `founding`, `admission`, `vacancy`, `sessions`, `absences`, `voters`, `lease`, `readiness` | the decisions, pure |
-//! | `joining`, `ran_alone`, `node_file`, `further_dirs` | the start: finding the cluster, registering, and what the disks remember |
-//! | `place_file`, `copied_log` | a directory that is a copy: how it is known, and when its metadata log may vote |
-//! | `finding`, `lines`, `calls` | who is where; connections of the quorum; calls between nodes |
-//! | `answering`, `leading`, `reach`, `repairing`, `measuring` | replies to other nodes; what the quorum's leader does by itself |
-//! | `evidence`, `links`, `verdict` | sick nodes, pure: what a node reports, what its probes show, and who goes on probation |
-//! | `testifying`, `probing`, `judging` | the same three at work |
-//! | `clocks`, `timekeeping` | the time of day that most nodes agree on: the decision, and its use |
-//! | `balancing`, `balance_view` | the balancer on the quorum's leader, and the metadata as it reads them |
-//! | `succession` | what the leader does before one data directory takes the place of another |
-//! | `inquiring` | questions between any two nodes, for health, lag and coordinators in doubt |
-//! | `forwarding`, `living`, `describing` | requests to the controller; heartbeats and the controlled stop; state of the quorum |
+//! | `join/` | How does a node found or find its cluster, register, stay alive and stop? |
+//! | `controller/` | When is a node fenced, replaced or repaired, and which nodes vote? |
+//! | `rpc/` | What do nodes send each other, and how does a request reach the controller? |
+//! | `sick/` | When does a node that still runs go on probation, and when does that end? |
+//! | `balance/` | How are load and disk space measured, and the balancer's steps carried out? |
+//! | `clock/` | Which time of day counts when the clocks differ? |
+//! | `status.rs`, `readiness.rs` | What do DescribeQuorum, `/ready` and the metrics say, and when has a node caught up? |
+//! | `node_file.rs`, `further_dirs.rs` | What do the data directories remember of the cluster? |
+//! | `place_file.rs`, `lives.rs` | Is this directory a copy, and which of its topics were deleted and made again while it was away? |
 //!
-//! All of it runs on the metadata shard. Caller: `start/`.
+//! The folders add their methods to one [`Node`], and all of it runs on the metadata shard. Raft and its log are in `quorum/`.
+//! Caller: `start/`.
 
-mod absences;
-mod admission;
-mod answering;
-mod balance_view;
-mod balancing;
-mod calls;
-mod clocks;
-mod copied_log;
-mod describing;
-mod evidence;
-mod finding;
-mod forwarding;
-mod founding;
+mod balance;
+mod clock;
+mod controller;
 pub mod further_dirs;
 #[cfg(debug_assertions)]
 pub mod fuzz;
-mod inquiring;
-pub mod joining;
-mod judging;
-mod leading;
-mod lease;
-mod lines;
-mod link_load;
-mod links;
+pub mod join;
 pub mod lives;
-mod living;
-mod measuring;
 pub mod node_file;
 pub(crate) mod place_file;
-mod probing;
-mod ran_alone;
-mod reach;
 mod readiness;
-mod repairing;
-mod sessions;
-mod succession;
-mod testifying;
-mod timekeeping;
-mod vacancy;
-mod verdict;
-mod voters;
+mod rpc;
+mod sick;
+mod status;
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
@@ -79,8 +50,8 @@ use crate::quorum::{MetadataLog, QuorumHandle};
 use crate::runtime::task_queue::{self, Queue, Task};
 use crate::shard::Shard;
 use crate::shard::lifecycle::Lifecycle;
-pub use finding::leader_among;
-use sessions::Sessions;
+use controller::sessions::Sessions;
+pub use join::discovery::leader_among;
 
 /// Time between two looks at the state of the quorum.
 const TICK: Duration = Duration::from_millis(100);
@@ -103,7 +74,7 @@ pub struct Node<D: Disk> {
     registered_at: Cell<u64>,
     /// When the leader has last answered a heartbeat, and the entry that it had applied then.
     last_answer: Cell<Option<(Instant, u64)>>,
-    lease: Cell<lease::Lease>,
+    lease: Cell<join::lease::Lease>,
     /// When the other replicas have last confirmed this node as the leader of a partition of `__consumer_offsets`.
     confirmed: RefCell<BTreeMap<TopicPartition, Instant>>,
     /// Each open question to another node holds a clone.
@@ -121,26 +92,26 @@ pub struct Node<D: Disk> {
     /// The room on the disk, once the stores are open.
     room: OnceCell<Claims>,
     /// Each has a task that probes it.
-    links: RefCell<BTreeMap<BrokerId, links::LinkRecord>>,
-    clocks: RefCell<clocks::Clocks>,
+    links: RefCell<BTreeMap<BrokerId, sick::link_stats::LinkRecord>>,
+    clocks: RefCell<clock::majority::Clocks>,
     /// The last decision about them that was logged.
-    standing: Cell<clocks::Standing>,
-    witness: RefCell<evidence::Witness>,
+    standing: Cell<clock::majority::Standing>,
+    witness: RefCell<sick::report::Witness>,
     has_hung_disk: Cell<bool>,
     /// While the controller says that this node is set aside: an entry of the metadata log that has this.
     set_aside_by: Cell<Option<u64>>,
     /// On the leader while entries wait: the number of committed ones, and since when.
     uncommitted: Cell<Option<(u64, Instant)>>,
     /// The settings for verdicts, with the entry and the shard's generation that they are of.
-    terms: Cell<Option<((u64, u64), verdict::Terms)>>,
+    terms: Cell<Option<((u64, u64), sick::rules::Terms)>>,
     /// A verdict that is being carried out holds a clone.
     ruling: Rc<()>,
     /// Only on the leader.
     sessions: RefCell<Sessions>,
     /// Likewise.
-    balancing: balancing::Shown,
+    balancing: balance::driver::Shown,
     /// Likewise.
-    measured: measuring::Measured,
+    measured: balance::disk_space::Measured,
     /// By address: the latest call to register that is being answered.
     registering: RefCell<BTreeMap<String, Rc<()>>>,
     /// Whoever changes the quorum's members, or gives a directory the place of another, holds a clone. See `Node::take_turn`.
@@ -183,7 +154,7 @@ impl<D: Disk> Node<D> {
             room: OnceCell::new(),
             links: RefCell::default(),
             clocks: RefCell::default(),
-            standing: Cell::new(clocks::Standing::Alone),
+            standing: Cell::new(clock::majority::Standing::Alone),
             witness: RefCell::default(),
             has_hung_disk: Cell::new(false),
             set_aside_by: Cell::new(None),
@@ -191,8 +162,8 @@ impl<D: Disk> Node<D> {
             terms: Cell::new(None),
             ruling: Rc::default(),
             sessions: RefCell::default(),
-            balancing: balancing::Shown::default(),
-            measured: measuring::Measured::default(),
+            balancing: balance::driver::Shown::default(),
+            measured: balance::disk_space::Measured::default(),
             registering: RefCell::default(),
             turn: Rc::default(),
             idle: RefCell::default(),

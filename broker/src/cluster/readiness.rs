@@ -2,7 +2,7 @@
 
 use coreline_wire::ids::BrokerId;
 
-use super::describing::node_of;
+use super::status::node_of;
 use crate::metadata::MetadataImage;
 use crate::metadata::disks::Disks;
 use crate::quorum::member::QuorumStatus;

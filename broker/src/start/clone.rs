@@ -19,7 +19,7 @@ use super::config_stored::{check_owner, node_of, owner_of};
 use super::log_tool::metadata::{self, Found};
 use super::log_tool::repair::home;
 use super::recover::exchange_log;
-use crate::cluster::joining::OLD_LOG;
+use crate::cluster::join::register::OLD_LOG;
 use crate::cluster::node_file::NodeFile;
 use crate::cluster::place_file::{self, Place};
 use crate::error::{Fatal, judge_storage};

@@ -13,7 +13,7 @@ use coreline_storage::{RecoveryReport, StorageError};
 use coreline_wire::TopicPartition;
 
 use crate::cluster::Node;
-use crate::cluster::joining::Joining;
+use crate::cluster::join::register::Joining;
 use crate::config::{Config, effective};
 use crate::controller::driver::Controller;
 use crate::controller::{BrokerRegistration, ControllerClient, ControllerRequest};

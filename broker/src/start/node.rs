@@ -16,7 +16,7 @@ use coreline_wire::ids::BrokerId;
 use super::core::Process;
 use super::metadata::{Boot, log_loss, log_recovery};
 use crate::cluster::further_dirs;
-use crate::cluster::joining::{Joining, Presence};
+use crate::cluster::join::register::{Joining, Presence};
 use crate::config::effective;
 use crate::controller::ControllerClient;
 use crate::error::{Fatal, advise_in_cluster, judge_recovery, judge_storage};

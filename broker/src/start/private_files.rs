@@ -8,7 +8,7 @@ use std::path::Path;
 use coreline_storage::data_dir::DataDir;
 use nix::sys::stat::{Mode, umask};
 
-use crate::cluster::joining::OLD_LOG;
+use crate::cluster::join::register::OLD_LOG;
 
 /// From now on this process creates nothing that every user can read, whichever code writes records: segments, packs of a tier, repairs.
 /// What the umask says of the group stays. Call it before any thread starts.

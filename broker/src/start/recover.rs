@@ -23,7 +23,7 @@ use super::config_stored::{check_owner, node_of};
 use super::log_tool::metadata::{self, Found};
 use super::log_tool::readable::Readable;
 
-use crate::cluster::joining::{OLD_LOG, new_member_id};
+use crate::cluster::join::register::{OLD_LOG, new_member_id};
 use crate::cluster::leader_among;
 use crate::cluster::node_file::NodeFile;
 use crate::controller::decide::decide;

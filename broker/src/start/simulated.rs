@@ -19,7 +19,7 @@ use coreline_storage::io::sim::SharedTime;
 use coreline_storage::io::{Disk, SimDisk};
 use coreline_wire::ids::BrokerId;
 
-use crate::cluster::joining::new_member_id;
+use crate::cluster::join::register::new_member_id;
 use crate::cluster::node_file::NodeFile;
 use crate::config::{Config, Protocol};
 use crate::error::{Fatal, judge_storage};

@@ -88,7 +88,9 @@ impl Hello {
         // Two data directories that have both been this node: the controller decides between them, and may be one of them.
         let is_succession = other.purpose == Purpose::Control && both_belong && self.broker_epoch >= 0 && other.broker_epoch >= 0;
         if other.versions.1 < self.versions.0 {
-            Err(format!("{there} runs a release before 0.2.0: upgrade all nodes to 0.2.0 first, or stop all nodes and upgrade them together"))
+            Err(format!(
+                "{there} runs a release before 0.2.0: upgrade all nodes to 0.2.0 first, or stop all nodes and upgrade them together"
+            ))
         } else if self.versions.1 < other.versions.0 {
             let ((a, b), (c, d)) = (self.versions, other.versions);
             Err(format!(

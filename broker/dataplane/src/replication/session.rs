@@ -212,11 +212,7 @@ enum Source {
 }
 
 /// Adds whole batches to `chunks` and returns the offset after them.
-async fn read_log<D: Disk>(
-    partition: &Partition<D>,
-    read: &Read,
-    chunks: &mut VecDeque<Chunk>,
-) -> Result<(Offset, Source), ReadError> {
+async fn read_log<D: Disk>(partition: &Partition<D>, read: &Read, chunks: &mut VecDeque<Chunk>) -> Result<(Offset, Source), ReadError> {
     let (log, Standing { high_watermark, log_end, .. }) = (&partition.log, read.standing);
     if let Some(next) = log.read_cached(read.from, read.max_bytes, log_end, true, |slice| chunks.push_back(Chunk::Tail(slice))) {
         return Ok((next, Source::Tail));

@@ -14,7 +14,7 @@ use futures_lite::future::block_on;
 
 use super::metadata::Found;
 use super::readable::Readable;
-use crate::cluster::joining::OLD_LOG;
+use crate::cluster::join::register::OLD_LOG;
 use crate::error::{Fatal, judge_storage};
 use crate::metadata::record::MetadataRecord;
 use crate::metadata::replay::replay_batch;

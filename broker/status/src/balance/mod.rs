@@ -12,7 +12,7 @@
 //! | `balancer` | the rounds: when to measure, plan, wait and cancel |
 //! | `status` | what `coreline cluster balance --status` and the console show |
 //!
-//! The broker's `cluster/balancing.rs` runs a [`Balancer`] on the controller's node.
+//! The broker's `cluster/balance/driver.rs` runs a [`Balancer`] on the controller's node.
 
 mod balancer;
 mod by_count;

@@ -97,10 +97,7 @@ pub(super) async fn call(shard: &Rc<Shard>, partition: TopicPartition, errand: E
         return carry_out(shard, Call { partition, errand }).await;
     }
     let others = shard.share.other_nodes.get().ok_or(ErrorCode::LeaderNotAvailable)?;
-    others
-        .call(leader, Call { partition, errand })
-        .await
-        .unwrap_or(Err(ErrorCode::LeaderNotAvailable))
+    others.call(leader, Call { partition, errand }).await.unwrap_or(Err(ErrorCode::LeaderNotAvailable))
 }
 
 /// Carries out a call on this node, from any shard.
