@@ -95,25 +95,25 @@ pub struct Node<D: Disk> {
     links: RefCell<BTreeMap<BrokerId, sick::link_stats::LinkRecord>>,
     clocks: RefCell<clock::majority::Clocks>,
     /// The last decision about them that was logged.
-    standing: Cell<clock::majority::Standing>,
-    witness: RefCell<sick::report::Witness>,
+    clock_status: Cell<clock::majority::ClockStatus>,
+    collector: RefCell<sick::report::Collector>,
     has_hung_disk: Cell<bool>,
     /// While the controller says that this node is set aside: an entry of the metadata log that has this.
     set_aside_by: Cell<Option<u64>>,
     /// On the leader while entries wait: the number of committed ones, and since when.
     uncommitted: Cell<Option<(u64, Instant)>>,
     /// The settings for verdicts, with the entry and the shard's generation that they are of.
-    terms: Cell<Option<((u64, u64), sick::rules::Terms)>>,
+    probation_settings: Cell<Option<((u64, u64), sick::rules::ProbationSettings)>>,
     /// A verdict that is being carried out holds a clone.
     ruling: Rc<()>,
     /// Only on the leader.
     sessions: RefCell<Sessions>,
     /// Likewise.
-    balancing: balance::driver::Shown,
+    balancer: balance::driver::BalancerStatus,
     /// Likewise.
-    measured: balance::disk_space::Measured,
+    measurements: balance::disk_space::Measurements,
     /// By address: the latest call to register that is being answered.
-    registering: RefCell<BTreeMap<String, Rc<()>>>,
+    registrations: RefCell<BTreeMap<String, Rc<()>>>,
     /// Whoever changes the quorum's members, or gives a directory the place of another, holds a clone. See `Node::take_turn`.
     turn: Rc<()>,
     /// Connections to the leader that no request uses.
@@ -154,17 +154,17 @@ impl<D: Disk> Node<D> {
             room: OnceCell::new(),
             links: RefCell::default(),
             clocks: RefCell::default(),
-            standing: Cell::new(clock::majority::Standing::Alone),
-            witness: RefCell::default(),
+            clock_status: Cell::new(clock::majority::ClockStatus::Alone),
+            collector: RefCell::default(),
             has_hung_disk: Cell::new(false),
             set_aside_by: Cell::new(None),
             uncommitted: Cell::new(None),
-            terms: Cell::new(None),
+            probation_settings: Cell::new(None),
             ruling: Rc::default(),
             sessions: RefCell::default(),
-            balancing: balance::driver::Shown::default(),
-            measured: balance::disk_space::Measured::default(),
-            registering: RefCell::default(),
+            balancer: balance::driver::BalancerStatus::default(),
+            measurements: balance::disk_space::Measurements::default(),
+            registrations: RefCell::default(),
             turn: Rc::default(),
             idle: RefCell::default(),
             forwarded: Rc::default(),

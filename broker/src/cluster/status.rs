@@ -108,7 +108,7 @@ impl<D: Disk> QuorumSource for Node<D> {
         metrics.set(Gauge::QuorumLag, leaders_entry.saturating_sub(self.image().position.index) as i64);
         metrics.total(Counter::QuorumElections, self.leaders_seen.get());
         metrics.total(Counter::QuorumFailovers, self.failovers.get());
-        self.balancing.observe(metrics);
+        self.balancer.observe(metrics);
     }
 }
 

@@ -13,7 +13,7 @@ use coreline_storage::{RecoveryReport, StorageError};
 use coreline_wire::TopicPartition;
 
 use crate::cluster::Node;
-use crate::cluster::join::register::Joining;
+use crate::cluster::join::register::NodeStartup;
 use crate::config::{Config, effective};
 use crate::controller::driver::Controller;
 use crate::controller::{BrokerRegistration, ControllerClient, ControllerRequest};
@@ -53,7 +53,7 @@ pub(super) struct Boot {
 pub(super) enum Metadata<D: Disk> {
     /// The controller of a node that runs alone, the task that serves its requests, and its log.
     Alone(Controller, Task<()>, QuorumHandle<D>),
-    Cluster(Box<Joining<D>>),
+    Cluster(Box<NodeStartup<D>>),
 }
 
 impl<D: Disk> Metadata<D> {

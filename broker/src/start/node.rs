@@ -16,7 +16,7 @@ use coreline_wire::ids::BrokerId;
 use super::core::Process;
 use super::metadata::{Boot, log_loss, log_recovery};
 use crate::cluster::further_dirs;
-use crate::cluster::join::register::{Joining, Presence};
+use crate::cluster::join::register::{NodeStartup, Presence};
 use crate::config::effective;
 use crate::controller::ControllerClient;
 use crate::error::{Fatal, advise_in_cluster, judge_recovery, judge_storage};
@@ -26,33 +26,33 @@ use crate::planted::planted;
 use crate::time;
 
 /// Recovers the store of the whole process and registers the node.
-pub(super) async fn open<D: Disk>(process: &Process, peers: &Rc<Peers>, disks: &OpenDisks<D>) -> Result<(Boot, Joining<D>), Fatal> {
+pub(super) async fn open<D: Disk>(process: &Process, peers: &Rc<Peers>, disks: &OpenDisks<D>) -> Result<(Boot, NodeStartup<D>), Fatal> {
     let (disk, dir) = disks.first();
     let presence = Presence { endpoints: process.endpoints.clone(), boot_id: process.boot_id };
-    let mut joining = Joining::open((&process.config, &process.lifecycle), Rc::clone(peers), (disk, dir), presence).await?;
+    let mut startup = NodeStartup::open((&process.config, &process.lifecycle), Rc::clone(peers), (disk, dir), presence).await?;
     let not_recovered = |error| advise_in_cluster(&error, judge_recovery(&error, &dir.topics()), true);
-    let old = joining.local_image();
+    let old = startup.local_image();
     let mut inventory = match &old {
         Some(old) => {
-            let recovered = disks.recover_lives(&|id| !joining.is_deleted(old, id), &old.lives(), time::now_ms()).await;
+            let recovered = disks.recover_lives(&|id| !startup.is_deleted(old, id), &old.lives(), time::now_ms()).await;
             recovered.inspect(|found| log_recovery(&found.report))
         }
         None => further_dirs::empty(disks).await.map(|()| Inventory::default()),
     }
     .map_err(not_recovered)?;
-    joining.note_memory_loss(inventory.report.memory_loss);
+    startup.note_memory_loss(inventory.report.memory_loss);
     let generation_before = peers.identity().get().generation;
-    joining.register(inventory.suspect.iter().copied().collect()).await?;
+    startup.register(inventory.suspect.iter().copied().collect()).await?;
     // At once, because this registration may be the one that ends an upgrade.
-    let registered = joining.controller().image();
+    let registered = startup.controller().image();
     if old.is_none() {
         coreline_storage::begin_empty(disk, dir).await.map_err(not_recovered)?;
     }
-    let leader = ControllerClient::new(Rc::clone(joining.node()) as _);
+    let leader = ControllerClient::new(Rc::clone(startup.node()) as _);
     super::authorization::settle(&process.config, old.as_deref(), &registered, leader).await?;
-    joining.node().learn_the_time().await;
+    startup.node().learn_the_time().await;
     // Only now are all replicas of this node known.
-    let (id, newest) = (peers.identity().get().node_id, joining.controller().image());
+    let (id, newest) = (peers.identity().get().node_id, startup.controller().image());
     let lives = newest.lives();
     let noted_lives = newest.noted_lives();
     let emptied = inventory.disown(&lives);
@@ -62,14 +62,14 @@ pub(super) async fn open<D: Disk>(process: &Process, peers: &Rc<Peers>, disks: &
     if !lost.is_empty() {
         log_loss(&lost);
     }
-    let of_earlier_life = fence_earlier_lives(&mut joining, disks, &mut inventory);
+    let of_earlier_life = fence_earlier_lives(&mut startup, disks, &mut inventory);
     lost.extend(&of_earlier_life);
     if !lost.is_empty() {
-        joining.register(lost).await?;
+        startup.register(lost).await?;
     }
     disks.clear_earlier_lives(&noted_lives).await.map_err(|error| judge_storage(&error))?;
     disks.enrol(time::now_ms()).await.map_err(|error| judge_storage(&error))?;
-    let (own, controller) = (peers.identity().get(), joining.controller());
+    let (own, controller) = (peers.identity().get(), startup.controller());
     controller.wait_for_room();
     let (image, config) = (controller.first_image(), Arc::new(process.config.with_node_id(own.node_id)));
     for note in effective::stored_notes(&config, &image) {
@@ -82,7 +82,7 @@ pub(super) async fn open<D: Disk>(process: &Process, peers: &Rc<Peers>, disks: &
             Fate::Open if of_earlier_life.contains(&partition) => removed.push(partition),
             Fate::Open => {}
             Fate::Remove => {
-                if joining.is_forgotten(partition) {
+                if startup.is_forgotten(partition) {
                     rescue(disk, dir, partition).await.map_err(|error| judge_storage(&error))?;
                 }
                 removed.push(partition);
@@ -97,12 +97,12 @@ pub(super) async fn open<D: Disk>(process: &Process, peers: &Rc<Peers>, disks: &
         tracing::info!(partitions = removed.len(), "removing partitions that were deleted or moved away");
     }
     super::metadata::check_founding_id(&config, &image)?;
-    Ok((Boot { config, image, inventory, removed, directory_id: own.directory, damaged: Default::default() }, joining))
+    Ok((Boot { config, image, inventory, removed, directory_id: own.directory, damaged: Default::default() }, startup))
 }
 
 /// Returns the partitions whose topic was deleted and made again under its id while the data directory was away.
-fn fence_earlier_lives<D: Disk>(joining: &mut Joining<D>, disks: &OpenDisks<D>, inventory: &mut Inventory) -> BTreeSet<TopicPartition> {
-    let Some((lives, log)) = joining.lives.take().zip(joining.node().quorum()) else { return BTreeSet::new() };
+fn fence_earlier_lives<D: Disk>(startup: &mut NodeStartup<D>, disks: &OpenDisks<D>, inventory: &mut Inventory) -> BTreeSet<TopicPartition> {
+    let Some((lives, log)) = startup.lives.take().zip(startup.node().quorum()) else { return BTreeSet::new() };
     let ended = if planted!(OldLogsKept) { BTreeSet::new() } else { lives.ended(&log) };
     // A metadata log that is older than a disk says nothing of that disk's logs.
     let is_as_old = |disk: usize| disks.is_outdated(disk) || !disks.is_outdated(0);

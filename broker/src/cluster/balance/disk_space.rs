@@ -31,7 +31,7 @@ const _: () = assert!((100.0 * balance::TARGET_FULL_MAX) as u64 == FILL_PERCENT 
 
 /// The controller's measurements.
 #[derive(Debug, Default)]
-pub(in crate::cluster) struct Measured {
+pub(in crate::cluster) struct Measurements {
     /// When the last one began, and whether it had the replicas.
     last: Cell<Option<(Instant, bool)>>,
     /// The partitions whose repair waits for room.
@@ -43,8 +43,8 @@ impl<D: Disk> Node<D> {
     pub(in crate::cluster) async fn watch_disks(&self) {
         loop {
             clock::sleep(DISKS_EVERY / 6).await;
-            let is_due = self.measured.last.get().is_none_or(|(at, _)| time::now() - at >= DISKS_EVERY);
-            if let Some((member, _)) = self.leading().filter(|_| is_due) {
+            let is_due = self.measurements.last.get().is_none_or(|(at, _)| time::now() - at >= DISKS_EVERY);
+            if let Some((member, _)) = self.leadership().filter(|_| is_due) {
                 self.measure(&member, false).await;
             }
         }
@@ -53,10 +53,10 @@ impl<D: Disk> Node<D> {
     /// Makes sure that the controller has recent sizes of disks and replicas. Returns their time.
     pub(in crate::cluster) async fn measure_replicas(&self, member: &Member<D>) -> Option<Instant> {
         let counts_for = Duration::from_secs(1 + (member.quorum.image().partition_count() / PARTITIONS_PER_SECOND) as u64);
-        if self.measured.last.get().is_none_or(|(at, has_replicas)| !has_replicas || time::now() - at >= counts_for) {
+        if self.measurements.last.get().is_none_or(|(at, has_replicas)| !has_replicas || time::now() - at >= counts_for) {
             self.measure(member, true).await;
         }
-        self.measured.last.get().map(|(at, _)| at)
+        self.measurements.last.get().map(|(at, _)| at)
     }
 
     async fn measure(&self, member: &Member<D>, with_replicas: bool) {
@@ -73,9 +73,9 @@ impl<D: Disk> Node<D> {
         let build = move || room_of(&image, replies, with_replicas);
         let room = if with_replicas { blocking::compute(build).await } else { build() };
         // A copy may be about to begin on the strength of a fuller measurement that has come meanwhile.
-        if with_replicas || self.measured.last.get().is_none_or(|(at, _)| began - at.min(began) >= DISKS_EVERY) {
+        if with_replicas || self.measurements.last.get().is_none_or(|(at, _)| began - at.min(began) >= DISKS_EVERY) {
             member.controller.set_room(Arc::new(room));
-            self.measured.last.set(Some((began, with_replicas)));
+            self.measurements.last.set(Some((began, with_replicas)));
         }
     }
 }

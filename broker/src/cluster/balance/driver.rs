@@ -37,7 +37,7 @@ const FIRST_ROUND_WITHIN: Duration = Duration::from_secs(3);
 
 /// What the balancer shows to the rest of its node.
 #[derive(Debug, Default)]
-pub(in crate::cluster) struct Shown {
+pub(in crate::cluster) struct BalancerStatus {
     /// `None` before the first round.
     status: RefCell<Option<Status>>,
     running: Cell<usize>,
@@ -54,7 +54,7 @@ struct Term {
     placements_due: Duration,
 }
 
-impl Shown {
+impl BalancerStatus {
     pub(in crate::cluster) fn observe(&self, metrics: &ShardMetrics) {
         metrics.set(Gauge::BalanceRunning, self.running.get() as i64);
         metrics.set(Gauge::BalanceUneven, self.status.borrow().as_ref().map_or(0, |status| status.uneven as i64));
@@ -67,22 +67,22 @@ impl<D: Disk> Node<D> {
         let (mut term, mut pause) = (None::<Term>, LOOK_EVERY);
         loop {
             clock::sleep(pause).await;
-            let leading = self.leading().map(|(member, status)| (member.quorum.image(), member, status.term));
+            let leading = self.leadership().map(|(member, status)| (member.quorum.image(), member, status.term));
             // An image from before this leader's first entry may lack moves.
             let leading = leading.filter(|(image, _, epoch)| image.position.quorum_epoch == *epoch && !self.leaving.get());
             let settings = leading.as_ref().and_then(|(image, ..)| self.balance_settings(image).ok());
             pause = settings.map_or(LOOK_EVERY, |settings| settings.interval().min(LOOK_EVERY));
             let active = leading.zip(settings);
             if term.take_if(|term| active.as_ref().is_none_or(|((.., epoch), _)| *epoch != term.quorum_epoch)).is_some() {
-                self.balancing.status.take();
-                self.balancing.running.set(0);
+                self.balancer.status.take();
+                self.balancer.running.set(0);
             }
             let Some(((image, member, quorum_epoch), settings)) = active else { continue };
             let now = monotonic();
             let (balancer, placements) = Default::default();
             let term = term.get_or_insert(Term { quorum_epoch, began: now, balancer, placements, placements_due: now + PLACEMENTS_EVERY });
             // A new controller has enough to do.
-            if now < term.began + settings.interval() && !self.balancing.is_awaited.take() {
+            if now < term.began + settings.interval() && !self.balancer.is_awaited.take() {
                 continue;
             }
             let view = View::new(image, &self.sessions.borrow().steady(time::now()));
@@ -128,11 +128,11 @@ impl<D: Disk> Node<D> {
         };
         let (planned, orders) = blocking::compute(round).await;
         *balancer = planned;
-        self.balancing.status.replace(Some(balancer.status().clone()));
+        self.balancer.status.replace(Some(balancer.status().clone()));
         for step in self.carry_out(member, &image, orders).await {
             balancer.refused(step.partition, settings);
         }
-        self.balancing.running.set(balancer.running());
+        self.balancer.running.set(balancer.running());
     }
 
     /// Asks any live node, also this one. The error is a few words.
@@ -212,15 +212,15 @@ impl<D: Disk> Node<D> {
     /// The answer to `Inquiry::Balance`.
     pub(in crate::cluster) async fn answer_balance(&self) -> Option<Reply> {
         let first_round = async {
-            while self.balancing.status.borrow().is_none() && self.leads() {
-                self.balancing.is_awaited.set(true);
+            while self.balancer.status.borrow().is_none() && self.leads() {
+                self.balancer.is_awaited.set(true);
                 clock::sleep(TICK).await;
             }
         };
         clock::within(FIRST_ROUND_WITHIN, first_round).await;
         let waiting =
             || self.leads().then(|| Status { summary: "The controller waits for the first reports.".to_owned(), ..Status::default() });
-        let status = self.balancing.status.borrow().clone().or_else(waiting)?;
+        let status = self.balancer.status.borrow().clone().or_else(waiting)?;
         serde_json::to_string(&status).ok().map(Reply::Balance)
     }
 }

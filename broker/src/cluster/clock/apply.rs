@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use coreline_storage::io::Disk;
 
-use super::majority::{Other, Standing};
+use super::majority::{ClockStatus, Other};
 use crate::cluster::{Node, RETRY};
 use crate::planted::planted;
 use crate::runtime::clock;
@@ -20,7 +20,7 @@ impl<D: Disk> Node<D> {
     pub(crate) async fn learn_the_time(self: &Rc<Self>) {
         self.probe_new_nodes(self.peers.identity().get().node_id);
         let hearing = async {
-            while self.review_clocks() == Standing::Unheard {
+            while self.review_clocks() == ClockStatus::Unheard {
                 clock::sleep(RETRY / 5).await;
             }
         };
@@ -28,7 +28,7 @@ impl<D: Disk> Node<D> {
     }
 
     /// Until this is called again, no jump of the system's clock changes the node's time.
-    pub(in crate::cluster) fn review_clocks(&self) -> Standing {
+    pub(in crate::cluster) fn review_clocks(&self) -> ClockStatus {
         let (image, own) = (self.image(), self.peers.identity().get());
         let others = image.brokers().filter(|broker| broker.id != own.node_id);
         let others = Vec::from_iter(others.map(|broker| Other { id: broker.id, is_live: !broker.fenced }));
@@ -39,25 +39,25 @@ impl<D: Disk> Node<D> {
         let standing = clocks.judge(&others, is_only_voter);
         time::follow(clocks.origins(standing).filter(|_| !planted!(OwnClockTrusted)));
         // Each new node makes the clocks unheard for a moment, which is not worth a line.
-        if standing != Standing::Unheard {
-            log_change(self.standing.replace(standing), standing);
+        if standing != ClockStatus::Unheard {
+            log_change(self.clock_status.replace(standing), standing);
         }
         standing
     }
 }
 
-fn log_change(before: Standing, now: Standing) {
+fn log_change(before: ClockStatus, now: ClockStatus) {
     match (before, now) {
         _ if discriminant(&before) == discriminant(&now) => {}
-        (_, Standing::Outvoted { .. }) => {
+        (_, ClockStatus::Outvoted { .. }) => {
             let ahead_ms = time::system_ms() - time::now_ms();
             tracing::warn!(ahead_ms, "this host's clock disagrees with most nodes, so this node uses their time; check the time service");
         }
-        (_, Standing::Disputed { earliest_us, latest_us }) => {
+        (_, ClockStatus::Disputed { earliest_us, latest_us }) => {
             let apart_ms = (latest_us - earliest_us) / 1_000;
             tracing::warn!(apart_ms, "the clocks of the nodes differ and no majority agrees, so expiry is delayed; check the time service");
         }
-        (Standing::Outvoted { .. } | Standing::Disputed { .. }, _) => tracing::info!("this node uses its host's clock again"),
+        (ClockStatus::Outvoted { .. } | ClockStatus::Disputed { .. }, _) => tracing::info!("this node uses its host's clock again"),
         _ => {}
     }
 }

@@ -18,7 +18,7 @@ const OWN_JITTER_US: u64 = 1_000;
 /// The end of the year 9999. Later answers count as this, so that no sum overflows.
 const TIME_MAX_MS: i64 = 253_402_300_799_999;
 
-/// See the head of the file.
+/// The readings of this node's clock and of the others.
 #[derive(Debug, Default)]
 pub(in crate::cluster) struct Clocks {
     own_us: i64,
@@ -42,7 +42,7 @@ pub(super) struct Other {
 
 /// The decision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::cluster) enum Standing {
+pub(in crate::cluster) enum ClockStatus {
     /// There is no other node.
     Alone,
     /// A node that should answer has not yet.
@@ -93,9 +93,9 @@ impl Clocks {
     }
 
     /// Decides. `is_only_voter` says that this node can be in the cluster without reaching any other.
-    pub(super) fn judge(&self, others: &[Other], is_only_voter: bool) -> Standing {
+    pub(super) fn judge(&self, others: &[Other], is_only_voter: bool) -> ClockStatus {
         if others.is_empty() {
-            return Standing::Alone;
+            return ClockStatus::Alone;
         }
         let mut origins = vec![self.own_us];
         let mut is_one_awaited = false;
@@ -110,35 +110,35 @@ impl Clocks {
         let agree = |one_us: i64, other_us: i64| one_us.abs_diff(other_us) <= AGREE_WITHIN_MS * 1_000;
         let has_majority = |origin_us: &i64| 2 * origins.iter().filter(|other_us| agree(*origin_us, **other_us)).count() > nodes;
         if has_majority(&self.own_us) {
-            return Standing::Confirmed;
+            return ClockStatus::Confirmed;
         }
         let mut backed = Vec::from_iter(origins.iter().copied().filter(has_majority));
         backed.sort_unstable();
         if let Some(&origin_us) = backed.get(backed.len() / 2) {
-            return Standing::Outvoted { origin_us };
+            return ClockStatus::Outvoted { origin_us };
         }
         // This node has registered with the help of another, whatever its metadata say of that one.
         let is_cut_off = origins.len() == 1 && !is_only_voter;
         if is_one_awaited || is_cut_off {
-            return Standing::Unheard;
+            return ClockStatus::Unheard;
         }
         if origins.iter().all(|origin_us| agree(self.own_us, *origin_us)) {
-            return Standing::Confirmed;
+            return ClockStatus::Confirmed;
         }
         let earliest_us = origins.iter().copied().fold(self.own_us, i64::min);
         let latest_us = origins.iter().copied().fold(self.own_us, i64::max);
-        Standing::Disputed { earliest_us, latest_us }
+        ClockStatus::Disputed { earliest_us, latest_us }
     }
 
     /// The time that a node in this standing goes by; `None` is the system's clock.
-    pub(super) fn origins(&self, standing: Standing) -> Option<Origins> {
+    pub(super) fn origins(&self, standing: ClockStatus) -> Option<Origins> {
         let certain = |origin_us| Origins { now_us: origin_us, earliest_us: Some(origin_us), latest_us: origin_us };
         match standing {
-            Standing::Alone => None,
-            Standing::Unheard => Some(Origins { earliest_us: None, ..certain(self.own_us) }),
-            Standing::Confirmed => Some(certain(self.own_us)),
-            Standing::Outvoted { origin_us } => Some(certain(origin_us)),
-            Standing::Disputed { earliest_us, latest_us } => {
+            ClockStatus::Alone => None,
+            ClockStatus::Unheard => Some(Origins { earliest_us: None, ..certain(self.own_us) }),
+            ClockStatus::Confirmed => Some(certain(self.own_us)),
+            ClockStatus::Outvoted { origin_us } => Some(certain(origin_us)),
+            ClockStatus::Disputed { earliest_us, latest_us } => {
                 // Compaction also stamps tombstones with the earliest time, so they go that much too soon if that clock is the wrong one.
                 let is_usable = latest_us.abs_diff(earliest_us) <= DISPUTE_MAX_MS * 1_000;
                 Some(Origins { now_us: self.own_us, earliest_us: is_usable.then_some(earliest_us), latest_us })
@@ -164,7 +164,7 @@ mod tests {
     }
     use Peer::*;
 
-    fn judged(own_s: i64, peers: &[Peer], is_only_voter: bool) -> (Standing, Option<Origins>) {
+    fn judged(own_s: i64, peers: &[Peer], is_only_voter: bool) -> (ClockStatus, Option<Origins>) {
         let mut clocks = Clocks::default();
         clocks.read_own(own_s * SECOND);
         let mut others = Vec::new();
@@ -182,19 +182,19 @@ mod tests {
 
     #[test]
     fn a_node_keeps_its_own_clock_unless_a_majority_of_all_nodes_contradicts_it() {
-        let outvoted = |seconds| Standing::Outvoted { origin_us: seconds * SECOND };
-        let disputed = |earliest, latest| Standing::Disputed { earliest_us: earliest * SECOND, latest_us: latest * SECOND };
+        let outvoted = |seconds| ClockStatus::Outvoted { origin_us: seconds * SECOND };
+        let disputed = |earliest, latest| ClockStatus::Disputed { earliest_us: earliest * SECOND, latest_us: latest * SECOND };
         for (own, peers, expected) in [
-            (600, &[][..], Standing::Alone),
-            (4, &[At(0), At(0)], Standing::Confirmed),
-            (0, &[At(600), At(1)], Standing::Confirmed),
-            (0, &[At(1), Untried], Standing::Confirmed),
-            (0, &[At(1), Down, Down], Standing::Confirmed),
+            (600, &[][..], ClockStatus::Alone),
+            (4, &[At(0), At(0)], ClockStatus::Confirmed),
+            (0, &[At(600), At(1)], ClockStatus::Confirmed),
+            (0, &[At(1), Untried], ClockStatus::Confirmed),
+            (0, &[At(1), Down, Down], ClockStatus::Confirmed),
             (600, &[At(0), At(0)], outvoted(0)),
             (-600, &[At(0), At(2), At(1), At(900)], outvoted(1)),
-            (600, &[Untried, Untried], Standing::Unheard),
-            (600, &[At(0), SilentAndLive], Standing::Unheard),
-            (600, &[Down, Down], Standing::Unheard),
+            (600, &[Untried, Untried], ClockStatus::Unheard),
+            (600, &[At(0), SilentAndLive], ClockStatus::Unheard),
+            (600, &[Down, Down], ClockStatus::Unheard),
             (600, &[At(0)], disputed(0, 600)),
             (0, &[At(600), Down], disputed(0, 600)),
             (0, &[At(600), At(600), At(0)], disputed(0, 600)),
@@ -202,7 +202,7 @@ mod tests {
         ] {
             assert_eq!(judged(own, peers, false).0, expected, "{own} {peers:?}");
         }
-        assert_eq!(judged(600, &[Down, Down], true).0, Standing::Confirmed, "the only voter may be all that is left");
+        assert_eq!(judged(600, &[Down, Down], true).0, ClockStatus::Confirmed, "the only voter may be all that is left");
     }
 
     #[test]

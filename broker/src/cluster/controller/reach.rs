@@ -33,7 +33,7 @@ impl<D: Disk> Node<D> {
     pub(super) async fn lead_from_best_place(&self) {
         loop {
             clock::sleep(EVERY).await;
-            let Some((member, status)) = self.leading() else { continue };
+            let Some((member, status)) = self.leadership() else { continue };
             if let Some((voter, lost)) = self.better_placed(&status, &self.image()).await
                 && member.quorum.status().term == status.term
             {

@@ -28,8 +28,8 @@ impl<D: Disk> Node<D> {
         let (mut done, mut last, mut was_held_back) = (None::<((ImagePosition, _), Overdue)>, RepairRound::default(), false);
         loop {
             clock::sleep(EVERY).await;
-            let Some((member, _)) = self.leading() else {
-                self.measured.without_room.set(0);
+            let Some((member, _)) = self.leadership() else {
+                self.measurements.without_room.set(0);
                 continue;
             };
             let image = member.quorum.image();
@@ -60,7 +60,7 @@ impl<D: Disk> Node<D> {
                 self.record_repairs(&input.1, round);
                 (done, last) = (Some(input), round);
             }
-            self.measured.without_room.set(last.without_room);
+            self.measurements.without_room.set(last.without_room);
         }
     }
 

@@ -7,7 +7,7 @@ use coreline_wire::ids::BrokerId;
 
 use super::absences::Absences;
 use crate::cluster::sick::report::Evidence;
-use crate::cluster::sick::rules::Court;
+use crate::cluster::sick::rules::ProbationState;
 
 /// A node that is live and has room for this long gets its preferred partitions back.
 const STEADY_AFTER: Duration = Duration::from_secs(30);
@@ -23,8 +23,8 @@ pub(in crate::cluster) struct Sessions {
     /// The nodes and disks that are away. Like the sessions, they begin anew with each election.
     pub(super) absences: Absences,
     /// Likewise, the evidence on sick nodes.
-    pub(in crate::cluster) court: Court,
-    /// The court has heard something since its last review.
+    pub(in crate::cluster) probation: ProbationState,
+    /// New evidence has come since the last review.
     pub(super) has_news: bool,
     /// The nodes that have asked to be fenced since the last look.
     pub(super) withdrawn: BTreeSet<Run>,
@@ -53,7 +53,7 @@ impl Sessions {
         if evidence.is_withdrawn && self.live.contains_key(&run) {
             self.withdrawn.insert(run);
         }
-        self.court.hear(run, evidence, now);
+        self.probation.hear(run, evidence, now);
         self.has_news = true;
     }
 

@@ -46,7 +46,7 @@ impl<D: Disk> Node<D> {
             return Ok(None);
         }
         if node.last_epoch >= 0 {
-            let answering = self.call_the_roll(leader).await;
+            let answering = self.roll_call(leader).await;
             let turn = self.take_turn().ok_or(BUSY)?;
             // Its own log is replaced in any case. It still votes if its successor has not become a voter.
             self.relieve(leader, &answering, node.facts.member).await?;
@@ -85,7 +85,7 @@ impl<D: Disk> Node<D> {
     }
 
     /// Of the other members that seem to follow, those that accept a connection now.
-    async fn call_the_roll(&self, leader: &Member<D>) -> BTreeSet<u64> {
+    async fn roll_call(&self, leader: &Member<D>) -> BTreeSet<u64> {
         let status = leader.quorum.status();
         let others = status.members.iter().copied().filter(|member| Some(*member) != status.leader);
         let following = others.filter(|member| voters::is_present(&status, *member));

@@ -26,7 +26,7 @@ const MAINTAINED_EVERY: Duration = Duration::from_secs(1);
 const DIALLED_FOR: Duration = Duration::from_secs(1);
 
 impl<D: Disk> Node<D> {
-    pub(in crate::cluster) fn start_leading(self: &Rc<Self>) {
+    pub(in crate::cluster) fn spawn_controller_tasks(self: &Rc<Self>) {
         self.spawn(async |node| node.watch().await);
         self.spawn(async |node| node.change_members().await);
         self.spawn(async |node| node.maintain().await);
@@ -37,7 +37,7 @@ impl<D: Disk> Node<D> {
     }
 
     /// The log and its state, if this node leads with a majority.
-    pub(in crate::cluster) fn leading(&self) -> Option<(Rc<Member<D>>, QuorumStatus)> {
+    pub(in crate::cluster) fn leadership(&self) -> Option<(Rc<Member<D>>, QuorumStatus)> {
         let member = self.member().filter(|member| member.quorum.leader().is_some_and(|(_, is_here)| is_here))?;
         let status = member.quorum.status();
         voters::has_majority(&status).then_some((member, status))
@@ -77,7 +77,7 @@ impl<D: Disk> Node<D> {
                 for run in expired {
                     // This also spaces the attempts if the entry cannot be written.
                     self.sessions.borrow_mut().heard(run, time::now());
-                    self.sessions.borrow_mut().court.lapse(run);
+                    self.sessions.borrow_mut().probation.lapse(run);
                     self.sessions.borrow_mut().has_news = true;
                     self.spawn(async move |node| node.fence(run, "it has sent no heartbeat for broker.session.timeout.ms").await);
                 }
@@ -137,7 +137,7 @@ impl<D: Disk> Node<D> {
     async fn change_members(&self) {
         loop {
             clock::sleep(TICK / 2).await;
-            let Some((member, status)) = self.leading() else { continue };
+            let Some((member, status)) = self.leadership() else { continue };
             let image = member.quorum.image();
             // An image from before this leader's first entry may lack registrations.
             let is_current = image.position.quorum_epoch == status.term && !self.leaving.get();
@@ -159,7 +159,7 @@ impl<D: Disk> Node<D> {
         let mut done = None;
         loop {
             clock::sleep(MAINTAINED_EVERY).await;
-            let Some((member, status)) = self.leading() else { continue };
+            let Some((member, status)) = self.leadership() else { continue };
             let upgraded = self.sessions.borrow().upgraded();
             if !features::after_upgrade(&member.quorum.image(), &upgraded).is_empty()
                 && member.controller.client().submit(ControllerRequest::FinishUpgrade { upgraded }).await.is_ok()

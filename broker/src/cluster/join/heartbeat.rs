@@ -50,7 +50,7 @@ impl<D: Disk> Node<D> {
             let is_full = self.watch_disk(&mut hung_looks, &mut suspect_until) || refuses_records || self.metadata_lack_room();
             self.probe_new_nodes(id);
             self.review_clocks();
-            let call = Call::Heartbeat { id, epoch, is_full, evidence: self.testify(id) };
+            let call = Call::Heartbeat { id, epoch, is_full, evidence: self.collect_evidence(id) };
             let sent_at = time::now();
             match self.heartbeat(&mut link, call).await {
                 Ok((epoch, index)) => {
@@ -154,7 +154,7 @@ impl<D: Disk> Node<D> {
             None => self.reply(call, &self.peers.identity().get()).await,
         };
         let (epoch, index, set_aside_by) = match reply {
-            Reply::Standing { epoch, index } => (epoch, index, None),
+            Reply::Heartbeat { epoch, index } => (epoch, index, None),
             Reply::SetAside { epoch, index } => (epoch, index, self.set_aside_by.get().or(Some(index))),
             _ => return Err("the metadata quorum has no leader".to_owned()),
         };

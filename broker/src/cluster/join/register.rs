@@ -30,7 +30,7 @@ use super::ran_alone;
 use crate::cluster::node_file::NodeFile;
 use crate::cluster::place_file::{self, Place};
 use crate::cluster::rpc::messages::{Admission, Call, Reply, exchange};
-use crate::cluster::rpc::raft_transport::Lines;
+use crate::cluster::rpc::raft_transport::RaftTransport;
 use crate::cluster::{Member, Node, TICK};
 use crate::config::Config;
 use crate::controller::Controller;
@@ -67,7 +67,7 @@ pub struct Presence {
 }
 
 /// A node between its start and its registration.
-pub struct Joining<D: Disk> {
+pub struct NodeStartup<D: Disk> {
     node: Rc<Node<D>>,
     disk: D,
     dir: DataDir,
@@ -90,7 +90,7 @@ pub struct Joining<D: Disk> {
     pub lives: Option<crate::cluster::lives::Lives>,
 }
 
-impl<D: Disk> Joining<D> {
+impl<D: Disk> NodeStartup<D> {
     /// Opens what the data directory has, and the port.
     ///
     /// # Errors
@@ -100,12 +100,12 @@ impl<D: Disk> Joining<D> {
         peers: Rc<Peers>,
         (disk, dir): (&D, &DataDir),
         presence: Presence,
-    ) -> Result<Joining<D>, Fatal> {
+    ) -> Result<NodeStartup<D>, Fatal> {
         let node = Node::new(Arc::clone(config), Arc::clone(lifecycle), peers);
         let without_identity = |error| advise_in_cluster(&error, judge_storage(&error), false);
         let meta = dir.read_meta(disk).await.map_err(without_identity)?;
         let file = NodeFile::read(disk, dir).await.map_err(without_identity)?;
-        let mut joining = Joining {
+        let mut startup = NodeStartup {
             node,
             disk: disk.clone(),
             dir: dir.clone(),
@@ -120,54 +120,54 @@ impl<D: Disk> Joining<D> {
             lives: None,
         };
         let mut copied_log = None;
-        let has_run_alone = meta.is_some() && joining.file.is_none();
-        if has_run_alone && joining.holds_nothing().await? {
+        let has_run_alone = meta.is_some() && startup.file.is_none();
+        if has_run_alone && startup.holds_nothing().await? {
             tracing::info!("the data directory has no topics, users or settings: it joins like an empty one");
             stored(ran_alone::empty(disk, dir).await)?;
-            joining.emptied = true;
+            startup.emptied = true;
         } else if let Some(meta) = meta {
             if let Some(id) = config.chosen_node_id().filter(|id| has_run_alone && id.get() != meta.node_id) {
                 let (path, was) = (dir.root().display(), meta.node_id);
                 let how = format!("start with --node-id {was} to keep its topics, users and settings, or with a new --data-dir");
                 return Err(Fatal::new(format!("{path} has run alone as node {was} and cannot become node {id}: {how}")));
             }
-            joining.format(config.chosen_node_id().unwrap_or(BrokerId::new(meta.node_id))).await?;
-            joining.open_directory().await?;
-            joining.topic_entries = joining.node.quorum().map(|log| log.topic_entries()).unwrap_or_default();
-            joining.lives = joining.node.quorum().map(crate::cluster::lives::Lives::of);
-            if joining.place == Place::Copy {
-                copied_log = joining.node.close_copied_log().await;
+            startup.format(config.chosen_node_id().unwrap_or(BrokerId::new(meta.node_id))).await?;
+            startup.open_directory().await?;
+            startup.topic_entries = startup.node.quorum().map(|log| log.topic_entries()).unwrap_or_default();
+            startup.lives = startup.node.quorum().map(crate::cluster::lives::Lives::of);
+            if startup.place == Place::Copy {
+                copied_log = startup.node.close_copied_log().await;
             }
             if !has_run_alone {
-                joining.note_start().await?;
+                startup.note_start().await?;
             }
-        } else if joining.file.is_some() {
+        } else if startup.file.is_some() {
             let why = "it belongs to a cluster, but has no identity (meta.a or meta.b). Restore them, or keep it and use a new --data-dir";
             return stored(Err(StorageError::corrupt(dir.root(), None, why)));
         }
-        let node = &Rc::clone(&joining.node);
-        for (purpose, accept) in [(Purpose::Control, Node::accept_calls as fn(&_, _)), (Purpose::Quorum, Node::accept_line)] {
+        let node = &Rc::clone(&startup.node);
+        for (purpose, accept) in [(Purpose::Control, Node::accept_calls as fn(&_, _)), (Purpose::Quorum, Node::accept_raft)] {
             let weak = Rc::downgrade(node);
             node.peers.on_accept(purpose, Rc::new(move |link| weak.upgrade().map_or((), |node| accept(&node, link))));
         }
         let listening = node.peers.listen().map_err(|error| Fatal::new(format!("cluster.listen cannot be used: {error}")))?;
         node.spawn(async |_| listening.await);
-        joining.listens = true;
+        startup.listens = true;
         if let Some(quorum) = node.quorum() {
             quorum.allow_elections(true);
         }
         if let Some(log) = copied_log {
-            joining.wait_as_copy(&log).await?;
+            startup.wait_as_copy(&log).await?;
         }
         if node.image().brokers().count() == 1 {
             node.refuse_second_cluster().await?;
         }
-        if has_run_alone && !joining.emptied {
+        if has_run_alone && !startup.emptied {
             // Only now, so that a directory that is refused can still run alone.
-            joining.note_start().await?;
+            startup.note_start().await?;
         }
-        node.start_leading();
-        Ok(joining)
+        node.spawn_controller_tasks();
+        Ok(startup)
     }
 
     /// True if a directory that belongs to no cluster has nothing worth keeping. Errors of its log are left to `open_directory`.
@@ -342,7 +342,7 @@ impl<D: Disk> Joining<D> {
         let settings = QuorumConfig::new(id, random::number().map_err(|error| QuorumError::Failed(error.to_string()))?);
         let settings = if crate::runtime::simulation::is_running() { settings.shrunk() } else { settings };
         let settings = QuorumConfig { election_timeout_ms: node.config.cluster_election_timeout_ms as u64, ..settings };
-        let network = Rc::new(Lines::new(node, Duration::from_millis(settings.election_timeout_ms)));
+        let network = Rc::new(RaftTransport::new(node, Duration::from_millis(settings.election_timeout_ms)));
         let quorum = QuorumHandle::open_member(self.disk.clone(), &self.dir.quorum(), (member, founds), settings, network).await?;
         quorum.allow_elections(self.listens);
         let controller = Controller::of_config(Rc::new(quorum.clone()), &Arc::new(node.config.with_node_id(id)));

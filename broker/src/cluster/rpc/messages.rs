@@ -76,7 +76,7 @@ pub(in crate::cluster) enum Reply {
     /// To `Register`.
     Admission(Admission),
     /// To `Heartbeat`: the broker epoch of the node with that id, if there is one, as of the log's entry `index`.
-    Standing { epoch: Option<i64>, index: u64 },
+    Heartbeat { epoch: Option<i64>, index: u64 },
     /// To `Submit`: the answer, which holds from the log's entry `index` on.
     Submitted { answer: Result<ControllerResponse, ControllerError>, index: u64 },
     /// To `DescribeQuorum`.
@@ -95,7 +95,7 @@ pub(in crate::cluster) enum Reply {
     LogMoves(bool),
     /// The balancer's `Status` as JSON.
     Balance(String),
-    /// To `Heartbeat`, in place of `Standing`: the node is set aside as of the log's entry `index`.
+    /// To `Heartbeat`, if the node is set aside as of the log's entry `index`.
     SetAside { epoch: Option<i64>, index: u64 },
     /// To `Probe`: the node's time of day.
     Probed { now_ms: i64 },

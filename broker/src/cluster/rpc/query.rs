@@ -40,7 +40,7 @@ impl<D: Disk> Node<D> {
             Inquiry::Condition => {
                 let (own, lacks_metadata) = join(health::condition(&shard), self.lacks_metadata()).await;
                 Reply::Condition(
-                    serde_json::to_string(&Condition { lacks_metadata, repairs_without_room: self.measured.without_room.get(), ..own })
+                    serde_json::to_string(&Condition { lacks_metadata, repairs_without_room: self.measurements.without_room.get(), ..own })
                         .ok()?,
                 )
             }
@@ -106,7 +106,7 @@ impl<D: Disk> Node<D> {
             };
             facts.reports.insert(id.get(), report);
         }
-        Facts { apart, repairs_without_room: self.measured.without_room.get(), ..facts }
+        Facts { apart, repairs_without_room: self.measurements.without_room.get(), ..facts }
     }
 
     /// Also waits until this node has the metadata that the leader has.

@@ -34,25 +34,25 @@ const INSTALLED_WITHIN: Duration = Duration::from_secs(120);
 const PASSED_ON_FOR: u32 = 8;
 
 /// Makes lines through a node.
-pub(in crate::cluster) struct Lines<D: Disk> {
+pub(in crate::cluster) struct RaftTransport<D: Disk> {
     node: Weak<Node<D>>,
-    left: Rc<Left>,
+    left: Rc<SpareConnections>,
 }
 
 /// The connections that requests for votes have left, at most two for each member.
-struct Left {
+struct SpareConnections {
     connections: RefCell<BTreeMap<u64, VecDeque<Connection>>>,
     kept_for: Duration,
 }
 
-impl<D: Disk> Lines<D> {
-    pub(in crate::cluster) fn new(node: &Rc<Node<D>>, election_timeout: Duration) -> Lines<D> {
-        let left = Left { connections: RefCell::default(), kept_for: election_timeout * PASSED_ON_FOR };
-        Lines { node: Rc::downgrade(node), left: Rc::new(left) }
+impl<D: Disk> RaftTransport<D> {
+    pub(in crate::cluster) fn new(node: &Rc<Node<D>>, election_timeout: Duration) -> RaftTransport<D> {
+        let left = SpareConnections { connections: RefCell::default(), kept_for: election_timeout * PASSED_ON_FOR };
+        RaftTransport { node: Rc::downgrade(node), left: Rc::new(left) }
     }
 }
 
-impl Left {
+impl SpareConnections {
     fn take(&self, member: u64) -> Option<Connection> {
         let mut connections = self.connections.borrow_mut();
         connections.values_mut().for_each(|left| left.retain(|connection| time::now() - connection.alive_at < self.kept_for));
@@ -71,7 +71,7 @@ impl Left {
     }
 }
 
-impl<D: Disk> QuorumNetwork for Lines<D> {
+impl<D: Disk> QuorumNetwork for RaftTransport<D> {
     fn line(&self, member: u64) -> Box<dyn QuorumLine> {
         let (node, left) = (Weak::clone(&self.node), Rc::clone(&self.left));
         Box::new(Line { node, left, member, connection: None, asks_for_vote: false, silent_since: Rc::default() })
@@ -81,7 +81,7 @@ impl<D: Disk> QuorumNetwork for Lines<D> {
 /// A call may be dropped at any time, so what takes longer is kept here for the next call.
 struct Line<D: Disk> {
     node: Weak<Node<D>>,
-    left: Rc<Left>,
+    left: Rc<SpareConnections>,
     member: u64,
     connection: Option<Connection>,
     asks_for_vote: bool,
@@ -196,7 +196,7 @@ impl Connection {
 
 impl<D: Disk> Node<D> {
     /// Answers another member on the log that this node has named in its Hello.
-    pub(in crate::cluster) fn accept_line(self: &Rc<Self>, link: Link) {
+    pub(in crate::cluster) fn accept_raft(self: &Rc<Self>, link: Link) {
         self.met(link.other());
         if let Some(quorum) = self.member().filter(|_| !self.is_old_copy(link.other())).map(|member| member.quorum.clone()) {
             self.spawn(async move |_| drop(answer(&quorum, &link).await));

@@ -97,10 +97,10 @@ impl<D: Disk> Node<D> {
                     return Reply::Admission(refusal);
                 }
                 let (address, call) = (registration.facts.address.clone(), Rc::new(()));
-                self.registering.borrow_mut().insert(address.clone(), Rc::clone(&call));
+                self.registrations.borrow_mut().insert(address.clone(), Rc::clone(&call));
                 let admission = self.admit(&member, *registration, old_log, &call).await;
                 if self.is_registering(&address, &call) {
-                    self.registering.borrow_mut().remove(&address);
+                    self.registrations.borrow_mut().remove(&address);
                 }
                 // The features may have come on just before its registration.
                 Reply::Admission(too_old().unwrap_or(admission))
@@ -111,7 +111,7 @@ impl<D: Disk> Node<D> {
             }
             (Call::Heartbeat { id, .. }, Some(member)) => {
                 let image = member.quorum.image();
-                Reply::Standing { epoch: image.broker(id).map(|broker| broker.epoch), index: image.position.index }
+                Reply::Heartbeat { epoch: image.broker(id).map(|broker| broker.epoch), index: image.position.index }
             }
             (Call::Submit(request), _) if is_leaders_own(&request) => Reply::NotLeader,
             (Call::Submit(request), Some(member)) => {
@@ -124,7 +124,7 @@ impl<D: Disk> Node<D> {
     }
 
     fn is_registering(&self, address: &str, call: &Rc<()>) -> bool {
-        self.registering.borrow().get(address).is_some_and(|latest| Rc::ptr_eq(latest, call))
+        self.registrations.borrow().get(address).is_some_and(|latest| Rc::ptr_eq(latest, call))
     }
 
     async fn admit(&self, leader: &Member<D>, mut node: NodeRegistration, old_log: Option<u64>, call: &Rc<()>) -> Admission {

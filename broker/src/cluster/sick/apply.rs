@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use coreline_storage::io::Disk;
 
-use super::rules::Terms;
+use super::rules::ProbationSettings;
 use crate::cluster::controller::reach::make_way;
 use crate::cluster::controller::voters;
 use crate::cluster::{Member, Node, TICK};
@@ -26,10 +26,10 @@ impl<D: Disk> Node<D> {
         let Some(shard) = self.shard().filter(|_| Rc::strong_count(&self.ruling) == 1) else { return };
         // Most heartbeats find the same metadata, and resolving the settings takes longer than the review.
         let as_of = (image.position.index, shard.metadata_generation.get());
-        let known = self.terms.get().filter(|(then, _)| *then == as_of);
-        let terms = known.map_or_else(|| self.terms_of(&shard.config.effective(image)), |(_, terms)| terms);
-        self.terms.set(Some((as_of, terms)));
-        let ruling = self.sessions.borrow_mut().court.review(image, terms, time::now());
+        let known = self.probation_settings.get().filter(|(then, _)| *then == as_of);
+        let settings = known.map_or_else(|| self.probation_settings_of(&shard.config.effective(image)), |(_, settings)| settings);
+        self.probation_settings.set(Some((as_of, settings)));
+        let ruling = self.sessions.borrow_mut().probation.review(image, settings, time::now());
         let own = shard.node_id();
         let sets_aside =
             |ruling: &Ruling| ruling.id == own && ruling.verdict.as_ref().is_some_and(|verdict| verdict.effect == Effect::Enforced);
@@ -52,8 +52,8 @@ impl<D: Disk> Node<D> {
         });
     }
 
-    fn terms_of(&self, settings: &Settings) -> Terms {
-        Terms {
+    fn probation_settings_of(&self, settings: &Settings) -> ProbationSettings {
+        ProbationSettings {
             return_after: Duration::from_millis(settings.replica_slow_return_ms.unsigned_abs()),
             is_enforced: settings.broker_probation_enable,
             fresh_for: self.heartbeat_interval() + Duration::from_secs(1),

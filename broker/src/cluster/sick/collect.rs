@@ -14,7 +14,7 @@ use crate::time;
 
 impl<D: Disk> Node<D> {
     /// Call once for each heartbeat.
-    pub(in crate::cluster) fn testify(&self, own: BrokerId) -> Evidence {
+    pub(in crate::cluster) fn collect_evidence(&self, own: BrokerId) -> Evidence {
         let (vitals, image, links, now) = (&self.lifecycle.vitals, self.image(), self.described_links(), time::now());
         let is_cut_off = !self.hears_leader() && !links.is_empty() && links.iter().all(|link| link.reach == Reach::Silent);
         vitals.set_company(image.live_brokers().any(|broker| broker.id != own), is_cut_off);
@@ -29,13 +29,13 @@ impl<D: Disk> Node<D> {
         let limits = Limits::new(self.session(), image.latency_objective_us().map(Duration::from_micros));
         let of_controller = self.last_answer.get().map_or(0, |(_, index)| index);
         let dropping = links.iter().filter(|link| link.reach == Reach::DropsLarge && !planted!(VanishingPacketsUnreported));
-        let mut witness = self.witness.borrow_mut();
+        let mut collector = self.collector.borrow_mut();
         Evidence {
             is_withdrawn: vitals.is_withdrawn(),
             stuck_shard: vitals.stuck().map(|(shard, _)| shard.0),
-            disk: witness.disk(health::disk_silence(report::DISK_SLOW), self.has_other_disks(), now),
-            has_still_metadata: witness.has_still_metadata(image.position.index, of_controller, limits, now),
-            late: witness.late(&late, limits, now),
+            disk: collector.disk(health::disk_silence(report::DISK_SLOW), self.has_other_disks(), now),
+            has_still_metadata: collector.has_still_metadata(image.position.index, of_controller, limits, now),
+            late: collector.late(&late, limits, now),
             drops_large: report::some_of(dropping.map(|link| link.peer.into())),
         }
     }

@@ -31,7 +31,7 @@ const ANSWERED_WITHIN: Duration = Duration::from_secs(1);
 const DEAD_AFTER: Duration = Duration::from_millis(900);
 
 /// A connection for probes.
-struct Line {
+struct ProbeConnection {
     link: Link,
     patience: Duration,
 }
@@ -42,7 +42,7 @@ impl<D: Disk> Node<D> {
         for id in self.image().brokers().map(|broker| broker.id).filter(|id| *id != own) {
             if !self.links.borrow().contains_key(&id) {
                 self.links.borrow_mut().insert(id, LinkRecord::default());
-                self.spawn(async move |node| node.keep_probing(id).await);
+                self.spawn(async move |node| node.probe_loop(id).await);
             }
         }
     }
@@ -54,12 +54,12 @@ impl<D: Disk> Node<D> {
     }
 
     /// Ends when the node has left the cluster.
-    async fn keep_probing(&self, id: BrokerId) {
-        let mut line = None;
+    async fn probe_loop(&self, id: BrokerId) {
+        let mut connection = None;
         while let Some(broker) = self.image().broker(id).cloned() {
-            let outcome = match (line.take(), &broker.node) {
+            let outcome = match (connection.take(), &broker.node) {
                 (Some(open), _) => Ok(open),
-                (None, Some(facts)) => self.open_line(id, &facts.address).await,
+                (None, Some(facts)) => self.connect_for_probes(id, &facts.address).await,
                 (None, None) => Err(Reach::Unknown),
             };
             let outcome = match outcome {
@@ -68,7 +68,7 @@ impl<D: Disk> Node<D> {
                     let sent_us = time::monotonic_us() as i64;
                     let hear = |shown_ms| self.clocks.borrow_mut().hear(id, shown_ms, sent_us..=time::monotonic_us() as i64);
                     let outcome = probe(&open, doubt, hear).await;
-                    line = matches!(outcome, Outcome::Answered(_)).then_some(open);
+                    connection = matches!(outcome, Outcome::Answered(_)).then_some(open);
                     outcome
                 }
                 Err(reach) => Outcome::Failed(reach),
@@ -89,7 +89,7 @@ impl<D: Disk> Node<D> {
         self.clocks.borrow_mut().forget(id);
     }
 
-    async fn open_line(&self, id: BrokerId, address: &str) -> Result<Line, Reach> {
+    async fn connect_for_probes(&self, id: BrokerId, address: &str) -> Result<ProbeConnection, Reach> {
         let began = time::now();
         let link = self.dial(address, Purpose::Control).await.map_err(|error| match &error {
             _ if error.is_unanswered() => Reach::Mute,
@@ -106,7 +106,7 @@ impl<D: Disk> Node<D> {
         if let Some(peer) = peer.filter(|_| has_doubts) {
             blocking::compute_soon(move || hang_up::on_silent(peer, DEAD_AFTER)).await;
         }
-        Ok(Line { link, patience })
+        Ok(ProbeConnection { link, patience })
     }
 }
 
@@ -116,7 +116,7 @@ fn is_silence(error: &std::io::Error) -> bool {
 }
 
 /// Calls `doubt` if half of its time passes without a sign of the other host, and `hear` with the time that the other clock shows.
-async fn probe(Line { link, patience }: &Line, doubt: impl Fn(), hear: impl Fn(i64)) -> Outcome {
+async fn probe(ProbeConnection { link, patience }: &ProbeConnection, doubt: impl Fn(), hear: impl Fn(i64)) -> Outcome {
     let (sent_at, sent_ms, before) = (time::now(), time::system_ms(), link.counts().unwrap_or_default());
     let asking = async {
         link.send(CONTROL, 0, &Call::Probe, &[Bytes::from_static(&PADDING)]).await?;

@@ -1,4 +1,4 @@
-//! `Evidence`: what a node's heartbeat says of its own progress and of its peers'. `Witness` makes it from the node's signs. Pure.
+//! `Evidence`: what a node's heartbeat says of its own progress and of its peers'. `Collector` makes it from the node's signs. Pure.
 //!
 //! Only what has lasted is reported, so a new controller can judge by the first heartbeats that it gets.
 
@@ -68,7 +68,7 @@ impl Limits {
 
 /// The node's memory of its last few seconds.
 #[derive(Debug, Default)]
-pub(in crate::cluster) struct Witness {
+pub(in crate::cluster) struct Collector {
     /// When each node was late, at most once in a second.
     late_at: BTreeMap<BrokerId, VecDeque<Instant>>,
     disk_slow_at: Option<Instant>,
@@ -76,7 +76,7 @@ pub(in crate::cluster) struct Witness {
     behind: Option<(u64, Instant)>,
 }
 
-impl Witness {
+impl Collector {
     /// The nodes to report. `seen` is how late each was since the last call, beyond what its distance explains.
     pub(super) fn late(&mut self, seen: &BTreeMap<BrokerId, Duration>, limits: Limits, now: Instant) -> Vec<BrokerId> {
         self.late_at.values_mut().for_each(|times| times.retain(|at| now - *at < LATE_WITHIN));
@@ -130,9 +130,9 @@ mod tests {
 
     /// The first of 60 heartbeats that names a node which is late by `late_ms(beat)`.
     fn first_report(limits: Limits, late_ms: impl Fn(u32) -> u64) -> Option<u32> {
-        let (mut witness, start) = (Witness::default(), crate::time::now());
+        let (mut collector, start) = (Collector::default(), crate::time::now());
         let seen = |beat| BTreeMap::from([(BrokerId::new(3), Duration::from_millis(late_ms(beat)))]);
-        (0..60).find(|beat| !witness.late(&seen(*beat), limits, start + BEAT * *beat).is_empty())
+        (0..60).find(|beat| !collector.late(&seen(*beat), limits, start + BEAT * *beat).is_empty())
     }
 
     #[test]
@@ -148,8 +148,8 @@ mod tests {
     #[test]
     fn metadata_stand_still_only_while_the_node_is_behind_and_applies_nothing() {
         let first = |applied: fn(u64) -> u64| {
-            let (mut witness, start) = (Witness::default(), crate::time::now());
-            (0..60).find(|beat| witness.has_still_metadata(applied((*beat).into()), 100, limits(), start + BEAT * *beat))
+            let (mut collector, start) = (Collector::default(), crate::time::now());
+            (0..60).find(|beat| collector.has_still_metadata(applied((*beat).into()), 100, limits(), start + BEAT * *beat))
         };
         assert_eq!([first(|_| 100), first(|beat| beat), first(|beat| beat.min(10))], [None, None, Some(16)]);
     }

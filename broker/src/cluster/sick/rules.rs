@@ -1,4 +1,4 @@
-//! `Court`: decides from the heartbeats' evidence which node goes on probation, and when that ends. Pure.
+//! `ProbationState`: decides from the heartbeats' evidence which node goes on probation, and when that ends. Pure.
 //!
 //! ```text
 //!  sound --a symptom--> on probation --no symptom for its time--> over --sound for the longest time--> forgotten
@@ -33,7 +33,7 @@ const LOADED_PEERS: usize = 2;
 
 /// The settings.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::cluster) struct Terms {
+pub(in crate::cluster) struct ProbationSettings {
     /// `replica.slow.return.ms`.
     pub(super) return_after: Duration,
     /// `broker.probation.enable`.
@@ -42,15 +42,15 @@ pub(in crate::cluster) struct Terms {
     pub(super) fresh_for: Duration,
 }
 
-/// See the head of the file.
+/// What the controller has heard of each node since its election.
 #[derive(Debug, Default)]
-pub(in crate::cluster) struct Court {
-    files: BTreeMap<BrokerId, File>,
+pub(in crate::cluster) struct ProbationState {
+    records: BTreeMap<BrokerId, NodeRecord>,
 }
 
 /// What is known of one run of a node.
 #[derive(Debug)]
-struct File {
+struct NodeRecord {
     epoch: i64,
     evidence: Evidence,
     heard_at: Instant,
@@ -117,39 +117,40 @@ impl Symptom {
     }
 }
 
-impl Court {
+impl ProbationState {
     /// Takes a heartbeat of a node's present run.
     pub(in crate::cluster) fn hear(&mut self, (id, epoch): Run, evidence: Evidence, now: Instant) {
-        let known = self.files.remove(&id).filter(|file| file.epoch == epoch);
-        let (disk_slow_at, disk_answered_at, sound_since, ruled_at) =
-            known.map_or((None, now, now, now), |file| (file.disk_slow_at, file.disk_answered_at, file.sound_since, file.ruled_at));
+        let known = self.records.remove(&id).filter(|record| record.epoch == epoch);
+        let (disk_slow_at, disk_answered_at, sound_since, ruled_at) = known
+            .map_or((None, now, now, now), |record| (record.disk_slow_at, record.disk_answered_at, record.sound_since, record.ruled_at));
         let disk_slow_at = if evidence.disk == DiskState::Quick { disk_slow_at } else { Some(now) };
         let disk_answered_at = if evidence.disk == DiskState::Hung { disk_answered_at } else { now };
-        let file = File { epoch, evidence, heard_at: now, has_lapsed: false, disk_slow_at, disk_answered_at, sound_since, ruled_at };
-        self.files.insert(id, file);
+        let record =
+            NodeRecord { epoch, evidence, heard_at: now, has_lapsed: false, disk_slow_at, disk_answered_at, sound_since, ruled_at };
+        self.records.insert(id, record);
     }
 
     /// Notes that the session of a node has ended in silence.
     pub(in crate::cluster) fn lapse(&mut self, (id, epoch): Run) {
-        if let Some(file) = self.files.get_mut(&id).filter(|file| file.epoch == epoch) {
-            file.has_lapsed = true;
+        if let Some(record) = self.records.get_mut(&id).filter(|record| record.epoch == epoch) {
+            record.has_lapsed = true;
         }
     }
 
     /// The next change, if one is due. The caller asks again when it is committed or has failed.
-    pub(in crate::cluster) fn review(&mut self, image: &MetadataImage, terms: Terms, now: Instant) -> Option<Ruling> {
-        self.files.retain(|id, file| image.broker(*id).is_some_and(|broker| broker.epoch == file.epoch));
+    pub(in crate::cluster) fn review(&mut self, image: &MetadataImage, settings: ProbationSettings, now: Instant) -> Option<Ruling> {
+        self.records.retain(|id, record| image.broker(*id).is_some_and(|broker| broker.epoch == record.epoch));
         let on_probation: BTreeSet<BrokerId> = image.brokers().map(|node| node.id).filter(|id| image.probation(*id).is_some()).collect();
-        let hearing = Hearing { files: &self.files, image, on_probation: &on_probation, terms, now };
-        let symptoms: BTreeMap<BrokerId, Symptom> = self.files.keys().filter_map(|id| Some((*id, hearing.symptom(*id)?))).collect();
-        let cleared = Vec::from_iter(self.files.keys().copied().filter(|id| !symptoms.contains_key(id) && hearing.is_at_work(*id)));
-        for (id, file) in &mut self.files {
-            file.sound_since = if cleared.contains(id) { file.sound_since } else { now };
+        let assessment = Assessment { records: &self.records, image, on_probation: &on_probation, settings, now };
+        let symptoms: BTreeMap<BrokerId, Symptom> = self.records.keys().filter_map(|id| Some((*id, assessment.symptom(*id)?))).collect();
+        let cleared = Vec::from_iter(self.records.keys().copied().filter(|id| !symptoms.contains_key(id) && assessment.is_at_work(*id)));
+        for (id, record) in &mut self.records {
+            record.sound_since = if cleared.contains(id) { record.sound_since } else { now };
         }
-        let effect = if terms.is_enforced { Effect::Enforced } else { Effect::Advised };
-        let follow_up = |(id, file): (&BrokerId, &File)| file.follow_up(image, *id, symptoms.get(id), effect, terms, now);
-        let ruling = self.files.iter().find_map(follow_up).or_else(|| self.accuse(image, &symptoms, effect, terms, now))?;
-        self.files.entry(ruling.id).and_modify(|file| file.ruled_at = now);
+        let effect = if settings.is_enforced { Effect::Enforced } else { Effect::Advised };
+        let follow_up = |(id, record): (&BrokerId, &NodeRecord)| record.follow_up(image, *id, symptoms.get(id), effect, settings, now);
+        let ruling = self.records.iter().find_map(follow_up).or_else(|| self.accuse(image, &symptoms, effect, settings, now))?;
+        self.records.entry(ruling.id).and_modify(|record| record.ruled_at = now);
         Some(ruling)
     }
 
@@ -158,12 +159,12 @@ impl Court {
         image: &MetadataImage,
         symptoms: &BTreeMap<BrokerId, Symptom>,
         effect: Effect,
-        terms: Terms,
+        settings: ProbationSettings,
         now: Instant,
     ) -> Option<Ruling> {
         let suspects = symptoms.iter().filter(|(id, _)| image.probation(**id).is_none());
         let (&id, symptom) = suspects.max_by_key(|(id, symptom)| (symptom.weight(), **id != image.controller_id))?;
-        let file = self.files.get(&id)?;
+        let record = self.records.get(&id)?;
         let is_impaired = |other: BrokerId| other == id || !image.is_active(other) || image.probation(other).is_some();
         let impaired = image.brokers().filter(|node| is_impaired(node.id)).count();
         let is_minority = |impaired: usize| 2 * impaired < image.brokers().count();
@@ -172,17 +173,17 @@ impl Court {
         }
         if !is_minority(impaired) {
             // A node that has recovered gives up its place. The next review then accuses the sick one.
-            let mut recovered = self.files.iter().filter(|(_, file)| now - file.sound_since >= length(1, terms.return_after));
+            let mut recovered = self.records.iter().filter(|(_, record)| now - record.sound_since >= length(1, settings.return_after));
             let (id, verdict) = recovered.find_map(|(id, _)| Some((*id, image.probation(*id)?)))?;
             return Some(Ruling { id, verdict: Some(Verdict { effect: Effect::Over, ..verdict }), is_helpless: false });
         }
         let earlier = image.verdict(id).filter(|_| !planted!(RelapseForgotten)).map_or(0, |verdict| verdict.count);
-        let verdict = Verdict { effect, epoch: file.epoch, count: earlier.saturating_add(1), reason: symptom.reason() };
+        let verdict = Verdict { effect, epoch: record.epoch, count: earlier.saturating_add(1), reason: symptom.reason() };
         Some(Ruling { id, verdict: Some(verdict), is_helpless: symptom.is_helpless() })
     }
 }
 
-impl File {
+impl NodeRecord {
     /// The change of an earlier verdict that is due. `effect` is what a verdict would have now.
     fn follow_up(
         &self,
@@ -190,16 +191,16 @@ impl File {
         id: BrokerId,
         symptom: Option<&Symptom>,
         effect: Effect,
-        terms: Terms,
+        settings: ProbationSettings,
         now: Instant,
     ) -> Option<Ruling> {
         let sound_for = now - self.sound_since;
         let Some(verdict) = image.probation(id) else {
             // The probation itself does not count: it is easy to be sound without work.
-            let is_forgotten = sound_for.min(now - self.ruled_at) >= terms.return_after * FACTOR_MAX && image.verdict(id).is_some();
+            let is_forgotten = sound_for.min(now - self.ruled_at) >= settings.return_after * FACTOR_MAX && image.verdict(id).is_some();
             return is_forgotten.then_some(Ruling { id, verdict: None, is_helpless: false });
         };
-        let effect = if sound_for >= length(verdict.count, terms.return_after) { Effect::Over } else { effect };
+        let effect = if sound_for >= length(verdict.count, settings.return_after) { Effect::Over } else { effect };
         if effect != verdict.effect {
             let is_helpless = symptom.is_some_and(Symptom::is_helpless);
             return Some(Ruling { id, verdict: Some(Verdict { effect, ..verdict }), is_helpless });
@@ -222,17 +223,17 @@ fn length(count: u32, return_after: Duration) -> Duration {
 }
 
 /// The evidence at one moment.
-struct Hearing<'a> {
-    files: &'a BTreeMap<BrokerId, File>,
+struct Assessment<'a> {
+    records: &'a BTreeMap<BrokerId, NodeRecord>,
     image: &'a MetadataImage,
     on_probation: &'a BTreeSet<BrokerId>,
-    terms: Terms,
+    settings: ProbationSettings,
     now: Instant,
 }
 
-impl Hearing<'_> {
+impl Assessment<'_> {
     fn evidence(&self, id: BrokerId) -> Option<&Evidence> {
-        self.files.get(&id).filter(|file| self.now - file.heard_at < self.terms.fresh_for).map(|file| &file.evidence)
+        self.records.get(&id).filter(|record| self.now - record.heard_at < self.settings.fresh_for).map(|record| &record.evidence)
     }
 
     /// True if the node is there to show that it is sound. Replicas on a disk that hangs or is full get no records to be late with.
@@ -243,7 +244,7 @@ impl Hearing<'_> {
     /// The nodes whose word on `id` counts, with their evidence.
     fn witnesses(&self, id: BrokerId) -> impl Iterator<Item = (BrokerId, &Evidence)> {
         let counts = move |other: &BrokerId| *other == id || self.is_above_suspicion(*other);
-        self.files.keys().copied().filter(counts).filter_map(|other| Some((other, self.evidence(other)?)))
+        self.records.keys().copied().filter(counts).filter_map(|other| Some((other, self.evidence(other)?)))
     }
 
     fn is_above_suspicion(&self, id: BrokerId) -> bool {
@@ -251,19 +252,19 @@ impl Hearing<'_> {
     }
 
     /// True if the disks of other nodes are at their limit too. Such disks store in long steps, so each node is late in turn.
-    fn shares_load(&self, id: BrokerId, own: &File) -> bool {
-        let is_loaded = |file: &File| file.disk_slow_at.is_some_and(|at| self.now - at < LOADED_FOR);
-        let loaded_peers = self.files.iter().filter(|(other, file)| **other != id && is_loaded(file)).count();
+    fn shares_load(&self, id: BrokerId, own: &NodeRecord) -> bool {
+        let is_loaded = |record: &NodeRecord| record.disk_slow_at.is_some_and(|at| self.now - at < LOADED_FOR);
+        let loaded_peers = self.records.iter().filter(|(other, record)| **other != id && is_loaded(record)).count();
         loaded_peers >= LOADED_PEERS && self.now - own.disk_answered_at < LOADED_FOR
     }
 
     fn symptom(&self, id: BrokerId) -> Option<Symptom> {
-        let (file, broker) = (self.files.get(&id)?, self.image.broker(id)?);
-        let own = Some(&file.evidence).filter(|_| !broker.leaving)?;
+        let (record, broker) = (self.records.get(&id)?, self.image.broker(id)?);
+        let own = Some(&record.evidence).filter(|_| !broker.leaving)?;
         if let Some(shard) = own.stuck_shard.filter(|_| own.is_withdrawn) {
             return Some(Symptom::Stuck(shard));
         }
-        if file.has_lapsed {
+        if record.has_lapsed {
             return Some(Symptom::Lapsed);
         }
         // A node that starts has every reason to be behind, and one with a full disk is out of the way already.
@@ -280,7 +281,7 @@ impl Hearing<'_> {
             return None;
         }
         let witnesses = self.witnesses(id).filter(|(_, its)| its.late.contains(&id)).count();
-        if witnesses > 0 && !self.shares_load(id, file) {
+        if witnesses > 0 && !self.shares_load(id, record) {
             return Some(Symptom::Late { witnesses, disk: own.disk });
         }
         // A large entry holds up all nodes alike.
@@ -296,17 +297,18 @@ mod tests {
     use crate::controller::testing::{World, broker_ids};
 
     const BEAT: Duration = Duration::from_millis(500);
-    const TERMS: Terms = Terms { return_after: Duration::from_secs(30), is_enforced: true, fresh_for: Duration::from_millis(1_500) };
+    const SETTINGS: ProbationSettings =
+        ProbationSettings { return_after: Duration::from_secs(30), is_enforced: true, fresh_for: Duration::from_millis(1_500) };
 
     /// Plays so many seconds, in which `says(second, node, is_anybody_aside)` is each node's evidence. Returns each change of the nodes
     /// that are set aside, with its second.
-    fn play(nodes: i32, seconds: u32, terms: Terms, says: impl Fn(u32, i32, bool) -> Evidence) -> Vec<(u32, Vec<i32>)> {
-        let (mut world, mut court, start) = (World::cluster(nodes), Court::default(), crate::time::now());
+    fn play(nodes: i32, seconds: u32, settings: ProbationSettings, says: impl Fn(u32, i32, bool) -> Evidence) -> Vec<(u32, Vec<i32>)> {
+        let (mut world, mut probation, start) = (World::cluster(nodes), ProbationState::default(), crate::time::now());
         let mut changes = Vec::new();
         for beat in 0..2 * seconds {
             let (now, before) = (start + BEAT * beat, world.image.set_aside());
-            (1..=nodes).for_each(|id| court.hear((id.into(), world.epoch(id)), says(beat / 2, id, !before.is_empty()), now));
-            while let Some(ruling) = court.review(&world.image, terms, now) {
+            (1..=nodes).for_each(|id| probation.hear((id.into(), world.epoch(id)), says(beat / 2, id, !before.is_empty()), now));
+            while let Some(ruling) = probation.review(&world.image, settings, now) {
                 world.submit(&ControllerRequest::Judge(ruling));
             }
             let after = world.image.set_aside();
@@ -325,9 +327,9 @@ mod tests {
 
     #[test]
     fn a_probation_ends_only_after_good_evidence_and_each_relapse_doubles_its_time() {
-        assert_eq!(play(3, 200, TERMS, |second, _, _| late(if second < 100 { &[3] } else { &[] })), [(0, vec![3]), (102, vec![])]);
+        assert_eq!(play(3, 200, SETTINGS, |second, _, _| late(if second < 100 { &[3] } else { &[] })), [(0, vec![3]), (102, vec![])]);
         // The worst case: it is late exactly while it is in the ISR.
-        let changes = play(3, 2_200, TERMS, |_, _, is_aside| late(if is_aside { &[] } else { &[3] }));
+        let changes = play(3, 2_200, SETTINGS, |_, _, is_aside| late(if is_aside { &[] } else { &[3] }));
         let seconds: Vec<u32> = changes.chunks_exact(2).map(|pair| pair[1].0 - pair[0].0).collect();
         assert_eq!(seconds, [3, 30, 60, 120, 240, 480, 600, 600]);
     }
@@ -336,10 +338,12 @@ mod tests {
     fn disks_that_are_slow_alike_accuse_nobody_until_one_hangs_or_stays_slow_alone() {
         let says = |disk| Evidence { disk, late: broker_ids(&[3]), ..Evidence::default() };
         let in_turn = |second: u32, node: i32| if second % 3 == node as u32 % 3 { DiskState::Hung } else { DiskState::Slow };
-        assert_eq!(play(3, 60, TERMS, |second, node, _| says(in_turn(second, node))), []);
-        let hangs = play(3, 60, TERMS, |second, node, _| says(if node == 3 && second >= 10 { DiskState::Hung } else { DiskState::Slow }));
+        assert_eq!(play(3, 60, SETTINGS, |second, node, _| says(in_turn(second, node))), []);
+        let hangs =
+            play(3, 60, SETTINGS, |second, node, _| says(if node == 3 && second >= 10 { DiskState::Hung } else { DiskState::Slow }));
         assert_eq!(hangs, [(17, vec![3])]);
-        let alone = play(3, 60, TERMS, |second, node, _| says(if node == 3 || second < 10 { DiskState::Slow } else { DiskState::Quick }));
+        let alone =
+            play(3, 60, SETTINGS, |second, node, _| says(if node == 3 || second < 10 { DiskState::Slow } else { DiskState::Quick }));
         assert_eq!(alone, [(17, vec![3])]);
     }
 
@@ -352,20 +356,20 @@ mod tests {
             20.. => &[2],
             _ => &[],
         };
-        let after_relapse = |stays| play(3, 60, TERMS, |second, _, _| late(sick(second, stays))).split_off(2);
+        let after_relapse = |stays| play(3, 60, SETTINGS, |second, _, _| late(sick(second, stays))).split_off(2);
         assert_eq!(after_relapse(false), [(10, vec![3]), (20, vec![2])]);
         assert_eq!(after_relapse(true), [(10, vec![3])]);
     }
 
     #[test]
     fn a_node_that_was_sound_for_long_begins_anew() {
-        let changes = play(3, 800, TERMS, |second, _, _| late(if [0, 10, 700].contains(&second) { &[3] } else { &[] }));
+        let changes = play(3, 800, SETTINGS, |second, _, _| late(if [0, 10, 700].contains(&second) { &[3] } else { &[] }));
         assert_eq!(Vec::from_iter(changes.iter().map(|(second, _)| *second)), [0, 3, 10, 40, 700, 703]);
     }
 
     #[test]
     fn the_node_with_the_most_bad_links_is_accused_and_accuses_no_other() {
-        let mute = play(5, 20, TERMS, |second, node, _| {
+        let mute = play(5, 20, SETTINGS, |second, node, _| {
             drops_large(if node != 2 {
                 &[]
             } else if second == 0 {
@@ -375,18 +379,18 @@ mod tests {
             })
         });
         assert_eq!(mute, [(1, vec![2])], "the first link alone accuses nobody");
-        assert_eq!(play(5, 20, TERMS, |_, node, _| drops_large(if node == 4 { &[] } else { &[4] })), [(0, vec![4])]);
-        let mutual = play(5, 20, TERMS, |_, node, _| late(&Vec::from_iter((2..=3).contains(&node).then_some(5 - node))));
+        assert_eq!(play(5, 20, SETTINGS, |_, node, _| drops_large(if node == 4 { &[] } else { &[4] })), [(0, vec![4])]);
+        let mutual = play(5, 20, SETTINGS, |_, node, _| late(&Vec::from_iter((2..=3).contains(&node).then_some(5 - node))));
         assert!(matches!(&mutual[..], [(0, one)] if one.len() == 1), "{mutual:?}");
     }
 
     #[test]
     fn the_rails_leave_a_majority_alone_and_judge_nobody_as_advice() {
-        let sizes = [2, 3, 4, 5].map(|nodes| play(nodes, 20, TERMS, |_, node, _| late(&[node])).last().map_or(0, |(_, all)| all.len()));
+        let sizes = [2, 3, 4, 5].map(|nodes| play(nodes, 20, SETTINGS, |_, node, _| late(&[node])).last().map_or(0, |(_, all)| all.len()));
         assert_eq!(sizes, [0, 1, 1, 2]);
-        assert_eq!(play(3, 20, Terms { is_enforced: false, ..TERMS }, |_, _, _| late(&[3])), []);
-        assert_eq!(play(3, 20, TERMS, |_, _, _| Evidence { has_still_metadata: true, ..Evidence::default() }), []);
+        assert_eq!(play(3, 20, ProbationSettings { is_enforced: false, ..SETTINGS }, |_, _, _| late(&[3])), []);
+        assert_eq!(play(3, 20, SETTINGS, |_, _, _| Evidence { has_still_metadata: true, ..Evidence::default() }), []);
         let one_of_several = Evidence { disk: DiskState::OneHung, late: broker_ids(&[3]), ..Evidence::default() };
-        assert_eq!(play(3, 20, TERMS, |_, _, _| one_of_several.clone()), []);
+        assert_eq!(play(3, 20, SETTINGS, |_, _, _| one_of_several.clone()), []);
     }
 }
