@@ -11,7 +11,7 @@ const BYTES_MAX: usize = 16 << 10;
 
 /// What the file says of its directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Place {
+pub(crate) enum Provenance {
     /// There is no file: the directory is new, or of an earlier release.
     Unknown,
     Same,
@@ -23,9 +23,9 @@ pub(crate) fn path(dir: &DataDir) -> PathBuf {
     dir.root().join("place")
 }
 
-pub(crate) async fn read<D: Disk>(disk: &D, dir: &DataDir) -> IoResult<Place> {
-    let Some(noted) = disk.read_file(&path(dir), BYTES_MAX).await? else { return Ok(Place::Unknown) };
-    Ok(if disk.place_of(&path(dir)).await?.as_bytes() == noted { Place::Same } else { Place::Copy })
+pub(crate) async fn read<D: Disk>(disk: &D, dir: &DataDir) -> IoResult<Provenance> {
+    let Some(noted) = disk.read_file(&path(dir), BYTES_MAX).await? else { return Ok(Provenance::Unknown) };
+    Ok(if disk.place_of(&path(dir)).await?.as_bytes() == noted { Provenance::Same } else { Provenance::Copy })
 }
 
 /// Keeps the knowledge that the directory is a copy for the next start.

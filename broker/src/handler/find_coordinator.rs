@@ -35,7 +35,7 @@ const SHARE_VERSION: i16 = 6;
 const NO_TOPIC: &str = "the coordinator's topic is not available yet";
 
 /// The address of the coordinator, or an error.
-struct Place {
+struct CoordinatorAddress {
     error: ErrorCode,
     message: Option<&'static str>,
     node_id: i32,
@@ -43,9 +43,9 @@ struct Place {
     port: i32,
 }
 
-impl Place {
+impl CoordinatorAddress {
     fn nowhere(error: ErrorCode, message: &'static str) -> Self {
-        Place { error, message: Some(message), node_id: -1, host: String::new(), port: -1 }
+        CoordinatorAddress { error, message: Some(message), node_id: -1, host: String::new(), port: -1 }
     }
 }
 
@@ -72,9 +72,11 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
     };
     let image = shard.image();
     let place = |key: &str| match forbidden(&gate, key).map(|error| (error, "Not authorized: the ACLs do not allow this.")).or(refusal) {
-        Some((error, message)) => Place::nowhere(error, message),
+        Some((error, message)) => CoordinatorAddress::nowhere(error, message),
         None if key_type == 2 && is_share_key(key) => coordinator(&image, SHARE_STATE_TOPIC, key, &ctx.connection.listener),
-        None if key_type == 2 => Place::nowhere(ErrorCode::InvalidRequest, "a share key has the form GROUP:TOPIC_ID:PARTITION"),
+        None if key_type == 2 => {
+            CoordinatorAddress::nowhere(ErrorCode::InvalidRequest, "a share key has the form GROUP:TOPIC_ID:PARTITION")
+        }
         None => {
             coordinator(&image, if key_type == 1 { TRANSACTION_STATE_TOPIC } else { GROUP_OFFSETS_TOPIC }, key, &ctx.connection.listener)
         }
@@ -87,21 +89,27 @@ fn is_share_key(key: &str) -> bool {
     matches!(parts[..], [partition, topic, group] if partition.parse::<i32>().is_ok() && topic.len() == 22 && !group.trim().is_empty())
 }
 
-fn coordinator(image: &MetadataImage, topic: &str, key: &str, listener: &str) -> Place {
-    let unavailable = |message| Place::nowhere(ErrorCode::CoordinatorNotAvailable, message);
+fn coordinator(image: &MetadataImage, topic: &str, key: &str, listener: &str) -> CoordinatorAddress {
+    let unavailable = |message| CoordinatorAddress::nowhere(ErrorCode::CoordinatorNotAvailable, message);
     let Some(topic) = image.topic_by_name(topic) else { return unavailable(NO_TOPIC) };
     let partition = topic.partition(partition_of(key, topic.partitions.len() as i32));
     let Some(leader) = partition.and_then(|partition| image.broker(partition.leader)).filter(|broker| !broker.fenced) else {
         return unavailable("the key's partition of the coordinator's topic has no leader");
     };
     let Some(endpoint) = leader.endpoint(listener) else { return unavailable("the coordinator advertises no address for this listener") };
-    Place { error: ErrorCode::None, message: None, node_id: leader.id.get(), host: endpoint.host.clone(), port: i32::from(endpoint.port) }
+    CoordinatorAddress {
+        error: ErrorCode::None,
+        message: None,
+        node_id: leader.id.get(),
+        host: endpoint.host.clone(),
+        port: i32::from(endpoint.port),
+    }
 }
 
-fn respond(request: FindCoordinatorRequest, version: i16, place_of: impl Fn(&str) -> Place) -> FindCoordinatorResponse {
+fn respond(request: FindCoordinatorRequest, version: i16, place_of: impl Fn(&str) -> CoordinatorAddress) -> FindCoordinatorResponse {
     // Kafka's message for success, which differs between versions.
     let success = if version < BATCHED_VERSION { "NONE" } else { "" };
-    let message = |place: &Place| Some(StrBytes::from_static_str(place.message.unwrap_or(success)));
+    let message = |place: &CoordinatorAddress| Some(StrBytes::from_static_str(place.message.unwrap_or(success)));
     let response = FindCoordinatorResponse::default();
     if version < BATCHED_VERSION {
         let place = place_of(&request.key);
@@ -134,8 +142,8 @@ mod tests {
     use crate::controller::ControllerRequest;
     use crate::controller::testing::World;
 
-    fn here() -> Place {
-        Place { error: ErrorCode::None, message: None, node_id: 1, host: "localhost".into(), port: 9092 }
+    fn here() -> CoordinatorAddress {
+        CoordinatorAddress { error: ErrorCode::None, message: None, node_id: 1, host: "localhost".into(), port: 9092 }
     }
 
     fn request() -> FindCoordinatorRequest {
@@ -165,7 +173,7 @@ mod tests {
     #[test]
     fn every_version_tells_the_place_of_every_key() {
         for version in 0..=6 {
-            for place_of in [here, || Place::nowhere(ErrorCode::InvalidRequest, "no")] {
+            for place_of in [here, || CoordinatorAddress::nowhere(ErrorCode::InvalidRequest, "no")] {
                 let (place, mut bytes) = (place_of(), BytesMut::new());
                 respond(request(), version, |_| place_of()).encode(&mut bytes, version).expect("encodes");
                 let response = FindCoordinatorResponse::decode(&mut bytes.freeze(), version).expect("decodes");

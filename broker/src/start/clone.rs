@@ -21,7 +21,7 @@ use super::log_tool::repair::home;
 use super::recover::exchange_log;
 use crate::cluster::join::register::OLD_LOG;
 use crate::cluster::node_file::NodeFile;
-use crate::cluster::place_file::{self, Place};
+use crate::cluster::place_file::{self, Provenance};
 use crate::error::{Fatal, judge_storage};
 use crate::quorum::{offline, rename};
 
@@ -99,8 +99,8 @@ fn clone(CloneCommand { data_dir: paths, name, dry_run }: &CloneCommand) -> Resu
 
 fn refuse_original(dir: &DataDir) -> Result<(), Fatal> {
     offline::on_disk(dir, async |disk| match place_file::read(&disk, dir).await.map_err(|error| judge_storage(&error.into()))? {
-        Place::Copy | Place::Unknown => Ok(()),
-        Place::Same => Err(Fatal::new(format!(
+        Provenance::Copy | Provenance::Unknown => Ok(()),
+        Provenance::Same => Err(Fatal::new(format!(
             "a node has run in {}, and would leave its cluster for good. If this is a copy all the same, such as the snapshot of a \
              volume, run `echo restored > {}` first",
             dir.root().display(),

@@ -79,7 +79,7 @@ pub(super) struct Process {
 }
 
 /// State that belongs to one core.
-pub(super) struct Place {
+pub(super) struct CoreResources {
     pub(super) id: ShardId,
     /// Maximum number of open segment files.
     pub(super) segment_files: usize,
@@ -120,9 +120,9 @@ pub(super) struct Serving<D: Disk> {
 
 impl<D: Disk> Core<D> {
     /// Opens the core's part of the store and its partitions; shard 0 opens the metadata first. Returns when all cores answer messages.
-    pub(super) async fn open(process: &Process, place: Place, disks: OpenDisks<D>, path: RecordPath<D>) -> Result<Core<D>, Fatal> {
+    pub(super) async fn open(process: &Process, place: CoreResources, disks: OpenDisks<D>, path: RecordPath<D>) -> Result<Core<D>, Fatal> {
         let Process { config, lifecycle, endpoints, buckets, telemetry, boot, .. } = process.clone();
-        let Place { id, segment_files, sendfile, pulse, mesh, metrics, connections, peers, known } = place;
+        let CoreResources { id, segment_files, sendfile, pulse, mesh, metrics, connections, peers, known } = place;
         let peers = peers.map(|peers| (Rc::clone(&peers), peers.serve()));
         let failed = |what: &str, error: &dyn std::fmt::Display| Fatal::new(format!("shard {id}: {what}: {error}"));
         let (disk, dir) = disks.first();

@@ -53,7 +53,7 @@ use crate::shard::lifecycle::{Event, Lifecycle, Phase};
 use crate::shard::messages::{ShardReply, ShardRequest};
 use crate::start::addresses::resolve_port;
 use crate::start::admin;
-use crate::start::core::{Core, Place, Process};
+use crate::start::core::{Core, CoreResources, Process};
 use crate::start::cpu_plan::Seat;
 use crate::start::data_dirs::DataDirs;
 use crate::start::metadata::no_randomness;
@@ -446,7 +446,7 @@ async fn shard_main(setup: Setup) -> Result<(), Fatal> {
     let net = Net::new(&config, Rc::clone(&metrics), quota);
     net.certificates.get_or_init(|| certificates);
     let peers = network.map(|(sockets, identity)| Peers::new(id, identity, Rc::new(sockets)));
-    let place = Place { id, segment_files, sendfile, pulse, mesh: mesh.clone(), metrics, connections: net.clone(), peers, known };
+    let place = CoreResources { id, segment_files, sendfile, pulse, mesh: mesh.clone(), metrics, connections: net.clone(), peers, known };
     let core = Core::open(&process, place, disks, record_path::on_host()).await?;
     let shard = core.shard();
 

@@ -47,7 +47,7 @@ use crate::shard::Shard;
 use crate::shard::guard::Guard;
 use crate::shard::lifecycle::{Event, Lifecycle, Phase};
 use crate::shard::messages::{ShardReply, ShardRequest};
-use crate::start::core::{Core, Place, Process};
+use crate::start::core::{Core, CoreResources, Process};
 use crate::start::metadata::no_randomness;
 use crate::start::shutdown::{Action, Supervisor};
 use crate::telemetry::TelemetryStore;
@@ -190,7 +190,7 @@ impl SimulatedBroker {
             cores.push(ConnectedCore { net: Rc::clone(&net), pulse: Arc::clone(&pulse), opened: Rc::clone(&opened) });
             let peers = peers.get(i).cloned();
             let life = async move {
-                let place = Place {
+                let place = CoreResources {
                     id,
                     segment_files: SEGMENT_FILES,
                     sendfile: false,
@@ -305,7 +305,7 @@ async fn mount(config: &Config, disks: &[SimDisk]) -> Result<OpenDisks<SimDisk>,
 /// Runs a core from its start to its end.
 async fn live(
     process: Process,
-    place: Place,
+    place: CoreResources,
     disks: OpenDisks<SimDisk>,
     net: Rc<Net>,
     opened: Rc<OnceCell<OpenCore>>,

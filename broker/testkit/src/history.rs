@@ -10,7 +10,7 @@ use bytes::Bytes;
 /// A record: its producer, and its number among the records of this producer in this partition.
 pub type Sent = (u32, u64);
 /// The error says which promise was broken.
-pub type Verdict = Result<(), String>;
+pub type CheckResult = Result<(), String>;
 
 /// The value of a record: `PRODUCER-NUMBER-` and padding. It is text, so that any client can write it.
 pub fn value((producer, number): Sent, padding: usize) -> Vec<u8> {
@@ -102,7 +102,7 @@ impl History {
     }
 
     /// Notes that records were acknowledged, the first of them at `base_offset`.
-    pub fn acknowledged(&mut self, partition: i32, base_offset: i64, records: &[Sent]) -> Verdict {
+    pub fn acknowledged(&mut self, partition: i32, base_offset: i64, records: &[Sent]) -> CheckResult {
         for (offset, record) in (base_offset..).zip(records) {
             self.note(partition, offset, *record)?;
             self.partitions.entry(partition).or_default().last_batches.insert(record.0, base_offset);
@@ -111,7 +111,7 @@ impl History {
     }
 
     /// Notes the records of a fetch from `position`.
-    pub fn read(&mut self, partition: i32, position: i64, high_watermark: i64, records: &[(i64, Bytes)]) -> Verdict {
+    pub fn read(&mut self, partition: i32, position: i64, high_watermark: i64, records: &[(i64, Bytes)]) -> CheckResult {
         for (expected, (offset, value)) in (position..).zip(records) {
             if *offset != expected {
                 return Err(format!("partition {partition}: a reader expected offset {expected} and got {offset}"));
@@ -126,7 +126,7 @@ impl History {
     }
 
     /// Checks a latest offset that the leader returned. `end` is [`History::end`] from before the request.
-    pub fn latest(&self, partition: i32, end: i64, latest: i64) -> Verdict {
+    pub fn latest(&self, partition: i32, end: i64, latest: i64) -> CheckResult {
         if latest < end && !self.is_excused {
             return Err(format!("partition {partition}: the latest offset is {latest}, so the records up to {end} are lost"));
         }
@@ -155,7 +155,7 @@ impl History {
     }
 
     /// Checks a log start offset.
-    pub fn start(&self, partition: i32, start: i64) -> Verdict {
+    pub fn start(&self, partition: i32, start: i64) -> CheckResult {
         let deletable = self.partitions.get(&partition).map_or(0, |known| known.deletable);
         if start > deletable && !self.is_excused {
             return Err(format!("partition {partition}: the log starts at {start}, so the records from {deletable} on are lost"));
@@ -164,7 +164,7 @@ impl History {
     }
 
     /// Compares a whole log with everything that clients know.
-    pub fn check(&mut self, partition: i32, start: i64, records: &[(i64, Bytes)]) -> Verdict {
+    pub fn check(&mut self, partition: i32, start: i64, records: &[(i64, Bytes)]) -> CheckResult {
         if self.is_excused {
             return Ok(());
         }
@@ -188,7 +188,7 @@ impl History {
         Ok(())
     }
 
-    fn note(&mut self, partition: i32, offset: i64, record: Sent) -> Verdict {
+    fn note(&mut self, partition: i32, offset: i64, record: Sent) -> CheckResult {
         let known = self.partitions.entry(partition).or_default();
         let (other_record, other_offset) = (known.known.insert(offset, record), known.offsets.insert(record, offset));
         match (other_record.filter(|other| *other != record), other_offset.filter(|other| *other != offset)) {
@@ -215,7 +215,7 @@ impl History {
     }
 
     /// Notes a committed offset that was acknowledged or returned. `floor` is [`History::floor`] from before the request.
-    pub fn committed(&mut self, group: &str, partition: i32, floor: Option<i64>, offset: Option<i64>) -> Verdict {
+    pub fn committed(&mut self, group: &str, partition: i32, floor: Option<i64>, offset: Option<i64>) -> CheckResult {
         let commits = self.commits.entry((group.to_owned(), partition)).or_default();
         if let Some(offset) = offset.filter(|offset| !commits.tried.contains(offset)) {
             return Err(format!("group {group}, partition {partition}: nobody has committed offset {offset}"));

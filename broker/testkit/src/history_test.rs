@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::history::{History, Verdict, value};
+use crate::history::{CheckResult, History, value};
 
 /// A log of producer 7 with these record numbers.
 fn log(start: i64, numbers: &[u64]) -> Vec<(i64, Bytes)> {
@@ -17,7 +17,7 @@ fn history() -> History {
 }
 
 #[track_caller]
-fn finds(verdict: Verdict, words: &str) {
+fn finds(verdict: CheckResult, words: &str) {
     assert!(verdict.as_ref().is_err_and(|error| error.contains(words)), "{verdict:?} does not say {words:?}");
 }
 

@@ -9,7 +9,7 @@ use coreline_storage::io::sim::Rng;
 use coreline_wire::ErrorCode;
 
 use super::client::{Client, Failed, Network, Routes};
-use super::history::{History, Sent, Verdict, value};
+use super::history::{CheckResult, History, Sent, value};
 use super::requests::{EARLIEST, LATEST};
 
 /// The clients of one topic.
@@ -52,7 +52,7 @@ impl Load {
     }
 
     /// Backs off after a failure that Kafka's clients retry. Any other would reach the application, and is an error.
-    pub async fn retry<N: Network>(&self, client: &mut Client<N>, who: &str, failed: Failed) -> Verdict {
+    pub async fn retry<N: Network>(&self, client: &mut Client<N>, who: &str, failed: Failed) -> CheckResult {
         if !failed.is_retriable() {
             return Err(format!("topic {}: {who} got {failed:?}", self.topic));
         }
@@ -61,7 +61,7 @@ impl Load {
     }
 
     /// An idempotent producer of one partition. It repeats each batch until it is acknowledged, then pauses for up to `pause`.
-    pub async fn produce<N: Network>(self: Arc<Self>, network: N, partition: i32, id: u32, pause: Duration, seed: u64) -> Verdict {
+    pub async fn produce<N: Network>(self: Arc<Self>, network: N, partition: i32, id: u32, pause: Duration, seed: u64) -> CheckResult {
         let (mut client, mut rng) = (Client::new(&network), Rng::new(seed ^ (u64::from(id) << 32)));
         let (mut identity, mut next) = (None, 0);
         self.history().producer(partition, id);
@@ -103,7 +103,7 @@ impl Load {
     }
 
     /// Reads every partition completely and compares it with the history. The producers must have ended.
-    pub async fn check<N: Network>(&self, network: &N) -> Verdict {
+    pub async fn check<N: Network>(&self, network: &N) -> CheckResult {
         let mut client = Client::sharing(network, &self.routes);
         let deadline = network.now() + N::PATIENCE;
         for partition in 0..self.partitions {

@@ -20,7 +20,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::{Decodable, Encodable, Request, StrBytes};
 
 use super::client::{Client, Failed, Network, TIMEOUT, checked, text};
-use super::history::Verdict;
+use super::history::CheckResult;
 use super::load::Load;
 use super::requests::{EARLIEST, LATEST};
 
@@ -65,7 +65,7 @@ struct Member<N: Network> {
 }
 
 /// Runs a member of one of [`GROUPS`] until the load is over, with `pause` between its turns.
-pub async fn consume<N: Network>(load: Arc<Load>, network: N, group: &'static str, number: u32, pause: Duration) -> Verdict {
+pub async fn consume<N: Network>(load: Arc<Load>, network: N, group: &'static str, number: u32, pause: Duration) -> CheckResult {
     let client = Client::sharing(&network, &load.routes);
     let id = if group == CLASSIC { StrBytes::default() } else { text(&format!("member-{number}")) };
     let (owned, partitions, positions) = Default::default();

@@ -9,7 +9,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use coreline_testkit::client::{Client, Network, checked, text};
-use coreline_testkit::history::Verdict;
+use coreline_testkit::history::CheckResult;
 use coreline_testkit::load::Load;
 use coreline_testkit::machine::skipped;
 use coreline_testkit::namespaces::{BRIDGE, Namespaces, host, on_own_thread};
@@ -39,7 +39,7 @@ struct Site {
 /// One producer for each partition of a topic.
 pub(crate) struct Writers {
     load: Arc<Load>,
-    threads: Vec<JoinHandle<Verdict>>,
+    threads: Vec<JoinHandle<CheckResult>>,
 }
 
 impl Site {

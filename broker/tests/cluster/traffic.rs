@@ -7,7 +7,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use coreline_testkit::client::{Client, Failed, Network};
-use coreline_testkit::history::Verdict;
+use coreline_testkit::history::CheckResult;
 use coreline_testkit::load::Load;
 use coreline_testkit::member::{GROUPS, consume};
 use coreline_testkit::nodes::{Cluster, report};
@@ -23,8 +23,8 @@ const MEMBER_PAUSE: Duration = Duration::from_millis(100);
 /// One idempotent producer per partition of [`TOPIC`], and a group of each protocol with two members.
 pub(crate) struct Traffic {
     load: Arc<Load>,
-    producers: Vec<JoinHandle<Verdict>>,
-    members: Vec<JoinHandle<Verdict>>,
+    producers: Vec<JoinHandle<CheckResult>>,
+    members: Vec<JoinHandle<CheckResult>>,
 }
 
 impl Traffic {

@@ -12,7 +12,7 @@ use coreline_broker::start::simulated::SimulatedBroker;
 use coreline_broker::time;
 use coreline_storage::io::sim::Rng;
 use coreline_testkit::client::{Client, Failed, Network, TIMEOUT, checked, text};
-use coreline_testkit::history::Verdict;
+use coreline_testkit::history::CheckResult;
 use coreline_testkit::load::Load;
 use coreline_testkit::requests::{EARLIEST, LATEST};
 use coreline_wire::ErrorCode;
@@ -88,7 +88,7 @@ async fn pause(rng: &mut Rng, most_ms: u64) {
 }
 
 /// Reads a partition repeatedly, each time from a random offset to the end.
-pub(crate) async fn consume(load: Arc<Load>, mut client: Client<Lone>, partition: i32, mut rng: Rng) -> Verdict {
+pub(crate) async fn consume(load: Arc<Load>, mut client: Client<Lone>, partition: i32, mut rng: Rng) -> CheckResult {
     let mut next = 0;
     while !load.is_written.load(Ordering::Relaxed) {
         match client.fetch_within(load.topic, partition, next, Duration::from_millis(500)).await {
@@ -109,7 +109,7 @@ pub(crate) async fn consume(load: Arc<Load>, mut client: Client<Lone>, partition
 }
 
 /// Deletes records from time to time, also the last ones of a producer, which must be able to go on.
-pub(crate) async fn delete(load: Arc<Load>, mut client: Client<Lone>, partition: i32, mut rng: Rng) -> Verdict {
+pub(crate) async fn delete(load: Arc<Load>, mut client: Client<Lone>, partition: i32, mut rng: Rng) -> CheckResult {
     while !load.is_written.load(Ordering::Relaxed) {
         pause(&mut rng, 2_000).await;
         client.refresh().await;
@@ -130,7 +130,7 @@ pub(crate) async fn delete(load: Arc<Load>, mut client: Client<Lone>, partition:
 }
 
 /// Commits increasing offsets and reads each back. The last read is from the broker that runs after the last fault.
-pub(crate) async fn commit(load: Arc<Load>, mut client: Client<Lone>, group: String, mut rng: Rng) -> Verdict {
+pub(crate) async fn commit(load: Arc<Load>, mut client: Client<Lone>, group: String, mut rng: Rng) -> CheckResult {
     let mut offset = 0;
     loop {
         let is_last = load.is_written.load(Ordering::Relaxed);

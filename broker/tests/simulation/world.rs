@@ -14,7 +14,7 @@ use coreline_broker::start::simulated::{Main, SimulatedBroker};
 use coreline_storage::io::sim::{CrashMode, Fault, Rng};
 use coreline_storage::io::{IoOp, SimDisk};
 use coreline_testkit::client::{Client, Failed};
-use coreline_testkit::history::Verdict;
+use coreline_testkit::history::CheckResult;
 use coreline_testkit::load::Load;
 use coreline_wire::ErrorCode;
 
@@ -185,6 +185,6 @@ async fn clients(seed: u64, loads: Loads, address: Lone) {
 }
 
 /// Ends the run as soon as a client finds a broken promise.
-async fn keep(topic: &'static str, client: impl Future<Output = Verdict>) {
+async fn keep(topic: &'static str, client: impl Future<Output = CheckResult>) {
     client.await.unwrap_or_else(|broken| panic!("topic {topic}: {broken}"));
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::frame::{self, EntriesSum, FILE_UNIT, FRAME_HEADER_BYTES, Fragment, FrameHeader, entry_bytes, fragment_bytes_max};
 use super::shared::SharedFrames;
-use super::space::{Place, Space};
+use super::space::{FramePosition, Space};
 use super::{EntryData, EntryHeader, Identity};
 use crate::io::shared_memory::{Piece, PrivateMemory};
 use crate::io::streaming::{self, STREAMED_BYTES_MIN};
@@ -97,7 +97,7 @@ struct Building<D: Disk> {
     /// Beyond this position and `used`, the buffer has only zeros.
     stale_until: usize,
     sum: EntriesSum,
-    place: Place,
+    place: FramePosition,
     sequence: u64,
     entries: u32,
     data_bytes: u64,
@@ -113,7 +113,7 @@ struct Building<D: Disk> {
 /// A sealed frame on its way to the disk.
 pub(super) struct Sealed {
     pub(super) sequence: u64,
-    pub(super) place: Place,
+    pub(super) place: FramePosition,
     /// Its bytes before the padding.
     pub(super) used: usize,
     pub(super) entries: u32,
@@ -250,7 +250,7 @@ impl<D: Disk> FrameQueue<D> {
     }
 
     /// Closes the frame being built and begins the next one, of at least `len_min` bytes.
-    fn begin(&mut self, disk: &D, len_min: usize, written: u64) -> Place {
+    fn begin(&mut self, disk: &D, len_min: usize, written: u64) -> FramePosition {
         self.close_building();
         let len_min = self.space.padded(len_min);
         let mut place = self.space.place(len_min).expect("room was checked");

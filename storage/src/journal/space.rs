@@ -14,7 +14,7 @@ const MARKS_PER_FILE: u64 = 256;
 
 /// Where a frame goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct FramePosition {
     /// Its slot.
     pub(super) slot: u64,
     /// Byte position in the slot's file.
@@ -119,7 +119,7 @@ impl Space {
 
     /// Returns the place of the next frame, which needs at least `len_min` bytes. Moves to the next slot if necessary; `None` if none is
     /// free.
-    pub(super) fn place(&mut self, len_min: usize) -> Option<Place> {
+    pub(super) fn place(&mut self, len_min: usize) -> Option<FramePosition> {
         if self.head_position + len_min as u64 > self.file_bytes {
             if self.head_slot + 1 - self.oldest_slot >= self.files_max {
                 return None;
@@ -130,7 +130,7 @@ impl Space {
             self.head_first = self.last_sequence + 1;
         }
         let rest = self.file_bytes - self.head_position;
-        Some(Place { slot: self.head_slot, position: self.head_position, len_max: rest.min(self.frame_bytes_max as u64) as usize })
+        Some(FramePosition { slot: self.head_slot, position: self.head_position, len_max: rest.min(self.frame_bytes_max as u64) as usize })
     }
 
     /// Records that frame `sequence` takes `len` bytes at the last returned place.
@@ -219,7 +219,7 @@ mod tests {
         Space::new(4096, MIB, 3, 256 * 1024)
     }
 
-    fn put(space: &mut Space, len: usize) -> Option<Place> {
+    fn put(space: &mut Space, len: usize) -> Option<FramePosition> {
         let place = space.place(len)?;
         let next = space.last_sequence() + 1;
         space.advance(next, len);
@@ -251,7 +251,7 @@ mod tests {
         space.release(4);
         assert_eq!(space.retire(), Some(0));
         assert_eq!((space.retire(), space.bytes_used()), (None, 2 * MIB));
-        assert_eq!(put(&mut space, 4096).unwrap(), Place { slot: 3, position: 0, len_max: 256 * 1024 });
+        assert_eq!(put(&mut space, 4096).unwrap(), FramePosition { slot: 3, position: 0, len_max: 256 * 1024 });
         space.release(13);
         assert_eq!(space.bytes_used(), 0, "all released");
         assert_eq!((space.retire(), space.retire(), space.retire()), (Some(1), Some(2), None), "the head slot stays");

@@ -40,10 +40,10 @@ pub(super) struct Pieces {
 pub(super) struct Piece {
     pub(super) position: u64,
     pub(super) len: u32,
-    place: Place,
+    place: Location,
 }
 
-enum Place {
+enum Location {
     File(<OfflineDisk as Disk>::File, u64),
     Memory(Box<[u8]>),
 }
@@ -100,8 +100,8 @@ impl Journaled {
         };
         let len = data.len() as u32;
         let place = match part.place {
-            Some((file, at)) => Place::File(file.clone(), at + data.start as u64),
-            None => Place::Memory(part.data[data].into()),
+            Some((file, at)) => Location::File(file.clone(), at + data.start as u64),
+            None => Location::Memory(part.data[data].into()),
         };
         let pieces = self.all.entry(part.header.partition).or_default();
         pieces.segments.entry(part.header.segment_base).or_default().push(Piece { position, len, place });
@@ -144,8 +144,8 @@ impl Piece {
         }
         let (out, skipped) = (&mut bytes[(from - position) as usize..(to - position) as usize], from - self.position);
         match &self.place {
-            Place::Memory(data) => out.copy_from_slice(&data[skipped as usize..][..out.len()]),
-            Place::File(file, at) => {
+            Location::Memory(data) => out.copy_from_slice(&data[skipped as usize..][..out.len()]),
+            Location::File(file, at) => {
                 let data = block_on(file.read_at(at + skipped, out.len()))?;
                 out[..data.len()].copy_from_slice(&data);
             }

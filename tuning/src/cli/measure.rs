@@ -19,7 +19,7 @@ use crate::profile::{Profile, known};
 use crate::prove::bench::{Bench, Figure};
 use crate::prove::disk::{DiskFile, DiskProbe};
 use crate::prove::probe::{Distribution, LatencyProbe};
-use crate::prove::{self, Measure, Proof, ProveError, Subject, Verdict, reach};
+use crate::prove::{self, Conclusion, Measure, Proof, ProveError, Subject, reach};
 use crate::transaction::{self, Outcome};
 use crate::tree::HostTree;
 
@@ -229,7 +229,7 @@ pub(super) fn prove(common: &Common, arguments: &Arguments) -> Result<Answer, Fa
     }
     drop(locked);
     drop(stopped);
-    let helped: Vec<&str> = proofs.iter().filter(|p| p.verdict == Verdict::Helps).map(|p| p.knob.as_str()).collect();
+    let helped: Vec<&str> = proofs.iter().filter(|p| p.verdict == Conclusion::Helps).map(|p| p.knob.as_str()).collect();
     text += &if helped.is_empty() { "no knob helps more than the noise\n".to_owned() } else { format!("helps: {}\n", helped.join(" ")) };
     if !disk.borrow().is_direct {
         text += "no direct I/O on this file system: the disk figures are those of the page cache (use --dir)\n";
@@ -295,10 +295,10 @@ fn ratio(value: f64) -> String {
 }
 
 fn table(proof: &Proof) -> String {
-    let word = |v: Verdict| match v {
-        Verdict::Helps => "helps",
-        Verdict::Unclear => "unclear",
-        Verdict::Harms => "HARMS",
+    let word = |v: Conclusion| match v {
+        Conclusion::Helps => "helps",
+        Conclusion::Unclear => "unclear",
+        Conclusion::Harms => "HARMS",
     };
     let mut text = format!("{}: {} ({} rounds)\n", proof.knob, word(proof.verdict), proof.rounds);
     for c in &proof.comparisons {

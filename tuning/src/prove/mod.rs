@@ -62,13 +62,13 @@ pub struct Comparison {
     /// The noise of this host: the ratio (above 1) that two successive As may have.
     pub noise: f64,
     /// The verdict.
-    pub verdict: Verdict,
+    pub verdict: Conclusion,
 }
 
 /// Whether a metric or a knob is better.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Verdict {
+pub enum Conclusion {
     /// Better by more than the noise.
     Helps,
     /// No clear difference.
@@ -87,7 +87,7 @@ pub struct Proof {
     /// By metric.
     pub comparisons: Vec<Comparison>,
     /// `Harms` if any metric is worse.
-    pub verdict: Verdict,
+    pub verdict: Conclusion,
 }
 
 /// Why a measurement failed.
@@ -155,9 +155,9 @@ pub fn judge(knob: &str, off: &[Vec<Metric>], on: &[Vec<Metric>]) -> Proof {
     let count = off.first().map_or(0, Vec::len);
     let comparisons: Vec<Comparison> = (0..count).map(|m| compare(m, count, off, on)).collect();
     let verdict = match comparisons.iter().map(|c| c.verdict).max() {
-        Some(Verdict::Harms) => Verdict::Harms,
-        _ if comparisons.iter().any(|c| c.verdict == Verdict::Helps) => Verdict::Helps,
-        _ => Verdict::Unclear,
+        Some(Conclusion::Harms) => Conclusion::Harms,
+        _ if comparisons.iter().any(|c| c.verdict == Conclusion::Helps) => Conclusion::Helps,
+        _ => Conclusion::Unclear,
     };
     Proof { knob: knob.to_owned(), rounds: on.len(), comparisons, verdict }
 }
@@ -171,11 +171,11 @@ fn compare(metric: usize, metrics: usize, off: &[Vec<Metric>], on: &[Vec<Metric>
     let noise = stats::interval(&noise, ALPHA / metrics as f64).1.exp();
     let (ratio, low, high) = (mean.exp(), (mean - half).exp(), (mean + half).exp());
     let verdict = if high < 1.0 && ratio < 1.0 / noise {
-        Verdict::Helps
+        Conclusion::Helps
     } else if low > 1.0 && ratio > noise {
-        Verdict::Harms
+        Conclusion::Harms
     } else {
-        Verdict::Unclear
+        Conclusion::Unclear
     };
     let median = |all: &[Vec<Metric>]| stats::median(all.iter().map(|m| m[metric].value).collect());
     Comparison { metric: off[0][metric].name.clone(), before: median(off), after: median(on), ratio, low, high, noise, verdict }
@@ -231,15 +231,15 @@ mod tests {
     #[test]
     fn a_gain_is_found_also_below_a_drift() {
         for seed in 0..20 {
-            assert_eq!(runs(seed, 8, 0.0, 0.85).verdict, Verdict::Helps, "seed {seed}");
-            assert_eq!(runs(seed, 8, 0.02, 0.85).verdict, Verdict::Helps, "seed {seed}");
-            assert_eq!(runs(seed, 8, 0.02, 1.2).verdict, Verdict::Harms, "seed {seed}");
+            assert_eq!(runs(seed, 8, 0.0, 0.85).verdict, Conclusion::Helps, "seed {seed}");
+            assert_eq!(runs(seed, 8, 0.02, 0.85).verdict, Conclusion::Helps, "seed {seed}");
+            assert_eq!(runs(seed, 8, 0.02, 1.2).verdict, Conclusion::Harms, "seed {seed}");
         }
     }
 
     #[test]
     fn nothing_is_called_nothing() {
-        let wrong = (0..200).filter(|seed| runs(*seed, 8, 0.01, 1.0).verdict != Verdict::Unclear).count();
+        let wrong = (0..200).filter(|seed| runs(*seed, 8, 0.01, 1.0).verdict != Conclusion::Unclear).count();
         assert!(wrong <= 14, "{wrong} of 200 without an effect were called good or bad; 10 are expected at most");
     }
 
@@ -289,7 +289,7 @@ mod tests {
     fn the_knob_is_off_at_the_end_whatever_happens() {
         let (proof, on) = try_prove(false, false, false);
         let proof = proof.expect("proves");
-        assert!(!on && proof.verdict == Verdict::Helps && (proof.comparisons[0].ratio - 0.5).abs() < 1e-9, "{proof:?}");
+        assert!(!on && proof.verdict == Conclusion::Helps && (proof.comparisons[0].ratio - 0.5).abs() < 1e-9, "{proof:?}");
         assert!(matches!(try_prove(false, true, false), (Err(ProveError::Probe(_)), false)));
         assert!(matches!(try_prove(false, false, true), (Err(ProveError::Stopped), false)));
         assert!(matches!(try_prove(true, false, false), (Err(ProveError::Stuck { .. }), true)));

@@ -47,7 +47,7 @@ impl Credentials {
 pub(super) struct Account {
     /// Held during a check, so that many requests with the same credentials cause one.
     pub(super) turn: Arc<Semaphore>,
-    verdict: Mutex<Verdict>,
+    verdict: Mutex<LoginState>,
     recognition: Mutex<Option<Recognition>>,
 }
 
@@ -67,7 +67,7 @@ impl Recognition {
 }
 
 #[derive(Clone, Default)]
-pub(super) enum Verdict {
+pub(super) enum LoginState {
     #[default]
     Untried,
     Refused,
@@ -82,11 +82,11 @@ impl Account {
         Arc::new(Account { turn: Arc::new(Semaphore::new(1)), verdict: Mutex::default(), recognition: Mutex::default() })
     }
 
-    pub(super) fn verdict(&self) -> Verdict {
+    pub(super) fn verdict(&self) -> LoginState {
         locked(&self.verdict).clone()
     }
 
-    pub(super) fn judge(&self, verdict: Verdict) {
+    pub(super) fn judge(&self, verdict: LoginState) {
         *locked(&self.verdict) = verdict;
     }
 
@@ -102,7 +102,7 @@ impl Account {
     /// The login, if it needs no new check.
     pub(super) fn login(&self, now: Instant) -> Option<Login> {
         match self.verdict() {
-            Verdict::Accepted { login, at } if now.saturating_duration_since(at) < LOGIN_REMEMBERED_FOR => Some(login),
+            LoginState::Accepted { login, at } if now.saturating_duration_since(at) < LOGIN_REMEMBERED_FOR => Some(login),
             _ => None,
         }
     }
@@ -122,7 +122,7 @@ impl Accounts {
     pub(super) fn of(&mut self, header: &str, now: Instant) -> Arc<Account> {
         let name = Hash::Sha256.sign(self.key.as_bytes(), header.as_bytes());
         if self.all.len() >= ACCOUNTS_MAX && !self.all.contains_key(&name) {
-            let worth = |(used, account): &(Instant, Arc<Account>)| (matches!(account.verdict(), Verdict::Accepted { .. }), *used);
+            let worth = |(used, account): &(Instant, Arc<Account>)| (matches!(account.verdict(), LoginState::Accepted { .. }), *used);
             let least = self.all.iter().min_by_key(|(_, entry)| worth(entry)).map(|(name, _)| name.clone());
             self.all.remove(&least.unwrap_or_default());
         }
@@ -143,9 +143,9 @@ mod tests {
     #[test]
     fn a_login_is_remembered_for_a_minute_and_wrong_ones_do_not_push_it_out() {
         let (mut accounts, now) = (Accounts::new("key".into()), Instant::now());
-        accounts.of("right", now).judge(Verdict::Accepted { login: Login::default(), at: now });
+        accounts.of("right", now).judge(LoginState::Accepted { login: Login::default(), at: now });
         let later = now + LOGIN_REMEMBERED_FOR / 2;
-        (0..2 * ACCOUNTS_MAX).for_each(|n| accounts.of(&n.to_string(), later).judge(Verdict::Refused));
+        (0..2 * ACCOUNTS_MAX).for_each(|n| accounts.of(&n.to_string(), later).judge(LoginState::Refused));
         assert_eq!(accounts.all.len(), ACCOUNTS_MAX);
         assert!(accounts.of("right", later).login(later).is_some());
         assert!(accounts.of("right", later).login(now + LOGIN_REMEMBERED_FOR).is_none());

@@ -11,7 +11,7 @@ use coreline_client::produce::Producer;
 use coreline_schema::Parsers;
 use coreline_view::embed::{Client, Login, NoClient, Room};
 
-use super::accounts::{Account, Accounts, Credentials, Recognition, Verdict};
+use super::accounts::{Account, Accounts, Credentials, LoginState, Recognition};
 use super::answer::{Answer, Refusal};
 use super::limits::{CLIENT_REST_MAX, MEMORY_BYTES_MAX, OPERATION_MAX, RESTING_CLIENTS_MAX};
 use super::query::Query;
@@ -97,7 +97,7 @@ impl Service {
     pub(super) fn log_in(&self, account: &Arc<Account>, credentials: Credentials, peer: IpAddr) -> Result<Login, Refusal> {
         let user = credentials.user.as_deref();
         // Only new credentials are a guess. So a client that repeats an old password does not lock out the others on its host.
-        let is_guess = matches!(account.verdict(), Verdict::Untried);
+        let is_guess = matches!(account.verdict(), LoginState::Untried);
         if is_guess && !locked(&self.failures).admit(peer, Instant::now()) {
             self.process.login_failed(user, peer, "too many failed logins from this address");
             return Err(Refusal::new(429, "Too many failed logins from your address. Wait a minute."));
@@ -119,7 +119,7 @@ impl Service {
                 self.process.login_failed(user, peer, "an ACL with a host applies to the user");
             }
         })?;
-        account.judge(Verdict::Accepted { login: login.clone(), at: Instant::now() });
+        account.judge(LoginState::Accepted { login: login.clone(), at: Instant::now() });
         // After a repeated check the account has clients already, and those have producer ids.
         if is_guess {
             self.rest(link);
@@ -197,7 +197,7 @@ impl Service {
     }
 
     fn forget(&self, account: &Arc<Account>) {
-        account.judge(Verdict::Refused);
+        account.judge(LoginState::Refused);
         account.recognize(None);
         locked(&self.resting).retain(|(_, link)| !Arc::ptr_eq(&link.account, account));
     }

@@ -11,7 +11,7 @@ use super::{record, records, topics};
 use crate::Work;
 use crate::limits::{FETCH_BYTES, READ_BYTES_PER_SECOND, ROWS};
 use crate::outlet::Download;
-use crate::records::filter::{Doubt, Filter, Verdict};
+use crate::records::filter::{Doubt, Filter, MatchResult};
 use crate::records::sieve::{self, Sieve};
 use crate::records::{csv, reader};
 use crate::reply::{Reply, Trouble};
@@ -121,13 +121,13 @@ impl Export<'_, '_> {
     }
 
     /// The search sees the decoded record, and the file gets the stored one.
-    fn add(&mut self, record: &Fetched<'_>, readings: &Readings, verdict: Verdict) -> Result<(), Trouble> {
+    fn add(&mut self, record: &Fetched<'_>, readings: &Readings, verdict: MatchResult) -> Result<(), Trouble> {
         let passing = readings.iter().find(|reading| matches!(reading, Reading::Failed { is_passing: true, .. })).and_then(Reading::doubt);
-        if let Some(why) = passing.filter(|_| verdict == Verdict::Doubt(Doubt::Undecoded)) {
+        if let Some(why) = passing.filter(|_| verdict == MatchResult::Doubt(Doubt::Undecoded)) {
             let place = format!("Offset {} of partition {}", record.offset, record.partition);
             return Err(Trouble::new(409, format!("{place} cannot be searched now, so the download would be incomplete: {why}")));
         }
-        if verdict != Verdict::Match {
+        if verdict != MatchResult::Match {
             return Ok(());
         }
         self.records += 1;

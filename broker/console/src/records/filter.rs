@@ -41,7 +41,7 @@ enum Test {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(crate) enum MatchResult {
     Match,
     Miss,
     Doubt(Doubt),
@@ -88,7 +88,7 @@ impl Doubt {
 }
 
 pub(crate) struct Judged {
-    pub(crate) verdict: Verdict,
+    pub(crate) verdict: MatchResult,
     /// A bit for each of [`Filter::fields`] that the record has.
     pub(crate) fields_seen: u64,
 }
@@ -186,7 +186,7 @@ impl Filter {
             let outcome = subject.undergo(test);
             let fields_seen = *fields_seen.get_or_insert(outcome.fields_seen);
             if outcome.holds == Some(true) {
-                return Judged { verdict: Verdict::Match, fields_seen };
+                return Judged { verdict: MatchResult::Match, fields_seen };
             }
             doubt = doubt.or(outcome.is_too_deep.then_some(Doubt::TooDeep)).or(outcome.has_other_type.then_some(Doubt::OtherType));
         }
@@ -196,7 +196,7 @@ impl Filter {
         let doubt = undecoded.or_else(|| if has_room { self.near_miss(&mut subject).or(doubt) } else { Some(Doubt::TooLarge) });
         let doubt = doubt.or_else(|| (is_for_fields && subject.is_opaque()).then_some(Doubt::NotJson));
         let doubt = doubt.or_else(|| subject.has_binary_data().then_some(Doubt::Binary));
-        Judged { verdict: doubt.map_or(Verdict::Miss, Verdict::Doubt), fields_seen: fields_seen.unwrap_or(0) }
+        Judged { verdict: doubt.map_or(MatchResult::Miss, MatchResult::Doubt), fields_seen: fields_seen.unwrap_or(0) }
     }
 
     fn near_miss(&self, subject: &mut Subject<'_>) -> Option<Doubt> {

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use coreline_view::decode::{Part, Reading, SchemaId};
 use coreline_view::embed::{Client, Fetched, Partition, Peek};
 
-use super::filter::{Doubt, Verdict};
+use super::filter::{Doubt, MatchResult};
 use super::scan::{Log, Seen};
 use super::sieve::Sieve;
 use super::tally::Tally;
@@ -84,9 +84,9 @@ impl Log<Row> for Reader<'_> {
         let peeked = self.sieve.peek(self.client, &(self.topic.to_owned(), partition), &peek, &mut |record, readings, judged| {
             let (&Fetched { offset, timestamp, .. }, bytes) = (record, size(record));
             let preview = |part: Part| Some(Preview::of(part.of(record)?, &readings[part as usize], self.shows_stored));
-            let is_wanted = judged.verdict == Verdict::Match;
+            let is_wanted = judged.verdict == MatchResult::Match;
             let row = is_wanted.then(|| Row { partition, offset, timestamp, key: preview(Part::Key), value: preview(Part::Value), bytes });
-            if judged.verdict == Verdict::Doubt(Doubt::Undecoded) && self.effort.undecoded.is_none() {
+            if judged.verdict == MatchResult::Doubt(Doubt::Undecoded) && self.effort.undecoded.is_none() {
                 self.effort.undecoded = readings.iter().rev().find_map(Reading::doubt).map(str::to_owned);
             }
             self.effort.tally.add(partition, offset, judged);

@@ -6,7 +6,7 @@ use coreline_testkit::random::Random;
 use coreline_testkit::seeds::seeds;
 use coreline_view::embed::Fetched;
 
-use super::filter::{Doubt, Filter, Verdict};
+use super::filter::{Doubt, Filter, MatchResult};
 use super::tally::{Claim, Tally};
 
 fn record<'a>(key: Option<&'a [u8]>, value: &'a [u8]) -> Fetched<'a> {
@@ -25,7 +25,7 @@ fn record<'a>(key: Option<&'a [u8]>, value: &'a [u8]) -> Fetched<'a> {
     }
 }
 
-fn verdict(kind: &str, query: &str, record: &Fetched<'_>) -> Verdict {
+fn verdict(kind: &str, query: &str, record: &Fetched<'_>) -> MatchResult {
     Filter::new(kind, query, "all").unwrap_or_else(|why| panic!("{query}: {why}")).judge(record, true).verdict
 }
 
@@ -38,7 +38,7 @@ fn claim(kind: &str, query: &str, record: &Fetched<'_>) -> Option<Claim> {
     let judged = filter.judge(record, true);
     let mut tally = Tally::default();
     tally.add(0, 0, &judged);
-    (judged.verdict != Verdict::Match).then(|| tally.claim(&filter, false))
+    (judged.verdict != MatchResult::Match).then(|| tally.claim(&filter, false))
 }
 
 /// A value of the model.
@@ -285,8 +285,8 @@ fn any_part_of_a_string_is_found_wherever_and_however_it_is_stored() {
         }
         let in_any_case = |c: &char| if *c != 'ß' && random.below(2) == 0 { c.to_uppercase().to_string() } else { c.to_string() };
         let typed: String = part.iter().map(in_any_case).collect();
-        assert_eq!(verdict("text", &typed, &record), Verdict::Match, "seed {seed}: {typed} in {stored}");
-        assert_ne!(verdict("text", &format!("{typed}#"), &record), Verdict::Match, "seed {seed}");
+        assert_eq!(verdict("text", &typed, &record), MatchResult::Match, "seed {seed}: {typed} in {stored}");
+        assert_ne!(verdict("text", &format!("{typed}#"), &record), MatchResult::Match, "seed {seed}");
         let as_class = |c: &char| match random.below(3) {
             0 if *c != '\n' => ".".to_owned(),
             1 if c.is_alphabetic() => r"\w".to_owned(),
@@ -294,7 +294,7 @@ fn any_part_of_a_string_is_found_wherever_and_however_it_is_stored() {
             _ => regex::escape(&c.to_string()),
         };
         let expression: String = part.iter().map(as_class).collect();
-        assert_eq!(verdict("regex", &expression, &record), Verdict::Match, "seed {seed}: {expression} in {stored}");
+        assert_eq!(verdict("regex", &expression, &record), MatchResult::Match, "seed {seed}: {expression} in {stored}");
     }
 }
 
@@ -349,7 +349,7 @@ fn the_habits_of_other_tools_find_the_record() {
     let by_regex = [r"\w{4} \w{3} \w{6}\s\d", r"[^a-z]ber", r"(?i)über", r"\xc3\x9c", r"Stra\we", r"\w{2,200} der"];
     for (kind, all) in [("json", &by_fields[..]), ("text", &by_text), ("regex", &by_regex)] {
         for query in all {
-            assert_eq!(verdict(kind, query, &order()), Verdict::Match, "{query}");
+            assert_eq!(verdict(kind, query, &order()), MatchResult::Match, "{query}");
         }
     }
 }
@@ -427,23 +427,23 @@ fn what_cannot_be_searched_is_a_doubt() {
     let avro = b"\0\0\0\0\x07\xe8\x07\x08paid";
     let deep = format!("{}1{}", "[".repeat(100_000), "]".repeat(100_000));
     for (kind, query, value, wanted) in [
-        ("text", "paid", &avro[..], Verdict::Match),
-        ("text", "e8 07 08", avro, Verdict::Match),
-        ("text", r"\x07\x08pa", avro, Verdict::Match),
-        ("text", "-2", &(-2i64).to_be_bytes(), Verdict::Match),
-        ("text", "500", avro, Verdict::Doubt(Doubt::Binary)),
-        ("regex", "München", b"M\xfcnchen", Verdict::Doubt(Doubt::Binary)),
-        ("json", "id=500", avro, Verdict::Doubt(Doubt::NotJson)),
-        ("json", "id!=500", avro, Verdict::Doubt(Doubt::NotJson)),
-        ("json", "id=500", b"{'id': 500}", Verdict::Doubt(Doubt::NotJson)),
-        ("json", "id=500", br#"{"x":NaN,"id":500,"cut"#, Verdict::Match),
-        ("json", "id=500", b"{\"id\":1}\n{\"id\":500}", Verdict::Match),
-        ("json", "id=500", deep.as_bytes(), Verdict::Doubt(Doubt::TooDeep)),
+        ("text", "paid", &avro[..], MatchResult::Match),
+        ("text", "e8 07 08", avro, MatchResult::Match),
+        ("text", r"\x07\x08pa", avro, MatchResult::Match),
+        ("text", "-2", &(-2i64).to_be_bytes(), MatchResult::Match),
+        ("text", "500", avro, MatchResult::Doubt(Doubt::Binary)),
+        ("regex", "München", b"M\xfcnchen", MatchResult::Doubt(Doubt::Binary)),
+        ("json", "id=500", avro, MatchResult::Doubt(Doubt::NotJson)),
+        ("json", "id!=500", avro, MatchResult::Doubt(Doubt::NotJson)),
+        ("json", "id=500", b"{'id': 500}", MatchResult::Doubt(Doubt::NotJson)),
+        ("json", "id=500", br#"{"x":NaN,"id":500,"cut"#, MatchResult::Match),
+        ("json", "id=500", b"{\"id\":1}\n{\"id\":500}", MatchResult::Match),
+        ("json", "id=500", deep.as_bytes(), MatchResult::Doubt(Doubt::TooDeep)),
     ] {
         assert_eq!(verdict(kind, query, &record(None, value)), wanted, "{query}");
     }
     let without_room = Filter::new("text", "ü", "all").unwrap().judge(&record(None, br#""\u00fc""#), false);
-    assert_eq!(without_room.verdict, Verdict::Doubt(Doubt::TooLarge));
+    assert_eq!(without_room.verdict, MatchResult::Doubt(Doubt::TooLarge));
 }
 
 #[test]
@@ -453,9 +453,9 @@ fn backslashes_dotted_numbers_parts_of_dates_and_shown_spaces_leave_a_doubt() {
     let searches = [r#"path="C:\temp\new""#, r"path=C:\temp\new and id=1", "day>15.03.2026", "version>1.9.0", "time<10:00", "at=2026-04"];
     let searches = searches.into_iter().chain(["at<=2026-04", "at=2026-04-01T10", "at=2026-04-01 10:00:00 UTC"]);
     for (kind, query) in searches.map(|query| ("json", query)).chain([("regex", r#""id": \d+"#)]) {
-        assert_ne!(verdict(kind, query, &record), Verdict::Miss, "{query}");
+        assert_ne!(verdict(kind, query, &record), MatchResult::Miss, "{query}");
     }
     for query in [r#"path="D:\temp\new""#, "at=2026-05", "version=1.1.0"] {
-        assert_eq!(verdict("json", query, &record), Verdict::Miss, "{query}");
+        assert_eq!(verdict("json", query, &record), MatchResult::Miss, "{query}");
     }
 }

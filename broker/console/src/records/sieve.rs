@@ -7,7 +7,7 @@ use coreline_http::Registry;
 use coreline_view::decode::{Cache, Decoder, Form, Part, Readings, Rule, SchemaFile};
 use coreline_view::embed::{Client, Fetched, Partition, Peek, Peeked};
 
-use super::filter::{COPIES_MAX, Filter, Judged, Verdict};
+use super::filter::{COPIES_MAX, Filter, Judged, MatchResult};
 use super::reader::size;
 use crate::limits::{DECODED_AT_ONCE, DECODED_BYTES_MAX};
 use crate::memory::Memory;
@@ -126,9 +126,9 @@ impl Sieve<'_> {
         const HEADER_BYTES: usize = 128;
         crate::pace::step();
         if self.since_ms.is_some_and(|since_ms| record.timestamp < since_ms) {
-            return Judged { verdict: Verdict::Miss, fields_seen: 0 };
+            return Judged { verdict: MatchResult::Miss, fields_seen: 0 };
         }
-        let Some(filter) = &self.filter else { return Judged { verdict: Verdict::Match, fields_seen: 0 } };
+        let Some(filter) = &self.filter else { return Judged { verdict: MatchResult::Match, fields_seen: 0 } };
         let texts: usize = readings.iter().filter_map(|reading| reading.text()).map(str::len).sum();
         let copies = self.memory.lease(COPIES_MAX * (size(record) + texts) + HEADER_BYTES * record.headers.len());
         filter.judge_decoded(record, readings, copies.is_ok())

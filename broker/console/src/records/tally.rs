@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use super::filter::{Doubt, Filter, Judged, Verdict};
+use super::filter::{Doubt, Filter, Judged, MatchResult};
 use super::scan::Ranges;
 
 /// Ranges that one step passes on to the next. The records of further ones count twice.
@@ -47,7 +47,7 @@ impl Tally {
         }
         self.records = self.records.saturating_add(1);
         self.fields_seen |= judged.fields_seen;
-        if let Verdict::Doubt(doubt) = judged.verdict {
+        if let MatchResult::Doubt(doubt) = judged.verdict {
             self.doubts.entry(doubt).or_insert(Doubted { records: 0, partition, offset }).records += 1;
         }
     }
@@ -153,7 +153,7 @@ mod tests {
         let mut tally = Tally::default();
         for (partition, offsets) in [(0, 0..5), (0, 20..31), (1, 0..2), (0, 3..9), (0, 15..25), (0, 0..31)] {
             for offset in offsets.clone() {
-                let verdict = if offset % 10 == 3 { Verdict::Doubt(Doubt::Binary) } else { Verdict::Miss };
+                let verdict = if offset % 10 == 3 { MatchResult::Doubt(Doubt::Binary) } else { MatchResult::Miss };
                 tally.add(partition, offset, &Judged { verdict, fields_seen: 0 });
             }
             tally.cover(partition, offsets);
@@ -163,7 +163,7 @@ mod tests {
         assert_eq!(tally.counted[&0].len(), 1);
 
         let mut next = Tally::load(&tally.save(&vec![(0, 25..40)])).unwrap();
-        (25..40).for_each(|offset| next.add(0, offset, &Judged { verdict: Verdict::Miss, fields_seen: 0 }));
+        (25..40).for_each(|offset| next.add(0, offset, &Judged { verdict: MatchResult::Miss, fields_seen: 0 }));
         assert_eq!((next.records, next.doubts[&Doubt::Binary].records, next.doubts[&Doubt::Binary].offset), (42, 3, 3));
         assert!(Doubt::ALL.iter().enumerate().all(|(number, doubt)| *doubt as usize == number));
         assert!(["", "1.0--x", "1.0-99.1.0.0-", "1--"].iter().all(|text| Tally::load(text).is_none()));

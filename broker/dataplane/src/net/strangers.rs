@@ -61,7 +61,7 @@ impl Strangers {
         }
         counts.total += 1;
         counts.by_address.insert(address, of_address + 1);
-        let place = Place { strangers: Arc::clone(self), address };
+        let place = Permit { strangers: Arc::clone(self), address };
         Ok(Stranger { place: RefCell::new(Some(place)), deadline: Cell::new(Some(now + STRANGER_TIME)) })
     }
 
@@ -86,7 +86,7 @@ impl Strangers {
 /// Whether a connection is still a stranger, and until when it may be one.
 #[derive(Debug)]
 pub struct Stranger {
-    place: RefCell<Option<Place>>,
+    place: RefCell<Option<Permit>>,
     /// `None` once it is known, and while its time stands still.
     deadline: Cell<Option<Instant>>,
 }
@@ -135,12 +135,12 @@ impl Stranger {
 }
 
 #[derive(Debug)]
-struct Place {
+struct Permit {
     strangers: Arc<Strangers>,
     address: IpAddr,
 }
 
-impl Drop for Place {
+impl Drop for Permit {
     fn drop(&mut self) {
         let mut counts = self.strangers.counts();
         counts.total -= 1;

@@ -72,7 +72,7 @@ pub struct Signal {
 
 /// What a watch means for a fetch that is about to be answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum WatchStatus {
     /// The presumed offsets are right.
     Unchanged,
     /// Its answer is on the way.
@@ -100,15 +100,15 @@ impl Signal {
     }
 
     /// Demands the answer of an awaited watch, unless it stands or lingers: then the owner sleeps, and would not see the demand.
-    pub fn hurry(&self) -> Verdict {
+    pub fn hurry(&self) -> WatchStatus {
         let verdict = |state: u8| match state & (STANDS | STALE | LINGERS) {
-            STANDS => Verdict::Unchanged,
-            state if state & LINGERS != 0 => Verdict::Outdated,
-            _ => Verdict::Answering,
+            STANDS => WatchStatus::Unchanged,
+            state if state & LINGERS != 0 => WatchStatus::Outdated,
+            _ => WatchStatus::Answering,
         };
         let mut state = self.state.load(Ordering::Acquire);
         // The bit is set only on the state that gave the verdict. Otherwise the owner might go to sleep in between.
-        while verdict(state) == Verdict::Answering
+        while verdict(state) == WatchStatus::Answering
             && let Err(changed) = self.state.compare_exchange(state, state | HURRIED, Ordering::AcqRel, Ordering::Acquire)
         {
             state = changed;
@@ -349,7 +349,7 @@ mod tests {
             let mut signal = Signal::default();
             signal.reset(consumer != Consumer::BetweenFetches);
             if consumer == Consumer::Promised {
-                assert_eq!(signal.hurry(), Verdict::Answering);
+                assert_eq!(signal.hurry(), WatchStatus::Answering);
             }
             let model = Model {
                 truth: Finding::Right,
@@ -422,10 +422,10 @@ mod tests {
                 Event::FetchBegins => self.model.consumer = if signal.mark_awaited() { Consumer::Waiting } else { Consumer::Gone },
                 Event::FetchEnds => self.model.consumer = if signal.mark_idle() { Consumer::BetweenFetches } else { Consumer::Gone },
                 Event::FetchHurries => match signal.hurry() {
-                    Verdict::Unchanged if self.model.truth != Finding::Right => return Err("a fetch is answered with old offsets"),
-                    Verdict::Unchanged => {}
-                    Verdict::Answering => self.model.consumer = Consumer::Promised,
-                    Verdict::Outdated => self.model.consumer = Consumer::Gone,
+                    WatchStatus::Unchanged if self.model.truth != Finding::Right => return Err("a fetch is answered with old offsets"),
+                    WatchStatus::Unchanged => {}
+                    WatchStatus::Answering => self.model.consumer = Consumer::Promised,
+                    WatchStatus::Outdated => self.model.consumer = Consumer::Gone,
                 },
             }
             self.check()
@@ -499,17 +499,17 @@ mod tests {
     #[test]
     fn an_answer_is_demanded_only_from_a_watch_that_will_give_it() {
         let table = [
-            (0, Verdict::Answering),
-            (STANDS, Verdict::Unchanged),
-            (STANDS | MOVED, Verdict::Unchanged),
-            (STANDS | STALE, Verdict::Answering),
-            (STALE, Verdict::Answering),
-            (STANDS | STALE | LINGERS, Verdict::Outdated),
+            (0, WatchStatus::Answering),
+            (STANDS, WatchStatus::Unchanged),
+            (STANDS | MOVED, WatchStatus::Unchanged),
+            (STANDS | STALE, WatchStatus::Answering),
+            (STALE, WatchStatus::Answering),
+            (STANDS | STALE | LINGERS, WatchStatus::Outdated),
         ];
         for (state, verdict) in table {
             let signal = Signal::default();
             signal.set(AWAITED | state);
-            assert_eq!((signal.hurry(), signal.set(0) & HURRIED != 0), (verdict, verdict == Verdict::Answering), "{state:#b}");
+            assert_eq!((signal.hurry(), signal.set(0) & HURRIED != 0), (verdict, verdict == WatchStatus::Answering), "{state:#b}");
         }
     }
 }

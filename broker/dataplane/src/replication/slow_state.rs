@@ -40,11 +40,11 @@ struct Record {
     /// The earliest of the reports since the last look.
     overdue_since_us: Option<u64>,
     was_silent: bool,
-    verdict: Verdict,
+    verdict: FollowerHealth,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Verdict {
+enum FollowerHealth {
     #[default]
     Fine,
     Slow {
@@ -95,7 +95,7 @@ impl SlowState {
 
     /// The followers that are slow or on probation. Time alone changes their verdicts.
     pub(super) fn suspected(&self) -> impl Iterator<Item = BrokerId> {
-        self.followers.iter().filter(|(_, record)| record.verdict != Verdict::Fine).map(|(id, _)| *id)
+        self.followers.iter().filter(|(_, record)| record.verdict != FollowerHealth::Fine).map(|(id, _)| *id)
     }
 }
 
@@ -124,26 +124,30 @@ impl Record {
     }
 }
 
-impl Verdict {
-    fn after(self, seems_slow: bool, limits: Limits, now_us: u64) -> Verdict {
+impl FollowerHealth {
+    fn after(self, seems_slow: bool, limits: Limits, now_us: u64) -> FollowerHealth {
         let seems_slow = seems_slow && limits.objective_us.is_some();
         let return_us = |relapses: u32| limits.return_us * 2u64.saturating_pow(relapses).min(RETURN_FACTOR_MAX);
         match self {
-            Verdict::Fine if seems_slow => Verdict::Slow { last_seen_us: now_us, relapses: 0 },
-            Verdict::Slow { relapses, .. } if seems_slow => Verdict::Slow { last_seen_us: now_us, relapses },
-            Verdict::OnProbation { relapses, .. } if seems_slow => {
-                Verdict::Slow { last_seen_us: now_us, relapses: relapses.saturating_add(1) }
+            FollowerHealth::Fine if seems_slow => FollowerHealth::Slow { last_seen_us: now_us, relapses: 0 },
+            FollowerHealth::Slow { relapses, .. } if seems_slow => FollowerHealth::Slow { last_seen_us: now_us, relapses },
+            FollowerHealth::OnProbation { relapses, .. } if seems_slow => {
+                FollowerHealth::Slow { last_seen_us: now_us, relapses: relapses.saturating_add(1) }
             }
-            Verdict::Slow { last_seen_us, relapses } if limits.objective_us.is_none() || now_us - last_seen_us >= return_us(relapses) => {
-                Verdict::OnProbation { since_us: now_us, relapses }
+            FollowerHealth::Slow { last_seen_us, relapses }
+                if limits.objective_us.is_none() || now_us - last_seen_us >= return_us(relapses) =>
+            {
+                FollowerHealth::OnProbation { since_us: now_us, relapses }
             }
-            Verdict::OnProbation { since_us, .. } if now_us - since_us >= limits.return_us * RETURN_FACTOR_MAX => Verdict::Fine,
+            FollowerHealth::OnProbation { since_us, .. } if now_us - since_us >= limits.return_us * RETURN_FACTOR_MAX => {
+                FollowerHealth::Fine
+            }
             _ => self,
         }
     }
 
     fn is_slow(self) -> bool {
-        matches!(self, Verdict::Slow { .. })
+        matches!(self, FollowerHealth::Slow { .. })
     }
 }
 

@@ -269,7 +269,7 @@ pub fn answer_pokes(id: ShardId, pulse: Arc<Pulse>) -> Task<()> {
 
 /// The watchdog's decision about one shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum Liveness {
     /// It runs or has no work.
     Fine,
     /// It has pending work but does not run: wake it.
@@ -300,22 +300,22 @@ impl Watch {
     }
 
     /// Checks the shard, `elapsed` after the last check.
-    pub fn check(&mut self, elapsed: Duration, turns: u64, work: u64) -> Verdict {
+    pub fn check(&mut self, elapsed: Duration, turns: u64, work: u64) -> Liveness {
         if turns != self.turns || work == 0 {
             self.turns = turns;
             self.still = Duration::ZERO;
             self.since_poke = Duration::ZERO;
-            return Verdict::Fine;
+            return Liveness::Fine;
         }
         self.still += elapsed;
         self.since_poke += elapsed;
         if self.still >= self.watchdog {
-            Verdict::Dead
+            Liveness::Dead
         } else if self.since_poke >= POKE_AFTER {
             self.since_poke = Duration::ZERO;
-            Verdict::Poke
+            Liveness::Poke
         } else {
-            Verdict::Fine
+            Liveness::Fine
         }
     }
 }
@@ -418,10 +418,10 @@ fn watch_all(
                 pulse.rescue(ShardId(i as u16));
             }
             match watch.check(elapsed, pulse.turns(), work) {
-                Verdict::Fine => {}
-                Verdict::Poke if pulse.is_parked() => pulse.poke_from_outside(),
-                Verdict::Poke => {}
-                Verdict::Dead => dead(ShardId(i as u16)),
+                Liveness::Fine => {}
+                Liveness::Poke if pulse.is_parked() => pulse.poke_from_outside(),
+                Liveness::Poke => {}
+                Liveness::Dead => dead(ShardId(i as u16)),
             }
         }
         empty_rounds = if busy { 0 } else { empty_rounds + 1 };
@@ -438,7 +438,7 @@ mod tests {
     fn an_idle_shard_is_left_alone() {
         let mut watch = Watch::new(Duration::from_secs(1));
         for _ in 0..10_000 {
-            assert_eq!(watch.check(5 * MS, 7, 0), Verdict::Fine);
+            assert_eq!(watch.check(5 * MS, 7, 0), Liveness::Fine);
         }
     }
 
@@ -502,7 +502,7 @@ mod tests {
     fn a_turning_shard_is_left_alone() {
         let mut watch = Watch::new(Duration::from_secs(1));
         for turn in 1..10_000 {
-            assert_eq!(watch.check(5 * MS, turn, 3), Verdict::Fine);
+            assert_eq!(watch.check(5 * MS, turn, 3), Liveness::Fine);
         }
     }
 
@@ -512,9 +512,9 @@ mod tests {
         let mut pokes = 0;
         for round in 1..=200 {
             match watch.check(50 * MS, 0, 1) {
-                Verdict::Fine => assert!(round % 2 == 1, "round {round}"),
-                Verdict::Poke => pokes += 1,
-                Verdict::Dead => {
+                Liveness::Fine => assert!(round % 2 == 1, "round {round}"),
+                Liveness::Poke => pokes += 1,
+                Liveness::Dead => {
                     assert_eq!((round, pokes), (200, 99));
                     return;
                 }
@@ -526,9 +526,9 @@ mod tests {
     #[test]
     fn an_answered_poke_starts_the_count_again() {
         let mut watch = Watch::new(200 * MS);
-        assert_eq!(watch.check(150 * MS, 0, 1), Verdict::Poke);
-        assert_eq!(watch.check(150 * MS, 1, 1), Verdict::Fine);
-        assert_eq!(watch.check(150 * MS, 1, 1), Verdict::Poke);
-        assert_eq!(watch.check(150 * MS, 1, 1), Verdict::Dead);
+        assert_eq!(watch.check(150 * MS, 0, 1), Liveness::Poke);
+        assert_eq!(watch.check(150 * MS, 1, 1), Liveness::Fine);
+        assert_eq!(watch.check(150 * MS, 1, 1), Liveness::Poke);
+        assert_eq!(watch.check(150 * MS, 1, 1), Liveness::Dead);
     }
 }

@@ -7,15 +7,15 @@ use std::task::{Context, Poll};
 
 /// See the module documentation.
 #[must_use = "a future does nothing unless awaited"]
-pub struct BoxedFuture<T>(Option<Pin<Box<dyn Place<T>>>>);
+pub struct BoxedFuture<T>(Option<Pin<Box<dyn FutureSlot<T>>>>);
 
-trait Place<T> {
+trait FutureSlot<T> {
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<T>;
     /// Drops the future and keeps its box.
     fn vacate(self: Pin<Box<Self>>);
 }
 
-impl<F: Future + 'static> Place<F::Output> for Option<F> {
+impl<F: Future + 'static> FutureSlot<F::Output> for Option<F> {
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
         self.as_pin_mut().expect("only spare boxes are empty").poll(cx)
     }

@@ -36,7 +36,7 @@ pub type Images = Rc<dyn Fn() -> Arc<MetadataImage>>;
 
 /// What the data directory says of itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Place {
+enum Provenance {
     /// It has not seen the lease before. It may be a new node of a copy.
     Unknown,
     Same,
@@ -45,7 +45,7 @@ enum Place {
 
 struct Keeper<'a> {
     tiering: &'a Tiering,
-    place: Place,
+    place: Provenance,
     token: Option<Id>,
     /// When this node has first seen that token.
     token_since: Instant,
@@ -64,7 +64,7 @@ struct Keeper<'a> {
 /// Runs until the shard stops.
 pub async fn keep<D: Disk>(tiering: Rc<Tiering>, images: Images, disk: D, dir: DataDir) {
     let period = tiering.node.lease_period;
-    let mut noted = read_place(&disk, &dir).await.unwrap_or(Place::Unknown);
+    let mut noted = read_place(&disk, &dir).await.unwrap_or(Provenance::Unknown);
     let token = images().tiers.lease.as_ref().and_then(Lease::token);
     let mut keeper = Keeper {
         tiering: &tiering,
@@ -81,10 +81,10 @@ pub async fn keep<D: Disk>(tiering: Rc<Tiering>, images: Images, disk: D, dir: D
     loop {
         let image = images();
         keeper.follow(&image);
-        if noted != Place::Same && keeper.place == Place::Same && image.tiers.lease.is_some() {
+        if noted != Provenance::Same && keeper.place == Provenance::Same && image.tiers.lease.is_some() {
             // After a failure the next start waits for another node or for `coreline tier claim`, as a copy does.
             let _ = write_place(&disk, &dir).await.inspect_err(|error| tracing::warn!(%error, "cannot write {PLACE_FILE}"));
-            noted = Place::Same;
+            noted = Provenance::Same;
         }
         if image.tiers.is_idle() {
             tiering.node.forget_outage();
@@ -120,12 +120,12 @@ impl Keeper<'_> {
             self.token = lease.and_then(Lease::token);
             self.token_since = time::now();
             if self.has_looked {
-                self.place = Place::Same;
+                self.place = Provenance::Same;
             }
         }
         // Whatever this cluster stores from now on is its own.
         if image.tiers.is_idle() || !lease.is_some_and(Lease::is_settled) {
-            self.place = Place::Same;
+            self.place = Provenance::Same;
             self.tiering.node.prove_original();
         }
     }
@@ -166,10 +166,10 @@ impl Keeper<'_> {
             }
             (Standing::Unclaimed, Some(_)) => {}
             (Standing::Owned { .. }, Some(lease)) if !lease.is_settled() => self.renew(image, lease).await?,
-            (Standing::Owned { .. }, Some(_)) if self.place == Place::Copied => {
+            (Standing::Owned { .. }, Some(_)) if self.place == Provenance::Copied => {
                 return Err(Flaw::Outage(format!("this node's data directory is a copy or was moved, so it only reads {url}")));
             }
-            (Standing::Owned { .. }, Some(_)) if self.place == Place::Unknown && age > period * 2 * WATCHED_PERIODS => {
+            (Standing::Owned { .. }, Some(_)) if self.place == Provenance::Unknown && age > period * 2 * WATCHED_PERIODS => {
                 tiering.node.note_answer(false);
                 return Err(Flaw::Outage(format!("no node knows that it is not a copy, so none renews the claim to {url}")));
             }
@@ -178,7 +178,7 @@ impl Keeper<'_> {
                 tiering.node.note_answer(true);
                 self.own_place = place;
                 let watched = time::now() - *self.watched_since.get_or_insert_with(time::now);
-                if self.place == Place::Same && watched >= period * WATCHED_PERIODS {
+                if self.place == Provenance::Same && watched >= period * WATCHED_PERIODS {
                     tiering.node.prove_original();
                 }
                 match tiering.node.is_original() {
@@ -288,10 +288,10 @@ impl Tiering {
     }
 }
 
-async fn read_place<D: Disk>(disk: &D, dir: &DataDir) -> IoResult<Place> {
+async fn read_place<D: Disk>(disk: &D, dir: &DataDir) -> IoResult<Provenance> {
     let path = dir.root().join(PLACE_FILE);
-    let Some(noted) = disk.read_file(&path, PLACE_BYTES_MAX).await? else { return Ok(Place::Unknown) };
-    Ok(if disk.place_of(&path).await?.as_bytes() == noted { Place::Same } else { Place::Copied })
+    let Some(noted) = disk.read_file(&path, PLACE_BYTES_MAX).await? else { return Ok(Provenance::Unknown) };
+    Ok(if disk.place_of(&path).await?.as_bytes() == noted { Provenance::Same } else { Provenance::Copied })
 }
 
 async fn write_place<D: Disk>(disk: &D, dir: &DataDir) -> IoResult<()> {

@@ -31,7 +31,7 @@ pub(super) struct CopiedLog {
 
 /// The next step for the log.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum LogPlan {
     /// The node copies the metadata from the leader.
     Replace,
     /// No better majority will come, as when the whole cluster is restored.
@@ -42,11 +42,11 @@ pub(super) enum Verdict {
 
 impl CopiedLog {
     /// Decides while no leader is known, from the Hellos of the nodes that answer, by the address that was dialled.
-    fn decide(&self, answers: &BTreeMap<String, Hello>) -> Verdict {
+    fn decide(&self, answers: &BTreeMap<String, Hello>) -> LogPlan {
         let here = || answers.values();
         let has_log = |voter: &&u64| here().any(|other| other.member == Some(**voter));
         if self.voters.iter().all(|voters| 2 * voters.iter().filter(has_log).count() > voters.len()) {
-            return Verdict::Wait("a leader of the metadata quorum".to_owned());
+            return LogPlan::Wait("a leader of the metadata quorum".to_owned());
         }
         let registered: BTreeSet<&String> = self.nodes.brokers().filter_map(|broker| Some(&broker.node.as_ref()?.address)).collect();
         let silent: Vec<&String> = self.join.iter().filter(|address| !answers.contains_key(*address)).collect();
@@ -62,7 +62,7 @@ impl CopiedLog {
             (!is_here).then(|| format!("node {} ({})", broker.id, facts.address))
         });
         let absent = Vec::from_iter(absent.collect::<BTreeSet<String>>());
-        if absent.is_empty() { Verdict::Keep } else { Verdict::Wait(absent.join(" and ")) }
+        if absent.is_empty() { LogPlan::Keep } else { LogPlan::Wait(absent.join(" and ")) }
     }
 }
 
@@ -114,12 +114,12 @@ impl<D: Disk> Node<D> {
     }
 
     /// Asks the other nodes once.
-    pub(super) async fn judge_copied_log(&self, log: &CopiedLog) -> Verdict {
+    pub(super) async fn judge_copied_log(&self, log: &CopiedLog) -> LogPlan {
         let mut asking: FuturesUnordered<_> = log.addresses.iter().map(async |address| (address, self.ask(address).await)).collect();
         let mut answers = BTreeMap::new();
         while let Some((address, answer)) = asking.next().await {
             match answer {
-                Ok((_, found)) if found.leads => return Verdict::Replace,
+                Ok((_, found)) if found.leads => return LogPlan::Replace,
                 Ok((link, _)) => drop(answers.insert(address.clone(), link.other().clone())),
                 Err(_) => {}
             }
@@ -137,7 +137,7 @@ mod tests {
     const EMPTY: i32 = -1;
 
     /// The verdict on the copy of node 1 of three, where node N had host N. `running` has pairs of node and host.
-    fn verdict(join: &[i32], running: &[(i32, i32)]) -> Verdict {
+    fn verdict(join: &[i32], running: &[(i32, i32)]) -> LogPlan {
         let address = |host: &i32| format!("n{host}:9093");
         let hello = |(id, host): &(i32, i32)| {
             let member = (*id > 1).then(|| 100 + *id as u64);
@@ -155,10 +155,10 @@ mod tests {
 
     #[test]
     fn an_empty_node_shows_a_lost_disk_only_if_that_disk_can_be_nowhere_else() {
-        let waits_for_3 = Verdict::Wait("node 3 (n3:9093)".to_owned());
+        let waits_for_3 = LogPlan::Wait("node 3 (n3:9093)".to_owned());
         assert_eq!(verdict(&[1, 2, 3], &[(1, 1), (2, 2)]), waits_for_3);
-        assert_eq!(verdict(&[1, 2, 3], &[(1, 1), (2, 2), (EMPTY, 3)]), Verdict::Keep);
-        assert_eq!(verdict(&[1, 2, 3], &[(1, 1), (2, 3), (EMPTY, 2)]), Verdict::Keep, "the addresses are swapped");
+        assert_eq!(verdict(&[1, 2, 3], &[(1, 1), (2, 2), (EMPTY, 3)]), LogPlan::Keep);
+        assert_eq!(verdict(&[1, 2, 3], &[(1, 1), (2, 3), (EMPTY, 2)]), LogPlan::Keep, "the addresses are swapped");
         assert_eq!(verdict(&[1, 2, 3, 4], &[(1, 1), (2, 2), (EMPTY, 3)]), waits_for_3, "it may start at the silent address");
         assert_eq!(verdict(&[1, 2, 3, 4], &[(1, 1), (2, 2), (EMPTY, 4)]), waits_for_3);
     }

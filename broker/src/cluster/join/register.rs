@@ -24,11 +24,11 @@ use futures_util::future::join;
 use futures_util::stream::FuturesUnordered;
 
 use super::bootstrap::{self, Neighbour, Step};
-use super::copied_log::{CopiedLog, Verdict};
+use super::copied_log::{CopiedLog, LogPlan};
 use super::discovery::{Leader, REPLY_WITHIN};
 use super::ran_alone;
 use crate::cluster::node_file::NodeFile;
-use crate::cluster::place_file::{self, Place};
+use crate::cluster::place_file::{self, Provenance};
 use crate::cluster::rpc::messages::{Admission, Call, Reply, exchange};
 use crate::cluster::rpc::raft_transport::RaftTransport;
 use crate::cluster::{Member, Node, TICK};
@@ -83,7 +83,7 @@ pub struct NodeStartup<D: Disk> {
     /// The port between nodes is open. Before that, nobody could reach a controller here.
     listens: bool,
     /// Whether the directory is a copy, until the controller knows.
-    place: Place,
+    place: Provenance,
     /// The entries that create topics, as the metadata log had them at the start.
     topic_entries: BTreeMap<[u8; 16], LogId>,
     /// The start takes it; `None` without a metadata log.
@@ -115,7 +115,7 @@ impl<D: Disk> NodeStartup<D> {
             neighbours: 0,
             emptied: false,
             listens: false,
-            place: Place::Unknown,
+            place: Provenance::Unknown,
             topic_entries: BTreeMap::new(),
             lives: None,
         };
@@ -135,7 +135,7 @@ impl<D: Disk> NodeStartup<D> {
             startup.open_directory().await?;
             startup.topic_entries = startup.node.quorum().map(|log| log.topic_entries()).unwrap_or_default();
             startup.lives = startup.node.quorum().map(crate::cluster::lives::Lives::of);
-            if startup.place == Place::Copy {
+            if startup.place == Provenance::Copy {
                 copied_log = startup.node.close_copied_log().await;
             }
             if !has_run_alone {
@@ -241,20 +241,20 @@ impl<D: Disk> NodeStartup<D> {
                  {original} to --join"
             )));
         }
-        if has_lost_entries == Some(true) && self.place != Place::Copy {
-            self.place = Place::Copy;
+        if has_lost_entries == Some(true) && self.place != Provenance::Copy {
+            self.place = Provenance::Copy;
             if let Err(error) = place_file::mark_copy(disk, dir).await {
                 tracing::warn!(%error, "cannot note that the data directory is a copy");
             }
         }
         if planted!(RestartedLogTrusted) {
-            self.place = Place::Unknown;
+            self.place = Provenance::Unknown;
         }
         if is_old_copy {
             tracing::warn!("the data directory is an older copy; this node will copy the metadata from the others");
             self.node.close_log().await;
         }
-        if let Some(file) = self.file.as_mut().filter(|_| is_old_copy && !(self.place == Place::Copy && image.is_cluster())) {
+        if let Some(file) = self.file.as_mut().filter(|_| is_old_copy && !(self.place == Provenance::Copy && image.is_cluster())) {
             // The copy may have run alone since, and so have counted epochs that the cluster has never given it.
             file.epoch = 0;
         }
@@ -266,11 +266,11 @@ impl<D: Disk> NodeStartup<D> {
         let (mut notice, path) = (Notice::new(), place_file::path(&self.dir));
         loop {
             match self.node.judge_copied_log(log).await {
-                Verdict::Replace => {
+                LogPlan::Replace => {
                     tracing::warn!("the data directory is a copy; this node will copy the metadata from the others");
                     return Ok(());
                 }
-                Verdict::Wait(whom) if !matches!(place_file::read(&self.disk, &self.dir).await, Ok(Place::Unknown)) => {
+                LogPlan::Wait(whom) if !matches!(place_file::read(&self.disk, &self.dir).await, Ok(Provenance::Unknown)) => {
                     let how = format!("To go on now, and lose what only absent nodes know, remove {}", path.display());
                     notice
                         .wait(
@@ -279,7 +279,7 @@ impl<D: Disk> NodeStartup<D> {
                         )
                         .await;
                 }
-                Verdict::Keep | Verdict::Wait(_) => {
+                LogPlan::Keep | LogPlan::Wait(_) => {
                     tracing::warn!("the data directory is a copy, and the metadata quorum needs it: changes after the copy may be lost");
                     return self.open_log(log.member, false).await.map_err(judge_quorum);
                 }
@@ -414,7 +414,7 @@ impl<D: Disk> NodeStartup<D> {
     /// When the cluster refuses the node for good, or the directory cannot be written.
     pub async fn register(&mut self, mut damaged: Vec<TopicPartition>) -> Result<(), Fatal> {
         // A copy of a stopped node is complete, unless the node has run since. The controller knows that by its epoch.
-        if self.place == Place::Copy && self.file.as_ref().is_some_and(|file| !file.clean) {
+        if self.place == Provenance::Copy && self.file.as_ref().is_some_and(|file| !file.clean) {
             damaged.push(NodeRegistration::COPY);
         }
         if self.file.is_none() {
@@ -449,7 +449,7 @@ impl<D: Disk> NodeStartup<D> {
             self.set_log_aside().await?;
         }
         stored(file.write(&self.disk, &self.dir).await)?;
-        if std::mem::replace(&mut self.place, Place::Same) != Place::Same
+        if std::mem::replace(&mut self.place, Provenance::Same) != Provenance::Same
             && let Err(error) = place_file::settle(&self.disk, &self.dir).await
         {
             tracing::warn!(%error, "cannot note where the data directory is; the next start tries again");

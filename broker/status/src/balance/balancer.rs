@@ -16,7 +16,7 @@ use super::levels::{CANCEL_FULL, Levels};
 use super::planner::{Batch, Planner, Stuck};
 use super::report::LoadReport;
 use super::status::{DiskStatus, MoveStatus, NodeStatus, Note, Status, percent};
-use super::step::{Kind, Obstacle, Place, Step};
+use super::step::{Kind, Location, Obstacle, Step};
 use super::watch::{SAMPLES_PER_WINDOW, Subject, Watch};
 
 /// A partition stays for so many windows after a move.
@@ -443,7 +443,7 @@ fn inherited(members: &[Member], now: &Assignment<'_>) -> Option<Step> {
     let (&[to], &[from]) = (now.adding, now.replicas.strip_prefix(now.target)?) else { return None };
     let is_whole = now.replicas.iter().all(|id| *id == to || now.isr.contains(id));
     let is_leaving = members[index_of(members, from)?].standing == Standing::Leaving;
-    let place = |node: BrokerId| Place { node, disk: 0, path: None, shard: None };
+    let place = |node: BrokerId| Location { node, disk: 0, path: None, shard: None };
     (is_whole && !is_leaving && !now.is_pinned && now.target.contains(&to)).then(|| Step {
         partition: now.id,
         partition_epoch: now.epoch,

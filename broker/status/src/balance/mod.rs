@@ -35,4 +35,4 @@ pub use cluster::{Assignment, Member, Metadata, Standing};
 pub use levels::{CANCEL_FULL, TARGET_FULL_MAX};
 pub use report::{COPIED_BATCH_WORK, DiskLoad, LoadReport, REQUEST_WORK, ReplicaLoad, ShardLoad};
 pub use status::{DiskStatus, MoveStatus, NodeStatus, Note, Status, TAG, percent};
-pub use step::{Kind, Place, Step};
+pub use step::{Kind, Location, Step};

@@ -10,7 +10,7 @@ use super::cluster::{Metadata, Standing, index_of, racks_of};
 use super::forecast::Forecast;
 use super::levels::{BUSY_START, BUSY_STOP, FULL_START, START_RATIO, TARGET_FULL_MAX};
 use super::report::LoadReport;
-use super::step::{Kind, Obstacle, Obstacles, Place, Step};
+use super::step::{Kind, Location, Obstacle, Obstacles, Step};
 use super::watch::{Subject, Watch};
 
 /// Most copies, and most changes of leader, that a node takes part in at a time.
@@ -239,7 +239,7 @@ impl<'a, M: Metadata> Planner<'a, M> {
     /// Plans that the replica `to` and the preferred leader `from` change places.
     pub(super) fn move_lead(&mut self, subject: Subject, from: usize, to: usize, reason: String) {
         let (old, new) = (self.forecast.replicas[from], self.forecast.replicas[to]);
-        let place = |node: usize| Place { node: self.metadata.members()[node].id, disk: 0, path: None, shard: None };
+        let place = |node: usize| Location { node: self.metadata.members()[node].id, disk: 0, path: None, shard: None };
         let mut step = self.step(Kind::Leader, from, place(old.node), place(new.node), reason);
         step.replicas.swap(0, to - from);
         step.size_bytes = 0;
@@ -279,14 +279,14 @@ impl<'a, M: Metadata> Planner<'a, M> {
     pub(super) fn move_shard(&mut self, subject: Subject, at: usize, target: usize, reason: String) {
         let old = self.forecast.replicas[at];
         let (node, shards) = (self.metadata.members()[old.node].id, &self.forecast.levels.shards);
-        let place = |shard: usize| Place { node, disk: 0, path: None, shard: Some(shards[shard].number) };
+        let place = |shard: usize| Location { node, disk: 0, path: None, shard: Some(shards[shard].number) };
         let step = Step { size_bytes: 0, ..self.step(Kind::Shard, at, place(old.shard), place(target), reason) };
         self.forecast.shard_changes[old.node] += 1;
         self.forecast.shift_busy(old.shard, target, old.busy);
         self.add(subject, old.row, step);
     }
 
-    fn step(&self, kind: Kind, at: usize, from: Place, to: Place, reason: String) -> Step {
+    fn step(&self, kind: Kind, at: usize, from: Location, to: Location, reason: String) -> Step {
         let replica = &self.forecast.replicas[at];
         let assignment = &self.forecast.rows[replica.row].assignment;
         let replicas = assignment.replicas.to_vec();
@@ -308,10 +308,10 @@ impl<'a, M: Metadata> Planner<'a, M> {
         self.batch.steps.push((subject, step));
     }
 
-    pub(super) fn place(&self, disk: usize) -> Place {
+    pub(super) fn place(&self, disk: usize) -> Location {
         let level = &self.forecast.levels.disks[disk];
         let all = &self.reports[level.node].disks;
-        Place {
+        Location {
             node: self.metadata.members()[level.node].id,
             disk: level.number,
             path: (all.len() > 1).then(|| all[level.number].path.clone()),

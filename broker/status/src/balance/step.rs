@@ -30,7 +30,7 @@ impl Kind {
 
 /// A disk or a shard of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct Location {
     /// The node.
     pub node: BrokerId,
     /// The index of the disk on that node.
@@ -41,7 +41,7 @@ pub struct Place {
     pub shard: Option<usize>,
 }
 
-impl std::fmt::Display for Place {
+impl std::fmt::Display for Location {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "node {}", self.node)?;
         self.shard.iter().try_for_each(|shard| write!(f, " shard {shard}"))?;
@@ -59,9 +59,9 @@ pub struct Step {
     /// What moves.
     pub kind: Kind,
     /// From where.
-    pub from: Place,
+    pub from: Location,
     /// To where.
-    pub to: Place,
+    pub to: Location,
     /// The partition's replicas afterwards.
     pub replicas: Vec<BrokerId>,
     /// What has to be copied.

@@ -55,7 +55,7 @@ struct MigrationNote {
 
 /// The findings about closed topics.
 #[derive(Debug, Default)]
-pub(super) struct Verdict {
+pub(super) struct Findings {
     pub(super) problems: Vec<Finding>,
     pub(super) unknown: Vec<Finding>,
     pub(super) notes: Vec<Finding>,
@@ -77,13 +77,13 @@ impl Closed {
     }
 }
 
-pub(super) fn judge(facts: &Facts) -> Verdict {
+pub(super) fn judge(facts: &Facts) -> Findings {
     let mut alike: BTreeMap<(Command, Work), Vec<&str>> = BTreeMap::new();
     for (name, closed) in &facts.closed {
         let shown = if facts.hidden.contains(name) { HIDDEN } else { name };
         alike.entry((command_of(facts, *closed), closed.work)).or_default().push(shown);
     }
-    let mut verdict = Verdict::default();
+    let mut verdict = Findings::default();
     for ((command, work), names) in alike {
         let topics = count(names.len(), "topic");
         let more = if names.len() > NAMED_MAX { ", ..." } else { "" };

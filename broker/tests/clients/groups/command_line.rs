@@ -1,7 +1,7 @@
 //! `coreline consume` as a member beside a real client: it gets its share, reads and commits it, and Ctrl-C hands it back at once.
 
 use super::group::{Feed, Group, Kind, PARTITIONS, Programs};
-use super::history::{Event, Place};
+use super::history::{Event, PartitionKey};
 use super::member::now_ms;
 use super::scenario::{Steps, broker, finish, removals};
 use crate::CORELINE;
@@ -41,8 +41,8 @@ fn beside(programs: &Programs, kind: Kind, broker: &Broker, feed: &mut Feed, gro
     feed.produce(programs, &bootstrap, EACH)?;
     let half = (EACH * i64::from(PARTITIONS) / 2) as usize;
     let read = line.read(half)?;
-    let theirs: BTreeSet<Place> = group.holdings(member).into_keys().collect();
-    let mine: BTreeSet<Place> = read.keys().map(|partition| (feed.topic.clone(), *partition)).collect();
+    let theirs: BTreeSet<PartitionKey> = group.holdings(member).into_keys().collect();
+    let mine: BTreeSet<PartitionKey> = read.keys().map(|partition| (feed.topic.clone(), *partition)).collect();
     if !mine.is_disjoint(&theirs) || mine.len() + theirs.len() != PARTITIONS as usize {
         return Err(format!("{mine:?} and {theirs:?} are not all partitions, each once"));
     }
@@ -57,7 +57,7 @@ fn beside(programs: &Programs, kind: Kind, broker: &Broker, feed: &mut Feed, gro
 
     // What it printed it commits; the others need not wait for the end of its session.
     let removed = removals(broker);
-    let offsets: Vec<(Place, i64)> = mine.iter().map(|place| (place.clone(), EACH)).collect();
+    let offsets: Vec<(PartitionKey, i64)> = mine.iter().map(|place| (place.clone(), EACH)).collect();
     mine.iter().for_each(|place| drop(group.history.read.insert(place.clone(), (0..EACH).collect())));
     // From now on it may have, once it has ended it has.
     group.history.apply(0, Event::CommitFailed { offsets: offsets.clone(), reason: String::new() });

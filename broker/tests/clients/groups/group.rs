@@ -4,7 +4,7 @@ use coreline_testkit::PATIENCE;
 use coreline_testkit::harness::Broker;
 use coreline_testkit::process;
 
-use super::history::{Event, History, Place};
+use super::history::{Event, History, PartitionKey};
 use super::member::{Program, now_ms};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
@@ -84,7 +84,7 @@ impl Feed {
         Ok(())
     }
 
-    pub(crate) fn places(&self) -> Vec<Place> {
+    pub(crate) fn places(&self) -> Vec<PartitionKey> {
         (0..PARTITIONS).map(|partition| (self.topic.clone(), partition)).collect()
     }
 }
@@ -217,9 +217,9 @@ impl Group {
     /// The same of the partitions of these topics, and of no others.
     pub(crate) fn settle_on(&mut self, members: &[usize], feeds: Option<&[&Feed]>) -> Result<(), String> {
         let kinds = self.kinds.clone();
-        let wanted: Option<BTreeSet<Place>> = feeds.map(|feeds| feeds.iter().flat_map(|feed| feed.places()).collect());
+        let wanted: Option<BTreeSet<PartitionKey>> = feeds.map(|feeds| feeds.iter().flat_map(|feed| feed.places()).collect());
         self.until(&format!("members {members:?} share the partitions"), |history| {
-            let mut all: BTreeSet<&Place> = BTreeSet::new();
+            let mut all: BTreeSet<&PartitionKey> = BTreeSet::new();
             let mut count = 0;
             for member in members.iter().map(|member| &history.members[*member]) {
                 count += member.owned.len();
@@ -288,7 +288,7 @@ impl Group {
     }
 
     /// What a member owns since when: equal before and after, it kept it all the time.
-    pub(crate) fn holdings(&self, member: usize) -> BTreeMap<Place, i64> {
+    pub(crate) fn holdings(&self, member: usize) -> BTreeMap<PartitionKey, i64> {
         self.history.members[member].owned.iter().map(|(place, holding)| (place.clone(), holding.since)).collect()
     }
 
@@ -299,7 +299,7 @@ impl Group {
         run(programs, client, &broker.bootstrap(), &["group-reset", &feed.topic, "--group", &self.name, "--to", &to.to_string()])?;
         let now = now_ms();
         // An observation that was asked for before the reset has been heard once a later one comes.
-        let offsets: Vec<(Place, i64)> = feed.places().into_iter().map(|place| (place, to)).collect();
+        let offsets: Vec<(PartitionKey, i64)> = feed.places().into_iter().map(|place| (place, to)).collect();
         self.until("an observation after the reset", |history| history.last_asked > now)?;
         self.history.reset_is_done(now, &offsets);
         self.until("the reset is seen", |history| offsets.iter().all(|(place, to)| history.observed.get(place) == Some(to)))

@@ -4,7 +4,7 @@
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
-pub(crate) type Place = (String, i32);
+pub(crate) type PartitionKey = (String, i32);
 
 /// A line of a member, or of the observer of committed offsets. Times are milliseconds of the machine's clock, told by whoever saw it.
 #[derive(Clone, Debug)]
@@ -13,33 +13,33 @@ pub(crate) enum Event {
     Assigned {
         at: i64,
         generation: i32,
-        gained: Vec<Place>,
-        owned: Vec<Place>,
+        gained: Vec<PartitionKey>,
+        owned: Vec<PartitionKey>,
     },
     /// Told before the broker knows.
     Revoked {
         at: i64,
-        gone: Vec<Place>,
+        gone: Vec<PartitionKey>,
     },
     Records {
         generation: i32,
-        place: Place,
+        place: PartitionKey,
         offsets: Vec<i64>,
     },
     /// Asked for at one time, acknowledged at another.
     Committed {
         at: i64,
-        offsets: Vec<(Place, i64)>,
+        offsets: Vec<(PartitionKey, i64)>,
     },
     CommitFailed {
-        offsets: Vec<(Place, i64)>,
+        offsets: Vec<(PartitionKey, i64)>,
         reason: String,
     },
     Left,
     /// The observer's question and answer; -1 where nothing is committed.
     Observed {
         asked: i64,
-        offsets: Vec<(Place, i64)>,
+        offsets: Vec<(PartitionKey, i64)>,
     },
     /// The program is gone, at this time at the latest.
     Ended {
@@ -80,15 +80,15 @@ impl Event {
     }
 }
 
-fn place(topic: &Value, partition: &Value) -> Result<Place, String> {
+fn place(topic: &Value, partition: &Value) -> Result<PartitionKey, String> {
     Ok((topic.as_str().ok_or("no topic")?.to_owned(), partition.as_i64().ok_or("no partition")? as i32))
 }
 
-fn places(list: &Value) -> Result<Vec<Place>, String> {
+fn places(list: &Value) -> Result<Vec<PartitionKey>, String> {
     list.as_array().ok_or("no partitions")?.iter().map(|one| place(&one[0], &one[1])).collect()
 }
 
-fn offsets(list: &Value) -> Result<Vec<(Place, i64)>, String> {
+fn offsets(list: &Value) -> Result<Vec<(PartitionKey, i64)>, String> {
     let one = |one: &Value| Ok((place(&one[0], &one[1])?, one[2].as_i64().ok_or("no offset")?));
     list.as_array().ok_or("no offsets")?.iter().map(one).collect()
 }
@@ -104,9 +104,9 @@ pub(crate) struct Member {
     pub(crate) generation: i32,
     /// How often it was told an assignment.
     pub(crate) assignments: usize,
-    pub(crate) owned: BTreeMap<Place, Holding>,
+    pub(crate) owned: BTreeMap<PartitionKey, Holding>,
     /// Behind the last record that it has read of each partition, also of those that it has given up.
-    reached: BTreeMap<Place, i64>,
+    reached: BTreeMap<PartitionKey, i64>,
     pub(crate) commits: usize,
     pub(crate) commit_failures: Vec<String>,
 }
@@ -139,16 +139,16 @@ pub(crate) struct History {
     pub(crate) members: Vec<Member>,
     pub(crate) faults: Vec<String>,
     /// Every offset that anybody read.
-    pub(crate) read: BTreeMap<Place, BTreeSet<i64>>,
-    pub(crate) observed: BTreeMap<Place, i64>,
+    pub(crate) read: BTreeMap<PartitionKey, BTreeSet<i64>>,
+    pub(crate) observed: BTreeMap<PartitionKey, i64>,
     /// When the observer asked the last question that was answered.
     pub(crate) last_asked: i64,
     /// Rebalances seen: the members' assignments, all together.
     pub(crate) assignments: usize,
-    owners: BTreeMap<(i32, Place), usize>,
-    readers: BTreeMap<(i32, Place, i64), usize>,
-    spans: BTreeMap<Place, Vec<Span>>,
-    commits: BTreeMap<Place, Vec<Commit>>,
+    owners: BTreeMap<(i32, PartitionKey), usize>,
+    readers: BTreeMap<(i32, PartitionKey, i64), usize>,
+    spans: BTreeMap<PartitionKey, Vec<Span>>,
+    commits: BTreeMap<PartitionKey, Vec<Commit>>,
     /// Commits before a reset count no more; the observer may see either side of it while it happens.
     resetting: bool,
 }
@@ -190,7 +190,7 @@ impl History {
             Event::Ended { .. } if !self.members[member].alive => {}
             Event::Ended { at, why } => {
                 self.members[member].alive = false;
-                let owned: Vec<Place> = self.members[member].owned.keys().cloned().collect();
+                let owned: Vec<PartitionKey> = self.members[member].owned.keys().cloned().collect();
                 owned.iter().for_each(|place| self.release(member, place, at));
                 if !why.is_empty() {
                     self.faults.push(format!("{} ended: {why}", self.members[member].name));
@@ -205,7 +205,7 @@ impl History {
         self.resetting = true;
     }
 
-    pub(crate) fn reset_is_done(&mut self, now: i64, offsets: &[(Place, i64)]) {
+    pub(crate) fn reset_is_done(&mut self, now: i64, offsets: &[(PartitionKey, i64)]) {
         self.resetting = false;
         for (place, offset) in offsets {
             self.observed.remove(place);
@@ -223,14 +223,14 @@ impl History {
     }
 
     /// The last acknowledged commit.
-    pub(crate) fn committed(&self, place: &Place) -> i64 {
+    pub(crate) fn committed(&self, place: &PartitionKey) -> i64 {
         self.commits.get(place).and_then(|all| all.iter().rfind(|commit| commit.acknowledged)).map_or(-1, |commit| commit.offset)
     }
 
-    fn assigned(&mut self, member: usize, at: i64, generation: i32, gained: &[Place], owned: &[Place]) {
+    fn assigned(&mut self, member: usize, at: i64, generation: i32, gained: &[PartitionKey], owned: &[PartitionKey]) {
         self.assignments += 1;
         let (name, identity) = (self.members[member].name.clone(), self.members[member].identity);
-        let before: Vec<Place> = self.members[member].owned.keys().cloned().collect();
+        let before: Vec<PartitionKey> = self.members[member].owned.keys().cloned().collect();
         before.iter().filter(|place| !owned.contains(place)).for_each(|place| {
             self.faults.push(format!("{name} does not own {place:?} any more and was not told to give it up"));
             self.release(member, place, at);
@@ -254,7 +254,7 @@ impl History {
         }
     }
 
-    fn release(&mut self, member: usize, place: &Place, at: i64) {
+    fn release(&mut self, member: usize, place: &PartitionKey, at: i64) {
         let Some(holding) = self.members[member].owned.remove(place) else { return };
         let span = Span { member, from: holding.since, to: at };
         let open = self.members.iter().enumerate().filter_map(|(i, other)| Some((i, other.owned.get(place)?.since, i64::MAX)));
@@ -267,7 +267,7 @@ impl History {
         self.spans.entry(place.clone()).or_default().push(span);
     }
 
-    fn record(&mut self, member: usize, generation: i32, place: &Place, offset: i64) {
+    fn record(&mut self, member: usize, generation: i32, place: &PartitionKey, offset: i64) {
         self.read.entry(place.clone()).or_default().insert(offset);
         let (name, identity) = (self.members[member].name.clone(), self.members[member].identity);
         let Some(holding) = self.members[member].owned.get(place).copied() else {
@@ -293,7 +293,7 @@ impl History {
     ///
     /// kafka-python keeps its position in a partition that an eager rebalance takes and gives back, so a member may also go on where it
     /// had stopped.
-    fn first_read(&mut self, member: usize, place: &Place, since: i64, offset: i64) {
+    fn first_read(&mut self, member: usize, place: &PartitionKey, since: i64, offset: i64) {
         let all = self.commits.get(place).map(Vec::as_slice).unwrap_or_default();
         let floor = all.iter().filter(|commit| commit.acknowledged && commit.at < since).map(|commit| commit.offset).max().unwrap_or(0);
         let ceiling = all.iter().map(|commit| commit.offset).max().unwrap_or(0);
@@ -304,7 +304,7 @@ impl History {
         }
     }
 
-    fn observe(&mut self, asked: i64, place: &Place, offset: i64) {
+    fn observe(&mut self, asked: i64, place: &PartitionKey, offset: i64) {
         if self.resetting {
             return;
         }

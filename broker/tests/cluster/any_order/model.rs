@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 /// An error says which promise is broken.
-pub(super) type Verdict = Result<(), String>;
+pub(super) type CheckResult = Result<(), String>;
 
 /// Committed offsets by group and partition.
 pub(super) type Offsets = BTreeMap<String, BTreeMap<usize, i64>>;
@@ -101,7 +101,7 @@ impl Partition {
     }
 
     /// Compares what a reader of committed records has got, from the log start to the end.
-    pub(super) fn check(&self, read: &[Stored], was_compacted: bool) -> Verdict {
+    pub(super) fn check(&self, read: &[Stored], was_compacted: bool) -> CheckResult {
         let mut last_read: BTreeMap<&str, &Record> = BTreeMap::new();
         let mut newest: BTreeMap<&str, &Record> = BTreeMap::new();
         for stored in read {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::model::Verdict;
+use super::model::CheckResult;
 
 /// Something that an operator can set. No name of a user, client or group is part of another one.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -64,7 +64,7 @@ impl Rule {
 
 impl Migrated {
     /// Checks what a command has done to the target's rules, and remembers it.
-    pub(super) fn follow(&mut self, wave: &Wave<'_>) -> Verdict {
+    pub(super) fn follow(&mut self, wave: &Wave<'_>) -> CheckResult {
         let all = [wave.source, wave.before, wave.after, &self.left];
         let rules = BTreeSet::from_iter(all.into_iter().flat_map(|rules| rules.keys().cloned()));
         for rule in rules {
@@ -90,7 +90,7 @@ impl Migrated {
         Ok(())
     }
 
-    fn check(&self, rule: &Rule, is_operators: bool, wave: &Wave<'_>) -> Verdict {
+    fn check(&self, rule: &Rule, is_operators: bool, wave: &Wave<'_>) -> CheckResult {
         let before = wave.before.get(rule);
         let after = wave.after.get(rule);
         let at_source = wave.source.get(rule);

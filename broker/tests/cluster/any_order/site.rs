@@ -14,7 +14,7 @@ use futures_lite::future::block_on;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::model::{Topic, Verdict};
+use super::model::{CheckResult, Topic};
 use super::rights::{Rule, Rules};
 use super::tiers;
 use super::transactions::Transaction;
@@ -170,7 +170,7 @@ impl Site {
 
     /// Fails unless `check` passes within [`settling`].
     #[track_caller]
-    pub(super) fn settle(&mut self, mut check: impl FnMut(&mut Site) -> Verdict) {
+    pub(super) fn settle(&mut self, mut check: impl FnMut(&mut Site) -> CheckResult) {
         let deadline = Instant::now() + settling();
         while let Err(broken) = check(self) {
             assert!(Instant::now() < deadline, "{broken}");

@@ -1,6 +1,6 @@
 //! Setting values that Kafka and this broker treat differently, each with the reason, for `kafka.md`.
 
-use super::Verdict;
+use super::Comparison;
 use coreline_broker::config::kafka_absent::matches;
 
 /// A difference.
@@ -20,7 +20,7 @@ pub(crate) struct Allowed {
 }
 
 impl Allowed {
-    pub(crate) fn is_about(&self, verdict: &Verdict) -> bool {
+    pub(crate) fn is_about(&self, verdict: &Comparison) -> bool {
         self.names.iter().any(|pattern| matches(pattern, verdict.name))
             && (self.places.is_empty() || self.places.contains(&verdict.place))
             && (self.values.is_empty() || self.values.contains(&verdict.value))

@@ -20,7 +20,7 @@ const KAFKA: &str = include_str!("../../config/kafka-4.4-values.tsv");
 
 /// One value of one setting, and what both read; `None` is a refusal.
 #[derive(Debug)]
-struct Verdict {
+struct Comparison {
     /// `static`, `topic`, `broker`, `brokers`, `group`, `client-metrics`.
     place: &'static str,
     name: &'static str,
@@ -49,7 +49,7 @@ fn ours(place: &str, name: &str, value: &str) -> Result<String, String> {
     Ok(set[name].to_string())
 }
 
-fn verdicts() -> Vec<Verdict> {
+fn verdicts() -> Vec<Comparison> {
     let mut all = Vec::new();
     for line in KAFKA.lines() {
         let mut cells = line.split('\t');
@@ -59,7 +59,7 @@ fn verdicts() -> Vec<Verdict> {
             let (value, read) = cell.split_once(" => ").unwrap();
             let kafka = (read != "!").then(|| read.to_owned());
             for place in [place, "brokers"].into_iter().take(1 + usize::from(as_for_one)) {
-                all.push(Verdict { place, name, value, kafka: kafka.clone(), ours: ours(place, name, value) });
+                all.push(Comparison { place, name, value, kafka: kafka.clone(), ours: ours(place, name, value) });
             }
         }
     }

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use super::history::Verdict;
+use super::history::CheckResult;
 
 pub(super) const TOPIC: &str = "ledger";
 pub(super) const PARTITIONS: i32 = 3;
@@ -74,7 +74,7 @@ impl Ledger {
     }
 
     /// Checks a stable offset against the floor from before the request.
-    pub(super) fn fetched_offset(&self, id: &str, floor: i64, offset: i64) -> Verdict {
+    pub(super) fn fetched_offset(&self, id: &str, floor: i64, offset: i64) -> CheckResult {
         let transactions = &mut self.0.borrow_mut().transactions;
         match usize::try_from(offset).ok().map(|number| &mut transactions[number]) {
             _ if offset < floor => Err(format!("group {id} has offset {offset}, although transaction {floor} has committed its own")),
@@ -93,7 +93,7 @@ impl Ledger {
     }
 
     /// Notes what a reader has got up to its new position.
-    pub(super) fn read(&self, reader: usize, position: i64, records: Visible) -> Verdict {
+    pub(super) fn read(&self, reader: usize, position: i64, records: Visible) -> CheckResult {
         let Book { transactions, readers } = &mut *self.0.borrow_mut();
         let (partition, known_position, known) = &mut readers[reader];
         for (offset, (number, _)) in &records {
@@ -107,7 +107,7 @@ impl Ledger {
     }
 
     /// Checks the logs and the offsets of the groups at the end: each transaction is there exactly once and whole, or not at all.
-    pub(super) fn check(&self, logs: &[Visible], offsets: &BTreeMap<&str, i64>) -> Verdict {
+    pub(super) fn check(&self, logs: &[Visible], offsets: &BTreeMap<&str, i64>) -> CheckResult {
         let Book { transactions, readers } = &*self.0.borrow();
         for (partition, position, seen) in readers {
             let log = &logs[*partition as usize];

@@ -59,7 +59,7 @@ use coreline_wire::ErrorCode;
 use crate::world::{Plan, Ran};
 use client::{Client, Failed, Network};
 use faults::Faults;
-use history::Verdict;
+use history::CheckResult;
 use invariants::Watch;
 use ledger::Ledger;
 use load::Load;
@@ -173,12 +173,12 @@ fn run_shape(simulation: &Simulation, shape: Shape, mut rng: Rng) -> Ran {
 }
 
 /// Runs a client. A broken promise ends the simulation.
-fn spawn(client: impl Future<Output = Verdict> + 'static) -> SimulatedTask<()> {
+fn spawn(client: impl Future<Output = CheckResult> + 'static) -> SimulatedTask<()> {
     spawn_on(0, async { client.await.unwrap_or_else(|promise| panic!("{promise}")) })
 }
 
 /// Repeats `attempt` until it succeeds, for at most [`REST_WITHIN`].
-async fn wait_for(what: &str, mut attempt: impl AsyncFnMut() -> Verdict) {
+async fn wait_for(what: &str, mut attempt: impl AsyncFnMut() -> CheckResult) {
     let deadline = coreline_broker::time::now() + REST_WITHIN;
     while let Err(why) = attempt().await {
         assert!(coreline_broker::time::now() < deadline, "gave up waiting for {what}: {why}");

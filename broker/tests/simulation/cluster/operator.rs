@@ -16,7 +16,7 @@ use kafka_protocol::messages::{
 };
 
 use super::client::{Client, Network, OFFSETS_TOPIC, TIMEOUT, text};
-use super::history::Verdict;
+use super::history::CheckResult;
 use super::load::Load;
 use super::member::GROUPS;
 use super::nodes::Nodes;
@@ -120,7 +120,7 @@ async fn ask(client: &mut Client<Nodes>, address: &str, topic: &str, rng: &mut R
 }
 
 /// Runs until the producers end. Any of the requests may fail.
-pub(super) async fn operate(nodes: Nodes, load: Arc<Load>, pause: Duration, seed: u64) -> Verdict {
+pub(super) async fn operate(nodes: Nodes, load: Arc<Load>, pause: Duration, seed: u64) -> CheckResult {
     let (mut rng, mut client) = (Rng::new(seed), Client::new(&nodes));
     let timeout_ms = TIMEOUT.as_millis() as i32;
     loop {

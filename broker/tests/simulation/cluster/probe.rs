@@ -18,7 +18,7 @@ use kafka_protocol::messages::{InitProducerIdRequest, OffsetCommitRequest, Produ
 
 use super::DURABLE;
 use super::client::{Client, Failed, Network, OFFSETS_TOPIC, TIMEOUT, checked, text};
-use super::history::{Verdict, value};
+use super::history::{CheckResult, value};
 use super::load::Load;
 use super::nodes::Nodes;
 use super::replicas::newest_image;
@@ -104,7 +104,8 @@ impl Probe {
         let request = ProduceRequest::default().with_acks(-1).with_timeout_ms(TIMEOUT.as_millis() as i32).with_topic_data(vec![data]);
         let written = client.call(leader, 9, &request, TIMEOUT).await?.responses.remove(0).partition_responses.remove(0);
         checked(written.error_code)?;
-        let (offset, keep) = (written.base_offset, |verdict: Verdict| verdict.unwrap_or_else(|broken| panic!("topic {topic}: {broken}")));
+        let (offset, keep) =
+            (written.base_offset, |verdict: CheckResult| verdict.unwrap_or_else(|broken| panic!("topic {topic}: {broken}")));
         let Some(load) = load else {
             return if !self.reads || client.fetch(topic, partition, offset).await?.high_watermark > offset {
                 Ok(())

@@ -12,7 +12,7 @@ use futures_util::future::join_all;
 use kafka_protocol::messages::DescribeClusterRequest;
 
 use super::client::{Client, Network};
-use super::history::Verdict;
+use super::history::CheckResult;
 use super::nodes::{Loss, Nodes, address};
 use super::probe::Probe;
 use super::replicas::newest_image;
@@ -108,7 +108,7 @@ pub(super) async fn compare(probe: &Probe, outlook: &Outlook, via: usize) {
 }
 
 /// In a whole cluster, each partition is led from the best rack that has a replica on a node which is not drained.
-pub(super) fn are_led_from_best_rack(nodes: &Nodes) -> Verdict {
+pub(super) fn are_led_from_best_rack(nodes: &Nodes) -> CheckResult {
     let image = newest_image(nodes).ok_or("no node is ready")?;
     for (id, partition) in image.partitions() {
         let rules = RackRules::of(&image, image.topic_name(id.topic).unwrap());

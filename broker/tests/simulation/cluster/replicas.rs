@@ -17,7 +17,7 @@ use coreline_wire::record::batch::HEADER_BYTES;
 use coreline_wire::record::control::EndTransactionMarker;
 use coreline_wire::record::{Batches, Records};
 
-use super::history::Verdict;
+use super::history::CheckResult;
 use super::keys::{self, Fates};
 use super::nodes::{Nodes, State};
 
@@ -39,7 +39,7 @@ pub(super) fn newest_image(nodes: &Nodes) -> Option<Arc<MetadataImage>> {
 }
 
 /// Checks that all nodes are ready and stay, and that all replicas are in sync.
-pub(super) fn are_in_sync(nodes: &Nodes) -> Verdict {
+pub(super) fn are_in_sync(nodes: &Nodes) -> CheckResult {
     if let Some(node) = nodes.all().find(|node| nodes.state(*node) != State::Ready) {
         return Err(format!("n{} is {:?}", node + 1, nodes.state(node)));
     }
@@ -52,7 +52,7 @@ pub(super) fn are_in_sync(nodes: &Nodes) -> Verdict {
 }
 
 /// Checks that no node has files of a partition that it has not opened, or a connection of the clients, which have all ended.
-pub(super) async fn hold_nothing_else(nodes: &Nodes) -> Verdict {
+pub(super) async fn hold_nothing_else(nodes: &Nodes) -> CheckResult {
     for node in nodes.all() {
         let stored = DataDir::new("/data").list_partitions(&nodes.disk(node)).await.map_err(|error| error.to_string())?;
         let open = replicas(nodes, node);
@@ -75,7 +75,7 @@ fn by_partition(nodes: &Nodes) -> BTreeMap<TopicPartition, Vec<Replica>> {
 }
 
 /// Checks that exactly the assigned nodes have each partition, that no move is open, and that all replicas end at one high watermark.
-pub(super) fn are_at_rest(nodes: &Nodes) -> Verdict {
+pub(super) fn are_at_rest(nodes: &Nodes) -> CheckResult {
     let (image, mut all) = (newest_image(nodes).ok_or("no node is ready")?, by_partition(nodes));
     for (id, partition) in image.partitions() {
         let replicas = all.remove(&id).unwrap_or_default();
@@ -91,7 +91,7 @@ pub(super) fn are_at_rest(nodes: &Nodes) -> Verdict {
 }
 
 /// Checks that the first replica of each partition leads it, unless its node is drained.
-pub(super) fn are_led_by_preferred(nodes: &Nodes) -> Verdict {
+pub(super) fn are_led_by_preferred(nodes: &Nodes) -> CheckResult {
     let image = newest_image(nodes).ok_or("no node is ready")?;
     let other =
         image.partitions().find(|(_, partition)| partition.leader != partition.replicas[0] && !image.is_drained(partition.replicas[0]));

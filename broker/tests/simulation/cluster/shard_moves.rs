@@ -21,7 +21,7 @@ use kafka_protocol::messages::{AlterReplicaLogDirsRequest, DeleteTopicsRequest};
 
 use super::balance::{STEADY_MS, counted};
 use super::client::{Client, Network, TIMEOUT, text};
-use super::history::Verdict;
+use super::history::CheckResult;
 use super::invariants::Watch;
 use super::load::Load;
 use super::moments::Moment;
@@ -80,7 +80,7 @@ async fn move_any(nodes: &Nodes, rng: &mut Rng) -> Option<usize> {
 }
 
 /// Runs until the producers end.
-pub(super) async fn move_at_random(nodes: Nodes, load: Arc<Load>, seed: u64) -> Verdict {
+pub(super) async fn move_at_random(nodes: Nodes, load: Arc<Load>, seed: u64) -> CheckResult {
     move_until(nodes, seed, &[2, 50, 400], || load.is_written.load(Ordering::Relaxed)).await;
     Ok(())
 }
@@ -103,7 +103,7 @@ pub(super) async fn move_until(nodes: Nodes, seed: u64, pauses_ms: &[u64], is_ov
 }
 
 /// Moves logs between disks, and creates and deletes a topic, until the producers end.
-async fn operate(nodes: Nodes, load: Arc<Load>, seed: u64) -> Verdict {
+async fn operate(nodes: Nodes, load: Arc<Load>, seed: u64) -> CheckResult {
     let (mut rng, mut client) = (Rng::new(seed), Client::new(&nodes));
     while !load.is_written.load(Ordering::Relaxed) {
         let address = nodes.addresses().swap_remove(rng.below(3) as usize);
@@ -160,7 +160,7 @@ async fn on_two_disks(nodes: Nodes, mut rng: Rng) {
 }
 
 /// Checks that each replica is where a node of an older release would look for it.
-fn are_all_back(nodes: &Nodes) -> Verdict {
+fn are_all_back(nodes: &Nodes) -> CheckResult {
     for broker in nodes.all().filter_map(|node| nodes.broker(node)) {
         let is_back = broker.cores().all(|core| core.partitions.all().iter().all(|one| core.shard.layout.owner(one.id) == core.shard.id));
         is_back.then_some(()).ok_or("a replica is on another shard")?;

@@ -17,7 +17,7 @@ use kafka_protocol::messages::OffsetCommitRequest;
 use kafka_protocol::messages::offset_commit_request::OffsetCommitRequestTopic;
 
 use super::client::{Client, Failed, Network, TIMEOUT, checked, text};
-use super::history::Verdict;
+use super::history::CheckResult;
 use super::load::Load;
 use super::nodes::Nodes;
 
@@ -36,7 +36,7 @@ pub(super) struct Application(Rc<RefCell<[(Tasks, Duration); THREADS]>>);
 
 impl Application {
     /// Runs one thread until the load is over.
-    pub(super) async fn run(self, at: usize, nodes: Nodes, load: Arc<Load>) -> Verdict {
+    pub(super) async fn run(self, at: usize, nodes: Nodes, load: Arc<Load>) -> CheckResult {
         let mut client = Client::sharing(&nodes, &load.routes);
         let (mut request, mut turn) = (join(at, &load), 0);
         while !load.is_over.load(Ordering::Relaxed) {
@@ -63,7 +63,7 @@ impl Application {
         Ok(())
     }
 
-    fn start(&self, at: usize, tasks: Tasks, until: Duration, nodes: &Nodes) -> Verdict {
+    fn start(&self, at: usize, tasks: Tasks, until: Duration, nodes: &Nodes) -> CheckResult {
         let mut threads = self.0.borrow_mut();
         threads.iter_mut().filter(|(_, until)| *until <= nodes.now()).for_each(|(tasks, _)| tasks.clear());
         if let Some(other) = (0..THREADS).find(|other| *other != at && !threads[*other].0.is_disjoint(&tasks)) {
@@ -76,7 +76,7 @@ impl Application {
     }
 
     /// Whether all tasks run, evenly spread.
-    pub(super) fn is_settled(&self, load: &Load) -> Verdict {
+    pub(super) fn is_settled(&self, load: &Load) -> CheckResult {
         let (counts, all) = (self.0.borrow().each_ref().map(|(tasks, _)| tasks.len()), SUBTOPOLOGIES * load.partitions as usize);
         let is_settled = counts.iter().sum::<usize>() == all && counts.iter().all(|count| *count >= all / THREADS);
         if is_settled { Ok(()) } else { Err(format!("the threads run {counts:?} of {all} tasks")) }

@@ -13,7 +13,7 @@ use coreline_storage::io::sim::Rng;
 use coreline_wire::ErrorCode::{self, InvalidProducerEpoch, InvalidTxnState, ProducerFenced, TransactionAbortable};
 
 use super::client::{Client, Failed, Network};
-use super::history::Verdict;
+use super::history::CheckResult;
 use super::ledger::{Entry, Fate, Ledger, PARTITIONS, TOPIC, Visible};
 use super::load::Load;
 use super::nodes::Nodes;
@@ -107,7 +107,7 @@ struct Producer {
 }
 
 impl Producer {
-    async fn run(mut self) -> Verdict {
+    async fn run(mut self) -> CheckResult {
         let (id, nodes) = (self.instance.id, self.client.network.clone());
         let mut needs_epoch = true;
         while !self.load.is_written.load(Ordering::Relaxed) {
@@ -264,7 +264,7 @@ impl Producer {
 }
 
 /// Reads a partition from its leader or any other node, in small and large pieces.
-async fn read(nodes: Nodes, ledger: Ledger, load: Arc<Load>, partition: i32, seed: u64) -> Verdict {
+async fn read(nodes: Nodes, ledger: Ledger, load: Arc<Load>, partition: i32, seed: u64) -> CheckResult {
     let (mut client, mut rng, reader, mut position) = (Client::new(&nodes), Rng::new(seed), ledger.new_reader(partition), 0);
     while !load.is_written.load(Ordering::Relaxed) {
         let any = nodes.addresses().swap_remove(rng.below(nodes.all().len() as u64) as usize);

@@ -43,7 +43,7 @@ impl Unresolved {
 /// See the head of the file.
 #[derive(Debug)]
 pub struct Catalog {
-    place: Place,
+    place: SchemaSource,
     cache: Arc<Mutex<Cache>>,
     user: String,
     /// For keys and for values: when the first of the recent misses was, and their number.
@@ -52,7 +52,7 @@ pub struct Catalog {
 }
 
 #[derive(Debug)]
-enum Place {
+enum SchemaSource {
     Own(Box<Cluster>),
     Other(Arc<Registry>),
 }
@@ -74,7 +74,7 @@ impl Catalog {
     /// Asks `other` if there is one, and only that: two registries give one id different meanings. Otherwise it opens its own connection
     /// to the cluster when it needs one, because the caller's is busy with a fetch.
     pub fn new(cluster: &Cluster, other: Option<Arc<Registry>>) -> Catalog {
-        let place = other.map_or_else(|| Place::Own(Box::new(cluster.sibling())), Place::Other);
+        let place = other.map_or_else(|| SchemaSource::Own(Box::new(cluster.sibling())), SchemaSource::Other);
         Catalog { place, cache: Arc::default(), user: String::new(), misses: [None; 2], outage: None }
     }
 
@@ -139,11 +139,11 @@ impl Catalog {
     }
 }
 
-impl Place {
+impl SchemaSource {
     fn get(&mut self, wanted: &Wanted<'_>) -> Result<Entry, Unresolved> {
         match self {
-            Place::Own(cluster) => of_cluster(cluster, wanted),
-            Place::Other(registry) => of_other(registry, wanted),
+            SchemaSource::Own(cluster) => of_cluster(cluster, wanted),
+            SchemaSource::Other(registry) => of_other(registry, wanted),
         }
     }
 }

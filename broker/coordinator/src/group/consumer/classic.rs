@@ -14,7 +14,7 @@ use super::heartbeat::{follow_regexes, replace_static};
 use super::reconcile::{reconcile, still_waits};
 use super::state::ConsumerState;
 use super::target::{epoch_of_a_join, follow_epoch, raise_epoch};
-use super::{Deadline, Verdict, View};
+use super::{Deadline, Obstacle, View};
 use crate::cluster::Cluster;
 use crate::group::consumer::record::{ClassicValue, CurrentValue, MemberState, MemberValue, Partitions};
 use crate::group::embedded::{self, CONSUMER, Subscription};
@@ -34,17 +34,17 @@ pub(super) fn join(
     request: &JoinGroup,
     new_id: &str,
     deadlines: &mut Vec<Deadline>,
-) -> Result<JoinAnswer, Verdict> {
+) -> Result<JoinAnswer, Obstacle> {
     let state = draft.state();
     if state.members.len() >= view.config.consumer_max_size && !state.members.contains_key(&request.member_id) {
-        return Verdict::refuse(ErrorCode::GroupMaxSizeReached, "");
+        return Obstacle::refuse(ErrorCode::GroupMaxSizeReached, "");
     }
     let (Some((protocol, metadata)), true) = (request.protocols.first(), supports(state, &request.protocol_type, &request.protocols))
     else {
-        return Verdict::refuse(ErrorCode::InconsistentGroupProtocol, "");
+        return Obstacle::refuse(ErrorCode::InconsistentGroupProtocol, "");
     };
     let Ok(subscription) = embedded::subscription(metadata) else {
-        return Verdict::refuse(ErrorCode::InconsistentGroupProtocol, "");
+        return Obstacle::refuse(ErrorCode::InconsistentGroupProtocol, "");
     };
     let is_new = request.member_id.is_empty();
     if is_new && request.instance_id.is_none() && request.requires_known_member_id {
@@ -55,9 +55,9 @@ pub(super) fn join(
         match draft.state().static_member(instance).map(str::to_owned) {
             Some(old) if is_new => replace_static(draft, &old, member_id),
             None if is_new => {}
-            Some(old) if old != member_id => return Verdict::refuse(ErrorCode::FencedInstanceId, ""),
+            Some(old) if old != member_id => return Obstacle::refuse(ErrorCode::FencedInstanceId, ""),
             Some(_) => {}
-            None => return Verdict::refuse(ErrorCode::UnknownMemberId, ""),
+            None => return Obstacle::refuse(ErrorCode::UnknownMemberId, ""),
         }
     }
     let previous = draft.state().members.get(member_id);
@@ -73,7 +73,7 @@ pub(super) fn join(
     follow_epoch(view, draft);
     let owned = by_id(&subscription.owned, view.cluster);
     let Ok(next) = reconcile(draft.state(), member_id, Some(&owned)) else {
-        return Verdict::refuse(ErrorCode::UnknownMemberId, "");
+        return Obstacle::refuse(ErrorCode::UnknownMemberId, "");
     };
     if draft.state().current.get(member_id) != Some(&next) {
         draft.set_current(member_id, next.clone());
@@ -120,20 +120,20 @@ fn member<'a>(
     member_id: &str,
     instance_id: Option<&str>,
     generation_id: i32,
-) -> Result<(&'a ClassicValue, CurrentValue), Verdict> {
+) -> Result<(&'a ClassicValue, CurrentValue), Obstacle> {
     if let Some(instance) = instance_id {
         match state.static_member(instance) {
-            None => return Verdict::refuse(ErrorCode::UnknownMemberId, ""),
-            Some(current) if current != member_id => return Verdict::refuse(ErrorCode::FencedInstanceId, ""),
+            None => return Obstacle::refuse(ErrorCode::UnknownMemberId, ""),
+            Some(current) if current != member_id => return Obstacle::refuse(ErrorCode::FencedInstanceId, ""),
             Some(_) => {}
         }
     }
     let Some(classic) = state.members.get(member_id).and_then(|member| member.classic.as_ref()) else {
-        return Verdict::refuse(ErrorCode::UnknownMemberId, "");
+        return Obstacle::refuse(ErrorCode::UnknownMemberId, "");
     };
     let current = state.current_of(member_id);
     if current.epoch != generation_id {
-        return Verdict::refuse(ErrorCode::IllegalGeneration, "");
+        return Obstacle::refuse(ErrorCode::IllegalGeneration, "");
     }
     Ok((classic, current))
 }
@@ -144,13 +144,13 @@ pub(super) fn sync(
     state: &ConsumerState,
     request: &SyncGroup,
     deadlines: &mut Vec<Deadline>,
-) -> Result<SyncAnswer, Verdict> {
+) -> Result<SyncAnswer, Obstacle> {
     let (classic, current) = member(state, &request.member_id, request.instance_id.as_deref(), request.generation_id)?;
     let first = classic.protocols.first();
     let type_differs = request.protocol_type.as_deref().is_some_and(|asked| asked != CONSUMER);
     let name_differs = request.protocol_name.as_deref().is_some_and(|asked| first.is_some_and(|(name, _)| name != asked));
     if type_differs || name_differs {
-        return Verdict::refuse(ErrorCode::InconsistentGroupProtocol, "");
+        return Obstacle::refuse(ErrorCode::InconsistentGroupProtocol, "");
     }
     if epoch_of_a_join(view, state) > current.epoch && current.state != MemberState::UnrevokedPartitions {
         deadlines.push(Deadline::Rejoin(request.member_id.clone(), Some(rebalance_timeout_ms(state, &request.member_id))));
@@ -181,7 +181,7 @@ pub(super) fn heartbeat(
     state: &ConsumerState,
     request: &Heartbeat,
     deadlines: &mut Vec<Deadline>,
-) -> Result<ErrorCode, Verdict> {
+) -> Result<ErrorCode, Obstacle> {
     let (classic, current) = member(state, &request.member_id, request.instance_id.as_deref(), request.generation_id)?;
     deadlines.push(Deadline::Session(request.member_id.clone(), classic.session_timeout_ms));
     let may_get_more = current.state == MemberState::UnreleasedPartitions && !still_waits(state, &request.member_id);

@@ -11,17 +11,17 @@ use coreline_wire::error_code::ErrorCode;
 use super::classic::{assignment, by_id};
 use super::draft::Draft;
 use super::state::ConsumerState;
-use super::{Verdict, View};
+use super::{Obstacle, View};
 use crate::group::consumer::record::{ClassicValue, CurrentValue, EpochValue, MemberState, MemberValue, OwnedPartitions, TargetEpochValue};
 use crate::group::embedded::{self, CONSUMER};
 use crate::group::member::Member;
 use crate::group::{ClassicGroup, ClassicState};
 
 /// Adds the members of a classic group to an empty draft, each with its partitions. An empty group has none.
-pub(super) fn upgrade(view: &View<'_>, draft: &mut Draft<'_>, classic: &ClassicGroup) -> Result<(), Verdict> {
+pub(super) fn upgrade(view: &View<'_>, draft: &mut Draft<'_>, classic: &ClassicGroup) -> Result<(), Obstacle> {
     let refuse = |reason: &str| {
         tracing::info!(group = %view.group_id, reason, "the classic group is not upgraded");
-        Verdict::refuse(ErrorCode::GroupIdNotFound, format!("group {} is a classic group: {reason}", view.group_id))
+        Obstacle::refuse(ErrorCode::GroupIdNotFound, format!("group {} is a classic group: {reason}", view.group_id))
     };
     if classic.is(ClassicState::Empty) {
         return Ok(());

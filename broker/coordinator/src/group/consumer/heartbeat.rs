@@ -9,13 +9,13 @@ use super::draft::Draft;
 use super::reconcile::{Fenced, reconcile};
 use super::state::{ConsumerState, LEAVE_EPOCH, STATIC_LEAVE_EPOCH};
 use super::target::{assignor_of, follow_epoch, is_within, raise_epoch};
-use super::{Deadline, Verdict, View, regex};
+use super::{Deadline, Obstacle, View, regex};
 use crate::group::consumer::record::{CurrentValue, MemberState, MemberValue, RegexValue};
 use crate::group::consumer::request::{ConsumerHeartbeat, ConsumerHeartbeatAnswer, without_epochs};
 
 /// Checks that need only the request, not the group.
-pub(super) fn validate(request: &ConsumerHeartbeat, bytes_max: usize) -> Result<(), Verdict> {
-    let invalid = |message: &str| Verdict::refuse(ErrorCode::InvalidRequest, message);
+pub(super) fn validate(request: &ConsumerHeartbeat, bytes_max: usize) -> Result<(), Obstacle> {
+    let invalid = |message: &str| Obstacle::refuse(ErrorCode::InvalidRequest, message);
     let needs_id = !request.may_lack_id || request.member_epoch > 0 || request.member_epoch == LEAVE_EPOCH;
     let is_blank = |text: &str| text.trim().is_empty();
     if is_blank(&request.group_id) {
@@ -40,7 +40,7 @@ pub(super) fn validate(request: &ConsumerHeartbeat, bytes_max: usize) -> Result<
     }
     if let Some(name) = request.assignor.as_deref().filter(|name| Assignor::from_name(name).is_none()) {
         let known: Vec<&str> = Assignor::ALL.iter().map(|assignor| assignor.name()).collect();
-        return Verdict::refuse(ErrorCode::UnsupportedAssignor, format!("assignor {name} is not known, only {}", known.join(", ")));
+        return Obstacle::refuse(ErrorCode::UnsupportedAssignor, format!("assignor {name} is not known, only {}", known.join(", ")));
     }
     let texts = [&request.instance_id, &request.rack_id, &request.regex].into_iter().flatten();
     let bytes: usize = texts.map(String::len).sum::<usize>() + request.topics.iter().flatten().map(String::len).sum::<usize>();
@@ -54,14 +54,14 @@ pub(super) fn heartbeat(
     request: &ConsumerHeartbeat,
     new_id: &str,
     deadlines: &mut Vec<Deadline>,
-) -> Result<ConsumerHeartbeatAnswer, Verdict> {
+) -> Result<ConsumerHeartbeatAnswer, Obstacle> {
     let joins = request.member_epoch == 0;
     if !joins && draft.state().epoch.is_none() {
-        return Verdict::refuse(ErrorCode::GroupIdNotFound, format!("group {} is not known", view.group_id));
+        return Obstacle::refuse(ErrorCode::GroupIdNotFound, format!("group {} is not known", view.group_id));
     }
     let member_id = if request.member_id.is_empty() { new_id } else { &request.member_id };
     if draft.state().members.len() >= view.config.consumer_max_size && !draft.state().members.contains_key(member_id) {
-        return Verdict::refuse(ErrorCode::GroupMaxSizeReached, "the group has as many members as it may have");
+        return Obstacle::refuse(ErrorCode::GroupMaxSizeReached, "the group has as many members as it may have");
     }
     admit(draft, request, member_id)?;
     let before = draft.state().current_of(member_id);
@@ -108,7 +108,7 @@ pub(super) fn heartbeat(
 }
 
 /// Checks the member's identity. A returning static member gets its place back under its new id.
-fn admit(draft: &mut Draft<'_>, request: &ConsumerHeartbeat, member_id: &str) -> Result<(), Verdict> {
+fn admit(draft: &mut Draft<'_>, request: &ConsumerHeartbeat, member_id: &str) -> Result<(), Obstacle> {
     let joins = request.member_epoch == 0;
     let Some(instance) = request.instance_id.as_deref() else {
         return match draft.state().members.contains_key(member_id) {
@@ -120,18 +120,18 @@ fn admit(draft: &mut Draft<'_>, request: &ConsumerHeartbeat, member_id: &str) ->
     let known = draft.state().static_member(instance).map(str::to_owned);
     match known {
         None if joins => Ok(()),
-        None => Verdict::refuse(ErrorCode::UnknownMemberId, format!("instance id {instance} is not known")),
+        None => Obstacle::refuse(ErrorCode::UnknownMemberId, format!("instance id {instance} is not known")),
         Some(old) if joins => {
             let is_classic = draft.state().members.get(&old).is_some_and(|member| member.classic.is_some());
             if !is_classic && draft.state().member_epoch(&old) != STATIC_LEAVE_EPOCH {
                 let message = format!("instance id {instance} is still that of member {old}");
-                return Verdict::refuse(ErrorCode::UnreleasedInstanceId, message);
+                return Obstacle::refuse(ErrorCode::UnreleasedInstanceId, message);
             }
             replace_static(draft, &old, member_id);
             Ok(())
         }
         Some(old) if old != member_id => {
-            Verdict::refuse(ErrorCode::FencedInstanceId, format!("instance id {instance} is that of member {old} now"))
+            Obstacle::refuse(ErrorCode::FencedInstanceId, format!("instance id {instance} is that of member {old} now"))
         }
         Some(_) => validate_epoch(draft.state(), member_id, request),
     }
@@ -149,7 +149,7 @@ pub(super) fn replace_static(draft: &mut Draft<'_>, old: &str, new: &str) {
 }
 
 /// Checks the member's epoch. The previous epoch is valid too if the response with the new one may have been lost.
-fn validate_epoch(state: &ConsumerState, member_id: &str, request: &ConsumerHeartbeat) -> Result<(), Verdict> {
+fn validate_epoch(state: &ConsumerState, member_id: &str, request: &ConsumerHeartbeat) -> Result<(), Obstacle> {
     let (asked, current) = (request.member_epoch, state.current_of(member_id));
     let owns_no_more = || match &request.owned {
         Some(owned) => is_within(owned, &current.assigned),
@@ -160,11 +160,11 @@ fn validate_epoch(state: &ConsumerState, member_id: &str, request: &ConsumerHear
     if asked == 0 || asked == current.epoch || asked < current.epoch && asked == current.previous_epoch && owns_no_more() {
         return Ok(());
     }
-    Verdict::refuse(ErrorCode::FencedMemberEpoch, format!("the member is at epoch {}, not {asked}; it must rejoin", current.epoch))
+    Obstacle::refuse(ErrorCode::FencedMemberEpoch, format!("the member is at epoch {}, not {asked}; it must rejoin", current.epoch))
 }
 
-fn unknown<T>(member_id: &str) -> Result<T, Verdict> {
-    Verdict::refuse(ErrorCode::UnknownMemberId, format!("member {member_id} is not known"))
+fn unknown<T>(member_id: &str) -> Result<T, Obstacle> {
+    Obstacle::refuse(ErrorCode::UnknownMemberId, format!("member {member_id} is not known"))
 }
 
 /// The member's description, updated with the fields of the request.
@@ -187,15 +187,15 @@ fn described(previous: Option<&MemberValue>, request: &ConsumerHeartbeat) -> Mem
 /// Updates the group's records of regular expressions: waits for the first search of a new one, removes unused ones, and stores the results
 /// of searches after topics were created or deleted. Returns whether the topics of any member changed. As in Kafka, a match counts only
 /// if the member whose request stores it may describe the topic.
-pub(super) fn follow_regexes(view: &View<'_>, draft: &mut Draft<'_>, member_id: &str, sight: &Sight) -> Result<bool, Verdict> {
+pub(super) fn follow_regexes(view: &View<'_>, draft: &mut Draft<'_>, member_id: &str, sight: &Sight) -> Result<bool, Obstacle> {
     let matches = |pattern: &str| view.regexes.matches(pattern).map(|names| view.cluster.visible(sight, names));
     let state = draft.state();
     let wanted = state.members.get(member_id).and_then(|member| member.regex.clone()).filter(|regex| !regex.is_empty());
     if let Some(pattern) = wanted.filter(|pattern| !state.regexes.contains_key(pattern)) {
         if let Err(error) = regex::compile(&pattern) {
-            return Verdict::refuse(ErrorCode::InvalidRegularExpression, format!("expression {pattern} is not valid: {error}"));
+            return Obstacle::refuse(ErrorCode::InvalidRegularExpression, format!("expression {pattern} is not valid: {error}"));
         }
-        let Some(topics) = matches(&pattern) else { return Err(Verdict::Search(pattern)) };
+        let Some(topics) = matches(&pattern) else { return Err(Obstacle::Search(pattern)) };
         let value = RegexValue { topics, version: view.cluster.version(), timestamp_ms: view.now.wall_ms };
         draft.set_regex(&pattern, Some(value));
     }
@@ -224,10 +224,10 @@ fn follow_target(
     member_id: &str,
     request: &ConsumerHeartbeat,
     deadlines: &mut Vec<Deadline>,
-) -> Result<(), Verdict> {
+) -> Result<(), Obstacle> {
     let Ok(next) = reconcile(draft.state(), member_id, request.owned.as_ref()) else {
         let Fenced = Fenced;
-        return Verdict::refuse(ErrorCode::FencedMemberEpoch, "this release cannot read the member's stored state; it must rejoin");
+        return Obstacle::refuse(ErrorCode::FencedMemberEpoch, "this release cannot read the member's stored state; it must rejoin");
     };
     if draft.state().current.get(member_id) == Some(&next) {
         return Ok(());

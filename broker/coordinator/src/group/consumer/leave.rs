@@ -5,7 +5,7 @@ use coreline_wire::error_code::ErrorCode;
 use super::draft::Draft;
 use super::state::STATIC_LEAVE_EPOCH;
 use super::target::raise_epoch_after_loss;
-use super::{Deadline, Verdict, View};
+use super::{Deadline, Obstacle, View};
 use crate::group::consumer::record::{CurrentValue, OwnedPartitions};
 use crate::group::consumer::request::{ConsumerHeartbeat, ConsumerHeartbeatAnswer};
 
@@ -14,18 +14,18 @@ pub(super) fn leave(
     view: &View<'_>,
     draft: &mut Draft<'_>,
     request: &ConsumerHeartbeat,
-) -> Result<(Option<String>, ConsumerHeartbeatAnswer), Verdict> {
+) -> Result<(Option<String>, ConsumerHeartbeatAnswer), Obstacle> {
     if draft.state().epoch.is_none() {
-        return Verdict::refuse(ErrorCode::GroupIdNotFound, format!("group {} is not known", view.group_id));
+        return Obstacle::refuse(ErrorCode::GroupIdNotFound, format!("group {} is not known", view.group_id));
     }
     let member_id = &request.member_id;
     match request.instance_id.as_deref() {
         None if draft.state().members.contains_key(member_id) => {}
-        None => return Verdict::refuse(ErrorCode::UnknownMemberId, format!("member {member_id} is not known")),
+        None => return Obstacle::refuse(ErrorCode::UnknownMemberId, format!("member {member_id} is not known")),
         Some(instance) => match draft.state().static_member(instance) {
-            None => return Verdict::refuse(ErrorCode::UnknownMemberId, format!("instance id {instance} is not known")),
+            None => return Obstacle::refuse(ErrorCode::UnknownMemberId, format!("instance id {instance} is not known")),
             Some(current) if current != member_id => {
-                return Verdict::refuse(ErrorCode::FencedInstanceId, format!("instance id {instance} is that of member {current} now"));
+                return Obstacle::refuse(ErrorCode::FencedInstanceId, format!("instance id {instance} is that of member {current} now"));
             }
             Some(_) => {}
         },

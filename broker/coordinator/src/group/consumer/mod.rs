@@ -120,16 +120,16 @@ pub const HEARTBEAT_INTERVAL: &str = "consumer.heartbeat.interval.ms";
 
 /// Why a decision is not possible.
 #[derive(Clone, PartialEq, Eq, Debug)]
-enum Verdict {
+enum Obstacle {
     /// The request is refused.
     Refuse(ErrorCode, String),
     /// The matches of this regular expression must be searched first.
     Search(String),
 }
 
-impl Verdict {
-    fn refuse<T>(error: ErrorCode, message: impl Into<String>) -> Result<T, Verdict> {
-        Err(Verdict::Refuse(error, message.into()))
+impl Obstacle {
+    fn refuse<T>(error: ErrorCode, message: impl Into<String>) -> Result<T, Obstacle> {
+        Err(Obstacle::Refuse(error, message.into()))
     }
 }
 

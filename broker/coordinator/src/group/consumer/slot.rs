@@ -10,7 +10,7 @@ use coreline_wire::TopicId;
 use coreline_wire::error_code::ErrorCode;
 
 use super::draft::Draft;
-use super::{ConsumerGroup, ConsumerState, Deadline, Verdict, View, classic, convert, describe, heartbeat, leave};
+use super::{ConsumerGroup, ConsumerState, Deadline, Obstacle, View, classic, convert, describe, heartbeat, leave};
 use crate::group::admin::append_parts;
 use crate::group::consumer::request::{ConsumerDescribeAnswer, ConsumerHeartbeatAnswer};
 use crate::group::pacing::{Epochs, Pacing};
@@ -176,13 +176,13 @@ impl Slot {
                 self.wait(ctx, &group_id, Waiting::Request { token, request, nonce });
             }
             Ok(decision) => self.carry_out(ctx, &group_id, Some((token, request, nonce)), decision),
-            Err(Verdict::Search(pattern)) => self.search_first(ctx, pattern, Waiting::Request { token, request, nonce }),
+            Err(Obstacle::Search(pattern)) => self.search_first(ctx, pattern, Waiting::Request { token, request, nonce }),
             Err(verdict) => refuse(ctx, token, &request, verdict),
         }
         None
     }
 
-    fn decide(&mut self, ctx: &mut Context<'_>, group_id: &Rc<str>, request: &GroupRequest, nonce: [u8; 16]) -> Result<Decision, Verdict> {
+    fn decide(&mut self, ctx: &mut Context<'_>, group_id: &Rc<str>, request: &GroupRequest, nonce: [u8; 16]) -> Result<Decision, Obstacle> {
         let (stale, searched) = self.check_topics(ctx, group_id);
         let (pacing, is_unconfirmed) = match (self.groups.get(group_id), request) {
             (Some(Group::Consumer(group)), GroupRequest::ConsumerHeartbeat(asked)) => {
@@ -232,7 +232,7 @@ impl Slot {
                     return Ok(forget(state, group_id));
                 }
                 if view.config.migration.is_disabled() {
-                    return Verdict::refuse(ErrorCode::InconsistentGroupProtocol, "");
+                    return Obstacle::refuse(ErrorCode::InconsistentGroupProtocol, "");
                 }
                 // The last member with the consumer protocol returns with the classic one: it joins the remaining classic group.
                 let replaced = asked.instance_id.as_deref().filter(|_| asked.member_id.is_empty()).and_then(|i| state.static_member(i));
@@ -263,7 +263,7 @@ impl Slot {
                     Ok(Slot::fence(&view, draft, &gone, Some(response)))
                 }
             }
-            _ => Verdict::refuse(ErrorCode::InvalidRequest, ""),
+            _ => Obstacle::refuse(ErrorCode::InvalidRequest, ""),
         }
     }
 
@@ -567,8 +567,8 @@ fn downgraded(state: &ConsumerState, group: Box<ClassicGroup>, response: Option<
     Decision { records, response, deadlines, kind_change: KindChange::Classic(Some(group)), topics_checked: false }
 }
 
-fn refuse(ctx: &mut Context<'_>, token: Token, request: &GroupRequest, verdict: Verdict) {
-    let Verdict::Refuse(error, message) = verdict else { return };
+fn refuse(ctx: &mut Context<'_>, token: Token, request: &GroupRequest, verdict: Obstacle) {
+    let Obstacle::Refuse(error, message) = verdict else { return };
     let response = match request {
         GroupRequest::ConsumerHeartbeat(_) => {
             let message = Some(message).filter(|message| !message.is_empty());

@@ -14,7 +14,7 @@ use super::subscription::{OWN, Owner};
 use crate::limits;
 use crate::partition::messages::{PartitionReply, PartitionRequest};
 use crate::partition::own_watch::Demand;
-use crate::partition::watch::{Signal, Verdict};
+use crate::partition::watch::{Signal, WatchStatus};
 use crate::runtime::mesh::{Call, Kind, MeshError};
 use crate::runtime::work;
 use crate::shard::{Shard, ShardReply, ShardRequest};
@@ -125,12 +125,12 @@ impl Fetch {
             let verdict = match watch.call {
                 Some(Calling::Sent(_)) => watch.signal.hurry(),
                 // A call that the owner has not got vouches for nothing.
-                Some(Calling::Unsent(_)) | None => Verdict::Outdated,
+                Some(Calling::Unsent(_)) | None => WatchStatus::Outdated,
             };
             match verdict {
-                Verdict::Unchanged => watch.state = ListState::Current,
-                Verdict::Answering => watch.state = ListState::Due,
-                Verdict::Outdated => {
+                WatchStatus::Unchanged => watch.state = ListState::Current,
+                WatchStatus::Answering => watch.state = ListState::Due,
+                WatchStatus::Outdated => {
                     watch.call = None;
                     watch.state = ListState::Due;
                 }

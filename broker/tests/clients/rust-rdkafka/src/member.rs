@@ -14,11 +14,11 @@ use std::sync::Mutex;
 use std::sync::mpsc::{Receiver, TryRecvError, channel};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-type Place = (String, i32);
+type PartitionKey = (String, i32);
 
 /// The place behind the last record read, of each partition that is owned.
 #[derive(Default)]
-struct Owned(Mutex<BTreeMap<Place, Option<i64>>>);
+struct Owned(Mutex<BTreeMap<PartitionKey, Option<i64>>>);
 
 impl ClientContext for Owned {}
 
@@ -38,7 +38,7 @@ impl ConsumerContext for Owned {
                 let gained = places(list);
                 let mut owned = self.0.lock().expect("nobody panics with it");
                 owned.extend(gained.iter().map(|place| (place.clone(), None)));
-                let all: Vec<&Place> = owned.keys().collect();
+                let all: Vec<&PartitionKey> = owned.keys().collect();
                 print(&json!({"event": "assigned", "at": now(), "generation": generation(consumer), "partitions": gained, "owned": all}));
             }
             Rebalance::Revoke(_) => {}
@@ -67,7 +67,7 @@ pub(crate) fn member(args: &Args) -> Result<(), Failure> {
     let commands = commands();
     loop {
         let mut next = consumer.poll(Duration::from_millis(50));
-        let mut batch: BTreeMap<Place, Vec<i64>> = BTreeMap::new();
+        let mut batch: BTreeMap<PartitionKey, Vec<i64>> = BTreeMap::new();
         let mut read = 0;
         while let Some(message) = next {
             match message {
@@ -102,7 +102,7 @@ pub(crate) fn member(args: &Args) -> Result<(), Failure> {
 
 fn commit(consumer: &BaseConsumer<Owned>) {
     let asked = now();
-    let owned: Vec<(Place, i64)> = {
+    let owned: Vec<(PartitionKey, i64)> = {
         let owned = consumer.context().0.lock().expect("nobody panics with it");
         owned.iter().filter_map(|(place, next)| Some((place.clone(), (*next)?))).collect()
     };
@@ -217,7 +217,7 @@ fn commands() -> Receiver<String> {
     receiver
 }
 
-fn places(list: &TopicPartitionList) -> Vec<Place> {
+fn places(list: &TopicPartitionList) -> Vec<PartitionKey> {
     list.elements().iter().map(|element| (element.topic().to_owned(), element.partition())).collect()
 }
 

@@ -27,7 +27,7 @@ use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, D
 use kafka_protocol::messages::{DeleteRecordsRequest, DeleteTopicsRequest};
 
 use super::client::{Client, Failed, Network, TIMEOUT, checked, text};
-use super::history::Verdict;
+use super::history::CheckResult;
 use super::nodes::{Loss, Nodes};
 use super::scene::{Scene, TOPIC};
 use super::{health, replicas, wait_for};
@@ -77,7 +77,7 @@ fn is_movable(seed: u64) -> bool {
     seed % 2 == 1
 }
 
-fn require(holds: bool, otherwise: impl std::fmt::Debug) -> Verdict {
+fn require(holds: bool, otherwise: impl std::fmt::Debug) -> CheckResult {
     if holds { Ok(()) } else { Err(format!("{otherwise:?}")) }
 }
 
