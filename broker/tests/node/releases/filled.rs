@@ -64,6 +64,7 @@ fn padded(number: u32, bytes: usize) -> String {
 fn check_cluster(release: &str) {
     let data = unpacked(release, "cluster", "node", &["n0", "n1", "n2"]);
     open_twice(data.path(), &[], |broker, login| {
+        nodes::wait_for_features(broker);
         has_records(broker, "plain", (0..20_000).step_by(2).map(|number| padded(number, 500)));
         has_records(broker, "weak", (1..20_000).step_by(2).map(|number| padded(number, 500)));
         assert_eq!(run(broker, &["config", "get", "topic", "weak", "durability.class"]), "replicated\n");

@@ -89,6 +89,10 @@ fn data_that_a_release_wrote_is_read_whole() {
                 if shards == "1" {
                     jobs = state::finish_jobs(&brokers[0]);
                 }
+                // The release's own program, which writes the state, lacks today's features.
+                if shards == "1" && brokers.len() > 1 && std::env::var_os("CORELINE_WRITE_RELEASE").is_none() {
+                    nodes::wait_for_features(&brokers[0]);
+                }
                 brokers.into_iter().for_each(Broker::stop);
             }
             for (shards, found) in rounds {

@@ -5,12 +5,15 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
 
+use coreline_broker::metadata::feature::{CORELINE as CORELINE_VERSION, UNSTORED_ALONE};
 use coreline_testkit::Broker;
 use coreline_testkit::broker::chosen;
 use coreline_testkit::probe::free_port;
 use tempfile::TempDir;
 
+use super::state::ask;
 use crate::CORELINE;
 
 /// Today's program, or the release's own when its state is written.
@@ -65,4 +68,18 @@ pub(crate) fn start(data: &Path, args: &[&str]) -> (Vec<Broker>, String) {
     let starting: Vec<_> = (0..folders.len()).map(serve).collect();
     let started: Vec<_> = starting.into_iter().map(std::thread::JoinHandle::join).collect();
     (started.into_iter().map(Result::unwrap).collect(), login[0].clone())
+}
+
+/// Waits until a cluster has raised the feature levels that its release lacked.
+pub(crate) fn wait_for_features(broker: &Broker) {
+    let deadline = Instant::now() + Duration::from_secs(60);
+    loop {
+        let features = ask(broker, &["cluster", "features"]);
+        let is_on = |name: &&str| features.iter().any(|feature| feature["name"] == *name && feature["finalized"] == 1);
+        if is_on(&CORELINE_VERSION) && UNSTORED_ALONE.iter().all(is_on) {
+            return;
+        }
+        assert!(Instant::now() < deadline, "the levels stay low: {features:?}");
+        std::thread::sleep(Duration::from_millis(200));
+    }
 }
