@@ -1,7 +1,7 @@
 //! What time it is. The only place of a shard that asks the system, so that a simulation can set the time of its thread.
 //!
-//! In a cluster, the time of day is the monotonic clock plus an origin that most nodes agree on (`cluster/clock/majority.rs`). A clock that is
-//! wrong, or jumps, therefore reaches no stamp and no decision. A node without others compares its clock with the time that it last
+//! In a cluster, the time of day is the monotonic clock plus an origin that most nodes agree on (`cluster/clock/majority.rs`). A clock that
+//! is wrong, or jumps, therefore reaches no stamp and no decision. A node without others compares its clock with the time that it last
 //! believed (`start/clock_watch.rs`).
 
 use std::cell::{Cell, RefCell};

@@ -1,4 +1,4 @@
-//! Sets this node's time of day to the one that most clocks of the cluster show. `majority.rs` decides, and `sick/probe.rs` reads the others.
+//! Sets this node's time of day to the one that most clocks of the cluster show. `majority.rs` decides.
 
 use std::mem::discriminant;
 use std::rc::Rc;
