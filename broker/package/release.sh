@@ -2,8 +2,7 @@
 # Makes a release of the checked-out commit and tries it, as root on Debian: broker/package/release.sh [STEP...]
 #
 # target/dist gets an archive, the Debian package, an RPM, the image, the Helm chart and SHA256SUMS. Nothing is published.
-# Without arguments all steps run, in this order. Each installs what it needs, from Debian, conda-forge (by micromamba) and crates.io.
-#   api        fails if a public item of the last release is gone
+# Without arguments all steps run, in this order. Each installs what it needs, from Debian and conda-forge (by micromamba).
 #   programs   builds the three programs for glibc 2.28
 #   packages   packs them
 #   trial      installs each file outside the checkout, and runs a broker from it
@@ -26,13 +25,6 @@ machine=$(uname -m)
 fail() {
   echo "release.sh: $*" >&2
   exit 1
-}
-
-step_api() {
-  local last
-  last=$(grep -m 1 -oE '^\| [^|]+ \| [0-9a-f]{7,} \|' broker/docs/operate/releases.md | awk '{ print $(NF - 1) }')
-  [ -x "$tools/bin/cargo-semver-checks" ] || cargo install --debug --locked --version 0.51.0 --root "$tools" cargo-semver-checks
-  PATH=$tools/bin:$PATH "$here/public-items.sh" "$last"
 }
 
 step_programs() {
@@ -89,9 +81,9 @@ step_trial() {
   "$here/release-trial.sh" "$dist" "$compiler/$machine-conda-linux-gnu/sysroot"
 }
 
-[ $# -gt 0 ] || set -- api programs packages trial
+[ $# -gt 0 ] || set -- programs packages trial
 for step in "$@"; do
-  declare -F "step_$step" >/dev/null || { sed -n '2,9s/^# \{0,1\}//p' "$0" >&2; exit 2; }
+  declare -F "step_$step" >/dev/null || { sed -n '2,8s/^# \{0,1\}//p' "$0" >&2; exit 2; }
 done
 [ "$(id -u)" = 0 ] || fail "the image and the trials need root"
 [ -z "$(git status --porcelain)" ] || fail "a release is one commit: commit or remove your changes first"

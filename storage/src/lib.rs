@@ -27,7 +27,6 @@ macro_rules! tally {
 mod aside;
 pub mod checkpoint;
 pub mod cleaner;
-mod compat;
 pub mod config;
 pub mod data_dir;
 pub mod disks;

@@ -27,15 +27,7 @@ pub struct CredentialChange {
 }
 
 /// Decides each user by itself. As in Kafka, a request changes at most one credential of a user.
-pub fn alter_credentials(
-    image: &SecurityImage,
-    changes: &[CredentialChange],
-    random: &mut dyn Randomness,
-) -> Decision<Vec<(String, Result<(), ApiError>)>> {
-    alter_within(image, changes, USERS_MAX, random)
-}
-
-/// The same for a cluster that may have `most` users.
+/// The cluster may have `most` users.
 pub(super) fn alter_within(
     image: &SecurityImage,
     changes: &[CredentialChange],

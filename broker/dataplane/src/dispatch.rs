@@ -20,8 +20,6 @@ use crate::shard::Shard;
 use crate::spare::{self, BoxedFuture, List};
 use crate::stage::Stage;
 
-pub use crate::compat::begin_request as begin;
-
 /// How to process a request, decided from its header.
 #[derive(Debug)]
 pub enum Route {

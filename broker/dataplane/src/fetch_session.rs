@@ -10,8 +10,6 @@ use coreline_wire::TopicId;
 use coreline_wire::ids::{LeaderEpoch, Offset, PartitionIndex};
 use hashbrown::HashMap;
 
-pub use crate::compat::Told;
-
 /// Session epoch that requests a full fetch and a new session.
 pub const INITIAL_EPOCH: i32 = 0;
 /// Session epoch that closes the session, or fetches without one.
@@ -100,19 +98,17 @@ pub(crate) struct Entry {
 }
 
 #[derive(Debug)]
-pub(crate) struct Session {
+struct Session {
     /// The epoch that its next request must have.
-    pub(crate) epoch: i32,
+    epoch: i32,
     uses_topic_ids: bool,
     /// The only user who may use it; anybody while authorization is off.
     user: Option<Box<str>>,
     last_used_ms: i64,
     /// The connection that it moves with.
     connection: u64,
-    /// Only `compat.rs` uses it.
-    pub(crate) is_at_end: bool,
     next_order: u64,
-    pub(crate) entries: HashMap<FetchKey, Entry>,
+    entries: HashMap<FetchKey, Entry>,
     /// Sorted. A partition that moves or leaves makes a gap; gaps are removed when they are the majority.
     order: Vec<(u64, Option<FetchKey>)>,
 }
@@ -121,7 +117,7 @@ pub(crate) struct Session {
 #[derive(Debug)]
 pub struct SessionCache {
     slots: usize,
-    pub(crate) sessions: HashMap<i32, Session>,
+    sessions: HashMap<i32, Session>,
 }
 
 /// The sessions of a connection between two shards.
@@ -323,7 +319,6 @@ impl SessionCache {
             user: None,
             last_used_ms: now_ms,
             connection: 0,
-            is_at_end: false,
             next_order: 0,
             entries: HashMap::new(),
             order: Vec::new(),

@@ -5,7 +5,6 @@
 //!
 //! Modules are listed one per line in alphabetical order, to avoid merge conflicts.
 
-mod compat;
 pub mod dispatch;
 pub mod error;
 pub mod fetch_session;

@@ -5,9 +5,6 @@
 pub use coreline_controller::limits::*;
 pub use coreline_text::visible::CHARS_MAX as SHOWN_TEXT_CHARS_MAX;
 
-#[allow(deprecated)]
-pub use crate::compat::SHARD_REQUEST_BYTES_MAX;
-
 /// Smallest receive buffer of a connection, in bytes. It grows as bytes arrive, and shrinks to this size after a big frame.
 pub const RECEIVE_BUFFER_BYTES: usize = 16 * 1024;
 /// After an idle period, a connection that has sent big frames gets a full buffer for its next frame at once only up to this size, in
@@ -145,8 +142,6 @@ pub const SPARE_LIST_BYTES: usize = 64 * 1024;
 /// Most bytes of kept buffers of one size.
 pub const SPARE_BUFFER_BYTES: usize = 4 * 1024 * 1024;
 
-/// The default of `group.share.max.partitions`.
-pub const SHARE_PARTITIONS_MAX: i64 = 100_000;
 /// A pair of share group and partition is dropped from memory when nobody has fetched from it for this long.
 pub const SHARE_IDLE: std::time::Duration = std::time::Duration::from_secs(300);
 /// Share groups whose settings a shard remembers.

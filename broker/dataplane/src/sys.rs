@@ -1,4 +1,4 @@
-//! Calls without a safe wrapper: reading and decrypting into uninitialised memory, probing io_uring, scheduling, the allocator.
+//! Calls without a safe wrapper: reading and decrypting into uninitialised memory, scheduling, the allocator.
 //!
 //! One of the few files of this crate that may use `unsafe`. Each function is a thin, checked call.
 #![allow(unsafe_code)]
@@ -274,20 +274,6 @@ pub fn allow_only_advised_huge_pages() -> bool {
     const EXCEPT_ADVISED: libc::c_ulong = 2;
     // SAFETY: no pointers.
     unsafe { libc::prctl(libc::PR_SET_THP_DISABLE, 1usize, EXCEPT_ADVISED, 0usize, 0usize) == 0 }
-}
-
-/// Tests whether io_uring works, by creating and closing a ring of four entries.
-pub fn probe_io_uring() -> io::Result<()> {
-    // `struct io_uring_params` is 120 bytes, all zero for defaults.
-    let mut params = [0u64; 15];
-    // SAFETY: the kernel reads and writes exactly one `io_uring_params` at this pointer.
-    let fd = unsafe { libc::syscall(libc::SYS_io_uring_setup, 4u32, params.as_mut_ptr()) };
-    if fd < 0 {
-        return Err(io::Error::last_os_error());
-    }
-    // SAFETY: the descriptor was just returned and is not used anywhere else.
-    unsafe { libc::close(fd as i32) };
-    Ok(())
 }
 
 /// Unlocks the buffers that are registered with an io_uring. The kernel refuses any other descriptor, and nothing happens.

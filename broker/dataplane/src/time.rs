@@ -88,11 +88,6 @@ pub fn us_at(moment: Tick) -> u64 {
     moment.us_since(Tick::origin()) + 1
 }
 
-/// The same for an `Instant`.
-pub fn monotonic_us_at(moment: Instant) -> u64 {
-    us_at(moment.into())
-}
-
 /// The first moment at which [`monotonic_us`] gives this value.
 #[inline]
 pub fn tick_at(us: u64) -> Tick {

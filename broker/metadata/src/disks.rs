@@ -93,11 +93,7 @@ impl Disks {
 
     /// True if a replica has to stay out of this ISR because its disk is full: one member with room is enough to go on without it.
     /// `needed` is higher for a log that may use the reserve of a full disk, which then keeps working.
-    pub fn lacks_room(&self, id: BrokerId, isr: &[BrokerId], needed: usize) -> bool {
-        self.full.contains(&id) && isr.iter().filter(|member| !self.full.contains(member)).count() >= needed
-    }
-
-    /// The same where nodes may have several disks.
+    /// A replica on a disk that is offline always stays out.
     pub fn stays_out(&self, (id, tp): (BrokerId, TopicPartition), isr: &[BrokerId], needed: usize) -> bool {
         self.is_offline(id, tp) || self.refuses(id, tp) && isr.iter().filter(|member| !self.refuses(**member, tp)).count() >= needed
     }

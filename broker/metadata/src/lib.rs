@@ -10,7 +10,6 @@
 pub mod access;
 pub mod claim;
 pub mod client_quota;
-mod compat;
 pub mod config;
 pub mod cordon;
 pub mod deleted;

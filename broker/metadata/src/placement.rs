@@ -12,8 +12,6 @@ use std::fmt;
 use coreline_wire::TopicPartition;
 use coreline_wire::ids::BrokerId;
 
-#[allow(deprecated)]
-pub use crate::compat::owner_shard;
 use crate::{ConfigResource, MetadataImage};
 
 /// The setting of a node whose layout is not round robin over all shards.

@@ -15,7 +15,6 @@
 
 pub mod activity;
 pub mod balance;
-mod compat;
 pub mod health;
 pub mod inspect;
 pub mod lag;

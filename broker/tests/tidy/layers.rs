@@ -151,7 +151,6 @@ exceptions: move what is used down, pass it in, or let the upper layer call.";
 
 /// Layers from the top. A file outside a folder may share one with others; a folder may not.
 const BROKER_LAYERS: &[&[&str]] = &[
-    &["compat"],
     &["main"],
     &["start"],
     &["cluster"],
@@ -223,10 +222,6 @@ fn modules(sources: &[Source], root: &str, layers: &[&[&str]]) -> Vec<String> {
             continue;
         };
         for (line, module) in module_uses(source) {
-            // A released item keeps its path.
-            if module == "compat" && source.text.lines().nth(line - 1).is_some_and(|text| text.starts_with("pub use crate::compat::")) {
-                continue;
-            }
             if layer_of(layers, &module).is_none_or(|to| to < from) {
                 complaints.push(format!("{}:{line}: uses {module}, which lies above it", source.path));
             }
@@ -247,7 +242,6 @@ let the upper layer call.";
 
 /// Layers from the top. A file outside a folder may share one with others; a folder may not.
 const STORAGE_LAYERS: &[&[&str]] = &[
-    &["compat"],
     &["repair"],
     &["verify"],
     &["disks"],
@@ -375,8 +369,6 @@ mod tests {
         assert_eq!(up("broker/src/handler/fetch.rs", "use crate::partition::x;\nuse crate::metadata::y;\n"), 0);
         assert_eq!(up("broker/src/handler/fetch.rs", "use crate::start::shards::run;\n"), 1);
         assert_eq!(up("broker/src/partition/append.rs", "#[cfg(test)]\nuse a;\n// crate::net is above\n"), 0);
-        assert_eq!(up("broker/dataplane/src/partition/watch.rs", "pub use crate::compat::watch;\n"), 0);
-        assert_eq!(up("broker/dataplane/src/partition/watch.rs", "use crate::compat::watch;\n"), 1, "only exported, never used");
         assert_eq!(up("broker/src/brand_new.rs", ""), 1, "a module without a layer is found");
     }
 

@@ -53,12 +53,12 @@ fn alerts(rules: &str, sections: &[(String, String)]) -> Vec<String> {
     rules.split("- alert: ").skip(1).filter_map(complain).collect()
 }
 
-/// Uses of the released function `health::finding`, and findings that are put together without a place.
+/// Findings that do not come from a `Symptom`, and so have no place.
 fn findings_without_place(source: &Source) -> Vec<String> {
     let knows_health = source.path.starts_with("broker/status/src/health/") || source.code().contains("health::");
     let calls_it =
         |line: &str| line.match_indices("finding(").any(|(at, _)| !line[..at].ends_with(['.', '_']) && !line[..at].ends_with("fn "));
-    let is_checked = knows_health && !source.is_test() && !source.path.ends_with("/compat.rs");
+    let is_checked = knows_health && !source.is_test();
     let lines = source.code_lines().filter(|(_, line)| is_checked && (calls_it(line) || line.contains("see: String::new()")));
     lines.map(|(line, _)| format!("{}:{line}: a finding without a place", source.path)).collect()
 }

@@ -51,8 +51,6 @@ pub use glommio::io::DmaBuffer;
 pub use mode::{IoChoice, IoMode};
 pub use pollable::PollableFd;
 pub use pool::{Pool, spawn_blocking, tidy_pools_with};
-#[allow(deprecated)]
-pub use reactor::after_turns;
 pub use reactor::{after_each_turn, around_submissions, last_sleep_limit, turn};
 pub use readings::{poll_began, poll_ends};
 pub use scheduler::allocate_dma_buffer;

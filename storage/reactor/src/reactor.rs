@@ -59,7 +59,7 @@ pub(crate) struct Reactor {
     spin: Duration,
     busy_max: Duration,
     around_submissions: Cell<fn(&mut dyn FnMut())>,
-    after_turns: Cell<AfterTurns>,
+    after_turns: Cell<fn(Tick, Tick)>,
     closing: Cell<bool>,
     panic: RefCell<Option<Box<dyn Any + Send>>>,
 }
@@ -85,19 +85,7 @@ pub fn around_submissions(around: fn(&mut dyn FnMut())) {
 
 /// This executor calls `after` with the start and the end of each of its turns. Between two turns it runs tasks and notices no event.
 pub fn after_each_turn(after: fn(Tick, Tick)) {
-    Reactor::current().after_turns.set(AfterTurns::Ticks(after));
-}
-
-/// The same with instants.
-#[deprecated(note = "use `after_each_turn`")]
-pub fn after_turns(after: fn(Instant, Instant)) {
-    Reactor::current().after_turns.set(AfterTurns::Instants(after));
-}
-
-#[derive(Clone, Copy)]
-enum AfterTurns {
-    Ticks(fn(Tick, Tick)),
-    Instants(fn(Instant, Instant)),
+    Reactor::current().after_turns.set(after);
 }
 
 /// For how long the last turn meant to sleep at most. `None` if it did not sleep, or had no limit.
@@ -130,7 +118,7 @@ impl Reactor {
             spin: settings.spin,
             busy_max: settings.busy_max,
             around_submissions: Cell::new(|submit| submit()),
-            after_turns: Cell::new(AfterTurns::Ticks(|_, _| ())),
+            after_turns: Cell::new(|_, _| ()),
             closing: Cell::new(false),
             panic: RefCell::new(None),
         });
@@ -200,10 +188,7 @@ impl Reactor {
         }
         let now = readings::poll_ends();
         self.last_turn.set(now);
-        match self.after_turns.get() {
-            AfterTurns::Ticks(after) => after(began, now),
-            AfterTurns::Instants(after) => after(began.instant(), now.instant()),
-        }
+        self.after_turns.get()(began, now);
         self.polls_since_look.set(0);
         self.turns.set(self.turns.get() + 1);
         self.take_completions();

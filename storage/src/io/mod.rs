@@ -77,7 +77,7 @@ pub use send_file::SendFile;
 pub use shared_memory::{Piece, SharedMemory};
 pub use sim::SimDisk;
 pub use slabs::thread_time;
-pub use sleep::{ReactorTurn, Sleep};
+pub use sleep::Sleep;
 
 /// How to open a file for direct I/O.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -188,11 +188,6 @@ pub trait Disk: Clone + 'static {
     /// Whether a durable write (`O_DSYNC`) is a single request to the device, without a separate flush; `None` if unknown.
     fn durable_write_is_one_request(&self) -> Option<bool> {
         None
-    }
-    /// `None`: no disk measures a write into reserved space any more.
-    #[deprecated(note = "the route of a record depends on no measurement")]
-    fn time_fresh_write(&self) -> impl Future<Output = Option<Duration>> {
-        async { None }
     }
     /// Whether this process is busy reading old records beside producers.
     fn reads_backlog(&self) -> bool {

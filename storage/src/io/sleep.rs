@@ -1,7 +1,6 @@
-//! Two ways to wait on the executor: for a duration, and for one turn of the reactor.
+//! `Sleep`: waits on the executor for a duration.
 
 use std::future::Future;
-use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -22,21 +21,5 @@ impl Future for Sleep {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         Pin::new(&mut self.0).poll(cx)
-    }
-}
-
-/// [`coreline_reactor::turn`] under its released name.
-#[derive(Debug)]
-pub struct ReactorTurn(());
-
-impl ReactorTurn {
-    /// Creates one; it never fails.
-    pub fn new() -> io::Result<ReactorTurn> {
-        Ok(ReactorTurn(()))
-    }
-
-    /// Waits for one turn of the reactor.
-    pub async fn take(&self) {
-        coreline_reactor::turn().await;
     }
 }

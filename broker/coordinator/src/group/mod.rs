@@ -257,11 +257,6 @@ impl GroupCoordinator {
         self.slot_of(group_id)?.classic(group_id)
     }
 
-    /// A live group of any kind.
-    pub fn any_group(&self, group_id: &str) -> Option<&Group> {
-        self.slot_of(group_id)?.groups.get(group_id)
-    }
-
     /// The durable state of a consumer group.
     pub fn consumer_group(&self, group_id: &str) -> Option<&ConsumerState> {
         self.slot_of(group_id)?.image.consumer.get(group_id)

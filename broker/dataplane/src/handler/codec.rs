@@ -11,7 +11,6 @@ use coreline_wire::primitive::put_array;
 use coreline_wire::{DecodeError, api, fence};
 use kafka_protocol::protocol::{Decodable, Encodable};
 
-pub use crate::compat::encode_flexible;
 use crate::error::HandlerError;
 use crate::request::{Chunk, RequestContext, Response};
 use crate::runtime::yield_budget::Pace;

@@ -62,7 +62,6 @@ use self::response::Encoding;
 use self::rows::Row;
 use self::state::{Buffers, FetchLimits, RequestState};
 use self::subscription::Subscription;
-pub use crate::compat::handle_fetch as handle;
 use crate::config::authorization::Mode;
 use crate::error::HandlerError;
 use crate::fetch_session::{FINAL_EPOCH, FetchContext, SessionError};

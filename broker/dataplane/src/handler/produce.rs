@@ -51,8 +51,6 @@ use crate::spare::BoxedFuture;
 use crate::stage::Stage;
 use crate::time::monotonic_us;
 
-pub use crate::compat::begin_produce as begin;
-
 /// First version with zstd compression (KIP-110).
 const ZSTD_VERSION_MIN: i16 = 7;
 /// First version whose batches add their partitions to the transaction.

@@ -20,9 +20,6 @@ use crate::quota::WindowSpec;
 use crate::quota::window::SharedRate;
 use crate::runtime::ShardId;
 
-#[allow(deprecated)]
-pub use crate::compat::ConnectionPlace;
-
 /// Limits on connections.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConnectionLimits {

@@ -4,7 +4,6 @@
 //! one receive and one send are under way at a time.
 
 use std::cell::RefCell;
-use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::net::Shutdown;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -91,12 +90,6 @@ impl Transport {
     }
 
     /// Waits for the next bytes of an empty stream and passes them to `take`, with whether they were all. Needs no system call of its own.
-    pub async fn next_bytes(&self, take: impl FnOnce(&[u8], bool)) -> io::Result<Arrival> {
-        let mut take = Some(take);
-        poll_fn(|cx| self.poll_next_bytes(cx, |bytes, is_all| take.take().expect("bytes end the wait")(bytes, is_all))).await
-    }
-
-    /// The same without a future.
     #[inline]
     pub(crate) fn poll_next_bytes(&self, cx: &mut Context<'_>, take: impl FnOnce(&[u8], bool)) -> Poll<io::Result<Arrival>> {
         let socket = match self {

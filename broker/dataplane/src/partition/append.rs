@@ -28,9 +28,6 @@ use crate::purgatory::Watermark;
 use crate::runtime::clock;
 use crate::time::{self, monotonic_us};
 
-#[allow(deprecated)]
-pub use crate::compat::{Terms, produce};
-
 /// A batch that is in the log but not yet acknowledged.
 #[derive(Clone, Copy)]
 pub(super) struct Unacknowledged {

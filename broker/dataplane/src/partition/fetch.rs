@@ -17,8 +17,6 @@ use futures_util::future::{join, join_all};
 use super::tier::read::Patience;
 use super::unreadable::{Timed, Waited};
 use super::{Partition, PartitionManager};
-#[allow(deprecated)]
-pub use crate::compat::{has_news, wait};
 use crate::error::storage_error_code;
 use crate::metadata::disks::Disks;
 use crate::partition::messages::{Ends, FetchPart, Fetched, Grant, Source};
@@ -200,7 +198,7 @@ fn has_intact_replica<D: Disk>(partitions: &PartitionManager<D>, id: TopicPartit
 
 /// Checks that this replica may answer.
 #[inline]
-pub(crate) fn check_source<D: Disk>(partition: &Partition<D>, part: &FetchPart) -> Result<(), ErrorCode> {
+fn check_source<D: Disk>(partition: &Partition<D>, part: &FetchPart) -> Result<(), ErrorCode> {
     if let Some(closed) = partition.closed() {
         let (want, log) = (&part.want, &partition.log);
         let is_ahead = want.fetch_offset > log.log_end_offset() || want.last_fetched_epoch > log.latest_epoch();
@@ -301,7 +299,7 @@ fn inspect<D: Disk>(partition: &Partition<D>, part: &FetchPart, answer: &mut Fet
 }
 
 /// The answer of a partition without its records.
-pub(crate) fn inspected<D: Disk>(partition: &Partition<D>, part: &FetchPart) -> Fetched {
+fn inspected<D: Disk>(partition: &Partition<D>, part: &FetchPart) -> Fetched {
     let mut answer = Fetched::blank();
     inspect(partition, part, &mut answer);
     answer

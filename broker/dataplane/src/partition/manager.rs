@@ -32,7 +32,6 @@ use crate::config::keeping;
 use crate::metadata::{ConfigResource, ConfigResourceKind, MetadataDelta, MetadataImage, PartitionImage, TopicImage};
 use crate::metrics::{Counter, ShardMetrics};
 use crate::planted::planted;
-use crate::purgatory::AppendQueue;
 use crate::quota::objective::Objective;
 use crate::runtime::ShardId;
 use crate::runtime::placement::Layout;
@@ -116,9 +115,6 @@ pub struct PartitionManager<D: Disk> {
     pub held_until: Cell<Option<Instant>>,
     /// Locked while partitions are opened, changed or deleted.
     pub(super) changes: Mutex<()>,
-    /// Always empty.
-    #[deprecated(note = "a batch waits only for those of its own connection and partition")]
-    pub appends: AppendQueue,
     /// The queues of the batches that wait.
     pub(super) order: AppendOrder,
     /// The node's recent refusals of idempotent producers.
@@ -169,8 +165,6 @@ impl<D: Disk> PartitionManager<D> {
             replicator: RefCell::default(),
             held_until: Cell::new(None),
             changes: Mutex::default(),
-            #[allow(deprecated, reason = "a released field")]
-            appends: AppendQueue::default(),
             order: AppendOrder::default(),
             refused: Arc::default(),
             watches: Default::default(),

@@ -385,15 +385,6 @@ pub enum PartitionRequest {
         /// As for `FetchRead`.
         max_bytes: i32,
     },
-    /// As `FetchNews`, for a list that ends with the call. The broker does not send it; see `compat.rs`.
-    FetchWatch {
-        /// From where.
-        parts: List<(FetchPart, Ends)>,
-        /// Shared with the caller.
-        signal: Arc<Signal>,
-        /// As for `FetchRead`.
-        max_bytes: i32,
-    },
     /// Wait until the offsets of a watch list are not the presumed ones, then read the partitions with news from memory; see `watch.rs`.
     FetchNews {
         /// Which list.
@@ -440,7 +431,7 @@ pub enum PartitionRequest {
 pub enum PartitionReply {
     /// To `Produce`: what became of each batch, and where the time went.
     Produced(List<Produced>, StageStamps),
-    /// To `FetchRead`, `FetchGranted` and `FetchWatch`.
+    /// To `FetchRead` and `FetchGranted`.
     Fetched(List<Fetched>),
     /// To `FetchNews`: indexes in the list, and what was read for each.
     News(List<usize>, List<Fetched>),

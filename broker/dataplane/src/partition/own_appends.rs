@@ -23,11 +23,6 @@ pub trait Appends {
     fn add(&mut self, partition: TopicPartition, records: Bytes);
     /// Says what holds for all batches, before the first `poll`.
     fn set_options(&mut self, options: ProduceOptions, sender: Sender);
-    /// The same for batches of the broker itself.
-    #[deprecated(note = "use `set_options`")]
-    fn begin(&mut self, options: ProduceOptions) {
-        self.set_options(options, Sender::Broker);
-    }
     /// Goes as far as it can. The order of the batches is fixed after the first call. The last call updates the `stamps`.
     fn poll(&mut self, stamps: &mut StageStamps, cx: &mut Context<'_>) -> Poll<()>;
     /// After a `poll`: whether it still has records that are not in a log.

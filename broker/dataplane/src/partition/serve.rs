@@ -145,9 +145,6 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
             PartitionRequest::FetchGranted { parts, max_bytes } => reply!({
                 PartitionReply::Fetched(fetch::read_granted(&self, parts.iter().map(|(part, grant)| (part, *grant)), max_bytes).await)
             }),
-            PartitionRequest::FetchWatch { parts, signal, max_bytes } => {
-                reply!(PartitionReply::Fetched(watch::watch(&self, &parts, &signal, max_bytes).await))
-            }
             PartitionRequest::FetchNews { list, changes, signal, max_bytes } => reply!({
                 let (places, fetched) = Watching::begin(&self, list, changes, signal).news(&self, max_bytes).await;
                 PartitionReply::News(places, fetched)

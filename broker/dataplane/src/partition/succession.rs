@@ -21,8 +21,8 @@ use crate::time::monotonic_us;
 pub(super) enum Trust {
     /// It has been in sync in this run, and eligible ever since.
     Proven,
-    /// The same, and it went from the lead straight to the ELR at this time of the monotonic clock.
-    Replaced { at_us: u64 },
+    /// The same, and it went from the lead straight to the ELR.
+    Replaced,
     /// It comes from the disk, or has fallen behind.
     Unproven,
     /// It was elected while unproven.
@@ -57,8 +57,8 @@ impl<D: Disk> Partition<D> {
             }
             _ if assigned.isr.contains(&self.broker) => *trust = Trust::Proven,
             _ if !assigned.elr.contains(&self.broker) => *trust = Trust::Unproven,
-            Trust::Proven if role.leader().is_some() => *trust = Trust::Replaced { at_us: monotonic_us() },
-            Trust::Proven | Trust::Replaced { .. } => {}
+            Trust::Proven if role.leader().is_some() => *trust = Trust::Replaced,
+            Trust::Proven | Trust::Replaced => {}
             _ => *trust = Trust::Unproven,
         }
         let Trust::InDoubt(doubt) = trust else { return false };
@@ -116,11 +116,6 @@ impl<D: Disk> Partition<D> {
         let successor = self.with_doubt(|doubt, assigned| doubt.review(assigned, around))??;
         assert!(self.as_leader(|_| ()).is_none(), "partition {}: it leads while it hands over to {successor:?}", self.id);
         Some(self.lead_for(successor))
-    }
-
-    /// True if another replica has taken the lead from this one less than `time_us` ago. Only for users of the released library.
-    pub fn was_just_replaced(&self, time_us: u64) -> bool {
-        matches!(*self.trust.borrow(), Trust::Replaced { at_us } if monotonic_us().saturating_sub(at_us) < time_us)
     }
 
     /// True if the leader was elected without a follower in sync less than `time_us` ago, as far as this replica knows.

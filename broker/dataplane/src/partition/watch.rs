@@ -45,7 +45,6 @@ use futures_util::task::AtomicWaker;
 use super::PartitionManager;
 use super::messages::Fetched;
 use super::watch_list::{Change, Finding, ListId, WatchList};
-pub use crate::compat::watch;
 use crate::runtime::yield_budget::PolledPace;
 use crate::spare::List;
 
@@ -245,7 +244,7 @@ impl<D: Disk> Watching<D> {
     }
 
     /// Ready when the consumer has to hear of the entries that are wrong. Never if the news come between two fetches.
-    pub(crate) fn poll_news(&mut self, partitions: &PartitionManager<D>, cx: &mut Context<'_>) -> Poll<()> {
+    fn poll_news(&mut self, partitions: &PartitionManager<D>, cx: &mut Context<'_>) -> Poll<()> {
         while self.side.stage != WatchStage::Answer {
             ready!(self.side.step(|worst, cx| self.list.compare(partitions, worst, &mut self.pace, cx), cx));
         }

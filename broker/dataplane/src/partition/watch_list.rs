@@ -286,14 +286,14 @@ struct Wait {
 
 /// The watermark for a new wait. The last stable offset is brought up to date first.
 #[inline(always)]
-pub(crate) fn current_watermark<D: Disk>(partition: &Partition<D>, is_for_stable: bool) -> &Watermark {
+fn current_watermark<D: Disk>(partition: &Partition<D>, is_for_stable: bool) -> &Watermark {
     if is_for_stable {
         partition.move_stable();
     }
     watermark(partition, is_for_stable)
 }
 
-pub(crate) fn watermark<D: Disk>(partition: &Partition<D>, is_for_stable: bool) -> &Watermark {
+fn watermark<D: Disk>(partition: &Partition<D>, is_for_stable: bool) -> &Watermark {
     if is_for_stable { &partition.stable } else { &partition.high_watermark }
 }
 

@@ -10,5 +10,3 @@ pub mod watermark;
 
 pub use append_queue::AppendQueue;
 pub use watermark::{Reached, Watermark};
-
-pub use crate::compat::wake_on_any::{self, WakeOnAny};

@@ -10,7 +10,6 @@ pub mod response_memory;
 
 pub use coreline_metadata::access::principal;
 
-pub use crate::compat::turn;
 pub use answer::{Begun, Chunk, FileSpan, HandlerResult, Outgoing, Response};
 pub use context::{ConnectionState, RequestContext, Track};
 pub use principal::Principal;

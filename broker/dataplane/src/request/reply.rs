@@ -7,7 +7,7 @@ use bytes::Bytes;
 use coreline_wire::api::ApiKey;
 use coreline_wire::header;
 
-use super::{Chunk, Outgoing, RequestContext, Response};
+use super::{Chunk, Outgoing, RequestContext};
 use crate::error::HandlerError;
 use crate::limits::{SPARE_LIST_BYTES, SPARES_MAX};
 use crate::spare;
@@ -155,18 +155,6 @@ impl Reply {
         }
         parts.extend((!fields.is_empty()).then_some(Chunk::Bytes(fields)));
         self.inserted_bytes = 0;
-    }
-
-    /// Its body, for a caller without a connection.
-    pub(crate) fn into_body(mut self, api: ApiKey, ctx: &RequestContext) -> Response {
-        let (head_bytes, mut parts) = (Reply::head_bytes(api, ctx), VecDeque::new());
-        if self.inserts.is_empty() {
-            return self.fields.get(head_bytes..).map_or(Response::None, |body| Response::Frame(body.into()));
-        }
-        self.fields.drain(..head_bytes);
-        self.inserts.iter_mut().for_each(|(at, _)| *at -= head_bytes);
-        self.move_into(&mut parts);
-        Response::Chunks(parts.into_iter().collect())
     }
 
     /// Leaves its memory to a later one.

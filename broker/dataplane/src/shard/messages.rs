@@ -155,7 +155,7 @@ impl MeshRequest for ShardRequest {
             ShardRequest::Share(_) => Kind::Parked,
             ShardRequest::Group(request) if request.may_park() => Kind::Parked,
             ShardRequest::Transaction(_) | ShardRequest::Relay(..) => Kind::Parked,
-            ShardRequest::Partition(PartitionRequest::FetchWatch { .. } | PartitionRequest::FetchNews { .. }) => Kind::Parked,
+            ShardRequest::Partition(PartitionRequest::FetchNews { .. }) => Kind::Parked,
             ShardRequest::Partition(PartitionRequest::Produce { .. } | PartitionRequest::ClientProduce(_)) => Kind::Append,
             ShardRequest::Connection(_) | ShardRequest::PassLog(_) => Kind::Ordinary,
             ShardRequest::Partition(PartitionRequest::Import { .. }) => Kind::Parked,

@@ -23,7 +23,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use coreline_wire::message::import::Run;
 use serde::{Deserialize, Serialize};
 
-pub use crate::compat::finding;
 pub use crate::state::{Node, Placed, State};
 pub use closed::{ANY_RUN, Closed, RESTORE_SOURCE, TIER_RESTORE_SOURCE};
 pub use judge::judge;
