@@ -3,7 +3,7 @@
 #
 #   KAFKA_LIBS=DIR bench-harness/clients/tls.sh target/release/coreline [MEGABYTES] [FIRST_PORT]
 #
-# It takes about ten minutes. ROUNDS (3) are the blocks of each kind, PROTOCOLS (SSL) may be "SSL PLAINTEXT", KERNEL_TLS (off) may be probe.
+# It takes about ten minutes. ROUNDS (3) are the blocks of each kind, PROTOCOLS (SSL) may be "SSL PLAINTEXT".
 # BROKER_CPUS (0) and CLIENT_CPUS (1) are lists for taskset; Coreline has a shard on each of its CPUs.
 # Records of 1,000 bytes go to PARTITIONS (8) in batches of BATCH (65536) bytes.
 # Each broker first takes and serves the same load unmeasured, Kafka for SECONDS_WARM (90), so that Java's compiler has done its work.
@@ -47,7 +47,7 @@ END
     "${confined[@]}" java -Xmx1g -Xms1g -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -cp "$KAFKA_LIBS/*" kafka.Kafka kafka.properties >kafka.log 2>&1 &
   else
     "${confined[@]}" "$coreline" serve --config coreline.properties --admin-listen 127.0.0.1:0 \
-      --set log.durability.class=replicated --set "ssl.kernel.enable=${KERNEL_TLS:-off}" >coreline.log 2>&1 &
+      --set log.durability.class=replicated >coreline.log 2>&1 &
   fi
   server[$1]=$!
   until "$coreline" topic list -b "127.0.0.1:$plain" >/dev/null 2>&1; do kill -0 "${server[$1]}"; sleep 0.5; done

@@ -43,8 +43,6 @@ metrics! {
         TlsHandshakes = "coreline_tls_handshakes_total",
         /// TLS handshakes with clients that failed: no TLS, a certificate that one side refuses, or too slow.
         TlsHandshakeFailures = "coreline_tls_handshake_failures_total",
-        /// Connections with TLS whose key the kernel has taken, to send old records by `sendfile`.
-        TlsKernelConnections = "coreline_tls_kernel_connections_total",
         /// Connections whose client has logged in by SASL.
         Logins = "coreline_logins_total",
         /// Times that a client has authenticated again on its connection.

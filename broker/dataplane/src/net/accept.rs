@@ -454,7 +454,7 @@ async fn admit(
             stranger.admit();
         }
         let mut state = ConnectionState::new(id, peer, listener.name, listener.protocol, principal);
-        state.copies_files = !transport.may_sendfile();
+        state.copies_files = !transport.has_sendfile();
         state.login_ends_ms.set(ends_ms);
         connection::serve(shard, net, transport, state, permit, stranger).await;
     };

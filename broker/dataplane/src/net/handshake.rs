@@ -66,9 +66,7 @@ pub async fn run(transport: &Transport, context: &TlsContext, other: Other, stra
         let exchanged = clock::within(left.unwrap_or(Duration::from_secs(60)), exchange).await;
         exchanged.ok_or_else(|| HandshakeError::Failed("the TLS handshake took too long".into()))??;
         if negotiation.is_done() {
-            let mut session = negotiation.into_session().map_err(failed)?;
-            session.offer_to(context.kernel());
-            return Ok(session);
+            return negotiation.into_session().map_err(failed);
         }
         let outcome;
         (negotiation, outcome) = stranger.excused(compute(negotiation, other, stranger.address())).await;

@@ -86,12 +86,12 @@ pub(super) async fn limited_step(
     step_bytes: usize,
     may_pin: impl FnOnce(&FileSpan, usize) -> bool,
 ) -> io::Result<Step> {
-    let has_sendfile = transport.begin_sendfile();
+    let has_sendfile = transport.has_sendfile();
     if !has_sendfile && !transport.is_tls() {
         return read_step(span).await;
     }
     let has_sendfile = has_sendfile && may_pin(span, step_bytes);
-    let step_bytes_max = if transport.is_tls() || !has_sendfile { TLS_STEP_BYTES } else { SENDFILE_STEP_BYTES };
+    let step_bytes_max = if has_sendfile { SENDFILE_STEP_BYTES } else { TLS_STEP_BYTES };
     let step_bytes = step_bytes.min(step_bytes_max);
     let read_ahead = read_ahead::of_process();
     let len = (span.len as usize).min(step_bytes);

@@ -160,36 +160,18 @@ impl Transport {
         }
     }
 
-    /// Whether [`Transport::begin_sendfile`] will probably succeed.
-    pub fn may_sendfile(&self) -> bool {
-        match self {
-            Transport::Plain(_) => true,
-            Transport::Tls(tls) => tls.may_sendfile(),
-            Transport::Memory(_) => false,
-        }
-    }
-
-    /// Prepares for [`Transport::sendfile`]. If it cannot, file ranges are read and sent as bytes.
-    pub fn begin_sendfile(&self) -> bool {
-        if let Transport::Tls(tls) = self { tls.begin_sendfile() } else { self.may_sendfile() }
+    /// Whether it has [`Transport::sendfile`]. If not, file ranges are read and sent as bytes.
+    pub fn has_sendfile(&self) -> bool {
+        matches!(self, Transport::Plain(_))
     }
 
     /// Sends at most `len` bytes of a file, which must be in the page cache, and returns their number.
     pub fn sendfile(&self, file: BorrowedFd<'_>, mut position: i64, len: usize) -> io::Result<usize> {
-        let mut send = |socket: &RingSocket| Ok(sendfile64(socket, file, Some(&mut position), len)?);
-        match self {
-            Transport::Plain(socket) => send(socket),
-            Transport::Tls(tls) => tls.sendfile(|| send(&tls.socket)),
-            Transport::Memory(_) => Err(io::ErrorKind::Unsupported.into()),
-        }
+        let Transport::Plain(socket) = self else { return Err(io::ErrorKind::Unsupported.into()) };
+        Ok(sendfile64(socket, file, Some(&mut position), len)?)
     }
 
-    /// Whether the kernel encrypts. It keeps its last record back while the socket is full, and a shutdown would lose that.
-    pub fn is_encrypted_by_kernel(&self) -> bool {
-        matches!(self, Transport::Tls(tls) if tls.is_encrypted_by_kernel())
-    }
-
-    /// Whether the connection should end between two responses, because its key is due for a change that TLS 1.2 or the kernel cannot make.
+    /// Whether the connection should end between two responses, because its key is due for a change that TLS 1.2 cannot make.
     pub fn is_spent(&self) -> bool {
         matches!(self, Transport::Tls(tls) if tls.is_spent())
     }

@@ -20,7 +20,6 @@ use rustls::server::{NoServerSessionStorage, UnbufferedServerConnection};
 use rustls::sign::SingleCertAndKey;
 use rustls::{ClientConfig, ServerConfig};
 
-use super::kernel::KernelTls;
 use super::sources::{NodeRule, Passwords, Source, Sources};
 use crate::sandbox;
 use crate::time;
@@ -104,11 +103,6 @@ impl TlsContext {
     /// The name of its listener.
     pub fn name(&self) -> &str {
         &self.name
-    }
-
-    /// Set if the kernel may encrypt on this port.
-    pub fn kernel(&self) -> Option<KernelTls> {
-        self.sources.kernel
     }
 
     fn current(&self) -> MutexGuard<'_, Current> {

@@ -1,11 +1,9 @@
 //! The keys and certificates of all ports with TLS, and their exchange while the broker runs. `net/` speaks TLS with them.
 //!
-//! `context` has those of one port, `sources` finds them in the settings, `principal` makes a user's name of a certificate,
-//! `kernel` finds out whether the kernel can encrypt.
+//! `context` has those of one port, `sources` finds them in the settings, `principal` makes a user's name of a certificate.
 
 pub mod context;
 mod java_pattern;
-pub mod kernel;
 mod principal;
 pub(crate) mod rule_pattern;
 mod sources;
@@ -24,7 +22,6 @@ use crate::config::{Config, Listener};
 use crate::limits::CERTIFICATES_CHECKED_EVERY;
 use crate::metrics::registry::{CERTIFICATE_DAYS, CERTIFICATE_REFUSED};
 use crate::time;
-use kernel::KernelTls;
 use sources::Sources;
 
 /// The ports with TLS. Shared by all threads.
@@ -42,14 +39,11 @@ pub struct Certificates {
 impl Certificates {
     /// Reads and checks everything that the settings name.
     pub fn load(config: &Config) -> Result<Certificates, String> {
-        let kernel = if config.ssl_kernel_enable == "probe" { probe_kernel() } else { None };
         let listeners = config.client_listeners().iter().filter(|listener| listener.protocol.is_tls()).map(|listener| {
             let sources = Sources::of_listener(listener, config.of_listener(&listener.name));
-            TlsContext::load(&listener.name, Sources { kernel, ..sources.map_err(|why| format!("listener {}: {why}", listener.name))? })
+            TlsContext::load(&listener.name, sources.map_err(|why| format!("listener {}: {why}", listener.name))?)
         });
         let (cluster, admin) = (Sources::of_cluster(config)?, Sources::of_admin(config));
-        // A follower's connection must not end for the sake of a key.
-        let cluster = cluster.map(|sources| Sources { kernel: kernel.filter(|kernel| kernel.renews_keys), ..sources });
         let all = Certificates {
             listeners: listeners.collect::<Result<_, _>>()?,
             cluster: cluster.map(|sources| TlsContext::load("CLUSTER", sources)).transpose()?,
@@ -141,14 +135,6 @@ impl Certificates {
             }
         }
     }
-}
-
-/// Asks the kernel and logs its answer.
-fn probe_kernel() -> Option<KernelTls> {
-    let kernel = KernelTls::probe().inspect_err(|why| tracing::warn!("kernel TLS is not available, so the broker encrypts: {why}")).ok()?;
-    let keys = if kernel.renews_keys { "for consumers and followers" } else { "for consumers only, because it cannot change keys" };
-    tracing::info!("kernel TLS sends old records with {} {keys}", kernel.ciphers());
-    Some(kernel)
 }
 
 /// The node that a certificate is for: its CN is `node-` and the id.

@@ -7,7 +7,6 @@ use rustls::pki_types::ServerName;
 use rustls::version::{TLS12, TLS13};
 use rustls::{SupportedCipherSuite, SupportedProtocolVersion};
 
-use super::kernel::KernelTls;
 use super::principal::MappingRules;
 use crate::config::{Config, Listener, Settings};
 
@@ -44,8 +43,6 @@ pub(super) struct Sources {
     pub(super) rules: Option<MappingRules>,
     /// On the port between nodes: which certificates are those of nodes.
     pub(super) node: Option<NodeRule>,
-    /// Set if the kernel may encrypt.
-    pub(super) kernel: Option<KernelTls>,
 }
 
 /// Which certificates of the trusted authorities are those of nodes.
@@ -96,7 +93,6 @@ impl Sources {
             suites,
             rules: None,
             node: None,
-            kernel: None,
         }
     }
 

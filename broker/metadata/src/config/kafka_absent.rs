@@ -45,7 +45,7 @@ impl Absent {
 pub fn find(name: &str) -> Option<&'static Absent> {
     let own = name.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.')).map_or(name, |(_, own)| own);
     let own = super::per_listener::without_mechanism(own);
-    ABSENT.iter().chain(GONE).find(|absent| absent.has(own) || absent.has(name))
+    WITHDRAWN.iter().chain(ABSENT).chain(GONE).find(|absent| absent.has(own) || absent.has(name))
 }
 
 /// Whether a name matches a pattern.
@@ -210,6 +210,9 @@ pub static GONE: &[Absent] = &[
     ),
     passed_over(&["confluent.*"], "these belong to Confluent's additions to Kafka"),
 ];
+
+/// Settings of Coreline's earlier releases; configuration files may still have them.
+static WITHDRAWN: &[Absent] = &[passed_over(&["ssl.kernel.enable"], "kernel TLS was removed, and the broker always encrypts")];
 
 /// Unsupported group settings.
 pub static ABSENT_OF_GROUPS: &[Absent] = &[];

@@ -73,6 +73,12 @@ fn the_file_of_a_larger_cluster_says_what_will_not_work() {
 }
 
 #[test]
+fn a_setting_of_an_earlier_release_is_passed_over() {
+    let notes = read("ssl.kernel.enable=probe\n").expect("valid").notes().concat();
+    assert!(notes.contains("these settings have no effect here: ssl.kernel.enable (kernel TLS was removed"), "{notes}");
+}
+
+#[test]
 fn what_protects_and_what_cannot_be_is_refused_all_at_once() {
     let text = "listeners=SAFE://:9092\nssl.engine.factory.class=a.B\nssl.client.auth=none\nauthorizer.class.name=org.example.Authorizer\n\
                 log.dirs=/a,/b,/a/\nprocess.roles=controller\nlog.retention.huors=3\nnum.partitions=3 # three\ncruise.control.metrics.reporter.topic=x\n";

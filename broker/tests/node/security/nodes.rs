@@ -23,8 +23,7 @@ fn nodes_copy_records_over_tls_and_let_nobody_else_in() {
     let for_clients = format!("ssl.keystore.location={}", clients.issue("server", "/CN=server").keystore);
     let command = |id: usize, keystore: &str| -> Command {
         let own = [format!("cluster.ssl.keystore.location={keystore}"), format!("cluster.ssl.truststore.location={}", nodes.truststore())];
-        let settings =
-            [&own[0], &own[1], &for_clients, "broker.session.timeout.ms=20000", "ssl.kernel.enable=probe", "tail.memory.bytes=1048576"];
+        let settings = [&own[0], &own[1], &for_clients, "broker.session.timeout.ms=20000", "tail.memory.bytes=1048576"];
         let mut command = server::command(&data.path().join(id.to_string()), &[("TLS", "SSL")], &settings);
         command.args(["--join", &ports.join(","), "--cluster-listen", &ports[id - 1], "--node-id", &id.to_string()]);
         command
@@ -71,15 +70,8 @@ fn nodes_copy_records_over_tls_and_let_nobody_else_in() {
     assert!(recover("").is_err_and(|why| why.contains("give this node's --keystore and --truststore")));
     let stores = format!(" --keystore {} --truststore {}", keystores[2], nodes.truststore());
     eventually("a leader", || recover(&stores).is_err_and(|why| why.contains("leads the metadata quorum")));
-    let has_kernel_tls = first.log.text().contains("for consumers and followers");
-    if has_kernel_tls {
-        // For 5 s after the last producer a follower gets its records in paced pieces, without `sendfile`.
-        std::thread::sleep(std::time::Duration::from_secs(6));
-    }
     let third = Broker::run(command(3, &keystores[2]));
     eventually("all replicas in sync", || run(&third, "cluster health").is_ok());
-    let by_kernel = [&first, &second].iter().any(|node| node.metric("coreline_tls_kernel_connections_total") > 0.0);
-    assert_eq!(by_kernel, has_kernel_tls);
     first.stop();
     let mut read: Vec<String> = run(&third, "consume t -o start -n 6000").unwrap().lines().map(str::to_owned).collect();
     read.sort();

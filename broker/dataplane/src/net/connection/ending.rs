@@ -88,9 +88,6 @@ impl Connection {
             let answered = self.room.wait_until(|| self.pipeline.borrow().is_empty() || self.is_closing() || self.is_client_gone());
             clock::within(limits::LAST_ANSWERS, answered).await;
         }
-        if self.transport.is_encrypted_by_kernel() && !self.is_closing() {
-            clock::within(limits::LAST_ANSWERS, self.transport.writable()).await;
-        }
         self.close(self.failure().unwrap_or(why));
     }
 }

@@ -240,7 +240,7 @@ impl Connection {
         match result {
             Err(error) => self.end_after_error(sending, &error),
             Ok(()) if self.transport.is_spent() && !self.draining.get() => {
-                tracing::info!(peer = %self.state.peer, "closing a connection after its answers, because TLS 1.2 or the kernel cannot change its key");
+                tracing::info!(peer = %self.state.peer, "closing a connection after its answers, because TLS 1.2 cannot change its key");
                 self.drain();
             }
             Ok(()) => {}

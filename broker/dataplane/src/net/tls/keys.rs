@@ -6,11 +6,10 @@ use bytes::BytesMut;
 use rustls::client::ClientConnectionData;
 use rustls::kernel::KernelConnection;
 use rustls::server::ServerConnectionData;
-use rustls::{ConnectionTrafficSecrets, ContentType, Error, ExtractedSecrets, SupportedCipherSuite};
+use rustls::{ContentType, Error, ExtractedSecrets, SupportedCipherSuite};
 
 use super::cipher::Cipher;
 use super::records::PLAIN_BYTES_MAX;
-use crate::tls::kernel::KernelKey;
 
 /// Full records that a key has left when it counts as worn: 4 GiB, for the answers to the requests that have begun.
 const RECORDS_SPARED: u64 = 1 << 18;
@@ -27,11 +26,9 @@ pub(super) enum Schedule {
 pub(super) struct Keys {
     schedule: Schedule,
     suite: SupportedCipherSuite,
-    ours: ConnectionTrafficSecrets,
-    /// `None` once the kernel has the key, and with it the numbers.
-    sealer: Option<Cipher>,
+    sealer: Cipher,
     sealed: u64,
-    /// What has been encrypted with the key, here or by the kernel.
+    /// What has been encrypted with the key.
     worn_bytes: u64,
     /// From the bytes of this many full records on, the key is worn.
     pub(super) sealed_max: u64,
@@ -50,8 +47,8 @@ impl Keys {
             SupportedCipherSuite::Tls13(suite) => suite.common.confidentiality_limit,
         };
         let ExtractedSecrets { tx: (sealed, ours), rx: (opened, theirs) } = secrets;
-        let (sealer, opener) = (Some(Cipher::new(&ours, suite.tls13().is_some())?), Cipher::new(&theirs, suite.tls13().is_some())?);
-        Ok(Keys { schedule, suite, ours, sealer, sealed, worn_bytes: 0, sealed_max: limit.saturating_sub(RECORDS_SPARED), opener, opened })
+        let (sealer, opener) = (Cipher::new(&ours, suite.tls13().is_some())?, Cipher::new(&theirs, suite.tls13().is_some())?);
+        Ok(Keys { schedule, suite, sealer, sealed, worn_bytes: 0, sealed_max: limit.saturating_sub(RECORDS_SPARED), opener, opened })
     }
 
     pub(super) fn is_tls13(&self) -> bool {
@@ -77,21 +74,7 @@ impl Keys {
         self.worn_bytes / PLAIN_BYTES_MAX as u64 >= self.sealed_max.saturating_add(RECORDS_SPARED)
     }
 
-    /// The own key with the number of the next record.
-    pub(super) fn for_kernel(&self) -> Option<KernelKey> {
-        KernelKey::new(&self.ours, self.is_tls13(), self.sealed)
-    }
-
-    /// The kernel has taken the own key: nothing is sealed here any more.
-    pub(super) fn give_up_ours(&mut self) {
-        self.sealer = None;
-    }
-
-    pub(super) fn is_with_kernel(&self) -> bool {
-        self.sealer.is_none()
-    }
-
-    /// Counts a record, or one call of the kernel, with this many bytes. A cipher's limit is one of bytes, given in records of full size.
+    /// Counts a record with this many bytes. A cipher's limit is one of bytes, given in records of full size.
     pub(super) fn wear(&mut self, bytes: usize) {
         self.worn_bytes = self.worn_bytes.saturating_add((bytes + RECORD_WEAR_BYTES) as u64);
     }
@@ -99,7 +82,7 @@ impl Keys {
     /// The next record to send, with its header.
     pub(super) fn seal(&mut self, typ: ContentType, data: &[u8]) -> Result<Vec<u8>, Error> {
         self.wear(data.len());
-        self.sealer.as_ref().ok_or(Error::EncryptError)?.seal(next(&mut self.sealed)?, typ, data)
+        self.sealer.seal(next(&mut self.sealed)?, typ, data)
     }
 
     /// See [`Cipher::room_for`].
@@ -118,8 +101,7 @@ impl Keys {
             Schedule::Client(client) => client.update_tx_secret(),
             Schedule::Server(server) => server.update_tx_secret(),
         }?;
-        self.sealer = self.sealer.as_ref().map(|_| Cipher::new(&secrets, self.is_tls13())).transpose()?;
-        (self.ours, self.sealed, self.worn_bytes) = (secrets, number, 0);
+        (self.sealer, self.sealed, self.worn_bytes) = (Cipher::new(&secrets, self.is_tls13())?, number, 0);
         Ok(())
     }
 

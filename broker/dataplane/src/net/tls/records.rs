@@ -40,8 +40,6 @@ pub(super) struct Records {
     pub(super) keys: Keys,
     /// Sealed records, to be sent in this order.
     pub(super) outgoing: VecDeque<Vec<u8>>,
-    /// The last alert, if the kernel has to seal it.
-    pub(super) unsealed_alert: Option<[u8; 2]>,
     /// The beginning of a KeyUpdate that is spread over records.
     key_update: Vec<u8>,
     owes_key_update: bool,
@@ -59,7 +57,6 @@ impl Records {
         Records {
             keys,
             outgoing: VecDeque::new(),
-            unsealed_alert: None,
             key_update: Vec::new(),
             owes_key_update: false,
             idle_records: 0,
@@ -160,34 +157,12 @@ impl Records {
         Ok(())
     }
 
-    /// Seals one step from the start of the data and returns the number of bytes taken.
+    /// Seals one step from the start of the data and returns the number of bytes taken. Fails after the last alert.
     pub(super) fn seal(&mut self, data: &[&[u8]]) -> Result<usize, Error> {
-        self.may_send()?;
-        self.seal_step(data).inspect_err(|error| self.fail(error.clone()))
-    }
-
-    /// Fails after the last alert.
-    pub(super) fn may_send(&self) -> Result<(), Error> {
         if self.has_said_goodbye {
             return Err(self.failure.clone().unwrap_or_else(|| Error::General("the connection is closed".into())));
         }
-        Ok(())
-    }
-
-    /// Whether the own key is to be changed before the next data.
-    pub(super) fn needs_new_key(&self) -> bool {
-        self.owes_key_update || self.keys.is_worn()
-    }
-
-    /// Moves on to the next own key, after [`NEW_KEY`] was sealed with the old one.
-    pub(super) fn renew_key(&mut self) -> Result<(), Error> {
-        self.owes_key_update = false;
-        self.keys.renew_ours()
-    }
-
-    /// Nothing more is sent, not even an alert.
-    pub(super) fn fall_silent(&mut self) {
-        self.has_said_goodbye = true;
+        self.seal_step(data).inspect_err(|error| self.fail(error.clone()))
     }
 
     fn seal_step(&mut self, data: &[&[u8]]) -> Result<usize, Error> {
@@ -195,9 +170,10 @@ impl Records {
             self.say_goodbye();
             return Err(Error::General("the key has reached the limit of its cipher, and TLS 1.2 cannot change it".into()));
         }
-        if self.needs_new_key() && self.keys.is_tls13() {
+        if (self.owes_key_update || self.keys.is_worn()) && self.keys.is_tls13() {
             self.push(ContentType::Handshake, &NEW_KEY)?;
-            self.renew_key()?;
+            self.owes_key_update = false;
+            self.keys.renew_ours()?;
         }
         let (mut taken, mut gathered) = (0, Vec::new());
         for (index, part) in data.iter().enumerate() {
@@ -229,18 +205,8 @@ impl Records {
 
     fn push(&mut self, typ: ContentType, payload: &[u8]) -> Result<(), Error> {
         self.outgoing.push_back(self.keys.seal(typ, payload)?);
-        self.excuse(1);
+        self.excused_records = (self.excused_records + 1).min(TLS_IDLE_RECORDS_EARNED_MAX);
         Ok(())
-    }
-
-    /// Counts one call in which the kernel has sealed this many bytes, in records whose size it does not tell.
-    pub(super) fn sealed_by_kernel(&mut self, bytes: usize) {
-        self.keys.wear(bytes);
-        self.excuse(bytes.div_ceil(GATHERED_BYTES));
-    }
-
-    fn excuse(&mut self, records: usize) {
-        self.excused_records = (self.excused_records as usize + records).min(TLS_IDLE_RECORDS_EARNED_MAX as usize) as u32;
     }
 
     /// Tells the other end that nothing more is sent.
@@ -250,7 +216,8 @@ impl Records {
 
     fn fail(&mut self, error: Error) {
         match error {
-            Error::AlertReceived(_) => self.fall_silent(),
+            // Nothing more is sent, not even an alert.
+            Error::AlertReceived(_) => self.has_said_goodbye = true,
             Error::DecryptError => self.end_with(FATAL, AlertDescription::BadRecordMac),
             Error::PeerSentOversizedRecord => self.end_with(FATAL, AlertDescription::RecordOverflow),
             _ => self.end_with(FATAL, AlertDescription::UnexpectedMessage),
@@ -259,12 +226,7 @@ impl Records {
     }
 
     fn end_with(&mut self, level: u8, description: AlertDescription) {
-        if std::mem::replace(&mut self.has_said_goodbye, true) {
-            return;
-        }
-        if self.keys.is_with_kernel() {
-            self.unsealed_alert = Some([level, description.into()]);
-        } else {
+        if !std::mem::replace(&mut self.has_said_goodbye, true) {
             // Without it the other end only learns less.
             let _ = self.push(ContentType::Alert, &[level, description.into()]);
         }

@@ -2,7 +2,6 @@
 //!
 //! It behaves like the socket itself. Bytes count as sent only when the kernel has their records, so nothing is left to flush: after
 //! `WouldBlock` the caller offers the same bytes again. A quiet connection holds no more than the part of a record that it has received.
-//! Once the kernel has the key (`offload.rs`), the bytes to send go to it unsealed.
 
 use std::cell::RefCell;
 use std::io::{self, ErrorKind, IoSlice};
@@ -13,18 +12,15 @@ use std::task::{Context, Poll, ready};
 use bytes::{Buf, BytesMut};
 use coreline_reactor::RingSocket;
 
-use super::offload::{self, Offload};
 use super::records::{Records, record_bytes};
 use crate::limits::{RECEIVE_STEP_BYTES, SEND_PARTS_MAX, TLS_STEP_BYTES};
 use crate::net::transport::send_now;
 use crate::spare;
 use crate::sys;
-use crate::tls::kernel::KernelTls;
 
 /// The state of TLS, apart from the socket. It may move to another thread.
 pub struct Session {
     pub(super) records: Records,
-    offload: Offload,
     certificate: Option<Vec<u8>>,
     /// Received bytes that are not opened yet.
     pub(super) incoming: BytesMut,
@@ -42,23 +38,16 @@ pub struct Session {
 
 impl Session {
     pub(super) fn new(records: Records, certificate: Option<Vec<u8>>, incoming: BytesMut) -> Box<Session> {
-        let (opened, offload) = (BytesMut::new(), Offload::Never);
         Box::new(Session {
             records,
-            offload,
             certificate,
             incoming,
             holds_step: false,
-            opened,
+            opened: BytesMut::new(),
             socket_is_empty: false,
             sent: 0,
             unconfirmed: 0,
         })
-    }
-
-    /// Lets the kernel encrypt from the first file on, if it has the cipher.
-    pub fn offer_to(&mut self, kernel: Option<KernelTls>) {
-        self.offload = Offload::new(kernel, &self.records);
     }
 
     /// The verified certificate of the other end, if it has shown one.
@@ -188,17 +177,6 @@ impl TlsSocket {
     pub(in crate::net) fn send(&self, slices: &[IoSlice<'_>], more_follows: bool) -> io::Result<usize> {
         let session = &mut **self.session.borrow_mut();
         let offered: usize = slices.iter().map(|slice| slice.len()).sum();
-        if session.offload.has_begun() {
-            // The kernel encrypts on the shard too, so it gets no more than a step.
-            let (mut step, mut left) = ([IoSlice::new(&[]); SEND_PARTS_MAX], TLS_STEP_BYTES);
-            let mut used = 0;
-            for (part, slice) in step.iter_mut().zip(slices.iter().filter(|slice| !slice.is_empty())) {
-                *part = IoSlice::new(&slice[..slice.len().min(left)]);
-                (left, used) = (left - part.len(), used + 1);
-            }
-            let send = || send_now(&self.socket, &step[..used], more_follows || TLS_STEP_BYTES - left < offered);
-            return session.offload.send(self.socket.as_fd(), &mut session.records, send);
-        }
         if session.unconfirmed == 0 {
             let mut parts = [&[][..]; SEND_PARTS_MAX];
             let used = parts.iter_mut().zip(slices.iter().filter(|slice| !slice.is_empty())).map(|(part, slice)| *part = slice).count();
@@ -211,28 +189,8 @@ impl TlsSocket {
         Ok(std::mem::take(&mut session.unconfirmed))
     }
 
-    pub(in crate::net) fn may_sendfile(&self) -> bool {
-        self.session.borrow().offload != Offload::Never
-    }
-
-    pub(in crate::net) fn begin_sendfile(&self) -> bool {
-        let session = &mut **self.session.borrow_mut();
-        session.offload.begin(self.socket.as_fd(), &mut session.records);
-        session.offload.has_begun()
-    }
-
-    pub(in crate::net) fn sendfile(&self, send: impl FnOnce() -> io::Result<usize>) -> io::Result<usize> {
-        let session = &mut **self.session.borrow_mut();
-        session.offload.send(self.socket.as_fd(), &mut session.records, send)
-    }
-
-    pub(in crate::net) fn is_encrypted_by_kernel(&self) -> bool {
-        self.session.borrow().offload.has_begun()
-    }
-
     pub(in crate::net) fn is_spent(&self) -> bool {
-        let session = self.session.borrow();
-        session.offload == Offload::Spent || session.records.keys.is_spent()
+        self.session.borrow().records.keys.is_spent()
     }
 
     /// Tells the other end that nothing more is sent, if the socket has room for that.
@@ -241,7 +199,6 @@ impl TlsSocket {
             let mut session = self.session.borrow_mut();
             session.records.say_goodbye();
             let _ = session.flush(&self.socket, false);
-            offload::send_alert(self.socket.as_fd(), &mut session.records);
         }
     }
 }

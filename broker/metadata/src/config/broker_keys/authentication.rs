@@ -40,9 +40,6 @@ subject! {
     /// Cipher suites under their Java names, the preferred one first; by default all with AES-GCM or ChaCha20-Poly1305 and forward
     /// secrecy. Others are never used.
     ssl_cipher_suites: Vec<String> = "ssl.cipher.suites" => Spec::new("").per_listener();
-    /// With `probe` the kernel encrypts for consumers and followers of old records, if it can, so that these go by `sendfile`. With
-    /// `off` the broker always encrypts. Coreline's own.
-    ssl_kernel_enable: String = "ssl.kernel.enable" => Spec::new("off").one_of_any_case(&["probe", "off"]);
 
     /// How clients log in on SASL listeners: any of SCRAM-SHA-256, SCRAM-SHA-512, PLAIN, OAUTHBEARER and GSSAPI (Kerberos). Diverges:
     /// Kafka's default is GSSAPI. Here that is added to the default of a listener with a Kerberos JAAS line or service name.

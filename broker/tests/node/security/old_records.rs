@@ -1,4 +1,4 @@
-//! Old records with `ssl.kernel.enable=probe`, on a kernel with TLS and on one without. `kernel_tls/run.sh` has one with it.
+//! Old records over TLS: they arrive whole with every cipher, and their requests are timed like others.
 
 use std::io::{Read, Write};
 use std::path::Path;
@@ -12,9 +12,8 @@ use nix::sys::signal::Signal;
 
 use super::certificates::Authority;
 use super::server;
-use super::stream::{self, TlsStream, coreline, eventually, produce};
+use super::stream::{self, coreline, eventually, produce};
 
-const KERNEL_CONNECTIONS: &str = "coreline_tls_kernel_connections_total";
 const SUITES: [(&str, &str); 6] = [
     ("A", "TLS_AES_128_GCM_SHA256"),
     ("B", "TLS_AES_256_GCM_SHA384"),
@@ -25,8 +24,8 @@ const SUITES: [(&str, &str); 6] = [
 ];
 
 /// A broker with a listener for each suite.
-fn start(data: &Path, keystore: &str, mode: &str) -> Broker {
-    let mut settings = vec![format!("ssl.keystore.location={keystore}"), format!("ssl.kernel.enable={mode}")];
+fn start(data: &Path, keystore: &str) -> Broker {
+    let mut settings = vec![format!("ssl.keystore.location={keystore}")];
     settings.extend(SUITES.map(|(name, suite)| format!("listener.name.{}.ssl.cipher.suites={suite}", name.to_lowercase())));
     server::start(data, &SUITES.map(|(name, _)| (name, "SSL")), &settings.iter().map(String::as_str).collect::<Vec<_>>())
 }
@@ -43,17 +42,13 @@ fn fetch(stream: &mut (impl Read + Write), offset: i32, most: i32) -> Vec<u8> {
     read_frame(stream).expect("an answer")
 }
 
-fn has_said_goodbye(stream: &mut TlsStream) -> bool {
-    matches!(uninterrupted(|| stream.read(&mut [0])), Ok(0))
-}
-
 #[test]
-fn old_records_arrive_whole_whoever_encrypts_them() {
+fn old_records_arrive_whole_with_every_cipher() {
     needs!("openssl");
     let (data, authority) = (dir(), Authority::new("ca"));
     let (keystore, config) = (authority.issue("server", "/CN=server").keystore, stream::config(&authority.truststore(), None));
     let open = |broker: &Broker, listener| stream::over(connect(server::address(broker, listener)), &config);
-    let broker = start(data.path(), &keystore, "off");
+    let broker = start(data.path(), &keystore);
     coreline(data.path(), &format!("topic create t -b {}", broker.addr)).unwrap();
     let mut producer = broker.connect();
     for len in [1, 16_384, 300_001].into_iter().chain([1_000_000; 12]) {
@@ -61,19 +56,9 @@ fn old_records_arrive_whole_whoever_encrypts_them() {
     }
     broker.stop();
 
-    let broker = start(data.path(), &keystore, "off");
+    let broker = start(data.path(), &keystore);
     let (some, all) = (fetch(&mut broker.connect(), 0, 400_000), fetch(&mut broker.connect(), 0, 20_000_000));
     assert!(some.len() > 316_000 && all.len() > 12_000_000 && fetch(&mut open(&broker, "A"), 0, 400_000) == some);
-    assert!(broker.metric(KERNEL_CONNECTIONS) == 0.0 && !broker.log.text().contains("kernel TLS"));
-    broker.stop();
-
-    let broker = start(data.path(), &keystore, "probe");
-    let verdict = broker.log.wait_for("kernel TLS ").unwrap();
-    let (has_tls, renews_keys) = (verdict.starts_with("sends old records"), verdict.contains("and followers"));
-    if !has_tls {
-        coreline_testkit::machine::skipped(&format!("no TLS in this kernel, so only the fallback is tested: {verdict}"));
-    }
-    let expect_with_kernel = |count: u8| assert_eq!(broker.metric(KERNEL_CONNECTIONS), if has_tls { count.into() } else { 0.0 });
     // Its socket is full from now on, which holds up nobody.
     let mut slow = open(&broker, "A");
     ask(&mut slow, 0, 20_000_000);
@@ -82,28 +67,20 @@ fn old_records_arrive_whole_whoever_encrypts_them() {
         let mut stream = open(&broker, listener);
         assert!(fetch(&mut stream, 0, 400_000) == some && fetch(&mut stream, 0, 400_000) == some, "{suite}");
         if stream.conn.refresh_traffic_keys().is_ok() {
-            assert!(fetch(&mut stream, 0, 400_000) == some, "{suite}");
-            if has_tls && !renews_keys {
-                assert!(has_said_goodbye(&mut stream) && broker.log.wait_for("the kernel cannot change its key").is_some());
-            } else {
-                assert!(fetch(&mut stream, 0, 400_000) == some, "{suite}");
-            }
+            assert!(fetch(&mut stream, 0, 400_000) == some && fetch(&mut stream, 0, 400_000) == some, "{suite}");
         }
     }
-    expect_with_kernel(7);
 
     // A consumer that leaves in the middle of an answer is no fault.
     let mut leaving = open(&broker, "B");
     ask(&mut leaving, 0, 20_000_000);
     leaving.read_exact(&mut vec![0; 500_000]).unwrap();
     drop(leaving);
-    // A producer keeps its keys in the broker, where they can always be changed.
     let mut producer = open(&broker, "A");
     for _ in 0..3 {
         produce(&mut producer, "t", b"new");
         producer.conn.refresh_traffic_keys().unwrap();
     }
-    expect_with_kernel(8);
     assert_eq!(broker.metric("coreline_connections_closed_by_broker_total"), 0.0, "{}", broker.log.text());
 
     // Records from memory follow those from files, in more than one step.
@@ -116,29 +93,26 @@ fn old_records_arrive_whole_whoever_encrypts_them() {
     let stopping = std::thread::spawn(|| broker.stop());
     eventually("the stop", || std::net::TcpStream::connect(address).is_err());
     assert!(read_frame(&mut slow).is_some_and(|answer| answer == all), "a stop completes the answer");
-    assert!(!has_tls || has_said_goodbye(&mut slow));
     stopping.join().unwrap();
 }
 
 #[test]
-fn the_wait_in_the_socket_of_a_stopped_broker_counts_whoever_encrypts() {
+fn the_wait_in_the_socket_of_a_stopped_broker_counts_with_and_without_tls() {
     needs!("openssl");
     let (data, authority) = (dir(), Authority::new("ca"));
     let (keystore, config) = (authority.issue("server", "/CN=server").keystore, stream::config(&authority.truststore(), None));
-    let broker = start(data.path(), &keystore, "off");
+    let broker = start(data.path(), &keystore);
     coreline(data.path(), &format!("topic create t -b {}", broker.addr)).unwrap();
     produce(&mut broker.connect(), "t", &[7; 300_000]);
     broker.stop();
 
-    let broker = start(data.path(), &keystore, "probe");
+    let broker = start(data.path(), &keystore);
     let open = || stream::over(connect(server::address(&broker, "A")), &config);
     waits_in_socket(&broker, &mut broker.connect());
     waits_in_socket(&broker, &mut open());
     let mut of_old_records = open();
     fetch(&mut of_old_records, 0, 400_000);
     waits_in_socket(&broker, &mut of_old_records);
-    let has_tls = broker.log.wait_for("kernel TLS ").unwrap().starts_with("sends old records");
-    assert_eq!(broker.metric(KERNEL_CONNECTIONS), if has_tls { 1.0 } else { 0.0 });
 }
 
 /// A fetch at the end of the log is sent in the middle of a stop. Its time must begin then: neither with the stop, nor after it.
