@@ -22,4 +22,4 @@ tool org.apache.kafka.tools.ProducerPerformance --topic quotas --num-records 400
   --producer-props "bootstrap.servers=$server" client.id=perf acks=1 | tail -1
 tool org.apache.kafka.tools.ConsumerPerformance --bootstrap-server "$server" --topic quotas --num-records 40000 --timeout 60000 \
   --command-property client.id=perf --command-property auto.offset.reset=earliest
-if [ -n "$admin" ]; then curl -s "http://$admin/metrics" | grep -E '^coreline_(produce|fetch)_throttled_total|^coreline_throttle_mill'; fi
+if [ -n "$admin" ]; then curl -s "http://$admin/metrics" | grep -E '^coreline_(produce|fetch)_throttled_total|^coreline_throttle_seconds'; fi

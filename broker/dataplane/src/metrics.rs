@@ -14,7 +14,6 @@ mod process_specs;
 pub mod recorder;
 pub mod registry;
 pub mod render;
-pub mod seconds;
 pub mod shard;
 mod spec;
 pub mod standstills;

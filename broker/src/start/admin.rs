@@ -26,10 +26,10 @@ use crate::config::print;
 use crate::handler::describe_cluster::hide_topics;
 use crate::join::join_all;
 use crate::metadata::Endpoint;
+use crate::metrics::ProcessFacts;
 use crate::metrics::registry::{CLUSTER_HEALTH, OPEN_PORTS};
 use crate::metrics::render::{CONTENT_TYPE, Scope, render};
 use crate::metrics::vitals;
-use crate::metrics::{ProcessFacts, seconds};
 use crate::runtime::task_queue::{self, Queue, Task};
 use crate::runtime::{blocking, clock};
 use crate::security::gate::Gate;
@@ -156,9 +156,7 @@ async fn metrics(shard: &Rc<Shard>, scope: Scope, reader: &Reader) -> String {
     OPEN_PORTS.append_head(&mut text);
     text += &format!("{} {}\n", OPEN_PORTS.name, shard.config.open_ports().len());
     super::console::append_http_metrics(&mut text);
-    let mut certificates = String::new();
-    shard.net.certificates().append_metrics(&mut certificates);
-    text += &seconds::with_twins(&certificates, scope == Scope::Shards);
+    shard.net.certificates().append_metrics(&mut text);
     let (sees, has_names) = (reader.sight(shard), !matches!(reader, Reader::Stranger));
     let named = async {
         if has_names {

@@ -247,7 +247,7 @@ fn cold_records_come_whole_and_in_order_with_and_without_sendfile() {
             .collect();
         readers.into_iter().for_each(|reader| reader.join().unwrap());
         assert!(broker.metric("coreline_turn_seconds_count") > 100.0, "turns are measured");
-        assert!(broker.metric("coreline_longest_turn_microseconds") > 0.0);
+        assert!(broker.metric("coreline_longest_turn_seconds") > 0.0);
         broker.stop();
     }
 }

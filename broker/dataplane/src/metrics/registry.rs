@@ -5,8 +5,9 @@ pub use super::process_specs::{
 };
 pub use super::spec::{MetricKind, MetricSpec};
 
+/// `Name = "name_seconds" / 1_000` declares a metric that a shard counts in milliseconds, and that is shown in seconds.
 macro_rules! metrics {
-    ($(#[$meta:meta])* pub enum $name:ident: $kind:ident { $( $(#[doc = $doc:literal])+ $variant:ident = $metric:literal, )+ }) => {
+    ($(#[$meta:meta])* pub enum $name:ident: $kind:ident { $( $(#[doc = $doc:literal])+ $variant:ident = $metric:literal $(/ $units:literal)?, )+ }) => {
         $(#[$meta])*
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[repr(u8)]
@@ -21,6 +22,11 @@ macro_rules! metrics {
                 match self {
                     $( $name::$variant => MetricSpec { name: $metric, kind: MetricKind::$kind, help: concat!($($doc),+) }, )+
                 }
+            }
+
+            /// How many of the units that a shard counts make one of the unit in the name.
+            pub fn divisor(self) -> u32 {
+                match self { $( $name::$variant => [$($units,)? 1][0], )+ }
             }
         }
     };
@@ -62,7 +68,7 @@ metrics! {
         /// Connections closed with a delay because their address exceeded the connection_creation_rate quota.
         ConnectionThrottled = "coreline_connection_throttled_total",
         /// Total throttle time returned to clients.
-        ThrottleTime = "coreline_throttle_milliseconds_total",
+        ThrottleTime = "coreline_throttle_seconds_total" / 1_000,
         /// Bytes read from client sockets.
         BytesReceived = "coreline_received_bytes_total",
         /// Bytes written to client sockets, including sendfile.
@@ -254,7 +260,7 @@ metrics! {
         /// Requests that wait in the transaction coordinator for a write or for the markers of the transaction before.
         TransactionRequestsParked = "coreline_transaction_requests_parked",
         /// Age of the oldest open transaction in the partitions that this shard leads; readers of committed records wait for it.
-        OldestTransaction = "coreline_oldest_open_transaction_milliseconds",
+        OldestTransaction = "coreline_oldest_open_transaction_seconds" / 1_000,
         /// Partitions this shard owns.
         Partitions = "coreline_partitions",
         /// Partitions with unusable files; requests for them fail with KAFKA_STORAGE_ERROR.
@@ -292,14 +298,14 @@ metrics! {
         /// Bytes of the journal in use, not yet recycled.
         JournalUsedBytes = "coreline_journal_used_bytes",
         /// Device time of a journal write without a flush, which `replicated` acknowledgements wait for: median of the last 256 writes.
-        ReplicatedCostP50 = "coreline_class_replicated_p50_nanoseconds",
+        ReplicatedCostP50 = "coreline_class_replicated_p50_seconds" / 1_000_000_000,
         /// Device time of a journal write without a flush: 99th percentile of the last 256 writes.
-        ReplicatedCostP99 = "coreline_class_replicated_p99_nanoseconds",
+        ReplicatedCostP99 = "coreline_class_replicated_p99_seconds" / 1_000_000_000,
         /// Device time of a durable journal write, including its flush, which `durable` acknowledgements wait for: median of the last 256
         /// writes.
-        DurableCostP50 = "coreline_class_durable_p50_nanoseconds",
+        DurableCostP50 = "coreline_class_durable_p50_seconds" / 1_000_000_000,
         /// Device time of a durable journal write, including its flush: 99th percentile of the last 256 writes.
-        DurableCostP99 = "coreline_class_durable_p99_nanoseconds",
+        DurableCostP99 = "coreline_class_durable_p99_seconds" / 1_000_000_000,
         /// Bytes of records kept in memory.
         TailBytes = "coreline_tail_memory_bytes",
         /// Bytes of batches that are not flushed to their segments yet.
@@ -307,7 +313,7 @@ metrics! {
         /// Open segment files.
         OpenSegmentFiles = "coreline_open_segment_files",
         /// Longest time a task ran without yielding in the last 30 to 60 seconds.
-        LongestTurn = "coreline_longest_turn_microseconds",
+        LongestTurn = "coreline_longest_turn_seconds" / 1_000_000,
     }
 }
 
@@ -491,8 +497,8 @@ pub const CLUSTER_HEALTH: MetricSpec = MetricSpec {
     help: "1 for the state in which this node finds the cluster: healthy, not_healthy or unknown. /cluster/health says why.",
 };
 /// The end of a port's certificate.
-pub const CERTIFICATE_DAYS: MetricSpec = MetricSpec {
-    name: "coreline_tls_certificate_days_left",
+pub const CERTIFICATE_LEFT: MetricSpec = MetricSpec {
+    name: "coreline_tls_certificate_left_seconds",
     kind: MetricKind::Gauge,
     help: "Time until the first certificate of a listener's chain or truststore expires, by listener.",
 };
@@ -575,8 +581,7 @@ pub fn declared() -> Vec<MetricSpec> {
         &super::limits::SPECS,
         &super::vitals::OF_NODE,
         &super::vitals::OF_LINKS,
-        &[CERTIFICATE_DAYS, CERTIFICATE_REFUSED, OPEN_PORTS, CLUSTER_HEALTH],
-        &super::seconds::declared(),
+        &[CERTIFICATE_LEFT, CERTIFICATE_REFUSED, OPEN_PORTS, CLUSTER_HEALTH],
     ]
     .concat()
 }
@@ -593,7 +598,8 @@ mod tests {
             assert!(metric.name.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_'), "{}", metric.name);
             assert_eq!(metric.name.ends_with("_total"), metric.kind == MetricKind::Counter, "{}: _total is for counters", metric.name);
             let is_vital = super::super::vitals::OF_NODE.contains(metric) || super::super::vitals::OF_LINKS.contains(metric);
-            let is_gauge_in_seconds = is_vital || *metric == OBJECTIVE_SECONDS || super::super::seconds::declared().contains(metric);
+            let is_divided = Gauge::ALL.iter().any(|gauge| gauge.spec() == *metric && gauge.divisor() > 1);
+            let is_gauge_in_seconds = is_vital || is_divided || [OBJECTIVE_SECONDS, CERTIFICATE_LEFT].contains(metric);
             assert_eq!(
                 metric.name.ends_with("_seconds") && metric.name.starts_with("coreline_") && !is_gauge_in_seconds,
                 metric.kind == MetricKind::Histogram,

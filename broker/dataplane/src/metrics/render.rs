@@ -25,7 +25,7 @@ pub fn render_prometheus(shards: &[ShardSnapshot], process: &ProcessFacts) -> St
 pub enum Scope {
     /// `/metrics`: those of each shard.
     Shards,
-    /// `/metrics/node`: their sums, without bands, and times only in seconds.
+    /// `/metrics/node`: their sums, without bands.
     Node,
     /// `/metrics/brief`: the same with only the histograms that the dashboard and the alerts use.
     Brief,
@@ -45,13 +45,15 @@ pub fn render(shards: &[ShardSnapshot], process: &ProcessFacts, scope: Scope) ->
     for counter in Counter::ALL {
         out.head(&counter.spec());
         for s in having(counter.spec().name) {
-            out.sample(counter.spec().name, &[("shard", &s.shard.to_string())], s.counters.get(*counter as usize).copied().unwrap_or(0));
+            let value = s.counters.get(*counter as usize).copied().unwrap_or(0);
+            out.divided(counter.spec().name, s.shard, value.into(), counter.divisor());
         }
     }
     for gauge in Gauge::ALL {
         out.head(&gauge.spec());
         for s in having(gauge.spec().name) {
-            out.sample(gauge.spec().name, &[("shard", &s.shard.to_string())], s.gauges.get(*gauge as usize).copied().unwrap_or(0));
+            let value = s.gauges.get(*gauge as usize).copied().unwrap_or(0);
+            out.divided(gauge.spec().name, s.shard, value.into(), gauge.divisor());
         }
     }
     out.head(&registry::REQUESTS);
@@ -124,10 +126,7 @@ pub fn render(shards: &[ShardSnapshot], process: &ProcessFacts, scope: Scope) ->
     let [commit, io] = [crate::program::commit(), crate::program::io_mode()].map(|text| text.unwrap_or("unknown"));
     out.head(&registry::BUILD_INFO);
     out.sample(registry::BUILD_INFO.name, &[("version", crate::program::VERSION), ("commit", commit), ("io", io)], 1);
-    match scope {
-        Scope::Shards => super::seconds::append_twins(out.0),
-        Scope::Node | Scope::Brief => super::seconds::with_twins(&out.0, false),
-    }
+    out.0
 }
 
 /// Enough bytes for the page. It has megabytes, and each copy of a string that grows stays in the allocator for a while.
@@ -154,6 +153,15 @@ impl Text {
     fn one(&mut self, spec: &MetricSpec, value: impl std::fmt::Display) {
         self.head(spec);
         self.sample(spec.name, &[], value);
+    }
+
+    /// A counter or gauge of one shard. Without a divisor it stays an integer, because a float would round a large count of bytes.
+    fn divided(&mut self, name: &str, shard: u16, value: i128, divisor: u32) {
+        let shard = shard.to_string();
+        match divisor {
+            1 => self.sample(name, &[("shard", &shard)], value),
+            _ => self.sample(name, &[("shard", &shard)], value as f64 / f64::from(divisor)),
+        }
     }
 
     /// Label values are fixed names and numbers, so they need no escaping.

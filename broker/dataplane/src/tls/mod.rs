@@ -20,7 +20,7 @@ pub use context::{Beginning, TlsContext};
 
 use crate::config::{Config, Listener};
 use crate::limits::CERTIFICATES_CHECKED_EVERY;
-use crate::metrics::registry::{CERTIFICATE_DAYS, CERTIFICATE_REFUSED};
+use crate::metrics::registry::{CERTIFICATE_LEFT, CERTIFICATE_REFUSED};
 use crate::time;
 use sources::Sources;
 
@@ -127,10 +127,10 @@ impl Certificates {
     /// Appends the metrics of each port.
     pub fn append_metrics(&self, text: &mut String) {
         let states: Vec<_> = self.all().map(|context| (context.name(), context.state(time::now_ms()))).collect();
-        for (spec, is_days) in [(CERTIFICATE_DAYS, true), (CERTIFICATE_REFUSED, false)].into_iter().filter(|_| !states.is_empty()) {
+        for (spec, is_time) in [(CERTIFICATE_LEFT, true), (CERTIFICATE_REFUSED, false)].into_iter().filter(|_| !states.is_empty()) {
             spec.append_head(text);
             for (name, (days, refused)) in &states {
-                let value = if is_days { *days } else { f64::from(*refused) };
+                let value = if is_time { days * 86_400.0 } else { f64::from(*refused) };
                 let _ = writeln!(text, "{}{{listener=\"{}\"}} {value}", spec.name, coreline_text::visible::label(name));
             }
         }

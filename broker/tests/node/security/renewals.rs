@@ -98,7 +98,7 @@ fn the_end_of_an_authority_in_the_truststore_is_seen() {
         fs::write(&store, String::from_iter(files.iter().map(|file| fs::read_to_string(file).unwrap()))).unwrap();
         let stores = [format!("ssl.keystore.location={keystore}"), format!("ssl.truststore.location={}", store.display())];
         let mut broker = server::start(data.path(), &[("TLS", "SSL")], &[&stores[0], &stores[1], "ssl.client.auth=required"]);
-        let left = broker.metric("coreline_tls_certificate_days_left");
+        let left = broker.metric("coreline_tls_certificate_left_seconds") / 86_400.0;
         assert!((days - 0.5..=days).contains(&left), "{files:?}: {left} days");
         let (status, said) = broker.http("GET /cluster/health HTTP/1.1");
         assert_eq!((status == 503, said.contains("the authority CN=ca")), (days < 0.0, days < 0.0), "{files:?}: {said}");

@@ -172,7 +172,7 @@ fn certificates_are_exchanged_without_a_closed_connection() {
     run("topic create t").unwrap();
     let mut open = stream::over(connect(at), &config);
     assert_eq!(produce(&mut open, "t", b"before"), 0);
-    assert!((99.0..=100.0).contains(&broker.metric("coreline_tls_certificate_days_left")));
+    assert!((99.0..=100.0).contains(&(broker.metric("coreline_tls_certificate_left_seconds") / 86_400.0)));
 
     let foreign = authority.issue("foreign", "/CN=foreign");
     fs::write(&foreign.keystore, [&foreign.key, &authority.truststore()].map(|path| fs::read_to_string(path).unwrap()).concat()).unwrap();
@@ -193,7 +193,7 @@ fn certificates_are_exchanged_without_a_closed_connection() {
         broker.log.wait_for(&format!("now uses the certificate of {subject}")).unwrap();
         assert_eq!(subject_at(at, &config), subject);
     }
-    assert!(broker.metric("coreline_tls_certificate_days_left") <= 30.0);
+    assert!(broker.metric("coreline_tls_certificate_left_seconds") / 86_400.0 <= 30.0);
     assert_eq!(produce(&mut open, "t", b"after"), 1);
     broker.stop();
 }
