@@ -1,5 +1,5 @@
 //! What scripts and configurations rely on, as sorted lines: commands, their flags, arguments and named values, from the definition of a
-//! command line. Shared by the tests of the three programs, each of which compares its own with what releases had
+//! command line. Shared by the tests of the three programs, each of which compares its own with what the last release had
 //! (`broker/testdata/releases/`).
 
 use std::collections::BTreeSet;
@@ -44,19 +44,26 @@ pub fn releases() -> Vec<PathBuf> {
     found
 }
 
-/// Compares `today` with the file of this name in each release. `CORELINE_WRITE_RELEASE=NAME` writes the file of a new release instead.
+/// Compares `today` with the file of this name of the last release. Exactly the lines of the `.withdrawn` file beside it must be gone,
+/// and the release notes must name each. `CORELINE_WRITE_RELEASE=NAME` replaces both files by the list of a new release instead.
 pub fn check(file: &str, today: &BTreeSet<String>) {
-    let text: String = today.iter().map(|line| format!("{line}\n")).collect();
+    let lists = Vec::from_iter(releases().into_iter().map(|release| release.join(file)).filter(|list| list.exists()));
+    let [list] = &lists[..] else { panic!("only the last release has a {file}: {lists:?}") };
+    let (broker, withdrawn) = (Path::new(env!("CARGO_MANIFEST_DIR")).join(".."), list.with_extension("withdrawn"));
     if let Ok(release) = std::env::var("CORELINE_WRITE_RELEASE") {
-        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../testdata/releases").join(release);
+        [list, &withdrawn].into_iter().filter(|old| old.exists()).for_each(|old| std::fs::remove_file(old).unwrap());
+        let folder = broker.join("testdata/releases").join(release);
         std::fs::create_dir_all(&folder).unwrap();
-        return std::fs::write(folder.join(file), text).unwrap();
+        return std::fs::write(folder.join(file), String::from_iter(today.iter().map(|line| format!("{line}\n")))).unwrap();
     }
-    for release in releases() {
-        let promised = std::fs::read_to_string(release.join(file)).unwrap();
-        let gone = gone(&promised, today);
-        let name = release.file_name().unwrap().to_string_lossy().into_owned();
-        assert!(gone.is_empty(), "release {name} had, and scripts and configurations may rely on:\n{}", gone.join("\n"));
+    let withdrawn = std::fs::read_to_string(withdrawn).unwrap_or_default();
+    let gone = gone(&std::fs::read_to_string(list).unwrap(), today);
+    assert_eq!(gone, Vec::from_iter(withdrawn.lines()), "scripts may rely on what is gone (left) and not withdrawn (right)");
+    let notes = std::fs::read_to_string(broker.join("docs/operate/releases.md")).unwrap();
+    for line in withdrawn.lines() {
+        // A value goes by the name of its flag or setting.
+        let name = line.rsplit(' ').nth(usize::from(line.starts_with("value "))).unwrap();
+        assert!(notes.contains(name), "the release notes do not say that this is withdrawn: {line}");
     }
 }
 

@@ -1,7 +1,7 @@
 //! What a release promised: all that it offered is still there, and data directories that it wrote are read whole.
 //!
-//! Each folder of `testdata/releases/` is a release: `*.surface` lists what it offered, `NAME.tar.zst` is a data directory that it left
-//! behind, and `NAME.state.zst` everything in it. `docs/internals/testing.md` says how to add a release.
+//! Each folder of `testdata/releases/` is a release: `NAME.tar.zst` is a data directory that it left behind, and `NAME.state.zst`
+//! everything in it. The last one also has `*.surface`, which lists what it offered. `docs/internals/testing.md` says how to add a release.
 
 mod backup;
 mod filled;
