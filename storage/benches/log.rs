@@ -16,7 +16,7 @@ use std::sync::mpsc::{Receiver, Sender, TryRecvError, channel};
 use std::time::{Duration, Instant};
 
 use coreline_storage::data_dir::{DataDir, JournalId};
-use coreline_storage::io::{Disk, DiskBuffer, DiskFile, HostDisk, OpenMode};
+use coreline_storage::io::{DirectDisk, Disk, DiskBuffer, DiskFile, OpenMode};
 use coreline_storage::journal::SyncMode;
 use coreline_storage::{AppendContext, AppendError, AppendOrigin, Log, LogConfig, Store, StoreConfig, recover};
 use coreline_wire::ids::{LeaderEpoch, Offset};
@@ -126,11 +126,11 @@ impl Shard {
 }
 
 /// An open store with logs, its background running beside `body`.
-async fn with_store<F, T>(dir: &Path, mode: SyncMode, body: impl FnOnce(HostDisk, Store<HostDisk>, Vec<Log<HostDisk>>) -> F) -> T
+async fn with_store<F, T>(dir: &Path, mode: SyncMode, body: impl FnOnce(DirectDisk, Store<DirectDisk>, Vec<Log<DirectDisk>>) -> F) -> T
 where
     F: Future<Output = T>,
 {
-    let disk = HostDisk::open(dir).await.unwrap();
+    let disk = DirectDisk::open(dir).await.unwrap();
     let dir = DataDir::new(dir);
     recover(&disk, &dir, &|_| true, 0).await.unwrap();
     let config = StoreConfig { journal_sync_mode: mode, ..StoreConfig::default() };
@@ -147,7 +147,7 @@ where
 }
 
 /// A file of zeros, and its handle for durable writes in this mode.
-async fn raw_file(disk: &HostDisk, path: &Path, mode: SyncMode) -> <HostDisk as Disk>::File {
+async fn raw_file(disk: &DirectDisk, path: &Path, mode: SyncMode) -> <DirectDisk as Disk>::File {
     let plain = disk.open(path, OpenMode::CreateNew).await.unwrap();
     plain.allocate(0, RAW_FILE_BYTES).await.unwrap();
     let zeros = Rc::new(disk.buffer(1 << 20));
@@ -158,7 +158,7 @@ async fn raw_file(disk: &HostDisk, path: &Path, mode: SyncMode) -> <HostDisk as 
     if mode == SyncMode::Dsync { disk.open(path, OpenMode::ReadWriteDsync).await.unwrap() } else { plain }
 }
 
-async fn append(store: &Store<HostDisk>, log: &Log<HostDisk>, batch: &ValidBatch) -> i64 {
+async fn append(store: &Store<DirectDisk>, log: &Log<DirectDisk>, batch: &ValidBatch) -> i64 {
     loop {
         match log.append(batch, CONTEXT) {
             Ok(appended) => return appended.last_offset.get() + 1,
@@ -171,11 +171,11 @@ async fn append(store: &Store<HostDisk>, log: &Log<HostDisk>, batch: &ValidBatch
 struct Bench {
     name: &'static str,
     mode: SyncMode,
-    disk: HostDisk,
+    disk: DirectDisk,
     path: PathBuf,
-    store: Store<HostDisk>,
-    logs: Vec<Log<HostDisk>>,
-    raw: <HostDisk as Disk>::File,
+    store: Store<DirectDisk>,
+    logs: Vec<Log<DirectDisk>>,
+    raw: <DirectDisk as Disk>::File,
     raw_at: Cell<u64>,
 }
 
@@ -219,7 +219,7 @@ impl Bench {
     }
 
     /// A small batch to each log, all durable.
-    async fn durable(&self, logs: &[Log<HostDisk>], name: Option<&str>) -> Duration {
+    async fn durable(&self, logs: &[Log<DirectDisk>], name: Option<&str>) -> Duration {
         let batch = batch(1024);
         let began = Instant::now();
         let mut ends = Vec::with_capacity(logs.len());
@@ -333,7 +333,7 @@ async fn recovered(dir: PathBuf) -> Duration {
         }
     })
     .await;
-    let disk = HostDisk::open(&dir).await.unwrap();
+    let disk = DirectDisk::open(&dir).await.unwrap();
     let journal = DataDir::new(&dir).journal(JournalId(0xbe));
     let largest = disk.list_dir(&journal).await.unwrap().into_iter().max_by_key(|f| f.size_bytes).unwrap();
     let file = disk.open(&journal.join(largest.name), OpenMode::Read).await.unwrap();

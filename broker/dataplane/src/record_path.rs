@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use coreline_storage::StorageError;
-use coreline_storage::io::{Disk, HostDisk};
+use coreline_storage::io::{DirectDisk, Disk};
 use futures_util::future::LocalBoxFuture;
 
 use crate::config::live::LiveConfig;
@@ -46,7 +46,7 @@ impl<D: Disk> RecordPath<D> {
 
 /// The path for the host's disks, compiled here.
 #[inline(never)]
-pub fn on_host() -> RecordPath<HostDisk> {
+pub fn on_host() -> RecordPath<DirectDisk> {
     RecordPath::compiled_by_caller()
 }
 

@@ -7,7 +7,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use coreline_storage::data_dir::DataDir;
-use coreline_storage::io::glommio::GlommioDisk;
+use coreline_storage::io::DirectDisk;
 use coreline_storage::verify::Severity;
 use coreline_wire::ids::BrokerId;
 use futures_lite::future::block_on;
@@ -27,8 +27,8 @@ fn config(salt: u64) -> QuorumConfig {
     QuorumConfig { snapshot_entries: 20, log, ..QuorumConfig::new(BrokerId::new(1), salt) }
 }
 
-async fn start(root: &Path, salt: u64) -> Result<QuorumHandle<GlommioDisk>, QuorumError> {
-    let disk = GlommioDisk::open(root).await.expect("the disk opens");
+async fn start(root: &Path, salt: u64) -> Result<QuorumHandle<DirectDisk>, QuorumError> {
+    let disk = DirectDisk::open(root).await.expect("the disk opens");
     QuorumHandle::start(disk, &root.join("quorum"), config(salt)).await
 }
 
@@ -41,7 +41,7 @@ fn filled(root: &Path, all_in_snapshot: bool) -> Vec<MetadataImage> {
     let mut world = World::new();
     let mut images = vec![plain(&MetadataImage::empty())];
     QuorumRuntime::run(async {
-        let disk = GlommioDisk::open(root).await.expect("the disk opens");
+        let disk = DirectDisk::open(root).await.expect("the disk opens");
         // No automatic snapshots: unless all entries are in a snapshot, the log has entries after the newest one.
         let config = QuorumConfig { snapshot_entries: 10_000, ..config(1) };
         let quorum = QuorumHandle::start(disk, &root.join("quorum"), config).await.expect("founded");

@@ -8,7 +8,7 @@ use std::path::Path;
 
 use coreline_reactor::Executor;
 use coreline_storage::data_dir::DataDir;
-use coreline_storage::io::{Disk, HostDisk};
+use coreline_storage::io::{DirectDisk, Disk};
 use coreline_wire::ids::BrokerId;
 use openraft::impls::BasicNode;
 use openraft::storage::{RaftLogStorage, RaftStateMachine};
@@ -47,9 +47,9 @@ pub fn change(
 }
 
 /// Runs `work` on an executor of its own, with the disk of the data directory.
-pub fn on_disk(dir: &DataDir, work: impl AsyncFnOnce(HostDisk) -> Result<(), Fatal>) -> Result<(), Fatal> {
+pub fn on_disk(dir: &DataDir, work: impl AsyncFnOnce(DirectDisk) -> Result<(), Fatal>) -> Result<(), Fatal> {
     let ran =
-        Executor::default().run(async { work(HostDisk::open(dir.root()).await.map_err(|error| judge_storage(&error.into()))?).await });
+        Executor::default().run(async { work(DirectDisk::open(dir.root()).await.map_err(|error| judge_storage(&error.into()))?).await });
     ran.map_err(|error| Fatal::new(format!("cannot start the executor that writes the metadata log: {error}")))?
 }
 

@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use coreline_storage::error::StorageError;
+use coreline_storage::io::DirectDisk;
 use coreline_storage::io::IoOp;
-use coreline_storage::io::glommio::GlommioDisk;
 use coreline_storage::io::sim::{CrashMode, Fault, SimDisk};
 use futures_lite::future::block_on;
 use openraft::entry::RaftEntry;
@@ -54,12 +54,12 @@ fn content(store: &LogStore<SimDisk>) -> LogContent {
 
 struct OnDisk;
 
-impl StoreBuilder<QuorumTypes, LogStore<GlommioDisk>, StateMachine<GlommioDisk>, tempfile::TempDir> for OnDisk {
+impl StoreBuilder<QuorumTypes, LogStore<DirectDisk>, StateMachine<DirectDisk>, tempfile::TempDir> for OnDisk {
     async fn build(
         &self,
-    ) -> Result<(tempfile::TempDir, LogStore<GlommioDisk>, StateMachine<GlommioDisk>), openraft::StorageError<QuorumTypes>> {
+    ) -> Result<(tempfile::TempDir, LogStore<DirectDisk>, StateMachine<DirectDisk>), openraft::StorageError<QuorumTypes>> {
         let root = tempfile::tempdir().expect("a temporary directory");
-        let disk = GlommioDisk::open(root.path()).await.expect("the disk opens");
+        let disk = DirectDisk::open(root.path()).await.expect("the disk opens");
         let dir = root.path().join("quorum");
         let store = LogStore::open(disk.clone(), &dir, 0, 1, LogFileConfig::default()).await.expect("an empty log opens");
         let machine = StateMachine::open(disk, &dir).await.expect("no snapshot yet");

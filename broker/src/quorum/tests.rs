@@ -4,8 +4,8 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use coreline_registry::{Schema, SchemaType};
+use coreline_storage::io::DirectDisk;
 use coreline_storage::io::Disk;
-use coreline_storage::io::glommio::GlommioDisk;
 use coreline_wire::ids::BrokerId;
 use openraft::AsyncRuntime;
 
@@ -17,8 +17,8 @@ use crate::metadata::record::MetadataRecord;
 use crate::metadata::schemas::{SchemaRecord, StoredSchema, VersionEntry};
 use crate::metadata::{MetadataDelta, MetadataImage};
 
-async fn start(root: &Path, config: QuorumConfig) -> Result<QuorumHandle<GlommioDisk>, QuorumError> {
-    let disk = GlommioDisk::open(root).await.expect("the disk opens");
+async fn start(root: &Path, config: QuorumConfig) -> Result<QuorumHandle<DirectDisk>, QuorumError> {
+    let disk = DirectDisk::open(root).await.expect("the disk opens");
     QuorumHandle::start(disk, &root.join("quorum"), config).await
 }
 
@@ -72,7 +72,7 @@ fn a_large_batch_is_applied_in_turns_and_seen_at_once() {
         let topic = NewTopic { partitions: PARTITIONS as i32, replication_factor: 1, ..NewTopic::with_defaults("wide") };
         let decision = world.decide(&ControllerRequest::CreateTopics { topics: vec![topic], validate_only: false });
         let change = world.apply(&decision.records);
-        let disk = GlommioDisk::open(root.path()).await.expect("the disk opens");
+        let disk = DirectDisk::open(root.path()).await.expect("the disk opens");
         let state = quorum.state();
         // Checks the image on every turn of the executor until the topic exists.
         let looking = coreline_reactor::spawn(async move {

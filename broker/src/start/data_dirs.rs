@@ -10,7 +10,7 @@ use coreline_storage::disks::NodeDisks;
 use coreline_storage::disks::roster::Roster;
 use coreline_storage::disks::start::OpenDisks;
 use coreline_storage::disks::survey::{Found, Standing, Survey};
-use coreline_storage::io::{Device, Disk, HostDisk, OfflineDisk};
+use coreline_storage::io::{Device, DirectDisk, Disk, OfflineDisk};
 use futures_lite::future::block_on;
 use nix::sys::signal::{SigSet, SigmaskHow};
 
@@ -70,10 +70,10 @@ impl DataDirs {
     }
 
     /// Opens them on the calling shard.
-    pub(super) async fn open(&self, memory_dir: Option<PathBuf>) -> Result<OpenDisks<HostDisk>, StorageError> {
+    pub(super) async fn open(&self, memory_dir: Option<PathBuf>) -> Result<OpenDisks<DirectDisk>, StorageError> {
         let mut open = OpenDisks { node: Arc::clone(&self.node), disks: vec![None; self.node.volumes().len()] };
         for (index, volume) in self.node.volumes().iter().enumerate().filter(|(_, volume)| !volume.poison.is_poisoned()) {
-            let Some(disk) = open.judge(index, HostDisk::open(volume.dir.root()).await.map_err(StorageError::from))? else { continue };
+            let Some(disk) = open.judge(index, DirectDisk::open(volume.dir.root()).await.map_err(StorageError::from))? else { continue };
             if let Some(dir) = &memory_dir {
                 disk.set_memory_dir(dir.clone());
             }

@@ -16,7 +16,7 @@ use coreline_broker::runtime::mesh::{self, MeshRequest};
 use coreline_broker::runtime::task_queue::{self, Queue};
 use coreline_broker::runtime::watchdog::{self, Pulse, Watchdog};
 use coreline_reactor::Executor;
-use coreline_storage::io::{Disk, DiskBuffer, DiskFile, HostDisk, OpenMode};
+use coreline_storage::io::{DirectDisk, Disk, DiskBuffer, DiskFile, OpenMode};
 use coreline_testkit::{PATIENCE, speed, turn};
 use nix::sched::{CpuSet, sched_getaffinity, sched_setaffinity};
 use nix::unistd::Pid;
@@ -106,7 +106,7 @@ fn contend(dir: &Path, preempt: Duration) -> Outcome {
                     let appending = {
                         let (stop, pulse) = (Arc::clone(&stop), Arc::clone(&pulse));
                         task_queue::spawn(Queue::Background, "test", async move {
-                            let disk = HostDisk::open(&dir).await.unwrap();
+                            let disk = DirectDisk::open(&dir).await.unwrap();
                             let file = disk.open(&dir.join(format!("appends-{i}")), OpenMode::CreateNew).await.unwrap();
                             let mut position = 0;
                             while !stop.load(Ordering::Relaxed) {

@@ -19,13 +19,13 @@ mod check_threads;
 pub(crate) mod closer;
 pub mod descriptors;
 mod device;
+pub mod direct;
+#[cfg(test)]
+mod direct_tests;
 pub mod disk_space;
 mod disk_stats;
 mod freeing;
 mod gathered;
-pub mod glommio;
-#[cfg(test)]
-mod glommio_tests;
 pub mod host_memory;
 pub mod in_flight;
 mod links;
@@ -57,12 +57,10 @@ use bytes::Bytes;
 pub use crate::error::{IoError, IoOp, IoResult};
 pub use aligned::{Chunk, ChunkPool, Slice};
 pub use device::Device;
+pub use direct::DirectDisk;
 pub use disk_space::DiskSpace;
 pub use disk_stats::DiskStats;
 pub use gathered::Gathered;
-pub use glommio::GlommioDisk;
-/// The production disk, so that callers need not name the I/O engine.
-pub use glommio::GlommioDisk as HostDisk;
 pub use in_flight::JournalIo;
 pub use links::Resolved;
 pub use loans::Loan;

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use coreline_storage::data_dir::{DataDir, JournalId};
-use coreline_storage::io::{GlommioDisk, page_cache};
+use coreline_storage::io::{DirectDisk, page_cache};
 use coreline_storage::log::Reader;
 use coreline_storage::log::read_plan::ReadRequest;
 use coreline_storage::{AppendContext, AppendError, AppendOrigin, Log, LogConfig, ReadPlan, ReadSpan, Store, StoreConfig, recover};
@@ -18,7 +18,7 @@ use coreline_wire::record::batch::{patch_base_offset, patch_leader_epoch};
 use coreline_wire::record::{BatchBuilder, Origin, RawBatch, ValidBatch};
 use coreline_wire::{TopicId, TopicPartition};
 
-type Disk = GlommioDisk;
+type Disk = DirectDisk;
 
 fn tp(partition: i32) -> TopicPartition {
     TopicPartition { topic: TopicId([3; 16]), partition }
@@ -107,7 +107,7 @@ fn segment_files(dir: &Path) -> Vec<u8> {
 }
 
 async fn open(root: &Path) -> (Store<Disk>, Vec<coreline_reactor::Task<()>>) {
-    let disk = GlommioDisk::open(root).await.unwrap();
+    let disk = DirectDisk::open(root).await.unwrap();
     let dir = DataDir::new(root);
     let report = recover(&disk, &dir, &|_| true, 0).await.unwrap();
     assert!(report.notes.is_empty() || report.entries_redone > 0, "{:?}", report.notes);

@@ -1,9 +1,9 @@
-//! The journal through `GlommioDisk` on the file system of the temporary directory.
+//! The journal through `DirectDisk` on the file system of the temporary directory.
 
 use super::*;
-use crate::io::GlommioDisk;
+use crate::io::DirectDisk;
 
-fn on_glommio<T: Send + 'static, F: Future<Output = T> + 'static>(body: impl FnOnce() -> F + Send + 'static) -> T {
+fn on_executor<T: Send + 'static, F: Future<Output = T> + 'static>(body: impl FnOnce() -> F + Send + 'static) -> T {
     coreline_reactor::Executor::default().spawn(move || async move { body().await }).unwrap().join().unwrap()
 }
 
@@ -12,8 +12,8 @@ fn frames_written_through_the_ring_come_back() {
     for mode in [SyncMode::Dsync, SyncMode::Flush, SyncMode::Probe] {
         let dir = tempfile::tempdir().unwrap();
         let root = dir.path().to_path_buf();
-        on_glommio(move || async move {
-            let disk = GlommioDisk::open(&root).await.unwrap();
+        on_executor(move || async move {
+            let disk = DirectDisk::open(&root).await.unwrap();
             let dir = root.join("00000000000000cd");
             let journal = open(&disk, &dir, config(mode)).await;
             assert_ne!(journal.sync_mode(), SyncMode::Probe);
@@ -68,8 +68,8 @@ fn recycled_files_keep_their_size_and_their_extents() {
     for mode in MODES {
         let dir = tempfile::tempdir().unwrap();
         let root = dir.path().to_path_buf();
-        on_glommio(move || async move {
-            let disk = GlommioDisk::open(&root).await.unwrap();
+        on_executor(move || async move {
+            let disk = DirectDisk::open(&root).await.unwrap();
             let dir = root.join("00000000000000ce");
             let journal = open(&disk, &dir, config(mode)).await;
             beside_writer(&journal, async {
@@ -112,8 +112,8 @@ fn killed_child() {
     let Some(root) = std::env::var_os(CHILD_DIR).map(PathBuf::from) else {
         return;
     };
-    on_glommio(move || async move {
-        let disk = GlommioDisk::open(&root).await.unwrap();
+    on_executor(move || async move {
+        let disk = DirectDisk::open(&root).await.unwrap();
         let journal = open(&disk, &root.join("00000000000000ef"), config(SyncMode::Probe)).await;
         beside_writer(&journal, async {
             println!("generation {}", journal.generation());
@@ -163,8 +163,8 @@ fn killed_processes_lose_nothing_reported() {
         reported = lines.filter_map(|line| line.strip_prefix("durable ").and_then(|n| n.parse().ok())).max().or(reported);
         let reported = reported.expect("the child reported something");
         let root = root.clone();
-        let (entries, report) = on_glommio(move || async move {
-            let disk = GlommioDisk::open(&root).await.unwrap();
+        let (entries, report) = on_executor(move || async move {
+            let disk = DirectDisk::open(&root).await.unwrap();
             read_back(&disk, &root.join("00000000000000ef")).await
         });
         let numbers = numbers(&entries);
@@ -179,7 +179,7 @@ fn frames_in_a_slab_reach_the_disk() {
     for mode in MODES {
         let root = tempfile::tempdir().unwrap();
         let run = coreline_reactor::Executor::default().run(async {
-            let (disk, dir) = (crate::io::GlommioDisk::open(root.path()).await.unwrap(), root.path().join("00000000000000ab"));
+            let (disk, dir) = (crate::io::DirectDisk::open(root.path()).await.unwrap(), root.path().join("00000000000000ab"));
             let count = fill_through_a_slab(&disk, &dir, mode).await;
             assert_eq!(numbers(&read_back(&disk, &dir).await.0), Vec::from_iter(0..count), "{mode:?}");
         });

@@ -15,7 +15,7 @@ use std::time::Duration;
 use coreline_reactor::{Executor, sleep};
 use coreline_storage::config::{Bypass, DurabilityClass};
 use coreline_storage::data_dir::{DataDir, JournalId};
-use coreline_storage::io::GlommioDisk;
+use coreline_storage::io::DirectDisk;
 use coreline_storage::io::sim::Rng;
 use coreline_storage::journal::SyncMode;
 use coreline_storage::planted::{Bug, plant};
@@ -87,8 +87,8 @@ impl Load {
         batch(offset as u64 * LOGS as u64 + log as u64, bytes as usize)
     }
 
-    async fn open(self, root: &Path, memory_dir: Option<&Path>) -> Result<Store<GlommioDisk>, String> {
-        let disk = GlommioDisk::open(root).await.map_err(|error| error.to_string())?;
+    async fn open(self, root: &Path, memory_dir: Option<&Path>) -> Result<Store<DirectDisk>, String> {
+        let disk = DirectDisk::open(root).await.map_err(|error| error.to_string())?;
         if let Some(memory_dir) = memory_dir {
             disk.set_memory_dir(memory_dir.to_path_buf());
         }
@@ -97,7 +97,7 @@ impl Load {
         Store::open(disk, &dir, JournalId(1), self.store_config()).await.map_err(|error| error.to_string())
     }
 
-    async fn produce(self, store: &Store<GlommioDisk>, index: usize, progress: &Progress) {
+    async fn produce(self, store: &Store<DirectDisk>, index: usize, progress: &Progress) {
         let log = store.open_log(tp(index as i32), self.log_config()).await.unwrap();
         while !progress.is_over.load(SeqCst) {
             let offset = log.log_end_offset().get();
@@ -141,7 +141,7 @@ impl Load {
         Ok(())
     }
 
-    async fn check_records(self, log: &Log<GlommioDisk>, index: usize) -> Result<(), String> {
+    async fn check_records(self, log: &Log<DirectDisk>, index: usize) -> Result<(), String> {
         let mut offset = 0;
         while offset < log.log_end_offset().get() {
             let plan = log.read(Offset::new(offset), 1 << 20, Offset::MAX, true).await.map_err(|error| error.to_string())?;

@@ -11,7 +11,7 @@ use futures_lite::future::zip;
 
 use crate::io::SendFile;
 use crate::io::closer::tests::{closed, inode};
-use crate::io::{Disk, DiskBuffer, DiskFile, GlommioDisk, IoOp, OpenMode};
+use crate::io::{DirectDisk, Disk, DiskBuffer, DiskFile, IoOp, OpenMode};
 use crate::segment::files::FileCache;
 
 thread_local! {
@@ -24,17 +24,17 @@ pub(super) fn until_end_of_extent(position: u64, len: usize) -> usize {
     (len as u64).min(EXTENT_BYTES.get() - position % EXTENT_BYTES.get()) as usize
 }
 
-fn on_glommio(body: impl AsyncFnOnce(GlommioDisk, std::path::PathBuf) + Send + 'static) {
+fn on_executor(body: impl AsyncFnOnce(DirectDisk, std::path::PathBuf) + Send + 'static) {
     let dir = tempfile::tempdir().unwrap();
     let root = dir.path().to_path_buf();
     let shard = coreline_reactor::Executor::default().spawn(move || async move {
-        let disk = GlommioDisk::open(&root).await.unwrap();
+        let disk = DirectDisk::open(&root).await.unwrap();
         body(disk, root).await;
     });
     shard.unwrap().join().unwrap();
 }
 
-fn filled(disk: &GlommioDisk, len: usize, fill: u8) -> Rc<<GlommioDisk as Disk>::Buffer> {
+fn filled(disk: &DirectDisk, len: usize, fill: u8) -> Rc<<DirectDisk as Disk>::Buffer> {
     let mut buffer = disk.buffer_for_overwrite(len);
     buffer.bytes_mut().fill(fill);
     Rc::new(buffer)
@@ -42,7 +42,7 @@ fn filled(disk: &GlommioDisk, len: usize, fill: u8) -> Rc<<GlommioDisk as Disk>:
 
 #[test]
 fn files_are_written_read_and_flushed() {
-    on_glommio(async |disk, root| {
+    on_executor(async |disk, root| {
         let (path, a) = (root.join("file"), disk.alignment());
         let file = disk.open(&path, OpenMode::CreateNew).await.unwrap();
         assert!(disk.buffer(2 * a).bytes().iter().all(|b| *b == 0));
@@ -73,7 +73,7 @@ fn files_are_written_read_and_flushed() {
 
 #[test]
 fn a_read_that_stops_at_the_end_of_an_extent_is_not_the_end_of_the_file() {
-    on_glommio(async |disk, root| {
+    on_executor(async |disk, root| {
         let path = root.join("file");
         let content: Vec<u8> = (0..(1 << 20) + 50_001).map(|at| (at % 251) as u8).collect();
         std::fs::write(&path, &content).unwrap();
@@ -91,7 +91,7 @@ fn a_read_that_stops_at_the_end_of_an_extent_is_not_the_end_of_the_file() {
 
 #[test]
 fn errors_name_operation_path_and_position() {
-    on_glommio(async |disk, root| {
+    on_executor(async |disk, root| {
         let path = root.join("file");
         let missing = disk.open(&path, OpenMode::Read).await.err().unwrap();
         assert!(missing.is_not_found() && missing.op == IoOp::Open && missing.path == path, "{missing}");
@@ -105,14 +105,14 @@ fn errors_name_operation_path_and_position() {
         assert_eq!((refused.op, refused.position, refused.source.raw_os_error()), (IoOp::Write, Some(8192), Some(libc::EBADF)));
         assert!(disk.list_dir(&root.join("none")).await.unwrap_err().is_not_found());
         assert!(disk.stats().errors >= 4);
-        let gone = GlommioDisk::open(Path::new("/nonexistent/data")).await.err().unwrap();
+        let gone = DirectDisk::open(Path::new("/nonexistent/data")).await.err().unwrap();
         assert!(gone.is_not_found(), "{gone}");
     });
 }
 
 #[test]
 fn small_files_and_directories() {
-    on_glommio(async |disk, root| {
+    on_executor(async |disk, root| {
         let (dir, name, other) = (root.join("dir"), root.join("dir/name"), root.join("dir/other"));
         disk.create_dir(&dir).await.unwrap();
         disk.create_dir(&dir).await.unwrap();
@@ -150,7 +150,7 @@ fn a_loop_that_gives_way_lets_reads_of_other_queues_complete() {
     let dir = tempfile::tempdir().unwrap();
     let root = dir.path().to_path_buf();
     let shard = coreline_reactor::Executor { busy_max: Duration::MAX, ..Default::default() }.spawn(move || async move {
-        let disk = GlommioDisk::open(&root).await.unwrap();
+        let disk = DirectDisk::open(&root).await.unwrap();
         let file = disk.open(&root.join("file"), OpenMode::CreateNew).await.unwrap();
         file.write_at(filled(&disk, 4096, 1), 0).await.unwrap();
         let queue = || coreline_reactor::TaskQueue::new(100, "queue");
@@ -182,9 +182,9 @@ fn a_loop_that_gives_way_lets_reads_of_other_queues_complete() {
 /// whether the file cache or a reader held the descriptor last.
 #[test]
 fn removed_files_are_closed_elsewhere() {
-    on_glommio(async |disk, root| {
+    on_executor(async |disk, root| {
         let name = |n: usize| root.join(format!("file-{n}"));
-        let mut files = FileCache::<GlommioDisk>::new(8);
+        let mut files = FileCache::<DirectDisk>::new(8);
         for (n, read) in [false, true, false, true].into_iter().enumerate() {
             let path = name(n);
             let key = (TopicPartition::default(), Offset::new(n as i64));

@@ -1,4 +1,4 @@
-//! `GlommioDisk`: the production disk, with direct I/O through the shard's ring. Each shard creates one on its own executor.
+//! `DirectDisk`: the production disk, with direct I/O through the shard's ring. Each shard creates one on its own executor.
 //!
 //! The ring does opens, aligned reads and writes, `fdatasync` and space reservation. Separate threads do the writes that producers wait
 //! for, and checksums of stored records. The executor's pool does small files, rename, unlink, directories, `fsync` of directories and
@@ -47,7 +47,7 @@ const CHECK_THREADS: usize = 2;
 
 /// Direct I/O through the ring. Clones share it. Must be used on the executor it was opened on.
 #[derive(Clone)]
-pub struct GlommioDisk(Rc<Inner>);
+pub struct DirectDisk(Rc<Inner>);
 
 struct Inner {
     probe: DiskProbe,
@@ -67,7 +67,7 @@ struct Inner {
 
 /// A file open for direct I/O. Clones share the descriptor.
 #[derive(Clone)]
-pub struct GlommioFile(Rc<FileInner>);
+pub struct DirectDiskFile(Rc<FileInner>);
 
 struct FileInner {
     file: DirectFile,
@@ -107,10 +107,10 @@ impl DiskBuffer for DmaBuffer {
     }
 }
 
-impl GlommioDisk {
+impl DirectDisk {
     /// Opens the disk below `root`, an existing directory: probes the device's alignment and opens descriptors for flushing. Everything
     /// below `root` must be on one file system, except what links in `topics/` lead to.
-    pub async fn open(root: &Path) -> IoResult<GlommioDisk> {
+    pub async fn open(root: &Path) -> IoResult<DirectDisk> {
         let path = root.to_path_buf();
         let (probe, dir, flush_file) = blocking(IoOp::Open, root, move || {
             let dir = File::open(&path)?;
@@ -130,7 +130,7 @@ impl GlommioDisk {
         let no_threads = |error| IoError::new(IoOp::Open, root, None, error);
         let check_threads = CheckThreads::of_disk(root, CHECK_THREADS).await.map_err(no_threads)?;
         let write_threads = WriteThreads::of_disk(root, WRITE_THREADS).map_err(no_threads)?;
-        Ok(GlommioDisk(Rc::new(Inner {
+        Ok(DirectDisk(Rc::new(Inner {
             probe,
             started: Tick::origin(),
             stats: Cell::default(),
@@ -199,8 +199,8 @@ impl Inner {
     }
 }
 
-impl Disk for GlommioDisk {
-    type File = GlommioFile;
+impl Disk for DirectDisk {
+    type File = DirectDiskFile;
     type Buffer = DmaBuffer;
 
     fn alignment(&self) -> usize {
@@ -230,7 +230,7 @@ impl Disk for GlommioDisk {
         Tick::now().since(self.0.started)
     }
 
-    async fn open(&self, path: &Path, mode: OpenMode) -> IoResult<GlommioFile> {
+    async fn open(&self, path: &Path, mode: OpenMode) -> IoResult<DirectDiskFile> {
         let flags = match mode {
             OpenMode::Read => OFlag::O_RDONLY,
             OpenMode::ReadWrite => OFlag::O_RDWR,
@@ -244,7 +244,7 @@ impl Disk for GlommioDisk {
         };
         let opened = shortage::outlast(self, Waiting::begin, attempt).await;
         let file = self.count(opened, 0)?;
-        Ok(GlommioFile(Rc::new(FileInner { file, path: Arc::from(path), disk: self.0.clone(), removed: Cell::new(false) })))
+        Ok(DirectDiskFile(Rc::new(FileInner { file, path: Arc::from(path), disk: self.0.clone(), removed: Cell::new(false) })))
     }
 
     async fn shared_memory(&self, dir: &Path, len: usize) -> IoResult<Option<SharedMemory>> {

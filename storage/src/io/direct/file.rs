@@ -1,4 +1,4 @@
-//! The reads and writes of a `GlommioFile`.
+//! The reads and writes of a `DirectDiskFile`.
 
 use std::fs::File;
 use std::io;
@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use coreline_reactor::DmaBuffer;
 use futures_util::StreamExt;
 
-use super::{FileInner, GlommioFile, READ_BYTES_MAX, READS_AT_ONCE};
+use super::{DirectDiskFile, FileInner, READ_BYTES_MAX, READS_AT_ONCE};
 use crate::io::in_flight::Work;
 use crate::io::write_threads::Written;
 use crate::io::{Chunk, DiskFile, Gathered, IoError, IoOp, IoResult, Piece, block_sums, descriptors, partial, probe};
@@ -54,7 +54,7 @@ impl FileInner {
     /// One read on the ring, which may stop anywhere.
     async fn read_once(&self, position: u64, len: usize) -> io::Result<DmaBuffer> {
         #[cfg(test)]
-        let len = crate::io::glommio_tests::until_end_of_extent(position, len);
+        let len = crate::io::direct_tests::until_end_of_extent(position, len);
         self.file.read_at(position, len).await
     }
 
@@ -107,13 +107,13 @@ impl FileInner {
     }
 }
 
-impl AsFd for GlommioFile {
+impl AsFd for DirectDiskFile {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.0.file.as_fd()
     }
 }
 
-impl GlommioFile {
+impl DirectDiskFile {
     fn count_write(&self, written: IoResult<u64>) -> IoResult<()> {
         let counted = self.0.disk.count(written, |stats, bytes| {
             stats.writes += 1;
@@ -150,7 +150,7 @@ impl GlommioFile {
     }
 }
 
-impl DiskFile for GlommioFile {
+impl DiskFile for DirectDiskFile {
     type Buffer = DmaBuffer;
 
     async fn write_at(&self, buffer: Rc<DmaBuffer>, position: u64) -> IoResult<()> {
