@@ -3,6 +3,8 @@
 //! Reads all partitions of the request or of its session (KIP-227), waits up to `max_wait_ms` for `min_bytes` (long poll), and responds
 //! with references to memory and files, without copying records. Errors, diverging epochs and partitions that cannot return more data end
 //! the wait. Exceptions are unknown topics next to known ones, and unreadable logs: clients would otherwise retry immediately and forever.
+//! A change of leader interrupts a parked fetch: `Partition::take_role` wakes all who wait for the high watermark, and the partition is
+//! read again. Its error then ends the wait, so that the client finds the new leader before `max_wait_ms` is over.
 //! A consumer that names its rack may read from a follower there (KIP-392). Fetches with a replica id return NOT_LEADER_OR_FOLLOWER,
 //! because followers use the port between nodes.
 //! With `read_committed` a partition ends at its last stable offset and lists the aborted transactions, which the client leaves out.

@@ -150,10 +150,18 @@ impl Fetch {
         let reader = if reads_much { Reader::Copying } else { Reader::Sendfile };
         let metadata_generation = shard.metadata_generation.get();
         let basis = &mut self.subscription.basis;
-        let is_same = basis.metadata_generation == metadata_generation
-            && (basis.is_follower, basis.committed_only, basis.reader) == (is_follower, committed_only, reader)
+        // Without `..`, so that a new field does not compile until it is named here.
+        let Basis {
+            metadata_generation: old_generation,
+            rack,
+            is_follower: was_follower,
+            committed_only: was_committed_only,
+            reader: old_reader,
+        } = &*basis;
+        let is_same = *old_generation == metadata_generation
+            && (*was_follower, *was_committed_only, *old_reader) == (is_follower, committed_only, reader)
             // Most consumers name no rack, and the first test saves them a call of `memcmp`.
-            && (request.rack_id.as_bytes().is_empty() && basis.rack.is_empty() || request.rack_id == *basis.rack);
+            && (request.rack_id.as_bytes().is_empty() && rack.is_empty() || request.rack_id == **rack);
         if !is_same {
             let rack = request.rack_id.as_str().to_owned();
             *basis = Basis { metadata_generation, rack, is_follower, committed_only, reader };

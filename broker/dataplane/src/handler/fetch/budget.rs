@@ -40,19 +40,27 @@ pub(super) fn needs_grant(row: &Row) -> bool {
     row.fetched.unread_bytes > 0 || row.fetched.is_withheld()
 }
 
+/// Walks the rows in the order of the response, and grants a read of the disk to each that still has room. True if any row has a grant.
+///
+/// An owner shard keeps to `max_bytes` with a `Room` (`partition/fetch.rs`), but that counts only the shard's own partitions, after it
+/// has read them. This is the same count over all shards and before the reads, so it takes the bytes that each row is expected to bring.
+/// `left`, `nothing_yet` and `is_sliver` mean the same in both. If a row brings more than expected, [`trim`] cuts the surplus.
 fn divide(rows: &mut [Row], max_bytes: i32) -> bool {
     let (mut left, mut nothing_yet, mut has_granted) = (max_bytes, true, false);
     for row in rows {
         let (found, most) = (&row.fetched, row.want.max_bytes.clamp(0, left));
         let expected = if nothing_yet && found.is_withheld() {
+            // The first batch of a response may exceed every limit (KIP-74). A row that has reported no size may take all its room.
             row.grant = Some((Grant::FirstBatch, most));
             if found.unread_bytes > 0 { found.unread_bytes.min(most as u32).into() } else { most as u64 }
         } else if found.unread_bytes > 0 && most > 0 && !is_sliver(left, max_bytes, row.want.max_bytes) {
             row.grant = Some((Grant::Disk, most));
             found.unread_bytes.min(most as u32).into()
         } else if nothing_yet || found.bytes <= most as u64 {
+            // It needs no grant, and keeps what it has found in memory.
             found.bytes
         } else {
+            // `trim` will leave it only the batches that fit.
             batches_within(&found.records, most as u64).0
         };
         left -= expected.min(left as u64) as i32;
