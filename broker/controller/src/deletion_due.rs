@@ -1,4 +1,4 @@
-//! Decides which deleted topics are no longer kept, and why. Pure; `shard/deleted_topics.rs` measures the times and the disks.
+//! Decides which deleted topics are no longer kept, and why. Pure; `shard/topic/deletion.rs` measures the times and the disks.
 
 use std::time::Duration;
 

@@ -22,8 +22,8 @@ use crate::metrics::{Counter, Gauge, ShardMetrics};
 use crate::quorum::member::QuorumStatus;
 use crate::quorum::{MetadataLog, QuorumHandle};
 use crate::runtime::clock;
-use crate::shard::losses::Part;
 use crate::shard::quorum::{QuorumMember, QuorumSource, QuorumView};
+use crate::shard::topic::losses::Part;
 use crate::time;
 
 impl<D: Disk> QuorumSource for Node<D> {

@@ -25,7 +25,8 @@ use crate::metadata::{ConfigResourceKind, MetadataImage};
 use crate::request::{HandlerResult, RequestContext};
 use crate::runtime::yield_budget::Pace;
 use crate::security::gate::Gate;
-use crate::shard::{Shard, cordon};
+use crate::shard::Shard;
+use crate::shard::node::cordon;
 use coreline_wire::acl::{CLUSTER_NAME, ResourceType};
 use coreline_wire::error_code::ErrorCode;
 

@@ -17,7 +17,8 @@ use crate::metadata::image::is_coordinator_topic;
 use crate::metadata::{ConfigResource, ConfigResourceKind, MetadataImage};
 use crate::request::RequestContext;
 use crate::runtime::yield_budget::Pace;
-use crate::shard::{Shard, losses};
+use crate::shard::Shard;
+use crate::shard::topic::losses;
 
 /// Replaces the plans that would delete records of a protected topic. With `counts_all`, returns the losses of each plan in all topics.
 pub(super) async fn check(shard: &Rc<Shard>, ctx: &RequestContext, plans: &mut [Plan], counts_all: bool) -> Vec<Vec<Loss>> {

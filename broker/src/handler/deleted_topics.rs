@@ -19,8 +19,9 @@ use crate::error::HandlerError;
 use crate::request::{HandlerResult, RequestContext};
 use crate::runtime::clock;
 use crate::runtime::yield_budget::Pace;
+use crate::shard::Shard;
+use crate::shard::topic::deletion;
 use crate::shard::transaction::relay::{self, Call, Reply};
-use crate::shard::{Shard, deleted_topics};
 use crate::time;
 
 /// Longest request: enough for the ids of all topics that can be kept.
@@ -66,7 +67,7 @@ async fn list(shard: &Shard, ctx: &RequestContext) -> Vec<KeptTopic> {
             id: topic.id,
             partitions: topic.partitions.len() as i32,
             deleted_at_ms: note.deleted_at_ms,
-            left_ms: i64::try_from(deleted_topics::time_left(shard, &image, (name, note)).as_millis()).unwrap_or(i64::MAX),
+            left_ms: i64::try_from(deletion::time_left(shard, &image, (name, note)).as_millis()).unwrap_or(i64::MAX),
         });
     }
     topics

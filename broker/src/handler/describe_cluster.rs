@@ -27,7 +27,8 @@ use crate::request::{HandlerResult, RequestContext};
 use crate::runtime::yield_budget::Pace;
 use crate::runtime::{ShardId, blocking};
 use crate::security::gate::Gate;
-use crate::shard::{Shard, ShardReply, ShardRequest, health};
+use crate::shard::node::health;
+use crate::shard::{Shard, ShardReply, ShardRequest};
 
 const ENDPOINT_BROKER: i8 = 1;
 const ENDPOINT_CONTROLLER: i8 = 2;

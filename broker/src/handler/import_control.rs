@@ -13,7 +13,8 @@ use super::admin::{submit, wrong_answer};
 use crate::controller::{ApiError, ControllerRequest, ControllerResponse};
 use crate::error::HandlerError;
 use crate::request::{HandlerResult, RequestContext, Response};
-use crate::shard::{Shard, rebirth};
+use crate::shard::Shard;
+use crate::shard::topic::id_reuse;
 
 /// Passes the request to the controller, unless it is about a pause of this node.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
@@ -36,7 +37,7 @@ async fn control_imports(shard: &Shard, ctx: &RequestContext, control: Control) 
         return if control == Control::List { Ok(describe(&shard.image(), 0, &[])) } else { Err(error) };
     }
     if let Control::Begin(begin) = &control {
-        rebirth::check_reach(shard, begin).await?;
+        id_reuse::check_reach(shard, begin).await?;
     }
     let begins = matches!(control, Control::Begin(Begin { validate_only: false, .. }));
     let closes = begins || matches!(control, Control::Shrink { validate_only: false, .. });
@@ -50,7 +51,7 @@ async fn control_imports(shard: &Shard, ctx: &RequestContext, control: Control) 
         shard.lifecycle.attendance.note(&ctx.connection, imports.run);
     }
     if let (true, Ok(imports)) = (begins, &imports) {
-        rebirth::confirm_emptied(shard, imports).await?;
+        id_reuse::confirm_emptied(shard, imports).await?;
     }
     imports
 }

@@ -13,7 +13,8 @@ use coreline_wire::error_code::ErrorCode;
 use super::describe_cluster::hidden;
 use crate::runtime::blocking;
 use crate::security::gate::Gate;
-use crate::shard::{Shard, host_check, latency};
+use crate::shard::Shard;
+use crate::shard::node::{host_check, latency};
 
 const QUESTION_BYTES_MAX: usize = 2048;
 

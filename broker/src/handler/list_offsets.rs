@@ -25,8 +25,8 @@ use kafka_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 
 use super::codec;
 use crate::error::HandlerError;
-use crate::partition::lookup::marker;
 use crate::partition::messages::{OffsetFound, OffsetQuery, PartitionReply, PartitionRequest};
+use crate::partition::read::lookup::marker;
 use crate::request::{HandlerResult, RequestContext};
 use crate::runtime::yield_budget::Pace;
 use crate::shard::{Shard, ask, route};

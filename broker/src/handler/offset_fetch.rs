@@ -91,11 +91,11 @@ async fn fetch(shard: &Rc<Shard>, ctx: &RequestContext, gate: &Gate<'_>, asked: 
     for (_, partitions) in answer.topics.iter_mut().filter(|(name, _)| is_named && !gate.topic(name)) {
         partitions.iter_mut().for_each(|offset| *offset = FetchedOffset::none(offset.partition));
     }
-    crate::shard::log_starts::fill_in(shard, &mut answer).await;
+    crate::shard::group::log_starts::fill_in(shard, &mut answer).await;
     answer
 }
 
-/// True if this node's metadata gives the group to this node, although the node may doubt it (`shard/deposed.rs`).
+/// True if this node's metadata gives the group to this node, although the node may doubt it (`shard/group/fence.rs`).
 fn is_named_as_coordinator(shard: &Shard, group_id: &str) -> bool {
     let image = shard.image();
     let Some(topic) = image.topic_by_name(GROUP_OFFSETS_TOPIC) else { return false };

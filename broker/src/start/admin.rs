@@ -34,9 +34,9 @@ use crate::runtime::task_queue::{self, Queue, Task};
 use crate::runtime::{blocking, clock};
 use crate::security::gate::Gate;
 use crate::shard::Shard;
-use crate::shard::health::{disk_silence, facts, hung_node, verdict};
 use crate::shard::lifecycle::{Lifecycle, Phase};
 use crate::shard::messages::{ShardReply, ShardRequest};
+use crate::shard::node::health::{disk_silence, facts, hung_node, verdict};
 use guard::{Reader, Refusal};
 use port::{Call, Page, Path, line};
 

@@ -24,7 +24,7 @@ use crate::error::{Fatal, judge_storage};
 use crate::fetch_session::SessionCache;
 use crate::metadata::{Endpoint, MetadataDelta, MetadataImage, Publication};
 use crate::metrics::ShardMetrics;
-use crate::partition::refused::RefusedBatches;
+use crate::partition::append::refusals::RefusedBatches;
 use crate::partition::{PartitionConfig, PartitionManager};
 use crate::peer::Peers;
 use crate::purgatory::Watermark;
@@ -40,14 +40,15 @@ use crate::runtime::{ShardId, simulation};
 use crate::security::kerberos::Kerberos;
 use crate::security::logins::Logins;
 use crate::security::oauth::Providers;
-use crate::shard::deposed::CheckedGroups;
+use crate::shard::group::fence::CheckedGroups;
 use crate::shard::group::{self, ShardGroupDriver};
 use crate::shard::lifecycle::{Lifecycle, Phase};
 use crate::shard::messages::Mesh;
+use crate::shard::node::{cordon, defaults};
 use crate::shard::remote::{MeshController, MeshGroups, MeshPublisher};
 use crate::shard::share::ShareGroups;
 use crate::shard::transaction::{self, hanging, markers, owed, relay};
-use crate::shard::{Connections, Shard, cordon, defaults};
+use crate::shard::{Connections, Shard};
 use crate::start::metadata::{self, Boot, Metadata};
 use crate::start::{cleaner, first_user, maintenance, node, stores};
 use crate::sys;
@@ -314,11 +315,15 @@ impl<D: Disk> Core<D> {
         let shard = self.shard();
         tasks.push(task_queue::spawn(Queue::Background, "maintenance", async move { cordon::report(&shard).await }));
         let shard = self.shard();
-        tasks.push(task_queue::spawn(Queue::Background, "maintenance", async move { crate::shard::deleted_topics::expire(&shard).await }));
+        tasks.push(task_queue::spawn(Queue::Background, "maintenance", async move { crate::shard::topic::deletion::expire(&shard).await }));
         let shard = self.shard();
         tasks.push(task_queue::spawn(Queue::Background, "maintenance", async move { owed::deliver(&shard).await }));
         let shard = self.shard();
-        tasks.push(task_queue::spawn(Queue::Background, "maintenance", async move { crate::shard::log_starts::report(&shard).await }));
+        tasks.push(task_queue::spawn(
+            Queue::Background,
+            "maintenance",
+            async move { crate::shard::group::log_starts::report(&shard).await },
+        ));
         if let Some((peers, _)) = &self.peers {
             transaction_lines::start(&self.shard, peers);
         }

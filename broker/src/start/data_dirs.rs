@@ -56,7 +56,7 @@ impl DataDirs {
                 self.devices.push(device.map_err(|error| Fatal::new(format!("cannot start the threads of a disk: {error}")))?);
             }
             if volume.poison.is_poisoned() {
-                crate::shard::disks::log_offline(volume);
+                crate::shard::node::disks::log_offline(volume);
                 continue;
             }
             if index > 0 {

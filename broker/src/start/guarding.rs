@@ -10,9 +10,9 @@ use crate::config::Config;
 use crate::net::hang_up;
 use crate::runtime::watchdog::{Alertness, Pulse, Watchdog};
 use crate::security::audit;
-use crate::shard::guard::Guard;
-use crate::shard::health;
 use crate::shard::lifecycle::Lifecycle;
+use crate::shard::node::guard::Guard;
+use crate::shard::node::health;
 use crate::time;
 
 /// Time between two rounds of hanging up. Each reads all descriptors of the process.

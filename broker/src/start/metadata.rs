@@ -147,7 +147,7 @@ pub(super) async fn open<D: Disk>(
         let ending = before.note_of(topic).map(|note| Ending { hidden_name: topic.name.to_string(), position: note.position });
         let ended = controller.client().submit(ControllerRequest::Deletion(DeletionRequest::End(Vec::from_iter(ending)))).await;
         ended.map_err(|error| Fatal::new(format!("cannot remove a deleted topic from the metadata: {error}")))?;
-        crate::shard::deleted_topics::log_removal(&topic.name, Reason::Space);
+        crate::shard::topic::deletion::log_removal(&topic.name, Reason::Space);
     }
     controller.wait_for_room();
 

@@ -460,7 +460,7 @@ async fn shard_main(setup: Setup) -> Result<(), Fatal> {
 
     let mut accepting =
         accept::start(&shard, &net, listeners, limits::CONNECTIONS_PER_SECOND).map_err(|error| failed("listener", &error))?;
-    accepting.push(task_queue::spawn(Queue::Background, "latency_samples", crate::shard::latency::take_samples(Rc::clone(&shard))));
+    accepting.push(task_queue::spawn(Queue::Background, "latency_samples", crate::shard::node::latency::take_samples(Rc::clone(&shard))));
     if id == ShardId::METADATA {
         accepting.push(task_queue::spawn(Queue::Background, "metrics_trends", admin::record_trends(Rc::clone(&shard))));
     }

@@ -17,7 +17,8 @@ use crate::partition::PartitionManager;
 use crate::quorum::QuorumHandle;
 use crate::runtime::task_queue::{self, Queue, Task};
 use crate::runtime::{ShardId, clock};
-use crate::shard::{Shard, disks, health};
+use crate::shard::Shard;
+use crate::shard::node::{disks, health};
 
 /// Time between two looks at a disk.
 const LOOK_EVERY: Duration = Duration::from_millis(500);

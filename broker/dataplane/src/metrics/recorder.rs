@@ -1,6 +1,6 @@
 //! `Recorder`: the Produce and Fetch requests that a shard has answered in the current interval, by band and by the shard they count on.
 //!
-//! It allocates only when it first meets a shard. `shard/latency.rs` empties it into the node's history.
+//! It allocates only when it first meets a shard. `shard/node/latency.rs` empties it into the node's history.
 
 use std::net::SocketAddr;
 use std::rc::Rc;

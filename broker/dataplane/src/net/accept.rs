@@ -35,7 +35,8 @@ use crate::runtime::task_queue::{self, Queue, Task};
 use crate::runtime::{ShardId, busy, clock, simulation};
 use crate::security::audit;
 use crate::shard::lifecycle::{Lifecycle, Phase};
-use crate::shard::{Connections, Shard, limit_uses};
+use crate::shard::node::limit_uses;
+use crate::shard::{Connections, Shard};
 use crate::time::{self, monotonic_us};
 use crate::tls::{Certificates, TlsContext};
 

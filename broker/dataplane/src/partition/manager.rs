@@ -21,12 +21,12 @@ use futures_util::future::LocalBoxFuture;
 use futures_util::lock::Mutex;
 use hashbrown::{HashMap, HashSet};
 
-use super::append_order::AppendOrder;
-use super::first_batch::{AskCoordinator, AskReplicas};
+use super::append::order::AppendOrder;
+use super::append::refusals::RefusedBatches;
+use super::lifecycle::deleted_topics::STEPS_OF_A_CLOSING;
 use super::messages::CurrentLeader;
 use super::owners::{Owners, Stay};
-use super::refused::RefusedBatches;
-use super::resting::STEPS_OF_A_CLOSING;
+use super::transaction::first_batch::{AskCoordinator, AskReplicas};
 use super::{Partition, PartitionConfig};
 use crate::config::keeping;
 use crate::metadata::{ConfigResource, ConfigResourceKind, MetadataDelta, MetadataImage, PartitionImage, TopicImage};
@@ -86,7 +86,7 @@ pub struct PartitionManager<D: Disk> {
     shard: ShardId,
     owners: Rc<Owners>,
     /// The logs that leave for other shards.
-    pub departures: super::passing::Departures,
+    pub departures: super::lifecycle::shard_move::Departures,
     pub(super) broker: BrokerId,
     stores: Stores<D>,
     pub(super) resolve: ResolveConfig,
@@ -98,14 +98,14 @@ pub struct PartitionManager<D: Disk> {
     pub(super) fenced: RefCell<HashSet<TopicPartition>>,
     /// Fenced partitions that are not damaged: their disk was full when they were created, hangs or is offline.
     pub(super) roomless: RefCell<HashSet<TopicPartition>>,
-    /// The replicas of deleted topics that are not open; see `resting.rs`.
+    /// The replicas of deleted topics that are not open; see `lifecycle/deleted_topics.rs`.
     pub(super) resting: RefCell<BTreeMap<TopicPartition, bool>>,
     /// The task that closes their logs.
     pub(super) closer: crate::runtime::credits::WakerCell,
-    /// Replicas that have come to this node or left it, and are not open; see `moves.rs`.
+    /// Replicas that have come to this node or left it, and are not open; see `lifecycle/reassignment.rs`.
     pub(super) moved: RefCell<BTreeSet<TopicPartition>>,
     /// Those that wait until their logs are compared with their leaders'.
-    pub(super) passed_over: super::passed_over::PassedOver,
+    pub(super) passed_over: super::lifecycle::deletion_hold::PassedOver,
     /// Those that are being emptied or opened.
     pub(super) settling: RefCell<BTreeSet<TopicPartition>>,
     /// The newest image, which the partitions match or are being changed to.
@@ -119,13 +119,13 @@ pub struct PartitionManager<D: Disk> {
     pub(super) order: AppendOrder,
     /// The node's recent refusals of idempotent producers.
     pub(super) refused: Arc<RefusedBatches>,
-    pub(super) watches: super::watch_list::WatchLists<D>,
+    pub(super) watches: super::read::watch_list::WatchLists<D>,
     /// Set when the shard exists.
     pub ask_coordinator: OnceCell<AskCoordinator>,
     /// Likewise.
     pub ask_replicas: OnceCell<AskReplicas>,
     /// Likewise.
-    pub catch_up: OnceCell<super::schema_check::CatchUpForAppend>,
+    pub catch_up: OnceCell<super::append::schema_check::CatchUpForAppend>,
     /// Likewise.
     pub objective: OnceCell<Rc<Objective>>,
     /// Likewise, on a node with a store for tiered topics.

@@ -15,10 +15,10 @@ use coreline_wire::message::import;
 use futures_channel::oneshot;
 
 use super::append::ProduceOptions;
-use super::append_order::Sender;
+use super::append::order::Sender;
 use super::claim::Claim;
-use super::watch::Signal;
-use super::watch_list::{Change, ListId};
+use super::read::watch::Signal;
+use super::read::watch_list::{Change, ListId};
 use crate::config::shortening::Shortening;
 use crate::fetch_session::FetchWant;
 use crate::request::Chunk;
@@ -201,7 +201,7 @@ pub struct Fetched {
     /// How long the read has waited for the disk.
     pub disk_us: u64,
     /// How long the records were stored before they could be read.
-    pub waited: super::unreadable::Waited,
+    pub waited: super::read::read_delay::Waited,
 }
 
 impl Fetched {

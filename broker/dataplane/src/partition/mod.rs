@@ -2,63 +2,25 @@
 //!
 //! A partition lives on one shard as `Rc<Partition<D>>`. Code between two awaits is the critical section, so no lock is needed.
 //! `manager.rs` creates, changes and deletes partitions as the metadata requires, and `serve.rs` answers the requests to them.
-//! `leading.rs` and `following.rs` are its two sides in replication.
+//! `replica/subscribers.rs` and `replica/follower.rs` are its two sides in replication.
 
-mod admission;
 pub mod append;
-pub mod append_order;
-pub mod appending;
-pub mod changes;
-pub mod closed;
-pub mod delete_records;
-mod disks;
-pub mod divergence;
-pub mod doubt;
-pub mod eviction;
-pub mod fetch;
-pub mod first_batch;
-mod follower_wait;
-pub mod following;
-mod forecast;
-pub mod handover;
-pub mod import;
+pub mod election;
 pub mod isr;
-pub mod lateness;
-pub mod leader;
-pub mod leading;
 pub mod led;
+pub mod lifecycle;
 pub mod load;
-pub mod lookup;
 pub mod manager;
 pub mod messages;
-mod moves;
-mod new_replica;
-pub(crate) mod only_copy;
-mod own_appends;
-pub mod own_watch;
 pub mod owners;
-mod passed_over;
-pub mod passing;
-mod reborn;
-pub mod recode;
-pub mod refused;
+pub mod read;
 mod relations;
-mod resting;
+pub mod replica;
 pub mod role;
-pub mod schema_check;
 pub mod serve;
-mod stalled;
-mod succession;
-pub mod throttled;
 pub mod tier;
-mod tombstone_visit;
-mod transaction;
-pub mod unreadable;
-mod validation;
-mod waiting_batch;
+pub mod transaction;
 pub mod walk;
-pub mod watch;
-pub mod watch_list;
 
 pub use coreline_metadata::claim;
 
@@ -90,12 +52,12 @@ use crate::purgatory::Watermark;
 use crate::runtime::task_queue::{self, Queue, Task};
 use crate::runtime::{busy, clock};
 use crate::time;
-use changes::{Changes, Number};
-use closed::Closed;
-use divergence::LogShape;
+use election::succession::Trust;
+use lifecycle::closed::Closed;
+use replica::changes::{Changes, Number};
+use replica::divergence::LogShape;
+use replica::throttle::ThrottledReplicas;
 use role::{LostLeads, Role};
-use succession::Trust;
-use throttled::ThrottledReplicas;
 
 /// The configuration of a partition, derived from the settings of its topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -125,7 +87,7 @@ pub struct PartitionConfig {
     /// Set if the topic was ever deleted.
     pub(crate) past: Option<Arc<Past>>,
     /// Set if the topic validates the schema ids of records.
-    pub schemas: Option<schema_check::SchemaRules>,
+    pub schemas: Option<append::schema_check::SchemaRules>,
     /// Set if the topic has a tier.
     pub tier: Option<TierRules>,
 }
@@ -171,7 +133,7 @@ impl PartitionConfig {
             tier,
             closed,
             past: image.topic_id(topic).and_then(|id| image.past(id)).cloned(),
-            schemas: schema_check::SchemaRules::of(&settings),
+            schemas: append::schema_check::SchemaRules::of(&settings),
             min_insync_replicas: settings.min_insync_replicas,
             racks: RackRules::of(image, topic),
             evicts_slow_followers: settings.replica_slow_eviction_enable,
@@ -238,19 +200,19 @@ pub struct Partition<D: Disk> {
     trust: RefCell<Trust>,
     /// When this replica learnt of the present leader epoch, if the leader was alone in the ISR then.
     lone_election_us: Cell<Option<u64>>,
-    absence: Cell<following::Absence>,
-    only_copy: only_copy::Keeping,
+    absence: Cell<replica::follower::Absence>,
+    only_copy: replica::only_copy::Keeping,
     /// What the leader of an epoch has told of its producers.
     producer_ages: Cell<Option<(LeaderEpoch, coreline_storage::log::producer_state::ProducerAges)>>,
-    copy_flush: Cell<new_replica::CopyFlush>,
+    copy_flush: Cell<isr::new_replica::CopyFlush>,
     /// The partition in the newest metadata.
     assigned: RefCell<PartitionImage>,
     lost_leads: Cell<LostLeads>,
-    follower_wait: Cell<follower_wait::FollowerWait>,
+    follower_wait: Cell<replica::follower_wait::FollowerWait>,
     /// Set from the first record whose wait for its readers no Produce request shows.
-    unreadable: RefCell<Option<Box<unreadable::Unreadable>>>,
+    unreadable: RefCell<Option<Box<read::read_delay::Unreadable>>>,
     /// Set from the first append that is timed against a latency objective. It outlasts leader epochs.
-    timing: RefCell<Option<Box<eviction::Timing>>>,
+    timing: RefCell<Option<Box<isr::eviction::Timing>>>,
     /// On the leader one for each subscribed follower, on a follower its own.
     watchers: RefCell<Vec<Watcher>>,
     tiered: tier::TierState,
@@ -309,7 +271,7 @@ impl<D: Disk> Partition<D> {
             trust: RefCell::new(Trust::at_opening(image, broker, is_proven)),
             lone_election_us: Cell::new(None),
             absence: Cell::default(),
-            only_copy: only_copy::Keeping::default(),
+            only_copy: replica::only_copy::Keeping::default(),
             producer_ages: Cell::default(),
             copy_flush: Cell::default(),
             assigned: RefCell::new(image.clone()),
@@ -362,7 +324,7 @@ impl<D: Disk> Partition<D> {
         // Followers hold them too, because any of them may be the leader when the absent replica returns.
         self.log.hold_deletions(assigned.isr.len() < assigned.replicas.len());
         if assigned.isr.contains(&self.broker) && !self.repairing.get() {
-            self.absence.set(following::Absence::Watched);
+            self.absence.set(replica::follower::Absence::Watched);
         }
         let leads = role.leader().is_some();
         if led && !leads {
@@ -408,7 +370,7 @@ impl<D: Disk> Partition<D> {
         let (mut role, before) = (self.role.borrow_mut(), self.high_watermark.get());
         let high_watermark = role.high_watermark(self.ack_end.get(), before);
         assert!(high_watermark >= before, "partition {}: the high watermark falls from {before} to {high_watermark}", self.id);
-        let (awaited, wait) = (role.leader().and_then(leader::LeaderState::awaited), self.follower_wait.get());
+        let (awaited, wait) = (role.leader().and_then(replica::leader::LeaderState::awaited), self.follower_wait.get());
         if awaited.is_some() || wait.is_running() {
             self.follower_wait.set(wait.after(awaited, high_watermark > before, busy::resumed_us()));
         }
@@ -426,7 +388,7 @@ impl<D: Disk> Partition<D> {
                 }
             }
         }
-        let acks_limit = role.leader().map_or(Offset::MAX, leader::LeaderState::acks_limit);
+        let acks_limit = role.leader().map_or(Offset::MAX, replica::leader::LeaderState::acks_limit);
         if acks_limit < self.acks_limit.get() {
             self.acks_limit.reset(acks_limit);
         } else {

@@ -7,10 +7,10 @@ use coreline_storage::io::Disk;
 use coreline_wire::ids::Offset;
 
 use super::Partition;
-use super::divergence::LogShape;
-use super::leader::{Follower, LeaderState};
+use super::election::succession::Trust;
+use super::replica::divergence::LogShape;
+use super::replica::leader::{Follower, LeaderState};
 use super::role::Role;
-use super::succession::Trust;
 
 impl<D: Disk> Partition<D> {
     /// Log start <= high watermark <= acknowledged end <= log end. Not during a repair, which moves them one by one.
@@ -94,7 +94,7 @@ pub(super) fn are_distinct<T, K: PartialEq>(list: &[T], key: impl Fn(&T) -> K) -
 
 #[cfg(test)]
 mod tests {
-    use super::super::leader::tests::{leader, subscribe, who};
+    use crate::partition::replica::leader::tests::{leader, subscribe, who};
 
     #[test]
     #[should_panic(expected = "an append from 90 to 91")]

@@ -2,8 +2,8 @@
 
 use coreline_wire::ids::{BrokerId, LeaderEpoch, Offset};
 
-use super::divergence::LogPosition;
-use super::leader::LeaderState;
+use super::replica::divergence::LogPosition;
+use super::replica::leader::LeaderState;
 use crate::metadata::PartitionImage;
 use crate::planted::planted;
 
@@ -109,9 +109,9 @@ impl Role {
 
 #[cfg(test)]
 mod tests {
-    use super::super::divergence::LogShape;
-    use super::super::leader::tests::{LOG, image, subscribe, who};
     use super::*;
+    use crate::partition::replica::divergence::LogShape;
+    use crate::partition::replica::leader::tests::{LOG, image, subscribe, who};
 
     #[test]
     fn a_leader_keeps_its_followers_within_an_epoch_and_not_beyond() {

@@ -14,14 +14,17 @@ use coreline_wire::ids::{LeaderEpoch, Offset};
 use coreline_wire::{TopicId, TopicPartition};
 use futures_util::future::LocalBoxFuture;
 
+use super::PartitionManager;
 use super::append::ProduceOptions;
-use super::append_order::Sender;
-use super::appending::{Appending, Appends};
+use super::append::driver::{Appending, Appends};
+use super::append::import;
+use super::append::order::Sender;
+use super::append::own_appends::OwnAppends;
 use super::led::LedPartition;
-use super::own_appends::OwnAppends;
-use super::own_watch::{Own, OwnWatch};
-use super::watch::Watching;
-use super::{PartitionManager, delete_records, fetch, import, lookup, watch};
+use super::lifecycle::delete_records;
+use super::read::own_watch::{Own, OwnWatch};
+use super::read::watch::Watching;
+use super::read::{fetch, lookup, watch};
 use crate::metadata::{MetadataDelta, MetadataImage};
 use crate::metrics::Gauge;
 use crate::partition::messages::{ClientProduce, PartitionReply, PartitionRequest};
@@ -89,7 +92,7 @@ pub trait Partitions<R> {
     /// Moves a replica to a disk for the balancer, or names the disk for one that is about to come. False if that is refused.
     fn balance_to(&self, id: TopicPartition, disk: usize) -> LocalBoxFuture<'_, bool>;
     /// Takes a step for a log that comes from another shard.
-    fn receive(&self, step: super::passing::PassingStep) -> LocalBoxFuture<'_, Result<(), StorageError>>;
+    fn receive(&self, step: super::lifecycle::shard_move::PassingStep) -> LocalBoxFuture<'_, Result<(), StorageError>>;
     /// Notes the free space of a node's only disk in its volume.
     fn look_at_space(&self) -> LocalBoxFuture<'_, ()>;
     /// The producers whose transaction has been open since before this time, in partitions that this node leads.
@@ -158,7 +161,7 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
             PartitionRequest::Import { run, parts, timeout_ms } => {
                 reply!(PartitionReply::Imported(import::import(&self, run, &parts, timeout_ms).await))
             }
-            PartitionRequest::Losses(parts) => reply!(PartitionReply::Losses(super::forecast::losses(&self, &parts).await)),
+            PartitionRequest::Losses(parts) => reply!(PartitionReply::Losses(super::lifecycle::loss_forecast::losses(&self, &parts).await)),
             PartitionRequest::LogSizes(parts) => reply!(PartitionReply::LogSizes(lookup::log_sizes(&self, &parts).await)),
             PartitionRequest::Producers(parts) => reply!(PartitionReply::Producers(lookup::producers(&self, &parts).await)),
         }
@@ -243,7 +246,7 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
         Box::pin(PartitionManager::balance_to(self, id, disk))
     }
 
-    fn receive(&self, step: super::passing::PassingStep) -> LocalBoxFuture<'_, Result<(), StorageError>> {
+    fn receive(&self, step: super::lifecycle::shard_move::PassingStep) -> LocalBoxFuture<'_, Result<(), StorageError>> {
         Box::pin(PartitionManager::receive(self, step))
     }
 

@@ -1,4 +1,4 @@
-//! Compares the logs that `partition/passed_over.rs` holds back with their leaders', and copies what those lack to `lost/tails/`.
+//! Compares the logs that `partition/lifecycle/deletion_hold.rs` holds back with their leaders', and copies what those lack to `lost/tails/`.
 //!
 //! A replica waits for as long as its partition has no leader or the folder no room. Only a damaged one is missed meanwhile.
 
@@ -15,7 +15,7 @@ use coreline_wire::ids::{BrokerId, LeaderEpoch, Offset};
 
 use super::Replicas;
 use crate::metadata::PartitionImage;
-use crate::partition::only_copy::first_to_keep;
+use crate::partition::replica::only_copy::first_to_keep;
 use crate::runtime::clock;
 use crate::shard::transaction::relay::{self, Call, Reply};
 

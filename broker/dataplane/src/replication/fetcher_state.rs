@@ -9,8 +9,8 @@ use coreline_wire::TopicPartition;
 use coreline_wire::ids::{LeaderEpoch, Offset};
 
 use super::messages::{ANSWERS_AHEAD_MAX, Change, ENTRIES_MAX, Fetch, HEARTBEAT_US};
-use crate::partition::changes::{Changes, Number};
-use crate::partition::divergence::LogPosition;
+use crate::partition::replica::changes::{Changes, Number};
+use crate::partition::replica::divergence::LogPosition;
 use crate::planted::planted;
 
 /// Pause before a partition is subscribed again. It doubles with each failure, up to the second value. After a leader's wait for
@@ -19,7 +19,7 @@ const RETRY_US: (u64, u64) = (4_000, 500_000);
 /// Answers with so many bytes are confirmed at once.
 const CONFIRMED_BYTES: usize = 64 << 10;
 
-/// The partitions of the follower's shard; see `partition/following.rs`.
+/// The partitions of the follower's shard; see `partition/replica/follower.rs`.
 pub(super) trait FollowedPartitions {
     fn position(&self, id: TopicPartition, epoch: LeaderEpoch) -> Option<LogPosition>;
     fn report_to(&self, id: TopicPartition, number: Number, changes: &Rc<Changes>);

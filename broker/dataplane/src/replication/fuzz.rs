@@ -10,10 +10,10 @@ use coreline_wire::ids::{BrokerId, LeaderEpoch, Offset};
 use super::messages::{ANSWERS_AHEAD_MAX, Change, Fetch, Histories, News};
 use super::session_state::{LedPartitions, SessionState, Step};
 use crate::net::fuzz_input::{Input, travels};
-use crate::partition::changes::{Changes, Number};
-use crate::partition::divergence::LogPosition;
-use crate::partition::leader::{Refusal, Subscriber};
-use crate::partition::leading::Standing;
+use crate::partition::replica::changes::{Changes, Number};
+use crate::partition::replica::divergence::LogPosition;
+use crate::partition::replica::leader::{Refusal, Subscriber};
+use crate::partition::replica::subscribers::Standing;
 
 const LOG_END: Offset = Offset::new(100);
 

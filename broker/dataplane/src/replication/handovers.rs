@@ -1,4 +1,4 @@
-//! `Handovers`: takes the partitions of a shard whose leader has a successor through `partition/handover.rs`, and asks the controller.
+//! `Handovers`: takes the partitions of a shard whose leader has a successor through `partition/election/handover.rs`, and asks the controller.
 //!
 //! The result is never taken from the answer, only from the published metadata.
 
@@ -15,8 +15,8 @@ use super::isr_keeper::CHANGES_MAX;
 use crate::controller::ControllerRequest;
 use crate::controller::api::Handover;
 use crate::partition::Partition;
-use crate::partition::handover::Step;
-use crate::partition::leader::LeaderState;
+use crate::partition::election::handover::Step;
+use crate::partition::replica::leader::LeaderState;
 use crate::runtime::clock;
 use crate::runtime::credits::WakerCell;
 use crate::runtime::yield_budget::Pace;

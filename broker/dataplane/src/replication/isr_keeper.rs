@@ -1,4 +1,4 @@
-//! `IsrKeeper`: asks the controller for the ISR changes that `partition/isr.rs` proposes, with one request of a shard at a time.
+//! `IsrKeeper`: asks the controller for the ISR changes that `partition/isr/mod.rs` proposes, with one request of a shard at a time.
 //!
 //! Replicas that are ready to join are handled at once. Lag is found by a round over the partitions that are not at rest, which also
 //! repeats open requests. The result is never taken from the answer, only from the published metadata. Evictions of slow followers
@@ -17,9 +17,9 @@ use super::Replicas;
 use crate::controller::{ControllerRequest, ControllerResponse, IsrChange};
 use crate::metrics::Counter;
 use crate::partition::Partition;
-use crate::partition::doubt::Surroundings;
+use crate::partition::election::doubt::Surroundings;
 use crate::partition::isr::{LagLimit, Registration};
-use crate::partition::leader::LeaderState;
+use crate::partition::replica::leader::LeaderState;
 use crate::runtime::clock;
 use crate::runtime::credits::WakerCell;
 use crate::runtime::yield_budget::Pace;

@@ -14,7 +14,7 @@ use coreline_wire::ids::BrokerId;
 
 use super::Replicas;
 use crate::metrics::Counter;
-use crate::partition::leader::StoredEnd;
+use crate::partition::replica::leader::StoredEnd;
 use crate::runtime::clock;
 use crate::runtime::credits::WakerCell;
 use crate::time;

@@ -11,10 +11,10 @@ use coreline_wire::record::crc32c::crc32c;
 use serde::{Deserialize, Serialize};
 
 use super::places::Proof;
-use crate::partition::changes::Number;
-use crate::partition::divergence::LogPosition;
-use crate::partition::doubt::History;
-use crate::partition::leader::Refusal;
+use crate::partition::election::doubt::History;
+use crate::partition::replica::changes::Number;
+use crate::partition::replica::divergence::LogPosition;
+use crate::partition::replica::leader::Refusal;
 
 /// Frame kind of [`Fetch`]. Its raw part is empty or [`Histories`].
 pub(super) const FETCH: u16 = 100;

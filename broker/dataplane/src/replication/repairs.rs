@@ -17,9 +17,9 @@ use futures_util::future::join_all;
 use super::Replicas;
 use crate::metrics::Counter;
 use crate::partition::Partition;
-use crate::partition::divergence::Mismatch;
-use crate::partition::following::RepairError;
 use crate::partition::manager::Replicator;
+use crate::partition::replica::divergence::Mismatch;
+use crate::partition::replica::follower::RepairError;
 use crate::runtime::credits::WakerCell;
 use crate::runtime::{ShardId, clock};
 

@@ -15,10 +15,10 @@ use super::pace::{Allowance, PACED_BYTES};
 use super::places::Gaps;
 use super::throttles::PAUSE_MAX_US;
 use super::window::{ShardWindows, Window};
-use crate::partition::changes::{Changes, Number, NumberQueue};
-use crate::partition::divergence::LogPosition;
-use crate::partition::leader::{Refusal, Subscriber};
-use crate::partition::leading::Standing;
+use crate::partition::replica::changes::{Changes, Number, NumberQueue};
+use crate::partition::replica::divergence::LogPosition;
+use crate::partition::replica::leader::{Refusal, Subscriber};
+use crate::partition::replica::subscribers::Standing;
 
 /// Bytes of one read, and of an answer for replicas that catch up. A larger first batch is sent whole.
 const PIECE_BYTES: u32 = 1 << 20;
@@ -29,7 +29,7 @@ const THROTTLED_BYTES: u32 = 256 << 10;
 /// Most subscriptions of a connection, and most new ones between two answers. Beyond that the connection is closed.
 const SUBSCRIPTIONS_MAX: usize = 1 << 20;
 
-/// The partitions of the leader's shard; see `partition/leading.rs`.
+/// The partitions of the leader's shard; see `partition/replica/subscribers.rs`.
 pub(super) trait LedPartitions {
     fn subscribe(
         &self,

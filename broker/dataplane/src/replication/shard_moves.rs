@@ -13,7 +13,7 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
 use super::Replicas;
-use crate::partition::passing::PassingStep;
+use crate::partition::lifecycle::shard_move::PassingStep;
 use crate::runtime::{ShardId, clock};
 use crate::shard::{ShardReply, ShardRequest};
 use crate::time;

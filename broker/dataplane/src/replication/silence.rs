@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 
-use crate::partition::changes::Changes;
+use crate::partition::replica::changes::Changes;
 use crate::peer::Link;
 use crate::runtime::busy;
 use crate::runtime::clock::Alarm;

@@ -15,7 +15,7 @@ use super::slow_state::{Limits, SlowState, silence_us};
 use crate::metadata::MetadataImage;
 use crate::metadata::disks::Disks;
 use crate::partition::Partition;
-use crate::partition::eviction::{Findings, Stance};
+use crate::partition::isr::eviction::{Findings, Stance};
 use crate::runtime::clock;
 use crate::runtime::credits::WakerCell;
 use crate::runtime::yield_budget::Pace;

@@ -16,7 +16,7 @@ use super::Replicas;
 use super::slow_state::{MISSED_MIN, SlowState, silence_us};
 use crate::controller::ControllerRequest;
 use crate::partition::Partition;
-use crate::partition::lateness::Report;
+use crate::partition::isr::lateness::Report;
 use crate::quota::objective::DiskCount;
 use crate::runtime::credits::WakerCell;
 use crate::runtime::{ShardId, clock};

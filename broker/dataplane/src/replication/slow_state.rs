@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 use coreline_wire::ids::BrokerId;
 
-use crate::partition::lateness::Report;
+use crate::partition::isr::lateness::Report;
 
 /// The settings.
 #[derive(Clone, Copy, Debug)]

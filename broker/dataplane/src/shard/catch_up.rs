@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use super::Shard;
 use crate::controller::schemas::{SchemaRequest, check_feature};
 use crate::controller::{ControllerError, ControllerRequest};
-use crate::partition::schema_check::CatchUpForAppend;
+use crate::partition::append::schema_check::CatchUpForAppend;
 use crate::purgatory::Watermark;
 use crate::runtime::clock;
 use crate::runtime::task_queue::{self, Queue};

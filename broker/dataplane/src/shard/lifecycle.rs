@@ -89,13 +89,13 @@ pub struct Lifecycle {
     /// Woken by each event. A simulated main thread waits here, because it cannot block on the channel.
     pub reported: AtomicWaker,
     /// Holds up the ends of transactions on all shards.
-    pub commit_pause: super::commit_pause::CommitPause,
+    pub commit_pause: super::transaction::commit_pause::CommitPause,
     /// The imports and shrinks whose command is connected to any shard.
-    pub attendance: super::attendance::Attendance,
+    pub attendance: super::topic::import_runs::Attendance,
     /// Since when this node knows each deleted topic.
-    pub deletions: super::deleted_topics::KnownDeletions,
+    pub deletions: super::topic::deletion::KnownDeletions,
     /// The signs of the node's health.
-    pub vitals: super::vitals::Vitals,
+    pub vitals: super::node::vitals::Vitals,
 }
 
 impl Lifecycle {

@@ -26,8 +26,8 @@ use crate::metadata::Publication;
 use crate::metrics::ShardSnapshot;
 use crate::metrics::history::{History, Part};
 use crate::metrics::topics::TopicShare;
+use crate::partition::lifecycle::shard_move::PassingStep;
 use crate::partition::messages::{PartitionReply, PartitionRequest};
-use crate::partition::passing::PassingStep;
 use crate::runtime::mesh::{self, Kind, MeshRequest};
 use crate::runtime::task_queue::Queue;
 use crate::runtime::{ShardId, credits};
@@ -69,7 +69,7 @@ pub enum ShardRequest {
     /// Whether a topic has or had records on any node, from the metadata shard.
     WasWritten(coreline_wire::TopicId),
     /// The records that another node's partitions would lose by a change of settings, from the metadata shard.
-    Losses(BrokerId, Vec<super::losses::Part>),
+    Losses(BrokerId, Vec<super::topic::losses::Part>),
     /// A sample of latency for the history on the metadata shard; answered with `Pong`.
     KeepSample(Arc<Part>),
     /// A shard's samples that the history may lack.
@@ -236,29 +236,31 @@ pub fn serve(shard: Rc<Shard>, from: ShardId, request: ShardRequest) -> BoxedFut
                 None => ShardReply::Quorum(Box::default()),
             },
             ShardRequest::Metrics => ShardReply::Metrics(sys::uncounted_polls(async { Box::new(shard.snapshot_in_turns().await) }).await),
-            ShardRequest::Topics => ShardReply::Topics(super::topics::shares(&shard).await),
-            ShardRequest::WasWritten(topic) => ShardReply::WasWritten(Box::pin(super::topics::was_written(&shard, topic)).await),
+            ShardRequest::Topics => ShardReply::Topics(super::node::topic_metrics::shares(&shard).await),
+            ShardRequest::WasWritten(topic) => {
+                ShardReply::WasWritten(Box::pin(super::node::topic_metrics::was_written(&shard, topic)).await)
+            }
             ShardRequest::Losses(node, parts) => match &shard.quorum {
                 Some(quorum) => ShardReply::Losses(quorum.losses(node, parts).await),
                 None => ShardReply::Losses(None),
             },
-            ShardRequest::Health(listener) => ShardReply::Health(Box::new(Box::pin(super::health::facts(&shard, &listener)).await)),
-            ShardRequest::Condition => ShardReply::Condition(super::health::of_shard(&shard).await),
+            ShardRequest::Health(listener) => ShardReply::Health(Box::new(Box::pin(super::node::health::facts(&shard, &listener)).await)),
+            ShardRequest::Condition => ShardReply::Condition(super::node::health::of_shard(&shard).await),
             ShardRequest::KeepSample(part) => {
                 sys::uncounted(|| shard.sampling.history.borrow_mut().add(&part));
                 ShardReply::Pong
             }
-            ShardRequest::NewestSamples => ShardReply::NewestSamples(super::latency::newest(&shard)),
+            ShardRequest::NewestSamples => ShardReply::NewestSamples(super::node::latency::newest(&shard)),
             ShardRequest::History => ShardReply::History(shard.sampling.history.borrow().clone()),
-            ShardRequest::Watch(scope) => ShardReply::Watching(super::latency::watch(&shard, &scope)),
+            ShardRequest::Watch(scope) => ShardReply::Watching(super::node::latency::watch(&shard, &scope)),
             ShardRequest::Activity(subject) => {
-                ShardReply::Activity(Box::pin(super::activity::answer(&shard, &subject)).await.map(Box::new))
+                ShardReply::Activity(Box::pin(super::node::activity::answer(&shard, &subject)).await.map(Box::new))
             }
-            ShardRequest::Load(ask) => ShardReply::Load(super::load::of_shard(&shard, ask).await),
+            ShardRequest::Load(ask) => ShardReply::Load(super::node::load::of_shard(&shard, ask).await),
             ShardRequest::BalanceLog(partition, disk) => ShardReply::LogMoves(shard.partitions.balance_to(partition, disk).await),
-            ShardRequest::PassLog(step) => ShardReply::LogMoves(Box::pin(super::load::receive_log(&shard, *step)).await),
+            ShardRequest::PassLog(step) => ShardReply::LogMoves(Box::pin(super::node::load::receive_log(&shard, *step)).await),
             ShardRequest::Tiers => ShardReply::Tiers(shard.partitions.tier_report().await),
-            ShardRequest::Balance => ShardReply::Balance(super::load::status(&shard).await.map(Box::new)),
+            ShardRequest::Balance => ShardReply::Balance(super::node::load::status(&shard).await.map(Box::new)),
             ShardRequest::TestLink(peer) => match &shard.quorum {
                 Some(quorum) => ShardReply::LinkTested(Box::new(quorum.test_link(peer).await)),
                 None => ShardReply::LinkTested(Box::new(super::quorum::without_links())),

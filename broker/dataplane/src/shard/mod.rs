@@ -5,40 +5,22 @@
 //! Invariant: [`Shard::metadata_generation`] rises in the same turn in which `image`, `authorizer` or `config` is replaced. Connections
 //! keep what they derive from those three for as long as it stays the same.
 
-pub mod activity;
 pub mod ask;
-pub mod attendance;
 pub mod catch_up;
-pub mod commit_pause;
 pub mod consumers;
-pub mod cordon;
-pub mod defaults;
-pub mod deleted_topics;
-pub mod deposed;
-pub mod disks;
 pub mod group;
-pub mod guard;
-pub mod health;
-pub mod host_check;
-pub mod latency;
 pub mod lifecycle;
-pub(crate) mod limit_uses;
-pub mod load;
-pub mod log_starts;
-pub mod losses;
 pub mod messages;
+pub mod node;
 pub mod producer_ids;
 pub mod quorum;
-pub mod rebirth;
 pub mod remote;
 pub mod route;
 pub mod schema_view;
 pub mod share;
-mod tails;
+pub mod topic;
 pub mod topic_log;
-pub mod topics;
 pub mod transaction;
-pub mod vitals;
 
 use std::any::Any;
 use std::cell::{Cell, OnceCell, RefCell};
@@ -68,8 +50,8 @@ use crate::coordinator::group::GroupEvent;
 use crate::fetch_session::SessionCache;
 use crate::metadata::{ConfigResource, ConfigResourceKind, MetadataDelta, MetadataImage, Publication};
 use crate::metrics::{Counter, Gauge, ShardMetrics, ShardSnapshot};
+use crate::partition::append::refusals::RefusedBatches;
 use crate::partition::owners::Owners;
-use crate::partition::refused::RefusedBatches;
 use crate::partition::serve::Partitions;
 use crate::purgatory::Watermark;
 use crate::quota::ShardQuotas;
@@ -167,9 +149,9 @@ pub struct Shard {
     /// The shard's metrics.
     pub metrics: Rc<ShardMetrics>,
     /// Its samples of latency.
-    pub sampling: latency::Sampling,
+    pub sampling: node::latency::Sampling,
     /// The node's recent rates and lags.
-    pub activity: activity::Activity,
+    pub activity: node::activity::Activity,
     /// Collects the node's files for a debug bundle; only on the shard of the operator socket.
     pub inspector: OnceCell<fn(Rc<Shard>) -> LocalBoxFuture<'static, Files>>,
     /// Starts the requests that carry no records.
@@ -221,7 +203,7 @@ impl Shard {
         let is_first = self.settings_changes.get() == 0;
         let has_settings = is_first || publication.delta.features_changed || publication.delta.configs_changed.iter().any(brokers);
         if has_settings {
-            cordon::apply(self, &publication.image);
+            node::cordon::apply(self, &publication.image);
         }
         self.partitions.apply(&publication.image, &publication.delta).await?;
         if publication.delta.client_quotas_changed {
@@ -239,7 +221,7 @@ impl Shard {
         if !publication.delta.topics_deleted.is_empty() {
             self.metrics.keep_topics(|id| publication.image.topic(id).is_some());
         }
-        latency::name_topics(self);
+        node::latency::name_topics(self);
         let has_deletions = publication.image.has_other_deletions_than(&self.image.replace(publication.image.clone()));
         if self.id == ShardId::METADATA && (is_first || has_deletions) {
             self.lifecycle.deletions.see(&publication.image);
@@ -277,7 +259,7 @@ impl Shard {
         }
         if self.id == ShardId::METADATA {
             self.net.set_limits(&self.config.effective(&self.image()));
-            cordon::apply(self, &self.image());
+            node::cordon::apply(self, &self.image());
             self.settings_changes.advance(self.settings_changes.get() + 1);
         }
         self.set_objective(&self.image());

@@ -20,10 +20,10 @@ use crate::controller::{ControllerRequest, ControllerResponse, NewTopic};
 use crate::coordinator::{CoordinatorLog, LogRead};
 use crate::fetch_session::FetchWant;
 use crate::partition::claim::Claim;
-use crate::partition::lookup::marker;
 use crate::partition::messages::{
     Acks, Appender, EpochQuery, FetchPart, OffsetQuery, PartitionReply, PartitionRequest, ProducePart, Source,
 };
+use crate::partition::read::lookup::marker;
 use crate::planted::planted;
 use crate::request::Chunk;
 use crate::runtime::{blocking, clock};

@@ -23,7 +23,8 @@ use crate::metrics::{Counter, Gauge, ShardMetrics};
 use crate::quorum::MetadataLog;
 use crate::runtime::{blocking, clock};
 use crate::security::audit::{self, Change};
-use crate::shard::{Shard, load};
+use crate::shard::Shard;
+use crate::shard::node::load;
 use crate::time;
 
 /// Longest time between two looks at whether a round is due.

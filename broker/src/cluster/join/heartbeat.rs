@@ -18,8 +18,9 @@ use crate::peer::{Link, Purpose};
 use crate::planted::planted;
 use crate::quorum::MetadataLog;
 use crate::runtime::clock;
+use crate::shard::Shard;
 use crate::shard::lifecycle::Event;
-use crate::shard::{Shard, health};
+use crate::shard::node::health;
 use crate::time;
 
 /// A node that stops waits this long for another one to lead the quorum.

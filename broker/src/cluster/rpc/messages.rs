@@ -12,8 +12,8 @@ use crate::controller::api::NodeRegistration;
 use crate::controller::{ControllerError, ControllerRequest, ControllerResponse};
 use crate::peer::Link;
 use crate::runtime::clock;
-use crate::shard::losses::Part;
 use crate::shard::quorum::QuorumView;
+use crate::shard::topic::losses::Part;
 
 /// Frame kind of calls and their replies.
 pub(in crate::cluster) const CONTROL: u16 = 2;

@@ -21,8 +21,9 @@ use crate::metadata::MetadataImage;
 use crate::metrics::topics::TopicShare;
 use crate::peer::{PeerError, Purpose};
 use crate::runtime::clock;
+use crate::shard::node::{health, load, topic_metrics};
 use crate::shard::quorum::{QuorumMember, QuorumSource};
-use crate::shard::{health, load, losses, topics};
+use crate::shard::topic::losses;
 use crate::time;
 
 /// Time for the connection and the answer. It is longer than a node waits for its shards.
@@ -51,7 +52,7 @@ impl<D: Disk> Node<D> {
             Inquiry::Balance => self.answer_balance().await?,
             Inquiry::Losses(parts) => Reply::Losses(losses::of_node(&shard, &parts).await?),
             Inquiry::Ends => {
-                let led = topics::of_node(&shard).await?.into_iter().filter(|share| !share.logs.is_empty());
+                let led = topic_metrics::of_node(&shard).await?.into_iter().filter(|share| !share.logs.is_empty());
                 Reply::Ends(led.map(|share| (share.topic, share.to_ends())).collect())
             }
         })

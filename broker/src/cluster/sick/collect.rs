@@ -9,7 +9,7 @@ use coreline_wire::ids::BrokerId;
 use super::report::{self, Evidence, Limits};
 use crate::cluster::Node;
 use crate::planted::planted;
-use crate::shard::health;
+use crate::shard::node::health;
 use crate::time;
 
 impl<D: Disk> Node<D> {

@@ -15,7 +15,8 @@ use crate::metrics::registry::{MetricSpec, TOPIC_BYTES_IN, TOPIC_BYTES_OUT, TOPI
 use crate::metrics::render::Scope;
 use crate::metrics::topics::{FAMILIES, Lag, Topics, append_family, append_lags, append_number, append_partition_lags, largest, shown};
 use crate::runtime::yield_budget::Pace;
-use crate::shard::{Shard, topics};
+use crate::shard::Shard;
+use crate::shard::node::topic_metrics;
 
 /// These make at most 1,200 series of `/metrics/brief`, which stays below 2,000. The rest count as left out.
 const BRIEF_FAMILIES: [MetricSpec; 3] = [TOPIC_BYTES_IN, TOPIC_BYTES_OUT, TOPIC_LOG_BYTES];
@@ -37,7 +38,7 @@ pub(super) async fn append(text: &mut String, shard: &Rc<Shard>, scope: Scope, s
     if topics_max == 0 && lags_max == 0 {
         return;
     }
-    let Some(shares) = topics::of_node(shard).await else { return };
+    let Some(shares) = topic_metrics::of_node(shard).await else { return };
     let mut pace = Pace::new();
     let mut topics = Topics::new();
     for share in &shares {

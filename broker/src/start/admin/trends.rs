@@ -11,7 +11,8 @@ use crate::metrics::topics::{TopicShare, Topics};
 use crate::metrics::trends::LAGS_MAX;
 use crate::runtime::clock;
 use crate::runtime::yield_budget::Pace;
-use crate::shard::{Shard, activity, topics};
+use crate::shard::Shard;
+use crate::shard::node::{activity, topic_metrics};
 use crate::time;
 
 /// A point costs the shards work for each partition. A cluster with more takes none while nobody looks.
@@ -30,7 +31,7 @@ pub async fn record_trends(shard: Rc<Shard>) {
         if !is_cheap && !shard.activity.is_watched() {
             continue;
         }
-        let Some(shares) = topics::of_node(&shard).await else { continue };
+        let Some(shares) = topic_metrics::of_node(&shard).await else { continue };
         let counters = activity::counters(&shares).await;
         shard.activity.trends.borrow_mut().add_traffic(at_ms, counters);
         add_lags(&shard, &shares).await;

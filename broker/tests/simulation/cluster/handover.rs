@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use coreline_broker::metadata::node::{DECOMMISSION_KEY, DRAINED_KEY};
 use coreline_broker::planted::bugs::Bug;
-use coreline_broker::shard::health::facts;
+use coreline_broker::shard::node::health::facts;
 use coreline_broker::time;
 use coreline_cli::health::judge;
 use coreline_wire::ErrorCode;

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use coreline_broker::planted::bugs::Bug;
-use coreline_broker::shard::health;
+use coreline_broker::shard::node::health;
 use coreline_status::health::{Health, judge};
 use coreline_storage::data_dir::DataDir;
 use coreline_storage::data_dir::tails::Tail;

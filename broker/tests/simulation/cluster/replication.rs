@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use coreline_broker::metadata::node::DRAINED_KEY;
 use coreline_broker::metrics::{Counter, Gauge};
-use coreline_broker::partition::divergence::Mismatch;
+use coreline_broker::partition::replica::divergence::Mismatch;
 use coreline_broker::runtime::clock;
 use coreline_broker::runtime::simulation::{pause, resume};
 use coreline_broker::time;

@@ -10,7 +10,7 @@ use coreline_broker::metadata::probation::{DRAINED_NOW_KEY, Verdict};
 use coreline_broker::planted::bugs::Bug;
 use coreline_broker::runtime::clock;
 use coreline_broker::runtime::simulation::{SimulatedTask, pause_shard, spawn_on};
-use coreline_broker::shard::health::facts;
+use coreline_broker::shard::node::health::facts;
 use coreline_cli::health::judge;
 use coreline_storage::io::sim::Hang;
 use coreline_wire::record::BatchBuilder;

@@ -10,7 +10,7 @@ use coreline_broker::metadata::objective::{EVICTION_KEY, OBJECTIVE_KEY};
 use coreline_broker::metrics::{Counter, Gauge};
 use coreline_broker::runtime::clock;
 use coreline_broker::runtime::simulation::{SimulatedTask, pause, resume};
-use coreline_broker::shard::health::facts;
+use coreline_broker::shard::node::health::facts;
 use coreline_cli::health::judge;
 use coreline_storage::io::sim::Rng;
 use kafka_protocol::messages::IncrementalAlterConfigsRequest;

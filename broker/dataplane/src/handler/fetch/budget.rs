@@ -8,8 +8,8 @@ use coreline_wire::record::BatchHeader;
 
 use super::response::is_redirected;
 use super::rows::Row;
-use crate::partition::fetch::is_sliver;
 use crate::partition::messages::{Fetched, Grant};
+use crate::partition::read::fetch::is_sliver;
 use crate::request::Chunk;
 
 /// Raises the grants of the rows that are about to be read, as far as that is safe without knowing their sizes.
@@ -42,7 +42,7 @@ pub(super) fn needs_grant(row: &Row) -> bool {
 
 /// Walks the rows in the order of the response, and grants a read of the disk to each that still has room. True if any row has a grant.
 ///
-/// An owner shard keeps to `max_bytes` with a `Room` (`partition/fetch.rs`), but that counts only the shard's own partitions, after it
+/// An owner shard keeps to `max_bytes` with a `Room` (`partition/read/fetch.rs`), but that counts only the shard's own partitions, after it
 /// has read them. This is the same count over all shards and before the reads, so it takes the bytes that each row is expected to bring.
 /// `left`, `nothing_yet` and `is_sliver` mean the same in both. If a row brings more than expected, [`trim`] cuts the surplus.
 fn divide(rows: &mut [Row], max_bytes: i32) -> bool {

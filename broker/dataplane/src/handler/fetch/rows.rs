@@ -7,7 +7,7 @@ use super::subscription::{OWN, Subscription};
 use crate::fetch_session::FetchWant;
 use crate::limits::SPARE_LIST_BYTES;
 use crate::partition::messages::{Fetched, Grant};
-use crate::partition::watch_list::Results;
+use crate::partition::read::watch_list::Results;
 use crate::runtime::ShardId;
 use crate::runtime::yield_budget::STEPS_PER_TURN;
 use crate::shard::Shard;

@@ -1,6 +1,6 @@
 //! `Subscription`: the partitions that a connection fetches, kept from one fetch to the next. Pure.
 //!
-//! A partition whose consumer is at its end is *watched*: it is in the watch list of its owner shard (`partition/watch_list.rs`), and costs
+//! A partition whose consumer is at its end is *watched*: it is in the watch list of its owner shard (`partition/read/watch_list.rs`), and costs
 //! a fetch nothing until that shard has news of it. All others are *unsettled*, and the next fetch reads them.
 //!
 //! Three numbers find things here: a `slot` is the key of an entry, an `owner` is an index in `owners`, and an `index` is one in that
@@ -17,7 +17,7 @@ use slab::Slab;
 use super::watches::Watch;
 use crate::fetch_session::{FetchKey, FetchWant};
 use crate::partition::messages::{Ends, FetchPart, Source};
-use crate::partition::watch_list::{Change, ListId};
+use crate::partition::read::watch_list::{Change, ListId};
 use crate::purgatory::marks::Marks;
 use crate::runtime::ShardId;
 use crate::shard::consumers::CountedConsumer;

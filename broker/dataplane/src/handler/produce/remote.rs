@@ -7,7 +7,7 @@ use futures_util::FutureExt;
 
 use crate::limits::SPARE_LIST_BYTES;
 use crate::partition::append::ProduceOptions;
-use crate::partition::append_order::Sender;
+use crate::partition::append::order::Sender;
 use crate::partition::messages::{ClientProduce, PartitionReply, PartitionRequest, ProducePart, Produced};
 use crate::runtime::ShardId;
 use crate::runtime::mesh::{Call, Kind, MeshError};

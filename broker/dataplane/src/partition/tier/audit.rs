@@ -21,8 +21,8 @@ use coreline_tier::proof::{Depth, Lack, overlap};
 use coreline_wire::ids::Offset;
 
 use super::Tier;
-use super::mending::Holes;
 use super::release::Outrun;
+use super::repair::Holes;
 use crate::partition::{Partition, PartitionManager};
 use crate::tier::{Duty, Lane, Tiering};
 

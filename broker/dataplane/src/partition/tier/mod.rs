@@ -9,22 +9,22 @@
 //! | `expiry.rs` | retention over both tiers, DeleteRecords, and the removal of expired packs |
 //! | `release.rs` | local retention: the proof that the store has records, before they leave this replica |
 //! | `audit.rs` | what a replica has seen in the store, and what it has found missing |
-//! | `mending.rs` | uploads again what the store has lost |
+//! | `tier/repair.rs` | uploads again what the store has lost |
 //! | `recovery.rs` | a log and a tier that do not meet |
 //! | `producers.rs` | a log that lacks the producers of the tier |
-//! | `uploading.rs` | the loop that begins uploads |
+//! | `tier/upload_loop.rs` | the loop that begins uploads |
 //! | `tasks.rs` | the other loops, and what they report |
 
 mod audit;
 pub(super) mod expiry;
-mod mending;
 mod producers;
 pub(super) mod read;
 mod recovery;
 mod release;
+mod repair;
 pub mod tasks;
 mod upload;
-mod uploading;
+mod upload_loop;
 
 use std::cell::{Cell, RefCell, RefMut};
 use std::ops::Range;
@@ -39,7 +39,7 @@ use coreline_tier::name::{Folder, Id};
 use coreline_wire::ids::{LeaderEpoch, Offset};
 
 use super::Partition;
-use super::divergence::LogPosition;
+use super::replica::divergence::LogPosition;
 use crate::config::tiering::TierRules;
 use crate::planted::planted;
 

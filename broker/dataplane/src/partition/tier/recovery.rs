@@ -24,7 +24,7 @@ use coreline_wire::record::control::EndTransactionMarker;
 use coreline_wire::record::{Origin, RawBatch};
 
 use super::Tier;
-use crate::partition::succession::Trust;
+use crate::partition::election::succession::Trust;
 use crate::partition::{Partition, PartitionManager};
 use crate::planted::planted;
 use crate::tier::{Lane, Tiering, ownership};

@@ -15,7 +15,7 @@ use futures_util::stream::{self, StreamExt};
 
 use super::recovery::Need;
 use super::release::move_local_starts;
-use super::uploading::upload;
+use super::upload_loop::upload;
 use crate::config::live::LiveConfig;
 use crate::metrics::Gauge;
 use crate::partition::{Partition, PartitionManager};

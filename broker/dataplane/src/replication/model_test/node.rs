@@ -9,10 +9,10 @@ use coreline_wire::TopicPartition;
 use coreline_wire::ids::{BrokerId, LeaderEpoch, Offset};
 
 use super::metadata::{Image, MIN_ISR};
-use crate::partition::changes::{Changes, Number};
-use crate::partition::divergence::{LogPosition, LogShape, Repair};
-use crate::partition::leader::{LeaderState, Refusal, Subscriber};
-use crate::partition::leading::Standing;
+use crate::partition::replica::changes::{Changes, Number};
+use crate::partition::replica::divergence::{LogPosition, LogShape, Repair};
+use crate::partition::replica::leader::{LeaderState, Refusal, Subscriber};
+use crate::partition::replica::subscribers::Standing;
 use crate::partition::role::Role;
 use crate::replication::fetcher_state::FollowedPartitions;
 use crate::replication::session_state::LedPartitions;

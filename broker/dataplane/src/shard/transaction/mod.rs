@@ -7,6 +7,7 @@
 //! | `owed.rs` | the markers of topics that were deleted during a transaction |
 //! | `hanging.rs` | aborts transactions that no coordinator knows |
 
+pub mod commit_pause;
 pub mod hanging;
 pub mod markers;
 pub mod owed;

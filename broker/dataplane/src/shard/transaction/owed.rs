@@ -1,7 +1,7 @@
 //! Ends transactions in topics that were deleted under the names of their partitions, because those may be brought back.
 //!
 //! An inert topic takes no marker, and nothing waits for it. The metadata keep the marker instead, and the controller's node delivers it
-//! when the topic is back. Until then the partition takes nothing else from that producer (`partition/resting.rs`).
+//! when the topic is back. Until then the partition takes nothing else from that producer (`partition/lifecycle/deleted_topics.rs`).
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -19,7 +19,8 @@ use crate::coordinator::transaction::record::Named;
 use crate::metadata::{MetadataImage, TopicImage};
 use crate::partition::claim::{Cause, Marker};
 use crate::runtime::clock;
-use crate::shard::{Shard, deleted_topics};
+use crate::shard::Shard;
+use crate::shard::topic::deletion;
 
 /// A transaction may begin so long after a deletion and still get records in: its question may have been parked, on a shard that is late.
 const BEGINS_WITHIN_MS: i64 = 2 * PARKED_MS;
@@ -59,7 +60,7 @@ pub(super) async fn to_former_owners(
         }
         let is_kept = |index: i32| image.past(topic.id).is_some_and(|past| past.owed_to(marker.producer.id, index).is_some());
         let new = Vec::from_iter(names.iter().map(|named| named.1).filter(|index| topic.partition(*index).is_some() && !is_kept(*index)));
-        if !new.is_empty() && !deleted_topics::submit(shard, DeletionRequest::Owe(topic.id, marker, new)).await {
+        if !new.is_empty() && !deletion::submit(shard, DeletionRequest::Owe(topic.id, marker, new)).await {
             held.extend(names.into_iter().map(|named| (named, ErrorCode::NotController)));
         }
     }
@@ -88,7 +89,7 @@ pub async fn deliver(shard: &Rc<Shard>) {
             shard.settings_changes.at_least(changes + 1).await;
             continue;
         }
-        if deleted_topics::is_controller(shard, &image) {
+        if deletion::is_controller(shard, &image) {
             let one = |(topic, (marker, partitions)): (_, &(_, Vec<_>))| deliver_one(shard, topic, *marker, partitions.clone());
             stream::iter(due).for_each_concurrent(DELIVERED_AT_ONCE, one).await;
         }
@@ -102,6 +103,6 @@ async fn deliver_one(shard: &Rc<Shard>, topic: &std::sync::Arc<TopicImage>, mark
     let is_over = |outcome: &(Named, ErrorCode)| markers::is_done(outcome) || outcome.1 == ErrorCode::TransactionCoordinatorFenced;
     let delivered = Vec::from_iter(outcomes.into_iter().filter(is_over).map(|(named, _)| named.1));
     if !delivered.is_empty() {
-        deleted_topics::submit(shard, DeletionRequest::Deliver(topic.id, marker, delivered)).await;
+        deletion::submit(shard, DeletionRequest::Deliver(topic.id, marker, delivered)).await;
     }
 }

@@ -1,0 +1,81 @@
+//! `Closed`: what a partition takes and tells while its topic is closed to clients, or deleted. Pure; `import.rs` does the appending.
+
+use coreline_wire::error_code::ErrorCode;
+use coreline_wire::ids::{LeaderEpoch, ProducerId};
+use coreline_wire::message::import::{Purpose, RETIRED_PRODUCER, Refusal, Run};
+use coreline_wire::record::BatchHeader;
+
+use crate::metadata::MetadataImage;
+use crate::planted::planted;
+
+/// For a reader whose position the copy may not have reached. Every client tries again after it, and keeps its position.
+pub(in crate::partition) const NOT_YET: ErrorCode = ErrorCode::NotLeaderOrFollower;
+
+/// The closure of a partition's topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Closed {
+    pub(in crate::partition) run: Run,
+    pub(in crate::partition) purpose: Purpose,
+    /// Nobody may read it: the ACLs of its records are those of another name.
+    pub(in crate::partition) is_hidden: bool,
+    /// It is deleted and kept. It is the source of no copy, but takes as little as one.
+    pub(in crate::partition) is_deleted: bool,
+    /// Some replica may still have the log of a deleted topic with this id.
+    pub(in crate::partition) is_reborn: bool,
+    /// What its settings say. The log itself is not cleaned for now.
+    pub(in crate::partition) is_compacted: bool,
+}
+
+impl Closed {
+    pub(in crate::partition) fn of(image: &MetadataImage, name: &str, is_compacted: bool) -> Option<Closed> {
+        let topic = image.topic_by_any_name(name)?;
+        if topic.is_deleted() {
+            let purpose = Purpose::ShrinkTo(topic.id);
+            return Some(Closed { run: 0, purpose, is_hidden: true, is_deleted: true, is_reborn: false, is_compacted });
+        }
+        let (closure, is_reborn) = (image.closure(topic.id)?, image.imports.reborn.contains_key(&topic.id));
+        Some(Closed {
+            run: closure.run,
+            purpose: closure.purpose,
+            is_hidden: image.is_hidden(topic),
+            is_deleted: false,
+            is_reborn,
+            is_compacted,
+        })
+    }
+
+    /// True for the target of a copy, false for its source.
+    pub(in crate::partition) fn is_filling(self) -> bool {
+        !matches!(self.purpose, Purpose::ShrinkTo(_))
+    }
+
+    /// What a producer is told.
+    pub(in crate::partition) fn reason(self, topic: &str) -> String {
+        let work = if matches!(self.purpose, Purpose::Import { .. }) { "imported" } else { "shrunk" };
+        format!("topic '{topic}' takes no records while it is being {work}")
+    }
+
+    /// Decides about an imported batch. Returns the producer id that it gets in the log.
+    pub(in crate::partition) fn admit(
+        self,
+        header: &BatchHeader,
+        epoch: LeaderEpoch,
+        own_producers_from: ProducerId,
+    ) -> Result<i64, Refusal> {
+        let (offset, id, its_epoch) = (header.base_offset, header.producer_id, header.partition_leader_epoch);
+        if its_epoch >= epoch.get() && !planted!(EpochNotRaised) {
+            let why = format!("the batch at offset {offset} has leader epoch {its_epoch}, and the partition is only in {epoch}");
+            return Err(Refusal::new(ErrorCode::UnknownLeaderEpoch, why));
+        }
+        match self.purpose {
+            Purpose::ShrinkTo(_) => Err(Refusal::new(ErrorCode::InvalidRequest, "a topic that is being shrunk takes no batches")),
+            Purpose::Import { retires_producers: true } if id >= 0 => Ok(id | RETIRED_PRODUCER),
+            Purpose::Import { .. } if (own_producers_from.get()..RETIRED_PRODUCER).contains(&id) && !planted!(ProducerIdsNotMoved) => {
+                let why =
+                    format!("the batch at offset {offset} has producer id {id}, and this cluster's own begin at {own_producers_from}");
+                Err(Refusal::new(ErrorCode::InvalidProducerIdMapping, why))
+            }
+            Purpose::Import { .. } | Purpose::ShrinkFrom(_) => Ok(id),
+        }
+    }
+}
