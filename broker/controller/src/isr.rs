@@ -3,8 +3,8 @@
 //! A change that names the current partition epoch moves that epoch, even if it is refused. The leader then sees in the image that its
 //! request is settled, and a delayed copy of the request cannot take effect later.
 //!
-//! An ISR of one replica that is not the leader asks for that replica to lead (`partition/election/succession.rs`). Controllers of earlier releases
-//! read such a request and refuse it.
+//! An ISR of one replica that is not the leader asks for that replica to lead (`partition/election/succession.rs`). Controllers of earlier
+//! releases read such a request and refuse it.
 
 use coreline_metadata::MetadataImage;
 use coreline_wire::error_code::ErrorCode;

@@ -3,7 +3,7 @@
 //! ```text
 //! decode ──► Resolve ──► Send ──────────► Wait ─────────────► Answer ──► reply
 //!            topics.rs   remote.rs        partition/          rows of the response
-//!                                         appending.rs
+//!                                         append/driver.rs
 //! └──── the connection starts ────┘       └──── later requests of the connection overlap ────┘
 //!       no other request
 //! ```

@@ -2,7 +2,17 @@
 //!
 //! A partition lives on one shard as `Rc<Partition<D>>`. Code between two awaits is the critical section, so no lock is needed.
 //! `manager.rs` creates, changes and deletes partitions as the metadata requires, and `serve.rs` answers the requests to them.
-//! `replica/subscribers.rs` and `replica/follower.rs` are its two sides in replication.
+//!
+//! | folder | subject |
+//! |---|---|
+//! | `append/` | validating, ordering, appending and acknowledging batches |
+//! | `read/` | fetches, lookups and watches |
+//! | `replica/` | the leader's and the follower's side of replication |
+//! | `isr/` | which followers are in sync |
+//! | `election/` | changes of the leader |
+//! | `transaction/` | transactional producers and the last stable offset |
+//! | `lifecycle/` | closing, moving, trimming and deleting |
+//! | `tier/` | remote storage |
 
 pub mod append;
 pub mod election;

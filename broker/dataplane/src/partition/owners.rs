@@ -1,7 +1,7 @@
 //! `Owners`: which shard of this node serves a partition, and whether this shard has its log.
 //!
-//! The metadata name the owner, and requests go there. The log follows a moment later (`lifecycle/shard_move.rs`). A [`Partition`](super::Partition)
-//! exists only on a shard that is the owner and has the log.
+//! The metadata name the owner, and requests go there. The log follows a moment later (`lifecycle/shard_move.rs`). A
+//! [`Partition`](super::Partition) exists only on a shard that is the owner and has the log.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

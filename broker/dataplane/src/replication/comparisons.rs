@@ -1,4 +1,5 @@
-//! Compares the logs that `partition/lifecycle/deletion_hold.rs` holds back with their leaders', and copies what those lack to `lost/tails/`.
+//! Compares the logs that `partition/lifecycle/deletion_hold.rs` holds back with their leaders', and copies what those lack to
+//! `lost/tails/`.
 //!
 //! A replica waits for as long as its partition has no leader or the folder no room. Only a damaged one is missed meanwhile.
 

@@ -1,4 +1,5 @@
-//! `Handovers`: takes the partitions of a shard whose leader has a successor through `partition/election/handover.rs`, and asks the controller.
+//! `Handovers`: takes the partitions of a shard whose leader has a successor through `partition/election/handover.rs`, and asks the
+//! controller.
 //!
 //! The result is never taken from the answer, only from the published metadata.
 

@@ -263,7 +263,8 @@ pub struct ConnectionState {
     pub quotas: ResolvedCell,
     /// The import whose appends the audit log was told of last.
     pub audited_run: Cell<u64>,
-    /// The run of an import or a shrink that its client has used last. `shard/topic/import_runs.rs` knows the run for as long as this is held.
+    /// The run of an import or a shrink that its client has used last. `shard/topic/import_runs.rs` knows the run for as long as this is
+    /// held.
     pub attended_run: RefCell<Option<Arc<u64>>>,
 }
 

@@ -1,7 +1,7 @@
 //! `Subscription`: the partitions that a connection fetches, kept from one fetch to the next. Pure.
 //!
-//! A partition whose consumer is at its end is *watched*: it is in the watch list of its owner shard (`partition/read/watch_list.rs`), and costs
-//! a fetch nothing until that shard has news of it. All others are *unsettled*, and the next fetch reads them.
+//! A partition whose consumer is at its end is *watched*: it is in the watch list of its owner shard (`partition/read/watch_list.rs`), and
+//! costs a fetch nothing until that shard has news of it. All others are *unsettled*, and the next fetch reads them.
 //!
 //! Three numbers find things here: a `slot` is the key of an entry, an `owner` is an index in `owners`, and an `index` is one in that
 //! owner's watch list.

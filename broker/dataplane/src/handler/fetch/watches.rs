@@ -1,7 +1,8 @@
 //! The consumer's side of the watches: one for each owner shard, which vouches for the partitions that a fetch does not read.
 //!
-//! A watch on another shard is a call through the mesh (`partition/read/watch.rs` has the protocol). On the connection's own shard the fetch
-//! uses the list directly (`partition/read/own_watch.rs`). Watches outlast the fetch: the stage `Settle`, which is here too, leaves them.
+//! A watch on another shard is a call through the mesh (`partition/read/watch.rs` has the protocol). On the connection's own shard the
+//! fetch uses the list directly (`partition/read/own_watch.rs`). Watches outlast the fetch: the stage `Settle`, which is here too, leaves
+//! them.
 
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};

@@ -1,4 +1,5 @@
-//! Finds the partitions that this node leads and that acknowledge nothing, although their metadata look well. Caller: `shard/node/health.rs`.
+//! Finds the partitions that this node leads and that acknowledge nothing, although their metadata look well. Caller:
+//! `shard/node/health.rs`.
 //!
 //! A follower that is cut off, or whose disk hangs, stays in the ISR for `replica.lag.time.max.ms`. Only the leader knows it earlier.
 
