@@ -1,7 +1,7 @@
 //! The data plane: what a record passes through, from the socket to the log and to the followers.
 //!
 //! It is a crate of its own so that it alone needs full optimization. Start-up, the quorum and the handlers that carry no records are in
-//! `coreline_broker`, which exports these modules under its own name. `record_path.rs` says what keeps the machine code here.
+//! `coreline_broker`. `record_path.rs` says what keeps the machine code here.
 //!
 //! Modules are listed one per line in alphabetical order, to avoid merge conflicts.
 

@@ -258,12 +258,18 @@ const STORAGE_LAYERS: &[&[&str]] = &[
     &["aside", "config", "error", "limits", "notify", "planted", "tally"],
 ];
 
-/// Names after `crate::`, also inside `use crate::{a, b::c};` on one or many lines.
+/// Names after `crate::` or `coreline_dataplane::`, whose modules are layers of the broker too.
+/// Also inside `use crate::{a, b::c};` on one or many lines.
 fn module_uses(source: &Source) -> Vec<(usize, String)> {
     let mut found = Vec::new();
     let lines: Vec<(usize, &str)> = source.code_lines().collect();
     for (i, (number, text)) in lines.iter().enumerate() {
-        for rest in text.split("crate::").skip(1) {
+        if text.contains("coreline_coordinator::") {
+            found.push((*number, "coordinator".to_owned()));
+        }
+        // A path in a string is the name of a logger.
+        let text = text.split('"').step_by(2).collect::<String>();
+        for rest in ["crate::", "coreline_dataplane::"].into_iter().flat_map(|root| text.split(root).skip(1)) {
             if let Some(group) = rest.strip_prefix('{') {
                 let mut all = group.to_string();
                 for (_, next) in lines[i + 1..].iter().take_while(|_| !group.contains("};")) {
@@ -369,6 +375,7 @@ mod tests {
         assert_eq!(up("broker/src/handler/fetch.rs", "use crate::partition::x;\nuse crate::metadata::y;\n"), 0);
         assert_eq!(up("broker/src/handler/fetch.rs", "use crate::start::shards::run;\n"), 1);
         assert_eq!(up("broker/src/partition/append.rs", "#[cfg(test)]\nuse a;\n// crate::net is above\n"), 0);
+        assert_eq!(up("broker/src/quorum/log.rs", "use coreline_dataplane::{shard, time};\nuse coreline_coordinator::Now;\n"), 2);
         assert_eq!(up("broker/src/brand_new.rs", ""), 1, "a module without a layer is found");
     }
 
