@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::api::ApiError;
 use super::decision::{Decision, Env, Randomness};
 use super::security_acls::{admin_records, removal_of_rights};
-use crate::limits::{SCRAM_ITERATIONS, SCRAM_SALT_BYTES_MAX, USER_NAME_BYTES_MAX, USERS_MAX};
+use crate::limits::{SCRAM_ITERATIONS, SCRAM_SALT_BYTES_MAX, USER_NAME_BYTES_MAX};
 
 /// The change of one credential, not yet validated.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -24,7 +24,7 @@ use super::led::LedPartition;
 use super::lifecycle::delete_records;
 use super::read::own_watch::{Own, OwnWatch};
 use super::read::watch::Watching;
-use super::read::{fetch, lookup, watch};
+use super::read::{fetch, lookup};
 use crate::metadata::{MetadataDelta, MetadataImage};
 use crate::metrics::Gauge;
 use crate::partition::messages::{ClientProduce, PartitionReply, PartitionRequest};
