@@ -108,7 +108,7 @@ pub(crate) async fn send_timed(
         let (way, step) = match front {
             Chunk::File(span) => {
                 let may_pin = |span: &_, bytes| borrower.pin(span, bytes);
-                match busy::timed(&mut waits.disk_us, || sendfile::limited_step(transport, span, turn_bytes, may_pin)).await {
+                match busy::timed(&mut waits.disk_us, || sendfile::step(transport, span, turn_bytes, may_pin)).await {
                     Ok(Step::Sent(sent)) => (Counter::FileBytesSent, Ok(sent)),
                     Ok(Step::Read(bytes)) => {
                         parts.push_front(Chunk::Bytes(bytes));

@@ -74,13 +74,8 @@ pub enum Step {
 }
 
 /// Sends or reads the next step of the range, at most `step_bytes` long, and removes it from the span. Fails with `WouldBlock` if the
-/// socket is full.
-pub async fn step(transport: &Transport, span: &mut FileSpan, step_bytes: usize) -> io::Result<Step> {
-    limited_step(transport, span, step_bytes, |_, _| true).await
-}
-
-/// The same, but the step is read into memory unless `may_pin` lets the socket hold the pages of so many bytes of the span.
-pub(super) async fn limited_step(
+/// socket is full. The step is read into memory unless `may_pin` lets the socket hold the pages of so many bytes of the span.
+pub(super) async fn step(
     transport: &Transport,
     span: &mut FileSpan,
     step_bytes: usize,
