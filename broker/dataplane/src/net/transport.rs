@@ -29,7 +29,7 @@ pub enum Transport {
     Memory(MemorySocket),
 }
 
-/// The result of [`Transport::next_bytes`].
+/// The result of `Transport::poll_next_bytes`.
 pub enum Arrival {
     /// Bytes were passed on.
     Taken {
