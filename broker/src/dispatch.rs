@@ -7,14 +7,14 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 pub use coreline_dataplane::dispatch::*;
+use coreline_dataplane::error::HandlerError;
+use coreline_dataplane::request::{Begun, RequestContext};
+use coreline_dataplane::security::rules;
+use coreline_dataplane::shard::Shard;
+use coreline_dataplane::spare::BoxedFuture;
 use coreline_wire::api::ApiKey;
 
-use crate::error::HandlerError;
 use crate::handler;
-use crate::request::{Begun, RequestContext};
-use crate::security::rules;
-use crate::shard::Shard;
-use crate::spare::BoxedFuture;
 
 macro_rules! handlers {
     (in the data plane: $($below:ident),*; $($api:ident => $module:ident,)*) => {

@@ -18,12 +18,3 @@ pub mod log_level;
 pub mod quorum;
 pub mod start;
 pub mod transaction_lines;
-
-pub use coreline_auth::secret;
-pub use coreline_coordinator as coordinator;
-pub use coreline_dataplane::{
-    error, fetch_session, limits, metrics, net, partition, peer, purgatory, quota, random, replication, request, runtime, sandbox,
-    security, shard, spare, stage, sys, telemetry, tier, time, tls,
-};
-pub use coreline_metadata::{self as metadata, config, planted, protocol_text};
-pub use coreline_text::visible;

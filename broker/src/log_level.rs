@@ -187,14 +187,14 @@ mod tests {
 
     #[test]
     fn the_data_plane_logs_under_the_names_of_the_broker() {
-        let module = std::any::type_name::<crate::net::accept::Net>();
+        let module = std::any::type_name::<coreline_dataplane::net::accept::Net>();
         assert_eq!(<[_; 2]>::from(shown_path(module)).concat(), "coreline_broker::net::accept::Net");
-        let module = std::any::type_name::<crate::tier::Tiering>();
+        let module = std::any::type_name::<coreline_dataplane::tier::Tiering>();
         assert_eq!(<[_; 2]>::from(shown_path(module)).concat(), "coreline_broker::tier::Tiering");
         let mut levels = Levels::new(LevelFilter::INFO);
         assert!(levels.set(SHARD, Some(LevelFilter::TRACE)));
         let level = |module: &str| levels.targets().find(|(prefix, _)| module.starts_with(prefix)).map(|(_, level)| level);
-        assert_eq!(level(std::any::type_name::<crate::runtime::mesh::MeshError>()), Some(LevelFilter::TRACE));
+        assert_eq!(level(std::any::type_name::<coreline_dataplane::runtime::mesh::MeshError>()), Some(LevelFilter::TRACE));
         assert_eq!(level(module), Some(LevelFilter::INFO));
     }
 

@@ -3,13 +3,13 @@
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use coreline_broker::error::Fatal;
-use coreline_broker::sandbox;
-use coreline_broker::security::audit;
 use coreline_broker::start::cli::{self, Command, EXIT_USAGE};
 use coreline_broker::start::config_stored::MetadataLogs;
 use coreline_broker::start::{bundle, clone, dev, log_tool, logging, preflight, private_files, recover, shards};
-use coreline_broker::sys::{self, Allocator};
+use coreline_dataplane::error::Fatal;
+use coreline_dataplane::sandbox;
+use coreline_dataplane::security::audit;
+use coreline_dataplane::sys::{self, Allocator};
 
 #[global_allocator]
 static ALLOCATOR: Allocator = Allocator;

@@ -10,22 +10,21 @@ use std::io;
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
+use coreline_dataplane::peer::{Link, Peers, Purpose};
+use coreline_dataplane::purgatory::Watermark;
+use coreline_dataplane::runtime::clock;
+use coreline_dataplane::runtime::credits::WakerCell;
+use coreline_dataplane::runtime::task_queue::{self, Queue};
+use coreline_dataplane::shard::Shard;
+use coreline_dataplane::shard::share::calls;
+use coreline_dataplane::shard::transaction::relay;
+use coreline_dataplane::time;
 use coreline_wire::ids::BrokerId;
 use futures_channel::oneshot;
 use futures_lite::future::or;
 use futures_util::future::LocalBoxFuture;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-
-use crate::peer::{Link, Peers, Purpose};
-use crate::purgatory::Watermark;
-use crate::runtime::clock;
-use crate::runtime::credits::WakerCell;
-use crate::runtime::task_queue::{self, Queue};
-use crate::shard::Shard;
-use crate::shard::share::calls;
-use crate::shard::transaction::relay;
-use crate::time;
 
 /// Frame kind of calls and their replies.
 const TRANSACTION: u16 = 200;

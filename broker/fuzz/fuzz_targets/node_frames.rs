@@ -2,5 +2,5 @@
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|input: &[u8]| {
-    coreline_broker::peer::fuzz::frames(input);
+    coreline_dataplane::peer::fuzz::frames(input);
 });

@@ -2,5 +2,5 @@
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|input: &[u8]| {
-    coreline_broker::replication::fuzz::session(input);
+    coreline_dataplane::replication::fuzz::session(input);
 });

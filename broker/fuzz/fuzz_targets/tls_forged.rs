@@ -2,5 +2,5 @@
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|input: &[u8]| {
-    coreline_broker::net::tls::fuzz::forged(input);
+    coreline_dataplane::net::tls::fuzz::forged(input);
 });

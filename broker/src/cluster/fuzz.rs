@@ -3,25 +3,25 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
 
+use coreline_dataplane::net::fuzz_input::{Input, travels};
+use coreline_dataplane::shard::transaction::relay;
+use coreline_metadata::config::ConfigBuilder;
+use coreline_metadata::record::{MetadataRecord, decode_batch, encode_batch};
+use coreline_metadata::replay::replay_batch;
+use coreline_metadata::{Endpoint, MetadataDelta, MetadataImage, NodeFacts};
 use coreline_wire::ids::BrokerId;
 
 use super::rpc::messages::{Call, Reply};
 use super::rpc::server::is_leaders_own;
-use crate::config::ConfigBuilder;
 use crate::controller::api::{NewTopic, NodeRegistration};
 use crate::controller::decide::decide;
 use crate::controller::decision::Env;
 use crate::controller::rules::RegisteredConfigs;
 use crate::controller::{ControllerLimits, ControllerRequest, ControllerResponse, Randomness};
-use crate::metadata::record::{MetadataRecord, decode_batch, encode_batch};
-use crate::metadata::replay::replay_batch;
-use crate::metadata::{Endpoint, MetadataDelta, MetadataImage, NodeFacts};
-use crate::net::fuzz_input::{Input, travels};
 use crate::quorum::log_content::LogContent;
 use crate::quorum::network::{Answer, Message, entries_after};
 use crate::quorum::snapshot::SnapshotContent;
 use crate::quorum::stored::{FrameBody, StoredMembershipConfig};
-use crate::shard::transaction::relay;
 
 /// Whatever other nodes ask of the controller, its partitions stay sound, and other nodes can read its answers, records and snapshots.
 pub fn calls(bytes: &[u8]) -> usize {
@@ -144,8 +144,9 @@ static FOUNDED: LazyLock<Cluster> = LazyLock::new(|| {
 
 #[cfg(test)]
 mod tests {
+    use coreline_dataplane::net::fuzz_input::seeded;
+
     use super::*;
-    use crate::net::fuzz_input::seeded;
 
     #[test]
     fn seeded_calls_leave_sound_metadata() {

@@ -8,10 +8,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use coreline_metadata::MetadataImage;
 use coreline_storage::io::Disk;
 use coreline_wire::TopicId;
 
-use crate::metadata::MetadataImage;
 use crate::quorum::QuorumHandle;
 use crate::quorum::driver::MetadataLog;
 

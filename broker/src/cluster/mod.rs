@@ -36,20 +36,20 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use coreline_dataplane::peer::{Link, Peers};
+use coreline_dataplane::purgatory::Watermark;
+use coreline_dataplane::runtime::task_queue::{self, Queue, Task};
+use coreline_dataplane::shard::Shard;
+use coreline_dataplane::shard::lifecycle::Lifecycle;
+use coreline_metadata::MetadataImage;
+use coreline_metadata::config::Config;
 use coreline_storage::Claims;
 use coreline_storage::io::Disk;
 use coreline_wire::TopicPartition;
 use coreline_wire::ids::BrokerId;
 
-use crate::config::Config;
 use crate::controller::Controller;
-use crate::metadata::MetadataImage;
-use crate::peer::{Link, Peers};
-use crate::purgatory::Watermark;
 use crate::quorum::{MetadataLog, QuorumHandle};
-use crate::runtime::task_queue::{self, Queue, Task};
-use crate::shard::Shard;
-use crate::shard::lifecycle::Lifecycle;
 use controller::sessions::Sessions;
 pub use join::discovery::leader_among;
 

@@ -1,10 +1,10 @@
 //! Decides whether a node has caught up after its start, so that the next one may be stopped. Pure.
 
+use coreline_metadata::MetadataImage;
+use coreline_metadata::disks::Disks;
 use coreline_wire::ids::BrokerId;
 
 use super::status::node_of;
-use crate::metadata::MetadataImage;
-use crate::metadata::disks::Disks;
 use crate::quorum::member::QuorumStatus;
 
 /// How far a node is.

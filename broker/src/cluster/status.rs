@@ -3,6 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use coreline_dataplane::metrics::topics::TopicShare;
+use coreline_dataplane::metrics::{Counter, Gauge, ShardMetrics};
+use coreline_dataplane::runtime::clock;
+use coreline_dataplane::shard::quorum::{QuorumMember, QuorumSource, QuorumView};
+use coreline_dataplane::shard::topic::losses::Part;
+use coreline_dataplane::time;
+use coreline_metadata::probation::Effect;
+use coreline_metadata::{BrokerImage, MetadataImage};
 use coreline_status::balance::Status;
 use coreline_status::health::Facts;
 use coreline_status::health::links::Link;
@@ -15,16 +23,8 @@ use super::join::discovery::REPLY_WITHIN;
 use super::readiness::{self, Readiness};
 use super::rpc::messages::{Call, Reply};
 use super::{Node, RETRY, TICK};
-use crate::metadata::probation::Effect;
-use crate::metadata::{BrokerImage, MetadataImage};
-use crate::metrics::topics::TopicShare;
-use crate::metrics::{Counter, Gauge, ShardMetrics};
 use crate::quorum::member::QuorumStatus;
 use crate::quorum::{MetadataLog, QuorumHandle};
-use crate::runtime::clock;
-use crate::shard::quorum::{QuorumMember, QuorumSource, QuorumView};
-use crate::shard::topic::losses::Part;
-use crate::time;
 
 impl<D: Disk> QuorumSource for Node<D> {
     fn describe(&self) -> LocalBoxFuture<'_, QuorumView> {

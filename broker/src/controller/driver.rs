@@ -15,6 +15,13 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::task::Poll;
 
+use coreline_dataplane::random;
+use coreline_dataplane::runtime::yield_budget::{Pace, STEPS_PER_TURN};
+use coreline_dataplane::security::gate::AuditLog;
+use coreline_metadata::config::Config;
+use coreline_metadata::record::MetadataRecord;
+use coreline_metadata::replay::replay_batch;
+use coreline_metadata::{MetadataDelta, MetadataImage, Publisher};
 use futures_channel::oneshot;
 use futures_util::future::LocalBoxFuture;
 use futures_util::task::AtomicWaker;
@@ -25,15 +32,8 @@ use super::decision::{ConfigValidator, ControllerLimits, Env, Randomness};
 use super::publishing::Publishing;
 use super::rules::RegisteredConfigs;
 use super::trail::Trail;
-use crate::config::Config;
 use crate::controller::api::{ControllerError, ControllerRequest, ControllerResponse};
-use crate::metadata::record::MetadataRecord;
-use crate::metadata::replay::replay_batch;
-use crate::metadata::{MetadataDelta, MetadataImage, Publisher};
 use crate::quorum::{MetadataLog, QuorumError};
-use crate::random;
-use crate::runtime::yield_budget::{Pace, STEPS_PER_TURN};
-use crate::security::gate::AuditLog;
 
 /// Maximum number of queued requests. Further requests get [`ControllerError::Overloaded`], which clients retry.
 pub const WAITING_REQUESTS_MAX: usize = 1_024;
@@ -306,14 +306,14 @@ impl Randomness for SystemRandom {
 
 #[cfg(test)]
 mod tests {
+    use coreline_dataplane::purgatory::Watermark;
+    use coreline_metadata::{Endpoint, Publication};
     use coreline_wire::ids::BrokerId;
     use futures_lite::future::{block_on, poll_once, zip};
 
     use super::*;
     use crate::controller::testing::{FewConfigs, Seeded};
     use crate::controller::{BrokerRegistration, NewTopic};
-    use crate::metadata::{Endpoint, Publication};
-    use crate::purgatory::Watermark;
 
     /// A log in memory. It commits at once, fails on request, and records its entries and publications.
     struct Memory {

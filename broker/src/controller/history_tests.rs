@@ -4,17 +4,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use coreline_metadata::config::promise::Promise;
+use coreline_metadata::node::{DECOMMISSION_KEY, DRAINED_KEY};
+use coreline_metadata::record::{decode_batch, encode_batch};
+use coreline_metadata::replay::replay_batch;
+use coreline_metadata::{ConfigResource, MetadataDelta, MetadataImage, PartitionImage};
 use coreline_storage::config::DurabilityClass;
 use coreline_wire::ids::{BrokerId, TopicPartition};
 
 use super::testing::{Seeded, World};
-use crate::config::promise::Promise;
 use crate::controller::api::*;
 use crate::controller::repair::Overdue;
-use crate::metadata::node::{DECOMMISSION_KEY, DRAINED_KEY};
-use crate::metadata::record::{decode_batch, encode_batch};
-use crate::metadata::replay::replay_batch;
-use crate::metadata::{ConfigResource, MetadataDelta, MetadataImage, PartitionImage};
 use crate::quorum::snapshot::SnapshotContent;
 use crate::quorum::stored::StoredMembershipConfig;
 

@@ -4,8 +4,9 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use crate::metadata::{MetadataImage, Publication, Publisher};
-use crate::purgatory::Watermark;
+use coreline_dataplane::purgatory::Watermark;
+use coreline_metadata::{MetadataImage, Publication, Publisher};
+
 use crate::quorum::MetadataLog;
 
 /// The publisher and its progress.

@@ -1,11 +1,11 @@
 //! Seeded histories of requests: their records, deltas and snapshots all give the live image.
 
+use coreline_metadata::replay::replay_batch;
+use coreline_metadata::{ConfigResource, MetadataDelta, MetadataImage};
 use coreline_wire::ids::BrokerId;
 
 use super::testing::{Seeded, World};
 use crate::controller::api::*;
-use crate::metadata::replay::replay_batch;
-use crate::metadata::{ConfigResource, MetadataDelta, MetadataImage};
 
 fn topic(name: &str, partitions: i32, replication_factor: i16) -> NewTopic {
     NewTopic { name: name.to_owned(), partitions, replication_factor, ..NewTopic::default() }

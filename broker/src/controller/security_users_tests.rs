@@ -1,5 +1,8 @@
 //! Tests of the decisions on credentials and delegation tokens, and of their way through a snapshot.
 
+use coreline_dataplane::security::credentials::of_salted;
+use coreline_metadata::security_users::ScramMechanism::{self, Sha256, Sha512};
+use coreline_metadata::security_users::{Credential, DelegationToken};
 use coreline_wire::error_code::ErrorCode;
 
 use super::security::{SecurityRequest, SecurityResponse};
@@ -7,11 +10,8 @@ use super::security_tokens::TokenChange;
 use super::security_users::CredentialChange;
 use super::testing::World;
 use super::{ControllerRequest, ControllerResponse};
-use crate::metadata::security_users::ScramMechanism::{self, Sha256, Sha512};
-use crate::metadata::security_users::{Credential, DelegationToken};
 use crate::quorum::snapshot::{SnapshotContent, version_of};
 use crate::quorum::stored::StoredMembershipConfig;
-use crate::security::credentials::of_salted;
 
 fn credential(iterations: u32) -> Credential {
     of_salted(Sha256, b"salted", b"salt", iterations)

@@ -4,20 +4,20 @@
 
 use std::collections::BTreeMap;
 
+use coreline_dataplane::security::audit::{self, Change};
+use coreline_dataplane::security::authorizer::Caller;
+use coreline_metadata::config::registry;
+use coreline_metadata::deleted::legacy::{self, STAND_IN};
+use coreline_metadata::deleted::{self, DeletionRecord};
+use coreline_metadata::import::ImportRecord;
+use coreline_metadata::record::MetadataRecord;
+use coreline_metadata::schemas::SchemaRecord;
+use coreline_metadata::security::{self, SecurityRecord};
+use coreline_metadata::{ConfigResourceKind, MetadataImage, placed};
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::TopicId;
 
 use super::api::{ApiError, ControllerError, ControllerRequest};
-use crate::config::registry;
-use crate::metadata::deleted::legacy::{self, STAND_IN};
-use crate::metadata::deleted::{self, DeletionRecord};
-use crate::metadata::import::ImportRecord;
-use crate::metadata::record::MetadataRecord;
-use crate::metadata::schemas::SchemaRecord;
-use crate::metadata::security::{self, SecurityRecord};
-use crate::metadata::{ConfigResourceKind, MetadataImage, placed};
-use crate::security::audit::{self, Change};
-use crate::security::authorizer::Caller;
 
 /// See the module documentation.
 #[derive(Default)]

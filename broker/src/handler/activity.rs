@@ -5,14 +5,13 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use coreline_dataplane::runtime::yield_budget::Pace;
+use coreline_dataplane::runtime::{ShardId, blocking};
+use coreline_dataplane::security::gate::Gate;
+use coreline_dataplane::shard::{Shard, ShardReply, ShardRequest};
 use coreline_status::activity::Subject;
 use coreline_wire::acl::{CLUSTER_NAME, ResourceType};
 use coreline_wire::error_code::ErrorCode;
-
-use crate::runtime::yield_budget::Pace;
-use crate::runtime::{ShardId, blocking};
-use crate::security::gate::Gate;
-use crate::shard::{Shard, ShardReply, ShardRequest};
 
 /// Enough for the longest group id.
 const QUESTION_BYTES_MAX: usize = 64 << 10;

@@ -5,6 +5,11 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_coordinator::partition::partition_of;
+use coreline_coordinator::transaction::messages::{Request, Step};
+use coreline_dataplane::request::{HandlerResult, RequestContext};
+use coreline_dataplane::shard::{Shard, transaction};
+use coreline_metadata::image::GROUP_OFFSETS_TOPIC;
 use coreline_wire::acl::ResourceType;
 use coreline_wire::api::ApiKey;
 use coreline_wire::error_code::ErrorCode;
@@ -12,11 +17,6 @@ use kafka_protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 
 use super::codec;
 use super::transactions::producer;
-use crate::coordinator::partition::partition_of;
-use crate::coordinator::transaction::messages::{Request, Step};
-use crate::metadata::image::GROUP_OFFSETS_TOPIC;
-use crate::request::{HandlerResult, RequestContext};
-use crate::shard::{Shard, transaction};
 
 /// Adds the partition.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {

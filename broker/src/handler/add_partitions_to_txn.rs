@@ -8,6 +8,11 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_coordinator::transaction::messages::{Request, Step};
+use coreline_coordinator::transaction::record::Named;
+use coreline_dataplane::request::{HandlerResult, RequestContext};
+use coreline_dataplane::shard::{Shard, transaction};
+use coreline_metadata::image::is_internal_topic;
 use coreline_wire::acl::ResourceType;
 use coreline_wire::api::ApiKey;
 use coreline_wire::error_code::ErrorCode;
@@ -19,11 +24,6 @@ use kafka_protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResp
 
 use super::codec;
 use super::transactions::producer;
-use crate::coordinator::transaction::messages::{Request, Step};
-use crate::coordinator::transaction::record::Named;
-use crate::metadata::image::is_internal_topic;
-use crate::request::{HandlerResult, RequestContext};
-use crate::shard::{Shard, transaction};
 
 /// First version for brokers.
 const BROKER_VERSION: i16 = 4;

@@ -3,6 +3,12 @@
 use std::future::Future;
 use std::time::Duration;
 
+use coreline_dataplane::request::RequestContext;
+use coreline_dataplane::runtime::clock;
+use coreline_dataplane::security::audit::{self, Change};
+use coreline_dataplane::security::authorizer::Caller;
+use coreline_dataplane::security::gate::Gate;
+use coreline_dataplane::shard::Shard;
 use coreline_wire::acl::ResourceType;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::TopicId;
@@ -10,12 +16,6 @@ use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
 use crate::controller::{ApiError, ControllerError, ControllerRequest, ControllerResponse, on_behalf};
-use crate::request::RequestContext;
-use crate::runtime::clock;
-use crate::security::audit::{self, Change};
-use crate::security::authorizer::Caller;
-use crate::security::gate::Gate;
-use crate::shard::Shard;
 
 /// The value if authorized operations were not requested.
 pub const OPERATIONS_NOT_ASKED: i32 = i32::MIN;

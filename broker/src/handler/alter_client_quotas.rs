@@ -7,6 +7,8 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_dataplane::request::{HandlerResult, RequestContext};
+use coreline_dataplane::shard::Shard;
 use kafka_protocol::messages::alter_client_quotas_response::{EntityData, EntryData};
 use kafka_protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse};
 
@@ -14,8 +16,6 @@ use super::admin::{ask_controller, text, wrong_answer};
 use super::codec;
 use crate::controller::api::QuotaAlteration;
 use crate::controller::{ApiError, ControllerRequest, ControllerResponse};
-use crate::request::{HandlerResult, RequestContext};
-use crate::shard::Shard;
 
 /// The request has no timeout field.
 const TIMEOUT_MS: i32 = 30_000;

@@ -9,6 +9,16 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_dataplane::request::{HandlerResult, RequestContext};
+use coreline_dataplane::runtime::yield_budget::Pace;
+use coreline_dataplane::security::gate::Gate;
+use coreline_dataplane::shard::Shard;
+use coreline_dataplane::shard::node::cordon;
+use coreline_metadata::config::alter::{self, AlterError};
+use coreline_metadata::config::{Config, resource};
+use coreline_metadata::{ConfigResourceKind, MetadataImage};
+use coreline_wire::acl::{CLUSTER_NAME, ResourceType};
+use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::alter_configs_request::AlterConfigsResource;
 use kafka_protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
 use kafka_protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
@@ -16,19 +26,8 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::broker_logger::BROKER_LOGGER;
 use super::{admin, codec};
-use crate::config::Config;
-use crate::config::alter::{self, AlterError};
-use crate::config::resource;
 use crate::controller::ApiError;
 use crate::controller::api::{ConfigAlteration, ControllerRequest, ControllerResponse};
-use crate::metadata::{ConfigResourceKind, MetadataImage};
-use crate::request::{HandlerResult, RequestContext};
-use crate::runtime::yield_budget::Pace;
-use crate::security::gate::Gate;
-use crate::shard::Shard;
-use crate::shard::node::cordon;
-use coreline_wire::acl::{CLUSTER_NAME, ResourceType};
-use coreline_wire::error_code::ErrorCode;
 
 /// Responds when the change is committed and applied on every shard.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
@@ -160,7 +159,6 @@ pub(super) fn code_and_message(result: Result<(), ApiError>) -> (i16, Option<Str
 #[cfg(test)]
 mod tests {
     use futures_lite::future::block_on;
-
     use kafka_protocol::messages::alter_configs_request::AlterableConfig;
 
     use super::*;

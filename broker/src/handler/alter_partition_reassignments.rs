@@ -5,6 +5,8 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_dataplane::request::{HandlerResult, RequestContext};
+use coreline_dataplane::shard::Shard;
 use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::alter_partition_reassignments_response::{ReassignablePartitionResponse, ReassignableTopicResponse};
 use kafka_protocol::messages::{AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse};
@@ -13,8 +15,6 @@ use super::admin::{ask_controller, text, wrong_answer};
 use super::codec;
 use crate::controller::api::Reassignment;
 use crate::controller::{ApiError, ControllerRequest, ControllerResponse};
-use crate::request::{HandlerResult, RequestContext};
-use crate::shard::Shard;
 
 /// Responds when the controller's decision is applied on every shard.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {

@@ -9,16 +9,16 @@ use std::path::Path;
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_dataplane::partition::messages::{PartitionReply, PartitionRequest};
+use coreline_dataplane::request::{HandlerResult, RequestContext};
+use coreline_dataplane::shard::{Shard, ask, route};
+use coreline_metadata::MetadataImage;
 use coreline_wire::TopicPartition;
 use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::alter_replica_log_dirs_response::{AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult};
 use kafka_protocol::messages::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse, TopicName};
 
 use super::codec;
-use crate::metadata::MetadataImage;
-use crate::partition::messages::{PartitionReply, PartitionRequest};
-use crate::request::{HandlerResult, RequestContext};
-use crate::shard::{Shard, ask, route};
 
 /// A partition by name and number, with its id and the index of its new disk, or its answer.
 type Move<'a> = ((&'a str, i32), Result<(TopicPartition, usize), ErrorCode>);

@@ -5,6 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use coreline_dataplane::request::{HandlerResult, RequestContext};
+use coreline_dataplane::runtime::ShardId;
+use coreline_dataplane::shard::{Shard, ShardReply, ShardRequest, catch_up};
+use coreline_dataplane::time;
 use coreline_registry::{Change, Changed, Code, FOREIGN_TOPIC, Imported, Proposal, SubjectVersion};
 use coreline_wire::error_code::ErrorCode;
 
@@ -15,10 +19,6 @@ use super::schema_parser;
 use crate::controller::schemas::check::{self, Plan};
 use crate::controller::schemas::{Outcome, SchemaRequest, SchemaResponse, check_feature, served, subject};
 use crate::controller::{ControllerRequest, ControllerResponse};
-use crate::request::{HandlerResult, RequestContext};
-use crate::runtime::ShardId;
-use crate::shard::{Shard, ShardReply, ShardRequest, catch_up};
-use crate::time;
 
 /// A registration that others keep overtaking is given up after this time.
 const REGISTERED_WITHIN: Duration = Duration::from_secs(20);

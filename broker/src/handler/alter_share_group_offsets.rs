@@ -9,6 +9,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use coreline_coordinator::group::share::StateTopic;
+use coreline_coordinator::share::record::Snapshot;
+use coreline_dataplane::request::{HandlerResult, RequestContext};
+use coreline_dataplane::shard::Shard;
 use coreline_metadata::feature;
 use coreline_wire::ids::Offset;
 use coreline_wire::message::describe_share_group_offsets::{FINISHED_TAG, FinishedRange};
@@ -22,10 +26,6 @@ use kafka_protocol::messages::{AlterShareGroupOffsetsRequest, AlterShareGroupOff
 
 use super::admin::{announce, check_group, uuid};
 use super::{codec, share_offsets};
-use crate::coordinator::group::share::StateTopic;
-use crate::coordinator::share::record::Snapshot;
-use crate::request::{HandlerResult, RequestContext};
-use crate::shard::Shard;
 
 /// Sets start offsets.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {

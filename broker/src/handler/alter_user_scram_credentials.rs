@@ -9,6 +9,12 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use coreline_auth::scram::WHOLE_USER_TAG;
+use coreline_dataplane::request::{HandlerResult, RequestContext};
+use coreline_dataplane::runtime::yield_budget::Pace;
+use coreline_dataplane::security::credentials;
+use coreline_dataplane::shard::Shard;
+use coreline_metadata::feature::SAFETY;
+use coreline_metadata::security_users::ScramMechanism;
 use kafka_protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
 use kafka_protocol::messages::{AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse};
 
@@ -17,12 +23,6 @@ use super::codec;
 use crate::controller::security::{SecurityRequest, SecurityResponse};
 use crate::controller::security_users::CredentialChange;
 use crate::controller::{ApiError, ControllerRequest, ControllerResponse};
-use crate::metadata::feature::SAFETY;
-use crate::metadata::security_users::ScramMechanism;
-use crate::request::{HandlerResult, RequestContext};
-use crate::runtime::yield_budget::Pace;
-use crate::security::credentials;
-use crate::shard::Shard;
 
 /// The request has no timeout field.
 const TIMEOUT_MS: i32 = 30_000;

@@ -11,6 +11,11 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_dataplane::request::{HandlerResult, RequestContext};
+use coreline_dataplane::shard::Shard;
+use coreline_dataplane::telemetry::subscription;
+use coreline_metadata::MetadataImage;
+use coreline_metadata::feature::UNSTORED_ALONE;
 use coreline_wire::api::{self, ApiKey};
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::message::api_versions as addressed;
@@ -19,11 +24,6 @@ use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 
 use super::codec;
 use crate::controller::features;
-use crate::metadata::MetadataImage;
-use crate::metadata::feature::UNSTORED_ALONE;
-use crate::request::{HandlerResult, RequestContext};
-use crate::shard::Shard;
-use crate::telemetry::subscription;
 
 /// Longest client name or version that is stored, in bytes; longer ones are truncated.
 const SOFTWARE_BYTES_MAX: usize = 128;
@@ -100,9 +100,10 @@ fn is_software_name(text: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use kafka_protocol::protocol::Encodable;
+
     use super::*;
     use crate::controller::testing::World;
-    use kafka_protocol::protocol::Encodable;
 
     fn request(name: &str, version: &str) -> ApiVersionsRequest {
         ApiVersionsRequest::default()

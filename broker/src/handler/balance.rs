@@ -3,12 +3,11 @@
 //! It needs Describe on the cluster. Moves of topics that the client may not describe are listed without their topic.
 
 use bytes::Bytes;
+use coreline_dataplane::runtime::ShardId;
+use coreline_dataplane::security::gate::Gate;
+use coreline_dataplane::shard::{Shard, ShardReply, ShardRequest};
 use coreline_wire::acl::{CLUSTER_NAME, ResourceType};
 use coreline_wire::error_code::ErrorCode;
-
-use crate::runtime::ShardId;
-use crate::security::gate::Gate;
-use crate::shard::{Shard, ShardReply, ShardRequest};
 
 /// The content of the field, or the error of the response.
 pub(super) async fn answer(shard: &Shard, gate: &Gate<'_>) -> Result<Bytes, (ErrorCode, String)> {

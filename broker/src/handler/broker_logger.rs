@@ -2,14 +2,14 @@
 //!
 //! Messages and error codes match Apache Kafka 4.3.1.
 
+use coreline_metadata::config::Config;
+use coreline_metadata::config::alter::{AlterError, AlterOp};
 use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use kafka_protocol::messages::incremental_alter_configs_request::AlterConfigsResource;
 use kafka_protocol::protocol::StrBytes;
 use tracing::level_filters::LevelFilter;
 
-use crate::config::Config;
-use crate::config::alter::{AlterError, AlterOp};
 use crate::log_level;
 
 /// Code of the resource type.

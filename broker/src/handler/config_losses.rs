@@ -4,21 +4,21 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use coreline_client::configs::Loss;
+use coreline_dataplane::request::RequestContext;
+use coreline_dataplane::runtime::yield_budget::Pace;
+use coreline_dataplane::shard::Shard;
+use coreline_dataplane::shard::topic::losses;
+use coreline_metadata::config::Config;
+use coreline_metadata::config::alter::AlterError;
+use coreline_metadata::config::shortening::{Shortening, how_to_unprotect, is_protected};
+use coreline_metadata::image::is_coordinator_topic;
+use coreline_metadata::{ConfigResource, ConfigResourceKind, MetadataImage};
 use coreline_wire::TopicId;
 use coreline_wire::acl::ResourceType;
 use coreline_wire::error_code::ErrorCode;
 
 use super::alter_configs::{Plan, STEPS_OF_A_RESOURCE};
-use crate::config::Config;
-use crate::config::alter::AlterError;
-use crate::config::shortening::{Shortening, how_to_unprotect, is_protected};
 use crate::controller::config::image_after;
-use crate::metadata::image::is_coordinator_topic;
-use crate::metadata::{ConfigResource, ConfigResourceKind, MetadataImage};
-use crate::request::RequestContext;
-use crate::runtime::yield_budget::Pace;
-use crate::shard::Shard;
-use crate::shard::topic::losses;
 
 /// Replaces the plans that would delete records of a protected topic. With `counts_all`, returns the losses of each plan in all topics.
 pub(super) async fn check(shard: &Rc<Shard>, ctx: &RequestContext, plans: &mut [Plan], counts_all: bool) -> Vec<Vec<Loss>> {

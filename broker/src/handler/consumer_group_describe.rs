@@ -7,6 +7,10 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_coordinator::messages::{ConsumerDescribeAnswer, DescribedConsumer, TopicShare};
+use coreline_dataplane::request::{HandlerResult, RequestContext};
+use coreline_dataplane::security::gate::Gate;
+use coreline_dataplane::shard::Shard;
 use coreline_wire::acl::ResourceType;
 use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::consumer_group_describe_response::{Assignment, DescribedGroup, Member, TopicPartitions};
@@ -17,10 +21,6 @@ use uuid::Uuid;
 use super::admin::OPERATIONS_NOT_ASKED;
 use super::codec;
 use crate::controller::features::consumer_groups_enabled;
-use crate::coordinator::messages::{ConsumerDescribeAnswer, DescribedConsumer, TopicShare};
-use crate::request::{HandlerResult, RequestContext};
-use crate::security::gate::Gate;
-use crate::shard::Shard;
 
 /// First version with the member type.
 const MEMBER_TYPE_VERSION: i16 = 1;

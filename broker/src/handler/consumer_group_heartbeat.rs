@@ -8,6 +8,10 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_coordinator::consumer_record::Partitions;
+use coreline_coordinator::messages::{ConsumerHeartbeat, ConsumerHeartbeatAnswer};
+use coreline_dataplane::request::{HandlerResult, RequestContext};
+use coreline_dataplane::shard::Shard;
 use coreline_wire::TopicId;
 use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::consumer_group_heartbeat_response::{Assignment, TopicPartitions};
@@ -17,10 +21,6 @@ use uuid::Uuid;
 
 use super::codec;
 use crate::controller::features::consumer_groups_enabled;
-use crate::coordinator::consumer_record::Partitions;
-use crate::coordinator::messages::{ConsumerHeartbeat, ConsumerHeartbeatAnswer};
-use crate::request::{HandlerResult, RequestContext};
-use crate::shard::Shard;
 
 /// First version in which clients generate their member ids.
 const CLIENT_ID_VERSION: i16 = 1;

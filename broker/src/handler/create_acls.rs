@@ -11,6 +11,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use coreline_dataplane::request::{HandlerResult, RequestContext};
+use coreline_dataplane::shard::Shard;
+use coreline_metadata::protocol_text;
 use coreline_wire::acl::{Acl, Operation, PatternType, Permission, ResourceType};
 use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::create_acls_request::AclCreation;
@@ -21,9 +24,6 @@ use super::admin::{ask_controller, only_valid, text, wrong_answer};
 use super::codec;
 use crate::controller::security::{SecurityRequest, SecurityResponse};
 use crate::controller::{ApiError, ControllerRequest, ControllerResponse};
-use crate::protocol_text;
-use crate::request::{HandlerResult, RequestContext};
-use crate::shard::Shard;
 
 /// The requests for ACLs have no timeout field.
 pub(super) const TIMEOUT_MS: i32 = 30_000;

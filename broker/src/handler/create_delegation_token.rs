@@ -6,16 +6,16 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_dataplane::request::{HandlerResult, Principal, RequestContext};
+use coreline_dataplane::security::token::TokenKey;
+use coreline_dataplane::shard::Shard;
+use coreline_dataplane::time;
 use coreline_wire::acl::ResourceType;
 use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::{CreateDelegationTokenRequest, CreateDelegationTokenResponse};
 
 use super::{codec, tokens};
 use crate::controller::security_tokens::TokenChange;
-use crate::request::{HandlerResult, Principal, RequestContext};
-use crate::security::token::TokenKey;
-use crate::shard::Shard;
-use crate::time;
 
 /// Responds when the token is committed and applied on every shard.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {

@@ -7,6 +7,8 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_dataplane::request::{HandlerResult, RequestContext};
+use coreline_dataplane::shard::Shard;
 use coreline_wire::acl::ResourceType;
 use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
@@ -15,8 +17,6 @@ use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse
 use super::admin::{ask_controller, check, only_valid, text, within_mutation_quota, wrong_answer};
 use super::codec;
 use crate::controller::{ApiError, ControllerRequest, ControllerResponse, NewPartitions};
-use crate::request::{HandlerResult, RequestContext};
-use crate::shard::Shard;
 
 /// First version in which an exceeded mutation quota is an error (KIP-599).
 const STRICT_VERSION_MIN: i16 = 3;
@@ -77,10 +77,11 @@ fn answer(request: &CreatePartitionsRequest, outcome: &Result<Vec<Result<(), Api
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use crate::controller::testing::World;
     use kafka_protocol::messages::TopicName;
     use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
+
+    use super::*;
+    use crate::controller::testing::World;
 
     #[test]
     fn every_topic_has_its_result() {

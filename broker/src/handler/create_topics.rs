@@ -10,6 +10,10 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_dataplane::request::{HandlerResult, RequestContext};
+use coreline_dataplane::shard::Shard;
+use coreline_metadata::MetadataImage;
+use coreline_metadata::config::{Config, ConfigMap, Overrides, describe};
 use coreline_wire::acl::ResourceType;
 use coreline_wire::api::ApiKey;
 use coreline_wire::error_code::ErrorCode;
@@ -20,11 +24,7 @@ use kafka_protocol::messages::{CreateTopicsRequest, TopicName};
 use super::admin::{ask_controller, check, only_valid, text, uuid, within_mutation_quota, wrong_answer};
 use super::codec;
 use super::codec::ArrayAnswer;
-use crate::config::{Config, ConfigMap, Overrides, describe};
 use crate::controller::{ApiError, ControllerRequest, ControllerResponse, CreatedTopic, NewTopic};
-use crate::metadata::MetadataImage;
-use crate::request::{HandlerResult, RequestContext};
-use crate::shard::Shard;
 
 /// First version in which an exceeded mutation quota is an error (KIP-599).
 const STRICT_VERSION_MIN: i16 = 6;
@@ -133,7 +133,7 @@ fn settings(config: &Config, image: &MetadataImage, name: &TopicName, created: &
     let replicas_in_cluster = usize::try_from(created.replication_factor).ok().filter(|_| image.is_cluster());
     let describe =
         |others: &Overrides<'_>| describe::topic(config, name, &Overrides { topic: Some(&own), replicas_in_cluster, ..*others }, None);
-    let configs = crate::config::effective::with_topic_overrides(config, image, "", describe).into_iter().map(|described| {
+    let configs = coreline_metadata::config::effective::with_topic_overrides(config, image, "", describe).into_iter().map(|described| {
         CreatableTopicConfigs::default()
             .with_name(described.key.name.into())
             .with_value(text(described.value))
@@ -172,11 +172,12 @@ fn failure(name: TopicName, error: ApiError) -> CreatableTopicResult {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use crate::controller::testing::World;
     use coreline_wire::error_code::ErrorCode;
     use kafka_protocol::messages::CreateTopicsResponse;
     use kafka_protocol::protocol::Encodable;
+
+    use super::*;
+    use crate::controller::testing::World;
 
     fn answer(
         config: &Config,

@@ -8,6 +8,8 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_dataplane::request::{HandlerResult, RequestContext};
+use coreline_dataplane::shard::Shard;
 use coreline_wire::acl::{Acl, AclFilter};
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use kafka_protocol::messages::delete_acls_response::{DeleteAclsFilterResult, DeleteAclsMatchingAcl};
@@ -18,8 +20,6 @@ use super::codec;
 use super::create_acls::{TIMEOUT_MS, no_authorizer};
 use crate::controller::security::{SecurityRequest, SecurityResponse};
 use crate::controller::{ApiError, ControllerRequest, ControllerResponse};
-use crate::request::{HandlerResult, RequestContext};
-use crate::shard::Shard;
 
 /// Responds when the rules are gone on every shard.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {

@@ -10,6 +10,8 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_dataplane::request::{HandlerResult, RequestContext, Response};
+use coreline_dataplane::shard::Shard;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::message::delete_groups::{self, Deletion};
 use futures_util::StreamExt;
@@ -18,8 +20,6 @@ use kafka_protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse, GroupI
 
 use super::admin::announce;
 use super::codec;
-use crate::request::{HandlerResult, RequestContext, Response};
-use crate::shard::Shard;
 
 /// Groups that are deleted concurrently: those in the same partition of the offsets topic share appends.
 const BESIDE_EACH_OTHER: usize = 256;

@@ -7,6 +7,11 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_dataplane::partition::messages::{PartitionReply, PartitionRequest, RecordsDeleted};
+use coreline_dataplane::request::{HandlerResult, RequestContext};
+use coreline_dataplane::runtime::yield_budget::Pace;
+use coreline_dataplane::shard::{Shard, ask, route};
+use coreline_metadata::config::shortening::is_protected;
 use coreline_wire::TopicPartition;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::Offset;
@@ -15,11 +20,6 @@ use kafka_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 
 use super::admin::announce;
 use super::codec;
-use crate::config::shortening::is_protected;
-use crate::partition::messages::{PartitionReply, PartitionRequest, RecordsDeleted};
-use crate::request::{HandlerResult, RequestContext};
-use crate::runtime::yield_budget::Pace;
-use crate::shard::{Shard, ask, route};
 
 /// Moves log start offsets.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {

@@ -6,6 +6,8 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_dataplane::request::{HandlerResult, RequestContext};
+use coreline_dataplane::shard::Shard;
 use coreline_metadata::feature;
 use coreline_wire::ErrorCode;
 use kafka_protocol::messages::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic as TopicResult;
@@ -13,8 +15,6 @@ use kafka_protocol::messages::{DeleteShareGroupOffsetsRequest, DeleteShareGroupO
 
 use super::admin::{announce, check_group, uuid};
 use super::{codec, share_offsets};
-use crate::request::{HandlerResult, RequestContext};
-use crate::shard::Shard;
 
 /// Deletes offsets.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {

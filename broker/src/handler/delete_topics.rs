@@ -12,6 +12,11 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use coreline_controller::deletion::DeletionRequest;
+use coreline_dataplane::request::{HandlerResult, RequestContext};
+use coreline_dataplane::security::gate::Gate;
+use coreline_dataplane::shard::Shard;
+use coreline_metadata::MetadataImage;
+use coreline_metadata::config::effective;
 use coreline_wire::acl::ResourceType;
 use coreline_wire::api::ApiKey;
 use coreline_wire::error_code::ErrorCode;
@@ -21,12 +26,7 @@ use kafka_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicN
 
 use super::admin::{ask_controller, text, topic_id, uuid, within_mutation_quota, wrong_answer};
 use super::codec;
-use crate::config::effective;
 use crate::controller::{ApiError, ControllerRequest, ControllerResponse, DeletedTopic, TopicSelector};
-use crate::metadata::MetadataImage;
-use crate::request::{HandlerResult, RequestContext};
-use crate::security::gate::Gate;
-use crate::shard::Shard;
 
 /// First version in which an exceeded mutation quota is an error (KIP-599).
 const STRICT_VERSION_MIN: i16 = 5;
@@ -86,7 +86,7 @@ async fn delete(
     let request = |topics: Vec<TopicSelector>| {
         let has_no_delay = |name: &str| effective::file_delete_delay_ms(&shard.config, &image, name) == 0;
         let at_once = topics.iter().filter_map(known).filter(|topic| has_no_delay(&topic.name)).map(|topic| topic.id).collect();
-        ControllerRequest::Deletion(DeletionRequest::Delete { topics, at_once, now_ms: crate::time::now_ms() })
+        ControllerRequest::Deletion(DeletionRequest::Delete { topics, at_once, now_ms: coreline_dataplane::time::now_ms() })
     };
     let ask = async |topics| match ask_controller(shard, ctx, request(topics), timeout_ms).await {
         Ok(ControllerResponse::DeleteTopics(results)) => {
@@ -167,10 +167,11 @@ fn failed(selector: &TopicSelector, error: ApiError) -> DeletedTopic {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use crate::controller::testing::World;
     use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
     use kafka_protocol::protocol::Encodable;
+
+    use super::*;
+    use crate::controller::testing::World;
 
     fn run(world: &mut World, request: &DeleteTopicsRequest, version: i16) -> Vec<(Option<String>, bool, i16, Option<String>)> {
         let asked = asked(request, version);

@@ -7,6 +7,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use coreline_controller::deletion::DeletionRequest;
 use coreline_controller::on_behalf::deletion_refusal;
+use coreline_dataplane::error::HandlerError;
+use coreline_dataplane::request::{HandlerResult, RequestContext};
+use coreline_dataplane::runtime::clock;
+use coreline_dataplane::runtime::yield_budget::Pace;
+use coreline_dataplane::shard::Shard;
+use coreline_dataplane::shard::topic::deletion;
+use coreline_dataplane::shard::transaction::relay::{self, Call, Reply};
+use coreline_dataplane::time;
 use coreline_text::figures::count;
 use coreline_wire::acl::ResourceType;
 use coreline_wire::error_code::ErrorCode;
@@ -15,14 +23,6 @@ use coreline_wire::message::import::{self, Refusal};
 
 use super::admin::{submit, wrong_answer};
 use crate::controller::{ApiError, ControllerRequest, ControllerResponse};
-use crate::error::HandlerError;
-use crate::request::{HandlerResult, RequestContext};
-use crate::runtime::clock;
-use crate::runtime::yield_budget::Pace;
-use crate::shard::Shard;
-use crate::shard::topic::deletion;
-use crate::shard::transaction::relay::{self, Call, Reply};
-use crate::time;
 
 /// Longest request: enough for the ids of all topics that can be kept.
 const REQUEST_BYTES_MAX: usize = 256 << 10;

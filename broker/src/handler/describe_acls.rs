@@ -9,6 +9,9 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_dataplane::request::{HandlerResult, RequestContext};
+use coreline_dataplane::runtime::yield_budget::Pace;
+use coreline_dataplane::shard::Shard;
 use coreline_wire::acl::{Acl, AclFilter};
 use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
@@ -16,9 +19,6 @@ use kafka_protocol::messages::{DescribeAclsRequest, DescribeAclsResponse};
 
 use super::codec;
 use super::create_acls::no_authorizer;
-use crate::request::{HandlerResult, RequestContext};
-use crate::runtime::yield_budget::Pace;
-use crate::shard::Shard;
 
 /// Responds from this shard's metadata image.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {

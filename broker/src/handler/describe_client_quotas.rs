@@ -5,6 +5,9 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_dataplane::request::{HandlerResult, RequestContext};
+use coreline_dataplane::shard::Shard;
+use coreline_metadata::client_quota::{ClientQuotas, QuotaEntity, QuotaEntityType, QuotaValues};
 use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::describe_client_quotas_request::ComponentData;
 use kafka_protocol::messages::describe_client_quotas_response::{EntityData, EntryData, ValueData};
@@ -13,9 +16,6 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::codec;
 use crate::controller::ApiError;
-use crate::metadata::client_quota::{ClientQuotas, QuotaEntity, QuotaEntityType, QuotaValues};
-use crate::request::{HandlerResult, RequestContext};
-use crate::shard::Shard;
 
 /// The condition of a filter on the part of one type.
 enum Wanted {

@@ -11,6 +11,14 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use coreline_dataplane::error::HandlerError;
+use coreline_dataplane::request::{HandlerResult, RequestContext};
+use coreline_dataplane::runtime::yield_budget::Pace;
+use coreline_dataplane::runtime::{ShardId, blocking};
+use coreline_dataplane::security::gate::Gate;
+use coreline_dataplane::shard::node::health;
+use coreline_dataplane::shard::{Shard, ShardReply, ShardRequest};
+use coreline_metadata::MetadataImage;
 use coreline_status::health::{ASK_CALLER, ASK_HEALTH, ASK_SPARED, Answer, Caller, Facts, Health, Report, Spared, TAG};
 use coreline_status::latency::samples;
 use coreline_status::{activity, balance, inspect, rack_loss, self_test};
@@ -21,14 +29,6 @@ use kafka_protocol::messages::{BrokerId, DescribeClusterRequest, DescribeCluster
 
 use super::admin::OPERATIONS_NOT_ASKED;
 use super::codec;
-use crate::error::HandlerError;
-use crate::metadata::MetadataImage;
-use crate::request::{HandlerResult, RequestContext};
-use crate::runtime::yield_budget::Pace;
-use crate::runtime::{ShardId, blocking};
-use crate::security::gate::Gate;
-use crate::shard::node::health;
-use crate::shard::{Shard, ShardReply, ShardRequest};
 
 const ENDPOINT_BROKER: i8 = 1;
 const ENDPOINT_CONTROLLER: i8 = 2;
@@ -145,7 +145,7 @@ async fn caller(shard: &Shard, gate: &Gate<'_>) -> Bytes {
 pub(super) async fn hidden<'a>(gate: &Gate<'_>, topics: impl Iterator<Item = &'a str>) -> BTreeSet<String> {
     let (mut pace, mut hidden) = (Pace::new(), BTreeSet::new());
     for topic in topics.take_while(|_| gate.is_on()) {
-        hidden.extend((!gate.sees(ResourceType::Topic, crate::metadata::deleted::former_name(topic))).then(|| topic.to_owned()));
+        hidden.extend((!gate.sees(ResourceType::Topic, coreline_metadata::deleted::former_name(topic))).then(|| topic.to_owned()));
         pace.step().await;
     }
     hidden
@@ -191,11 +191,12 @@ pub fn answer(image: &MetadataImage, request: &DescribeClusterRequest, gate: &Ga
 
 #[cfg(test)]
 mod tests {
+    use kafka_protocol::protocol::Encodable;
+
     use super::*;
     use crate::controller::ControllerRequest;
     use crate::controller::testing::World;
     use crate::handler::testing::open_gate;
-    use kafka_protocol::protocol::Encodable;
 
     #[test]
     fn brokers_are_told_with_the_fenced_ones_on_request() {

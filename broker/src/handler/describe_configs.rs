@@ -9,6 +9,14 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_dataplane::request::{HandlerResult, RequestContext};
+use coreline_dataplane::shard::Shard;
+use coreline_metadata::MetadataImage;
+use coreline_metadata::config::alter::AlterError;
+use coreline_metadata::config::describe::{self, DescribedConfig};
+use coreline_metadata::config::effective::with_topic_overrides;
+use coreline_metadata::config::resource::{self, Target};
+use coreline_metadata::config::{Config, Value};
 use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::DescribeConfigsRequest;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -18,14 +26,6 @@ use kafka_protocol::protocol::StrBytes;
 use super::broker_logger::{self, BROKER_LOGGER};
 use super::codec;
 use super::codec::ArrayAnswer;
-use crate::config::alter::AlterError;
-use crate::config::describe::{self, DescribedConfig};
-use crate::config::effective::with_topic_overrides;
-use crate::config::resource::{self, Target};
-use crate::config::{Config, Value};
-use crate::metadata::MetadataImage;
-use crate::request::{HandlerResult, RequestContext};
-use crate::shard::Shard;
 
 /// Responds from this shard's metadata image, with one result per resource in the order of the request.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
@@ -121,14 +121,14 @@ fn entry(described: DescribedConfig, with_synonyms: bool, with_documentation: bo
 
 #[cfg(test)]
 mod tests {
+    use coreline_dataplane::request::{Chunk, Response};
+    use coreline_metadata::ConfigResource;
+    use coreline_metadata::config::{BROKER_KEYS, CLIENT_METRICS_KEYS, GROUP_KEYS, TOPIC_KEYS};
     use kafka_protocol::messages::DescribeConfigsResponse;
 
     use super::*;
-    use crate::config::{BROKER_KEYS, CLIENT_METRICS_KEYS, GROUP_KEYS, TOPIC_KEYS};
     use crate::controller::api::{ConfigAlteration, NewTopic};
     use crate::controller::testing::World;
-    use crate::metadata::ConfigResource;
-    use crate::request::{Chunk, Response};
 
     fn world() -> World {
         let mut world = World::with_topics(&["t"]);

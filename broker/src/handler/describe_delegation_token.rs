@@ -7,17 +7,17 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_dataplane::request::{HandlerResult, Principal, RequestContext};
+use coreline_dataplane::runtime::yield_budget::Pace;
+use coreline_dataplane::security::token::TokenKey;
+use coreline_dataplane::shard::Shard;
+use coreline_dataplane::time;
+use coreline_metadata::security_users::DelegationToken;
 use coreline_wire::acl::ResourceType;
 use kafka_protocol::messages::describe_delegation_token_response::{DescribedDelegationToken, DescribedDelegationTokenRenewer};
 use kafka_protocol::messages::{DescribeDelegationTokenRequest, DescribeDelegationTokenResponse};
 
 use super::{codec, tokens};
-use crate::metadata::security_users::DelegationToken;
-use crate::request::{HandlerResult, Principal, RequestContext};
-use crate::runtime::yield_budget::Pace;
-use crate::security::token::TokenKey;
-use crate::shard::Shard;
-use crate::time;
 
 /// Responds from this shard's image.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {

@@ -10,6 +10,9 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_coordinator::messages::{DescribeAnswer, DescribedMember};
+use coreline_dataplane::request::{HandlerResult, RequestContext};
+use coreline_dataplane::shard::Shard;
 use coreline_wire::acl::ResourceType;
 use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
@@ -18,9 +21,6 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::admin::OPERATIONS_NOT_ASKED;
 use super::codec;
-use crate::coordinator::messages::{DescribeAnswer, DescribedMember};
-use crate::request::{HandlerResult, RequestContext};
-use crate::shard::Shard;
 
 /// First version with group instance ids.
 const INSTANCE_ID_VERSION: i16 = 4;

@@ -12,6 +12,14 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use coreline_dataplane::error::HandlerError;
+use coreline_dataplane::partition::messages::{LogSize, PartitionReply, PartitionRequest};
+use coreline_dataplane::request::{HandlerResult, RequestContext, Response};
+use coreline_dataplane::runtime::blocking::{Volume, volume};
+use coreline_dataplane::runtime::yield_budget::Pace;
+use coreline_dataplane::shard::{Shard, ask, route};
+use coreline_metadata::MetadataImage;
+use coreline_metadata::deleted::former_name;
 use coreline_storage::disks::{self, Trouble};
 use coreline_wire::TopicPartition;
 use coreline_wire::acl::ResourceType;
@@ -21,14 +29,6 @@ use kafka_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse, 
 use kafka_protocol::protocol::Encodable;
 
 use super::codec;
-use crate::error::HandlerError;
-use crate::metadata::MetadataImage;
-use crate::metadata::deleted::former_name;
-use crate::partition::messages::{LogSize, PartitionReply, PartitionRequest};
-use crate::request::{HandlerResult, RequestContext, Response};
-use crate::runtime::blocking::{Volume, volume};
-use crate::runtime::yield_budget::Pace;
-use crate::shard::{Shard, ask, route};
 
 /// A partition by name and id.
 type Asked = (String, TopicPartition);
@@ -87,7 +87,7 @@ async fn size_of(shard: &Shard, dir: &disks::Volume) -> Option<Volume> {
 /// The requested partitions that exist, without duplicates, sorted by name and number; all partitions without a list.
 fn asked(image: &MetadataImage, request: &DescribeLogDirsRequest) -> Vec<Asked> {
     let Some(topics) = &request.topics else {
-        let of_topic = |topic: &&Arc<crate::metadata::TopicImage>| {
+        let of_topic = |topic: &&Arc<coreline_metadata::TopicImage>| {
             let (name, id, count) = (topic.name.to_string(), topic.id, topic.partitions.len() as i32);
             (0..count).map(move |partition| (name.clone(), TopicPartition { topic: id, partition }))
         };

@@ -3,6 +3,11 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_dataplane::partition::messages::{PartitionReply, PartitionRequest};
+use coreline_dataplane::request::{HandlerResult, RequestContext};
+use coreline_dataplane::runtime::yield_budget::Pace;
+use coreline_dataplane::shard::{Shard, ask, route};
+use coreline_metadata::{MetadataImage, TopicImage, topic_name};
 use coreline_storage::log::producer_state::ActiveProducer;
 use coreline_wire::TopicPartition;
 use coreline_wire::acl::ResourceType;
@@ -13,11 +18,6 @@ use kafka_protocol::messages::{DescribeProducersRequest, DescribeProducersRespon
 use super::admin::{check, text};
 use super::codec;
 use crate::controller::ApiError;
-use crate::metadata::{MetadataImage, TopicImage, topic_name};
-use crate::partition::messages::{PartitionReply, PartitionRequest};
-use crate::request::{HandlerResult, RequestContext};
-use crate::runtime::yield_budget::Pace;
-use crate::shard::{Shard, ask, route};
 
 /// The producers of a partition.
 type Outcome = Result<Vec<ActiveProducer>, ApiError>;

@@ -10,6 +10,14 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_dataplane::error::HandlerError;
+use coreline_dataplane::request::{HandlerResult, RequestContext};
+use coreline_dataplane::runtime::ShardId;
+use coreline_dataplane::shard::quorum::{QuorumMember, QuorumView};
+use coreline_dataplane::shard::{Shard, ShardReply, ShardRequest};
+use coreline_dataplane::time;
+use coreline_metadata::MetadataImage;
+use coreline_metadata::topic_name::CLUSTER_METADATA_TOPIC;
 use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::describe_quorum_response::{Listener, Node, PartitionData, ReplicaState, TopicData};
 use kafka_protocol::messages::{BrokerId, DescribeQuorumRequest, DescribeQuorumResponse};
@@ -17,14 +25,6 @@ use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
 use super::codec;
-use crate::error::HandlerError;
-use crate::metadata::MetadataImage;
-use crate::metadata::topic_name::CLUSTER_METADATA_TOPIC;
-use crate::request::{HandlerResult, RequestContext};
-use crate::runtime::ShardId;
-use crate::shard::quorum::{QuorumMember, QuorumView};
-use crate::shard::{Shard, ShardReply, ShardRequest};
-use crate::time;
 
 /// Responds with the state of the quorum.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
@@ -112,12 +112,12 @@ fn nodes(image: &MetadataImage, view: &QuorumView) -> Vec<Node> {
 
 #[cfg(test)]
 mod tests {
+    use coreline_metadata::ImagePosition;
     use kafka_protocol::messages::TopicName;
     use kafka_protocol::messages::describe_quorum_request as asked;
 
     use super::*;
     use crate::controller::testing::World;
-    use crate::metadata::ImagePosition;
 
     fn request(topics: &[(&'static str, &[i32])]) -> DescribeQuorumRequest {
         let topic = |(name, partitions): &(&'static str, &[i32])| {

@@ -6,6 +6,13 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use coreline_dataplane::error::HandlerError;
+use coreline_dataplane::request::{HandlerResult, RequestContext};
+use coreline_dataplane::runtime::blocking::compute;
+use coreline_dataplane::runtime::yield_budget::Pace;
+use coreline_dataplane::security::gate::Gate;
+use coreline_dataplane::shard::{Shard, catch_up};
+use coreline_metadata::schemas::SchemaImage;
 use coreline_registry::{Answer, Code, Deleted, Listing, Query, REQUEST_BYTES_MAX, RegistryError, SubjectVersion, TextFormat, VersionKey};
 use coreline_schema::repaired;
 use coreline_wire::message::import;
@@ -16,13 +23,6 @@ use super::schema_parser;
 use crate::controller::schemas::read::{self, Pager};
 use crate::controller::schemas::references::referenced_subjects;
 use crate::controller::schemas::{Outcome, check, check_feature, served, subject};
-use crate::error::HandlerError;
-use crate::metadata::schemas::SchemaImage;
-use crate::request::{HandlerResult, RequestContext};
-use crate::runtime::blocking::compute;
-use crate::runtime::yield_budget::Pace;
-use crate::security::gate::Gate;
-use crate::shard::{Shard, catch_up};
 
 /// With more subjects than this, another thread sorts their names.
 const SORTED_HERE_MAX: usize = 1_000;

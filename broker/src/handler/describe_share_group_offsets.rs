@@ -9,6 +9,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_coordinator::messages::ShareStep;
+use coreline_dataplane::request::{HandlerResult, RequestContext};
+use coreline_dataplane::security::gate::Gate;
+use coreline_dataplane::shard::Shard;
+use coreline_dataplane::shard::share::admin::{self, Standing};
 use coreline_metadata::feature;
 use coreline_wire::acl::ResourceType;
 use coreline_wire::message::describe_share_group_offsets::{
@@ -20,11 +25,6 @@ use coreline_wire::{ErrorCode, TopicId, TopicPartition};
 
 use super::admin::check_group;
 use super::codec::{self, ArrayAnswer};
-use crate::coordinator::messages::ShareStep;
-use crate::request::{HandlerResult, RequestContext};
-use crate::security::gate::Gate;
-use crate::shard::Shard;
-use crate::shard::share::admin::{self, Standing};
 
 /// Describes the offsets of groups.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {

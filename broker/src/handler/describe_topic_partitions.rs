@@ -9,6 +9,11 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_dataplane::request::{HandlerResult, RequestContext};
+use coreline_dataplane::security::gate::Gate;
+use coreline_dataplane::shard::Shard;
+use coreline_metadata::image::is_internal_topic;
+use coreline_metadata::{MetadataImage, TopicImage, topic_name};
 use coreline_wire::acl::ResourceType;
 use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::describe_topic_partitions_response::{
@@ -19,11 +24,6 @@ use kafka_protocol::messages::{BrokerId, DescribeTopicPartitionsRequest, Describ
 use super::admin::{OPERATIONS_NOT_ASKED, uuid};
 use super::codec;
 use super::metadata::{leader_and_error, offline, on_offline_disks, protocol_ids};
-use crate::metadata::image::is_internal_topic;
-use crate::metadata::{MetadataImage, TopicImage, topic_name};
-use crate::request::{HandlerResult, RequestContext};
-use crate::security::gate::Gate;
-use crate::shard::Shard;
 
 /// Responds from this shard's metadata image.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
@@ -145,12 +145,13 @@ fn refused(name: &str, code: ErrorCode, operations: i32) -> DescribeTopicPartiti
 
 #[cfg(test)]
 mod tests {
+    use kafka_protocol::messages::describe_topic_partitions_request::{Cursor as AskedCursor, TopicRequest};
+    use kafka_protocol::protocol::Encodable;
+
     use super::*;
     use crate::controller::NewTopic;
     use crate::controller::testing::World;
     use crate::handler::testing::open_gate;
-    use kafka_protocol::messages::describe_topic_partitions_request::{Cursor as AskedCursor, TopicRequest};
-    use kafka_protocol::protocol::Encodable;
 
     type Listed = (Vec<(String, i16, Vec<i32>)>, Option<(String, i32)>);
 

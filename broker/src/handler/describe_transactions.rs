@@ -5,16 +5,16 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_coordinator::transaction::messages::{Request, Response};
+use coreline_coordinator::transaction::record::{Named, Value};
+use coreline_dataplane::request::{HandlerResult, RequestContext};
+use coreline_dataplane::security::gate::Gate;
+use coreline_dataplane::shard::{Shard, transaction};
 use coreline_wire::acl::ResourceType;
 use kafka_protocol::messages::describe_transactions_response::{TopicData, TransactionState};
 use kafka_protocol::messages::{DescribeTransactionsRequest, TopicName};
 
 use super::codec::{self, ArrayAnswer};
-use crate::coordinator::transaction::messages::{Request, Response};
-use crate::coordinator::transaction::record::{Named, Value};
-use crate::request::{HandlerResult, RequestContext};
-use crate::security::gate::Gate;
-use crate::shard::{Shard, transaction};
 
 /// Describes each id.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {

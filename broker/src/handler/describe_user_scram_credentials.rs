@@ -3,6 +3,10 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_dataplane::request::{HandlerResult, RequestContext};
+use coreline_dataplane::runtime::yield_budget::Pace;
+use coreline_dataplane::shard::Shard;
+use coreline_metadata::security::SecurityImage;
 use coreline_wire::error_code::ErrorCode;
 use hashbrown::HashMap;
 use kafka_protocol::messages::describe_user_scram_credentials_response::{CredentialInfo, DescribeUserScramCredentialsResult};
@@ -10,10 +14,6 @@ use kafka_protocol::messages::{DescribeUserScramCredentialsRequest, DescribeUser
 
 use super::admin::text;
 use super::codec;
-use crate::metadata::security::SecurityImage;
-use crate::request::{HandlerResult, RequestContext};
-use crate::runtime::yield_budget::Pace;
-use crate::shard::Shard;
 
 /// Responds from this shard's image. Without names it describes all users.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {

@@ -7,6 +7,11 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use coreline_dataplane::request::{HandlerResult, RequestContext};
+use coreline_dataplane::runtime::clock;
+use coreline_dataplane::runtime::yield_budget::Pace;
+use coreline_dataplane::shard::Shard;
+use coreline_dataplane::time;
 use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use kafka_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, TopicName};
@@ -15,11 +20,6 @@ use super::admin::{ask_controller, text, wrong_answer};
 use super::codec;
 use crate::controller::api::{ElectionType, Elections};
 use crate::controller::{ApiError, ControllerRequest, ControllerResponse};
-use crate::request::{HandlerResult, RequestContext};
-use crate::runtime::clock;
-use crate::runtime::yield_budget::Pace;
-use crate::shard::Shard;
-use crate::time;
 
 /// Longest wait for the leaders to hand over, which covers their first four attempts.
 const HANDED_OVER_WITHIN: Duration = Duration::from_secs(5);

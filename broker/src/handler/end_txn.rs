@@ -8,15 +8,15 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_coordinator::transaction::messages::Step;
+use coreline_dataplane::request::{HandlerResult, RequestContext};
+use coreline_dataplane::shard::{Shard, transaction};
 use coreline_wire::acl::ResourceType;
 use coreline_wire::api::ApiKey;
 use kafka_protocol::messages::{EndTxnRequest, EndTxnResponse};
 
 use super::codec;
 use super::transactions::producer;
-use crate::coordinator::transaction::messages::Step;
-use crate::request::{HandlerResult, RequestContext};
-use crate::shard::{Shard, transaction};
 
 /// First version that raises the epoch.
 const RAISING_VERSION: i16 = 5;

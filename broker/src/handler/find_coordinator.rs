@@ -13,6 +13,13 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_coordinator::partition::partition_of;
+use coreline_coordinator::transaction::messages::Request;
+use coreline_dataplane::request::{HandlerResult, RequestContext};
+use coreline_dataplane::security::gate::Gate;
+use coreline_dataplane::shard::{Shard, share, transaction};
+use coreline_metadata::MetadataImage;
+use coreline_metadata::image::{GROUP_OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
 use coreline_wire::acl::{CLUSTER_NAME, ResourceType};
 use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
@@ -20,13 +27,6 @@ use kafka_protocol::messages::{BrokerId, FindCoordinatorRequest, FindCoordinator
 use kafka_protocol::protocol::StrBytes;
 
 use super::codec;
-use crate::coordinator::partition::partition_of;
-use crate::coordinator::transaction::messages::Request;
-use crate::metadata::MetadataImage;
-use crate::metadata::image::{GROUP_OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
-use crate::request::{HandlerResult, RequestContext};
-use crate::security::gate::Gate;
-use crate::shard::{Shard, share, transaction};
 
 /// First version with several keys.
 const BATCHED_VERSION: i16 = 4;

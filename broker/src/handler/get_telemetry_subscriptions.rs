@@ -6,17 +6,17 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_dataplane::random;
+use coreline_dataplane::request::{HandlerResult, RequestContext};
+use coreline_dataplane::shard::Shard;
+use coreline_dataplane::telemetry::store::Known;
+use coreline_dataplane::telemetry::subscription::{ClientFacts, Subscriptions};
+use coreline_dataplane::time::monotonic_us;
 use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::{GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse};
 use uuid::Uuid;
 
 use super::codec;
-use crate::random;
-use crate::request::{HandlerResult, RequestContext};
-use crate::shard::Shard;
-use crate::telemetry::store::Known;
-use crate::telemetry::subscription::{ClientFacts, Subscriptions};
-use crate::time::monotonic_us;
 
 /// Codes of the supported compression types, in order of preference: zstd, lz4, gzip, snappy.
 pub const COMPRESSION_TYPES: [i8; 4] = [4, 3, 1, 2];
@@ -49,7 +49,7 @@ pub(super) fn with_client<T>(
     let image = shard.image();
     let software = ctx.connection.client_software.borrow().clone().unwrap_or_default();
     let facts = ClientFacts {
-        instance_id: crate::telemetry::id_text(id),
+        instance_id: coreline_dataplane::telemetry::id_text(id),
         client_id: ctx.client_id.as_deref().unwrap_or("").chars().take(128).collect(),
         software_name: software.0,
         software_version: software.1,

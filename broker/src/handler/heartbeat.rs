@@ -6,13 +6,13 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_coordinator::messages::Heartbeat;
+use coreline_dataplane::request::{HandlerResult, RequestContext};
+use coreline_dataplane::shard::Shard;
 use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::{HeartbeatRequest, HeartbeatResponse};
 
 use super::codec;
-use crate::coordinator::messages::Heartbeat;
-use crate::request::{HandlerResult, RequestContext};
-use crate::shard::Shard;
 
 /// Processes a heartbeat.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {

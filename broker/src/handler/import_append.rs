@@ -5,15 +5,15 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_dataplane::error::HandlerError;
+use coreline_dataplane::partition::messages::{PartitionReply, PartitionRequest};
+use coreline_dataplane::request::{HandlerResult, RequestContext};
+use coreline_dataplane::shard::{Shard, ask, route};
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::message::import::{Append, AppendResponse, Refusal};
 
 use super::admin::announce;
 use super::import_control::respond;
-use crate::error::HandlerError;
-use crate::partition::messages::{PartitionReply, PartitionRequest};
-use crate::request::{HandlerResult, RequestContext};
-use crate::shard::{Shard, ask, route};
 
 /// Passes each part to the shard of its partition.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {

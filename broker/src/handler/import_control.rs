@@ -4,6 +4,10 @@ use std::rc::Rc;
 
 use bytes::{Bytes, BytesMut};
 use coreline_controller::import::{check_feature, describe};
+use coreline_dataplane::error::HandlerError;
+use coreline_dataplane::request::{HandlerResult, RequestContext, Response};
+use coreline_dataplane::shard::Shard;
+use coreline_dataplane::shard::topic::id_reuse;
 use coreline_status::health::ANY_RUN;
 use coreline_wire::api::ApiKey;
 use coreline_wire::error_code::ErrorCode;
@@ -11,15 +15,11 @@ use coreline_wire::message::import::{self, Begin, Control, Imports, Refusal};
 
 use super::admin::{submit, wrong_answer};
 use crate::controller::{ApiError, ControllerRequest, ControllerResponse};
-use crate::error::HandlerError;
-use crate::request::{HandlerResult, RequestContext, Response};
-use crate::shard::Shard;
-use crate::shard::topic::id_reuse;
 
 /// Passes the request to the controller, unless it is about a pause of this node.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
     let control = Control::decode(&body).map_err(|error| HandlerError::close(error.to_string()))?;
-    let (pauses, now_us) = (&shard.lifecycle.commit_pause, crate::time::monotonic_us());
+    let (pauses, now_us) = (&shard.lifecycle.commit_pause, coreline_dataplane::time::monotonic_us());
     answer(match control {
         Control::PauseCommits { ms } => match pauses.begin(now_us, ms) {
             Some(run) => Ok(Imports { run, ..Imports::default() }),

@@ -9,6 +9,16 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use coreline_client::configs::{EFFECT_TAG, Effect};
+use coreline_dataplane::request::{HandlerResult, RequestContext};
+use coreline_dataplane::runtime::blocking;
+use coreline_dataplane::runtime::yield_budget::Pace;
+use coreline_dataplane::shard::Shard;
+use coreline_metadata::config::alter::{self, AlterEntry, AlterError, AlterOp};
+use coreline_metadata::config::effective::with_topic_overrides;
+use coreline_metadata::config::resource::{self, Target};
+use coreline_metadata::config::{Config, ConfigMap, certificate_reload, registry};
+use coreline_metadata::{ConfigResourceKind, MetadataImage};
+use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
 use kafka_protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
@@ -16,18 +26,8 @@ use kafka_protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterC
 use super::alter_configs::{self, Plan};
 use super::broker_logger::{self, BROKER_LOGGER};
 use super::{codec, config_losses};
-use crate::config::alter::{self, AlterEntry, AlterError, AlterOp};
-use crate::config::effective::with_topic_overrides;
-use crate::config::resource::{self, Target};
-use crate::config::{Config, ConfigMap, certificate_reload, registry};
 use crate::controller::ApiError;
 use crate::controller::api::ConfigAlteration;
-use crate::metadata::{ConfigResourceKind, MetadataImage};
-use crate::request::{HandlerResult, RequestContext};
-use crate::runtime::blocking;
-use crate::runtime::yield_budget::Pace;
-use crate::shard::Shard;
-use coreline_wire::error_code::ErrorCode;
 
 /// Responds when the change is committed and applied on every shard.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
@@ -149,7 +149,6 @@ fn plan_one(config: &Config, image: &MetadataImage, asked: &AlterConfigsResource
 #[cfg(test)]
 mod tests {
     use futures_lite::future::block_on;
-
     use kafka_protocol::protocol::StrBytes;
 
     use super::*;
@@ -239,9 +238,9 @@ mod tests {
     fn a_default_of_all_brokers_reaches_topics() {
         let mut world = World::with_topics(&["t"]);
         assert_eq!(run(&mut world, asked(4, "", &[("log.retention.ms", 0, Some("9"))])), Ok(()));
-        let settings = crate::config::effective::topic_settings(&Config::default(), &world.image, "t");
+        let settings = coreline_metadata::config::effective::topic_settings(&Config::default(), &world.image, "t");
         assert_eq!(settings.retention_ms, 9);
         assert_eq!(run(&mut world, asked(4, "1", &[("log.retention.ms", 0, Some("8"))])), Ok(()));
-        assert_eq!(crate::config::effective::topic_settings(&Config::default(), &world.image, "t").retention_ms, 8);
+        assert_eq!(coreline_metadata::config::effective::topic_settings(&Config::default(), &world.image, "t").retention_ms, 8);
     }
 }

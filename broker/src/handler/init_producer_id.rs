@@ -8,6 +8,9 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_coordinator::transaction::messages::Step;
+use coreline_dataplane::request::{HandlerResult, RequestContext};
+use coreline_dataplane::shard::{Shard, producer_ids, transaction};
 use coreline_wire::acl::ResourceType;
 use coreline_wire::api::ApiKey;
 use coreline_wire::error_code::ErrorCode;
@@ -15,9 +18,6 @@ use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
 
 use super::codec;
 use super::transactions::producer;
-use crate::coordinator::transaction::messages::Step;
-use crate::request::{HandlerResult, RequestContext};
-use crate::shard::{Shard, producer_ids, transaction};
 
 /// Assigns a producer id and an epoch.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {

@@ -13,15 +13,15 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_coordinator::messages::{JoinAnswer, JoinGroup, JoinedMember};
+use coreline_dataplane::request::{HandlerResult, RequestContext};
+use coreline_dataplane::shard::Shard;
 use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::join_group_response::JoinGroupResponseMember;
 use kafka_protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 use kafka_protocol::protocol::StrBytes;
 
 use super::codec;
-use crate::coordinator::messages::{JoinAnswer, JoinGroup, JoinedMember};
-use crate::request::{HandlerResult, RequestContext};
-use crate::shard::Shard;
 
 /// First version with a rebalance timeout.
 const REBALANCE_TIMEOUT_VERSION: i16 = 1;

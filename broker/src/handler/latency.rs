@@ -6,15 +6,15 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use coreline_dataplane::runtime::blocking;
+use coreline_dataplane::security::gate::Gate;
+use coreline_dataplane::shard::Shard;
+use coreline_dataplane::shard::node::{host_check, latency};
 use coreline_status::latency::samples::{Question, Scope};
 use coreline_wire::acl::{CLUSTER_NAME, ResourceType};
 use coreline_wire::error_code::ErrorCode;
 
 use super::describe_cluster::hidden;
-use crate::runtime::blocking;
-use crate::security::gate::Gate;
-use crate::shard::Shard;
-use crate::shard::node::{host_check, latency};
 
 const QUESTION_BYTES_MAX: usize = 2048;
 

@@ -7,6 +7,9 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_coordinator::messages::{LeaveAnswer, LeaveGroup, LeavingMember};
+use coreline_dataplane::request::{HandlerResult, RequestContext};
+use coreline_dataplane::shard::Shard;
 use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::leave_group_response::MemberResponse;
 use kafka_protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
@@ -14,9 +17,6 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::codec;
 use super::join_group::reason_for_log;
-use crate::coordinator::messages::{LeaveAnswer, LeaveGroup, LeavingMember};
-use crate::request::{HandlerResult, RequestContext};
-use crate::shard::Shard;
 
 /// First version with several members.
 const BATCHED_VERSION: i16 = 3;

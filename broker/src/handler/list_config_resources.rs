@@ -8,15 +8,15 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_dataplane::request::{HandlerResult, RequestContext};
+use coreline_dataplane::shard::Shard;
+use coreline_metadata::{ConfigResourceKind, MetadataImage};
 use coreline_wire::acl::ResourceType;
 use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::list_config_resources_response::ConfigResource;
 use kafka_protocol::messages::{ListConfigResourcesRequest, ListConfigResourcesResponse};
 
 use super::codec;
-use crate::metadata::{ConfigResourceKind, MetadataImage};
-use crate::request::{HandlerResult, RequestContext};
-use crate::shard::Shard;
 
 const TOPIC: i8 = ConfigResourceKind::Topic as i8;
 const BROKER: i8 = ConfigResourceKind::Broker as i8;
@@ -70,7 +70,7 @@ mod tests {
     fn world() -> World {
         let mut world = World::with_topics(&["b", "a"]);
         for (kind, name) in [(ConfigResourceKind::ClientMetrics, "m"), (ConfigResourceKind::Group, "g"), (ConfigResourceKind::Group, "f")] {
-            let resource = crate::metadata::ConfigResource { kind, name: name.into() };
+            let resource = coreline_metadata::ConfigResource { kind, name: name.into() };
             let entries = vec![("x".to_string(), Some("y".to_string()))];
             world.alter(ConfigAlteration { resource, replace_all: false, entries }).expect("altered");
         }

@@ -9,14 +9,14 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_coordinator::messages::{self, ListAnswer, ListGroups};
+use coreline_dataplane::request::{HandlerResult, RequestContext};
+use coreline_dataplane::shard::Shard;
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::messages::{GroupId, ListGroupsRequest, ListGroupsResponse};
 use kafka_protocol::protocol::StrBytes;
 
 use super::codec;
-use crate::coordinator::messages::{self, ListAnswer, ListGroups};
-use crate::request::{HandlerResult, RequestContext};
-use crate::shard::Shard;
 
 /// First version with states.
 const STATE_VERSION: i16 = 4;

@@ -15,6 +15,12 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_dataplane::error::HandlerError;
+use coreline_dataplane::partition::messages::{OffsetFound, OffsetQuery, PartitionReply, PartitionRequest};
+use coreline_dataplane::partition::read::lookup::marker;
+use coreline_dataplane::request::{HandlerResult, RequestContext};
+use coreline_dataplane::runtime::yield_budget::Pace;
+use coreline_dataplane::shard::{Shard, ask, route};
 use coreline_wire::TopicPartition;
 use coreline_wire::api::ApiKey;
 use coreline_wire::error_code::ErrorCode;
@@ -24,12 +30,6 @@ use kafka_protocol::messages::list_offsets_response::{ListOffsetsPartitionRespon
 use kafka_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 
 use super::codec;
-use crate::error::HandlerError;
-use crate::partition::messages::{OffsetFound, OffsetQuery, PartitionReply, PartitionRequest};
-use crate::partition::read::lookup::marker;
-use crate::request::{HandlerResult, RequestContext};
-use crate::runtime::yield_budget::Pace;
-use crate::shard::{Shard, ask, route};
 
 /// First version with this special (negative) timestamp; `None` if there is none.
 fn marker_version_min(timestamp: i64) -> Option<i16> {

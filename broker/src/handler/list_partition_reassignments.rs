@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_dataplane::request::{HandlerResult, RequestContext};
+use coreline_dataplane::shard::Shard;
+use coreline_metadata::{MetadataImage, PartitionImage, TopicImage};
 use coreline_wire::acl::ResourceType;
 use kafka_protocol::messages::list_partition_reassignments_response::{OngoingPartitionReassignment, OngoingTopicReassignment};
 use kafka_protocol::messages::{ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, TopicName};
 
 use super::codec;
 use super::metadata::protocol_ids;
-use crate::metadata::{MetadataImage, PartitionImage, TopicImage};
-use crate::request::{HandlerResult, RequestContext};
-use crate::shard::Shard;
 
 /// Responds from this shard's metadata image. As in Kafka, missing partitions are omitted.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {

@@ -6,6 +6,13 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_coordinator::group::compile_pattern;
+use coreline_coordinator::transaction::messages::{Request, Response};
+use coreline_coordinator::transaction::record::State;
+use coreline_dataplane::request::{HandlerResult, RequestContext};
+use coreline_dataplane::runtime::yield_budget::Pace;
+use coreline_dataplane::shard::{Shard, transaction};
+use coreline_dataplane::time;
 use coreline_wire::acl::ResourceType;
 use coreline_wire::error_code::ErrorCode;
 use hashbrown::HashSet;
@@ -13,13 +20,6 @@ use kafka_protocol::messages::list_transactions_response::TransactionState;
 use kafka_protocol::messages::{ListTransactionsRequest, ListTransactionsResponse, TransactionalId};
 
 use super::codec;
-use crate::coordinator::group::compile_pattern;
-use crate::coordinator::transaction::messages::{Request, Response};
-use crate::coordinator::transaction::record::State;
-use crate::request::{HandlerResult, RequestContext};
-use crate::runtime::yield_budget::Pace;
-use crate::shard::{Shard, transaction};
-use crate::time;
 
 /// States that Kafka knows and no id is ever in.
 const PASSING_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];

@@ -16,6 +16,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use coreline_dataplane::request::{HandlerResult, RequestContext, Response};
+use coreline_dataplane::runtime::yield_budget::Pace;
+use coreline_dataplane::runtime::{clock, compute};
+use coreline_dataplane::security::gate::Gate;
+use coreline_dataplane::shard::Shard;
+use coreline_metadata::disks::Disks;
+use coreline_metadata::image::{PartitionImage, is_internal_topic};
+use coreline_metadata::{MetadataImage, TopicImage, topic_name};
 use coreline_wire::acl::ResourceType;
 use coreline_wire::api::ApiKey;
 use coreline_wire::error_code::ErrorCode;
@@ -27,14 +35,6 @@ use kafka_protocol::messages::{BrokerId, MetadataRequest, MetadataResponse, Topi
 use super::admin::{OPERATIONS_NOT_ASKED, submit, topic_id, uuid};
 use super::codec;
 use crate::controller::{ControllerRequest, NewTopic};
-use crate::metadata::disks::Disks;
-use crate::metadata::image::{PartitionImage, is_internal_topic};
-use crate::metadata::{MetadataImage, TopicImage, topic_name};
-use crate::request::{HandlerResult, RequestContext, Response};
-use crate::runtime::yield_budget::Pace;
-use crate::runtime::{clock, compute};
-use crate::security::gate::Gate;
-use crate::shard::Shard;
 
 /// First version with requests by topic id.
 const BY_ID_VERSION: i16 = 12;
@@ -335,11 +335,12 @@ pub(super) fn protocol_ids(ids: &[ids::BrokerId]) -> Vec<BrokerId> {
 
 #[cfg(test)]
 mod tests {
+    use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
+    use kafka_protocol::protocol::Encodable;
+
     use super::*;
     use crate::controller::testing::World;
     use crate::handler::testing::open_gate;
-    use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
-    use kafka_protocol::protocol::Encodable;
 
     fn world() -> World {
         let mut world = World::with_topics(&["b", "a", "c"]);

@@ -1,14 +1,13 @@
 //! Refuses to bring a deleted topic back under a name whose ACLs allow more than those of its old one.
 
+use coreline_dataplane::request::RequestContext;
+use coreline_dataplane::shard::Shard;
+use coreline_metadata::deleted::former_name;
 use coreline_wire::acl::{CLUSTER_NAME, Cover, ResourceType};
 use coreline_wire::api::ApiKey;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::message::deleted_topics::Request;
 use coreline_wire::message::import::Refusal;
-
-use crate::metadata::deleted::former_name;
-use crate::request::RequestContext;
-use crate::shard::Shard;
 
 /// `None` also for a client that may not read the old name: it is refused for that, and learns nothing here.
 pub(super) fn refusal(shard: &Shard, ctx: &RequestContext, request: &Request) -> Option<Refusal> {

@@ -13,6 +13,10 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_coordinator::messages::{CommitAnswer, OffsetCommit, PartitionCommit, TopicCommit};
+use coreline_dataplane::request::{HandlerResult, RequestContext, Response};
+use coreline_dataplane::shard::Shard;
+use coreline_metadata::MetadataImage;
 use coreline_wire::TopicId;
 use coreline_wire::acl::ResourceType;
 use coreline_wire::api::ApiKey;
@@ -24,10 +28,6 @@ use kafka_protocol::messages::offset_commit_response::{OffsetCommitResponseParti
 use kafka_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse, TopicName};
 
 use super::codec;
-use crate::coordinator::messages::{CommitAnswer, OffsetCommit, PartitionCommit, TopicCommit};
-use crate::metadata::MetadataImage;
-use crate::request::{HandlerResult, RequestContext, Response};
-use crate::shard::Shard;
 
 /// First version with GROUP_ID_NOT_FOUND.
 const MISSING_GROUP_VERSION: i16 = 9;

@@ -6,15 +6,15 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_coordinator::messages::{OffsetDelete, OffsetDeleteAnswer};
+use coreline_dataplane::request::{HandlerResult, RequestContext};
+use coreline_dataplane::shard::Shard;
 use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::offset_delete_response::{OffsetDeleteResponsePartition, OffsetDeleteResponseTopic};
 use kafka_protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse, TopicName};
 
 use super::admin::announce;
 use super::codec;
-use crate::coordinator::messages::{OffsetDelete, OffsetDeleteAnswer};
-use crate::request::{HandlerResult, RequestContext};
-use crate::shard::Shard;
 
 /// Per topic, its name, and each partition with the error that was decided here, if any.
 type Decided = Vec<(TopicName, Vec<(i32, Option<ErrorCode>)>)>;

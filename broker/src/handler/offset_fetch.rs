@@ -14,6 +14,13 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_coordinator::messages::{FetchAnswer, FetchedOffset, OffsetFetch};
+use coreline_coordinator::partition::partition_of;
+use coreline_dataplane::request::{HandlerResult, RequestContext, Response};
+use coreline_dataplane::security::gate::Gate;
+use coreline_dataplane::shard::Shard;
+use coreline_metadata::MetadataImage;
+use coreline_metadata::image::GROUP_OFFSETS_TOPIC;
 use coreline_wire::TopicId;
 use coreline_wire::acl::ResourceType;
 use coreline_wire::error_code::ErrorCode;
@@ -27,13 +34,6 @@ use kafka_protocol::messages::{GroupId, OffsetFetchRequest, OffsetFetchResponse,
 use kafka_protocol::protocol::StrBytes;
 
 use super::codec;
-use crate::coordinator::messages::{FetchAnswer, FetchedOffset, OffsetFetch};
-use crate::coordinator::partition::partition_of;
-use crate::metadata::MetadataImage;
-use crate::metadata::image::GROUP_OFFSETS_TOPIC;
-use crate::request::{HandlerResult, RequestContext, Response};
-use crate::security::gate::Gate;
-use crate::shard::Shard;
 
 /// First version with several groups.
 const BATCHED_VERSION: i16 = 8;
@@ -91,7 +91,7 @@ async fn fetch(shard: &Rc<Shard>, ctx: &RequestContext, gate: &Gate<'_>, asked: 
     for (_, partitions) in answer.topics.iter_mut().filter(|(name, _)| is_named && !gate.topic(name)) {
         partitions.iter_mut().for_each(|offset| *offset = FetchedOffset::none(offset.partition));
     }
-    crate::shard::group::log_starts::fill_in(shard, &mut answer).await;
+    coreline_dataplane::shard::group::log_starts::fill_in(shard, &mut answer).await;
     answer
 }
 

@@ -5,6 +5,10 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_dataplane::partition::messages::{EpochFound, EpochQuery, PartitionReply, PartitionRequest};
+use coreline_dataplane::request::{HandlerResult, RequestContext};
+use coreline_dataplane::runtime::yield_budget::Pace;
+use coreline_dataplane::shard::{Shard, ask, route};
 use coreline_wire::TopicPartition;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{LeaderEpoch, Offset};
@@ -12,10 +16,6 @@ use kafka_protocol::messages::offset_for_leader_epoch_response::{EpochEndOffset,
 use kafka_protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
 
 use super::codec;
-use crate::partition::messages::{EpochFound, EpochQuery, PartitionReply, PartitionRequest};
-use crate::request::{HandlerResult, RequestContext};
-use crate::runtime::yield_budget::Pace;
-use crate::shard::{Shard, ask, route};
 
 /// Handles epoch queries.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {

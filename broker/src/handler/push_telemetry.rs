@@ -5,6 +5,10 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_dataplane::request::{HandlerResult, RequestContext};
+use coreline_dataplane::shard::Shard;
+use coreline_dataplane::telemetry::otlp::{self, Point};
+use coreline_dataplane::telemetry::store::Push;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::record::Compression;
 use coreline_wire::record::compression::{CompressionError, decompress};
@@ -12,10 +16,6 @@ use kafka_protocol::messages::{PushTelemetryRequest, PushTelemetryResponse};
 
 use super::codec;
 use super::get_telemetry_subscriptions::{COMPRESSION_TYPES, with_client};
-use crate::request::{HandlerResult, RequestContext};
-use crate::shard::Shard;
-use crate::telemetry::otlp::{self, Point};
-use crate::telemetry::store::Push;
 
 /// Responds when the metrics are stored.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {

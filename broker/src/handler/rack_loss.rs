@@ -6,20 +6,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use coreline_dataplane::runtime::yield_budget::Pace;
+use coreline_dataplane::runtime::{ShardId, blocking};
+use coreline_dataplane::security::gate::Gate;
+use coreline_dataplane::shard::{Shard, ShardReply, ShardRequest};
+use coreline_metadata::MetadataImage;
+use coreline_metadata::config::promise::Promise;
+use coreline_metadata::disks::Disks;
+use coreline_metadata::racks::RackRules;
 use coreline_status::rack_loss::{Case, Fate, Harm, Outlook, Replica};
 use coreline_wire::TopicPartition;
 use coreline_wire::acl::{CLUSTER_NAME, ResourceType};
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::BrokerId;
-
-use crate::config::promise::Promise;
-use crate::metadata::MetadataImage;
-use crate::metadata::disks::Disks;
-use crate::metadata::racks::RackRules;
-use crate::runtime::yield_budget::Pace;
-use crate::runtime::{ShardId, blocking};
-use crate::security::gate::Gate;
-use crate::shard::{Shard, ShardReply, ShardRequest};
 
 /// The content of the field, or the error of the response.
 pub(super) async fn answer(shard: &Shard, gate: &Gate<'_>, question: &[u8]) -> Result<Bytes, (ErrorCode, String)> {

@@ -3,6 +3,8 @@
 //! `dispatch.rs` calls this in place of the handler. An API that has no answer here closes the connection.
 
 use bytes::Bytes;
+use coreline_dataplane::error::HandlerError;
+use coreline_dataplane::request::{HandlerResult, RequestContext};
 use coreline_wire::api::ApiKey;
 use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::alter_replica_log_dirs_response::{AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult};
@@ -14,8 +16,6 @@ use super::{
     alter_client_quotas, alter_partition_reassignments, alter_user_scram_credentials, codec, create_acls, delete_acls, elect_leaders,
 };
 use crate::controller::ApiError;
-use crate::error::HandlerError;
-use crate::request::{HandlerResult, RequestContext};
 
 /// The answer to a refused request.
 pub fn answer(api: ApiKey, ctx: &RequestContext, body: Bytes) -> HandlerResult {

@@ -5,12 +5,12 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_dataplane::request::{HandlerResult, RequestContext};
+use coreline_dataplane::shard::Shard;
 use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::{SaslHandshakeRequest, SaslHandshakeResponse};
 
 use super::codec;
-use crate::request::{HandlerResult, RequestContext};
-use crate::shard::Shard;
 
 /// Responds immediately, with ILLEGAL_SASL_STATE.
 pub async fn handle(_: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {

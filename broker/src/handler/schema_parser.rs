@@ -6,6 +6,8 @@ use std::collections::BTreeMap;
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{Mutex, PoisonError};
 
+use coreline_dataplane::runtime::{blocking, simulation};
+use coreline_metadata::schemas::{Digest, digest};
 use coreline_registry::{Code, Compatibility, RegistryError, SchemaType, TextFormat};
 use coreline_schema::{Direction, Error, Format, Parsers, Reference, Schema};
 use futures_channel::oneshot;
@@ -14,8 +16,6 @@ use nix::unistd::Pid;
 
 use crate::controller::schemas::Outcome;
 use crate::controller::schemas::check::{Keys, Parsed, Parser, Source};
-use crate::metadata::schemas::{Digest, digest};
-use crate::runtime::{blocking, simulation};
 
 /// Most jobs that wait. Further requests get [`Code::Unavailable`].
 const WAITING_MAX: usize = 1024;
@@ -58,7 +58,7 @@ fn start() -> std::io::Result<SyncSender<Job>> {
     std::thread::Builder::new().name("schemas".into()).spawn(move || {
         // It has inherited the core of a shard. If this fails, it only stays there.
         let _ = sched_getaffinity(Pid::this()).and_then(|cpus| sched_setaffinity(Pid::from_raw(0), &cpus));
-        crate::sys::lower_this_thread();
+        coreline_dataplane::sys::lower_this_thread();
         let parser = Formats(Parsers::new());
         receiver.into_iter().for_each(|job| job(&parser));
     })?;

@@ -8,6 +8,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use coreline_dataplane::runtime::{ShardId, clock};
+use coreline_dataplane::security::gate::Gate;
+use coreline_dataplane::shard::{Shard, ShardReply, ShardRequest};
 use coreline_status::self_test::{DiskFigures, Outcome, STEP_WITHIN, Step};
 use coreline_text::figures::show_bytes;
 use coreline_tuning::knob::ProbeKind;
@@ -15,10 +18,6 @@ use coreline_tuning::prove::disk::DiskFile;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::BrokerId;
 use futures_channel::oneshot;
-
-use crate::runtime::{ShardId, clock};
-use crate::security::gate::Gate;
-use crate::shard::{Shard, ShardReply, ShardRequest};
 
 /// For the flushes, and again for the appends.
 const DISK_TIME: Duration = Duration::from_secs(1);

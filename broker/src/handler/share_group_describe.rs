@@ -5,6 +5,9 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_coordinator::messages::{ConsumerDescribeAnswer, DescribedConsumer, TopicShare};
+use coreline_dataplane::request::{HandlerResult, RequestContext};
+use coreline_dataplane::shard::Shard;
 use coreline_metadata::feature;
 use coreline_wire::acl::ResourceType;
 use kafka_protocol::messages::share_group_describe_response::{Assignment, DescribedGroup, Member, TopicPartitions};
@@ -13,9 +16,6 @@ use kafka_protocol::messages::{ShareGroupDescribeRequest, TopicName};
 use super::admin::{OPERATIONS_NOT_ASKED, check_group, text, uuid};
 use super::codec::{self, ArrayAnswer};
 use super::consumer_group_describe::if_topics_are_visible;
-use crate::coordinator::messages::{ConsumerDescribeAnswer, DescribedConsumer, TopicShare};
-use crate::request::{HandlerResult, RequestContext};
-use crate::shard::Shard;
 
 /// Describes groups.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {

@@ -6,6 +6,10 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_coordinator::messages::{ConsumerHeartbeatAnswer, ShareHeartbeat};
+use coreline_dataplane::request::{HandlerResult, RequestContext};
+use coreline_dataplane::shard::Shard;
+use coreline_dataplane::shard::share::starts;
 use coreline_metadata::feature;
 use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::share_group_heartbeat_response::{Assignment, TopicPartitions};
@@ -13,10 +17,6 @@ use kafka_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatRe
 
 use super::admin::{check_group, text, uuid};
 use super::codec;
-use crate::coordinator::messages::{ConsumerHeartbeatAnswer, ShareHeartbeat};
-use crate::request::{HandlerResult, RequestContext};
-use crate::shard::Shard;
-use crate::shard::share::starts;
 
 /// Processes a heartbeat.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {

@@ -5,14 +5,13 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use coreline_coordinator::group::share::StateTopic;
+use coreline_coordinator::messages::{HOLD_MS, ShareStep, ShareTopics};
+use coreline_coordinator::share::record::Snapshot;
+use coreline_dataplane::runtime::clock;
+use coreline_dataplane::shard::Shard;
+use coreline_dataplane::shard::share::admin;
 use coreline_wire::{ErrorCode, TopicId, TopicPartition};
-
-use crate::coordinator::group::share::StateTopic;
-use crate::coordinator::messages::{HOLD_MS, ShareStep, ShareTopics};
-use crate::coordinator::share::record::Snapshot;
-use crate::runtime::clock;
-use crate::shard::Shard;
-use crate::shard::share::admin;
 
 /// Sets start offsets, and creates the group if it is missing. `topics` must list their partitions.
 pub(super) async fn reset(

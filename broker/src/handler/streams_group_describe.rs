@@ -5,6 +5,9 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_dataplane::request::{HandlerResult, RequestContext};
+use coreline_dataplane::security::gate::Gate;
+use coreline_dataplane::shard::Shard;
 use coreline_metadata::feature;
 use coreline_wire::acl::ResourceType;
 use coreline_wire::error_code::ErrorCode;
@@ -13,9 +16,6 @@ use coreline_wire::message::streams_group_describe::{DescribedStreamsGroup, Stre
 
 use super::admin::check_group;
 use super::codec::{self, ArrayAnswer};
-use crate::request::{HandlerResult, RequestContext};
-use crate::security::gate::Gate;
-use crate::shard::Shard;
 
 /// Describes groups.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {

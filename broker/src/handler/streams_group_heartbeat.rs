@@ -7,6 +7,9 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_coordinator::messages::{StreamsAnswer, StreamsHeartbeat};
+use coreline_dataplane::request::{HandlerResult, RequestContext, Response};
+use coreline_dataplane::shard::Shard;
 use coreline_metadata::feature;
 use coreline_wire::acl::ResourceType;
 use coreline_wire::message::flexible::Flexible;
@@ -16,9 +19,6 @@ use coreline_wire::{ApiKey, ErrorCode};
 use super::admin::{ask_controller, check, check_group, only_valid, within_mutation_quota, wrong_answer};
 use super::codec;
 use crate::controller::{ControllerRequest, ControllerResponse, NewTopic};
-use crate::coordinator::messages::{StreamsAnswer, StreamsHeartbeat};
-use crate::request::{HandlerResult, RequestContext, Response};
-use crate::shard::Shard;
 
 /// Processes a heartbeat.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {

@@ -9,14 +9,14 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_coordinator::messages::{SyncAnswer, SyncGroup};
+use coreline_dataplane::request::{HandlerResult, RequestContext};
+use coreline_dataplane::shard::Shard;
 use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 use kafka_protocol::protocol::StrBytes;
 
 use super::codec;
-use crate::coordinator::messages::{SyncAnswer, SyncGroup};
-use crate::request::{HandlerResult, RequestContext};
-use crate::shard::Shard;
 
 /// First version with protocol type and name, which are required.
 const PROTOCOL_VERSION: i16 = 5;

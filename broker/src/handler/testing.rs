@@ -1,8 +1,7 @@
 //! What the unit tests of handlers share.
 
+use coreline_dataplane::security::gate::Gate;
 use coreline_metadata::access;
-
-use crate::security::gate::Gate;
 
 /// A gate with authorization off.
 pub(super) fn open_gate(listener: &str) -> Gate<'_> {

@@ -3,6 +3,10 @@
 //! The report needs Describe on the cluster, and has only the topics that the client may describe. A claim needs Alter on the cluster.
 
 use bytes::Bytes;
+use coreline_dataplane::runtime::blocking;
+use coreline_dataplane::runtime::yield_budget::Pace;
+use coreline_dataplane::security::gate::Gate;
+use coreline_dataplane::shard::{Shard, ShardReply, ShardRequest};
 use coreline_tier::Flaw;
 use coreline_tier::entry::Entry;
 use coreline_tier::report::{Question, Report, SUSPECTS_MAX, TieredTopic};
@@ -10,11 +14,6 @@ use coreline_wire::TopicPartition;
 use coreline_wire::acl::{CLUSTER_NAME, ResourceType};
 use coreline_wire::api::ApiKey;
 use coreline_wire::error_code::ErrorCode;
-
-use crate::runtime::blocking;
-use crate::runtime::yield_budget::Pace;
-use crate::security::gate::Gate;
-use crate::shard::{Shard, ShardReply, ShardRequest};
 
 /// The content of the field, or the error of the response.
 pub(super) async fn answer(shard: &Shard, gate: &Gate<'_>, question: &[u8]) -> Result<Bytes, (ErrorCode, String)> {
@@ -62,7 +61,7 @@ pub(super) async fn answer(shard: &Shard, gate: &Gate<'_>, question: &[u8]) -> R
     };
     let mut pace = Pace::new();
     for (topic, tier) in image.tiers.topics.iter().filter_map(|(id, tier)| Some((image.topic(*id)?, tier))) {
-        if !gate.sees(ResourceType::Topic, crate::metadata::deleted::former_name(&topic.name)) {
+        if !gate.sees(ResourceType::Topic, coreline_metadata::deleted::former_name(&topic.name)) {
             report.hides_topics = true;
             continue;
         }

@@ -3,17 +3,17 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use coreline_dataplane::request::RequestContext;
+use coreline_dataplane::security::token::TokenKey;
+use coreline_dataplane::shard::Shard;
+use coreline_dataplane::time;
+use coreline_metadata::security_users::DelegationToken;
 use coreline_wire::error_code::ErrorCode;
 
 use super::admin::ask_controller;
 use crate::controller::security::{SecurityRequest, SecurityResponse};
 use crate::controller::security_tokens::TokenChange;
 use crate::controller::{ControllerRequest, ControllerResponse};
-use crate::metadata::security_users::DelegationToken;
-use crate::request::RequestContext;
-use crate::security::token::TokenKey;
-use crate::shard::Shard;
-use crate::time;
 
 /// The requests have no timeout field.
 const TIMEOUT_MS: i32 = 30_000;

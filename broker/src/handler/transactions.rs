@@ -1,8 +1,7 @@
 //! What the handlers of transactions share.
 
+use coreline_dataplane::partition::claim::Producer;
 use coreline_wire::ids::{ProducerEpoch, ProducerId};
-
-use crate::partition::claim::Producer;
 
 /// The producer that a request names.
 pub(super) fn producer(id: kafka_protocol::messages::ProducerId, epoch: i16) -> Producer {

@@ -11,6 +11,13 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_coordinator::messages::{OffsetCommit, PartitionCommit};
+use coreline_coordinator::partition::partition_of;
+use coreline_dataplane::partition::claim::{Permit, Producer, Question};
+use coreline_dataplane::request::{HandlerResult, RequestContext};
+use coreline_dataplane::shard::Shard;
+use coreline_dataplane::shard::transaction::relay;
+use coreline_metadata::image::GROUP_OFFSETS_TOPIC;
 use coreline_wire::TopicPartition;
 use coreline_wire::acl::ResourceType;
 use coreline_wire::api::ApiKey;
@@ -24,13 +31,6 @@ use kafka_protocol::messages::{TopicName, TxnOffsetCommitRequest, TxnOffsetCommi
 use super::codec;
 use super::offset_commit::{self, Asked, Outcomes};
 use super::transactions::producer;
-use crate::coordinator::messages::{OffsetCommit, PartitionCommit};
-use crate::coordinator::partition::partition_of;
-use crate::metadata::image::GROUP_OFFSETS_TOPIC;
-use crate::partition::claim::{Permit, Producer, Question};
-use crate::request::{HandlerResult, RequestContext};
-use crate::shard::Shard;
-use crate::shard::transaction::relay;
 
 /// First version that adds the partition.
 const ADDING_VERSION: i16 = 5;

@@ -3,14 +3,14 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_dataplane::request::{HandlerResult, RequestContext};
+use coreline_dataplane::shard::Shard;
 use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 
 use super::admin::{ask_controller, text, wrong_answer};
 use super::codec;
 use crate::controller::{ApiError, ControllerRequest, ControllerResponse};
-use crate::request::{HandlerResult, RequestContext};
-use crate::shard::Shard;
 
 /// The request has no timeout field.
 const TIMEOUT_MS: i32 = 30_000;

@@ -6,6 +6,8 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_dataplane::request::{HandlerResult, RequestContext};
+use coreline_dataplane::shard::Shard;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::BrokerId;
 use kafka_protocol::messages::update_features_response::UpdatableFeatureResult;
@@ -15,8 +17,6 @@ use super::admin::{ask_controller, text, wrong_answer};
 use super::codec;
 use crate::controller::api::{FeatureUpdate, UpgradeType};
 use crate::controller::{ApiError, ControllerRequest, ControllerResponse};
-use crate::request::{HandlerResult, RequestContext};
-use crate::shard::Shard;
 
 /// Responds when every shard has the new levels.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {

@@ -7,6 +7,10 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_dataplane::partition::claim::{Cause, Marker};
+use coreline_dataplane::request::{HandlerResult, RequestContext};
+use coreline_dataplane::shard::Shard;
+use coreline_dataplane::shard::transaction::markers;
 use coreline_wire::TopicPartition;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::message::WriteTxnMarkersRequest;
@@ -18,10 +22,6 @@ use kafka_protocol::messages::{TopicName, WriteTxnMarkersResponse};
 
 use super::codec;
 use super::transactions::producer;
-use crate::partition::claim::{Cause, Marker};
-use crate::request::{HandlerResult, RequestContext};
-use crate::shard::Shard;
-use crate::shard::transaction::markers;
 
 /// The first transaction version in which an end raises the epoch.
 const RAISING_VERSION: i8 = 2;

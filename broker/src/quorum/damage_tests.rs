@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use coreline_metadata::MetadataImage;
 use coreline_storage::data_dir::DataDir;
 use coreline_storage::io::DirectDisk;
 use coreline_storage::verify::Severity;
@@ -19,7 +20,6 @@ use super::log_file::LogFileConfig;
 use super::runtime::QuorumRuntime;
 use crate::controller::testing::World;
 use crate::controller::{ControllerRequest, NewTopic};
-use crate::metadata::MetadataImage;
 use crate::start::log_tool::metadata::{Found, read};
 
 fn config(salt: u64) -> QuorumConfig {

@@ -12,6 +12,9 @@ use std::sync::Arc;
 #[cfg(test)]
 use std::time::Duration;
 
+use coreline_dataplane::purgatory::Watermark;
+use coreline_metadata::record::MetadataRecord;
+use coreline_metadata::{MetadataDelta, MetadataImage};
 use coreline_storage::error::StorageError;
 use coreline_storage::io::Disk;
 use coreline_wire::ids::BrokerId;
@@ -26,9 +29,6 @@ use super::mark::{Mark, shorter_than_mark};
 use super::state_machine::{MetadataState, Snapshots, StateMachine};
 use super::store::{LogReader, LogStore};
 use super::types::{LogId, Membership, QuorumTypes, RecordBatch};
-use crate::metadata::record::MetadataRecord;
-use crate::metadata::{MetadataDelta, MetadataImage};
-use crate::purgatory::Watermark;
 
 /// Settings of the quorum.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -71,7 +71,7 @@ impl QuorumConfig {
     pub fn shrunk(self) -> QuorumConfig {
         let log = LogFileConfig { file_bytes_max: 128 * 1024, prewrite_bytes: 16 * 1024 };
         let by_salt = if self.salt.is_multiple_of(3) { 8 } else { self.snapshot_entries };
-        QuorumConfig { log, snapshot_entries: crate::runtime::simulation::snapshot_entries().unwrap_or(by_salt), ..self }
+        QuorumConfig { log, snapshot_entries: coreline_dataplane::runtime::simulation::snapshot_entries().unwrap_or(by_salt), ..self }
     }
 }
 
@@ -247,7 +247,7 @@ impl<D: Disk> QuorumHandle<D> {
     /// Waits until a snapshot covers the log up to an index.
     #[cfg(test)]
     pub async fn wait_for_snapshot(&self, index: u64, within: Duration) -> Result<(), QuorumError> {
-        use crate::runtime::clock;
+        use coreline_dataplane::runtime::clock;
         let purged = async {
             while self.log.with(|content| content.purged.is_none_or(|last| last.index < index)) {
                 clock::sleep(Duration::from_millis(1)).await;

@@ -7,6 +7,9 @@ use std::cell::{Cell, OnceCell};
 use std::sync::Arc;
 use std::time::Duration;
 
+use coreline_dataplane::purgatory::Watermark;
+use coreline_dataplane::runtime::clock;
+use coreline_metadata::planted::planted;
 use coreline_storage::disks::NodeDisks;
 use coreline_storage::error::{StorageError, StorageResult};
 use coreline_storage::io::Disk;
@@ -14,9 +17,6 @@ use coreline_storage::snapshot_file::SnapshotFile;
 use futures_lite::future::or;
 
 use super::log_file::LogFiles;
-use crate::planted::planted;
-use crate::purgatory::Watermark;
-use crate::runtime::clock;
 
 /// A small file, and the disk that it is on.
 pub(super) type Placed<D> = (D, SnapshotFile);

@@ -10,6 +10,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use coreline_dataplane::runtime::blocking::compute;
+use coreline_dataplane::runtime::clock;
+use coreline_metadata::record::MetadataRecord;
+use coreline_metadata::replay::replay;
+use coreline_metadata::{MetadataDelta, MetadataImage};
 use coreline_storage::error::{StorageError, StorageResult};
 use coreline_storage::io::Disk;
 use openraft::errors::RaftError;
@@ -26,11 +31,6 @@ use super::snapshot::CONTENT_BYTES_MAX;
 use super::state_machine::{self, StateMachine};
 use super::store::LogStore;
 use super::types::{LogId, QuorumTypes, RecordBatch, Vote};
-use crate::metadata::record::MetadataRecord;
-use crate::metadata::replay::replay;
-use crate::metadata::{MetadataDelta, MetadataImage};
-use crate::runtime::blocking::compute;
-use crate::runtime::clock;
 
 /// Longest wait of a leader for its earlier entries. Requests that wait longer are sent to the leader again.
 const READY_WITHIN: Duration = Duration::from_secs(1);

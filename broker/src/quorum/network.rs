@@ -8,6 +8,8 @@ use std::io;
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_dataplane::runtime::clock;
+use coreline_metadata::planted::planted;
 use futures_util::future::LocalBoxFuture;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
@@ -19,8 +21,6 @@ use serde::{Deserialize, Serialize};
 
 use super::stored::{Blob, StoredEntry, StoredLogId, StoredVote};
 use super::types::{Entry, LogId, MetadataSnapshot, QuorumTypes, Vote};
-use crate::planted::planted;
-use crate::runtime::clock;
 
 /// Bytes of a snapshot in one message.
 const PIECE_BYTES: usize = 1024 * 1024;

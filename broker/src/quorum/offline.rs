@@ -6,6 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use coreline_dataplane::error::{Fatal, judge_metadata_log, judge_storage};
+use coreline_dataplane::random;
+use coreline_metadata::MetadataImage;
+use coreline_metadata::record::MetadataRecord;
 use coreline_reactor::Executor;
 use coreline_storage::data_dir::DataDir;
 use coreline_storage::io::{DirectDisk, Disk};
@@ -19,10 +23,6 @@ use super::state_machine::{self, StateMachine};
 use super::store::LogStore;
 use super::stored::StoredVote;
 use super::types::{LogId, Membership, SnapshotMeta, StoredMembership};
-use crate::error::{Fatal, judge_metadata_log, judge_storage};
-use crate::metadata::MetadataImage;
-use crate::metadata::record::MetadataRecord;
-use crate::random;
 
 /// Commits the records that `decide` returns for the image. They are durable when this returns. Nothing changes when `decide` fails or
 /// returns no records. The caller must hold the directory's lock.

@@ -10,6 +10,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use coreline_dataplane::runtime::clock;
+use coreline_dataplane::runtime::task_queue::{self, Queue};
+use coreline_dataplane::{random, time};
 use coreline_storage::data_dir::DataDir;
 use coreline_storage::disks::roster::Roster;
 use coreline_storage::disks::start::OpenDisks;
@@ -24,10 +27,6 @@ use super::log_content::LogContent;
 use super::log_file::{LogFileConfig, LogFiles};
 use super::stored::{FrameBody, StoredEntry};
 use super::{mark, state_machine, store};
-use crate::random;
-use crate::runtime::clock;
-use crate::runtime::task_queue::{self, Queue};
-use crate::time;
 
 /// Time between two looks at the disks.
 const LOOK_EVERY: Duration = Duration::from_millis(250);

@@ -11,15 +11,15 @@ use std::sync::Arc;
 
 use coreline_auth::scram::Hash;
 use coreline_auth::secret::Secret;
+use coreline_metadata::MetadataDelta;
+use coreline_metadata::record::{MetadataRecord, decode_batch, encode_batch};
+use coreline_metadata::replay::replay_batch;
+use coreline_metadata::security::{self, Note, SecurityRecord};
 use coreline_storage::snapshot_file::{open_envelope, seal_envelope};
 
 use super::snapshot::{CONTENT_VERSION, version_of};
 use super::stored::{FrameBody, StoredPayload};
 use super::{frame, state_machine};
-use crate::metadata::MetadataDelta;
-use crate::metadata::record::{MetadataRecord, decode_batch, encode_batch};
-use crate::metadata::replay::replay_batch;
-use crate::metadata::security::{self, Note, SecurityRecord};
 
 /// The address of a node until it registers. It has no port, so nothing is looked up or dialled.
 pub const NO_ADDRESS: &str = "not started yet";

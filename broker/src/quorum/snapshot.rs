@@ -14,24 +14,24 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use coreline_metadata::client_quota::{QuotaEntity, QuotaEntityType, QuotaValues};
+use coreline_metadata::deleted::{StoredDeletions, legacy};
+use coreline_metadata::image::{ConfigMap, PartitionImage};
+use coreline_metadata::import::ImportImage;
+use coreline_metadata::node::DirectoryEpochs;
+use coreline_metadata::planted::planted;
+use coreline_metadata::removed_topics::RemovedTopics;
+use coreline_metadata::restore::Restore;
+use coreline_metadata::schemas::SchemaRecord;
+use coreline_metadata::security::SecurityRecord;
+use coreline_metadata::tiers::{self, TierRecord};
+use coreline_metadata::{BrokerImage, ConfigResource, ConfigResourceKind, Endpoint, ImagePosition, MetadataImage, TopicImage};
 use coreline_wire::ids::{BrokerId, LeaderEpoch, ProducerId, TopicId};
 use rkyv::rancor;
 use rkyv::util::AlignedVec;
 
 use super::snapshot_cluster::ClusterContent;
 use super::stored::{StoredLogId, StoredMembershipConfig};
-use crate::metadata::client_quota::{QuotaEntity, QuotaEntityType, QuotaValues};
-use crate::metadata::deleted::{StoredDeletions, legacy};
-use crate::metadata::image::{ConfigMap, PartitionImage};
-use crate::metadata::import::ImportImage;
-use crate::metadata::node::DirectoryEpochs;
-use crate::metadata::removed_topics::RemovedTopics;
-use crate::metadata::restore::Restore;
-use crate::metadata::schemas::SchemaRecord;
-use crate::metadata::security::SecurityRecord;
-use crate::metadata::tiers::{self, TierRecord};
-use crate::metadata::{BrokerImage, ConfigResource, ConfigResourceKind, Endpoint, ImagePosition, MetadataImage, TopicImage};
-use crate::planted::planted;
 
 /// Newest version of the content that this build reads and writes.
 pub const CONTENT_VERSION: u32 = 7;
@@ -433,8 +433,8 @@ mod tests {
     fn deleted_topics_survive_a_snapshot_that_earlier_releases_still_read() {
         let mut image = sample();
         let (gone, never) = (image.topic_id("d").expect("it exists"), TopicId([7; 16]));
-        let removal = crate::metadata::record::MetadataRecord::RemoveTopic { id: gone.0 };
-        crate::metadata::replay::replay_batch(&mut image, &mut Default::default(), &[removal]);
+        let removal = coreline_metadata::record::MetadataRecord::RemoveTopic { id: gone.0 };
+        coreline_metadata::replay::replay_batch(&mut image, &mut Default::default(), &[removal]);
         let load = |bytes: &[u8]| SnapshotContent::from_bytes(bytes).and_then(|content| content.to_image()).expect("it is read");
         let bytes = content(&image).to_bytes();
         let read = load(&bytes);
@@ -480,13 +480,13 @@ mod tests {
 
     #[test]
     fn kept_topics_survive_a_snapshot_in_the_old_form_until_they_have_a_record_of_their_own() {
-        use crate::metadata::deleted::DeletionRecord;
-        use crate::metadata::record::MetadataRecord;
+        use coreline_metadata::deleted::DeletionRecord;
+        use coreline_metadata::record::MetadataRecord;
         let mut image = sample();
         for (name, version) in [("b.c", 1), ("d", 7)] {
             let record = DeletionRecord::Delete { id: image.topic_id(name).expect("it exists"), position: 3, deleted_at_ms: 4 };
             let records = legacy::records(&image, &record).filter(|_| version == 1).unwrap_or(vec![MetadataRecord::Deletion(record)]);
-            crate::metadata::replay::replay_batch(&mut image, &mut Default::default(), &records);
+            coreline_metadata::replay::replay_batch(&mut image, &mut Default::default(), &records);
             let bytes = content(&image).to_bytes();
             let read = SnapshotContent::from_bytes(&bytes).and_then(|content| content.to_image()).expect("it is read");
             assert_eq!((version_of(&bytes), read.deletions_of(name).len(), read.content()), (version, 1, image.content()));

@@ -2,12 +2,11 @@
 
 use std::sync::Arc;
 
+use coreline_metadata::node::{DirectoryEpochs, FormerDurability};
+use coreline_metadata::restore::Restore;
+use coreline_metadata::{MetadataImage, NodeFacts, PartitionImage};
 use coreline_wire::ids::{BrokerId, TopicId, TopicPartition};
 use serde::{Deserialize, Serialize};
-
-use crate::metadata::node::{DirectoryEpochs, FormerDurability};
-use crate::metadata::restore::Restore;
-use crate::metadata::{MetadataImage, NodeFacts, PartitionImage};
 
 /// What version 1 has no place for.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

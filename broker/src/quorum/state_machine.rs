@@ -11,6 +11,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use coreline_dataplane::purgatory::Watermark;
+use coreline_dataplane::runtime::blocking::compute;
+use coreline_metadata::record::MetadataRecord;
+use coreline_metadata::replay::replay_batch;
+use coreline_metadata::{BrokerImage, ImagePosition, MetadataDelta, MetadataImage};
 use coreline_storage::error::{StorageError, StorageResult};
 use coreline_storage::io::Disk;
 use coreline_storage::snapshot_file::{self, SnapshotFile};
@@ -25,11 +30,6 @@ use super::home::{Home, Placed};
 use super::snapshot::{CONTENT_BYTES_MAX, CONTENT_VERSION, SnapshotContent, version_of};
 use super::store::LogReader;
 use super::types::{Entry, LogId, MetadataSnapshot, Payload, QuorumTypes, SnapshotMeta, StoredMembership};
-use crate::metadata::record::MetadataRecord;
-use crate::metadata::replay::replay_batch;
-use crate::metadata::{BrokerImage, ImagePosition, MetadataDelta, MetadataImage};
-use crate::purgatory::Watermark;
-use crate::runtime::blocking::compute;
 
 /// Above this number of partitions, another thread encodes the snapshot, because it would block the shard for more than about a
 /// millisecond.

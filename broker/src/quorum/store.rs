@@ -9,6 +9,7 @@ use std::ops::{Bound, Range, RangeBounds};
 use std::path::Path;
 use std::rc::Rc;
 
+use coreline_metadata::planted::planted;
 use coreline_storage::error::{StorageError, StorageResult};
 use coreline_storage::io::Disk;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
@@ -20,7 +21,6 @@ use super::log_content::LogContent;
 use super::log_file::{LogFileConfig, LogFiles};
 use super::stored::{FrameBody, StoredEntry};
 use super::types::{Entry, LogId, QuorumTypes, Vote};
-use crate::planted::planted;
 
 /// A message to another member with this many records takes no further entry.
 const RECORDS_PER_MESSAGE: usize = 20_000;

@@ -2,10 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
+use coreline_metadata::record::MetadataRecord;
 use coreline_storage::error::StorageError;
-use coreline_storage::io::DirectDisk;
-use coreline_storage::io::IoOp;
 use coreline_storage::io::sim::{CrashMode, Fault, SimDisk};
+use coreline_storage::io::{DirectDisk, IoOp};
 use futures_lite::future::block_on;
 use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, RaftLogStorage};
@@ -20,7 +20,6 @@ use super::state_machine::StateMachine;
 use super::store::LogStore;
 use super::types::{Entry, LogId, QuorumTypes, RecordBatch, Vote};
 use crate::controller::testing::Seeded;
-use crate::metadata::record::MetadataRecord;
 
 const NODE: u64 = 1;
 const SMALL: LogFileConfig = LogFileConfig { file_bytes_max: 40 * 4096, prewrite_bytes: 8 * 4096 };

@@ -3,13 +3,13 @@
 
 use std::collections::BTreeMap;
 
+use coreline_metadata::record::{decode_batch, encode_batch};
 use openraft::EntryPayload;
 use openraft::entry::RaftEntry;
 use openraft::impls::{BasicNode, leader_id_std};
 use serde::{Deserialize, Serialize};
 
 use super::types::{Entry, LogId, Membership, RecordBatch, Vote};
-use crate::metadata::record::{decode_batch, encode_batch};
 
 /// Quorum epoch and index of an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, rkyv::Archive, rkyv::Serialize, rkyv::Deserialize)]

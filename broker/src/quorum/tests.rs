@@ -3,9 +3,11 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use coreline_metadata::record::MetadataRecord;
+use coreline_metadata::schemas::{SchemaRecord, StoredSchema, VersionEntry};
+use coreline_metadata::{MetadataDelta, MetadataImage};
 use coreline_registry::{Schema, SchemaType};
-use coreline_storage::io::DirectDisk;
-use coreline_storage::io::Disk;
+use coreline_storage::io::{DirectDisk, Disk};
 use coreline_wire::ids::BrokerId;
 use openraft::AsyncRuntime;
 
@@ -13,9 +15,6 @@ use super::driver::{MetadataLog, QuorumConfig, QuorumError, QuorumHandle};
 use super::runtime::QuorumRuntime;
 use crate::controller::testing::World;
 use crate::controller::{ControllerRequest, NewTopic};
-use crate::metadata::record::MetadataRecord;
-use crate::metadata::schemas::{SchemaRecord, StoredSchema, VersionEntry};
-use crate::metadata::{MetadataDelta, MetadataImage};
 
 async fn start(root: &Path, config: QuorumConfig) -> Result<QuorumHandle<DirectDisk>, QuorumError> {
     let disk = DirectDisk::open(root).await.expect("the disk opens");

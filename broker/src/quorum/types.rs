@@ -3,8 +3,9 @@
 use std::fmt;
 use std::sync::Arc;
 
+use coreline_metadata::record::MetadataRecord;
+
 use super::runtime::QuorumRuntime;
-use crate::metadata::record::MetadataRecord;
 
 openraft::declare_raft_types!(
     /// Types of the metadata quorum: node ids are member ids, one leader per quorum epoch, payloads are record batches.

@@ -2,10 +2,9 @@
 
 use std::net::{Ipv6Addr, SocketAddr, ToSocketAddrs};
 
+use coreline_dataplane::error::Fatal;
+use coreline_metadata::config::HostPort;
 use socket2::{Domain, Socket, Type};
-
-use crate::config::HostPort;
-use crate::error::Fatal;
 
 /// The first address of a host and port.
 pub(super) fn resolve(address: &HostPort, setting: &str) -> Result<SocketAddr, Fatal> {

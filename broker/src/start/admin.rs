@@ -22,21 +22,21 @@ pub use guard::Guard;
 pub use port::{Calls, listen};
 pub use trends::record_trends;
 
-use crate::config::print;
+use coreline_dataplane::metrics::registry::{CLUSTER_HEALTH, OPEN_PORTS};
+use coreline_dataplane::metrics::render::{CONTENT_TYPE, Scope, render};
+use coreline_dataplane::metrics::{ProcessFacts, vitals};
+use coreline_dataplane::runtime::task_queue::{self, Queue, Task};
+use coreline_dataplane::runtime::{blocking, clock};
+use coreline_dataplane::security::gate::Gate;
+use coreline_dataplane::shard::Shard;
+use coreline_dataplane::shard::lifecycle::{Lifecycle, Phase};
+use coreline_dataplane::shard::messages::{ShardReply, ShardRequest};
+use coreline_dataplane::shard::node::health::{disk_silence, facts, hung_node, verdict};
+use coreline_metadata::Endpoint;
+use coreline_metadata::config::print;
+
 use crate::handler::describe_cluster::hide_topics;
 use crate::join::join_all;
-use crate::metadata::Endpoint;
-use crate::metrics::ProcessFacts;
-use crate::metrics::registry::{CLUSTER_HEALTH, OPEN_PORTS};
-use crate::metrics::render::{CONTENT_TYPE, Scope, render};
-use crate::metrics::vitals;
-use crate::runtime::task_queue::{self, Queue, Task};
-use crate::runtime::{blocking, clock};
-use crate::security::gate::Gate;
-use crate::shard::Shard;
-use crate::shard::lifecycle::{Lifecycle, Phase};
-use crate::shard::messages::{ShardReply, ShardRequest};
-use crate::shard::node::health::{disk_silence, facts, hung_node, verdict};
 use guard::{Reader, Refusal};
 use port::{Call, Page, Path, line};
 
@@ -164,13 +164,13 @@ async fn metrics(shard: &Rc<Shard>, scope: Scope, reader: &Reader) -> String {
         }
     };
     let ((), (found, uses)) = futures_lite::future::zip(named, judged(shard, None, |health| health.state())).await;
-    crate::metrics::limits::append(&mut text, &uses);
+    coreline_dataplane::metrics::limits::append(&mut text, &uses);
     CLUSTER_HEALTH.append_head(&mut text);
     for state in Health::STATES {
         text += &format!("{}{{state=\"{}\"}} {}\n", CLUSTER_HEALTH.name, state.replace(' ', "_"), u8::from(state == found));
     }
     if scope != Scope::Brief && has_names {
-        crate::telemetry::render::append(&mut text, &shard.telemetry, crate::time::monotonic_us() / 1000, &sees);
+        coreline_dataplane::telemetry::render::append(&mut text, &shard.telemetry, coreline_dataplane::time::monotonic_us() / 1000, &sees);
     }
     text
 }

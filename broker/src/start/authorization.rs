@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use crate::config::Config;
-use crate::config::authorization::at_start;
+use coreline_dataplane::error::Fatal;
+use coreline_dataplane::runtime::clock;
+use coreline_metadata::config::Config;
+use coreline_metadata::config::authorization::at_start;
+use coreline_metadata::{ConfigResource, MetadataImage};
+
 use crate::controller::{ConfigAlteration, ControllerClient, ControllerError, ControllerRequest};
-use crate::error::Fatal;
-use crate::metadata::{ConfigResource, MetadataImage};
-use crate::runtime::clock;
 
 /// Pause before the controller is asked again.
 const RETRY: Duration = Duration::from_millis(500);

@@ -15,14 +15,14 @@ use std::time::Duration;
 use coreline_cli::failure::Failure;
 use coreline_cli::inspect::{self, Files};
 use coreline_client::local::SOCKET_NAME;
+use coreline_dataplane::time;
+use coreline_metadata::config::{Config, print};
 use coreline_tuning::Facts;
 use coreline_tuning::sysfs::Root;
 use flate2::write::GzEncoder;
 use nix::unistd::{AccessFlags, access};
 
 use super::preflight::trial;
-use crate::config::{Config, print};
-use crate::time;
 
 /// The file with the settings.
 pub(super) const SETTINGS: &str = "settings.toml";

@@ -6,6 +6,11 @@
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
+use coreline_dataplane::partition::{PartitionManager, log_retention};
+use coreline_dataplane::runtime::clock;
+use coreline_dataplane::runtime::task_queue::{self, Queue, Task};
+use coreline_dataplane::shard::Shard;
+use coreline_dataplane::time;
 use coreline_storage::Store;
 use coreline_storage::cleaner::compaction::CompactionConfig;
 use coreline_storage::cleaner::scrub::ScrubTerms;
@@ -16,11 +21,6 @@ use coreline_wire::TopicPartition;
 use futures_lite::future::{or, zip};
 
 use crate::join::join_all;
-use crate::partition::{PartitionManager, log_retention};
-use crate::runtime::clock;
-use crate::runtime::task_queue::{self, Queue, Task};
-use crate::shard::Shard;
-use crate::time;
 
 /// Starts the loops. `removed` are deleted partitions of any shard whose files still exist. The loops end when the shard stops: await them
 /// after `Store::stop_cleaning`.

@@ -9,16 +9,16 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
+use coreline_cli::completions::{self, CompletionShell};
+use coreline_cli::{ConfigCommand, ToolCommand, help, kafka_words};
+use coreline_metadata::config::{Config, ConfigError, Environment, print};
 
-use crate::config::{Config, ConfigError, Environment, print};
 use crate::start::bundle::Bundle;
 use crate::start::clone::CloneCommand;
 use crate::start::dev::DevCommand;
 use crate::start::log_tool::LogCommand;
 use crate::start::preflight::trial;
 use crate::start::recover::RecoverCommand;
-use coreline_cli::completions::{self, CompletionShell};
-use coreline_cli::{ConfigCommand, ToolCommand, help, kafka_words};
 
 /// Exit code for wrong usage and wrong configuration.
 pub const EXIT_USAGE: i32 = 2;
@@ -115,7 +115,7 @@ where
                 (_, true) => trial::of_files(&config),
                 _ => [trial::of_files(&config), trial::of_host(&config)].concat(),
             };
-            if !no_check && let Ok(certificates) = crate::tls::Certificates::load(&config) {
+            if !no_check && let Ok(certificates) = coreline_dataplane::tls::Certificates::load(&config) {
                 certificates.missing_names(&config).iter().for_each(|warning| eprintln!("coreline: warning: {warning}"));
             }
             if reasons.is_empty() { Ok(Command::Print(printed)) } else { Err(CliError::NoStart { printed, reasons }) }
@@ -152,7 +152,7 @@ impl std::fmt::Display for CliError {
             CliError::Usage(error) => write!(f, "{error}"),
             CliError::Man(why) => write!(f, "coreline: cannot write man pages: {why}"),
             CliError::NoStart { reasons, .. } => {
-                reasons.iter().try_for_each(|reason| writeln!(f, "coreline: {}", crate::sandbox::explain(reason)))?;
+                reasons.iter().try_for_each(|reason| writeln!(f, "coreline: {}", coreline_dataplane::sandbox::explain(reason)))?;
                 f.write_str("coreline: a start by this user on this host would fail; --no-check only prints the configuration")
             }
             CliError::Config(error) => {

@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
-use crate::runtime::clock;
-use crate::time::{self, JUMP_MIN_MS};
+use coreline_dataplane::runtime::clock;
+use coreline_dataplane::time::{self, JUMP_MIN_MS};
 
 const DAY_MS: i64 = 86_400_000;
 /// A jump is believed once it has lasted as long as it is wide, or this long.

@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use clap::Args;
 use coreline_auth::scram::Hash;
 use coreline_cli::failure::Failure;
+use coreline_dataplane::error::{Fatal, judge_storage};
 use coreline_storage::data_dir::DataDir;
 use coreline_storage::io::OfflineDisk;
 use coreline_storage::verify::Severity;
@@ -22,7 +23,6 @@ use super::recover::exchange_log;
 use crate::cluster::join::register::OLD_LOG;
 use crate::cluster::node_file::NodeFile;
 use crate::cluster::place_file::{self, Provenance};
-use crate::error::{Fatal, judge_storage};
 use crate::quorum::{offline, rename};
 
 /// Make the copy of a data directory part of a new cluster, for a restore or a drill. Run it on the copy of every node.

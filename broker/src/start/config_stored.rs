@@ -11,6 +11,10 @@ use coreline_cli::StoredSettings;
 use coreline_cli::config_command::Kind;
 use coreline_cli::config_rows::{self, Change, ConfigRow, Effect, Loss, Resource};
 use coreline_cli::failure::Failure;
+use coreline_dataplane::error::{Fatal, judge_storage};
+use coreline_metadata::config::shortening::{Shortening, is_protected};
+use coreline_metadata::config::{Config, agreement, keeping, registry};
+use coreline_metadata::{ConfigResource, ConfigResourceKind, MetadataImage, TopicImage};
 use coreline_storage::StorageError;
 use coreline_storage::data_dir::{DataDir, DataDirLock};
 use coreline_storage::io::OfflineDisk;
@@ -18,15 +22,10 @@ use coreline_storage::verify::Severity;
 use futures_lite::future::block_on;
 
 use crate::cluster::node_file::NodeFile;
-use crate::config::Config;
-use crate::config::shortening::{Shortening, is_protected};
-use crate::config::{agreement, keeping, registry};
 use crate::controller::api::ConfigAlteration;
 use crate::controller::config::{alter_configs, image_after};
-use crate::error::{Fatal, judge_storage};
 use crate::handler::config_losses::{refusal_of, shortened};
 use crate::handler::incremental_alter_configs::plan;
-use crate::metadata::{ConfigResource, ConfigResourceKind, MetadataImage, TopicImage};
 use crate::quorum::offline;
 use crate::start::log_tool::metadata::{self, Found};
 

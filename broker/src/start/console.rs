@@ -8,21 +8,21 @@ use coreline_auth::trust::Trust;
 use coreline_auth::{client_config, system_trust};
 use coreline_cli::embed::{self, Command, OwnNode, Ran, Route};
 use coreline_console::{Options, Process, Schemas, Work, api};
+use coreline_dataplane::error::Fatal;
+use coreline_dataplane::metrics::registry::{HTTP_CONNECTIONS, HTTP_REQUEST_TIME, HTTP_REQUESTS, HTTP_WAITING_READS};
+use coreline_dataplane::net::accept::BoundListener;
+use coreline_dataplane::security::audit;
+use coreline_dataplane::shard::schema_view;
+use coreline_dataplane::sys;
+use coreline_dataplane::tls::{Certificates, TlsContext};
+use coreline_metadata::Endpoint;
+use coreline_metadata::access::{Principal, Who};
+use coreline_metadata::config::{Config, HostPort, Listener, Source};
 use coreline_registry::{Query, SubjectVersion};
 use rustls::ServerConfig;
 use rustls::pki_types::ServerName;
 
 use super::addresses::resolve;
-use crate::config::{Config, HostPort, Listener, Source};
-use crate::error::Fatal;
-use crate::metadata::Endpoint;
-use crate::metadata::access::{Principal, Who};
-use crate::metrics::registry::{HTTP_CONNECTIONS, HTTP_REQUEST_TIME, HTTP_REQUESTS, HTTP_WAITING_READS};
-use crate::net::accept::BoundListener;
-use crate::security::audit;
-use crate::shard::schema_view;
-use crate::sys;
-use crate::tls::{Certificates, TlsContext};
 
 /// This broker as the console or the HTTP API sees it.
 struct Broker {
@@ -188,7 +188,7 @@ impl Broker {
 
 impl Process for Broker {
     fn now_ms(&self) -> i64 {
-        crate::time::now_ms()
+        coreline_dataplane::time::now_ms()
     }
 
     fn route(&self) -> Result<Route, String> {

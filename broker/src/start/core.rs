@@ -7,7 +7,40 @@ use std::rc::{Rc, Weak};
 use std::sync::{Arc, OnceLock, PoisonError};
 use std::time::Duration;
 
+use coreline_coordinator::GroupClient;
+use coreline_dataplane::error::{Fatal, judge_storage};
+use coreline_dataplane::fetch_session::SessionCache;
+use coreline_dataplane::metrics::ShardMetrics;
+use coreline_dataplane::partition::append::refusals::RefusedBatches;
+use coreline_dataplane::partition::{PartitionConfig, PartitionManager};
+use coreline_dataplane::peer::Peers;
+use coreline_dataplane::purgatory::Watermark;
+use coreline_dataplane::quota::{QuotaRegistry, ShardQuotas};
 use coreline_dataplane::record_path::{self, RecordPath};
+use coreline_dataplane::replication::Replication;
+use coreline_dataplane::request::response_memory::ResponseMemory;
+use coreline_dataplane::runtime::placement::Layout;
+use coreline_dataplane::runtime::task_queue::{self, Queue, Task};
+use coreline_dataplane::runtime::watchdog::Pulse;
+use coreline_dataplane::runtime::{ShardId, simulation};
+use coreline_dataplane::security::kerberos::Kerberos;
+use coreline_dataplane::security::logins::Logins;
+use coreline_dataplane::security::oauth::Providers;
+use coreline_dataplane::shard::group::fence::CheckedGroups;
+use coreline_dataplane::shard::group::{self, ShardGroupDriver};
+use coreline_dataplane::shard::lifecycle::{Lifecycle, Phase};
+use coreline_dataplane::shard::messages::Mesh;
+use coreline_dataplane::shard::node::{cordon, defaults};
+use coreline_dataplane::shard::remote::{MeshController, MeshGroups, MeshPublisher};
+use coreline_dataplane::shard::share::ShareGroups;
+use coreline_dataplane::shard::transaction::{self, hanging, markers, owed, relay};
+use coreline_dataplane::shard::{Connections, Shard};
+use coreline_dataplane::telemetry::TelemetryStore;
+use coreline_dataplane::tier::{self, NodeTier, TierSettings, Tiering};
+use coreline_dataplane::{random, sys};
+use coreline_metadata::config::live::LiveConfig;
+use coreline_metadata::config::{Config, effective};
+use coreline_metadata::{Endpoint, MetadataDelta, MetadataImage, Publication};
 use coreline_storage::StorageError;
 use coreline_storage::data_dir::{CleanShutdown, DataDir, JournalId, Meta};
 use coreline_storage::disks::Stores;
@@ -16,44 +49,10 @@ use coreline_storage::io::Disk;
 
 use crate::cluster::further_dirs;
 use crate::cluster::node_file::NodeFile;
-use crate::config::live::LiveConfig;
-use crate::config::{Config, effective};
 use crate::controller::ControllerClient;
-use crate::coordinator::GroupClient;
-use crate::error::{Fatal, judge_storage};
-use crate::fetch_session::SessionCache;
-use crate::metadata::{Endpoint, MetadataDelta, MetadataImage, Publication};
-use crate::metrics::ShardMetrics;
-use crate::partition::append::refusals::RefusedBatches;
-use crate::partition::{PartitionConfig, PartitionManager};
-use crate::peer::Peers;
-use crate::purgatory::Watermark;
 use crate::quorum::QuorumHandle;
-use crate::quota::{QuotaRegistry, ShardQuotas};
-use crate::random;
-use crate::replication::Replication;
-use crate::request::response_memory::ResponseMemory;
-use crate::runtime::placement::Layout;
-use crate::runtime::task_queue::{self, Queue, Task};
-use crate::runtime::watchdog::Pulse;
-use crate::runtime::{ShardId, simulation};
-use crate::security::kerberos::Kerberos;
-use crate::security::logins::Logins;
-use crate::security::oauth::Providers;
-use crate::shard::group::fence::CheckedGroups;
-use crate::shard::group::{self, ShardGroupDriver};
-use crate::shard::lifecycle::{Lifecycle, Phase};
-use crate::shard::messages::Mesh;
-use crate::shard::node::{cordon, defaults};
-use crate::shard::remote::{MeshController, MeshGroups, MeshPublisher};
-use crate::shard::share::ShareGroups;
-use crate::shard::transaction::{self, hanging, markers, owed, relay};
-use crate::shard::{Connections, Shard};
 use crate::start::metadata::{self, Boot, Metadata};
 use crate::start::{cleaner, first_user, maintenance, node, stores};
-use crate::sys;
-use crate::telemetry::TelemetryStore;
-use crate::tier::{self, NodeTier, TierSettings, Tiering};
 use crate::transaction_lines;
 
 /// In a controlled stop, the longest wait for the followers to have every record.
@@ -231,7 +230,7 @@ impl<D: Disk> Core<D> {
         shard.net.attach(Rc::downgrade(&shard));
         let _ = partitions.ask_coordinator.set(relay::asking(&shard));
         let _ = partitions.ask_replicas.set(relay::confirming(&shard));
-        let _ = partitions.catch_up.set(crate::shard::catch_up::for_appends(&shard));
+        let _ = partitions.catch_up.set(coreline_dataplane::shard::catch_up::for_appends(&shard));
         shard.set_objective(&opened.image);
         let _ = partitions.objective.set(Rc::clone(&shard.quotas.objective));
         partitions.stores().each().for_each(|(_, store)| store.pace_with(Rc::clone(&shard.quotas.objective) as _));
@@ -286,7 +285,8 @@ impl<D: Disk> Core<D> {
         }
         let mut coordinating = self.coordinate();
         coordinating.push(self.coordinate_shares());
-        let maintaining = maintenance::start(&self.partitions, self.shard.id.0 == 0 && !crate::runtime::simulation::is_running());
+        let maintaining =
+            maintenance::start(&self.partitions, self.shard.id.0 == 0 && !coreline_dataplane::runtime::simulation::is_running());
         let removed = self.boot.get().filter(|_| self.peers.is_none()).map_or(&[][..], |boot| &boot.removed);
         let mut cleaning = Vec::from(cleaner::start(&self.shard, &self.partitions, removed));
         cleaning.extend(self.keep_tiers());
@@ -315,15 +315,15 @@ impl<D: Disk> Core<D> {
         let shard = self.shard();
         tasks.push(task_queue::spawn(Queue::Background, "maintenance", async move { cordon::report(&shard).await }));
         let shard = self.shard();
-        tasks.push(task_queue::spawn(Queue::Background, "maintenance", async move { crate::shard::topic::deletion::expire(&shard).await }));
+        tasks.push(task_queue::spawn(Queue::Background, "maintenance", async move {
+            coreline_dataplane::shard::topic::deletion::expire(&shard).await
+        }));
         let shard = self.shard();
         tasks.push(task_queue::spawn(Queue::Background, "maintenance", async move { owed::deliver(&shard).await }));
         let shard = self.shard();
-        tasks.push(task_queue::spawn(
-            Queue::Background,
-            "maintenance",
-            async move { crate::shard::group::log_starts::report(&shard).await },
-        ));
+        tasks.push(task_queue::spawn(Queue::Background, "maintenance", async move {
+            coreline_dataplane::shard::group::log_starts::report(&shard).await
+        }));
         if let Some((peers, _)) = &self.peers {
             transaction_lines::start(&self.shard, peers);
         }

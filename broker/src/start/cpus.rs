@@ -5,6 +5,8 @@ use std::fs::{self, File};
 use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
 
+use coreline_dataplane::error::Fatal;
+use coreline_metadata::config::Config;
 use coreline_reactor::{Crew, run_on_cpus};
 use coreline_tuning::sysfs::Root;
 use coreline_tuning::topology::{self, Cpu};
@@ -13,8 +15,6 @@ use nix::sched::{CpuSet, sched_getaffinity};
 use nix::unistd::Pid;
 
 use super::cpu_plan::{self, Seat};
-use crate::config::Config;
-use crate::error::Fatal;
 
 /// See the module documentation.
 pub(super) struct Cpus {

@@ -4,6 +4,9 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
+use coreline_dataplane::error::{Fatal, judge_storage};
+use coreline_dataplane::{sandbox, time};
+use coreline_metadata::config::Config;
 use coreline_storage::StorageError;
 use coreline_storage::data_dir::{DataDir, DataDirLock};
 use coreline_storage::disks::NodeDisks;
@@ -16,10 +19,6 @@ use nix::sys::signal::{SigSet, SigmaskHow};
 
 use super::preflight::{data_dir, named_files};
 use crate::cluster::node_file::NodeFile;
-use crate::config::Config;
-use crate::error::{Fatal, judge_storage};
-use crate::sandbox;
-use crate::time;
 
 /// One of several disks that has not answered after this time is left out of a start.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(20);
@@ -56,7 +55,7 @@ impl DataDirs {
                 self.devices.push(device.map_err(|error| Fatal::new(format!("cannot start the threads of a disk: {error}")))?);
             }
             if volume.poison.is_poisoned() {
-                crate::shard::node::disks::log_offline(volume);
+                coreline_dataplane::shard::node::disks::log_offline(volume);
                 continue;
             }
             if index > 0 {

@@ -4,18 +4,18 @@ use std::path::Path;
 use std::time::Duration;
 
 use coreline_auth::scram::{SALT_CHARS, letters};
+use coreline_dataplane::error::Fatal;
+use coreline_dataplane::limits::{SCRAM_ITERATIONS, USER_NAME_BYTES_MAX};
+use coreline_dataplane::random;
+use coreline_dataplane::runtime::{blocking, clock};
+use coreline_dataplane::security::credentials;
+use coreline_dataplane::shard::Shard;
+use coreline_dataplane::shard::lifecycle::Phase;
+use coreline_metadata::security_users::ScramMechanism;
 use coreline_text::text_file;
 
 use crate::controller::security::SecurityRequest;
 use crate::controller::{ControllerError, ControllerRequest};
-use crate::error::Fatal;
-use crate::limits::{SCRAM_ITERATIONS, USER_NAME_BYTES_MAX};
-use crate::metadata::security_users::ScramMechanism;
-use crate::random;
-use crate::runtime::{blocking, clock};
-use crate::security::credentials;
-use crate::shard::Shard;
-use crate::shard::lifecycle::Phase;
 
 const FILE_BYTES_MAX: usize = 16 * 1024;
 /// Pause before the controller is asked again.

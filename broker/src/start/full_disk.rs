@@ -6,6 +6,8 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
+use coreline_metadata::config::Config;
+use coreline_metadata::{MetadataImage, PartitionImage};
 use coreline_storage::data_dir::DataDir;
 use coreline_storage::disks::survey::Standing;
 use coreline_storage::io::OfflineDisk;
@@ -16,8 +18,6 @@ use futures_lite::future::block_on;
 
 use super::log_tool::metadata::{self, Found};
 use super::{data_dirs, resources};
-use crate::config::Config;
-use crate::metadata::{MetadataImage, PartitionImage};
 
 /// A start needs room for its journals, and for what they hold. It is never more than the mark below which a running node purges.
 const NEEDED_BYTES: std::ops::RangeInclusive<u64> = 1 << 20..=64 << 20;

@@ -5,15 +5,16 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use coreline_dataplane::net::hang_up;
+use coreline_dataplane::runtime::watchdog::{Alertness, Pulse, Watchdog};
+use coreline_dataplane::security::audit;
+use coreline_dataplane::shard::lifecycle::Lifecycle;
+use coreline_dataplane::shard::node::guard::Guard;
+use coreline_dataplane::shard::node::health;
+use coreline_dataplane::time;
+use coreline_metadata::config::Config;
+
 use super::logging;
-use crate::config::Config;
-use crate::net::hang_up;
-use crate::runtime::watchdog::{Alertness, Pulse, Watchdog};
-use crate::security::audit;
-use crate::shard::lifecycle::Lifecycle;
-use crate::shard::node::guard::Guard;
-use crate::shard::node::health;
-use crate::time;
 
 /// Time between two rounds of hanging up. Each reads all descriptors of the process.
 const HANG_UP_EVERY: Duration = Duration::from_millis(250);

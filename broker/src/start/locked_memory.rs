@@ -6,10 +6,9 @@
 use std::fs;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use coreline_dataplane::sys;
 use coreline_reactor::IoMode;
 use nix::sys::resource::{RLIM_INFINITY, Resource, getrlimit};
-
-use crate::sys;
 
 /// The start of one executor. No other one starts until this is dropped, which gives the memory back.
 pub(super) struct Turn {

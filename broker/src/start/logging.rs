@@ -23,7 +23,8 @@ use self::lines::Lines;
 use self::priority::Prioritized;
 use self::recent::Remembering;
 pub use self::recent::recent;
-use crate::config::Config;
+use coreline_metadata::config::Config;
+
 use crate::log_level::{self, Levels};
 
 /// The queue of the log thread; unset if lines are written directly.

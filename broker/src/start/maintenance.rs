@@ -4,14 +4,13 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use coreline_dataplane::metrics::Counter;
+use coreline_dataplane::partition::PartitionManager;
+use coreline_dataplane::runtime::clock;
+use coreline_dataplane::runtime::task_queue::{self, Queue, Task};
+use coreline_dataplane::time;
 use coreline_storage::io::Disk;
 use futures_util::future::{OptionFuture, join5};
-
-use crate::metrics::Counter;
-use crate::partition::PartitionManager;
-use crate::runtime::clock;
-use crate::runtime::task_queue::{self, Queue, Task};
-use crate::time;
 
 /// How often idle producers are expired: at most this long after `producer.id.expiration.ms`.
 const PRODUCERS_EVERY: Duration = Duration::from_secs(60);
@@ -69,9 +68,12 @@ async fn close_resting<D: Disk>(partitions: &PartitionManager<D>) {
         clock::sleep(RESTING_EVERY).await;
         closed += partitions.stores().close_resting().await;
         // The nodes of a simulation share one heap.
-        if closed >= CLOSED_PER_RELEASE && !partitions.stores().has_logs_to_close() && !crate::runtime::simulation::is_running() {
+        if closed >= CLOSED_PER_RELEASE
+            && !partitions.stores().has_logs_to_close()
+            && !coreline_dataplane::runtime::simulation::is_running()
+        {
             closed = 0;
-            crate::sys::give_back_memory();
+            coreline_dataplane::sys::give_back_memory();
         }
     }
 }

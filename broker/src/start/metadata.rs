@@ -6,6 +6,11 @@ use std::sync::{Arc, Mutex};
 
 use coreline_controller::deletion::{DeletionRequest, Ending};
 use coreline_controller::deletion_due::Reason;
+use coreline_dataplane::error::{Fatal, judge_metadata_log, judge_recovery, judge_storage};
+use coreline_dataplane::runtime::task_queue::{self, Queue, Task};
+use coreline_dataplane::{random, time};
+use coreline_metadata::config::{Config, effective};
+use coreline_metadata::{Endpoint, MetadataImage};
 use coreline_storage::data_dir::DataDir;
 use coreline_storage::disks::start::{Inventory, OpenDisks};
 use coreline_storage::io::Disk;
@@ -14,16 +19,10 @@ use coreline_wire::TopicPartition;
 
 use crate::cluster::Node;
 use crate::cluster::join::register::NodeStartup;
-use crate::config::{Config, effective};
 use crate::controller::driver::Controller;
 use crate::controller::{BrokerRegistration, ControllerClient, ControllerRequest};
-use crate::error::{Fatal, judge_metadata_log, judge_recovery, judge_storage};
-use crate::metadata::{Endpoint, MetadataImage};
 use crate::quorum::driver::unknown_partition;
 use crate::quorum::{QuorumConfig, QuorumError, QuorumHandle, relocation};
-use crate::random;
-use crate::runtime::task_queue::{self, Queue, Task};
-use crate::time;
 
 /// Refuses a `--cluster-id` that is not this cluster's.
 pub(super) fn check_founding_id(config: &Config, image: &MetadataImage) -> Result<(), Fatal> {
@@ -147,7 +146,7 @@ pub(super) async fn open<D: Disk>(
         let ending = before.note_of(topic).map(|note| Ending { hidden_name: topic.name.to_string(), position: note.position });
         let ended = controller.client().submit(ControllerRequest::Deletion(DeletionRequest::End(Vec::from_iter(ending)))).await;
         ended.map_err(|error| Fatal::new(format!("cannot remove a deleted topic from the metadata: {error}")))?;
-        crate::shard::topic::deletion::log_removal(&topic.name, Reason::Space);
+        coreline_dataplane::shard::topic::deletion::log_removal(&topic.name, Reason::Space);
     }
     controller.wait_for_room();
 

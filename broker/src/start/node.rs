@@ -7,6 +7,12 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use coreline_dataplane::error::{Fatal, advise_in_cluster, judge_recovery, judge_storage};
+use coreline_dataplane::peer::Peers;
+use coreline_dataplane::time;
+use coreline_metadata::MetadataImage;
+use coreline_metadata::config::effective;
+use coreline_metadata::planted::planted;
 use coreline_storage::data_dir::DataDir;
 use coreline_storage::disks::start::{Inventory, OpenDisks};
 use coreline_storage::io::Disk;
@@ -17,13 +23,7 @@ use super::core::Process;
 use super::metadata::{Boot, log_loss, log_recovery};
 use crate::cluster::further_dirs;
 use crate::cluster::join::register::{NodeStartup, Presence};
-use crate::config::effective;
 use crate::controller::ControllerClient;
-use crate::error::{Fatal, advise_in_cluster, judge_recovery, judge_storage};
-use crate::metadata::MetadataImage;
-use crate::peer::Peers;
-use crate::planted::planted;
-use crate::time;
 
 /// Recovers the store of the whole process and registers the node.
 pub(super) async fn open<D: Disk>(process: &Process, peers: &Rc<Peers>, disks: &OpenDisks<D>) -> Result<(Boot, NodeStartup<D>), Fatal> {

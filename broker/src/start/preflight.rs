@@ -12,16 +12,15 @@ pub mod trial;
 use std::io;
 use std::path::Path;
 
+use coreline_dataplane::error::Fatal;
+use coreline_dataplane::sys;
+use coreline_metadata::config::Config;
 use coreline_reactor::Executor;
 use coreline_tuning::process_settings::{self as hold, DmaLatency};
 use coreline_tuning::startup::{self, LOCKED_BYTES_MIN, LOCKED_BYTES_PER_SHARD, OPEN_FILES_MIN, OPEN_FILES_WANTED};
 use coreline_tuning::sysfs::Root;
 use nix::sys::prctl;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
-
-use crate::config::Config;
-use crate::error::Fatal;
-use crate::sys;
 
 /// The resources of the executors.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -80,10 +79,10 @@ pub fn allow_huge_pages_for_records() {
     let Ok(maps) = std::fs::read_to_string("/proc/self/maps") else { return };
     for (from, to) in maps.lines().filter_map(|line| line.split(' ').next()?.split_once('-')) {
         if let (Ok(from), Ok(to)) = (usize::from_str_radix(from, 16), usize::from_str_radix(to, 16)) {
-            crate::sys::advise_small_pages(from..to);
+            coreline_dataplane::sys::advise_small_pages(from..to);
         }
     }
-    if !crate::sys::allow_only_advised_huge_pages() && hold::huge_pages_of_host(&Root::at("/")).as_deref() == Some("madvise") {
+    if !coreline_dataplane::sys::allow_only_advised_huge_pages() && hold::huge_pages_of_host(&Root::at("/")).as_deref() == Some("madvise") {
         let _ = prctl::set_thp_disable(false);
     }
 }
@@ -145,7 +144,7 @@ pub fn grow_descriptor_table() {
 pub fn before_threads() {
     coreline_storage::io::priority::fix_io_class();
     coreline_reactor::prepare_process();
-    coreline_reactor::tidy_pools_with(crate::sys::release_empty_pages);
+    coreline_reactor::tidy_pools_with(coreline_dataplane::sys::release_empty_pages);
     grow_descriptor_table();
 }
 
@@ -223,7 +222,7 @@ struct MemlockPlan {
 
 /// Locked memory of a shard in bytes: its I/O memory, and the rings themselves.
 fn locked_per_shard(io_memory: usize) -> u64 {
-    RINGS * io_memory as u64 + Executor::ring_bytes(crate::limits::RING_ENTRIES as u32) as u64
+    RINGS * io_memory as u64 + Executor::ring_bytes(coreline_dataplane::limits::RING_ENTRIES as u32) as u64
 }
 
 /// Decides from the limits, in bytes. `may_raise_hard` is true for a process with CAP_SYS_RESOURCE.

@@ -11,6 +11,15 @@ use std::sync::Arc;
 
 use clap::Args;
 use coreline_cli::failure::Failure;
+use coreline_dataplane::error::{Fatal, judge_storage};
+use coreline_dataplane::peer::sockets::Sockets;
+use coreline_dataplane::peer::{Hello, Identity, PeerError, Peers, Purpose};
+use coreline_dataplane::runtime::ShardId;
+use coreline_dataplane::time;
+use coreline_dataplane::tls::TlsContext;
+use coreline_metadata::record::MetadataRecord;
+use coreline_metadata::replay::replay_batch;
+use coreline_metadata::{MetadataDelta, MetadataImage, NodeFacts, PartitionImage};
 use coreline_storage::data_dir::DataDir;
 use coreline_storage::io::OfflineDisk;
 use coreline_storage::verify::Severity;
@@ -22,7 +31,6 @@ use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 use super::config_stored::{check_owner, node_of};
 use super::log_tool::metadata::{self, Found};
 use super::log_tool::readable::Readable;
-
 use crate::cluster::join::register::{OLD_LOG, new_member_id};
 use crate::cluster::leader_among;
 use crate::cluster::node_file::NodeFile;
@@ -30,18 +38,9 @@ use crate::controller::decide::decide;
 use crate::controller::decision::Env;
 use crate::controller::rules::RegisteredConfigs;
 use crate::controller::{ControllerLimits, ControllerRequest, SystemRandom, schemas};
-use crate::error::{Fatal, judge_storage};
 use crate::join::join_all;
-use crate::metadata::record::MetadataRecord;
-use crate::metadata::replay::replay_batch;
-use crate::metadata::{MetadataDelta, MetadataImage, NodeFacts, PartitionImage};
-use crate::peer::sockets::Sockets;
-use crate::peer::{Hello, Identity, PeerError, Peers, Purpose};
 use crate::quorum::offline;
 use crate::quorum::rename::NO_ADDRESS;
-use crate::runtime::ShardId;
-use crate::time;
-use crate::tls::TlsContext;
 
 /// The jump of leader epochs, partition epochs and the quorum epoch.
 const EPOCHS: i32 = 1_000;

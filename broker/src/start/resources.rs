@@ -6,14 +6,14 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 use std::time::Duration;
 
+use coreline_dataplane::error::Fatal;
+use coreline_metadata::config::Config;
+use coreline_metadata::config::budget::{Budget, Resources, Volume};
 use coreline_storage::data_dir::DataDir;
 use coreline_storage::io::host_memory;
 
 use super::cpus::Cpus;
 use super::preflight;
-use crate::config::Config;
-use crate::config::budget::{Budget, Resources, Volume};
-use crate::error::Fatal;
 
 /// A disk that takes longer is left out of the budget.
 const VOLUME_WITHIN: Duration = Duration::from_secs(5);
@@ -34,12 +34,15 @@ pub(super) fn divide(config: &Config) -> Result<(Budget, Cpus), Fatal> {
 /// Limits the page cache that sockets hold, and the buffers of clients' sockets, if the budget asks for that.
 pub(super) fn size_buffers(budget: &Budget) {
     if let Some(bytes) = budget.pinned_cache_bytes {
-        crate::net::pinned_cache::limit(bytes);
+        coreline_dataplane::net::pinned_cache::limit(bytes);
     }
     let Some(small_bytes) = budget.socket_buffer_bytes else { return };
     let most = |name: &str| fs::read_to_string(format!("/proc/sys/net/ipv4/{name}")).ok()?.split_whitespace().nth(2)?.parse::<u64>().ok();
     let socket_bytes = most("tcp_rmem").zip(most("tcp_wmem")).map(|(receiving, sending)| receiving + sending);
-    crate::net::socket_buffers::limit(small_bytes, socket_bytes.and_then(|bytes| budget.far_sockets_bytes.checked_div(bytes)).unwrap_or(0));
+    coreline_dataplane::net::socket_buffers::limit(
+        small_bytes,
+        socket_bytes.and_then(|bytes| budget.far_sockets_bytes.checked_div(bytes)).unwrap_or(0),
+    );
 }
 
 /// Directories on the same file system get equal parts of it.

@@ -22,47 +22,41 @@ use std::sync::Arc;
 use std::sync::mpsc;
 use std::time::Duration;
 
-use coreline_dataplane::record_path;
+use coreline_dataplane::error::{Fatal, judge_storage};
+use coreline_dataplane::metrics::ShardMetrics;
+use coreline_dataplane::net::accept::{self, BoundListener, Entrance, Net};
+use coreline_dataplane::net::connection::panic_text;
+use coreline_dataplane::net::quota::{ConnectionLimits, ConnectionQuota};
+use coreline_dataplane::net::{operator, read_ahead};
+use coreline_dataplane::peer::sockets::Sockets;
+use coreline_dataplane::peer::{Hello, Identity, Peers};
+use coreline_dataplane::quota::{QuotaRegistry, WindowSpec};
+use coreline_dataplane::runtime::mesh::{self, MeshEnd};
+use coreline_dataplane::runtime::task_queue::{self, Queue};
+use coreline_dataplane::runtime::watchdog::{self, Pulse};
+use coreline_dataplane::runtime::{ShardId, clock};
+use coreline_dataplane::security::kerberos::Kerberos;
+use coreline_dataplane::security::oauth::Providers;
+use coreline_dataplane::shard::Shard;
+use coreline_dataplane::shard::lifecycle::{Event, Lifecycle, Phase};
+use coreline_dataplane::shard::messages::{ShardReply, ShardRequest};
+use coreline_dataplane::telemetry::TelemetryStore;
+use coreline_dataplane::tls::Certificates;
+use coreline_dataplane::{limits, random, record_path, sys, time};
+use coreline_metadata::Endpoint;
+use coreline_metadata::config::live::Reloads;
+use coreline_metadata::config::promise::CLUSTER_WIDE_KEYS;
+use coreline_metadata::config::{Config, Source, effective};
 use coreline_reactor::{Crew, Executor, run_on_cpus};
 use socket2::Socket;
 
-use crate::config::live::Reloads;
-use crate::config::promise::CLUSTER_WIDE_KEYS;
-use crate::config::{Config, Source, effective};
-use crate::error::{Fatal, judge_storage};
-use crate::limits;
 use crate::log_level;
-use crate::metadata::Endpoint;
-use crate::metrics::ShardMetrics;
-use crate::net::accept::{self, BoundListener, Entrance, Net};
-use crate::net::connection::panic_text;
-use crate::net::quota::{ConnectionLimits, ConnectionQuota};
-use crate::net::{operator, read_ahead};
-use crate::peer::sockets::Sockets;
-use crate::peer::{Hello, Identity, Peers};
-use crate::quota::{QuotaRegistry, WindowSpec};
-use crate::random;
-use crate::runtime::mesh::{self, MeshEnd};
-use crate::runtime::task_queue::{self, Queue};
-use crate::runtime::watchdog::{self, Pulse};
-use crate::runtime::{ShardId, clock};
-use crate::security::kerberos::Kerberos;
-use crate::security::oauth::Providers;
-use crate::shard::Shard;
-use crate::shard::lifecycle::{Event, Lifecycle, Phase};
-use crate::shard::messages::{ShardReply, ShardRequest};
 use crate::start::addresses::resolve_port;
-use crate::start::admin;
 use crate::start::core::{Core, CoreResources, Process};
 use crate::start::cpu_plan::Seat;
 use crate::start::data_dirs::DataDirs;
 use crate::start::metadata::no_randomness;
-use crate::start::preflight;
-use crate::start::{guarding, logging, memory_dir, private_files, shutdown};
-use crate::sys;
-use crate::telemetry::TelemetryStore;
-use crate::time;
-use crate::tls::Certificates;
+use crate::start::{admin, guarding, logging, memory_dir, preflight, private_files, shutdown};
 
 /// Runs the broker until it is stopped or fails. `read_again` reads the current configuration for a reload.
 pub fn run(config: Arc<Config>, read_again: impl Fn() -> Result<Config, String>) -> Result<(), Fatal> {
@@ -83,7 +77,7 @@ pub fn run(config: Arc<Config>, read_again: impl Fn() -> Result<Config, String>)
     let certificates = Arc::new(Certificates::load(&config).map_err(Fatal::new)?);
     let guard = admin::Guard::new(&config, certificates.admin.clone()).map_err(Fatal::new)?;
     let kerberos = Arc::new(Kerberos::start(&config).map_err(Fatal::new)?);
-    let tier = crate::tier::NodeTier::open(&config).map_err(Fatal::new)?;
+    let tier = coreline_dataplane::tier::NodeTier::open(&config).map_err(Fatal::new)?;
     let dirs = DataDirs::find(&config)?;
     super::clock_watch::begin(dirs.first());
     let plan = preflight::check_node(&config, budget.shards as i32, dirs.first())?;
@@ -375,7 +369,7 @@ fn thread_main(setup: Setup) {
         let _ = run_on_cpus(0, &setup.seat.near);
         name_this_thread(&format!("pool-{}", id.0));
         let (config, cpu) = (Arc::clone(&setup.process.config), setup.seat.cpu);
-        crate::spare::keep_buffers_within(config.request_memory_bytes.unsigned_abs() as usize);
+        coreline_dataplane::spare::keep_buffers_within(config.request_memory_bytes.unsigned_abs() as usize);
         let executor = Executor {
             cpu,
             crew: setup.crew.clone(),
@@ -460,7 +454,11 @@ async fn shard_main(setup: Setup) -> Result<(), Fatal> {
 
     let mut accepting =
         accept::start(&shard, &net, listeners, limits::CONNECTIONS_PER_SECOND).map_err(|error| failed("listener", &error))?;
-    accepting.push(task_queue::spawn(Queue::Background, "latency_samples", crate::shard::node::latency::take_samples(Rc::clone(&shard))));
+    accepting.push(task_queue::spawn(
+        Queue::Background,
+        "latency_samples",
+        coreline_dataplane::shard::node::latency::take_samples(Rc::clone(&shard)),
+    ));
     if id == ShardId::METADATA {
         accepting.push(task_queue::spawn(Queue::Background, "metrics_trends", admin::record_trends(Rc::clone(&shard))));
     }

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::sync::mpsc::Receiver;
 use std::time::Instant;
 
-use crate::error::Fatal;
-use crate::shard::lifecycle::{Event, Lifecycle, Phase};
+use coreline_dataplane::error::Fatal;
+use coreline_dataplane::shard::lifecycle::{Event, Lifecycle, Phase};
 
 /// The next step of the main thread.
 #[derive(Debug, PartialEq, Eq)]
@@ -161,8 +161,9 @@ pub fn supervise(
 
 #[cfg(test)]
 mod tests {
+    use coreline_dataplane::runtime::ShardId;
+
     use super::*;
-    use crate::runtime::ShardId;
 
     fn arrive(supervisor: &mut Supervisor, phase: Phase) {
         for shard in 0..supervisor.shards {

@@ -11,6 +11,31 @@ use std::sync::mpsc::{self, Receiver};
 use std::task::Poll;
 use std::time::Duration;
 
+use coreline_dataplane::error::{Fatal, judge_storage};
+use coreline_dataplane::metrics::ShardMetrics;
+use coreline_dataplane::net::accept::Net;
+use coreline_dataplane::net::connection;
+use coreline_dataplane::net::memory::MemorySocket;
+use coreline_dataplane::net::quota::{ConnectionLimits, ConnectionQuota};
+use coreline_dataplane::net::strangers::Stranger;
+use coreline_dataplane::net::transport::Transport;
+use coreline_dataplane::partition::PartitionManager;
+use coreline_dataplane::peer::memory::MemoryNetwork;
+use coreline_dataplane::peer::{Hello, Identity, Peers};
+use coreline_dataplane::quota::{QuotaRegistry, WindowSpec};
+use coreline_dataplane::request::{ConnectionState, Principal};
+use coreline_dataplane::runtime::simulation::{self, Node};
+use coreline_dataplane::runtime::task_queue::{self, Queue, Task};
+use coreline_dataplane::runtime::watchdog::Pulse;
+use coreline_dataplane::runtime::{ShardId, clock, mesh};
+use coreline_dataplane::shard::Shard;
+use coreline_dataplane::shard::lifecycle::{Event, Lifecycle, Phase};
+use coreline_dataplane::shard::messages::{ShardReply, ShardRequest};
+use coreline_dataplane::shard::node::guard::Guard;
+use coreline_dataplane::telemetry::TelemetryStore;
+use coreline_dataplane::{random, time};
+use coreline_metadata::config::{Config, Protocol};
+use coreline_metadata::{Endpoint, MetadataImage};
 use coreline_storage::data_dir::DataDir;
 use coreline_storage::disks::NodeDisks;
 use coreline_storage::disks::start::OpenDisks;
@@ -21,37 +46,11 @@ use coreline_wire::ids::BrokerId;
 
 use crate::cluster::join::register::new_member_id;
 use crate::cluster::node_file::NodeFile;
-use crate::config::{Config, Protocol};
-use crate::error::{Fatal, judge_storage};
-use crate::metadata::{Endpoint, MetadataImage};
-use crate::metrics::ShardMetrics;
-use crate::net::accept::Net;
-use crate::net::connection;
-use crate::net::memory::MemorySocket;
-use crate::net::quota::{ConnectionLimits, ConnectionQuota};
-use crate::net::strangers::Stranger;
-use crate::net::transport::Transport;
-use crate::partition::PartitionManager;
-use crate::peer::memory::MemoryNetwork;
-use crate::peer::{Hello, Identity, Peers};
 use crate::quorum::offline;
 use crate::quorum::store::LogReader;
-use crate::quota::{QuotaRegistry, WindowSpec};
-use crate::random;
-use crate::request::{ConnectionState, Principal};
-use crate::runtime::simulation::{self, Node};
-use crate::runtime::task_queue::{self, Queue, Task};
-use crate::runtime::watchdog::Pulse;
-use crate::runtime::{ShardId, clock, mesh};
-use crate::shard::Shard;
-use crate::shard::lifecycle::{Event, Lifecycle, Phase};
-use crate::shard::messages::{ShardReply, ShardRequest};
-use crate::shard::node::guard::Guard;
 use crate::start::core::{Core, CoreResources, Process};
 use crate::start::metadata::no_randomness;
 use crate::start::shutdown::{Action, Supervisor};
-use crate::telemetry::TelemetryStore;
-use crate::time;
 
 /// Maximum number of open segment files per core. It is small, so that files are closed and opened again.
 const SEGMENT_FILES: usize = 8;
@@ -172,7 +171,7 @@ impl SimulatedBroker {
             telemetry: Arc::new(TelemetryStore::default()),
             providers: Arc::default(),
             kerberos: Arc::default(),
-            tier: crate::tier::NodeTier::open(&config).map_err(Fatal::new)?,
+            tier: coreline_dataplane::tier::NodeTier::open(&config).map_err(Fatal::new)?,
             boot: Arc::default(),
             config: Arc::new(config),
             lifecycle: Arc::clone(&lifecycle),

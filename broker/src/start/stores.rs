@@ -6,19 +6,19 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use coreline_dataplane::error::{Fatal, judge_storage};
+use coreline_dataplane::partition::PartitionManager;
+use coreline_dataplane::runtime::task_queue::{self, Queue, Task};
+use coreline_dataplane::runtime::{ShardId, clock};
+use coreline_dataplane::shard::Shard;
+use coreline_dataplane::shard::node::{disks, health};
 use coreline_storage::StorageError;
 use coreline_storage::disks::Volume;
 use coreline_storage::disks::start::OpenDisks;
 use coreline_storage::io::Disk;
 
-use crate::error::{Fatal, judge_storage};
 use crate::join::join_all;
-use crate::partition::PartitionManager;
 use crate::quorum::QuorumHandle;
-use crate::runtime::task_queue::{self, Queue, Task};
-use crate::runtime::{ShardId, clock};
-use crate::shard::Shard;
-use crate::shard::node::{disks, health};
 
 /// Time between two looks at a disk.
 const LOOK_EVERY: Duration = Duration::from_millis(500);

@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::process::Command;
 use std::time::Duration;
 
-use coreline_broker::metrics::registry;
+use coreline_dataplane::metrics::registry;
 use coreline_testkit::nodes::Cluster;
 use coreline_testkit::probe::free_port;
 use coreline_testkit::process::Ended;

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use coreline_broker::coordinator::partition::partition_of;
+use coreline_coordinator::partition::partition_of;
 use coreline_testkit::PATIENCE;
 use coreline_testkit::client::{Client, Failed, checked, text};
 use coreline_testkit::nodes::{Cluster, report};

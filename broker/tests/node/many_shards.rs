@@ -44,7 +44,7 @@ pub(crate) fn call<R: Request>(stream: &mut (impl Read + Write), version: i16, r
 /// Sends a record of `len` bytes to each of these partitions of `t`.
 fn send_records(stream: &mut impl Write, partitions: impl IntoIterator<Item = i32>, len: usize) {
     let mut batch = BatchBuilder::new();
-    batch.push(coreline_broker::time::now_ms(), None, Some(&vec![7; len]), &[]);
+    batch.push(coreline_dataplane::time::now_ms(), None, Some(&vec![7; len]), &[]);
     let part = PartitionProduceData::default().with_records(Some(batch.build().unwrap()));
     let parts = partitions.into_iter().map(|index| part.clone().with_index(index)).collect();
     let topic = TopicProduceData::default().with_name(TopicName("t".into())).with_partition_data(parts);

@@ -7,12 +7,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use coreline_broker::limits;
-use coreline_broker::runtime::ShardId;
-use coreline_broker::runtime::mesh::{self, Kind, Mesh, MeshError, MeshRequest};
-use coreline_broker::runtime::task_queue::{self, Queue};
-use coreline_broker::runtime::watchdog::Pulse;
-use coreline_broker::runtime::work::{self, Account};
+use coreline_dataplane::limits;
+use coreline_dataplane::runtime::ShardId;
+use coreline_dataplane::runtime::mesh::{self, Kind, Mesh, MeshError, MeshRequest};
+use coreline_dataplane::runtime::task_queue::{self, Queue};
+use coreline_dataplane::runtime::watchdog::Pulse;
+use coreline_dataplane::runtime::work::{self, Account};
 use coreline_reactor::Executor;
 
 enum Ask {
@@ -85,7 +85,7 @@ async fn answer(seen: Rc<Seen>, ask: Ask) -> u64 {
             std::future::pending().await
         }
         Ask::HangOnNode => {
-            coreline_broker::runtime::credits::waits_for_nodes();
+            coreline_dataplane::runtime::credits::waits_for_nodes();
             std::future::pending().await
         }
         Ask::Panic { wait } => {
@@ -141,7 +141,7 @@ where
                     let mesh = end.join().await;
                     let seen = Rc::new(Seen::default());
                     let serving = Rc::clone(&seen);
-                    mesh.serve(Rc::new(move |_, ask| coreline_broker::spare::BoxedFuture::new(answer(Rc::clone(&serving), ask))));
+                    mesh.serve(Rc::new(move |_, ask| coreline_dataplane::spare::BoxedFuture::new(answer(Rc::clone(&serving), ask))));
                     body(ShardId(i as u16), mesh.clone(), seen).await;
                     done.fetch_add(1, Ordering::SeqCst);
                     while done.load(Ordering::SeqCst) < usize::from(count) {
@@ -232,7 +232,7 @@ fn requests_that_wait_for_another_node_stop_no_others() {
             drop(hanging);
             mesh.call(OTHER[id.index()], Ask::Note(7)).await
         };
-        assert_eq!(coreline_broker::runtime::clock::within(Duration::from_secs(60), calls).await, Some(Ok(7)));
+        assert_eq!(coreline_dataplane::runtime::clock::within(Duration::from_secs(60), calls).await, Some(Ok(7)));
     });
 }
 

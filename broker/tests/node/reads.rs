@@ -12,16 +12,15 @@ use std::sync::LazyLock;
 use std::time::Instant;
 
 use coreline_testkit::frames::{ask_bytes, string};
-use coreline_testkit::machine;
 use coreline_testkit::waiting::wait_until;
-use coreline_testkit::{Broker, PATIENCE, dir, needs};
+use coreline_testkit::{Broker, PATIENCE, dir, machine, needs};
 use coreline_wire::record::{BatchBuilder, Compression};
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 
 use crate::CORELINE;
 
 /// One time for all records, so that batches can be compared. It is recent, because retention takes old records 30 s after a start.
-static STAMP_MS: LazyLock<i64> = LazyLock::new(coreline_broker::time::now_ms);
+static STAMP_MS: LazyLock<i64> = LazyLock::new(coreline_dataplane::time::now_ms);
 
 /// CreateTopics v2 of one topic.
 pub(crate) fn create(stream: &mut TcpStream, topic: &str, partitions: i32) {

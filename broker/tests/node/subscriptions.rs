@@ -183,7 +183,7 @@ fn the_next_fetch_tells_the_start_that_retention_has_moved() {
     // Several times, because a sweep may come in between.
     for end in 1..=3 {
         let mut record = BatchBuilder::new();
-        record.push(coreline_broker::time::now_ms(), None, None, &[]);
+        record.push(coreline_dataplane::time::now_ms(), None, None, &[]);
         produce(&mut writer, "t", 0..1, &record.build().unwrap());
         let start = |stream: &mut TcpStream| parts(ask(stream, VERSION, &fetch_of([(0, end)])))[0].log_start_offset;
         wait_until("the record is gone", || {

@@ -3,7 +3,7 @@
 use std::io::{self, IoSlice};
 
 use bytes::{Buf, Bytes, BytesMut};
-use coreline_broker::net::transport::Transport;
+use coreline_dataplane::net::transport::Transport;
 
 pub(crate) struct Connection {
     transport: Transport,

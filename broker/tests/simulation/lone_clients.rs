@@ -7,9 +7,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use coreline_broker::runtime::clock;
 use coreline_broker::start::simulated::SimulatedBroker;
-use coreline_broker::time;
+use coreline_dataplane::runtime::clock;
+use coreline_dataplane::time;
 use coreline_storage::io::sim::Rng;
 use coreline_testkit::client::{Client, Failed, Network, TIMEOUT, checked, text};
 use coreline_testkit::history::CheckResult;

@@ -16,7 +16,7 @@ mod seeds;
 mod world;
 
 #[global_allocator]
-static ALLOCATOR: coreline_broker::sys::Allocator = coreline_broker::sys::Allocator;
+static ALLOCATOR: coreline_dataplane::sys::Allocator = coreline_dataplane::sys::Allocator;
 
 use seeds::{explore, outcome};
 use world::Plan;

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use coreline_broker::config::Config;
 use coreline_broker::controller::{ControllerRequest, NewTopic, TopicSelector};
-use coreline_broker::metadata::MetadataImage;
-use coreline_broker::peer::memory::MemoryNetwork;
-use coreline_broker::runtime::clock;
-use coreline_broker::runtime::simulation::{self, Simulation, spawn_on};
 use coreline_broker::start::simulated::{Main, SimulatedBroker};
+use coreline_dataplane::peer::memory::MemoryNetwork;
+use coreline_dataplane::runtime::clock;
+use coreline_dataplane::runtime::simulation::{self, Simulation, spawn_on};
+use coreline_metadata::MetadataImage;
+use coreline_metadata::config::Config;
 use coreline_storage::data_dir::DataDir;
 use coreline_storage::io::SimDisk;
 use coreline_storage::io::sim::CrashMode;

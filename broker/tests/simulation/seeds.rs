@@ -8,8 +8,8 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use coreline_broker::runtime::simulation;
-use coreline_broker::time;
+use coreline_dataplane::runtime::simulation;
+use coreline_dataplane::time;
 use coreline_testkit::seeds::number;
 use tracing_subscriber::fmt::format::Writer;
 

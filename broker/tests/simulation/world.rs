@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use coreline_broker::config::Config;
-use coreline_broker::runtime::clock;
-use coreline_broker::runtime::simulation::{Simulation, kill, spawn_on};
 use coreline_broker::start::simulated::{Main, SimulatedBroker};
+use coreline_dataplane::runtime::clock;
+use coreline_dataplane::runtime::simulation::{Simulation, kill, spawn_on};
+use coreline_metadata::config::Config;
 use coreline_storage::io::sim::{CrashMode, Fault, Rng};
 use coreline_storage::io::{IoOp, SimDisk};
 use coreline_testkit::client::{Client, Failed};

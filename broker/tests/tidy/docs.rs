@@ -1,7 +1,7 @@
 //! Documents that repeat what the code says: the README's test command, and the tables of APIs, settings, metrics and limits.
 
-use coreline_broker::config::{BROKER_KEYS, TOPIC_KEYS, print};
-use coreline_broker::metrics::registry;
+use coreline_dataplane::metrics::registry;
+use coreline_metadata::config::{BROKER_KEYS, TOPIC_KEYS, print};
 use coreline_status::health::limits;
 use coreline_wire::api;
 

@@ -124,7 +124,7 @@ fn links_lead_to_files_and_headings() {
 
 #[test]
 fn metric_names_are_unique() {
-    let all = coreline_broker::metrics::registry::all();
+    let all = coreline_dataplane::metrics::registry::all();
     let doubled = all.iter().filter(|m| all.iter().filter(|other| other.name == m.name).count() > 1);
     check("A metric has one name and one declaration.", doubled.map(|m| m.name.to_string()).collect());
 }

@@ -1,7 +1,7 @@
 //! Declared but unused: settings that no code reads and metrics that no code updates mislead the operator.
 
-use coreline_broker::config::group::reaches_groups;
-use coreline_broker::config::{BROKER_KEYS, TOPIC_KEYS};
+use coreline_metadata::config::group::reaches_groups;
+use coreline_metadata::config::{BROKER_KEYS, TOPIC_KEYS};
 
 use crate::source::Source;
 

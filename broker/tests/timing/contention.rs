@@ -11,10 +11,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use coreline_broker::runtime::ShardId;
-use coreline_broker::runtime::mesh::{self, MeshRequest};
-use coreline_broker::runtime::task_queue::{self, Queue};
-use coreline_broker::runtime::watchdog::{self, Pulse, Watchdog};
+use coreline_dataplane::runtime::ShardId;
+use coreline_dataplane::runtime::mesh::{self, MeshRequest};
+use coreline_dataplane::runtime::task_queue::{self, Queue};
+use coreline_dataplane::runtime::watchdog::{self, Pulse, Watchdog};
 use coreline_reactor::Executor;
 use coreline_storage::io::{DirectDisk, Disk, DiskBuffer, DiskFile, OpenMode};
 use coreline_testkit::{PATIENCE, speed, turn};
@@ -101,7 +101,7 @@ fn contend(dir: &Path, preempt: Duration) -> Outcome {
                     task_queue::create(Arc::clone(&pulse)).unwrap();
                     let pokes = watchdog::answer_pokes(ShardId(i as u16), Arc::clone(&pulse));
                     let mesh = end.join().await;
-                    mesh.serve(Rc::new(|_, Ping(n)| coreline_broker::spare::BoxedFuture::new(async move { n + 1 })));
+                    mesh.serve(Rc::new(|_, Ping(n)| coreline_dataplane::spare::BoxedFuture::new(async move { n + 1 })));
 
                     let appending = {
                         let (stop, pulse) = (Arc::clone(&stop), Arc::clone(&pulse));

@@ -7,6 +7,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use coreline_dataplane::runtime::{blocking, clock};
+use coreline_dataplane::time;
+use coreline_metadata::MetadataImage;
+use coreline_metadata::planted::planted;
 use coreline_status::balance::{self, LoadReport};
 use coreline_storage::io::Disk;
 use coreline_wire::ids::BrokerId;
@@ -15,11 +19,7 @@ use crate::cluster::rpc::messages::{Encoded, Inquiry, Reply};
 use crate::cluster::{Member, Node};
 use crate::controller::room::{CANCEL_PERCENT, FILL_PERCENT, Room, Space};
 use crate::join::join_all;
-use crate::metadata::MetadataImage;
-use crate::planted::planted;
 use crate::quorum::MetadataLog;
-use crate::runtime::{blocking, clock};
-use crate::time;
 
 /// Time between two measurements for new topics.
 const DISKS_EVERY: Duration = Duration::from_secs(30);

@@ -5,6 +5,14 @@
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
+use coreline_dataplane::metrics::{Counter, Gauge, ShardMetrics};
+use coreline_dataplane::runtime::{blocking, clock};
+use coreline_dataplane::security::audit::{self, Change};
+use coreline_dataplane::shard::Shard;
+use coreline_dataplane::shard::node::load;
+use coreline_dataplane::time;
+use coreline_metadata::MetadataImage;
+use coreline_metadata::config::balance::{BalanceMode, BalanceSettings};
 use coreline_status::balance::{Ask, Balancer, Kind, LoadReport, Metadata, Mode, Orders, Round, Settings, Status, Step};
 use coreline_storage::io::Disk;
 use coreline_wire::ids::BrokerId;
@@ -13,19 +21,11 @@ use super::view::{Placements, View};
 use crate::cluster::rpc::messages::{Encoded, Inquiry, Reply};
 use crate::cluster::status::node_of;
 use crate::cluster::{Member, Node, TICK};
-use crate::config::balance::{BalanceMode, BalanceSettings};
 use crate::controller::balance::BalanceMove;
 use crate::controller::shard_moves::ShardMove;
 use crate::controller::{ControllerError, ControllerRequest, ControllerResponse};
 use crate::join::join_all;
-use crate::metadata::MetadataImage;
-use crate::metrics::{Counter, Gauge, ShardMetrics};
 use crate::quorum::MetadataLog;
-use crate::runtime::{blocking, clock};
-use crate::security::audit::{self, Change};
-use crate::shard::Shard;
-use crate::shard::node::load;
-use crate::time;
 
 /// Longest time between two looks at whether a round is due.
 const LOOK_EVERY: Duration = Duration::from_secs(1);

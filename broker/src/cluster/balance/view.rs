@@ -5,17 +5,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use coreline_dataplane::partition::load::PLACED_FOR;
+use coreline_dataplane::runtime::placement::Layout;
+use coreline_metadata::image::is_coordinator_topic;
+use coreline_metadata::moved_shards::MovedShards;
+use coreline_metadata::placed::Placed;
+use coreline_metadata::racks::RackRules;
+use coreline_metadata::{BrokerImage, MetadataImage, PartitionImage, TopicImage};
 use coreline_status::balance::{Assignment, Member, Metadata, Standing};
 use coreline_wire::ids::BrokerId;
 use coreline_wire::{TopicId, TopicPartition};
-
-use crate::metadata::image::is_coordinator_topic;
-use crate::metadata::moved_shards::MovedShards;
-use crate::metadata::placed::Placed;
-use crate::metadata::racks::RackRules;
-use crate::metadata::{BrokerImage, MetadataImage, PartitionImage, TopicImage};
-use crate::partition::load::PLACED_FOR;
-use crate::runtime::placement::Layout;
 
 /// Most notes that are dropped at once. The others follow at the next look.
 const RELEASED_MAX: usize = 5_000;
@@ -143,13 +142,14 @@ impl Placements {
 
 #[cfg(test)]
 mod tests {
+    use coreline_metadata::import::ImportRecord;
+    use coreline_metadata::record::MetadataRecord;
+    use coreline_metadata::{ConfigResource, placed};
+    use coreline_wire::message::import::{Closure, Purpose};
+
     use super::*;
     use crate::controller::NewTopic;
     use crate::controller::testing::{World, broker_ids};
-    use crate::metadata::import::ImportRecord;
-    use crate::metadata::record::MetadataRecord;
-    use crate::metadata::{ConfigResource, placed};
-    use coreline_wire::message::import::{Closure, Purpose};
 
     #[test]
     fn pinned_closed_and_placed_partitions_stay() {

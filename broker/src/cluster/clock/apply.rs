@@ -4,13 +4,13 @@ use std::mem::discriminant;
 use std::rc::Rc;
 use std::time::Duration;
 
+use coreline_dataplane::runtime::clock;
+use coreline_dataplane::time;
+use coreline_metadata::planted::planted;
 use coreline_storage::io::Disk;
 
 use super::majority::{ClockStatus, Other};
 use crate::cluster::{Node, RETRY};
-use crate::planted::planted;
-use crate::runtime::clock;
-use crate::time;
 
 /// A start waits this long for the clocks of the other nodes. It then goes on, and nothing expires until they are known.
 const HEARD_WITHIN: Duration = Duration::from_secs(2);

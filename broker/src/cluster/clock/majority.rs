@@ -6,10 +6,9 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
+use coreline_dataplane::time::Origins;
 use coreline_status::health::clocks::{AGREE_WITHIN_MS, DISPUTE_MAX_MS};
 use coreline_wire::ids::BrokerId;
-
-use crate::time::Origins;
 
 /// A probe that took longer says too little of the other clock.
 const ROUND_TRIP_MAX_US: i64 = 2_000_000;

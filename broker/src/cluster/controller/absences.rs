@@ -6,13 +6,13 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
+use coreline_metadata::MetadataImage;
+use coreline_metadata::config::balance::BalanceSettings;
+use coreline_metadata::disks::{Disks, Hindrance};
 use coreline_wire::TopicPartition;
 use coreline_wire::ids::BrokerId;
 
-use crate::config::balance::BalanceSettings;
 use crate::controller::repair::Overdue;
-use crate::metadata::MetadataImage;
-use crate::metadata::disks::{Disks, Hindrance};
 
 /// See the head of the file.
 #[derive(Debug, Default)]
@@ -57,15 +57,16 @@ fn keep_since<K: Ord>(known: &mut BTreeMap<K, Instant>, absent: impl Iterator<It
 mod tests {
     use std::time::Duration;
 
+    use coreline_metadata::ConfigResource;
+    use coreline_metadata::config::balance::{MODE_KEY, REPAIR_AFTER_KEY};
+
     use super::*;
-    use crate::config::balance::{MODE_KEY, REPAIR_AFTER_KEY};
     use crate::controller::ControllerRequest;
     use crate::controller::testing::World;
-    use crate::metadata::ConfigResource;
 
     #[test]
     fn time_counts_from_the_first_look_and_by_node_id_until_the_node_serves_again() {
-        let (mut world, mut absences, start) = (World::cluster(4), Absences::default(), crate::time::now());
+        let (mut world, mut absences, start) = (World::cluster(4), Absences::default(), coreline_dataplane::time::now());
         let mut overdue_at =
             |world: &World, minute: u64| absences.review(&world.image, start + Duration::from_secs(60 * minute)).nodes.len();
         world.fence(4);

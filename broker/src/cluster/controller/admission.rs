@@ -2,9 +2,10 @@
 //!
 //! A log that has lost a vote or an entry must not vote under its old member id.
 
+use coreline_dataplane::peer::Hello;
+use coreline_metadata::{MetadataImage, feature};
+
 use crate::controller::api::NodeRegistration;
-use crate::metadata::{MetadataImage, feature};
-use crate::peer::Hello;
 
 /// Why the node's release cannot take part, if it cannot.
 pub(in crate::cluster) fn is_too_old(image: &MetadataImage, node: &Hello) -> Option<&'static str> {
@@ -26,12 +27,12 @@ pub(in crate::cluster) fn log_is_outdated(image: &MetadataImage, node: &NodeRegi
 
 #[cfg(test)]
 mod tests {
+    use coreline_metadata::record::MetadataRecord;
+    use coreline_metadata::replay::replay_batch;
+    use coreline_metadata::{MetadataDelta, NodeFacts};
     use coreline_wire::ids::BrokerId;
 
     use super::*;
-    use crate::metadata::record::MetadataRecord;
-    use crate::metadata::replay::replay_batch;
-    use crate::metadata::{MetadataDelta, NodeFacts};
 
     #[test]
     fn only_the_log_that_the_cluster_has_last_seen_goes_on() {

@@ -6,6 +6,10 @@
 use std::io;
 use std::time::Duration;
 
+use coreline_dataplane::peer::{PeerError, Purpose};
+use coreline_dataplane::runtime::clock;
+use coreline_metadata::planted::planted;
+use coreline_metadata::{BrokerImage, MetadataImage};
 use coreline_storage::io::Disk;
 use coreline_wire::ids::BrokerId;
 use futures_util::future::try_join;
@@ -15,12 +19,8 @@ use crate::cluster::rpc::messages::{Inquiry, Reply};
 use crate::cluster::status::node_of;
 use crate::cluster::{Node, TICK};
 use crate::join::join_all;
-use crate::metadata::{BrokerImage, MetadataImage};
-use crate::peer::{PeerError, Purpose};
-use crate::planted::planted;
 use crate::quorum::QuorumHandle;
 use crate::quorum::member::QuorumStatus;
-use crate::runtime::clock;
 
 /// Pause between two searches. Nothing is sent unless a fenced node is silent.
 const EVERY: Duration = Duration::from_millis(500);

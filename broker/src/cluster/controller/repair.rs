@@ -5,6 +5,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use coreline_dataplane::metrics::Counter;
+use coreline_dataplane::runtime::clock;
+use coreline_dataplane::security::audit::{self, Change};
+use coreline_dataplane::time;
+use coreline_metadata::image::ImagePosition;
 use coreline_storage::io::Disk;
 use coreline_text::figures::count;
 use coreline_wire::ids::BrokerId;
@@ -12,12 +17,7 @@ use coreline_wire::ids::BrokerId;
 use crate::cluster::Node;
 use crate::controller::repair::{self, Overdue, RepairRound};
 use crate::controller::{ControllerRequest, ControllerResponse};
-use crate::metadata::image::ImagePosition;
-use crate::metrics::Counter;
 use crate::quorum::MetadataLog;
-use crate::runtime::clock;
-use crate::security::audit::{self, Change};
-use crate::time;
 
 /// Time between two rounds.
 const EVERY: Duration = Duration::from_secs(1);

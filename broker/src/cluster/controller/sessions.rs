@@ -106,8 +106,9 @@ impl Sessions {
 
 #[cfg(test)]
 mod tests {
+    use coreline_dataplane::time;
+
     use super::*;
-    use crate::time;
 
     const TIMEOUT: Duration = Duration::from_secs(3);
     const A: Run = (BrokerId::new(1), 5);

@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+use coreline_dataplane::peer::{Hello, Purpose};
 use coreline_storage::io::Disk;
 
 use super::vacancy::{self, Census, Vacancy};
@@ -17,7 +18,6 @@ use crate::cluster::{Member, Node};
 use crate::controller::api::NodeRegistration;
 use crate::controller::ousted_member;
 use crate::join::join_all;
-use crate::peer::{Hello, Purpose};
 use crate::quorum::MetadataLog;
 use crate::quorum::member::MemberChange;
 

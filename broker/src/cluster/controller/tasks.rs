@@ -5,6 +5,11 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
+use coreline_dataplane::error::Fatal;
+use coreline_dataplane::peer::Purpose;
+use coreline_dataplane::runtime::clock;
+use coreline_dataplane::time;
+use coreline_metadata::MetadataImage;
 use coreline_storage::io::Disk;
 
 use super::sessions::{Run, Sessions};
@@ -12,13 +17,8 @@ use super::voters;
 use crate::cluster::status::node_of;
 use crate::cluster::{Member, Node, RETRY, TICK};
 use crate::controller::{ControllerRequest, features};
-use crate::error::Fatal;
-use crate::metadata::MetadataImage;
-use crate::peer::Purpose;
 use crate::quorum::member::{MemberChange, QuorumStatus};
 use crate::quorum::{MetadataLog, QuorumError};
-use crate::runtime::clock;
-use crate::time;
 
 /// Time between two rounds of the controller's own work.
 const MAINTAINED_EVERY: Duration = Duration::from_secs(1);

@@ -5,12 +5,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use coreline_dataplane::peer::Hello;
+use coreline_metadata::{BrokerImage, MetadataImage, NodeFacts};
 use coreline_wire::ids::BrokerId;
 
 use crate::controller::addresses;
 use crate::controller::api::NodeRegistration;
-use crate::metadata::{BrokerImage, MetadataImage, NodeFacts};
-use crate::peer::Hello;
 
 /// Who runs where, as the quorum's leader has found it.
 pub(super) struct Census {

@@ -8,9 +8,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use coreline_metadata::MetadataImage;
 use coreline_wire::ids::BrokerId;
 
-use crate::metadata::MetadataImage;
 use crate::quorum::member::{MemberChange, QuorumStatus};
 
 /// Voters of a cluster with at least as many nodes.

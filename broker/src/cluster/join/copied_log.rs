@@ -6,6 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use coreline_dataplane::peer::{Hello, Purpose};
+use coreline_metadata::MetadataImage;
 use coreline_storage::io::Disk;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
@@ -15,8 +17,6 @@ use crate::cluster::Node;
 use crate::cluster::rpc::messages::{Call, Reply, exchange};
 use crate::cluster::status::node_of;
 use crate::join::join_all;
-use crate::metadata::MetadataImage;
-use crate::peer::{Hello, Purpose};
 use crate::quorum::rename::NO_ADDRESS;
 
 /// What a log knew of its quorum when it was closed.

@@ -7,6 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::time::Duration;
 
+use coreline_dataplane::peer::{Hello, Link, PeerError, Peers, Purpose};
+use coreline_dataplane::runtime::clock;
 use coreline_status::health::{Finding, lost_majority};
 use coreline_storage::io::Disk;
 use futures_util::StreamExt;
@@ -16,9 +18,7 @@ use crate::cluster::controller::voters;
 use crate::cluster::rpc::messages::{Call, Reply, Whereabouts, exchange};
 use crate::cluster::{Node, TICK};
 use crate::join::join_all;
-use crate::peer::{Hello, Link, PeerError, Peers, Purpose};
 use crate::quorum::rename::NO_ADDRESS;
-use crate::runtime::clock;
 
 /// Time for a reply that needs no entry in the log.
 pub(in crate::cluster) const REPLY_WITHIN: Duration = Duration::from_secs(1);

@@ -3,6 +3,14 @@
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
+use coreline_dataplane::error::Fatal;
+use coreline_dataplane::peer::{Link, Purpose};
+use coreline_dataplane::runtime::clock;
+use coreline_dataplane::shard::Shard;
+use coreline_dataplane::shard::lifecycle::Event;
+use coreline_dataplane::shard::node::health;
+use coreline_dataplane::time;
+use coreline_metadata::planted::planted;
 use coreline_storage::Claims;
 use coreline_storage::io::Disk;
 use coreline_wire::ids::BrokerId;
@@ -13,15 +21,7 @@ use crate::cluster::rpc::forward::replaced;
 use crate::cluster::rpc::messages::{Call, Reply, exchange};
 use crate::cluster::{Node, RETRY, TICK};
 use crate::controller::{ControllerRequest, ControllerResponse, ControllerTransport};
-use crate::error::Fatal;
-use crate::peer::{Link, Purpose};
-use crate::planted::planted;
 use crate::quorum::MetadataLog;
-use crate::runtime::clock;
-use crate::shard::Shard;
-use crate::shard::lifecycle::Event;
-use crate::shard::node::health;
-use crate::time;
 
 /// A node that stops waits this long for another one to lead the quorum.
 const HANDED_OVER_WITHIN: Duration = Duration::from_secs(1);

@@ -43,7 +43,7 @@ mod tests {
 
     #[test]
     fn an_answer_counts_for_half_a_session_and_only_with_its_metadata() {
-        let (start, session) = (crate::time::now(), Duration::from_secs(4));
+        let (start, session) = (coreline_dataplane::time::now(), Duration::from_secs(4));
         let at = |seconds| start + Duration::from_secs(seconds);
         assert!(!Lease::default().holds(start, session, 5));
         let lease = Lease::default().answered(at(0), 5, 5);

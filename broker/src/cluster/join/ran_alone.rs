@@ -3,18 +3,18 @@
 //! One that holds nothing, as after the installation of the package, is emptied and joins like a new one. One that holds something stays
 //! its own cluster, which the others join. Two of those cannot become one, so the second is refused.
 
+use coreline_dataplane::error::Fatal;
+use coreline_dataplane::peer::{PeerError, Purpose};
+use coreline_metadata::config::authorization::{MODE_KEY, Mode};
+use coreline_metadata::config::{Config, keeping};
+use coreline_metadata::{MetadataImage, cordon};
 use coreline_storage::data_dir::DataDir;
 use coreline_storage::error::StorageResult;
 use coreline_storage::io::Disk;
 
 use super::register::OLD_LOG;
 use crate::cluster::Node;
-use crate::config::authorization::{MODE_KEY, Mode};
-use crate::config::{Config, keeping};
-use crate::error::Fatal;
 use crate::join::join_all;
-use crate::metadata::{MetadataImage, cordon};
-use crate::peer::{PeerError, Purpose};
 
 /// True if the metadata have nothing that a client or an operator has made, and that a new cluster would not have too.
 pub(super) fn holds_nothing(image: &MetadataImage, config: &Config) -> bool {
@@ -76,10 +76,11 @@ impl<D: Disk> Node<D> {
 
 #[cfg(test)]
 mod tests {
+    use coreline_dataplane::peer::Hello;
+    use coreline_metadata::ConfigResource;
+
     use super::*;
     use crate::controller::testing::World;
-    use crate::metadata::ConfigResource;
-    use crate::peer::Hello;
 
     #[test]
     fn a_topic_a_setting_or_a_cluster_keeps_the_directory() {

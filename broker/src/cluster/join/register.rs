@@ -14,6 +14,15 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use coreline_dataplane::error::{Fatal, advise_in_cluster, judge_metadata_log, judge_storage};
+use coreline_dataplane::peer::{Peers, Purpose};
+use coreline_dataplane::runtime::clock;
+use coreline_dataplane::runtime::task_queue::{self, Queue};
+use coreline_dataplane::shard::lifecycle::{Event, Lifecycle};
+use coreline_dataplane::{random, time};
+use coreline_metadata::config::Config;
+use coreline_metadata::planted::planted;
+use coreline_metadata::{Endpoint, MetadataImage, NodeFacts};
 use coreline_storage::StorageError;
 use coreline_storage::data_dir::{DataDir, Meta};
 use coreline_storage::io::Disk;
@@ -32,21 +41,11 @@ use crate::cluster::place_file::{self, Provenance};
 use crate::cluster::rpc::messages::{Admission, Call, Reply, exchange};
 use crate::cluster::rpc::raft_transport::RaftTransport;
 use crate::cluster::{Member, Node, TICK};
-use crate::config::Config;
 use crate::controller::Controller;
 use crate::controller::api::NodeRegistration;
-use crate::error::{Fatal, advise_in_cluster, judge_metadata_log, judge_storage};
 use crate::join::join_all;
-use crate::metadata::{Endpoint, MetadataImage, NodeFacts};
-use crate::peer::{Peers, Purpose};
-use crate::planted::planted;
 use crate::quorum::types::LogId;
 use crate::quorum::{QuorumConfig, QuorumError, QuorumHandle, log_file, member};
-use crate::random;
-use crate::runtime::clock;
-use crate::runtime::task_queue::{self, Queue};
-use crate::shard::lifecycle::{Event, Lifecycle};
-use crate::time;
 
 /// Time for the reply to a registration. Then it is sent again, which changes nothing if it was made.
 const REGISTERED_WITHIN: Duration = Duration::from_secs(10);
@@ -340,7 +339,7 @@ impl<D: Disk> NodeStartup<D> {
         assert!(node.member().is_none(), "the metadata log of member {member} is opened while another one is open");
         let id = node.peers.identity().get().node_id;
         let settings = QuorumConfig::new(id, random::number().map_err(|error| QuorumError::Failed(error.to_string()))?);
-        let settings = if crate::runtime::simulation::is_running() { settings.shrunk() } else { settings };
+        let settings = if coreline_dataplane::runtime::simulation::is_running() { settings.shrunk() } else { settings };
         let settings = QuorumConfig { election_timeout_ms: node.config.cluster_election_timeout_ms as u64, ..settings };
         let network = Rc::new(RaftTransport::new(node, Duration::from_millis(settings.election_timeout_ms)));
         let quorum = QuorumHandle::open_member(self.disk.clone(), &self.dir.quorum(), (member, founds), settings, network).await?;

@@ -6,16 +6,16 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use coreline_dataplane::peer::{Link, Purpose};
+use coreline_dataplane::runtime::clock;
+use coreline_dataplane::shard::lifecycle::Phase;
+use coreline_dataplane::time;
 use coreline_storage::io::Disk;
 use futures_util::future::LocalBoxFuture;
 
 use super::messages::{CONTROL, Call, Reply};
 use crate::cluster::{Member, Node, RETRY, TICK};
 use crate::controller::{ControllerError, ControllerRequest, ControllerResponse, ControllerTransport};
-use crate::peer::{Link, Purpose};
-use crate::runtime::clock;
-use crate::shard::lifecycle::Phase;
-use crate::time;
 
 /// A request waits this long for a leader, which is several elections.
 const LEADER_WITHIN: Duration = Duration::from_secs(5);

@@ -3,6 +3,10 @@
 use std::io;
 use std::time::Duration;
 
+use coreline_dataplane::peer::Link;
+use coreline_dataplane::runtime::clock;
+use coreline_dataplane::shard::quorum::QuorumView;
+use coreline_dataplane::shard::topic::losses::Part;
 use coreline_wire::ids::{BrokerId, LeaderEpoch, Offset};
 use coreline_wire::{TopicId, TopicPartition};
 use serde::{Deserialize, Serialize};
@@ -10,10 +14,6 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::sick::report::Evidence;
 use crate::controller::api::NodeRegistration;
 use crate::controller::{ControllerError, ControllerRequest, ControllerResponse};
-use crate::peer::Link;
-use crate::runtime::clock;
-use crate::shard::quorum::QuorumView;
-use crate::shard::topic::losses::Part;
 
 /// Frame kind of calls and their replies.
 pub(in crate::cluster) const CONTROL: u16 = 2;

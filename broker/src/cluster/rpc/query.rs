@@ -6,6 +6,14 @@ use std::io;
 use std::rc::Rc;
 use std::time::Duration;
 
+use coreline_dataplane::metrics::topics::TopicShare;
+use coreline_dataplane::peer::{PeerError, Purpose};
+use coreline_dataplane::runtime::clock;
+use coreline_dataplane::shard::node::{health, load, topic_metrics};
+use coreline_dataplane::shard::quorum::{QuorumMember, QuorumSource};
+use coreline_dataplane::shard::topic::losses;
+use coreline_dataplane::time;
+use coreline_metadata::MetadataImage;
 use coreline_status::health::{Apart, Condition, Facts, Report, Symptom};
 use coreline_storage::io::Disk;
 use coreline_wire::TopicPartition;
@@ -17,14 +25,6 @@ use crate::cluster::Node;
 use crate::cluster::balance::driver;
 use crate::cluster::join::ran_alone;
 use crate::join::join_all;
-use crate::metadata::MetadataImage;
-use crate::metrics::topics::TopicShare;
-use crate::peer::{PeerError, Purpose};
-use crate::runtime::clock;
-use crate::shard::node::{health, load, topic_metrics};
-use crate::shard::quorum::{QuorumMember, QuorumSource};
-use crate::shard::topic::losses;
-use crate::time;
 
 /// Time for the connection and the answer. It is longer than a node waits for its shards.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(3);

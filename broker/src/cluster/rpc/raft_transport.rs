@@ -10,6 +10,10 @@ use std::io;
 use std::rc::{Rc, Weak};
 use std::time::{Duration, Instant};
 
+use coreline_dataplane::peer::{Link, Purpose};
+use coreline_dataplane::runtime::clock;
+use coreline_dataplane::time;
+use coreline_metadata::planted::planted;
 use coreline_storage::io::Disk;
 use futures_channel::oneshot;
 use futures_lite::future::or;
@@ -17,12 +21,8 @@ use futures_util::future::LocalBoxFuture;
 
 use super::messages::QUORUM;
 use crate::cluster::Node;
-use crate::peer::{Link, Purpose};
-use crate::planted::planted;
 use crate::quorum::QuorumHandle;
 use crate::quorum::network::{Answer, Message, QuorumLine, QuorumNetwork};
-use crate::runtime::clock;
-use crate::time;
 
 /// A connection that brings no answer for this long, and on which nothing more of the message gets through, is replaced.
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);

@@ -3,6 +3,8 @@
 use std::io;
 use std::rc::Rc;
 
+use coreline_dataplane::peer::{Hello, Link, Purpose};
+use coreline_dataplane::time;
 use coreline_storage::io::Disk;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::BrokerId;
@@ -13,9 +15,7 @@ use crate::cluster::controller::sessions::Run;
 use crate::cluster::{Member, Node};
 use crate::controller::api::NodeRegistration;
 use crate::controller::{ControllerRequest, ControllerResponse};
-use crate::peer::{Hello, Link, Purpose};
 use crate::quorum::MetadataLog;
-use crate::time;
 
 impl<D: Disk> Node<D> {
     /// Replies to the calls on a connection. The end of a connection that has carried heartbeats may be the end of a process.
@@ -58,7 +58,7 @@ impl<D: Disk> Node<D> {
             }
             // The load of a self-test never leaves the socket empty.
             if frame.raw.len() > crate::cluster::sick::probe::PADDING.len() {
-                crate::runtime::task_queue::reactor_turn().await;
+                coreline_dataplane::runtime::task_queue::reactor_turn().await;
             }
         }
     }

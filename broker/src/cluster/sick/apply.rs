@@ -3,19 +3,19 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use coreline_dataplane::runtime::clock;
+use coreline_dataplane::time;
+use coreline_metadata::MetadataImage;
+use coreline_metadata::config::Settings;
+use coreline_metadata::probation::Effect;
 use coreline_storage::io::Disk;
 
 use super::rules::ProbationSettings;
 use crate::cluster::controller::reach::make_way;
 use crate::cluster::controller::voters;
 use crate::cluster::{Member, Node, TICK};
-use crate::config::Settings;
 use crate::controller::{ControllerRequest, Ruling};
-use crate::metadata::MetadataImage;
-use crate::metadata::probation::Effect;
 use crate::quorum::MetadataLog;
-use crate::runtime::clock;
-use crate::time;
 
 /// A leader that accuses itself waits this long for the verdict to commit. If it does not, its successor comes to the same one.
 const OWN_VERDICT_WITHIN: Duration = Duration::from_millis(500);

@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
+use coreline_dataplane::shard::node::health;
+use coreline_dataplane::time;
+use coreline_metadata::planted::planted;
 use coreline_status::health::links::{Link, Reach};
 use coreline_storage::io::Disk;
 use coreline_wire::ids::BrokerId;
 
 use super::report::{self, Evidence, Limits};
 use crate::cluster::Node;
-use crate::planted::planted;
-use crate::shard::node::health;
-use crate::time;
 
 impl<D: Disk> Node<D> {
     /// Call once for each heartbeat.

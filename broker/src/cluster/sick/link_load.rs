@@ -9,6 +9,10 @@ use std::io;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use coreline_dataplane::peer::{Link, Purpose};
+use coreline_dataplane::runtime::credits::WakerCell;
+use coreline_dataplane::runtime::{clock, task_queue};
+use coreline_dataplane::time;
 use coreline_status::self_test::{LinkFigures, Outcome, STEP_WITHIN};
 use coreline_storage::io::Disk;
 use coreline_wire::ids::BrokerId;
@@ -18,10 +22,6 @@ use socket2::SockRef;
 use super::probe::PADDING;
 use crate::cluster::Node;
 use crate::cluster::rpc::messages::{CONTROL, Call, Reply, exchange};
-use crate::peer::{Link, Purpose};
-use crate::runtime::credits::WakerCell;
-use crate::runtime::{clock, task_queue};
-use crate::time;
 
 /// Small probes are sent for this long, but at least and at most so many.
 const SMALL_FOR: Duration = Duration::from_millis(200);

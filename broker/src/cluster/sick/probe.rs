@@ -6,6 +6,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use coreline_dataplane::net::hang_up;
+use coreline_dataplane::peer::{Link, PeerError, Purpose};
+use coreline_dataplane::runtime::{blocking, clock};
+use coreline_dataplane::time;
 use coreline_status::health::links::{Link as Described, Reach};
 use coreline_storage::io::Disk;
 use coreline_wire::ids::BrokerId;
@@ -14,10 +18,6 @@ use socket2::SockRef;
 use super::link_stats::{Answer, LinkRecord, Outcome};
 use crate::cluster::Node;
 use crate::cluster::rpc::messages::{CONTROL, Call, Reply};
-use crate::net::hang_up;
-use crate::peer::{Link, PeerError, Purpose};
-use crate::runtime::{blocking, clock};
-use crate::time;
 
 /// More than a jumbo frame.
 pub(in crate::cluster) static PADDING: [u8; 9_216] = [0; 9_216];

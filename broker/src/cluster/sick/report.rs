@@ -130,7 +130,7 @@ mod tests {
 
     /// The first of 60 heartbeats that names a node which is late by `late_ms(beat)`.
     fn first_report(limits: Limits, late_ms: impl Fn(u32) -> u64) -> Option<u32> {
-        let (mut collector, start) = (Collector::default(), crate::time::now());
+        let (mut collector, start) = (Collector::default(), coreline_dataplane::time::now());
         let seen = |beat| BTreeMap::from([(BrokerId::new(3), Duration::from_millis(late_ms(beat)))]);
         (0..60).find(|beat| !collector.late(&seen(*beat), limits, start + BEAT * *beat).is_empty())
     }
@@ -148,7 +148,7 @@ mod tests {
     #[test]
     fn metadata_stand_still_only_while_the_node_is_behind_and_applies_nothing() {
         let first = |applied: fn(u64) -> u64| {
-            let (mut collector, start) = (Collector::default(), crate::time::now());
+            let (mut collector, start) = (Collector::default(), coreline_dataplane::time::now());
             (0..60).find(|beat| collector.has_still_metadata(applied((*beat).into()), 100, limits(), start + BEAT * *beat))
         };
         assert_eq!([first(|_| 100), first(|beat| beat), first(|beat| beat.min(10))], [None, None, Some(16)]);

@@ -11,14 +11,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use coreline_metadata::MetadataImage;
+use coreline_metadata::planted::planted;
+use coreline_metadata::probation::{Effect, Verdict};
 use coreline_wire::ids::BrokerId;
 
 use super::report::{DiskState, Evidence};
 use crate::cluster::controller::sessions::Run;
 use crate::controller::Ruling;
-use crate::metadata::MetadataImage;
-use crate::metadata::probation::{Effect, Verdict};
-use crate::planted::planted;
 
 /// A first probation lasts this part of `replica.slow.return.ms`: one hiccup must not cost a copy for long.
 const FIRST_PART: u32 = 10;
@@ -303,7 +303,7 @@ mod tests {
     /// Plays so many seconds, in which `says(second, node, is_anybody_aside)` is each node's evidence. Returns each change of the nodes
     /// that are set aside, with its second.
     fn play(nodes: i32, seconds: u32, settings: ProbationSettings, says: impl Fn(u32, i32, bool) -> Evidence) -> Vec<(u32, Vec<i32>)> {
-        let (mut world, mut probation, start) = (World::cluster(nodes), ProbationState::default(), crate::time::now());
+        let (mut world, mut probation, start) = (World::cluster(nodes), ProbationState::default(), coreline_dataplane::time::now());
         let mut changes = Vec::new();
         for beat in 0..2 * seconds {
             let (now, before) = (start + BEAT * beat, world.image.set_aside());

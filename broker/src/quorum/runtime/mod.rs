@@ -17,12 +17,12 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use coreline_dataplane::runtime::clock::{self, Sleep};
+use coreline_dataplane::runtime::task_queue;
 use futures_util::FutureExt;
 use openraft::OptionalSend;
 use openraft_rt::{AsyncRuntime, Instant, Mutex, Oneshot, OneshotSender};
 
-use crate::runtime::clock::{self, Sleep};
-use crate::runtime::task_queue;
 use moment::Moment;
 use numbers::Numbers;
 

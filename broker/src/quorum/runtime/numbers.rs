@@ -2,11 +2,10 @@
 
 use std::convert::Infallible;
 
+use coreline_dataplane::random;
 use rand::TryRng;
 
-use crate::random;
-
-/// Random numbers from `crate::random`.
+/// Random numbers from `coreline_dataplane::random`.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Numbers;
 

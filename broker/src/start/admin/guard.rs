@@ -7,19 +7,19 @@ use std::time::Duration;
 use aws_lc_rs::digest::{Digest, SHA256, digest};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use coreline_dataplane::runtime::clock;
+use coreline_dataplane::security::audit;
+use coreline_dataplane::security::authorizer::{Authorizer, Caller};
+use coreline_dataplane::security::gate::Gate;
+use coreline_dataplane::shard::Shard;
+use coreline_dataplane::tls::TlsContext;
+use coreline_metadata::config::Config;
+use coreline_metadata::config::authorization::Mode;
 use coreline_text::text_file;
 use coreline_wire::acl::ResourceType;
 use coreline_wire::api::ApiKey;
 
 use super::port::Call;
-use crate::config::Config;
-use crate::config::authorization::Mode;
-use crate::runtime::clock;
-use crate::security::audit;
-use crate::security::authorizer::{Authorizer, Caller};
-use crate::security::gate::Gate;
-use crate::shard::Shard;
-use crate::tls::TlsContext;
 
 /// Its name in the audit log.
 const LISTENER: &str = "ADMIN";

@@ -7,15 +7,15 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use coreline_dataplane::limits::{ADMIN_CONNECTIONS_MAX, ADMIN_HEAD_BYTES_MAX, ADMIN_SECONDS};
+use coreline_dataplane::metrics::render::Scope;
+use coreline_dataplane::tls::TlsContext;
 use coreline_http::server::{self, Connection, Handler, Limits, Pending, Request};
 use futures_channel::{mpsc, oneshot};
 use rustls::ServerConfig;
 use socket2::Socket;
 
 use super::guard::Guard;
-use crate::limits::{ADMIN_CONNECTIONS_MAX, ADMIN_HEAD_BYTES_MAX, ADMIN_SECONDS};
-use crate::metrics::render::Scope;
-use crate::tls::TlsContext;
 
 /// Shard 0's end of the admin listener.
 pub struct Calls {

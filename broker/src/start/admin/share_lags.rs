@@ -3,13 +3,12 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use coreline_coordinator::group::share::StateTopic;
+use coreline_dataplane::runtime::clock;
+use coreline_dataplane::runtime::yield_budget::Pace;
+use coreline_dataplane::shard::Shard;
+use coreline_dataplane::shard::share::admin;
 use futures_util::{StreamExt, stream};
-
-use crate::coordinator::group::share::StateTopic;
-use crate::runtime::clock;
-use crate::runtime::yield_budget::Pace;
-use crate::shard::Shard;
-use crate::shard::share::admin;
 
 /// Other nodes have to answer. The lags that take longer are unknown, so that a scrape does not time out.
 const PATIENCE: Duration = Duration::from_secs(2);

@@ -3,20 +3,24 @@
 
 use std::rc::Rc;
 
+use coreline_coordinator::group::Reading;
+use coreline_dataplane::metrics::registry::{
+    MetricSpec, TOPIC_BYTES_IN, TOPIC_BYTES_OUT, TOPIC_LOG_BYTES, TOPIC_PARTITIONS, TOPICS_LEFT_OUT,
+};
+use coreline_dataplane::metrics::render::Scope;
+use coreline_dataplane::metrics::topics::{
+    FAMILIES, Lag, Topics, append_family, append_lags, append_number, append_partition_lags, largest, shown,
+};
+use coreline_dataplane::runtime::yield_budget::Pace;
+use coreline_dataplane::shard::Shard;
+use coreline_dataplane::shard::node::topic_metrics;
+use coreline_metadata::MetadataImage;
 use coreline_text::visible;
 use coreline_wire::TopicId;
 use coreline_wire::acl::ResourceType;
 use coreline_wire::ids::{BrokerId, Offset};
 
 use super::share_lags::{self, ShareLag, Standing};
-use crate::coordinator::group::Reading;
-use crate::metadata::MetadataImage;
-use crate::metrics::registry::{MetricSpec, TOPIC_BYTES_IN, TOPIC_BYTES_OUT, TOPIC_LOG_BYTES, TOPIC_PARTITIONS, TOPICS_LEFT_OUT};
-use crate::metrics::render::Scope;
-use crate::metrics::topics::{FAMILIES, Lag, Topics, append_family, append_lags, append_number, append_partition_lags, largest, shown};
-use crate::runtime::yield_budget::Pace;
-use crate::shard::Shard;
-use crate::shard::node::topic_metrics;
 
 /// These make at most 1,200 series of `/metrics/brief`, which stays below 2,000. The rest count as left out.
 const BRIEF_FAMILIES: [MetricSpec; 3] = [TOPIC_BYTES_IN, TOPIC_BYTES_OUT, TOPIC_LOG_BYTES];
@@ -108,8 +112,8 @@ pub(super) async fn lags(
         let mut last: Option<String> = None;
         // A few groups at a time. Concurrent changes may or may not be included.
         while let Some(groups) = groups {
-            let (seen, more) =
-                groups.inspect(|machine| behind.some_groups(machine.readings(slot, last.as_deref(), crate::time::passed_ms())));
+            let (seen, more) = groups
+                .inspect(|machine| behind.some_groups(machine.readings(slot, last.as_deref(), coreline_dataplane::time::passed_ms())));
             pace.steps(seen).await;
             if more.is_none() {
                 break;
@@ -201,8 +205,9 @@ impl Behind<'_> {
 
 #[cfg(test)]
 mod tests {
+    use coreline_dataplane::metrics::topics::TopicShare;
+
     use super::*;
-    use crate::metrics::topics::TopicShare;
 
     #[test]
     fn the_groups_furthest_behind_are_kept_whatever_their_number() {

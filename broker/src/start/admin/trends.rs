@@ -3,17 +3,17 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use coreline_dataplane::metrics::topics::{TopicShare, Topics};
+use coreline_dataplane::metrics::trends::LAGS_MAX;
+use coreline_dataplane::runtime::clock;
+use coreline_dataplane::runtime::yield_budget::Pace;
+use coreline_dataplane::shard::Shard;
+use coreline_dataplane::shard::node::{activity, topic_metrics};
+use coreline_dataplane::time;
 use coreline_status::activity::STEP_MS;
 
 use super::share_lags;
 use super::topics::{add_other_nodes, has_groups, lags};
-use crate::metrics::topics::{TopicShare, Topics};
-use crate::metrics::trends::LAGS_MAX;
-use crate::runtime::clock;
-use crate::runtime::yield_budget::Pace;
-use crate::shard::Shard;
-use crate::shard::node::{activity, topic_metrics};
-use crate::time;
 
 /// A point costs the shards work for each partition. A cluster with more takes none while nobody looks.
 const UNWATCHED_PARTITIONS_MAX: usize = 1_000;

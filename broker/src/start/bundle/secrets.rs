@@ -2,9 +2,8 @@
 //!
 //! The broker prints no secret setting. But a URL may hold a password, and a log file also has the lines of other programs.
 
+use coreline_metadata::config::Config;
 use regex::Regex;
-
-use crate::config::Config;
 
 const HIDDEN: &str = "(hidden)";
 

@@ -3,7 +3,7 @@
 //!
 //! The Debian package installs it as `/etc/coreline/coreline.toml`.
 
-use crate::config::{Applies, Config, Entry, Key, Source, registry};
+use coreline_metadata::config::{Applies, Config, Entry, Key, Source, registry};
 
 const HEAD: &str = "\
 # Broker settings, with the same names as in Kafka. The format is TOML: strings in quotes, lists in brackets.
@@ -49,8 +49,9 @@ fn wrapped(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use coreline_metadata::config::ConfigBuilder;
+
     use super::*;
-    use crate::config::ConfigBuilder;
 
     fn load(text: &str) -> Config {
         let mut builder = ConfigBuilder::new();

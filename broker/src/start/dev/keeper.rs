@@ -11,12 +11,12 @@ use std::time::Duration;
 use coreline_auth::scram::random_letters;
 use coreline_cli::failure::Failure;
 use coreline_cli::health::Health;
+use coreline_dataplane::time;
 use socket2::{Domain, Socket, Type};
 
 use super::plan::{self, Addresses, Node};
 use super::{DevCommand, KEEPER_VARIABLE, failed, note, pause, program, remove, restart};
 use crate::start::cli;
-use crate::time;
 
 /// A cluster that is not ready after this time is given up.
 pub(super) const START_MAX: Duration = Duration::from_secs(180);

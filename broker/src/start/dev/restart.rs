@@ -6,11 +6,11 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
 use coreline_cli::failure::Failure;
+use coreline_dataplane::time;
 
 use super::keeper::START_MAX;
 use super::plan::{Addresses, FIRST_LOG};
 use super::{failed, pause};
-use crate::time;
 
 /// The start of the name of a request. The process id of the command follows.
 const PREFIX: &str = "restart-";

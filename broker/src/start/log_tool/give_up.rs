@@ -4,17 +4,17 @@ use std::path::PathBuf;
 
 use clap::Args;
 use coreline_cli::failure::Failure;
+use coreline_dataplane::error::judge_storage;
+use coreline_dataplane::time;
 use coreline_storage::data_dir::DataDir;
 use coreline_storage::disks::survey::Found;
 use coreline_storage::io::OfflineDisk;
 use futures_lite::future::block_on;
 
 use super::usage;
-use crate::error::judge_storage;
 use crate::quorum::offline;
 use crate::start::config_stored::check_owner;
 use crate::start::data_dirs::look;
-use crate::time;
 
 /// Which directory of which node.
 #[derive(Args, Debug)]

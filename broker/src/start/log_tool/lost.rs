@@ -13,6 +13,8 @@ use coreline_cli::failure::Failure;
 use coreline_cli::out::harmless;
 use coreline_cli::record_json;
 use coreline_client::records::fetched;
+use coreline_metadata::deleted::former_name;
+use coreline_metadata::image::is_coordinator_topic;
 use coreline_storage::data_dir::DataDir;
 use coreline_storage::data_dir::tails::{FIRST_WORDS, Tail};
 use coreline_wire::record::batch::HEADER_BYTES;
@@ -21,8 +23,6 @@ use coreline_wire::record::{BatchHeader, Origin, RawBatch, ValidBatch, validate}
 
 use super::BATCH_BYTES_MAX;
 use super::metadata::{self, Found};
-use crate::metadata::deleted::former_name;
-use crate::metadata::image::is_coordinator_topic;
 
 /// Longer than the first line with any topic's name.
 const FIRST_LINE_BYTES_MAX: u64 = 512;

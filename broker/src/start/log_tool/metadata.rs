@@ -2,6 +2,9 @@
 
 use std::path::Path;
 
+use coreline_metadata::record::{MetadataRecord, decode_batch};
+use coreline_metadata::replay::replay_batch;
+use coreline_metadata::{ImagePosition, MetadataDelta, MetadataImage};
 use coreline_storage::StorageError;
 use coreline_storage::data_dir::DataDir;
 use coreline_storage::io::{Disk, OfflineDisk};
@@ -10,9 +13,6 @@ use coreline_storage::verify::{Fate, Finding, Severity, damaged_copy};
 use coreline_wire::ids::{TopicId, TopicPartition};
 
 use crate::cluster::node_file::NodeFile;
-use crate::metadata::record::{MetadataRecord, decode_batch};
-use crate::metadata::replay::replay_batch;
-use crate::metadata::{ImagePosition, MetadataDelta, MetadataImage};
 use crate::quorum::driver::shorter_than_snapshot;
 use crate::quorum::frame::{self, ScanError};
 use crate::quorum::log_content::{FrameError, LogContent};

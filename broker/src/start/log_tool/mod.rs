@@ -20,6 +20,9 @@ use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
+use coreline_cli::exit_code;
+use coreline_cli::failure::Failure;
+use coreline_dataplane::error::judge_storage;
 use coreline_storage::StorageError;
 use coreline_storage::data_dir::{DataDir, DataDirLock};
 use coreline_storage::io::OfflineDisk;
@@ -29,11 +32,8 @@ use coreline_wire::ids::{TopicId, TopicPartition};
 use coreline_wire::record::{BatchHeader, TimestampType};
 use futures_lite::future::block_on;
 
-use crate::error::judge_storage;
 use crate::quorum::driver::unknown_partition;
 use choice::Choice;
-use coreline_cli::exit_code;
-use coreline_cli::failure::Failure;
 use lines::Lines;
 use metadata::Found;
 

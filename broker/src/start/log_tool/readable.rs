@@ -8,14 +8,14 @@ use std::fs;
 use std::ops::RangeInclusive;
 
 use coreline_cli::failure::Failure;
+use coreline_metadata::record::decode_batch;
+use coreline_metadata::replay::replay_batch;
+use coreline_metadata::{MetadataDelta, MetadataImage};
 use coreline_storage::data_dir::DataDir;
 use coreline_storage::io::OfflineDisk;
 use futures_lite::future::block_on;
 
 use super::metadata::{self, Found};
-use crate::metadata::record::decode_batch;
-use crate::metadata::replay::replay_batch;
-use crate::metadata::{MetadataDelta, MetadataImage};
 use crate::quorum::frame;
 use crate::quorum::stored::{FrameBody, StoredEntry, StoredLogId, StoredPayload};
 

@@ -9,6 +9,8 @@ use clap::Args;
 use coreline_cli::Meter;
 use coreline_cli::failure::Failure;
 use coreline_cli::out::{Colour, Out};
+use coreline_dataplane::error::judge_storage;
+use coreline_dataplane::random;
 use coreline_storage::StorageError;
 use coreline_storage::data_dir::{DataDir, JournalId};
 use coreline_storage::disks::roster::Roster;
@@ -24,9 +26,7 @@ use super::partition_name;
 use super::salvage::Salvage;
 use crate::cluster::node_file::NodeFile;
 use crate::cluster::place_file;
-use crate::error::judge_storage;
 use crate::quorum::offline;
-use crate::random;
 use crate::start::config_stored::check_owner;
 
 /// Most findings that are listed; `log verify` has all.
@@ -257,7 +257,7 @@ impl Report {
     /// Once the repair counts, nothing else tells what was lost.
     fn save(&self, home: &DataDir) -> Result<(), Failure> {
         let (folder, text) = (home.root().join("lost"), self.lines().map(|line| line + "\n").collect::<String>());
-        let path = folder.join(format!("report-{}.txt", crate::time::now_ms()));
+        let path = folder.join(format!("report-{}.txt", coreline_dataplane::time::now_ms()));
         let written = std::fs::create_dir_all(folder).and_then(|()| std::fs::write(&path, text));
         written.map_err(|error| Failure::Failed(format!("cannot write {}: {error}", path.display())))
     }

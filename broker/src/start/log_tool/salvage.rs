@@ -5,6 +5,11 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
 use coreline_cli::failure::Failure;
+use coreline_dataplane::error::{Fatal, judge_storage};
+use coreline_dataplane::random;
+use coreline_metadata::record::MetadataRecord;
+use coreline_metadata::replay::replay_batch;
+use coreline_metadata::{ConfigResourceKind, MetadataDelta, MetadataImage, PartitionImage};
 use coreline_storage::StorageError;
 use coreline_storage::data_dir::{DataDir, Meta};
 use coreline_storage::io::{Disk, OfflineDisk};
@@ -15,12 +20,7 @@ use futures_lite::future::block_on;
 use super::metadata::Found;
 use super::readable::Readable;
 use crate::cluster::join::register::OLD_LOG;
-use crate::error::{Fatal, judge_storage};
-use crate::metadata::record::MetadataRecord;
-use crate::metadata::replay::replay_batch;
-use crate::metadata::{ConfigResourceKind, MetadataDelta, MetadataImage, PartitionImage};
 use crate::quorum::offline;
-use crate::random;
 use crate::start::recover::{exchange_log, leap};
 
 /// A directory with a higher number is taken for a stray one.

@@ -6,9 +6,8 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::time::{Duration, Instant};
 
+use coreline_dataplane::limits::{LOG_QUEUE_BYTES_MAX, LOG_QUEUE_LINES_MAX};
 use nix::sys::signal::{SigSet, SigmaskHow};
-
-use crate::limits::{LOG_QUEUE_BYTES_MAX, LOG_QUEUE_LINES_MAX};
 
 /// Retry interval for a full queue at the end of the process.
 const FULL_STEP: Duration = Duration::from_millis(5);

@@ -8,14 +8,14 @@ use std::os::fd::AsFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use coreline_dataplane::error::Fatal;
+use coreline_dataplane::security::oauth::KEPT_KEYS_DIR;
 use coreline_storage::data_dir;
 use coreline_storage::io::page_cache;
 use coreline_text::nearest::nearest;
 use nix::unistd::{AccessFlags, User, access, geteuid};
 
 use super::kept_paths;
-use crate::error::Fatal;
-use crate::security::oauth::KEPT_KEYS_DIR;
 
 /// Files that Coreline creates before it writes the directory's identity (`storage/FORMAT.md`), and the ballast file of `coreline-tune`.
 const OURS: [&str; 14] = [

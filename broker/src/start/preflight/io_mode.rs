@@ -3,10 +3,9 @@
 use std::fs;
 use std::io;
 
+use coreline_dataplane::error::Fatal;
 use coreline_reactor::{IoChoice, IoMode};
 use nix::errno::Errno;
-
-use crate::error::Fatal;
 
 const ALLOW_IO_URING: &str = "add io_uring_setup, io_uring_enter and io_uring_register to the calls that the seccomp profile allows, \
     or use the package's /usr/share/coreline/seccomp.json \

@@ -2,9 +2,10 @@
 
 use std::path::Path;
 
+use coreline_dataplane::sandbox::Sandbox;
+use coreline_metadata::config::Config;
+
 use super::named_files::resolved;
-use crate::config::Config;
-use crate::sandbox::Sandbox;
 
 /// Checks those other than `log.dirs`, whose disks may not answer.
 pub fn check_settings(config: &Config) -> Result<(), String> {

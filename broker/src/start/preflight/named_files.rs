@@ -4,9 +4,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use coreline_auth::kerberos::{MECHANISM, keytab_path};
+use coreline_metadata::config::{Config, Settings, Source};
 
 use super::data_dir;
-use crate::config::{Config, Settings, Source};
 
 /// The entries of the data directory that are such files or hold them.
 pub fn in_data_dir(config: &Config) -> Vec<String> {

@@ -7,17 +7,17 @@ use std::net::SocketAddr;
 use std::os::unix::fs::FileTypeExt;
 use std::path::Path;
 
+use coreline_dataplane::error::Fatal;
+use coreline_dataplane::security::kerberos::Kerberos;
+use coreline_dataplane::security::oauth::Providers;
+use coreline_dataplane::tls::Certificates;
+use coreline_metadata::config::authorization::NOT_CHOSEN;
+use coreline_metadata::config::{Config, HostPort};
 use nix::unistd::{AccessFlags, access};
 use socket2::{Domain, Socket, Type};
 
 use super::{data_dir, kept_paths, named_files};
-use crate::config::authorization::NOT_CHOSEN;
-use crate::config::{Config, HostPort};
-use crate::error::Fatal;
-use crate::security::kerberos::Kerberos;
-use crate::security::oauth::Providers;
 use crate::start::{admin, data_dirs, first_user, resources};
-use crate::tls::Certificates;
 
 /// What is wrong with the files that the settings name, in the words of the start. Starting again does not mend it.
 pub fn of_files(config: &Config) -> Vec<String> {
@@ -33,7 +33,7 @@ pub fn of_files(config: &Config) -> Vec<String> {
         admin::Guard::new(config, None).map(drop),
         Providers::check_files(config),
         Kerberos::check_files(config),
-        crate::tier::NodeTier::open(config).map(drop),
+        coreline_dataplane::tier::NodeTier::open(config).map(drop),
         config.operator_socket.as_deref().map_or(Ok(()), socket),
         first_user.map_or(Ok(()), first_user::check),
     ];

@@ -15,13 +15,12 @@
 
 use std::sync::Arc;
 
+use coreline_dataplane::error::Fatal;
+use coreline_dataplane::runtime::standstill;
+use coreline_dataplane::shard::lifecycle::{Event, Lifecycle};
 use nix::sys::signal::{SigSet, Signal};
 use procfs_core::FromRead;
 use procfs_core::process::Stat;
-
-use crate::error::Fatal;
-use crate::runtime::standstill;
-use crate::shard::lifecycle::{Event, Lifecycle};
 
 /// The effect of a signal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

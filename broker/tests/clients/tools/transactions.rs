@@ -2,8 +2,8 @@
 
 use std::sync::{Arc, Mutex};
 
-use coreline_broker::coordinator::partition::partition_of;
 use coreline_cli::examples::EXAMPLES;
+use coreline_coordinator::partition::partition_of;
 use coreline_testkit::harness::{Broker, Target};
 use coreline_testkit::sockets::Sockets;
 use coreline_testkit::transactor::Transactor;

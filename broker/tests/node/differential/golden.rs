@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::LazyLock;
 
-use coreline_broker::protocol_text;
+use coreline_metadata::protocol_text;
 use regex::{Captures, Regex};
 
 use super::session::Session;

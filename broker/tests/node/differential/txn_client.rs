@@ -114,7 +114,7 @@ impl<'a> Client<'a> {
     /// A client of a topic that exists. It tells CONCURRENT_TRANSACTIONS like any other answer.
     pub fn impatient(session: &'a mut Session, topic: &str) -> Client<'a> {
         // Older than every marker, but not so old that a marker begins a new segment.
-        let clock = coreline_broker::time::now_ms() - 3_600_000;
+        let clock = coreline_dataplane::time::now_ms() - 3_600_000;
         Client { session, topic: topic.to_owned(), is_patient: false, clock, owners: BTreeMap::new(), sequences: BTreeMap::new() }
     }
 

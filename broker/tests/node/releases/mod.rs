@@ -11,9 +11,9 @@ mod state;
 
 use std::collections::BTreeSet;
 
-use coreline_broker::config::node_keys::NODE_KEYS;
-use coreline_broker::config::{BROKER_KEYS, CLIENT_METRICS_KEYS, GROUP_KEYS, TOPIC_KEYS};
-use coreline_broker::metrics::registry;
+use coreline_dataplane::metrics::registry;
+use coreline_metadata::config::node_keys::NODE_KEYS;
+use coreline_metadata::config::{BROKER_KEYS, CLIENT_METRICS_KEYS, GROUP_KEYS, TOPIC_KEYS};
 use coreline_testkit::{Broker, dir, surface};
 use coreline_wire::api;
 

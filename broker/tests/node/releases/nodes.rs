@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use coreline_broker::metadata::feature::{CORELINE as CORELINE_VERSION, UNSTORED_ALONE};
+use coreline_metadata::feature::{CORELINE as CORELINE_VERSION, UNSTORED_ALONE};
 use coreline_testkit::Broker;
 use coreline_testkit::broker::chosen;
 use coreline_testkit::probe::free_port;

@@ -179,7 +179,7 @@ pub(crate) fn create_topics(name: &str, validate_only: bool) -> CreateTopicsRequ
 
 /// One record for partition 0.
 pub(crate) fn produce(topic: &str, id: Uuid, mut batch: BatchBuilder) -> ProduceRequest {
-    batch.push(coreline_broker::time::now_ms(), Some(b"key"), Some(b"value"), &[]);
+    batch.push(coreline_dataplane::time::now_ms(), Some(b"key"), Some(b"value"), &[]);
     let partitions = vec![with!(produce_request::PartitionProduceData { records: Some(batch.build().unwrap()) })];
     let topics = vec![with!(produce_request::TopicProduceData { name: s(topic), topic_id: id, partition_data: partitions })];
     with!(ProduceRequest { acks: -1, timeout_ms: 30_000, topic_data: topics })

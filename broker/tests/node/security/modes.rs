@@ -2,14 +2,14 @@
 
 use std::path::Path;
 
-use coreline_broker::config::Config;
-use coreline_broker::config::authorization::{INHERITED_KEY, MODE_KEY, at_start};
 use coreline_broker::controller::NewTopic;
 use coreline_broker::controller::testing::World;
-use coreline_broker::metadata::record::MetadataRecord;
-use coreline_broker::metadata::security::Note;
-use coreline_broker::metadata::{ConfigResource, feature};
 use coreline_cli::scram::Hash::Sha512;
+use coreline_metadata::config::Config;
+use coreline_metadata::config::authorization::{INHERITED_KEY, MODE_KEY, at_start};
+use coreline_metadata::record::MetadataRecord;
+use coreline_metadata::security::Note;
+use coreline_metadata::{ConfigResource, feature};
 use coreline_testkit::{self as testkit, needs};
 
 use super::certificates::Authority;

@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::path::Path;
 use std::process::Command;
 
-use coreline_broker::peer::{Hello, frame_head};
+use coreline_dataplane::peer::{Hello, frame_head};
 use coreline_testkit::waiting::uninterrupted;
 use coreline_testkit::{self as testkit, Broker, connect, dir, needs, probe};
 use coreline_wire::cluster::frame::PREFACE;

@@ -61,7 +61,7 @@ impl Signer {
 
     /// The same with further claims.
     pub(crate) fn token_with(&self, user: &str, seconds: i64, more: Value) -> String {
-        let now = coreline_broker::time::now_ms() / 1000;
+        let now = coreline_dataplane::time::now_ms() / 1000;
         let mut claims = json!({"iss": "https://provider.test", "aud": "kafka", "sub": user, "iat": now - 3600, "exp": now + seconds});
         claims.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
         let signed = |header: Value| [&header, &claims].map(|part| URL_SAFE_NO_PAD.encode(part.to_string())).join(".");

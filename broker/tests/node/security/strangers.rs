@@ -140,7 +140,7 @@ fn a_crowd_of_handshakes_is_served_beside_a_producer() {
     let (crowded, at_peak) = std::thread::scope(|scope| {
         let crowd = scope.spawn(|| {
             // In a measurement the crowd stands for other machines and gives way. On a busy machine it would miss its 10 s that way.
-            (0..4).filter(|_| measured.is_some()).for_each(|_| coreline_broker::sys::lower_this_thread());
+            (0..4).filter(|_| measured.is_some()).for_each(|_| coreline_dataplane::sys::lower_this_thread());
             let begin = |i: usize| {
                 let mut stream = stream::over(connect_from(2 + (i % 50) as u8, at), &config);
                 stream.conn.write_tls(&mut stream.sock).unwrap();

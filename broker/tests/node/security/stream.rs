@@ -39,7 +39,7 @@ pub(crate) fn subject_at(address: SocketAddr, config: &Arc<ClientConfig>) -> Str
 /// Produces a record to partition 0 and returns its offset.
 pub(crate) fn produce(stream: &mut (impl Read + Write), topic: &str, value: &[u8]) -> i64 {
     let mut batch = BatchBuilder::new();
-    batch.push(coreline_broker::time::now_ms(), None, Some(value), &[]);
+    batch.push(coreline_dataplane::time::now_ms(), None, Some(value), &[]);
     let partitions = vec![ProducePartition { index: 0, records: Some(batch.build().unwrap()) }];
     let topics = vec![ProduceTopic { name: topic.to_owned().into(), partitions, ..Default::default() }];
     let mut body = BytesMut::new();

@@ -1,7 +1,8 @@
 //! Setting values that Kafka and this broker treat differently, each with the reason, for `kafka.md`.
 
+use coreline_metadata::config::kafka_absent::matches;
+
 use super::Comparison;
-use coreline_broker::config::kafka_absent::matches;
 
 /// A difference.
 pub(crate) struct Allowed {

@@ -11,10 +11,10 @@ mod page;
 
 use std::collections::BTreeSet;
 
-use coreline_broker::config::alter::{self, AlterEntry, AlterOp, Scope};
-use coreline_broker::config::kafka_absent::{NO_EFFECT_KEYS, matches};
-use coreline_broker::config::{Applies, BROKER_KEYS, CLIENT_METRICS_KEYS, Config, ConfigMap, GROUP_KEYS, Overrides, TOPIC_KEYS};
-use coreline_broker::metadata::MetadataImage;
+use coreline_metadata::MetadataImage;
+use coreline_metadata::config::alter::{self, AlterEntry, AlterOp, Scope};
+use coreline_metadata::config::kafka_absent::{NO_EFFECT_KEYS, matches};
+use coreline_metadata::config::{Applies, BROKER_KEYS, CLIENT_METRICS_KEYS, Config, ConfigMap, GROUP_KEYS, Overrides, TOPIC_KEYS};
 
 const KAFKA: &str = include_str!("../../config/kafka-4.4-values.tsv");
 

@@ -3,7 +3,7 @@
 use std::fmt::Write;
 use std::path::Path;
 
-use coreline_broker::config::kafka_absent::{ABSENT, ABSENT_OF_GROUPS, Absent, GONE, NO_EFFECT_KEYS};
+use coreline_metadata::config::kafka_absent::{ABSENT, ABSENT_OF_GROUPS, Absent, GONE, NO_EFFECT_KEYS};
 
 use super::allowed::ALLOWED;
 

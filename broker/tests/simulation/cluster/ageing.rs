@@ -4,9 +4,9 @@
 
 use std::time::Duration;
 
-use coreline_broker::planted::bugs::Bug;
-use coreline_broker::runtime::simulation::{Simulation, set_snapshot_entries, spawn_on};
-use coreline_broker::time::now_ms;
+use coreline_dataplane::runtime::simulation::{Simulation, set_snapshot_entries, spawn_on};
+use coreline_dataplane::time::now_ms;
+use coreline_metadata::planted::bugs::Bug;
 use coreline_storage::io::sim::Rng;
 use coreline_wire::record::BatchBuilder;
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use coreline_broker::metadata::{MetadataImage, PartitionImage};
-use coreline_broker::metrics::Counter;
-use coreline_broker::runtime::simulation::{Simulation, spawn_on};
+use coreline_dataplane::metrics::Counter;
+use coreline_dataplane::runtime::simulation::{Simulation, spawn_on};
+use coreline_metadata::{MetadataImage, PartitionImage};
 use coreline_status::balance::{Status, TAG};
 use coreline_storage::io::sim::Rng;
 use coreline_wire::ErrorCode;
@@ -230,7 +230,7 @@ async fn fill(nodes: &Nodes) {
 #[cfg(debug_assertions)]
 #[ignore = "long: plays a scene for each bug"]
 fn every_planted_bug_of_the_balancer_is_found() {
-    use coreline_broker::planted::bugs::{Bug, PLANTED};
+    use coreline_metadata::planted::bugs::{Bug, PLANTED};
 
     let cases: [(Bug, fn(u64), &str); 3] = [
         (Bug::BalancedByElection, hot_node, "of the hot partitions"),

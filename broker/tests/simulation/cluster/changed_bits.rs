@@ -3,8 +3,8 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
-use coreline_broker::metrics::Counter;
-use coreline_broker::planted::bugs::Bug;
+use coreline_dataplane::metrics::Counter;
+use coreline_metadata::planted::bugs::Bug;
 use coreline_storage::io::sim::Rng;
 use coreline_wire::record::{BatchHeader, Origin, RawBatch};
 

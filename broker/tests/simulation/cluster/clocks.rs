@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use coreline_broker::metadata::image::TRANSACTION_STATE_TOPIC;
-use coreline_broker::planted::bugs::Bug;
-use coreline_broker::runtime::clock;
-use coreline_broker::time;
+use coreline_dataplane::runtime::clock;
+use coreline_dataplane::time;
+use coreline_metadata::image::TRANSACTION_STATE_TOPIC;
+use coreline_metadata::planted::bugs::Bug;
 use coreline_storage::io::sim::Rng;
 
 use super::client::Client;

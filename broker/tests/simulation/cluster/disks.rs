@@ -1,8 +1,8 @@
 //! Scenes in which a disk is full, fails, returns wrong bytes, is restored or not mounted, or a replica catches up beside producers.
 
-use coreline_broker::metadata::disks::Disks;
-use coreline_broker::metrics::Counter;
-use coreline_broker::time;
+use coreline_dataplane::metrics::Counter;
+use coreline_dataplane::time;
+use coreline_metadata::disks::Disks;
 use coreline_storage::data_dir::DataDir;
 use coreline_storage::io::sim::CrashMode;
 use coreline_storage::segment::name::log_file;

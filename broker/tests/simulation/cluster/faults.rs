@@ -6,10 +6,10 @@ mod rack_loss;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coreline_broker::metadata::PartitionImage;
-use coreline_broker::metadata::image::{SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
-use coreline_broker::runtime::clock;
-use coreline_broker::runtime::simulation::spawn_on;
+use coreline_dataplane::runtime::clock;
+use coreline_dataplane::runtime::simulation::spawn_on;
+use coreline_metadata::PartitionImage;
+use coreline_metadata::image::{SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
 use coreline_storage::io::sim::{CrashMode, Fault, Hang, Rng};
 use coreline_storage::io::{IoOp, SimDisk};
 

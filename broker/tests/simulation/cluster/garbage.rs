@@ -6,9 +6,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use coreline_broker::peer::{Hello, Identity, Link, Peers, Purpose};
 use coreline_broker::quorum::network::Message;
-use coreline_broker::runtime::{ShardId, clock};
+use coreline_dataplane::peer::{Hello, Identity, Link, Peers, Purpose};
+use coreline_dataplane::runtime::{ShardId, clock};
 use coreline_storage::io::sim::Rng;
 use coreline_wire::cluster::frame::{HEADER_BYTES, seal};
 
@@ -52,7 +52,7 @@ fn garbage_from_another_node_ends_no_node() {
     play(&[], &[], async |scene| {
         let (leader, image) = (scene.replicas[0], newest_image(&scene.nodes).unwrap());
         scene.produce(leader, -1, 10).await.unwrap();
-        let (topic, mut rng) = (image.topic_id(TOPIC).unwrap().0, Rng::new(coreline_broker::random::number().unwrap()));
+        let (topic, mut rng) = (image.topic_id(TOPIC).unwrap().0, Rng::new(coreline_dataplane::random::number().unwrap()));
         let shards = image.broker((leader as i32).into()).unwrap().node.as_ref().unwrap().shards;
         // It poses as a follower, so that its subscriptions reach the partition.
         let (cluster_id, node_id) = (image.cluster_id.to_string(), (scene.replicas[1] as i32).into());

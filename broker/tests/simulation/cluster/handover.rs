@@ -3,11 +3,11 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use coreline_broker::metadata::node::{DECOMMISSION_KEY, DRAINED_KEY};
-use coreline_broker::planted::bugs::Bug;
-use coreline_broker::shard::node::health::facts;
-use coreline_broker::time;
 use coreline_cli::health::judge;
+use coreline_dataplane::shard::node::health::facts;
+use coreline_dataplane::time;
+use coreline_metadata::node::{DECOMMISSION_KEY, DRAINED_KEY};
+use coreline_metadata::planted::bugs::Bug;
 use coreline_wire::ErrorCode;
 use futures_util::future::join;
 use kafka_protocol::messages::ElectLeadersRequest;

@@ -6,8 +6,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use coreline_broker::runtime::clock;
 use coreline_cli::health::{ASK_HEALTH, Answer, Health, TAG};
+use coreline_dataplane::runtime::clock;
 use coreline_storage::io::sim::Rng;
 use futures_lite::future::or;
 use kafka_protocol::messages::DescribeClusterRequest;

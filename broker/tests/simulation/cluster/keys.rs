@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use coreline_broker::runtime::clock;
+use coreline_dataplane::runtime::clock;
 use coreline_wire::record::BatchBuilder;
 use kafka_protocol::messages::ProduceRequest;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
@@ -59,7 +59,7 @@ pub(super) async fn write(nodes: Nodes, load: Arc<Load>, pause: Duration) -> Fat
 }
 
 async fn send(client: &mut Client<Nodes>, new: &str, old: Option<&str>) -> Result<(), Failed> {
-    let ((leader, _), mut batch, now_ms) = (client.leader(TOPIC, 0)?, BatchBuilder::new(), coreline_broker::time::now_ms());
+    let ((leader, _), mut batch, now_ms) = (client.leader(TOPIC, 0)?, BatchBuilder::new(), coreline_dataplane::time::now_ms());
     batch.push(now_ms, Some(new.as_bytes()), Some(b"value"), &[]);
     old.into_iter().for_each(|old| batch.push(now_ms, Some(old.as_bytes()), None, &[]));
     let data = PartitionProduceData::default().with_records(Some(batch.build().unwrap()));

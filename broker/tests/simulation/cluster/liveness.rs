@@ -4,10 +4,10 @@
 
 use std::time::Duration;
 
-use coreline_broker::config::promise::Promise;
-use coreline_broker::metadata::MetadataImage;
-use coreline_broker::metadata::racks::RackRules;
-use coreline_broker::runtime::clock;
+use coreline_dataplane::runtime::clock;
+use coreline_metadata::MetadataImage;
+use coreline_metadata::config::promise::Promise;
+use coreline_metadata::racks::RackRules;
 use coreline_wire::TopicPartition;
 use coreline_wire::ids::BrokerId;
 use futures_util::future::join_all;

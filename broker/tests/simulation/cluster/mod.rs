@@ -50,20 +50,20 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use coreline_broker::runtime::clock;
-use coreline_broker::runtime::simulation::{SimulatedTask, Simulation, spawn_on};
+use client::{Client, Failed, Network};
+use coreline_dataplane::runtime::clock;
+use coreline_dataplane::runtime::simulation::{SimulatedTask, Simulation, spawn_on};
 use coreline_storage::io::sim::Rng;
 use coreline_testkit::{client, history, load, member, requests};
 use coreline_wire::ErrorCode;
-
-use crate::world::{Plan, Ran};
-use client::{Client, Failed, Network};
-use faults::Faults;
 use history::CheckResult;
-use invariants::Watch;
-use ledger::Ledger;
 use load::Load;
 use member::GROUPS;
+
+use crate::world::{Plan, Ran};
+use faults::Faults;
+use invariants::Watch;
+use ledger::Ledger;
 use nodes::Nodes;
 use probe::Probe;
 use shape::Shape;
@@ -163,7 +163,7 @@ fn run_mixed(seed: u64, has_transactions: bool, has_share_group: bool, has_balan
 
 fn run_shape(simulation: &Simulation, shape: Shape, mut rng: Rng) -> Ran {
     tracing::info!(?shape);
-    shape.snapshot_entries.into_iter().for_each(coreline_broker::runtime::simulation::set_snapshot_entries);
+    shape.snapshot_entries.into_iter().for_each(coreline_dataplane::runtime::simulation::set_snapshot_entries);
     let (nodes, weak) = (Nodes::new(&shape, rng.next_u64()), Load::new(WEAK, 1));
     let watch = Watch::new(&nodes, &weak);
     let mut watch = if shape.has_balancer { watch.with_owners() } else { watch };
@@ -179,20 +179,20 @@ fn spawn(client: impl Future<Output = CheckResult> + 'static) -> SimulatedTask<(
 
 /// Repeats `attempt` until it succeeds, for at most [`REST_WITHIN`].
 async fn wait_for(what: &str, mut attempt: impl AsyncFnMut() -> CheckResult) {
-    let deadline = coreline_broker::time::now() + REST_WITHIN;
+    let deadline = coreline_dataplane::time::now() + REST_WITHIN;
     while let Err(why) = attempt().await {
-        assert!(coreline_broker::time::now() < deadline, "gave up waiting for {what}: {why}");
+        assert!(coreline_dataplane::time::now() < deadline, "gave up waiting for {what}: {why}");
         clock::sleep(Duration::from_millis(50)).await;
     }
 }
 
 /// Starts the nodes that are down or end meanwhile, until all are live and all replicas in sync.
 async fn wait_until_whole(nodes: &Nodes, weak: &Load) {
-    let (mut client, addresses, began) = (Client::new(nodes), nodes.addresses(), coreline_broker::time::now());
+    let (mut client, addresses, began) = (Client::new(nodes), nodes.addresses(), coreline_dataplane::time::now());
     wait_for("a whole cluster", async || {
         nodes.start_all();
         // Not at once, so that a decommission that has other nodes to choose from must get along without the drained ones.
-        if coreline_broker::time::now() - began > Duration::from_secs(30) {
+        if coreline_dataplane::time::now() - began > Duration::from_secs(30) {
             operator::resume_for_decommission(&mut client).await;
         }
         if weak.history().is_excused() {

@@ -4,8 +4,8 @@
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
-use coreline_broker::planted::bugs::{Bug, PLANTED};
-use coreline_broker::runtime::simulation::{Simulation, spawn_on};
+use coreline_dataplane::runtime::simulation::{Simulation, spawn_on};
+use coreline_metadata::planted::bugs::{Bug, PLANTED};
 use coreline_storage::io::sim::{Fault, Hang, Rng};
 use coreline_storage::io::{IoOp, SimDisk};
 

@@ -6,13 +6,13 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use coreline_broker::config::Config;
-use coreline_broker::peer::memory::MemoryNetwork;
 use coreline_broker::quorum::types::{LogId, Vote};
-use coreline_broker::runtime::clock;
-use coreline_broker::runtime::simulation::{self, spawn_on};
 use coreline_broker::start::simulated::SimulatedBroker;
-use coreline_broker::time;
+use coreline_dataplane::peer::memory::MemoryNetwork;
+use coreline_dataplane::runtime::clock;
+use coreline_dataplane::runtime::simulation::{self, spawn_on};
+use coreline_dataplane::time;
+use coreline_metadata::config::Config;
 use coreline_storage::io::SimDisk;
 use coreline_storage::io::sim::{CrashMode, Rng};
 use coreline_wire::ids::BrokerId;
@@ -509,7 +509,7 @@ impl Network for Nodes {
     const BACK_OFF: Duration = Duration::from_millis(100);
 
     fn timestamp(&self) -> i64 {
-        coreline_broker::time::now_ms()
+        coreline_dataplane::time::now_ms()
     }
 
     fn addresses(&self) -> Vec<String> {

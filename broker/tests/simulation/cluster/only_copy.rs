@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
-use coreline_broker::planted::bugs::Bug;
-use coreline_broker::shard::node::health;
+use coreline_dataplane::shard::node::health;
+use coreline_metadata::planted::bugs::Bug;
 use coreline_status::health::{Health, judge};
 use coreline_storage::data_dir::DataDir;
 use coreline_storage::data_dir::tails::Tail;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use coreline_broker::metadata::node::{DECOMMISSION_KEY, DRAINED_KEY, VOTERS_KEY};
+use coreline_metadata::node::{DECOMMISSION_KEY, DRAINED_KEY, VOTERS_KEY};
 use coreline_storage::io::sim::Rng;
 use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;

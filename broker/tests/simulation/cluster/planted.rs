@@ -1,6 +1,6 @@
 //! The planted bugs that the simulation of a cluster must find, and the search for each.
 
-use coreline_broker::planted::bugs::{Bug, PLANTED};
+use coreline_metadata::planted::bugs::{Bug, PLANTED};
 use coreline_storage::planted::{Bug as OfStorage, plant};
 
 use crate::seeds::{outcome, seeds};

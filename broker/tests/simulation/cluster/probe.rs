@@ -6,10 +6,10 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use coreline_broker::coordinator::partition::partition_of;
-use coreline_broker::metadata::image::{SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
-use coreline_broker::runtime::clock;
-use coreline_broker::shard::share::admin;
+use coreline_coordinator::partition::partition_of;
+use coreline_dataplane::runtime::clock;
+use coreline_dataplane::shard::share::admin;
+use coreline_metadata::image::{SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
 use coreline_wire::TopicPartition;
 use coreline_wire::record::BatchBuilder;
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
@@ -98,7 +98,7 @@ impl Probe {
         let load = self.loads.iter().find(|load| load.topic == topic);
         let end = load.map_or(0, |load| load.history().end(partition));
         let (record, mut batch) = (value((self.next_producer.replace(self.next_producer.get() + 1), 0), 0), BatchBuilder::new());
-        batch.push(coreline_broker::time::now_ms(), Some(KEY), Some(&record), &[]);
+        batch.push(coreline_dataplane::time::now_ms(), Some(KEY), Some(&record), &[]);
         let data = PartitionProduceData::default().with_index(partition).with_records(Some(batch.build().unwrap()));
         let data = TopicProduceData::default().with_name(text(topic).into()).with_partition_data(vec![data]);
         let request = ProduceRequest::default().with_acks(-1).with_timeout_ms(TIMEOUT.as_millis() as i32).with_topic_data(vec![data]);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use coreline_broker::planted::bugs::Bug;
+use coreline_metadata::planted::bugs::Bug;
 
 use super::client::Network;
 use super::nodes::address;

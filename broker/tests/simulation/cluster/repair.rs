@@ -1,6 +1,6 @@
 //! Nodes and disks that stay away, played step by step. Each trap also runs with its bug planted.
 
-use coreline_broker::planted::bugs::Bug;
+use coreline_metadata::planted::bugs::Bug;
 use coreline_storage::io::sim::Fault;
 use coreline_storage::io::{Disk, IoOp};
 

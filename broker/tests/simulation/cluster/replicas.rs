@@ -5,9 +5,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use coreline_broker::metadata::MetadataImage;
-use coreline_broker::metrics::Gauge;
-use coreline_broker::partition::Partition;
+use coreline_dataplane::metrics::Gauge;
+use coreline_dataplane::partition::Partition;
+use coreline_metadata::MetadataImage;
 use coreline_storage::data_dir::DataDir;
 use coreline_storage::io::SimDisk;
 use coreline_storage::log::ReadSpan;

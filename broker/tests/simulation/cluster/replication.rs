@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use coreline_broker::metadata::node::DRAINED_KEY;
-use coreline_broker::metrics::{Counter, Gauge};
-use coreline_broker::partition::replica::divergence::Mismatch;
-use coreline_broker::runtime::clock;
-use coreline_broker::runtime::simulation::{pause, resume};
-use coreline_broker::time;
+use coreline_dataplane::metrics::{Counter, Gauge};
+use coreline_dataplane::partition::replica::divergence::Mismatch;
+use coreline_dataplane::runtime::clock;
+use coreline_dataplane::runtime::simulation::{pause, resume};
+use coreline_dataplane::time;
+use coreline_metadata::node::DRAINED_KEY;
 use coreline_storage::data_dir::DataDir;
 use coreline_storage::io::Disk;
 use coreline_storage::segment::name::log_file;

@@ -1,6 +1,6 @@
 //! Scenes in which a replica returns with less than the cluster thinks: without its shared memory, from a snapshot, or after compaction.
 
-use coreline_broker::metrics::Counter;
+use coreline_dataplane::metrics::Counter;
 use coreline_storage::data_dir::DataDir;
 use coreline_storage::io::sim::CrashMode;
 use coreline_storage::io::{Disk, SimDisk};
@@ -146,7 +146,7 @@ fn a_snapshot_takes_no_records_before_it_has_heard_the_others_even_if_one_replic
 #[cfg(debug_assertions)]
 #[should_panic(expected = "records are lost")]
 fn the_planted_trust_in_a_restarted_log_is_found() {
-    use coreline_broker::planted::bugs::{Bug, PLANTED};
+    use coreline_metadata::planted::bugs::{Bug, PLANTED};
     play(&[], &[("min.insync.replicas", "1")], async |scene| {
         PLANTED.set(Some(Bug::RestartedLogTrusted));
         let _planted = Unplant;
@@ -161,7 +161,7 @@ struct Unplant;
 #[cfg(debug_assertions)]
 impl Drop for Unplant {
     fn drop(&mut self) {
-        coreline_broker::planted::bugs::PLANTED.set(None);
+        coreline_metadata::planted::bugs::PLANTED.set(None);
         coreline_storage::planted::plant(None);
     }
 }
@@ -317,7 +317,7 @@ async fn forget_metadata(scene: Scene, settings: &[&str]) {
     let topics = vec![topic.with_num_partitions(-1).with_replication_factor(-1)];
     assert_eq!(scene.call(keeper, 5, CreateTopicsRequest::default().with_topics(topics)).await.topics[0].error_code, 0);
     let mut batch = BatchBuilder::new();
-    batch.push(coreline_broker::time::now_ms(), None, None, &[]);
+    batch.push(coreline_dataplane::time::now_ms(), None, None, &[]);
     let data = vec![PartitionProduceData::default().with_records(Some(batch.build().unwrap()))];
     let data = vec![TopicProduceData::default().with_name(text("late").into()).with_partition_data(data)];
     assert_eq!(produced(&scene.call(keeper, 11, ProduceRequest::default().with_acks(ALL).with_topic_data(data)).await), Ok(0));

@@ -3,13 +3,13 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use coreline_broker::metadata::PartitionImage;
-use coreline_broker::metrics::{Counter, Gauge};
-use coreline_broker::partition::Partition;
-use coreline_broker::planted::bugs::{Bug, PLANTED};
-use coreline_broker::runtime::clock;
-use coreline_broker::runtime::simulation::{SimulatedTask, Simulation, spawn_on};
-use coreline_broker::shard::Shard;
+use coreline_dataplane::metrics::{Counter, Gauge};
+use coreline_dataplane::partition::Partition;
+use coreline_dataplane::runtime::clock;
+use coreline_dataplane::runtime::simulation::{SimulatedTask, Simulation, spawn_on};
+use coreline_dataplane::shard::Shard;
+use coreline_metadata::PartitionImage;
+use coreline_metadata::planted::bugs::{Bug, PLANTED};
 use coreline_storage::io::SimDisk;
 use coreline_wire::ErrorCode;
 use coreline_wire::record::BatchBuilder;
@@ -134,7 +134,7 @@ impl Scene {
     /// Sends one batch with these keys and values.
     pub(super) fn send_batch(&self, node: usize, acks: i16, records: &[(&str, Option<&[u8]>)]) -> SimulatedTask<ProduceResponse> {
         let mut batch = BatchBuilder::new();
-        records.iter().for_each(|(key, value)| batch.push(coreline_broker::time::now_ms(), Some(key.as_bytes()), *value, &[]));
+        records.iter().for_each(|(key, value)| batch.push(coreline_dataplane::time::now_ms(), Some(key.as_bytes()), *value, &[]));
         let data = PartitionProduceData::default().with_records(Some(batch.build().unwrap()));
         let topic = TopicProduceData::default().with_name(text(TOPIC).into()).with_partition_data(vec![data]);
         self.send(node, 11, ProduceRequest::default().with_acks(acks).with_timeout_ms(50_000).with_topic_data(vec![topic]))

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use coreline_broker::metadata::schemas::SchemaImage;
+use coreline_metadata::schemas::SchemaImage;
 use coreline_registry::{
     Answer, Change, Changed, Code, Proposal, Query, RegistryError, Schema, SchemaId, SchemaType, SubjectVersion, TextFormat,
 };

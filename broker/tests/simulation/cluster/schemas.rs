@@ -5,10 +5,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use coreline_broker::metadata::MetadataImage;
-use coreline_broker::runtime::clock;
-use coreline_broker::runtime::simulation::{Simulation, spawn_on};
 use coreline_broker::start::simulated;
+use coreline_dataplane::runtime::clock;
+use coreline_dataplane::runtime::simulation::{Simulation, spawn_on};
+use coreline_metadata::MetadataImage;
 use coreline_storage::data_dir::DataDir;
 use coreline_storage::io::sim::Rng;
 use coreline_wire::ids::BrokerId;
@@ -34,7 +34,7 @@ fn a_schema_id_keeps_its_meaning() {
 #[test]
 #[cfg(debug_assertions)]
 fn the_planted_bugs_of_schemas_are_found() {
-    use coreline_broker::planted::bugs::{Bug, PLANTED};
+    use coreline_metadata::planted::bugs::{Bug, PLANTED};
     for (bug, broken) in [
         (Bug::StaleSubjectAccepted, "incompatible neighbours"),
         (Bug::SchemaIdUsedAgain, "two meanings"),

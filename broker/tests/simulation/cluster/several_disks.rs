@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use coreline_broker::metadata::disks::Disks;
-use coreline_broker::metadata::feature::CORELINE;
-use coreline_broker::runtime::simulation::{Simulation, spawn_on};
+use coreline_dataplane::runtime::simulation::{Simulation, spawn_on};
+use coreline_metadata::disks::Disks;
+use coreline_metadata::feature::CORELINE;
 use coreline_storage::data_dir::DataDir;
 use coreline_storage::disks::roster::Roster;
 use coreline_storage::io::sim::{Fault, Hang, Rng};

@@ -3,11 +3,12 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use coreline_broker::metrics::{Counter, Gauge};
-use coreline_broker::planted::bugs::{Bug, PLANTED};
-use coreline_broker::runtime::simulation::spawn_on;
-use coreline_broker::shard::share::admin;
-use coreline_broker::{protocol_text, time};
+use coreline_dataplane::metrics::{Counter, Gauge};
+use coreline_dataplane::runtime::simulation::spawn_on;
+use coreline_dataplane::shard::share::admin;
+use coreline_dataplane::time;
+use coreline_metadata::planted::bugs::{Bug, PLANTED};
+use coreline_metadata::protocol_text;
 use coreline_testkit::share::{ShareSession, delivered, limits};
 use coreline_wire::ErrorCode::{self, InvalidRecordState, InvalidRequest};
 use coreline_wire::message::share::{ACCEPT, Acknowledgement, FetchLimits, REJECT, RELEASE, RENEW, ShareRequest};

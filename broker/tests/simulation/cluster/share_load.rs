@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use coreline_broker::protocol_text;
-use coreline_broker::runtime::simulation::{SimulatedTask, spawn_on};
-use coreline_broker::shard::Shard;
-use coreline_broker::shard::share::admin;
+use coreline_dataplane::runtime::simulation::{SimulatedTask, spawn_on};
+use coreline_dataplane::shard::Shard;
+use coreline_dataplane::shard::share::admin;
+use coreline_metadata::protocol_text;
 use coreline_storage::io::sim::Rng;
 use coreline_testkit::share::{ShareSession, delivered, limits};
 use coreline_wire::ids::LeaderEpoch;

@@ -1,6 +1,6 @@
 //! Where a share group starts: in partitions that are added, in those that it fetches late, and with the state of earlier releases.
 
-use coreline_broker::shard::share::admin;
+use coreline_dataplane::shard::share::admin;
 use coreline_testkit::share::{ShareSession, delivered};
 use coreline_wire::TopicPartition;
 use coreline_wire::record::BatchBuilder;
@@ -51,7 +51,7 @@ impl Queue {
 
     /// The records have a time long past, so that no search by time finds them.
     async fn put(&self, partition: i32, records: usize) {
-        self.put_at(partition, records, coreline_broker::time::now_ms() - 3_600_000).await;
+        self.put_at(partition, records, coreline_dataplane::time::now_ms() - 3_600_000).await;
     }
 
     async fn put_at(&self, partition: i32, records: usize, timestamp: i64) {
@@ -157,7 +157,7 @@ fn the_start_is_that_of_the_join_however_late_the_first_fetch_comes() {
             let queue = Queue::new(scene, 2, 3).await;
             let mut client = Client::new(&queue.0.nodes);
             client.configure_group(GROUP, &[("share.auto.offset.reset", setting)]).await.unwrap();
-            queue.put_at(1, 1, coreline_broker::time::now_ms()).await;
+            queue.put_at(1, 1, coreline_dataplane::time::now_ms()).await;
             queue.visit().await;
             queue.put(1, 2).await;
             client.configure_group(GROUP, &[("share.auto.offset.reset", "latest")]).await.unwrap();

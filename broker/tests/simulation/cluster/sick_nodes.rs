@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-use coreline_broker::metadata::node::DRAINED_KEY;
-use coreline_broker::metadata::probation::{DRAINED_NOW_KEY, Verdict};
-use coreline_broker::planted::bugs::Bug;
-use coreline_broker::runtime::clock;
-use coreline_broker::runtime::simulation::{SimulatedTask, pause_shard, spawn_on};
-use coreline_broker::shard::node::health::facts;
 use coreline_cli::health::judge;
+use coreline_dataplane::runtime::clock;
+use coreline_dataplane::runtime::simulation::{SimulatedTask, pause_shard, spawn_on};
+use coreline_dataplane::shard::node::health::facts;
+use coreline_metadata::node::DRAINED_KEY;
+use coreline_metadata::planted::bugs::Bug;
+use coreline_metadata::probation::{DRAINED_NOW_KEY, Verdict};
 use coreline_storage::io::sim::Hang;
 use coreline_wire::record::BatchBuilder;
 use kafka_protocol::messages::ProduceRequest;
@@ -85,7 +85,7 @@ impl Writer {
             let mut client = Client::new(&own.nodes);
             loop {
                 let mut batch = BatchBuilder::new();
-                batch.push(coreline_broker::time::now_ms(), None, Some(&[7; 3_000]), &[]);
+                batch.push(coreline_dataplane::time::now_ms(), None, Some(&[7; 3_000]), &[]);
                 let data = PartitionProduceData::default().with_records(Some(batch.build().unwrap()));
                 let topic = TopicProduceData::default().with_name(text(TOPIC).into()).with_partition_data(vec![data]);
                 let request = ProduceRequest::default().with_acks(-1).with_timeout_ms(30_000).with_topic_data(vec![topic]);

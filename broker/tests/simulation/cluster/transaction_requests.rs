@@ -102,7 +102,7 @@ impl Instance {
         let (leader, _) = client.leader(to.0, to.1)?;
         let mut batch = BatchBuilder::new().producer(self.producer.0, self.producer.1, sequence).transactional();
         for entry in entries.iter().map(|(number, index)| format!("{number} {index}")) {
-            batch.push(coreline_broker::time::now_ms(), Some(entry.as_bytes()), Some(entry.as_bytes()), &[]);
+            batch.push(coreline_dataplane::time::now_ms(), Some(entry.as_bytes()), Some(entry.as_bytes()), &[]);
         }
         let data = PartitionProduceData::default().with_index(to.1).with_records(Some(batch.build().unwrap()));
         let request = ProduceRequest::default()

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use coreline_broker::runtime::simulation::{SimulatedTask, spawn_on};
+use coreline_dataplane::runtime::simulation::{SimulatedTask, spawn_on};
 use coreline_storage::io::sim::Rng;
 use coreline_wire::ErrorCode::{self, InvalidProducerEpoch, InvalidTxnState, ProducerFenced, TransactionAbortable};
 

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use coreline_broker::metrics::Counter;
-use coreline_broker::runtime::simulation::spawn_on;
-use coreline_broker::time;
+use coreline_dataplane::metrics::Counter;
+use coreline_dataplane::runtime::simulation::spawn_on;
+use coreline_dataplane::time;
 use coreline_storage::{AppendContext, AppendOrigin};
 use coreline_wire::ErrorCode;
 use coreline_wire::record::{BatchBuilder, Origin, RawBatch};

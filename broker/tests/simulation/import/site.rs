@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use coreline_broker::config::Config;
-use coreline_broker::metadata::MetadataImage;
-use coreline_broker::peer::memory::MemoryNetwork;
-use coreline_broker::runtime::clock;
-use coreline_broker::runtime::simulation::{self, spawn_on};
 use coreline_broker::start::simulated::{Main, SimulatedBroker};
 use coreline_cli::shrink::{Fault, GroupOffsets, Offset, Plan, Site};
+use coreline_dataplane::peer::memory::MemoryNetwork;
+use coreline_dataplane::runtime::clock;
+use coreline_dataplane::runtime::simulation::{self, spawn_on};
+use coreline_metadata::MetadataImage;
+use coreline_metadata::config::Config;
 use coreline_storage::io::SimDisk;
 use coreline_storage::io::sim::{CrashMode, Rng};
 use coreline_wire::message::import::{self, Append, AppendResponse, Control, ControlResponse, Imports, LogState, Part, Refusal, Run};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use coreline_broker::runtime::clock;
+use coreline_dataplane::runtime::clock;
 
 use super::super::nodes::Loss;
 use super::super::racks;

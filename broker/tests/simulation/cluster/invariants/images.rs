@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use coreline_broker::metadata::{MetadataImage, PartitionImage};
+use coreline_metadata::{MetadataImage, PartitionImage};
 use coreline_wire::ids::{BrokerId, LeaderEpoch};
 
 use super::super::WEAK;

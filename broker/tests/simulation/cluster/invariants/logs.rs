@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use coreline_broker::metadata::PartitionImage;
-use coreline_broker::partition::Partition;
-use coreline_broker::runtime::simulation::spawn_on;
+use coreline_dataplane::partition::Partition;
+use coreline_dataplane::runtime::simulation::spawn_on;
+use coreline_metadata::PartitionImage;
 use coreline_storage::io::SimDisk;
 use coreline_wire::ids::{BrokerId, LeaderEpoch, Offset};
 

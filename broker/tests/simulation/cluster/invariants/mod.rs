@@ -10,10 +10,10 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use coreline_broker::metadata::MetadataImage;
-use coreline_broker::partition::Partition;
-use coreline_broker::runtime::simulation::Node;
 use coreline_broker::start::simulated::SimulatedBroker;
+use coreline_dataplane::partition::Partition;
+use coreline_dataplane::runtime::simulation::Node;
+use coreline_metadata::MetadataImage;
 use coreline_storage::io::SimDisk;
 use coreline_wire::TopicPartition;
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use coreline_broker::planted::bugs::Bug;
+use coreline_metadata::planted::bugs::Bug;
 use coreline_tier::lease::MARKER;
 use coreline_tier::library::Library;
 use coreline_tier::memory::Fate;

@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
-use coreline_broker::runtime::simulation::spawn_on;
+use coreline_dataplane::runtime::simulation::spawn_on;
 use coreline_storage::io::sim::Rng;
 use coreline_tier::memory::Fate;
 

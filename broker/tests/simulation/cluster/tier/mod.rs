@@ -15,9 +15,9 @@ mod unequal;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use coreline_broker::metadata::MetadataImage;
-use coreline_broker::runtime::simulation::{Simulation, spawn_on};
-use coreline_broker::tier::node::{simulate_other_store, simulate_store};
+use coreline_dataplane::runtime::simulation::{Simulation, spawn_on};
+use coreline_dataplane::tier::node::{simulate_other_store, simulate_store};
+use coreline_metadata::MetadataImage;
 use coreline_tier::entry::Entry;
 use coreline_tier::library::Library;
 use coreline_tier::memory::Memory;

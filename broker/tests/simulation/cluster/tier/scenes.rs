@@ -3,10 +3,10 @@
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use coreline_broker::metadata::MetadataImage;
-use coreline_broker::planted::bugs::Bug;
-use coreline_broker::shard::share::admin;
 use coreline_broker::start::simulated;
+use coreline_dataplane::shard::share::admin;
+use coreline_metadata::MetadataImage;
+use coreline_metadata::planted::bugs::Bug;
 use coreline_storage::data_dir::DataDir;
 use coreline_testkit::share::{ShareSession, delivered};
 use coreline_tier::memory::Fate;

@@ -4,9 +4,9 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use coreline_broker::runtime::clock;
-use coreline_broker::runtime::simulation::spawn_on;
-use coreline_broker::time;
+use coreline_dataplane::runtime::clock;
+use coreline_dataplane::runtime::simulation::spawn_on;
+use coreline_dataplane::time;
 use coreline_storage::io::sim::Rng;
 use coreline_tier::memory::Fate;
 use coreline_tier::name::Folder;

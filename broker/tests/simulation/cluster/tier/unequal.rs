@@ -5,8 +5,8 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use coreline_broker::planted::bugs::Bug;
-use coreline_broker::runtime::simulation::spawn_on;
+use coreline_dataplane::runtime::simulation::spawn_on;
+use coreline_metadata::planted::bugs::Bug;
 use coreline_storage::io::Disk;
 use coreline_storage::io::sim::{Rng, SimDisk};
 use coreline_tier::library::Library;
