@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use coreline_client::access::Protection;
 
-use crate::client::admin::Admin;
+use crate::admin::Admin;
 use crate::client::names;
 use crate::client::obstacle::Obstacle;
 use crate::client::stream::Tls;

@@ -11,13 +11,13 @@ use crate::adapter::Spec;
 use crate::compare::{self, CompareResult, Plan};
 use crate::disk::Disk;
 use crate::error::BenchError;
-use crate::floor::distance::distances;
 use crate::floor::promise::{Best, StoringFloor, promises};
 use crate::floor::{self, Route, Storing};
 use crate::interrupt::Flag;
 use crate::result::RunResult;
+use crate::result::distance::distances;
+use crate::run::session::{self, Around};
 use crate::scenario::Scenario;
-use crate::session::{self, Around};
 
 #[derive(Args)]
 pub(super) struct Arguments {

@@ -7,7 +7,7 @@ use clap::Args;
 use super::run::Outputs;
 use crate::error::{BenchError, EXIT_INVALID, EXIT_OK};
 use crate::history;
-use crate::merge::{Part, merge};
+use crate::result::merge::{Part, merge};
 
 #[derive(Args)]
 pub(super) struct Arguments {

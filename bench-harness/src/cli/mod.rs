@@ -28,8 +28,8 @@ use crate::disk::{self, Disk, Layout};
 use crate::error::{BenchError, EXIT_INTERRUPTED, EXIT_OK};
 use crate::guard::Consent;
 use crate::interrupt::Flag;
+use crate::run::session::Around;
 use crate::scenario::{self, ClientFiles, Named, Overrides, Scenario};
-use crate::session::Around;
 use crate::{cost, cpus, units};
 
 /// Schema of the JSON output.
@@ -134,8 +134,8 @@ fn host(arguments: &HostArguments) -> Result<u8, BenchError> {
     let cpus = cpus::parse(&arguments.cpus).map_err(|why| BenchError::Config(format!("--cpus: {why}")))?;
     cpus::check(&cpus).map_err(|error| BenchError::host("--cpus", error))?;
     let (seconds, spin_us, realtime) = (arguments.seconds, arguments.spin_us, arguments.realtime);
-    let attempt = crate::pacing::Attempt { rate, seconds, spin_us, cpus, realtime };
-    print_json(&crate::pacing::measure(&attempt).map_err(|error| BenchError::host("pacing", error))?)
+    let attempt = crate::load::pacing::Attempt { rate, seconds, spin_us, cpus, realtime };
+    print_json(&crate::load::pacing::measure(&attempt).map_err(|error| BenchError::host("pacing", error))?)
 }
 
 #[derive(Args)]

@@ -14,10 +14,11 @@ use crate::adapter::Spec;
 use crate::conclusion::{Holds, decide};
 use crate::error::{BenchError, EXIT_CANNOT_TELL, EXIT_INTERRUPTED, EXIT_INVALID, EXIT_OK, EXIT_TARGET};
 use crate::objective::Objective;
+use crate::probe;
 use crate::report::{hdr, html, omb, openmetrics, terminal};
 use crate::result::RunResult;
-use crate::session::Around;
-use crate::{probe, run as runs, session};
+use crate::run as runs;
+use crate::run::session::{self, Around};
 
 #[derive(Args)]
 #[command(mut_arg("scenario", |scenario| {

@@ -10,9 +10,9 @@ use coreline_client::access::Protection;
 use super::{interrupt, objective};
 use crate::adapter::Spec;
 use crate::error::{BenchError, EXIT_OK};
-use crate::latency::SAMPLES_BEYOND;
 use crate::objective::{Figure, Objective};
 use crate::scenario::{self, Acks, ClientFiles, Named, Overrides, Scenario};
+use crate::stats::latency::SAMPLES_BEYOND;
 use crate::units;
 use crate::watch::{self, NAME, Settings};
 

@@ -80,7 +80,7 @@ impl Access {
     }
 
     /// The logins of a new connection, if it has any.
-    pub(super) fn login(&self, address: SocketAddr) -> Option<Box<Login>> {
+    pub(crate) fn login(&self, address: SocketAddr) -> Option<Box<Login>> {
         let dialogue = self.protection.login.as_ref()?;
         let host = self.host.clone().unwrap_or_else(|| address.ip().to_string());
         Some(Box::new(Login::new(dialogue.to(&host))))

@@ -7,8 +7,8 @@ use coreline_client::access::{Dialogue, Step};
 use coreline_wire::ApiKey;
 use kafka_protocol::protocol::Decodable;
 
-use super::admin::encode;
 use super::obstacle::Obstacle;
+use crate::admin::encode;
 
 /// Of both requests. Kafka has it since 2.2.
 const VERSION: i16 = 1;
@@ -17,7 +17,7 @@ const CORRELATION: i32 = -2;
 
 /// The logins of one connection.
 #[derive(Debug)]
-pub(super) struct Login {
+pub(crate) struct Login {
     dialogue: Dialogue,
     /// The request that waits for its answer, and when the login began.
     asked: Option<(ApiKey, u64)>,
@@ -25,12 +25,12 @@ pub(super) struct Login {
 }
 
 impl Login {
-    pub(super) fn new(dialogue: Dialogue) -> Login {
+    pub(crate) fn new(dialogue: Dialogue) -> Login {
         Login { dialogue, asked: None, due_ns: 0 }
     }
 
     /// The request that begins a login, if one has to come before the next request.
-    pub(super) fn begin_if_due(&mut self, now_ns: u64) -> io::Result<Option<BytesMut>> {
+    pub(crate) fn begin_if_due(&mut self, now_ns: u64) -> io::Result<Option<BytesMut>> {
         if self.is_under_way() || now_ns < self.due_ns {
             return Ok(None);
         }
@@ -39,17 +39,17 @@ impl Login {
     }
 
     /// No other request may be sent meanwhile.
-    pub(super) fn is_under_way(&self) -> bool {
+    pub(crate) fn is_under_way(&self) -> bool {
         self.asked.is_some()
     }
 
     /// False for the answers to earlier requests, which arrive first.
-    pub(super) fn awaits(&self, frame: &[u8]) -> bool {
+    pub(crate) fn awaits(&self, frame: &[u8]) -> bool {
         self.is_under_way() && frame.starts_with(&CORRELATION.to_be_bytes())
     }
 
     /// Takes an answer and returns the next request; none when the login is complete. A refusal is `PermissionDenied`.
-    pub(super) fn take(&mut self, frame: &[u8]) -> io::Result<Option<BytesMut>> {
+    pub(crate) fn take(&mut self, frame: &[u8]) -> io::Result<Option<BytesMut>> {
         let Some(((api, began_ns), body)) = self.asked.zip(frame.strip_prefix(&CORRELATION.to_be_bytes())) else {
             return Err(io::Error::new(ErrorKind::InvalidData, "a response to another request"));
         };

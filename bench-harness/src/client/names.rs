@@ -5,9 +5,9 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs};
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use super::admin::{Admin, connect};
 use super::obstacle::Obstacle;
 use super::stream::Tls;
+use crate::admin::{Admin, connect};
 use crate::interrupt::{self, Flag};
 
 /// Stands for the address of a broker whose name has never resolved. No connection to it is begun.
@@ -18,7 +18,7 @@ const NEXT_AFTER: Duration = Duration::from_secs(1);
 const ADDRESSES_MAX: usize = 16;
 
 /// `HOST:PORT`, from the two fields of a response.
-pub(super) fn join(host: &str, port: i32) -> String {
+pub(crate) fn join(host: &str, port: i32) -> String {
     if host.contains(':') && !host.starts_with('[') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
@@ -36,7 +36,7 @@ fn addresses(name: &str, flag: &AtomicBool) -> io::Result<Vec<SocketAddr>> {
 }
 
 /// The first address of a name that accepts a connection; `known` is tried first. If none does, the caller's attempt will say why.
-pub(super) fn choose(name: &str, known: Option<SocketAddr>, flag: &AtomicBool) -> io::Result<SocketAddr> {
+pub(crate) fn choose(name: &str, known: Option<SocketAddr>, flag: &AtomicBool) -> io::Result<SocketAddr> {
     let mut all = addresses(name, flag)?;
     all.sort_by_key(|address| Some(*address) != known);
     let accepts = |address: &&SocketAddr| all.len() == 1 || connect(**address, flag, NEXT_AFTER).is_ok();
@@ -44,7 +44,7 @@ pub(super) fn choose(name: &str, known: Option<SocketAddr>, flag: &AtomicBool) -
 }
 
 /// Fails for [`NOWHERE`].
-pub(super) fn check(address: SocketAddr) -> io::Result<()> {
+pub(crate) fn check(address: SocketAddr) -> io::Result<()> {
     if address == NOWHERE { Err(Obstacle::Name.error(ErrorKind::NotFound, "its name does not resolve".to_owned())) } else { Ok(()) }
 }
 

@@ -73,7 +73,7 @@ impl TopicIndex {
     const FEW: usize = 32;
 
     /// `None` for a few topics.
-    pub(super) fn of(names: &[String], ids: &[TopicId]) -> Option<TopicIndex> {
+    pub(crate) fn of(names: &[String], ids: &[TopicId]) -> Option<TopicIndex> {
         (names.len() > TopicIndex::FEW).then(|| TopicIndex {
             by_name: names.iter().map(|name| name.as_bytes().to_vec()).zip(0..).collect(),
             by_id: ids.iter().map(|id| id.0).zip(0..).collect(),

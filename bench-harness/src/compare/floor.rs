@@ -2,8 +2,8 @@
 
 use super::{CompareResult, Plan, highest_rate, levels};
 use crate::error::BenchError;
-use crate::floor::distance::{Distance, compared};
 use crate::result::RunResult;
+use crate::result::distance::{Distance, compared};
 use crate::scenario::Scenario;
 
 /// The comparison's load on a floor, of which `run` makes one run. With load levels it is that of the highest level.

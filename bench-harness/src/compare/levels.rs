@@ -8,10 +8,10 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::{Measured, Side};
-use crate::latency::Latency;
 use crate::result::Metric;
 use crate::scenario::{Scenario, Shape};
 use crate::stats;
+use crate::stats::latency::Latency;
 
 /// Most levels of a comparison.
 const LEVELS_MAX: usize = 10;

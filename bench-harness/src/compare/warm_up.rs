@@ -10,7 +10,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::Side;
-use crate::figures::server_cost;
+use crate::result::figures::server_cost;
 use crate::result::{Metric, RunResult};
 use crate::stats;
 

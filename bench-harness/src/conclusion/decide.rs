@@ -3,11 +3,11 @@
 //! A late load generator only adds to the measured times. So it cannot fake "met", and it leaves a miss open only if it can account for it.
 
 use super::{Conclusion, Holds, asked, behind, coverage};
-use crate::figures::metric;
-use crate::latency::{Latency as Histogram, SAMPLES_BEYOND};
 use crate::objective::{Comparison, Figure, Figures, Latency, Objective, Outcome, Term, share_percent, show_time};
+use crate::result::figures::metric;
 use crate::result::{Metric, RunResult};
 use crate::run::{LATE, UNSENT, is_bound, is_late};
+use crate::stats::latency::{Latency as Histogram, SAMPLES_BEYOND};
 
 /// Share of the schedule that a run must deliver.
 pub(crate) const DELIVERED_MIN: f64 = 0.995;
@@ -206,7 +206,7 @@ pub(crate) fn backlog_slope(result: &RunResult) -> Option<(f64, f64)> {
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
-    use crate::latency::Recorder;
+    use crate::stats::latency::Recorder;
 
     /// Records and their time in microseconds.
     type Times<'a> = &'a [(u64, u64)];

@@ -8,11 +8,11 @@ use coreline_text::visible::harmless;
 
 use super::nodes::{self, Slow, named};
 use super::{asked, behind};
+use crate::admin::node_samples::{Sampled, Unsampled};
 use crate::objective::{Figure, Figures, Latency, show_time};
 use crate::result::{Metric, RunResult};
 use crate::run::UNSENT;
 use crate::stages::measured::bands;
-use crate::stages::nodes::{Sampled, Unsampled};
 
 /// A time that is more than so many times another is far above it: the other accounts for less than half of it.
 const FAR: f64 = 2.0;

@@ -3,7 +3,6 @@
 //! | file | owns |
 //! |---|---|
 //! | `decide` | met, missed or cannot tell |
-//! | `partial` | the same for a run that lacks a load host |
 //! | `explain` | where the time of a missed latency went |
 //! | `behind` | whether the consumers kept up |
 //! | `coverage` | the nodes, shards and disks that an answer says nothing about |
@@ -18,16 +17,14 @@ mod decide;
 mod explain;
 mod hosts;
 mod nodes;
-mod partial;
 
 use serde::{Deserialize, Serialize};
 
 pub(crate) use decide::{DELIVERED_MIN, backlog_slope, decide};
-pub(crate) use partial::of_part;
 
+use crate::admin::node_samples::{Sampled, Unsampled};
 use crate::objective::{Objective, Outcome};
 use crate::result::RunResult;
-use crate::stages::nodes::{Sampled, Unsampled};
 
 /// The answer to "does it hold?".
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use coreline_status::latency::{Api, BOUNDS_US, Cause, NodeSamples, Samples};
 use coreline_text::figures::list;
 
-use crate::figures::metric;
-use crate::latency::Latency as Histogram;
+use crate::admin::node_samples::Sampled;
 use crate::objective::{Figure, show_time};
+use crate::result::figures::metric;
 use crate::result::{Metric, RunResult};
 use crate::stages::measured::bands;
-use crate::stages::nodes::Sampled;
+use crate::stats::latency::Latency as Histogram;
 
 /// A node is slow if it has slow records at least this often, compared with the worst node.
 const AS_OFTEN: f64 = 0.25;

@@ -7,7 +7,6 @@
 
 mod client;
 mod control;
-pub mod distance;
 pub mod promise;
 mod records;
 mod server;

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::Route;
-use super::distance::Distance;
 use crate::adapter::Spec;
 use crate::error::BenchError;
+use crate::result::distance::Distance;
 use crate::result::{Metric, NEIGHBOUR_MB_PER_S, RunResult};
 use crate::scenario::{Acks, Scenario};
 
@@ -104,8 +104,8 @@ fn is_faster(one: &RunResult, other: &RunResult) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::latency::Recorder;
     use crate::scenario::{self, Overrides};
+    use crate::stats::latency::Recorder;
 
     #[test]
     fn a_promise_follows_the_server_its_settings_and_the_topics() {

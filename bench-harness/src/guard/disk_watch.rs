@@ -11,8 +11,8 @@ use coreline_text::visible::harmless;
 
 use super::room::{self, Disk, Extent};
 use super::{Guard, Guarded};
-use crate::client::admin::Admin;
-use crate::client::usage::Partitions;
+use crate::admin::Admin;
+use crate::admin::usage::Partitions;
 use crate::interrupt::{self, Flag};
 
 /// Time until a node that has not answered is asked again.

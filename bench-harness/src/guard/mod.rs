@@ -22,7 +22,7 @@ pub(crate) use disk_watch::DiskWatch;
 pub(crate) use room::{Extent, UNWATCHED_BYTES_MAX};
 
 use crate::adapter::Server;
-use crate::client::admin::Admin;
+use crate::admin::Admin;
 use crate::client::stream::Tls;
 use crate::client::topology::{Node, Topology};
 use crate::error::BenchError;

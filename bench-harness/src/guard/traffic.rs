@@ -8,7 +8,7 @@ use coreline_status::activity::{Rates, Subject};
 use coreline_status::self_test::show_rate;
 
 use super::Guarded;
-use crate::client::admin::Admin;
+use crate::admin::Admin;
 use crate::interrupt::{self, Flag};
 
 /// Time between two looks.

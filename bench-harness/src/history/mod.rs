@@ -18,7 +18,7 @@ pub use change::{By, Change, Figure, RESULTS_MIN};
 
 use crate::compare::{CompareResult, Side};
 use crate::error::BenchError;
-use crate::figures::comparable;
+use crate::result::figures::comparable;
 use crate::result::{RunResult, SCHEMA};
 use crate::slo::{SloResult, Sure};
 use crate::stats::{self, Better};
@@ -215,7 +215,7 @@ fn of_compare(file: String, result: &CompareResult) -> Read {
 fn of_run(file: String, result: &RunResult) -> Read {
     let host = result.host.as_ref().map_or(String::new(), cpu);
     let of = format!("run {}{}: {}{host}", result.scenario, changed(&result.overrides), result.target.name);
-    let name = |figure: &crate::figures::Named| format!("{} {}", figure.name, figure.unit).trim().to_string();
+    let name = |figure: &crate::result::figures::Named| format!("{} {}", figure.name, figure.unit).trim().to_string();
     let figures = comparable(result).into_iter().map(|f| (name(&f), f.better, Figure { value: f.value, interval: None })).collect();
     let valid = result.verdict.valid && !result.interrupted;
     let sha256 = result.target.sha256.iter().cloned().collect();

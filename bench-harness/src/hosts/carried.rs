@@ -15,8 +15,8 @@ use nix::sys::memfd::{MFdFlags, memfd_create};
 use serde::{Deserialize, Serialize};
 
 use crate::error::BenchError;
+use crate::scenario::value_pool::{ValuePool, Weighted};
 use crate::scenario::{self, Scenario};
-use crate::value_pool::{ValuePool, Weighted};
 
 /// Largest key, store or token.
 const FILE_BYTES_MAX: u64 = 16 << 20;

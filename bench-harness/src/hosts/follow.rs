@@ -14,8 +14,8 @@ use super::messages::{Cue, Done, Failure, Order, Program, Report, Second, Stages
 use crate::adapter::Server;
 use crate::error::{BenchError, EXIT_USAGE};
 use crate::interrupt::{self, Flag, LOOK};
+use crate::run::session::{self, Around};
 use crate::run::{self, Cues, Progress};
-use crate::session::{self, Around};
 use crate::{cpus, probe, scenario};
 
 /// Without a leader, a run gets so long to delete its topics.

@@ -19,10 +19,10 @@ use crate::clock::{now_ns, unix_ms};
 use crate::error::BenchError;
 use crate::guard::Consent;
 use crate::interrupt::{self, Flag, LOOK};
-use crate::merge::add_histograms;
 use crate::objective::Objective;
 use crate::probe;
 use crate::result::RunResult;
+use crate::result::merge::add_histograms;
 use crate::run::{Progress, SecondSeen, new_run_id};
 use crate::scenario::Scenario;
 

@@ -18,6 +18,7 @@
 //! | `lead_state`, `lead` | what the leader orders and when; the loop that does it |
 //! | `follow` | the load host's side |
 //! | `sum` | one result from all |
+//! | `partial` | the conclusion of a run that lacks a load host |
 
 mod carried;
 mod clocks;
@@ -26,6 +27,7 @@ mod lead;
 mod lead_state;
 mod line;
 mod messages;
+mod partial;
 mod share;
 mod ssh;
 mod sum;

@@ -11,12 +11,12 @@ use super::LoadHost;
 use super::clocks::Reading;
 use super::lead_state::Outcome;
 use super::share::{self, Share};
+use crate::admin::node_samples::{Sampled, Unsampled};
 use crate::conclusion::{self, Conclusion};
-use crate::merge::{self, Part, add_histograms};
 use crate::objective::Objective;
+use crate::result::merge::{self, Part, add_histograms};
 use crate::result::{Measured, Metric, NEIGHBOUR_MB_PER_S, NEIGHBOUR_RECORDS_PER_S, RunResult, SCHEMA, Verdict, Window};
 use crate::scenario::Scenario;
-use crate::stages::nodes::{Sampled, Unsampled};
 
 /// The figures that add up. The others are given for each host.
 const COUNTED: [&str; 6] =
@@ -72,7 +72,7 @@ fn judge(
     missing: &[String],
 ) -> Conclusion {
     let of_present = conclusion::conclude(present, objective, sampled);
-    if missing.is_empty() { of_present } else { conclusion::of_part(of_present, present, scenario, objective, missing) }
+    if missing.is_empty() { of_present } else { super::partial::of_part(of_present, present, scenario, objective, missing) }
 }
 
 fn describe(member: &Member, share: &Share) -> LoadHost {
@@ -189,9 +189,9 @@ mod tests {
     use super::*;
     use crate::conclusion::Holds;
     use crate::hosts::messages::{Done, Failure};
-    use crate::latency::Recorder;
     use crate::run::LATE;
     use crate::scenario::{self, Overrides};
+    use crate::stats::latency::Recorder;
 
     /// A host of a run of 10 s at 2,000 records/s, which has measured so many seconds. Some of its records took 50 ms, the others 1 ms.
     fn measured(seconds: u64, slow: u64) -> Result<Box<Done>, Failure> {

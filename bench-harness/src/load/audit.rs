@@ -4,7 +4,7 @@ use super::producer::Producer;
 use super::reader::ReaderSet;
 use super::shared::{Context, Plan};
 use crate::client::topology::PartitionNumber;
-use crate::delivery::{LOSSES_MAX, Range, Sent};
+use crate::load::delivery::{LOSSES_MAX, Range, Sent};
 use crate::result::Loss;
 
 /// The state for the only producer and the only set of readers of a load.

@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 use std::sync::mpsc::Sender;
 
-use crate::latency::{Latency, Recorder};
 use crate::result::{ByNode, Counts, Loss, Metric};
+use crate::stats::latency::{Latency, Recorder};
 
 /// Seconds kept dense, at most [`Metric::ALL`] x 250 KB each for each node.
 const LIVE: usize = 4;

@@ -13,18 +13,22 @@
 
 mod audit;
 pub mod cells;
+pub mod delivery;
 pub mod group;
 mod group_heartbeat;
 pub mod idle;
 mod isolation;
 mod keys;
 pub mod link;
+pub mod pacing;
 mod partitioner;
+pub mod payload;
 pub mod producer;
 mod producer_answer;
 mod producer_request;
 pub mod reader;
 mod records;
+pub mod schedule;
 mod share;
 pub mod shared;
 pub mod template;

@@ -17,10 +17,10 @@ use super::shared::Context;
 use super::template::{Extent, Intended};
 use super::transaction::{Share, Transaction};
 use crate::client::topology::PartitionNumber;
-use crate::delivery::Sent;
+use crate::load::delivery::Sent;
+use crate::load::schedule::{NEVER, Pacer};
 use crate::result::Metric;
 use crate::scenario::{Acks, Partitioner, Producers};
-use crate::schedule::{NEVER, Pacer};
 
 /// Largest request with several batches, bytes, like `max.request.size`.
 const REQUEST_BYTES_MAX: usize = 1 << 20;

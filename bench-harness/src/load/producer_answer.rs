@@ -11,7 +11,7 @@ use kafka_protocol::protocol::{Decodable, HeaderVersion};
 
 use super::producer::{Batch, InFlight, Producer, is_leadership};
 use super::shared::{Context, Shared};
-use crate::client::admin::encode;
+use crate::admin::encode;
 use crate::client::produce;
 use crate::clock::now_ns;
 

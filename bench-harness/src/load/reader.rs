@@ -17,14 +17,14 @@ use super::producer::is_leadership;
 use super::records::Taker;
 use super::share::ShareGroup;
 use super::shared::Context;
-use crate::client::admin::encode;
+use crate::admin::encode;
 use crate::client::fetch::{self, Ask, SESSIONS_FROM};
 use crate::client::topology::{PartitionNumber, TopicRef};
 use crate::clock::now_ns;
-use crate::delivery::{Checker, Sent};
+use crate::load::delivery::{Checker, Sent};
+use crate::load::schedule::NEVER;
 use crate::result::ConsumerDelivery;
 use crate::scenario::{Assignment, Consumers};
-use crate::schedule::NEVER;
 
 /// Nanoseconds to wait after an error of a partition.
 const BACKOFF_NS: u64 = 50_000_000;

@@ -7,8 +7,8 @@ use coreline_wire::record::{BatchHeader, Compression, Records, compression};
 use super::isolation::Isolation;
 use super::shared::Context;
 use crate::client::topology::PartitionNumber;
-use crate::delivery::Checker;
-use crate::payload::Stamp;
+use crate::load::delivery::Checker;
+use crate::load::payload::Stamp;
 use crate::result::Metric;
 
 /// Where the checksummed part of a batch begins.

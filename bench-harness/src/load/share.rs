@@ -14,12 +14,12 @@ use super::link::Link;
 use super::producer::is_leadership;
 use super::records::Taker;
 use super::shared::Context;
-use crate::client::admin::encode;
+use crate::admin::encode;
 use crate::client::topology::{PartitionNumber, TopicRef};
 use crate::clock::now_ns;
-use crate::delivery::Checker;
+use crate::load::delivery::Checker;
+use crate::load::schedule::NEVER;
 use crate::scenario::Consumers;
-use crate::schedule::NEVER;
 
 const HEARTBEAT_VERSION: i16 = 1;
 /// Nanoseconds to wait after an error.

@@ -11,9 +11,9 @@ use coreline_wire::record::batch::{self, HEADER_BYTES, LOG_OVERHEAD_BYTES};
 use coreline_wire::record::{Attributes, BatchHeader, compression};
 use coreline_wire::varint;
 
-use crate::payload::{STAMP_BYTES, Stamp};
+use crate::load::payload::{STAMP_BYTES, Stamp};
 use crate::scenario::Producers;
-use crate::value_pool::{FillerBytes, ValuePool};
+use crate::scenario::value_pool::{FillerBytes, ValuePool};
 
 /// Space before the batch for the head of the request.
 pub const HEAD_ROOM: usize = 512;

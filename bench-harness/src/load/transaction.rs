@@ -22,11 +22,11 @@ use kafka_protocol::protocol::{Decodable, HeaderVersion, Request, StrBytes};
 use super::link::Link;
 use super::producer::Producer;
 use super::shared::Context;
-use crate::client::admin::encode;
+use crate::admin::encode;
 use crate::client::topology::{PartitionNumber, Topology};
 use crate::clock::now_ns;
+use crate::load::schedule::NEVER;
 use crate::scenario::Transactions;
-use crate::schedule::NEVER;
 
 /// Nanoseconds to wait while the coordinator still finishes the transaction before.
 const BUSY_NS: u64 = 1_000_000;

@@ -20,7 +20,7 @@ use super::template::Template;
 use crate::client::poll::{Poll, Ready};
 use crate::clock::now_ns;
 use crate::cpus;
-use crate::delivery::Sent;
+use crate::load::delivery::Sent;
 use crate::scenario::{Assignment, GroupProtocol};
 
 /// Nanoseconds between checks of the shared state.

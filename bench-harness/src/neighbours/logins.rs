@@ -9,8 +9,8 @@ use coreline_client::access::Protection;
 use super::crew::Work;
 use super::row::Stage;
 use super::site::{Endpoint, retry};
+use crate::admin::resolve;
 use crate::client::access::Access;
-use crate::client::admin::resolve;
 
 /// Connections that come at once.
 const THREADS: usize = 16;

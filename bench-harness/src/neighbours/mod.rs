@@ -9,7 +9,6 @@
 //! | `crew` | the threads of a neighbour, and the count of their work |
 //! | `producers`, `metadata`, `stalled`, `logins`, `rebalances` | the neighbours |
 //! | `pipeline`, `requests` | a connection with many requests in flight; requests that are built once |
-//! | `result` | the result as JSON |
 
 mod crew;
 mod kind;
@@ -20,17 +19,16 @@ mod producers;
 mod quiet_client;
 mod rebalances;
 mod requests;
-mod result;
 mod row;
 mod site;
 mod stalled;
 
 use std::time::Duration;
 
+pub(crate) use crate::result::neighbours::{NeighboursResult, Row, TargetRows};
 pub(crate) use kind::Kind;
 pub(crate) use logins::Listener;
 pub(crate) use metadata::PARTITIONS_PER_TOPIC;
-pub(crate) use result::{NeighboursResult, Row, TargetRows};
 
 use crate::adapter::Server;
 use crate::error::BenchError;

@@ -13,7 +13,7 @@ use crate::client::client_id;
 use crate::client::topology::Topology;
 use crate::clock::now_ns;
 use crate::interrupt;
-use crate::latency::{Latency, Recorder};
+use crate::stats::latency::{Latency, Recorder};
 
 const RECORD: Records = Records { count: 1, value_bytes: 100, codec: Compression::None };
 /// Longest wait for the first answer, and for the last ones after the schedule has ended.

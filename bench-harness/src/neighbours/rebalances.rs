@@ -16,7 +16,7 @@ use kafka_protocol::protocol::StrBytes;
 use super::crew::{Tally, Work};
 use super::row::Stage;
 use super::site::Endpoint;
-use crate::client::admin::{Admin, check};
+use crate::admin::{Admin, check};
 
 const GROUPS: usize = 4;
 /// Of each group. The topic has at least as many partitions.

@@ -6,12 +6,12 @@ use bytes::Bytes;
 use coreline_wire::record::{BatchBuilder, Compression};
 use coreline_wire::{ApiKey, ErrorCode};
 
-use crate::client::admin::check;
+use crate::admin::check;
 use crate::client::produce;
 use crate::client::topology::Topology;
 use crate::clock::unix_ms;
 use crate::scenario::Filler;
-use crate::value_pool::FillerBytes;
+use crate::scenario::value_pool::FillerBytes;
 
 const ACKS_ALL: i16 = -1;
 /// The default of Java and librdkafka.

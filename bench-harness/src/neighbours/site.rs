@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
+use crate::admin::Admin;
 use crate::client::access::Access;
-use crate::client::admin::Admin;
 use crate::client::topology::{Node, Topology};
 use crate::error::BenchError;
 use crate::interrupt::{self, Flag};

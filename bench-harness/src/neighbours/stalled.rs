@@ -12,7 +12,7 @@ use super::producers::FULL_BATCH;
 use super::requests::{Produce, acknowledged};
 use super::row::Stage;
 use super::site::Endpoint;
-use crate::client::admin::{Admin, check};
+use crate::admin::{Admin, check};
 use crate::client::client_id;
 use crate::client::fetch::{self, Ask};
 use crate::client::topology::Topology;

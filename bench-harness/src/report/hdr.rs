@@ -6,8 +6,8 @@ use std::io::{self, Write};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 
-use crate::latency::{Latency, MAX_VALUE_POWER};
 use crate::result::{Metric, RunResult};
+use crate::stats::latency::{Latency, MAX_VALUE_POWER};
 
 const COOKIE: u32 = 0x1c84_9313;
 const COMPRESSED_COOKIE: u32 = 0x1c84_9314;
@@ -97,7 +97,7 @@ fn base64(bytes: &[u8]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::latency::Recorder;
+    use crate::stats::latency::Recorder;
 
     /// Reads counts by HdrHistogram's index back, as its readers do.
     fn decoded(bytes: &[u8]) -> Vec<(u64, u64)> {

@@ -44,7 +44,7 @@ pub fn run(result: &RunResult) -> String {
     if let Some(stages) = &result.stages {
         body.push_str(&stage_shares(stages));
     }
-    if let Some(cost) = crate::figures::server_cost(result) {
+    if let Some(cost) = crate::result::figures::server_cost(result) {
         body.push_str(&section("Cost", &pairs(cost_rows::rows(&cost))));
     }
     let floors = terminal::floor_lines(result);
@@ -143,7 +143,7 @@ fn figures(result: &RunResult) -> String {
     ];
     rows.extend(terminal::compressed(result).map(|line| ("compressed".to_owned(), line)));
     rows.extend(
-        crate::figures::comparable(result)
+        crate::result::figures::comparable(result)
             .into_iter()
             .filter(|f| terminal::is_main_figure(result, &f.name))
             .filter(|f| f.unit != "us" && !f.name.starts_with("acknowledged") && !f.name.starts_with("received"))

@@ -8,10 +8,10 @@ use super::plot::{self, Line};
 use super::terminal::{interval, verdict_text};
 use super::{metric_name, number, terminal};
 use crate::compare::{CompareResult, Levels, Row, Side};
-use crate::latency::Latency;
 use crate::probe::host_line;
 use crate::result::{Metric, TargetInfo};
 use crate::stats::Verdict;
+use crate::stats::latency::Latency;
 
 /// The report of a comparison.
 pub fn page_of(result: &CompareResult) -> String {

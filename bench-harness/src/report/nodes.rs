@@ -5,9 +5,9 @@ use std::fmt::Write;
 
 use super::number;
 use super::page::escape;
-use crate::latency::Latency;
 use crate::objective::show_time;
 use crate::result::{Metric, NodeFailure, RunResult};
+use crate::stats::latency::Latency;
 
 const COLUMNS: [&str; 5] = ["p50", "p90", "p99", "max", "samples"];
 

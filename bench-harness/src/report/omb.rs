@@ -6,9 +6,9 @@
 
 use serde_json::{Map, Value, json};
 
-use crate::latency::Latency;
 use crate::objective::percent;
 use crate::result::{Metric, RunResult, Window};
+use crate::stats::latency::Latency;
 
 /// The script draws a point every ten seconds.
 const STEP_S: u32 = 10;
@@ -95,8 +95,8 @@ fn latency(out: &mut Map<String, Value>, result: &RunResult, steps: &[Window], n
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::latency::Recorder;
     use crate::result::Phase;
+    use crate::stats::latency::Recorder;
 
     #[test]
     fn the_chart_scripts_series_are_there() {

@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use crate::figures::comparable;
+use crate::result::figures::comparable;
 use crate::result::{Metric, RunResult};
 
 const QUANTILES: [f64; 5] = [0.5, 0.9, 0.99, 0.999, 0.9999];
@@ -70,8 +70,8 @@ fn escaped(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::latency::Recorder;
     use crate::result::ConsumerDelivery;
+    use crate::stats::latency::Recorder;
 
     #[test]
     fn every_line_is_a_series_of_a_family_that_was_named_and_the_end_is_marked() {

@@ -4,9 +4,9 @@ use std::fmt::Write;
 
 use super::page::escape;
 use super::{number, utc};
-use crate::latency::{Latency, SAMPLES_BEYOND};
 use crate::objective::show_time;
 use crate::stats::Ratio;
+use crate::stats::latency::{Latency, SAMPLES_BEYOND};
 
 const WIDTH: f64 = 860.0;
 const HEIGHT: f64 = 320.0;
@@ -416,7 +416,7 @@ mod tests {
         let starts = all.split("<text x=\"").skip(1).map(|text| text.split('"').next().unwrap().parse::<f64>().unwrap());
         assert!(starts.fold(0.0, f64::max) + 7.0 * "coordinator_wait".len() as f64 <= WIDTH);
     }
-    use crate::latency::Recorder;
+    use crate::stats::latency::Recorder;
 
     #[test]
     fn a_percentile_line_ends_where_the_sample_ends() {

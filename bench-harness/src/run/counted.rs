@@ -4,7 +4,7 @@ use std::fs::File;
 use std::time::{Duration, Instant};
 
 use super::{Progress, Run, setup};
-use crate::client::admin::Admin;
+use crate::admin::Admin;
 use crate::client::topology::Topology;
 use crate::clock::own_cpu_seconds;
 use crate::cost::{ProcessCounts, descendants};

@@ -92,8 +92,8 @@ impl Failing {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::latency::Recorder;
     use crate::load::cells::Part;
+    use crate::stats::latency::Recorder;
 
     #[test]
     fn the_failure_lasts_until_the_node_is_back_and_the_longest_wait_is_over() {

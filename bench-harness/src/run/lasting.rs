@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use coreline_wire::ApiKey;
 
 use super::setup;
-use crate::client::admin::Admin;
+use crate::admin::Admin;
 use crate::client::topology::Topology;
 use crate::error::BenchError;
 use crate::interrupt::{self, Flag};

@@ -7,6 +7,7 @@ mod cues;
 mod failure;
 mod lasting;
 mod neighbour;
+pub mod session;
 pub(crate) mod setup;
 mod spread;
 mod start_up;
@@ -21,19 +22,19 @@ use std::time::{Duration, Instant};
 
 use conduct::{Conductor, Length, Outcome, Places};
 
-use crate::client::admin::Admin;
-use crate::client::promise::CLEANUP;
+use crate::admin::Admin;
+use crate::admin::promise::CLEANUP;
 use crate::client::topology::Topology;
 use crate::clock::{now_ns, unix_ms};
-use crate::delivery::Sent;
 use crate::error::BenchError;
 use crate::guard::{DiskWatch, Extent};
 use crate::interrupt::{self, Flag};
-use crate::latency::Latency;
+use crate::load::delivery::Sent;
 use crate::load::reader::ReaderSet;
 use crate::load::shared::{Plan, TransactionCounts};
 use crate::result::{Counts, Metric, RunResult, SCHEMA, TargetInfo};
 use crate::scenario::{Acks, Preload, Scenario, Shape};
+use crate::stats::latency::Latency;
 use crate::target::Target;
 
 pub(crate) use cues::Cues;
@@ -196,7 +197,7 @@ fn clean(target: &dyn Target, found: &Found, flag: &Flag) -> Result<(), BenchErr
         true => Admin::connect_within(address, access, CLEAN_WAIT),
         false => Admin::connect(address, access, flag),
     };
-    let address = found.survivor.map_or_else(|| crate::client::admin::resolve(&target.bootstrap(), flag), Ok);
+    let address = found.survivor.map_or_else(|| crate::admin::resolve(&target.bootstrap(), flag), Ok);
     let mut admin = address.and_then(|address| connect(address, target.tls()));
     // The broker that was asked first may have gone meanwhile.
     for topology in found.topology.iter().filter(|topology| topology.nodes.len() > 1) {

@@ -9,7 +9,7 @@ use std::thread::JoinHandle;
 
 use super::timeline::Timeline;
 use super::{Run, setup};
-use crate::client::admin::Admin;
+use crate::admin::Admin;
 use crate::client::topology::Topology;
 use crate::clock::now_ns;
 use crate::error::BenchError;

@@ -10,10 +10,10 @@ use std::time::{Duration, Instant};
 use coreline_wire::ErrorCode;
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 
-use crate::client::admin::Admin;
+use crate::admin::{Admin, members};
+use crate::client::names;
 use crate::client::obstacle::Obstacle;
 use crate::client::topology::Topology;
-use crate::client::{members, names};
 use crate::error::BenchError;
 use crate::interrupt::{self, Flag, pause};
 use crate::load::worker::group_name;

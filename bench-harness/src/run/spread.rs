@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 use coreline_status::latency::Scope;
 
 use super::{Run, setup};
-use crate::client::admin::Admin;
-use crate::client::samples::NOW;
+use crate::admin::Admin;
+use crate::admin::samples::NOW;
 use crate::client::topology::Topology;
 use crate::error::BenchError;
 use crate::interrupt;

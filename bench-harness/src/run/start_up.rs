@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use coreline_wire::ApiKey;
 
 use super::{Progress, conduct::Outcome};
-use crate::client::admin::Admin;
+use crate::admin::Admin;
 use crate::client::produce;
 use crate::client::topology::Topology;
 use crate::clock::{now_ns, unix_ms};

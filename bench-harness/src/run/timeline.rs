@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::latency::Latency;
 use crate::load::cells::Part;
 use crate::result::{ByNode, Counts, Measured, Metric, Window};
+use crate::stats::latency::Latency;
 
 /// Seconds by number.
 #[derive(Debug, Default)]
@@ -20,7 +20,7 @@ impl Timeline {
     /// Adds a part.
     pub(super) fn add(&mut self, part: Part) {
         if self.measured_from.is_some_and(|from| part.second >= from) {
-            crate::merge::add_nodes(&mut self.nodes, &part.nodes);
+            crate::result::merge::add_nodes(&mut self.nodes, &part.nodes);
         }
         let (counts, latency) = self.seconds.entry(part.second).or_default();
         counts.add(&part.counts);

@@ -6,13 +6,13 @@ use super::backlog::BacklogWatch;
 use super::conduct::Outcome;
 use super::neighbour::Reached;
 use crate::clock::own_cpu_seconds;
-use crate::delivery::Sent;
+use crate::load::delivery::Sent;
 use crate::load::reader::ReaderSet;
 use crate::load::shared::Plan;
 use crate::objective::{percent, share_percent};
-use crate::quiet::Quiet;
 use crate::result::{ConsumerDelivery, Counts, Delivery, GeneratorCheck, Measured, Metric, Verdict};
 use crate::scenario::{Acks, Scenario};
+use crate::stats::quiet::Quiet;
 
 /// A load thread that is busy for a larger share of the time counts as the bottleneck.
 const BUSY_SHARE: f64 = 0.95;
@@ -72,7 +72,7 @@ pub(super) fn generator(scenario: &Scenario, measured: &Measured, outcome: &Outc
         late_p99_us: late.and_then(|l| l.quantile(0.99)).map(us),
         late_carried: late.and_then(|l| [0.99, 0.9, 0.5].iter().find_map(|q| Some((*q, us(l.quantile(*q)?))))),
         late_own_p99_us: measured.latency.get(&Metric::LatenessOwn).and_then(|l| l.quantile(0.99)).map(us),
-        late_max_us: late.and_then(crate::latency::Latency::max).map(us),
+        late_max_us: late.and_then(crate::stats::latency::Latency::max).map(us),
         sent_share: sent_share(scenario, measured),
         cpu_user_s,
         cpu_system_s,

@@ -18,6 +18,7 @@ mod parse;
 mod reader;
 mod settings;
 mod show;
+pub mod value_pool;
 mod values;
 mod workload;
 mod yaml;
@@ -41,7 +42,7 @@ pub use settings::{KeyDoc, key_table, keys};
 pub use show::show;
 
 use crate::guard::Guard;
-use crate::value_pool::ValuePool;
+use crate::scenario::value_pool::ValuePool;
 
 /// Bytes at the front of every value that prove its delivery; see `payload`.
 pub const VALUE_BYTES_MIN: u64 = 32;

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use super::reader::Reader;
 use super::{Filler, VALUE_BYTES_MIN};
+use crate::scenario::value_pool::{FillerBytes, ValuePool, Weighted};
 use crate::units::Unit;
-use crate::value_pool::{FillerBytes, ValuePool, Weighted};
 
 const VALUE_BYTES_MAX: usize = 16 << 20;
 /// Most bytes of all values of a pool, which is in memory.

@@ -9,13 +9,13 @@ use serde::{Deserialize, Serialize};
 use crate::adapter::Server;
 use crate::conclusion::{Conclusion, Holds, backlog_slope, decide};
 use crate::error::BenchError;
-use crate::figures::metric;
 use crate::interrupt::{self, Flag};
 use crate::objective::{Figures, Latency, Objective, Outcome};
 use crate::result::RunResult;
+use crate::result::figures::metric;
 use crate::run::Progress;
+use crate::run::session::{self, Around};
 use crate::scenario::{Acks, Scenario, Shape};
-use crate::session::{self, Around};
 
 pub use search::{Answer, Purpose, Search, Step, Sure};
 
@@ -165,7 +165,7 @@ pub fn check(scenario: &Scenario, objective: &Objective, plan: &Plan) -> Result<
 fn seconds_for(objective: &Objective, rate: f64) -> f64 {
     match objective.highest_quantile() {
         0.0 => 0.0,
-        q => SPARE * crate::latency::SAMPLES_BEYOND / (1.0 - q) / rate,
+        q => SPARE * crate::stats::latency::SAMPLES_BEYOND / (1.0 - q) / rate,
     }
 }
 

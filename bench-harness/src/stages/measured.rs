@@ -13,14 +13,14 @@ use super::{ApiStages, Band, api_stages};
 const FOREIGN_US_MIN: u64 = 5_000;
 
 /// The window that begins with the same interval as `before`, which the node gave so long ago.
-pub(super) fn window(before: &NodeSamples, elapsed: Duration) -> Window {
+pub(crate) fn window(before: &NodeSamples, elapsed: Duration) -> Window {
     let since_interval_ms = before.until_ms.saturating_sub(before.from_ms).saturating_add(elapsed.as_millis() as i64);
     // Aims at the middle of the interval, which leaves room for the time that the question takes.
     Window { last_ms: since_interval_ms.saturating_sub(INTERVAL_MS / 2).max(1), until_ms: None }
 }
 
 /// Subtracts the requests of `before`. If that is not possible, the error says which seconds the samples cover instead.
-pub(super) fn leave_out(samples: &mut NodeSamples, before: Option<&NodeSamples>) -> Result<(), String> {
+pub(crate) fn leave_out(samples: &mut NodeSamples, before: Option<&NodeSamples>) -> Result<(), String> {
     let node = samples.node;
     let Some(before) = before else {
         return Err(format!("the stages of node {node} include up to 5 s before the measured phase, at whose start it did not answer"));

@@ -5,7 +5,6 @@
 //! stage could not show this, because a slow flush may belong to another request than a slow Produce.
 
 pub(crate) mod measured;
-pub(crate) mod nodes;
 mod pauses;
 mod scrape;
 

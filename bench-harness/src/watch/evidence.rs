@@ -8,8 +8,8 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use super::ledger::{Period, Second};
+use crate::admin::promise::Replicas;
 use crate::client::obstacle::Obstacle;
-use crate::client::promise::Replicas;
 use crate::result::Metric;
 
 /// A node is known to be back up to this much before its partitions work again.

@@ -7,13 +7,13 @@ use coreline_text::figures::list;
 use super::Settings;
 use super::evidence::{Cause, Evidence, Finding, Yardstick};
 use super::ledger::Period;
+use crate::admin::node_samples::{Sampled, Unsampled};
 use crate::conclusion::{Conclusion, conclude};
-use crate::figures::metric;
 use crate::objective::{Count, Figure, Objective, Term};
 use crate::report::utc;
+use crate::result::figures::metric;
 use crate::result::{ConsumerDelivery, Counts, RunResult};
 use crate::stages::measured::is_mixed;
-use crate::stages::nodes::{Sampled, Unsampled};
 
 /// What the watcher has seen itself comes before the nodes' stages if it explains this share of the bad records.
 const MOST: f64 = 0.5;
@@ -171,8 +171,8 @@ mod tests {
     use std::ops::RangeInclusive;
 
     use super::*;
+    use crate::admin::promise::Replicas;
     use crate::client::obstacle::Obstacle;
-    use crate::client::promise::Replicas;
     use crate::load::cells::Part;
     use crate::scenario::{Overrides, load};
     use crate::watch::evidence::{Timeline, Trouble};

@@ -11,12 +11,12 @@ use coreline_status::latency::BOUNDS_US;
 use super::placement::Spare;
 use crate::client::obstacle::Obstacle;
 use crate::conclusion::Holds;
-use crate::figures::metric;
-use crate::latency::Latency;
 use crate::load::cells::Part;
-use crate::merge::{add_histograms, add_nodes};
 use crate::objective::{Comparison, Figure, Objective, Term};
+use crate::result::figures::metric;
+use crate::result::merge::{add_histograms, add_nodes};
 use crate::result::{ByNode, Measured, Metric};
+use crate::stats::latency::Latency;
 
 /// The windows of availability and burn rate, with their seconds; the longest last.
 pub(super) const WINDOWS: [(&str, usize); 2] = [("5m", 300), ("1h", 3_600)];
@@ -251,7 +251,7 @@ impl Ledger {
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
-    use crate::latency::Recorder;
+    use crate::stats::latency::Recorder;
 
     /// 100 records a second, in periods of 10 s, with a timeout of 3 s.
     pub(in crate::watch) fn ledger() -> Ledger {

@@ -42,8 +42,9 @@ use ledger::{Ledger, Period};
 use roster::{Roster, Standing};
 use trickle::Trickle;
 
+use crate::admin::node_samples::{Asking, Sampled, Subject, Unsampled};
+use crate::admin::promise::Replicas;
 use crate::client::obstacle::Obstacle;
-use crate::client::promise::Replicas;
 use crate::client::stream::Tls;
 use crate::client::topology::Topology;
 use crate::clock::{now_ns, unix_ms};
@@ -54,7 +55,6 @@ use crate::interrupt::{self, Flag};
 use crate::objective::Objective;
 use crate::report::utc;
 use crate::scenario::Scenario;
-use crate::stages::nodes::{Asking, Sampled, Subject, Unsampled};
 
 /// Its client id, and the beginning of its topic's name.
 pub(crate) const NAME: &str = "coreline-bench-watch";

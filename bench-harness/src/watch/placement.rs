@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use coreline_status::health::Spared;
 
 use super::SECOND;
-use crate::client::promise::Layout;
+use crate::admin::promise::Layout;
 
 /// The load thread has room for so many partitions.
 pub(super) const PARTITIONS_MAX: u32 = 1_024;
@@ -174,7 +174,7 @@ impl Record {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::promise::Replicas;
+    use crate::admin::promise::Replicas;
 
     /// A watcher of the nodes 1 to 4.
     #[derive(Default)]

@@ -11,7 +11,7 @@ use std::time::Duration;
 use coreline_text::visible::harmless;
 
 use super::{SECOND, locked};
-use crate::client::admin::Admin;
+use crate::admin::Admin;
 use crate::client::obstacle::Obstacle;
 use crate::client::stream::Tls;
 use crate::clock::now_ns;

@@ -7,9 +7,9 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use coreline_bench::compare::{Block, CompareResult, Level, Levels, Measured, Side, blocks};
-use coreline_bench::latency::{Latency, Recorder};
 use coreline_bench::report::{html, html_compare};
 use coreline_bench::result::{Metric, Phase, RunResult, Verdict, Window};
+use coreline_bench::stats::latency::{Latency, Recorder};
 use coreline_bench::stats::{self, Better};
 use coreline_testkit::turn;
 

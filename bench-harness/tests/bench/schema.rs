@@ -7,8 +7,7 @@ use coreline_testkit::turn;
 use serde_json::{Value, json};
 
 use crate::fake::{Fake, Fault};
-use crate::schema_check;
-use crate::schema_check::{faults, hold};
+use crate::schema_check::{self, faults, hold};
 
 /// Runs the program; what it wrote to `--json`, or else to its standard output.
 fn written(dir: &Path, arguments: &[&str], to_file: bool) -> Value {
@@ -168,8 +167,8 @@ fn spoilt(value: &Value, path: &str, out: &mut Vec<(String, Value)>) {
 
 #[test]
 fn a_document_that_is_otherwise_is_refused() {
-    use coreline_bench::latency::Recorder;
     use coreline_bench::result::{ConsumerDelivery, Metric, Phase, RunResult, SCHEMA, Window};
+    use coreline_bench::stats::latency::Recorder;
     let mut recorder = Recorder::default();
     recorder.record(5_000, 2_000);
     let latency = recorder.take().expect("samples");

@@ -1,5 +1,13 @@
 //! `Admin`: set-up and tear-down over one blocking connection that can be interrupted: versions, metadata, topics, offsets, producer ids.
 
+mod coordinators;
+pub(crate) mod members;
+pub(crate) mod node_samples;
+pub(crate) mod promise;
+pub(crate) mod samples;
+mod tenants;
+pub(crate) mod usage;
+
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -21,13 +29,13 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
 use socket2::{Domain, Protocol, Socket, Type};
 
-use super::client_id;
-use super::login::Login;
-use super::names;
-use super::obstacle::Obstacle;
-use super::stream::{Stream, Tls};
-use super::topology::{Node, TopicIndex, TopicRef, Topology};
-use super::versions::Versions;
+use crate::client::client_id;
+use crate::client::login::Login;
+use crate::client::names;
+use crate::client::obstacle::Obstacle;
+use crate::client::stream::{Stream, Tls};
+use crate::client::topology::{Node, TopicIndex, TopicRef, Topology};
+use crate::client::versions::Versions;
 use crate::clock::now_ns;
 use crate::interrupt::{self, Flag, LOOK};
 
@@ -77,7 +85,7 @@ pub fn resolve(address: &str, flag: &AtomicBool) -> io::Result<SocketAddr> {
 }
 
 /// Connects and checks the flag meanwhile.
-pub(super) fn connect(address: SocketAddr, flag: &AtomicBool, wait: Duration) -> io::Result<TcpStream> {
+pub(crate) fn connect(address: SocketAddr, flag: &AtomicBool, wait: Duration) -> io::Result<TcpStream> {
     names::check(address)?;
     let socket = Socket::new(Domain::for_address(address), Type::STREAM.nonblocking().cloexec(), Some(Protocol::TCP))?;
     socket.set_tcp_nodelay(true)?;

@@ -3,14 +3,14 @@
 //! Such a run meets nothing. It misses an objective only if the best case does: every record that the whole run would have had beyond the
 //! measured ones takes no time, and has no error.
 
-use super::{Conclusion, Holds, decide};
-use crate::latency::Recorder;
+use crate::conclusion::{Conclusion, Holds, decide};
 use crate::objective::{Comparison, Figure, Objective, Term};
 use crate::result::{ConsumerDelivery, RunResult, Verdict};
 use crate::scenario::{Scenario, Shape};
+use crate::stats::latency::Recorder;
 
 /// `of_present` is the conclusion from the hosts that are there, and `missing` says which are not.
-pub(crate) fn of_part(
+pub(super) fn of_part(
     of_present: Conclusion,
     present: &RunResult,
     scenario: &Scenario,

@@ -11,11 +11,11 @@ use std::time::{Duration, Instant};
 use coreline_status::latency::samples::Question;
 use coreline_status::latency::{Missing, NodeSamples, Samples, Scope, Window};
 
-use super::measured;
-use crate::client::admin::Admin;
-use crate::client::samples::{Described, NOW};
+use crate::admin::Admin;
+use crate::admin::samples::{Described, NOW};
 use crate::client::topology::{Node, Topology};
 use crate::interrupt::{self, Flag};
+use crate::stages::measured;
 
 /// Longest wait for a connection or an answer. A node that takes longer is left out, and the report says so.
 const PATIENCE: Duration = Duration::from_secs(5);

@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::figures::{Named, comparable, server_cost};
 use crate::probe::DiskProbes;
+use crate::result::figures::{Named, comparable, server_cost};
 use crate::result::{RunResult, TargetInfo};
 use crate::stats::{Better, median};
 

@@ -3,16 +3,21 @@
 //! Times on the time line are whole seconds from the start of the schedule; durations are nanoseconds in histograms and seconds elsewhere,
 //! as the names say. The session adds server cost, host, disk and stages.
 
+pub mod distance;
+pub mod figures;
+pub mod merge;
+pub(crate) mod neighbours;
+
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
 use crate::conclusion::Conclusion;
-use crate::floor::distance::{Distance, Limit};
 use crate::floor::promise::StoringFloor;
 use crate::hosts::LoadHost;
-use crate::latency::Latency;
-use crate::quiet::Quiet;
+use crate::result::distance::{Distance, Limit};
+use crate::stats::latency::Latency;
+use crate::stats::quiet::Quiet;
 
 /// Version of the schema; raised by incompatible changes.
 pub const SCHEMA: u32 = 1;
@@ -383,7 +388,7 @@ pub struct ConsumerDelivery {
     pub received: u64,
     /// Acknowledged records that never came.
     pub lost: u64,
-    /// Which they are; at most [`crate::delivery::LOSSES_MAX`] entries.
+    /// Which they are; at most [`crate::load::delivery::LOSSES_MAX`] entries.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub losses: Vec<Loss>,
     /// Records that came more than once.

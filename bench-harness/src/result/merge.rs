@@ -5,11 +5,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use crate::latency::Latency;
 use crate::result::{
     ByNode, ConsumerDelivery, Delivery, GeneratorCheck, Measured, Metric, NEIGHBOUR_MB_PER_S, NEIGHBOUR_RECORDS_PER_S, Phase, RunResult,
     SCHEMA, Verdict, Window,
 };
+use crate::stats::latency::Latency;
 
 /// Settings whose values add up over the hosts.
 const SUMMED: [&str; 5] = ["load.rate", "producers.count", "topic.count", "background.connections", "neighbour.rate"];
@@ -197,8 +197,8 @@ pub(crate) fn generator(parts: &[Part], measured: &Measured) -> GeneratorCheck {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::latency::Recorder;
     use crate::result::Counts;
+    use crate::stats::latency::Recorder;
 
     /// Two seconds of warm-up, ten that are measured, and one of drain. A record of second `s` takes `base_ns + s`.
     fn host(name: &str, start_ms: i64, rate: u64, base_ns: u64) -> Part {

@@ -10,21 +10,21 @@ use coreline_text::visible::harmless;
 use serde::Serialize;
 
 use crate::adapter::{Server, Watch};
-use crate::client::promise::{io_of, version_of};
+use crate::admin::node_samples::{Asking, Sampled, Subject, Unsampled};
+use crate::admin::promise::{io_of, version_of};
 use crate::client::topology::Topology;
 use crate::conclusion::conclude;
 use crate::cost::{HostCounts, Moment, ServerCost, SyscallCounter};
 use crate::disk::Layout;
 use crate::error::BenchError;
-use crate::figures::SHARE_OF_CAP;
-use crate::floor::distance::Limit;
 use crate::interrupt::{self, Flag};
 use crate::objective::Objective;
 use crate::probe::{self, DiskProbes};
 use crate::result::RunResult;
+use crate::result::distance::Limit;
+use crate::result::figures::SHARE_OF_CAP;
 use crate::run::{self, Cues, Progress, Spread};
 use crate::scenario::Scenario;
-use crate::stages::nodes::{Asking, Sampled, Subject, Unsampled};
 use crate::stages::{Scrape, StageReport, measured};
 use crate::target::Target;
 
@@ -218,7 +218,7 @@ fn scope(scenario: &Scenario, topology: &Topology, has_other_hosts: bool) -> Sco
 fn note_standstills(result: &mut RunResult, sampled: &Result<Sampled, Unsampled>) {
     let rows = sampled.iter().flat_map(|sampled| analyze(&sampled.samples, Api::Produce).standstills);
     result.verdict.notes.extend(rows.filter(|row| row.times.longest_us >= NOTED_US_MIN).map(|row| row.sentence));
-    if let seconds @ 1.. = crate::figures::stalled_s(result) {
+    if let seconds @ 1.. = crate::result::figures::stalled_s(result) {
         result.verdict.notes.push(format!("the server acknowledged nothing in {seconds} of the measured seconds"));
     }
 }
@@ -348,7 +348,7 @@ mod tests {
         result.figures.insert(crate::result::NEIGHBOUR_RECORDS_PER_S.into(), 500.0);
         let moment = || Some(Moment::now(None, None));
         Observer { begin: moment(), end: moment(), ..Observer::default() }.fill(&mut result, true);
-        assert_eq!(crate::figures::server_cost(&result).map(|cost| cost.records), Some(1_010));
+        assert_eq!(crate::result::figures::server_cost(&result).map(|cost| cost.records), Some(1_010));
     }
 
     #[test]

@@ -10,8 +10,8 @@ use kafka_protocol::messages::alter_partition_reassignments_request::{Reassignab
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::{AlterPartitionReassignmentsRequest, CreateTopicsRequest, DescribeClusterRequest, MetadataRequest};
 
-use super::admin::{Admin, check};
 use super::promise::name;
+use super::{Admin, check};
 
 /// The first version of DescribeCluster that lists fenced brokers (KIP-1073).
 const FENCED_FROM: i16 = 2;

@@ -1,10 +1,10 @@
 //! The figures of a run by name, for objectives and comparisons.
 
 use crate::cost::ServerCost;
-use crate::latency::Latency as Histogram;
 use crate::objective::{Count, Figure, Figures, Latency};
 use crate::result::{Metric, NEIGHBOUR_MB_PER_S, NEIGHBOUR_RECORDS_PER_S, RunResult, Window};
 use crate::stats::Better;
+use crate::stats::latency::Latency as Histogram;
 
 /// One comparable figure.
 #[derive(Clone, Debug, PartialEq)]
@@ -51,7 +51,7 @@ impl Figures for RunResult {
         match figure {
             Figure::Quantile(latency, q) => {
                 let histogram: &Histogram = histogram(latency)?;
-                let needed = (crate::latency::SAMPLES_BEYOND / (1.0 - q) - 1e-6).round();
+                let needed = (crate::stats::latency::SAMPLES_BEYOND / (1.0 - q) - 1e-6).round();
                 let value = histogram.quantile(q).map(|ns| ns as f64);
                 value.ok_or_else(|| {
                     format!("only {} samples, this quantile needs {needed:.0}: use a longer run or a higher rate", histogram.count())
@@ -189,8 +189,8 @@ pub fn comparable(run: &RunResult) -> Vec<Named> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::latency::Recorder;
     use crate::objective::Objective;
+    use crate::stats::latency::Recorder;
 
     fn run(samples: u64) -> RunResult {
         let mut recorder = Recorder::default();

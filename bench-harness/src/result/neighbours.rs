@@ -3,7 +3,7 @@
 use serde::Serialize;
 use serde_json::Value;
 
-use super::Kind;
+use crate::neighbours::Kind;
 use crate::result::TargetInfo;
 
 /// All rows of all targets.
@@ -52,12 +52,12 @@ pub(crate) struct Row {
     pub(crate) left_behind: Vec<String>,
     /// Nodes of the target; the JSON has it once for all rows.
     #[serde(skip)]
-    pub(super) brokers: u32,
+    pub(crate) brokers: u32,
 }
 
 impl Row {
     /// A row without figures.
-    pub(super) fn new(neighbour: Kind) -> Row {
+    pub(crate) fn new(neighbour: Kind) -> Row {
         Row {
             neighbour,
             samples: 0,

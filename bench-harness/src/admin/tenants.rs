@@ -9,7 +9,7 @@ use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryDat
 use kafka_protocol::messages::alter_user_scram_credentials_request::{ScramCredentialDeletion, ScramCredentialUpsertion};
 use kafka_protocol::messages::{AlterClientQuotasRequest, AlterUserScramCredentialsRequest};
 
-use super::admin::{Admin, check};
+use super::{Admin, check};
 
 /// The code of the mechanism.
 const SCRAM_SHA_256: i8 = 1;

@@ -9,7 +9,7 @@ use coreline_wire::ApiKey;
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use kafka_protocol::messages::{DescribeClusterRequest, DescribeLogDirsRequest, TopicName};
 
-use super::admin::{Admin, check};
+use super::{Admin, check};
 
 /// A node's answer.
 #[derive(Debug)]

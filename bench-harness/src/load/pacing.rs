@@ -10,8 +10,8 @@ use serde::Serialize;
 use crate::client::poll::Poll;
 use crate::clock::now_ns;
 use crate::cost::{HostCounts, steal_ticks};
-use crate::latency::{Latency, Recorder};
-use crate::quiet::{Quiet, Sieve};
+use crate::stats::latency::{Latency, Recorder};
+use crate::stats::quiet::{Quiet, Sieve};
 use crate::{cpus, interrupt};
 
 /// The parameters.

@@ -10,8 +10,8 @@ use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use kafka_protocol::messages::describe_log_dirs_response::{DescribeLogDirsResult, DescribeLogDirsTopic};
 use kafka_protocol::messages::{DescribeClusterRequest, DescribeConfigsRequest, DescribeLogDirsRequest, ListGroupsRequest};
 
-use super::admin::{Admin, check};
 use super::promise::name;
+use super::{Admin, check};
 
 /// The kind of resource in DescribeConfigs.
 const BROKER: i8 = 4;

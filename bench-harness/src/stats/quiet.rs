@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 
 use serde::{Deserialize, Serialize};
 
-use crate::latency::Latency;
+use crate::stats::latency::Latency;
 
 /// The lateness in quiet windows. Quantiles are microseconds, `None` with too few deadlines.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -100,7 +100,7 @@ impl Sieve {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::latency::Recorder;
+    use crate::stats::latency::Recorder;
 
     fn quiet(readings: &[Option<u64>]) -> String {
         let shown = |i| match is_quiet(readings, i) {
