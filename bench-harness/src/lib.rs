@@ -1,27 +1,31 @@
 //! The modules of the load tester. It uses only the Kafka protocol and works with any server of it.
 //!
+//! A module uses only those below it in this table, so results and figures depend on nothing that runs a load.
+//!
 //! | module | owns |
 //! |---|---|
-//! | [`scenario`] | the TOML of a scenario: keys, limits, overrides; the built-in scenarios |
-//! | [`run`] | one run: set-up, phases, verdict |
-//! | [`client`] | the protocol from the client's side |
-//! | [`load`] | producers and readers on load threads |
-//! | [`value_pool`] | values from files, of mixed sizes or partly random |
-//! | [`schedule`], [`payload`], [`delivery`], [`steady`], [`quiet`] | due times, delivery check, steady state, windows without steal |
-//! | [`result`](mod@result), [`latency`], [`merge`] | the result of a run; histograms; the sum of several load hosts |
-//! | [`hosts`] | one run on several load hosts, over `ssh` |
-//! | [`target`] | the interface of a server under test |
-//! | [`guard`] | what spares a running server: the question about its traffic, the watch on its disks |
-//! | [`adapter`] | servers that this program starts |
-//! | `tool`, [`disk`] | stock clients as the load; a loop device for the data |
-//! | [`floor`] | a server that stores nothing or as cheaply as can be, and the distance from it |
-//! | [`cost`], [`stages`], [`probe`] | cost for server and host; stages of slow requests; the host and its disk |
-//! | [`session`] | one run with these measurements |
-//! | [`objective`], [`stats`], [`history`] | objectives; ratios with intervals; results over time |
-//! | [`conclusion`] | whether a run met its objective, and why not |
-//! | `neighbours` | a quiet client beside clients that load the broker in different ways |
+//! | [`cli`] | the command line |
 //! | `watch` | a trickle through every node that never ends, judged minute by minute |
-//! | [`error`], [`interrupt`], [`clock`] | errors and exit codes; Ctrl-C; clocks |
+//! | [`hosts`] | one run on several load hosts, over `ssh` |
+//! | `neighbours` | a quiet client beside clients that load the broker in different ways |
+//! | [`compare`], [`slo`] | two targets in interleaved blocks; the highest rate that meets an objective |
+//! | [`run`] | one run: set-up, phases, validity, and the measurements around it |
+//! | [`load`], `tool` | producers and readers on load threads; stock clients as the load |
+//! | [`floor`] | a server that stores nothing or as cheaply as can be |
+//! | [`adapter`], [`disk`] | servers that this program starts; a loop device for their data |
+//! | [`scenario`] | the TOML of a scenario: keys, limits, overrides; the built-in scenarios |
+//! | [`guard`] | what spares a running server: the question about its traffic, the watch on its disks |
+//! | [`target`] | the interface of a server under test |
+//! | `admin` | the requests of the set-up |
+//! | [`client`] | the load's own client |
+//! | [`probe`] | the host and the speed of its disk |
+//! | [`conclusion`] | whether a run met its objective, and why not |
+//! | [`report`], [`history`] | results for people and other tools; results over time |
+//! | [`result`](mod@result) | what each command has measured, and its figures |
+//! | [`stages`], [`cost`] | stages of slow requests; cost for server and host |
+//! | [`objective`], [`stats`] | objectives; histograms, ratios with intervals, steady state |
+//! | [`error`], [`interrupt`], [`clock`], [`cpus`] | errors and exit codes; Ctrl-C; clocks; CPUs and priorities |
+//! | [`units`], `number`, `identity` | quantities that people write; numbers that they read; the client id |
 
 pub mod adapter;
 mod admin;
@@ -38,9 +42,11 @@ pub mod floor;
 pub mod guard;
 pub mod history;
 pub mod hosts;
+mod identity;
 pub mod interrupt;
 pub mod load;
 mod neighbours;
+mod number;
 pub mod objective;
 pub mod probe;
 pub mod report;

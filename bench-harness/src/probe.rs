@@ -12,51 +12,10 @@ use coreline_tuning::prove::disk::DiskFile;
 use coreline_tuning::prove::probe::Distribution;
 use coreline_tuning::sysfs::Root;
 use memmap2::{Advice, MmapMut};
-use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::interrupt;
-
-/// Latencies, microseconds.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Spread {
-    /// Number of samples.
-    pub samples: u64,
-    /// Median.
-    pub p50: f64,
-    /// 90th percentile.
-    pub p90: f64,
-    /// 99th percentile; `None` below a thousand samples.
-    pub p99: Option<f64>,
-    /// The maximum.
-    pub max: f64,
-}
-
-/// Speed of the disk with the data.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct DiskProbe {
-    /// False if the file system does not support direct I/O: the figures are then those of the page cache.
-    pub is_direct: bool,
-    /// Direct sequential writes of 1 MiB.
-    pub write_1mib: Spread,
-    /// Write of 4 KiB and flush: the minimum for a durable acknowledgement.
-    pub write_flush_4kib: Spread,
-    /// The same 500 times a second.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub write_flush_4kib_paced: Option<Spread>,
-    /// Appends of 8 MiB, each with a flush: the rate at which the disk keeps data. `None` if it had no room.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub flushed_mb_per_s: Option<f64>,
-}
-
-/// The probes before and after a run; a difference shows other programs on the disk.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct DiskProbes {
-    /// Before the server started.
-    pub before: DiskProbe,
-    /// After the run; `None` if it failed.
-    pub after: Option<DiskProbe>,
-}
+use crate::result::disk::{DiskProbe, Spread};
 
 /// [`disk`] with an end when the flag is raised; `None` then and after an error.
 pub fn disk_unless(flag: &AtomicBool, dir: &Path, time: Duration) -> Option<DiskProbe> {
@@ -165,21 +124,10 @@ fn parameters(line: &str) -> String {
     kept.collect::<Vec<_>>().join(" ")
 }
 
-/// The host in one line: CPU, number of CPUs, memory, kernel, virtualisation.
-pub fn host_line(host: &Value) -> String {
-    let text = |name: &str| host.get(name).and_then(Value::as_str);
-    let mut parts: Vec<String> = Vec::new();
-    parts.extend(text("cpu_model").map(str::to_string));
-    parts.extend(text("cpus_online").map(|cpus| format!("CPUs {cpus}")));
-    parts.extend(host.get("memory_bytes").and_then(Value::as_f64).map(|bytes| format!("{:.0} GiB", bytes / (1u64 << 30) as f64)));
-    parts.extend(text("kernel_release").map(|release| format!("Linux {release}")));
-    parts.extend(host.get("platform").and_then(|p| p.get("kind")).and_then(Value::as_str).map(str::to_string));
-    if parts.is_empty() { "unknown host".into() } else { parts.join(", ") }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::report::host_line;
 
     #[test]
     fn the_disk_is_probed_and_the_file_is_gone() {

@@ -19,7 +19,7 @@ pub(super) fn first_reachable<'a>(list: &'a str, protection: Option<&Protection>
     let mut accepting = None;
     for broker in list.split(',') {
         let access = access.as_ref().map(|access| names::access_to(broker, access));
-        match names::reach(broker, access.as_ref(), &Arc::default(), Admin::connect_briefly) {
+        match Admin::reach(broker, access.as_ref(), &Arc::default(), Admin::connect_briefly) {
             Ok(_) => return Ok(broker),
             Err(error) if error.raw_os_error().is_some() || error.kind() == std::io::ErrorKind::TimedOut => {}
             Err(error) if Obstacle::of(&error) == Some(Obstacle::Name) => {}

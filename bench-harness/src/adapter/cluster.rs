@@ -6,7 +6,7 @@ use std::{fs, io};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use super::local::{Place, Recipe, free_ports};
+use super::recipe::{Place, Recipe, free_ports};
 use crate::error::BenchError;
 
 /// The option of a target that gives its number of nodes.

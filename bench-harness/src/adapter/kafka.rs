@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use super::local::{Place, Recipe};
+use super::recipe::{Place, Recipe};
 use super::{fetch, tls};
 use crate::error::BenchError;
 use crate::interrupt::Flag;

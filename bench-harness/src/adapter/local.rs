@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io::{Read, Seek, SeekFrom};
-use std::net::{SocketAddr, TcpListener, TcpStream, ToSocketAddrs};
+use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -12,6 +12,7 @@ use nix::sys::signal::Signal;
 use tempfile::TempDir;
 
 use super::logins::{self, LoginListener};
+use super::recipe::{Place, Recipe, free_ports};
 use super::supervise::{Launch, Supervisor};
 use super::{Spec, Surroundings, cluster, kafka, tls};
 use crate::client::stream::Tls;
@@ -36,40 +37,6 @@ const LOOK_AGAIN: Duration = Duration::from_millis(2);
 const CONNECTIONS: (&str, &str) = ("max.connections.per.ip", "20000");
 /// Lines of a dead server's log that an error shows.
 const LOG_LINES_SHOWN: usize = 12;
-
-/// Directories and ports of a server.
-#[derive(Clone, Debug)]
-pub struct Place {
-    /// Configuration and log.
-    pub dir: PathBuf,
-    /// Data; emptied by a wipe.
-    pub data: PathBuf,
-    /// Port of the Kafka listener on 127.0.0.1.
-    pub port: u16,
-    /// A second free port.
-    pub second_port: u16,
-}
-
-/// How an adapter describes its server.
-#[derive(Default)]
-pub(super) struct Recipe {
-    /// How it is started.
-    pub(super) argv: Vec<String>,
-    /// Additional environment.
-    pub(super) environment: Vec<(String, String)>,
-    /// Version, from the server or its jars.
-    pub(super) version: Option<String>,
-    /// Checksum of the executable; see `TargetInfo::sha256`.
-    pub(super) sha256: Option<String>,
-    /// Settings that differ from the server's defaults, for the report.
-    pub(super) settings: Vec<(String, String)>,
-    /// `HOST:PORT` of Coreline's metrics.
-    pub(super) admin: Option<String>,
-    /// Run on the empty data directory before the first start.
-    pub(super) format: Option<Vec<String>>,
-    /// Ports for clients of the other nodes of a cluster.
-    pub(super) other_ports: Vec<u16>,
-}
 
 /// Access to a server during a run; survives restarts of the server.
 #[derive(Clone, Debug, Default)]
@@ -434,14 +401,6 @@ fn program_of(command: &str) -> Option<&Path> {
     (program.contains('/') && !program.contains(['$', '"', '\'', '`', '(', ';', '=']))
         .then(|| Path::new(program))
         .filter(|path| path.is_file())
-}
-
-/// Free ports that are not among `taken`. If another program takes one before the server starts, the server fails and the run ends.
-pub(super) fn free_ports(count: usize, taken: &[u16]) -> Result<Vec<u16>, BenchError> {
-    let held: std::io::Result<Vec<TcpListener>> = (0..count + taken.len()).map(|_| TcpListener::bind(("127.0.0.1", 0))).collect();
-    let ports = held.and_then(|held| held.iter().map(|listener| Ok(listener.local_addr()?.port())).collect());
-    let ports: Vec<u16> = ports.map_err(|error| BenchError::host("looking for a free port", error))?;
-    Ok(ports.into_iter().filter(|port| !taken.contains(port)).take(count).collect())
 }
 
 fn resolve(address: &str) -> Option<SocketAddr> {

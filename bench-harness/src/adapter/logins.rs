@@ -1,7 +1,7 @@
 //! A second listener with TLS and SCRAM on a server that this program starts, for the storm of logins of `neighbours`.
 
 use super::cluster::NODES;
-use super::local::{Place, free_ports};
+use super::recipe::{Place, free_ports};
 use super::{Spec, tls};
 use crate::client::stream::{CIPHERS, Tls};
 use crate::error::BenchError;

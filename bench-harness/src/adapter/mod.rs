@@ -23,6 +23,7 @@ pub(crate) mod fetch;
 mod kafka;
 mod local;
 mod logins;
+mod recipe;
 mod secured;
 mod spec;
 pub mod supervise;
@@ -32,13 +33,15 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use coreline_client::access::Protection;
-pub use local::{Local, Place, Watch};
+pub use local::{Local, Watch};
+pub use recipe::Place;
 pub use secured::Secured;
 pub use spec::{Spec, SpecError};
 
 use crate::error::BenchError;
+use crate::guard::{Consent, Guard};
 use crate::interrupt::Flag;
-use crate::target::{Address, Target};
+use crate::target::{Address, Target, contact};
 
 /// Options for the servers that this program starts.
 #[derive(Clone, Debug)]
@@ -126,6 +129,11 @@ impl Server {
         }
     }
 
+    /// Lets the guard take on a running server, or refuse it. A server that this program starts needs no guard.
+    pub(crate) fn admit(&mut self, guard: &mut Guard, consent: Consent, bytes: Option<u64>, flag: &Flag) -> Result<(), BenchError> {
+        if self.local().is_some() { Ok(()) } else { guard.admit(self.target(), consent, bytes, flag) }
+    }
+
     /// Starts it on an empty directory and waits until it accepts connections; does nothing for an address.
     pub fn start_fresh(&mut self) -> Result<(), BenchError> {
         match self {
@@ -142,7 +150,7 @@ impl Server {
     pub fn try_out(&mut self, flag: &Flag) -> Result<(), BenchError> {
         match self {
             Server::Local(_) => self.start_fresh().and_then(|()| self.stop()),
-            Server::Remote(_) | Server::Secured(_) => crate::run::greet(self.target(), flag),
+            Server::Remote(_) | Server::Secured(_) => contact::connect(self.target(), flag).map(drop),
         }
     }
 

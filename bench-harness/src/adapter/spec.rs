@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use super::cluster::{NODES, NODES_MAX};
 use super::tls::TLS;
 use crate::client::stream::CIPHERS;
-use crate::floor::Route;
+use crate::result::floor::Route;
 
 /// A server as given on the command line.
 #[derive(Clone, Debug, PartialEq, Eq)]

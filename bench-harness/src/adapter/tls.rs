@@ -4,7 +4,7 @@ use std::fs;
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 
-use super::local::Place;
+use super::recipe::Place;
 use crate::client::stream::Tls;
 use crate::error::BenchError;
 

@@ -10,7 +10,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use super::{Admin, check, resolve};
+use super::{Admin, check};
 
 /// The kind of key in FindCoordinator.
 const TRANSACTION: i8 = 1;
@@ -39,7 +39,7 @@ impl Admin {
         let request = FindCoordinatorRequest::default().with_key(text(id)).with_key_type(TRANSACTION);
         let answer = self.call(ApiKey::FindCoordinator, &request)?;
         check(&format!("finding the coordinator of the transactional id {id}"), answer.error_code)?;
-        resolve(&crate::client::names::join(&answer.host, answer.port), &self.flag)
+        crate::client::names::resolve(&crate::client::names::join(&answer.host, answer.port), &self.flag)
     }
 
     /// Asks the coordinator for the producer id and a new epoch, which aborts an open transaction.

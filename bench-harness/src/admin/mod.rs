@@ -10,9 +10,8 @@ pub(crate) mod usage;
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind, Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
@@ -27,16 +26,16 @@ use kafka_protocol::messages::{
     metadata_request::MetadataRequestTopic,
 };
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
-use socket2::{Domain, Protocol, Socket, Type};
 
-use crate::client::client_id;
 use crate::client::login::Login;
 use crate::client::names;
 use crate::client::obstacle::Obstacle;
+use crate::client::request::encode;
 use crate::client::stream::{Stream, Tls};
 use crate::client::topology::{Node, TopicIndex, TopicRef, Topology};
 use crate::client::versions::Versions;
 use crate::clock::now_ns;
+use crate::identity::client_id;
 use crate::interrupt::{self, Flag, LOOK};
 
 /// Time limit for a response.
@@ -79,40 +78,6 @@ struct Waits {
     answer: Duration,
 }
 
-/// Resolves `HOST:PORT`. Of several addresses it takes the first that accepts a connection.
-pub fn resolve(address: &str, flag: &AtomicBool) -> io::Result<SocketAddr> {
-    names::choose(address, None, flag)
-}
-
-/// Connects and checks the flag meanwhile.
-pub(crate) fn connect(address: SocketAddr, flag: &AtomicBool, wait: Duration) -> io::Result<TcpStream> {
-    names::check(address)?;
-    let socket = Socket::new(Domain::for_address(address), Type::STREAM.nonblocking().cloexec(), Some(Protocol::TCP))?;
-    socket.set_tcp_nodelay(true)?;
-    match socket.connect(&address.into()) {
-        Err(e) if e.raw_os_error() != Some(nix::errno::Errno::EINPROGRESS as i32) => return Err(e),
-        _ => {}
-    }
-    let stream: TcpStream = socket.into();
-    let begun = Instant::now();
-    loop {
-        if let Some(error) = stream.take_error()? {
-            return Err(error);
-        }
-        match stream.peer_addr() {
-            Ok(_) => break,
-            Err(e) if e.kind() != ErrorKind::NotConnected => return Err(e),
-            Err(_) if begun.elapsed() > wait => return Err(ErrorKind::TimedOut.into()),
-            // A host that is gone may be tried for hours.
-            Err(_) => interrupt::pause((begun.elapsed() / 4).max(Duration::from_millis(1)), flag).map_err(|_| interrupt::as_io())?,
-        }
-    }
-    stream.set_nonblocking(false)?;
-    stream.set_read_timeout(Some(LOOK))?;
-    stream.set_write_timeout(Some(LOOK))?;
-    Ok(stream)
-}
-
 fn bad(what: impl Into<String>) -> io::Error {
     io::Error::other(what.into())
 }
@@ -142,8 +107,27 @@ impl Admin {
         Admin::connect_with(address, tls, flag, Waits { connect: BRIEF_WAIT, greeting: BRIEF_WAIT, answer: 2 * BRIEF_WAIT })
     }
 
+    /// Connects to the first address of a name at which a broker answers. A name may stand for several brokers, of which one hangs.
+    pub(crate) fn reach(
+        name: &str,
+        access: Option<&Tls>,
+        flag: &Flag,
+        open: fn(SocketAddr, Option<&Tls>, &Flag) -> io::Result<Admin>,
+    ) -> io::Result<(Admin, SocketAddr)> {
+        let mut errors = Vec::new();
+        for address in names::addresses(name, flag)? {
+            match open(address, access, flag) {
+                Ok(admin) => return Ok((admin, address)),
+                Err(error) => errors.push(error),
+            }
+        }
+        // What a listener has said tells more than an address without one.
+        let most_telling = errors.into_iter().max_by_key(|error| (Obstacle::of(error).is_some(), error.raw_os_error().is_none()));
+        Err(most_telling.unwrap_or_else(|| ErrorKind::NotFound.into()))
+    }
+
     fn connect_with(address: SocketAddr, tls: Option<&Tls>, flag: &Flag, waits: Waits) -> io::Result<Admin> {
-        let (stream, tls) = (Stream::new(connect(address, flag, waits.connect)?, address, tls)?, tls.cloned());
+        let (stream, tls) = (Stream::new(names::connect(address, flag, waits.connect)?, address, tls)?, tls.cloned());
         let mut admin = Admin {
             stream,
             tls,
@@ -461,7 +445,7 @@ impl Admin {
         let request = FindCoordinatorRequest::default().with_key(StrBytes::from_string(group.to_string()));
         let answer = self.call(ApiKey::FindCoordinator, &request)?;
         check("finding the coordinator", answer.error_code)?;
-        resolve(&names::join(&answer.host, answer.port), &self.flag)
+        names::resolve(&names::join(&answer.host, answer.port), &self.flag)
     }
 
     /// Lets a new share group start at the first record.
@@ -522,19 +506,4 @@ impl Admin {
 /// Whether an error is only a short timeout.
 fn is_pause(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut | ErrorKind::Interrupted)
-}
-
-/// A whole request: size, header, body.
-pub fn encode<R: Encodable + HeaderVersion>(key: i16, version: i16, correlation: i32, request: &R) -> io::Result<BytesMut> {
-    let mut frame = BytesMut::from(&[0; 4][..]);
-    let header = RequestHeader::default()
-        .with_request_api_key(key)
-        .with_request_api_version(version)
-        .with_correlation_id(correlation)
-        .with_client_id(Some(StrBytes::from_static_str(client_id())));
-    header.encode(&mut frame, R::header_version(version)).map_err(|e| bad(e.to_string()))?;
-    request.encode(&mut frame, version).map_err(|e| bad(format!("request of API {key} v{version}: {e}")))?;
-    let size = (frame.len() - 4) as i32;
-    frame[..4].copy_from_slice(&size.to_be_bytes());
-    Ok(frame)
 }

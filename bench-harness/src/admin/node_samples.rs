@@ -1,6 +1,6 @@
 //! Asks every node of a cluster for the samples of a run's own requests when the measured phase begins, and again after the load.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, UdpSocket};
 use std::path::PathBuf;
@@ -9,52 +9,19 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use coreline_status::latency::samples::Question;
-use coreline_status::latency::{Missing, NodeSamples, Samples, Scope, Window};
+use coreline_status::latency::{Missing, NodeSamples, Scope, Window};
 
 use crate::admin::Admin;
 use crate::admin::samples::{Described, NOW};
 use crate::client::topology::{Node, Topology};
 use crate::interrupt::{self, Flag};
 use crate::stages::measured;
+use crate::stages::sampled::{NodeHere, Sampled, Unsampled};
 
 /// Longest wait for a connection or an answer. A node that takes longer is left out, and the report says so.
 const PATIENCE: Duration = Duration::from_secs(5);
 /// Nodes that are asked at the same time, each by a thread.
 const AT_ONCE: usize = 16;
-
-/// What the nodes of a cluster say about the measured phase.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Sampled {
-    pub(crate) samples: Samples,
-    /// They have slow requests of other clients too, so their stages prove nothing about the run.
-    pub(crate) is_mixed: bool,
-    /// By node, the time of a request that it answers at once: the shorter of one before and one after.
-    pub(crate) round_trips: BTreeMap<i32, Duration>,
-    /// By leader, the nodes in the ISRs of its partitions. Only of a run with one topic.
-    pub(crate) in_sync: BTreeMap<i32, BTreeSet<i32>>,
-    /// The data directories without a replica of the run's topic, on nodes that have one.
-    pub(crate) unused_dirs: Vec<(i32, String)>,
-    /// The nodes that run on this host.
-    pub(crate) here: Vec<NodeHere>,
-    /// Sentences on the nodes whose samples cover other seconds than the measured ones.
-    pub(crate) inexact: Vec<String>,
-}
-
-/// A node whose address and data directory are both on this host.
-#[derive(Clone, Debug)]
-pub(crate) struct NodeHere {
-    pub(crate) node: i32,
-    pub(crate) data_dir: PathBuf,
-}
-
-/// Why a run has no samples.
-#[derive(Clone, Debug)]
-pub(crate) enum Unsampled {
-    /// The server is not Coreline, or an early release of it.
-    NotKept,
-    /// It has refused or not answered.
-    Failed(String),
-}
 
 /// Whom to ask, and about which requests.
 #[derive(Clone, Debug)]

@@ -143,7 +143,7 @@ impl Admin {
         }
         // Servers without this API are also too old for version 3.
         self.versions().of(ApiKey::DescribeCluster)?;
-        let request = ApiVersionsRequest::default().with_client_software_name(crate::client::CLIENT_ID.into());
+        let request = ApiVersionsRequest::default().with_client_software_name(crate::identity::CLIENT_ID.into());
         let answer = self.call_at(3, &request.with_client_software_version(env!("CARGO_PKG_VERSION").into())).ok()?;
         let level = answer.finalized_features.iter().find(|feature| feature.name.as_str() == "metadata.version")?.max_version_level;
         Some((format!("it tells no version; metadata.version is at level {level}"), None))

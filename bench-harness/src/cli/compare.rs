@@ -8,13 +8,14 @@ use super::floor::Floors;
 use super::progress::Live;
 use super::{ScenarioArguments, ServerArguments, check_writable, interrupt, print, spec, to_json, write_files};
 use crate::adapter::{Server, Spec};
-use crate::compare::{self, CompareResult, Plan, Series};
+use crate::compare::{self, Plan, Series};
 use crate::disk::Disk;
 use crate::error::{BenchError, EXIT_INTERRUPTED, EXIT_INVALID, EXIT_OK, EXIT_TARGET};
 use crate::interrupt::{Flag, is_raised};
 use crate::objective::Objective;
 use crate::probe;
 use crate::report::{html_compare, terminal};
+use crate::result::comparison::{CompareResult, Measured};
 use crate::run::Progress;
 use crate::scenario::Scenario;
 use crate::units;
@@ -167,7 +168,7 @@ impl Arguments {
         let is_planned = plan.keep.is_none_or(|seconds| seconds == 0) && plan.levels.is_empty() && plan.objective.is_none();
         let runs = (2 * (plan.pairs + plan.noise_pairs)) as u64;
         let bytes = scenario.bytes_max().filter(|_| is_planned).map(|bytes| bytes.saturating_mul(runs));
-        servers.iter_mut().try_for_each(|server| scenario.guard.admit(server, self.server.consent, bytes, flag))?;
+        servers.iter_mut().try_for_each(|server| server.admit(&mut scenario.guard, self.server.consent, bytes, flag))?;
         let live = std::cell::RefCell::new(live);
         let mut show = |event: Progress<'_>| live.borrow_mut().show(&event);
         let result = compare::run_in(series, scenario, &mut servers, plan, flag, &mut show, &mut |what, measured| {
@@ -220,7 +221,7 @@ fn restarts(scenario: &Scenario) -> bool {
     scenario.start_up.is_some() || scenario.restart.is_some()
 }
 
-fn line(what: &str, measured: &compare::Measured) -> String {
+fn line(what: &str, measured: &Measured) -> String {
     let shown = |name: &str| measured.figures.get(name).map_or(String::new(), |value| format!("  {name} {value:.4}"));
     let invalid = if measured.verdict.valid { String::new() } else { format!("  INVALID: {}", measured.verdict.reasons.join("; ")) };
     let invalid = if measured.repeated { format!("{invalid}; measured again") } else { invalid };

@@ -12,8 +12,9 @@ use crate::clock::unix_ms;
 use crate::error::{BenchError, EXIT_CANNOT_TELL, EXIT_INTERRUPTED, EXIT_OK, EXIT_TARGET};
 use crate::guard::{Consent, Guard};
 use crate::interrupt::{Flag, is_raised, on_thread};
-use crate::neighbours::{self, Kind, Listener, NeighboursResult, PARTITIONS_PER_TOPIC, Plan, Subject};
+use crate::neighbours::{self, Listener, PARTITIONS_PER_TOPIC, Plan, Subject};
 use crate::result::SCHEMA;
+use crate::result::neighbours::{Kind, NeighboursResult};
 use crate::target::Target;
 use crate::{cost, cpus, probe, report, units};
 
@@ -108,7 +109,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<u8, BenchError> {
     let mut subjects = arguments.prepare(&targets, listener.as_ref(), &flag)?;
     let mut plan = arguments.plan();
     let bytes = plan.bytes_max();
-    subjects.iter_mut().try_for_each(|subject| plan.guard.admit(&mut subject.server, arguments.consent, bytes, &flag))?;
+    subjects.iter_mut().try_for_each(|subject| subject.server.admit(&mut plan.guard, arguments.consent, bytes, &flag))?;
     let result = arguments.measure(subjects, &plan, &flag);
     print(&report::neighbours::text(&result))?;
     // A run that has measured nothing must not replace an earlier result.

@@ -11,12 +11,13 @@ use super::objective;
 use super::progress::Live;
 use super::{ScenarioArguments, ServerArguments, TargetArguments, check_writable, interrupt, print, to_json, write_files};
 use crate::adapter::Spec;
-use crate::conclusion::{Holds, decide};
+use crate::conclusion::decide;
 use crate::error::{BenchError, EXIT_CANNOT_TELL, EXIT_INTERRUPTED, EXIT_INVALID, EXIT_OK, EXIT_TARGET};
 use crate::objective::Objective;
 use crate::probe;
 use crate::report::{hdr, html, omb, openmetrics, terminal};
 use crate::result::RunResult;
+use crate::result::conclusion::Holds;
 use crate::run as runs;
 use crate::run::session::{self, Around};
 
@@ -124,7 +125,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<u8, BenchError> {
     let mut server = None;
     let outcome = arguments.server.prepare(&target, disk.as_ref(), &flag).and_then(|prepared| {
         let (server, bytes) = (server.insert(prepared), scenario.bytes_max());
-        scenario.guard.admit(server, arguments.server.consent, bytes, &flag)?;
+        server.admit(&mut scenario.guard, arguments.server.consent, bytes, &flag)?;
         session::run_fresh(&scenario, server, &around, &flag, &mut |event| live.show(&event))
     });
     live.end();

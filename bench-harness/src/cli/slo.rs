@@ -10,8 +10,9 @@ use crate::error::{BenchError, EXIT_INTERRUPTED, EXIT_INVALID, EXIT_OK, EXIT_TAR
 use crate::probe;
 use crate::report::conclusion::{search_page, trial_line};
 use crate::report::terminal;
+use crate::result::search::Sure;
 use crate::run::Progress;
-use crate::slo::{self, Plan, Sure};
+use crate::slo::{self, Plan};
 use crate::units;
 
 #[derive(Args)]
@@ -76,7 +77,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<u8, BenchError> {
     let mut server = None;
     let outcome = arguments.server.prepare(&target, disk.as_ref(), &flag).and_then(|prepared| {
         let server = server.insert(prepared);
-        scenario.guard.admit(server, arguments.server.consent, None, &flag)?;
+        server.admit(&mut scenario.guard, arguments.server.consent, None, &flag)?;
         server.start_fresh()?;
         let mut show = |event: Progress<'_>| live.borrow_mut().show(&event);
         slo::run(&scenario, &objective, &plan, server, &flag, &mut show, &mut |trial| live.borrow_mut().line(&trial_line(trial)))

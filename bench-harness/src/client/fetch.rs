@@ -8,10 +8,10 @@ use coreline_wire::header::encode_request;
 use coreline_wire::primitive::{put_array, put_string};
 use coreline_wire::tagged_field;
 
-use super::client_id;
 use super::produce::{count, put_topic, skip_tags, topic_ref};
 use super::topology::{PartitionNumber, TopicRef, Topology};
 use super::versions::TOPIC_IDS_FROM;
+use crate::identity::client_id;
 
 /// First version with sessions.
 pub const SESSIONS_FROM: i16 = 7;

@@ -8,7 +8,7 @@ use coreline_wire::ApiKey;
 use kafka_protocol::protocol::Decodable;
 
 use super::obstacle::Obstacle;
-use crate::admin::encode;
+use super::request::encode;
 
 /// Of both requests. Kafka has it since 2.2.
 const VERSION: i16 = 1;

@@ -6,6 +6,7 @@
 //! | `versions`, `topology` | common API versions; leaders of the partitions |
 //! | `connection` | a non-blocking connection: bytes out, frames in |
 //! | `access`, `login` | what a server with TLS or SASL needs; logging in |
+//! | `request` | the frames of the requests that are not hot |
 //! | `stream` | the bytes of a connection, with or without TLS |
 //! | `poll` | epoll and the clock: when a thread sleeps, spins and wakes up |
 //! | `standstill` | the waits that a long pause of a thread can have caused |
@@ -19,22 +20,8 @@ pub(crate) mod names;
 pub(crate) mod obstacle;
 pub mod poll;
 pub mod produce;
+pub(crate) mod request;
 mod standstill;
 pub mod stream;
 pub mod topology;
 pub mod versions;
-
-/// The client id.
-pub const CLIENT_ID: &str = "coreline-bench";
-
-static OWN_CLIENT_ID: std::sync::OnceLock<&'static str> = std::sync::OnceLock::new();
-
-/// Gives all requests of this process another client id. Call it before the first.
-pub(crate) fn rename(id: &'static str) {
-    OWN_CLIENT_ID.get_or_init(|| id);
-}
-
-/// The client id of this process.
-pub(crate) fn client_id() -> &'static str {
-    OWN_CLIENT_ID.get().unwrap_or(&CLIENT_ID)
-}

@@ -1,14 +1,15 @@
 //! Host names and their addresses. As with Java's client (KIP-302) and librdkafka, every address of a name is tried.
 
 use std::io::{self, ErrorKind};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream, ToSocketAddrs};
 use std::sync::atomic::AtomicBool;
-use std::time::Duration;
+use std::time::{Duration, Instant};
+
+use socket2::{Domain, Protocol, Socket, Type};
 
 use super::obstacle::Obstacle;
 use super::stream::Tls;
-use crate::admin::{Admin, connect};
-use crate::interrupt::{self, Flag};
+use crate::interrupt::{self, LOOK};
 
 /// Stands for the address of a broker whose name has never resolved. No connection to it is begun.
 pub(crate) const NOWHERE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
@@ -23,7 +24,7 @@ pub(crate) fn join(host: &str, port: i32) -> String {
 }
 
 /// At least one address of `HOST:PORT`. It asks on another thread, because a name lookup has no time limit.
-fn addresses(name: &str, flag: &AtomicBool) -> io::Result<Vec<SocketAddr>> {
+pub(crate) fn addresses(name: &str, flag: &AtomicBool) -> io::Result<Vec<SocketAddr>> {
     if let Ok(address) = name.parse() {
         return Ok(vec![address]);
     }
@@ -48,26 +49,41 @@ pub(crate) fn check(address: SocketAddr) -> io::Result<()> {
     if address == NOWHERE { Err(Obstacle::Name.error(ErrorKind::NotFound, "its name does not resolve".to_owned())) } else { Ok(()) }
 }
 
-/// Connects to the first address of a name at which a broker answers. A name may stand for several brokers, of which one hangs.
-pub(crate) fn reach(
-    name: &str,
-    access: Option<&Tls>,
-    flag: &Flag,
-    open: fn(SocketAddr, Option<&Tls>, &Flag) -> io::Result<Admin>,
-) -> io::Result<(Admin, SocketAddr)> {
-    let mut errors = Vec::new();
-    for address in addresses(name, flag)? {
-        match open(address, access, flag) {
-            Ok(admin) => return Ok((admin, address)),
-            Err(error) => errors.push(error),
-        }
-    }
-    // What a listener has said tells more than an address without one.
-    let most_telling = errors.into_iter().max_by_key(|error| (Obstacle::of(error).is_some(), error.raw_os_error().is_none()));
-    Err(most_telling.unwrap_or_else(|| ErrorKind::NotFound.into()))
-}
-
 /// The access for the host of `HOST:PORT`.
 pub(crate) fn access_to(name: &str, access: &Tls) -> Tls {
     access.to(name.rsplit_once(':').map_or(name, |(host, _)| host))
+}
+
+/// Resolves `HOST:PORT`. Of several addresses it takes the first that accepts a connection.
+pub(crate) fn resolve(address: &str, flag: &AtomicBool) -> io::Result<SocketAddr> {
+    choose(address, None, flag)
+}
+
+/// Connects and checks the flag meanwhile.
+pub(crate) fn connect(address: SocketAddr, flag: &AtomicBool, wait: Duration) -> io::Result<TcpStream> {
+    check(address)?;
+    let socket = Socket::new(Domain::for_address(address), Type::STREAM.nonblocking().cloexec(), Some(Protocol::TCP))?;
+    socket.set_tcp_nodelay(true)?;
+    match socket.connect(&address.into()) {
+        Err(e) if e.raw_os_error() != Some(nix::errno::Errno::EINPROGRESS as i32) => return Err(e),
+        _ => {}
+    }
+    let stream: TcpStream = socket.into();
+    let begun = Instant::now();
+    loop {
+        if let Some(error) = stream.take_error()? {
+            return Err(error);
+        }
+        match stream.peer_addr() {
+            Ok(_) => break,
+            Err(e) if e.kind() != ErrorKind::NotConnected => return Err(e),
+            Err(_) if begun.elapsed() > wait => return Err(ErrorKind::TimedOut.into()),
+            // A host that is gone may be tried for hours.
+            Err(_) => interrupt::pause((begun.elapsed() / 4).max(Duration::from_millis(1)), flag).map_err(|_| interrupt::as_io())?,
+        }
+    }
+    stream.set_nonblocking(false)?;
+    stream.set_read_timeout(Some(LOOK))?;
+    stream.set_write_timeout(Some(LOOK))?;
+    Ok(stream)
 }

@@ -10,9 +10,9 @@ use coreline_wire::header::encode_request;
 use coreline_wire::primitive::{put_array, put_bytes_len, put_nullable_string, put_string};
 use coreline_wire::{TopicId, tagged_field};
 
-use super::client_id;
 use super::topology::TopicRef;
 use super::versions::TOPIC_IDS_FROM;
+use crate::identity::client_id;
 
 /// First version with varints and tagged fields.
 const FLEXIBLE_FROM: i16 = 9;

@@ -1,9 +1,11 @@
 //! A floor beside a comparison: one more block of the same load, and the distance of both targets from it.
 
-use super::{CompareResult, Plan, highest_rate, levels};
+use super::{Plan, highest_rate, levels};
 use crate::error::BenchError;
 use crate::result::RunResult;
-use crate::result::distance::{Distance, compared};
+use crate::result::comparison::CompareResult;
+use crate::result::distance::compared;
+use crate::result::floor::Distance;
 use crate::scenario::Scenario;
 
 /// The comparison's load on a floor, of which `run` makes one run. With load levels it is that of the highest level.

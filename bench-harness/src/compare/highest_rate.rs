@@ -7,6 +7,7 @@ use super::{levels, trials};
 use crate::error::BenchError;
 use crate::objective::Objective;
 use crate::result::RunResult;
+use crate::result::search::Purpose;
 use crate::scenario::Scenario;
 use crate::slo;
 
@@ -34,7 +35,7 @@ pub(super) fn search(
         if result.target.died.is_some() {
             return Ok(result);
         }
-        let trial = slo::judge(&result, objective, rate, slo::Purpose::Climb);
+        let trial = slo::judge(&result, objective, rate, Purpose::Climb);
         // The figures of this run are compared too, so it must be valid and must have delivered its rate in time.
         let met = trial.met && result.verdict.valid && trial.delivered >= crate::conclusion::DELIVERED_MIN;
         if met {

@@ -5,10 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
-
-use super::{Measured, Side};
 use crate::result::Metric;
+use crate::result::comparison::{Level, Measured, Side};
 use crate::scenario::{Scenario, Shape};
 use crate::stats;
 use crate::stats::latency::Latency;
@@ -19,28 +17,6 @@ const LEVELS_MAX: usize = 10;
 const CAPACITY: &str = "acknowledged records/s";
 /// The order of the capacity blocks; with one pair only the first two.
 pub(super) const CAPACITY_ORDER: [Side; 4] = [Side::A, Side::B, Side::B, Side::A];
-
-/// The capacity of the targets and the loads.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Levels {
-    /// Records per second that A and B acknowledged in a closed loop: geometric means of `capacity_blocks` of the comparison.
-    pub capacity: [f64; 2],
-    /// The target with the smaller one.
-    pub slower: Side,
-    /// The loads, ascending.
-    pub at: Vec<Level>,
-}
-
-/// One load.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Level {
-    /// Percent of the slower target's capacity.
-    pub percent: u32,
-    /// Records per second.
-    pub rate: f64,
-    /// Latency of all of A's and all of B's blocks at it.
-    pub latency: BTreeMap<Metric, [Latency; 2]>,
-}
 
 /// Parses a list of percentages such as `30,50,70,90`, in any order.
 pub fn parse_levels(text: &str) -> Result<Vec<u32>, String> {

@@ -17,28 +17,29 @@ mod warm_up;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
 use crate::adapter::Server;
 use crate::cost::HostCounts;
 use crate::error::BenchError;
 use crate::interrupt::{self, Flag};
 use crate::objective::Objective;
-use crate::probe::{self, DiskProbes};
-use crate::result::distance::Limit;
+use crate::probe;
+use crate::result::comparison::{Block, CompareResult, End, Levels, Measured, Side, WarmBlock, WarmUp};
+use crate::result::disk::DiskProbes;
+use crate::result::floor::Limit;
+use crate::result::validity::is_only_late;
 use crate::result::{Metric, RunResult, TargetInfo, figures};
+use crate::run::Progress;
 use crate::run::session::{self, Around};
-use crate::run::{self, Progress};
 use crate::scenario::{Preload, Scenario};
 use crate::slo;
-use crate::stages::{Pauses, StageReport};
+use crate::stages::StageReport;
 use crate::stats::Better;
 use crate::stats::latency::Latency;
 
-pub use levels::{Level, Levels, parse_levels};
-pub use order::{Block, Side, blocks};
-pub use rows::Row;
-pub use warm_up::{End, WarmBlock, WarmUp};
+pub use levels::parse_levels;
+pub use order::blocks;
 
 pub(crate) use floor::{distances, on_floor};
 pub(crate) use warm_up::Series;
@@ -74,146 +75,6 @@ pub struct Plan {
     pub around: Around,
     /// Time of the disk probes before and after; `None`: none.
     pub probe: Option<Duration>,
-}
-
-/// One block: its figures without the time line.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Measured {
-    /// The block.
-    pub block: Block,
-    /// Figures by name and unit.
-    pub figures: BTreeMap<String, f64>,
-    /// Whether the run is valid.
-    pub verdict: crate::result::Verdict,
-    /// Errors by kind.
-    pub errors: BTreeMap<String, u64>,
-    /// When it started, milliseconds since 1970.
-    pub started_unix_ms: i64,
-    /// CPU seconds stolen by the hypervisor during the measured phase.
-    pub steal_s: Option<f64>,
-    /// Seconds of the measured phase in which records were due and none was acknowledged.
-    #[serde(default, skip_serializing_if = "is_zero")]
-    pub stalled_s: u32,
-    /// The pauses of a Coreline's shards.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub pauses: Vec<Pauses>,
-    /// It was repeated because only the load generator was late; its figures do not count.
-    #[serde(default)]
-    pub repeated: bool,
-}
-
-impl Measured {
-    /// A block of which nothing is known yet.
-    fn of(block: Block) -> Measured {
-        Measured {
-            block,
-            figures: BTreeMap::new(),
-            verdict: Default::default(),
-            errors: BTreeMap::new(),
-            started_unix_ms: 0,
-            steal_s: None,
-            stalled_s: 0,
-            pauses: Vec::new(),
-            repeated: false,
-        }
-    }
-
-    /// Why this block stands out; `None` for an ordinary one.
-    fn remark(&self) -> Option<String> {
-        let stalled = (self.stalled_s > 0).then(|| format!("no progress for {} s", self.stalled_s));
-        let late = run::is_late(&self.verdict).then(|| "the generator was late".to_string());
-        let again = self.repeated.then(|| "measured again".to_string());
-        let why: Vec<String> = [stalled, late, again].into_iter().flatten().collect();
-        (!why.is_empty()).then(|| why.join(", "))
-    }
-}
-
-fn is_zero(number: &u32) -> bool {
-    *number == 0
-}
-
-/// A finished comparison.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct CompareResult {
-    /// Version of this schema.
-    pub schema: u32,
-    /// Version of the harness.
-    pub tool_version: String,
-    /// Name of the scenario.
-    pub scenario: String,
-    /// Its title.
-    pub title: String,
-    /// Every key with its value.
-    pub settings: BTreeMap<String, String>,
-    /// What the command line changed.
-    pub overrides: BTreeMap<String, String>,
-    /// Durability of an acknowledgement; each server's flush policy is in its settings.
-    pub durability: String,
-    /// A.
-    pub a: TargetInfo,
-    /// B.
-    pub b: TargetInfo,
-    /// The servers ran during all blocks.
-    pub kept: bool,
-    /// The warm-up of kept servers.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub warm_up: Vec<WarmUp>,
-    /// Seed of the bootstrap.
-    pub seed: u64,
-    /// True if it was interrupted.
-    pub interrupted: bool,
-    /// Why it ended early, if a target failed.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub ended: Option<String>,
-    /// Why it is invalid.
-    pub complaints: Vec<String>,
-    /// Further notes.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub notes: Vec<String>,
-    /// Capacity of both targets and the loads; `None` without levels.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub levels: Option<Levels>,
-    /// The blocks that measured the capacity, in order; they do not count otherwise.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub capacity_blocks: Vec<Measured>,
-    /// Ratios, in the order of a report.
-    pub rows: Vec<Row>,
-    /// Latency of all blocks of A and of B; with levels each level has its own.
-    pub latency: BTreeMap<Metric, [Latency; 2]>,
-    /// Stages of a Coreline in its last block: side and report.
-    pub stages: Vec<(Side, serde_json::Value)>,
-    /// Every block that counts, in order.
-    pub blocks: Vec<Measured>,
-    /// Blocks that were measured again, in order.
-    #[serde(default)]
-    pub repeated: Vec<Measured>,
-    /// The first 16 digits of the SHA-256 of this program's executable.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub tool_sha256: Option<String>,
-    /// Fingerprint of the host.
-    pub host: serde_json::Value,
-    /// Disk probe before and after.
-    pub disk: Option<DiskProbes>,
-}
-
-impl CompareResult {
-    /// The blocks in which a server made no progress or the load generator was late: a line for each reason.
-    pub fn remarks(&self) -> Vec<String> {
-        remarks(self.blocks.iter().chain(&self.repeated))
-    }
-}
-
-fn remarks<'a>(blocks: impl Iterator<Item = &'a Measured>) -> Vec<String> {
-    let mut all: BTreeMap<String, Vec<(Block, usize)>> = BTreeMap::new();
-    for (why, block) in blocks.filter_map(|measured| Some((measured.remark()?, measured.block))) {
-        let known = all.entry(why).or_default();
-        match known.iter_mut().find(|(one, _)| *one == block) {
-            Some((_, count)) => *count += 1,
-            None => known.push((block, 1)),
-        }
-    }
-    let name = |(block, count): &(Block, usize)| if *count == 1 { block.to_string() } else { format!("{block} ({count} times)") };
-    all.iter().map(|(why, blocks)| format!("{why}: {}", blocks.iter().map(name).collect::<Vec<_>>().join("; "))).collect()
 }
 
 /// Compares two targets. `tell` is called after every block, and after a warm-up without one. Raising `flag` ends the comparison with the
@@ -351,7 +212,7 @@ impl InTurns<'_> {
                 None => self.one(scenario, block.side)?,
                 Some(objective) => self.highest_rate(scenario, objective, block.side, collected)?,
             };
-            let again = attempt < self.plan.repeat_late && run::is_only_late(&result.verdict);
+            let again = attempt < self.plan.repeat_late && is_only_late(&result.verdict);
             let died = result.target.died.clone().filter(|_| self.keep.is_some());
             let measured = collected.add(block, again, result);
             (self.tell)(&block.to_string(), Some(measured));
@@ -594,19 +455,6 @@ fn notes(scenario: &Scenario, plan: &Plan, warm_up: &[WarmUp], targets: &[Target
 mod tests {
     use super::*;
     use crate::scenario::{Overrides, load};
-
-    #[test]
-    fn a_block_without_progress_or_on_time_stands_out() {
-        let block = Block { side: Side::B, pair: 1, noise: false, level: None };
-        let stalled = Measured { stalled_s: 3, ..Measured::of(block) };
-        let mut late = Measured { repeated: true, ..Measured::of(Block { noise: true, ..block }) };
-        late.verdict.reasons.push("the generator was late: p99 of its lateness is 5000 us, the limit is 1000 us".into());
-        let all = [Measured::of(block), stalled, late.clone(), late];
-        assert_eq!(
-            remarks(all.iter()),
-            ["no progress for 3 s: pair 2 B", "the generator was late, measured again: noise pair 2 B (2 times)"]
-        );
-    }
 
     #[test]
     fn what_was_measured_too_shortly_is_said() {

@@ -1,46 +1,6 @@
 //! The order of the blocks of a comparison. Pure.
 
-use std::fmt;
-
-use serde::{Deserialize, Serialize};
-
-/// One of the two targets.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Side {
-    /// The first target.
-    A = 0,
-    /// The second.
-    B = 1,
-}
-
-impl fmt::Display for Side {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(if *self == Side::A { "A" } else { "B" })
-    }
-}
-
-/// One run of one target.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Block {
-    /// The target.
-    pub side: Side,
-    /// Number of its pair, from 0; noise pairs are counted separately.
-    pub pair: usize,
-    /// True for a pair of one target against itself.
-    pub noise: bool,
-    /// Load as a percentage of the slower target's capacity, with levels.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub level: Option<u32>,
-}
-
-impl fmt::Display for Block {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if let Some(percent) = self.level {
-            write!(f, "at {percent} %, ")?;
-        }
-        write!(f, "{}pair {} {}", if self.noise { "noise " } else { "" }, self.pair + 1, self.side)
-    }
-}
+use crate::result::comparison::{Block, Side};
 
 /// Pairs A B, B A, A B and so on. Pairs of one target against itself (A A, B B, A A, ...) are spread evenly between them.
 pub fn blocks(pairs: usize, noise_pairs: usize) -> impl Iterator<Item = Block> {

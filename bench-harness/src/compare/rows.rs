@@ -2,32 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde::{Deserialize, Serialize};
-
-use super::{Measured, Side};
-use crate::stats::{self, Better, Ratio, Verdict};
-
-/// One figure of both targets.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Row {
-    /// Name and unit.
-    pub figure: String,
-    /// Load as a percentage of the slower target's capacity; `None` without levels.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub level: Option<u32>,
-    /// Whether lower or higher values are better.
-    pub better: Better,
-    /// Geometric mean over A's blocks in complete pairs, so that B / A is the ratio; without a ratio the median of all blocks.
-    pub a: Option<f64>,
-    /// The same of B.
-    pub b: Option<f64>,
-    /// B / A.
-    pub ratio: Option<Ratio>,
-    /// The larger value of two blocks of the same target as a multiple of the smaller one; from the noise pairs of both targets.
-    pub noise: Option<Ratio>,
-    /// The verdict.
-    pub verdict: Verdict,
-}
+use crate::result::comparison::{Measured, Row, Side};
+use crate::stats::{self, Better};
 
 /// Why these blocks are invalid: each kind of reason once for each side and level.
 pub(super) fn complaints(blocks: &[Measured]) -> Vec<String> {
@@ -95,6 +71,7 @@ fn rows_at(level: Option<u32>, blocks: &[Measured], better: &[(String, Better)],
 mod tests {
     use super::super::{Block, blocks};
     use super::*;
+    use crate::stats::Verdict;
 
     fn measured(block: Block, name: &str, value: f64) -> Measured {
         Measured { figures: BTreeMap::from([(name.to_string(), value)]), ..Measured::of(block) }

@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::Block;
-use super::rows::Row;
 use crate::result::RunResult;
+use crate::result::comparison::{Block, Row};
 use crate::stats::Verdict;
 
 /// Short comparisons find differences of tens of percent, so a smaller one in the steal does not make a winner.

@@ -5,11 +5,7 @@
 //! them, for the CPU time per record and for the median latency. Four blocks of five seconds show an improvement of 1 % per block, and
 //! noise at worst adds blocks.
 
-use std::fmt;
-
-use serde::{Deserialize, Serialize};
-
-use super::Side;
+use crate::result::comparison::{End, WarmBlock};
 use crate::result::figures::server_cost;
 use crate::result::{Metric, RunResult};
 use crate::stats;
@@ -29,45 +25,6 @@ const JVM_S: u32 = 60;
 pub(super) fn jvm_s(target: &str) -> u32 {
     let nodes = target.rsplit(',').find_map(|option| option.strip_prefix("nodes=")?.parse().ok());
     if target.starts_with("kafka") { JVM_S * nodes.unwrap_or(1) } else { 0 }
-}
-
-/// The warm-up of a kept server.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct WarmUp {
-    /// The server.
-    pub side: Side,
-    /// Seconds of load.
-    pub seconds: u32,
-    /// Seconds of warm-up that it had for earlier comparisons of a series.
-    #[serde(default, skip_serializing_if = "super::is_zero")]
-    pub earlier_s: u32,
-    /// How it ended.
-    pub end: End,
-    /// The blocks, in order.
-    pub blocks: Vec<WarmBlock>,
-}
-
-/// How a warm-up ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum End {
-    /// The server no longer got faster.
-    Warm,
-    /// The time was over and the server still got faster.
-    StillFaster,
-    /// The time was over before there were enough blocks to compare.
-    TooShort,
-    /// In a series a server without a JVM gets a fixed time.
-    Fixed,
-}
-
-/// One block of a warm-up.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct WarmBlock {
-    /// The server's CPU seconds per million records; without records its CPU time in percent of a core. `None` if it was not measured.
-    pub cpu: Option<f64>,
-    /// Median latency in microseconds: produce, or end to end without producers.
-    pub p50_us: Option<f64>,
 }
 
 impl WarmBlock {
@@ -146,23 +103,10 @@ fn falls(values: &[f64], span: usize) -> Option<bool> {
     Some(stats::median(last)? < stats::median(before)? * (1.0 - TOLERANCE))
 }
 
-impl fmt::Display for WarmUp {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let plural = if self.blocks.len() == 1 { "" } else { "s" };
-        let after = format!("after {} block{plural}, {} s", self.blocks.len(), self.seconds);
-        let after = if self.earlier_s > 0 { format!("{after}, and {} s for earlier comparisons", self.earlier_s) } else { after };
-        match self.end {
-            End::Fixed => write!(f, "{} measured {after}", self.side),
-            End::Warm => write!(f, "{} warm {after}", self.side),
-            End::StillFaster => write!(f, "{} still getting faster {after}", self.side),
-            End::TooShort => write!(f, "{} perhaps not warm {after}", self.side),
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::result::comparison::{Side, WarmUp};
     use crate::stats::SplitMix64;
 
     /// Warms up a server whose figures follow `curve`, a function of the seconds of load.

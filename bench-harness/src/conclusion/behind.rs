@@ -1,7 +1,7 @@
 //! Decides whether the consumers kept up with the acknowledged records in the measured phase, whatever they read in the drain. Pure.
 
 use super::{DELIVERED_MIN, asked};
-use crate::report::number;
+use crate::number::number;
 use crate::result::{Counts, RunResult};
 use crate::stats;
 

@@ -4,11 +4,11 @@ use coreline_text::figures::list;
 use coreline_text::visible::harmless;
 
 use super::nodes::{self, named};
-use crate::admin::node_samples::Sampled;
 use crate::objective::{Objective, Outcome};
 use crate::result::RunResult;
 use crate::result::figures::metric;
-use crate::scenario::NOTE_ON_DEFAULTS;
+use crate::result::validity::NOTE_ON_DEFAULTS;
+use crate::stages::sampled::Sampled;
 
 /// The nodes that led a partition and got no measured record, although others did.
 fn passed_over(result: &RunResult) -> Vec<i32> {

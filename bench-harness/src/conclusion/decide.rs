@@ -2,11 +2,12 @@
 //!
 //! A late load generator only adds to the measured times. So it cannot fake "met", and it leaves a miss open only if it can account for it.
 
-use super::{Conclusion, Holds, asked, behind, coverage};
+use super::{asked, behind, coverage};
 use crate::objective::{Comparison, Figure, Figures, Latency, Objective, Outcome, Term, share_percent, show_time};
+use crate::result::conclusion::{Conclusion, Holds};
 use crate::result::figures::metric;
-use crate::result::{Metric, RunResult};
-use crate::run::{LATE, UNSENT, is_bound, is_late};
+use crate::result::validity::{LATE, UNSENT, is_late};
+use crate::result::{Metric, RunResult, is_bound};
 use crate::stats::latency::{Latency as Histogram, SAMPLES_BEYOND};
 
 /// Share of the schedule that a run must deliver.

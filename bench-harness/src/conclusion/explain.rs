@@ -8,11 +8,11 @@ use coreline_text::visible::harmless;
 
 use super::nodes::{self, Slow, named};
 use super::{asked, behind};
-use crate::admin::node_samples::{Sampled, Unsampled};
 use crate::objective::{Figure, Figures, Latency, show_time};
+use crate::result::validity::UNSENT;
 use crate::result::{Metric, RunResult};
-use crate::run::UNSENT;
 use crate::stages::measured::bands;
+use crate::stages::sampled::{Sampled, Unsampled};
 
 /// A time that is more than so many times another is far above it: the other accounts for less than half of it.
 const FAR: f64 = 2.0;
@@ -124,7 +124,7 @@ fn unknown(result: &RunResult, client: &Client, why: &str) -> Explanation {
 fn seen_by_client(result: &RunResult, client: &Client) -> Option<Explanation> {
     let throttled_ns = result.measured.counts.throttle_ms as f64 * 1e6;
     if FAR * throttled_ns >= client.ns {
-        let (time, id) = (show_time(throttled_ns), crate::client::client_id());
+        let (time, id) = (show_time(throttled_ns), crate::identity::client_id());
         let sentence = format!("A quota held the run back for {time} in all, by the responses. See the quotas of its user and of {id}.");
         return Some(Explanation::of(&word(Cause::Quota), sentence));
     }

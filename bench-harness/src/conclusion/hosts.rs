@@ -12,7 +12,7 @@ use coreline_text::visible::harmless;
 use coreline_tuning::sysfs::Root;
 use coreline_tuning::{Facts, Finding, Severity};
 
-use crate::admin::node_samples::Sampled;
+use crate::stages::sampled::Sampled;
 
 /// A shard that waits for its CPU for this share of the time is worth a sentence.
 const CPU_WAIT_MIN: f64 = 0.01;
@@ -104,8 +104,8 @@ mod tests {
     use coreline_tuning::snapshot::Snapshot;
 
     use super::*;
-    use crate::admin::node_samples::NodeHere;
     use crate::stages::measured::tests::node;
+    use crate::stages::sampled::NodeHere;
 
     #[test]
     fn only_findings_that_bear_on_the_cause_are_named_and_an_older_node_has_them_only_on_this_host() {

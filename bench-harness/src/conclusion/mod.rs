@@ -1,4 +1,4 @@
-//! `Conclusion`: whether a run met its objective, missed it or cannot tell, and why.
+//! Concludes whether a run met its objective, missed it or cannot tell, and why.
 //!
 //! | file | owns |
 //! |---|---|
@@ -18,63 +18,12 @@ mod explain;
 mod hosts;
 mod nodes;
 
-use serde::{Deserialize, Serialize};
-
 pub(crate) use decide::{DELIVERED_MIN, backlog_slope, decide};
 
-use crate::admin::node_samples::{Sampled, Unsampled};
-use crate::objective::{Objective, Outcome};
+use crate::objective::Objective;
 use crate::result::RunResult;
-
-/// The answer to "does it hold?".
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Holds {
-    /// Every term held, and the server kept up.
-    Met,
-    /// A term did not hold, or the server lost records or fell behind.
-    Missed,
-    /// The run proves neither.
-    CannotTell,
-}
-
-impl Holds {
-    /// For people.
-    pub fn words(self) -> &'static str {
-        match self {
-            Holds::Met => "met",
-            Holds::Missed => "missed",
-            Holds::CannotTell => "cannot tell",
-        }
-    }
-}
-
-/// What a run says about an objective.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Conclusion {
-    /// The text of the objective.
-    pub objective: String,
-    /// The answer.
-    pub holds: Holds,
-    /// Each term with its measured value.
-    pub terms: Vec<Outcome>,
-    /// What else made it miss, or what keeps the run from telling and what would make it tell.
-    pub reasons: Vec<String>,
-    /// Where the time of a missed latency went, in sentences.
-    pub time: Vec<String>,
-    /// What is known of the nodes' hosts and bears on that, in sentences.
-    pub hosts: Vec<String>,
-    /// The cause in `time` as one word: one of `coreline cluster latency --json`, or `settings`, `slow_consumers`, `outside` or
-    /// `not_explained`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub cause: Option<String>,
-    /// The node that it points to.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub node: Option<i32>,
-    /// What the answer does not cover.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub notes: Vec<String>,
-}
+use crate::result::conclusion::Conclusion;
+use crate::stages::sampled::{Sampled, Unsampled};
 
 /// Judges a run and explains a missed latency. For that it checks this host, if older nodes run here.
 pub(crate) fn conclude(result: &RunResult, objective: &Objective, sampled: &Result<Sampled, Unsampled>) -> Conclusion {

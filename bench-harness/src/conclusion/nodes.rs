@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use coreline_status::latency::{Api, BOUNDS_US, Cause, NodeSamples, Samples};
 use coreline_text::figures::list;
 
-use crate::admin::node_samples::Sampled;
 use crate::objective::{Figure, show_time};
 use crate::result::figures::metric;
 use crate::result::{Metric, RunResult};
 use crate::stages::measured::bands;
+use crate::stages::sampled::Sampled;
 use crate::stats::latency::Latency as Histogram;
 
 /// A node is slow if it has slow records at least this often, compared with the worst node.

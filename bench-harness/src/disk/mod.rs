@@ -13,9 +13,7 @@ use std::process::{Child, Command, Stdio};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 
 use crate::error::BenchError;
-
-/// The name of the cap among a target's settings.
-pub(crate) const RATE: &str = "--disk-rate";
+use crate::result::disk::RATE;
 
 /// The disk that is asked for.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -3,7 +3,7 @@
 //! The storing floor is the same server with a `store`: it checks each batch and keeps it. What that costs, a promise costs anyway.
 //!
 //! `server` has the one thread, `client` a connection, `records` Produce and Fetch, `shares` share groups, and `control` the other
-//! requests. `distance` compares a result with a floor, and `promise` chooses the storing floor for a target.
+//! requests. `promise` chooses the storing floor for a target.
 
 mod client;
 mod control;
@@ -19,8 +19,9 @@ use std::net::TcpListener;
 use std::path::Path;
 
 use server::Server;
-pub use store::Route;
 use store::{Disk, LogsState, Sizes};
+
+use crate::result::floor::Route;
 
 /// Serves until the process ends. Connections beyond the limit of open files wait.
 pub fn serve(listener: &TcpListener) -> io::Result<Infallible> {

@@ -1,46 +1,15 @@
-//! `Promise`: what a target's acknowledgement means, and the storing floor that means the same. No I/O.
+//! Decides what a target's acknowledgement means, and the storing floor that means the same. No I/O.
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
-
-use super::Route;
 use crate::adapter::Spec;
 use crate::error::BenchError;
-use crate::result::distance::Distance;
+use crate::result::floor::{Promise, Route};
 use crate::result::{Metric, NEIGHBOUR_MB_PER_S, RunResult};
 use crate::scenario::{Acks, Scenario};
 
 /// Rates that differ by less than this share are the same, as those of a schedule are.
 const SAME_RATE: f64 = 0.02;
-
-/// Where a record is when it is acknowledged.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Promise {
-    /// On the disk.
-    Flushed,
-    /// In memory, and on its way to the disk.
-    Unflushed,
-}
-
-/// The same load on the storing floor.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct StoringFloor {
-    /// What it has kept.
-    pub promise: Promise,
-    /// The fastest of its routes that keep it.
-    pub route: Route,
-    /// How many times worse the target is.
-    pub distances: Vec<Distance>,
-}
-
-impl StoringFloor {
-    /// For people.
-    pub(crate) fn name(&self) -> String {
-        format!("{} ({})", if self.promise == Promise::Flushed { "flushed" } else { "unflushed" }, self.route)
-    }
-}
 
 /// What a target promises under a scenario: both if that is not known, and none for a floor.
 pub(crate) fn promises(target: &Spec, scenario: &Scenario) -> Vec<Promise> {

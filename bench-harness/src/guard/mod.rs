@@ -21,13 +21,12 @@ use serde::{Deserialize, Serialize};
 pub(crate) use disk_watch::DiskWatch;
 pub(crate) use room::{Extent, UNWATCHED_BYTES_MAX};
 
-use crate::adapter::Server;
 use crate::admin::Admin;
 use crate::client::stream::Tls;
 use crate::client::topology::{Node, Topology};
 use crate::error::BenchError;
 use crate::interrupt::{self, Flag};
-use crate::run::setup;
+use crate::target::{Target, contact};
 
 const ADD_YES: &str = "; add --yes to run it anyway";
 /// The probe of a disk writes 160 MiB, and a node may keep 640 MiB free.
@@ -75,17 +74,14 @@ impl Guard {
     }
 
     /// Takes on a running server before anything is written to it, or refuses it. The command writes up to `bytes`; `None`: no bound.
-    pub(crate) fn admit(&mut self, server: &mut Server, consent: Consent, bytes: Option<u64>, flag: &Flag) -> Result<(), BenchError> {
-        if server.local().is_some() {
-            return Ok(());
-        }
-        let name = server.target().bootstrap();
-        let topology = setup::connect(server.target(), flag)?.0.leaders(&[], 1, &Topology::default());
-        let nodes = Guard::of(&topology.map_err(|error| setup::failed(&name, flag, error))?).nodes;
+    pub(crate) fn admit(&mut self, target: &mut dyn Target, consent: Consent, bytes: Option<u64>, flag: &Flag) -> Result<(), BenchError> {
+        let name = target.bootstrap();
+        let topology = contact::connect(target, flag)?.0.leaders(&[], 1, &Topology::default());
+        let nodes = Guard::of(&topology.map_err(|error| contact::failed(&name, flag, error))?).nodes;
         if !consent.may_fill_disk {
             for one in &nodes {
                 let disks = one.connect(flag).and_then(|mut admin| disk_watch::disks(&mut admin, one.node.id));
-                room::admit(one.node.id, disks.as_deref(), bytes).map_err(|why| setup::failed(&name, flag, harmless(&why)))?;
+                room::admit(one.node.id, disks.as_deref(), bytes).map_err(|why| contact::failed(&name, flag, harmless(&why)))?;
             }
             self.nodes.extend(nodes.iter().cloned());
         }

@@ -16,11 +16,11 @@ use serde_json::Value;
 
 pub use change::{By, Change, Figure, RESULTS_MIN};
 
-use crate::compare::{CompareResult, Side};
 use crate::error::BenchError;
+use crate::result::comparison::{CompareResult, Side};
 use crate::result::figures::comparable;
+use crate::result::search::{SloResult, Sure};
 use crate::result::{RunResult, SCHEMA};
-use crate::slo::{SloResult, Sure};
 use crate::stats::{self, Better};
 
 /// Largest result in bytes that is read.

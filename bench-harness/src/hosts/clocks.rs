@@ -5,8 +5,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::ClockOffset;
 use crate::clock::{now_ns, unix_ns};
+use crate::result::load_host::ClockOffset;
 
 /// Questions to each host. The first ones meet cold caches and sleeping CPUs.
 const READINGS: u32 = 8;

@@ -122,7 +122,7 @@ impl Job {
         let (protection, _files) = task.secrets.as_ref().map(Secrets::unpack).transpose()?.unzip();
         let mut server = Server::running(&task.brokers, protection.zip(task.secrets.map(|secrets| secrets.source)))?;
         let around = Around { asks_nodes: task.asks_nodes, admin: task.admin, ..Around::default() };
-        let admitted = scenario.guard.admit(&mut server, task.consent, task.bytes_max, &self.flag);
+        let admitted = server.admit(&mut scenario.guard, task.consent, task.bytes_max, &self.flag);
         let observed = admitted
             .and_then(|()| session::observe(&scenario, &mut server, &around, &self.flag, Some(&self.cues), &mut |event| self.tell(&event)));
         let mut done = match observed {

@@ -7,9 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use super::carried::{Payload, Secrets};
 use super::clocks::Moment;
-use crate::admin::node_samples::{Sampled, Unsampled};
 use crate::probe;
 use crate::result::{Counts, Metric, RunResult};
+use crate::stages::sampled::{Sampled, Unsampled};
 use crate::stats::latency::Latency;
 
 /// From the leader, before the run.

@@ -3,8 +3,9 @@
 //! Such a run meets nothing. It misses an objective only if the best case does: every record that the whole run would have had beyond the
 //! measured ones takes no time, and has no error.
 
-use crate::conclusion::{Conclusion, Holds, decide};
+use crate::conclusion::decide;
 use crate::objective::{Comparison, Figure, Objective, Term};
+use crate::result::conclusion::{Conclusion, Holds};
 use crate::result::{ConsumerDelivery, RunResult, Verdict};
 use crate::scenario::{Scenario, Shape};
 use crate::stats::latency::Recorder;

@@ -3,7 +3,7 @@
 //! With enough topics, each host gets some of them with their producers and consumers. With fewer, each host gets topics of its own, and
 //! their partitions are dealt out. A host needs at least one of everything, so a small scenario grows.
 
-use crate::report::number;
+use crate::number::number;
 use crate::scenario::{Scenario, Shape};
 
 /// The smallest `load.rate`.

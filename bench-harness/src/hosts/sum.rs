@@ -7,16 +7,17 @@ use std::collections::BTreeMap;
 
 use coreline_text::visible::harmless;
 
-use super::LoadHost;
 use super::clocks::Reading;
 use super::lead_state::Outcome;
 use super::share::{self, Share};
-use crate::admin::node_samples::{Sampled, Unsampled};
-use crate::conclusion::{self, Conclusion};
+use crate::conclusion;
 use crate::objective::Objective;
+use crate::result::conclusion::Conclusion;
+use crate::result::load_host::LoadHost;
 use crate::result::merge::{self, Part, add_histograms};
 use crate::result::{Measured, Metric, NEIGHBOUR_MB_PER_S, NEIGHBOUR_RECORDS_PER_S, RunResult, SCHEMA, Verdict, Window};
 use crate::scenario::Scenario;
+use crate::stages::sampled::{Sampled, Unsampled};
 
 /// The figures that add up. The others are given for each host.
 const COUNTED: [&str; 6] =
@@ -187,9 +188,9 @@ pub(super) fn by_text<'a>(all: impl Iterator<Item = (&'a str, &'a str)>) -> Vec<
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::conclusion::Holds;
     use crate::hosts::messages::{Done, Failure};
-    use crate::run::LATE;
+    use crate::result::conclusion::Holds;
+    use crate::result::validity::LATE;
     use crate::scenario::{self, Overrides};
     use crate::stats::latency::Recorder;
 

@@ -26,7 +26,7 @@ use super::group_heartbeat::{self, Heartbeats};
 use super::link::Link;
 use super::reader::ReaderSet;
 use super::shared::Context;
-use crate::admin::encode;
+use crate::client::request::encode;
 use crate::client::topology::{PartitionNumber, TopicRef, Topology};
 use crate::clock::now_ns;
 

@@ -8,7 +8,7 @@ use coreline_wire::header::encode_request;
 
 use super::link::Link;
 use super::shared::Context;
-use crate::client::CLIENT_ID;
+use crate::identity::CLIENT_ID;
 
 /// Connections being opened at the same time.
 const OPENING_MAX: usize = 64;

@@ -8,6 +8,8 @@
 //! | `reader`, `records`, `group`, `share` | readers: fetch loop; check of records; group membership; share groups |
 //! | `group_heartbeat`, `isolation` | the new consumer protocol; what a reader of committed records skips |
 //! | `link`, `idle` | reconnecting connections; idle connections |
+//! | `schedule`, `pacing` | when each record is due; how exactly this host can keep a schedule |
+//! | `payload`, `delivery` | the header of every value; the check for lost, duplicate and reordered records |
 //! | `audit` | the losses of a load that never ends |
 //! | `cells`, `shared` | measurements of a thread; shared state |
 

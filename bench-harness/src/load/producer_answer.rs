@@ -11,8 +11,8 @@ use kafka_protocol::protocol::{Decodable, HeaderVersion};
 
 use super::producer::{Batch, InFlight, Producer, is_leadership};
 use super::shared::{Context, Shared};
-use crate::admin::encode;
 use crate::client::produce;
+use crate::client::request::encode;
 use crate::clock::now_ns;
 
 /// Attempts after which an out-of-order error is final, because an earlier batch was lost.

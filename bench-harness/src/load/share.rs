@@ -14,7 +14,7 @@ use super::link::Link;
 use super::producer::is_leadership;
 use super::records::Taker;
 use super::shared::Context;
-use crate::admin::encode;
+use crate::client::request::encode;
 use crate::client::topology::{PartitionNumber, TopicRef};
 use crate::clock::now_ns;
 use crate::load::delivery::Checker;

@@ -22,7 +22,7 @@ use kafka_protocol::protocol::{Decodable, HeaderVersion, Request, StrBytes};
 use super::link::Link;
 use super::producer::Producer;
 use super::shared::Context;
-use crate::admin::encode;
+use crate::client::request::encode;
 use crate::client::topology::{PartitionNumber, Topology};
 use crate::clock::now_ns;
 use crate::load::schedule::NEVER;

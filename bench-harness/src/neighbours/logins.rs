@@ -7,10 +7,10 @@ use std::time::Duration;
 use coreline_client::access::Protection;
 
 use super::crew::Work;
-use super::row::Stage;
 use super::site::{Endpoint, retry};
-use crate::admin::resolve;
+use super::stage::Stage;
 use crate::client::access::Access;
+use crate::client::names::resolve;
 
 /// Connections that come at once.
 const THREADS: usize = 16;

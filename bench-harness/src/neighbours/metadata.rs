@@ -10,8 +10,8 @@ use kafka_protocol::messages::{MetadataRequest, TopicName};
 
 use super::crew::Work;
 use super::pipeline::Flood;
-use super::row::Stage;
-use crate::admin::encode;
+use super::stage::Stage;
+use crate::client::request::encode;
 
 /// Kafka's controller refuses a single topic of 10,000 partitions.
 pub(crate) const PARTITIONS_PER_TOPIC: u32 = 1_000;

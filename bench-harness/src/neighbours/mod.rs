@@ -2,8 +2,9 @@
 //!
 //! | file | owns |
 //! |---|---|
-//! | `kind` | the list of neighbours |
+//! | `kind` | the words for the work of each neighbour |
 //! | `row` | the course of one row, and whether it proves anything |
+//! | `stage` | what a neighbour starts from |
 //! | `site` | what a row creates on the broker, and its removal |
 //! | `quiet_client` | the client that is measured |
 //! | `crew` | the threads of a neighbour, and the count of their work |
@@ -21,12 +22,11 @@ mod rebalances;
 mod requests;
 mod row;
 mod site;
+mod stage;
 mod stalled;
 
 use std::time::Duration;
 
-pub(crate) use crate::result::neighbours::{NeighboursResult, Row, TargetRows};
-pub(crate) use kind::Kind;
 pub(crate) use logins::Listener;
 pub(crate) use metadata::PARTITIONS_PER_TOPIC;
 
@@ -35,6 +35,7 @@ use crate::error::BenchError;
 use crate::guard::Guard;
 use crate::interrupt::{self, Flag};
 use crate::result::TargetInfo;
+use crate::result::neighbours::{Kind, TargetRows};
 
 /// Records per second while a JVM warms up. At the quiet client's own rate, it would take minutes to compile the path of Produce.
 const JVM_WARM_UP_RATE: u32 = 2_000;

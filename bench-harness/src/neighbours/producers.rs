@@ -9,8 +9,8 @@ use coreline_wire::record::Compression;
 use super::crew::Work;
 use super::pipeline::Flood;
 use super::requests::{Produce, Records, acknowledged};
-use super::row::Stage;
-use crate::client::client_id;
+use super::stage::Stage;
+use crate::identity::client_id;
 
 const REQUESTS_PER_S_MAX: u64 = 100;
 const DRAIN: Duration = Duration::from_secs(30);

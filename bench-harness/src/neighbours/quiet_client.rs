@@ -9,9 +9,9 @@ use coreline_wire::record::Compression;
 use super::pipeline::Pipeline;
 use super::requests::{Produce, Records, acknowledged};
 use super::site::Endpoint;
-use crate::client::client_id;
 use crate::client::topology::Topology;
 use crate::clock::now_ns;
+use crate::identity::client_id;
 use crate::interrupt;
 use crate::stats::latency::{Latency, Recorder};
 

@@ -14,8 +14,8 @@ use kafka_protocol::messages::{GroupId, JoinGroupRequest, JoinGroupResponse, Lea
 use kafka_protocol::protocol::StrBytes;
 
 use super::crew::{Tally, Work};
-use super::row::Stage;
 use super::site::Endpoint;
+use super::stage::Stage;
 use crate::admin::{Admin, check};
 
 const GROUPS: usize = 4;

@@ -7,42 +7,18 @@ use std::time::{Duration, Instant};
 
 use super::crew::{Crew, Work};
 use super::quiet_client::{ANSWER_WAIT, QuietClient, Samples, Schedule};
-use super::site::{Endpoint, Site};
-use super::{Kind, Listener, Plan, Row, Subject, logins, metadata, producers, rebalances, stalled};
-use crate::client::topology::Topology;
+use super::site::Site;
+use super::stage::{Stage, leader};
+use super::{Listener, Plan, Subject, logins, metadata, producers, rebalances, stalled};
 use crate::clock::now_ns;
 use crate::cpus;
 use crate::error::BenchError;
 use crate::guard::{DiskWatch, Extent};
 use crate::interrupt::{self, Flag};
+use crate::result::neighbours::{Kind, Row};
 
 /// Longest wait for the neighbour's first piece of work. A new group waits for `group.initial.rebalance.delay.ms`.
 const FIRST_WORK_WAIT: Duration = Duration::from_secs(30);
-/// Partitions of a neighbour's topic, so that on a small broker it meets the quiet client on whatever core that is.
-const PARTITIONS: u32 = 8;
-
-/// What a neighbour starts from.
-pub(super) struct Stage<'a> {
-    pub(super) site: &'a mut Site,
-    pub(super) crew: &'a mut Crew,
-    /// The node that leads the quiet client's partition. The neighbour loads that node.
-    pub(super) node: &'a Endpoint,
-    pub(super) plan: &'a Plan,
-    brokers: u32,
-}
-
-impl Stage<'_> {
-    /// Creates the neighbour's topic. Returns it with its partitions on [`Stage::node`], which are at least one.
-    pub(super) fn create_topic(&mut self, config: &BTreeMap<String, String>) -> io::Result<(Topology, Vec<u32>)> {
-        let topology = self.site.create_topics(&[self.site.name("neighbour")], PARTITIONS.max(self.brokers), config)?;
-        let is_near = |partition: &u32| leader(&topology, *partition).is_ok_and(|leader| leader.address == self.node.address);
-        let near: Vec<u32> = (0..topology.partitions).filter(is_near).collect();
-        if near.is_empty() {
-            return Err(io::Error::other("the quiet client's node leads none of its partitions"));
-        }
-        Ok((topology, near))
-    }
-}
 
 /// Fails only if the target cannot be reached or the run is interrupted. Any other trouble is the row's `cannot_tell`.
 pub(super) fn measure(subject: &mut Subject, kind: Kind, plan: &Plan, flag: &Flag) -> Result<Row, BenchError> {
@@ -164,11 +140,6 @@ fn judge(row: &Row, unanswered: u64, failure: Option<&str>) -> Result<(), String
         return Err(format!("{} samples are too few for a p99, which needs 1,000; raise --duration or --rate", row.samples));
     }
     Ok(())
-}
-
-fn leader(topology: &Topology, partition: u32) -> io::Result<Endpoint> {
-    let node = topology.leader(partition).and_then(|index| topology.nodes.get(usize::from(index)));
-    node.map(|node| Endpoint::of(node, topology)).ok_or_else(|| io::Error::other("a partition has no leader"))
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use crate::client::topology::{Node, Topology};
 use crate::error::BenchError;
 use crate::interrupt::{self, Flag};
 use crate::run::{self, setup};
-use crate::target::Target;
+use crate::target::{Target, contact};
 
 /// Longest wait until something that was created can be used. A broker may need minutes for thousands of partitions.
 const READY_WAIT: Duration = Duration::from_secs(300);
@@ -67,7 +67,7 @@ pub(super) struct Site {
 impl Site {
     /// Waits for a server that is still starting.
     pub(super) fn connect(target: &mut dyn Target, flag: &Flag) -> Result<Site, BenchError> {
-        let (admin, address) = setup::connect(target, flag)?;
+        let (admin, address) = contact::connect(target, flag)?;
         let bootstrap = Endpoint { address, access: target.tls().cloned() };
         Ok(Site { admin, bootstrap, run_id: run::new_run_id(), flag: Arc::clone(flag), created: Vec::new() })
     }

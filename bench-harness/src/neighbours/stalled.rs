@@ -10,12 +10,12 @@ use super::crew::{Tally, Work};
 use super::pipeline::CORRELATION_BYTES;
 use super::producers::FULL_BATCH;
 use super::requests::{Produce, acknowledged};
-use super::row::Stage;
 use super::site::Endpoint;
+use super::stage::Stage;
 use crate::admin::{Admin, check};
-use crate::client::client_id;
 use crate::client::fetch::{self, Ask};
 use crate::client::topology::Topology;
+use crate::identity::client_id;
 
 /// Batches in the partition. Together they exceed the largest socket buffers that Linux allows by default.
 const BATCHES: usize = 16;

@@ -5,9 +5,9 @@ use std::fmt::Write;
 use super::html::{head, section};
 use super::page::{escape, page};
 use super::{number, terminal};
-use crate::conclusion::{Conclusion, Holds};
 use crate::objective::Outcome;
-use crate::slo::{SloResult, Trial};
+use crate::result::conclusion::{Conclusion, Holds};
+use crate::result::search::{SloResult, Trial};
 
 /// The labelled lines between the objective and the answer.
 fn lines(conclusion: &Conclusion) -> Vec<(&'static str, String)> {

@@ -7,7 +7,7 @@ use super::page::{escape, flat, page, pairs};
 use super::plot::{self, Line, Marks};
 use super::{cost_rows, metric_name, number, terminal, utc};
 use crate::objective::{Figure, Objective, percent, show_time};
-use crate::probe::host_line;
+use crate::report::host_line;
 use crate::result::{Metric, RunResult, Window};
 use crate::stages::StageReport;
 

@@ -2,10 +2,10 @@
 
 use super::number;
 use super::page::escape;
-use crate::hosts::LoadHost;
 use crate::objective::show_time;
-use crate::probe::host_line;
+use crate::report::host_line;
 use crate::result::Metric;
+use crate::result::load_host::LoadHost;
 
 const LATENCIES: [(Metric, &str); 3] =
     [(Metric::ProduceResponse, "produce p99"), (Metric::E2eResponse, "e2e p99"), (Metric::Lateness, "lateness p99")];

@@ -16,6 +16,9 @@ mod page;
 mod plot;
 pub mod terminal;
 
+use serde_json::Value;
+
+use crate::number::number;
 use crate::result::Metric;
 
 /// A metric's name for people.
@@ -35,44 +38,14 @@ pub(crate) fn utc(unix_ms: i64, format: &str) -> String {
     coreline_text::dates::utc(unix_ms, format).unwrap_or_default()
 }
 
-/// A number with four significant digits, or all digits of its integer part.
-pub(crate) fn number(value: f64) -> String {
-    let magnitude = value.abs();
-    match magnitude {
-        _ if magnitude == 0.0 => "0".into(),
-        _ if magnitude >= 1000.0 => grouped(value),
-        _ if magnitude >= 100.0 => decimals(value, 1),
-        _ if magnitude >= 10.0 => decimals(value, 2),
-        _ if magnitude >= 0.001 => decimals(value, 3),
-        _ => format!("{value:.1e}"),
-    }
-}
-
-/// A number with at most `decimals` decimals, without trailing zeros.
-fn decimals(value: f64, most: usize) -> String {
-    format!("{value:.most$}").trim_end_matches('0').trim_end_matches('.').to_string()
-}
-
-/// An integer with a comma every three digits.
-fn grouped(value: f64) -> String {
-    let digits = format!("{:.0}", value.abs());
-    let mut out = String::new();
-    for (i, digit) in digits.chars().enumerate() {
-        if i > 0 && (digits.len() - i).is_multiple_of(3) {
-            out.push(',');
-        }
-        out.push(digit);
-    }
-    if value < 0.0 { format!("-{out}") } else { out }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn numbers_are_shown_as_people_read_them() {
-        let shown: Vec<String> = [0.0, 1_234_567.4, 999.94, 12.345, 50.0, 0.1234, 0.000_012, -4_321.0].into_iter().map(number).collect();
-        assert_eq!(shown, ["0", "1,234,567", "999.9", "12.35", "50", "0.123", "1.2e-5", "-4,321"]);
-    }
+/// The host in one line: CPU, number of CPUs, memory, kernel, virtualisation.
+pub fn host_line(host: &Value) -> String {
+    let text = |name: &str| host.get(name).and_then(Value::as_str);
+    let mut parts: Vec<String> = Vec::new();
+    parts.extend(text("cpu_model").map(str::to_string));
+    parts.extend(text("cpus_online").map(|cpus| format!("CPUs {cpus}")));
+    parts.extend(host.get("memory_bytes").and_then(Value::as_f64).map(|bytes| format!("{:.0} GiB", bytes / (1u64 << 30) as f64)));
+    parts.extend(text("kernel_release").map(|release| format!("Linux {release}")));
+    parts.extend(host.get("platform").and_then(|p| p.get("kind")).and_then(Value::as_str).map(str::to_string));
+    if parts.is_empty() { "unknown host".into() } else { parts.join(", ") }
 }

@@ -4,9 +4,9 @@ use std::fmt::Write;
 
 use super::number;
 use super::terminal::version;
-use crate::neighbours::{NeighboursResult, Row, TargetRows};
 use crate::objective::show_time;
-use crate::probe::host_line;
+use crate::report::host_line;
+use crate::result::neighbours::{NeighboursResult, Row, TargetRows};
 
 const COLUMNS: [&str; 5] = ["p50", "p99", "max", "late p99", "samples"];
 

@@ -6,16 +6,17 @@ use std::fmt::Write;
 use coreline_text::figures::list;
 
 use super::nodes::{self, Table};
-use crate::compare::{CompareResult, Levels};
 use crate::cost::ServerCost;
-use crate::floor::promise::StoringFloor;
+use crate::number::number;
 use crate::objective::{percent, share_percent, show_time};
-use crate::probe::{DiskProbes, host_line};
-use crate::report::{metric_name, number};
-use crate::result::distance::{Distance, raw_rate};
+use crate::report::{host_line, metric_name};
+use crate::result::comparison::{CompareResult, Levels};
+use crate::result::disk::DiskProbes;
+use crate::result::distance::raw_rate;
 use crate::result::figures::server_cost;
+use crate::result::floor::{Distance, StoringFloor};
+use crate::result::search::{SloResult, Sure};
 use crate::result::{Metric, RunResult, TargetInfo};
-use crate::slo::{SloResult, Sure};
 use crate::stages::{Pauses, StageReport};
 use crate::stats::quiet::Quiet;
 use crate::stats::{Better, Ratio, Verdict};
@@ -287,7 +288,7 @@ fn stage_lines(out: &mut String, report: &StageReport) {
 }
 
 fn disk_line(out: &mut String, whose: &str, disk: &DiskProbes) {
-    let spread = |label: &str, probe: &crate::probe::DiskProbe| {
+    let spread = |label: &str, probe: &crate::result::disk::DiskProbe| {
         let p99 = probe.write_flush_4kib.p99.map_or(String::new(), |us| format!(", p99 {} us", number(us)));
         let paced = probe.write_flush_4kib_paced.map_or(String::new(), |paced| format!(" (p50 {} us with pauses)", number(paced.p50)));
         let flushed = probe.flushed_mb_per_s.map_or(String::new(), |rate| format!(", {} MB/s flushed", number(rate)));

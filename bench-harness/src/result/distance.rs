@@ -1,9 +1,8 @@
 //! What held a run back, and how far it is from the floor and from the raw disk. Pure.
 
-use serde::{Deserialize, Serialize};
-
-use crate::probe::DiskProbes;
+use crate::result::disk::DiskProbes;
 use crate::result::figures::{Named, comparable, server_cost};
+use crate::result::floor::{Distance, Limit};
 use crate::result::{RunResult, TargetInfo};
 use crate::stats::{Better, median};
 
@@ -12,17 +11,6 @@ const USED_UP: f64 = 0.85;
 /// The figures that are compared with the floor's.
 const COMPARED: [&str; 8] =
     ["acknowledged bytes", "received bytes", "produce p50", "produce p99", "produce p99.9", "e2e p50", "e2e p99", "server CPU"];
-
-/// One figure of the same load on the floor.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Distance {
-    /// Name and unit.
-    pub figure: String,
-    /// The floor's value.
-    pub floor: f64,
-    /// How many times worse the target is.
-    pub times: f64,
-}
 
 impl Distance {
     pub(crate) fn of(own: f64, floor: &Named) -> Distance {
@@ -46,23 +34,7 @@ pub fn distances(run: &RunResult, floor: &RunResult) -> Vec<Distance> {
 pub(crate) fn raw_rate(target: &TargetInfo, probes: Option<&DiskProbes>) -> Option<f64> {
     let probe = probes.map(|probes| &probes.before).filter(|probe| probe.is_direct);
     let probed = probe.map(|probe| 1e6 * probe.flushed_mb_per_s.unwrap_or(f64::from(1 << 20) / probe.write_1mib.p50));
-    target.settings.get(crate::disk::RATE).and_then(|cap| cap.parse().ok()).into_iter().chain(probed).reduce(f64::min)
-}
-
-/// How much of each resource a run used, from 0 to 1. `None` where that was not measured.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Limit {
-    /// `schedule`, `client`, `cpu`, `disk`, or `unknown` if nothing that was measured is used up.
-    pub cause: String,
-    /// The busiest load thread.
-    pub client: Option<f64>,
-    /// The CPUs of this host, or those of `--server-cpus` if they were busier.
-    pub cpu: Option<f64>,
-    /// The server's reads and writes, of the raw disk's rate.
-    pub disk: Option<f64>,
-    /// The time in which the busiest disk of the server's host had a request.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub disk_busy: Option<f64>,
+    target.settings.get(crate::result::disk::RATE).and_then(|cap| cap.parse().ok()).into_iter().chain(probed).reduce(f64::min)
 }
 
 impl Limit {

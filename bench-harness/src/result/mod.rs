@@ -2,20 +2,40 @@
 //!
 //! Times on the time line are whole seconds from the start of the schedule; durations are nanoseconds in histograms and seconds elsewhere,
 //! as the names say. The session adds server cost, host, disk and stages.
+//!
+//! Nothing in this folder depends on code that runs a load, so a result can be read, merged and reported without a server.
+//!
+//! | file | owns |
+//! |---|---|
+//! | `metric`, `validity`, `conclusion` | the latencies of a run; whether it is valid; whether it met its objective |
+//! | `disk`, `floor`, `load_host` | its parts about the disk, the floors and each load host |
+//! | `figures`, `distance` | its figures by name; its distance from a floor, and what held it back |
+//! | `merge` | the sum of the results of several load hosts |
+//! | `comparison`, `search`, `neighbours` | the results of `compare`, `slo` and `neighbours` |
 
+pub mod comparison;
+pub mod conclusion;
+pub mod disk;
 pub mod distance;
 pub mod figures;
+pub mod floor;
+pub mod load_host;
 pub mod merge;
+mod metric;
 pub(crate) mod neighbours;
+pub mod search;
+pub mod validity;
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::conclusion::Conclusion;
-use crate::floor::promise::StoringFloor;
-use crate::hosts::LoadHost;
-use crate::result::distance::{Distance, Limit};
+pub use metric::Metric;
+pub use validity::Verdict;
+
+use crate::result::conclusion::Conclusion;
+use crate::result::floor::{Distance, Limit, StoringFloor};
+use crate::result::load_host::LoadHost;
 use crate::stats::latency::Latency;
 use crate::stats::quiet::Quiet;
 
@@ -25,6 +45,8 @@ pub const SCHEMA: u32 = 1;
 pub(crate) const NEIGHBOUR_MB_PER_S: &str = "neighbour.mb_per_s";
 /// The same in records.
 pub(crate) const NEIGHBOUR_RECORDS_PER_S: &str = "neighbour.records_per_s";
+/// A load thread that is busy for a larger share of the time counts as the bottleneck.
+const BUSY_SHARE: f64 = 0.95;
 
 /// Result of one run of one scenario against one target.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -153,17 +175,6 @@ pub struct TargetInfo {
     pub storing_floor: Vec<StoringFloor>,
 }
 
-/// Whether a result is valid.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Verdict {
-    /// False if there is a reason below.
-    pub valid: bool,
-    /// Why it is invalid.
-    pub reasons: Vec<String>,
-    /// Notes that do not make the result invalid.
-    pub notes: Vec<String>,
-}
-
 /// A part of the time line.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Phase {
@@ -253,42 +264,6 @@ pub struct Window {
     pub counts: Counts,
     /// Histograms of the records that were due in it, however late they completed.
     pub latency: BTreeMap<Metric, Latency>,
-}
-
-/// A latency. All are in nanoseconds.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Metric {
-    /// From the intended time of a record to its acknowledgement.
-    ProduceResponse,
-    /// From handing the request to the socket to its acknowledgement.
-    ProduceService,
-    /// From the intended time of a record to its arrival at a consumer.
-    E2eResponse,
-    /// From handing the record to the socket to its arrival at a consumer.
-    E2eService,
-    /// Lateness of the load generator: from the earliest possible time of sending a record to the actual one.
-    Lateness,
-    /// The same without the time in which the load thread had no CPU; see `client::poll`.
-    LatenessOwn,
-}
-
-impl Metric {
-    /// All of them.
-    pub const ALL: [Metric; 6] =
-        [Metric::ProduceResponse, Metric::ProduceService, Metric::E2eResponse, Metric::E2eService, Metric::Lateness, Metric::LatenessOwn];
-
-    /// Name as in JSON and in objectives.
-    pub fn name(self) -> &'static str {
-        match self {
-            Metric::ProduceResponse => "produce_response",
-            Metric::ProduceService => "produce_service",
-            Metric::E2eResponse => "e2e_response",
-            Metric::E2eService => "e2e_service",
-            Metric::Lateness => "lateness",
-            Metric::LatenessOwn => "lateness_own",
-        }
-    }
 }
 
 /// Counts of a period. Bytes are those of keys and values, without overhead.
@@ -455,6 +430,11 @@ pub struct GeneratorCheck {
     /// kept on some); `None` for a closed loop and where the host does not tell.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quiet: Option<Quiet>,
+}
+
+/// Whether a load thread was busy nearly all the time. With spinning that is always so and means nothing.
+pub(crate) fn is_bound(generator: &GeneratorCheck) -> bool {
+    generator.spin_us == 0 && generator.busiest_thread.is_some_and(|share| share > BUSY_SHARE)
 }
 
 impl RunResult {

@@ -1,9 +1,11 @@
 //! The result of `neighbours`, as `--json` writes it. `schema/result-v1.json` describes each field.
 
+use std::fmt;
+
+use clap::ValueEnum;
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::neighbours::Kind;
 use crate::result::TargetInfo;
 
 /// All rows of all targets.
@@ -72,5 +74,33 @@ impl Row {
             left_behind: Vec::new(),
             brokers: 0,
         }
+    }
+}
+
+/// The rows run in this order. Metadata is last, because a broker is busy for a while with deleting its partitions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, ValueEnum)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Kind {
+    /// No neighbour, as the reference.
+    Alone,
+    /// A producer of uncompressed batches of 1 MB, to a topic with compression.type=gzip.
+    Recompression,
+    /// A producer of zstd batches that hold 6 MB each.
+    Zstd,
+    /// A producer that ignores its quota of 1 MB/s.
+    Quota,
+    /// Consumers that fetch 16 MB at a time and never read it.
+    StalledReader,
+    /// A storm of connections with TLS and SCRAM.
+    Logins,
+    /// Consumer groups that rebalance all the time.
+    Rebalances,
+    /// A flood of Metadata requests for many partitions.
+    Metadata,
+}
+
+impl fmt::Display for Kind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.to_possible_value().map_or(Ok(()), |value| f.pad(value.get_name()))
     }
 }

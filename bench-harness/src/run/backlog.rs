@@ -1,6 +1,6 @@
 //! `BacklogWatch`: decides from the counts of a run when its backlog is built and when the consumers have read it. Pure.
 
-use crate::report::number;
+use crate::number::number;
 use crate::result::Counts;
 use crate::scenario::Backlog;
 

@@ -9,14 +9,13 @@ use std::time::{Duration, Instant};
 
 use coreline_wire::ApiKey;
 
-use super::setup;
 use crate::admin::Admin;
 use crate::client::topology::Topology;
 use crate::error::BenchError;
 use crate::interrupt::{self, Flag};
 use crate::load::worker::{group_of_topic, transactional_id};
 use crate::scenario::{Assignment, GroupProtocol, Scenario};
-use crate::target::Target;
+use crate::target::{Target, contact};
 
 /// Time limit until a coordinator is ready for a transactional id.
 const READY_WAIT: Duration = Duration::from_secs(120);
@@ -30,7 +29,7 @@ const PAUSE: Duration = Duration::from_millis(20);
 pub(super) fn fit(scenario: &Scenario, target: &mut dyn Target, flag: &Flag) -> Result<Scenario, BenchError> {
     let name = target.bootstrap();
     let topics = &scenario.topic.existing;
-    let counts = setup::connect(target, flag)?.0.partition_counts(topics).map_err(|error| setup::failed(&name, flag, error))?;
+    let counts = contact::connect(target, flag)?.0.partition_counts(topics).map_err(|error| contact::failed(&name, flag, error))?;
     let missing: Vec<&str> = topics.iter().zip(&counts).filter(|(_, count)| count.is_none()).map(|(topic, _)| topic.as_str()).collect();
     if !missing.is_empty() {
         return Err(BenchError::target(name, format!("it has no topic {}, and topic.existing creates none", missing.join(", "))));
@@ -81,7 +80,7 @@ impl Nodes<'_> {
         loop {
             let any = self.topology.nodes.get(attempts % self.topology.nodes.len().max(1)).ok_or(ErrorKind::NotConnected)?;
             match step(self, any.address) {
-                Err(error) if begun.elapsed() < self.patience && !setup::is_final(&error) => {
+                Err(error) if begun.elapsed() < self.patience && !contact::is_final(&error) => {
                     // An error code leaves a connection usable.
                     if error.kind() != ErrorKind::Other {
                         self.open.clear();

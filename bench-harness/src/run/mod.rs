@@ -35,12 +35,10 @@ use crate::load::shared::{Plan, TransactionCounts};
 use crate::result::{Counts, Metric, RunResult, SCHEMA, TargetInfo};
 use crate::scenario::{Acks, Preload, Scenario, Shape};
 use crate::stats::latency::Latency;
-use crate::target::Target;
+use crate::target::{Target, contact};
 
 pub(crate) use cues::Cues;
 pub(crate) use spread::Spread;
-pub(crate) use verdict::{LATE, UNSENT, is_bound};
-pub use verdict::{is_late, is_only_late};
 
 /// How long an interrupted run waits for each answer while it deletes its topics.
 const CLEAN_WAIT: Duration = Duration::from_millis(300);
@@ -162,11 +160,6 @@ pub(crate) fn run_on_cue(
     Ok(result)
 }
 
-/// Connects to a target to check that it is reachable.
-pub fn greet(target: &mut dyn Target, flag: &Flag) -> Result<(), BenchError> {
-    setup::connect(target, flag).map(drop)
-}
-
 /// The result of a run that was interrupted before it began.
 pub fn interrupted(scenario: &Scenario, target: &str) -> RunResult {
     let (mut outcome, plan, preload) = cut_short(scenario, 0);
@@ -197,7 +190,7 @@ fn clean(target: &dyn Target, found: &Found, flag: &Flag) -> Result<(), BenchErr
         true => Admin::connect_within(address, access, CLEAN_WAIT),
         false => Admin::connect(address, access, flag),
     };
-    let address = found.survivor.map_or_else(|| crate::admin::resolve(&target.bootstrap(), flag), Ok);
+    let address = found.survivor.map_or_else(|| crate::client::names::resolve(&target.bootstrap(), flag), Ok);
     let mut admin = address.and_then(|address| connect(address, target.tls()));
     // The broker that was asked first may have gone meanwhile.
     for topology in found.topology.iter().filter(|topology| topology.nodes.len() > 1) {
@@ -246,7 +239,7 @@ impl<'a> Run<'a> {
             self.target.start()?;
         }
         (self.progress)(Progress::SettingUp("connecting"));
-        let (mut admin, address) = setup::connect(self.target, self.flag)?;
+        let (mut admin, address) = contact::connect(self.target, self.flag)?;
         let name = self.target.bootstrap();
         lasting::check_apis(self.scenario, &admin, &name)?;
         setup::check_ports(&mut admin, self.scenario, &name, self.flag)?;
@@ -326,14 +319,14 @@ impl<'a> Run<'a> {
             return Ok((outcome, plan, preloaded));
         }
         // The preload may have restarted the server.
-        *admin = setup::connect(self.target, self.flag)?.0;
+        *admin = contact::connect(self.target, self.flag)?.0;
         let places = Places {
             first: setup::offsets_patiently(topology, -2, &name, self.flag)?,
             end: setup::offsets_patiently(topology, -1, &name, self.flag)?,
             coordinators: setup::coordinators(admin, s, self.run_id, &name, self.flag)?,
         };
         let transactional =
-            lasting::start_transactional(s, self.run_id, topology, self.flag).map_err(|e| setup::failed(&name, self.flag, e))?;
+            lasting::start_transactional(s, self.run_id, topology, self.flag).map_err(|e| contact::failed(&name, self.flag, e))?;
         plan.transaction_coordinators = transactional.iter().map(|producer| producer.coordinator).collect();
         let ids =
             if transactional.is_empty() { self.producer_ids(admin)? } else { transactional.iter().map(|producer| producer.id).collect() };
@@ -360,7 +353,7 @@ impl<'a> Run<'a> {
         let p = &self.scenario.producers;
         let count = if p.idempotent { p.count } else { 0 };
         let name = self.target.bootstrap();
-        let id = |_| admin.producer_id().map_err(|e| setup::failed(&name, self.flag, e));
+        let id = |_| admin.producer_id().map_err(|e| contact::failed(&name, self.flag, e));
         (0..count).map(id).collect()
     }
 

@@ -16,10 +16,11 @@ use crate::error::BenchError;
 use crate::load::cells::Part;
 use crate::load::shared::{Plan, Shared};
 use crate::load::worker::{Job, Report, Worker};
+use crate::number::number;
 use crate::objective::share_percent;
-use crate::report::number;
 use crate::result::{Counts, NEIGHBOUR_MB_PER_S, NEIGHBOUR_RECORDS_PER_S};
 use crate::scenario::Neighbour;
+use crate::target::contact;
 
 /// The producers of a neighbour, which run until this is ended or dropped.
 pub(super) struct NeighbourLoad {
@@ -53,7 +54,7 @@ impl Run<'_> {
         self.found.topics.extend_from_slice(&topics);
         let topic = &scenario.topic;
         let created = admin.create_topics(&topics, topic.partitions, topic.replication, &topic.config);
-        created.map_err(|error| setup::failed(&name, self.flag, error))?;
+        created.map_err(|error| contact::failed(&name, self.flag, error))?;
         let topology = setup::await_leaders(admin, &topics, topic, &name, self.flag)?;
         // New leaders may not be ready yet and would respond with errors.
         setup::offsets_patiently(&topology, -1, &name, self.flag)?;

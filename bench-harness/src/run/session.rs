@@ -10,7 +10,7 @@ use coreline_text::visible::harmless;
 use serde::Serialize;
 
 use crate::adapter::{Server, Watch};
-use crate::admin::node_samples::{Asking, Sampled, Subject, Unsampled};
+use crate::admin::node_samples::{Asking, Subject};
 use crate::admin::promise::{io_of, version_of};
 use crate::client::topology::Topology;
 use crate::conclusion::conclude;
@@ -19,12 +19,14 @@ use crate::disk::Layout;
 use crate::error::BenchError;
 use crate::interrupt::{self, Flag};
 use crate::objective::Objective;
-use crate::probe::{self, DiskProbes};
+use crate::probe;
 use crate::result::RunResult;
-use crate::result::distance::Limit;
+use crate::result::disk::DiskProbes;
 use crate::result::figures::SHARE_OF_CAP;
+use crate::result::floor::Limit;
 use crate::run::{self, Cues, Progress, Spread};
 use crate::scenario::Scenario;
+use crate::stages::sampled::{Sampled, Unsampled};
 use crate::stages::{Scrape, StageReport, measured};
 use crate::target::Target;
 
@@ -211,7 +213,7 @@ fn scope(scenario: &Scenario, topology: &Topology, has_other_hosts: bool) -> Sco
         return Scope::default();
     }
     let topic = topology.topics.first().filter(|_| topology.topics.len() == 1 && !has_other_hosts).cloned();
-    Scope { topic, client: scenario.tool.is_none().then(|| crate::client::client_id().to_owned()) }
+    Scope { topic, client: scenario.tool.is_none().then(|| crate::identity::client_id().to_owned()) }
 }
 
 /// Names the times in which the server stood still. A closed loop sends next to nothing meanwhile, so its percentiles hide them.

@@ -11,6 +11,7 @@ use crate::client::topology::Topology;
 use crate::error::BenchError;
 use crate::interrupt;
 use crate::scenario::Scenario;
+use crate::target::contact;
 
 /// Most partitions for each node, however many shards or disks it has.
 const PER_NODE_MAX: usize = 64;
@@ -42,7 +43,7 @@ impl Run<'_> {
 
     fn count_nodes(&self, admin: &mut Admin) -> Result<usize, BenchError> {
         let topology = admin.leaders(&[], 1, &Topology::default());
-        Ok(topology.map_err(|error| setup::failed(&self.target.bootstrap(), self.flag, error))?.nodes.len())
+        Ok(topology.map_err(|error| contact::failed(&self.target.bootstrap(), self.flag, error))?.nodes.len())
     }
 
     /// Creates the topics, and returns the scenario too if they have more partitions than it says.

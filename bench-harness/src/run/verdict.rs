@@ -10,12 +10,10 @@ use crate::load::delivery::Sent;
 use crate::load::reader::ReaderSet;
 use crate::load::shared::Plan;
 use crate::objective::{percent, share_percent};
-use crate::result::{ConsumerDelivery, Counts, Delivery, GeneratorCheck, Measured, Metric, Verdict};
+use crate::result::validity::{LATE, UNSENT};
+use crate::result::{ConsumerDelivery, Counts, Delivery, GeneratorCheck, Measured, Metric, Verdict, is_bound};
 use crate::scenario::{Acks, Scenario};
 use crate::stats::quiet::Quiet;
-
-/// A load thread that is busy for a larger share of the time counts as the bottleneck.
-const BUSY_SHARE: f64 = 0.95;
 
 /// The records of every stream: first those of the run, then those of the preload.
 pub(super) fn streams(plan: &Plan, outcome: &Outcome, preload: Vec<Sent>) -> (Vec<Sent>, Delivery) {
@@ -118,26 +116,6 @@ pub(super) fn errors(outcome: &Outcome) -> BTreeMap<String, u64> {
         *all.entry((*kind).to_string()).or_insert(0) += count;
     }
     all
-}
-
-/// Whether a load thread was busy nearly all the time. With spinning that is always so and means nothing.
-pub(crate) fn is_bound(generator: &GeneratorCheck) -> bool {
-    generator.spin_us == 0 && generator.busiest_thread.is_some_and(|share| share > BUSY_SHARE)
-}
-
-/// Beginning of the reason that concerns only the load generator.
-pub(crate) const LATE: &str = "the generator was late";
-/// Part of the reason that the schedule was not kept.
-pub(crate) const UNSENT: &str = "of the schedule was sent";
-
-/// Whether the load generator was late.
-pub fn is_late(verdict: &Verdict) -> bool {
-    verdict.reasons.iter().any(|reason| reason.starts_with(LATE))
-}
-
-/// Whether a run is invalid only because the load generator was late.
-pub fn is_only_late(verdict: &Verdict) -> bool {
-    !verdict.reasons.is_empty() && verdict.reasons.iter().all(|reason| reason.starts_with(LATE))
 }
 
 /// Why load threads had no CPU: other threads of this host, or the hypervisor.

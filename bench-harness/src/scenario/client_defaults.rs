@@ -9,9 +9,8 @@ use coreline_client::access::Protection;
 use super::client_settings::{BROKERS, Setting, Surroundings};
 use super::import::Import;
 use super::reader::Scalar;
+use crate::result::validity::NOTE_ON_DEFAULTS;
 
-/// The beginning of a note about them.
-pub(crate) const NOTE: &str = "client settings: ";
 /// It is in the note on a linger that the scenario has chosen.
 pub(crate) const NO_LINGER: &str = "no file names linger.ms";
 
@@ -108,13 +107,14 @@ pub(super) fn note(laid: Option<Laid>, around: &Surroundings<'_>, import: &mut I
         let linger = "producers.linger_ms";
         let is_chosen = import.changed.iter().any(|key| key == linger) || around.changes.contains_key(linger);
         let linger_ms = import.text(linger).unwrap_or("0".to_owned());
-        return (!is_chosen && linger_ms != "5" && !has_stock_client(around, import))
-            .then(|| format!("{NOTE}{NO_LINGER}, so the run has the scenario's {linger_ms} ms. Java's client and librdkafka wait 5 ms"));
+        return (!is_chosen && linger_ms != "5" && !has_stock_client(around, import)).then(|| {
+            format!("{NOTE_ON_DEFAULTS}{NO_LINGER}, so the run has the scenario's {linger_ms} ms. Java's client and librdkafka wait 5 ms")
+        });
     };
     let kept: Vec<_> = import.found.iter().filter(|(_, found)| found.place.as_ref() == Some(&place)).collect();
     let shown: Vec<String> = kept.iter().map(|(key, found)| format!("{key}={}", found.value.plain())).collect();
     import.changed.extend(kept.into_iter().map(|(key, _)| key.clone()));
-    (!shown.is_empty()).then(|| format!("{NOTE}what -F leaves out has the default of {client}: {}", shown.join(", ")))
+    (!shown.is_empty()).then(|| format!("{NOTE_ON_DEFAULTS}what -F leaves out has the default of {client}: {}", shown.join(", ")))
 }
 
 /// It gets the file, and has its defaults.

@@ -2,7 +2,7 @@
 
 use super::reader::Reader;
 use super::{Assignment, Backlog, Program, Scenario, Shape, Transactions};
-use crate::report::number;
+use crate::number::number;
 
 /// Most streams (producer and partition) times their readers, which limits the memory of the delivery check.
 const STREAMS_MAX: u64 = 8 << 20;

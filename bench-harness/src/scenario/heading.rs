@@ -3,7 +3,7 @@
 use coreline_wire::record::Compression;
 
 use super::{Acks, Assignment, GroupProtocol, KeyDistribution, Partitioner, Program, Scenario, Shape};
-use crate::report::number;
+use crate::number::number;
 
 /// Existing topics that a heading names.
 const NAMES_MAX: usize = 3;

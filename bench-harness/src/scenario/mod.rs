@@ -2,6 +2,7 @@
 //!
 //! `parse` reads files and overrides, and `reader` types their values. `settings`, `values`, `extent` and `neighbour` have the keys and
 //! their limits, `committed` the built-in scenarios. `heading` says what a scenario runs, and `show` prints it.
+//! `value_pool` has the values of a load whose records differ.
 //!
 //! Other files become keys of a scenario (`import`): OpenMessaging Benchmark's `workload` and `driver`, which are `yaml`, and the
 //! `client_settings` of a driver or of `-F`, with the `client_defaults` for what `-F` leaves out.
@@ -30,7 +31,7 @@ use std::sync::Arc;
 use coreline_wire::record::Compression;
 use nix::sys::signal::Signal;
 
-pub(crate) use client_defaults::{NO_LINGER, NOTE as NOTE_ON_DEFAULTS};
+pub(crate) use client_defaults::NO_LINGER;
 pub use committed::{COMMITTED, names};
 pub(crate) use driver::protection as driver_protection;
 pub use import::{ClientFiles, Named};

@@ -2,22 +2,20 @@
 
 mod search;
 
-use std::collections::BTreeMap;
-
-use serde::{Deserialize, Serialize};
-
 use crate::adapter::Server;
-use crate::conclusion::{Conclusion, Holds, backlog_slope, decide};
+use crate::conclusion::{backlog_slope, decide};
 use crate::error::BenchError;
 use crate::interrupt::{self, Flag};
-use crate::objective::{Figures, Latency, Objective, Outcome};
+use crate::objective::{Figures, Latency, Objective};
 use crate::result::RunResult;
+use crate::result::conclusion::{Conclusion, Holds};
 use crate::result::figures::metric;
+use crate::result::search::{Answer, Purpose, SloResult, Sure, Trial, Unmet};
 use crate::run::Progress;
 use crate::run::session::{self, Around};
 use crate::scenario::{Acks, Scenario, Shape};
 
-pub use search::{Answer, Purpose, Search, Step, Sure};
+pub use search::{Search, Step};
 
 /// Longest trial, seconds. High quantiles need long trials at low rates.
 const TRIAL_SECONDS_MAX: f64 = 300.0;
@@ -35,93 +33,6 @@ pub struct Plan {
     pub trial_s: u32,
     /// Seconds of warm-up before each trial but the first, which has the scenario's.
     pub warmup_s: u32,
-}
-
-/// One trial.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Trial {
-    /// Records per second that were scheduled.
-    pub rate: f64,
-    /// Seconds measured.
-    pub seconds: f64,
-    /// Its purpose.
-    pub purpose: Purpose,
-    /// Whether everything below held.
-    pub met: bool,
-    /// Whether it proves neither that nor a miss.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub cannot_tell: bool,
-    /// The objective's terms.
-    pub terms: Vec<Outcome>,
-    /// Acknowledged over scheduled.
-    pub delivered: f64,
-    /// Growth of the backlog, records per second; `None` with too few windows.
-    pub backlog_slope: Option<f64>,
-    /// Further reasons for its outcome.
-    pub reasons: Vec<String>,
-}
-
-impl Trial {
-    /// Its outcome.
-    pub fn holds(&self) -> Holds {
-        match (self.met, self.cannot_tell) {
-            (true, _) => Holds::Met,
-            (false, true) => Holds::CannotTell,
-            (false, false) => Holds::Missed,
-        }
-    }
-}
-
-/// A trial that did not meet the objective, with its explanation.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Unmet {
-    /// Records per second that were scheduled.
-    pub rate: f64,
-    /// Why it did not.
-    pub conclusion: Conclusion,
-}
-
-/// A finished search.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct SloResult {
-    /// Version of this schema.
-    pub schema: u32,
-    /// Name of the scenario.
-    pub scenario: String,
-    /// Its title.
-    pub title: String,
-    /// Durability of an acknowledgement.
-    pub durability: String,
-    /// Name of the target.
-    pub target: String,
-    /// The text of the objective.
-    pub objective: String,
-    /// The answer.
-    pub answer: Answer,
-    /// True if the search was interrupted.
-    pub interrupted: bool,
-    /// Why it ended without an answer, if the target failed.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub ended: Option<String>,
-    /// Every trial in order.
-    pub trials: Vec<Trial>,
-    /// The lowest rate that did not meet the objective.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub lowest_unmet: Option<Unmet>,
-    /// When it began, milliseconds since 1970.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub started_unix_ms: Option<i64>,
-    /// What the command line changed of the scenario.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub overrides: BTreeMap<String, String>,
-    /// As of a run's target.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub target_sha256: Option<String>,
-    /// The first 16 digits of the SHA-256 of this program's executable.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub tool_sha256: Option<String>,
-    /// Fingerprint of the host.
-    pub host: serde_json::Value,
 }
 
 /// Rejects an objective that this scenario cannot measure, before anything is started.

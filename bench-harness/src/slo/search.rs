@@ -1,7 +1,7 @@
 //! Which rate to try next: climb in doublings, bisect to 3 %, confirm at 90, 100 and 110 % three times each. A rate that was the highest
 //! allowed is tried three times in all: one successful trial is not enough. Pure.
 
-use serde::{Deserialize, Serialize};
+use crate::result::search::{Answer, Purpose, Sure};
 
 /// The bisection ends when the bounds are this close.
 pub(super) const TOLERANCE: f64 = 1.03;
@@ -11,18 +11,6 @@ pub(super) const CONFIRMATIONS: usize = 3;
 const SHARES: [f64; 3] = [0.9, 1.0, 1.1];
 /// Most trials before the confirmation, for targets with random results.
 const TRIALS_MAX: usize = 60;
-
-/// What a trial is for.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Purpose {
-    /// Finding bounds.
-    Climb,
-    /// Narrowing them.
-    Bisect,
-    /// Confirming a share of the rate found.
-    Confirm(f64),
-}
 
 /// What to do next.
 #[derive(Clone, Debug, PartialEq)]
@@ -36,33 +24,6 @@ pub enum Step {
     },
     /// The search is over.
     Done(Answer),
-}
-
-/// What the search found.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Answer {
-    /// The highest rate that is claimed, records per second; `None` when the objective was missed at every rate.
-    pub rate: Option<f64>,
-    /// The confidence.
-    pub sure: Sure,
-    /// Confirmations: share of the rate found, trials that met the objective, trials.
-    pub confirmed: Vec<(f64, usize, usize)>,
-    /// The reason, for people.
-    pub why: String,
-}
-
-/// The confidence of an answer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Sure {
-    /// 90 % met it always, 100 % mostly, 110 % mostly not: a limit, and here.
-    Confirmed,
-    /// The objective was met up to the highest rate that was tried: the limit is somewhere above.
-    LowerBound,
-    /// The confirmation does not agree with the search: the rate is what held, and the limit is not sharp.
-    Unsteady,
-    /// No rate met it.
-    Never,
 }
 
 /// The state of a search.

@@ -6,6 +6,7 @@
 
 pub(crate) mod measured;
 mod pauses;
+pub(crate) mod sampled;
 mod scrape;
 
 use std::collections::BTreeMap;

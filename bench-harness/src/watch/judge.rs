@@ -7,13 +7,14 @@ use coreline_text::figures::list;
 use super::Settings;
 use super::evidence::{Cause, Evidence, Finding, Yardstick};
 use super::ledger::Period;
-use crate::admin::node_samples::{Sampled, Unsampled};
-use crate::conclusion::{Conclusion, conclude};
+use crate::conclusion::conclude;
 use crate::objective::{Count, Figure, Objective, Term};
 use crate::report::utc;
+use crate::result::conclusion::Conclusion;
 use crate::result::figures::metric;
 use crate::result::{ConsumerDelivery, Counts, RunResult};
 use crate::stages::measured::is_mixed;
+use crate::stages::sampled::{Sampled, Unsampled};
 
 /// What the watcher has seen itself comes before the nodes' stages if it explains this share of the bad records.
 const MOST: f64 = 0.5;

@@ -167,7 +167,7 @@ impl Keeper {
         }
         let seed = &seeds[place - nodes.len()];
         let access = self.settings.access.as_ref().map(|access| names::access_to(seed, access));
-        let reached = names::reach(seed, access.as_ref(), &self.flag, Admin::connect_briefly);
+        let reached = Admin::reach(seed, access.as_ref(), &self.flag, Admin::connect_briefly);
         reached.map(|(admin, _)| admin).map_err(|error| obstacle::at(seed, &error))
     }
 

@@ -10,9 +10,9 @@ use coreline_status::latency::BOUNDS_US;
 
 use super::placement::Spare;
 use crate::client::obstacle::Obstacle;
-use crate::conclusion::Holds;
 use crate::load::cells::Part;
 use crate::objective::{Comparison, Figure, Objective, Term};
+use crate::result::conclusion::Holds;
 use crate::result::figures::metric;
 use crate::result::merge::{add_histograms, add_nodes};
 use crate::result::{ByNode, Measured, Metric};

@@ -42,19 +42,21 @@ use ledger::{Ledger, Period};
 use roster::{Roster, Standing};
 use trickle::Trickle;
 
-use crate::admin::node_samples::{Asking, Sampled, Subject, Unsampled};
+use crate::admin::node_samples::{Asking, Subject};
 use crate::admin::promise::Replicas;
 use crate::client::obstacle::Obstacle;
 use crate::client::stream::Tls;
 use crate::client::topology::Topology;
 use crate::clock::{now_ns, unix_ms};
-use crate::conclusion::{Holds, decide};
+use crate::conclusion::decide;
 use crate::error::BenchError;
 use crate::guard::{DiskWatch, Extent, Guard, UNWATCHED_BYTES_MAX};
 use crate::interrupt::{self, Flag};
 use crate::objective::Objective;
 use crate::report::utc;
+use crate::result::conclusion::Holds;
 use crate::scenario::Scenario;
+use crate::stages::sampled::{Sampled, Unsampled};
 
 /// Its client id, and the beginning of its topic's name.
 pub(crate) const NAME: &str = "coreline-bench-watch";
@@ -110,7 +112,7 @@ fn locked<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
 /// Runs until the flag is raised. It fails only for an error of this host, if the cluster refuses its first requests, or
 /// before its topic fills a disk.
 pub(crate) fn run(settings: Settings, listener: TcpListener, flag: &Flag) -> Result<(), BenchError> {
-    crate::client::rename(NAME);
+    crate::identity::rename(NAME);
     let address = listener.local_addr().map_err(|error| BenchError::host("--listen", error))?;
     let Settings { objective, rate, period_s, timeout_s, .. } = &settings;
     log(&format!("watching {} with {rate} records/s, judged every {period_s} s; metrics on http://{address}/metrics", objective.text));

@@ -6,8 +6,9 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use coreline_bench::compare::{Block, CompareResult, Level, Levels, Measured, Side, blocks};
+use coreline_bench::compare::blocks;
 use coreline_bench::report::{html, html_compare};
+use coreline_bench::result::comparison::{Block, CompareResult, Level, Levels, Measured, Side};
 use coreline_bench::result::{Metric, Phase, RunResult, Verdict, Window};
 use coreline_bench::stats::latency::{Latency, Recorder};
 use coreline_bench::stats::{self, Better};
@@ -124,8 +125,9 @@ fn sample_levels() -> CompareResult {
     let mut result = sample_compare();
     let percents = [30, 60, 90];
     let row = result.rows[0].clone();
-    let at = |percent: u32| coreline_bench::compare::Row { level: Some(percent), a: Some(f64::from(percent) * 9.0), ..row.clone() };
-    let p50 = |percent: u32| coreline_bench::compare::Row { figure: "produce p50 us".into(), ..at(percent) };
+    let at =
+        |percent: u32| coreline_bench::result::comparison::Row { level: Some(percent), a: Some(f64::from(percent) * 9.0), ..row.clone() };
+    let p50 = |percent: u32| coreline_bench::result::comparison::Row { figure: "produce p50 us".into(), ..at(percent) };
     result.rows = percents.iter().flat_map(|percent| [p50(*percent), at(*percent)]).collect();
     let on = |block: &Measured, percent: u32| Measured { block: Block { level: Some(percent), ..block.block }, ..block.clone() };
     result.blocks = percents.iter().flat_map(|percent| result.blocks.iter().map(|block| on(block, *percent)).collect::<Vec<_>>()).collect();
@@ -154,7 +156,7 @@ fn sample_compare() -> CompareResult {
     };
     let pairs: Vec<(f64, f64)> = (0..6).map(|i| (100.0, 30.0 + f64::from(i))).collect();
     let ratio = stats::ratio(&pairs, 1);
-    let row = |figure: &str, better| coreline_bench::compare::Row {
+    let row = |figure: &str, better| coreline_bench::result::comparison::Row {
         figure: figure.into(),
         level: None,
         better,

@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 
-use coreline_bench::conclusion::Holds;
+use coreline_bench::result::conclusion::Holds;
 use coreline_bench::result::{Metric, RunResult};
 use coreline_testkit::PATIENCE;
 use coreline_testkit::broker::{self, Broker};

@@ -5,9 +5,8 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use coreline_bench::floor::Route;
-use coreline_bench::floor::promise::Promise;
 use coreline_bench::result::RunResult;
+use coreline_bench::result::floor::{Promise, Route};
 use coreline_testkit::PATIENCE;
 use coreline_testkit::process::{self, Ended};
 use coreline_testkit::turn;

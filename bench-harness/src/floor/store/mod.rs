@@ -19,33 +19,10 @@ mod logs_state;
 #[cfg(test)]
 mod tests;
 
-use std::fmt;
-
 pub(super) use disk::Disk;
 pub(super) use logs_state::{LogsState, Sizes};
-use serde::{Deserialize, Serialize};
 
-/// How the storing floor writes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, clap::ValueEnum)]
-#[serde(rename_all = "lowercase")]
-pub enum Route {
-    /// Flushed before the answer: to a journal, and later to each partition's file.
-    Twice,
-    /// Flushed before the answer: a partition's whole blocks straight to its file if it has 32 KiB, and the rest to the journal.
-    Placed,
-    /// Unflushed: answers at once, writes pieces of 1 MiB or more, and flushes every second.
-    Behind,
-}
-
-impl fmt::Display for Route {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Route::Twice => "twice",
-            Route::Placed => "placed",
-            Route::Behind => "behind",
-        })
-    }
-}
+use crate::result::floor::Route;
 
 /// A partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

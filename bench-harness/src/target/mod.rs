@@ -1,5 +1,7 @@
 //! `Target`: the interface of a server under test. The adapters that start processes implement it.
 
+pub(crate) mod contact;
+
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 

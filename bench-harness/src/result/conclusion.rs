@@ -1,0 +1,55 @@
+//! `Conclusion`: what a run says about an objective.
+
+use serde::{Deserialize, Serialize};
+
+use crate::objective::Outcome;
+
+/// The answer to "does it hold?".
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Holds {
+    /// Every term held, and the server kept up.
+    Met,
+    /// A term did not hold, or the server lost records or fell behind.
+    Missed,
+    /// The run proves neither.
+    CannotTell,
+}
+
+impl Holds {
+    /// For people.
+    pub fn words(self) -> &'static str {
+        match self {
+            Holds::Met => "met",
+            Holds::Missed => "missed",
+            Holds::CannotTell => "cannot tell",
+        }
+    }
+}
+
+/// What a run says about an objective.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Conclusion {
+    /// The text of the objective.
+    pub objective: String,
+    /// The answer.
+    pub holds: Holds,
+    /// Each term with its measured value.
+    pub terms: Vec<Outcome>,
+    /// What else made it miss, or what keeps the run from telling and what would make it tell.
+    pub reasons: Vec<String>,
+    /// Where the time of a missed latency went, in sentences.
+    pub time: Vec<String>,
+    /// What is known of the nodes' hosts and bears on that, in sentences.
+    pub hosts: Vec<String>,
+    /// The cause in `time` as one word: one of `coreline cluster latency --json`, or `settings`, `slow_consumers`, `outside` or
+    /// `not_explained`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cause: Option<String>,
+    /// The node that it points to.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node: Option<i32>,
+    /// What the answer does not cover.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notes: Vec<String>,
+}

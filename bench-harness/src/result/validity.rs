@@ -1,0 +1,31 @@
+//! `Verdict`: whether a result is valid, and the words by which its reasons and notes are recognised.
+
+use serde::{Deserialize, Serialize};
+
+/// Beginning of the reason that concerns only the load generator.
+pub(crate) const LATE: &str = "the generator was late";
+/// Part of the reason that the schedule was not kept.
+pub(crate) const UNSENT: &str = "of the schedule was sent";
+/// Beginning of a note about the defaults of the client whose file `-F` names.
+pub(crate) const NOTE_ON_DEFAULTS: &str = "client settings: ";
+
+/// Whether a result is valid.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Verdict {
+    /// False if there is a reason below.
+    pub valid: bool,
+    /// Why it is invalid.
+    pub reasons: Vec<String>,
+    /// Notes that do not make the result invalid.
+    pub notes: Vec<String>,
+}
+
+/// Whether the load generator was late.
+pub fn is_late(verdict: &Verdict) -> bool {
+    verdict.reasons.iter().any(|reason| reason.starts_with(LATE))
+}
+
+/// Whether a run is invalid only because the load generator was late.
+pub fn is_only_late(verdict: &Verdict) -> bool {
+    !verdict.reasons.is_empty() && verdict.reasons.iter().all(|reason| reason.starts_with(LATE))
+}
