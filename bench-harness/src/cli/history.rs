@@ -6,7 +6,8 @@ use clap::Args;
 
 use super::{check_writable, print, to_json, write_files};
 use crate::error::{BenchError, EXIT_OK};
-use crate::{history, report};
+use crate::history;
+use crate::report;
 
 #[derive(Args)]
 pub(super) struct Arguments {

@@ -8,12 +8,14 @@ use super::progress::Live;
 use super::{ScenarioArguments, ServerArguments, interrupt};
 use crate::adapter::Spec;
 use crate::error::BenchError;
+use crate::guard;
 use crate::hosts::{self, Job, Ssh};
 use crate::interrupt::is_raised;
 use crate::objective::Objective;
 use crate::result::RunResult;
+use crate::run;
 use crate::scenario::{self, Scenario};
-use crate::{guard, run, units};
+use crate::units;
 
 // A doc comment would replace the help of the command.
 #[derive(Args)]

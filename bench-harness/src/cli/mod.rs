@@ -24,13 +24,15 @@ use coreline_tuning::manual;
 use serde::Serialize;
 
 use crate::adapter::{Server, Spec, Surroundings, supervise};
+use crate::cost;
+use crate::cpus;
 use crate::disk::{self, Disk, Layout};
 use crate::error::{BenchError, EXIT_INTERRUPTED, EXIT_OK};
 use crate::guard::Consent;
 use crate::interrupt::Flag;
 use crate::run::session::Around;
 use crate::scenario::{self, ClientFiles, Named, Overrides, Scenario};
-use crate::{cost, cpus, units};
+use crate::units;
 
 /// Schema of the JSON output.
 const SCHEMA: &str = include_str!("../../schema/result-v1.json");

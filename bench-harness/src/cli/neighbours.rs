@@ -9,14 +9,18 @@ use super::progress::Live;
 use super::{ServerArguments, TargetArguments, check_writable, interrupt, print, spec, to_json, write_files};
 use crate::adapter::{Secured, Server, Spec, Surroundings};
 use crate::clock::unix_ms;
+use crate::cost;
+use crate::cpus;
 use crate::error::{BenchError, EXIT_CANNOT_TELL, EXIT_INTERRUPTED, EXIT_OK, EXIT_TARGET};
 use crate::guard::{Consent, Guard};
 use crate::interrupt::{Flag, is_raised, on_thread};
 use crate::neighbours::{self, Listener, PARTITIONS_PER_TOPIC, Plan, Subject};
+use crate::probe;
+use crate::report;
 use crate::result::SCHEMA;
 use crate::result::neighbours::{Kind, NeighboursResult};
 use crate::target::Target;
-use crate::{cost, cpus, probe, report, units};
+use crate::units;
 
 /// Most targets of a run. All are prepared before the first is measured.
 const TARGETS_MAX: usize = 8;

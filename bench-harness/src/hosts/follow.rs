@@ -12,11 +12,13 @@ use super::clocks::Moment;
 use super::line::{Heard, Line, Mouth};
 use super::messages::{Cue, Done, Failure, Order, Program, Report, Second, Stages, Task};
 use crate::adapter::Server;
+use crate::cpus;
 use crate::error::{BenchError, EXIT_USAGE};
 use crate::interrupt::{self, Flag, LOOK};
+use crate::probe;
 use crate::run::session::{self, Around};
 use crate::run::{self, Cues, Progress};
-use crate::{cpus, probe, scenario};
+use crate::scenario;
 
 /// Without a leader, a run gets so long to delete its topics.
 const LAST_WAIT: Duration = Duration::from_secs(30);

@@ -10,9 +10,10 @@ use serde::Serialize;
 use crate::client::poll::Poll;
 use crate::clock::now_ns;
 use crate::cost::{HostCounts, steal_ticks};
+use crate::cpus;
+use crate::interrupt;
 use crate::stats::latency::{Latency, Recorder};
 use crate::stats::quiet::{Quiet, Sieve};
-use crate::{cpus, interrupt};
 
 /// The parameters.
 #[derive(Clone, Debug)]

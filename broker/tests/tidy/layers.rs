@@ -258,6 +258,48 @@ const STORAGE_LAYERS: &[&[&str]] = &[
     &["aside", "config", "error", "limits", "notify", "planted", "tally"],
 ];
 
+pub(crate) const BENCH_RULE: &str = "Inside the load tester every folder is a layer of its own and uses only those below it, as BENCH_LAYERS \
+says. Results, figures and reports depend on nothing that runs a load. Think: a type that a result holds belongs in result/, and the code \
+that fills it stays above.";
+
+/// Layers from the top. A file outside a folder may share one with others; a folder may not.
+const BENCH_LAYERS: &[&[&str]] = &[
+    &["main"],
+    &["cli"],
+    &["watch"],
+    &["hosts"],
+    &["neighbours"],
+    &["compare"],
+    &["slo"],
+    &["run"],
+    &["load"],
+    &["tool"],
+    &["floor"],
+    &["adapter"],
+    &["disk"],
+    &["scenario"],
+    &["guard"],
+    &["target"],
+    &["admin"],
+    &["client"],
+    &["probe"],
+    // Nothing from here on runs a load.
+    &["conclusion"],
+    &["report"],
+    &["history"],
+    &["result"],
+    &["stages"],
+    &["cost"],
+    &["objective"],
+    &["stats"],
+    &["clock", "cpus", "error", "identity", "interrupt", "number", "units"],
+];
+
+/// Checks every use of one module of the load tester by another.
+pub(crate) fn bench_modules(sources: &[Source]) -> Vec<String> {
+    modules(sources, "bench-harness/src/", BENCH_LAYERS)
+}
+
 /// Names after `crate::` or `coreline_dataplane::`, whose modules are layers of the broker too.
 /// Also inside `use crate::{a, b::c};` on one or many lines.
 fn module_uses(source: &Source) -> Vec<(usize, String)> {
@@ -387,6 +429,14 @@ mod tests {
         assert_eq!(up("storage/src/log/read/reader.rs", "use crate::Store;\n"), 1, "a root export hides the arrow");
         assert_eq!(up("storage/src/log/read/reader.rs", "use crate::journal::Ticket;\nuse crate::io::Disk;\n"), 0);
         assert_eq!(up("storage/src/brand_new.rs", ""), 1, "a module without a layer is found");
+    }
+
+    #[test]
+    fn a_result_that_uses_the_load_is_found() {
+        let up = |path: &str, text: &str| bench_modules(&[Source::new(path, text)]).len();
+        assert_eq!(up("bench-harness/src/result/figures.rs", "use crate::run::Progress;\n"), 1);
+        assert_eq!(up("bench-harness/src/report/terminal.rs", "let x = crate::compare::blocks(1, 0);\n"), 1);
+        assert_eq!(up("bench-harness/src/run/mod.rs", "use crate::result::RunResult;\n"), 0);
     }
 
     #[test]

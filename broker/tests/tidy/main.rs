@@ -68,6 +68,11 @@ fn storage_modules_depend_downwards_only() {
 }
 
 #[test]
+fn bench_modules_depend_downwards_only() {
+    check(layers::BENCH_RULE, layers::bench_modules(&workspace()));
+}
+
+#[test]
 fn only_shells_do_io() {
     check(layers::IO_RULE, each(&workspace(), layers::io_homes));
 }
