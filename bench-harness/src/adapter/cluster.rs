@@ -6,7 +6,7 @@ use std::{fs, io};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use super::recipe::{Place, Recipe, free_ports};
+use super::recipe::{Recipe, ServerHome, free_ports};
 use crate::error::BenchError;
 
 /// The option of a target that gives its number of nodes.
@@ -30,20 +30,20 @@ const KEEP_NODE: &str = r#"node() {
 type Settings = Vec<(String, String)>;
 
 /// Makes the settings of a node from its index, its place, and the addresses at which the nodes reach each other.
-pub(super) type Membership = fn(usize, &Place, &[String]) -> Settings;
+pub(super) type Membership = fn(usize, &ServerHome, &[String]) -> Settings;
 
 /// The settings of a Coreline node.
-pub(super) fn coreline(index: usize, _: &Place, addresses: &[String]) -> Settings {
+pub(super) fn coreline(index: usize, _: &ServerHome, addresses: &[String]) -> Settings {
     vec![("cluster.listen".into(), addresses[index].clone()), ("cluster.join".into(), addresses.join(","))]
 }
 
 /// The settings of a Kafka node that is broker and controller. Topics get as many replicas as Coreline gives them.
-pub(super) fn kafka(index: usize, place: &Place, addresses: &[String]) -> Settings {
+pub(super) fn kafka(index: usize, home: &ServerHome, addresses: &[String]) -> Settings {
     let voters: Vec<String> = (1..).zip(addresses).map(|(id, address)| format!("{id}@{address}")).collect();
     let replicas = addresses.len().min(3);
     let settings = [
         ("node.id", (index + 1).to_string()),
-        ("listeners", format!("PLAINTEXT://127.0.0.1:{},CONTROLLER://{}", place.port, addresses[index])),
+        ("listeners", format!("PLAINTEXT://127.0.0.1:{},CONTROLLER://{}", home.port, addresses[index])),
         ("controller.quorum.voters", voters.join(",")),
         ("default.replication.factor", replicas.to_string()),
         ("offsets.topic.replication.factor", replicas.to_string()),
@@ -57,48 +57,47 @@ pub(super) fn kafka(index: usize, place: &Place, addresses: &[String]) -> Settin
 /// The recipe of a target. `node` makes that of one node from its place and its settings.
 pub(super) fn recipe(
     settings: &[(String, String)],
-    place: &Place,
+    home: &ServerHome,
     membership: Membership,
-    node: impl Fn(&[(String, String)], &Place) -> Result<Recipe, BenchError>,
+    node: impl Fn(&[(String, String)], &ServerHome) -> Result<Recipe, BenchError>,
 ) -> Result<Recipe, BenchError> {
     let (option, settings): (Settings, Settings) = settings.iter().cloned().partition(|(key, _)| key == NODES);
     let count = option.last().and_then(|(_, count)| count.parse().ok()).unwrap_or(1);
     if count == 1 {
-        return node(&settings, place);
+        return node(&settings, home);
     }
-    let ports = free_ports(3 * count, &[place.port, place.second_port])?;
-    let place_of = |index: usize| Place {
-        dir: node_dir(place, index),
-        data: place.data.join(format!("node-{index}")),
-        port: if index == 0 { place.port } else { ports[3 * index] },
+    let ports = free_ports(3 * count, &[home.port, home.second_port])?;
+    let home_of = |index: usize| ServerHome {
+        dir: node_dir(home, index),
+        data: home.data.join(format!("node-{index}")),
+        port: if index == 0 { home.port } else { ports[3 * index] },
         second_port: ports[3 * index + 1],
     };
     let addresses: Vec<String> = (0..count).map(|index| format!("127.0.0.1:{}", ports[3 * index + 2])).collect();
     let mut recipes = Vec::new();
     for index in 0..count {
-        let place = place_of(index);
-        fs::create_dir_all(&place.dir).map_err(|error| BenchError::host(format!("making {}", place.dir.display()), error))?;
-        let own = membership(index, &place, &addresses);
-        let mut recipe = node(&[own.clone(), settings.clone()].concat(), &place)?;
+        let home = home_of(index);
+        fs::create_dir_all(&home.dir).map_err(|error| BenchError::host(format!("making {}", home.dir.display()), error))?;
+        let own = membership(index, &home, &addresses);
+        let mut recipe = node(&[own.clone(), settings.clone()].concat(), &home)?;
         recipe.settings.retain(|setting| !own.contains(setting));
         recipes.push(recipe);
     }
     let formats: Option<Vec<String>> = recipes.iter().map(|recipe| recipe.format.as_deref().map(line)).collect();
-    let start = |(index, recipe): (usize, &Recipe)| {
-        format!("node {} {} & ", line(&[place_of(index).dir.display().to_string()]), line(&recipe.argv))
-    };
+    let start =
+        |(index, recipe): (usize, &Recipe)| format!("node {} {} & ", line(&[home_of(index).dir.display().to_string()]), line(&recipe.argv));
     let starts: String = recipes.iter().enumerate().map(start).collect();
     let mut all = recipes.swap_remove(0);
     // SIGTERM interrupts the first `wait`, and the nodes get it too.
     all.argv = shell(format!("{KEEP_NODE}\ntrap : TERM; {starts}wait; wait"));
     all.format = formats.map(|formats| shell(formats.join(" && ")));
-    all.other_ports = (1..count).map(|index| place_of(index).port).collect();
+    all.other_ports = (1..count).map(|index| home_of(index).port).collect();
     all.settings.extend(option);
     Ok(all)
 }
 
-fn node_dir(place: &Place, index: usize) -> PathBuf {
-    place.dir.join(format!("node-{index}"))
+fn node_dir(home: &ServerHome, index: usize) -> PathBuf {
+    home.dir.join(format!("node-{index}"))
 }
 
 fn pid_of(dir: &Path) -> Option<Pid> {
@@ -106,8 +105,8 @@ fn pid_of(dir: &Path) -> Option<Pid> {
 }
 
 /// Sends a signal to one node.
-pub(super) fn fail(place: &Place, index: usize, signal: Signal) -> io::Result<()> {
-    let dir = node_dir(place, index);
+pub(super) fn fail(home: &ServerHome, index: usize, signal: Signal) -> io::Result<()> {
+    let dir = node_dir(home, index);
     let pid = pid_of(&dir).ok_or_else(|| io::Error::other("it does not run"))?;
     if signal != Signal::SIGSTOP {
         fs::write(dir.join("down"), "")?;
@@ -116,8 +115,8 @@ pub(super) fn fail(place: &Place, index: usize, signal: Signal) -> io::Result<()
 }
 
 /// Undoes [`fail`]; false while the node is still shutting down.
-pub(super) fn revive(place: &Place, index: usize, signal: Signal) -> io::Result<bool> {
-    let dir = node_dir(place, index);
+pub(super) fn revive(home: &ServerHome, index: usize, signal: Signal) -> io::Result<bool> {
+    let dir = node_dir(home, index);
     match pid_of(&dir) {
         Some(pid) if signal == Signal::SIGSTOP => kill(pid, Signal::SIGCONT)?,
         Some(_) => return Ok(false),
@@ -142,14 +141,14 @@ mod tests {
     #[test]
     fn each_node_gets_its_own_place_and_the_addresses_of_all() {
         let dir = tempfile::tempdir().expect("a directory");
-        let place = Place { dir: dir.path().into(), data: dir.path().join("it's $data"), port: 1, second_port: 2 };
-        let node = |settings: &[(String, String)], place: &Place| {
+        let home = ServerHome { dir: dir.path().into(), data: dir.path().join("it's $data"), port: 1, second_port: 2 };
+        let node = |settings: &[(String, String)], home: &ServerHome| {
             let words: Vec<String> = settings.iter().map(|(_, value)| value.clone()).collect();
-            let argv = vec!["echo".into(), format!("{}|{}", place.data.display(), words.join("|"))];
+            let argv = vec!["echo".into(), format!("{}|{}", home.data.display(), words.join("|"))];
             Ok(Recipe { argv, settings: settings.to_vec(), ..Recipe::default() })
         };
         let settings = [("shards".to_string(), "1".to_string()), (NODES.to_string(), "3".to_string())];
-        let all = recipe(&settings, &place, coreline, node).expect("a recipe");
+        let all = recipe(&settings, &home, coreline, node).expect("a recipe");
         assert_eq!((&all.settings[..], all.other_ports.len()), (&settings[..], 2));
         let printed = std::process::Command::new(&all.argv[0]).args(&all.argv[1..]).output().expect("a shell").stdout;
         let printed = String::from_utf8(printed).expect("text");

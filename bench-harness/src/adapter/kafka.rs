@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use super::recipe::{Place, Recipe};
+use super::recipe::{Recipe, ServerHome};
 use super::{fetch, tls};
 use crate::error::BenchError;
 use crate::interrupt::Flag;
@@ -34,7 +34,7 @@ pub(super) fn recipe(
     settings: &[(String, String)],
     heap: &str,
     durable: bool,
-    place: &Place,
+    home: &ServerHome,
     flag: &Flag,
 ) -> Result<Recipe, BenchError> {
     let libs = match libs {
@@ -48,11 +48,11 @@ pub(super) fn recipe(
     }
     chosen.extend(settings.iter().cloned());
     let write = |name: &str, text: &str| {
-        let path = place.dir.join(name);
+        let path = home.dir.join(name);
         fs::write(&path, text).map_err(|error| BenchError::host(format!("writing {}", path.display()), error))?;
         Ok::<String, BenchError>(path.display().to_string())
     };
-    let properties = write("server.properties", &properties(place, &chosen))?;
+    let properties = write("server.properties", &properties(home, &chosen))?;
     let logging = write("log4j2.xml", LOGGING)?;
     let java = |heap: &[String], main: &str, arguments: &[&str]| {
         let mut argv = vec!["java".to_string()];
@@ -76,8 +76,8 @@ pub(super) fn recipe(
     })
 }
 
-fn properties(place: &Place, chosen: &[(String, String)]) -> String {
-    let Place { data, port, second_port, .. } = place;
+fn properties(home: &ServerHome, chosen: &[(String, String)]) -> String {
+    let ServerHome { data, port, second_port, .. } = home;
     let mut text = format!(
         "listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{second_port}\nadvertised.listeners=PLAINTEXT://127.0.0.1:{port}\n\
          controller.quorum.voters=1@127.0.0.1:{second_port}\nlog.dirs={}\n",
@@ -86,7 +86,7 @@ fn properties(place: &Place, chosen: &[(String, String)]) -> String {
     // The last line of a key counts, so the user's settings come last.
     let mut needed: Vec<_> = NEEDED.iter().map(|(key, value)| (*key, value.to_string())).collect();
     if tls::cipher(chosen).is_some() {
-        needed.extend(tls::kafka(place));
+        needed.extend(tls::kafka(home));
     }
     let chosen = chosen.iter().filter(|(key, _)| key != tls::TLS).map(|(key, value)| (key.as_str(), value.clone()));
     for (key, value) in needed.into_iter().chain(chosen) {
@@ -120,8 +120,8 @@ mod tests {
 
     #[test]
     fn what_was_asked_for_comes_after_what_is_needed() {
-        let place = Place { dir: "/x".into(), data: "/x/data".into(), port: 1, second_port: 2 };
-        let text = properties(&place, &[("node.id".into(), "7".into())]);
+        let home = ServerHome { dir: "/x".into(), data: "/x/data".into(), port: 1, second_port: 2 };
+        let text = properties(&home, &[("node.id".into(), "7".into())]);
         let ids: Vec<&str> = text.lines().filter(|line| line.starts_with("node.id=")).collect();
         assert_eq!(ids, ["node.id=1", "node.id=7"], "of equal keys the last line counts");
         assert!(text.contains("listeners=PLAINTEXT://127.0.0.1:1,CONTROLLER://127.0.0.1:2\n"), "{text}");

@@ -12,7 +12,7 @@ use nix::sys::signal::Signal;
 use tempfile::TempDir;
 
 use super::logins::{self, LoginListener};
-use super::recipe::{Place, Recipe, free_ports};
+use super::recipe::{Recipe, ServerHome, free_ports};
 use super::supervise::{Launch, Supervisor};
 use super::{Spec, Surroundings, cluster, kafka, tls};
 use crate::client::stream::Tls;
@@ -69,7 +69,7 @@ pub struct Local {
     bootstrap: String,
     tls: Option<Tls>,
     logins: Option<LoginListener>,
-    place: Place,
+    home: ServerHome,
     recipe: Recipe,
     // In this order: the supervisor stops the server, then its control group and its directory can be removed.
     supervisor: Supervisor,
@@ -86,29 +86,29 @@ impl Local {
         let dir = dir.map_err(|error| BenchError::host(format!("making a directory in {}", around.data_root.display()), error))?;
         let ports = free_ports(2, &[])?;
         let (port, second_port) = (ports[0], ports[1]);
-        let place = Place { dir: dir.path().to_path_buf(), data: dir.path().join("data"), port, second_port };
+        let home = ServerHome { dir: dir.path().to_path_buf(), data: dir.path().join("data"), port, second_port };
         let mut bootstrap = format!("127.0.0.1:{port}");
-        let tls = tls::cipher(spec.settings()).map(|cipher| tls::prepare(&place, cipher)).transpose()?;
-        let logins = if wants_logins { logins::prepare(spec, &place)? } else { None };
+        let tls = tls::cipher(spec.settings()).map(|cipher| tls::prepare(&home, cipher)).transpose()?;
+        let logins = if wants_logins { logins::prepare(spec, &home)? } else { None };
         let of_logins = logins.as_ref().map_or(&[][..], |listener| &listener.settings);
         let settings = [of_logins, spec.settings()].concat();
         let mut recipe = match spec {
             Spec::Coreline { path, .. } => {
-                cluster::recipe(&settings, &place, cluster::coreline, |settings, place| coreline(path.as_deref(), settings, place, around))?
+                cluster::recipe(&settings, &home, cluster::coreline, |settings, home| coreline(path.as_deref(), settings, home, around))?
             }
-            Spec::Kafka { libs, heap, durable, .. } => cluster::recipe(&settings, &place, cluster::kafka, |settings, place| {
-                kafka::recipe(libs.as_deref().or(around.kafka_libs.as_deref()), settings, heap, *durable, place, &around.flag)
+            Spec::Kafka { libs, heap, durable, .. } => cluster::recipe(&settings, &home, cluster::kafka, |settings, home| {
+                kafka::recipe(libs.as_deref().or(around.kafka_libs.as_deref()), settings, heap, *durable, home, &around.flag)
             })?,
             Spec::Floor | Spec::StoringFloor(_) => {
                 let mut argv = vec![around.program.display().to_string(), "floor".into(), "--listen".into(), bootstrap.clone()];
                 if let Spec::StoringFloor(route) = spec {
-                    argv.extend(["--store".into(), route.to_string(), "--dir".into(), place.data.display().to_string()]);
+                    argv.extend(["--store".into(), route.to_string(), "--dir".into(), home.data.display().to_string()]);
                 }
                 Recipe { argv, sha256: probe::own_sha256(), ..Recipe::default() }
             }
             Spec::Command { command, address } => {
                 bootstrap = address.clone().unwrap_or(bootstrap);
-                shell(command, &place, &around.flag)
+                shell(command, &home, &around.flag)
             }
             Spec::Address(address) | Spec::Secured { address, .. } => {
                 return Err(BenchError::target(address, "this program does not start a running server"));
@@ -130,21 +130,21 @@ impl Local {
         let launch = Launch {
             argv: recipe.argv.clone(),
             environment: recipe.environment.clone(),
-            log: place.dir.join("server.log"),
+            log: home.dir.join("server.log"),
             cgroups,
-            dir: place.dir.clone(),
+            dir: home.dir.clone(),
             cpus: around.server_cpus.clone(),
         };
         let supervisor = Supervisor::spawn(&around.program, &launch).map_err(|error| BenchError::host("starting a supervisor", error))?;
         let mut local =
-            Local { name, bootstrap, tls, logins, place, recipe, supervisor, watch, _memory: memory, flag: Arc::clone(&around.flag), dir };
+            Local { name, bootstrap, tls, logins, home, recipe, supervisor, watch, _memory: memory, flag: Arc::clone(&around.flag), dir };
         local.make_data()?;
         Ok(local)
     }
 
     /// Its directories and ports.
-    pub fn place(&self) -> &Place {
-        &self.place
+    pub fn home(&self) -> &ServerHome {
+        &self.home
     }
 
     /// `HOST:PORT` and TLS of its second listener, if it has one.
@@ -161,7 +161,7 @@ impl Local {
     pub(crate) fn io(&self) -> Option<String> {
         const BYTES_MAX: u64 = 64 * 1024;
         let mut bytes = Vec::new();
-        fs::File::open(self.place.dir.join("server.log")).ok()?.take(BYTES_MAX).read_to_end(&mut bytes).ok()?;
+        fs::File::open(self.home.dir.join("server.log")).ok()?.take(BYTES_MAX).read_to_end(&mut bytes).ok()?;
         let log = String::from_utf8_lossy(&bytes);
         let (_, rest) = log.split_once("I/O mode: ")?;
         Some(rest.chars().take_while(char::is_ascii_lowercase).collect())
@@ -225,17 +225,17 @@ impl Local {
 
     /// The last lines of its log.
     pub fn log_end(&self) -> String {
-        last_lines(&self.place.dir.join("server.log"), LOG_LINES_SHOWN)
+        last_lines(&self.home.dir.join("server.log"), LOG_LINES_SHOWN)
     }
 
     fn index_of(&self, address: SocketAddr) -> Result<usize, BenchError> {
-        let index = std::iter::once(&self.place.port).chain(&self.recipe.other_ports).position(|port| *port == address.port());
+        let index = std::iter::once(&self.home.port).chain(&self.recipe.other_ports).position(|port| *port == address.port());
         index.ok_or_else(|| BenchError::target(&self.name, format!("none of its nodes listens on {address}")))
     }
 
     fn make_data(&mut self) -> Result<(), BenchError> {
-        let failed = |error| BenchError::host(format!("making {}", self.place.data.display()), error);
-        fs::create_dir_all(&self.place.data).map_err(failed)?;
+        let failed = |error| BenchError::host(format!("making {}", self.home.data.display()), error);
+        fs::create_dir_all(&self.home.data).map_err(failed)?;
         let Some((program, arguments)) = self.recipe.format.as_ref().and_then(|argv| argv.split_first()) else { return Ok(()) };
         let out = interrupt::output(std::process::Command::new(program).args(arguments), &self.flag);
         interrupt::check(&self.flag)?;
@@ -310,7 +310,7 @@ impl Target for Local {
     }
 
     fn data_dir(&self) -> Option<PathBuf> {
-        Some(self.place.data.clone())
+        Some(self.home.data.clone())
     }
 
     fn unasked_end(&mut self) -> Option<String> {
@@ -322,12 +322,12 @@ impl Target for Local {
     }
 
     fn fail_node(&mut self, address: SocketAddr, signal: Signal) -> Result<(), BenchError> {
-        let failed = cluster::fail(&self.place, self.index_of(address)?, signal);
+        let failed = cluster::fail(&self.home, self.index_of(address)?, signal);
         failed.map_err(|error| self.fault(&format!("sending {signal} to the node at {address}: {error}")))
     }
 
     fn revive_node(&mut self, address: SocketAddr, signal: Signal) -> Result<bool, BenchError> {
-        let revived = cluster::revive(&self.place, self.index_of(address)?, signal);
+        let revived = cluster::revive(&self.home, self.index_of(address)?, signal);
         revived.map_err(|error| self.fault(&format!("bringing back the node at {address}: {error}")))
     }
 
@@ -350,12 +350,12 @@ impl Target for Local {
 
     fn wipe(&mut self) -> Result<(), BenchError> {
         self.kill()?;
-        fs::remove_dir_all(&self.place.data).map_err(|error| BenchError::host(format!("emptying {}", self.place.data.display()), error))?;
+        fs::remove_dir_all(&self.home.data).map_err(|error| BenchError::host(format!("emptying {}", self.home.data.display()), error))?;
         self.make_data()
     }
 }
 
-fn coreline(path: Option<&Path>, settings: &[(String, String)], place: &Place, around: &Surroundings) -> Result<Recipe, BenchError> {
+fn coreline(path: Option<&Path>, settings: &[(String, String)], home: &ServerHome, around: &Surroundings) -> Result<Recipe, BenchError> {
     let path = match path {
         Some(path) => path.to_path_buf(),
         None => around.program.with_file_name("coreline"),
@@ -369,14 +369,14 @@ fn coreline(path: Option<&Path>, settings: &[(String, String)], place: &Place, a
     let version = said.map(|out| String::from_utf8_lossy(&out.stdout).trim().to_string()).filter(|text| !text.is_empty());
     let sha256 = probe::sha256(&path, &around.flag);
     let listen = settings.iter().find(|(key, _)| key == logins::LISTEN);
-    let listen = listen.map_or_else(|| format!("127.0.0.1:{}", place.port), |(_, listeners)| listeners.clone());
-    let admin = format!("127.0.0.1:{}", place.second_port);
+    let listen = listen.map_or_else(|| format!("127.0.0.1:{}", home.port), |(_, listeners)| listeners.clone());
+    let admin = format!("127.0.0.1:{}", home.second_port);
     let mut argv = vec![path.display().to_string(), "serve".into(), "--admin-listen".into(), admin.clone()];
     match tls::cipher(settings) {
-        Some(_) => argv.extend(tls::coreline(place).into_iter().flat_map(|(key, value)| ["--set".into(), format!("{key}={value}")])),
+        Some(_) => argv.extend(tls::coreline(home).into_iter().flat_map(|(key, value)| ["--set".into(), format!("{key}={value}")])),
         None => argv.extend(["--listen".into(), listen]),
     }
-    argv.extend(["--data-dir".into(), place.data.display().to_string()]);
+    argv.extend(["--data-dir".into(), home.data.display().to_string()]);
     let mut settings = settings.to_vec();
     if settings.iter().all(|(key, _)| key != CONNECTIONS.0) {
         settings.push((CONNECTIONS.0.to_string(), CONNECTIONS.1.to_string()));
@@ -387,9 +387,9 @@ fn coreline(path: Option<&Path>, settings: &[(String, String)], place: &Place, a
     Ok(Recipe { argv, version, sha256, settings, admin: Some(admin), ..Recipe::default() })
 }
 
-fn shell(command: &str, place: &Place, flag: &Flag) -> Recipe {
+fn shell(command: &str, home: &ServerHome, flag: &Flag) -> Recipe {
     let sha256 = program_of(command).and_then(|path| probe::sha256(path, flag));
-    let command = command.replace("{port}", &place.port.to_string()).replace("{dir}", &place.data.display().to_string());
+    let command = command.replace("{port}", &home.port.to_string()).replace("{dir}", &home.data.display().to_string());
     let argv = vec!["/bin/sh".into(), "-c".into(), command];
     Recipe { argv, sha256, ..Recipe::default() }
 }

@@ -34,7 +34,7 @@ use std::sync::Arc;
 
 use coreline_client::access::Protection;
 pub use local::{Local, Watch};
-pub use recipe::Place;
+pub use recipe::ServerHome;
 pub use secured::Secured;
 pub use spec::{Spec, SpecError};
 

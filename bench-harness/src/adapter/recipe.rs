@@ -7,7 +7,7 @@ use crate::error::BenchError;
 
 /// Directories and ports of a server.
 #[derive(Clone, Debug)]
-pub struct Place {
+pub struct ServerHome {
     /// Configuration and log.
     pub dir: PathBuf,
     /// Data; emptied by a wipe.

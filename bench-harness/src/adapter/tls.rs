@@ -4,7 +4,7 @@ use std::fs;
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 
-use super::recipe::Place;
+use super::recipe::ServerHome;
 use crate::client::stream::Tls;
 use crate::error::BenchError;
 
@@ -19,10 +19,10 @@ pub(super) fn cipher(settings: &[(String, String)]) -> Option<&str> {
 }
 
 /// Writes the key store and returns what a client needs.
-pub(super) fn prepare(place: &Place, cipher: &str) -> Result<Tls, BenchError> {
+pub(super) fn prepare(home: &ServerHome, cipher: &str) -> Result<Tls, BenchError> {
     let prepare = || -> Result<Tls, Box<dyn std::error::Error + Send + Sync>> {
         let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_string()])?;
-        let mut file = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(place.dir.join(KEYSTORE))?;
+        let mut file = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(home.dir.join(KEYSTORE))?;
         write!(file, "{}{}", made.signing_key.serialize_pem(), made.cert.pem())?;
         Ok(Tls::new(made.cert.der().clone(), cipher)?)
     };
@@ -30,28 +30,28 @@ pub(super) fn prepare(place: &Place, cipher: &str) -> Result<Tls, BenchError> {
 }
 
 /// Settings of Coreline.
-pub(super) fn coreline(place: &Place) -> Vec<(&'static str, String)> {
-    let mut settings = vec![("listeners", format!("SSL://127.0.0.1:{}", place.port))];
-    settings.extend(key_store(place));
+pub(super) fn coreline(home: &ServerHome) -> Vec<(&'static str, String)> {
+    let mut settings = vec![("listeners", format!("SSL://127.0.0.1:{}", home.port))];
+    settings.extend(key_store(home));
     settings
 }
 
 /// The settings that name the key store, for both servers.
-pub(super) fn key_store(place: &Place) -> [(&'static str, String); 2] {
-    [("ssl.keystore.type", "PEM".into()), ("ssl.keystore.location", place.dir.join(KEYSTORE).display().to_string())]
+pub(super) fn key_store(home: &ServerHome) -> [(&'static str, String); 2] {
+    [("ssl.keystore.type", "PEM".into()), ("ssl.keystore.location", home.dir.join(KEYSTORE).display().to_string())]
 }
 
 /// Settings of Kafka, which also connects to itself.
-pub(super) fn kafka(place: &Place) -> Vec<(&'static str, String)> {
-    let Place { port, second_port, .. } = place;
-    let mut settings = coreline(place);
+pub(super) fn kafka(home: &ServerHome) -> Vec<(&'static str, String)> {
+    let ServerHome { port, second_port, .. } = home;
+    let mut settings = coreline(home);
     settings.extend([
         ("listeners", format!("SSL://127.0.0.1:{port},CONTROLLER://127.0.0.1:{second_port}")),
         ("advertised.listeners", format!("SSL://127.0.0.1:{port}")),
         ("inter.broker.listener.name", "SSL".into()),
         ("listener.security.protocol.map", "SSL:SSL,CONTROLLER:PLAINTEXT".into()),
         ("ssl.truststore.type", "PEM".into()),
-        ("ssl.truststore.location", place.dir.join(KEYSTORE).display().to_string()),
+        ("ssl.truststore.location", home.dir.join(KEYSTORE).display().to_string()),
     ]);
     settings
 }

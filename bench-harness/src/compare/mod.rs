@@ -101,7 +101,7 @@ pub(crate) fn run_in(
     tell: &mut dyn FnMut(&str, Option<&Measured>),
 ) -> Result<CompareResult, BenchError> {
     check(scenario, plan)?;
-    let probe_dir = servers.iter().find_map(Server::local).map_or_else(|| plan.around.probe_dir.clone(), |local| local.place().dir.clone());
+    let probe_dir = servers.iter().find_map(Server::local).map_or_else(|| plan.around.probe_dir.clone(), |local| local.home().dir.clone());
     let probe =
         || plan.probe.filter(|_| scenario.guard.allows_probe(&probe_dir)).and_then(|time| probe::disk_unless(flag, &probe_dir, time));
     let before = probe();

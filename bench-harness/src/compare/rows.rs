@@ -71,7 +71,7 @@ fn rows_at(level: Option<u32>, blocks: &[Measured], better: &[(String, Better)],
 mod tests {
     use super::super::{Block, blocks};
     use super::*;
-    use crate::stats::Verdict;
+    use crate::stats::Winner;
 
     fn measured(block: Block, name: &str, value: f64) -> Measured {
         Measured { figures: BTreeMap::from([(name.to_string(), value)]), ..Measured::of(block) }
@@ -87,7 +87,7 @@ mod tests {
     fn a_drift_of_the_machine_falls_on_both_sides() {
         // Everything gets 10 % slower from block to block; B is not different.
         let row = compared(6, 2, |i, _| 100.0 * 1.1_f64.powi(i as i32));
-        assert_eq!(row.verdict, Verdict::CoversOne, "{row:?}");
+        assert_eq!(row.verdict, Winner::CoversOne, "{row:?}");
         let ratio = row.ratio.expect("pairs").point;
         assert!((ratio - 1.0).abs() < 1e-9, "{ratio}");
     }
@@ -95,7 +95,7 @@ mod tests {
     #[test]
     fn a_real_difference_is_called_and_named_for_its_side() {
         let row = compared(5, 2, |i, block| (if block.side == Side::B { 40.0 } else { 100.0 }) * (1.0 + 0.01 * (i % 3) as f64));
-        assert_eq!(row.verdict, Verdict::B, "{row:?}");
+        assert_eq!(row.verdict, Winner::B, "{row:?}");
         let (ratio, noise) = (row.ratio.expect("pairs"), row.noise.expect("pairs"));
         assert!((ratio.point - 0.4).abs() < 0.02 && ratio.high < 0.5 && noise.pairs == 2, "{row:?}");
         assert!(row.a.is_some_and(|a| (100.0..103.0).contains(&a)) && row.b.is_some_and(|b| (40.0..41.2).contains(&b)));
@@ -111,7 +111,7 @@ mod tests {
             if is_second == (block.side == Side::A) { 120.0 } else { 100.0 }
         });
         assert!(row.noise.is_some_and(|noise| noise.pairs == 4 && (noise.point - 1.2).abs() < 1e-9), "{row:?}");
-        assert_eq!(row.verdict, Verdict::WithinNoise, "B is slower by a fifth as well: {row:?}");
+        assert_eq!(row.verdict, Winner::WithinNoise, "B is slower by a fifth as well: {row:?}");
     }
 
     #[test]
@@ -143,7 +143,7 @@ mod tests {
         let of: Vec<_> = rows.iter().map(|row| (row.level, row.figure.as_str(), row.verdict)).collect();
         assert_eq!(
             of,
-            [(Some(30), "p99 us", Verdict::CoversOne), (Some(90), "p99 us", Verdict::A), (Some(90), "p99.9 us", Verdict::CoversOne)]
+            [(Some(30), "p99 us", Winner::CoversOne), (Some(90), "p99 us", Winner::A), (Some(90), "p99.9 us", Winner::CoversOne)]
         );
         assert_eq!(rows[0].ratio.map(|ratio| ratio.pairs), Some(4), "pairs of one level only");
         assert_eq!(complaints(&all), ["at 90 %: B, 4 of 4 blocks: the schedule was not kept: 90 %"]);

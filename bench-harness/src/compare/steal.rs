@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::result::RunResult;
 use crate::result::comparison::{Block, Row};
-use crate::stats::Verdict;
+use crate::stats::Winner;
 
 /// Short comparisons find differences of tens of percent, so a smaller one in the steal does not make a winner.
 const DIFFERENCE_MAX: f64 = 0.1;
@@ -39,8 +39,8 @@ impl Steal {
             if (a - b).abs() <= DIFFERENCE_MAX {
                 continue;
             }
-            let has_verdict = |row: &Row| !matches!(row.verdict, Verdict::TooFewPairs | Verdict::NotMeasured);
-            rows.iter_mut().filter(|row| row.level == *level && has_verdict(row)).for_each(|row| row.verdict = Verdict::Stolen);
+            let has_verdict = |row: &Row| !matches!(row.verdict, Winner::TooFewPairs | Winner::NotMeasured);
+            rows.iter_mut().filter(|row| row.level == *level && has_verdict(row)).for_each(|row| row.verdict = Winner::Stolen);
             let at = level.map_or(String::new(), |percent| format!(" at {percent} %"));
             let [a, b] = [a, b].map(|part| (part * 100.0).round());
             notes.push(format!("cannot tell{at}: the hypervisor took {a} % of the CPU time in A's blocks, and {b} % in B's"));
@@ -56,12 +56,12 @@ mod tests {
     use crate::stats::{self, Better};
 
     /// With so many stolen seconds in each block of 10 s, beside so many busy ones.
-    fn judged(of_a: f64, of_b: f64, busy_s: f64) -> (Verdict, Vec<String>) {
+    fn judged(of_a: f64, of_b: f64, busy_s: f64) -> (Winner, Vec<String>) {
         let mut steal = Steal::default();
         blocks(4, 1).for_each(|block| steal.note(block, if block.side == Side::A { of_a } else { of_b }, busy_s, 10.0));
         let ratio = stats::ratio(&[(100.0, 40.0); 4], 1);
         let figure = "p99 us".to_owned();
-        let mut rows = [Row { figure, level: None, better: Better::Lower, a: None, b: None, ratio, noise: None, verdict: Verdict::B }];
+        let mut rows = [Row { figure, level: None, better: Better::Lower, a: None, b: None, ratio, noise: None, verdict: Winner::B }];
         let notes = steal.void_verdicts(&mut rows);
         (rows[0].verdict, notes)
     }
@@ -69,10 +69,10 @@ mod tests {
     #[test]
     fn much_steal_on_one_side_leaves_no_verdict() {
         let note = "cannot tell: the hypervisor took 30 % of the CPU time in A's blocks, and 0 % in B's";
-        assert_eq!(judged(6.0, 0.0, 14.0), (Verdict::Stolen, vec![note.to_owned()]));
-        assert_eq!(judged(0.0, 1.5, 1.0).0, Verdict::Stolen);
+        assert_eq!(judged(6.0, 0.0, 14.0), (Winner::Stolen, vec![note.to_owned()]));
+        assert_eq!(judged(0.0, 1.5, 1.0).0, Winner::Stolen);
         for (of_a, of_b, busy_s) in [(6.0, 5.0, 14.0), (1.0, 0.0, 19.0), (0.3, 0.0, 0.3)] {
-            assert_eq!(judged(of_a, of_b, busy_s), (Verdict::B, Vec::new()));
+            assert_eq!(judged(of_a, of_b, busy_s), (Winner::B, Vec::new()));
         }
     }
 }

@@ -6,7 +6,7 @@
 use crate::conclusion::decide;
 use crate::objective::{Comparison, Figure, Objective, Term};
 use crate::result::conclusion::{Conclusion, Holds};
-use crate::result::{ConsumerDelivery, RunResult, Verdict};
+use crate::result::{ConsumerDelivery, RunResult, Validity};
 use crate::scenario::{Scenario, Shape};
 use crate::stats::latency::Recorder;
 
@@ -77,7 +77,7 @@ fn best_case(present: &RunResult, scenario: &Scenario, planned: u64) -> RunResul
     RunResult {
         interrupted: present.interrupted,
         target: present.target.clone(),
-        verdict: Verdict { valid: true, ..Verdict::default() },
+        verdict: Validity { valid: true, ..Validity::default() },
         delivery: present.delivery.clone(),
         measured,
         ..RunResult::default()

@@ -15,7 +15,7 @@ use crate::objective::Objective;
 use crate::result::conclusion::Conclusion;
 use crate::result::load_host::LoadHost;
 use crate::result::merge::{self, Part, add_histograms};
-use crate::result::{Measured, Metric, NEIGHBOUR_MB_PER_S, NEIGHBOUR_RECORDS_PER_S, RunResult, SCHEMA, Verdict, Window};
+use crate::result::{Measured, Metric, NEIGHBOUR_MB_PER_S, NEIGHBOUR_RECORDS_PER_S, RunResult, SCHEMA, Validity, Window};
 use crate::scenario::Scenario;
 use crate::stages::sampled::{Sampled, Unsampled};
 
@@ -155,9 +155,9 @@ fn add_up(scenario: &Scenario, parts: &[Part]) -> RunResult {
     all
 }
 
-fn verdict(parts: &[Part]) -> Verdict {
+fn verdict(parts: &[Part]) -> Validity {
     // The hosts come last, because a reason is known by its beginning.
-    let named = |of: fn(&Verdict) -> &Vec<String>| -> Vec<String> {
+    let named = |of: fn(&Validity) -> &Vec<String>| -> Vec<String> {
         let all = parts.iter().flat_map(|part| of(&part.result.verdict).iter().map(|text| (part.name.as_str(), text.as_str())));
         by_text(all).into_iter().map(|(text, names)| format!("{text} (on {})", names.join(", "))).collect()
     };
@@ -170,7 +170,7 @@ fn verdict(parts: &[Part]) -> Verdict {
             spans.collect::<Vec<_>>().join(", ")
         ));
     }
-    Verdict { valid: parts.iter().all(|part| part.result.verdict.valid), reasons: named(|verdict| &verdict.reasons), notes }
+    Validity { valid: parts.iter().all(|part| part.result.verdict.valid), reasons: named(|verdict| &verdict.reasons), notes }
 }
 
 /// Each text once, in the order of its first mention, with the names that have it.
@@ -234,7 +234,7 @@ mod tests {
     #[test]
     fn a_late_generator_on_one_host_is_no_fault_of_the_server() {
         let mut late = measured(10, 0).unwrap();
-        late.result.verdict = Verdict { valid: false, reasons: vec![LATE.to_owned()], notes: Vec::new() };
+        late.result.verdict = Validity { valid: false, reasons: vec![LATE.to_owned()], notes: Vec::new() };
         let (result, holds) = summed("2000", "p99(e2e) < 5ms", [measured(10, 0), Ok(late)]);
         assert_eq!((holds, result.verdict.valid, result.verdict.reasons), (Holds::Met, false, vec![format!("{LATE} (on b)")]));
     }

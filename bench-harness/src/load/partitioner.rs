@@ -64,7 +64,7 @@ impl Stuck {
 
 /// Where a record goes.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Place {
+pub(super) struct Destination {
     pub(super) partition: PartitionNumber,
     /// The number of the key that chose the partition.
     pub(super) key: Option<u32>,
@@ -93,16 +93,16 @@ impl Producer {
         }
     }
 
-    pub(super) fn choose(&mut self, intended_ns: u64, c: &Context<'_>) -> Place {
+    pub(super) fn choose(&mut self, intended_ns: u64, c: &Context<'_>) -> Destination {
         let p = &c.plan.scenario.producers;
         match p.partitioner {
             Partitioner::Sticky if c.topology.exists(self.turn) && !self.stuck.is_over(p, intended_ns) => {
-                Place { partition: self.turn, key: None }
+                Destination { partition: self.turn, key: None }
             }
             Partitioner::Sticky | Partitioner::RoundRobin => {
                 self.next_turn(c);
                 self.stuck = Stuck::default();
-                Place { partition: self.turn, key: None }
+                Destination { partition: self.turn, key: None }
             }
             Partitioner::Keyed => {
                 // xorshift64: the same records in every run.
@@ -115,7 +115,7 @@ impl Producer {
                 // The highest bits choose a skewed key, and the lowest a uniform one.
                 let topic = if p.per_topic { self.streams.first / each } else { (self.random >> 16) as u32 % c.plan.scenario.topic.count };
                 let partition = topic * each + c.plan.keys.partition(key, c.topology.partitions_of(topic as usize));
-                Place { partition, key: Some(key) }
+                Destination { partition, key: Some(key) }
             }
         }
     }

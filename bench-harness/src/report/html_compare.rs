@@ -10,7 +10,7 @@ use super::{metric_name, number, terminal};
 use crate::report::host_line;
 use crate::result::comparison::{CompareResult, Levels, Row, Side};
 use crate::result::{Metric, TargetInfo};
-use crate::stats::Verdict;
+use crate::stats::Winner;
 use crate::stats::latency::Latency;
 
 /// The report of a comparison.
@@ -122,7 +122,7 @@ fn table(result: &CompareResult) -> String {
         ));
     }
     html.push_str("</table>");
-    let called = |verdict| matches!(verdict, Verdict::A | Verdict::B);
+    let called = |verdict| matches!(verdict, Winner::A | Winner::B);
     let label = |row: &Row| row.level.map_or(row.figure.clone(), |percent| format!("{percent} %: {}", row.figure));
     let rows: Vec<_> = result.rows.iter().filter_map(|row| Some((label(row), row.ratio?, called(row.verdict)))).collect();
     section("Ratios", &(html + &plot::ratios("Ratios with intervals", &rows)))

@@ -19,7 +19,7 @@ use crate::result::search::{SloResult, Sure};
 use crate::result::{Metric, RunResult, TargetInfo};
 use crate::stages::{Pauses, StageReport};
 use crate::stats::quiet::Quiet;
-use crate::stats::{Better, Ratio, Verdict};
+use crate::stats::{Better, Ratio, Winner};
 
 const QUANTILES: [(f64, &str); 5] = [(0.5, "p50"), (0.9, "p90"), (0.99, "p99"), (0.999, "p99.9"), (0.9999, "p99.99")];
 
@@ -466,16 +466,16 @@ pub(super) fn interval(ratio: Ratio) -> String {
 }
 
 /// What a verdict says, in words.
-pub(super) fn verdict_text(verdict: Verdict, better: Better) -> &'static str {
+pub(super) fn verdict_text(verdict: Winner, better: Better) -> &'static str {
     match (verdict, better) {
-        (Verdict::A, Better::Lower) => "A is lower (better)",
-        (Verdict::A, Better::Higher) => "A is higher (better)",
-        (Verdict::B, Better::Lower) => "B is lower (better)",
-        (Verdict::B, Better::Higher) => "B is higher (better)",
-        (Verdict::CoversOne, _) => "no winner: covers 1",
-        (Verdict::WithinNoise, _) => "no winner: within noise",
-        (Verdict::TooFewPairs, _) => "no verdict: too few pairs",
-        (Verdict::Stolen, _) => "cannot tell: steal on one side",
-        (Verdict::NotMeasured, _) => "not measured on both",
+        (Winner::A, Better::Lower) => "A is lower (better)",
+        (Winner::A, Better::Higher) => "A is higher (better)",
+        (Winner::B, Better::Lower) => "B is lower (better)",
+        (Winner::B, Better::Higher) => "B is higher (better)",
+        (Winner::CoversOne, _) => "no winner: covers 1",
+        (Winner::WithinNoise, _) => "no winner: within noise",
+        (Winner::TooFewPairs, _) => "no verdict: too few pairs",
+        (Winner::Stolen, _) => "cannot tell: steal on one side",
+        (Winner::NotMeasured, _) => "not measured on both",
     }
 }

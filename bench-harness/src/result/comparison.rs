@@ -10,7 +10,7 @@ use super::validity::is_late;
 use super::{Metric, TargetInfo};
 use crate::stages::Pauses;
 use crate::stats::latency::Latency;
-use crate::stats::{Better, Ratio, Verdict};
+use crate::stats::{Better, Ratio, Winner};
 
 /// A finished comparison.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -104,7 +104,7 @@ pub struct Measured {
     /// Figures by name and unit.
     pub figures: BTreeMap<String, f64>,
     /// Whether the run is valid.
-    pub verdict: crate::result::Verdict,
+    pub verdict: crate::result::Validity,
     /// Errors by kind.
     pub errors: BTreeMap<String, u64>,
     /// When it started, milliseconds since 1970.
@@ -205,7 +205,7 @@ pub struct Row {
     /// The larger value of two blocks of the same target as a multiple of the smaller one; from the noise pairs of both targets.
     pub noise: Option<Ratio>,
     /// The verdict.
-    pub verdict: Verdict,
+    pub verdict: Winner,
 }
 
 /// The capacity of the targets and the loads.

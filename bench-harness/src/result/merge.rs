@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use crate::result::{
     ByNode, ConsumerDelivery, Delivery, GeneratorCheck, Measured, Metric, NEIGHBOUR_MB_PER_S, NEIGHBOUR_RECORDS_PER_S, Phase, RunResult,
-    SCHEMA, Verdict, Window,
+    SCHEMA, Validity, Window,
 };
 use crate::stats::latency::Latency;
 
@@ -142,8 +142,8 @@ pub(crate) fn add_nodes(sums: &mut ByNode, more: &ByNode) {
     more.iter().for_each(|(node, latency)| add_histograms(sums.entry(*node).or_default(), latency));
 }
 
-fn verdict(parts: &[Part], seconds: f64) -> Verdict {
-    let named = |of: fn(&Verdict) -> &Vec<String>| -> Vec<String> {
+fn verdict(parts: &[Part], seconds: f64) -> Validity {
+    let named = |of: fn(&Validity) -> &Vec<String>| -> Vec<String> {
         parts.iter().flat_map(|part| of(&part.result.verdict).iter().map(|text| format!("{}: {text}", part.name))).collect()
     };
     let (first, mut notes) = (&parts[0].result, named(|verdict| &verdict.notes));
@@ -158,7 +158,7 @@ fn verdict(parts: &[Part], seconds: f64) -> Verdict {
     if !unequal.is_empty() {
         notes.push(format!("the hosts differ in {}; shown are those of {}", Vec::from_iter(unequal).join(", "), parts[0].name));
     }
-    Verdict { valid: parts.iter().all(|part| part.result.verdict.valid), reasons: named(|verdict| &verdict.reasons), notes }
+    Validity { valid: parts.iter().all(|part| part.result.verdict.valid), reasons: named(|verdict| &verdict.reasons), notes }
 }
 
 pub(crate) fn delivery(parts: &[Part]) -> Delivery {
@@ -212,7 +212,7 @@ mod tests {
             started_unix_ms: start_ms,
             schedule_unix_ms: Some(start_ms),
             settings: [("load.rate".into(), rate.to_string())].into(),
-            verdict: Verdict { valid: true, ..Verdict::default() },
+            verdict: Validity { valid: true, ..Validity::default() },
             phases: vec![Phase { name: "measured".into(), from_s: 2, to_s: 12, steady: None }],
             measured: Measured { seconds: 10.0, ..Measured::default() },
             timeline: (0..13).map(window).collect(),
@@ -236,7 +236,7 @@ mod tests {
     #[test]
     fn one_invalid_host_makes_the_sum_invalid() {
         let mut lossy = host("b", 100, 10, 1);
-        lossy.result.verdict = Verdict { valid: false, reasons: vec!["3 records lost".into()], notes: Vec::new() };
+        lossy.result.verdict = Validity { valid: false, reasons: vec!["3 records lost".into()], notes: Vec::new() };
         let verdict = merge(&[host("a", 0, 10, 1), lossy]).expect("they overlap").verdict;
         assert_eq!((verdict.valid, verdict.reasons), (false, vec!["b: 3 records lost".to_owned()]));
     }

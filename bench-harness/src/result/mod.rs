@@ -31,7 +31,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 pub use metric::Metric;
-pub use validity::Verdict;
+pub use validity::Validity;
 
 use crate::result::conclusion::Conclusion;
 use crate::result::floor::{Distance, Limit, StoringFloor};
@@ -83,7 +83,7 @@ pub struct RunResult {
     /// True if the run was interrupted; the result is incomplete.
     pub interrupted: bool,
     /// Whether it is valid.
-    pub verdict: Verdict,
+    pub verdict: Validity,
     /// Whether it met `--objective`, and why not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub objective: Option<Conclusion>,

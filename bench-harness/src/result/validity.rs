@@ -1,4 +1,4 @@
-//! `Verdict`: whether a result is valid, and the words by which its reasons and notes are recognised.
+//! `Validity`: whether a result is valid, and the words by which its reasons and notes are recognised.
 
 use serde::{Deserialize, Serialize};
 
@@ -11,7 +11,7 @@ pub(crate) const NOTE_ON_DEFAULTS: &str = "client settings: ";
 
 /// Whether a result is valid.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Verdict {
+pub struct Validity {
     /// False if there is a reason below.
     pub valid: bool,
     /// Why it is invalid.
@@ -21,11 +21,11 @@ pub struct Verdict {
 }
 
 /// Whether the load generator was late.
-pub fn is_late(verdict: &Verdict) -> bool {
+pub fn is_late(verdict: &Validity) -> bool {
     verdict.reasons.iter().any(|reason| reason.starts_with(LATE))
 }
 
 /// Whether a run is invalid only because the load generator was late.
-pub fn is_only_late(verdict: &Verdict) -> bool {
+pub fn is_only_late(verdict: &Validity) -> bool {
     !verdict.reasons.is_empty() && verdict.reasons.iter().all(|reason| reason.starts_with(LATE))
 }

@@ -89,7 +89,7 @@ pub(super) enum Length {
 
 /// Start offsets of readers and coordinators of groups.
 #[derive(Debug, Default)]
-pub(super) struct Places {
+pub(super) struct ReaderStart {
     pub(super) first: Vec<i64>,
     pub(super) end: Vec<i64>,
     pub(super) coordinators: BTreeMap<usize, SocketAddr>,
@@ -127,7 +127,7 @@ impl<'a> Conductor<'a> {
         plan: Plan,
         topology: Topology,
         ids: Vec<(i64, i16)>,
-        places: Places,
+        places: ReaderStart,
         target: &'a mut dyn Target,
         flag: &'a Flag,
         progress: &'a mut dyn FnMut(Progress<'_>),
@@ -565,7 +565,7 @@ fn own_cpu() -> f64 {
 }
 
 /// Distributes producers, sets of readers and idle connections to the load threads.
-fn jobs(plan: &Plan, ids: &[(i64, i16)], places: &Places) -> Vec<Job> {
+fn jobs(plan: &Plan, ids: &[(i64, i16)], places: &ReaderStart) -> Vec<Job> {
     let s = &plan.scenario;
     let threads = s.generator.threads as usize;
     let cpu = |i: usize| s.generator.cpus.get(i % s.generator.cpus.len().max(1)).copied();

@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use conduct::{Conductor, Length, Outcome, Places};
+use conduct::{Conductor, Length, Outcome, ReaderStart};
 
 use crate::admin::Admin;
 use crate::admin::promise::CLEANUP;
@@ -320,7 +320,7 @@ impl<'a> Run<'a> {
         }
         // The preload may have restarted the server.
         *admin = contact::connect(self.target, self.flag)?.0;
-        let places = Places {
+        let places = ReaderStart {
             first: setup::offsets_patiently(topology, -2, &name, self.flag)?,
             end: setup::offsets_patiently(topology, -1, &name, self.flag)?,
             coordinators: setup::coordinators(admin, s, self.run_id, &name, self.flag)?,
@@ -374,7 +374,7 @@ impl<'a> Run<'a> {
         let plan = Plan::new(&s, self.run_id ^ 0x8000_0000, None, each);
         let ids = self.producer_ids(admin)?;
         let begun = std::time::Instant::now();
-        let mut conductor = Conductor::new(plan, topology.clone(), ids, Places::default(), self.target, self.flag, self.progress)?;
+        let mut conductor = Conductor::new(plan, topology.clone(), ids, ReaderStart::default(), self.target, self.flag, self.progress)?;
         conductor.disks = Arc::clone(&self.disks);
         let plan = Arc::clone(&conductor.plan);
         let outcome = conductor.run(Length::Records)?;

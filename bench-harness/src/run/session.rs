@@ -77,7 +77,7 @@ pub fn run_fresh(
     flag: &Flag,
     progress: &mut dyn FnMut(Progress<'_>),
 ) -> Result<RunResult, BenchError> {
-    let probe_dir = server.local().map_or_else(|| around.probe_dir.clone(), |local| local.place().dir.clone());
+    let probe_dir = server.local().map_or_else(|| around.probe_dir.clone(), |local| local.home().dir.clone());
     let probe = |progress: &mut dyn FnMut(Progress<'_>)| {
         around.probe.filter(|_| scenario.guard.allows_probe(&probe_dir)).and_then(|time| {
             progress(Progress::SettingUp("measuring the disk"));

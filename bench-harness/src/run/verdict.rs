@@ -11,7 +11,7 @@ use crate::load::reader::ReaderSet;
 use crate::load::shared::Plan;
 use crate::objective::{percent, share_percent};
 use crate::result::validity::{LATE, UNSENT};
-use crate::result::{ConsumerDelivery, Counts, Delivery, GeneratorCheck, Measured, Metric, Verdict, is_bound};
+use crate::result::{ConsumerDelivery, Counts, Delivery, GeneratorCheck, Measured, Metric, Validity, is_bound};
 use crate::scenario::{Acks, Scenario};
 use crate::stats::quiet::Quiet;
 
@@ -142,8 +142,8 @@ pub(super) fn judge(
     delivery: &Delivery,
     generator: &GeneratorCheck,
     errors: &BTreeMap<String, u64>,
-) -> Verdict {
-    let mut v = Verdict { valid: true, reasons: Vec::new(), notes: outcome.notes.clone() };
+) -> Validity {
+    let mut v = Validity { valid: true, reasons: Vec::new(), notes: outcome.notes.clone() };
     let p = &scenario.producers;
     if outcome.interrupted {
         v.reasons.push("interrupted: the result is incomplete".to_string());

@@ -203,11 +203,11 @@ fn qualified(mut answer: Answer, trials: &[Trial]) -> Answer {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::result::{Phase, Verdict, Window};
+    use crate::result::{Phase, Validity, Window};
     use crate::scenario::{Overrides, load};
 
     fn result(acked_per_s: u64) -> RunResult {
-        let mut result = RunResult { verdict: Verdict { valid: true, ..Verdict::default() }, ..RunResult::default() };
+        let mut result = RunResult { verdict: Validity { valid: true, ..Validity::default() }, ..RunResult::default() };
         result.phases = vec![Phase { name: "measured".into(), from_s: 5, to_s: 15, steady: None }];
         for second in 0..20 {
             let mut window = Window { from_s: second, seconds: 1, ..Window::default() };
@@ -231,7 +231,7 @@ mod tests {
         assert!(!behind.met && behind.reasons.iter().any(|r| r.contains("backlog grows")), "{behind:?}");
         assert!(behind.reasons.iter().any(|r| r.contains("of the schedule was delivered")), "{behind:?}");
         let mut invalid = result(999);
-        invalid.verdict = Verdict { valid: false, reasons: vec!["3 records were given up".into()], notes: Vec::new() };
+        invalid.verdict = Validity { valid: false, reasons: vec!["3 records were given up".into()], notes: Vec::new() };
         assert!(!judge(&invalid, &objective, 1000.0, Purpose::Climb).met);
         invalid.verdict.reasons = vec!["the generator was late".into()];
         assert!(judge(&invalid, &objective, 1000.0, Purpose::Climb).met, "lateness causes no errors");

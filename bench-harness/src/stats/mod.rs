@@ -46,10 +46,10 @@ pub enum Better {
     Higher,
 }
 
-/// The verdict of a ratio.
+/// Which target a ratio shows to be better, or why it shows none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Verdict {
+pub enum Winner {
     /// A is better.
     A,
     /// B is better.
@@ -87,19 +87,19 @@ pub fn noise(pairs: &[(f64, f64)], seed: u64) -> Option<Ratio> {
 }
 
 /// The verdict of a ratio, given the [`noise`] of the same figure.
-pub fn verdict(ratio: Option<Ratio>, noise: Option<Ratio>, better: Better) -> Verdict {
-    let Some(ratio) = ratio else { return Verdict::NotMeasured };
+pub fn verdict(ratio: Option<Ratio>, noise: Option<Ratio>, better: Better) -> Winner {
+    let Some(ratio) = ratio else { return Winner::NotMeasured };
     if ratio.pairs < PAIRS_MIN {
-        return Verdict::TooFewPairs;
+        return Winner::TooFewPairs;
     }
     if ratio.low <= 1.0 && ratio.high >= 1.0 {
-        return Verdict::CoversOne;
+        return Winner::CoversOne;
     }
     if noise.is_some_and(|noise| ratio.point.ln().abs() <= noise_floor(noise)) {
-        return Verdict::WithinNoise;
+        return Winner::WithinNoise;
     }
     let b_is_lower = ratio.point < 1.0;
-    if b_is_lower == (better == Better::Lower) { Verdict::B } else { Verdict::A }
+    if b_is_lower == (better == Better::Lower) { Winner::B } else { Winner::A }
 }
 
 /// The mean difference of a target from itself, as a logarithm.
@@ -245,14 +245,14 @@ mod tests {
     #[test]
     fn no_winner_is_called_when_the_interval_covers_one() {
         let even = ratio(&[(1.0, 1.2), (1.0, 0.8), (1.0, 1.1), (1.0, 0.95), (1.0, 1.05)], 1);
-        assert_eq!(verdict(even, None, Better::Lower), Verdict::CoversOne);
+        assert_eq!(verdict(even, None, Better::Lower), Winner::CoversOne);
         let same = ratio(&[(1.0, 1.0); 6], 1);
-        assert_eq!(verdict(same, None, Better::Lower), Verdict::CoversOne, "an interval of no width at 1 covers it");
+        assert_eq!(verdict(same, None, Better::Lower), Winner::CoversOne, "an interval of no width at 1 covers it");
         let lower = ratio(&[(1.0, 0.50), (1.0, 0.52), (1.0, 0.49), (1.0, 0.51)], 1);
-        assert_eq!(verdict(lower, None, Better::Lower), Verdict::B);
-        assert_eq!(verdict(lower, None, Better::Higher), Verdict::A);
-        assert_eq!(verdict(ratio(&[(1.0, 0.5); 3], 1), None, Better::Lower), Verdict::TooFewPairs);
-        assert_eq!(verdict(None, None, Better::Lower), Verdict::NotMeasured);
+        assert_eq!(verdict(lower, None, Better::Lower), Winner::B);
+        assert_eq!(verdict(lower, None, Better::Higher), Winner::A);
+        assert_eq!(verdict(ratio(&[(1.0, 0.5); 3], 1), None, Better::Lower), Winner::TooFewPairs);
+        assert_eq!(verdict(None, None, Better::Lower), Winner::NotMeasured);
     }
 
     #[test]
@@ -260,8 +260,8 @@ mod tests {
         let slightly = ratio(&[(1.0, 0.95), (1.0, 0.951), (1.0, 0.949), (1.0, 0.95)], 1);
         let quiet = noise(&[(1.0, 1.01), (1.0, 0.99)], 1);
         let noisy = noise(&[(1.0, 1.10), (1.08, 1.0)], 1);
-        assert_eq!(verdict(slightly, quiet, Better::Lower), Verdict::B);
-        assert_eq!(verdict(slightly, noisy, Better::Lower), Verdict::WithinNoise);
+        assert_eq!(verdict(slightly, quiet, Better::Lower), Winner::B);
+        assert_eq!(verdict(slightly, noisy, Better::Lower), Winner::WithinNoise);
     }
 
     /// The interval must cover the truth about as often as it says: 200 comparisons of two equal targets, six pairs each.
@@ -272,7 +272,7 @@ mod tests {
         let wrong = (0..200u64)
             .filter(|i| {
                 let pairs: Vec<(f64, f64)> = (0..6).map(|_| ((0.1 * normal()).exp(), (0.1 * normal()).exp())).collect();
-                verdict(ratio(&pairs, *i), None, Better::Lower) != Verdict::CoversOne
+                verdict(ratio(&pairs, *i), None, Better::Lower) != Winner::CoversOne
             })
             .count();
         assert!((2..=20).contains(&wrong), "{wrong} of 200; 10 are expected");
@@ -292,8 +292,8 @@ mod tests {
             let mut some = |count: usize, to: f64| -> Vec<(f64, f64)> { (0..count).map(|_| (block(100.0), block(100.0 * to))).collect() };
             let (same, measured) = (some(noise_pairs, 1.0), some(pairs, truth));
             match verdict(ratio(&measured, seed), noise(&same, seed), Better::Lower) {
-                Verdict::A => a += 1,
-                Verdict::B => b += 1,
+                Winner::A => a += 1,
+                Winner::B => b += 1,
                 _ => {}
             }
         }

@@ -49,7 +49,7 @@ fn a_command_is_started_stopped_and_wiped() {
     let root = tempfile::tempdir().expect("a directory");
     let mut server = prepare(WEB, root.path());
     server.start_fresh().unwrap_or_else(|error| panic!("{error}"));
-    let begun = server.local().map(|local| local.place().data.join("begun")).expect("a local server");
+    let begun = server.local().map(|local| local.home().data.join("begun")).expect("a local server");
     let pid = server.target().pid().expect("runs");
     assert!(begun.exists() && lives(pid));
     server.target().kill().expect("is killed");

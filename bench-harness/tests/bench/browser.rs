@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 use coreline_bench::compare::blocks;
 use coreline_bench::report::{html, html_compare};
 use coreline_bench::result::comparison::{Block, CompareResult, Level, Levels, Measured, Side};
-use coreline_bench::result::{Metric, Phase, RunResult, Verdict, Window};
+use coreline_bench::result::{Metric, Phase, RunResult, Validity, Window};
 use coreline_bench::stats::latency::{Latency, Recorder};
 use coreline_bench::stats::{self, Better};
 use coreline_testkit::turn;
@@ -92,7 +92,7 @@ fn latency(scale: u64, samples: u64) -> Latency {
 
 fn sample() -> RunResult {
     let mut result = RunResult { scenario: "sample".into(), title: "A <sample> & its \"title\", durable".into(), ..RunResult::default() };
-    result.verdict = Verdict { valid: false, reasons: vec!["the generator was late".into()], notes: vec!["a note".into()] };
+    result.verdict = Validity { valid: false, reasons: vec!["the generator was late".into()], notes: vec!["a note".into()] };
     result.target.name = "coreline".into();
     result.settings = (0..30).map(|i| (format!("some.key.{i}"), "a-rather-long-value-".repeat(1 + i % 9))).collect();
     result.phases = [("warmup", 0, 5), ("measured", 5, 25), ("drain", 25, 30)]
@@ -146,7 +146,7 @@ fn sample_compare() -> CompareResult {
             pauses: Vec::new(),
             block,
             figures,
-            verdict: Verdict::default(),
+            verdict: Validity::default(),
             errors: BTreeMap::new(),
             started_unix_ms: i as i64 * 9_000,
             steal_s: None,
