@@ -46,7 +46,7 @@ fn parse(text: &str) -> Result<String, String> {
 
 /// `HOST:PORT`, with brackets around an IPv6 address.
 pub fn join(host: &str, port: i32) -> String {
-    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+    if host.contains(':') && !host.starts_with('[') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
 fn wrong(text: &str) -> String {

@@ -11,22 +11,21 @@ use coreline_text::order::IntoTree;
 use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, RequestHeader, ResponseHeader, SaslHandshakeRequest};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request};
 
+use super::dialogue::Dialogue;
 use super::host::{NO_ROOM, Room, cost_of_response};
 use super::login::log_in;
-use super::sasl::Sasl;
-use super::stream::{self, Stream};
+use super::stream::{self, LOOK_UP, Stream};
 use super::versions::{Versions, api_name};
 use super::{CONNECT_WAIT, ClientError, FRAME_BYTES_MAX, Settings, Stop, text};
 
 /// The first version of ApiVersions in which a feature's versions may begin at 0 (KIP-1022).
 const API_VERSIONS_VERSION: i16 = 4;
 const UNSUPPORTED_VERSION: i16 = 35;
-/// Longest single read: a signal that arrives just before a read does not interrupt it, so reads return regularly to check.
-const LOOK_UP: Duration = Duration::from_secs(1);
 
-/// A connection with negotiated versions.
+/// A connection with negotiated versions. [`Cluster`](crate::Cluster) opens its own; a program that chooses each broker's address itself
+/// begins with [`Connection::greet`].
 #[derive(Debug)]
-pub(super) struct Connection {
+pub struct Connection {
     stream: Stream,
     at: String,
     client_id: String,
@@ -42,7 +41,7 @@ pub(super) struct Connection {
     /// Responses that were read to make way for a re-authentication, oldest first.
     early: VecDeque<Bytes>,
     /// The login, and the longest wait for one of its answers.
-    sasl: Option<(Sasl, Duration)>,
+    sasl: Option<(Dialogue, Duration)>,
     /// When the next request has to log in first (KIP-368).
     login_due: Option<Instant>,
     room: Option<Arc<dyn Room>>,
@@ -83,33 +82,66 @@ impl Connection {
         let Some(stream) = stream else { return Err(failed(last)) };
         stream.set_nodelay(true).map_err(failed)?;
         stream.set_write_timeout(Some(settings.timeout)).map_err(failed)?;
-        Connection::over(Stream::open(stream, at, tls, wait)?, at, settings, wait)
+        Connection::over(Stream::open(stream, at, tls, &settings.stop, wait)?, at, settings, wait)
     }
 
     fn over(stream: Stream, at: &str, settings: &Settings, wait: Duration) -> Result<Connection, ClientError> {
-        let mut connection = Connection {
+        let mut connection = Connection::new(stream, at, &settings.client_id, settings.stop.clone());
+        connection.room = settings.host.as_ref().map(|host| Arc::clone(&host.room));
+        connection.agree("coreline-cli", wait)?;
+        if let Some(sasl) = &settings.security.sasl {
+            connection.log_in_with(Dialogue::new(sasl.clone()), settings.timeout)?;
+        }
+        Ok(connection)
+    }
+
+    /// Completes the TLS handshake and negotiates versions on a connected socket, whose write timeout the caller has set. The host in `at`
+    /// is the one that the certificate and the Kerberos principal must name.
+    pub fn greet(
+        socket: TcpStream,
+        at: &str,
+        tls: Option<&Arc<rustls::ClientConfig>>,
+        software: &str,
+        client_id: &str,
+        stop: Stop,
+        wait: Duration,
+    ) -> Result<Connection, ClientError> {
+        let mut connection = Connection::new(Stream::open(socket, at, tls, &stop, wait)?, at, client_id, stop);
+        connection.agree(software, wait)?;
+        Ok(connection)
+    }
+
+    fn new(stream: Stream, at: &str, client_id: &str, stop: Stop) -> Connection {
+        Connection {
             stream,
             at: at.to_string(),
-            client_id: settings.client_id.clone(),
-            stop: settings.stop.clone(),
+            client_id: client_id.to_owned(),
+            stop,
             versions: Versions::default(),
             answer: ApiVersionsResponse::default(),
             next_correlation: 0,
             waiting: VecDeque::new(),
             read: Vec::new(),
             early: VecDeque::new(),
-            sasl: settings.security.sasl.clone().map(|sasl| (sasl, settings.timeout)),
+            sasl: None,
             login_due: None,
-            room: settings.host.as_ref().map(|host| Arc::clone(&host.room)),
-        };
-        connection.agree(wait)?;
-        connection.log_in()?;
-        Ok(connection)
+            room: None,
+        }
+    }
+
+    /// Logs in now, and again before each session ends. Each answer may take `wait`.
+    pub fn log_in_with(&mut self, dialogue: Dialogue, wait: Duration) -> Result<(), ClientError> {
+        self.sasl = Some((dialogue, wait));
+        self.log_in()
+    }
+
+    fn log_in_if_due(&mut self) -> Result<(), ClientError> {
+        if self.login_due.is_some_and(|due| due <= Instant::now()) { self.log_in() } else { Ok(()) }
     }
 
     /// Logs in, for the first time or again. The broker answers earlier requests first; their responses are kept.
     fn log_in(&mut self) -> Result<(), ClientError> {
-        let Some((sasl, wait)) = self.sasl.clone() else { return Ok(()) };
+        let Some((dialogue, wait)) = self.sasl.clone() else { return Ok(()) };
         while self.early.len() < self.waiting.len() {
             let frame = self.next_frame(Instant::now() + wait, "an earlier request", wait)?;
             self.early.push_back(frame);
@@ -118,7 +150,7 @@ impl Connection {
         let began = Instant::now();
         self.login_due = None;
         // Half of a login is of no use: without its stream the connection fails, and is opened again.
-        let again_after = log_in(self, sasl, wait).inspect_err(|_| self.stream.close())?;
+        let again_after = log_in(self, &dialogue, wait).inspect_err(|_| self.stream.close())?;
         self.login_due = again_after.and_then(|after| began.checked_add(after));
         (self.waiting, self.early) = kept;
         Ok(())
@@ -131,13 +163,12 @@ impl Connection {
 
     /// Requests the broker's versions. A broker that does not support the version of this request responds in version 0 with the versions
     /// it supports (KIP-511), or does not respond.
-    fn agree(&mut self, wait: Duration) -> Result<(), ClientError> {
+    fn agree(&mut self, software: &str, wait: Duration) -> Result<(), ClientError> {
         let mut version = API_VERSIONS_VERSION;
         let answer = loop {
             let mut request = ApiVersionsRequest::default();
             if version >= 3 {
-                request =
-                    request.with_client_software_name(text("coreline-cli")).with_client_software_version(text(env!("CARGO_PKG_VERSION")));
+                request = request.with_client_software_name(text(software)).with_client_software_version(text(env!("CARGO_PKG_VERSION")));
             }
             let sent = self.send_at(version, &request)?;
             let body = self.answer_body(sent, "ApiVersions", wait)?;
@@ -168,7 +199,7 @@ impl Connection {
     }
 
     /// The broker's versions and features.
-    pub(super) fn about(&self) -> &ApiVersionsResponse {
+    pub fn about(&self) -> &ApiVersionsResponse {
         &self.answer
     }
 
@@ -190,10 +221,30 @@ impl Connection {
 
     /// Sends a request in a version that the caller has chosen.
     pub(super) fn send_in<R: Request>(&mut self, version: i16, request: &R) -> Result<Sent, ClientError> {
-        if self.login_due.is_some_and(|due| due <= Instant::now()) {
-            self.log_in()?;
-        }
+        self.log_in_if_due()?;
         self.send_at(version, request)
+    }
+
+    /// Sends a request in a version that the caller has chosen, and waits for its response.
+    pub fn call_in<R: Request>(&mut self, version: i16, request: &R, wait: Duration) -> Result<R::Response, ClientError> {
+        let sent = self.send_in(version, request)?;
+        self.receive::<R>(sent, wait)
+    }
+
+    /// Sends requests that the caller has framed. Their responses are not tracked, so no other request may follow while one is unread.
+    pub fn send_frames(&mut self, frames: &[u8]) -> Result<(), ClientError> {
+        self.log_in_if_due()?;
+        self.stream.write_all(frames).map_err(|error| self.broken(error))
+    }
+
+    /// Waits for the response to such a request, and returns it with its header.
+    pub fn receive_frame(&mut self, wait: Duration) -> Result<Bytes, ClientError> {
+        self.next_frame(Instant::now() + wait, "a request", wait)
+    }
+
+    /// Whether received bytes wait in the socket, or arrive within `wait`. It reads none of them.
+    pub fn has_unread_bytes(&self, wait: Duration) -> bool {
+        self.stream.has_unread_bytes(wait)
     }
 
     /// Waits for the size of the response to the last request, and leaves it unread. Drops the responses to older requests.
@@ -330,7 +381,7 @@ impl Connection {
 }
 
 /// Encodes a request: size, header, body.
-fn encode<R: Request>(client_id: &str, version: i16, correlation: i32, request: &R) -> Result<BytesMut, String> {
+pub fn encode<R: Request>(client_id: &str, version: i16, correlation: i32, request: &R) -> Result<BytesMut, String> {
     let mut frame = BytesMut::from(&[0; 4][..]);
     let header = RequestHeader::default()
         .with_request_api_key(R::KEY)

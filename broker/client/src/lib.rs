@@ -75,12 +75,14 @@ mod versions;
 use std::time::Duration;
 
 pub use cluster::{Cluster, To};
+pub use connection::{Connection, encode};
 pub use error::ClientError;
 use host::Host;
 use kafka_protocol::messages::TopicName;
 use kafka_protocol::protocol::StrBytes;
 pub use security::Security;
 pub use stop::Stop;
+pub use stream::explain_tls;
 pub use versions::api_name;
 
 /// A topic and a partition of it.

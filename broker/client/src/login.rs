@@ -8,13 +8,12 @@ use kafka_protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
 use super::ClientError;
 use super::connection::Connection;
 use super::dialogue::{Dialogue, Step};
-use super::sasl::Sasl;
 
 /// Logs in, and returns the time until the next login if the session has an end. Each answer may take `wait`.
-pub(super) fn log_in(connection: &mut Connection, sasl: Sasl, wait: Duration) -> Result<Option<Duration>, ClientError> {
+pub(super) fn log_in(connection: &mut Connection, dialogue: &Dialogue, wait: Duration) -> Result<Option<Duration>, ClientError> {
     let at = connection.address().to_owned();
     let host = at.rsplit_once(':').map_or(&*at, |(host, _)| host).trim_matches(['[', ']']);
-    let mut dialogue = Dialogue::new(sasl).to(host);
+    let mut dialogue = dialogue.to(host);
     let sent = connection.send(|_| dialogue.handshake())?;
     let mut step = dialogue.begin(&connection.receive::<SaslHandshakeRequest>(sent, wait)?);
     loop {
@@ -22,7 +21,9 @@ pub(super) fn log_in(connection: &mut Connection, sasl: Sasl, wait: Duration) ->
             Ok(Step::Say(request)) => connection.send(|_| request)?,
             Ok(Step::Done(again_after)) => return Ok(again_after),
             // Like a lost connection, this is tried again.
-            Err(why) if dialogue.may_pass() => return Err(ClientError::Io { at, error: io::Error::other(why) }),
+            Err(why) if dialogue.may_pass() => {
+                return Err(ClientError::Io { at, error: io::Error::new(io::ErrorKind::PermissionDenied, why) });
+            }
             Err(why) => return Err(ClientError::Login { at, why }),
         };
         step = dialogue.hear(&connection.receive::<SaslAuthenticateRequest>(sent, wait)?);

@@ -23,6 +23,11 @@ struct Shared {
 }
 
 impl Stop {
+    /// Ends waits when a flag of the caller's is raised.
+    pub fn on(raised: Arc<AtomicBool>) -> Stop {
+        Stop(Arc::new(Shared { raised, ..Shared::default() }))
+    }
+
     /// Whether a signal was received.
     pub fn is_raised(&self) -> bool {
         self.0.raised.load(Ordering::Relaxed)

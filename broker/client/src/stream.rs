@@ -5,13 +5,16 @@ use std::net::TcpStream;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use coreline_auth::explain;
 use rustls::pki_types::ServerName;
 use rustls::{AlertDescription, CertificateError, ClientConfig, ClientConnection, Error};
 
-use super::ClientError;
+use super::{ClientError, Stop};
+
+/// Longest single read: a signal that arrives just before a read does not interrupt it, so reads return regularly to check.
+pub(super) const LOOK_UP: Duration = Duration::from_secs(1);
 
 /// A connected socket.
 #[derive(Debug)]
@@ -21,22 +24,32 @@ pub(super) struct Stream {
 }
 
 impl Stream {
-    /// Completes the handshake with the broker at `HOST:PORT`, if there is to be one. Each of its steps may take `wait`.
-    pub(super) fn open(mut socket: TcpStream, at: &str, tls: Option<&Arc<ClientConfig>>, wait: Duration) -> Result<Stream, ClientError> {
+    /// Completes the handshake with the broker at `HOST:PORT`, if there is to be one. It may take `wait`.
+    pub(super) fn open(
+        mut socket: TcpStream,
+        at: &str,
+        tls: Option<&Arc<ClientConfig>>,
+        stop: &Stop,
+        wait: Duration,
+    ) -> Result<Stream, ClientError> {
         let Some(config) = tls else { return Ok(Stream { socket, tls: None }) };
         let refused = |why: String| ClientError::Tls { at: at.to_owned(), why };
         let host = at.rsplit_once(':').map_or(at, |(host, _)| host).trim_matches(['[', ']']);
         let host = ServerName::try_from(host.to_owned()).map_err(|_| refused("a certificate cannot name this host".into()))?;
         let mut tls = ClientConnection::new(Arc::clone(config), host).map_err(|error| refused(error.to_string()))?;
-        socket.set_read_timeout(Some(wait)).map_err(|error| failure(at, error))?;
+        socket.set_read_timeout(Some(wait.min(LOOK_UP))).map_err(|error| failure(at, error))?;
+        let began = Instant::now();
         while tls.is_handshaking() {
-            tls.complete_io(&mut socket).map_err(|error| match error.kind() {
+            let Err(error) = tls.complete_io(&mut socket) else { continue };
+            return Err(match error.kind() {
                 ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset => {
                     failure(at, io::Error::other("the broker closed the connection in the TLS handshake; does this listener have TLS?"))
                 }
+                ErrorKind::WouldBlock if stop.ends_wait() => ClientError::Interrupted,
+                ErrorKind::WouldBlock if began.elapsed() < wait => continue,
                 ErrorKind::WouldBlock => ClientError::Timeout { at: at.to_owned(), api: "the TLS handshake".into(), after: wait },
                 _ => failure(at, error),
-            })?;
+            });
         }
         Ok(Stream { socket, tls: Some(Box::new(tls)) })
     }
@@ -53,6 +66,10 @@ impl Stream {
 
     pub(super) fn is_tls(&self) -> bool {
         self.tls.is_some()
+    }
+
+    pub(super) fn has_unread_bytes(&self, wait: Duration) -> bool {
+        self.socket.set_read_timeout(Some(wait)).and_then(|()| self.socket.peek(&mut [0])).is_ok_and(|bytes| bytes > 0)
     }
 
     pub(super) fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
@@ -76,6 +93,11 @@ pub(super) fn failure(at: &str, error: io::Error) -> ClientError {
     let Some(tls) = error.get_ref().and_then(|inner| inner.downcast_ref::<Error>()) else {
         return ClientError::Io { at: at.to_owned(), error };
     };
+    ClientError::Tls { at: at.to_owned(), why: explain_tls(tls) }
+}
+
+/// An error of TLS in words, with the setting that mends it.
+pub fn explain_tls(tls: &Error) -> String {
     let advice = match tls {
         Error::InvalidCertificate(CertificateError::UnknownIssuer) => "; name its authority with -X ssl.truststore.location=FILE",
         Error::InvalidCertificate(CertificateError::NotValidForNameContext { .. }) => {
@@ -85,5 +107,5 @@ pub(super) fn failure(at: &str, error: io::Error) -> ClientError {
         Error::InvalidMessage(_) => "; does this listener have TLS?",
         _ => "",
     };
-    ClientError::Tls { at: at.to_owned(), why: explain(tls, "the broker") + advice }
+    explain(tls, "the broker") + advice
 }
