@@ -3,28 +3,21 @@
 use std::io;
 use std::net::SocketAddr;
 
+use coreline_client::{address, text};
 use coreline_wire::{ApiKey, ErrorCode};
-use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
-use kafka_protocol::messages::{
-    DeleteGroupsRequest, FindCoordinatorRequest, GroupId, InitProducerIdRequest, MetadataRequest, TopicName, TransactionalId,
-};
-use kafka_protocol::protocol::StrBytes;
+use kafka_protocol::messages::{DeleteGroupsRequest, FindCoordinatorRequest, GroupId, InitProducerIdRequest, TransactionalId};
 
 use super::{Admin, check};
+use crate::client::names::resolve;
 
-/// The kind of key in FindCoordinator.
+/// The kinds of key in FindCoordinator.
+const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
-
-fn text(text: &str) -> StrBytes {
-    StrBytes::from_string(text.to_owned())
-}
 
 impl Admin {
     /// The partitions of each topic; `None` for one that does not exist. It creates none.
     pub(crate) fn partition_counts(&mut self, topics: &[String]) -> io::Result<Vec<Option<u32>>> {
-        let ask = |name: &String| MetadataRequestTopic::default().with_name(Some(TopicName(text(name))));
-        let request = MetadataRequest::default().with_topics(Some(topics.iter().map(ask).collect())).with_allow_auto_topic_creation(false);
-        let answer = self.call(ApiKey::Metadata, &request)?;
+        let answer = self.metadata(topics)?;
         let count = |name: &String| {
             let found = answer.topics.iter().find(|topic| topic.name.as_ref().is_some_and(|own| own.as_str() == name));
             let Some(topic) = found.filter(|topic| topic.error_code != ErrorCode::UnknownTopicOrPartition.code()) else { return Ok(None) };
@@ -34,12 +27,20 @@ impl Admin {
         topics.iter().map(count).collect()
     }
 
+    /// The address of a group's coordinator.
+    pub(crate) fn coordinator(&mut self, group: &str) -> io::Result<SocketAddr> {
+        self.find_coordinator(GROUP, group, "finding the coordinator")
+    }
+
     /// The address of the coordinator of a transactional id.
     pub(crate) fn transaction_coordinator(&mut self, id: &str) -> io::Result<SocketAddr> {
-        let request = FindCoordinatorRequest::default().with_key(text(id)).with_key_type(TRANSACTION);
-        let answer = self.call(ApiKey::FindCoordinator, &request)?;
-        check(&format!("finding the coordinator of the transactional id {id}"), answer.error_code)?;
-        crate::client::names::resolve(&crate::client::names::join(&answer.host, answer.port), &self.flag)
+        self.find_coordinator(TRANSACTION, id, &format!("finding the coordinator of the transactional id {id}"))
+    }
+
+    fn find_coordinator(&mut self, kind: i8, key: &str, what: &str) -> io::Result<SocketAddr> {
+        let answer = self.call(ApiKey::FindCoordinator, &FindCoordinatorRequest::default().with_key(text(key)).with_key_type(kind))?;
+        check(what, answer.error_code)?;
+        resolve(&address::join(&answer.host, answer.port), &self.flag)
     }
 
     /// Asks the coordinator for the producer id and a new epoch, which aborts an open transaction.

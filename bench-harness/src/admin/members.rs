@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::io;
 
+use coreline_client::topic_name;
 use coreline_status::health::{ASK_SPARED, Spared, TAG};
 use coreline_text::visible::harmless;
 use coreline_wire::ApiKey;
@@ -10,7 +11,6 @@ use kafka_protocol::messages::alter_partition_reassignments_request::{Reassignab
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::{AlterPartitionReassignmentsRequest, CreateTopicsRequest, DescribeClusterRequest, MetadataRequest};
 
-use super::promise::name;
 use super::{Admin, check};
 
 /// The first version of DescribeCluster that lists fenced brokers (KIP-1073).
@@ -56,7 +56,7 @@ impl Admin {
         if self.versions().of(ApiKey::CreateTopics) < Some(FACTOR_FROM) {
             return Ok(1);
         }
-        let topic = CreatableTopic::default().with_name(name(topic)).with_num_partitions(1).with_replication_factor(-1);
+        let topic = CreatableTopic::default().with_name(topic_name(topic)).with_num_partitions(1).with_replication_factor(-1);
         let request = CreateTopicsRequest::default().with_timeout_ms(TIMEOUT_MS).with_validate_only(true).with_topics(vec![topic]);
         let answer = self.call(ApiKey::CreateTopics, &request)?;
         Ok(answer.topics.first().map_or(1, |topic| topic.replication_factor.max(1) as usize))
@@ -68,7 +68,7 @@ impl Admin {
             let replicas = replicas.iter().map(|id| (*id).into()).collect();
             ReassignablePartition::default().with_partition_index(*index).with_replicas(Some(replicas))
         };
-        let topic = ReassignableTopic::default().with_name(name(topic)).with_partitions(partitions.iter().map(partition).collect());
+        let topic = ReassignableTopic::default().with_name(topic_name(topic)).with_partitions(partitions.iter().map(partition).collect());
         let request = AlterPartitionReassignmentsRequest::default().with_timeout_ms(TIMEOUT_MS).with_topics(vec![topic]);
         let answer = self.call(ApiKey::AlterPartitionReassignments, &request)?;
         check("reassigning", answer.error_code)?;

@@ -1,4 +1,16 @@
-//! `Admin`: set-up and tear-down over one blocking connection that can be interrupted: versions, metadata, topics, offsets, producer ids.
+//! `Admin`: the requests of set-up and tear-down, over one connection of `coreline-client` that can be interrupted.
+//!
+//! It does not use that crate's `Cluster`, which retries and picks brokers by itself: the guards and `watch` must know which node failed.
+//!
+//! | file | owns |
+//! |---|---|
+//! | `mod` | the connection; creating and deleting topics, their leaders and offsets; producer ids |
+//! | `coordinators` | transactional ids, groups, and topics that exist already |
+//! | `promise` | what topics promise, and partitions for nodes to lead |
+//! | `members` | the nodes that are down or to be spared, and the places of replicas |
+//! | `usage` | free space, rates and groups |
+//! | `tenants` | quotas and users |
+//! | `samples`, `node_samples` | the latency that one Coreline node has sampled; that of all nodes during a run |
 
 mod coordinators;
 pub(crate) mod members;
@@ -9,33 +21,32 @@ mod tenants;
 pub(crate) mod usage;
 
 use std::collections::BTreeMap;
-use std::io::{self, ErrorKind, Read, Write};
+use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
+use coreline_client::{ClientError, Connection, Stop, address, text, topic_name};
 use coreline_text::visible::harmless;
 use coreline_wire::{ApiKey, ErrorCode, TopicId};
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest};
 use kafka_protocol::messages::{
-    ApiVersionsRequest, ApiVersionsResponse, CreateTopicsRequest, DeleteTopicsRequest, FindCoordinatorRequest, InitProducerIdRequest,
-    ListOffsetsRequest, MetadataRequest, RequestHeader, TopicName,
+    ApiVersionsRequest, CreateTopicsRequest, DeleteTopicsRequest, InitProducerIdRequest, ListOffsetsRequest, MetadataRequest,
+    MetadataResponse,
     create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig},
     list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
     metadata_request::MetadataRequestTopic,
 };
-use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
+use kafka_protocol::protocol::Request;
 
-use crate::client::login::Login;
+use crate::client::access::{login_failure, tls_failure};
 use crate::client::names;
 use crate::client::obstacle::Obstacle;
-use crate::client::request::encode;
-use crate::client::stream::{Stream, Tls};
+use crate::client::stream::Tls;
 use crate::client::topology::{Node, TopicIndex, TopicRef, Topology};
 use crate::client::versions::Versions;
-use crate::clock::now_ns;
-use crate::identity::client_id;
+use crate::identity::{CLIENT_ID, client_id};
 use crate::interrupt::{self, Flag, LOOK};
 
 /// Time limit for a response.
@@ -46,26 +57,20 @@ const GREETING_WAIT: Duration = Duration::from_secs(10);
 const CONNECT_WAIT: Duration = Duration::from_secs(5);
 /// Time after which another node is asked.
 const BRIEF_WAIT: Duration = Duration::from_secs(2);
-/// Largest accepted response.
-const FRAME_BYTES_MAX: usize = 64 << 20;
-/// First size of the buffer for an answer.
-const ANSWER_BYTES_FIRST: usize = 16 << 10;
 /// Partitions created by one request; a topic is never split.
 const PARTITIONS_PER_REQUEST: u32 = 2_000;
-/// Topics in one Metadata request, so that its answer stays below [`FRAME_BYTES_MAX`].
+/// Topics in one Metadata request, so that its answer stays far below the largest that the client accepts.
 const TOPICS_PER_METADATA: usize = 10_000;
 
 /// A blocking connection that can be interrupted.
 #[derive(Debug)]
-pub struct Admin {
-    stream: Stream,
+pub(crate) struct Admin {
+    connection: Connection,
     tls: Option<Tls>,
-    login: Option<Box<Login>>,
     versions: Versions,
-    correlation: i32,
-    /// It has sent nothing but ApiVersions.
+    /// It has sent nothing but ApiVersions, and so has not logged in.
     is_only_greeted: bool,
-    pub(super) flag: Flag,
+    flag: Flag,
     /// Longest wait for an answer.
     patience: Duration,
 }
@@ -93,12 +98,12 @@ pub(crate) fn check(what: &str, code: i16) -> io::Result<()> {
 
 impl Admin {
     /// Connects and sends ApiVersions. Raising the flag ends this and every later wait with an error.
-    pub fn connect(address: SocketAddr, tls: Option<&Tls>, flag: &Flag) -> io::Result<Admin> {
+    pub(crate) fn connect(address: SocketAddr, tls: Option<&Tls>, flag: &Flag) -> io::Result<Admin> {
         Admin::connect_with(address, tls, flag, Waits { connect: CONNECT_WAIT, greeting: GREETING_WAIT, answer: ANSWER_WAIT })
     }
 
     /// The same with a time limit for each wait, for use after an interruption.
-    pub fn connect_within(address: SocketAddr, tls: Option<&Tls>, wait: Duration) -> io::Result<Admin> {
+    pub(crate) fn connect_within(address: SocketAddr, tls: Option<&Tls>, wait: Duration) -> io::Result<Admin> {
         Admin::connect_with(address, tls, &Arc::default(), Waits { connect: wait, greeting: wait, answer: wait })
     }
 
@@ -127,73 +132,49 @@ impl Admin {
     }
 
     fn connect_with(address: SocketAddr, tls: Option<&Tls>, flag: &Flag, waits: Waits) -> io::Result<Admin> {
-        let (stream, tls) = (Stream::new(names::connect(address, flag, waits.connect)?, address, tls)?, tls.cloned());
-        let mut admin = Admin {
-            stream,
-            tls,
-            login: None,
-            versions: Versions::default(),
-            correlation: 0,
-            is_only_greeted: true,
-            flag: Arc::clone(flag),
-            patience: waits.greeting,
-        };
-        let answer: ApiVersionsResponse = admin.call_at(0, &ApiVersionsRequest::default()).map_err(|error| match error.kind() {
-            ErrorKind::TimedOut => {
-                bad(format!("no response to ApiVersions within {} s: is this a Kafka listener?", waits.greeting.as_secs_f64()))
-            }
-            ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset => {
-                bad(format!("the connection was closed without a response to ApiVersions: is this a Kafka listener? {}", admin.advice()))
-            }
-            _ => error,
-        })?;
-        admin.patience = waits.answer;
-        check("ApiVersions", answer.error_code)?;
-        let ranges: Vec<_> = answer.api_keys.iter().map(|k| (k.api_key, k.min_version, k.max_version)).collect();
-        admin.versions = Versions::choose(&ranges);
-        admin.login = admin.tls.as_ref().and_then(|access| access.login(address));
-        admin.log_in_if_due()?;
-        Ok(admin)
-    }
-
-    fn log_in_if_due(&mut self) -> io::Result<()> {
-        let Some(mut login) = self.login.take() else { return Ok(()) };
-        let mut next = login.begin_if_due(now_ns())?;
-        while let Some(request) = next {
-            next = login.take(&self.exchange(&request)?)?;
+        let socket = names::connect(address, flag, waits.connect)?;
+        socket.set_write_timeout(Some(waits.answer))?;
+        let host = tls.map_or_else(|| address.ip().to_string(), |access| access.host(address));
+        let at = address::join(&host, address.port().into());
+        let protection = tls.map(Tls::protection).cloned().unwrap_or_default();
+        let stop = Stop::on(Arc::clone(flag));
+        let greeted = Connection::greet(socket, &at, protection.tls.as_ref(), CLIENT_ID, client_id(), stop, waits.greeting);
+        let mut connection = greeted.map_err(|error| greeting_failure(error, tls))?;
+        let ranges: Vec<_> = connection.about().api_keys.iter().map(|k| (k.api_key, k.min_version, k.max_version)).collect();
+        let is_only_greeted = protection.login.is_none();
+        if let Some(dialogue) = protection.login {
+            connection.log_in_with(dialogue, waits.answer).map_err(failure)?;
         }
-        self.login = Some(login);
-        Ok(())
+        let versions = Versions::choose(&ranges);
+        Ok(Admin { connection, tls: tls.cloned(), versions, is_only_greeted, flag: Arc::clone(flag), patience: waits.answer })
     }
 
     /// What to try if the server closes the connection.
-    pub fn advice(&self) -> String {
-        match &self.tls {
-            Some(access) => format!("Check that it has security.protocol={}", access.protocol()),
-            None => "If it has TLS or SASL, name a client.properties with -F".to_owned(),
-        }
+    pub(crate) fn advice(&self) -> String {
+        advice(self.tls.as_ref())
     }
 
     /// The time of a request that a server answers at once.
     pub(crate) fn round_trip(&mut self) -> io::Result<Duration> {
         let begun = Instant::now();
-        self.call_at(0, &ApiVersionsRequest::default()).map(|_| begun.elapsed())
+        self.connection.call_in(0, &ApiVersionsRequest::default(), self.patience).map(|_| begun.elapsed()).map_err(failure)
     }
 
     /// The versions in use.
-    pub fn versions(&self) -> &Versions {
+    pub(crate) fn versions(&self) -> &Versions {
         &self.versions
     }
 
     /// The version of an API, or an error that names it.
-    pub fn version(&self, api: ApiKey) -> io::Result<i16> {
+    pub(crate) fn version(&self, api: ApiKey) -> io::Result<i16> {
         self.versions.of(api).ok_or_else(|| bad(format!("no common version of {}", api.name())))
     }
 
     pub(crate) fn call<R: Request>(&mut self, api: ApiKey, request: &R) -> io::Result<R::Response> {
-        let answer = self.call_at(self.version(api)?, request);
+        let version = self.version(api)?;
+        let answer = self.connection.call_in(version, request, self.patience).map_err(failure);
         // A listener with SASL answers ApiVersions, and hangs up at the first other request of a client without a login.
-        let may_want_login = std::mem::take(&mut self.is_only_greeted) && self.login.is_none();
+        let may_want_login = std::mem::take(&mut self.is_only_greeted);
         answer.map_err(|error| match error.kind() {
             kind @ (ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset) if may_want_login => {
                 let text = format!("the server closed the connection at the first request, as it does without a login. {}", self.advice());
@@ -203,82 +184,30 @@ impl Admin {
         })
     }
 
-    pub(super) fn call_at<R: Request>(&mut self, version: i16, request: &R) -> io::Result<R::Response> {
-        self.correlation += 1;
-        let frame = encode(R::KEY, version, self.correlation, request)?;
-        let mut body = self.exchange(&frame)?;
-        let header = kafka_protocol::messages::ResponseHeader::decode(&mut body, R::Response::header_version(version))
-            .map_err(|e| bad(e.to_string()))?;
-        if header.correlation_id != self.correlation {
-            return Err(bad("a response to another request"));
-        }
-        R::Response::decode(&mut body, version).map_err(|e| bad(format!("response to API {}: {e}", R::KEY)))
-    }
-
-    /// Sends a whole request and returns the answer with its header.
-    pub fn exchange(&mut self, request: &[u8]) -> io::Result<Bytes> {
-        self.log_in_if_due()?;
+    /// Sends a request that the load's client has written, and returns the answer with its header.
+    pub(crate) fn exchange(&mut self, request: &[u8]) -> io::Result<Bytes> {
         self.write(request)?;
-        self.read_frame()
+        self.connection.receive_frame(self.patience).map_err(failure)
     }
 
-    /// Whether a wait may continue: checks the flag and the time.
-    fn go_on(&self, until: Instant) -> io::Result<()> {
-        if interrupt::is_raised(&self.flag) {
-            return Err(interrupt::as_io());
-        }
-        if Instant::now() > until { Err(ErrorKind::TimedOut.into()) } else { Ok(()) }
+    /// Sends such requests and reads no answer.
+    pub(crate) fn write(&mut self, requests: &[u8]) -> io::Result<()> {
+        self.connection.send_frames(requests).map_err(failure)
     }
 
     /// Whether received bytes wait in the socket. If there are none, it waits up to [`LOOK`] for them.
     pub(crate) fn has_unread_bytes(&self) -> bool {
-        self.stream.socket().peek(&mut [0]).is_ok_and(|bytes| bytes > 0)
+        self.connection.has_unread_bytes(LOOK)
     }
 
-    /// Sends whole requests and reads no answer.
-    pub(crate) fn write(&mut self, mut bytes: &[u8]) -> io::Result<()> {
-        let until = Instant::now() + self.patience;
-        while !bytes.is_empty() || !self.stream.is_flushed() {
-            match if bytes.is_empty() { self.stream.flush().map(|()| 0) } else { self.stream.write(bytes) } {
-                Ok(0) if !bytes.is_empty() => return Err(ErrorKind::WriteZero.into()),
-                Ok(n) => bytes = &bytes[n..],
-                Err(e) if is_pause(&e) => self.go_on(until)?,
-                Err(e) => return Err(e),
-            }
-        }
-        Ok(())
-    }
-
-    fn fill(&mut self, mut buffer: &mut [u8], until: Instant) -> io::Result<()> {
-        while !buffer.is_empty() {
-            match self.stream.read(buffer) {
-                Ok(0) => return Err(ErrorKind::UnexpectedEof.into()),
-                Ok(n) => buffer = &mut buffer[n..],
-                Err(e) if is_pause(&e) => self.go_on(until)?,
-                Err(e) => return Err(e),
-            }
-        }
-        Ok(())
-    }
-
-    fn read_frame(&mut self) -> io::Result<Bytes> {
-        let until = Instant::now() + self.patience;
-        let mut prefix = [0; 4];
-        self.fill(&mut prefix, until)?;
-        let size = usize::try_from(i32::from_be_bytes(prefix)).ok().filter(|s| *s <= FRAME_BYTES_MAX);
-        let size = size.ok_or_else(|| bad(format!("a response with an invalid size: is this a Kafka listener? {}", self.advice())))?;
-        let mut body = Vec::new();
-        // Grows with the received data, not with the announced size.
-        while body.len() < size {
-            let at = body.len();
-            body.resize(size.min(at + at.max(ANSWER_BYTES_FIRST)), 0);
-            self.fill(&mut body[at..], until)?;
-        }
-        Ok(Bytes::from(body))
+    /// The brokers and these topics. It creates no topic.
+    fn metadata<T: AsRef<str>>(&mut self, topics: &[T]) -> io::Result<MetadataResponse> {
+        let asked = topics.iter().map(|topic| MetadataRequestTopic::default().with_name(Some(topic_name(topic.as_ref())))).collect();
+        self.call(ApiKey::Metadata, &MetadataRequest::default().with_topics(Some(asked)).with_allow_auto_topic_creation(false))
     }
 
     /// Creates topics named `names`, all alike, and waits until every partition has a leader.
-    pub fn create_topics(
+    pub(crate) fn create_topics(
         &mut self,
         names: &[String],
         partitions: u32,
@@ -302,14 +231,13 @@ impl Admin {
                 .with_partition_index(index)
                 .with_broker_ids(replicas.iter().map(|id| (*id).into()).collect())
         };
-        let text = |s: &str| StrBytes::from_string(s.to_string());
         let per_request = (PARTITIONS_PER_REQUEST / partitions.max(1)).max(1) as usize;
         for some in names.chunks(per_request) {
             let configs: Vec<_> =
                 config.iter().map(|(k, v)| CreatableTopicConfig::default().with_name(text(k)).with_value(Some(text(v)))).collect();
             let topics = some.iter().map(|name| {
                 CreatableTopic::default()
-                    .with_name(TopicName(text(name)))
+                    .with_name(topic_name(name))
                     .with_num_partitions(partitions as i32)
                     // Before version 4 there is no default.
                     .with_replication_factor(if replication < 0 && self.versions.of(ApiKey::CreateTopics) < Some(4) {
@@ -350,10 +278,10 @@ impl Admin {
     }
 
     /// Deletes topics for good; a missing one is not an error.
-    pub fn delete_topics(&mut self, names: &[String]) -> io::Result<()> {
+    pub(crate) fn delete_topics(&mut self, names: &[String]) -> io::Result<()> {
         for some in names.chunks(500) {
             self.waive_delete_delay(some)?;
-            let names = some.iter().map(|n| TopicName(StrBytes::from_string(n.clone()))).collect();
+            let names = some.iter().map(|n| topic_name(n)).collect();
             let request = DeleteTopicsRequest::default().with_timeout_ms(60_000).with_topic_names(names);
             for topic in self.call(ApiKey::DeleteTopics, &request)?.responses {
                 if topic.error_code != ErrorCode::UnknownTopicOrPartition.code() {
@@ -365,7 +293,7 @@ impl Admin {
     }
 
     /// Reads the leaders of all partitions; `before` keeps the indices of nodes. `None` while a partition has no leader.
-    pub fn topology(&mut self, topics: &[String], partitions: u32, before: &Topology) -> io::Result<Option<Topology>> {
+    pub(crate) fn topology(&mut self, topics: &[String], partitions: u32, before: &Topology) -> io::Result<Option<Topology>> {
         let next = self.leaders(topics, partitions, before)?;
         let is_led = (0..next.count()).all(|number| next.leader(number).is_some() || !next.exists(number));
         Ok(is_led.then_some(next))
@@ -403,12 +331,10 @@ impl Admin {
     fn read_leaders(&mut self, first: usize, topics: &[String], next: &mut Topology) -> io::Result<()> {
         let places: BTreeMap<&str, usize> = topics.iter().map(String::as_str).zip(first..).collect();
         let partitions = next.partitions;
-        let ask = |n: &String| MetadataRequestTopic::default().with_name(Some(TopicName(StrBytes::from_string(n.clone()))));
-        let request = MetadataRequest::default().with_topics(Some(topics.iter().map(ask).collect())).with_allow_auto_topic_creation(false);
-        let answer = self.call(ApiKey::Metadata, &request)?;
+        let answer = self.metadata(topics)?;
         // Every request has the same brokers.
         for broker in answer.brokers.iter().filter(|_| first == 0) {
-            let (id, name) = (*broker.node_id, names::join(&broker.host, broker.port));
+            let (id, name) = (*broker.node_id, address::join(&broker.host, broker.port));
             let place = next.nodes.iter().position(|node| node.id == id);
             let is_unchanged = |address: &SocketAddr| {
                 i32::from(address.port()) == broker.port && next.hosts.get(&id).is_some_and(|host| host == broker.host.as_str())
@@ -440,16 +366,8 @@ impl Admin {
         Ok(())
     }
 
-    /// The address of a group's coordinator.
-    pub fn coordinator(&mut self, group: &str) -> io::Result<SocketAddr> {
-        let request = FindCoordinatorRequest::default().with_key(StrBytes::from_string(group.to_string()));
-        let answer = self.call(ApiKey::FindCoordinator, &request)?;
-        check("finding the coordinator", answer.error_code)?;
-        names::resolve(&names::join(&answer.host, answer.port), &self.flag)
-    }
-
     /// Lets a new share group start at the first record.
-    pub fn prepare_share_group(&mut self, group: &str, record_limit: bool) -> io::Result<()> {
+    pub(crate) fn prepare_share_group(&mut self, group: &str, record_limit: bool) -> io::Result<()> {
         const GROUP: i8 = 32;
         if self.version(ApiKey::ShareFetch)? < 2 && record_limit {
             return Err(bad("record_limit needs version 2 of ShareFetch, which the server does not have"));
@@ -462,7 +380,7 @@ impl Admin {
     }
 
     /// Offsets of all partitions led by `node`: -2 the first, -1 the end. Others stay as they are.
-    pub fn offsets(&mut self, topology: &Topology, node: u16, which: i64, out: &mut [i64]) -> io::Result<()> {
+    pub(crate) fn offsets(&mut self, topology: &Topology, node: u16, which: i64, out: &mut [i64]) -> io::Result<()> {
         let mut topics = Vec::new();
         for (i, name) in topology.topics.iter().enumerate() {
             let first = i as u32 * topology.partitions;
@@ -471,9 +389,7 @@ impl Admin {
                 .map(|p| ListOffsetsPartition::default().with_partition_index(p as i32).with_current_leader_epoch(-1).with_timestamp(which))
                 .collect();
             if !partitions.is_empty() {
-                topics.push(
-                    ListOffsetsTopic::default().with_name(TopicName(StrBytes::from_string(name.clone()))).with_partitions(partitions),
-                );
+                topics.push(ListOffsetsTopic::default().with_name(topic_name(name)).with_partitions(partitions));
             }
         }
         let request = ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(topics);
@@ -489,7 +405,7 @@ impl Admin {
     }
 
     /// A new producer id with its epoch. Retries while the server is starting.
-    pub fn producer_id(&mut self) -> io::Result<(i64, i16)> {
+    pub(crate) fn producer_id(&mut self) -> io::Result<(i64, i16)> {
         let request = InitProducerIdRequest::default().with_transactional_id(None).with_transaction_timeout_ms(60_000);
         let deadline = Instant::now() + ANSWER_WAIT;
         loop {
@@ -503,7 +419,47 @@ impl Admin {
     }
 }
 
-/// Whether an error is only a short timeout.
-fn is_pause(error: &io::Error) -> bool {
-    matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut | ErrorKind::Interrupted)
+fn advice(access: Option<&Tls>) -> String {
+    match access {
+        Some(access) => format!("Check that it has security.protocol={}", access.protocol()),
+        None => "If it has TLS or SASL, name a client.properties with -F".to_owned(),
+    }
+}
+
+/// Callers decide by the kind and the [`Obstacle`] whether to try again, and name the broker themselves.
+fn failure(error: ClientError) -> io::Error {
+    match error {
+        ClientError::Io { error, .. } if error.raw_os_error().is_none() => match error.kind() {
+            // The client's advice names options of `coreline`.
+            kind @ (ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset | ErrorKind::BrokenPipe) => kind.into(),
+            // A login that failed because the KDC was away.
+            ErrorKind::PermissionDenied => login_failure(&error.to_string()),
+            _ => error,
+        },
+        // A write that has timed out.
+        ClientError::Io { error, .. } if error.kind() == ErrorKind::WouldBlock => ErrorKind::TimedOut.into(),
+        ClientError::Io { error, .. } => error,
+        ClientError::Timeout { .. } => ErrorKind::TimedOut.into(),
+        ClientError::Tls { why, .. } => tls_failure(&why),
+        ClientError::Login { why, .. } => login_failure(&why),
+        ClientError::Protocol { why, .. } => bad(why),
+        ClientError::Interrupted => interrupt::as_io(),
+        error => bad(error.to_string()),
+    }
+}
+
+/// The same for the first exchange, at which a server that is no Kafka listener fails.
+fn greeting_failure(error: ClientError, access: Option<&Tls>) -> io::Error {
+    let is_closed =
+        |error: &io::Error| matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset | ErrorKind::BrokenPipe);
+    match error {
+        ClientError::Timeout { after, .. } => {
+            bad(format!("no response to ApiVersions within {} s: is this a Kafka listener?", after.as_secs_f64()))
+        }
+        ClientError::Protocol { .. } => bad(format!("an invalid response to ApiVersions: is this a Kafka listener? {}", advice(access))),
+        ClientError::Io { error, .. } if is_closed(&error) => {
+            bad(format!("the connection was closed without a response to ApiVersions: is this a Kafka listener? {}", advice(access)))
+        }
+        error => failure(error),
+    }
 }

@@ -3,16 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
+use coreline_client::topic_name;
 use coreline_status::latency::{NodeSamples, Scope};
 use coreline_text::visible::harmless;
 use coreline_wire::{ApiKey, ErrorCode, TopicId};
 use kafka_protocol::messages::create_partitions_request::{CreatePartitionsAssignment, CreatePartitionsTopic};
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
-use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
-use kafka_protocol::messages::{
-    ApiVersionsRequest, CreatePartitionsRequest, DescribeConfigsRequest, ElectLeadersRequest, MetadataRequest, TopicName,
-};
+use kafka_protocol::messages::{CreatePartitionsRequest, DescribeConfigsRequest, ElectLeadersRequest};
 
 use super::samples::NOW;
 use super::{Admin, check};
@@ -63,16 +61,10 @@ impl Layout {
     }
 }
 
-pub(super) fn name(topic: &str) -> TopicName {
-    TopicName(topic.to_owned().into())
-}
-
 impl Admin {
     /// It creates no topic.
     pub(crate) fn layout(&mut self, topic: &str) -> io::Result<Layout> {
-        let asked = vec![MetadataRequestTopic::default().with_name(Some(name(topic)))];
-        let answer =
-            self.call(ApiKey::Metadata, &MetadataRequest::default().with_topics(Some(asked)).with_allow_auto_topic_creation(false))?;
+        let answer = self.metadata(&[topic])?;
         let mut layout = Layout { brokers: answer.brokers.iter().map(|broker| *broker.node_id).collect(), ..Layout::default() };
         layout.cluster_id = answer.cluster_id.map(|id| id.to_string()).filter(|id| !id.is_empty());
         if let Some(mut found) = answer.topics.into_iter().find(|found| found.error_code != ErrorCode::UnknownTopicOrPartition.code()) {
@@ -91,7 +83,7 @@ impl Admin {
     /// Adds a partition to a topic, which this node leads.
     pub(crate) fn add_partition(&mut self, topic: &str, layout: &Layout, node: i32) -> io::Result<()> {
         let replicas = CreatePartitionsAssignment::default().with_broker_ids(layout.led_by(node).into_iter().map(Into::into).collect());
-        let grown = CreatePartitionsTopic::default().with_name(name(topic)).with_count(layout.partitions.len() as i32 + 1);
+        let grown = CreatePartitionsTopic::default().with_name(topic_name(topic)).with_count(layout.partitions.len() as i32 + 1);
         let request =
             CreatePartitionsRequest::default().with_timeout_ms(10_000).with_topics(vec![grown.with_assignments(Some(vec![replicas]))]);
         self.call(ApiKey::CreatePartitions, &request)?
@@ -102,7 +94,7 @@ impl Admin {
 
     /// Asks that a partition's first replica leads it.
     pub(crate) fn elect_preferred(&mut self, topic: &str, partition: i32) -> io::Result<()> {
-        let partitions = vec![TopicPartitions::default().with_topic(name(topic)).with_partitions(vec![partition])];
+        let partitions = vec![TopicPartitions::default().with_topic(topic_name(topic)).with_partitions(vec![partition])];
         let answer = self.call(ApiKey::ElectLeaders, &ElectLeadersRequest::default().with_topic_partitions(Some(partitions)))?;
         let codes = answer.replica_election_results.iter().flat_map(|topic| &topic.partition_result).map(|result| result.error_code);
         codes.chain([answer.error_code]).try_for_each(|code| check("electing a leader", code))
@@ -141,11 +133,8 @@ impl Admin {
         if let Ok(Some(described)) = self.latency_samples(NOW, &Scope::default()) {
             return Some((version_of(&described.samples), io_of(&described.samples)));
         }
-        // Servers without this API are also too old for version 3.
-        self.versions().of(ApiKey::DescribeCluster)?;
-        let request = ApiVersionsRequest::default().with_client_software_name(crate::identity::CLIENT_ID.into());
-        let answer = self.call_at(3, &request.with_client_software_version(env!("CARGO_PKG_VERSION").into())).ok()?;
-        let level = answer.finalized_features.iter().find(|feature| feature.name.as_str() == "metadata.version")?.max_version_level;
+        let features = &self.connection.about().finalized_features;
+        let level = features.iter().find(|feature| feature.name.as_str() == "metadata.version")?.max_version_level;
         Some((format!("it tells no version; metadata.version is at level {level}"), None))
     }
 }

@@ -3,11 +3,12 @@
 use std::io;
 use std::path::PathBuf;
 
+use coreline_client::topic_name;
 use coreline_status::latency::samples::{Question, TAG};
 use coreline_status::latency::{NodeSamples, Scope, Window};
 use coreline_wire::ApiKey;
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
-use kafka_protocol::messages::{DescribeClusterRequest, DescribeLogDirsRequest, TopicName};
+use kafka_protocol::messages::{DescribeClusterRequest, DescribeLogDirsRequest};
 
 use super::{Admin, check};
 
@@ -45,7 +46,7 @@ impl Admin {
 
     /// The node's data directories that have no replica of this topic.
     pub(crate) fn log_dirs_without(&mut self, topic: &str, partitions: u32) -> io::Result<Vec<String>> {
-        let topic = DescribableLogDirTopic::default().with_topic(TopicName(topic.to_owned().into()));
+        let topic = DescribableLogDirTopic::default().with_topic(topic_name(topic));
         let request = DescribeLogDirsRequest::default().with_topics(Some(vec![topic.with_partitions((0..partitions as i32).collect())]));
         let dirs = self.call(ApiKey::DescribeLogDirs, &request)?.results.into_iter();
         Ok(dirs.filter(|dir| dir.topics.iter().all(|topic| topic.partitions.is_empty())).map(|dir| dir.log_dir.to_string()).collect())

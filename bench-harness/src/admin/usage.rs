@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 
+use coreline_client::topic_name;
 use coreline_status::activity::{NodeActivity, Subject, TAG};
 use coreline_wire::{ApiKey, ErrorCode};
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -10,7 +11,6 @@ use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use kafka_protocol::messages::describe_log_dirs_response::{DescribeLogDirsResult, DescribeLogDirsTopic};
 use kafka_protocol::messages::{DescribeClusterRequest, DescribeConfigsRequest, DescribeLogDirsRequest, ListGroupsRequest};
 
-use super::promise::name;
 use super::{Admin, check};
 
 /// The kind of resource in DescribeConfigs.
@@ -48,7 +48,7 @@ impl Admin {
     pub(crate) fn usage(&mut self, topics: Option<&Partitions>) -> io::Result<Vec<DirUsage>> {
         let version = self.version(ApiKey::DescribeLogDirs).map_err(|error| io::Error::new(ErrorKind::Unsupported, error))?;
         let ask = |(topic, count): &(String, u32)| {
-            DescribableLogDirTopic::default().with_topic(name(topic)).with_partitions((0..*count as i32).collect())
+            DescribableLogDirTopic::default().with_topic(topic_name(topic)).with_partitions((0..*count as i32).collect())
         };
         let request = DescribeLogDirsRequest::default().with_topics(topics.map(|topics| topics.iter().map(ask).collect()));
         let answer = self.call(ApiKey::DescribeLogDirs, &request)?;

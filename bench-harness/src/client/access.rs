@@ -7,9 +7,8 @@ use std::sync::Arc;
 use coreline_client::access::{Dialogue, Protection};
 use rustls::client::Resumption;
 use rustls::pki_types::{CertificateDer, ServerName};
-use rustls::{AlertDescription, CertificateError, ClientConfig, ClientConnection, Error, RootCertStore};
+use rustls::{ClientConfig, ClientConnection, Error, RootCertStore};
 
-use super::login::Login;
 use super::obstacle::Obstacle;
 
 /// The ciphers of TLS 1.3 that can be chosen; the first is the default.
@@ -68,6 +67,15 @@ impl Access {
         }
     }
 
+    pub(crate) fn protection(&self) -> &Protection {
+        &self.protection
+    }
+
+    /// The name that the broker at this address must have.
+    pub(crate) fn host(&self, address: SocketAddr) -> String {
+        self.host.clone().unwrap_or_else(|| address.ip().to_string())
+    }
+
     /// The TLS of a new connection, if it has any.
     pub(super) fn session(&self, address: SocketAddr) -> io::Result<Option<ClientConnection>> {
         let Some(config) = &self.protection.tls else { return Ok(None) };
@@ -78,13 +86,6 @@ impl Access {
         })?;
         ClientConnection::new(Arc::clone(config), name).map(Some).map_err(io::Error::other)
     }
-
-    /// The logins of a new connection, if it has any.
-    pub(crate) fn login(&self, address: SocketAddr) -> Option<Box<Login>> {
-        let dialogue = self.protection.login.as_ref()?;
-        let host = self.host.clone().unwrap_or_else(|| address.ip().to_string());
-        Some(Box::new(Login::new(dialogue.to(&host))))
-    }
 }
 
 impl From<Protection> for Access {
@@ -93,13 +94,12 @@ impl From<Protection> for Access {
     }
 }
 
-/// An error of TLS, with the setting that mends it.
-pub(super) fn failure(error: &Error) -> io::Error {
-    let advice = match error {
-        Error::InvalidCertificate(CertificateError::UnknownIssuer) => "; name its authority in ssl.truststore.location",
-        Error::AlertReceived(AlertDescription::CertificateRequired) => "; name your certificate in ssl.keystore.location",
-        Error::InvalidMessage(_) => "; does this listener have TLS?",
-        _ => "",
-    };
-    Obstacle::Certificate.error(ErrorKind::InvalidData, format!("TLS: {error}{advice}"))
+/// An error of TLS, from the words that `coreline-client` has for it. This program has no option `-X`.
+pub(crate) fn tls_failure(why: &str) -> io::Error {
+    Obstacle::Certificate.error(ErrorKind::InvalidData, format!("TLS: {}", why.replace("with -X ", "with ")))
+}
+
+/// A refused login.
+pub(crate) fn login_failure(why: &str) -> io::Error {
+    Obstacle::Login.error(ErrorKind::PermissionDenied, format!("login: {why}"))
 }

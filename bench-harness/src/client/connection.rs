@@ -4,8 +4,6 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::ops::Range;
 
-use socket2::{Domain, Protocol, Socket, Type};
-
 use super::login::Login;
 use super::stream::{Stream, Tls};
 use crate::clock::now_ns;
@@ -37,17 +35,9 @@ pub struct Connection {
 impl Connection {
     /// Begins to connect; a write event signals the end.
     pub fn open(address: SocketAddr, tls: Option<&Tls>) -> io::Result<Connection> {
-        super::names::check(address)?;
-        let socket = Socket::new(Domain::for_address(address), Type::STREAM.nonblocking().cloexec(), Some(Protocol::TCP))?;
-        socket.set_tcp_nodelay(true)?;
-        match socket.connect(&address.into()) {
-            Ok(()) => {}
-            Err(e) if e.raw_os_error() == Some(nix::errno::Errno::EINPROGRESS as i32) => {}
-            Err(e) => return Err(e),
-        }
         Ok(Connection {
-            stream: Stream::new(socket.into(), address, tls)?,
-            login: tls.and_then(|access| access.login(address)),
+            stream: Stream::new(super::names::begin_to_connect(address)?, address, tls)?,
+            login: tls.and_then(|access| Login::of(access, address)),
             held: Vec::new(),
             connected: false,
             out: Vec::new(),

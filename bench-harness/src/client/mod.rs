@@ -1,4 +1,4 @@
-//! The client side of the protocol: one blocking connection for set-up, many non-blocking ones for load.
+//! The load's own client: many non-blocking connections on one thread. The set-up uses `coreline-client`; see `admin`.
 //!
 //! | file | owns |
 //! |---|---|
@@ -15,7 +15,7 @@
 pub mod access;
 pub mod connection;
 pub mod fetch;
-pub(crate) mod login;
+mod login;
 pub(crate) mod names;
 pub(crate) mod obstacle;
 pub mod poll;

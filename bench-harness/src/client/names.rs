@@ -9,7 +9,7 @@ use socket2::{Domain, Protocol, Socket, Type};
 
 use super::obstacle::Obstacle;
 use super::stream::Tls;
-use crate::interrupt::{self, LOOK};
+use crate::interrupt;
 
 /// Stands for the address of a broker whose name has never resolved. No connection to it is begun.
 pub(crate) const NOWHERE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
@@ -17,11 +17,6 @@ pub(crate) const NOWHERE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSP
 const NEXT_AFTER: Duration = Duration::from_secs(1);
 /// Further addresses of a name are not tried.
 const ADDRESSES_MAX: usize = 16;
-
-/// `HOST:PORT`, from the two fields of a response.
-pub(crate) fn join(host: &str, port: i32) -> String {
-    if host.contains(':') && !host.starts_with('[') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
-}
 
 /// At least one address of `HOST:PORT`. It asks on another thread, because a name lookup has no time limit.
 pub(crate) fn addresses(name: &str, flag: &AtomicBool) -> io::Result<Vec<SocketAddr>> {
@@ -44,11 +39,6 @@ pub(crate) fn choose(name: &str, known: Option<SocketAddr>, flag: &AtomicBool) -
     Ok(*all.iter().find(accepts).unwrap_or(&all[0]))
 }
 
-/// Fails for [`NOWHERE`].
-pub(crate) fn check(address: SocketAddr) -> io::Result<()> {
-    if address == NOWHERE { Err(Obstacle::Name.error(ErrorKind::NotFound, "its name does not resolve".to_owned())) } else { Ok(()) }
-}
-
 /// The access for the host of `HOST:PORT`.
 pub(crate) fn access_to(name: &str, access: &Tls) -> Tls {
     access.to(name.rsplit_once(':').map_or(name, |(host, _)| host))
@@ -61,14 +51,7 @@ pub(crate) fn resolve(address: &str, flag: &AtomicBool) -> io::Result<SocketAddr
 
 /// Connects and checks the flag meanwhile.
 pub(crate) fn connect(address: SocketAddr, flag: &AtomicBool, wait: Duration) -> io::Result<TcpStream> {
-    check(address)?;
-    let socket = Socket::new(Domain::for_address(address), Type::STREAM.nonblocking().cloexec(), Some(Protocol::TCP))?;
-    socket.set_tcp_nodelay(true)?;
-    match socket.connect(&address.into()) {
-        Err(e) if e.raw_os_error() != Some(nix::errno::Errno::EINPROGRESS as i32) => return Err(e),
-        _ => {}
-    }
-    let stream: TcpStream = socket.into();
+    let stream = begin_to_connect(address)?;
     let begun = Instant::now();
     loop {
         if let Some(error) = stream.take_error()? {
@@ -83,7 +66,18 @@ pub(crate) fn connect(address: SocketAddr, flag: &AtomicBool, wait: Duration) ->
         }
     }
     stream.set_nonblocking(false)?;
-    stream.set_read_timeout(Some(LOOK))?;
-    stream.set_write_timeout(Some(LOOK))?;
     Ok(stream)
+}
+
+/// A non-blocking socket whose connection is under way. Fails for [`NOWHERE`].
+pub(super) fn begin_to_connect(address: SocketAddr) -> io::Result<TcpStream> {
+    if address == NOWHERE {
+        return Err(Obstacle::Name.error(ErrorKind::NotFound, "its name does not resolve".to_owned()));
+    }
+    let socket = Socket::new(Domain::for_address(address), Type::STREAM.nonblocking().cloexec(), Some(Protocol::TCP))?;
+    socket.set_tcp_nodelay(true)?;
+    match socket.connect(&address.into()) {
+        Err(e) if e.raw_os_error() != Some(nix::errno::Errno::EINPROGRESS as i32) => Err(e),
+        _ => Ok(socket.into()),
+    }
 }

@@ -55,7 +55,7 @@ impl Stream {
             other => return other.map(Some),
         }
         tls.read_tls(&mut self.socket)?;
-        tls.process_new_packets().map_err(|error| access::failure(&error))?;
+        tls.process_new_packets().map_err(|error| access::tls_failure(&coreline_client::explain_tls(&error)))?;
         self.push().map(|()| None)
     }
 }

@@ -20,7 +20,7 @@ use kafka_protocol::messages::{
     offset_fetch_request::OffsetFetchRequestTopic,
     sync_group_request::SyncGroupRequestAssignment,
 };
-use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, StrBytes};
+use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
 
 use super::group_heartbeat::{self, Heartbeats};
 use super::link::Link;
@@ -136,11 +136,11 @@ impl Membership {
         }
     }
 
-    pub(super) fn send<R: Encodable + HeaderVersion>(&mut self, api: ApiKey, request: &R, c: &Context<'_>) -> io::Result<()> {
+    pub(super) fn send<R: Request>(&mut self, api: ApiKey, request: &R, c: &Context<'_>) -> io::Result<()> {
         let version = self.version(api, c.topology).ok_or_else(|| malformed(api.name()))?;
         let Some(connection) = self.link.ready() else { return Err(ErrorKind::NotConnected.into()) };
         let correlation = connection.next_correlation();
-        connection.send(&encode(api.code(), version, correlation, request)?)?;
+        connection.send(&encode(version, correlation, request)?)?;
         self.in_flight.push_back((correlation, api));
         Ok(())
     }

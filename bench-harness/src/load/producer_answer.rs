@@ -172,7 +172,7 @@ pub(super) fn ask_for_id(producer: &mut Producer, lane: usize, c: &mut Context<'
     let Some(connection) = producer.lanes[lane].link.ready() else { return };
     let correlation = connection.next_correlation();
     let request = InitProducerIdRequest::default().with_transactional_id(None).with_transaction_timeout_ms(60_000);
-    let sent = encode(ApiKey::InitProducerId.code(), version, correlation, &request).and_then(|frame| connection.send(&frame));
+    let sent = encode(version, correlation, &request).and_then(|frame| connection.send(&frame));
     match sent {
         Ok(()) => {
             let sent_ns = c.now;

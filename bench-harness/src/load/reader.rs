@@ -367,7 +367,7 @@ impl ReaderSet {
         };
         let request = ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(l.lost_place.iter().map(topic).collect());
         l.in_flight = Some((correlation, c.now, Asked::Offsets));
-        if encode(ApiKey::ListOffsets.code(), version, correlation, &request).and_then(|frame| connection.send(&frame)).is_err() {
+        if encode(version, correlation, &request).and_then(|frame| connection.send(&frame)).is_err() {
             self.disconnect(m, lane, "disconnect", c);
         }
     }

@@ -122,7 +122,7 @@ impl Transaction {
         let version = c.topology.versions.of(api).ok_or_else(|| malformed(api.name()))?;
         let connection = self.link.ready().ok_or(ErrorKind::NotConnected)?;
         let correlation = connection.next_correlation();
-        connection.send(&encode(api.code(), version, correlation, request)?)?;
+        connection.send(&encode(version, correlation, request)?)?;
         self.asked = Some(Asked { api, correlation, sent_ns: c.now, parts: self.parts.len() });
         Ok(())
     }

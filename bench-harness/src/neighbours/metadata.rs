@@ -33,7 +33,7 @@ pub(super) fn start(stage: &mut Stage<'_>) -> io::Result<()> {
     let version = topology.versions.of(ApiKey::Metadata).ok_or_else(|| io::Error::other("no common version of Metadata"))?;
     let topics = names.into_iter().map(|name| MetadataRequestTopic::default().with_name(Some(TopicName(name.into()))));
     let request = MetadataRequest::default().with_topics(Some(topics.collect())).with_allow_auto_topic_creation(false);
-    let request = encode(ApiKey::Metadata.code(), version, 0, &request)?.to_vec();
+    let request = encode(version, 0, &request)?.to_vec();
     // Decoding an answer would cost more than the broker spends on it.
     let judge = move |answer: &[u8]| {
         if answer.len() < partitions as usize * PARTITION_BYTES_MIN {
