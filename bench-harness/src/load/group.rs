@@ -20,7 +20,7 @@ use kafka_protocol::messages::{
     offset_fetch_request::OffsetFetchRequestTopic,
     sync_group_request::SyncGroupRequestAssignment,
 };
-use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
+use kafka_protocol::protocol::{Decodable, Request, StrBytes};
 
 use super::group_heartbeat::{self, Heartbeats};
 use super::link::Link;

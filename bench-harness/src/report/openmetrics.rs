@@ -1,4 +1,6 @@
 //! A run as OpenMetrics text for the file of a collector: quantiles, counts, delivery, figures and validity.
+//!
+//! It is written here, because `prometheus-client` has no summaries, and the quantiles are one.
 
 use std::fmt::Write;
 

@@ -1,4 +1,6 @@
 //! The metrics of `watch` in Prometheus' text format, and the listener that serves them.
+//!
+//! The text is written here. `prometheus-client` cannot take buckets that are counted already, and omits a metric without series.
 
 use std::fmt::{Display, Write as _};
 use std::net::TcpListener;
