@@ -14,7 +14,7 @@ RUNS_MIN = 3
 RELATIONS = {"<": operator.lt, "<=": operator.le, ">": operator.gt, ">=": operator.ge}
 
 
-class Verdict(enum.Enum):
+class Outcome(enum.Enum):
     MET = "met"
     MISSED = "missed"
     CANNOT_TELL = "cannot tell"
@@ -25,7 +25,7 @@ class Goal:
     relation: Literal["<", "<=", ">", ">="]
     limit: float
 
-    def judge(self, values: Sequence[float]) -> Verdict:
+    def judge(self, values: Sequence[float]) -> Outcome:
         """Both ends of the median's range must be on one side.
 
         >>> runs = [1, 2, 3], [1, 2, 4], [4, 5, 6], [1, 2]
@@ -36,8 +36,8 @@ class Goal:
         """
         ends = {RELATIONS[self.relation](end, self.limit) for end in median_range(values)}
         if len(values) < RUNS_MIN or len(ends) > 1:
-            return Verdict.CANNOT_TELL
-        return Verdict.MET if ends.pop() else Verdict.MISSED
+            return Outcome.CANNOT_TELL
+        return Outcome.MET if ends.pop() else Outcome.MISSED
 
 
 def median_range(values: Sequence[float]) -> tuple[float, float]:

@@ -2,12 +2,12 @@
 
 from collections.abc import Sequence
 
-from rig.figures import Goal, Verdict, number, summary
+from rig.figures import Goal, Outcome, number, summary
 
 
 class Report:
     def __init__(self) -> None:
-        self.verdicts: list[Verdict] = []
+        self.verdicts: list[Outcome] = []
 
     def figure(self, name: str, values: Sequence[float], goal: Goal | None = None) -> None:
         line = f"  {name:<54} {summary(values)}"
@@ -25,6 +25,6 @@ class Report:
 
     def exit_code(self) -> int:
         """As that of `coreline-bench run --objective`."""
-        if Verdict.MISSED in self.verdicts:
+        if Outcome.MISSED in self.verdicts:
             return 1
-        return 4 if Verdict.CANNOT_TELL in self.verdicts else 0
+        return 4 if Outcome.CANNOT_TELL in self.verdicts else 0

@@ -41,6 +41,7 @@ pub use spec::{Spec, SpecError};
 use crate::error::BenchError;
 use crate::guard::{Consent, Guard};
 use crate::interrupt::Flag;
+use crate::result::TargetInfo;
 use crate::target::{Address, Target, contact};
 
 /// Options for the servers that this program starts.
@@ -127,6 +128,15 @@ impl Server {
             Server::Local(local) => Some(local),
             Server::Remote(_) | Server::Secured(_) => None,
         }
+    }
+
+    /// Adds what is known of a server that this program starts.
+    pub(crate) fn describe(&self, info: &mut TargetInfo) {
+        let Some(local) = self.local() else { return };
+        info.version = local.version().map(str::to_owned);
+        info.io = local.io();
+        info.sha256 = local.sha256().map(str::to_owned);
+        info.settings = local.settings().iter().cloned().collect();
     }
 
     /// Lets the guard take on a running server, or refuse it. A server that this program starts needs no guard.

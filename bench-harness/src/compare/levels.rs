@@ -5,11 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::result::Metric;
 use crate::result::comparison::{Level, Measured, Side};
 use crate::scenario::{Scenario, Shape};
 use crate::stats;
-use crate::stats::latency::Latency;
 
 /// Most levels of a comparison.
 const LEVELS_MAX: usize = 10;

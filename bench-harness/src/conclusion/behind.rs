@@ -33,10 +33,9 @@ pub(super) fn consumers(result: &RunResult, is_timed: bool) -> Option<Behind> {
 
 /// By how much a backlog grows per second of the measured phase, with half its interval. `more` is what a window adds to it.
 pub(super) fn growth(result: &RunResult, more: impl Fn(&Counts) -> f64) -> Option<(f64, f64)> {
-    let phase = result.phases.iter().find(|phase| phase.name == "measured")?;
     let mut backlog = 0.0;
-    let windows = result.timeline.iter().filter(|window| window.from_s >= phase.from_s && window.from_s + window.seconds <= phase.to_s);
-    let points: Vec<(f64, f64)> = windows
+    let points: Vec<(f64, f64)> = result
+        .measured_windows()
         .map(|window| {
             backlog += more(&window.counts);
             (f64::from(window.from_s + window.seconds), backlog)

@@ -127,7 +127,7 @@ fn may_have_held_up(result: &RunResult, seconds: f64) -> bool {
 /// Whether a term asks for more throughput than a server that kept up has got.
 fn was_not_offered(result: &RunResult, term: &Term) -> bool {
     let is_throughput = matches!(term.figure, Figure::RecordsPerSecond | Figure::BytesPerSecond);
-    let has_rate = result.settings.get("load.rate").is_some_and(|rate| rate != "max");
+    let has_rate = result.is_paced();
     let has_kept_up = result.figure(Figure::Delivered).is_ok_and(|share| share + asked::undue_share(result) >= DELIVERED_MIN);
     is_throughput && matches!(term.comparison, Comparison::AtLeast | Comparison::Above) && has_rate && has_kept_up
 }

@@ -3,7 +3,7 @@
 //! A cause needs evidence. Time that neither the nodes nor the client show is not explained.
 
 use coreline_status::latency::samples::StandstillCause;
-use coreline_status::latency::{Api, BOUNDS_US, Cause, Report, Samples, StandstillRow, Validity, analyze, older_nodes, show_share};
+use coreline_status::latency::{Api, BOUNDS_US, Cause, Report, Samples, StandstillRow, Verdict, analyze, older_nodes, show_share};
 use coreline_text::visible::harmless;
 
 use super::nodes::{self, Slow, named};
@@ -267,7 +267,7 @@ fn holds_records_back(part: &Part, client: &Client) -> bool {
     let is_long = |us: u64| FAR * us as f64 * 1e3 >= client.ns;
     let is_by_few = client.is_of_few() && part.report.slowest.first().is_some_and(|row| is_long(row.request.total_us));
     let is_rationed =
-        |verdict: &Validity| matches!(verdict.cause, Cause::Quota | Cause::SlowReader) && verdict.mean_us as f64 * 1e3 >= QUEUES_FROM_NS;
+        |verdict: &Verdict| matches!(verdict.cause, Cause::Quota | Cause::SlowReader) && verdict.mean_us as f64 * 1e3 >= QUEUES_FROM_NS;
     is_by_few || part.report.verdict.as_ref().is_some_and(is_rationed)
 }
 

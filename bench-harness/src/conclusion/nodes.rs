@@ -27,13 +27,7 @@ pub(super) fn named(nodes: &[i32]) -> String {
 /// A figure of some of the records. A quantile that they are too few for is the time of the record at its rank.
 pub(super) fn figure_of(times: &Histogram, figure: Figure) -> Option<f64> {
     match figure {
-        Figure::Quantile(_, quantile) => {
-            let (rank, mut seen) = ((quantile * times.count() as f64).ceil() as u64, 0);
-            times.buckets().find_map(|(_, high, count)| {
-                seen += count;
-                (seen >= rank).then_some(high as f64)
-            })
-        }
+        Figure::Quantile(_, quantile) => times.at_rank(quantile).map(|ns| ns as f64),
         Figure::Mean(_) => times.mean(),
         _ => times.max().map(|ns| ns as f64),
     }

@@ -236,7 +236,8 @@ mod tests {
     use std::net::TcpListener;
 
     use super::*;
-    use crate::floor::store::{LogId, LogsState, Route, Sizes};
+    use crate::floor::store::{LogId, LogsState, Sizes};
+    use crate::result::floor::Route;
 
     #[test]
     fn the_answer_to_a_produce_and_those_behind_it_wait_for_the_commit() {

@@ -320,7 +320,8 @@ mod tests {
     use coreline_wire::record::batch::patch_crc;
 
     use super::*;
-    use crate::floor::store::{Route, Sizes};
+    use crate::floor::store::Sizes;
+    use crate::result::floor::Route;
 
     #[test]
     fn the_storing_floor_refuses_a_damaged_batch_and_shows_no_batch_before_its_commit() {

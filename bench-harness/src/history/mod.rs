@@ -215,8 +215,7 @@ fn of_compare(file: String, result: &CompareResult) -> Read {
 fn of_run(file: String, result: &RunResult) -> Read {
     let host = result.host.as_ref().map_or(String::new(), cpu);
     let of = format!("run {}{}: {}{host}", result.scenario, changed(&result.overrides), result.target.name);
-    let name = |figure: &crate::result::figures::Named| format!("{} {}", figure.name, figure.unit).trim().to_string();
-    let figures = comparable(result).into_iter().map(|f| (name(&f), f.better, Figure { value: f.value, interval: None })).collect();
+    let figures = comparable(result).into_iter().map(|f| (f.label(), f.better, Figure { value: f.value, interval: None })).collect();
     let valid = result.verdict.valid && !result.interrupted;
     let sha256 = result.target.sha256.iter().cloned().collect();
     Read { of, found: Found { file, started_unix_ms: result.started_unix_ms, valid, sha256 }, figures }

@@ -162,7 +162,7 @@ fn verdict(parts: &[Part]) -> Validity {
         by_text(all).into_iter().map(|(text, names)| format!("{text} (on {})", names.join(", "))).collect()
     };
     let mut notes = named(|verdict| &verdict.notes);
-    let span = |part: &Part| part.result.phases.iter().find(|phase| phase.name == "measured").map(|phase| (phase.from_s, phase.to_s));
+    let span = |part: &Part| part.result.measured_phase().map(|phase| (phase.from_s, phase.to_s));
     if parts.iter().any(|part| span(part) != span(&parts[0])) {
         let spans = parts.iter().filter_map(|part| span(part).map(|(from_s, to_s)| format!("{} {from_s} to {to_s} s", part.name)));
         notes.push(format!(

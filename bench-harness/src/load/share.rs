@@ -8,7 +8,7 @@ use bytes::Bytes;
 use coreline_wire::message::share::{ACCEPT, Acknowledgement, FetchLimits, ShareRequest, ShareResponse};
 use coreline_wire::{ApiKey, ErrorCode, TopicId, TopicPartition, header};
 use kafka_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
-use kafka_protocol::protocol::{Decodable, Request, StrBytes};
+use kafka_protocol::protocol::{Decodable, StrBytes};
 
 use super::link::Link;
 use super::producer::is_leadership;
@@ -196,7 +196,7 @@ impl Member {
             .with_member_epoch(lane.epoch)
             .with_subscribed_topic_names((lane.epoch == 0).then(|| c.topology.topics.iter().map(|name| text(name).into()).collect()));
         lane.sent_ns = Some(c.now);
-        let frame = encode(ShareGroupHeartbeatRequest::KEY, HEARTBEAT_VERSION, connection.next_correlation(), &request)?;
+        let frame = encode(HEARTBEAT_VERSION, connection.next_correlation(), &request)?;
         connection.send(&frame)
     }
 

@@ -142,11 +142,6 @@ fn warm_up(subject: &mut Subject, plan: &Plan, flag: &Flag) -> Result<(), BenchE
 fn describe(server: &mut Server) -> TargetInfo {
     let target = server.target();
     let mut info = TargetInfo { name: target.name(), bootstrap: target.bootstrap(), ..TargetInfo::default() };
-    if let Some(local) = server.local() {
-        info.version = local.version().map(str::to_owned);
-        info.io = local.io();
-        info.sha256 = local.sha256().map(str::to_owned);
-        info.settings = local.settings().iter().cloned().collect();
-    }
+    server.describe(&mut info);
     info
 }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use super::crew::{Crew, Work};
 use super::quiet_client::{ANSWER_WAIT, QuietClient, Samples, Schedule};
 use super::site::Site;
-use super::stage::{Stage, leader};
+use super::stage::{PARTITIONS, Stage, leader};
 use super::{Listener, Plan, Subject, logins, metadata, producers, rebalances, stalled};
 use crate::clock::now_ns;
 use crate::cpus;

@@ -9,7 +9,7 @@ use super::site::{Endpoint, Site};
 use crate::client::topology::Topology;
 
 /// Partitions of a neighbour's topic, so that on a small broker it meets the quiet client on whatever core that is.
-const PARTITIONS: u32 = 8;
+pub(super) const PARTITIONS: u32 = 8;
 
 /// What a neighbour starts from.
 pub(super) struct Stage<'a> {

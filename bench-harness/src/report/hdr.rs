@@ -28,7 +28,7 @@ pub fn log(result: &RunResult) -> io::Result<String> {
         .with_base_time(UNIX_EPOCH + Duration::from_millis(result.started_unix_ms.try_into().unwrap_or(0)))
         .with_max_value_divisor(NS_PER_MS)
         .begin_log_with(&mut out, &mut serializer)?;
-    let measured_from_s = result.phases.iter().find(|phase| phase.name == "measured").map_or(0, |phase| phase.from_s);
+    let measured_from_s = result.measured_phase().map_or(0, |phase| phase.from_s);
     let windows = result.timeline.iter().map(|window| ("", window.from_s, f64::from(window.seconds), &window.latency));
     for (prefix, from_s, seconds, latencies) in
         windows.chain([("measured:", measured_from_s, result.measured.seconds, &result.measured.latency)])

@@ -53,7 +53,7 @@ pub fn export(result: &RunResult) -> Value {
 
 /// Windows of the measured phase, joined to steps.
 fn steps(result: &RunResult) -> Vec<Window> {
-    let phase = result.phases.iter().find(|phase| phase.name == "measured");
+    let phase = result.measured_phase();
     let (from_s, to_s) = phase.map_or((0, u32::MAX), |phase| (phase.from_s, phase.to_s));
     let mut steps: Vec<Window> = Vec::new();
     for window in result.timeline.iter().filter(|w| w.from_s >= from_s && w.from_s < to_s) {

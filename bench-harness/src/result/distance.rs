@@ -54,7 +54,7 @@ impl Limit {
         let cpu = busy.into_iter().flatten().map(|(busy_s, cpus)| busy_s / cost.seconds / cpus as f64).reduce(f64::max);
         // A thread that spins is busy at any load.
         let client = run.generator.busiest_thread.filter(|_| run.generator.spin_us == 0);
-        let (counts, is_paced) = (&run.measured.counts, run.settings.get("load.rate").is_some_and(|rate| rate != "max"));
+        let (counts, is_paced) = (&run.measured.counts, run.is_paced());
         let keeps_schedule = is_paced && counts.scheduled > 0 && counts.acked as f64 >= 0.99 * counts.scheduled as f64;
         let disk_busy = server.and(cost.host.disk_busy_s).map(|busy_s| (busy_s / cost.seconds).min(1.0));
         let cause = if keeps_schedule { "schedule" } else { most_used([client, cpu, disk], disk_busy) }.to_owned();

@@ -107,10 +107,8 @@ pub fn stalled_s(run: &RunResult) -> u32 {
     if run.settings.get("producers.count").is_none_or(|count| count == "0") {
         return 0;
     }
-    let Some(phase) = run.phases.iter().find(|phase| phase.name == "measured") else { return 0 };
-    let inside = |window: &&Window| window.from_s >= phase.from_s && window.from_s + window.seconds <= phase.to_s;
-    let windows: Vec<&Window> = run.timeline.iter().filter(inside).collect();
-    let seconds = |stalled: fn(&Window) -> bool| windows.iter().filter(|window| stalled(window)).map(|window| window.seconds).sum::<u32>();
+    let seconds =
+        |stalled: fn(&Window) -> bool| run.measured_windows().filter(|window| stalled(window)).map(|window| window.seconds).sum::<u32>();
     match asked_for(run) {
         Some(_) => seconds(|window| window.counts.acked == 0 && window.counts.scheduled >= DUE_MIN),
         // A closed loop always has records to send.

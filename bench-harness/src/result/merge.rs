@@ -79,12 +79,11 @@ pub fn merge(parts: &[Part]) -> Result<RunResult, String> {
 
 fn check(parts: &[Part]) -> Result<(), String> {
     let must_agree = |result: &RunResult| {
-        let is_paced = result.settings.get("load.rate").is_some_and(|rate| rate != "max");
         [
             format!("the scenario {}", result.scenario),
             result.durability.clone(),
             format!("window_s={}", result.settings.get("window_s").map_or("1", String::as_str)),
-            if is_paced { "a fixed rate" } else { "the rate max" }.to_owned(),
+            if result.is_paced() { "a fixed rate" } else { "the rate max" }.to_owned(),
         ]
     };
     for (i, Part { name, result }) in parts.iter().enumerate() {
@@ -107,7 +106,7 @@ fn common_windows(parts: &[Part]) -> Result<(i64, Vec<Window>), String> {
     let origin_ms = parts[0].result.schedule_unix_ms.unwrap_or_default();
     // In seconds of the first host: where a time line begins, and its measured phase.
     let place = |Part { name, result }: &Part| -> Result<(i64, Range<i64>), String> {
-        let phase = result.phases.iter().find(|phase| phase.name == "measured").ok_or(format!("{name}: no load was measured"))?;
+        let phase = result.measured_phase().ok_or(format!("{name}: no load was measured"))?;
         let start_ms = result.schedule_unix_ms.ok_or(format!("{name}: it is merged already, or from a release that cannot be merged"))?;
         let shift = start_ms.saturating_sub(origin_ms).saturating_add(500).div_euclid(1000);
         Ok((shift, shift + i64::from(phase.from_s)..shift + i64::from(phase.to_s)))
@@ -176,13 +175,8 @@ pub(crate) fn delivery(parts: &[Part]) -> Delivery {
 
 pub(crate) fn generator(parts: &[Part], measured: &Measured) -> GeneratorCheck {
     let own = || parts.iter().map(|part| &part.result.generator);
-    let us = |metric, quantile| Some(measured.latency.get(&metric)?.quantile(quantile)? as f64 / 1e3);
     GeneratorCheck {
         late_limit_us: own().map(|own| own.late_limit_us).fold(0.0, f64::max),
-        late_p99_us: us(Metric::Lateness, 0.99),
-        late_carried: [0.99, 0.9, 0.5].into_iter().find_map(|quantile| Some((quantile, us(Metric::Lateness, quantile)?))),
-        late_own_p99_us: us(Metric::LatenessOwn, 0.99),
-        late_max_us: measured.latency.get(&Metric::Lateness).and_then(Latency::max).map(|ns| ns as f64 / 1e3),
         sent_share: own().map(|own| own.sent_share).fold(1.0, f64::min),
         cpu_user_s: own().map(|own| own.cpu_user_s).sum(),
         cpu_system_s: own().map(|own| own.cpu_system_s).sum(),
@@ -190,7 +184,7 @@ pub(crate) fn generator(parts: &[Part], measured: &Measured) -> GeneratorCheck {
         spin_us: own().map(|own| own.spin_us).max().unwrap_or_default(),
         busiest_thread: own().filter_map(|own| own.busiest_thread).reduce(f64::max),
         waited_for_cpu_s: own().map(|own| own.waited_for_cpu_s).sum(),
-        ..GeneratorCheck::default()
+        ..GeneratorCheck::of_lateness(measured)
     }
 }
 

@@ -432,6 +432,20 @@ pub struct GeneratorCheck {
     pub quiet: Option<Quiet>,
 }
 
+impl GeneratorCheck {
+    /// With only the figures of the lateness in a measured phase.
+    pub(crate) fn of_lateness(measured: &Measured) -> GeneratorCheck {
+        let us = |metric, quantile| Some(measured.latency.get(&metric)?.quantile(quantile)? as f64 / 1e3);
+        GeneratorCheck {
+            late_p99_us: us(Metric::Lateness, 0.99),
+            late_carried: [0.99, 0.9, 0.5].into_iter().find_map(|quantile| Some((quantile, us(Metric::Lateness, quantile)?))),
+            late_own_p99_us: us(Metric::LatenessOwn, 0.99),
+            late_max_us: measured.latency.get(&Metric::Lateness).and_then(Latency::max).map(|ns| ns as f64 / 1e3),
+            ..GeneratorCheck::default()
+        }
+    }
+}
+
 /// Whether a load thread was busy nearly all the time. With spinning that is always so and means nothing.
 pub(crate) fn is_bound(generator: &GeneratorCheck) -> bool {
     generator.spin_us == 0 && generator.busiest_thread.is_some_and(|share| share > BUSY_SHARE)
@@ -449,6 +463,18 @@ impl RunResult {
     /// The histogram of a metric in the measured phase, if there is one.
     pub fn latency(&self, metric: Metric) -> Option<&Latency> {
         self.measured.latency.get(&metric)
+    }
+
+    /// The measured phase, if the run has reached it.
+    pub(crate) fn measured_phase(&self) -> Option<&Phase> {
+        self.phases.iter().find(|phase| phase.name == "measured")
+    }
+
+    /// The windows that lie wholly in it.
+    pub(crate) fn measured_windows(&self) -> impl Iterator<Item = &Window> {
+        let phase = self.measured_phase();
+        let is_inside = |window: &Window, phase: &Phase| window.from_s >= phase.from_s && window.from_s + window.seconds <= phase.to_s;
+        self.timeline.iter().filter(move |window| phase.is_some_and(|phase| is_inside(window, phase)))
     }
 
     /// Acknowledged records per second in the measured phase.
@@ -484,6 +510,11 @@ impl RunResult {
     /// Whether records were sent as fast as the server took them, instead of on a schedule.
     pub(crate) fn is_closed_loop(&self) -> bool {
         self.settings.get("load.rate").is_some_and(|rate| rate == "max")
+    }
+
+    /// Whether records were sent on a schedule. A result without a load is neither this nor a closed loop.
+    pub(crate) fn is_paced(&self) -> bool {
+        self.settings.get("load.rate").is_some_and(|rate| rate != "max")
     }
 
     /// Errors of the measured phase.

@@ -169,11 +169,9 @@ pub(crate) fn observe(
         result.figures.insert(SHARE_OF_CAP.into(), result.acked_bytes_per_s() / cap as f64);
     }
     observer.fill(&mut result, scenario.is_counted());
+    server.describe(&mut result.target);
     if let Server::Local(local) = server {
-        result.target.version = local.version().map(str::to_string);
-        result.target.io = local.io();
-        result.target.sha256 = local.sha256().map(str::to_string);
-        result.target.settings = local.settings().iter().cloned().chain(around.disk.iter().flat_map(Layout::settings)).collect();
+        result.target.settings.extend(around.disk.iter().flat_map(Layout::settings));
         // Ctrl-C on a terminal does not reach the server, so a server that ends during an interruption was stopped by this program.
         if let Some(status) = local.unasked_end().filter(|_| !result.interrupted) {
             let why = format!("the server exited ({status})");

@@ -58,8 +58,6 @@ pub(super) fn delivery(plan: &Plan, outcome: &Outcome, sent: &[Sent], delivery: 
 pub(super) fn generator(scenario: &Scenario, measured: &Measured, outcome: &Outcome, quiet: Option<Quiet>) -> GeneratorCheck {
     let (threads, steal_s) = (&outcome.threads, outcome.steal_s);
     let g = &scenario.generator;
-    let late = measured.latency.get(&Metric::Lateness);
-    let us = |ns: u64| ns as f64 / 1e3;
     let (cpu_user_s, cpu_system_s) = own_cpu_seconds();
     let mut c = measured.counts;
     // The process also makes the neighbour's load.
@@ -67,10 +65,6 @@ pub(super) fn generator(scenario: &Scenario, measured: &Measured, outcome: &Outc
     let (bytes, records) = (c.acked_bytes + c.received_bytes, c.acked + c.received);
     GeneratorCheck {
         late_limit_us: g.late_limit_us,
-        late_p99_us: late.and_then(|l| l.quantile(0.99)).map(us),
-        late_carried: late.and_then(|l| [0.99, 0.9, 0.5].iter().find_map(|q| Some((*q, us(l.quantile(*q)?))))),
-        late_own_p99_us: measured.latency.get(&Metric::LatenessOwn).and_then(|l| l.quantile(0.99)).map(us),
-        late_max_us: late.and_then(crate::stats::latency::Latency::max).map(us),
         sent_share: sent_share(scenario, measured),
         cpu_user_s,
         cpu_system_s,
@@ -82,6 +76,7 @@ pub(super) fn generator(scenario: &Scenario, measured: &Measured, outcome: &Outc
         steal_s,
         waited_for_cpu_s: (!threads.is_empty()).then(|| threads.iter().map(|(_, waited)| waited).sum()),
         quiet,
+        ..GeneratorCheck::of_lateness(measured)
     }
 }
 

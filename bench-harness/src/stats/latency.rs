@@ -110,7 +110,12 @@ impl Latency {
         if !(0.0..=1.0).contains(&q) || count as f64 * (1.0 - q) < SAMPLES_BEYOND - 1e-6 {
             return None;
         }
-        let rank = ((q * count as f64).ceil() as u64).max(1);
+        self.at_rank(q)
+    }
+
+    /// The same however few the samples are.
+    pub(crate) fn at_rank(&self, q: f64) -> Option<u64> {
+        let rank = ((q * self.count() as f64).ceil() as u64).max(1);
         let mut seen = 0;
         self.buckets().find_map(|(_, high, n)| {
             seen += n;

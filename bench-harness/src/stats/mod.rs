@@ -9,7 +9,7 @@ pub mod latency;
 pub mod quiet;
 pub mod steady;
 
-use coreline_tuning::prove::stats::{interval, t_quantile};
+use coreline_tuning::prove::stats::{interval, mean, t_quantile};
 use serde::{Deserialize, Serialize};
 
 /// Fewest pairs for a verdict: three pairs agree by chance once in four times.
@@ -73,9 +73,8 @@ pub fn ratio(pairs: &[(f64, f64)], seed: u64) -> Option<Ratio> {
         return None;
     }
     let logs: Vec<f64> = pairs.iter().map(|(a, b)| (b / a).ln()).collect();
-    let mean = mean(&logs);
     let (boot_low, boot_high) = bootstrap(&logs, seed);
-    let (_, half) = interval(&logs, 0.05);
+    let (mean, half) = interval(&logs, 0.05);
     Some(Ratio { point: mean.exp(), low: boot_low.min(mean - half).exp(), high: boot_high.max(mean + half).exp(), pairs: pairs.len() })
 }
 
@@ -119,24 +118,10 @@ fn bootstrap(values: &[f64], seed: u64) -> (f64, f64) {
     (at(0.025), at(0.975))
 }
 
-/// The mean; 0 of nothing.
-pub fn mean(values: &[f64]) -> f64 {
-    if values.is_empty() { 0.0 } else { values.iter().sum::<f64>() / values.len() as f64 }
-}
-
 /// The geometric mean of positive numbers; `None` of nothing.
 pub fn geometric_mean(values: &[f64]) -> Option<f64> {
     let logs: Vec<f64> = values.iter().map(|value| value.ln()).collect();
     (!logs.is_empty()).then(|| mean(&logs).exp())
-}
-
-/// The sample standard deviation; 0 of fewer than two values.
-pub fn standard_deviation(values: &[f64]) -> f64 {
-    if values.len() < 2 {
-        return 0.0;
-    }
-    let mean = mean(values);
-    (values.iter().map(|v| (v - mean).powi(2)).sum::<f64>() / (values.len() - 1) as f64).sqrt()
 }
 
 /// The median; `None` of nothing.
