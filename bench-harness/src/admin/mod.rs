@@ -137,7 +137,7 @@ impl Admin {
         let host = tls.map_or_else(|| address.ip().to_string(), |access| access.host(address));
         let at = address::join(&host, address.port().into());
         let protection = tls.map(Tls::protection).cloned().unwrap_or_default();
-        let stop = Stop::on(Arc::clone(flag));
+        let stop = Stop::on(Arc::clone(flag), LOOK);
         let greeted = Connection::greet(socket, &at, protection.tls.as_ref(), CLIENT_ID, client_id(), stop, waits.greeting);
         let mut connection = greeted.map_err(|error| greeting_failure(error, tls))?;
         let ranges: Vec<_> = connection.about().api_keys.iter().map(|k| (k.api_key, k.min_version, k.max_version)).collect();

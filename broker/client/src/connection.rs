@@ -14,7 +14,7 @@ use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request};
 use super::dialogue::Dialogue;
 use super::host::{NO_ROOM, Room, cost_of_response};
 use super::login::log_in;
-use super::stream::{self, LOOK_UP, Stream};
+use super::stream::{self, Stream};
 use super::versions::{Versions, api_name};
 use super::{CONNECT_WAIT, ClientError, FRAME_BYTES_MAX, Settings, Stop, text};
 
@@ -347,7 +347,7 @@ impl Connection {
             if left.is_zero() {
                 return Err(ErrorKind::TimedOut.into());
             }
-            match self.stream.read(&mut chunk, left.min(LOOK_UP)) {
+            match self.stream.read(&mut chunk, left.min(self.stop.look_up())) {
                 Ok(0) => return Err(ErrorKind::UnexpectedEof.into()),
                 Ok(n) => self.read.extend_from_slice(&chunk[..n]),
                 Err(e) if matches!(e.kind(), ErrorKind::Interrupted | ErrorKind::WouldBlock) => {

@@ -7,6 +7,8 @@ use std::time::{Duration, Instant};
 
 /// Time to finish operations after a signal: records in flight, the last offset commit.
 const GRACE: Duration = Duration::from_secs(5);
+/// Longest single read: a signal that arrives just before a read does not interrupt it, so reads return regularly to check.
+const LOOK_UP: Duration = Duration::from_secs(1);
 
 /// A flag raised by a signal; it ends waits on sockets.
 #[derive(Clone, Debug, Default)]
@@ -20,12 +22,14 @@ struct Shared {
     finishing: AtomicBool,
     /// When the signal was first noticed.
     since: OnceLock<Instant>,
+    /// Replaces [`LOOK_UP`].
+    look_up: Option<Duration>,
 }
 
 impl Stop {
-    /// Ends waits when a flag of the caller's is raised.
-    pub fn on(raised: Arc<AtomicBool>) -> Stop {
-        Stop(Arc::new(Shared { raised, ..Shared::default() }))
+    /// Ends waits when a flag of the caller's is raised. No signal interrupts a read then, so waits look at it this often.
+    pub fn on(raised: Arc<AtomicBool>, look_up: Duration) -> Stop {
+        Stop(Arc::new(Shared { raised, look_up: Some(look_up), ..Shared::default() }))
     }
 
     /// Whether a signal was received.
@@ -46,6 +50,11 @@ impl Stop {
     /// After this call, a signal does not end waits immediately: running operations may finish within [`GRACE`].
     pub fn finish_first(&self) {
         self.0.finishing.store(true, Ordering::Relaxed);
+    }
+
+    /// The longest single read.
+    pub(super) fn look_up(&self) -> Duration {
+        self.0.look_up.unwrap_or(LOOK_UP)
     }
 
     /// Whether a wait must end.

@@ -13,9 +13,6 @@ use rustls::{AlertDescription, CertificateError, ClientConfig, ClientConnection,
 
 use super::{ClientError, Stop};
 
-/// Longest single read: a signal that arrives just before a read does not interrupt it, so reads return regularly to check.
-pub(super) const LOOK_UP: Duration = Duration::from_secs(1);
-
 /// A connected socket.
 #[derive(Debug)]
 pub(super) struct Stream {
@@ -37,7 +34,7 @@ impl Stream {
         let host = at.rsplit_once(':').map_or(at, |(host, _)| host).trim_matches(['[', ']']);
         let host = ServerName::try_from(host.to_owned()).map_err(|_| refused("a certificate cannot name this host".into()))?;
         let mut tls = ClientConnection::new(Arc::clone(config), host).map_err(|error| refused(error.to_string()))?;
-        socket.set_read_timeout(Some(wait.min(LOOK_UP))).map_err(|error| failure(at, error))?;
+        socket.set_read_timeout(Some(wait.min(stop.look_up()))).map_err(|error| failure(at, error))?;
         let began = Instant::now();
         while tls.is_handshaking() {
             let Err(error) = tls.complete_io(&mut socket) else { continue };
