@@ -41,7 +41,6 @@ mod consume;
 mod csv;
 pub mod embed;
 pub mod examples;
-mod expiry;
 mod group;
 pub mod help;
 mod input;

@@ -8,7 +8,7 @@ use coreline_text::order::IntoTree;
 
 use super::flaw::Flaw;
 use super::manifest::{self, Manifest, Pack};
-use super::place::Place;
+use super::store::Store;
 use crate::failure::Failure;
 use crate::out::harmless;
 
@@ -18,7 +18,7 @@ pub(super) const PARTIAL: &str = ".partial";
 const MANIFEST_BYTES_MAX: u64 = 256 << 20;
 
 pub(super) struct Catalog<'a> {
-    pub(super) place: &'a Place,
+    pub(super) place: &'a Store,
     files: BTreeMap<String, Entry>,
     pub(super) finished: BTreeSet<u32>,
 }
@@ -38,7 +38,7 @@ fn number_of(name: &str, ending: &str) -> Option<u32> {
 }
 
 impl<'a> Catalog<'a> {
-    pub(super) fn read(place: &'a Place) -> Result<Catalog<'a>, Failure> {
+    pub(super) fn read(place: &'a Store) -> Result<Catalog<'a>, Failure> {
         let mut files = place.list("backups")?;
         let finished = files.keys().filter_map(|name| number_of(name, FINISHED)).into_tree();
         files.append(&mut place.list("packs")?);
@@ -183,7 +183,7 @@ mod tests {
     use super::*;
 
     /// Backup `number` with one pack of its own, as `edit` leaves its manifest.
-    fn store(place: &Place, number: u32, cluster_id: &str, edit: impl Fn(&mut Vec<u8>)) -> Manifest {
+    fn store(place: &Store, number: u32, cluster_id: &str, edit: impl Fn(&mut Vec<u8>)) -> Manifest {
         let pack = Pack { name: pack_name(number, "run", 0), bytes: 1, index_bytes: 1, index_crc: 0, needed_for: (1, 1) };
         place.write(&pack.name, &[b"x"], false).unwrap();
         let manifest = Manifest { number, cluster_id: cluster_id.into(), packs: vec![pack], ..Manifest::default() };
@@ -211,7 +211,7 @@ mod tests {
             ("of a newer release", "own", newer, 1, &[2, 3], &[1, 2, 3]),
         ] {
             let root = tempfile::tempdir().unwrap();
-            let place = Place::Directory(root.path().into());
+            let place = Store::Directory(root.path().into());
             store(&place, 1, "own", sound);
             store(&place, 2, cluster_id, edit);
             let before = Catalog::read(&place).unwrap();

@@ -23,10 +23,9 @@ use super::increment::{Increment, Step, can_continue, proven_to};
 use super::instant::{Filter, Instant, await_replication};
 use super::manifest::{self, Cursors, Log, Manifest, Topic};
 use super::pack::{Packer, headers};
-use super::place::{Place, PlaceArgs};
 use super::proof::{self, Obstacle, Proof};
-use super::protection::Protection;
-use super::{Choice, Summary, closed, schemas, sleep, some_of, verify};
+use super::store::{PlaceArgs, Store};
+use super::{Choice, Summary, closed_topics, schemas, sleep, some_of, verify};
 use crate::client::batches::{Chunk, Position};
 use crate::client::metadata::Topics;
 use crate::client::{ClientError, Cluster, Partition};
@@ -34,8 +33,10 @@ use crate::failure::Failure;
 use crate::out::harmless;
 use crate::planted::Fault;
 use crate::remote::{Remote, Session};
+use crate::transfer::groups::queues;
 use crate::transfer::meter::Meter;
-use crate::transfer::{checks, groups, queues, rules, settings};
+use crate::transfer::rules::protection::Protection;
+use crate::transfer::{checks, groups, rules, settings};
 
 const ROUNDS_MAX: usize = 30;
 /// Comparisons of one log. If the last one fails too, the backup is finished with a warning, and the next one compares again.
@@ -65,7 +66,7 @@ pub(super) struct Create {
 
 /// A backup that is being written.
 struct Writer<'a> {
-    place: &'a Place,
+    place: &'a Store,
     /// Ahead of its packs by what `packer` has.
     manifest: Manifest,
     packer: Packer,
@@ -95,7 +96,7 @@ pub(super) fn run(args: &Create, remote: &Remote) -> Result<(), Failure> {
     names.retain(|name| is_chosen(name));
     let is_named = !args.choice.topics.is_empty() && args.choice.topics.iter().all(|name| names.contains(name));
     checks::rights(cluster, "the cluster", checks::TO_READ, is_named.then_some(&names))?;
-    let importing = closed::importing(cluster, &is_chosen)?.unwrap_or_default();
+    let importing = closed_topics::importing(cluster, &is_chosen)?.unwrap_or_default();
     if !importing.is_empty() {
         note!("left out, because they are being imported: {}", some_of(&Vec::from_iter(&importing)));
     }
@@ -201,7 +202,7 @@ fn find_gaps(catalog: &Catalog<'_>, manifest: &mut Manifest, is_wanted: Filter<'
 }
 
 impl<'a> Writer<'a> {
-    fn new(place: &'a Place, manifest: Manifest) -> Result<Writer<'a>, Failure> {
+    fn new(place: &'a Store, manifest: Manifest) -> Result<Writer<'a>, Failure> {
         Ok(Writer {
             place,
             packer: Packer::default(),

@@ -18,7 +18,7 @@ use kafka_protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderP
 use uuid::Uuid;
 
 use super::group_offsets::GroupOffsets;
-use super::{closed, sleep, some_of};
+use super::{closed_topics, sleep, some_of};
 use crate::client::metadata::{Topic, Topics};
 use crate::client::offsets::{EARLIEST, LATEST};
 use crate::client::transactions::Transaction;
@@ -97,7 +97,7 @@ impl<'a> Prelude<'a> {
     fn read(cluster: &mut Cluster, is_chosen: Filter<'a>) -> Result<Prelude<'a>, ClientError> {
         let topics = cluster.retry(|cluster| cluster.metadata(Topics::All))?.topics;
         let ids = topics.into_iter().map(|topic| (topic.name, topic.id)).into_tree();
-        let importing = match closed::importing(cluster, is_chosen)? {
+        let importing = match closed_topics::importing(cluster, is_chosen)? {
             Some(importing) => importing,
             // No leader names the end of a topic that is being filled.
             None => cluster.retry(|cluster| log_ends(cluster, is_chosen)).map(|_| BTreeSet::new())?,

@@ -8,9 +8,9 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::pack::Extent;
-use super::protection::Protection;
 use crate::transfer::groups::Groups;
 use crate::transfer::rules::Rules;
+use crate::transfer::rules::protection::Protection;
 use crate::transfer::settings::Settings;
 
 const MAGIC: &str = "coreline-backup";

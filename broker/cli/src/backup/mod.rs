@@ -18,8 +18,7 @@
 //! | `create`, `verify`, `restore` | the commands |
 
 mod catalog;
-mod closed;
-mod comparison;
+mod closed_topics;
 mod create;
 mod directory;
 mod flaw;
@@ -28,15 +27,12 @@ mod increment;
 mod instant;
 mod manifest;
 mod pack;
-mod place;
 mod proof;
-mod protection;
 mod restore;
 mod restore_checks;
 mod restore_groups;
-mod restore_rules;
-pub(crate) mod retired;
 mod schemas;
+mod store;
 mod verify;
 
 use clap::{Args, Subcommand};
@@ -50,7 +46,7 @@ use crate::pattern::Pattern;
 use crate::remote::Remote;
 use catalog::Catalog;
 use manifest::Manifest;
-use place::PlaceArgs;
+use store::PlaceArgs;
 
 /// The arguments of `coreline backup`.
 #[derive(Args, Debug)]

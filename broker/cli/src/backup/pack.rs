@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::flaw::Flaw;
 use super::manifest::{self, Pack};
-use super::place::Place;
+use super::store::Store;
 use crate::failure::Failure;
 
 /// A pack is written when it has this much, so a killed command loses no more.
@@ -48,7 +48,7 @@ impl Packer {
     }
 
     /// Writes what it has, if anything. It keeps that after an error.
-    pub(super) fn write(&mut self, place: &Place, name: String) -> Result<Option<Pack>, Failure> {
+    pub(super) fn write(&mut self, place: &Store, name: String) -> Result<Option<Pack>, Failure> {
         let extents = Vec::from_iter(self.logs.iter().map(|(log, (offsets, bytes))| Extent {
             log: *log,
             from: offsets.start,
@@ -71,7 +71,7 @@ impl Packer {
 }
 
 impl Pack {
-    pub(super) fn index(&self, place: &Place) -> Result<Vec<Extent>, Flaw> {
+    pub(super) fn index(&self, place: &Store) -> Result<Vec<Extent>, Flaw> {
         if u64::from(self.index_bytes) > self.bytes || self.bytes > PACK_BYTES_MAX {
             return Err(place.damage(&self.name, "the backup gives it an impossible size"));
         }
@@ -85,7 +85,7 @@ impl Pack {
     }
 
     /// Each extent with the position of its batches.
-    pub(super) fn positions(&self, place: &Place) -> Result<Vec<(Extent, u64)>, Flaw> {
+    pub(super) fn positions(&self, place: &Store) -> Result<Vec<(Extent, u64)>, Flaw> {
         let mut position = u64::from(self.index_bytes);
         let mut all = Vec::new();
         for extent in self.index(place)? {
@@ -96,7 +96,7 @@ impl Pack {
     }
 
     /// The batches of one extent.
-    pub(super) fn read_at(&self, place: &Place, extent: &Extent, position: u64) -> Result<Bytes, Flaw> {
+    pub(super) fn read_at(&self, place: &Store, extent: &Extent, position: u64) -> Result<Bytes, Flaw> {
         let batches = place.read(&self.name, position..position + u64::from(extent.bytes))?;
         if crc32fast::hash(&batches) != extent.crc {
             return Err(place.damage(&self.name, format!("checksum mismatch in offsets {} to {}", extent.from, extent.to - 1)));
@@ -105,7 +105,7 @@ impl Pack {
     }
 
     /// The wanted extents, each with its batches unless those fail their checksum.
-    pub(super) fn read(&self, place: &Place, is_wanted: impl Fn(&Extent) -> bool) -> Result<Vec<(Extent, Option<Bytes>)>, Flaw> {
+    pub(super) fn read(&self, place: &Store, is_wanted: impl Fn(&Extent) -> bool) -> Result<Vec<(Extent, Option<Bytes>)>, Flaw> {
         let mut wanted = self.positions(place)?;
         wanted.retain(|(extent, _)| is_wanted(extent));
         let Some((&(_, from), &(last, at))) = wanted.first().zip(wanted.last()) else { return Ok(Vec::new()) };

@@ -6,16 +6,16 @@ use std::time::Instant;
 use bytes::Bytes;
 use coreline_wire::ErrorCode;
 
-use super::comparison::{Batch, Comparison, Unproven};
 use super::flaw::Flaw;
 use super::manifest::{Cursors, Log, Pack};
 use super::pack::{Extent, headers};
-use super::place::Place;
 use super::sleep;
+use super::store::Store;
 use crate::client::batches::Position;
 use crate::client::offsets::EARLIEST;
 use crate::client::{ClientError, Partition};
 use crate::remote::Session;
+use crate::transfer::compaction::comparison::{Batch, Comparison, Unproven};
 
 #[derive(Debug)]
 pub(super) enum Proof {
@@ -50,7 +50,7 @@ struct Live<'a> {
 }
 
 /// The needed extents of each log, in their order.
-pub(super) fn locate<'a>(place: &Place, packs: &'a [Pack], logs: &Cursors) -> Result<BTreeMap<u64, Vec<Stored<'a>>>, Flaw> {
+pub(super) fn locate<'a>(place: &Store, packs: &'a [Pack], logs: &Cursors) -> Result<BTreeMap<u64, Vec<Stored<'a>>>, Flaw> {
     let mut all = BTreeMap::<u64, Vec<Stored<'a>>>::new();
     for pack in packs {
         for (extent, position) in pack.positions(place)?.into_iter().filter(|(extent, _)| logs.need(extent)) {
@@ -64,7 +64,7 @@ pub(super) fn locate<'a>(place: &Place, packs: &'a [Pack], logs: &Cursors) -> Re
 /// nothing can be shown about deleted records.
 pub(super) fn prove(
     session: &mut Session,
-    place: &Place,
+    place: &Store,
     position: Position,
     log: &mut Log,
     extents: &[Stored<'_>],

@@ -17,25 +17,27 @@ use coreline_wire::record::control::EndTransactionMarker;
 use super::catalog::Catalog;
 use super::manifest::{Cursors, Manifest};
 use super::pack::headers;
-use super::place::{Place, PlaceArgs};
 use super::restore_checks::{Chosen, Plan, Progress, Survey};
+use super::store::{PlaceArgs, Store};
 use super::verify::{self, Findings};
-use super::{Choice, Summary, restore_groups, retired, schemas, some_of};
+use super::{Choice, Summary, restore_groups, schemas, some_of};
 use crate::acl::rights;
 use crate::client::metadata::Topics;
 use crate::client::offsets::LATEST;
 use crate::client::{ClientError, Cluster};
-use crate::expiry;
 use crate::failure::Failure;
 use crate::moment::show_time;
 use crate::pattern::Pattern;
 use crate::remote::{Remote, Session};
 use crate::transfer::capacity::{self, Share};
+use crate::transfer::expiry;
+use crate::transfer::groups::queues;
 use crate::transfer::import::Importer;
 use crate::transfer::meter::Meter;
-use crate::transfer::restoring::{Restoring, connect};
+use crate::transfer::restore::retired_producers;
+use crate::transfer::restore::{Restoring, connect};
 use crate::transfer::settings::{Defaults, Settings};
-use crate::transfer::{RESTORE_SOURCE, checks, groups, queues, rules, tiering};
+use crate::transfer::{RESTORE_SOURCE, checks, groups, rules, tiering};
 
 /// Partitions in one request.
 const PARTITIONS_AT_ONCE: usize = 1000;
@@ -343,7 +345,7 @@ fn send_begin(cluster: &mut Cluster, mut begin: Begin) -> Result<(Run, Vec<Topic
 /// Creates the closed topics, and copies their records.
 fn fill(
     session: &mut Session,
-    (place, manifest): (&Place, &Manifest),
+    (place, manifest): (&Store, &Manifest),
     begin: Begin,
     total: u64,
     progress: Progress,
@@ -416,7 +418,7 @@ struct Target<'a> {
 }
 
 impl Target<'_> {
-    fn copy(&mut self, place: &Place, manifest: &Manifest, mut progress: impl FnMut(u64)) -> Result<(), Failure> {
+    fn copy(&mut self, place: &Store, manifest: &Manifest, mut progress: impl FnMut(u64)) -> Result<(), Failure> {
         let (mut cursors, mut done) = (manifest.starts(), 0);
         cursors.0.iter_mut().for_each(|(log, cursor)| *cursor = self.logs.get(log).map_or(0, |(_, state)| state.end).max(*cursor));
         let mut unread = None;
@@ -428,7 +430,7 @@ impl Target<'_> {
                 let Some(batches) = batches.filter(|_| extent.from <= cursor) else {
                     return Err(unread.unwrap_or_else(|| place.damage(&pack.name, "it has changed since it was verified")).into());
                 };
-                let batches = if self.retires_producers { retired::move_up(batches)? } else { batches };
+                let batches = if self.retires_producers { retired_producers::move_up(batches)? } else { batches };
                 let first = headers(&batches).find(|(header, _)| header.next_offset() > cursor);
                 left.extend(first.map(|(_, at)| (extent.log, batches.slice(at.start..))));
             }

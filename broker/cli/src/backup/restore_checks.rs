@@ -8,17 +8,17 @@ use coreline_wire::message::import::{ClosedTopic, Imports};
 use serde::{Deserialize, Serialize};
 
 use super::manifest::Manifest;
-use super::protection::{self, Guard, Protection};
 use super::restore::{Restore, refusal};
 use super::restore_groups::{self, LeftOut};
-use super::restore_rules::{self, Named, Past, RulePlan, Scope};
 use super::{Summary, some_of};
 use crate::client::Cluster;
 use crate::client::metadata::Metadata;
 use crate::failure::Failure;
 use crate::out::{Out, harmless, quoted};
 use crate::planted::Fault;
-use crate::transfer::queues;
+use crate::transfer::groups::queues;
+use crate::transfer::rules::backup::{self, Named, Past, RulePlan, Scope};
+use crate::transfer::rules::protection::{self, Guard, Protection};
 use crate::transfer::rules::{self, Rules};
 
 /// The part of a backup that the arguments ask for.
@@ -94,7 +94,7 @@ impl Plan {
         let mut progress = Progress::of(&survey.imports.topics);
         progress.is_in_use |= past.is_in_use();
         let wanted = Rules { acls: manifest.rules.acls.clone().filter(|_| !args.no_acls), ..manifest.rules.clone() };
-        let rules = restore_rules::plan(&present, &wanted, &scope(args, chosen, survey, progress));
+        let rules = backup::plan(&present, &wanted, &scope(args, chosen, survey, progress));
         let mut plan = Plan { rules, groups_left_out: LeftOut::new(), schemas_added: 0, progress };
         if let Some(why) = plan.obstacle(args, cluster, chosen, survey, &present)? {
             return Err(refusal(why));

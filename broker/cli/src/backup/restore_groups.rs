@@ -11,8 +11,8 @@ use crate::client::{ClientError, Cluster};
 use crate::config::rows::{self, Resource};
 use crate::failure::Failure;
 use crate::out::quoted;
+use crate::transfer::groups::queues;
 use crate::transfer::groups::{self, Group, Groups};
-use crate::transfer::queues;
 
 const METADATA_MAX: &str = "offset.metadata.max.bytes";
 const HAS_MEMBERS: &str = "it is a share group with members";
@@ -29,7 +29,7 @@ struct Facts {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-enum Verdict {
+enum GroupAction {
     Write,
     LeaveOut(String),
     Refuse(String),
@@ -44,9 +44,9 @@ pub(super) fn check(cluster: &mut Cluster, groups: &Groups, is_renamed: bool) ->
     let facts = Facts::read(cluster, groups)?;
     for (name, group) in groups {
         match facts.judge(name, group, is_renamed) {
-            Verdict::Write => {}
-            Verdict::LeaveOut(why) => _ = left_out.insert(name.clone(), why),
-            Verdict::Refuse(why) => return Ok(Err(format!("group '{name}' {why}, or add --exclude-group {}", quoted(name)))),
+            GroupAction::Write => {}
+            GroupAction::LeaveOut(why) => _ = left_out.insert(name.clone(), why),
+            GroupAction::Refuse(why) => return Ok(Err(format!("group '{name}' {why}, or add --exclude-group {}", quoted(name)))),
         }
     }
     Ok(Ok(left_out))
@@ -89,22 +89,22 @@ impl Facts {
         })
     }
 
-    fn judge(&self, name: &str, group: &Group, is_renamed: bool) -> Verdict {
+    fn judge(&self, name: &str, group: &Group, is_renamed: bool) -> GroupAction {
         let longest = group.offsets().map(|at| at.metadata.encode_utf16().count()).max().unwrap_or(0);
         match self.present.get(name) {
-            Some(now) if (now.kind == "share") != group.is_share => Verdict::LeaveOut(format!("it is a {} group by now", now.kind)),
-            Some(now) if group.is_share && now.state != "Empty" && is_renamed => Verdict::LeaveOut(HAS_MEMBERS.into()),
+            Some(now) if (now.kind == "share") != group.is_share => GroupAction::LeaveOut(format!("it is a {} group by now", now.kind)),
+            Some(now) if group.is_share && now.state != "Empty" && is_renamed => GroupAction::LeaveOut(HAS_MEMBERS.into()),
             // Without its offsets the group would begin where share.auto.offset.reset says.
             Some(now) if group.is_share && now.state != "Empty" => {
-                Verdict::Refuse("is a share group with members, which would skip or repeat the restored jobs; stop them".into())
+                GroupAction::Refuse("is a share group with members, which would skip or repeat the restored jobs; stop them".into())
             }
             _ if group.is_share && !self.has_share_groups => {
-                Verdict::Refuse("is a share group, and this cluster has none; turn on the feature share.version".into())
+                GroupAction::Refuse("is a share group, and this cluster has none; turn on the feature share.version".into())
             }
             _ if longest > self.metadata_max => {
-                Verdict::Refuse(format!("has an offset with {longest} characters of metadata; raise {METADATA_MAX} to that"))
+                GroupAction::Refuse(format!("has an offset with {longest} characters of metadata; raise {METADATA_MAX} to that"))
             }
-            _ => Verdict::Write,
+            _ => GroupAction::Write,
         }
     }
 }
@@ -144,9 +144,9 @@ mod tests {
             let verdict = facts(present).judge("g", &group(was_share, ""), is_renamed);
             assert!(format!("{verdict:?}").starts_with(expected), "{was_share} {present:?} {is_renamed}: {verdict:?}");
         }
-        assert_eq!(facts(None).judge("g", &group(false, "üüüü"), false), Verdict::Write);
-        assert!(matches!(facts(None).judge("g", &group(false, "fives"), false), Verdict::Refuse(_)));
+        assert_eq!(facts(None).judge("g", &group(false, "üüüü"), false), GroupAction::Write);
+        assert!(matches!(facts(None).judge("g", &group(false, "fives"), false), GroupAction::Refuse(_)));
         let without = Facts { has_share_groups: false, ..facts(None) };
-        assert!(matches!(without.judge("g", &group(true, ""), false), Verdict::Refuse(_)));
+        assert!(matches!(without.judge("g", &group(true, ""), false), GroupAction::Refuse(_)));
     }
 }

@@ -10,7 +10,7 @@ use super::catalog::Catalog;
 use super::flaw::Flaw;
 use super::manifest::{Cursors, Manifest};
 use super::pack::headers;
-use super::place::PlaceArgs;
+use super::store::PlaceArgs;
 use crate::failure::Failure;
 use crate::out::{Out, harmless, list};
 use crate::transfer::meter::Meter;

@@ -19,7 +19,7 @@ use uuid::Uuid;
 
 use super::survey::{Clusters, id_of, offsets};
 use super::track::{Step, Track, is_same, truncated};
-use super::trouble::{Outcome, Place, Trouble};
+use super::trouble::{OnSide, Outcome, Trouble};
 use super::{named, pause};
 use crate::client::batches::{Asked, Chunk, Position, RESPONSE_BYTES};
 use crate::client::metadata::{Metadata, Topics};

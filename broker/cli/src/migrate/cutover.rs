@@ -10,10 +10,10 @@ use coreline_wire::message::import::{Control, Part};
 use kafka_protocol::messages::ListTransactionsRequest;
 
 use super::copier::epoch_ends;
-use super::follow::{Migration, TICK};
 use super::ledger::Ledger;
+use super::migration::{Migration, TICK};
 use super::survey::{Clusters, Offsets, Survey, id_of, offsets, partitions};
-use super::trouble::{Outcome, Place, Trouble};
+use super::trouble::{OnSide, Outcome, Trouble};
 use super::verify::Verifier;
 use super::{MigrateArgs, conclude, count, fence, named, pause, plan, protection};
 use crate::client::metadata::Topics;
@@ -22,8 +22,9 @@ use crate::client::{ClientError, Cluster, To, text};
 use crate::failure::Failure;
 use crate::out::{Out, harmless};
 use crate::transfer::groups::Groups;
+use crate::transfer::groups::open_offsets;
+use crate::transfer::groups::queues;
 use crate::transfer::import::Importer;
-use crate::transfer::{open_offsets, queues};
 
 /// Default of `--cutover-timeout` with a fence: twice the time after which a client's abandoned transaction usually ends.
 const FENCED_MAX: Duration = Duration::from_secs(120);

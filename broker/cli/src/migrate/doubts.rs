@@ -5,11 +5,11 @@
 
 use coreline_wire::message::import::Control;
 
-use super::follow::Migration;
+use super::migration::Migration;
 use super::named;
 use super::survey::id_of;
 use super::track::Track;
-use super::trouble::{Outcome, Place};
+use super::trouble::{OnSide, Outcome};
 use super::verify::Verifier;
 use crate::client::Partition;
 use crate::planted::Fault;

@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 
 use coreline_wire::acl::{Acl, EVERYBODY, Operation, Permission, ResourceType};
 
-use super::trouble::{Outcome, Place, Trouble};
+use super::trouble::{OnSide, Outcome, Trouble};
 use super::{MigrateArgs, count, lockout, protection};
 use crate::acl::rights;
 use crate::client::{Cluster, Settings, Stop};

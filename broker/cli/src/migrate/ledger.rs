@@ -10,11 +10,11 @@ use coreline_wire::ErrorCode;
 use coreline_wire::message::import::{Begin, ClosedTopic, Control, NewTopic, Producers, TEXT_BYTES_MAX};
 use coreline_wire::record::crc32c::crc32c;
 
-use super::marks::Marks;
 use super::memo::Memo;
-use super::trouble::{Outcome, Place, Trouble};
+use super::trouble::{OnSide, Outcome, Trouble};
 use crate::client::metadata::{LEDGER_PREFIX, Metadata};
 use crate::client::{ClientError, Cluster};
+use crate::transfer::rules::marks::Marks;
 
 /// The topic holds no records. It has replicas so that a node that is down does not leave a partition offline.
 const REPLICAS_MAX: usize = 3;

@@ -3,8 +3,8 @@
 use coreline_wire::message::import::ClosedTopic;
 use serde::{Deserialize, Serialize};
 
-use super::marks::Mark;
 use crate::client::Settings;
+use crate::transfer::rules::marks::Mark;
 
 /// See the module documentation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use coreline_text::order::IntoTree;
 use coreline_wire::message::import::{Control, REQUEST_BYTES_MAX};
 
-use super::follow::Migration;
 use super::memo::{self, Memo};
+use super::migration::Migration;
 use super::protection;
 use super::rule_sync::{Outlook, Wave};
 use super::survey::Clusters;
-use super::trouble::{Outcome, Place, Trouble};
+use super::trouble::{OnSide, Outcome, Trouble};
 use crate::client::{ClientError, Cluster};
 use crate::out::harmless;
 use crate::transfer::groups::{self, Group, Groups};

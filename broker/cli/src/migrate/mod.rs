@@ -21,22 +21,20 @@
 //! | `abandon` | `--cancel` and `--source-lost` |
 //! | `trouble` | which errors are waited out |
 
-mod abandon;
+mod abandonment;
 mod copier;
 mod cutover;
 mod doubts;
 mod fence;
-mod follow;
 mod ledger;
 mod lockout;
-mod marks;
 mod memo;
+mod migration;
 mod mirror;
 mod obstacles;
 mod plan;
 mod protection;
 mod registry;
-mod rule_plan;
 mod rule_sync;
 mod survey;
 mod track;
@@ -48,10 +46,10 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use coreline_wire::message::import::CLIENT_ID;
 
-use self::follow::Migration;
+use self::migration::Migration;
 use self::registry::Follower;
 use self::survey::{Clusters, Selection};
-use self::trouble::{Outcome, Place, Trouble};
+use self::trouble::{OnSide, Outcome, Trouble};
 use crate::client::{Cluster, Partition, Settings};
 use crate::failure::Failure;
 use crate::moment::parse_duration;
@@ -166,7 +164,7 @@ pub(crate) fn run(args: &MigrateArgs) -> Result<(), Failure> {
 fn carry_out(args: &MigrateArgs, selection: Selection, from: Settings, mut target: Cluster, out: &mut Out) -> Outcome<()> {
     let mut registry = Follower::new(args, &mut target, &from.stop)?;
     if args.cancel || args.source_lost {
-        return abandon::run(args, &selection, &from, &mut target, registry, out);
+        return abandonment::run(args, &selection, &from, &mut target, registry, out);
     }
     let source = Cluster::connect(from.clone()).on_source()?;
     let mut clusters = Clusters { source, target, selection, from };

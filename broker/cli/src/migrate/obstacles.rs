@@ -9,15 +9,16 @@ use coreline_wire::ErrorCode;
 use super::named;
 use super::survey::{Clusters, Offsets, Survey, offsets, partitions, start_over};
 use super::track::{lost_records, old_format};
-use super::trouble::{Outcome, Place};
+use super::trouble::{OnSide, Outcome};
 use crate::client::batches::Position;
 use crate::client::groups::Listed;
 use crate::client::metadata::Metadata;
 use crate::client::offsets::{EARLIEST, LATEST};
 use crate::client::{ClientError, Cluster, Partition};
 use crate::config::rows::{self, Resource};
+use crate::transfer::AT_ONCE;
+use crate::transfer::groups::queues;
 use crate::transfer::groups::{self, Group, Groups};
-use crate::transfer::{AT_ONCE, queues};
 
 const METADATA_LIMIT: &str = "offset.metadata.max.bytes";
 /// Of a fetch that only looks at the first batches.

@@ -12,7 +12,7 @@ use serde::Serialize;
 use super::memo::Memo;
 use super::rule_sync::{Outlook, Wave};
 use super::survey::{Clusters, Survey, id_of, partitions};
-use super::trouble::{Outcome, Place, Trouble};
+use super::trouble::{OnSide, Outcome, Trouble};
 use super::{MigrateArgs, count, fence, obstacles, protection};
 use crate::client::metadata::{Topic, Topics};
 use crate::client::{ClientError, Cluster, To};
@@ -20,9 +20,10 @@ use crate::moment::show_bytes;
 use crate::out::{Out, Row, harmless};
 use crate::transfer::capacity::{self, Share};
 use crate::transfer::checks::{self, Sizes};
-use crate::transfer::rule_changes::RuleChange;
+use crate::transfer::groups::queues;
+use crate::transfer::rules::changes::RuleChange;
 use crate::transfer::settings::{self, Defaults, Values};
-use crate::transfer::{groups, queues, rules, tiering};
+use crate::transfer::{groups, rules, tiering};
 
 /// Each broker of the source hands out producer ids from a block of its own, so others may be this far ahead of a fresh one.
 const PRODUCER_ID_SPREAD: i64 = 1_000_000;

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 
 use coreline_wire::acl::{Acl, ResourceType};
 
-use super::trouble::{Outcome, Place};
+use super::trouble::{OnSide, Outcome};
 use super::{MigrateArgs, count};
 use crate::acl::rights;
 use crate::client::{ClientError, Cluster};
-use crate::transfer::rule_changes::{Rule, RuleChange};
 use crate::transfer::rules;
+use crate::transfer::rules::changes::{Rule, RuleChange};
 
 /// What a source that enforces ACLs protects.
 pub(super) struct Guarded {

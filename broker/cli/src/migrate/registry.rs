@@ -9,7 +9,7 @@ use coreline_http::Registry;
 use coreline_registry::{Code, Mode};
 
 use super::MigrateArgs;
-use super::trouble::{Outcome, Place, Trouble};
+use super::trouble::{OnSide, Outcome, Trouble};
 use crate::client::schemas::SchemaError;
 use crate::client::{Cluster, Stop};
 use crate::out::harmless;

@@ -4,14 +4,14 @@ use coreline_text::order::IntoTree;
 use coreline_wire::acl::ResourceType;
 
 use super::ledger::{self, Ledger};
-use super::marks::Marks;
-use super::rule_plan::{self, Kind, RulePlan, Scope, Sides};
 use super::survey::{Clusters, Survey};
-use super::trouble::{Outcome, Place, Trouble};
+use super::trouble::{OnSide, Outcome, Trouble};
 use super::{MigrateArgs, count, fence, obstacles};
 use crate::client::{ClientError, Cluster};
 use crate::transfer::groups;
-use crate::transfer::rule_changes::{self, Rule};
+use crate::transfer::rules::changes::{self, Rule};
+use crate::transfer::rules::marks::Marks;
+use crate::transfer::rules::wave::{self, Kind, RulePlan, Scope, Sides};
 use crate::transfer::rules::{self, Rules};
 
 /// What a wave would do to the target's rules now.
@@ -45,7 +45,7 @@ impl Wave<'_> {
         if source.acls.is_none() || target.acls.is_none() {
             unlisted.push(Kind::Acl);
         }
-        let mut sides = Sides { source: rule_changes::entries(&source), target: rule_changes::entries(&target), unlisted };
+        let mut sides = Sides { source: changes::entries(&source), target: changes::entries(&target), unlisted };
         for entries in [&mut sides.source, &mut sides.target] {
             entries.retain(|rule, _| !sides.unlisted.contains(&Kind::of(rule)));
         }
@@ -54,7 +54,7 @@ impl Wave<'_> {
         if self.is_opening && !clusters.selection.is_all() {
             survey.copied.iter().for_each(|topic| marks.add_moved(topic));
         }
-        let mut plan = rule_plan::for_wave(&sides, &marks, &scope);
+        let mut plan = wave::for_wave(&sides, &marks, &scope);
         ledger::fitting_note(&plan.marks)?;
         if let Some(why) = rules::acl_obstacle(&mut clusters.target, &target, &plan.changes) {
             return Err(Trouble::failed(format!("the target cannot take the source's ACLs: {why}; mend that, or add --without-acls")));

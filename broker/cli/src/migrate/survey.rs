@@ -9,7 +9,7 @@ use coreline_wire::message::import::{ClosedTopic, Control};
 
 use super::ledger::Ledger;
 use super::named;
-use super::trouble::{Outcome, Place, Trouble};
+use super::trouble::{OnSide, Outcome, Trouble};
 use crate::client::metadata::{Metadata, Topic, Topics};
 use crate::client::{ClientError, Cluster, Partition, Settings};
 use crate::failure::Failure;

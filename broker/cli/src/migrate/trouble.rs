@@ -52,12 +52,12 @@ impl From<Trouble> for Failure {
 }
 
 /// Names the cluster in an error.
-pub(super) trait Place<T> {
+pub(super) trait OnSide<T> {
     fn on_source(self) -> Outcome<T>;
     fn on_target(self) -> Outcome<T>;
 }
 
-impl<T> Place<T> for Result<T, ClientError> {
+impl<T> OnSide<T> for Result<T, ClientError> {
     fn on_source(self) -> Outcome<T> {
         self.map_err(|error| Trouble::of(error, |why| format!("source: {}", Source::reword(why))))
     }

@@ -19,7 +19,7 @@ use coreline_wire::record::{BatchHeader, Batches, validate};
 
 use super::survey::{Clusters, Offsets, Survey, offsets, partitions};
 use super::track::is_same;
-use super::trouble::{Outcome, Place, Trouble};
+use super::trouble::{OnSide, Outcome, Trouble};
 use super::{conclude, count, named, pause};
 use crate::client::batches::Position;
 use crate::client::fetch::{Fetcher, OutOfRange, PollError, Reading};

@@ -9,13 +9,13 @@ use crate::client::partitioner::{Partitioner, Spread};
 use crate::client::produce::{Placed, Producer, Producing};
 use crate::decode::Part;
 use crate::decode::encode::Encoder;
-use crate::expiry::expired_before_ms;
 use crate::failure::Failure;
 use crate::moment::show_time;
 use crate::now_ms;
 use crate::remote::Session;
 use crate::template::read::Described;
 use crate::topic::show::count;
+use crate::transfer::expiry::expired_before_ms;
 use crate::transfer::settings;
 
 /// Where records go.

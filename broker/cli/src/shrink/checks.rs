@@ -13,8 +13,9 @@ use crate::config::rows::{self, Resource};
 use crate::moment::show_bytes;
 use crate::out::list;
 use crate::transfer::checks::Right;
+use crate::transfer::groups::open_offsets;
 use crate::transfer::groups::{self, Groups};
-use crate::transfer::{open_offsets, tiering};
+use crate::transfer::tiering;
 
 /// A group that the user cannot see would be overlooked.
 pub(super) const RIGHTS: &[Right] = &[

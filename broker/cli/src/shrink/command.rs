@@ -7,7 +7,7 @@ use coreline_wire::TopicId;
 use coreline_wire::message::import::{CLIENT_ID, ClosedTopic, Control, Purpose};
 
 use super::checks::{self, Terms};
-use super::connected::Connected;
+use super::connection::Connection;
 use super::plan::Log;
 use super::report::{self, Report};
 use super::steps::{Examined, open_transaction, stored_plan};
@@ -19,7 +19,8 @@ use crate::moment::show_bytes;
 use crate::out::harmless;
 use crate::remote::{Remote, Session};
 use crate::topic::show::count;
-use crate::transfer::{self, queues};
+use crate::transfer;
+use crate::transfer::groups::queues;
 
 /// After a failure, the cluster gets this long to say whether the topic is closed.
 const LAST_LOOK: Duration = Duration::from_secs(2);
@@ -53,7 +54,7 @@ type Pair = (ClosedTopic, ClosedTopic);
 pub(crate) fn run(remote: &Remote, args: &ShrinkArgs) -> Result<(), Failure> {
     let settings = Settings { client_id: CLIENT_ID.to_owned(), ..remote.settings_with(&remote.client_config()?)? };
     let session = Session { stop: settings.stop.clone(), cluster: Cluster::connect(settings)?, out: remote.out() };
-    let (mut site, name) = (Connected::new(session, &args.topic), &args.topic);
+    let (mut site, name) = (Connection::new(session, &args.topic), &args.topic);
     let (cluster, names) = (&mut site.session.cluster, std::slice::from_ref(name));
     if !cluster.can_import()? {
         return Err(Failure::Failed("this cluster cannot shrink topics: it is not Coreline, or an older release".into()));
@@ -136,7 +137,7 @@ fn unfinished(cluster: &mut Cluster, name: &str) -> Result<Option<Pair>, ClientE
 }
 
 /// The checks of the records and the groups, while the old topic has its name.
-async fn examine(site: &mut Connected, shrink: &mut Shrink, name: &str, begun: Option<&Pair>) -> Result<Examined, Fault> {
+async fn examine(site: &mut Connection, shrink: &mut Shrink, name: &str, begun: Option<&Pair>) -> Result<Examined, Fault> {
     let stored = begun.map_or(Ok(None), |(old, successor)| stored_plan(old, successor))?;
     let cluster = &mut site.session.cluster;
     let topic = cluster.topics(&[name.to_owned()], false)?.remove(0);
@@ -153,14 +154,14 @@ async fn examine(site: &mut Connected, shrink: &mut Shrink, name: &str, begun: O
 }
 
 /// The same once the names are exchanged, when only the groups are left to move.
-async fn examine_rest(site: &mut Connected, (old, successor): &Pair) -> Result<Examined, Fault> {
+async fn examine_rest(site: &mut Connection, (old, successor): &Pair) -> Result<Examined, Fault> {
     let plan = stored_plan(old, successor)?.ok_or_else(|| Fault::Lasting("the cluster has no plan of this shrink".into()))?;
     let groups = plan.all_groups(site.groups().await?);
     let refusals = Vec::from_iter(checks::busy_queues(&mut site.session.cluster, &plan.share_groups)?);
     Ok(Examined { plan, groups, refusals, warnings: Vec::new() })
 }
 
-fn execute(site: &mut Connected, mut shrink: Shrink, name: &str, can_keep: bool) -> Result<(), Failure> {
+fn execute(site: &mut Connection, mut shrink: Shrink, name: &str, can_keep: bool) -> Result<(), Failure> {
     site.session.catch_interrupts()?;
     let (plan, groups) = site.persist(async |site| shrink.prepare(site).await).map_err(|why| stopped(site, name, &why))?;
     // Once the topic is open, the cluster no longer has the plan. A closed output must not leave the topic closed.
@@ -171,7 +172,7 @@ fn execute(site: &mut Connected, mut shrink: Shrink, name: &str, can_keep: bool)
 }
 
 /// The failure, with the state in which it leaves the topic.
-fn stopped(site: &mut Connected, name: &str, why: &str) -> Failure {
+fn stopped(site: &mut Connection, name: &str, why: &str) -> Failure {
     site.session.stop.finish_first();
     site.session.cluster.set_timeout(LAST_LOOK);
     let both = format!("run the command again to resume, or `coreline topic shrink {name} --cancel`");
@@ -186,7 +187,7 @@ fn stopped(site: &mut Connected, name: &str, why: &str) -> Failure {
     if site.session.stop.is_raised() { site.session.interrupted(sentence) } else { Failure::Failed(sentence) }
 }
 
-fn cancel(site: &mut Connected, args: &ShrinkArgs) -> Result<(), Failure> {
+fn cancel(site: &mut Connection, args: &ShrinkArgs) -> Result<(), Failure> {
     let name = &args.topic;
     let Some((old, successor)) = unfinished(&mut site.session.cluster, name)? else {
         let topic = site.session.cluster.topics(std::slice::from_ref(name), false)?.remove(0);

@@ -16,7 +16,7 @@
 mod batches;
 mod checks;
 pub(crate) mod command;
-mod connected;
+mod connection;
 mod keys;
 mod note;
 mod plan;
@@ -27,5 +27,5 @@ mod steps;
 pub use plan::{GroupOffsets, Plan};
 pub use steps::{Fault, Shrink, Site};
 
-pub use crate::transfer::finished::Finished;
 pub use crate::transfer::groups::Offset;
+pub use crate::transfer::groups::finished_jobs::Finished;

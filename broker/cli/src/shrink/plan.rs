@@ -9,7 +9,7 @@ use coreline_text::order::Order;
 use serde::{Deserialize, Serialize};
 
 use super::Offset;
-use crate::transfer::finished::{Finished, Repeats, offsets_in};
+use crate::transfer::groups::finished_jobs::{Finished, Repeats, offsets_in};
 
 /// It is stored as the note of the successor, so that any host can resume.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

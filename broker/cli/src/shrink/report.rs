@@ -6,7 +6,7 @@ use super::plan::Moved;
 use super::{GroupOffsets, Plan};
 use crate::failure::Failure;
 use crate::out::{Out, Row, harmless};
-use crate::transfer::queues;
+use crate::transfer::groups::queues;
 
 #[derive(Default, Serialize)]
 pub(super) struct Report {

@@ -11,7 +11,7 @@
 //! | `restore`, `fill` | the checks and the report of a restore; its copy |
 
 mod claim;
-mod fill;
+mod copy;
 mod inventory;
 mod restore;
 mod status;

@@ -13,7 +13,7 @@ use coreline_wire::ids::TopicPartition;
 use coreline_wire::message::import::{Begin, ClosedTopic, Control, NewTopic, Producers};
 use serde::Serialize;
 
-use super::fill::Filler;
+use super::copy::Filler;
 use super::inventory::{Inventory, StoredLog, StoredTopic};
 use super::reports::Reports;
 use super::size;
@@ -29,7 +29,7 @@ use crate::remote::{Remote, Session};
 use crate::transfer::capacity::{self, Share};
 use crate::transfer::import::Importer;
 use crate::transfer::meter::Meter;
-use crate::transfer::restoring::{Restoring, connect};
+use crate::transfer::restore::{Restoring, connect};
 use crate::transfer::settings::{self, Defaults};
 use crate::transfer::{checks, rules, tiering};
 
@@ -238,7 +238,9 @@ fn prepare(args: &Restore, cluster: &mut Cluster, library: &Library, chosen: &[C
         let settings = settings::Settings { topic: new.settings.iter().cloned().collect(), default: effective, ..Default::default() };
         let mut oldest = topic.logs.iter().filter_map(|log| log.packs.first());
         expired.extend(
-            oldest.any(|pack| crate::expiry::is_lost_at_once(&settings, pack.aged_from_ms(), crate::now_ms())).then_some(&topic.name),
+            oldest
+                .any(|pack| crate::transfer::expiry::is_lost_at_once(&settings, pack.aged_from_ms(), crate::now_ms()))
+                .then_some(&topic.name),
         );
         begins.push(Begin { run: None, source: topic.source(), producers: Producers::Retire, topics: vec![new], validate_only: true });
     }

@@ -45,7 +45,7 @@ pub(super) struct Verify {
 
 /// What the command has found.
 #[derive(Debug, Default, Serialize)]
-struct Verdict {
+struct Findings {
     store: String,
     topics: Vec<String>,
     partitions: usize,
@@ -82,25 +82,25 @@ pub(super) fn run(args: &Verify, session: &mut Session) -> Result<(), Failure> {
     let listing = list(&library, &chosen, args.choice.is_all()).map_err(cannot_tell)?;
     let lacks_marker = check_marker(&library, &chosen, &listing).map_err(cannot_tell)?;
 
-    let mut verdict = Verdict { store: library.url(), ..Verdict::default() };
-    let checked = verdict.check(&library, &listing, &chosen, args.full);
-    verdict.outage = checked.err().map(|outage| outage.to_string());
+    let mut findings = Findings { store: library.url(), ..Findings::default() };
+    let checked = findings.check(&library, &listing, &chosen, args.full);
+    findings.outage = checked.err().map(|outage| outage.to_string());
 
     let later = Reports::gather(&mut session.cluster)?;
-    verdict.forget_expired(&known, &later.topics());
+    findings.forget_expired(&known, &later.topics());
     // Damage in a copy of the store does not concern the nodes.
     if args.store.is_none() || args.store.as_ref() == later.with_store().and_then(|report| report.url.as_ref()) {
-        verdict.tell_nodes(session, &later);
+        findings.tell_nodes(session, &later);
     }
-    verdict.add_gaps_below_logs(&later);
-    if verdict.outage.is_none() {
-        let named = verdict.name_strays(&library, &listing, [&reports, &later]);
-        verdict.outage = named.err().map(|outage| outage.to_string());
+    findings.add_gaps_below_logs(&later);
+    if findings.outage.is_none() {
+        let named = findings.name_strays(&library, &listing, [&reports, &later]);
+        findings.outage = named.err().map(|outage| outage.to_string());
     }
     if later.given.iter().any(|report| report.hides_topics) {
         note!("warning: the tiered topics that this user may not describe are not checked, and their folders count as unknown");
     }
-    verdict.conclude(&mut session.out, args.full, lacks_marker)
+    findings.conclude(&mut session.out, args.full, lacks_marker)
 }
 
 fn open(args: &Verify, reports: &Reports) -> Result<Library, Failure> {
@@ -139,7 +139,7 @@ fn check_marker(library: &Library, chosen: &[&TieredTopic], listing: &Listing) -
     }
 }
 
-impl Verdict {
+impl Findings {
     /// Fails at the first outage, and keeps what it has found until then.
     fn check(&mut self, library: &Library, listing: &Listing, topics: &[&TieredTopic], reads_all: bool) -> Result<(), Flaw> {
         let total = topics.iter().flat_map(|topic| &topic.entries).map(Entry::bytes).sum();
@@ -291,10 +291,10 @@ mod tests {
             Topics::from([("t".to_owned(), TieredTopic { is_deleted: false, name: "t".into(), tier: Id([tier; 16]), entries })])
         };
         let left = |now: Topics| {
-            let mut verdict = Verdict::default();
-            verdict.add_damage("t", 0, Offset::new(10)..Offset::new(20), "is missing".into());
-            verdict.forget_expired(&topics(1, 0), &now);
-            verdict.damage.first().map(|damage| damage.first_offset)
+            let mut findings = Findings::default();
+            findings.add_damage("t", 0, Offset::new(10)..Offset::new(20), "is missing".into());
+            findings.forget_expired(&topics(1, 0), &now);
+            findings.damage.first().map(|damage| damage.first_offset)
         };
         assert_eq!([left(topics(1, 0)), left(topics(1, 19)), left(topics(1, 20))], [Some(10), Some(19), None]);
         assert_eq!([left(topics(2, 0)), left(Topics::new())], [None, None], "the topic was replaced or deleted");

@@ -20,14 +20,12 @@
 pub(crate) mod attendant;
 pub(crate) mod capacity;
 pub(crate) mod checks;
-pub(crate) mod finished;
+pub(crate) mod compaction;
+pub(crate) mod expiry;
 pub(crate) mod groups;
 pub(crate) mod import;
 pub(crate) mod meter;
-pub(crate) mod open_offsets;
-pub(crate) mod queues;
-pub(crate) mod restoring;
-pub(crate) mod rule_changes;
+pub(crate) mod restore;
 pub(crate) mod rules;
 pub(crate) mod settings;
 pub(crate) mod tiering;

@@ -7,8 +7,8 @@ use coreline_text::order::IntoTree;
 use coreline_wire::acl::Acl;
 use serde::{Serialize, Serializer};
 
-use super::Mode;
-use super::rules::Rules;
+use super::Rules;
+use crate::transfer::Mode;
 
 /// Names one rule, whatever its value is.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

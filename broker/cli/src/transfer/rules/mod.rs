@@ -1,5 +1,11 @@
 //! Reads and writes what a cluster has beside topics and offsets: ACLs, quotas and the settings of groups.
 
+pub(crate) mod backup;
+pub(crate) mod changes;
+pub(crate) mod marks;
+pub(crate) mod protection;
+pub(crate) mod wave;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use coreline_text::order::{IntoTree, Order};
@@ -10,12 +16,12 @@ use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::{AlterClientQuotasRequest, ApiKey, DescribeClientQuotasRequest, DescribeConfigsRequest};
 use serde::{Deserialize, Serialize};
 
-use super::AT_ONCE;
-use super::rule_changes::{self, Rule, RuleChange};
-use super::settings::{Values, refusal};
+use self::changes::{Rule, RuleChange};
 use crate::acl::rights;
 use crate::client::{ClientError, Cluster, To, text};
 use crate::config::rows::{self, Resource};
+use crate::transfer::AT_ONCE;
+use crate::transfer::settings::{Values, refusal};
 
 /// Kafka's codes of a group as a resource with settings, and as the source of a value.
 const GROUP_RESOURCE: i8 = 32;
@@ -118,7 +124,7 @@ pub(crate) fn without_authorization(present: &Rules, wanted: &Rules) -> Option<S
 /// Why a Coreline that has `present` would refuse the new ACLs. CreateAcls has no dry run.
 pub(crate) fn acl_obstacle(target: &mut Cluster, present: &Rules, changes: &[RuleChange]) -> Option<String> {
     let adds_any = changes.iter().any(|change| matches!(change.rule, Rule::Acl(_)) && change.after.is_some());
-    let most = adds_any.then(|| super::capacity::limit(target, "cluster.max.acls"))?;
+    let most = adds_any.then(|| crate::transfer::capacity::limit(target, "cluster.max.acls"))?;
     acls_beyond(present, changes, most.unwrap_or(ACLS_MAX)).or_else(|| {
         // Left out, it would be missing when the groups come.
         let denial = new_denials(changes).find(|acl| acl.principal.starts_with(GROUP_PREFIX) && acl.flaw(true).is_none())?;
@@ -181,7 +187,7 @@ pub(crate) fn apply(cluster: &mut Cluster, changes: &[RuleChange], dry_run: bool
             Rule::Acl(acl) => old_acls.push(acl.clone()),
             Rule::GroupSetting { group, name } => by_group.entry(group).or_default().push((name.clone(), change.after.clone())),
             Rule::Quota { entity, name } => {
-                let value = change.after.as_deref().map_or(0.0, rule_changes::quota_value);
+                let value = change.after.as_deref().map_or(0.0, changes::quota_value);
                 let quota = Quota { entity: entity.clone(), name: name.clone(), value };
                 refuse(change.rule.clone(), refusal(alter_quota(cluster, &quota, change.after.is_none(), dry_run))?);
             }

@@ -4,11 +4,11 @@
 //! the cluster before. Ids that have the bit therefore move up by a step at each restore that retires.
 
 use bytes::Bytes;
+use coreline_tier::pack::batches as headers;
 use coreline_wire::message::import::RETIRED_PRODUCER;
 use coreline_wire::record::batch::HEADER_BYTES;
 use coreline_wire::record::{BatchHeader, retain};
 
-use super::pack::headers;
 use crate::failure::Failure;
 
 /// Far above the ids that a cluster hands out, and with room for a thousand restores in a row.

@@ -39,7 +39,7 @@ pub(super) struct Surroundings {
 
 /// Where a share group stands in a partition.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct SharePosition {
+pub(super) struct QueuePosition {
     pub(super) start: i64,
     pub(super) finished: Finished,
 }
@@ -98,12 +98,12 @@ impl Repeats {
     }
 }
 
-impl SharePosition {
+impl QueuePosition {
     /// What a lag proves. It is the number of unfinished offsets up to a log end that the response does not name; negative if unknown.
-    pub(super) fn by_lag(start: i64, lag: i64, log: Surroundings) -> SharePosition {
+    pub(super) fn by_lag(start: i64, lag: i64, log: Surroundings) -> QueuePosition {
         if log.end_before > log.end_after {
             // The log was truncated or replaced, so the lag belongs to no known end.
-            return SharePosition { start, finished: Finished::Unknown };
+            return QueuePosition { start, finished: Finished::Unknown };
         }
         // The lag's own end is not below the earlier one. The later one may have jobs that came after the lag was computed.
         let start = if lag == 0 { start.max(log.end_before) } else { start };
@@ -115,7 +115,7 @@ impl SharePosition {
             _ if is_exact => Finished::Count(most),
             _ => Finished::Unknown,
         };
-        SharePosition { start, finished }
+        QueuePosition { start, finished }
     }
 }
 
@@ -136,17 +136,17 @@ mod tests {
 
     #[test]
     fn a_queue_at_rest_is_told_exactly() {
-        assert_eq!(SharePosition::by_lag(40, 0, at_rest(100)), SharePosition { start: 100, finished: Finished::NONE });
-        assert_eq!(SharePosition::by_lag(40, 60, at_rest(100)), SharePosition { start: 40, finished: Finished::NONE });
-        assert_eq!(SharePosition::by_lag(40, 1, at_rest(100)), SharePosition { start: 40, finished: Finished::Count(59) });
-        assert_eq!(SharePosition::by_lag(40, -1, at_rest(100)), SharePosition { start: 40, finished: Finished::Unknown });
-        assert_eq!(SharePosition::by_lag(100, -1, at_rest(100)), SharePosition { start: 100, finished: Finished::NONE });
+        assert_eq!(QueuePosition::by_lag(40, 0, at_rest(100)), QueuePosition { start: 100, finished: Finished::NONE });
+        assert_eq!(QueuePosition::by_lag(40, 60, at_rest(100)), QueuePosition { start: 40, finished: Finished::NONE });
+        assert_eq!(QueuePosition::by_lag(40, 1, at_rest(100)), QueuePosition { start: 40, finished: Finished::Count(59) });
+        assert_eq!(QueuePosition::by_lag(40, -1, at_rest(100)), QueuePosition { start: 40, finished: Finished::Unknown });
+        assert_eq!(QueuePosition::by_lag(100, -1, at_rest(100)), QueuePosition { start: 100, finished: Finished::NONE });
     }
 
     #[test]
     fn a_lag_of_a_log_that_was_truncated_proves_nothing() {
         let log = Surroundings { end_before: 100, end_after: 70, start_after: 0 };
-        assert_eq!(SharePosition::by_lag(40, 0, log), SharePosition { start: 40, finished: Finished::Unknown });
+        assert_eq!(QueuePosition::by_lag(40, 0, log), QueuePosition { start: 40, finished: Finished::Unknown });
     }
 
     #[test]
@@ -175,7 +175,7 @@ mod tests {
             let end = start + is_finished.len() as i64;
             let open = Vec::from_iter((start..end).filter(|offset| !is_finished[(offset - start) as usize]));
             let log = Surroundings { end_before: (end - arrived_before).max(0), end_after: end + arrived_after, start_after: log_start };
-            let place = SharePosition::by_lag(start, open.len() as i64, log);
+            let place = QueuePosition::by_lag(start, open.len() as i64, log);
             prop_assert!(place.start <= open.first().copied().unwrap_or(end));
             let again = (place.start.max(log_start)..end).filter(|offset| !open.contains(offset)).count() as i64;
             let said = place.finished.repeats(true);

@@ -1,4 +1,4 @@
-//! `Place`: the named files of a directory or an S3 bucket. A file appears whole or not at all, and is durable when it is written.
+//! `Store`: the named files of a directory or an S3 bucket. A file appears whole or not at all, and is durable when it is written.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -30,33 +30,33 @@ pub(super) struct PlaceArgs {
     addressing_style: Option<Addressing>,
 }
 
-pub(super) enum Place {
+pub(super) enum Store {
     Directory(PathBuf),
     Bucket(Box<Bucket>),
 }
 
 impl PlaceArgs {
     /// Neither reads nor writes.
-    pub(super) fn open(&self) -> Result<Place, Failure> {
+    pub(super) fn open(&self) -> Result<Store, Failure> {
         match self.place.split_once("://") {
             Some(("s3", path)) => {
                 let bucket = Bucket::new(path, self.endpoint.clone(), self.addressing_style).map_err(Failure::Usage)?;
-                Ok(Place::Bucket(Box::new(bucket)))
+                Ok(Store::Bucket(Box::new(bucket)))
             }
             _ if self.endpoint.is_some() => Err(Failure::Usage("--endpoint needs a place of the form s3://BUCKET/PREFIX".into())),
-            Some(("file", path)) => Ok(Place::Directory(path.into())),
-            None if !self.place.starts_with("s3:") => Ok(Place::Directory(PathBuf::from(&self.place))),
+            Some(("file", path)) => Ok(Store::Directory(path.into())),
+            None if !self.place.starts_with("s3:") => Ok(Store::Directory(PathBuf::from(&self.place))),
             _ => Err(Failure::Usage(format!("'{}' is neither a directory nor of the form s3://BUCKET/PREFIX", self.place))),
         }
     }
 }
 
-impl Place {
+impl Store {
     /// The files of a folder, by `FOLDER/NAME`.
     pub(super) fn list(&self, folder: &str) -> Result<BTreeMap<String, Entry>, Failure> {
         let listed = match self {
-            Place::Bucket(bucket) => bucket.list(folder),
-            Place::Directory(root) => directory::list(root, folder),
+            Store::Bucket(bucket) => bucket.list(folder),
+            Store::Directory(root) => directory::list(root, folder),
         };
         self.judge("list", folder, listed)
     }
@@ -65,8 +65,8 @@ impl Place {
         let mut bytes = vec![0; (range.end - range.start) as usize];
         let read = match self {
             _ if bytes.is_empty() => Ok(()),
-            Place::Bucket(bucket) => bucket.read(name, range.start, &mut bytes),
-            Place::Directory(root) => File::open(root.join(name)).and_then(|file| file.read_exact_at(&mut bytes, range.start)),
+            Store::Bucket(bucket) => bucket.read(name, range.start, &mut bytes),
+            Store::Directory(root) => File::open(root.join(name)).and_then(|file| file.read_exact_at(&mut bytes, range.start)),
         };
         read.map(|()| bytes.into()).map_err(|error| self.unreadable(name, error))
     }
@@ -74,23 +74,23 @@ impl Place {
     /// With `is_new` it fails if the file exists.
     pub(super) fn write(&self, name: &str, pieces: &[&[u8]], is_new: bool) -> Result<(), Failure> {
         let written = match self {
-            Place::Bucket(bucket) => bucket.write(name, &pieces.concat(), is_new),
-            Place::Directory(root) => directory::write(root, name, pieces, is_new),
+            Store::Bucket(bucket) => bucket.write(name, &pieces.concat(), is_new),
+            Store::Directory(root) => directory::write(root, name, pieces, is_new),
         };
         self.judge("write", name, written)
     }
 
     pub(super) fn remove(&self, name: &str) -> Result<(), Failure> {
         let removed = match self {
-            Place::Bucket(bucket) => bucket.remove(name),
-            Place::Directory(root) => fs::remove_file(root.join(name)),
+            Store::Bucket(bucket) => bucket.remove(name),
+            Store::Directory(root) => fs::remove_file(root.join(name)),
         };
         self.judge("remove", name, removed)
     }
 
     /// Fails if a directory cannot take that much. A bucket tells only by its first write.
     pub(super) fn check_room(&self, bytes: u64) -> Result<(), Failure> {
-        let Place::Directory(root) = self else { return Ok(()) };
+        let Store::Directory(root) = self else { return Ok(()) };
         let existing = root.ancestors().find(|path| path.exists()).unwrap_or(Path::new("."));
         let disk = nix::unistd::access(existing, nix::unistd::AccessFlags::W_OK).and_then(|()| nix::sys::statvfs::statvfs(existing));
         let free = self.judge("write to", "", disk.map(|disk| disk.blocks_available() * disk.fragment_size()).map_err(io::Error::from))?;
@@ -103,7 +103,7 @@ impl Place {
 
     /// Creates a directory, and keeps other writers out of it until the result is dropped.
     pub(super) fn lock(&self) -> Result<Option<Lock>, Failure> {
-        let Place::Directory(root) = self else { return Ok(None) };
+        let Store::Directory(root) = self else { return Ok(None) };
         match self.judge("write to", "", Lock::take(root))? {
             None => Err(Failure::Failed(format!("another backup is being written to {self}"))),
             lock => Ok(lock),
@@ -123,11 +123,11 @@ impl Place {
     }
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for Store {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Place::Directory(root) => f.write_str(root.to_string_lossy().trim_end_matches('/')),
-            Place::Bucket(bucket) => bucket.fmt(f),
+            Store::Directory(root) => f.write_str(root.to_string_lossy().trim_end_matches('/')),
+            Store::Bucket(bucket) => bucket.fmt(f),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! `Connected`: the requests of a shrink to a real cluster, their retries, and the progress line. Its futures block and never wait.
+//! `Connection`: the requests of a shrink to a real cluster, their retries, and the progress line. Its futures block and never wait.
 
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
@@ -20,7 +20,7 @@ use crate::transfer::meter::Meter;
 const RETRY: Duration = Duration::from_millis(200);
 
 /// See the module documentation.
-pub(super) struct Connected {
+pub(super) struct Connection {
     pub(super) session: Session,
     topic: String,
     /// Bytes of each old partition.
@@ -33,9 +33,9 @@ pub(super) struct Connected {
     failing_since: Option<Instant>,
 }
 
-impl Connected {
-    pub(super) fn new(session: Session, topic: &str) -> Connected {
-        Connected {
+impl Connection {
+    pub(super) fn new(session: Session, topic: &str) -> Connection {
+        Connection {
             session,
             topic: topic.to_owned(),
             sizes: Vec::new(),
@@ -47,7 +47,7 @@ impl Connected {
     }
 
     /// Repeats a step until it succeeds, or has not advanced within the timeout. The error is a sentence.
-    pub(super) fn persist<T>(&mut self, mut step: impl AsyncFnMut(&mut Connected) -> Result<T, Fault>) -> Result<T, String> {
+    pub(super) fn persist<T>(&mut self, mut step: impl AsyncFnMut(&mut Connection) -> Result<T, Fault>) -> Result<T, String> {
         self.failing_since = None;
         loop {
             let Poll::Ready(outcome) = pin!(step(self)).poll(&mut Context::from_waker(Waker::noop())) else {
@@ -80,7 +80,7 @@ impl From<ClientError> for Fault {
     }
 }
 
-impl Site for Connected {
+impl Site for Connection {
     async fn control(&mut self, control: Control) -> Result<Imports, Fault> {
         self.unless_stopped()?;
         Ok(self.session.cluster.import_control(&control)?)

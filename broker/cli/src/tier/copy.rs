@@ -12,11 +12,11 @@ use coreline_wire::record::batch::{patch_base_offset, patch_leader_epoch};
 use coreline_wire::record::control::EndTransactionMarker;
 
 use super::inventory::StoredLog;
-use crate::backup::retired;
 use crate::failure::Failure;
 use crate::remote::Session;
 use crate::transfer::import::Importer;
 use crate::transfer::meter::Meter;
+use crate::transfer::restore::retired_producers;
 
 /// A request is sent once it has so many bytes.
 const PART_BYTES: usize = 4 << 20;
@@ -47,7 +47,7 @@ impl Filler<'_> {
         // The markers get the offsets after the last pack, and an earlier command may have written some.
         let written = usize::try_from(target.state.end - log.offsets.end).unwrap_or(0);
         let known = log.open.iter().skip(written).map(|open| (open.producer_id.get(), open.epoch.get(), open.is_committed));
-        let batches = retired::move_up(markers(target.state, known, last.written_ms))?;
+        let batches = retired_producers::move_up(markers(target.state, known, last.written_ms))?;
         self.append(&mut target, Part { batches, ..Part::default() })?;
 
         // A pack that was written after a damaged one does not know the transactions that were open before it.
@@ -75,11 +75,14 @@ impl Filler<'_> {
                 self.copied += bytes.len() as u64;
                 self.meter.show(self.copied, self.total);
                 if batches.len() >= PART_BYTES {
-                    self.append(target, Part { batches: retired::move_up(std::mem::take(&mut batches).into())?, ..Part::default() })?;
+                    self.append(
+                        target,
+                        Part { batches: retired_producers::move_up(std::mem::take(&mut batches).into())?, ..Part::default() },
+                    )?;
                 }
             }
         }
-        self.append(target, Part { batches: retired::move_up(batches.into())?, ..Part::default() })
+        self.append(target, Part { batches: retired_producers::move_up(batches.into())?, ..Part::default() })
     }
 
     fn append(&mut self, target: &mut Target, part: Part) -> Result<(), Failure> {

@@ -1,5 +1,7 @@
 //! What `backup restore` and `tier restore` have in common: their options, and their connection to the cluster.
 
+pub(crate) mod retired_producers;
+
 use clap::Args;
 use coreline_wire::message::import::CLIENT_ID;
 

@@ -10,53 +10,53 @@ use serde::Serialize;
 
 use crate::client::{ClientError, Cluster};
 use crate::transfer::Mode;
-use crate::transfer::rule_changes::{self, Rule, RuleChange};
+use crate::transfer::rules::changes::{self, Rule, RuleChange};
 use crate::transfer::rules::{self, Rules};
 
 /// What is known of the cluster that is restored into.
 #[derive(Debug, Default)]
-pub(super) struct Past {
-    pub(super) has_open_topics: bool,
+pub(crate) struct Past {
+    pub(crate) has_open_topics: bool,
     /// It has the id of the backup's cluster. A new cluster can be given that.
-    pub(super) has_same_id: bool,
+    pub(crate) has_same_id: bool,
     /// It has handed out producer ids.
-    pub(super) has_producers: bool,
+    pub(crate) has_producers: bool,
     /// The backup has batches with producer ids.
-    pub(super) had_producers: bool,
+    pub(crate) had_producers: bool,
     /// An earlier restore, migration or shrink has begun here, and may have been cancelled.
-    pub(super) has_imported: bool,
+    pub(crate) has_imported: bool,
 }
 
 /// Which of the missing rules are added.
 #[derive(Debug, Default)]
-pub(super) struct Scope {
+pub(crate) struct Scope {
     /// Why none is.
-    pub(super) refusal: Option<&'static str>,
+    pub(crate) refusal: Option<&'static str>,
     /// With `--topic`, only the rules of these topics and their groups are considered.
-    pub(super) only: Option<Named>,
+    pub(crate) only: Option<Named>,
     /// No ACL that covers one of these topics is added.
-    pub(super) spared: BTreeSet<String>,
+    pub(crate) spared: BTreeSet<String>,
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Named {
-    pub(super) topics: BTreeSet<String>,
-    pub(super) groups: BTreeSet<String>,
+pub(crate) struct Named {
+    pub(crate) topics: BTreeSet<String>,
+    pub(crate) groups: BTreeSet<String>,
 }
 
 #[derive(Debug, Default, Serialize)]
 #[must_use]
-pub(super) struct RulePlan {
+pub(crate) struct RulePlan {
     #[serde(rename = "rules_added")]
-    pub(super) added: Vec<RuleChange>,
+    pub(crate) added: Vec<RuleChange>,
     /// A sentence for each.
     #[serde(rename = "rules_left_out")]
-    pub(super) left_out: Vec<String>,
+    pub(crate) left_out: Vec<String>,
 }
 
 impl Past {
     /// Whether its operator may have removed rules of the backup. That holds also after all its topics were deleted.
-    pub(super) fn is_in_use(&self) -> bool {
+    pub(crate) fn is_in_use(&self) -> bool {
         // No cluster forgets that it has handed out producer ids, or that it has had an import. It does forget whether that was finished.
         let is_newer = self.had_producers && !self.has_producers;
         self.has_open_topics || self.has_producers || self.has_imported || self.has_same_id && !is_newer
@@ -64,10 +64,10 @@ impl Past {
 }
 
 /// A cluster whose authorization is off counts as one without ACLs.
-pub(super) fn plan(present: &Rules, backup: &Rules, scope: &Scope) -> RulePlan {
+pub(crate) fn plan(present: &Rules, backup: &Rules, scope: &Scope) -> RulePlan {
     let present = Rules { acls: Some(present.acls.clone().unwrap_or_default()), ..present.clone() };
     let mut plan = RulePlan::default();
-    for change in rule_changes::between(&present, backup, Mode::Add) {
+    for change in changes::between(&present, backup, Mode::Add) {
         if scope.only.as_ref().is_some_and(|named| !named.has(&change.rule)) {
             continue;
         }
@@ -97,20 +97,20 @@ impl Named {
 }
 
 impl RulePlan {
-    pub(super) fn acls(&self) -> impl Iterator<Item = &Acl> {
+    pub(crate) fn acls(&self) -> impl Iterator<Item = &Acl> {
         self.added.iter().filter_map(|change| if let Rule::Acl(acl) = &change.rule { Some(acl) } else { None })
     }
 
     /// Gives up the rules that the cluster would refuse. Changes nothing.
-    pub(super) fn validate(&mut self, cluster: &mut Cluster) -> Result<(), ClientError> {
+    pub(crate) fn validate(&mut self, cluster: &mut Cluster) -> Result<(), ClientError> {
         let refused = rules::apply(cluster, &self.added, true)?;
         self.give_up(refused);
         Ok(())
     }
 
     /// Gives up the rules that the operator has set since the plan was made.
-    pub(super) fn yield_to(&mut self, present: &Rules) {
-        let has = rule_changes::entries(present);
+    pub(crate) fn yield_to(&mut self, present: &Rules) {
+        let has = changes::entries(present);
         for change in std::mem::take(&mut self.added) {
             match has.get(&change.rule) {
                 None => self.added.push(change),
@@ -121,7 +121,7 @@ impl RulePlan {
     }
 
     /// Adds the rules. Returns the ACLs that have to wait until the topics are open, because they can take that right from the caller.
-    pub(super) fn write_early(&mut self, cluster: &mut Cluster, present: &Rules) -> Result<Vec<Acl>, ClientError> {
+    pub(crate) fn write_early(&mut self, cluster: &mut Cluster, present: &Rules) -> Result<Vec<Acl>, ClientError> {
         let is_of_cluster = |acl: &Acl| acl.resource == ResourceType::Cluster;
         // With allow.everyone.if.no.acl.found, the first ACL of the cluster shuts out everybody else.
         let is_first = !present.acls.iter().flatten().any(is_of_cluster);
@@ -177,7 +177,7 @@ mod tests {
     #[track_caller]
     fn assert_adds(plan: &RulePlan, expected: Rules) {
         let added = BTreeMap::from_iter(plan.added.iter().map(|change| (change.rule.clone(), change.after.clone().unwrap())));
-        assert_eq!(added, rule_changes::entries(&expected));
+        assert_eq!(added, changes::entries(&expected));
     }
 
     fn names(all: &[&str]) -> BTreeSet<String> {

@@ -10,10 +10,10 @@ use coreline_wire::ErrorCode;
 use kafka_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use kafka_protocol::messages::{GroupId, OffsetFetchRequest};
 
-use super::AT_ONCE;
-use super::groups::{check_read, list};
+use super::{check_read, list};
 use crate::client::metadata::Topic;
 use crate::client::{ClientError, Cluster, To, text, topic_name};
+use crate::transfer::AT_ONCE;
 
 /// Pairs of group and partition in one request, unless the topics alone have more.
 const PAIRS_AT_ONCE: usize = 20_000;

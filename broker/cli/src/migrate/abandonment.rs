@@ -8,13 +8,11 @@ use coreline_wire::record::batch::{patch_base_offset, patch_leader_epoch};
 use coreline_wire::record::control::EndTransactionMarker;
 
 use super::ledger::Ledger;
-use super::marks::Marks;
 use super::memo::{self, Memo};
 use super::protection::{self, Guarded};
 use super::registry::Follower;
-use super::rule_plan;
 use super::survey::{self, LABEL, Selection, address};
-use super::trouble::{Outcome, Place, Trouble};
+use super::trouble::{OnSide, Outcome, Trouble};
 use super::{MigrateArgs, conclude, count, cutover, fence, named, plan};
 use crate::client::metadata::Topics;
 use crate::client::{Cluster, Settings};
@@ -22,7 +20,9 @@ use crate::failure::Failure;
 use crate::now_ms;
 use crate::out::{Out, harmless};
 use crate::transfer::import::Importer;
-use crate::transfer::rule_changes::{self, RuleChange};
+use crate::transfer::rules::changes::{self, RuleChange};
+use crate::transfer::rules::marks::Marks;
+use crate::transfer::rules::wave;
 use crate::transfer::{checks, rules};
 
 pub(super) fn run(
@@ -113,20 +113,20 @@ pub(super) fn run(
 
 /// The removal of the rules that the migration has brought.
 fn copied_rules(target: &mut Cluster, ledger: &Ledger) -> Outcome<Vec<RuleChange>> {
-    let present = rule_changes::entries(&rules::read(target).on_target()?);
-    Ok(rule_plan::for_cancel(&present, &ledger.marks(true)?))
+    let present = changes::entries(&rules::read(target).on_target()?);
+    Ok(wave::for_cancel(&present, &ledger.marks(true)?))
 }
 
 /// Removes the `listed` rules that nobody has changed meanwhile. The ledger goes too, unless a later run needs its marks.
 fn take_back(target: &mut Cluster, ledger: &mut Ledger, listed: &[RuleChange]) -> Outcome<()> {
     ledger.take(target)?;
-    let present = rule_changes::entries(&rules::read(target).on_target()?);
+    let present = changes::entries(&rules::read(target).on_target()?);
     let stored = ledger.marks(true)?;
     let listed: BTreeSet<_> = listed.iter().map(|change| &change.rule).into_tree();
-    let mut removed = rule_plan::for_cancel(&present, &stored);
+    let mut removed = wave::for_cancel(&present, &stored);
     removed.retain(|change| listed.contains(&change.rule));
     // Saved first, so that after a crash no rule that this command has removed counts as removed by the operator.
-    let mut marks = rule_plan::marks_for_cancel(&present, &stored);
+    let mut marks = wave::marks_for_cancel(&present, &stored);
     ledger.save(target, &marks)?;
     let refused = rules::apply(target, &removed, false).on_target()?;
     marks.confirm(removed.iter().filter(|change| !refused.contains_key(&change.rule)));

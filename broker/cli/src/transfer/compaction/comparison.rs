@@ -23,18 +23,18 @@ const WAITING_MAX: usize = 2_000_000;
 const UNPACKED_BYTES_MAX: usize = 128 << 20;
 
 #[derive(Clone, Debug)]
-pub(super) struct Batch {
-    pub(super) header: BatchHeader,
-    pub(super) bytes: Bytes,
+pub(crate) struct Batch {
+    pub(crate) header: BatchHeader,
+    pub(crate) bytes: Bytes,
 }
 
 /// The copy cannot be shown to be right.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Unproven;
+pub(crate) struct Unproven;
 
 /// Takes the batches of the copy and of the partition in the order of their offsets.
 #[derive(Debug)]
-pub(super) struct Comparison<'a> {
+pub(crate) struct Comparison<'a> {
     /// Of the copy.
     offsets: Range<i64>,
     /// Gaps below it are known to be harmless.
@@ -74,7 +74,7 @@ struct Transaction {
 }
 
 impl<'a> Comparison<'a> {
-    pub(super) fn new(offsets: Range<i64>, proven_to: i64, fetches: &'a [i64]) -> Comparison<'a> {
+    pub(crate) fn new(offsets: Range<i64>, proven_to: i64, fetches: &'a [i64]) -> Comparison<'a> {
         let start = offsets.start;
         Comparison {
             offsets,
@@ -89,7 +89,7 @@ impl<'a> Comparison<'a> {
     }
 
     /// A batch of the copy, with the partition's batch of the same base offset.
-    pub(super) fn stored(&mut self, stored: &Batch, live: Option<&Batch>) -> Result<(), Unproven> {
+    pub(crate) fn stored(&mut self, stored: &Batch, live: Option<&Batch>) -> Result<(), Unproven> {
         let header = &stored.header;
         let identity = |it: &BatchHeader| (it.last_offset_delta, it.producer_id, it.partition_leader_epoch);
         if live.is_some_and(|live| identity(&live.header) != identity(header)) {
@@ -125,12 +125,12 @@ impl<'a> Comparison<'a> {
     }
 
     /// A batch of the partition within the copy's offsets that the copy lacks. The partition then has another history.
-    pub(super) fn unstored(&self, live: &Batch) -> Result<(), Unproven> {
+    pub(crate) fn unstored(&self, live: &Batch) -> Result<(), Unproven> {
         if live.header.record_count == 0 { Ok(()) } else { Err(Unproven) }
     }
 
     /// After the last stored batch.
-    pub(super) fn end_of_copy(&mut self) -> Result<(), Unproven> {
+    pub(crate) fn end_of_copy(&mut self) -> Result<(), Unproven> {
         self.reach(self.offsets.end);
         for producer_id in Vec::from_iter(self.open.keys().copied()) {
             self.doubt(producer_id);
@@ -149,7 +149,7 @@ impl<'a> Comparison<'a> {
     }
 
     /// A batch of the partition behind the copy.
-    pub(super) fn later(&mut self, live: &Batch) -> Result<(), Unproven> {
+    pub(crate) fn later(&mut self, live: &Batch) -> Result<(), Unproven> {
         let header = &live.header;
         match EndTransactionMarker::of_batch(header, &live.bytes) {
             Some(marker) => self.end_transaction(header.producer_id, marker.committed)?,
@@ -160,7 +160,7 @@ impl<'a> Comparison<'a> {
     }
 
     /// Whether every vanished record so far has its explanation.
-    pub(super) fn is_explained(&self) -> bool {
+    pub(crate) fn is_explained(&self) -> bool {
         self.vanished.is_empty()
     }
 

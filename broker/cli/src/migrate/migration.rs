@@ -12,7 +12,7 @@ use super::mirror::Mirror;
 use super::registry::Follower;
 use super::survey::{Clusters, Survey, address, offsets, partitions, start_over};
 use super::track::Track;
-use super::trouble::{Outcome, Place, Trouble};
+use super::trouble::{OnSide, Outcome, Trouble};
 use super::{MigrateArgs, fence, named, pause, plan};
 use crate::client::Partition;
 use crate::client::metadata::Topic;

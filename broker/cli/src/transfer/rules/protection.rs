@@ -6,28 +6,28 @@ use std::net::Ipv4Addr;
 use coreline_wire::acl::{Acl, AclIndex, Asker, Defaults, Operation, ResourceType, Verdict};
 use serde::{Deserialize, Serialize};
 
-use super::some_of;
 use crate::acl::rights;
+use crate::backup::some_of;
 use crate::client::{ClientError, Cluster};
 use crate::transfer::rules::Rules;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Protection {
+pub(crate) struct Protection {
     /// False in the modes `off` and `report`.
-    pub(super) is_enforced: bool,
+    pub(crate) is_enforced: bool,
     /// `allow.everyone.if.no.acl.found`.
-    pub(super) allows_everyone: bool,
+    pub(crate) allows_everyone: bool,
 }
 
 /// A cluster as it was, or as it will be.
-pub(super) struct Guard {
-    pub(super) protection: Protection,
-    pub(super) acls: AclIndex,
+pub(crate) struct Guard {
+    pub(crate) protection: Protection,
+    pub(crate) acls: AclIndex,
 }
 
 impl Protection {
     /// Of a cluster that has these rules.
-    pub(super) fn of(cluster: &mut Cluster, rules: &Rules) -> Result<Protection, ClientError> {
+    pub(crate) fn of(cluster: &mut Cluster, rules: &Rules) -> Result<Protection, ClientError> {
         if rules.acls.is_none() {
             return Ok(Protection::default());
         }
@@ -36,7 +36,7 @@ impl Protection {
     }
 
     /// For the backup of an earlier release, which has only the ACLs. `own` is the same cluster today, if that is at hand.
-    pub(super) fn assumed(acls: Option<&BTreeSet<Acl>>, own: Option<Protection>) -> Protection {
+    pub(crate) fn assumed(acls: Option<&BTreeSet<Acl>>, own: Option<Protection>) -> Protection {
         let has_acls = acls.is_some_and(|acls| !acls.is_empty());
         own.filter(|_| has_acls).unwrap_or(Protection { is_enforced: has_acls, allows_everyone: true })
     }
@@ -52,7 +52,7 @@ impl Guard {
 }
 
 /// Says why everybody could use a restored topic that was protected. `topics` has the original name for each restored one.
-pub(super) fn exposure(original: &Guard, target: &Guard, topics: &BTreeMap<String, String>) -> Option<String> {
+pub(crate) fn exposure(original: &Guard, target: &Guard, topics: &BTreeMap<String, String>) -> Option<String> {
     if topics.is_empty() || !original.protection.is_enforced {
         return None;
     }

@@ -12,7 +12,7 @@ use coreline_wire::acl::{Acl, Operation, PatternType, Permission, ResourceType, 
 
 use super::marks::{Agreed, Digest, Mark, Marks, Origin, digest, mark_of};
 use crate::planted::Fault;
-use crate::transfer::rule_changes::{Entries, Rule, RuleChange};
+use crate::transfer::rules::changes::{Entries, Rule, RuleChange};
 
 type Names = BTreeSet<String>;
 
@@ -20,22 +20,22 @@ const ANYBODY: &str = "User:*";
 
 /// The rules of both clusters.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Sides {
-    pub(super) source: Entries,
-    pub(super) target: Entries,
+pub(crate) struct Sides {
+    pub(crate) source: Entries,
+    pub(crate) target: Entries,
     /// Kinds of rules that one side does not list. Neither of the two maps has any of them.
-    pub(super) unlisted: Vec<Kind>,
+    pub(crate) unlisted: Vec<Kind>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(crate) enum Kind {
     Acl,
     Quota,
     GroupSetting,
 }
 
 impl Kind {
-    pub(super) fn of(rule: &Rule) -> Kind {
+    pub(crate) fn of(rule: &Rule) -> Kind {
         match rule {
             Rule::Acl(_) => Kind::Acl,
             Rule::Quota { .. } => Kind::Quota,
@@ -46,35 +46,35 @@ impl Kind {
 
 /// What the target serves already, and what is on its way there.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Scope {
-    pub(super) open_topics: Names,
-    pub(super) live_groups: Names,
-    pub(super) live_transactional_ids: Names,
+pub(crate) struct Scope {
+    pub(crate) open_topics: Names,
+    pub(crate) live_groups: Names,
+    pub(crate) live_transactional_ids: Names,
     /// The copies of all waves that are still closed, or about to be made.
-    pub(super) coming_topics: Names,
+    pub(crate) coming_topics: Names,
     /// The groups that have offsets in the topics of this wave.
-    pub(super) coming_groups: Names,
+    pub(crate) coming_groups: Names,
     /// The topics of this wave.
-    pub(super) wave: Names,
+    pub(crate) wave: Names,
 }
 
 /// See the module documentation.
 #[derive(Clone, Debug, Default)]
 #[must_use]
-pub(super) struct RulePlan {
-    pub(super) changes: Vec<RuleChange>,
-    pub(super) kept: Vec<Kept>,
+pub(crate) struct RulePlan {
+    pub(crate) changes: Vec<RuleChange>,
+    pub(crate) kept: Vec<Kept>,
     /// To be stored before the changes are made.
-    pub(super) marks: Marks,
+    pub(crate) marks: Marks,
 }
 
 /// A change that would make the target equal to the source, and is not made.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Kept {
+pub(crate) struct Kept {
     change: RuleChange,
     reason: Reason,
     /// It gives a right to a topic of this wave that the source may have taken away.
-    pub(super) blocks_cutover: bool,
+    pub(crate) blocks_cutover: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -88,7 +88,7 @@ enum Reason {
     Limited,
 }
 
-pub(super) fn for_wave(sides: &Sides, marks: &Marks, scope: &Scope) -> RulePlan {
+pub(crate) fn for_wave(sides: &Sides, marks: &Marks, scope: &Scope) -> RulePlan {
     let plan = compare(sides, marks, scope);
     // A prefix or wildcard that also covers open topics is left out. The coming topics get that rule by name instead.
     let mut by_name = Entries::new();
@@ -108,7 +108,7 @@ pub(super) fn for_wave(sides: &Sides, marks: &Marks, scope: &Scope) -> RulePlan 
 }
 
 /// The rules that go with the last copy: those that the migration wrote, and nobody has changed since.
-pub(super) fn for_cancel(target: &Entries, marks: &Marks) -> Vec<RuleChange> {
+pub(crate) fn for_cancel(target: &Entries, marks: &Marks) -> Vec<RuleChange> {
     let is_copied = |rule: &Rule, value: &str| {
         let value = Some(digest(value));
         settled(marks.rules.get(&mark_of(rule)).copied(), value) == Some(Agreed { origin: Origin::Copied, value })
@@ -119,7 +119,7 @@ pub(super) fn for_cancel(target: &Entries, marks: &Marks) -> Vec<RuleChange> {
 
 /// The marks to store before the changes of [`for_cancel`] are made. What a cancel leaves is the operator's from then on. Its marks stay,
 /// because only they keep a later run from bringing back a rule that the operator has removed.
-pub(super) fn marks_for_cancel(target: &Entries, marks: &Marks) -> Marks {
+pub(crate) fn marks_for_cancel(target: &Entries, marks: &Marks) -> Marks {
     let values: BTreeMap<_, _> = target.iter().map(|(rule, value)| (mark_of(rule), digest(value))).into_tree();
     let after = |(mark, stored): (&Mark, &Agreed)| {
         let value = values.get(mark).copied();
@@ -148,12 +148,12 @@ fn compare(sides: &Sides, marks: &Marks, scope: &Scope) -> RulePlan {
         let change = RuleChange { rule: rule.clone(), before: sides.target.get(rule).cloned(), after: sides.source.get(rule).cloned() };
         let mark = mark_of(rule);
         let is_unmarked = if Kind::of(rule) == Kind::Acl { marks.lacks_acls } else { marks.lacks_others };
-        let verdict = judge(&change, marks.rules.get(&mark).copied(), is_unmarked, &withheld, scope);
-        match verdict.agreed {
+        let decision = judge(&change, marks.rules.get(&mark).copied(), is_unmarked, &withheld, scope);
+        match decision.agreed {
             Some(agreed) => _ = plan.marks.rules.insert(mark, agreed),
             None => _ = plan.marks.rules.remove(&mark),
         }
-        match verdict.action {
+        match decision.action {
             Action::Nothing => {}
             Action::Change => plan.changes.push(change),
             Action::Keep(reason) => {
@@ -196,7 +196,7 @@ fn is_limited(change: &RuleChange, withheld: &[&Acl], scope: &Scope) -> bool {
     change.after.is_some() && !is_for_coming && withheld.iter().any(limits)
 }
 
-struct Verdict {
+struct Decision {
     action: Action,
     agreed: Option<Agreed>,
 }
@@ -208,7 +208,7 @@ enum Action {
 }
 
 /// Decides about one rule. `change` leads from the target's state to the source's, which may be equal.
-fn judge(change: &RuleChange, stored: Option<Agreed>, is_unmarked: bool, withheld: &[&Acl], scope: &Scope) -> Verdict {
+fn judge(change: &RuleChange, stored: Option<Agreed>, is_unmarked: bool, withheld: &[&Acl], scope: &Scope) -> Decision {
     let source = change.after.as_deref().map(digest);
     let target = change.before.as_deref().map(digest);
     let mut agreed = settled(stored, target);
@@ -223,15 +223,15 @@ fn judge(change: &RuleChange, stored: Option<Agreed>, is_unmarked: bool, withhel
     let origin = agreed.map(|agreed| agreed.origin);
     if source == target {
         let origin = origin.filter(|origin| *origin == Origin::Copied).unwrap_or(Origin::Found);
-        return Verdict { action: Action::Nothing, agreed: Some(Agreed { origin, value: source }) };
+        return Decision { action: Action::Nothing, agreed: Some(Agreed { origin, value: source }) };
     }
     let last = agreed.and_then(|agreed| agreed.value);
     if source.is_none() && target != last {
         // The operator has added it, or given it a value of its own.
-        return Verdict { action: Action::Nothing, agreed: None };
+        return Decision { action: Action::Nothing, agreed: None };
     }
     if Fault::WaveUndoesOperator.is_planted() {
-        return Verdict { action: Action::Change, agreed };
+        return Decision { action: Action::Change, agreed };
     }
     let reason = match origin {
         None if target.is_some() => Reason::OwnValue,
@@ -240,9 +240,9 @@ fn judge(change: &RuleChange, stored: Option<Agreed>, is_unmarked: bool, withhel
         _ if scope.is_live(change) => Reason::Live,
         _ if is_limited(change, withheld, scope) => Reason::Limited,
         Some(Origin::Unclear) if !scope.is_only_for_coming(&change.rule) => Reason::Unclear,
-        _ => return Verdict { action: Action::Change, agreed: Some(Agreed { origin: Origin::Writing, value: target }) },
+        _ => return Decision { action: Action::Change, agreed: Some(Agreed { origin: Origin::Writing, value: target }) },
     };
-    Verdict { action: Action::Keep(reason), agreed }
+    Decision { action: Action::Keep(reason), agreed }
 }
 
 /// Whether it was written or not, a rule that was about to be written has the migration's value now.
@@ -340,5 +340,5 @@ impl fmt::Display for Kept {
 }
 
 #[cfg(test)]
-#[path = "rule_plan_tests.rs"]
+#[path = "wave_tests.rs"]
 mod tests;

@@ -1,5 +1,9 @@
 //! Reads and writes the offsets of all groups: committed offsets with metadata and leader epoch, and the start offsets of share groups.
 
+pub(crate) mod finished_jobs;
+pub(crate) mod open_offsets;
+pub(crate) mod queues;
+
 use std::collections::BTreeMap;
 
 use coreline_text::order::Order;
@@ -10,11 +14,11 @@ use kafka_protocol::messages::{ApiKey, GroupId, OffsetCommitRequest, OffsetFetch
 use kafka_protocol::protocol::StrBytes;
 use serde::{Deserialize, Serialize};
 
-use super::finished::Finished;
-use super::{AT_ONCE, queues};
+use self::finished_jobs::Finished;
 use crate::client::groups::Listed;
 use crate::client::metadata::Topics;
 use crate::client::{ClientError, Cluster, To, text, topic_name};
+use crate::transfer::AT_ONCE;
 
 /// About so many bytes of one group's offsets are written in one request. Its coordinator stores them as one batch.
 const WRITE_BYTES_MAX: usize = 256 << 10;

@@ -11,16 +11,16 @@ use coreline_wire::record::crc32c::crc32c;
 use serde::{Deserialize, Serialize};
 
 use crate::client::metadata::Topic;
-use crate::transfer::rule_changes::{Rule, RuleChange};
+use crate::transfer::rules::changes::{Rule, RuleChange};
 
 /// Stands for a topic's name, for an ACL, or for a quota or group setting with any value.
-pub(super) type Mark = u64;
+pub(crate) type Mark = u64;
 /// Stands for a value.
-pub(super) type Digest = u32;
+pub(crate) type Digest = u32;
 
 /// How a rule came to the target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Origin {
+pub(crate) enum Origin {
     /// The migration wrote it. The value is the source's.
     Copied,
     /// The target had it already, or a cancel has left it, so it may be the operator's. The value is the source's.
@@ -33,30 +33,30 @@ pub(super) enum Origin {
 
 /// The last state of a rule on which both clusters agreed. The side that differs from it is the side that was changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Agreed {
-    pub(super) origin: Origin,
-    pub(super) value: Option<Digest>,
+pub(crate) struct Agreed {
+    pub(crate) origin: Origin,
+    pub(crate) value: Option<Digest>,
 }
 
 /// See the module documentation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Marks {
+pub(crate) struct Marks {
     #[serde(serialize_with = "write_rules", deserialize_with = "read_rules")]
-    pub(super) rules: BTreeMap<Mark, Agreed>,
+    pub(crate) rules: BTreeMap<Mark, Agreed>,
     /// The topics of earlier cutovers, each with the digest of its id on the source.
-    pub(super) moved: BTreeMap<Mark, Digest>,
+    pub(crate) moved: BTreeMap<Mark, Digest>,
     /// The target may serve topics of a wave that left no marks.
-    pub(super) follows_unmarked_wave: bool,
+    pub(crate) follows_unmarked_wave: bool,
     /// The ACLs were not compared since that wave.
-    pub(super) lacks_acls: bool,
+    pub(crate) lacks_acls: bool,
     /// The same for quotas and group settings.
-    pub(super) lacks_others: bool,
+    pub(crate) lacks_others: bool,
 }
 
 impl Marks {
     /// The first marks of a ledger. `added` are those that earlier releases kept in the notes of the copied topics.
-    pub(super) fn first(added: impl Iterator<Item = Mark>, follows_unmarked_wave: bool) -> Marks {
+    pub(crate) fn first(added: impl Iterator<Item = Mark>, follows_unmarked_wave: bool) -> Marks {
         Marks {
             rules: added.map(|mark| (mark, Agreed { origin: Origin::Writing, value: None })).into_tree(),
             moved: BTreeMap::new(),
@@ -66,12 +66,12 @@ impl Marks {
         }
     }
 
-    pub(super) fn note(&self) -> String {
+    pub(crate) fn note(&self) -> String {
         serde_json::to_string(self).expect("marks are plain data")
     }
 
     /// Takes note that these changes were made.
-    pub(super) fn confirm<'a>(&mut self, changes: impl Iterator<Item = &'a RuleChange>) {
+    pub(crate) fn confirm<'a>(&mut self, changes: impl Iterator<Item = &'a RuleChange>) {
         for change in changes {
             let mark = mark_of(&change.rule);
             match &change.after {
@@ -82,25 +82,25 @@ impl Marks {
     }
 
     /// Whether a cancel of the last copy would neither take back a rule nor delete the ledger.
-    pub(super) fn outlast_cancel(&self) -> bool {
+    pub(crate) fn outlast_cancel(&self) -> bool {
         *self != Marks::default() && self.rules.values().all(|agreed| matches!(agreed.origin, Origin::Found | Origin::Unclear))
     }
 
-    pub(super) fn add_moved(&mut self, topic: &Topic) {
+    pub(crate) fn add_moved(&mut self, topic: &Topic) {
         self.moved.insert(mark(&topic.name), crc32c(topic.id.as_bytes()));
     }
 
-    pub(super) fn remove_moved(&mut self, name: &str) {
+    pub(crate) fn remove_moved(&mut self, name: &str) {
         self.moved.remove(&mark(&name));
     }
 
     /// Whether a cutover has opened this topic of the source.
-    pub(super) fn has_moved(&self, topic: &Topic) -> bool {
+    pub(crate) fn has_moved(&self, topic: &Topic) -> bool {
         self.moved.get(&mark(&topic.name)) == Some(&crc32c(topic.id.as_bytes()))
     }
 }
 
-pub(super) fn mark_of(rule: &Rule) -> Mark {
+pub(crate) fn mark_of(rule: &Rule) -> Mark {
     match rule {
         Rule::Acl(acl) => mark(acl),
         Rule::Quota { entity, name } => mark(&(entity, name)),
@@ -108,7 +108,7 @@ pub(super) fn mark_of(rule: &Rule) -> Mark {
     }
 }
 
-pub(super) fn digest(value: &str) -> Digest {
+pub(crate) fn digest(value: &str) -> Digest {
     crc32c(value.as_bytes())
 }
 

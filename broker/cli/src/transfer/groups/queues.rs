@@ -15,13 +15,13 @@ use kafka_protocol::messages::alter_share_group_offsets_request::{
 };
 use kafka_protocol::messages::{AlterShareGroupOffsetsRequest, GroupId};
 
-use super::UNUSED_NAME;
-use super::finished::{Finished, Repeats, SharePosition, Surroundings};
-use super::groups::{Group, Groups, Offset, check_read};
+use super::finished_jobs::{Finished, QueuePosition, Repeats, Surroundings};
+use super::{Group, Groups, Offset, check_read};
 use crate::client::flexible::Own;
 use crate::client::metadata::Topics;
 use crate::client::offsets::{EARLIEST, LATEST};
 use crate::client::{ClientError, Cluster, Partition, To, text, topic_name};
+use crate::transfer::UNUSED_NAME;
 
 /// Whether the cluster has share groups.
 pub(crate) fn are_offered(cluster: &mut Cluster) -> Result<bool, ClientError> {
@@ -173,19 +173,19 @@ fn group_of(found: &GroupOffsets, logs: &BTreeMap<Partition, Surroundings>) -> G
     let mut group = Group { is_share: true, ..Group::default() };
     for topic in &found.topics {
         for p in topic.partitions.iter().filter(|p| p.start_offset >= 0) {
-            let SharePosition { start, finished } = place_of(p, found.tells_finished, logs.get(&(topic.name.clone(), p.partition)));
+            let QueuePosition { start, finished } = position_of(p, found.tells_finished, logs.get(&(topic.name.clone(), p.partition)));
             group.topics.entry(topic.name.clone()).or_default().insert(p.partition, Offset::of_queue(start, finished));
         }
     }
     group
 }
 
-fn place_of(p: &PartitionOffset, tells_finished: bool, log: Option<&Surroundings>) -> SharePosition {
+fn position_of(p: &PartitionOffset, tells_finished: bool, log: Option<&Surroundings>) -> QueuePosition {
     let ranges = p.finished.iter().map(|range| range.first..range.end);
     match log {
-        _ if tells_finished => SharePosition { start: p.start_offset, finished: Finished::Ranges(ranges.collect()) },
-        Some(log) => SharePosition::by_lag(p.start_offset, p.lag, *log),
-        None => SharePosition { start: p.start_offset, finished: Finished::Unknown },
+        _ if tells_finished => QueuePosition { start: p.start_offset, finished: Finished::Ranges(ranges.collect()) },
+        Some(log) => QueuePosition::by_lag(p.start_offset, p.lag, *log),
+        None => QueuePosition { start: p.start_offset, finished: Finished::Unknown },
     }
 }
 

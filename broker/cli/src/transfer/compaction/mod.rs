@@ -1,0 +1,3 @@
+//! What compaction can have done to a log and to its copy.
+
+pub(crate) mod comparison;
