@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use clap::Args;
 use coreline_text::order::IntoTree;
+use coreline_tier::pack;
 use coreline_wire::ErrorCode;
 use coreline_wire::ids::TopicId;
 use coreline_wire::message::import::RETIRED_PRODUCER;
@@ -22,7 +23,7 @@ use super::flaw::Flaw;
 use super::increment::{Increment, Step, can_continue, proven_to};
 use super::instant::{Filter, Instant, await_replication};
 use super::manifest::{self, Cursors, Log, Manifest, Topic};
-use super::pack::{Packer, headers};
+use super::pack::Packer;
 use super::proof::{self, Obstacle, Proof};
 use super::store::{PlaceArgs, Store};
 use super::{Choice, Summary, closed_topics, schemas, sleep, some_of, verify};
@@ -399,7 +400,7 @@ impl<'a> Writer<'a> {
                 }
                 Step::Store { bytes, end, last, has_gap, is_unconfirmed } => {
                     let batches = chunk.batches.slice(bytes);
-                    for (header, at) in headers(&batches) {
+                    for (header, at) in pack::batches(&batches) {
                         let invalid =
                             |why| Failure::Failed(format!("topic '{name}' partition {index} offset {}: {why}", header.base_offset));
                         RawBatch::new(batches.slice(at)).validate(Origin::Log).map_err(invalid)?;

@@ -6,12 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use coreline_text::order::IntoTree;
+use coreline_tier::pack;
 use coreline_wire::ErrorCode;
 use coreline_wire::record::validate;
 use kafka_protocol::messages::GroupId;
 
 use super::instant::Filter;
-use super::pack::headers;
 use crate::client::batches::Position;
 use crate::client::metadata::Topics;
 use crate::client::offsets::LATEST;
@@ -130,7 +130,7 @@ fn groups_in(batches: &[u8], from: i64, to: i64) -> Option<BTreeSet<String>> {
     let mut names = BTreeSet::new();
     let mut reached = from;
     let mut scratch = Vec::new();
-    for (header, at) in headers(batches) {
+    for (header, at) in pack::batches(batches) {
         if header.base_offset > reached || header.record_count <= header.last_offset_delta {
             return None;
         }

@@ -5,10 +5,10 @@
 
 use std::ops::Range;
 
+use coreline_tier::pack;
 use coreline_wire::record::BatchHeader;
 
 use super::manifest::{Fingerprint, Log};
-use super::pack::headers;
 
 /// The copying of one partition up to the end that it had at an instant.
 #[derive(Clone, Debug)]
@@ -59,7 +59,7 @@ impl Increment {
 
     /// `batches` are all that the partition has from the position to `reached`.
     pub(super) fn step(&self, log: &Log, batches: &[u8], reached: i64) -> Step {
-        let mut found = headers(batches).peekable();
+        let mut found = pack::batches(batches).peekable();
         let again = found.next_if(|(header, _)| self.overlaps && header.base_offset < log.end).map(|(header, _)| header);
         if again.is_some_and(|again| !may_be_same(log, &again)) {
             return Step::Restart;
@@ -118,7 +118,7 @@ mod tests {
 
     #[test]
     fn a_log_continues_unless_its_records_were_replaced_and_whatever_is_missing_is_reported() {
-        let last = headers(&batches(&[(4, "a")])).next().map(|(header, _)| fingerprint(&header));
+        let last = pack::batches(&batches(&[(4, "a")])).next().map(|(header, _)| fingerprint(&header));
         let log = Log { end: 5, last, ..Log::default() };
         for (fetched, expected) in [
             (&[(4, "a"), (5, "b"), (6, "c"), (7, "late")][..], "2 to 7"),
@@ -133,7 +133,7 @@ mod tests {
                 Step::Store { bytes, end, has_gap, is_unconfirmed, .. } => {
                     let gap = if has_gap { ", gap" } else { "" };
                     let unconfirmed = if is_unconfirmed { ", unconfirmed" } else { "" };
-                    format!("{} to {end}{gap}{unconfirmed}", headers(&all[bytes]).count())
+                    format!("{} to {end}{gap}{unconfirmed}", pack::batches(&all[bytes]).count())
                 }
                 Step::Restart => "restart".to_owned(),
             };

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
-use coreline_wire::record::BatchHeader;
 use serde::{Deserialize, Serialize};
 
 use super::flaw::Flaw;
@@ -116,14 +115,4 @@ impl Pack {
         });
         Ok(checked.collect())
     }
-}
-
-/// The whole batches in a row of them, each with its positions.
-pub(super) fn headers(batches: &[u8]) -> impl Iterator<Item = (BatchHeader, Range<usize>)> {
-    let mut end = 0;
-    std::iter::from_fn(move || {
-        let header = BatchHeader::parse(&batches[end..]).ok().filter(|header| header.size_bytes() <= batches.len() - end)?;
-        end += header.size_bytes();
-        Some((header, end - header.size_bytes()..end))
-    })
 }

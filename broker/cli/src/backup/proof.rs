@@ -4,18 +4,20 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Instant;
 
 use bytes::Bytes;
+use coreline_tier::pack;
 use coreline_wire::ErrorCode;
 
 use super::flaw::Flaw;
 use super::manifest::{Cursors, Log, Pack};
-use super::pack::{Extent, headers};
+use super::pack::Extent;
 use super::sleep;
 use super::store::Store;
 use crate::client::batches::Position;
 use crate::client::offsets::EARLIEST;
 use crate::client::{ClientError, Partition};
 use crate::remote::Session;
-use crate::transfer::compaction::comparison::{Batch, Comparison, Unproven};
+use crate::transfer::compaction::Batch;
+use crate::transfer::compaction::comparison::{Comparison, Unproven};
 
 #[derive(Debug)]
 pub(super) enum Proof {
@@ -154,7 +156,7 @@ impl Live<'_> {
 }
 
 fn batches(bytes: &Bytes) -> impl Iterator<Item = Batch> {
-    headers(bytes).map(|(header, at)| Batch { header, bytes: bytes.slice(at) })
+    pack::batches(bytes).map(|(header, at)| Batch { header, bytes: bytes.slice(at) })
 }
 
 impl From<Unproven> for Obstacle {

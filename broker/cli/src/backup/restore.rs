@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use clap::Args;
 use coreline_text::order::IntoTree;
+use coreline_tier::pack;
 use coreline_wire::acl::{Acl, ResourceType};
 use coreline_wire::ids::{TopicId, TopicPartition};
 use coreline_wire::message::import::{Begin, ClosedTopic, Control, LogState, NewTopic, Part, Producers, Purpose, Run};
@@ -16,7 +17,6 @@ use coreline_wire::record::control::EndTransactionMarker;
 
 use super::catalog::Catalog;
 use super::manifest::{Cursors, Manifest};
-use super::pack::headers;
 use super::restore_checks::{Chosen, Plan, Progress, Survey};
 use super::store::{PlaceArgs, Store};
 use super::verify::{self, Findings};
@@ -431,13 +431,13 @@ impl Target<'_> {
                     return Err(unread.unwrap_or_else(|| place.damage(&pack.name, "it has changed since it was verified")).into());
                 };
                 let batches = if self.retires_producers { retired_producers::move_up(batches)? } else { batches };
-                let first = headers(&batches).find(|(header, _)| header.next_offset() > cursor);
+                let first = pack::batches(&batches).find(|(header, _)| header.next_offset() > cursor);
                 left.extend(first.map(|(_, at)| (extent.log, batches.slice(at.start..))));
             }
             while !left.is_empty() {
                 progress(done);
                 let parts = left.iter_mut().map(|(log, rest)| {
-                    let len = headers(rest).map(|(_, at)| at.end).find(|end| *end >= PART_BYTES).unwrap_or(rest.len());
+                    let len = pack::batches(rest).map(|(_, at)| at.end).find(|end| *end >= PART_BYTES).unwrap_or(rest.len());
                     done += len as u64;
                     (*log, Part { batches: rest.split_to(len), ..Part::default() })
                 });

@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
 use coreline_text::order::IntoTree;
+use coreline_tier::pack;
 
 use super::Summary;
 use super::catalog::Catalog;
 use super::flaw::Flaw;
 use super::manifest::{Cursors, Manifest};
-use super::pack::headers;
 use super::store::PlaceArgs;
 use crate::failure::Failure;
 use crate::out::{Out, harmless, list};
@@ -140,7 +140,7 @@ pub(super) fn read(catalog: &Catalog<'_>, manifest: &Manifest, mut cursors: Curs
             let Some(cursor) = cursors.0.get_mut(&extent.log).filter(|cursor| (extent.from..extent.to).contains(*cursor)) else { continue };
             let (bytes, oldest) = findings.logs.entry(extent.log).or_insert((0, i64::MAX));
             let mut offsets_left = extent.to - *cursor;
-            for (header, at) in headers(&batches).filter(|(header, _)| header.next_offset() > *cursor) {
+            for (header, at) in pack::batches(&batches).filter(|(header, _)| header.next_offset() > *cursor) {
                 let is_whole = header.record_count > header.last_offset_delta;
                 offsets_left -= if is_whole { header.next_offset() - header.base_offset.max(*cursor) } else { 0 };
                 *bytes += at.len() as u64;

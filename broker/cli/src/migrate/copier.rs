@@ -18,7 +18,7 @@ use kafka_protocol::messages::offset_for_leader_epoch_response::EpochEndOffset;
 use uuid::Uuid;
 
 use super::survey::{Clusters, id_of, offsets};
-use super::track::{Step, Track, is_same, truncated};
+use super::track::{Step, Track, truncated};
 use super::trouble::{OnSide, Outcome, Trouble};
 use super::{named, pause};
 use crate::client::batches::{Asked, Chunk, Position, RESPONSE_BYTES};
@@ -26,6 +26,7 @@ use crate::client::metadata::{Metadata, Topics};
 use crate::client::offsets::{EARLIEST, LATEST, by_topic};
 use crate::client::{ClientError, Cluster, Partition, To, topic_name};
 use crate::now_ms;
+use crate::transfer::compaction::is_same;
 use crate::transfer::import::Importer;
 
 const THREADS_MAX: usize = 16;

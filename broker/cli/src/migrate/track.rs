@@ -155,13 +155,6 @@ pub(super) fn truncated(offset: i64) -> String {
     format!("the source has truncated its log near offset {offset}, and lost records that were copied")
 }
 
-/// Whether these are one batch, of which a compaction may have rewritten either.
-pub(super) fn is_same(a: &BatchHeader, b: &BatchHeader) -> bool {
-    let origin = |of: &BatchHeader| (of.base_offset, of.last_offset_delta, of.partition_leader_epoch, of.producer_id, of.base_sequence);
-    let is_rewritten = |of: &BatchHeader| of.record_count <= of.last_offset_delta || of.attributes.has_delete_horizon();
-    origin(a) == origin(b) && (a.crc == b.crc || is_rewritten(a) || is_rewritten(b))
-}
-
 /// Whether an offset of the chunk has no record.
 fn has_gaps(chunk: &Chunk) -> bool {
     let records: i64 = Batches::new(chunk.batches.clone()).flatten().map(|(header, _)| i64::from(header.record_count)).sum();

@@ -8,7 +8,6 @@
 //! When the logs have grown since, only the new records enter the table, and the earlier ones are looked up in it.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::hash::{DefaultHasher, Hasher};
 use std::ops::Range;
 
 use coreline_wire::TopicId;
@@ -17,6 +16,7 @@ use super::plan::Log;
 use crate::client::partitioner::murmur2;
 use crate::planted::Fault;
 use crate::topic::show::count;
+use crate::transfer::compaction::fingerprint;
 
 /// Most keys in the table, which then takes about 150 MB. More keys take further passes over the records.
 pub(super) const TABLE_KEYS_MAX: usize = 4_000_000;
@@ -291,17 +291,6 @@ impl Findings {
             self.named.join(", ")
         ))
     }
-}
-
-/// With 128 bits, no two keys of any topic are taken for the same.
-fn fingerprint(key: &[u8]) -> u128 {
-    let half = |salt: u8| {
-        let mut hasher = DefaultHasher::new();
-        hasher.write_u8(salt);
-        hasher.write(key);
-        u128::from(hasher.finish())
-    };
-    (half(0) << 64) | half(1)
 }
 
 fn fnv1a(key: &[u8]) -> u32 {

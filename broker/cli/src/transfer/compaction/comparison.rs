@@ -9,24 +9,16 @@
 //!   producer may be that of a later transaction, and would commit aborted records.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::hash::{DefaultHasher, Hash, Hasher};
+use std::hash::Hasher;
 use std::ops::Range;
 
-use bytes::Bytes;
+use coreline_wire::record::BatchHeader;
 use coreline_wire::record::control::EndTransactionMarker;
-use coreline_wire::record::iter::Record;
-use coreline_wire::record::{BatchHeader, validate};
+
+use super::{Batch, SOURCE, align};
 
 /// Most keys and transactions that wait for an explanation, which is about 100 MiB. With more, the partition is copied anew.
 const WAITING_MAX: usize = 2_000_000;
-/// A batch that unpacks to more counts as unreadable.
-const UNPACKED_BYTES_MAX: usize = 128 << 20;
-
-#[derive(Clone, Debug)]
-pub(crate) struct Batch {
-    pub(crate) header: BatchHeader,
-    pub(crate) bytes: Bytes,
-}
 
 /// The copy cannot be shown to be right.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -198,41 +190,32 @@ impl<'a> Comparison<'a> {
         if self.vanished.is_empty() {
             return;
         }
-        let mut scratch = Vec::new();
-        for record in records(batch, &mut scratch).unwrap_or_default() {
-            if let Some(keyed) = keyed(&batch.header, &record) {
-                self.replace(&batch.header, keyed);
+        for record in align([Some(batch), None]).unwrap_or_default() {
+            if let Some(key_hash) = record.key {
+                self.replace(&batch.header, Keyed { key_hash, offset: record.offset });
             }
         }
     }
 
     fn changed(&mut self, stored: &Batch, live: Option<&Batch>) -> Result<(), Unproven> {
-        let header = &stored.header;
-        let mut stored_scratch = Vec::new();
-        let mut live_scratch = Vec::new();
-        let left = live.map_or(Ok(Vec::new()), |live| records(live, &mut live_scratch))?;
-        let mut left = left.into_iter().peekable();
-        for record in records(stored, &mut stored_scratch)? {
-            let same = left.next_if(|other| other.offset_delta == record.offset_delta);
-            if same.as_ref().is_some_and(|other| other.key != record.key || other.value != record.value) {
-                return Err(Unproven);
-            }
-            if header.base_offset + i64::from(record.offset_delta) < self.offsets.start {
-                continue;
-            }
-            match keyed(header, &record) {
-                Some(keyed) => {
-                    self.replace(header, keyed);
-                    if same.is_none() && record.value.is_some() {
-                        self.vanish(header, keyed);
+        for record in align([live, Some(stored)]).map_err(|_| Unproven)? {
+            match (record.only_on, record.key) {
+                // The partition has another history.
+                (Some(SOURCE), _) => return Err(Unproven),
+                _ if record.offset < self.offsets.start => {}
+                (only_on, Some(key_hash)) => {
+                    let keyed = Keyed { key_hash, offset: record.offset };
+                    self.replace(&stored.header, keyed);
+                    if only_on.is_some() && !record.is_tombstone {
+                        self.vanish(&stored.header, keyed);
                     }
                 }
                 // No later record can explain one without a key.
-                None if same.is_none() => return Err(Unproven),
-                None => {}
+                (Some(_), None) => return Err(Unproven),
+                (None, None) => {}
             }
         }
-        if left.next().is_some() { Err(Unproven) } else { Ok(()) }
+        Ok(())
     }
 
     fn vanish(&mut self, header: &BatchHeader, record: Keyed) {
@@ -266,21 +249,6 @@ impl<'a> Comparison<'a> {
     fn check_bound(&self) -> Result<(), Unproven> {
         if self.vanished.len() + self.open.len() + self.listed > WAITING_MAX { Err(Unproven) } else { Ok(()) }
     }
-}
-
-fn records<'a>(batch: &'a Batch, scratch: &'a mut Vec<u8>) -> Result<Vec<Record<'a>>, Unproven> {
-    let records = validate::records(&batch.header, &batch.bytes, UNPACKED_BYTES_MAX, scratch).map_err(|_| Unproven)?;
-    records.collect::<Result<_, _>>().map_err(|_| Unproven)
-}
-
-fn keyed(header: &BatchHeader, record: &Record<'_>) -> Option<Keyed> {
-    let key = record.key?;
-    let half = |salt: u8| {
-        let mut hasher = DefaultHasher::new();
-        (salt, key).hash(&mut hasher);
-        u128::from(hasher.finish())
-    };
-    Some(Keyed { key_hash: (half(0) << 64) | half(1), offset: header.base_offset.saturating_add(record.offset_delta.into()) })
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@
 //! the cluster before. Ids that have the bit therefore move up by a step at each restore that retires.
 
 use bytes::Bytes;
-use coreline_tier::pack::batches as headers;
+use coreline_tier::pack;
 use coreline_wire::message::import::RETIRED_PRODUCER;
 use coreline_wire::record::batch::HEADER_BYTES;
 use coreline_wire::record::{BatchHeader, retain};
@@ -16,11 +16,11 @@ const STEP: i64 = 1 << 52;
 
 /// The batches with their retired producers moved up. Their sizes stay.
 pub(crate) fn move_up(batches: Bytes) -> Result<Bytes, Failure> {
-    if headers(&batches).all(|(header, _)| header.producer_id < RETIRED_PRODUCER) {
+    if pack::batches(&batches).all(|(header, _)| header.producer_id < RETIRED_PRODUCER) {
         return Ok(batches);
     }
     let mut moved = Vec::with_capacity(batches.len());
-    for (header, range) in headers(&batches) {
+    for (header, range) in pack::batches(&batches) {
         let batch = &batches[range];
         if header.producer_id < RETIRED_PRODUCER {
             moved.extend_from_slice(batch);
@@ -56,7 +56,7 @@ mod tests {
             let sent = Batches::new(move_up(log.into()).unwrap()).map(|batch| batch.unwrap().1.validate(Origin::Log).unwrap());
             log = sent.flat_map(|sent| batch(sent.header().producer_id | RETIRED_PRODUCER)).collect();
         }
-        assert_eq!(BTreeSet::from_iter(headers(&log).map(|(header, _)| header.producer_id)).len(), 3);
+        assert_eq!(BTreeSet::from_iter(pack::batches(&log).map(|(header, _)| header.producer_id)).len(), 3);
         assert!(move_up(batch(i64::MAX).into()).is_err());
     }
 }
