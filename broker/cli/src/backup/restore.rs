@@ -36,6 +36,7 @@ use crate::transfer::import::Importer;
 use crate::transfer::meter::Meter;
 use crate::transfer::restore::retired_producers;
 use crate::transfer::restore::{Restoring, connect};
+use crate::transfer::rules::backup;
 use crate::transfer::settings::{Defaults, Settings};
 use crate::transfer::{RESTORE_SOURCE, checks, groups, rules, tiering};
 
@@ -170,7 +171,7 @@ fn summary(manifest: &Manifest, plan: &Plan, bytes: u64) -> Summary {
 
 fn add_rules(args: &Restore, session: &mut Session, chosen: &Chosen, survey: &Survey) -> Result<(), Failure> {
     let mut plan = Plan::make(args, &mut session.cluster, chosen, survey, false)?;
-    if !args.common.dry_run && !plan.rules.added.is_empty() {
+    if !args.common.dry_run && !plan.rules.changes.is_empty() {
         // A run without topics, by which a later restore sees that rules may have been revoked.
         let source = RESTORE_SOURCE.to_owned();
         send_begin(
@@ -178,7 +179,7 @@ fn add_rules(args: &Restore, session: &mut Session, chosen: &Chosen, survey: &Su
             Begin { run: None, source, producers: Producers::Retire, topics: Vec::new(), validate_only: false },
         )?;
         let present = rules::read(&mut session.cluster)?;
-        let late = plan.rules.write_early(&mut session.cluster, &present)?;
+        let late = backup::write_early(&mut plan.rules, &mut session.cluster, &present)?;
         rights::create(&mut session.cluster, &late)?;
     }
     let summary = Summary { topics: Vec::new(), partitions: 0, groups: 0, ..Summary::of(&chosen.manifest, 0) };
@@ -384,12 +385,12 @@ fn open(
 ) -> Result<Vec<Acl>, Failure> {
     plan.groups_left_out = restore_groups::write(cluster, &chosen.manifest.groups, chosen.is_renamed())?;
     let present = rules::read(cluster)?;
-    plan.rules.yield_to(&present);
+    backup::yield_to(&mut plan.rules, &present);
     if let Some(why) = plan.obstacle(args, cluster, chosen, survey, &present)? {
         return Err(Failure::Failed(why));
     }
-    let late = plan.rules.write_early(cluster, &present)?;
-    if !plan.rules.added.is_empty() {
+    let late = backup::write_early(&mut plan.rules, cluster, &present)?;
+    if !plan.rules.changes.is_empty() {
         held.note(cluster, Progress { has_rules: true, ..plan.progress })?;
     }
     if !held.ids.is_empty() {

@@ -17,7 +17,9 @@ use crate::failure::Failure;
 use crate::out::{Out, harmless, quoted};
 use crate::planted::Fault;
 use crate::transfer::groups::queues;
-use crate::transfer::rules::backup::{self, Named, Past, RulePlan, Scope};
+use crate::transfer::rules::backup::{self, Named, Past, Scope};
+use crate::transfer::rules::changes::RuleChange;
+use crate::transfer::rules::plan::RulePlan;
 use crate::transfer::rules::protection::{self, Guard, Protection};
 use crate::transfer::rules::{self, Rules};
 
@@ -42,14 +44,12 @@ pub(super) struct Progress {
 }
 
 /// What a restore does beside copying records.
-#[derive(Debug, Default, Serialize)]
+#[derive(Debug, Default)]
 pub(super) struct Plan {
-    #[serde(flatten)]
     pub(super) rules: RulePlan,
     pub(super) groups_left_out: LeftOut,
     /// Versions of subjects.
     pub(super) schemas_added: usize,
-    #[serde(skip)]
     pub(super) progress: Progress,
 }
 
@@ -99,7 +99,8 @@ impl Plan {
         if let Some(why) = plan.obstacle(args, cluster, chosen, survey, &present)? {
             return Err(refusal(why));
         }
-        plan.rules.validate(cluster)?;
+        let refused = rules::apply(cluster, &plan.rules.changes, true)?;
+        plan.rules.give_up(refused);
         if !args.only_rules {
             plan.groups_left_out = restore_groups::check(cluster, &manifest.groups, chosen.is_renamed())?.map_err(refusal)?;
             let mut written = manifest.groups.clone();
@@ -120,10 +121,10 @@ impl Plan {
         survey: &Survey,
         present: &Rules,
     ) -> Result<Option<String>, Failure> {
-        if present.acls.is_none() && self.rules.acls().next().is_some() {
+        if present.acls.is_none() && self.rules.new_acls().next().is_some() {
             return Ok(Some("the backup has ACLs, and authorization is off here; see `coreline acl mode`, or add --no-acls".into()));
         }
-        if let Some(why) = rules::acl_obstacle(cluster, present, &self.rules.added) {
+        if let Some(why) = rules::acl_obstacle(cluster, present, &self.rules.changes) {
             return Ok(Some(format!("this cluster cannot take the ACLs: {why}; add --no-acls")));
         }
         if args.no_acls || args.only_rules {
@@ -134,7 +135,7 @@ impl Plan {
         let own = (is_own(manifest, survey) && present.acls.is_some()).then_some(now);
         let was = manifest.protection.unwrap_or_else(|| Protection::assumed(manifest.rules.acls.as_ref(), own));
         let original = Guard { protection: was, acls: manifest.rules.acls.iter().flatten().cloned().collect() };
-        let target = Guard { protection: now, acls: present.acls.iter().flatten().chain(self.rules.acls()).cloned().collect() };
+        let target = Guard { protection: now, acls: present.acls.iter().flatten().chain(self.rules.new_acls()).cloned().collect() };
         let exposure = protection::exposure(&original, &target, &chosen.originals);
         let renamed = chosen.originals.iter().find(|(name, was)| name != was).filter(|_| exposure.is_none() && present.acls.is_some());
         let Some((name, was)) = renamed else { return Ok(exposure) };
@@ -149,24 +150,33 @@ impl Plan {
         struct Report<'a> {
             #[serde(flatten)]
             summary: &'a Summary,
-            #[serde(flatten)]
-            plan: &'a Plan,
+            rules_added: &'a [RuleChange],
+            rules_left_out: &'a [String],
+            groups_left_out: &'a LeftOut,
+            schemas_added: usize,
         }
+        let rules_left_out = &backup::left_out(&self.rules);
         if out.json {
-            out.value(&Report { summary, plan: self })?;
+            out.value(&Report {
+                summary,
+                rules_added: &self.rules.changes,
+                rules_left_out,
+                groups_left_out: &self.groups_left_out,
+                schemas_added: self.schemas_added,
+            })?;
             return out.flush();
         }
         let would = if dry_run { "would " } else { "" };
         let left_out = if dry_run { "would leave out" } else { "left out" };
-        self.rules.added.iter().try_for_each(|change| out.line(&format!("{would}{change}")))?;
+        self.rules.changes.iter().try_for_each(|change| out.line(&format!("{would}{change}")))?;
         if self.schemas_added > 0 {
             out.line(&format!("{} {} versions of schemas", if dry_run { "would add" } else { "added" }, self.schemas_added))?;
         }
-        self.rules.left_out.iter().try_for_each(|sentence| out.line(&format!("{left_out} {sentence}")))?;
+        rules_left_out.iter().try_for_each(|sentence| out.line(&format!("{left_out} {sentence}")))?;
         for (group, why) in &self.groups_left_out {
             out.line(&format!("{left_out} the offsets of group '{group}', because {why}"))?;
         }
-        if !self.rules.left_out.is_empty() {
+        if !rules_left_out.is_empty() {
             out.line("--with-rules adds missing rules with the topics, and --only-rules afterwards; --dry-run lists them first")?;
         }
         if dry_run { summary.print(out, "would be restored", "to copy") } else { summary.print(out, "is restored", "copied") }
@@ -174,7 +184,7 @@ impl Plan {
 
     /// Without a rule that denies, a wider one that allows may reach the restored records.
     fn warn_of_denials(&self, chosen: &Chosen, wanted: &Rules, present: &Rules) {
-        let after: BTreeSet<_> = present.acls.iter().flatten().chain(self.rules.acls()).into_tree();
+        let after: BTreeSet<_> = present.acls.iter().flatten().chain(self.rules.new_acls()).into_tree();
         let denials = wanted.acls.iter().flatten().filter(|acl| acl.permission == Permission::Deny && acl.resource == ResourceType::Topic);
         for acl in denials {
             let is_kept = after.contains(acl);
@@ -189,7 +199,7 @@ impl Plan {
     fn name_missing_users(&self, cluster: &mut Cluster, manifest: &Manifest) -> Result<(), Failure> {
         let present: BTreeSet<_> = crate::user::describe(cluster, None)?.into_iter().map(|user| user.name).into_tree();
         // A cluster in use lacks the users that its operator has deleted.
-        let is_named = |user: &str| self.rules.acls().any(|acl| acl.principal.strip_prefix("User:") == Some(user));
+        let is_named = |user: &str| self.rules.new_acls().any(|acl| acl.principal.strip_prefix("User:") == Some(user));
         let missing = manifest.users.iter().filter(|user| !present.contains(*user) && (!self.progress.is_in_use || is_named(user)));
         let missing = Vec::from_iter(missing.map(|user| quoted(user)));
         if !missing.is_empty() {

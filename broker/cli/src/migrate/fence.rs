@@ -9,10 +9,11 @@ use std::process::{Command, Stdio};
 use coreline_wire::acl::{Acl, EVERYBODY, Operation, Permission, ResourceType};
 
 use super::trouble::{OnSide, Outcome, Trouble};
-use super::{MigrateArgs, count, lockout, protection};
+use super::{MigrateArgs, count, lockout};
 use crate::acl::rights;
 use crate::client::{Cluster, Settings, Stop};
 use crate::failure::Failure;
+use crate::transfer::rules::protection::Guard;
 use crate::transfer::{checks, rules};
 
 const TWIN: &str = "User:coreline-migrate-fence";
@@ -38,7 +39,7 @@ pub(super) fn obstacle(source: &mut Cluster, from: &Settings, topics: &[String])
         acls => acls.on_source()?,
     };
     match acls {
-        Some(acls) if protection::enforces_rights(source).on_source()? => lockout::obstacle(source, from, acls, topics).on_source(),
+        Some(acls) if Guard::read(source).on_source()?.protection.is_enforced => lockout::obstacle(source, from, acls, topics).on_source(),
         _ => Ok(Some(needs_acls.to_owned())),
     }
 }

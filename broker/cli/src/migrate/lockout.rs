@@ -5,9 +5,8 @@
 //! do not decide, the command tries a right that only a super user can have.
 
 use std::collections::BTreeSet;
-use std::net::Ipv4Addr;
 
-use coreline_wire::acl::{Acl, AclIndex, Asker, Defaults, Operation, PatternType, Permission, ResourceType, Verdict, WILDCARD};
+use coreline_wire::acl::{Acl, AclIndex, Operation, PatternType, Permission, ResourceType, WILDCARD};
 use kafka_protocol::messages::DescribeClusterRequest;
 
 use crate::client::metadata::Topics;
@@ -15,6 +14,7 @@ use crate::client::sasl::Sasl;
 use crate::client::{ClientError, Cluster, Settings, To};
 use crate::config::rows::{self, Resource};
 use crate::health::{ASK_CALLER, Caller, TAG};
+use crate::transfer::rules::protection::is_uncovered;
 use crate::transfer::{UNUSED_NAME, checks, rules};
 
 const EVERYONE: &str = "allow.everyone.if.no.acl.found";
@@ -56,11 +56,6 @@ pub(super) fn obstacle(
              one; {next}, or let a super user prove itself by adding an ACL that denies anybody Read on an unused topic name"
         )),
     })
-}
-
-fn is_uncovered(acls: &AclIndex, topic: &str) -> bool {
-    let nobody = Asker { kind: "User", name: "", address: Ipv4Addr::UNSPECIFIED.into() };
-    acls.decide(&Defaults::new("", true), nobody, Operation::Read, ResourceType::Topic, topic) == Verdict::Unprotected
 }
 
 /// Whether the user is a super user, if the names tell.

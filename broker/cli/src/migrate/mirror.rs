@@ -7,13 +7,13 @@ use coreline_wire::message::import::{Control, REQUEST_BYTES_MAX};
 
 use super::memo::{self, Memo};
 use super::migration::Migration;
-use super::protection;
 use super::rule_sync::{Outlook, Wave};
 use super::survey::Clusters;
 use super::trouble::{OnSide, Outcome, Trouble};
 use crate::client::{ClientError, Cluster};
 use crate::out::harmless;
 use crate::transfer::groups::{self, Group, Groups};
+use crate::transfer::rules::protection::Guard;
 use crate::transfer::settings::{self, Defaults, Values};
 use crate::transfer::tiering;
 
@@ -35,7 +35,7 @@ impl Mirror {
             defaults: Defaults::of(&mut clusters.target).on_target()?,
             had_imports,
             differences: BTreeSet::new(),
-            has_rights: protection::enforces_rights(&mut clusters.source).on_source()?,
+            has_rights: Guard::read(&mut clusters.source).on_source()?.protection.is_enforced,
             refused: Vec::new(),
         })
     }
@@ -91,7 +91,7 @@ impl Migration<'_> {
             note!("{}", harmless(difference));
         }
         self.mirror.differences = differences;
-        outlook.unsupported.iter().for_each(|what| self.say_once(format!("not supported by the target: {what}")));
+        outlook.plan.unsupported.iter().for_each(|what| self.say_once(format!("not supported by the target: {what}")));
         Ok(outlook)
     }
 

@@ -206,7 +206,7 @@ impl Plan {
         self.quotas = rules.quotas.len();
         self.rule_changes = outlook.plan.changes.clone();
         self.rule_differences = outlook.differences();
-        self.unsupported.extend(outlook.unsupported.iter().cloned());
+        self.unsupported.extend(outlook.plan.unsupported.iter().cloned());
         self.warnings.extend(outlook.warnings.iter().cloned());
         let users = |cluster| match crate::user::describe(cluster, None) {
             Err(error) if rules::is_withheld(&error) => Ok(BTreeSet::new()),

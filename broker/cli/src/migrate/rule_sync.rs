@@ -11,7 +11,8 @@ use crate::client::{ClientError, Cluster};
 use crate::transfer::groups;
 use crate::transfer::rules::changes::{self, Rule};
 use crate::transfer::rules::marks::Marks;
-use crate::transfer::rules::wave::{self, Kind, RulePlan, Scope, Sides};
+use crate::transfer::rules::plan::RulePlan;
+use crate::transfer::rules::wave::{self, Kind, Scope, Sides};
 use crate::transfer::rules::{self, Rules};
 
 /// What a wave would do to the target's rules now.
@@ -19,8 +20,6 @@ pub(super) struct Outlook {
     /// The source's rules that are copied.
     pub(super) source: Rules,
     pub(super) plan: RulePlan,
-    /// What the target refuses. It is not among the plan's changes.
-    pub(super) unsupported: Vec<String>,
     pub(super) warnings: Vec<String>,
 }
 
@@ -60,9 +59,9 @@ impl Wave<'_> {
             return Err(Trouble::failed(format!("the target cannot take the source's ACLs: {why}; mend that, or add --without-acls")));
         }
         let refused = rules::apply(&mut clusters.target, &plan.changes, true).on_target()?;
-        plan.changes.retain(|change| !refused.contains_key(&change.rule));
-        let unsupported = refused.into_values().chain(rules::without_authorization(&target, &source)).collect();
-        Ok(Outlook { source, plan, unsupported, warnings })
+        plan.give_up(refused);
+        plan.unsupported.extend(rules::without_authorization(&target, &source));
+        Ok(Outlook { source, plan, warnings })
     }
 
     /// Brings the target's rules up to date. `announce` gets the plan before it is carried out.

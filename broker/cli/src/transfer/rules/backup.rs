@@ -1,16 +1,15 @@
-//! Decides which ACLs, quotas and group settings of a backup a restore adds, and adds them.
+//! Makes the `RulePlan` of a restore: which ACLs, quotas and group settings of a backup it adds, and in which order.
 //!
 //! A rule that a cluster in use lacks may have been revoked, so it is left out unless it is asked for. No rule is ever changed or removed.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use coreline_text::order::Order;
 use coreline_wire::acl::{Acl, Permission, ResourceType};
-use serde::Serialize;
 
+use super::plan::{Kept, Reason, RulePlan, covered, covers_any};
 use crate::client::{ClientError, Cluster};
 use crate::transfer::Mode;
-use crate::transfer::rules::changes::{self, Rule, RuleChange};
+use crate::transfer::rules::changes::{self, Rule};
 use crate::transfer::rules::{self, Rules};
 
 /// What is known of the cluster that is restored into.
@@ -44,16 +43,6 @@ pub(crate) struct Named {
     pub(crate) groups: BTreeSet<String>,
 }
 
-#[derive(Debug, Default, Serialize)]
-#[must_use]
-pub(crate) struct RulePlan {
-    #[serde(rename = "rules_added")]
-    pub(crate) added: Vec<RuleChange>,
-    /// A sentence for each.
-    #[serde(rename = "rules_left_out")]
-    pub(crate) left_out: Vec<String>,
-}
-
 impl Past {
     /// Whether its operator may have removed rules of the backup. That holds also after all its topics were deleted.
     pub(crate) fn is_in_use(&self) -> bool {
@@ -72,15 +61,19 @@ pub(crate) fn plan(present: &Rules, backup: &Rules, scope: &Scope) -> RulePlan {
             continue;
         }
         let spared = match &change.rule {
-            Rule::Acl(acl) if acl.resource == ResourceType::Topic => first_covered(acl, &scope.spared),
+            Rule::Acl(acl) if acl.resource == ResourceType::Topic => covered(acl, &scope.spared).next().cloned(),
             _ => None,
         };
-        match (&change.before, scope.refusal, spared) {
-            (Some(value), ..) => plan.leave_out(&change, &format!("it is {value} here")),
-            (None, Some(why), _) => plan.leave_out(&change, why),
-            (None, None, Some(topic)) => plan.leave_out(&change, &format!("it covers topic '{topic}', which is not restored")),
-            (None, None, None) => plan.added.push(change),
-        }
+        let reason = match (change.before.is_some(), scope.refusal, spared) {
+            (true, ..) => Reason::OwnValue,
+            (false, Some(why), _) => Reason::OutOfScope(why.to_owned()),
+            (false, None, Some(topic)) => Reason::OutOfScope(format!("it covers topic '{topic}', which is not restored")),
+            (false, None, None) => {
+                plan.changes.push(change);
+                continue;
+            }
+        };
+        plan.kept.push(Kept { change, reason, blocks_cutover: false });
     }
     plan
 }
@@ -88,69 +81,53 @@ pub(crate) fn plan(present: &Rules, backup: &Rules, scope: &Scope) -> RulePlan {
 impl Named {
     fn has(&self, rule: &Rule) -> bool {
         match rule {
-            Rule::Acl(acl) if acl.resource == ResourceType::Topic => first_covered(acl, &self.topics).is_some(),
-            Rule::Acl(acl) if acl.resource == ResourceType::Group => first_covered(acl, &self.groups).is_some(),
+            Rule::Acl(acl) if acl.resource == ResourceType::Topic => covers_any(acl, &self.topics),
+            Rule::Acl(acl) if acl.resource == ResourceType::Group => covers_any(acl, &self.groups),
             Rule::GroupSetting { group, .. } => self.groups.contains(group),
             Rule::Acl(_) | Rule::Quota { .. } => false,
         }
     }
 }
 
-impl RulePlan {
-    pub(crate) fn acls(&self) -> impl Iterator<Item = &Acl> {
-        self.added.iter().filter_map(|change| if let Rule::Acl(acl) = &change.rule { Some(acl) } else { None })
-    }
-
-    /// Gives up the rules that the cluster would refuse. Changes nothing.
-    pub(crate) fn validate(&mut self, cluster: &mut Cluster) -> Result<(), ClientError> {
-        let refused = rules::apply(cluster, &self.added, true)?;
-        self.give_up(refused);
-        Ok(())
-    }
-
-    /// Gives up the rules that the operator has set since the plan was made.
-    pub(crate) fn yield_to(&mut self, present: &Rules) {
-        let has = changes::entries(present);
-        for change in std::mem::take(&mut self.added) {
-            match has.get(&change.rule) {
-                None => self.added.push(change),
-                Some(value) if Some(value) == change.after.as_ref() => {}
-                Some(value) => self.leave_out(&change, &format!("it is {value} here")),
-            }
+/// Gives up the rules that the operator has set since the plan was made.
+pub(crate) fn yield_to(plan: &mut RulePlan, present: &Rules) {
+    let has = changes::entries(present);
+    for mut change in std::mem::take(&mut plan.changes) {
+        change.before = has.get(&change.rule).cloned();
+        if change.before.is_none() {
+            plan.changes.push(change);
+        } else if change.before != change.after {
+            plan.kept.push(Kept { change, reason: Reason::OwnValue, blocks_cutover: false });
         }
-    }
-
-    /// Adds the rules. Returns the ACLs that have to wait until the topics are open, because they can take that right from the caller.
-    pub(crate) fn write_early(&mut self, cluster: &mut Cluster, present: &Rules) -> Result<Vec<Acl>, ClientError> {
-        let is_of_cluster = |acl: &Acl| acl.resource == ResourceType::Cluster;
-        // With allow.everyone.if.no.acl.found, the first ACL of the cluster shuts out everybody else.
-        let is_first = !present.acls.iter().flatten().any(is_of_cluster);
-        let may_shut_out = self.acls().any(|acl| is_of_cluster(acl) && (is_first || acl.permission == Permission::Deny));
-        let is_late = |acl: &Acl| may_shut_out && is_of_cluster(acl);
-        let mut early = self.added.clone();
-        early.retain(|change| !matches!(&change.rule, Rule::Acl(acl) if is_late(acl)));
-        let refused = rules::apply(cluster, &early, false)?;
-        self.give_up(refused);
-        let mut late = Vec::from_iter(self.acls().filter(|acl| is_late(acl)).cloned());
-        // In this order nobody has a right in between that the backup does not give.
-        late.order_by_key(|acl| acl.permission == Permission::Allow);
-        Ok(late)
-    }
-
-    fn give_up(&mut self, refused: BTreeMap<Rule, String>) {
-        self.added.retain(|change| !refused.contains_key(&change.rule));
-        self.left_out.extend(refused.into_values().map(|what| format!("{what}, because this cluster cannot have it")));
-    }
-
-    fn leave_out(&mut self, change: &RuleChange, why: &str) {
-        let value = change.after.as_ref().filter(|value| !value.is_empty()).map(|value| format!(" ({value})")).unwrap_or_default();
-        self.left_out.push(format!("{}{value}, because {why}", change.rule));
     }
 }
 
-/// The names that a pattern covers follow each other, from the pattern on.
-fn first_covered<'a>(acl: &Acl, names: &'a BTreeSet<String>) -> Option<&'a String> {
-    names.first().into_iter().chain(names.range(acl.name.clone()..).next()).find(|name| acl.covers(name))
+/// Adds the rules. Returns the ACLs that have to wait until the topics are open, because they can take that right from the caller.
+pub(crate) fn write_early(plan: &mut RulePlan, cluster: &mut Cluster, present: &Rules) -> Result<Vec<Acl>, ClientError> {
+    let is_of_cluster = |acl: &Acl| acl.resource == ResourceType::Cluster;
+    // With allow.everyone.if.no.acl.found, the first ACL of the cluster shuts out everybody else.
+    let is_first = !present.acls.iter().flatten().any(is_of_cluster);
+    let may_shut_out = plan.new_acls().any(|acl| is_of_cluster(acl) && (is_first || acl.permission == Permission::Deny));
+    let is_late = |acl: &Acl| may_shut_out && is_of_cluster(acl);
+    let mut early = plan.changes.clone();
+    early.retain(|change| !matches!(&change.rule, Rule::Acl(acl) if is_late(acl)));
+    plan.give_up(rules::apply(cluster, &early, false)?);
+    let mut late = Vec::from_iter(plan.new_acls().filter(|acl| is_late(acl)).cloned());
+    // In this order nobody has a right in between that the backup does not give.
+    late.sort_by_key(|acl| acl.permission == Permission::Allow);
+    Ok(late)
+}
+
+/// A sentence for each rule of the backup that the cluster does not get.
+pub(crate) fn left_out(plan: &RulePlan) -> Vec<String> {
+    let kept = plan.kept.iter().map(|Kept { change, reason, .. }| {
+        let value = change.after.as_ref().filter(|value| !value.is_empty()).map(|value| format!(" ({value})")).unwrap_or_default();
+        match reason {
+            Reason::OutOfScope(why) => format!("{}{value}, because {why}", change.rule),
+            _ => format!("{}{value}, because it is {} here", change.rule, change.before.as_deref().unwrap_or_default()),
+        }
+    });
+    kept.chain(plan.unsupported.iter().map(|what| format!("{what}, because this cluster cannot have it"))).collect()
 }
 
 #[cfg(test)]
@@ -176,7 +153,8 @@ mod tests {
 
     #[track_caller]
     fn assert_adds(plan: &RulePlan, expected: Rules) {
-        let added = BTreeMap::from_iter(plan.added.iter().map(|change| (change.rule.clone(), change.after.clone().unwrap())));
+        let added =
+            std::collections::BTreeMap::from_iter(plan.changes.iter().map(|change| (change.rule.clone(), change.after.clone().unwrap())));
         assert_eq!(added, changes::entries(&expected));
     }
 
@@ -192,11 +170,11 @@ mod tests {
 
         let none = plan(&rules(&["logs"], None), &backup, &Scope { refusal: Some("it is in use"), ..Scope::default() });
         assert_adds(&none, rules(&[], None));
-        assert_eq!(none.left_out.len(), 4);
+        assert_eq!(left_out(&none).len(), 4);
 
         let asked = plan(&rules(&[], Some(2.0)), &backup, &Scope { spared: names(&["audit", "pay-us"]), ..Scope::default() });
         assert_adds(&asked, rules(&["logs", "pay-eu"], None));
-        assert_eq!(asked.left_out[2], "the quota producer_byte_rate of user=bob (1), because it is 2 here");
+        assert_eq!(left_out(&asked)[2], "the quota producer_byte_rate of user=bob (1), because it is 2 here");
 
         let only = Some(Named { topics: names(&["pay-eu"]), groups: names(&[]) });
         let narrow = plan(&Rules::default(), &backup, &Scope { only, ..Scope::default() });
@@ -206,9 +184,9 @@ mod tests {
     #[test]
     fn what_the_operator_changes_during_the_copy_stays() {
         let mut planned = plan(&rules(&["revoked"], None), &rules(&["revoked", "logs"], Some(1.0)), &Scope::default());
-        planned.yield_to(&rules(&[], Some(5.0)));
+        yield_to(&mut planned, &rules(&[], Some(5.0)));
         assert_adds(&planned, rules(&["logs"], None));
-        assert_eq!(planned.left_out.len(), 1);
+        assert_eq!(left_out(&planned).len(), 1);
     }
 
     #[test]

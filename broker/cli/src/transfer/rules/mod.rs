@@ -1,8 +1,17 @@
 //! Reads and writes what a cluster has beside topics and offsets: ACLs, quotas and the settings of groups.
+//!
+//! | file | owns |
+//! |---|---|
+//! | `changes` | how two sets of rules differ, in a line for each change |
+//! | `plan` | the changes that are made, and the differences that stay |
+//! | `wave`, `marks` | the plan of a migration, and what it remembers from wave to wave |
+//! | `backup` | the plan of a restore |
+//! | `protection` | whether a copied topic would be open to more users than the original |
 
 pub(crate) mod backup;
 pub(crate) mod changes;
 pub(crate) mod marks;
+pub(crate) mod plan;
 pub(crate) mod protection;
 pub(crate) mod wave;
 

@@ -1,4 +1,4 @@
-//! `Protection`: whether a cluster enforces its ACLs, and the check that a restore shows nobody what the original cluster protected.
+//! `Protection`: whether a cluster enforces its ACLs, and which topics everybody can use there.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -6,10 +6,11 @@ use std::net::Ipv4Addr;
 use coreline_wire::acl::{Acl, AclIndex, Asker, Defaults, Operation, ResourceType, Verdict};
 use serde::{Deserialize, Serialize};
 
+use super::changes::{Rule, RuleChange};
 use crate::acl::rights;
 use crate::backup::some_of;
 use crate::client::{ClientError, Cluster};
-use crate::transfer::rules::Rules;
+use crate::transfer::rules::{self, Rules};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Protection {
@@ -28,9 +29,10 @@ pub(crate) struct Guard {
 impl Protection {
     /// Of a cluster that has these rules.
     pub(crate) fn of(cluster: &mut Cluster, rules: &Rules) -> Result<Protection, ClientError> {
-        if rules.acls.is_none() {
-            return Ok(Protection::default());
-        }
+        if rules.acls.is_none() { Ok(Protection::default()) } else { Protection::of_settings(cluster) }
+    }
+
+    fn of_settings(cluster: &mut Cluster) -> Result<Protection, ClientError> {
         let settings = cluster.retry(rights::Rules::settings)?;
         Ok(Protection { is_enforced: settings.mode != "report", allows_everyone: settings.defaults.allows_everyone() })
     }
@@ -43,12 +45,44 @@ impl Protection {
 }
 
 impl Guard {
-    fn is_open(&self, topic: &str) -> bool {
-        let stranger = Asker { kind: "User", name: "", address: Ipv4Addr::UNSPECIFIED.into() };
-        let defaults = Defaults::new("", self.protection.allows_everyone);
-        !self.protection.is_enforced
-            || self.acls.decide(&defaults, stranger, Operation::Read, ResourceType::Topic, topic) == Verdict::Unprotected
+    /// Reads a cluster, which may be another implementation that does not tell everything.
+    pub(crate) fn read(cluster: &mut Cluster) -> Result<Guard, ClientError> {
+        let acls = match rules::acls(cluster) {
+            Ok(None) => return Ok(Guard { protection: Protection::default(), acls: AclIndex::default() }),
+            // An authorizer that does not list its rules has some all the same.
+            Err(error) if rules::is_not_offered(&error) => None,
+            acls => acls?,
+        };
+        let protection = match Protection::of_settings(cluster) {
+            // Only Coreline has a mode that enforces nothing, and it tells its settings.
+            Err(error) if rules::is_withheld(&error) => Protection { is_enforced: true, allows_everyone: false },
+            protection => protection?,
+        };
+        Ok(Guard { protection, acls: acls.into_iter().flatten().collect() })
     }
+
+    /// The cluster once these changes are made.
+    pub(crate) fn after(mut self, changes: &[RuleChange]) -> Guard {
+        for change in changes {
+            match &change.rule {
+                Rule::Acl(acl) if change.after.is_some() => _ = self.acls.insert(acl),
+                Rule::Acl(acl) => _ = self.acls.remove(acl),
+                Rule::Quota { .. } | Rule::GroupSetting { .. } => {}
+            }
+        }
+        self
+    }
+
+    /// Whether everybody can use the topic.
+    pub(crate) fn is_open(&self, topic: &str) -> bool {
+        !self.protection.is_enforced || self.protection.allows_everyone && is_uncovered(&self.acls, topic)
+    }
+}
+
+/// Whether no ACL is about this topic.
+pub(crate) fn is_uncovered(acls: &AclIndex, topic: &str) -> bool {
+    let nobody = Asker { kind: "User", name: "", address: Ipv4Addr::UNSPECIFIED.into() };
+    acls.decide(&Defaults::new("", true), nobody, Operation::Read, ResourceType::Topic, topic) == Verdict::Unprotected
 }
 
 /// Says why everybody could use a restored topic that was protected. `topics` has the original name for each restored one.

@@ -1,4 +1,4 @@
-//! `RulePlan`: which ACLs, quotas and group settings a wave or a cancel changes on the target, and which differences stay. No I/O.
+//! Makes the `RulePlan` of a migration: what a wave or a cancel changes on the target, and which differences stay. No I/O.
 //!
 //! Each rule is compared with the state on which both clusters last agreed. A change on the source is carried over. A change on the target
 //! stays, and so does every rule of a topic, group or transactional id that the target serves already.
@@ -11,10 +11,9 @@ use coreline_text::order::IntoTree;
 use coreline_wire::acl::{Acl, Operation, PatternType, Permission, ResourceType, WILDCARD};
 
 use super::marks::{Agreed, Digest, Mark, Marks, Origin, digest, mark_of};
+use super::plan::{Kept, Names, Reason, RulePlan, covered, covers_any};
 use crate::planted::Fault;
 use crate::transfer::rules::changes::{Entries, Rule, RuleChange};
-
-type Names = BTreeSet<String>;
 
 const ANYBODY: &str = "User:*";
 
@@ -56,36 +55,6 @@ pub(crate) struct Scope {
     pub(crate) coming_groups: Names,
     /// The topics of this wave.
     pub(crate) wave: Names,
-}
-
-/// See the module documentation.
-#[derive(Clone, Debug, Default)]
-#[must_use]
-pub(crate) struct RulePlan {
-    pub(crate) changes: Vec<RuleChange>,
-    pub(crate) kept: Vec<Kept>,
-    /// To be stored before the changes are made.
-    pub(crate) marks: Marks,
-}
-
-/// A change that would make the target equal to the source, and is not made.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Kept {
-    change: RuleChange,
-    reason: Reason,
-    /// It gives a right to a topic of this wave that the source may have taken away.
-    pub(crate) blocks_cutover: bool,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Reason {
-    ChangedOnTarget,
-    OwnValue,
-    NotCopied,
-    Unclear,
-    Live,
-    /// A grant that a denial limits on the source, which is not copied.
-    Limited,
 }
 
 pub(crate) fn for_wave(sides: &Sides, marks: &Marks, scope: &Scope) -> RulePlan {
@@ -295,17 +264,6 @@ fn is_pattern(acl: &Acl) -> bool {
     acl.pattern == PatternType::Prefixed || acl.name == WILDCARD
 }
 
-/// The names that an ACL covers follow one another in a sorted set.
-fn covered<'a>(acl: &'a Acl, names: &'a Names) -> impl Iterator<Item = &'a String> {
-    let is_wildcard = acl.pattern == PatternType::Literal && acl.name == WILDCARD;
-    let first = if is_wildcard { Bound::Unbounded } else { Bound::Included(acl.name.as_str()) };
-    names.range::<str, _>((first, Bound::Unbounded)).take_while(|name| acl.covers(name))
-}
-
-fn covers_any(acl: &Acl, names: &Names) -> bool {
-    covered(acl, names).next().is_some()
-}
-
 /// The principals that may change the rules.
 fn administrators(rules: &Entries) -> BTreeSet<&str> {
     let mut all = BTreeSet::new();
@@ -317,26 +275,6 @@ fn administrators(rules: &Entries) -> BTreeSet<&str> {
         }
     }
     all
-}
-
-impl fmt::Display for Kept {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let rule = &self.change.rule;
-        match (&self.change.before, &self.change.after) {
-            (Some(target), Some(source)) => write!(f, "{rule} stays at {target}, and is {source} on the source")?,
-            (Some(_), None) => write!(f, "{rule} stays, although the source does not have it")?,
-            (None, _) => write!(f, "{rule} is not copied")?,
-        }
-        f.write_str(match self.reason {
-            Reason::ChangedOnTarget if self.change.before.is_none() => ": it was removed on the target",
-            Reason::ChangedOnTarget => ": it may have been changed on the target",
-            Reason::OwnValue => ": the target has a value of its own",
-            Reason::NotCopied => ": it may be the target's own",
-            Reason::Unclear => ": an earlier wave left no marks, so it may have been removed on the target",
-            Reason::Live => ": it concerns what the target serves already",
-            Reason::Limited => ": the source limits it by a denial that is not copied",
-        })
-    }
 }
 
 #[cfg(test)]

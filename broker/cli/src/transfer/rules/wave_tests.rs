@@ -1,4 +1,4 @@
-//! Stories of two operators and a migration in waves, told to `rule_plan`.
+//! Stories of two operators and a migration in waves, told to `for_wave` and `for_cancel`.
 
 use proptest::prelude::*;
 
