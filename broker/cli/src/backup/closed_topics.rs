@@ -1,6 +1,7 @@
 //! The topics that a backup cannot take as they are: those of an import, and those whose shrink has not moved the group offsets yet.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 use std::time::Instant;
 
 use coreline_text::order::IntoTree;
@@ -8,8 +9,8 @@ use coreline_wire::ErrorCode;
 use coreline_wire::message::import::{ClosedTopic, Control, Purpose};
 
 use super::instant::Filter;
-use super::sleep;
 use crate::client::{ClientError, Cluster};
+use crate::transfer::pause;
 
 /// How the hidden name in a shrink begins.
 const HIDDEN: &str = "__shrink-";
@@ -27,7 +28,7 @@ pub(super) fn importing(cluster: &mut Cluster, is_chosen: Filter<'_>) -> Result<
         closed.retain(|topic| is_chosen(&topic.name));
         match closed.iter().find(|topic| is_exchanged(topic)) {
             Some(topic) if Instant::now() >= deadline => return Err(stands_still(topic)),
-            Some(_) => sleep(100),
+            Some(_) => pause(Duration::from_millis(100)),
             None => {
                 closed.retain(|topic| matches!(topic.state.purpose, Purpose::Import { .. }));
                 return Ok(Some(closed.into_iter().map(|topic| topic.name).into_tree()));

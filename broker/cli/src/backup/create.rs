@@ -26,7 +26,7 @@ use super::manifest::{self, Cursors, Log, Manifest, Topic};
 use super::pack::Packer;
 use super::proof::{self, Obstacle, Proof};
 use super::store::{PlaceArgs, Store};
-use super::{Choice, Summary, closed_topics, schemas, sleep, some_of, verify};
+use super::{Choice, Summary, closed_topics, schemas, verify};
 use crate::client::batches::{Chunk, Position};
 use crate::client::metadata::Topics;
 use crate::client::{ClientError, Cluster, Partition};
@@ -36,7 +36,9 @@ use crate::planted::Fault;
 use crate::remote::{Remote, Session};
 use crate::transfer::groups::queues;
 use crate::transfer::meter::Meter;
+use crate::transfer::pause;
 use crate::transfer::rules::protection::Protection;
+use crate::transfer::some_of;
 use crate::transfer::{checks, groups, rules, settings};
 
 const ROUNDS_MAX: usize = 30;
@@ -93,9 +95,12 @@ pub(super) fn run(args: &Create, remote: &Remote) -> Result<(), Failure> {
     let cluster = &mut session.cluster;
     let metadata = cluster.retry(|cluster| cluster.metadata(Topics::All))?;
     let mut names = Vec::from_iter(metadata.topics.into_iter().filter(|topic| !topic.internal).map(|topic| topic.name));
-    let is_chosen = args.choice.filter(&names, "the cluster")?;
+    let selection = args.choice.selection()?;
+    selection.check(&names, "the cluster")?;
+    let is_chosen = |name: &str| selection.has(name);
     names.retain(|name| is_chosen(name));
-    let is_named = !args.choice.topics.is_empty() && args.choice.topics.iter().all(|name| names.contains(name));
+    let asked = selection.asked();
+    let is_named = !asked.is_empty() && asked.iter().all(|name| names.contains(name));
     checks::rights(cluster, "the cluster", checks::TO_READ, is_named.then_some(&names))?;
     let importing = closed_topics::importing(cluster, &is_chosen)?.unwrap_or_default();
     if !importing.is_empty() {
@@ -358,7 +363,7 @@ impl<'a> Writer<'a> {
                 }
             };
             chunks.retain(|chunk| chunk.next_offset > chunk.offset || chunk.error != ErrorCode::None);
-            sleep(if chunks.is_empty() { 20 } else { 0 });
+            pause(Duration::from_millis(if chunks.is_empty() { 20 } else { 0 }));
             for chunk in chunks {
                 self.take(&mut session.cluster, &chunk)?;
                 if self.packer.is_full() {

@@ -9,6 +9,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+use std::time::Duration;
 
 use coreline_text::order::IntoTree;
 use coreline_wire::ErrorCode;
@@ -17,13 +18,15 @@ use kafka_protocol::messages::OffsetForLeaderEpochRequest;
 use kafka_protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
 use uuid::Uuid;
 
+use super::closed_topics;
 use super::group_offsets::GroupOffsets;
-use super::{closed_topics, sleep, some_of};
 use crate::client::metadata::{Topic, Topics};
 use crate::client::offsets::{EARLIEST, LATEST};
 use crate::client::transactions::Transaction;
 use crate::client::{ClientError, Cluster, Partition, To, topic_name};
 use crate::transfer::groups::Groups;
+use crate::transfer::pause;
+use crate::transfer::some_of;
 
 pub(super) type Filter<'a> = &'a dyn Fn(&str) -> bool;
 
@@ -62,7 +65,7 @@ impl Instant {
                     if prelude.offsets.follows_transactions() {
                         prelude.refresh(cluster)?;
                     }
-                    may_pause = pause(cluster, &coordinators, ms, &mut pauses)?;
+                    may_pause = pause_commits(cluster, &coordinators, ms, &mut pauses)?;
                 }
                 between_listings(cluster, &mut prelude, may_pause && !pauses.is_empty())
             };
@@ -147,7 +150,7 @@ fn is_replaced(topic: &Topic, ids: &BTreeMap<String, Uuid>) -> bool {
 }
 
 /// False if the user or a node is not able to.
-fn pause(
+fn pause_commits(
     cluster: &mut Cluster,
     coordinators: &BTreeMap<i32, (i32, i32)>,
     ms: u32,
@@ -174,7 +177,7 @@ fn between_listings(cluster: &mut Cluster, prelude: &mut Prelude<'_>, is_paused:
     // Commits that are under way get time to finish. A transaction is known by the millisecond of its start, which must have passed too.
     let (mut before, mut waits) = (cluster.transactions(|_| true)?, [2, 4, 8, 16, 32, 64, 128, 256].into_iter());
     while let Some(ms) = waits.next().filter(|_| !before.is_empty()) {
-        sleep(ms);
+        pause(Duration::from_millis(ms));
         let earlier = std::mem::replace(&mut before, cluster.transactions(|_| true)?);
         match may_have_ended(&earlier, &before, is_paused) {
             None => break,
@@ -208,7 +211,7 @@ pub(super) fn await_replication(cluster: &mut Cluster, is_wanted: Filter<'_>) ->
             Err(ClientError::NoTopic { topic }) => ends.retain(|partition, _| partition.0 != topic),
             Err(error) => return Err(error),
         }
-        sleep(if ends.is_empty() { 0 } else { 50 });
+        pause(Duration::from_millis(if ends.is_empty() { 0 } else { 50 }));
     }
     if !ends.is_empty() {
         let names = Vec::from_iter(ends.keys().map(|(topic, index)| format!("{topic}-{index}")));

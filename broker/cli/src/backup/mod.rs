@@ -42,8 +42,9 @@ use crate::embed::hosted;
 use crate::failure::Failure;
 use crate::moment::{show_bytes, show_time};
 use crate::out::{Out, Row};
-use crate::pattern::Pattern;
 use crate::remote::Remote;
+use crate::transfer::selection::Selection;
+use crate::transfer::some_of;
 use catalog::Catalog;
 use manifest::Manifest;
 use store::PlaceArgs;
@@ -107,18 +108,8 @@ pub(crate) struct Choice {
 }
 
 impl Choice {
-    /// True if no topic is named.
-    pub(crate) fn is_all(&self) -> bool {
-        self.topics.is_empty() && self.exclude.is_empty()
-    }
-
-    /// The test for a name. Fails if a `--topic` fits none of the `names` that `owner` has.
-    pub(crate) fn filter(&self, names: &[String], owner: &str) -> Result<impl Fn(&str) -> bool + use<>, Failure> {
-        let (only, not) = (Pattern::parse_all(&self.topics, false)?, Pattern::parse_all(&self.exclude, false)?);
-        if let Some(unused) = only.iter().find(|pattern| !names.iter().any(|name| pattern.fits(name))) {
-            return Err(Failure::Failed(format!("{owner} has no topic '{}'", unused.text())));
-        }
-        Ok(move |name: &str| (only.is_empty() || only.iter().any(|it| it.fits(name))) && !not.iter().any(|it| it.fits(name)))
+    pub(crate) fn selection(&self) -> Result<Selection, Failure> {
+        Selection::new(&self.topics, &self.exclude)
     }
 }
 
@@ -176,19 +167,7 @@ fn warn_of_unproven(manifest: &Manifest) {
     }
 }
 
-/// The first few of many names.
-pub(crate) fn some_of<T: AsRef<str>>(names: &[T]) -> String {
-    const SHOWN: usize = 10;
-    let more = (names.len() > SHOWN).then(|| format!("and {} more", names.len() - SHOWN));
-    names.iter().take(SHOWN).map(|name| crate::out::quoted(name.as_ref())).chain(more).collect::<Vec<_>>().join(", ")
-}
-
 /// Eight hexadecimal digits.
 fn random_name() -> Result<String, String> {
     Ok(format!("{:08x}", crc32fast::hash(crate::scram::random_letters()?.as_bytes())))
-}
-
-pub(crate) fn sleep(ms: u64) {
-    #[allow(clippy::disallowed_methods)] // A program of one thread, not a shard.
-    std::thread::sleep(std::time::Duration::from_millis(ms));
 }

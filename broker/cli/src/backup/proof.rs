@@ -1,6 +1,7 @@
 //! Reads a stored log and its partition side by side, so that `comparison` can judge the gaps of the copy.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -10,7 +11,6 @@ use coreline_wire::ErrorCode;
 use super::flaw::Flaw;
 use super::manifest::{Cursors, Log, Pack};
 use super::pack::Extent;
-use super::sleep;
 use super::store::Store;
 use crate::client::batches::Position;
 use crate::client::offsets::EARLIEST;
@@ -18,6 +18,7 @@ use crate::client::{ClientError, Partition};
 use crate::remote::Session;
 use crate::transfer::compaction::Batch;
 use crate::transfer::compaction::comparison::{Comparison, Unproven};
+use crate::transfer::pause;
 
 #[derive(Debug)]
 pub(super) enum Proof {
@@ -129,7 +130,7 @@ impl Live<'_> {
                 let what = format!("the leader of topic '{topic}' partition {index} returns no records");
                 return Err(ClientError::kafka(ErrorCode::RequestTimedOut.code(), None, what).into());
             } else {
-                sleep(20);
+                pause(Duration::from_millis(20));
             }
         }
         let is_due = self.fetched.front().is_some_and(|batch| batch.header.base_offset < offset);

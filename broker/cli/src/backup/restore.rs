@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use clap::Args;
+use coreline_status::health::RESTORE_SOURCE;
 use coreline_text::order::IntoTree;
 use coreline_tier::pack;
 use coreline_wire::acl::{Acl, ResourceType};
@@ -20,7 +21,7 @@ use super::manifest::{Cursors, Manifest};
 use super::restore_checks::{Chosen, Plan, Progress, Survey};
 use super::store::{PlaceArgs, Store};
 use super::verify::{self, Findings};
-use super::{Choice, Summary, restore_groups, schemas, some_of};
+use super::{Choice, Summary, restore_groups, schemas};
 use crate::acl::rights;
 use crate::client::metadata::Topics;
 use crate::client::offsets::LATEST;
@@ -34,11 +35,13 @@ use crate::transfer::expiry;
 use crate::transfer::groups::queues;
 use crate::transfer::import::Importer;
 use crate::transfer::meter::Meter;
+use crate::transfer::refusal;
 use crate::transfer::restore::retired_producers;
 use crate::transfer::restore::{Restoring, connect};
 use crate::transfer::rules::backup;
 use crate::transfer::settings::{Defaults, Settings};
-use crate::transfer::{RESTORE_SOURCE, checks, groups, rules, tiering};
+use crate::transfer::some_of;
+use crate::transfer::{checks, groups, rules, tiering};
 
 /// Partitions in one request.
 const PARTITIONS_AT_ONCE: usize = 1000;
@@ -201,9 +204,10 @@ fn check_complete(manifest: &Manifest, findings: &Findings) -> Result<(), Failur
 
 /// The part of a backup that the arguments ask for, as it will be in the cluster.
 fn chosen(args: &Restore, mut manifest: Manifest) -> Result<Chosen, Failure> {
-    let is_chosen = args.choice.filter(&Vec::from_iter(manifest.topics.keys().cloned()), &format!("backup {}", manifest.number))?;
-    let others = manifest.topics.keys().filter(|name| !is_chosen(name)).cloned().into_tree();
-    manifest.topics.retain(|name, _| is_chosen(name));
+    let selection = args.choice.selection()?;
+    selection.check(&Vec::from_iter(manifest.topics.keys().cloned()), &format!("backup {}", manifest.number))?;
+    let others = manifest.topics.keys().filter(|name| !selection.has(name)).cloned().into_tree();
+    manifest.topics.retain(|name, _| selection.has(name));
     let excluded = Pattern::parse_all(&args.exclude_group, false)?;
     let topics = &manifest.topics;
     groups::retain(&mut manifest.groups, |group, topic, index, at| {
@@ -505,8 +509,4 @@ fn cancel(session: &mut Session, closed: &[ClosedTopic], dry_run: bool) -> Resul
     let line = format!("{} {} topics of an unfinished restore", if dry_run { "would delete" } else { "deleted" }, names.len());
     if session.out.json { session.out.value(&names) } else { session.out.line(&line) }?;
     session.out.flush()
-}
-
-pub(super) fn refusal(why: String) -> Failure {
-    Failure::Failed(format!("nothing was changed, because {why}"))
 }

@@ -7,21 +7,23 @@ use coreline_wire::acl::{Permission, ResourceType};
 use coreline_wire::message::import::{ClosedTopic, Imports};
 use serde::{Deserialize, Serialize};
 
+use super::Summary;
 use super::manifest::Manifest;
-use super::restore::{Restore, refusal};
+use super::restore::Restore;
 use super::restore_groups::{self, LeftOut};
-use super::{Summary, some_of};
 use crate::client::Cluster;
 use crate::client::metadata::Metadata;
 use crate::failure::Failure;
 use crate::out::{Out, harmless, quoted};
 use crate::planted::Fault;
 use crate::transfer::groups::queues;
+use crate::transfer::refusal;
 use crate::transfer::rules::backup::{self, Named, Past, Scope};
 use crate::transfer::rules::changes::RuleChange;
 use crate::transfer::rules::plan::RulePlan;
 use crate::transfer::rules::protection::{self, Guard, Protection};
 use crate::transfer::rules::{self, Rules};
+use crate::transfer::some_of;
 
 /// The part of a backup that the arguments ask for.
 pub(super) struct Chosen {

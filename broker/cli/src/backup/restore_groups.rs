@@ -8,13 +8,11 @@ use coreline_wire::ErrorCode;
 use crate::client::groups::Listed;
 use crate::client::metadata::Topics;
 use crate::client::{ClientError, Cluster};
-use crate::config::rows::{self, Resource};
 use crate::failure::Failure;
 use crate::out::quoted;
 use crate::transfer::groups::queues;
-use crate::transfer::groups::{self, Group, Groups};
+use crate::transfer::groups::{self, Group, Groups, METADATA_LIMIT};
 
-const METADATA_MAX: &str = "offset.metadata.max.bytes";
 const HAS_MEMBERS: &str = "it is a share group with members";
 
 /// Why each group gets no offsets.
@@ -77,20 +75,15 @@ impl Facts {
         if metadata.topics.iter().flat_map(|topic| &topic.partitions).any(|partition| partition.leader < 0) {
             cluster.retry(|cluster| groups.keys().try_for_each(|name| cluster.coordinator(name).map(drop)))?;
         }
-        let mut metadata_max = usize::MAX;
-        for broker in &metadata.brokers {
-            let rows = rows::describe(cluster, &Resource::Broker(broker.id), Some(&[METADATA_MAX.to_owned()]))?;
-            metadata_max = rows.iter().filter_map(|row| row.value.as_ref()?.parse().ok()).fold(metadata_max, usize::min);
-        }
         Ok(Facts {
             present: cluster.list_groups()?.into_iter().map(|listed| (listed.group.clone(), listed)).into_tree(),
             has_share_groups: queues::are_offered(cluster)?,
-            metadata_max,
+            metadata_max: groups::metadata_limit(cluster)?.0,
         })
     }
 
     fn judge(&self, name: &str, group: &Group, is_renamed: bool) -> GroupAction {
-        let longest = group.offsets().map(|at| at.metadata.encode_utf16().count()).max().unwrap_or(0);
+        let longest = groups::longest_metadata(group.offsets());
         match self.present.get(name) {
             Some(now) if (now.kind == "share") != group.is_share => GroupAction::LeaveOut(format!("it is a {} group by now", now.kind)),
             Some(now) if group.is_share && now.state != "Empty" && is_renamed => GroupAction::LeaveOut(HAS_MEMBERS.into()),
@@ -102,7 +95,7 @@ impl Facts {
                 GroupAction::Refuse("is a share group, and this cluster has none; turn on the feature share.version".into())
             }
             _ if longest > self.metadata_max => {
-                GroupAction::Refuse(format!("has an offset with {longest} characters of metadata; raise {METADATA_MAX} to that"))
+                GroupAction::Refuse(format!("has an offset with {longest} characters of metadata; raise {METADATA_LIMIT} to that"))
             }
             _ => GroupAction::Write,
         }

@@ -1,11 +1,11 @@
 //! The schema registry in a backup. It is read after the records, so that it has every id that they carry, and restored before them.
 
 use coreline_registry::{Code, Deleted, Listing, Mode};
+use coreline_text::figures::count;
 use coreline_text::order::IntoTree;
 use serde_json::Value;
 
 use super::manifest::Manifest;
-use super::restore::refusal;
 use crate::client::Cluster;
 use crate::client::schemas::{Dump, references_first};
 use crate::failure::Failure;
@@ -13,6 +13,7 @@ use crate::out::harmless;
 use crate::schema::contents::Contents;
 use crate::schema::copy::RegistryCopy;
 use crate::schema::{NO_REGISTRY, failure};
+use crate::transfer::refusal;
 
 /// `None` if the cluster has no registry, or has never used it.
 pub(super) fn read(cluster: &mut Cluster) -> Result<Option<Value>, Failure> {

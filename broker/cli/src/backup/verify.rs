@@ -14,6 +14,7 @@ use super::store::PlaceArgs;
 use crate::failure::Failure;
 use crate::out::{Out, harmless, list};
 use crate::transfer::meter::Meter;
+use crate::transfer::some_of;
 
 #[derive(Args, Debug)]
 pub(super) struct Verify {
@@ -82,7 +83,7 @@ pub(super) fn run(args: &Verify, out: &mut Out) -> Result<(), Failure> {
         // The records may be in a file that was not read.
         let lacks_records = number == newest && findings.unread.is_empty() && !findings.incomplete.is_empty();
         if lacks_records {
-            note!("backup {number} lacks records of {}", super::some_of(&Vec::from_iter(&findings.incomplete)));
+            note!("backup {number} lacks records of {}", some_of(&Vec::from_iter(&findings.incomplete)));
         }
         all.damaged.append(&mut findings.damaged);
         all.unread.append(&mut findings.unread);

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use coreline_text::figures::count;
 use coreline_text::order::IntoTree;
 use coreline_wire::message::import::{Begin, ClosedTopic, Control, NewTopic, Part, Producers, Run};
 use coreline_wire::record::batch::{patch_base_offset, patch_leader_epoch};
@@ -11,9 +12,9 @@ use super::ledger::Ledger;
 use super::memo::{self, Memo};
 use super::protection::{self, Guarded};
 use super::registry::Follower;
-use super::survey::{self, LABEL, Selection, address};
+use super::survey::{self, LABEL, address};
 use super::trouble::{OnSide, Outcome, Trouble};
-use super::{MigrateArgs, conclude, count, cutover, fence, named, plan};
+use super::{MigrateArgs, conclude, cutover, fence, named, plan};
 use crate::client::metadata::Topics;
 use crate::client::{Cluster, Settings};
 use crate::failure::Failure;
@@ -23,6 +24,7 @@ use crate::transfer::import::Importer;
 use crate::transfer::rules::changes::{self, RuleChange};
 use crate::transfer::rules::marks::Marks;
 use crate::transfer::rules::wave;
+use crate::transfer::selection::Selection;
 use crate::transfer::{checks, rules};
 
 pub(super) fn run(

@@ -17,10 +17,10 @@ use kafka_protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderP
 use kafka_protocol::messages::offset_for_leader_epoch_response::EpochEndOffset;
 use uuid::Uuid;
 
+use super::named;
 use super::survey::{Clusters, id_of, offsets};
 use super::track::{Step, Track, truncated};
 use super::trouble::{OnSide, Outcome, Trouble};
-use super::{named, pause};
 use crate::client::batches::{Asked, Chunk, Position, RESPONSE_BYTES};
 use crate::client::metadata::{Metadata, Topics};
 use crate::client::offsets::{EARLIEST, LATEST, by_topic};
@@ -28,6 +28,7 @@ use crate::client::{ClientError, Cluster, Partition, To, topic_name};
 use crate::now_ms;
 use crate::transfer::compaction::is_same;
 use crate::transfer::import::Importer;
+use crate::transfer::pause;
 
 const THREADS_MAX: usize = 16;
 /// Most bytes that the threads hold. A single batch that needs more is copied alone.

@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use coreline_text::figures::count;
 use coreline_text::order::IntoTree;
 use coreline_wire::message::import::{Control, Part};
 use kafka_protocol::messages::ListTransactionsRequest;
@@ -15,7 +16,7 @@ use super::migration::{Migration, TICK};
 use super::survey::{Clusters, Offsets, Survey, id_of, offsets, partitions};
 use super::trouble::{OnSide, Outcome, Trouble};
 use super::verify::Verifier;
-use super::{MigrateArgs, conclude, count, fence, named, pause, plan, protection};
+use super::{MigrateArgs, conclude, fence, named, plan, protection};
 use crate::client::metadata::Topics;
 use crate::client::offsets::LATEST;
 use crate::client::{ClientError, Cluster, To, text};
@@ -25,6 +26,7 @@ use crate::transfer::groups::Groups;
 use crate::transfer::groups::open_offsets;
 use crate::transfer::groups::queues;
 use crate::transfer::import::Importer;
+use crate::transfer::pause;
 
 /// Default of `--cutover-timeout` with a fence: twice the time after which a client's abandoned transaction usually ends.
 const FENCED_MAX: Duration = Duration::from_secs(120);

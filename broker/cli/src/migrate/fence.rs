@@ -6,10 +6,11 @@
 use std::collections::BTreeSet;
 use std::process::{Command, Stdio};
 
+use coreline_text::figures::count;
 use coreline_wire::acl::{Acl, EVERYBODY, Operation, Permission, ResourceType};
 
 use super::trouble::{OnSide, Outcome, Trouble};
-use super::{MigrateArgs, count, lockout};
+use super::{MigrateArgs, lockout};
 use crate::acl::rights;
 use crate::client::{Cluster, Settings, Stop};
 use crate::failure::Failure;

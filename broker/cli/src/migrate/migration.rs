@@ -13,7 +13,7 @@ use super::registry::Follower;
 use super::survey::{Clusters, Survey, address, offsets, partitions, start_over};
 use super::track::Track;
 use super::trouble::{OnSide, Outcome, Trouble};
-use super::{MigrateArgs, fence, named, pause, plan};
+use super::{MigrateArgs, fence, named, plan};
 use crate::client::Partition;
 use crate::client::metadata::Topic;
 use crate::client::offsets::{EARLIEST, LATEST};
@@ -22,6 +22,7 @@ use crate::out::harmless;
 use crate::transfer::attendant::Attendant;
 use crate::transfer::checks;
 use crate::transfer::meter::Meter;
+use crate::transfer::pause;
 
 /// Time between two looks at the board.
 pub(super) const TICK: Duration = Duration::from_millis(100);

@@ -44,17 +44,19 @@ mod verify;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
+use coreline_text::figures::count;
 use coreline_wire::message::import::CLIENT_ID;
 
 use self::migration::Migration;
 use self::registry::Follower;
-use self::survey::{Clusters, Selection};
+use self::survey::Clusters;
 use self::trouble::{OnSide, Outcome, Trouble};
 use crate::client::{Cluster, Partition, Settings};
 use crate::failure::Failure;
 use crate::moment::parse_duration;
 use crate::out::{Out, harmless};
 use crate::remote::{Remote, Session, Source};
+use crate::transfer::selection::Selection;
 
 const CUTOVER: &str = "Cutover";
 
@@ -171,7 +173,7 @@ fn carry_out(args: &MigrateArgs, selection: Selection, from: Settings, mut targe
     let is_reading = args.verify && !args.once && !args.cutover;
     plan::check_rights(args, &mut clusters, is_reading)?;
     let survey = clusters.survey()?;
-    clusters.selection.check(&survey)?;
+    survey.check(&clusters.selection)?;
     for name in &survey.replaced {
         note!("topic '{}' is left alone: it was cut over, and the target has shrunk it or made it anew since", harmless(name));
     }
@@ -216,17 +218,8 @@ fn conclude(out: &mut Out, status: &str, topics: &[String], sentence: &str) -> O
     out.flush().map_err(Trouble::from)
 }
 
-fn count(number: usize, noun: &str) -> String {
-    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
-}
-
 fn named((topic, index): &Partition) -> String {
     format!("topic '{topic}' partition {index}")
-}
-
-#[allow(clippy::disallowed_methods)] // A command's thread, not a shard.
-fn pause(time: Duration) {
-    std::thread::sleep(time);
 }
 
 fn parse_rate(text: &str) -> Result<u64, String> {

@@ -15,12 +15,10 @@ use crate::client::groups::Listed;
 use crate::client::metadata::Metadata;
 use crate::client::offsets::{EARLIEST, LATEST};
 use crate::client::{ClientError, Cluster, Partition};
-use crate::config::rows::{self, Resource};
 use crate::transfer::AT_ONCE;
 use crate::transfer::groups::queues;
-use crate::transfer::groups::{self, Group, Groups};
+use crate::transfer::groups::{self, Group, Groups, METADATA_LIMIT};
 
-const METADATA_LIMIT: &str = "offset.metadata.max.bytes";
 /// Of a fetch that only looks at the first batches.
 const SAMPLE_BYTES: usize = 256 << 10;
 
@@ -39,13 +37,10 @@ pub(super) fn of_groups(clusters: &mut Clusters, survey: &Survey, wanted: &Group
         found.push(format!("group '{name}' is a share group, and the target has none; turn on its feature share.version"));
     }
 
-    let Some(broker) = survey.target.brokers.first().filter(|_| !wanted.is_empty()) else { return Ok(found) };
-    let rows = rows::describe(target, &Resource::Broker(broker.id), Some(&[METADATA_LIMIT.to_owned()])).on_target()?;
-    let limit = rows.iter().find_map(|row| row.value.as_ref()?.parse::<usize>().ok()).unwrap_or(usize::MAX);
+    let limit = if wanted.is_empty() { usize::MAX } else { groups::metadata_limit(target).on_target()?.0 };
     for (name, group) in wanted {
-        // Brokers count UTF-16 units, as Java does.
-        let lengths = group.offsets().map(|at| at.metadata.encode_utf16().count());
-        if let Some(longest) = lengths.max().filter(|longest| *longest > limit) {
+        let longest = groups::longest_metadata(group.offsets());
+        if longest > limit {
             found.push(format!(
                 "group '{name}' has committed metadata of {longest} characters; raise the target's {METADATA_LIMIT} from {limit}"
             ));

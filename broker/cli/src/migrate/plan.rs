@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use coreline_text::figures::count;
 use coreline_text::order::IntoTree;
 use coreline_wire::ErrorCode;
 use coreline_wire::acl::{Operation, ResourceType};
@@ -13,7 +14,7 @@ use super::memo::Memo;
 use super::rule_sync::{Outlook, Wave};
 use super::survey::{Clusters, Survey, id_of, partitions};
 use super::trouble::{OnSide, Outcome, Trouble};
-use super::{MigrateArgs, count, fence, obstacles, protection};
+use super::{MigrateArgs, fence, obstacles, protection};
 use crate::client::metadata::{Topic, Topics};
 use crate::client::{ClientError, Cluster, To};
 use crate::moment::show_bytes;
@@ -23,6 +24,7 @@ use crate::transfer::checks::{self, Sizes};
 use crate::transfer::groups::queues;
 use crate::transfer::rules::changes::RuleChange;
 use crate::transfer::settings::{self, Defaults, Values};
+use crate::transfer::some_of;
 use crate::transfer::{groups, rules, tiering};
 
 /// Each broker of the source hands out producer ids from a block of its own, so others may be this far ahead of a fresh one.
@@ -78,7 +80,8 @@ pub(super) fn check_rights(args: &MigrateArgs, clusters: &mut Clusters, is_readi
     if !clusters.source.supports::<ListTransactionsRequest>(&To::Any).on_source()? {
         return Err(Trouble::failed("the source cannot list its transactions; it must be Kafka 3.0 or later"));
     }
-    let topics = (!args.topic.is_empty() && !args.topic.iter().any(|name| name.contains(['*', '?']))).then_some(&args.topic[..]);
+    let asked = clusters.selection.asked();
+    let topics = (!asked.is_empty() && !asked.iter().any(|name| name.contains(['*', '?']))).then_some(&asked[..]);
     let to_fence = args.fence.map(|_| (ResourceType::Cluster, Operation::Alter));
     checks::rights(&mut clusters.source, "the source", &[checks::TO_READ, to_fence.as_slice()].concat(), topics)?;
     let to_compare = [(ResourceType::Cluster, Operation::Alter), (ResourceType::Topic, Operation::Read)];
@@ -194,7 +197,7 @@ impl Plan {
             topics.push(new);
         }
         self.unsupported.extend(unsupported.iter().map(|(setting, topics)| format!("the setting {setting} of {}", topics.join(", "))));
-        let warning = |(why, names): (&String, &Vec<&str>)| format!("acks=all promises less in {}: {why}", crate::backup::some_of(names));
+        let warning = |(why, names): (&String, &Vec<&str>)| format!("acks=all promises less in {}: {why}", some_of(names));
         self.warnings.extend(weaker.iter().map(warning));
         Ok(topics)
     }

@@ -1,7 +1,9 @@
 //! Finds out whether a cutover would show everybody the topics that the source protects.
 
+use coreline_text::figures::count;
+
+use super::MigrateArgs;
 use super::trouble::{OnSide, Outcome};
-use super::{MigrateArgs, count};
 use crate::client::{ClientError, Cluster};
 use crate::transfer::rules::changes::RuleChange;
 use crate::transfer::rules::protection::Guard;

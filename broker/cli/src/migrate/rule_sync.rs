@@ -1,12 +1,13 @@
 //! Reads what a `RulePlan` needs from both clusters, and carries the plan out. A dry run makes its plan by the same function.
 
+use coreline_text::figures::count;
 use coreline_text::order::IntoTree;
 use coreline_wire::acl::ResourceType;
 
 use super::ledger::{self, Ledger};
 use super::survey::{Clusters, Survey};
 use super::trouble::{OnSide, Outcome, Trouble};
-use super::{MigrateArgs, count, fence, obstacles};
+use super::{MigrateArgs, fence, obstacles};
 use crate::client::{ClientError, Cluster};
 use crate::transfer::groups;
 use crate::transfer::rules::changes::{self, Rule};

@@ -12,49 +12,13 @@ use super::named;
 use super::trouble::{OnSide, Outcome, Trouble};
 use crate::client::metadata::{Metadata, Topic, Topics};
 use crate::client::{ClientError, Cluster, Partition, Settings};
-use crate::failure::Failure;
-use crate::pattern::Pattern;
+use crate::transfer::selection::Selection;
 
 /// The closed topics of a migration name their source by this and its cluster id.
 pub(super) const LABEL: &str = "migration from cluster ";
 
 /// Kafka keeps the state of tiered storage here, and does not mark it as internal.
 const TIERING_TOPIC: &str = "__remote_log_metadata";
-
-/// The topics that the user has chosen.
-pub(super) struct Selection {
-    only: Vec<Pattern>,
-    except: Vec<Pattern>,
-}
-
-impl Selection {
-    pub(super) fn new(only: &[String], except: &[String]) -> Result<Selection, Failure> {
-        Ok(Selection { only: Pattern::parse_all(only, false)?, except: Pattern::parse_all(except, false)? })
-    }
-
-    pub(super) fn has(&self, topic: &str) -> bool {
-        (self.only.is_empty() || self.only.iter().any(|one| one.fits(topic))) && !self.except.iter().any(|one| one.fits(topic))
-    }
-
-    pub(super) fn is_all(&self) -> bool {
-        self.only.is_empty() && self.except.is_empty()
-    }
-
-    fn names(&self, topic: &str) -> bool {
-        self.only.iter().any(|one| one.text() == topic)
-    }
-
-    /// Fails for a name that is most likely mistyped.
-    pub(super) fn check(&self, survey: &Survey) -> Outcome<()> {
-        let names =
-            survey.copied.iter().chain(&survey.opened).map(|topic| &topic.name).chain(survey.refused.keys()).chain(&survey.replaced);
-        match self.only.iter().find(|pattern| !names.clone().any(|name| pattern.fits(name))) {
-            Some(pattern) => Err(Trouble::failed(format!("the source has no topic '{}' to copy", pattern.text()))),
-            None if names.count() == 0 => Err(Trouble::failed("the source has no topic to copy")),
-            None => Ok(()),
-        }
-    }
-}
 
 /// The connections of the command's main thread.
 pub(super) struct Clusters {
@@ -111,7 +75,7 @@ impl Survey {
         let ids: BTreeMap<_, _> = target.topics.iter().map(|topic| (&topic.name, topic.id)).into_tree();
         for topic in source.topics.iter().filter(|topic| !topic.internal && selection.has(&topic.name)) {
             let name = &topic.name;
-            if name == TIERING_TOPIC && !selection.names(name) && !closed.contains_key(name) {
+            if name == TIERING_TOPIC && !selection.asked().contains(name) && !closed.contains_key(name) {
                 continue;
             }
             // A shrink closes the topic for a while, and gives it a new id.
@@ -149,6 +113,17 @@ impl Survey {
             survey.refused.insert(name.clone(), why);
         }
         Ok(Survey { source, target, closed, ..survey })
+    }
+
+    /// Fails for a name that is most likely mistyped.
+    pub(super) fn check(&self, selection: &Selection) -> Outcome<()> {
+        let names = self.copied.iter().chain(&self.opened).map(|topic| &topic.name).chain(self.refused.keys()).chain(&self.replaced);
+        let names = Vec::from_iter(names.cloned());
+        match selection.unmatched(&names) {
+            Some(pattern) => Err(Trouble::failed(format!("the source has no topic '{pattern}' to copy"))),
+            None if names.is_empty() => Err(Trouble::failed("the source has no topic to copy")),
+            None => Ok(()),
+        }
     }
 
     /// The names of the copied topics, sorted.

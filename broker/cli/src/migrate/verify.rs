@@ -11,13 +11,14 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use coreline_text::figures::count;
 use coreline_text::order::IntoTree;
 use coreline_wire::ErrorCode;
 use coreline_wire::record::Batches;
 
 use super::survey::{Clusters, Offsets, Survey, offsets, partitions};
 use super::trouble::{OnSide, Outcome, Trouble};
-use super::{conclude, count, named, pause};
+use super::{conclude, named};
 use crate::client::batches::Position;
 use crate::client::fetch::{Fetcher, OutOfRange, PollError, Reading};
 use crate::client::metadata::Topic;
@@ -31,6 +32,7 @@ use crate::transfer::checks;
 use crate::transfer::compaction::Batch;
 use crate::transfer::compaction::last_values::{KEYS_MAX, LastValues, SIDES};
 use crate::transfer::meter::Meter;
+use crate::transfer::pause;
 use crate::transfer::settings::{self, Settings};
 
 /// How long a target that is behind may stand still.

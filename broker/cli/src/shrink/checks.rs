@@ -7,14 +7,14 @@ use coreline_wire::ErrorCode;
 use coreline_wire::acl::{Operation, ResourceType};
 
 use super::GroupOffsets;
-use crate::client::metadata::{Topic, Topics};
+use crate::client::metadata::Topic;
 use crate::client::{ClientError, Cluster};
 use crate::config::rows::{self, Resource};
 use crate::moment::show_bytes;
 use crate::out::list;
 use crate::transfer::checks::Right;
 use crate::transfer::groups::open_offsets;
-use crate::transfer::groups::{self, Groups};
+use crate::transfer::groups::{self, Groups, METADATA_LIMIT};
 use crate::transfer::tiering;
 
 /// A group that the user cannot see would be overlooked.
@@ -102,23 +102,16 @@ pub(super) fn replicas(topic: &Topic, terms: &Terms) -> Result<(), String> {
 
 /// A sentence if a coordinator would refuse the metadata of a moved offset, because its limit was lowered since the commit.
 pub(super) fn offset_metadata(cluster: &mut Cluster, groups: &[GroupOffsets]) -> Result<Option<String>, ClientError> {
-    const LIMIT: &str = "offset.metadata.max.bytes";
-    // Despite the name of the setting, brokers count UTF-16 units.
-    let longest = |group: &GroupOffsets| group.offsets.values().map(|at| at.metadata.encode_utf16().count()).max().unwrap_or(0);
+    let longest = |group: &GroupOffsets| groups::longest_metadata(group.offsets.values());
     let Some(group) = groups.iter().max_by_key(|group| longest(group)).filter(|group| longest(group) > 0) else { return Ok(None) };
-    for node in cluster.retry(|cluster| cluster.metadata(Topics::None))?.brokers {
-        let settings = match rows::describe(cluster, &Resource::Broker(node.id), Some(&[LIMIT.to_owned()])) {
-            // A shrink does not need the right to read the settings of brokers.
-            Err(ClientError::Kafka { code: ErrorCode::ClusterAuthorizationFailed, .. }) => return Ok(None),
-            settings => settings?,
-        };
-        let limit = settings.iter().find(|row| row.name == LIMIT).and_then(|row| row.value.as_ref()?.parse::<usize>().ok());
-        if let Some(limit) = limit.filter(|limit| *limit < longest(group)) {
-            let what = format!("group '{}' has an offset with {} characters of metadata", group.name, longest(group));
-            return Ok(Some(format!("{what}, which node {} would refuse to store again; raise its {LIMIT}={limit} first", node.id)));
-        }
-    }
-    Ok(None)
+    let (limit, node) = match groups::metadata_limit(cluster) {
+        // A shrink does not need the right to read the settings of brokers.
+        Err(ClientError::Kafka { code: ErrorCode::ClusterAuthorizationFailed, .. }) => return Ok(None),
+        lowest => lowest?,
+    };
+    let what = format!("group '{}' has an offset with {} characters of metadata", group.name, longest(group));
+    let why = format!("{what}, which node {node} would refuse to store again; raise its {METADATA_LIMIT}={limit} first");
+    Ok((limit < longest(group)).then_some(why))
 }
 
 /// A sentence that names those of these share groups that have members, if any has. Their offsets cannot be set.

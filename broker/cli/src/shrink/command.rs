@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
+use coreline_text::figures::count;
 use coreline_wire::TopicId;
 use coreline_wire::message::import::{CLIENT_ID, ClosedTopic, Control, Purpose};
 
@@ -18,7 +19,6 @@ use crate::failure::Failure;
 use crate::moment::show_bytes;
 use crate::out::harmless;
 use crate::remote::{Remote, Session};
-use crate::topic::show::count;
 use crate::transfer;
 use crate::transfer::groups::queues;
 

@@ -15,6 +15,7 @@ use crate::moment::show_bytes;
 use crate::remote::Session;
 use crate::transfer::groups::{self, Group};
 use crate::transfer::meter::Meter;
+use crate::transfer::pause;
 
 /// Pause after a passing fault.
 const RETRY: Duration = Duration::from_millis(200);
@@ -60,8 +61,7 @@ impl Connection {
                 Err(Fault::Passing(why)) if has_time && !self.session.stop.is_raised() => self.meter.say(&format!("trying again: {why}")),
                 Err(Fault::Passing(why) | Fault::Lasting(why)) => return Err(why),
             }
-            #[allow(clippy::disallowed_methods)] // A program of one thread, not a shard.
-            std::thread::sleep(RETRY);
+            pause(RETRY);
             // A node may be back at another address. If the cluster does not answer, the step says so.
             self.session.cluster.forget_routes();
             let _ = self.session.cluster.metadata(Topics::None);

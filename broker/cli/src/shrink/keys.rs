@@ -10,13 +10,14 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
+use coreline_text::figures::count;
 use coreline_wire::TopicId;
 
 use super::plan::Log;
 use crate::client::partitioner::murmur2;
 use crate::planted::Fault;
-use crate::topic::show::count;
 use crate::transfer::compaction::fingerprint;
+use crate::transfer::refusal;
 
 /// Most keys in the table, which then takes about 150 MB. More keys take further passes over the records.
 pub(super) const TABLE_KEYS_MAX: usize = 4_000_000;

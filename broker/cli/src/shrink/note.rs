@@ -5,6 +5,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use coreline_text::figures::count;
 use coreline_wire::TopicId;
 use coreline_wire::message::import::{ALL_TEXT_BYTES_MAX, ClosedTopic, Purpose, TEXT_BYTES_MAX};
 use coreline_wire::record::Compression;
@@ -12,7 +13,6 @@ use coreline_wire::record::compression::{compress, decompress};
 
 use super::Plan;
 use crate::moment::show_bytes;
-use crate::topic::show::count;
 
 const PACKED: &str = "zstd:";
 /// Longest JSON of a packed plan. A longer one is neither written nor read.

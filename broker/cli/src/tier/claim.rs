@@ -9,11 +9,11 @@ use coreline_tier::report::Question;
 use coreline_view::tier::status::TierStatus;
 
 use super::reports::{self, NO_TIERING, Reports};
-use crate::backup::some_of;
 use crate::client::To;
 use crate::failure::Failure;
 use crate::out::harmless;
 use crate::remote::Session;
+use crate::transfer::some_of;
 
 #[derive(Args, Debug)]
 pub(super) struct Claim {

@@ -18,7 +18,7 @@ use super::inventory::{Inventory, StoredLog, StoredTopic};
 use super::reports::Reports;
 use super::size;
 use super::store::Service;
-use crate::backup::{Choice, some_of};
+use crate::backup::Choice;
 use crate::client::metadata::Topics;
 use crate::client::offsets::LATEST;
 use crate::client::{Cluster, Partition};
@@ -29,8 +29,10 @@ use crate::remote::{Remote, Session};
 use crate::transfer::capacity::{self, Share};
 use crate::transfer::import::Importer;
 use crate::transfer::meter::Meter;
+use crate::transfer::refusal;
 use crate::transfer::restore::{Restoring, connect};
 use crate::transfer::settings::{self, Defaults};
+use crate::transfer::some_of;
 use crate::transfer::{checks, rules, tiering};
 
 #[derive(Args, Debug)]
@@ -133,8 +135,9 @@ fn choose(args: &Restore, library: &Library) -> Result<Vec<Chosen>, Failure> {
     if let Some(unused) = args.tiers.iter().find(|tier| !topics.iter().any(|topic| topic.tier == **tier)) {
         return Err(Failure::Failed(format!("{store} has no tier {unused}; --list shows them")));
     }
-    let is_chosen = args.choice.filter(&Vec::from_iter(topics.iter().map(|topic| topic.context.topic.clone())), &store)?;
-    topics.retain(|topic| is_chosen(&topic.context.topic) && (args.tiers.is_empty() || args.tiers.contains(&topic.tier)));
+    let selection = args.choice.selection()?;
+    selection.check(&Vec::from_iter(topics.iter().map(|topic| topic.context.topic.clone())), &store)?;
+    topics.retain(|topic| selection.has(&topic.context.topic) && (args.tiers.is_empty() || args.tiers.contains(&topic.tier)));
     for topic in topics.extract_if(.., |topic| topic.is_deleted && !args.list && args.tiers.is_empty()) {
         note!("topic {} was deleted and is left out; --tier {} restores it", some_of(&[&topic.context.topic]), topic.tier);
     }
@@ -373,8 +376,9 @@ fn cancel(args: &Restore, session: &mut Session) -> Result<(), Failure> {
     match &args.name {
         Some(name) => names.retain(|own| own == name),
         None => {
-            let is_chosen = args.choice.filter(&names, "the unfinished restore")?;
-            names.retain(|name| is_chosen(name));
+            let selection = args.choice.selection()?;
+            selection.check(&names, "the unfinished restore")?;
+            names.retain(|name| selection.has(name));
         }
     }
     let has_tier = |topic: &ClosedTopic| args.tiers.is_empty() || args.tiers.iter().any(|id| topic.state.source.contains(&id.to_string()));
@@ -394,10 +398,6 @@ fn cancel(args: &Restore, session: &mut Session) -> Result<(), Failure> {
 
 fn is_restore(topic: &ClosedTopic) -> bool {
     topic.state.source.starts_with(TIER_RESTORE_SOURCE)
-}
-
-fn refusal(why: String) -> Failure {
-    Failure::Failed(format!("nothing was changed, because {why}"))
 }
 
 impl Chosen {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
+use std::time::Duration;
 
 use clap::Args;
 use coreline_tier::Flaw;
@@ -12,9 +13,9 @@ use coreline_tier::name::Folder;
 use coreline_tier::objects::{Address, Addressing, Objects};
 use coreline_wire::ids::Offset;
 
-use crate::backup::sleep;
 use crate::embed::hosted;
 use crate::failure::Failure;
+use crate::transfer::pause;
 
 /// The pauses between tries.
 const PAUSES_MS: [u64; 3] = [100, 400, 1500];
@@ -103,7 +104,7 @@ impl Objects for ReadOnly {
 fn with_retries<T>(request: impl Fn() -> io::Result<T>) -> io::Result<T> {
     for pause_ms in PAUSES_MS {
         match request() {
-            Err(error) if !matches!(error.kind(), ErrorKind::NotFound | ErrorKind::UnexpectedEof) => sleep(pause_ms),
+            Err(error) if !matches!(error.kind(), ErrorKind::NotFound | ErrorKind::UnexpectedEof) => pause(Duration::from_millis(pause_ms)),
             answer => return answer,
         }
     }

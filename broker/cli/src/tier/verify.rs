@@ -22,12 +22,13 @@ use serde::Serialize;
 use super::reports::{self, Reports};
 use super::size;
 use super::store::{Listing, Service, check_pack};
-use crate::backup::{Choice, some_of};
+use crate::backup::Choice;
 use crate::client::To;
 use crate::failure::Failure;
 use crate::out::{Out, harmless};
 use crate::remote::Session;
 use crate::transfer::meter::Meter;
+use crate::transfer::some_of;
 
 #[derive(Args, Debug)]
 pub(super) struct Verify {
@@ -76,10 +77,11 @@ pub(super) fn run(args: &Verify, session: &mut Session) -> Result<(), Failure> {
     let reports = Reports::gather(&mut session.cluster)?;
     let library = open(args, &reports)?;
     let known = reports.topics();
-    let is_chosen = args.choice.filter(&Vec::from_iter(known.keys().cloned()), "the cluster's tiered storage")?;
-    let chosen = Vec::from_iter(known.values().filter(|topic| is_chosen(&topic.name)));
+    let selection = args.choice.selection()?;
+    selection.check(&Vec::from_iter(known.keys().cloned()), "the cluster's tiered storage")?;
+    let chosen = Vec::from_iter(known.values().filter(|topic| selection.has(&topic.name)));
     let cannot_tell = |flaw: Flaw| Failure::Failed(format!("cannot tell whether the store is sound: {flaw}"));
-    let listing = list(&library, &chosen, args.choice.is_all()).map_err(cannot_tell)?;
+    let listing = list(&library, &chosen, selection.is_all()).map_err(cannot_tell)?;
     let lacks_marker = check_marker(&library, &chosen, &listing).map_err(cannot_tell)?;
 
     let mut findings = Findings { store: library.url(), ..Findings::default() };

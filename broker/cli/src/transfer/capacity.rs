@@ -11,6 +11,7 @@ use crate::client::Cluster;
 use crate::client::metadata::Topics;
 use crate::config::rows::{self, Resource};
 use crate::failure::Failure;
+use crate::transfer::refusal;
 
 /// The default of `cluster.max.partitions`. A test keeps it equal to the controller's.
 pub const PARTITIONS_MAX: usize = 1_000_000;
@@ -36,7 +37,7 @@ pub(crate) fn check(target: &mut Cluster, wanted: Shares) -> Result<(), Failure>
         |topic: &ClosedTopic| Share { partitions: topic.leaders.len(), text_bytes: topic.state.source.len() + topic.state.note.len() };
     present.extend(target.import_control(&Control::List)?.topics.iter().map(|topic| (topic.name.clone(), share(topic))));
     let most = limit(target, "cluster.max.partitions").unwrap_or(PARTITIONS_MAX);
-    excess(present, wanted, most).map_or(Ok(()), |why| Err(Failure::Failed(format!("nothing was changed, because {why}"))))
+    excess(present, wanted, most).map_or(Ok(()), |why| Err(refusal(why)))
 }
 
 /// A limit that all nodes have alike. `None` if the user may not read settings, or the release has no such setting.

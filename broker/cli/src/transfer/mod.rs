@@ -27,10 +27,15 @@ pub(crate) mod import;
 pub(crate) mod meter;
 pub(crate) mod restore;
 pub(crate) mod rules;
+pub(crate) mod selection;
 pub(crate) mod settings;
 pub(crate) mod tiering;
 
-pub(crate) use coreline_status::health::RESTORE_SOURCE;
+use std::time::Duration;
+
+use crate::failure::Failure;
+use crate::out::quoted;
+
 /// A name of a topic, group or transactional id that nobody uses. Questions about it reveal defaults and rights.
 pub(crate) const UNUSED_NAME: &str = "-coreline-unused-name";
 /// Topics, groups or other names in one request.
@@ -43,4 +48,21 @@ pub(crate) enum Mode {
     Add,
     /// They are removed.
     Mirror,
+}
+
+/// The failure of a check that comes before the first change.
+pub(crate) fn refusal(why: String) -> Failure {
+    Failure::Failed(format!("nothing was changed, because {why}"))
+}
+
+/// The first few of many names.
+pub(crate) fn some_of<T: AsRef<str>>(names: &[T]) -> String {
+    const SHOWN: usize = 10;
+    let more = (names.len() > SHOWN).then(|| format!("and {} more", names.len() - SHOWN));
+    names.iter().take(SHOWN).map(|name| quoted(name.as_ref())).chain(more).collect::<Vec<_>>().join(", ")
+}
+
+#[allow(clippy::disallowed_methods)] // A command's thread, not a shard.
+pub(crate) fn pause(time: Duration) {
+    std::thread::sleep(time);
 }

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::{UNUSED_NAME, tiering};
 use crate::client::{ClientError, Cluster, To, text, topic_name};
 use crate::config::rows::{self, Change, Resource};
+use crate::transfer::refusal;
 
 /// They name brokers of the source.
 const OF_PLACEMENT: [&str; 2] = ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];

@@ -18,12 +18,16 @@ use self::finished_jobs::Finished;
 use crate::client::groups::Listed;
 use crate::client::metadata::Topics;
 use crate::client::{ClientError, Cluster, To, text, topic_name};
+use crate::config::rows::{self, Resource};
 use crate::transfer::AT_ONCE;
 
 /// About so many bytes of one group's offsets are written in one request. Its coordinator stores them as one batch.
 const WRITE_BYTES_MAX: usize = 256 << 10;
 /// What an offset takes in that batch beside its texts, with room to spare.
 const OFFSET_BYTES: usize = 128;
+
+/// The broker setting that limits the metadata of a committed offset.
+pub(crate) const METADATA_LIMIT: &str = "offset.metadata.max.bytes";
 
 /// Groups by name.
 pub(crate) type Groups = BTreeMap<String, Group>;
@@ -170,6 +174,22 @@ fn coordinators(cluster: &mut Cluster) -> Result<Vec<(i32, i32)>, ClientError> {
         true => Err(ClientError::kafka(ErrorCode::CoordinatorNotAvailable.code(), None, "the list of groups".into())),
         false => Ok(leaders),
     }
+}
+
+/// The lowest [`METADATA_LIMIT`], and the first node that has it. Any node can become a group's coordinator.
+pub(crate) fn metadata_limit(cluster: &mut Cluster) -> Result<(usize, i32), ClientError> {
+    let mut lowest = (usize::MAX, -1);
+    for node in cluster.retry(|cluster| cluster.metadata(Topics::None))?.brokers {
+        let rows = rows::describe(cluster, &Resource::Broker(node.id), Some(&[METADATA_LIMIT.to_owned()]))?;
+        let limit = rows.iter().find(|row| row.name == METADATA_LIMIT).and_then(|row| row.value.as_ref()?.parse::<usize>().ok());
+        lowest = limit.map_or(lowest, |limit| lowest.min((limit, node.id)));
+    }
+    Ok(lowest)
+}
+
+/// The longest metadata of these offsets. Despite the name of the limit, brokers count UTF-16 units, as Java does.
+pub(crate) fn longest_metadata<'a>(offsets: impl Iterator<Item = &'a Offset>) -> usize {
+    offsets.map(|at| at.metadata.encode_utf16().count()).max().unwrap_or(0)
 }
 
 /// A group or topic that was deleted since the listing has no offsets.

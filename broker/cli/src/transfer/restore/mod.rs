@@ -5,10 +5,10 @@ pub(crate) mod retired_producers;
 use clap::Args;
 use coreline_wire::message::import::CLIENT_ID;
 
-use crate::backup::some_of;
 use crate::client::{Cluster, Settings};
 use crate::failure::Failure;
 use crate::remote::{Remote, Session};
+use crate::transfer::some_of;
 
 /// The options of both commands.
 #[derive(Args, Debug)]

@@ -8,9 +8,9 @@ use serde::{Deserialize, Serialize};
 
 use super::changes::{Rule, RuleChange};
 use crate::acl::rights;
-use crate::backup::some_of;
 use crate::client::{ClientError, Cluster};
 use crate::transfer::rules::{self, Rules};
+use crate::transfer::some_of;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Protection {
