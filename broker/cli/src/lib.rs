@@ -11,8 +11,8 @@
 //! | `embed/` | running a command for the web console |
 //! | `out` | output |
 //! | `template/`, `record_input`, `console_property` | parsing and printing of records and their formats |
-//! | `pattern`, `kafka_words` | name patterns and options of Kafka's own tools |
 //! | `input`, `csv` | the input of `produce`; rows and fields of CSV |
+//! | `kafka_words` | options of Kafka's own tools |
 //! | `topic/`, `group/`, `transaction/`, `offsets/`, `config/`, `quota`, `acl/`, `cluster/`, `produce/`, `consume/` | the commands |
 //! | `user`, `token`, `password`, `local` | users and tokens, their secrets, and the operator socket |
 //! | `transfer/`, `migrate/` | what commands that copy a cluster's data share; moving from another cluster |
@@ -53,7 +53,6 @@ mod offsets;
 pub mod out;
 mod outcome;
 mod password;
-mod pattern;
 mod planted;
 mod produce;
 mod profile;
@@ -83,7 +82,7 @@ pub use coreline_view::{coding, decode, failure, now_ms, partition_list, record_
 use clap::Subcommand;
 use coreline_client as client;
 use coreline_view::notes::notify;
-use coreline_view::{moment, range};
+use coreline_view::{moment, pattern, range};
 
 use crate::client::metadata::Topic;
 use crate::client::{Partition, client_config};
@@ -93,7 +92,6 @@ pub use config::{command as config_command, rows as config_rows};
 use failure::Failure;
 pub use remote::Remote;
 pub use transfer::capacity::PARTITIONS_MAX;
-pub use transfer::meter::Meter;
 
 /// A command that connects to a cluster.
 #[derive(Subcommand, Debug)]

@@ -150,46 +150,6 @@ pub fn or_dash<T: std::fmt::Display>(value: Option<T>) -> String {
     value.map_or_else(|| "-".to_string(), |v| v.to_string())
 }
 
-/// Progress of a long operation: one line on standard error that is rewritten, only on a terminal.
-pub struct Progress {
-    terminal: bool,
-    shown: bool,
-    next: std::time::Instant,
-}
-
-impl Progress {
-    /// Shows nothing yet, and never anything if other output goes to the same terminal.
-    pub fn new(shared: bool) -> Progress {
-        Progress {
-            terminal: std::io::stderr().is_terminal() && !shared && !crate::embed::hosted::is_active(),
-            shown: false,
-            next: std::time::Instant::now() + std::time::Duration::from_secs(1),
-        }
-    }
-
-    /// Shows this text, at most a few times per second.
-    pub fn show(&mut self, text: impl FnOnce() -> String) {
-        if self.terminal && std::time::Instant::now() >= self.next {
-            self.next = std::time::Instant::now() + std::time::Duration::from_millis(200);
-            self.shown = true;
-            let _ = write!(std::io::stderr(), "\r\x1b[K{}", text());
-        }
-    }
-
-    /// Removes the line.
-    pub fn end(&mut self) {
-        if std::mem::take(&mut self.shown) {
-            let _ = write!(std::io::stderr(), "\r\x1b[K");
-        }
-    }
-}
-
-impl Drop for Progress {
-    fn drop(&mut self) {
-        self.end();
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

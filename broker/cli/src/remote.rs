@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use clap::Args;
 use coreline_http::Registry;
+use coreline_view::interrupt;
 
 use crate::client::security::{PROTOCOL, SecurityProperties};
 use crate::client::{Cluster, Security, Settings, Stop, address, sasl};
@@ -261,19 +262,12 @@ impl Session {
         if hosted::is_active() {
             return Ok(());
         }
-        let (raised, number) = self.stop.flags();
-        for signal in [signal_hook::consts::SIGINT, signal_hook::consts::SIGTERM] {
-            let armed = signal_hook::flag::register_conditional_shutdown(signal, 128 + signal, Arc::clone(&raised));
-            let named = armed.and_then(|_| signal_hook::flag::register_usize(signal, Arc::clone(&number), signal as usize));
-            let set = named.and_then(|_| signal_hook::flag::register(signal, Arc::clone(&raised)));
-            set.map_err(|error| Failure::Failed(format!("cannot handle Ctrl-C: {error}")))?;
-        }
-        Ok(())
+        interrupt::catch(&self.stop)
     }
 
     /// The error for an interruption by a signal; `so_far` describes what was done.
     pub(crate) fn interrupted(&self, so_far: String) -> Failure {
-        Failure::Interrupted { signal: self.stop.signal().unwrap_or(signal_hook::consts::SIGINT), so_far }
+        interrupt::failure(&self.stop, so_far)
     }
 }
 

@@ -102,6 +102,11 @@ impl Cluster {
         Cluster { settings, connections: BTreeMap::new(), nodes, controller: None, leaders, coordinators: BTreeMap::new() }
     }
 
+    /// What ends its waits early.
+    pub fn stop(&self) -> &super::Stop {
+        &self.settings.stop
+    }
+
     /// Whether it is reached through the operator socket.
     pub fn is_local(&self) -> bool {
         self.settings.security.local.is_some()

@@ -64,6 +64,7 @@ const CRATE_TABLE: &[(&str, &[&str])] = &[
             "http",
             "tier",
             "status",
+            "view",
             "cli",
             "console",
             "schema",

@@ -10,6 +10,7 @@
 //! | `schema/` | schemas and exports of registries in files |
 //! | `moment`, `range`, `coding` | parsing and printing of times, offsets and bytes |
 //! | `failure`, `notes` | errors with advice, and remarks beside the output |
+//! | `pattern`, `meter`, `interrupt` | what all tools need: patterns of names, the progress line, and Ctrl-C |
 
 pub mod cluster;
 pub mod coding;
@@ -17,9 +18,12 @@ pub mod decode;
 pub mod embed;
 pub mod failure;
 pub mod group;
+pub mod interrupt;
 pub mod latency;
+pub mod meter;
 pub mod moment;
 pub mod notes;
+pub mod pattern;
 pub mod quota;
 pub mod range;
 pub mod record_json;

@@ -21,6 +21,11 @@ pub fn notify(text: &str) {
     note(harmless(text));
 }
 
+/// Whether a program runs the command, so that nothing of it belongs on standard error.
+pub(crate) fn are_kept() -> bool {
+    KEPT.with_borrow(Option::is_some)
+}
+
 /// Does the work, and returns the notes of this thread instead of printing them.
 pub fn kept_during<T>(work: impl FnOnce() -> T) -> (T, Vec<String>) {
     KEPT.set(Some(Vec::new()));

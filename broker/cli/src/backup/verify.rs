@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use clap::Args;
 use coreline_text::order::IntoTree;
 use coreline_tier::pack;
+use coreline_view::meter::Meter;
 
 use super::Summary;
 use super::catalog::Catalog;
@@ -13,7 +14,6 @@ use super::manifest::{Cursors, Manifest};
 use super::store::PlaceArgs;
 use crate::failure::Failure;
 use crate::out::{Out, harmless, list};
-use crate::transfer::meter::Meter;
 use crate::transfer::some_of;
 
 #[derive(Args, Debug)]

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::time::Instant;
 
 use coreline_text::order::IntoTree;
+use coreline_view::meter::Progress;
 
 use crate::client::fetch::{Fetcher, OutOfRange, PollError, Reading};
 use crate::client::records::Want;
 use crate::client::{ClientError, Partition};
 use crate::consume::{End, Plan, Printer};
 use crate::failure::Failure;
-use crate::out::Progress;
 use crate::range::{Point, bounds, resolve};
 use crate::remote::Session;
 

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use coreline_text::order::IntoTree;
+use coreline_view::meter::Meter;
 use coreline_wire::message::import::{Begin, Producers, Run};
 
 use super::copier::Copier;
@@ -21,7 +22,6 @@ use crate::now_ms;
 use crate::out::harmless;
 use crate::transfer::attendant::Attendant;
 use crate::transfer::checks;
-use crate::transfer::meter::Meter;
 use crate::transfer::pause;
 
 /// Time between two looks at the board.

@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use coreline_text::figures::count;
 use coreline_text::order::IntoTree;
+use coreline_view::meter::Meter;
 use coreline_wire::ErrorCode;
 use coreline_wire::record::Batches;
 
@@ -31,7 +32,6 @@ use crate::out::{Out, harmless};
 use crate::transfer::checks;
 use crate::transfer::compaction::Batch;
 use crate::transfer::compaction::last_values::{KEYS_MAX, LastValues, SIDES};
-use crate::transfer::meter::Meter;
 use crate::transfer::pause;
 use crate::transfer::settings::{self, Settings};
 

@@ -10,6 +10,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::time::{Duration, Instant};
 
 use clap::{Args, ValueEnum};
+use coreline_view::meter::Progress;
 use coreline_wire::record::Compression;
 
 use self::encoded::EncodeArgs;
@@ -20,7 +21,6 @@ use crate::client_config::{ClientConfig, Key};
 use crate::console_property;
 use crate::failure::Failure;
 use crate::moment::{parse_time, say_zone};
-use crate::out::Progress;
 use crate::remote::{Remote, Session};
 use crate::template::read::{self, Described, Keys, Reader, Rules};
 use crate::template::table::{Column, Columns};

@@ -4,6 +4,7 @@ use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
+use coreline_view::meter::Meter;
 use coreline_wire::ErrorCode;
 use coreline_wire::message::import::{Control, Imports, LogState, Part, Refusal, Run};
 use kafka_protocol::messages::{FetchRequest, FetchResponse};
@@ -14,7 +15,6 @@ use crate::client::{ClientError, To};
 use crate::moment::show_bytes;
 use crate::remote::Session;
 use crate::transfer::groups::{self, Group};
-use crate::transfer::meter::Meter;
 use crate::transfer::pause;
 
 /// Pause after a passing fault.

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use coreline_tier::library::Library;
 use coreline_tier::name::Folder;
 use coreline_tier::pack;
+use coreline_view::meter::Meter;
 use coreline_wire::ids::{Offset, TopicPartition};
 use coreline_wire::message::import::{LogState, Part};
 use coreline_wire::record::batch::{patch_base_offset, patch_leader_epoch};
@@ -15,7 +16,6 @@ use super::inventory::StoredLog;
 use crate::failure::Failure;
 use crate::remote::Session;
 use crate::transfer::import::Importer;
-use crate::transfer::meter::Meter;
 use crate::transfer::restore::retired_producers;
 
 /// A request is sent once it has so many bytes.

@@ -16,6 +16,7 @@ use coreline_tier::lease::MARKER;
 use coreline_tier::library::Library;
 use coreline_tier::name::{Folder, Id, TIERS};
 use coreline_tier::report::{Question, SUSPECTS_MAX, Suspect, TieredTopic};
+use coreline_view::meter::Meter;
 use coreline_wire::ids::Offset;
 use serde::Serialize;
 
@@ -27,7 +28,6 @@ use crate::client::To;
 use crate::failure::Failure;
 use crate::out::{Out, harmless};
 use crate::remote::Session;
-use crate::transfer::meter::Meter;
 use crate::transfer::some_of;
 
 #[derive(Args, Debug)]

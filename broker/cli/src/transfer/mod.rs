@@ -24,7 +24,6 @@ pub(crate) mod compaction;
 pub(crate) mod expiry;
 pub(crate) mod groups;
 pub(crate) mod import;
-pub(crate) mod meter;
 pub(crate) mod restore;
 pub(crate) mod rules;
 pub(crate) mod selection;

@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::Args;
-use coreline_cli::Meter;
 use coreline_cli::failure::Failure;
 use coreline_cli::out::{Colour, Out};
 use coreline_dataplane::error::judge_storage;
@@ -17,6 +16,7 @@ use coreline_storage::disks::roster::Roster;
 use coreline_storage::io::{OfflineDisk, shared_memory};
 use coreline_storage::repair::{self, Keep, Outcome, Plan};
 use coreline_storage::verify::{self, Fate, Finding, Item, Severity, Visitor};
+use coreline_view::meter::Meter;
 use coreline_wire::ids::TopicPartition;
 use futures_lite::future::block_on;
 use serde::Serialize;

@@ -9,7 +9,7 @@ const EXPRESSION_BYTES_MAX: usize = 1 << 20;
 
 /// A set of names.
 #[derive(Clone, Debug)]
-pub(crate) struct Pattern {
+pub struct Pattern {
     text: String,
     /// `None` for a plain name.
     fits: Option<Regex>,
@@ -17,7 +17,7 @@ pub(crate) struct Pattern {
 
 impl Pattern {
     /// Matches only this name, also if it has `*` or `?`.
-    pub(crate) fn name(text: &str) -> Result<Pattern, Failure> {
+    pub fn name(text: &str) -> Result<Pattern, Failure> {
         if text.is_empty() {
             return Err(Failure::Usage("a name is empty; is a shell variable unset?".into()));
         }
@@ -25,7 +25,7 @@ impl Pattern {
     }
 
     /// Parses a name or a pattern, or a regular expression if `regex` is set.
-    pub(crate) fn parse(text: &str, regex: bool) -> Result<Pattern, Failure> {
+    pub fn parse(text: &str, regex: bool) -> Result<Pattern, Failure> {
         let name = Pattern::name(text)?;
         let expression = match regex {
             true => text.to_string(),
@@ -53,28 +53,28 @@ impl Pattern {
     }
 
     /// Matches all names.
-    pub(crate) fn parse_all(texts: &[String], regex: bool) -> Result<Vec<Pattern>, Failure> {
+    pub fn parse_all(texts: &[String], regex: bool) -> Result<Vec<Pattern>, Failure> {
         texts.iter().map(|text| Pattern::parse(text, regex)).collect()
     }
 
     /// The original text.
-    pub(crate) fn text(&self) -> &str {
+    pub fn text(&self) -> &str {
         &self.text
     }
 
     /// Whether it can match several names.
-    pub(crate) fn is_open(&self) -> bool {
+    pub fn is_open(&self) -> bool {
         self.fits.is_some()
     }
 
     /// Whether this name matches.
-    pub(crate) fn fits(&self, name: &str) -> bool {
+    pub fn fits(&self, name: &str) -> bool {
         self.text == name || self.fits.as_ref().is_some_and(|fits| fits.is_match(name.as_bytes()))
     }
 
     /// Like [`Pattern::fits`], but names that begin with `_`, which belong to the cluster or its tools, match only patterns that also begin
     /// with `_`.
-    pub(crate) fn fits_own(&self, name: &str) -> bool {
+    pub fn fits_own(&self, name: &str) -> bool {
         let hidden = name.starts_with('_') && self.is_open() && !self.text.trim_start_matches('^').starts_with('_');
         !hidden && self.fits(name)
     }

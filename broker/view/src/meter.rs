@@ -1,11 +1,13 @@
 //! `Meter`: the progress of a copy with its rate and the time left. A terminal gets one line that is rewritten, a log a line now and then.
 
 use std::collections::VecDeque;
-use std::io::IsTerminal;
+use std::io::{IsTerminal, Write};
 use std::time::{Duration, Instant};
 
+use coreline_text::visible::harmless;
+
 use crate::moment::show_bytes;
-use crate::out::{Progress, harmless};
+use crate::notes::{are_kept, note};
 
 /// The rate is that of so many seconds.
 const WINDOW_SECONDS: usize = 20;
@@ -50,13 +52,53 @@ impl Meter {
         self.line.show(|| harmless(text));
         if self.log_due.is_some_and(|due| due <= Instant::now()) && self.logged != text {
             (self.log_due, self.logged) = (Some(Instant::now() + LOG_INTERVAL), text.to_owned());
-            note!("{}", harmless(text));
+            note(harmless(text));
         }
     }
 
     /// Removes the line, before other output.
     pub fn end(&mut self) {
         self.line.end();
+    }
+}
+
+/// Progress of a long operation: one line on standard error that is rewritten, only on a terminal.
+pub struct Progress {
+    terminal: bool,
+    shown: bool,
+    next: Instant,
+}
+
+impl Progress {
+    /// Shows nothing yet, and never anything if other output goes to the same terminal.
+    pub fn new(shared: bool) -> Progress {
+        Progress {
+            terminal: std::io::stderr().is_terminal() && !shared && !are_kept(),
+            shown: false,
+            next: Instant::now() + Duration::from_secs(1),
+        }
+    }
+
+    /// Shows this text, at most a few times per second.
+    pub fn show(&mut self, text: impl FnOnce() -> String) {
+        if self.terminal && Instant::now() >= self.next {
+            self.next = Instant::now() + Duration::from_millis(200);
+            self.shown = true;
+            let _ = write!(std::io::stderr(), "\r\x1b[K{}", text());
+        }
+    }
+
+    /// Removes the line.
+    pub fn end(&mut self) {
+        if std::mem::take(&mut self.shown) {
+            let _ = write!(std::io::stderr(), "\r\x1b[K");
+        }
+    }
+}
+
+impl Drop for Progress {
+    fn drop(&mut self) {
+        self.end();
     }
 }
 
