@@ -60,6 +60,7 @@ mod quota;
 mod ready;
 mod record_input;
 mod remote;
+mod restore;
 mod schema;
 pub mod shrink;
 mod template;
@@ -121,9 +122,9 @@ pub enum ToolCommand {
     /// Move from Kafka: copy topics, offsets and rules, follow them, and cut over.
     Migrate(Box<migrate::MigrateArgs>),
     /// Back up a running cluster to a directory or an S3 bucket: create, list, verify, restore.
-    Backup(Box<backup::BackupArgs>),
+    Backup(Box<backup::command::BackupArgs>),
     /// Operate tiered storage: status, verify, restore, claim.
-    Tier(Box<tier::TierArgs>),
+    Tier(Box<tier::command::TierArgs>),
     /// Manage client quotas: list, set, unset.
     Quota(quota::QuotaArgs),
     #[command(alias = "users")]
@@ -156,8 +157,8 @@ fn carry_out(command: &ToolCommand) -> Result<(), Failure> {
         ToolCommand::Transaction(args) => transaction::run(args),
         ToolCommand::Schema(args) => schema::run(args),
         ToolCommand::Migrate(args) => migrate::run(args),
-        ToolCommand::Backup(args) => backup::run(args),
-        ToolCommand::Tier(args) => tier::run(args),
+        ToolCommand::Backup(args) => backup::command::run(args),
+        ToolCommand::Tier(args) => tier::command::run(args),
         ToolCommand::Quota(args) => quota::run(args),
         ToolCommand::User(args) => user::run(args),
         ToolCommand::Token(args) => token::run(args),

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 pub use coreline_http::Addressing;
-use coreline_http::Bucket;
+use coreline_http::{Bucket, Entry};
 
 use crate::directory::Directory;
 use crate::steps::Pacer;
@@ -33,6 +33,10 @@ pub trait Objects: Send + Sync {
     /// The same, but it may leave out the names that sort after `bound`.
     fn list_before(&self, folder: &str, _bound: &str) -> io::Result<BTreeMap<String, u64>> {
         self.list(folder)
+    }
+    /// As [`Objects::list`], with the storage class of each object if the store has classes.
+    fn entries(&self, folder: &str) -> io::Result<BTreeMap<String, Entry>> {
+        Ok(self.list(folder)?.into_iter().map(|(name, bytes)| (name, Entry { bytes, class: None })).collect())
     }
     /// Removes an object, if it exists.
     fn remove(&self, name: &str) -> io::Result<()>;
@@ -97,6 +101,10 @@ impl Objects for Bucket {
 
     fn list_before(&self, folder: &str, bound: &str) -> io::Result<BTreeMap<String, u64>> {
         Ok(Bucket::list_before(self, folder, Some(bound))?.into_iter().map(|(name, entry)| (name, entry.bytes)).collect())
+    }
+
+    fn entries(&self, folder: &str) -> io::Result<BTreeMap<String, Entry>> {
+        Bucket::list(self, folder)
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {

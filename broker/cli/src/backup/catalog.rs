@@ -211,7 +211,7 @@ mod tests {
             ("of a newer release", "own", newer, 1, &[2, 3], &[1, 2, 3]),
         ] {
             let root = tempfile::tempdir().unwrap();
-            let place = Store::Directory(root.path().into());
+            let place = Store::directory(root.path());
             store(&place, 1, "own", sound);
             store(&place, 2, cluster_id, edit);
             let before = Catalog::read(&place).unwrap();

@@ -9,9 +9,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use clap::Args;
 use coreline_text::order::IntoTree;
 use coreline_tier::pack;
+use coreline_view::interrupt;
 use coreline_view::meter::Meter;
 use coreline_wire::ErrorCode;
 use coreline_wire::ids::TopicId;
@@ -26,19 +26,20 @@ use super::instant::{Filter, Instant, await_replication};
 use super::manifest::{self, Cursors, Log, Manifest, Topic};
 use super::pack::Packer;
 use super::proof::{self, Obstacle, Proof};
-use super::store::{PlaceArgs, Store};
-use super::{Choice, Summary, closed_topics, schemas, verify};
+use super::store::Store;
+use super::{Summary, closed_topics, schemas, verify};
 use crate::client::batches::{Chunk, Position};
 use crate::client::metadata::Topics;
 use crate::client::{ClientError, Cluster, Partition};
 use crate::failure::Failure;
 use crate::out::harmless;
 use crate::planted::Fault;
-use crate::remote::{Remote, Session};
 use crate::transfer::groups::queues;
 use crate::transfer::pause;
 use crate::transfer::rules::protection::Protection;
+use crate::transfer::selection::Selection;
 use crate::transfer::some_of;
+use crate::transfer::unfinished;
 use crate::transfer::{checks, groups, rules, settings};
 
 const ROUNDS_MAX: usize = 30;
@@ -50,21 +51,17 @@ const FREE_INDEXES: usize = 100;
 /// Partitions in one fetch.
 const PARTITIONS_AT_ONCE: usize = 100;
 
-#[derive(Args, Debug)]
-pub(super) struct Create {
-    #[command(flatten)]
-    place: PlaceArgs,
-    #[command(flatten)]
-    choice: Choice,
-    /// Afterwards remove all but the newest N backups [default: keep all].
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
-    keep: Option<u32>,
-    /// Copy everything again, and use no file of earlier backups.
-    #[arg(long)]
-    full: bool,
-    /// Check rights and space, and show how much would be copied.
-    #[arg(long)]
-    dry_run: bool,
+/// What a backup is asked for.
+#[derive(Debug)]
+pub struct CreateOptions {
+    /// Which topics.
+    pub selection: Selection,
+    /// Afterwards remove all but so many of the newest backups.
+    pub keep: Option<u32>,
+    /// Use no file of earlier backups.
+    pub full: bool,
+    /// Only check rights and space.
+    pub dry_run: bool,
 }
 
 /// A backup that is being written.
@@ -90,12 +87,16 @@ struct Writer<'a> {
     save_at: std::time::Instant,
 }
 
-pub(super) fn run(args: &Create, remote: &Remote) -> Result<(), Failure> {
-    let (place, mut session) = (args.place.open()?, remote.open()?);
-    let cluster = &mut session.cluster;
+/// Writes the next backup. `report` gets it once it is complete, and before older ones are removed.
+pub fn create(
+    cluster: &mut Cluster,
+    place: &Store,
+    args: &CreateOptions,
+    report: impl FnOnce(&Summary) -> Result<(), Failure>,
+) -> Result<(), Failure> {
     let metadata = cluster.retry(|cluster| cluster.metadata(Topics::All))?;
     let mut names = Vec::from_iter(metadata.topics.into_iter().filter(|topic| !topic.internal).map(|topic| topic.name));
-    let selection = args.choice.selection()?;
+    let selection = &args.selection;
     selection.check(&names, "the cluster")?;
     let is_chosen = |name: &str| selection.has(name);
     names.retain(|name| is_chosen(name));
@@ -109,34 +110,31 @@ pub(super) fn run(args: &Create, remote: &Remote) -> Result<(), Failure> {
     let is_wanted = |name: &str| is_chosen(name) && !importing.contains(name);
     // Before the listing, so that no other command removes what this one builds on.
     let _lock = if args.dry_run { None } else { place.lock()? };
-    let catalog = Catalog::read(&place)?;
+    let catalog = Catalog::read(place)?;
     let mut manifest = basis(&catalog, metadata.cluster_id.unwrap_or_default(), args.full)?;
     if !args.dry_run {
         find_gaps(&catalog, &mut manifest, &is_wanted);
         await_replication(cluster, &is_wanted)?;
     }
-    let mut writer = Writer::new(&place, manifest)?;
+    let mut writer = Writer::new(place, manifest)?;
     let instant = if args.dry_run { Instant::read(cluster, &is_wanted) } else { Instant::take(cluster, &is_wanted) }?;
     writer.plan(cluster, instant, true)?;
     if args.dry_run {
-        return Summary::of(&writer.manifest, writer.total).print(&mut session.out, "would be written", "or so to copy");
+        return report(&Summary::of(&writer.manifest, writer.total));
     }
     writer.save()?;
-    session.catch_interrupts()?;
-    let copied = writer.copy_and_prove(&mut session, &is_wanted).and_then(|()| schemas::read(&mut session.cluster));
+    interrupt::catch(cluster.stop())?;
+    let copied = writer.copy_and_prove(cluster, &is_wanted).and_then(|()| schemas::read(cluster));
     let copied = copied.map(|schemas| writer.manifest.schemas = schemas);
     writer.meter.end();
     if let Err(failure) = copied {
         // The last saved progress stays if this fails too.
         let _ = writer.write_pack().and_then(|()| writer.save());
         let next = format!("backup {} is partial, and the same command continues it", writer.manifest.number);
-        return Err(match failure.sentence() {
-            Some(why) if !session.stop.is_raised() => Failure::Failed(format!("{why}; {next}")),
-            _ => session.interrupted(format!("interrupted; {next}")),
-        });
+        return Err(unfinished(cluster.stop(), &failure, &next));
     }
     let catalog = writer.finish()?;
-    Summary::of(&writer.manifest, writer.copied).print(&mut session.out, "is complete", "copied")?;
+    report(&Summary::of(&writer.manifest, writer.copied))?;
     super::warn_of_unproven(&writer.manifest);
     if !writer.manifest.users.is_empty() {
         note!("the passwords and tokens of {} users are not in the backup", writer.manifest.users.len());
@@ -226,20 +224,20 @@ impl<'a> Writer<'a> {
         })
     }
 
-    fn copy_and_prove(&mut self, session: &mut Session, is_wanted: Filter<'_>) -> Result<(), Failure> {
+    fn copy_and_prove(&mut self, cluster: &mut Cluster, is_wanted: Filter<'_>) -> Result<(), Failure> {
         for attempt in 1..=PROOFS_MAX {
-            self.rounds(session, is_wanted)?;
-            if !self.prove(session, attempt < PROOFS_MAX)? {
+            self.rounds(cluster, is_wanted)?;
+            if !self.prove(cluster, attempt < PROOFS_MAX)? {
                 break;
             }
-            let instant = Instant::take(&mut session.cluster, is_wanted)?;
-            self.plan(&mut session.cluster, instant, false)?;
+            let instant = Instant::take(cluster, is_wanted)?;
+            self.plan(cluster, instant, false)?;
         }
         Ok(())
     }
 
     /// Compares the logs that have unproven gaps with their partitions. True if that takes more rounds, which `may_go_on` allows.
-    fn prove(&mut self, session: &mut Session, may_go_on: bool) -> Result<bool, Failure> {
+    fn prove(&mut self, cluster: &mut Cluster, may_go_on: bool) -> Result<bool, Failure> {
         let manifest = &mut self.manifest;
         let mut goes_on = false;
         let small = self.earlier_packs.saturating_sub(FREE_INDEXES) as u64 * BYTES_PER_INDEX;
@@ -258,7 +256,7 @@ impl<'a> Writer<'a> {
                 let outcome = match &located {
                     _ if Fault::BackupTrustsGaps.is_planted() => Ok(Proof::Sound),
                     _ if !is_compared(log) => Err(Obstacle::Unproven),
-                    Ok(all) => proof::prove(session, self.place, position, log, all.get(&log.id).map_or(&[], Vec::as_slice), fetches),
+                    Ok(all) => proof::prove(cluster, self.place, position, log, all.get(&log.id).map_or(&[], Vec::as_slice), fetches),
                     Err(flaw) => Err(Obstacle::Stored(flaw.clone())),
                 };
                 self.meter.end();
@@ -267,7 +265,7 @@ impl<'a> Writer<'a> {
                 }
                 match outcome {
                     Ok(Proof::Sound) => log.proven_to = Some(log.end),
-                    Err(Obstacle::Live(error)) if !is_gone(&mut session.cluster, name, topic.id) => return Err(error.into()),
+                    Err(Obstacle::Live(error)) if !is_gone(cluster, name, topic.id) => return Err(error.into()),
                     // The copy of a deleted topic is worth more than none.
                     Err(Obstacle::Live(_)) => {}
                     // Another copy would be just as unreadable.
@@ -287,14 +285,14 @@ impl<'a> Writer<'a> {
         Ok(goes_on)
     }
 
-    fn rounds(&mut self, session: &mut Session, is_wanted: Filter<'_>) -> Result<(), Failure> {
+    fn rounds(&mut self, cluster: &mut Cluster, is_wanted: Filter<'_>) -> Result<(), Failure> {
         for round in 1.. {
-            self.copy(session)?;
+            self.copy(cluster)?;
             if self.unsettled.is_empty() || round == ROUNDS_MAX {
                 break;
             }
-            let instant = Instant::take(&mut session.cluster, is_wanted)?;
-            self.plan(&mut session.cluster, instant, false)?;
+            let instant = Instant::take(cluster, is_wanted)?;
+            self.plan(cluster, instant, false)?;
         }
         if self.unsettled.is_empty() {
             return self.write_pack();
@@ -310,7 +308,7 @@ impl<'a> Writer<'a> {
         let mut settings = settings::read(cluster, &Vec::from_iter(instant.topics.iter().map(|topic| topic.name.clone())))?;
         let (mut sizes, manifest) = (checks::sizes(cluster)?.partitions, &mut self.manifest);
         if settings.values().any(settings::Settings::is_tiered) {
-            sizes.extend(crate::tier::reports::whole_sizes(cluster));
+            sizes.extend(coreline_view::tier::reports::whole_sizes(cluster));
         }
         manifest.rules = rules::read(cluster)?;
         manifest.protection = Some(Protection::of(cluster, &manifest.rules)?);
@@ -342,10 +340,10 @@ impl<'a> Writer<'a> {
         self.place.check_room(self.total - self.copied)
     }
 
-    fn copy(&mut self, session: &mut Session) -> Result<(), Failure> {
+    fn copy(&mut self, cluster: &mut Cluster) -> Result<(), Failure> {
         let mut moved_at = std::time::Instant::now();
         while let Some((name, index)) = self.open.keys().next() {
-            if session.stop.is_raised() || moved_at.elapsed() > session.cluster.timeout() {
+            if cluster.stop().is_raised() || moved_at.elapsed() > cluster.timeout() {
                 return Err(Failure::Failed(format!("the leader of topic '{name}' partition {index} returns no records")));
             }
             self.meter.show(self.copied, self.total);
@@ -354,10 +352,10 @@ impl<'a> Writer<'a> {
                 let offset = increment.position(self.manifest.log(&partition.0, partition.1)?)?;
                 Some(Position { topic_id: Uuid::from_bytes(topic.id.0), ..Position::new(partition.clone(), offset) })
             }));
-            let mut chunks = match session.cluster.read_batches(&positions) {
+            let mut chunks = match cluster.read_batches(&positions) {
                 Ok(chunks) => chunks,
                 Err(error) => {
-                    self.drop_deleted(&mut session.cluster, error)?;
+                    self.drop_deleted(cluster, error)?;
                     moved_at = std::time::Instant::now();
                     continue;
                 }
@@ -365,7 +363,7 @@ impl<'a> Writer<'a> {
             chunks.retain(|chunk| chunk.next_offset > chunk.offset || chunk.error != ErrorCode::None);
             pause(Duration::from_millis(if chunks.is_empty() { 20 } else { 0 }));
             for chunk in chunks {
-                self.take(&mut session.cluster, &chunk)?;
+                self.take(cluster, &chunk)?;
                 if self.packer.is_full() {
                     self.write_pack()?;
                     (self.save_at <= std::time::Instant::now()).then(|| self.save()).transpose()?;

@@ -2,14 +2,17 @@
 //!
 //! The lock only spares a second writer its work. Where it does not hold, no file is damaged either: each write has a temporary name of
 //! its own, and only one writer can give a manifest its name.
+//!
+//! The directory of tiered storage does not serve here: it must exist beforehand, flushes after each MiB to spare a journal, and lets
+//! two writers pass its check for a new name.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind, Write};
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use coreline_http::Entry;
+use coreline_tier::objects::Objects;
 
 const LOCK: &str = "lock";
 /// How the name of a file that is being written begins and ends.
@@ -58,8 +61,34 @@ impl Drop for Lock {
     }
 }
 
-/// The files of a folder, by `FOLDER/NAME`.
-pub(super) fn list(root: &Path, folder: &str) -> io::Result<BTreeMap<String, Entry>> {
+/// The directory at this path, which need not exist yet.
+pub(super) struct Directory(pub(super) PathBuf);
+
+impl Objects for Directory {
+    fn url(&self) -> String {
+        self.0.to_string_lossy().trim_end_matches('/').to_owned()
+    }
+
+    fn read(&self, name: &str, position: u64, bytes: usize) -> io::Result<Vec<u8>> {
+        let mut read = vec![0; bytes];
+        File::open(self.0.join(name))?.read_exact_at(&mut read, position)?;
+        Ok(read)
+    }
+
+    fn write(&self, name: &str, bytes: &[u8], is_new: bool) -> io::Result<()> {
+        write(&self.0, name, bytes, is_new)
+    }
+
+    fn list(&self, folder: &str) -> io::Result<BTreeMap<String, u64>> {
+        list(&self.0, folder)
+    }
+
+    fn remove(&self, name: &str) -> io::Result<()> {
+        fs::remove_file(self.0.join(name)).or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) })
+    }
+}
+
+fn list(root: &Path, folder: &str) -> io::Result<BTreeMap<String, u64>> {
     let mut all = BTreeMap::new();
     let entries = match fs::read_dir(root.join(folder)) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(all),
@@ -71,20 +100,20 @@ pub(super) fn list(root: &Path, folder: &str) -> io::Result<BTreeMap<String, Ent
             Err(error) if error.kind() == ErrorKind::NotFound => continue,
             metadata => metadata?.len(),
         };
-        all.insert(format!("{folder}/{}", entry.file_name().display()), Entry { bytes, class: None });
+        all.insert(format!("{folder}/{}", entry.file_name().display()), bytes);
     }
     Ok(all)
 }
 
 /// Writes a file whole and durably. With `is_new` it fails if the file exists.
-pub(super) fn write(root: &Path, name: &str, pieces: &[&[u8]], is_new: bool) -> io::Result<()> {
+fn write(root: &Path, name: &str, bytes: &[u8], is_new: bool) -> io::Result<()> {
     let path = root.join(name);
     let folder = path.parent().unwrap_or(root);
     create_dir(folder)?;
     let random = super::random_name().map_err(io::Error::other)?;
     let temporary = root.join(format!("{TEMPORARY_PREFIX}-{random}{TEMPORARY_SUFFIX}"));
     let mut file = File::options().write(true).create_new(true).mode(0o600).open(&temporary)?;
-    let written = pieces.iter().try_for_each(|piece| file.write_all(piece)).and_then(|()| file.sync_all());
+    let written = file.write_all(bytes).and_then(|()| file.sync_all());
     let named = written.and_then(|()| if is_new { name_once(&file, &temporary, &path) } else { fs::rename(&temporary, &path) });
     drop(file);
     // It is gone after a rename, and the next lock removes it otherwise.
@@ -177,9 +206,9 @@ mod tests {
         let root = root.path();
         let writer = |number: u8| {
             for pack in 0..10 {
-                write(root, &format!("packs/{number}-{pack}"), &[&[number; 5000], &[number; 5000]], false).unwrap();
+                write(root, &format!("packs/{number}-{pack}"), &[number; 10_000], false).unwrap();
             }
-            write(root, "backups/1", &[&[number]], true).is_ok().then_some(number)
+            write(root, "backups/1", &[number], true).is_ok().then_some(number)
         };
         let winners: Vec<u8> = std::thread::scope(|scope| {
             let running = [0, 1, 2].map(|number| scope.spawn(move || writer(number)));

@@ -2,23 +2,23 @@
 //!
 //! | file | owns |
 //! |---|---|
-//! | `place`, `directory` | named files in a directory or a bucket |
+//! | `store`, `directory` | named files in a directory or a bucket |
 //! | `flaw` | the difference between a damaged file and one that cannot be read |
 //! | `manifest`, `pack` | the two kinds of files; `storage/FORMAT.md` has their bytes |
 //! | `catalog` | which backups a place has, and their removal |
 //! | `instant` | the log ends and group offsets of a moment at which all transactions are whole |
 //! | `group_offsets` | the offsets of all groups, kept up to date with little work |
-//! | `closed` | the topics that are being imported or shrunk |
+//! | `closed_topics` | the topics that are being imported or shrunk |
 //! | `increment` | whether fetched batches continue what is stored; pure |
-//! | `comparison`, `proof` | whether the gaps of a copy are harmless: the decision, and the reading for it |
-//! | `protection` | whether a restored topic would be open to more users than the original |
-//! | `restore_rules`, `restore_groups` | which rules and which groups a restore writes |
+//! | `proof` | reading a copy beside its partition, so that `compaction` can judge its gaps |
+//! | `restore_groups` | which groups a restore writes |
 //! | `restore_checks` | the checks and the report that a restore and its dry run share |
 //! | `schemas` | the schema registry in a backup |
 //! | `create`, `verify`, `restore` | the commands |
 
 mod catalog;
 mod closed_topics;
+pub(crate) mod command;
 mod create;
 mod directory;
 mod flaw;
@@ -35,94 +35,43 @@ mod schemas;
 mod store;
 mod verify;
 
-use clap::{Args, Subcommand};
 use serde::Serialize;
 
-use crate::embed::hosted;
 use crate::failure::Failure;
-use crate::moment::{show_bytes, show_time};
-use crate::out::{Out, Row};
-use crate::remote::Remote;
-use crate::transfer::selection::Selection;
+use crate::moment::show_time;
 use crate::transfer::some_of;
 use catalog::Catalog;
+pub use create::{CreateOptions, create};
 use manifest::Manifest;
-use store::PlaceArgs;
+pub use restore::{RestoreOptions, cancel_restore, restore};
+pub use restore_checks::Restored;
+pub use store::Store;
+pub use verify::verify;
 
-/// The arguments of `coreline backup`.
-#[derive(Args, Debug)]
-pub struct BackupArgs {
-    #[command(flatten)]
-    remote: Remote,
-    #[command(subcommand)]
-    command: BackupCommand,
-}
-
-#[derive(Subcommand, Debug)]
-enum BackupCommand {
-    /// Back up records, topic settings, group offsets, schemas, ACLs and quotas, but no passwords. Copies only what the place lacks.
-    Create(create::Create),
-    /// List the backups in a place.
-    List(PlaceArgs),
-    /// Check that the backups in a place are complete and undamaged. Needs no cluster.
-    Verify(verify::Verify),
-    /// Restore a backup, or some of its topics, with the same offsets. The topics must not exist.
-    Restore(restore::Restore),
-}
-
-pub(crate) fn run(args: &BackupArgs) -> Result<(), Failure> {
-    if hosted::is_active() {
-        return Err(Failure::Usage("this command uses files; run it in a terminal".into()));
-    }
-    match &args.command {
-        BackupCommand::Create(create) => create::run(create, &args.remote),
-        BackupCommand::Verify(verify) => verify::run(verify, &mut args.remote.out()),
-        BackupCommand::Restore(restore) => restore::run(restore, &args.remote),
-        BackupCommand::List(place) => list(place, &mut args.remote.out()),
-    }
-}
-
-fn list(args: &PlaceArgs, out: &mut Out) -> Result<(), Failure> {
-    let place = args.open()?;
-    let (catalog, mut rows, mut result) = (Catalog::read(&place)?, Vec::new(), Ok(()));
+/// Gives `report` the backups that can be read, and then fails if another cannot.
+pub fn list(place: &Store, report: impl FnOnce(&[Summary]) -> Result<(), Failure>) -> Result<(), Failure> {
+    let (catalog, mut rows, mut result) = (Catalog::read(place)?, Vec::new(), Ok(()));
     for number in &catalog.finished {
         match catalog.manifest(*number) {
             Ok(manifest) => rows.push(Summary::of(&manifest, manifest.packs.iter().map(|pack| pack.bytes).sum())),
             Err(flaw) => result = Err(flaw.into()),
         }
     }
-    out.rows(&rows)?;
-    out.flush()?;
+    report(&rows)?;
     result.and(catalog.choose(None).map(drop))
 }
 
-/// Which topics a command is about.
-#[derive(Args, Debug)]
-pub(crate) struct Choice {
-    /// Only these topics, by name or pattern; repeatable.
-    #[arg(short, long = "topic", alias = "topics", value_name = "TOPIC,...", value_delimiter = ',')]
-    topics: Vec<String>,
-    /// Not these topics.
-    #[arg(long, value_name = "TOPIC,...", value_delimiter = ',')]
-    exclude: Vec<String>,
-}
-
-impl Choice {
-    pub(crate) fn selection(&self) -> Result<Selection, Failure> {
-        Selection::new(&self.topics, &self.exclude)
-    }
-}
-
 /// A backup, or the part of it that a command has handled.
-#[derive(Serialize)]
-struct Summary {
-    backup: u32,
-    time: String,
-    cluster_id: String,
-    topics: Vec<String>,
-    partitions: usize,
-    groups: usize,
-    bytes: u64,
+#[derive(Debug, Serialize)]
+#[allow(missing_docs)] // The manual has the fields.
+pub struct Summary {
+    pub backup: u32,
+    pub time: String,
+    pub cluster_id: String,
+    pub topics: Vec<String>,
+    pub partitions: usize,
+    pub groups: usize,
+    pub bytes: u64,
 }
 
 impl Summary {
@@ -136,24 +85,6 @@ impl Summary {
             groups: manifest.groups.len(),
             bytes,
         }
-    }
-
-    /// Prints `backup 1 of TIME {state}: ..., 3 MiB {bytes}`.
-    fn print(&self, out: &mut Out, state: &str, bytes: &str) -> Result<(), Failure> {
-        let Summary { backup, time, partitions, groups, .. } = self;
-        let (topics, size) = (self.topics.len(), show_bytes(self.bytes as i64));
-        let line = format!("backup {backup} of {time} {state}: {topics} topics, {partitions} partitions, {groups} groups, {size} {bytes}");
-        if out.json { out.value(self) } else { out.line(&line) }?;
-        out.flush()
-    }
-}
-
-impl Row for Summary {
-    const HEAD: &'static [&'static str] = &["BACKUP", "TIME", "TOPICS", "PARTITIONS", "GROUPS", "SIZE"];
-
-    fn cells(&self) -> Vec<String> {
-        let [topics, partitions, groups] = [self.topics.len(), self.partitions, self.groups].map(|count| count.to_string());
-        vec![self.backup.to_string(), self.time.clone(), topics, partitions, groups, show_bytes(self.bytes as i64)]
     }
 }
 

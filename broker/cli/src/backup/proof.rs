@@ -14,8 +14,7 @@ use super::pack::Extent;
 use super::store::Store;
 use crate::client::batches::Position;
 use crate::client::offsets::EARLIEST;
-use crate::client::{ClientError, Partition};
-use crate::remote::Session;
+use crate::client::{ClientError, Cluster, Partition};
 use crate::transfer::compaction::Batch;
 use crate::transfer::compaction::comparison::{Comparison, Unproven};
 use crate::transfer::pause;
@@ -44,7 +43,7 @@ pub(super) struct Stored<'a> {
 
 /// A partition's batches, fetched as they are needed.
 struct Live<'a> {
-    session: &'a mut Session,
+    cluster: &'a mut Cluster,
     /// Of the next fetch.
     position: Position,
     fetched: VecDeque<Batch>,
@@ -66,7 +65,7 @@ pub(super) fn locate<'a>(place: &Store, packs: &'a [Pack], logs: &Cursors) -> Re
 /// `position` names the partition, and `fetches` are those of [`Comparison::new`]. The log's start rises with the partition's, because
 /// nothing can be shown about deleted records.
 pub(super) fn prove(
-    session: &mut Session,
+    cluster: &mut Cluster,
     place: &Store,
     position: Position,
     log: &mut Log,
@@ -75,7 +74,7 @@ pub(super) fn prove(
 ) -> Result<Proof, Obstacle> {
     let proven_to = log.proven_to.unwrap_or(0);
     let position = Position { offset: log.start, ..position };
-    let mut live = Live { session, position, fetched: VecDeque::new(), log_start: log.start, high_watermark: log.end };
+    let mut live = Live { cluster, position, fetched: VecDeque::new(), log_start: log.start, high_watermark: log.end };
     let mut comparison = Comparison::new(log.start..log.end, proven_to, fetches);
     for Stored { pack, extent, position } in extents {
         for stored in batches(&pack.read_at(place, extent, *position)?) {
@@ -118,14 +117,14 @@ impl Live<'_> {
     fn next_below(&mut self, offset: i64) -> Result<Option<Batch>, Obstacle> {
         let mut moved_at = Instant::now();
         while self.fetched.is_empty() && self.position.offset < offset {
-            if self.session.stop.is_raised() {
+            if self.cluster.stop().is_raised() {
                 return Err(ClientError::Interrupted.into());
             }
             let before = self.position.offset;
             self.fetch()?;
             if self.position.offset > before {
                 moved_at = Instant::now();
-            } else if moved_at.elapsed() > self.session.cluster.timeout() {
+            } else if moved_at.elapsed() > self.cluster.timeout() {
                 let (topic, index) = &self.position.partition;
                 let what = format!("the leader of topic '{topic}' partition {index} returns no records");
                 return Err(ClientError::kafka(ErrorCode::RequestTimedOut.code(), None, what).into());
@@ -138,7 +137,7 @@ impl Live<'_> {
     }
 
     fn fetch(&mut self) -> Result<(), Obstacle> {
-        let cluster = &mut self.session.cluster;
+        let cluster = &mut *self.cluster;
         let Some(chunk) = cluster.read_batches(std::slice::from_ref(&self.position))?.pop() else { return Ok(()) };
         if chunk.error == ErrorCode::OffsetOutOfRange {
             let partition: &Partition = &self.position.partition;

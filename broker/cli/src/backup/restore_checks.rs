@@ -9,17 +9,16 @@ use serde::{Deserialize, Serialize};
 
 use super::Summary;
 use super::manifest::Manifest;
-use super::restore::Restore;
+use super::restore::RestoreOptions;
 use super::restore_groups::{self, LeftOut};
 use crate::client::Cluster;
 use crate::client::metadata::Metadata;
 use crate::failure::Failure;
-use crate::out::{Out, harmless, quoted};
+use crate::out::{harmless, quoted};
 use crate::planted::Fault;
 use crate::transfer::groups::queues;
 use crate::transfer::refusal;
 use crate::transfer::rules::backup::{self, Named, Past, Scope};
-use crate::transfer::rules::changes::RuleChange;
 use crate::transfer::rules::plan::RulePlan;
 use crate::transfer::rules::protection::{self, Guard, Protection};
 use crate::transfer::rules::{self, Rules};
@@ -55,6 +54,22 @@ pub(super) struct Plan {
     pub(super) progress: Progress,
 }
 
+/// What a restore has done, or would do.
+#[derive(Debug, Serialize)]
+pub struct Restored {
+    /// The restored part of the backup.
+    #[serde(flatten)]
+    pub summary: Summary,
+    /// A line for each, which begins with a bare verb.
+    pub rules_added: Vec<String>,
+    /// Each with its reason.
+    pub rules_left_out: Vec<String>,
+    /// Why each group gets no offsets.
+    pub groups_left_out: BTreeMap<String, String>,
+    /// Versions of subjects.
+    pub schemas_added: usize,
+}
+
 /// The cluster before the restore.
 pub(super) struct Survey {
     pub(super) metadata: Metadata,
@@ -78,7 +93,7 @@ impl Progress {
 impl Plan {
     /// Changes nothing. `has_imported` says that another import or a shrink has come before this restore.
     pub(super) fn make(
-        args: &Restore,
+        args: &RestoreOptions,
         cluster: &mut Cluster,
         chosen: &Chosen,
         survey: &Survey,
@@ -95,7 +110,7 @@ impl Plan {
         };
         let mut progress = Progress::of(&survey.imports.topics);
         progress.is_in_use |= past.is_in_use();
-        let wanted = Rules { acls: manifest.rules.acls.clone().filter(|_| !args.no_acls), ..manifest.rules.clone() };
+        let wanted = Rules { acls: manifest.rules.acls.clone().filter(|_| !args.common.no_acls), ..manifest.rules.clone() };
         let rules = backup::plan(&present, &wanted, &scope(args, chosen, survey, progress));
         let mut plan = Plan { rules, groups_left_out: LeftOut::new(), schemas_added: 0, progress };
         if let Some(why) = plan.obstacle(args, cluster, chosen, survey, &present)? {
@@ -117,7 +132,7 @@ impl Plan {
     /// Why the topics must not be opened in a cluster that has the `present` rules.
     pub(super) fn obstacle(
         &self,
-        args: &Restore,
+        args: &RestoreOptions,
         cluster: &mut Cluster,
         chosen: &Chosen,
         survey: &Survey,
@@ -129,7 +144,7 @@ impl Plan {
         if let Some(why) = rules::acl_obstacle(cluster, present, &self.rules.changes) {
             return Ok(Some(format!("this cluster cannot take the ACLs: {why}; add --no-acls")));
         }
-        if args.no_acls || args.only_rules {
+        if args.common.no_acls || args.only_rules {
             return Ok(None);
         }
         let manifest = &chosen.manifest;
@@ -146,42 +161,14 @@ impl Plan {
         Ok(rules::widening(cluster, (was, &denials), (name, &target.acls.iter().cloned().into_tree()))?)
     }
 
-    /// Prints a line for each rule and each group that is left out, and then the summary.
-    pub(super) fn print(&self, out: &mut Out, summary: &Summary, dry_run: bool) -> Result<(), Failure> {
-        #[derive(Serialize)]
-        struct Report<'a> {
-            #[serde(flatten)]
-            summary: &'a Summary,
-            rules_added: &'a [RuleChange],
-            rules_left_out: &'a [String],
-            groups_left_out: &'a LeftOut,
-            schemas_added: usize,
+    pub(super) fn report(self, summary: Summary) -> Restored {
+        Restored {
+            summary,
+            rules_added: self.rules.changes.iter().map(ToString::to_string).collect(),
+            rules_left_out: backup::left_out(&self.rules),
+            groups_left_out: self.groups_left_out,
+            schemas_added: self.schemas_added,
         }
-        let rules_left_out = &backup::left_out(&self.rules);
-        if out.json {
-            out.value(&Report {
-                summary,
-                rules_added: &self.rules.changes,
-                rules_left_out,
-                groups_left_out: &self.groups_left_out,
-                schemas_added: self.schemas_added,
-            })?;
-            return out.flush();
-        }
-        let would = if dry_run { "would " } else { "" };
-        let left_out = if dry_run { "would leave out" } else { "left out" };
-        self.rules.changes.iter().try_for_each(|change| out.line(&format!("{would}{change}")))?;
-        if self.schemas_added > 0 {
-            out.line(&format!("{} {} versions of schemas", if dry_run { "would add" } else { "added" }, self.schemas_added))?;
-        }
-        rules_left_out.iter().try_for_each(|sentence| out.line(&format!("{left_out} {sentence}")))?;
-        for (group, why) in &self.groups_left_out {
-            out.line(&format!("{left_out} the offsets of group '{group}', because {why}"))?;
-        }
-        if !rules_left_out.is_empty() {
-            out.line("--with-rules adds missing rules with the topics, and --only-rules afterwards; --dry-run lists them first")?;
-        }
-        if dry_run { summary.print(out, "would be restored", "to copy") } else { summary.print(out, "is restored", "copied") }
     }
 
     /// Without a rule that denies, a wider one that allows may reach the restored records.
@@ -221,8 +208,8 @@ fn is_own(manifest: &Manifest, survey: &Survey) -> bool {
     survey.metadata.cluster_id.as_ref() == Some(&manifest.cluster_id)
 }
 
-fn scope(args: &Restore, chosen: &Chosen, survey: &Survey, progress: Progress) -> Scope {
-    let is_narrow = !args.choice.topics.is_empty();
+fn scope(args: &RestoreOptions, chosen: &Chosen, survey: &Survey, progress: Progress) -> Scope {
+    let is_narrow = !args.common.selection.asked().is_empty();
     let refusal = if args.only_rules {
         None
     } else if progress.has_rules {

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use clap::Args;
 use coreline_text::order::IntoTree;
 use coreline_tier::pack;
 use coreline_view::meter::Meter;
@@ -11,22 +10,10 @@ use super::Summary;
 use super::catalog::Catalog;
 use super::flaw::Flaw;
 use super::manifest::{Cursors, Manifest};
-use super::store::PlaceArgs;
+use super::store::Store;
 use crate::failure::Failure;
-use crate::out::{Out, harmless, list};
+use crate::out::{harmless, list};
 use crate::transfer::some_of;
-
-#[derive(Args, Debug)]
-pub(super) struct Verify {
-    #[command(flatten)]
-    place: PlaceArgs,
-    /// Only this backup [default: all].
-    #[arg(long, value_name = "N")]
-    backup: Option<u32>,
-    /// Check only that all files are there, and show how much would be read.
-    #[arg(long)]
-    dry_run: bool,
-}
 
 /// What reading a backup's packs has shown.
 #[derive(Default)]
@@ -53,17 +40,17 @@ impl Findings {
     }
 }
 
-pub(super) fn run(args: &Verify, out: &mut Out) -> Result<(), Failure> {
-    let place = args.place.open()?;
-    let catalog = Catalog::read(&place)?;
-    let newest = catalog.choose(args.backup)?;
+/// Checks one backup or all, and returns the newest of them with the bytes of all. A dry run only looks whether the files are there.
+pub fn verify(place: &Store, backup: Option<u32>, dry_run: bool) -> Result<Summary, Failure> {
+    let catalog = Catalog::read(place)?;
+    let newest = catalog.choose(backup)?;
     let mut seen = BTreeSet::new();
     let mut all = Findings::default();
     let mut damaged = Vec::new();
     let mut unread = Vec::new();
     let mut summary = None;
     let mut bytes = 0;
-    for number in catalog.finished.iter().rev().copied().filter(|number| args.backup.is_none_or(|only| only == *number)) {
+    for number in catalog.finished.iter().rev().copied().filter(|number| backup.is_none_or(|only| only == *number)) {
         let mut manifest = match catalog.manifest(number).inspect_err(report) {
             Ok(manifest) => manifest,
             Err(Flaw::Damaged(_)) => {
@@ -78,7 +65,7 @@ pub(super) fn run(args: &Verify, out: &mut Out) -> Result<(), Failure> {
         let needed = Vec::from_iter(manifest.packs.iter().map(|pack| pack.name.clone()));
         // Backups share most of their packs, which are read once.
         manifest.packs.retain(|pack| seen.insert(pack.name.clone()));
-        let mut findings = if args.dry_run { look(&catalog, &manifest) } else { read(&catalog, &manifest, manifest.starts(), true) };
+        let mut findings = if dry_run { look(&catalog, &manifest) } else { read(&catalog, &manifest, manifest.starts(), true) };
         bytes += manifest.packs.iter().map(|pack| pack.bytes).sum::<u64>();
         // The records may be in a file that was not read.
         let lacks_records = number == newest && findings.unread.is_empty() && !findings.incomplete.is_empty();
@@ -102,8 +89,7 @@ pub(super) fn run(args: &Verify, out: &mut Out) -> Result<(), Failure> {
         verdicts.push(format!("cannot tell whether these backups in {place} are sound, because files cannot be read: {}", list(&unread)));
     }
     let Some(summary) = summary.filter(|_| verdicts.is_empty()) else { return Err(Failure::Failed(verdicts.join("; "))) };
-    let (state, verb) = if args.dry_run { ("has all its files", "to read") } else { ("is sound", "verified") };
-    Summary { bytes, ..summary }.print(out, state, verb)
+    Ok(Summary { bytes, ..summary })
 }
 
 /// Reports the packs that are missing or archived.

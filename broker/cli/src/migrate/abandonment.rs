@@ -5,8 +5,6 @@ use std::collections::BTreeSet;
 use coreline_text::figures::count;
 use coreline_text::order::IntoTree;
 use coreline_wire::message::import::{Begin, ClosedTopic, Control, NewTopic, Part, Producers, Run};
-use coreline_wire::record::batch::{patch_base_offset, patch_leader_epoch};
-use coreline_wire::record::control::EndTransactionMarker;
 
 use super::ledger::Ledger;
 use super::memo::{self, Memo};
@@ -20,7 +18,7 @@ use crate::client::{Cluster, Settings};
 use crate::failure::Failure;
 use crate::now_ms;
 use crate::out::{Out, harmless};
-use crate::transfer::import::Importer;
+use crate::transfer::import::{self, Ending, Importer};
 use crate::transfer::rules::changes::{self, RuleChange};
 use crate::transfer::rules::marks::Marks;
 use crate::transfer::rules::wave;
@@ -207,11 +205,8 @@ fn abort_transactions(target: &mut Cluster, run: Option<Run>, topic: &ClosedTopi
         let (verb, place) = (if run.is_some() { "aborting" } else { "would abort" }, named(&open.partition));
         note!("{verb} the transaction of producer {} in {place}, from offset {}", open.producer_id, open.first_offset);
         let Some(state) = states.get_mut(open.partition.1 as usize).filter(|_| run.is_some()) else { continue };
-        let marker = EndTransactionMarker { committed: false, coordinator_epoch: open.coordinator_epoch.max(0) };
-        let mut batch = marker.batch(open.producer_id, open.producer_epoch, now_ms()).to_vec();
-        patch_base_offset(&mut batch, state.end);
-        patch_leader_epoch(&mut batch, state.last_epoch);
-        let part = Part { expected_end: Some(state.end), batches: batch.into(), ..questions[open.partition.1 as usize].clone() };
+        let batches = import::markers(*state, [Ending::abort(&open)], now_ms());
+        let part = Part { expected_end: Some(state.end), batches, ..questions[open.partition.1 as usize].clone() };
         *state = importer.append(target, vec![part]).on_target()?[0];
     }
     match partitions.iter().zip(states).find(|(_, state)| run.is_some() && state.last_stable < state.end) {

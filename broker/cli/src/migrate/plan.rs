@@ -6,7 +6,7 @@ use coreline_text::figures::count;
 use coreline_text::order::IntoTree;
 use coreline_wire::ErrorCode;
 use coreline_wire::acl::{Operation, ResourceType};
-use coreline_wire::message::import::{Begin, Control, Imports, NewTopic, Producers};
+use coreline_wire::message::import::{Begin, Imports, NewTopic, Producers};
 use kafka_protocol::messages::{InitProducerIdRequest, ListTransactionsRequest};
 use serde::Serialize;
 
@@ -22,6 +22,7 @@ use crate::out::{Out, Row, harmless};
 use crate::transfer::capacity::{self, Share};
 use crate::transfer::checks::{self, Sizes};
 use crate::transfer::groups::queues;
+use crate::transfer::import;
 use crate::transfer::rules::changes::RuleChange;
 use crate::transfer::settings::{self, Defaults, Values};
 use crate::transfer::some_of;
@@ -29,8 +30,6 @@ use crate::transfer::{groups, rules, tiering};
 
 /// Each broker of the source hands out producer ids from a block of its own, so others may be this far ahead of a fresh one.
 const PRODUCER_ID_SPREAD: i64 = 1_000_000;
-/// Partitions after which a request to begin takes no further topic.
-const PARTITIONS_AT_ONCE: usize = 2000;
 
 #[derive(Default, Serialize)]
 struct Plan {
@@ -166,7 +165,7 @@ impl Plan {
         let (mut topics, mut unsupported) = (Vec::new(), BTreeMap::<String, Vec<&str>>::new());
         let mut weaker = BTreeMap::<String, Vec<&str>>::new();
         let has_tiers = all.values().any(settings::Settings::is_tiered);
-        let whole_sizes = if has_tiers { crate::tier::reports::whole_sizes(&mut clusters.source) } else { BTreeMap::new() };
+        let whole_sizes = if has_tiers { coreline_view::tier::reports::whole_sizes(&mut clusters.source) } else { BTreeMap::new() };
         for (topic, settings) in survey.copied.iter().filter_map(|topic| Some((topic, all.get(&topic.name)?))) {
             let fitted = tiering::fit(&mut defaults, &mut clusters.target, settings, args.keep_local).on_target()?;
             // A copy that has begun was allowed to keep its records locally.
@@ -286,29 +285,19 @@ pub(super) fn producers(source: &mut Cluster) -> Outcome<Producers> {
     Ok(Producers::Keep { below: fresh.on_source()?.saturating_add(PRODUCER_ID_SPREAD) })
 }
 
-/// Sends the request in pieces that the target takes.
-pub(super) fn begin(target: &mut Cluster, mut request: Begin) -> Outcome<Imports> {
-    let (mut all, mut rest) = (Imports::default(), std::mem::take(&mut request.topics));
-    while !rest.is_empty() {
-        let mut partitions = 0;
-        let fitting = rest.iter().take_while(|topic| {
-            partitions += topic.leader_epochs.len();
-            partitions <= PARTITIONS_AT_ONCE
-        });
-        let topics = rest.drain(..fitting.count().max(1)).collect();
-        let begun = match target.import_control(&Control::Begin(Begin { topics, ..request.clone() })) {
-            Err(ClientError::Kafka { code: ErrorCode::InvalidProducerIdMapping, .. }) => {
-                let why = "the target has handed out producer ids that the source uses too, so new records could be dropped as duplicates";
-                return Err(Trouble::failed(format!("{why}; migrate into a new cluster, before any producer writes to it")));
-            }
-            Err(error @ ClientError::Kafka { code: ErrorCode::InvalidReplicationFactor, .. }) => {
-                return Err(Trouble::Passing(format!("target: {error}")));
-            }
-            begun => begun.on_target()?,
-        };
-        request.run = Some(begun.run).filter(|_| !request.validate_only);
-        all.run = begun.run;
-        all.topics.extend(begun.topics);
+/// Creates or validates closed topics. Without any, no run begins.
+pub(super) fn begin(target: &mut Cluster, request: Begin) -> Outcome<Imports> {
+    if request.topics.is_empty() {
+        return Ok(Imports::default());
     }
-    Ok(all)
+    match import::begin(target, request) {
+        Err(ClientError::Kafka { code: ErrorCode::InvalidProducerIdMapping, .. }) => {
+            let why = "the target has handed out producer ids that the source uses too, so new records could be dropped as duplicates";
+            Err(Trouble::failed(format!("{why}; migrate into a new cluster, before any producer writes to it")))
+        }
+        Err(error @ ClientError::Kafka { code: ErrorCode::InvalidReplicationFactor, .. }) => {
+            Err(Trouble::Passing(format!("target: {error}")))
+        }
+        begun => begun.on_target(),
+    }
 }

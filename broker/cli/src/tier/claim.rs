@@ -2,39 +2,36 @@
 
 use std::collections::BTreeSet;
 
-use clap::Args;
 use coreline_text::order::IntoTree;
 use coreline_tier::newer::Newer;
 use coreline_tier::report::Question;
+use coreline_view::tier::reports::{self, NO_TIERING, Reports};
 use coreline_view::tier::status::TierStatus;
 
-use super::reports::{self, NO_TIERING, Reports};
-use crate::client::To;
+use crate::client::{Cluster, To};
 use crate::failure::Failure;
 use crate::out::harmless;
-use crate::remote::Session;
 use crate::transfer::some_of;
 
-#[derive(Args, Debug)]
-pub(super) struct Claim {
-    /// Take the store over, instead of only saying what that means.
-    #[arg(long)]
-    execute: bool,
-    /// Take a store that has lost its packs, although the replicas no longer have all of their records.
-    #[arg(long)]
-    empty: bool,
-    /// Remove the packs whose records this cluster lacks, because it is an older copy. Their offsets are used again.
-    #[arg(long)]
-    discard_newer: bool,
+/// What a claim is asked for.
+#[derive(Clone, Copy, Debug)]
+pub struct ClaimOptions {
+    /// Take the store over, instead of only naming what would be lost.
+    pub execute: bool,
+    /// Take a store that has lost its packs.
+    pub empty: bool,
+    /// Remove the packs whose records this cluster lacks.
+    pub discard_newer: bool,
 }
 
-pub(super) fn run(args: &Claim, session: &mut Session) -> Result<(), Failure> {
-    let reports = Reports::gather(&mut session.cluster)?;
+/// Claims the store, and returns it as it was before.
+pub fn claim(cluster: &mut Cluster, args: ClaimOptions) -> Result<TierStatus, Failure> {
+    let reports = Reports::gather(cluster)?;
     let status = TierStatus::of(&reports);
     let Some(store) = &status.store else {
         return Err(Failure::Failed("there is no store to claim: no node has remote.log.storage.url".into()));
     };
-    let lost = match would_be_lost(session, &reports) {
+    let lost = match would_be_lost(cluster, &reports) {
         // The warnings below name an outage.
         Err(_) if !args.execute => Vec::new(),
         lost => lost?,
@@ -52,34 +49,19 @@ pub(super) fn run(args: &Claim, session: &mut Session) -> Result<(), Failure> {
                 some_of(&topics)
             )));
         }
-        reports::ask(&mut session.cluster, &To::Any, &Question::DiscardNewer(topics))?;
+        reports::ask(cluster, &To::Any, &Question::DiscardNewer(topics))?;
     }
     if args.execute {
         let question = if args.empty || is_all_local(&reports) { Question::ClaimEmpty } else { Question::Claim };
-        let (_, report) = reports::ask(&mut session.cluster, &To::Any, &question)?;
+        let (_, report) = reports::ask(cluster, &To::Any, &question)?;
         report.ok_or_else(|| Failure::Failed(NO_TIERING.into()))?;
     }
-    let out = &mut session.out;
-    if out.json {
-        out.value(&serde_json::json!({ "store": store, "claimed": args.execute }))?;
-    } else if args.execute {
-        out.line(&format!("this cluster owns {store} now; `coreline tier status` shows when all nodes use it"))?;
-    } else {
-        status.warnings().iter().try_for_each(|warning| out.line(warning))?;
-        out.line(&format!("a claim makes this cluster the owner of {store}: it uploads there, and removes what it has deleted"))?;
-        out.line("another cluster that uses this store stops uploading, and can lose its tiered records for good")?;
-        out.line("claim it only if the cluster that this one was copied from is gone, and never in a drill")?;
-    }
-    out.flush()?;
-    if !args.execute {
-        note!("nothing was changed; add --execute to take the store over");
-    }
-    Ok(())
+    Ok(status)
 }
 
 /// The partitions of which the store has records that a claim would give up.
-fn would_be_lost(session: &mut Session, reports: &Reports) -> Result<Vec<Newer>, Failure> {
-    let newer = match reports::ask(&mut session.cluster, &To::Any, &Question::Newer) {
+fn would_be_lost(cluster: &mut Cluster, reports: &Reports) -> Result<Vec<Newer>, Failure> {
+    let newer = match reports::ask(cluster, &To::Any, &Question::Newer) {
         Err(error) if error.to_string().contains("the question is not understood") => {
             note!("warning: this node's release cannot tell whether the store has newer records than the cluster");
             Vec::new()

@@ -2,68 +2,44 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use clap::Args;
 use coreline_status::health::TIER_RESTORE_SOURCE;
-use coreline_text::figures::count;
 use coreline_text::order::IntoTree;
 use coreline_tier::library::Library;
 use coreline_tier::name::{Folder, Id, TIERS};
-use coreline_view::meter::Meter;
+use coreline_view::tier::reports::Reports;
 use coreline_wire::acl::ResourceType;
 use coreline_wire::ids::TopicPartition;
 use coreline_wire::message::import::{Begin, ClosedTopic, Control, NewTopic, Producers};
 use serde::Serialize;
 
-use super::copy::Filler;
 use super::inventory::{Inventory, StoredLog, StoredTopic};
-use super::reports::Reports;
-use super::size;
-use super::store::Service;
-use crate::backup::Choice;
+use super::{copy, store};
 use crate::client::metadata::Topics;
 use crate::client::offsets::LATEST;
 use crate::client::{Cluster, Partition};
 use crate::failure::Failure;
 use crate::moment::show_time;
-use crate::out::{Out, Row, harmless, or_dash};
-use crate::remote::{Remote, Session};
+use crate::out::harmless;
+use crate::transfer::address::StoreAddress;
 use crate::transfer::capacity::{self, Share};
-use crate::transfer::import::Importer;
 use crate::transfer::refusal;
-use crate::transfer::restore::{Restoring, connect};
+use crate::transfer::restore;
+use crate::transfer::restore::estimate::Estimate;
 use crate::transfer::settings::{self, Defaults};
 use crate::transfer::some_of;
-use crate::transfer::{checks, rules, tiering};
+use crate::transfer::{checks, rules};
 
-#[derive(Args, Debug)]
-pub(super) struct Restore {
-    /// A directory, or s3://BUCKET/PREFIX with keys in $AWS_ACCESS_KEY_ID and $AWS_SECRET_ACCESS_KEY. It is only read.
-    #[arg(value_name = "STORE", value_parser = clap::builder::NonEmptyStringValueParser::new())]
-    store: String,
-    #[command(flatten)]
-    service: Service,
-    /// Only list the topics in the store. Needs no cluster.
-    #[arg(long, conflicts_with_all = ["cancel", "dry_run"])]
-    list: bool,
-    #[command(flatten)]
-    choice: Choice,
-    /// Only the topic with this tier, as --list shows it; repeatable. For a deleted topic, or one of several with a name.
-    #[arg(long = "tier", value_name = "ID")]
-    tiers: Vec<Id>,
-    /// Restore the one chosen topic under this name.
-    #[arg(long = "as", value_name = "NAME")]
-    name: Option<String>,
-    /// Go on even if the ACLs of that name allow more than those of the old one.
-    #[arg(long, requires = "name")]
-    no_acls: bool,
-    /// Replicas of each partition [default: the cluster's].
-    #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
-    replicas: Option<i16>,
-    #[command(flatten)]
-    common: Restoring,
-    /// Read all packs first, and restore of a damaged partition only the newest packs that are sound and follow each other.
-    #[arg(long)]
-    skip_damaged: bool,
+/// What a restore from a store is asked for.
+#[derive(Debug)]
+pub struct RestoreOptions {
+    /// What every restore has.
+    pub common: restore::Options,
+    /// The store, which is only read.
+    pub store: StoreAddress,
+    /// Only the topics with these tiers, if any is named.
+    pub tiers: Vec<Id>,
+    /// Read all packs first, and restore of a damaged partition only the newest packs that are sound.
+    pub skip_damaged: bool,
 }
 
 /// A topic of the store, with the name that it gets.
@@ -73,58 +49,61 @@ struct Chosen {
     logs: Vec<StoredLog>,
 }
 
-#[derive(Serialize)]
-struct TopicRow {
-    topic: String,
-    tier: String,
-    partitions: usize,
-    bytes: u64,
-    last_upload: String,
+/// A topic of a store.
+#[derive(Debug, Serialize)]
+#[allow(missing_docs)] // The manual has the fields.
+pub struct TopicRow {
+    pub topic: String,
+    pub tier: String,
+    pub partitions: usize,
+    pub bytes: u64,
+    pub last_upload: String,
     /// It was deleted, and its cluster could still have brought it back.
-    deleted: bool,
-    damage: Vec<String>,
+    pub deleted: bool,
+    pub damage: Vec<String>,
 }
 
-#[derive(Serialize)]
-struct PartitionRow {
-    topic: String,
-    partition: i32,
-    start: i64,
+/// A restored partition.
+#[derive(Debug, Serialize)]
+#[allow(missing_docs)] // The manual has the fields.
+pub struct PartitionRow {
+    pub topic: String,
+    pub partition: i32,
+    pub start: i64,
     /// After the last record from the store. Markers may follow.
-    end: i64,
-    bytes: u64,
-    newest_record: Option<String>,
+    pub end: i64,
+    pub bytes: u64,
+    pub newest_record: Option<String>,
 }
 
-pub(super) fn run(args: &Restore, remote: &Remote) -> Result<(), Failure> {
-    if args.common.cancel {
-        return cancel(args, &mut connect(remote)?);
-    }
-    let library = args.service.open(&args.store, None)?;
-    if args.list {
-        return list(&choose(args, &library)?, &mut remote.out());
-    }
-    let mut session = connect(remote)?;
-    let chosen = choose(args, &library)?;
+/// Restores the chosen topics, or with `dry_run` makes all checks. It connects only if the store's address is sound.
+pub fn restore(connect: impl FnOnce() -> Result<Cluster, Failure>, args: &RestoreOptions) -> Result<Vec<PartitionRow>, Failure> {
+    let library = store::open(&args.store, None)?;
+    let cluster = &mut connect()?;
+    let chosen = choose(args, &library, false)?;
     check_choice(args, &chosen)?;
-    let (begins, total) = prepare(args, &mut session.cluster, &library, &chosen)?;
+    let (begins, total) = prepare(args, cluster, &library, &chosen)?;
     if args.common.dry_run {
-        return report(&mut session.out, &chosen, true);
+        return Ok(rows(&chosen));
     }
-    session.catch_interrupts()?;
-    if let Err(failure) = import(&mut session, &library, &chosen, begins, total) {
-        const NEXT: &str = "the topics stay closed: the same command continues, and --cancel deletes them";
-        let names_an_object = |why: &str| why.starts_with(&format!("{}/{TIERS}/", library.url()));
-        return Err(match failure.sentence() {
-            Some(why) if names_an_object(why) => Failure::Failed(format!("{why}; {NEXT}, after which --skip-damaged restores the rest")),
-            Some(why) if !session.stop.is_raised() => Failure::Failed(format!("{why}; {NEXT}")),
-            _ => session.interrupted(format!("interrupted; {NEXT}")),
-        });
-    }
-    report(&mut session.out, &chosen, false)
+    let restored = restore::carry_out(cluster, begins, total, |filler, ids| {
+        for (topic, id) in chosen.iter().zip(ids) {
+            for (partition, log) in (0..).zip(&topic.logs) {
+                let folder = Folder { tier: topic.stored.tier, partition };
+                copy::fill(filler, &library, &topic.name, TopicPartition { topic: *id, partition }, folder, log)?;
+            }
+        }
+        Ok(rows(&chosen))
+    });
+    restored.map_err(|failure| match failure {
+        Failure::Failed(why) if why.starts_with(&format!("{}/{TIERS}/", library.url())) => {
+            Failure::Failed(format!("{why}, after which --skip-damaged restores the rest"))
+        }
+        other => other,
+    })
 }
 
-fn choose(args: &Restore, library: &Library) -> Result<Vec<Chosen>, Failure> {
+fn choose(args: &RestoreOptions, library: &Library, lists_deleted: bool) -> Result<Vec<Chosen>, Failure> {
     let inventory = Inventory::take(library)?;
     let (mut topics, unreadable) = inventory.topics()?;
     let store = library.url();
@@ -135,14 +114,14 @@ fn choose(args: &Restore, library: &Library) -> Result<Vec<Chosen>, Failure> {
     if let Some(unused) = args.tiers.iter().find(|tier| !topics.iter().any(|topic| topic.tier == **tier)) {
         return Err(Failure::Failed(format!("{store} has no tier {unused}; --list shows them")));
     }
-    let selection = args.choice.selection()?;
+    let selection = &args.common.selection;
     selection.check(&Vec::from_iter(topics.iter().map(|topic| topic.context.topic.clone())), &store)?;
     topics.retain(|topic| selection.has(&topic.context.topic) && (args.tiers.is_empty() || args.tiers.contains(&topic.tier)));
-    for topic in topics.extract_if(.., |topic| topic.is_deleted && !args.list && args.tiers.is_empty()) {
+    for topic in topics.extract_if(.., |topic| topic.is_deleted && !lists_deleted && args.tiers.is_empty()) {
         note!("topic {} was deleted and is left out; --tier {} restores it", some_of(&[&topic.context.topic]), topic.tier);
     }
     let with_logs = |stored: StoredTopic| {
-        let name = args.name.clone().unwrap_or_else(|| stored.context.topic.clone());
+        let name = args.common.name.clone().unwrap_or_else(|| stored.context.topic.clone());
         let chosen = Chosen { name, logs: inventory.logs(&stored, args.skip_damaged)?, stored };
         warn_of_absences(&chosen);
         Ok(chosen)
@@ -176,7 +155,9 @@ fn warn_of_absences(topic: &Chosen) {
     }
 }
 
-fn list(chosen: &[Chosen], out: &mut Out) -> Result<(), Failure> {
+/// The chosen topics of a store, with the deleted ones. It needs no cluster.
+pub fn list(args: &RestoreOptions) -> Result<Vec<TopicRow>, Failure> {
+    let chosen = choose(args, &store::open(&args.store, None)?, true)?;
     let row = |topic: &Chosen| TopicRow {
         topic: topic.stored.context.topic.clone(),
         tier: topic.stored.tier.to_string(),
@@ -186,18 +167,17 @@ fn list(chosen: &[Chosen], out: &mut Out) -> Result<(), Failure> {
         deleted: topic.stored.is_deleted,
         damage: topic.logs.iter().flat_map(|log| log.damage.clone()).collect(),
     };
-    out.rows(&Vec::from_iter(chosen.iter().map(row)))?;
-    out.flush()
+    Ok(chosen.iter().map(row).collect())
 }
 
 /// The checks that need no cluster.
-fn check_choice(args: &Restore, chosen: &[Chosen]) -> Result<(), Failure> {
+fn check_choice(args: &RestoreOptions, chosen: &[Chosen]) -> Result<(), Failure> {
     if let Some(pair) = chosen.windows(2).find(|pair| pair[0].stored.context.topic == pair[1].stored.context.topic) {
         let name = &pair[0].stored.context.topic;
         return Err(refusal(format!("the store has several topics that were named '{name}'; choose one of --list with --tier")));
     }
-    if chosen.is_empty() || args.name.is_some() && chosen.len() > 1 {
-        let needs = if args.name.is_some() { "--as needs exactly one topic" } else { "a restore needs a topic" };
+    if chosen.is_empty() || args.common.name.is_some() && chosen.len() > 1 {
+        let needs = if args.common.name.is_some() { "--as needs exactly one topic" } else { "a restore needs a topic" };
         return Err(Failure::Usage(format!("{needs}, and {} are chosen", chosen.len())));
     }
     let mut damaged = BTreeSet::new();
@@ -214,43 +194,31 @@ fn check_choice(args: &Restore, chosen: &[Chosen]) -> Result<(), Failure> {
 }
 
 /// Makes all checks of the cluster. Returns the request that creates each topic, and the bytes that are left to copy.
-fn prepare(args: &Restore, cluster: &mut Cluster, library: &Library, chosen: &[Chosen]) -> Result<(Vec<Begin>, u64), Failure> {
+fn prepare(args: &RestoreOptions, cluster: &mut Cluster, library: &Library, chosen: &[Chosen]) -> Result<(Vec<Begin>, u64), Failure> {
     let needed = Vec::from_iter(checks::TO_WRITE.iter().copied().filter(|(on, _)| *on != ResourceType::Group));
     checks::rights(cluster, "the cluster", &needed, Some(&Vec::from_iter(chosen.iter().map(|topic| topic.name.clone()))))?;
-    for topic in chosen.iter().filter(|topic| topic.name != topic.stored.context.topic && !args.no_acls) {
+    for topic in chosen.iter().filter(|topic| topic.name != topic.stored.context.topic && !args.common.no_acls) {
         let Some(acls) = rules::acls(cluster)? else { break };
         let gain = rules::widening(cluster, (&topic.stored.context.topic, &BTreeSet::new()), (&topic.name, &acls))?;
         gain.map_or(Ok(()), |why| Err(refusal(why)))?;
     }
     let ends = begun(cluster, chosen)?;
     let is_stalled = !args.common.keep_local && has_unclaimed_store(cluster, library);
-    let (mut defaults, sizes) = (Defaults::of(cluster)?, checks::sizes(cluster)?);
-    let (mut begins, mut expired) = (Vec::new(), Vec::new());
-    let (mut total, mut stored, mut largest) = (0, 0, 0);
+    let (mut defaults, mut estimate) = (Defaults::of(cluster)?, Estimate::new(checks::sizes(cluster)?, !is_stalled));
+    let (mut begins, mut total) = (Vec::new(), 0);
     for topic in chosen {
         let (new, effective) = new_topic(args, cluster, &mut defaults, topic)?;
-        let replicas = u64::try_from(new.replicas).unwrap_or(sizes.free.len().min(3) as u64);
-        for (index, log) in (0..).zip(&topic.logs) {
+        let logs = Vec::from_iter((0..).zip(&topic.logs).filter_map(|(index, log)| {
             let left = log.bytes_above(ends.get(&(topic.name.clone(), index)).copied().unwrap_or(0));
-            let ages = log.packs.first().zip(log.packs.last()).map_or(0..0, |(first, last)| first.aged_from_ms()..last.aged_from_ms());
-            let local = if is_stalled { left } else { tiering::local_bytes(&effective, left, ages, crate::now_ms()) };
-            total += left;
-            stored += local * replicas;
-            largest = local.max(largest);
-        }
-        let settings = settings::Settings { topic: new.settings.iter().cloned().collect(), default: effective, ..Default::default() };
-        let mut oldest = topic.logs.iter().filter_map(|log| log.packs.first());
-        expired.extend(
-            oldest
-                .any(|pack| crate::transfer::expiry::is_lost_at_once(&settings, pack.aged_from_ms(), crate::now_ms()))
-                .then_some(&topic.name),
-        );
+            Some((left, log.packs.first()?.aged_from_ms()..log.packs.last()?.aged_from_ms()))
+        }));
+        total += logs.iter().map(|(left, _)| left).sum::<u64>();
+        estimate.add(&new, effective, logs.into_iter());
         begins.push(Begin { run: None, source: topic.source(), producers: Producers::Retire, topics: vec![new], validate_only: true });
     }
     let share = |topic: &Chosen| (topic.name.clone(), Share { partitions: topic.logs.len(), text_bytes: topic.source().len() });
     capacity::check(cluster, chosen.iter().map(share).into_tree())?;
-    checks::space(&sizes, stored, largest)?;
-    args.common.check_expired(&expired)?;
+    estimate.check(&args.common)?;
     for begin in &begins {
         cluster.import_control(&Control::Begin(begin.clone()))?;
     }
@@ -276,9 +244,7 @@ fn begun(cluster: &mut Cluster, chosen: &[Chosen]) -> Result<BTreeMap<Partition,
             None => taken.extend(metadata.topic(name).map(|_| name)),
         }
     }
-    if !taken.is_empty() {
-        return Err(refusal(format!("these topics exist already: {}; use --exclude, or --topic with --as", some_of(&taken))));
-    }
+    restore::check_names(&taken)?;
     Ok(cluster.offsets_at(&partitions, LATEST, false)?.into_iter().map(|(partition, at)| (partition, at.offset)).into_tree())
 }
 
@@ -299,54 +265,26 @@ fn has_unclaimed_store(cluster: &mut Cluster, library: &Library) -> bool {
 
 /// The topic to create, and the settings that it will have in effect.
 fn new_topic(
-    args: &Restore,
+    args: &RestoreOptions,
     cluster: &mut Cluster,
     defaults: &mut Defaults,
     topic: &Chosen,
 ) -> Result<(NewTopic, settings::Values), Failure> {
-    let configs = args.common.configs.iter().map(|config| crate::key_value(config)).collect::<Result<Vec<_>, _>>()?;
-    let own = topic.stored.context.settings.iter().chain(&configs).cloned().into_tree();
+    let own = topic.stored.context.settings.iter().chain(&args.common.configs).cloned().into_tree();
     // A pack has only the topic's own settings, and not the defaults of its cluster.
     let wanted = settings::Settings { topic: own, default: defaults.values.clone(), ..settings::Settings::default() };
-    let mut fitted = tiering::fit(defaults, cluster, &wanted, args.common.keep_local)?;
-    if let Some(why) = tiering::obstacle(&topic.name, &wanted, &fitted) {
-        return Err(refusal(why));
-    }
-    fitted.unsupported.iter().for_each(|what| note!("warning: topic '{}' cannot have {}", harmless(&topic.name), harmless(what)));
-    fitted.values.extend(configs);
+    let values = args.common.settings(cluster, defaults, &topic.name, &wanted, Some(&wanted))?;
     let new = NewTopic {
         name: topic.name.clone(),
         id: None,
         leader_epochs: topic.logs.iter().map(|log| log.epoch).collect(),
-        replicas: args.replicas.unwrap_or(-1),
-        settings: fitted.values.clone().into_iter().collect(),
+        replicas: args.common.replicas.unwrap_or(-1),
+        settings: values.clone().into_iter().collect(),
     };
-    Ok((new, defaults.values.clone().into_iter().chain(fitted.values).into_tree()))
+    Ok((new, defaults.values.clone().into_iter().chain(values).into_tree()))
 }
 
-/// Creates the closed topics, copies their records, and opens them.
-fn import(session: &mut Session, library: &Library, chosen: &[Chosen], begins: Vec<Begin>, total: u64) -> Result<(), Failure> {
-    let mut run = None;
-    let mut ids = Vec::new();
-    for begin in begins {
-        let begun = session.cluster.import_control(&Control::Begin(Begin { run, validate_only: false, ..begin }))?;
-        run = Some(begun.run);
-        ids.extend(begun.topics.iter().map(|topic| topic.id));
-    }
-    let Some(run) = run.filter(|_| ids.len() == chosen.len()) else {
-        return Err(Failure::Failed("the cluster has not created all topics".into()));
-    };
-    let mut filler = Filler { session, library, importer: Importer::new(run), meter: Meter::new("restored"), copied: 0, total };
-    for (topic, id) in chosen.iter().zip(&ids) {
-        for (partition, log) in (0..).zip(&topic.logs) {
-            filler.fill(&topic.name, TopicPartition { topic: *id, partition }, Folder { tier: topic.stored.tier, partition }, log)?;
-        }
-    }
-    filler.session.cluster.import_control(&Control::Promote { run, topics: ids })?;
-    Ok(())
-}
-
-fn report(out: &mut Out, chosen: &[Chosen], dry_run: bool) -> Result<(), Failure> {
+fn rows(chosen: &[Chosen]) -> Vec<PartitionRow> {
     let mut rows = Vec::new();
     for topic in chosen {
         rows.extend((0..).zip(&topic.logs).map(|(partition, log)| PartitionRow {
@@ -358,42 +296,24 @@ fn report(out: &mut Out, chosen: &[Chosen], dry_run: bool) -> Result<(), Failure
             newest_record: log.packs.iter().map(|pack| pack.newest_ms).max().filter(|ms| *ms >= 0).map(show_time),
         }));
     }
-    out.rows(&rows)?;
-    if !out.json {
-        let verb = if dry_run { "would restore" } else { "restored" };
-        out.line(&format!("{verb} {}, {}", count(chosen.len(), "topic"), size(rows.iter().map(|row| row.bytes).sum())))?;
-    }
-    out.flush()?;
-    note!("each partition ends with its last upload, so partitions end at different moments, and a transaction may be there only in part");
-    note!("a store has no group offsets, ACLs or schemas, and may still have records that were deleted after the last upload");
-    Ok(())
+    rows
 }
 
-fn cancel(args: &Restore, session: &mut Session) -> Result<(), Failure> {
-    let mut closed = session.cluster.import_control(&Control::List)?.topics;
+/// Deletes the chosen topics of an unfinished restore, and returns their names.
+pub fn cancel_restore(cluster: &mut Cluster, args: &RestoreOptions) -> Result<Vec<String>, Failure> {
+    let mut closed = cluster.import_control(&Control::List)?.topics;
     closed.retain(is_restore);
     let mut names = Vec::from_iter(closed.iter().map(|topic| topic.name.clone()));
-    match &args.name {
+    match &args.common.name {
         Some(name) => names.retain(|own| own == name),
         None => {
-            let selection = args.choice.selection()?;
+            let selection = &args.common.selection;
             selection.check(&names, "the unfinished restore")?;
             names.retain(|name| selection.has(name));
         }
     }
     let has_tier = |topic: &ClosedTopic| args.tiers.is_empty() || args.tiers.iter().any(|id| topic.state.source.contains(&id.to_string()));
-    closed.retain(|topic| names.contains(&topic.name) && has_tier(topic));
-    for topic in closed.iter().filter(|_| !args.common.dry_run) {
-        session.cluster.import_control(&Control::Cancel { run: topic.state.run, topics: vec![topic.id] })?;
-    }
-    let out = &mut session.out;
-    let line = format!(
-        "{} {} of an unfinished restore",
-        if args.common.dry_run { "would delete" } else { "deleted" },
-        count(closed.len(), "topic")
-    );
-    if out.json { out.value(&Vec::from_iter(closed.iter().map(|topic| &topic.name))) } else { out.line(&line) }?;
-    out.flush()
+    args.common.cancel(cluster, closed.iter().filter(|topic| names.contains(&topic.name) && has_tier(topic)))
 }
 
 fn is_restore(topic: &ClosedTopic) -> bool {
@@ -409,24 +329,5 @@ impl Chosen {
             sum.update(log.packs.last().map(|pack| pack.name.to_string()).unwrap_or_default().as_bytes());
         }
         format!("{TIER_RESTORE_SOURCE}{} in state {:08x}", self.stored.tier, sum.finalize())
-    }
-}
-
-impl Row for TopicRow {
-    const HEAD: &'static [&'static str] = &["TOPIC", "TIER", "PARTITIONS", "SIZE", "LAST-UPLOAD", "DAMAGE"];
-
-    fn cells(&self) -> Vec<String> {
-        let TopicRow { topic, tier, partitions, bytes, last_upload, deleted, damage } = self;
-        let topic = if *deleted { format!("{topic} (deleted)") } else { topic.clone() };
-        vec![topic, tier.clone(), partitions.to_string(), size(*bytes), last_upload.clone(), or_dash(damage.first())]
-    }
-}
-
-impl Row for PartitionRow {
-    const HEAD: &'static [&'static str] = &["TOPIC", "PARTITION", "START", "END", "SIZE", "NEWEST-RECORD"];
-
-    fn cells(&self) -> Vec<String> {
-        let PartitionRow { topic, partition, start, end, bytes, newest_record } = self;
-        vec![topic.clone(), partition.to_string(), start.to_string(), end.to_string(), size(*bytes), or_dash(newest_record.as_ref())]
     }
 }

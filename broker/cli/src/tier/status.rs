@@ -2,10 +2,10 @@
 
 use clap::Args;
 use coreline_text::figures::count;
+use coreline_view::tier::reports::Reports;
 use coreline_view::tier::status::{TierPartition, TierStatus, TierTopic};
 
-use super::reports::Reports;
-use super::size;
+use super::command::size;
 use crate::failure::Failure;
 use crate::out::{Out, Row, list, or_dash};
 use crate::pattern::Pattern;

@@ -5,16 +5,15 @@ use std::io::{self, ErrorKind};
 use std::sync::Arc;
 use std::time::Duration;
 
-use clap::Args;
 use coreline_tier::Flaw;
 use coreline_tier::catalog::Pack;
 use coreline_tier::library::Library;
 use coreline_tier::name::Folder;
-use coreline_tier::objects::{Address, Addressing, Objects};
+use coreline_tier::objects::{Address, Objects};
 use coreline_wire::ids::Offset;
 
-use crate::embed::hosted;
 use crate::failure::Failure;
+use crate::transfer::address::{Medium, StoreAddress};
 use crate::transfer::pause;
 
 /// The pauses between tries.
@@ -23,34 +22,15 @@ const PAUSES_MS: [u64; 3] = [100, 400, 1500];
 /// The names and sizes of objects.
 pub(super) type Listing = BTreeMap<String, u64>;
 
-/// How a bucket is reached.
-#[derive(Args, Debug)]
-pub(super) struct Service {
-    /// Address of the S3 service [default: the nodes' for their store, else $AWS_ENDPOINT_URL, else Amazon's in $AWS_REGION].
-    #[arg(long, value_name = "URL", aliases = ["endpoint-url", "s3-endpoint"])]
-    endpoint: Option<String>,
-    /// Whether the bucket's name goes into the path or the host name [default: as the service needs it, if that is known; else path].
-    #[arg(long, value_name = "STYLE")]
-    addressing_style: Option<Addressing>,
-}
-
-impl Service {
-    /// Asks the store nothing yet. `usual_endpoint` counts unless the user has named one.
-    pub(super) fn open(&self, store: &str, usual_endpoint: Option<String>) -> Result<Library, Failure> {
-        if hosted::is_active() {
-            return Err(Failure::Usage("this command reads the store itself; run it in a terminal".into()));
-        }
-        let url = match store.split_once("://") {
-            Some(("s3", _)) => store.to_owned(),
-            _ if self.endpoint.is_some() => return Err(Failure::Usage("--endpoint needs a store of the form s3://BUCKET/PREFIX".into())),
-            Some(("file", path)) => absolute(path)?,
-            None if !store.starts_with("s3:") => absolute(store)?,
-            _ => return Err(Failure::Usage(format!("'{store}' is neither a directory nor of the form s3://BUCKET/PREFIX"))),
-        };
-        let endpoint = self.endpoint.clone().or(usual_endpoint);
-        let objects = Address { url, endpoint, addressing: self.addressing_style, keys_file: None }.open().map_err(Failure::Usage)?;
-        Ok(Library::new(Arc::new(ReadOnly(objects))))
-    }
+/// Asks the store nothing yet. `usual_endpoint` counts unless the user has named one.
+pub(super) fn open(address: &StoreAddress, usual_endpoint: Option<String>) -> Result<Library, Failure> {
+    let url = match address.medium("store")? {
+        Medium::Bucket(_) => address.url.clone(),
+        Medium::Directory(path) => absolute(path)?,
+    };
+    let endpoint = address.endpoint.clone().or(usual_endpoint);
+    let objects = Address { url, endpoint, addressing: address.addressing, keys_file: None }.open().map_err(Failure::Usage)?;
+    Ok(Library::new(Arc::new(ReadOnly(objects))))
 }
 
 /// Checks that a pack is there with its records from `log_start` on, and reads its index. With `reads_all` it reads every byte of those.

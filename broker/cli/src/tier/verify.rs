@@ -6,8 +6,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use clap::Args;
-use coreline_text::figures::count;
 use coreline_text::order::IntoTree;
 use coreline_tier::Flaw;
 use coreline_tier::chain::Chain;
@@ -17,67 +15,57 @@ use coreline_tier::library::Library;
 use coreline_tier::name::{Folder, Id, TIERS};
 use coreline_tier::report::{Question, SUSPECTS_MAX, Suspect, TieredTopic};
 use coreline_view::meter::Meter;
+use coreline_view::tier::reports::{self, Reports};
 use coreline_wire::ids::Offset;
 use serde::Serialize;
 
-use super::reports::{self, Reports};
-use super::size;
-use super::store::{Listing, Service, check_pack};
-use crate::backup::Choice;
-use crate::client::To;
+use super::store::{self, Listing, check_pack};
+use crate::client::{Cluster, To};
 use crate::failure::Failure;
-use crate::out::{Out, harmless};
-use crate::remote::Session;
+use crate::out::harmless;
+use crate::transfer::address::StoreAddress;
+use crate::transfer::selection::Selection;
 use crate::transfer::some_of;
-
-#[derive(Args, Debug)]
-pub(super) struct Verify {
-    /// A directory, or s3://BUCKET/PREFIX with keys in $AWS_ACCESS_KEY_ID and $AWS_SECRET_ACCESS_KEY [default: the nodes' store].
-    #[arg(value_name = "STORE", value_parser = clap::builder::NonEmptyStringValueParser::new())]
-    store: Option<String>,
-    #[command(flatten)]
-    service: Service,
-    #[command(flatten)]
-    choice: Choice,
-    /// Read every byte, and not only the index and the length of each pack.
-    #[arg(long)]
-    full: bool,
-}
 
 /// What the command has found.
 #[derive(Debug, Default, Serialize)]
-struct Findings {
-    store: String,
-    topics: Vec<String>,
-    partitions: usize,
-    packs: usize,
-    bytes: u64,
-    damage: Vec<Damage>,
+#[allow(missing_docs)] // The manual has the fields.
+pub struct Findings {
+    pub store: String,
+    pub topics: Vec<String>,
+    pub partitions: usize,
+    pub packs: usize,
+    pub bytes: u64,
+    pub damage: Vec<Damage>,
     /// Why the check has ended early.
-    outage: Option<String>,
+    pub outage: Option<String>,
     /// Objects in the folders of this cluster's topics that no catalog lists.
-    orphans: Vec<String>,
+    pub orphans: Vec<String>,
     /// Folders and objects that belong to no topic of this cluster.
-    unknown: BTreeSet<String>,
+    pub unknown: BTreeSet<String>,
+    /// Why the store does not count as sound.
+    #[serde(skip)]
+    pub failures: Vec<String>,
 }
 
 /// Offsets that cannot be read from the store.
 #[derive(Debug, Serialize)]
-struct Damage {
-    topic: String,
-    partition: i32,
-    first_offset: i64,
-    last_offset: i64,
-    why: String,
+#[allow(missing_docs)] // The manual has the fields.
+pub struct Damage {
+    pub topic: String,
+    pub partition: i32,
+    pub first_offset: i64,
+    pub last_offset: i64,
+    pub why: String,
 }
 
 type Topics = BTreeMap<String, TieredTopic>;
 
-pub(super) fn run(args: &Verify, session: &mut Session) -> Result<(), Failure> {
-    let reports = Reports::gather(&mut session.cluster)?;
-    let library = open(args, &reports)?;
+/// Checks the chosen topics in a store, or in the nodes' own if the URL is empty. With `reads_all` it reads every byte.
+pub fn verify(cluster: &mut Cluster, store: &StoreAddress, selection: &Selection, reads_all: bool) -> Result<Findings, Failure> {
+    let reports = Reports::gather(cluster)?;
+    let library = open(store, &reports)?;
     let known = reports.topics();
-    let selection = args.choice.selection()?;
     selection.check(&Vec::from_iter(known.keys().cloned()), "the cluster's tiered storage")?;
     let chosen = Vec::from_iter(known.values().filter(|topic| selection.has(&topic.name)));
     let cannot_tell = |flaw: Flaw| Failure::Failed(format!("cannot tell whether the store is sound: {flaw}"));
@@ -85,14 +73,14 @@ pub(super) fn run(args: &Verify, session: &mut Session) -> Result<(), Failure> {
     let lacks_marker = check_marker(&library, &chosen, &listing).map_err(cannot_tell)?;
 
     let mut findings = Findings { store: library.url(), ..Findings::default() };
-    let checked = findings.check(&library, &listing, &chosen, args.full);
+    let checked = findings.check(&library, &listing, &chosen, reads_all);
     findings.outage = checked.err().map(|outage| outage.to_string());
 
-    let later = Reports::gather(&mut session.cluster)?;
+    let later = Reports::gather(cluster)?;
     findings.forget_expired(&known, &later.topics());
     // Damage in a copy of the store does not concern the nodes.
-    if args.store.is_none() || args.store.as_ref() == later.with_store().and_then(|report| report.url.as_ref()) {
-        findings.tell_nodes(session, &later);
+    if store.url.is_empty() || Some(&store.url) == later.with_store().and_then(|report| report.url.as_ref()) {
+        findings.tell_nodes(cluster, &later);
     }
     findings.add_gaps_below_logs(&later);
     if findings.outage.is_none() {
@@ -102,16 +90,18 @@ pub(super) fn run(args: &Verify, session: &mut Session) -> Result<(), Failure> {
     if later.given.iter().any(|report| report.hides_topics) {
         note!("warning: the tiered topics that this user may not describe are not checked, and their folders count as unknown");
     }
-    findings.conclude(&mut session.out, args.full, lacks_marker)
+    findings.conclude(lacks_marker);
+    Ok(findings)
 }
 
-fn open(args: &Verify, reports: &Reports) -> Result<Library, Failure> {
+fn open(address: &StoreAddress, reports: &Reports) -> Result<Library, Failure> {
     let own = reports.with_store();
-    let url = own.and_then(|report| report.url.as_ref());
-    let Some(store) = args.store.as_ref().or(url) else {
+    let own_url = own.and_then(|report| report.url.as_ref());
+    let Some(url) = Some(&address.url).filter(|url| !url.is_empty()).or(own_url) else {
         return Err(Failure::Failed("there is no store to verify: no node has remote.log.storage.url".into()));
     };
-    args.service.open(store, own.filter(|_| Some(store) == url).and_then(|report| report.endpoint.clone()))
+    let usual_endpoint = own.filter(|_| Some(url) == own_url).and_then(|report| report.endpoint.clone());
+    store::open(&StoreAddress { url: url.clone(), ..address.clone() }, usual_endpoint)
 }
 
 fn list(library: &Library, chosen: &[&TieredTopic], is_all: bool) -> Result<Listing, Flaw> {
@@ -189,11 +179,11 @@ impl Findings {
     }
 
     /// Has the replicas read the damaged packs themselves, so that they upload them again and health names what stays lost.
-    fn tell_nodes(&self, session: &mut Session, reports: &Reports) {
+    fn tell_nodes(&self, cluster: &mut Cluster, reports: &Reports) {
         let suspect = |damage: &Damage| Suspect { topic: damage.topic.clone(), partition: damage.partition, offset: damage.last_offset };
         let question = Question::Check(self.damage.iter().take(SUSPECTS_MAX).map(suspect).collect());
         for node in reports.given.iter().map(|report| report.node).filter(|_| !self.damage.is_empty()) {
-            if let Err(error) = session.cluster.briefly(|cluster| reports::ask(cluster, &To::Node(node), &question)) {
+            if let Err(error) = cluster.briefly(|cluster| reports::ask(cluster, &To::Node(node), &question)) {
                 note!("warning: node {node} was not told of the damage: {error}");
             }
         }
@@ -247,7 +237,7 @@ impl Findings {
         Ok(())
     }
 
-    fn conclude(&self, out: &mut Out, has_read_all: bool, marker_flaw: Option<Flaw>) -> Result<(), Failure> {
+    fn conclude(&mut self, marker_flaw: Option<Flaw>) {
         for Damage { topic, partition, first_offset, last_offset, why } in &self.damage {
             note!("{}", harmless(&format!("topic '{topic}' partition {partition}, offsets {first_offset} to {last_offset}: {why}")));
         }
@@ -259,26 +249,7 @@ impl Findings {
             failures.push(format!("{} lacks records of {}; {next}", self.store, some_of(&names)));
         }
         failures.extend(self.outage.as_ref().map(|why| format!("cannot tell whether the rest is sound: {why}")));
-        if out.json {
-            out.value(self)?;
-        } else {
-            self.print_strays(out)?;
-        }
-        if !out.json && failures.is_empty() {
-            let counts = [(self.topics.len(), "topic"), (self.partitions, "partition"), (self.packs, "pack")];
-            let counts = counts.map(|(number, noun)| count(number, noun)).join(", ");
-            let (state, how) = if has_read_all { ("is sound", "verified") } else { ("has all its packs", "that --full would read") };
-            out.line(&format!("{} {state}: {counts}, {} {how}", self.store, size(self.bytes)))?;
-        }
-        out.flush()?;
-        if failures.is_empty() { Ok(()) } else { Err(Failure::Failed(failures.join("; "))) }
-    }
-
-    fn print_strays(&self, out: &mut Out) -> Result<(), Failure> {
-        for object in &self.orphans {
-            out.line(&format!("orphan: {object} is not committed; unless its upload is under way, it goes when retention passes it"))?;
-        }
-        self.unknown.iter().try_for_each(|name| out.line(&format!("unknown: {name} belongs to no topic of this cluster, and stays")))
+        self.failures = failures;
     }
 }
 

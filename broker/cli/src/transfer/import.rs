@@ -1,16 +1,70 @@
-//! `Importer`: sends batches to the leaders of closed topics, to all of them at once.
+//! The requests of an import: creating closed topics, and `Importer`, which sends batches to all their leaders at once.
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use coreline_text::order::IntoTree;
 use coreline_wire::ErrorCode;
 use coreline_wire::ids::TopicId;
-use coreline_wire::message::import::{Control, LogState, Part, Refusal, Run};
+use coreline_wire::message::import::{Begin, Control, Imports, LogState, Part, Refusal, Run};
 use coreline_wire::record::BatchHeader;
+use coreline_wire::record::batch::{patch_base_offset, patch_leader_epoch};
+use coreline_wire::record::control::EndTransactionMarker;
 
+use crate::client::transactions::Open;
 use crate::client::{ClientError, Cluster};
 
-/// See the module documentation.
+/// Partitions in one request, unless a single topic has more.
+pub(crate) const PARTITIONS_AT_ONCE: usize = 1000;
+
+/// Sends the request in pieces that the target takes. The run of a validation is the number that the import would get.
+pub(crate) fn begin(cluster: &mut Cluster, mut request: Begin) -> Result<Imports, ClientError> {
+    let (mut all, mut rest) = (Imports::default(), std::mem::take(&mut request.topics).into_iter().peekable());
+    // Without topics it is sent all the same, for the number of the run.
+    loop {
+        let mut topics = Vec::from_iter(rest.next());
+        let mut partitions = topics.first().map_or(0, |first| first.leader_epochs.len());
+        while let Some(next) = rest.next_if(|next| partitions + next.leader_epochs.len() <= PARTITIONS_AT_ONCE) {
+            partitions += next.leader_epochs.len();
+            topics.push(next);
+        }
+        let begun = cluster.import_control(&Control::Begin(Begin { topics, ..request.clone() }))?;
+        request.run = Some(begun.run).filter(|_| !request.validate_only);
+        all.run = begun.run;
+        all.topics.extend(begun.topics);
+        if rest.peek().is_none() {
+            return Ok(all);
+        }
+    }
+}
+
+/// How the transaction of a producer ends.
+pub(crate) struct Ending {
+    pub(crate) producer_id: i64,
+    pub(crate) producer_epoch: i16,
+    pub(crate) marker: EndTransactionMarker,
+}
+
+impl Ending {
+    pub(crate) fn abort(open: &Open) -> Ending {
+        let marker = EndTransactionMarker { committed: false, coordinator_epoch: open.coordinator_epoch.max(0) };
+        Ending { producer_id: open.producer_id, producer_epoch: open.producer_epoch, marker }
+    }
+}
+
+/// The markers that follow the end of a closed log.
+pub(crate) fn markers(state: LogState, endings: impl IntoIterator<Item = Ending>, timestamp_ms: i64) -> Bytes {
+    let mut all = Vec::new();
+    for (offset, Ending { producer_id, producer_epoch, marker }) in (state.end..).zip(endings) {
+        let at = all.len();
+        all.extend_from_slice(&marker.batch(producer_id, producer_epoch, timestamp_ms));
+        patch_base_offset(&mut all[at..], offset);
+        patch_leader_epoch(&mut all[at..], state.last_epoch);
+    }
+    all.into()
+}
+
+/// Appends to the closed topics of one run.
 #[derive(Debug)]
 pub(crate) struct Importer {
     run: Run,

@@ -17,6 +17,7 @@
 //! | `attendant` | showing the cluster that a command is alive |
 //! | `meter` | the progress line |
 
+pub(crate) mod address;
 pub(crate) mod attendant;
 pub(crate) mod capacity;
 pub(crate) mod checks;
@@ -32,6 +33,9 @@ pub(crate) mod tiering;
 
 use std::time::Duration;
 
+use coreline_view::interrupt;
+
+use crate::client::Stop;
 use crate::failure::Failure;
 use crate::out::quoted;
 
@@ -52,6 +56,14 @@ pub(crate) enum Mode {
 /// The failure of a check that comes before the first change.
 pub(crate) fn refusal(why: String) -> Failure {
     Failure::Failed(format!("nothing was changed, because {why}"))
+}
+
+/// The failure of a command that can be resumed. `next` says how.
+pub(crate) fn unfinished(stop: &Stop, failure: &Failure, next: &str) -> Failure {
+    match failure.sentence() {
+        Some(why) if !stop.is_raised() => Failure::Failed(format!("{why}; {next}")),
+        _ => interrupt::failure(stop, format!("interrupted; {next}")),
+    }
 }
 
 /// The first few of many names.
