@@ -120,7 +120,7 @@ pub enum ToolCommand {
     /// Manage the schema registry: list, get, register, test, delete, config, mode, import, export.
     Schema(Box<schema::SchemaArgs>),
     /// Move from Kafka: copy topics, offsets and rules, follow them, and cut over.
-    Migrate(Box<migrate::MigrateArgs>),
+    Migrate(Box<migrate::command::MigrateArgs>),
     /// Back up a running cluster to a directory or an S3 bucket: create, list, verify, restore.
     Backup(Box<backup::command::BackupArgs>),
     /// Operate tiered storage: status, verify, restore, claim.
@@ -156,7 +156,7 @@ fn carry_out(command: &ToolCommand) -> Result<(), Failure> {
         ToolCommand::Offsets(args) => offsets::run(args),
         ToolCommand::Transaction(args) => transaction::run(args),
         ToolCommand::Schema(args) => schema::run(args),
-        ToolCommand::Migrate(args) => migrate::run(args),
+        ToolCommand::Migrate(args) => migrate::command::run(args),
         ToolCommand::Backup(args) => backup::command::run(args),
         ToolCommand::Tier(args) => tier::command::run(args),
         ToolCommand::Quota(args) => quota::run(args),

@@ -114,12 +114,6 @@ impl Source {
         }
         remote.settings(&config, &Environment::default(), profile::load)
     }
-
-    /// Advice about a connection, with the names of these options.
-    pub(crate) fn reword(advice: &str) -> String {
-        let names = [(" --brokers", " --from"), (" --tls", " --from-tls"), (" -U ", " --from-user "), (" -F", " --from-config")];
-        names.iter().fold(advice.replace(" -X ", " --from-property "), |text, (usual, own)| text.replace(usual, own))
-    }
 }
 
 /// The cluster connection and the output of a running command.

@@ -12,12 +12,12 @@ use super::protection::{self, Guarded};
 use super::registry::Follower;
 use super::survey::{self, LABEL, address};
 use super::trouble::{OnSide, Outcome, Trouble};
-use super::{MigrateArgs, conclude, cutover, fence, named, plan};
+use super::{Options, Reporter, conclude, cutover, fence, named, plan};
 use crate::client::metadata::Topics;
 use crate::client::{Cluster, Settings};
 use crate::failure::Failure;
 use crate::now_ms;
-use crate::out::{Out, harmless};
+use crate::out::harmless;
 use crate::transfer::import::{self, Ending, Importer};
 use crate::transfer::rules::changes::{self, RuleChange};
 use crate::transfer::rules::marks::Marks;
@@ -26,12 +26,12 @@ use crate::transfer::selection::Selection;
 use crate::transfer::{checks, rules};
 
 pub(super) fn run(
-    args: &MigrateArgs,
+    args: &Options,
     selection: &Selection,
     from: &Settings,
     target: &mut Cluster,
     mut registry: Option<Follower>,
-    out: &mut Out,
+    out: &mut dyn Reporter,
 ) -> Outcome<()> {
     let source = Cluster::connect(from.clone()).and_then(|mut source| Ok((source.briefly(|s| s.metadata(Topics::All))?, source)));
     let source = match source.on_source() {
@@ -74,7 +74,7 @@ pub(super) fn run(
         let mut lines = Vec::from_iter(removed.iter().map(|change| format!("{} {change}", if args.dry_run { "would" } else { "will" })));
         lines.extend((!is_last).then(|| kept.to_owned()));
         if args.dry_run {
-            return show_cancel(out, &names, &removed, &lines);
+            return Ok(out.cancel_plan(&names, &Vec::from_iter(removed.iter().map(ToString::to_string)), &lines)?);
         }
         lines.iter().for_each(|line| note!("{}", harmless(line)));
         // In this order, so that no cutover that is running finishes without its fence, and no record is readable without its rules.
@@ -139,16 +139,6 @@ fn take_back(target: &mut Cluster, ledger: &mut Ledger, listed: &[RuleChange]) -
     Ok(())
 }
 
-fn show_cancel(out: &mut Out, names: &[String], removed: &[RuleChange], lines: &[String]) -> Outcome<()> {
-    if out.json {
-        out.value(&serde_json::json!({ "status": "would be deleted", "topics": names, "rule_changes": removed }))?;
-    } else {
-        lines.iter().try_for_each(|line| out.line(line))?;
-        out.line(&format!("would delete the copies of {}", if names.is_empty() { "no topic".to_owned() } else { names.join(", ") }))?;
-    }
-    Ok(out.flush()?)
-}
-
 /// Deletes the copies. A command that is running goes on if these topics were stopped.
 fn cancel(target: &mut Cluster, chosen: &[ClosedTopic], ledger: &mut Ledger) -> Outcome<()> {
     // The marks of an earlier release would go with the notes of the copies.
@@ -165,7 +155,7 @@ fn cancel(target: &mut Cluster, chosen: &[ClosedTopic], ledger: &mut Ledger) -> 
     Ok(())
 }
 
-fn open(args: &MigrateArgs, target: &mut Cluster, topics: &[ClosedTopic]) -> Outcome<()> {
+fn open(args: &Options, target: &mut Cluster, topics: &[ClosedTopic]) -> Outcome<()> {
     // The source is lost, so nobody knows whether it allowed everyone.
     let guarded = Guarded { topics: topics.iter().map(|topic| topic.name.clone()).collect() };
     let has_rights = topics.iter().any(|topic| Memo::of(topic).has_rights);

@@ -16,12 +16,12 @@ use super::migration::{Migration, TICK};
 use super::survey::{Clusters, Offsets, Survey, id_of, offsets, partitions};
 use super::trouble::{OnSide, Outcome, Trouble};
 use super::verify::Verifier;
-use super::{MigrateArgs, conclude, fence, named, plan, protection};
+use super::{Options, Reporter, conclude, fence, named, plan, protection};
 use crate::client::metadata::Topics;
 use crate::client::offsets::LATEST;
 use crate::client::{ClientError, Cluster, To, text};
 use crate::failure::Failure;
-use crate::out::{Out, harmless};
+use crate::out::harmless;
 use crate::transfer::groups::Groups;
 use crate::transfer::groups::open_offsets;
 use crate::transfer::groups::queues;
@@ -52,7 +52,7 @@ struct Cutover<'a> {
     awaited: String,
 }
 
-pub(super) fn run(migration: Migration<'_>, out: &mut Out) -> Outcome<()> {
+pub(super) fn run(migration: Migration<'_>, out: &mut dyn Reporter) -> Outcome<()> {
     let (args, verifier, standing) = (migration.args, Verifier::default(), Standing::default());
     let mut cutover = Cutover { migration, verifier, fenced: Vec::new(), standing, since: Instant::now(), awaited: String::new() };
     cutover.approach()?;
@@ -132,7 +132,7 @@ impl Cutover<'_> {
     /// Returns when the target has all that the fenced source has.
     fn finish(&mut self) -> Outcome<()> {
         let args = self.migration.args;
-        let has_fence = args.fence.is_some() || args.fence_command.is_some();
+        let has_fence = args.acl_fence || args.fence_command.is_some();
         if has_fence {
             self.migration.copier.board().rate = None;
         } else {
@@ -191,7 +191,7 @@ impl Cutover<'_> {
     fn look(&mut self) -> Outcome<bool> {
         let migration = &mut self.migration;
         migration.sync_topics()?;
-        if migration.args.fence.is_some() && self.fenced != migration.survey.names() {
+        if migration.args.acl_fence && self.fenced != migration.survey.names() {
             fence::set_acls(&mut migration.clusters.source, &migration.survey.names())?;
             self.fenced = migration.survey.names();
             migration.say_once("the source now denies writes to the topics".into());
@@ -290,7 +290,7 @@ fn unfinished_transaction(source: &mut Cluster, survey: &Survey) -> Result<Optio
     Ok(groups.first().map(|group| format!("group '{group}' has offsets in an open transaction")))
 }
 
-pub(super) fn switch(args: &MigrateArgs) -> Outcome<()> {
+pub(super) fn switch(args: &Options) -> Outcome<()> {
     let switched = args.switch_command.iter().try_for_each(|command| fence::shell("--switch-command", command));
     switched.inspect_err(|_| note!("the topics are open all the same: send the clients to the target"))
 }
@@ -329,7 +329,7 @@ fn late_writes(clusters: &mut Clusters, ends: &Offsets) -> Outcome<Vec<String>> 
 }
 
 /// Finishes for a command that ended after it had opened the topics. The copy ends where the target's own leader epochs begin.
-pub(super) fn after_the_fact(args: &MigrateArgs, clusters: &mut Clusters, survey: &Survey, out: &mut Out) -> Outcome<()> {
+pub(super) fn after_the_fact(args: &Options, clusters: &mut Clusters, survey: &Survey, out: &mut dyn Reporter) -> Outcome<()> {
     let names = Vec::from_iter(survey.opened.iter().map(|topic| topic.name.clone()));
     let served = [&names[..], &survey.replaced].concat();
     conclude(out, "open", &served, &format!("already cut over: the target serves {}", count(served.len(), "topic")))?;

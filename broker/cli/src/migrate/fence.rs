@@ -10,7 +10,7 @@ use coreline_text::figures::count;
 use coreline_wire::acl::{Acl, EVERYBODY, Operation, Permission, ResourceType};
 
 use super::trouble::{OnSide, Outcome, Trouble};
-use super::{MigrateArgs, lockout};
+use super::{Options, lockout};
 use crate::acl::rights;
 use crate::client::{Cluster, Settings, Stop};
 use crate::failure::Failure;
@@ -79,14 +79,14 @@ fn lift_acls(source: &mut Cluster, topics: &[String]) -> Outcome<()> {
 }
 
 /// Lets the clients in again, also after Ctrl-C. Says what is left to the operator.
-pub(super) fn lift(args: &MigrateArgs, from: &Settings, topics: &[String]) {
+pub(super) fn lift(args: &Options, from: &Settings, topics: &[String]) {
     let by_command = match (&args.fence_command, &args.unfence_command) {
         (_, Some(command)) => shell("--unfence-command", command),
         (Some(_), None) => Err(Trouble::failed("undo your --fence-command")),
         (None, None) => Ok(()),
     };
     let connect = || Cluster::connect(Settings { stop: Stop::default(), ..from.clone() }).on_source();
-    let by_acls = args.fence.map_or(Ok(()), |_| lift_acls(&mut connect()?, topics));
+    let by_acls = if args.acl_fence { connect().and_then(|mut source| lift_acls(&mut source, topics)) } else { Ok(()) };
     for trouble in [by_command, by_acls].into_iter().filter_map(Result::err) {
         note!("the source's clients may still be shut out: {}", Failure::from(trouble).sentence().unwrap_or_default());
     }

@@ -14,7 +14,7 @@ use super::registry::Follower;
 use super::survey::{Clusters, Survey, address, offsets, partitions, start_over};
 use super::track::Track;
 use super::trouble::{OnSide, Outcome, Trouble};
-use super::{MigrateArgs, fence, named, plan};
+use super::{Options, fence, named, plan};
 use crate::client::Partition;
 use crate::client::metadata::Topic;
 use crate::client::offsets::{EARLIEST, LATEST};
@@ -44,7 +44,7 @@ const CHORES: [(u64, fn(&mut Migration<'_>) -> Outcome<()>); 7] = [
 
 /// See the module documentation.
 pub(super) struct Migration<'a> {
-    pub(super) args: &'a MigrateArgs,
+    pub(super) args: &'a Options,
     pub(super) clusters: Clusters,
     pub(super) survey: Survey,
     pub(super) run: Run,
@@ -74,7 +74,7 @@ pub(super) struct Migration<'a> {
 
 impl<'a> Migration<'a> {
     /// Takes the topics over from any earlier command, and starts to copy.
-    pub(super) fn begin(args: &'a MigrateArgs, mut clusters: Clusters, survey: Survey, had_imports: bool) -> Outcome<Migration<'a>> {
+    pub(super) fn begin(args: &'a Options, mut clusters: Clusters, survey: Survey, had_imports: bool) -> Outcome<Migration<'a>> {
         let mut migration = Migration {
             args,
             producers: plan::producers(&mut clusters.source)?,

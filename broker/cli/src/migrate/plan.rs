@@ -14,16 +14,15 @@ use super::memo::Memo;
 use super::rule_sync::{Outlook, Wave};
 use super::survey::{Clusters, Survey, id_of, partitions};
 use super::trouble::{OnSide, Outcome, Trouble};
-use super::{MigrateArgs, fence, obstacles, protection};
+use super::{Options, Reporter, fence, obstacles, protection};
 use crate::client::metadata::{Topic, Topics};
 use crate::client::{ClientError, Cluster, To};
 use crate::moment::show_bytes;
-use crate::out::{Out, Row, harmless};
+use crate::out::harmless;
 use crate::transfer::capacity::{self, Share};
 use crate::transfer::checks::{self, Sizes};
 use crate::transfer::groups::queues;
 use crate::transfer::import;
-use crate::transfer::rules::changes::RuleChange;
 use crate::transfer::settings::{self, Defaults, Values};
 use crate::transfer::some_of;
 use crate::transfer::{groups, rules, tiering};
@@ -31,48 +30,43 @@ use crate::transfer::{groups, rules, tiering};
 /// Each broker of the source hands out producer ids from a block of its own, so others may be this far ahead of a fresh one.
 const PRODUCER_ID_SPREAD: i64 = 1_000_000;
 
-#[derive(Default, Serialize)]
-struct Plan {
-    topics: Vec<TopicRow>,
-    groups: usize,
-    acls: usize,
-    quotas: usize,
-    rule_changes: Vec<RuleChange>,
+/// What a migration would copy and change.
+#[derive(Debug, Default, Serialize)]
+#[allow(missing_docs)] // The manual has the fields.
+pub struct Plan {
+    pub topics: Vec<TopicRow>,
+    pub groups: usize,
+    pub acls: usize,
+    pub quotas: usize,
+    pub rule_changes: Vec<String>,
     /// Where the target's rules stay different from the source's, and why.
-    rule_differences: Vec<String>,
+    pub rule_differences: Vec<String>,
     /// Still to be written, with all replicas.
-    needed_bytes: u64,
-    free_bytes: u64,
-    missing_users: Vec<String>,
-    unsupported: Vec<String>,
-    warnings: Vec<String>,
+    pub needed_bytes: u64,
+    pub free_bytes: u64,
+    pub missing_users: Vec<String>,
+    pub unsupported: Vec<String>,
+    pub warnings: Vec<String>,
     /// Why tiered topics are not copied.
     #[serde(skip)]
     tier_refusals: Vec<String>,
 }
 
-#[derive(Serialize)]
-struct TopicRow {
-    name: String,
-    partitions: usize,
-    replicas: i16,
-    bytes: u64,
-    copied_bytes: u64,
-    durability: String,
-    settings: Values,
-}
-
-impl Row for TopicRow {
-    const HEAD: &'static [&'static str] = &["TOPIC", "PARTITIONS", "REPLICAS", "SIZE", "COPIED", "DURABILITY", "SETTINGS"];
-    fn cells(&self) -> Vec<String> {
-        let [size, copied] = [self.bytes, self.copied_bytes].map(|bytes| show_bytes(bytes as i64));
-        let settings = Vec::from_iter(self.settings.iter().map(|(name, value)| format!("{name}={value}"))).join(" ");
-        vec![self.name.clone(), self.partitions.to_string(), self.replicas.to_string(), size, copied, self.durability.clone(), settings]
-    }
+/// A topic of a plan.
+#[derive(Debug, Serialize)]
+#[allow(missing_docs)] // The manual has the fields.
+pub struct TopicRow {
+    pub name: String,
+    pub partitions: usize,
+    pub replicas: i16,
+    pub bytes: u64,
+    pub copied_bytes: u64,
+    pub durability: String,
+    pub settings: Values,
 }
 
 /// Comes before any listing is trusted.
-pub(super) fn check_rights(args: &MigrateArgs, clusters: &mut Clusters, is_reading: bool) -> Outcome<()> {
+pub(super) fn check_rights(args: &Options, clusters: &mut Clusters, is_reading: bool) -> Outcome<()> {
     // A missing login shows only at the first request.
     clusters.source.metadata(Topics::None).on_source()?;
     clusters.target.metadata(Topics::None).on_target()?;
@@ -81,7 +75,7 @@ pub(super) fn check_rights(args: &MigrateArgs, clusters: &mut Clusters, is_readi
     }
     let asked = clusters.selection.asked();
     let topics = (!asked.is_empty() && !asked.iter().any(|name| name.contains(['*', '?']))).then_some(&asked[..]);
-    let to_fence = args.fence.map(|_| (ResourceType::Cluster, Operation::Alter));
+    let to_fence = args.acl_fence.then_some((ResourceType::Cluster, Operation::Alter));
     checks::rights(&mut clusters.source, "the source", &[checks::TO_READ, to_fence.as_slice()].concat(), topics)?;
     let to_compare = [(ResourceType::Cluster, Operation::Alter), (ResourceType::Topic, Operation::Read)];
     Ok(checks::rights(&mut clusters.target, "the target", if is_reading { &to_compare } else { checks::TO_WRITE }, topics)?)
@@ -89,11 +83,11 @@ pub(super) fn check_rights(args: &MigrateArgs, clusters: &mut Clusters, is_readi
 
 /// Prints the plan, or without `--dry-run` its summary, and fails if it cannot be carried out.
 pub(super) fn check_and_show(
-    args: &MigrateArgs,
+    args: &Options,
     clusters: &mut Clusters,
     survey: &Survey,
     had_imports: bool,
-    out: &mut Out,
+    out: &mut dyn Reporter,
 ) -> Outcome<()> {
     check_capacity(clusters, survey)?;
     let mut plan = Plan::default();
@@ -123,14 +117,18 @@ pub(super) fn check_and_show(
     let guarded = protection::guarded(&mut clusters.source, survey.names()).on_source()?;
     let unprotected = protection::exposure(args, guarded.as_ref(), &mut clusters.target, &outlook.plan.changes)?;
     if args.cutover { &mut refusals } else { &mut plan.warnings }.extend(unprotected.into_iter().chain(outlook.exposure(args)));
-    if args.fence.is_some() {
+    if args.acl_fence {
         refusals.extend(fence::obstacle(&mut clusters.source, &clusters.from, &survey.names())?);
     }
     // The run that follows names them otherwise.
     if !args.dry_run && !refusals.is_empty() {
         plan.rule_differences.iter().for_each(|difference| note!("{}", harmless(difference)));
     }
-    plan.show(args.dry_run, out)?;
+    if args.dry_run {
+        out.plan(&plan)?;
+    } else {
+        plan.summary().iter().for_each(|line| note!("{}", harmless(line)));
+    }
     if !refusals.is_empty() {
         refusals.iter().for_each(|why| note!("{}", harmless(why)));
         return Err(Trouble::failed("nothing was changed"));
@@ -153,13 +151,7 @@ fn check_capacity(clusters: &mut Clusters, survey: &Survey) -> Outcome<()> {
 }
 
 impl Plan {
-    fn add_topics(
-        &mut self,
-        args: &MigrateArgs,
-        clusters: &mut Clusters,
-        survey: &Survey,
-        sizes: &mut [Sizes; 2],
-    ) -> Outcome<Vec<NewTopic>> {
+    fn add_topics(&mut self, args: &Options, clusters: &mut Clusters, survey: &Survey, sizes: &mut [Sizes; 2]) -> Outcome<Vec<NewTopic>> {
         let mut defaults = Defaults::of(&mut clusters.target).on_target()?;
         let all = settings::read(&mut clusters.source, &survey.names()).on_source()?;
         let (mut topics, mut unsupported) = (Vec::new(), BTreeMap::<String, Vec<&str>>::new());
@@ -201,12 +193,12 @@ impl Plan {
         Ok(topics)
     }
 
-    fn add_others(&mut self, args: &MigrateArgs, clusters: &mut Clusters, survey: &Survey, outlook: &Outlook) -> Outcome<()> {
+    fn add_others(&mut self, args: &Options, clusters: &mut Clusters, survey: &Survey, outlook: &Outlook) -> Outcome<()> {
         let Clusters { source, target, .. } = clusters;
         let rules = &outlook.source;
         self.acls = rules.acls.iter().flatten().count();
         self.quotas = rules.quotas.len();
-        self.rule_changes = outlook.plan.changes.clone();
+        self.rule_changes = outlook.plan.changes.iter().map(ToString::to_string).collect();
         self.rule_differences = outlook.differences();
         self.unsupported.extend(outlook.plan.unsupported.iter().cloned());
         self.warnings.extend(outlook.warnings.iter().cloned());
@@ -230,7 +222,8 @@ impl Plan {
         Ok(())
     }
 
-    fn show(&self, dry_run: bool, out: &mut Out) -> Outcome<()> {
+    /// The totals, the missing users and the warnings, a line for each.
+    pub fn summary(&self) -> Vec<String> {
         let counts = [(self.topics.len(), "topic"), (self.groups, "group"), (self.acls, "ACL"), (self.quotas, "quota")];
         let counts = counts.map(|(number, noun)| count(number, noun)).join(", ");
         let [needed, free] = [self.needed_bytes, self.free_bytes].map(|bytes| show_bytes(bytes as i64));
@@ -241,18 +234,7 @@ impl Plan {
                 .push(format!("missing users: {users}; passwords cannot be copied, so add those who have one with `coreline user create`"));
         }
         lines.extend(self.warnings.iter().map(|warning| format!("warning: {warning}")));
-        match (dry_run, out.json) {
-            (false, _) => lines.iter().for_each(|line| note!("{}", harmless(line))),
-            (true, true) => out.value(self)?,
-            (true, false) => {
-                out.table(&self.topics)?;
-                lines.extend(self.unsupported.iter().map(|what| format!("not supported by the target: {what}")));
-                lines.extend(self.rule_changes.iter().map(|change| format!("would {change}")));
-                lines.extend(self.rule_differences.iter().cloned());
-                lines.iter().try_for_each(|line| out.line(line))?;
-            }
-        }
-        Ok(out.flush()?)
+        lines
     }
 }
 
@@ -261,7 +243,7 @@ fn replicas(topic: &Topic) -> usize {
     topic.partitions.iter().map(|p| p.replicas.len()).min().unwrap_or(1)
 }
 
-pub(super) fn new_topic(args: &MigrateArgs, survey: &Survey, topic: &Topic, settings: Values) -> NewTopic {
+pub(super) fn new_topic(args: &Options, survey: &Survey, topic: &Topic, settings: Values) -> NewTopic {
     // A node that is down for the moment must not cost a new topic a replica.
     let held = survey.target.topics.iter().filter_map(|topic| topic.partitions.first()).map(|p| p.replicas.len()).max();
     let nodes = survey.target.brokers.len().max(held.unwrap_or(1));

@@ -2,7 +2,7 @@
 
 use coreline_text::figures::count;
 
-use super::MigrateArgs;
+use super::Options;
 use super::trouble::{OnSide, Outcome};
 use crate::client::{ClientError, Cluster};
 use crate::transfer::rules::changes::RuleChange;
@@ -22,12 +22,7 @@ pub(super) fn guarded(source: &mut Cluster, mut topics: Vec<String>) -> Result<O
 }
 
 /// Says why a cutover must not open the topics. The target has yet to get the `pending` changes.
-pub(super) fn exposure(
-    args: &MigrateArgs,
-    guarded: Option<&Guarded>,
-    target: &mut Cluster,
-    pending: &[RuleChange],
-) -> Outcome<Option<String>> {
+pub(super) fn exposure(args: &Options, guarded: Option<&Guarded>, target: &mut Cluster, pending: &[RuleChange]) -> Outcome<Option<String>> {
     let Some(guarded) = guarded.filter(|_| !args.without_acls) else { return Ok(None) };
     let target = Guard::read(target).on_target()?.after(pending);
     if !target.protection.is_enforced {

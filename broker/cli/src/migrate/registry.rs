@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use coreline_http::Registry;
 use coreline_registry::{Code, Mode};
 
-use super::MigrateArgs;
+use super::Options;
 use super::trouble::{OnSide, Outcome, Trouble};
 use crate::client::schemas::SchemaError;
 use crate::client::{Cluster, Stop};
@@ -36,9 +36,9 @@ pub(super) struct Follower {
 
 impl Follower {
     /// Neither reads the source nor changes anything. `None` without `--from-registry`.
-    pub(super) fn new(args: &MigrateArgs, target: &mut Cluster, stop: &Stop) -> Outcome<Option<Follower>> {
+    pub(super) fn new(args: &Options, target: &mut Cluster, stop: &Stop) -> Outcome<Option<Follower>> {
         let has_schemas = target.serves_schemas().on_target()?;
-        let Some(url) = &args.from_registry else {
+        let Some(registry) = &args.from_registry else {
             let mut is_importing = || target.schemas().mode(None, true).is_ok_and(|mode| mode == Mode::Import);
             if args.cutover && has_schemas && is_importing() {
                 return Err(Trouble::failed(
@@ -52,7 +52,7 @@ impl Follower {
             return Err(Trouble::failed(NO_REGISTRY));
         }
         Ok(Some(Follower {
-            registry: args.source.registry(url, target.timeout())?,
+            registry: Arc::clone(registry),
             skips: Pattern::parse_all(&args.skip_schema, false)?,
             stop: stop.clone(),
             source: Contents::default(),
@@ -63,7 +63,7 @@ impl Follower {
     }
 
     /// Changes nothing. A command that is meant to end fails here if it would fail after all its work.
-    pub(super) fn check(&mut self, args: &MigrateArgs, target: &mut Cluster) -> Outcome<()> {
+    pub(super) fn check(&mut self, args: &Options, target: &mut Cluster) -> Outcome<()> {
         self.source = self.read(true)?;
         let mut copy = RegistryCopy::prepare(target, &self.source, &self.skips).map_err(of_target)?;
         copy.validate(target).map_err(of_target)?;

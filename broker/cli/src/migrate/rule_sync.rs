@@ -7,7 +7,7 @@ use coreline_wire::acl::ResourceType;
 use super::ledger::{self, Ledger};
 use super::survey::{Clusters, Survey};
 use super::trouble::{OnSide, Outcome, Trouble};
-use super::{MigrateArgs, fence, obstacles};
+use super::{Options, fence, obstacles};
 use crate::client::{ClientError, Cluster};
 use crate::transfer::groups;
 use crate::transfer::rules::changes::{self, Rule};
@@ -27,7 +27,7 @@ pub(super) struct Outlook {
 /// What one command knows beside the ledger.
 #[derive(Clone, Copy)]
 pub(super) struct Wave<'a> {
-    pub(super) args: &'a MigrateArgs,
+    pub(super) args: &'a Options,
     /// Whether the target had an import before this command.
     pub(super) had_imports: bool,
     /// Whether its topics are about to be opened.
@@ -126,7 +126,7 @@ impl Outlook {
     }
 
     /// Says so if a cutover would open a topic to somebody whom the source may have shut out.
-    pub(super) fn exposure(&self, args: &MigrateArgs) -> Option<String> {
+    pub(super) fn exposure(&self, args: &Options) -> Option<String> {
         let mut blocking = self.plan.kept.iter().filter(|kept| kept.blocks_cutover && !args.keep_rights);
         let first = blocking.next()?;
         let acls = count(1 + blocking.count(), "ACL");

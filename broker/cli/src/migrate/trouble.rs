@@ -4,7 +4,6 @@ use coreline_wire::ErrorCode;
 
 use crate::client::ClientError;
 use crate::failure::Failure;
-use crate::remote::Source;
 
 pub(super) type Outcome<T> = Result<T, Trouble>;
 
@@ -59,7 +58,7 @@ pub(super) trait OnSide<T> {
 
 impl<T> OnSide<T> for Result<T, ClientError> {
     fn on_source(self) -> Outcome<T> {
-        self.map_err(|error| Trouble::of(error, |why| format!("source: {}", Source::reword(why))))
+        self.map_err(|error| Trouble::of(error, |why| format!("source: {}", reword(why))))
     }
 
     fn on_target(self) -> Outcome<T> {
@@ -67,7 +66,13 @@ impl<T> OnSide<T> for Result<T, ClientError> {
     }
 }
 
-/// The same for a mistake in the source's options.
-pub(super) fn of_source(failure: Failure) -> Failure {
-    Failure::Usage(format!("source: {}", Source::reword(failure.sentence().unwrap_or_default())))
+/// Names the source in a mistake in its options.
+pub fn of_source(failure: Failure) -> Failure {
+    Failure::Usage(format!("source: {}", reword(failure.sentence().unwrap_or_default())))
+}
+
+/// Advice about a connection, with the names of the source's options.
+fn reword(advice: &str) -> String {
+    let names = [(" --brokers", " --from"), (" --tls", " --from-tls"), (" -U ", " --from-user "), (" -F", " --from-config")];
+    names.iter().fold(advice.replace(" -X ", " --from-property "), |text, (usual, own)| text.replace(usual, own))
 }

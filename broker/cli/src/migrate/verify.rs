@@ -19,7 +19,7 @@ use coreline_wire::record::Batches;
 
 use super::survey::{Clusters, Offsets, Survey, offsets, partitions};
 use super::trouble::{OnSide, Outcome, Trouble};
-use super::{conclude, named};
+use super::{Reporter, conclude, named};
 use crate::client::batches::Position;
 use crate::client::fetch::{Fetcher, OutOfRange, PollError, Reading};
 use crate::client::metadata::Topic;
@@ -28,7 +28,7 @@ use crate::client::records::Want;
 use crate::client::{ClientError, Cluster, Partition};
 use crate::moment::show_bytes;
 use crate::now_ms;
-use crate::out::{Out, harmless};
+use crate::out::harmless;
 use crate::transfer::checks;
 use crate::transfer::compaction::Batch;
 use crate::transfer::compaction::last_values::{KEYS_MAX, LastValues, SIDES};
@@ -42,7 +42,7 @@ const BEHIND_MAX: Duration = Duration::from_secs(3);
 type Difference = Option<String>;
 
 /// `--verify`.
-pub(super) fn run(clusters: &mut Clusters, survey: &Survey, out: &mut Out) -> Outcome<()> {
+pub(super) fn run(clusters: &mut Clusters, survey: &Survey, out: &mut dyn Reporter) -> Outcome<()> {
     let mut missing = Vec::from_iter(survey.refused.values().cloned());
     let target = clusters.survey()?.target;
     let is_there = |topic: &Topic| target.topic(&topic.name).is_some_and(|copy| copy.partitions.len() >= topic.partitions.len());

@@ -1,16 +1,16 @@
-//! `coreline topic shrink`: its arguments, the choice between a new shrink and one to resume, and the order of its checks.
+//! `coreline topic shrink`: the choice between a new shrink and one to resume, and the order of its checks.
 
 use std::time::Duration;
 
-use clap::Args;
 use coreline_text::figures::count;
+use coreline_view::interrupt;
 use coreline_wire::TopicId;
 use coreline_wire::message::import::{CLIENT_ID, ClosedTopic, Control, Purpose};
 
 use super::checks::{self, Terms};
 use super::connection::Connection;
 use super::plan::Log;
-use super::report::{self, Report};
+use super::report::Report;
 use super::steps::{Examined, open_transaction, stored_plan};
 use super::{Fault, Shrink, Site};
 use crate::client::offsets::LATEST;
@@ -18,54 +18,48 @@ use crate::client::{ClientError, Cluster, Settings};
 use crate::failure::Failure;
 use crate::moment::show_bytes;
 use crate::out::harmless;
-use crate::remote::{Remote, Session};
 use crate::transfer;
 use crate::transfer::groups::queues;
 
 /// After a failure, the cluster gets this long to say whether the topic is closed.
 const LAST_LOOK: Duration = Duration::from_secs(2);
 
-#[derive(Args, Debug)]
-pub(crate) struct ShrinkArgs {
-    /// Name of the topic.
-    #[arg(value_name = "TOPIC")]
-    topic: String,
-    /// Number of partitions afterwards. Partition p is appended to partition p mod M.
-    #[arg(long, value_name = "M", value_parser = clap::value_parser!(i32).range(1..), required_unless_present = "cancel")]
-    to: Option<i32>,
-    /// Allow an M that does not divide the present number, and keys in two merged partitions. Keys then change partitions or lose order.
-    #[arg(long)]
-    ignore_keys: bool,
-    /// Shrink the topic, or resume that, instead of only showing the plan.
-    #[arg(long)]
-    execute: bool,
-    /// Only check, and show the new offsets and what each group would read twice.
-    #[arg(long, conflicts_with = "execute")]
-    dry_run: bool,
-    /// End an unfinished shrink, and open the topic as it was.
-    #[arg(long)]
-    cancel: bool,
+/// What a shrink is asked for.
+#[derive(Debug)]
+pub struct Options {
+    /// The name of the topic.
+    pub topic: String,
+    /// The number of partitions afterwards; `None` to end an unfinished shrink.
+    pub to: Option<i32>,
+    /// Go on although keys change their partitions or lose their order.
+    pub ignore_keys: bool,
+    /// Shrink the topic, instead of only reporting the plan.
+    pub execute: bool,
+    /// Do not end the unfinished shrink, and only say what that would do.
+    pub dry_run: bool,
 }
+
+/// Gets the new offsets. It is called before the topic opens, because the cluster no longer has them afterwards.
+pub type Reporter<'a> = &'a mut dyn FnMut(&Report) -> Result<(), Failure>;
 
 /// An old topic and its successor.
 type Pair = (ClosedTopic, ClosedTopic);
 
-/// Runs the command.
-pub(crate) fn run(remote: &Remote, args: &ShrinkArgs) -> Result<(), Failure> {
-    let settings = Settings { client_id: CLIENT_ID.to_owned(), ..remote.settings_with(&remote.client_config()?)? };
-    let session = Session { stop: settings.stop.clone(), cluster: Cluster::connect(settings)?, out: remote.out() };
-    let (mut site, name) = (Connection::new(session, &args.topic), &args.topic);
-    let (cluster, names) = (&mut site.session.cluster, std::slice::from_ref(name));
+/// Shrinks a topic, resumes or cancels that, or only makes the checks.
+pub fn run(settings: Settings, args: &Options, report: Reporter<'_>) -> Result<(), Failure> {
+    let cluster = Cluster::connect(Settings { client_id: CLIENT_ID.to_owned(), ..settings })?;
+    let (mut site, name) = (Connection::new(cluster, &args.topic), &args.topic);
+    let (cluster, names) = (&mut site.cluster, std::slice::from_ref(name));
     if !cluster.can_import()? {
         return Err(Failure::Failed("this cluster cannot shrink topics: it is not Coreline, or an older release".into()));
     }
-    let Some(to) = args.to.filter(|_| !args.cancel) else { return cancel(&mut site, args) };
+    let Some(to) = args.to else { return cancel(&mut site, args) };
     transfer::checks::rights(cluster, "the cluster", checks::RIGHTS, Some(names))?;
     let begun = unfinished(cluster, name)?;
     let (topic, terms) = (cluster.topics(names, false)?.remove(0), Terms::of(cluster, name)?);
     if begun.is_none() && topic.partitions.len() == to as usize {
         note!("nothing was changed: topic '{name}' has {} already", count(to as usize, "partition"));
-        return if site.session.out.json { site.session.out.value(&Report::default()).and(site.session.out.flush()) } else { Ok(()) };
+        return report(&Report::default());
     }
     if terms.is_tiered {
         return Err(Failure::Failed(format!("nothing was changed, because topic '{name}' is tiered, and a tiered topic cannot shrink")));
@@ -94,19 +88,19 @@ pub(crate) fn run(remote: &Remote, args: &ShrinkArgs) -> Result<(), Failure> {
         None => examine(site, &mut shrink, name, begun.as_ref()).await,
     });
     let Examined { plan, groups, refusals: further, warnings } = examined.map_err(refused)?;
-    let cluster = &mut site.session.cluster;
+    let cluster = &mut site.cluster;
     refusals.extend(further);
     refusals.extend(checks::offset_metadata(cluster, &groups)?);
     let can_keep = queues::can_keep_finished(cluster)?;
     if !args.execute {
-        report::print(&mut site.session.out, &plan, &groups, can_keep)?;
+        report(&Report::of(&plan, &groups, can_keep))?;
     }
     if !refusals.is_empty() {
         return Err(refused_for(&refusals, begun.is_some()));
     }
     warnings.iter().for_each(|warning| note!("warning: {}", harmless(warning)));
     if args.execute {
-        return execute(&mut site, shrink, name, can_keep);
+        return execute(&mut site, shrink, name, can_keep, report);
     }
     match begun {
         Some(_) => note!("this shrink has begun, and the topic is closed to clients; add --execute to resume, or --cancel"),
@@ -139,7 +133,7 @@ fn unfinished(cluster: &mut Cluster, name: &str) -> Result<Option<Pair>, ClientE
 /// The checks of the records and the groups, while the old topic has its name.
 async fn examine(site: &mut Connection, shrink: &mut Shrink, name: &str, begun: Option<&Pair>) -> Result<Examined, Fault> {
     let stored = begun.map_or(Ok(None), |(old, successor)| stored_plan(old, successor))?;
-    let cluster = &mut site.session.cluster;
+    let cluster = &mut site.cluster;
     let topic = cluster.topics(&[name.to_owned()], false)?.remove(0);
     let partitions = Vec::from_iter(topic.partitions.iter().map(|p| (name.to_owned(), p.index)));
     // In this order: a record that arrives in between does not look like an open transaction.
@@ -157,15 +151,15 @@ async fn examine(site: &mut Connection, shrink: &mut Shrink, name: &str, begun: 
 async fn examine_rest(site: &mut Connection, (old, successor): &Pair) -> Result<Examined, Fault> {
     let plan = stored_plan(old, successor)?.ok_or_else(|| Fault::Lasting("the cluster has no plan of this shrink".into()))?;
     let groups = plan.all_groups(site.groups().await?);
-    let refusals = Vec::from_iter(checks::busy_queues(&mut site.session.cluster, &plan.share_groups)?);
+    let refusals = Vec::from_iter(checks::busy_queues(&mut site.cluster, &plan.share_groups)?);
     Ok(Examined { plan, groups, refusals, warnings: Vec::new() })
 }
 
-fn execute(site: &mut Connection, mut shrink: Shrink, name: &str, can_keep: bool) -> Result<(), Failure> {
-    site.session.catch_interrupts()?;
+fn execute(site: &mut Connection, mut shrink: Shrink, name: &str, can_keep: bool, report: Reporter<'_>) -> Result<(), Failure> {
+    interrupt::catch(site.cluster.stop())?;
     let (plan, groups) = site.persist(async |site| shrink.prepare(site).await).map_err(|why| stopped(site, name, &why))?;
     // Once the topic is open, the cluster no longer has the plan. A closed output must not leave the topic closed.
-    let reported = report::print(&mut site.session.out, &plan, &groups, can_keep);
+    let reported = report(&Report::of(&plan, &groups, can_keep));
     site.persist(async |site| shrink.open(site).await).map_err(|why| stopped(site, name, &why))?;
     note!("topic '{name}' has {} now; start its clients again", count(plan.to, "partition"));
     reported
@@ -173,10 +167,10 @@ fn execute(site: &mut Connection, mut shrink: Shrink, name: &str, can_keep: bool
 
 /// The failure, with the state in which it leaves the topic.
 fn stopped(site: &mut Connection, name: &str, why: &str) -> Failure {
-    site.session.stop.finish_first();
-    site.session.cluster.set_timeout(LAST_LOOK);
+    site.cluster.stop().finish_first();
+    site.cluster.set_timeout(LAST_LOOK);
     let both = format!("run the command again to resume, or `coreline topic shrink {name} --cancel`");
-    let sentence = match unfinished(&mut site.session.cluster, name) {
+    let sentence = match unfinished(&mut site.cluster, name) {
         Ok(None) => format!("{why}; the topic is open to clients"),
         Ok(Some((_, successor))) if successor.name == name => {
             format!("{why}; the topic stays closed to clients: run the command again to finish")
@@ -184,13 +178,13 @@ fn stopped(site: &mut Connection, name: &str, why: &str) -> Failure {
         Ok(Some(_)) => format!("{why}; the topic stays closed to clients: {both}"),
         Err(_) => format!("{why}; the topic may be closed to clients: {both}"),
     };
-    if site.session.stop.is_raised() { site.session.interrupted(sentence) } else { Failure::Failed(sentence) }
+    if site.cluster.stop().is_raised() { interrupt::failure(site.cluster.stop(), sentence) } else { Failure::Failed(sentence) }
 }
 
-fn cancel(site: &mut Connection, args: &ShrinkArgs) -> Result<(), Failure> {
+fn cancel(site: &mut Connection, args: &Options) -> Result<(), Failure> {
     let name = &args.topic;
-    let Some((old, successor)) = unfinished(&mut site.session.cluster, name)? else {
-        let topic = site.session.cluster.topics(std::slice::from_ref(name), false)?.remove(0);
+    let Some((old, successor)) = unfinished(&mut site.cluster, name)? else {
+        let topic = site.cluster.topics(std::slice::from_ref(name), false)?.remove(0);
         return Err(refused(format!("topic '{name}' is not being shrunk; it has {}", count(topic.partitions.len(), "partition"))));
     };
     let (to, has) = (successor.leaders.len(), count(old.leaders.len(), "partition"));

@@ -11,9 +11,8 @@ use kafka_protocol::messages::{FetchRequest, FetchResponse};
 
 use super::{Fault, GroupOffsets, Plan, Site, checks};
 use crate::client::metadata::Topics;
-use crate::client::{ClientError, To};
+use crate::client::{ClientError, Cluster, To};
 use crate::moment::show_bytes;
-use crate::remote::Session;
 use crate::transfer::groups::{self, Group};
 use crate::transfer::pause;
 
@@ -22,7 +21,7 @@ const RETRY: Duration = Duration::from_millis(200);
 
 /// See the module documentation.
 pub(super) struct Connection {
-    pub(super) session: Session,
+    pub(super) cluster: Cluster,
     topic: String,
     /// Bytes of each old partition.
     pub(super) sizes: Vec<u64>,
@@ -35,9 +34,9 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    pub(super) fn new(session: Session, topic: &str) -> Connection {
+    pub(super) fn new(cluster: Cluster, topic: &str) -> Connection {
         Connection {
-            session,
+            cluster,
             topic: topic.to_owned(),
             sizes: Vec::new(),
             meter: Meter::new("copied"),
@@ -55,21 +54,21 @@ impl Connection {
                 unreachable!("requests block")
             };
             self.meter.end();
-            let has_time = self.failing_since.get_or_insert_with(Instant::now).elapsed() < self.session.cluster.timeout();
+            let has_time = self.failing_since.get_or_insert_with(Instant::now).elapsed() < self.cluster.timeout();
             match outcome {
                 Ok(done) => return Ok(done),
-                Err(Fault::Passing(why)) if has_time && !self.session.stop.is_raised() => self.meter.say(&format!("trying again: {why}")),
+                Err(Fault::Passing(why)) if has_time && !self.cluster.stop().is_raised() => self.meter.say(&format!("trying again: {why}")),
                 Err(Fault::Passing(why) | Fault::Lasting(why)) => return Err(why),
             }
             pause(RETRY);
             // A node may be back at another address. If the cluster does not answer, the step says so.
-            self.session.cluster.forget_routes();
-            let _ = self.session.cluster.metadata(Topics::None);
+            self.cluster.forget_routes();
+            let _ = self.cluster.metadata(Topics::None);
         }
     }
 
     fn unless_stopped(&self) -> Result<(), ClientError> {
-        if self.session.stop.is_raised() { Err(ClientError::Interrupted) } else { Ok(()) }
+        if self.cluster.stop().is_raised() { Err(ClientError::Interrupted) } else { Ok(()) }
     }
 }
 
@@ -83,27 +82,27 @@ impl From<ClientError> for Fault {
 impl Site for Connection {
     async fn control(&mut self, control: Control) -> Result<Imports, Fault> {
         self.unless_stopped()?;
-        Ok(self.session.cluster.import_control(&control)?)
+        Ok(self.cluster.import_control(&control)?)
     }
 
     async fn control_all(&mut self, control: Control) -> Result<(), Fault> {
         // A node that is missing from a list after this has to catch up before it serves.
         self.control(control.clone()).await?;
-        for node in self.session.cluster.metadata(Topics::None)?.brokers {
-            self.session.cluster.import_control_at(node.id, &control)?;
+        for node in self.cluster.metadata(Topics::None)?.brokers {
+            self.cluster.import_control_at(node.id, &control)?;
         }
         Ok(())
     }
 
     async fn append(&mut self, node: i32, run: Run, parts: Vec<Part>) -> Result<Vec<Result<LogState, Refusal>>, Fault> {
-        let sent = self.session.cluster.import_send(node, run, parts)?;
-        Ok(self.session.cluster.import_receive(sent)?)
+        let sent = self.cluster.import_send(node, run, parts)?;
+        Ok(self.cluster.import_receive(sent)?)
     }
 
     async fn fetch(&mut self, node: i32, request: FetchRequest) -> Result<FetchResponse, Fault> {
         loop {
             self.unless_stopped()?;
-            let response = self.session.cluster.call(&To::Node(node), |_| request.clone())?;
+            let response = self.cluster.call(&To::Node(node), |_| request.clone())?;
             // Over a quota, the broker holds the next request back.
             if response.throttle_time_ms == 0 || !response.responses.is_empty() {
                 return Ok(response);
@@ -112,11 +111,11 @@ impl Site for Connection {
     }
 
     async fn check_clients(&mut self) -> Result<(), Fault> {
-        checks::clients(&mut self.session.cluster, &self.topic)?.map_or(Ok(()), |running| Err(Fault::Lasting(running)))
+        checks::clients(&mut self.cluster, &self.topic)?.map_or(Ok(()), |running| Err(Fault::Lasting(running)))
     }
 
     async fn groups(&mut self) -> Result<Vec<GroupOffsets>, Fault> {
-        let all = groups::read(&mut self.session.cluster, |topic| topic == self.topic)?.into_iter();
+        let all = groups::read(&mut self.cluster, |topic| topic == self.topic)?.into_iter();
         Ok(all
             .filter_map(|(name, mut group)| {
                 Some(GroupOffsets { name, is_share: group.is_share, offsets: group.topics.remove(&self.topic)? })
@@ -125,7 +124,7 @@ impl Site for Connection {
     }
 
     async fn commit(&mut self, GroupOffsets { name, is_share, offsets }: GroupOffsets) -> Result<(), Fault> {
-        Ok(groups::write_one(&mut self.session.cluster, &name, &Group { is_share, topics: [(self.topic.clone(), offsets)].into() })?)
+        Ok(groups::write_one(&mut self.cluster, &name, &Group { is_share, topics: [(self.topic.clone(), offsets)].into() })?)
     }
 
     fn progress(&mut self, plan: &Plan, reached: &[i64]) {

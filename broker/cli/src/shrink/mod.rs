@@ -9,13 +9,13 @@
 //! | `source` | reading the old topic |
 //! | `steps` | the order of the steps, and how they resume; the simulation runs them too |
 //! | `checks` | what is refused before anything changes |
-//! | `connected` | the steps' requests to a real cluster |
-//! | `command` | arguments, and the order of checks and steps |
-//! | `report` | the output |
+//! | `connection` | the steps' requests to a real cluster |
+//! | `command` | the order of checks and steps |
+//! | `report` | the new offsets, for the operator |
 
 mod batches;
 mod checks;
-pub(crate) mod command;
+mod command;
 mod connection;
 mod keys;
 mod note;
@@ -24,7 +24,9 @@ mod report;
 mod source;
 mod steps;
 
+pub use command::{Options, Reporter, run};
 pub use plan::{GroupOffsets, Plan};
+pub use report::{GroupRow, PartitionRow, Report};
 pub use steps::{Fault, Shrink, Site};
 
 pub use crate::transfer::groups::Offset;

@@ -3,19 +3,20 @@
 mod change;
 mod deleted;
 pub(crate) mod show;
+mod shrink;
 
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
 use self::change::Before;
+use self::shrink::ShrinkArgs;
 use crate::cluster::moves::{self, ReplicasArgs};
 use crate::config::change::Consent;
 use crate::config::units;
 use crate::failure::Failure;
 use crate::pattern::Pattern;
 use crate::remote::Remote;
-use crate::shrink::command::{self as shrink, ShrinkArgs};
 
 /// Manage topics.
 #[derive(Args, Debug)]

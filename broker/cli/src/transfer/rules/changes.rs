@@ -5,7 +5,6 @@ use std::fmt;
 
 use coreline_text::order::IntoTree;
 use coreline_wire::acl::Acl;
-use serde::{Serialize, Serializer};
 
 use super::Rules;
 use crate::transfer::Mode;
@@ -21,7 +20,7 @@ pub(crate) enum Rule {
 /// Each rule with its value. An ACL has the empty value.
 pub(crate) type Entries = BTreeMap<Rule, String>;
 
-/// One rule that is added, removed or given another value. It prints as a line, and is that line in JSON.
+/// One rule that is added, removed or given another value. It prints as a line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct RuleChange {
     pub(crate) rule: Rule,
@@ -82,7 +81,7 @@ impl fmt::Display for Rule {
     }
 }
 
-/// Begins with a bare verb, so that `would ` can go before it. Names come from outside: print it through `out::harmless`.
+/// Begins with a bare verb, so that `would ` can go before it. Names come from outside: print it through `harmless`.
 impl fmt::Display for RuleChange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let rule = &self.rule;
@@ -93,12 +92,6 @@ impl fmt::Display for RuleChange {
             (Some(before), None) if !before.is_empty() => write!(f, "remove {rule}, which is {before}"),
             (_, None) => write!(f, "remove {rule}"),
         }
-    }
-}
-
-impl Serialize for RuleChange {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_str(self)
     }
 }
 
