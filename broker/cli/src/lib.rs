@@ -15,11 +15,8 @@
 //! | `kafka_words` | options of Kafka's own tools |
 //! | `topic/`, `group/`, `transaction/`, `offsets/`, `config/`, `quota`, `acl/`, `cluster/`, `produce/`, `consume/` | the commands |
 //! | `user`, `token`, `password`, `local` | users and tokens, their secrets, and the operator socket |
-//! | `transfer/`, `migrate/` | what commands that copy a cluster's data share; moving from another cluster |
-//! | `backup/` | backups |
-//! | `tier/` | tiered storage |
-//! | `schema/` | the schema registry, and copies of registries |
-//! | `shrink/` | fewer partitions, also for the simulation |
+//! | `backup`, `migrate`, `restore`, `tier/` | the arguments and the output of what `coreline_transfer` does |
+//! | `schema/` | the schema registry |
 //! | `latency/` | the latency samples of all nodes |
 //! | `ready` | the health check of a container |
 //! | `inspect` | what a running broker adds to a debug bundle |
@@ -53,7 +50,6 @@ mod offsets;
 pub mod out;
 mod outcome;
 mod password;
-mod planted;
 mod produce;
 mod profile;
 mod quota;
@@ -62,13 +58,11 @@ mod record_input;
 mod remote;
 mod restore;
 mod schema;
-pub mod shrink;
 mod template;
 mod tier;
 mod token;
 mod topic;
 mod transaction;
-mod transfer;
 mod user;
 
 pub use client::access;
@@ -92,7 +86,6 @@ pub use config::command::{ConfigCommand, StoredSettings};
 pub use config::{command as config_command, rows as config_rows};
 use failure::Failure;
 pub use remote::Remote;
-pub use transfer::capacity::PARTITIONS_MAX;
 
 /// A command that connects to a cluster.
 #[derive(Subcommand, Debug)]
@@ -120,11 +113,11 @@ pub enum ToolCommand {
     /// Manage the schema registry: list, get, register, test, delete, config, mode, import, export.
     Schema(Box<schema::SchemaArgs>),
     /// Move from Kafka: copy topics, offsets and rules, follow them, and cut over.
-    Migrate(Box<migrate::command::MigrateArgs>),
+    Migrate(Box<migrate::MigrateArgs>),
     /// Back up a running cluster to a directory or an S3 bucket: create, list, verify, restore.
-    Backup(Box<backup::command::BackupArgs>),
+    Backup(Box<backup::BackupArgs>),
     /// Operate tiered storage: status, verify, restore, claim.
-    Tier(Box<tier::command::TierArgs>),
+    Tier(Box<tier::TierArgs>),
     /// Manage client quotas: list, set, unset.
     Quota(quota::QuotaArgs),
     #[command(alias = "users")]
@@ -156,9 +149,9 @@ fn carry_out(command: &ToolCommand) -> Result<(), Failure> {
         ToolCommand::Offsets(args) => offsets::run(args),
         ToolCommand::Transaction(args) => transaction::run(args),
         ToolCommand::Schema(args) => schema::run(args),
-        ToolCommand::Migrate(args) => migrate::command::run(args),
-        ToolCommand::Backup(args) => backup::command::run(args),
-        ToolCommand::Tier(args) => tier::command::run(args),
+        ToolCommand::Migrate(args) => migrate::run(args),
+        ToolCommand::Backup(args) => backup::run(args),
+        ToolCommand::Tier(args) => tier::run(args),
         ToolCommand::Quota(args) => quota::run(args),
         ToolCommand::User(args) => user::run(args),
         ToolCommand::Token(args) => token::run(args),

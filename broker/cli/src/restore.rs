@@ -2,14 +2,14 @@
 
 use clap::Args;
 use coreline_text::figures::count;
+use coreline_transfer::restore::Options;
+use coreline_transfer::selection::Selection;
 use coreline_wire::message::import::CLIENT_ID;
 
 use crate::client::{Cluster, Settings};
 use crate::failure::Failure;
 use crate::out::Out;
 use crate::remote::Remote;
-use crate::transfer::restore::Options;
-use crate::transfer::selection::Selection;
 
 /// Which topics a command is about.
 #[derive(Args, Debug)]

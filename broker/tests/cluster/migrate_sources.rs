@@ -323,12 +323,12 @@ fn old_message_formats_are_refused_before_anything_is_copied() {
 
 #[test]
 fn more_partitions_than_the_target_may_have_are_refused_by_the_dry_run() {
-    assert_eq!(coreline_cli::PARTITIONS_MAX, coreline_controller::decision::ControllerLimits::default().partitions_max);
+    assert_eq!(coreline_transfer::capacity::PARTITIONS_MAX, coreline_controller::decision::ControllerLimits::default().partitions_max);
     let source = Relayed::start();
     let target = Side::start("");
     source.side.ok("topic create t");
     target.ok("topic create own -p 3");
-    source.behave(Manner { boasts: coreline_cli::PARTITIONS_MAX / 1000, ..Manner::default() });
+    source.behave(Manner { boasts: coreline_transfer::capacity::PARTITIONS_MAX / 1000, ..Manner::default() });
     source.move_to(&target, "--dry-run --timeout 2m").fails(1, "nothing was changed, because the cluster would have 1000005 partitions");
     source.behave(Manner::default());
     let small = Side::start("--set cluster.max.partitions=3");

@@ -24,7 +24,8 @@ const CRATE_TABLE: &[(&str, &[&str])] = &[
     ("tier", &["wire", "http"]),
     ("status", &["wire", "text"]),
     ("view", &["wire", "text", "auth", "registry", "client", "http", "tier", "status", "schema"]),
-    ("cli", &["wire", "text", "auth", "registry", "tuning", "client", "http", "tier", "status", "schema", "view"]),
+    ("transfer", &["wire", "text", "auth", "registry", "client", "http", "tier", "status", "view"]),
+    ("cli", &["wire", "text", "auth", "registry", "tuning", "client", "http", "tier", "status", "transfer", "schema", "view"]),
     ("console", &["wire", "text", "auth", "registry", "client", "http", "tier", "status", "schema", "view"]),
     (
         "dataplane",
@@ -64,6 +65,7 @@ const CRATE_TABLE: &[(&str, &[&str])] = &[
             "http",
             "tier",
             "status",
+            "transfer",
             "view",
             "cli",
             "console",

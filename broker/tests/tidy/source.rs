@@ -6,13 +6,15 @@ use std::sync::LazyLock;
 /// The folders that are walked. Each is a crate, and may have further crates in folders of its own.
 pub(crate) const CRATES: [&str; 5] = ["wire", "storage", "broker", "bench-harness", "tuning"];
 
-/// The members of the workspace inside those folders: parent and name.
-static INNER_CRATES: LazyLock<Vec<(&str, String)>> = LazyLock::new(|| {
+/// The members of the workspace inside those folders: path and name.
+static INNER_CRATES: LazyLock<Vec<(String, String)>> = LazyLock::new(|| {
     let manifest: toml::Table = read(&root().join("Cargo.toml")).text.parse().expect("Cargo has read it");
-    let members = manifest["workspace"]["members"].as_array().expect("a list").iter().filter_map(|member| member.as_str()?.split_once('/'));
-    members
-        .map(|(outer, inner)| (CRATES.into_iter().find(|known| *known == outer).expect("the top level is fixed"), inner.to_owned()))
-        .collect()
+    let members = manifest["workspace"]["members"].as_array().expect("a list").iter().filter_map(|member| member.as_str());
+    let inner = |path: &str| {
+        assert!(CRATES.iter().any(|known| path.split('/').next() == Some(known)), "the top level is fixed");
+        Some((path.to_owned(), path.rsplit_once('/')?.1.to_owned()))
+    };
+    members.filter_map(inner).collect()
 });
 
 /// One Rust file.
@@ -55,9 +57,9 @@ impl Source {
 
     /// The crate, by the name of its folder.
     pub(crate) fn krate(&self) -> &str {
-        let mut folders = self.path.split('/');
-        let outer = folders.next().unwrap_or("");
-        folders.next().filter(|inner| INNER_CRATES.iter().any(|(parent, name)| *parent == outer && name == inner)).unwrap_or(outer)
+        let is_within = |folder: &str| self.path.strip_prefix(folder).is_some_and(|rest| rest.starts_with('/'));
+        let inner = INNER_CRATES.iter().find(|(folder, _)| is_within(folder)).map(|(_, name)| name.as_str());
+        inner.or(self.path.split('/').next()).unwrap_or("")
     }
 }
 
@@ -100,7 +102,7 @@ pub(crate) fn manifests() -> Vec<(String, String)> {
     CRATES
         .iter()
         .map(|krate| (krate.to_string(), text(krate)))
-        .chain(INNER_CRATES.iter().map(|(parent, name)| (name.clone(), text(&format!("{parent}/{name}")))))
+        .chain(INNER_CRATES.iter().map(|(folder, name)| (name.clone(), text(folder))))
         .collect()
 }
 

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use coreline_transfer::expiry::expired_before_ms;
+use coreline_transfer::settings;
 use serde::Serialize;
 
 use super::placement::{Origin, Placement};
@@ -15,8 +17,6 @@ use crate::now_ms;
 use crate::remote::Session;
 use crate::template::read::Described;
 use crate::topic::show::count;
-use crate::transfer::expiry::expired_before_ms;
-use crate::transfer::settings;
 
 /// Where records go.
 #[derive(Debug)]

@@ -5,12 +5,13 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use coreline_registry::Mode;
+use coreline_transfer::schemas::copy::RegistryCopy;
+use coreline_transfer::schemas::{rest_source, topic_source};
 use serde_json::json;
 
 use super::contents::Contents;
-use super::copy::RegistryCopy;
 use super::manage::{conclude, read_text};
-use super::{failure, from_rest, from_topic, open};
+use super::{failure, open};
 use crate::client::Cluster;
 use crate::failure::Failure;
 use crate::out::harmless;
@@ -105,15 +106,15 @@ fn read_source(remote: &Remote, args: &Import, session: &mut Session) -> Result<
     let source = Source::with(args.from_brokers.clone(), args.from_config.clone(), args.from_property.clone());
     if let Some(topic) = &args.from_topic {
         if args.from_brokers.is_none() && args.from_config.is_none() && args.from_property.is_empty() {
-            return from_topic::read(&mut session.cluster, topic);
+            return topic_source::read(&mut session.cluster, topic);
         }
         let of_source = |error: crate::client::ClientError| Failure::Failed(format!("source: {error}"));
-        return from_topic::read(&mut Cluster::connect(source.settings(remote)?).map_err(of_source)?, topic);
+        return topic_source::read(&mut Cluster::connect(source.settings(remote)?).map_err(of_source)?, topic);
     }
     let place = args.from.as_deref().unwrap_or_default();
     if place.contains("://") {
         let registry = source.registry(place, session.cluster.timeout())?;
-        return from_rest::read(&registry, &[], &session.stop).map_err(|error| Failure::Failed(error.message));
+        return rest_source::read(&registry, &[], &session.stop).map_err(|error| Failure::Failed(error.message));
     }
     if place.contains(':') && !Path::new(place).exists() {
         return Err(Failure::Usage("--from is no file; the address of a registry begins with http:// or https://".into()));

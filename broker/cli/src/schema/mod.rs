@@ -3,25 +3,18 @@
 //! | file | owns |
 //! |---|---|
 //! | `manage` | list, get, register, test, delete, config and mode |
-//! | `from_rest`, `from_topic` | reading another registry through its REST API, or from its `_schemas` topic |
-//! | `plan` | what a copy changes in the target; pure |
-//! | `copy` | carrying that out, for an import, a migration and a restore |
 //! | `import` | the commands `import` and `export` |
 
-pub(crate) mod copy;
-pub(crate) mod from_rest;
-mod from_topic;
 mod import;
 mod manage;
-pub(crate) mod plan;
 
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use coreline_registry::{Compatibility, Mode, Version};
+use coreline_transfer::schemas::{NO_REGISTRY, failure};
 pub(crate) use coreline_view::schema::{contents, saved};
 
-use crate::client::schemas::SchemaError;
 use crate::embed::hosted;
 use crate::failure::Failure;
 use crate::remote::{Remote, Session};
@@ -139,13 +132,4 @@ fn open(remote: &Remote) -> Result<Session, Failure> {
         return Err(Failure::Failed(NO_REGISTRY.into()));
     }
     Ok(session)
-}
-
-pub(crate) const NO_REGISTRY: &str = "the cluster has no schema registry: --brokers must name a Coreline of this release or a later one";
-
-pub(crate) fn failure(error: SchemaError) -> Failure {
-    match error {
-        SchemaError::Refused(refusal) => Failure::Failed(refusal.message),
-        SchemaError::Client(error) => error.into(),
-    }
 }

@@ -1,22 +1,221 @@
-//! `coreline tier claim|verify|restore`: tiered storage as its store has it.
-//!
-//! | file | owns |
-//! |---|---|
-//! | `claim` | taking a store over |
-//! | `store` | reading a store, which no command changes |
-//! | `verify` | comparing the store with what the cluster has committed |
-//! | `inventory` | the topics and chains of packs that a store has by itself |
-//! | `restore`, `copy` | the checks and the report of a restore; the copy of one partition |
+//! `coreline tier status|claim|verify|restore`: the arguments and the output.
 
-mod claim;
-pub(crate) mod command;
-mod copy;
-mod inventory;
-mod restore;
 mod status;
-mod store;
-mod verify;
 
-pub use claim::{ClaimOptions, claim};
-pub use restore::{PartitionRow, RestoreOptions, TopicRow, cancel_restore, list, restore};
-pub use verify::{Damage, Findings, verify};
+use std::collections::BTreeSet;
+
+use clap::{Args, Subcommand};
+use coreline_text::figures::count;
+use coreline_tier::name::Id;
+use coreline_tier::objects::Addressing;
+use coreline_transfer::address::StoreAddress;
+use coreline_transfer::tier::{self, ClaimOptions, PartitionRow, RestoreOptions, TopicRow};
+
+use crate::embed::hosted;
+use crate::failure::Failure;
+use crate::moment::show_bytes;
+use crate::out::{Row, or_dash};
+use crate::remote::{Remote, Session};
+use crate::restore::{Choice, Restoring, connect};
+
+/// The arguments of `coreline tier`.
+#[derive(Args, Debug)]
+pub struct TierArgs {
+    #[command(flatten)]
+    remote: Remote,
+    #[command(subcommand)]
+    command: TierCommand,
+}
+
+#[derive(Subcommand, Debug)]
+enum TierCommand {
+    /// Show the store, and what each tiered topic has there and on the nodes' disks.
+    Status(status::StatusArgs),
+    /// Check that the store has all packs of this cluster, and that they are undamaged. Changes nothing.
+    Verify(Verify),
+    /// List the topics in a store, or import them with the same offsets. Needs nothing of the cluster that wrote them.
+    Restore(Restore),
+    /// Make this cluster the owner of its store, after a copy or a move of its data directories.
+    Claim(Claim),
+}
+
+/// How a bucket is reached.
+#[derive(Args, Debug)]
+struct Service {
+    /// Address of the S3 service [default: the nodes' for their store, else $AWS_ENDPOINT_URL, else Amazon's in $AWS_REGION].
+    #[arg(long, value_name = "URL", aliases = ["endpoint-url", "s3-endpoint"])]
+    endpoint: Option<String>,
+    /// Whether the bucket's name goes into the path or the host name [default: as the service needs it, if that is known; else path].
+    #[arg(long, value_name = "STYLE")]
+    addressing_style: Option<Addressing>,
+}
+
+#[derive(Args, Debug)]
+struct Verify {
+    /// A directory, or s3://BUCKET/PREFIX with keys in $AWS_ACCESS_KEY_ID and $AWS_SECRET_ACCESS_KEY [default: the nodes' store].
+    #[arg(value_name = "STORE", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    store: Option<String>,
+    #[command(flatten)]
+    service: Service,
+    #[command(flatten)]
+    choice: Choice,
+    /// Read every byte, and not only the index and the length of each pack.
+    #[arg(long)]
+    full: bool,
+}
+
+#[derive(Args, Debug)]
+struct Restore {
+    /// A directory, or s3://BUCKET/PREFIX with keys in $AWS_ACCESS_KEY_ID and $AWS_SECRET_ACCESS_KEY. It is only read.
+    #[arg(value_name = "STORE", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    store: String,
+    #[command(flatten)]
+    service: Service,
+    /// Only list the topics in the store. Needs no cluster.
+    #[arg(long, conflicts_with_all = ["cancel", "dry_run"])]
+    list: bool,
+    #[command(flatten)]
+    choice: Choice,
+    /// Only the topic with this tier, as --list shows it; repeatable. For a deleted topic, or one of several with a name.
+    #[arg(long = "tier", value_name = "ID")]
+    tiers: Vec<Id>,
+    /// Restore the one chosen topic under this name.
+    #[arg(long = "as", value_name = "NAME")]
+    name: Option<String>,
+    /// Go on even if the ACLs of that name allow more than those of the old one.
+    #[arg(long, requires = "name")]
+    no_acls: bool,
+    /// Replicas of each partition [default: the cluster's].
+    #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
+    replicas: Option<i16>,
+    #[command(flatten)]
+    common: Restoring,
+    /// Read all packs first, and restore of a damaged partition only the newest packs that are sound and follow each other.
+    #[arg(long)]
+    skip_damaged: bool,
+}
+
+#[derive(Args, Debug)]
+struct Claim {
+    /// Take the store over, instead of only saying what that means.
+    #[arg(long)]
+    execute: bool,
+    /// Take a store that has lost its packs, although the replicas no longer have all of their records.
+    #[arg(long)]
+    empty: bool,
+    /// Remove the packs whose records this cluster lacks, because it is an older copy. Their offsets are used again.
+    #[arg(long)]
+    discard_newer: bool,
+}
+
+pub(crate) fn run(args: &TierArgs) -> Result<(), Failure> {
+    if matches!(args.command, TierCommand::Verify(_) | TierCommand::Restore(_)) && hosted::is_active() {
+        return Err(Failure::Usage("this command reads the store itself; run it in a terminal".into()));
+    }
+    match &args.command {
+        TierCommand::Status(one) => status::run(one, &mut args.remote.open()?),
+        TierCommand::Verify(one) => verify(one, &mut args.remote.open()?),
+        TierCommand::Restore(one) => restore(one, &args.remote),
+        TierCommand::Claim(one) => claim(one, &mut args.remote.open()?),
+    }
+}
+
+fn verify(args: &Verify, session: &mut Session) -> Result<(), Failure> {
+    let store = args.service.address(args.store.as_deref().unwrap_or_default());
+    let found = tier::verify(&mut session.cluster, &store, &args.choice.selection()?, args.full)?;
+    let out = &mut session.out;
+    if out.json {
+        out.value(&found)?;
+    } else {
+        for object in &found.orphans {
+            out.line(&format!("orphan: {object} is not committed; unless its upload is under way, it goes when retention passes it"))?;
+        }
+        found.unknown.iter().try_for_each(|name| out.line(&format!("unknown: {name} belongs to no topic of this cluster, and stays")))?;
+    }
+    if !out.json && found.failures.is_empty() {
+        let counts = [(found.topics.len(), "topic"), (found.partitions, "partition"), (found.packs, "pack")];
+        let counts = counts.map(|(number, noun)| count(number, noun)).join(", ");
+        let (state, how) = if args.full { ("is sound", "verified") } else { ("has all its packs", "that --full would read") };
+        out.line(&format!("{} {state}: {counts}, {} {how}", found.store, size(found.bytes)))?;
+    }
+    out.flush()?;
+    if found.failures.is_empty() { Ok(()) } else { Err(Failure::Failed(found.failures.join("; "))) }
+}
+
+fn restore(args: &Restore, remote: &Remote) -> Result<(), Failure> {
+    let options = RestoreOptions {
+        common: args.common.options(&args.choice, args.name.clone(), args.replicas, args.no_acls)?,
+        store: args.service.address(&args.store),
+        tiers: args.tiers.clone(),
+        skip_damaged: args.skip_damaged,
+    };
+    let out = &mut remote.out();
+    if args.common.cancel {
+        return args.common.print_cancelled(out, &tier::cancel_restore(&mut connect(remote)?, &options)?);
+    }
+    if args.list {
+        return out.rows(&tier::list(&options)?).and_then(|()| out.flush());
+    }
+    let rows = tier::restore(|| connect(remote), &options)?;
+    out.rows(&rows)?;
+    if !out.json {
+        let verb = if args.common.dry_run { "would restore" } else { "restored" };
+        let topics = rows.iter().map(|row| &row.topic).collect::<BTreeSet<_>>().len();
+        out.line(&format!("{verb} {}, {}", count(topics, "topic"), size(rows.iter().map(|row| row.bytes).sum())))?;
+    }
+    out.flush()?;
+    note!("each partition ends with its last upload, so partitions end at different moments, and a transaction may be there only in part");
+    note!("a store has no group offsets, ACLs or schemas, and may still have records that were deleted after the last upload");
+    Ok(())
+}
+
+fn claim(args: &Claim, session: &mut Session) -> Result<(), Failure> {
+    let status =
+        tier::claim(&mut session.cluster, ClaimOptions { execute: args.execute, empty: args.empty, discard_newer: args.discard_newer })?;
+    let store = status.store.as_deref().unwrap_or_default();
+    let out = &mut session.out;
+    if out.json {
+        out.value(&serde_json::json!({ "store": store, "claimed": args.execute }))?;
+    } else if args.execute {
+        out.line(&format!("this cluster owns {store} now; `coreline tier status` shows when all nodes use it"))?;
+    } else {
+        status.warnings().iter().try_for_each(|warning| out.line(warning))?;
+        out.line(&format!("a claim makes this cluster the owner of {store}: it uploads there, and removes what it has deleted"))?;
+        out.line("another cluster that uses this store stops uploading, and can lose its tiered records for good")?;
+        out.line("claim it only if the cluster that this one was copied from is gone, and never in a drill")?;
+    }
+    out.flush()?;
+    if !args.execute {
+        note!("nothing was changed; add --execute to take the store over");
+    }
+    Ok(())
+}
+
+impl Service {
+    fn address(&self, url: &str) -> StoreAddress {
+        StoreAddress { url: url.to_owned(), endpoint: self.endpoint.clone(), addressing: self.addressing_style }
+    }
+}
+
+pub(super) fn size(bytes: u64) -> String {
+    show_bytes(i64::try_from(bytes).unwrap_or(i64::MAX))
+}
+
+impl Row for TopicRow {
+    const HEAD: &'static [&'static str] = &["TOPIC", "TIER", "PARTITIONS", "SIZE", "LAST-UPLOAD", "DAMAGE"];
+
+    fn cells(&self) -> Vec<String> {
+        let TopicRow { topic, tier, partitions, bytes, last_upload, deleted, damage } = self;
+        let topic = if *deleted { format!("{topic} (deleted)") } else { topic.clone() };
+        vec![topic, tier.clone(), partitions.to_string(), size(*bytes), last_upload.clone(), or_dash(damage.first())]
+    }
+}
+
+impl Row for PartitionRow {
+    const HEAD: &'static [&'static str] = &["TOPIC", "PARTITION", "START", "END", "SIZE", "NEWEST-RECORD"];
+
+    fn cells(&self) -> Vec<String> {
+        let PartitionRow { topic, partition, start, end, bytes, newest_record } = self;
+        vec![topic.clone(), partition.to_string(), start.to_string(), end.to_string(), size(*bytes), or_dash(newest_record.as_ref())]
+    }
+}

@@ -5,7 +5,7 @@ use coreline_text::figures::count;
 use coreline_view::tier::reports::Reports;
 use coreline_view::tier::status::{TierPartition, TierStatus, TierTopic};
 
-use super::command::size;
+use super::size;
 use crate::failure::Failure;
 use crate::out::{Out, Row, list, or_dash};
 use crate::pattern::Pattern;

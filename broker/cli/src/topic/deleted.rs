@@ -180,7 +180,7 @@ fn bring_back(cluster: &mut Cluster, args: &UndeleteArgs, id: TopicId, name: &st
 /// The brokers' `min.insync.racks` may have been raised while the topic was deleted.
 fn warn_of_racks(cluster: &mut Cluster, name: &str) {
     let names = [name.to_owned()];
-    let settings = crate::transfer::settings::read(cluster, &names).unwrap_or_default();
+    let settings = coreline_transfer::settings::read(cluster, &names).unwrap_or_default();
     let min = settings.get(name).and_then(|settings| settings.get("min.insync.racks")?.parse::<usize>().ok());
     let Some(min) = min.filter(|min| *min > 1) else { return };
     let topics = cluster.topics(&names, false).unwrap_or_default();

@@ -1,11 +1,11 @@
 //! `coreline topic shrink`: the arguments and the output.
 
 use clap::Args;
+use coreline_transfer::shrink::{self, GroupRow, Options, PartitionRow, Report};
 
 use crate::failure::Failure;
 use crate::out::Row;
 use crate::remote::Remote;
-use crate::shrink::{self, GroupRow, Options, PartitionRow, Report};
 
 #[derive(Args, Debug)]
 pub(crate) struct ShrinkArgs {

@@ -7,12 +7,12 @@ mod source;
 
 use std::time::Duration;
 
-use coreline_cli::shrink::{Fault, GroupOffsets, Offset, Shrink, Site};
-use coreline_dataplane::runtime::clock;
+use coreline_dataplane::runtime::{clock};
 use coreline_dataplane::runtime::simulation::{Simulation, spawn_on};
-use coreline_metadata::feature::CORELINE;
+use coreline_metadata::feature::{CORELINE};
 use coreline_metadata::planted::bugs::{Bug, PLANTED};
 use coreline_storage::data_dir::DataDir;
+use coreline_transfer::shrink::{Fault, GroupOffsets, Offset, Shrink, Site};
 use coreline_wire::message::import::{Begin, CLIENT_ID, Control, NewTopic, Part, Producers, Run};
 use coreline_wire::record::BatchHeader;
 use coreline_wire::{TopicId, TopicPartition};

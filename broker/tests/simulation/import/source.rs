@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use coreline_cli::shrink::{Fault, Site};
-use coreline_dataplane::time;
+use coreline_dataplane::{time};
 use coreline_storage::io::sim::Rng;
+use coreline_transfer::shrink::{Fault, Site};
 use coreline_wire::record::batch::{patch_base_offset, patch_leader_epoch};
 use coreline_wire::record::control::EndTransactionMarker;
 use coreline_wire::record::{BatchBuilder, BatchHeader, Batches, Compression, validate};

@@ -1,0 +1,272 @@
+//! Reads and writes the offsets of all groups: committed offsets with metadata and leader epoch, and the start offsets of share groups.
+//!
+//! | file | owns |
+//! |---|---|
+//! | `queues` | the requests for share groups |
+//! | `finished_jobs` | the jobs that a share group has finished above its start offset |
+//! | `open_offsets` | the groups that have offsets in an open transaction |
+
+pub(crate) mod finished_jobs;
+pub(crate) mod open_offsets;
+pub(crate) mod queues;
+
+use std::collections::BTreeMap;
+
+use coreline_client::configs::{self as rows, Resource};
+use coreline_client::groups::Listed;
+use coreline_client::metadata::Topics;
+use coreline_client::{ClientError, Cluster, To, text, topic_name};
+use coreline_text::order::Order;
+use coreline_wire::ErrorCode;
+use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use kafka_protocol::messages::{ApiKey, GroupId, OffsetCommitRequest, OffsetFetchRequest};
+use kafka_protocol::protocol::StrBytes;
+use serde::{Deserialize, Serialize};
+
+use self::finished_jobs::Finished;
+use crate::AT_ONCE;
+
+/// About so many bytes of one group's offsets are written in one request. Its coordinator stores them as one batch.
+const WRITE_BYTES_MAX: usize = 256 << 10;
+/// What an offset takes in that batch beside its texts, with room to spare.
+const OFFSET_BYTES: usize = 128;
+
+/// The broker setting that limits the metadata of a committed offset.
+pub(crate) const METADATA_LIMIT: &str = "offset.metadata.max.bytes";
+
+/// Groups by name.
+pub(crate) type Groups = BTreeMap<String, Group>;
+
+/// The offsets of one group.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Group {
+    pub(crate) is_share: bool,
+    /// By topic and partition.
+    pub(crate) topics: BTreeMap<String, BTreeMap<i32, Offset>>,
+}
+
+/// Where a group continues in a partition.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Offset {
+    /// Of the next record to read.
+    pub offset: i64,
+    /// -1 for none.
+    pub leader_epoch: i32,
+    /// The client's own text.
+    pub metadata: String,
+    /// What a share group has finished above `offset`.
+    #[serde(default, skip_serializing_if = "Finished::is_unknown")]
+    pub finished: Finished,
+}
+
+impl Offset {
+    /// The committed offset of a consumer group.
+    pub fn committed(offset: i64, leader_epoch: i32, metadata: String) -> Offset {
+        Offset { offset, leader_epoch, metadata, finished: Finished::Unknown }
+    }
+
+    /// The start offset of a share group.
+    pub(crate) fn of_queue(offset: i64, finished: Finished) -> Offset {
+        Offset { offset, leader_epoch: -1, metadata: String::new(), finished }
+    }
+
+    /// Whether writing this would leave `stored` as it is.
+    pub(crate) fn is_stored_as(&self, stored: &Offset) -> bool {
+        self.offset == stored.offset
+            && self.leader_epoch == stored.leader_epoch
+            && self.metadata == stored.metadata
+            && self.finished.kept() == stored.finished.kept()
+    }
+}
+
+impl Group {
+    pub(crate) fn offsets(&self) -> impl Iterator<Item = &Offset> {
+        self.topics.values().flat_map(BTreeMap::values)
+    }
+
+    pub(crate) fn get(&self, topic: &str, index: i32) -> Option<&Offset> {
+        self.topics.get(topic)?.get(&index)
+    }
+
+    fn add(&mut self, topic: &str, index: i32, offset: i64, leader_epoch: i32, metadata: Option<StrBytes>) {
+        if offset >= 0 {
+            let metadata = metadata.unwrap_or_default().to_string();
+            self.topics.entry(topic.to_owned()).or_default().insert(index, Offset::committed(offset, leader_epoch, metadata));
+        }
+    }
+
+    /// Its offsets, in pieces of at most [`WRITE_BYTES_MAX`].
+    fn pieces(&self, name: &str) -> Vec<Group> {
+        let mut pieces = Vec::new();
+        let mut room = 0;
+        for (topic, offsets) in &self.topics {
+            for (index, at) in offsets {
+                let bytes = OFFSET_BYTES + name.len() + topic.len() + at.metadata.len() + size_of_val(at.finished.kept());
+                if bytes > room {
+                    pieces.push(Group { is_share: self.is_share, topics: BTreeMap::new() });
+                    room = WRITE_BYTES_MAX;
+                }
+                room = room.saturating_sub(bytes);
+                let piece = pieces.last_mut().expect("the first offset finds no room, and begins a piece");
+                piece.topics.entry(topic.clone()).or_default().insert(*index, at.clone());
+            }
+        }
+        pieces
+    }
+}
+
+/// Keeps the offsets for which `keep(group, topic, partition, offset)` holds, and the groups that have any. It may change them.
+pub(crate) fn retain(groups: &mut Groups, mut keep: impl FnMut(&str, &str, i32, &mut Offset) -> bool) {
+    groups.retain(|name, group| {
+        group.topics.retain(|topic, offsets| {
+            offsets.retain(|index, offset| keep(name, topic, *index, offset));
+            !offsets.is_empty()
+        });
+        !group.topics.is_empty()
+    });
+}
+
+/// The offsets from which all groups continue in a copy of the wanted topics.
+pub(crate) fn read(cluster: &mut Cluster, is_wanted: impl Fn(&str) -> bool) -> Result<Groups, ClientError> {
+    read_with(cluster, &is_wanted, queues::to_copy)
+}
+
+/// The offsets of all groups in the wanted topics, as the cluster stores them.
+pub(crate) fn stored(cluster: &mut Cluster, is_wanted: impl Fn(&str) -> bool) -> Result<Groups, ClientError> {
+    read_with(cluster, &is_wanted, queues::stored)
+}
+
+fn read_with(
+    cluster: &mut Cluster,
+    is_wanted: &dyn Fn(&str) -> bool,
+    read_queues: fn(&mut Cluster, &queues::Asked<'_>) -> Result<Groups, ClientError>,
+) -> Result<Groups, ClientError> {
+    let mut groups = cluster.retry(|cluster| {
+        let mut groups = Groups::new();
+        let mut listed = list(cluster)?;
+        listed.order_by_key(|group| (group.coordinator, group.kind == "share"));
+        for alike in listed.chunk_by(|a, b| (a.coordinator, a.kind == "share") == (b.coordinator, b.kind == "share")) {
+            let (to, names) = (To::Node(alike[0].coordinator), Vec::from_iter(alike.iter().map(|group| GroupId(text(&group.group)))));
+            if alike[0].kind == "share" {
+                for names in names.chunks(queues::GROUPS_AT_ONCE) {
+                    groups.extend(read_queues(cluster, &queues::Asked { coordinator: to.clone(), names, is_wanted })?);
+                }
+            } else {
+                names.chunks(AT_ONCE).try_for_each(|some| read_committed(cluster, &to, some, &mut groups))?;
+            }
+        }
+        Ok(groups)
+    })?;
+    retain(&mut groups, |_, topic, _, _| is_wanted(topic));
+    Ok(groups)
+}
+
+/// All groups. The error is retriable if some may be missing.
+pub(crate) fn list(cluster: &mut Cluster) -> Result<Vec<Listed>, ClientError> {
+    let before = coordinators(cluster)?;
+    let listed = cluster.list_groups()?;
+    if coordinators(cluster)? != before {
+        return Err(ClientError::kafka(ErrorCode::NotCoordinator.code(), Some("they keep moving"), "the group coordinators".into()));
+    }
+    Ok(listed)
+}
+
+/// The leaders of the offsets topic with their epochs. Nobody lists the groups of a partition that has none, or that moves meanwhile.
+fn coordinators(cluster: &mut Cluster) -> Result<Vec<(i32, i32)>, ClientError> {
+    let topics = cluster.metadata(Topics::Named(&["__consumer_offsets".to_owned()]))?.topics;
+    let leaders = Vec::from_iter(topics.iter().flat_map(|topic| &topic.partitions).map(|p| (p.leader, p.leader_epoch)));
+    match leaders.iter().any(|(leader, _)| *leader < 0) {
+        true => Err(ClientError::kafka(ErrorCode::CoordinatorNotAvailable.code(), None, "the list of groups".into())),
+        false => Ok(leaders),
+    }
+}
+
+/// The lowest [`METADATA_LIMIT`], and the first node that has it. Any node can become a group's coordinator.
+pub(crate) fn metadata_limit(cluster: &mut Cluster) -> Result<(usize, i32), ClientError> {
+    let mut lowest = (usize::MAX, -1);
+    for node in cluster.retry(|cluster| cluster.metadata(Topics::None))?.brokers {
+        let rows = rows::describe(cluster, &Resource::Broker(node.id), Some(&[METADATA_LIMIT.to_owned()]))?;
+        let limit = rows.iter().find(|row| row.name == METADATA_LIMIT).and_then(|row| row.value.as_ref()?.parse::<usize>().ok());
+        lowest = limit.map_or(lowest, |limit| lowest.min((limit, node.id)));
+    }
+    Ok(lowest)
+}
+
+/// The longest metadata of these offsets. Despite the name of the limit, brokers count UTF-16 units, as Java does.
+pub(crate) fn longest_metadata<'a>(offsets: impl Iterator<Item = &'a Offset>) -> usize {
+    offsets.map(|at| at.metadata.encode_utf16().count()).max().unwrap_or(0)
+}
+
+/// A group or topic that was deleted since the listing has no offsets.
+pub(crate) fn check_read(code: i16, group: &str) -> Result<(), ClientError> {
+    match ErrorCode::from_code(code) {
+        ErrorCode::GroupIdNotFound | ErrorCode::UnknownTopicOrPartition => Ok(()),
+        _ => ClientError::check(code, None, || format!("offsets of group '{group}'")),
+    }
+}
+
+pub(crate) fn read_committed(cluster: &mut Cluster, to: &To, names: &[GroupId], groups: &mut Groups) -> Result<(), ClientError> {
+    // The two shapes of the response have equal fields and different types.
+    macro_rules! take {
+        ($name:expr, $found:expr) => {
+            check_read($found.error_code, $name)?;
+            let group = groups.entry($name.to_string()).or_default();
+            for topic in $found.topics {
+                for p in topic.partitions {
+                    check_read(p.error_code, $name)?;
+                    group.add(&topic.name, p.partition_index, p.committed_offset, p.committed_leader_epoch, p.metadata);
+                }
+            }
+        };
+    }
+    if cluster.about(to)?.api_keys.iter().any(|api| api.api_key == ApiKey::OffsetFetch as i16 && api.max_version >= 8) {
+        let asked = names.iter().map(|name| OffsetFetchRequestGroup::default().with_group_id(name.clone()).with_topics(None));
+        for found in cluster.call(to, |_| OffsetFetchRequest::default().with_groups(asked.collect()))?.groups {
+            take!(&found.group_id, found);
+        }
+    } else {
+        for name in names {
+            let found = cluster.call(to, |_| OffsetFetchRequest::default().with_group_id(name.clone()).with_topics(None))?;
+            take!(name, found);
+        }
+    }
+    Ok(())
+}
+
+/// Sets these offsets and leaves all others. The groups must have no members.
+pub(crate) fn write_one(cluster: &mut Cluster, name: &str, group: &Group) -> Result<(), ClientError> {
+    let write = if group.is_share { queues::write } else { write_committed };
+    group.pieces(name).iter().try_for_each(|piece| write(cluster, name, piece))
+}
+
+fn write_committed(cluster: &mut Cluster, name: &str, group: &Group) -> Result<(), ClientError> {
+    let (to, id) = (To::Coordinator(name.to_owned()), GroupId(text(name)));
+    let check = |code| ClientError::check(code, None, || format!("cannot set the offsets of group '{name}'"));
+    let partition = |(index, at): (&i32, &Offset)| {
+        OffsetCommitRequestPartition::default()
+            .with_partition_index(*index)
+            .with_committed_offset(at.offset)
+            .with_committed_leader_epoch(at.leader_epoch)
+            .with_committed_metadata(Some(text(&at.metadata)))
+    };
+    let topics = group.topics.iter().map(|(topic, offsets)| {
+        OffsetCommitRequestTopic::default().with_name(topic_name(topic)).with_partitions(offsets.iter().map(partition).collect())
+    });
+    let request = OffsetCommitRequest::default().with_group_id(id).with_generation_id_or_member_epoch(-1).with_topics(topics.collect());
+    cluster.ask(&to, |_| request.clone(), |answer| answer.topics.iter().flat_map(|t| &t.partitions).try_for_each(|p| check(p.error_code)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn offsets_that_were_committed_one_by_one_are_written_in_pieces_that_fit_a_batch() {
+        let offsets = (0..1_000).map(|index| (index, Offset::committed(7, -1, "m".repeat(4_000))));
+        let group = Group { is_share: false, topics: [("t".to_owned(), offsets.collect())].into() };
+        let pieces = group.pieces("g");
+        assert!(pieces.iter().all(|piece| piece.offsets().count() * 4_000 <= WRITE_BYTES_MAX));
+        assert!(pieces.iter().flat_map(|piece| &piece.topics["t"]).eq(&group.topics["t"]));
+    }
+}

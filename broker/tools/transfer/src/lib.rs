@@ -1,0 +1,91 @@
+//! Copies a cluster's data: backups, restores, migrations from another cluster, and the shrink of a topic.
+//!
+//! Each takes plain options and hands back reports. The arguments and the printing are in `coreline_cli`.
+//!
+//! | file | owns |
+//! |---|---|
+//! | `backup/` | backups in a directory or a bucket |
+//! | `tier/` | verifying, claiming and restoring the store of tiered storage |
+//! | `migrate/` | copying and following another cluster, and the cutover |
+//! | `shrink/` | fewer partitions, also for the simulation |
+//! | `restore/` | the driver of both restores |
+//! | `compaction/` | whether the gaps of a copy are harmless |
+//! | `rules/` | ACLs, quotas and the settings of groups |
+//! | `groups/` | the offsets of consumer groups and share groups |
+//! | `schemas/` | copies of a schema registry |
+//! | `settings`, `tiering`, `expiry` | the settings that a copied topic needs, its tier, and its retention |
+//! | `checks`, `capacity` | rights, disk space and the target's limits, before anything changes |
+//! | `import`, `attendant` | creating and filling closed topics; showing the cluster that a command is alive |
+//! | `selection`, `address` | the topics and the store that the user has named |
+//! | `planted` | deliberate faults for a test |
+
+/// Tells the user something beside a command's output.
+macro_rules! note {
+    ($($text:tt)*) => { coreline_view::notes::note(format!($($text)*)) };
+}
+
+pub mod address;
+mod attendant;
+pub mod backup;
+pub mod capacity;
+mod checks;
+mod compaction;
+pub mod expiry;
+mod groups;
+mod import;
+pub mod migrate;
+mod planted;
+pub mod restore;
+mod rules;
+pub mod schemas;
+pub mod selection;
+pub mod settings;
+pub mod shrink;
+pub mod tier;
+mod tiering;
+
+use std::time::Duration;
+
+use coreline_client::Stop;
+use coreline_text::visible::quoted;
+use coreline_view::failure::Failure;
+use coreline_view::interrupt;
+
+/// A name of a topic, group or transactional id that nobody uses. Questions about it reveal defaults and rights.
+pub(crate) const UNUSED_NAME: &str = "-coreline-unused-name";
+/// Topics, groups or other names in one request.
+pub(crate) const AT_ONCE: usize = 200;
+
+/// What happens to entries that only the target has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Mode {
+    /// They stay.
+    Add,
+    /// They are removed.
+    Mirror,
+}
+
+/// The failure of a check that comes before the first change.
+pub(crate) fn refusal(why: String) -> Failure {
+    Failure::Failed(format!("nothing was changed, because {why}"))
+}
+
+/// The failure of a command that can be resumed. `next` says how.
+pub(crate) fn unfinished(stop: &Stop, failure: &Failure, next: &str) -> Failure {
+    match failure.sentence() {
+        Some(why) if !stop.is_raised() => Failure::Failed(format!("{why}; {next}")),
+        _ => interrupt::failure(stop, format!("interrupted; {next}")),
+    }
+}
+
+/// The first few of many names.
+pub(crate) fn some_of<T: AsRef<str>>(names: &[T]) -> String {
+    const SHOWN: usize = 10;
+    let more = (names.len() > SHOWN).then(|| format!("and {} more", names.len() - SHOWN));
+    names.iter().take(SHOWN).map(|name| quoted(name.as_ref())).chain(more).collect::<Vec<_>>().join(", ")
+}
+
+#[allow(clippy::disallowed_methods)] // A command's thread, not a shard.
+pub(crate) fn pause(time: Duration) {
+    std::thread::sleep(time);
+}

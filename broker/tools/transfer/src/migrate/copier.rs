@@ -1,0 +1,423 @@
+//! `Copier`: the threads that fetch batches from the source and append them to the target, one for each broker of the source.
+//!
+//! They share a [`Board`] with the main thread, and hold its lock for no request. After an election two threads may have the same partition
+//! for a moment; the target takes an append only at the log end that it names.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+use coreline_client::batches::{Asked, Chunk, Position, RESPONSE_BYTES};
+use coreline_client::metadata::{Metadata, Topics};
+use coreline_client::offsets::{EARLIEST, LATEST, by_topic};
+use coreline_client::{ClientError, Cluster, Partition, To, topic_name};
+use coreline_text::order::{IntoTree, Order};
+use coreline_view::now_ms;
+use coreline_wire::ErrorCode;
+use coreline_wire::message::import::{LogState, Part, Refusal, Run};
+use coreline_wire::record::BatchHeader;
+use kafka_protocol::messages::OffsetForLeaderEpochRequest;
+use kafka_protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
+use kafka_protocol::messages::offset_for_leader_epoch_response::EpochEndOffset;
+use uuid::Uuid;
+
+use super::named;
+use super::survey::{Clusters, id_of, offsets};
+use super::track::{Step, Track, truncated};
+use super::trouble::{OnSide, Outcome, Trouble};
+use crate::compaction::is_same;
+use crate::import::Importer;
+use crate::pause;
+
+const THREADS_MAX: usize = 16;
+/// Most bytes that the threads hold. A single batch that needs more is copied alone.
+const HELD_BYTES_MAX: usize = 256 << 20;
+/// A response is held once as it came, and in an append whose buffer may have grown to twice its size.
+const COPIES_OF_A_RESPONSE: usize = 3;
+/// How long the source waits for new records, and a thread after an error.
+const POLL: Duration = Duration::from_millis(200);
+/// Lets records gather when the copy has caught up, since the target flushes each append.
+const LINGER: Duration = Duration::from_millis(20);
+
+/// What the threads share.
+#[derive(Debug, Default)]
+pub(super) struct Board {
+    pub(super) tracks: BTreeMap<Partition, Track>,
+    /// Most bytes per second.
+    pub(super) rate: Option<u64>,
+    /// The latest error, until the main thread takes it.
+    pub(super) trouble: Option<Trouble>,
+    /// The source's brokers. Their places here, which never change, give them their threads.
+    nodes: Vec<i32>,
+    held_bytes: usize,
+    /// When the rate allows for all that was fetched.
+    paid_at: Option<Instant>,
+    is_halted: bool,
+}
+
+impl Board {
+    /// Takes the source's leaders.
+    pub(super) fn route(&mut self, source: &Metadata) {
+        let new = Vec::from_iter(source.brokers.iter().map(|broker| broker.id).filter(|id| !self.nodes.contains(id)));
+        self.nodes.extend(new);
+        for topic in &source.topics {
+            for p in &topic.partitions {
+                if let Some(track) = self.tracks.get_mut(&(topic.name.clone(), p.index)) {
+                    (track.leader, track.leader_epoch) = (if track.address.topic == id_of(topic) { p.leader } else { -1 }, p.leader_epoch);
+                }
+            }
+        }
+    }
+
+    fn led_by(&self, node: i32) -> impl Iterator<Item = (&Partition, &Track)> {
+        self.tracks.iter().filter(move |(_, track)| track.leader == node && track.stopped.is_none() && track.lacks_marker_of.is_none())
+    }
+
+    /// A broker whose connection broke may come back with another log.
+    fn distrust(&mut self, node: i32) {
+        self.tracks.values_mut().filter(|track| track.leader == node).for_each(|track| track.checked_in = None);
+    }
+
+    fn report(&mut self, trouble: Trouble) {
+        if matches!(self.trouble, None | Some(Trouble::Passing(_))) {
+            self.trouble = Some(trouble);
+        }
+    }
+}
+
+#[derive(Default)]
+struct Shared {
+    board: Mutex<Board>,
+    /// Signals that bytes were released.
+    room: Condvar,
+}
+
+impl Shared {
+    fn board(&self) -> MutexGuard<'_, Board> {
+        self.board.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn hold(&self, bytes: usize) -> Held<'_> {
+        let is_full = |board: &mut Board| board.held_bytes > 0 && board.held_bytes + bytes > HELD_BYTES_MAX;
+        self.room.wait_while(self.board(), is_full).unwrap_or_else(PoisonError::into_inner).held_bytes += bytes;
+        Held(self, bytes)
+    }
+}
+
+/// Bytes that count towards [`HELD_BYTES_MAX`].
+struct Held<'a>(&'a Shared, usize);
+
+impl Drop for Held<'_> {
+    fn drop(&mut self) {
+        self.0.board().held_bytes -= self.1;
+        self.0.room.notify_all();
+    }
+}
+
+/// See the module documentation.
+#[derive(Default)]
+pub(super) struct Copier {
+    shared: Arc<Shared>,
+    threads: Vec<JoinHandle<()>>,
+}
+
+impl Copier {
+    pub(super) fn board(&self) -> MutexGuard<'_, Board> {
+        self.shared.board()
+    }
+
+    /// Starts the threads that are missing.
+    pub(super) fn staff(&mut self, clusters: &Clusters, run: Run) -> Outcome<()> {
+        if self.threads.iter().any(JoinHandle::is_finished) {
+            return Err(Trouble::failed("a copying thread has failed; the same command resumes"));
+        }
+        self.board().is_halted = false;
+        let wanted = self.board().nodes.len().min(THREADS_MAX);
+        for place in self.threads.len()..wanted {
+            let (source, target, shared) = (clusters.source.sibling(), clusters.target.sibling(), Arc::clone(&self.shared));
+            let work = move || Worker { shared: &shared, source, target, importer: Importer::new(run), ahead: BTreeMap::new() }.run(place);
+            let thread = std::thread::Builder::new().name(format!("copy-{place}")).spawn(work);
+            self.threads.push(thread.map_err(|error| Trouble::failed(format!("cannot start a thread: {error}")))?);
+        }
+        Ok(())
+    }
+
+    /// Ends the threads and waits for their last appends.
+    pub(super) fn halt(&mut self) {
+        self.board().is_halted = true;
+        self.threads.drain(..).for_each(|thread| drop(thread.join()));
+    }
+}
+
+impl Drop for Copier {
+    fn drop(&mut self) {
+        self.board().is_halted = true;
+    }
+}
+
+/// A fetch in flight, with its time and the leader epochs that it names.
+struct Fetch {
+    asked: Asked,
+    asked_ms: i64,
+    epochs: BTreeMap<Partition, i32>,
+}
+
+struct Worker<'a> {
+    shared: &'a Shared,
+    source: Cluster,
+    target: Cluster,
+    importer: Importer,
+    /// By broker, the fetch that it answers while the target writes the one before.
+    ahead: BTreeMap<i32, Fetch>,
+}
+
+impl Worker<'_> {
+    fn run(mut self, place: usize) {
+        while !self.shared.board().is_halted {
+            let nodes = Vec::from_iter(self.shared.board().nodes.iter().copied().skip(place).step_by(THREADS_MAX));
+            for node in &nodes {
+                let wait = POLL / nodes.len() as u32;
+                // A partition that cannot be prepared does not hold up the others.
+                if let Err(trouble) = self.find_ends(*node).and(self.check_epochs(*node)).and(self.copy(*node, wait)) {
+                    self.shared.board().report(trouble);
+                    pause(wait);
+                    if let Ok(metadata) = self.source.briefly(|source| source.metadata(Topics::All)) {
+                        self.shared.board().route(&metadata);
+                    }
+                }
+            }
+        }
+    }
+
+    /// Asks the target where its logs end.
+    fn find_ends(&mut self, node: i32) -> Outcome<()> {
+        let question = |(partition, track): (&Partition, &Track)| (partition.clone(), Part { partition: track.address, ..Part::default() });
+        let (partitions, parts): (Vec<_>, Vec<_>) =
+            self.shared.board().led_by(node).filter(|(_, t)| t.copy.is_none()).map(question).unzip();
+        self.append(&partitions, &parts, |_, track, state| (track.copy, track.checked_in) = (Some(state), None))
+    }
+
+    /// KIP-320: a new leader must have all that was copied from the old one.
+    fn check_epochs(&mut self, node: i32) -> Outcome<()> {
+        let unchecked = |(partition, track): (&Partition, &Track)| {
+            Some((partition.clone(), (track.copy.filter(|_| track.position().is_none())?, track.leader_epoch)))
+        };
+        let copies: BTreeMap<_, _> = self.shared.board().led_by(node).filter_map(unchecked).into_tree();
+        let epochs = |partition: &Partition| (copies[partition].0.last_epoch.max(0), copies[partition].1);
+        let mut outcome = Ok(());
+        for (partition, found) in epoch_ends(&mut self.source, node, &Vec::from_iter(copies.keys().cloned()), epochs).on_source()? {
+            let Some(&(copy, leader_epoch)) = copies.get(&partition) else { continue };
+            if found.error_code != 0 {
+                outcome = Err(Trouble::Passing(format!("source: {}: {}", named(&partition), ErrorCode::from_code(found.error_code))));
+                continue;
+            }
+            // The connection is about to carry other fetches.
+            self.ahead.clear();
+            let is_sound = self.is_still_there(&partition, copy, found.end_offset)?;
+            if let Some(track) = self.shared.board().tracks.get_mut(&partition).filter(|track| track.copy == Some(copy)) {
+                track.checked_in = Some(leader_epoch);
+                track.stopped = track.stopped.take().or((!is_sound).then(|| truncated(found.end_offset.clamp(0, copy.end))));
+            }
+        }
+        outcome
+    }
+
+    /// Whether the source has the end of the copy, whose last leader epoch ends there at `epoch_end`. Beyond that the copy may have only
+    /// a gap. Its last batch is compared too, because a source that was restored from a snapshot uses leader epochs a second time.
+    fn is_still_there(&mut self, partition: &Partition, copy: LogState, epoch_end: i64) -> Outcome<bool> {
+        let mut offset = epoch_end.min(copy.end - 1).max(copy.start);
+        while offset < copy.end {
+            let ours = first_batch(Some(self.shared), &mut self.target, partition, offset).on_target()?;
+            let ours = ours.ok_or_else(|| Trouble::Passing(format!("target: {} has no batch at offset {offset}", named(partition))))?;
+            if ours.record_count > 0 {
+                let theirs = first_batch(Some(self.shared), &mut self.source, partition, offset).on_source()?;
+                let is_there = theirs.filter(|theirs| theirs.base_offset < ours.next_offset()).map(|theirs| is_same(&theirs, &ours));
+                // Otherwise retention or compaction may have removed it.
+                if !is_there.unwrap_or(epoch_end >= copy.end) {
+                    return Ok(false);
+                }
+                // A log that has the last batch has those before it.
+                offset = copy.end - 1;
+            }
+            offset = ours.next_offset().max(offset);
+        }
+        Ok(true)
+    }
+
+    /// One fetch and its append.
+    fn copy(&mut self, node: i32, wait: Duration) -> Outcome<()> {
+        let Some(fetch) = self.ahead.remove(&node).map_or_else(|| self.ask(node, &[], wait), |fetch| Ok(Some(fetch)))? else {
+            pause(wait / 2);
+            return Ok(());
+        };
+        let (shared, Fetch { asked, asked_ms, epochs }) = (self.shared, fetch);
+        let answer = self.source.take_batches(asked, |bytes| shared.hold(bytes * COPIES_OF_A_RESPONSE));
+        let (chunks, _held) = answer.inspect_err(|_| shared.board().distrust(node)).on_source()?;
+        let (mut taken, mut parts, mut lost, mut outcome) = (Vec::new(), Vec::new(), BTreeMap::new(), Ok(()));
+        let mut unproven = Vec::new();
+        let (mut board, now_ms) = (shared.board(), now_ms());
+        for chunk in chunks {
+            let track = board.tracks.get_mut(&chunk.partition).filter(|track| track.leader_epoch == epochs[&chunk.partition]);
+            let Some(track) = track else { continue };
+            match track.fetched(&chunk, asked_ms, now_ms) {
+                Step::Rest => {}
+                Step::Append(part) => {
+                    parts.push(part);
+                    taken.push(chunk);
+                }
+                Step::AppendIfMarkersStay(part) => unproven.push((chunk, part)),
+                Step::Locate => _ = lost.insert(chunk.partition, chunk.offset),
+                Step::Reroute => outcome = chunk.check().map_err(|error| Trouble::Passing(format!("source: {error}"))),
+                Step::Stop(why) => track.stopped = Some(why),
+            }
+        }
+        drop(board);
+        for (chunk, part) in unproven {
+            match self.transaction_without_marker(&chunk.partition)? {
+                None => {
+                    parts.push(part);
+                    taken.push(chunk);
+                }
+                offset => shared.board().tracks.get_mut(&chunk.partition).into_iter().for_each(|track| track.lacks_marker_of = offset),
+            }
+        }
+        let bytes = parts.iter().map(|part| part.batches.len()).sum();
+        self.keep_rate(bytes);
+        let is_behind = bytes >= RESPONSE_BYTES / 8 || taken.iter().any(|chunk| chunk.next_offset < chunk.high_watermark);
+        if is_behind && let Some(next) = self.ask(node, &taken, Duration::ZERO)? {
+            self.ahead.insert(node, next);
+        }
+        let partitions = Vec::from_iter(taken.iter().map(|chunk| chunk.partition.clone()));
+        let appended =
+            self.append(&partitions, &parts, |i, track, state| track.appended(state, &taken[i], epochs[&partitions[i]], asked_ms));
+        if !is_behind {
+            pause(LINGER);
+        }
+        appended.and(self.locate(&lost)).and(outcome)
+    }
+
+    /// The first offset of a transaction that is open in the copy, and whose marker may be gone from the source. The copy would end it by
+    /// the producer's next marker, and so could commit aborted records. Compaction keeps a marker as long as any batch of its transaction.
+    fn transaction_without_marker(&mut self, partition: &Partition) -> Outcome<Option<i64>> {
+        // The connections are about to carry other fetches.
+        self.ahead.clear();
+        for open in self.target.retry(|target| target.open_transactions(std::slice::from_ref(partition))).on_target()? {
+            let theirs = first_batch(None, &mut self.source, partition, open.first_offset).on_source()?;
+            if !theirs.is_some_and(|batch| batch.base_offset <= open.first_offset && batch.producer_id == open.producer_id) {
+                return Ok(Some(open.first_offset));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Sends a fetch that continues behind the chunks that are about to be appended.
+    fn ask(&mut self, node: i32, pending: &[Chunk], wait: Duration) -> Outcome<Option<Fetch>> {
+        let pending: BTreeMap<_, _> = pending.iter().map(|chunk| (&chunk.partition, chunk.next_offset)).into_tree();
+        let board = self.shared.board();
+        let mut led = Vec::from_iter(board.led_by(node).filter(|(_, track)| !track.is_held_back()));
+        led.order_by_key(|(_, track)| track.served_ms);
+        let positions = Vec::from_iter(led.into_iter().filter_map(|(partition, track)| {
+            let (offset, topic_id) = (*pending.get(partition).unwrap_or(&track.position()?), Uuid::from_bytes(track.address.topic.0));
+            Some(Position { partition: partition.clone(), offset, topic_id, leader_epoch: track.leader_epoch })
+        }));
+        let bytes = board.rate.map_or(RESPONSE_BYTES, |rate| (rate as usize / 4).min(RESPONSE_BYTES));
+        drop(board);
+        if positions.is_empty() {
+            return Ok(None);
+        }
+        let (asked_ms, epochs) =
+            (now_ms(), positions.iter().map(|position| (position.partition.clone(), position.leader_epoch)).into_tree());
+        let asked = self.source.ask_batches(node, positions, bytes, wait).inspect_err(|_| self.shared.board().distrust(node));
+        Ok(Some(Fetch { asked: asked.on_source()?, asked_ms, epochs }))
+    }
+
+    /// Sends one part for each partition, and passes the place and result of each that succeeds to `take`.
+    fn append(&mut self, partitions: &[Partition], parts: &[Part], take: impl Fn(usize, &mut Track, LogState)) -> Outcome<()> {
+        if parts.is_empty() {
+            return Ok(());
+        }
+        let results = self.importer.append_once(&mut self.target, parts).on_target()?;
+        let (mut board, mut outcome) = (self.shared.board(), Ok(()));
+        for (place, (partition, result)) in partitions.iter().zip(results).enumerate() {
+            let Some(track) = board.tracks.get_mut(partition) else { continue };
+            match result {
+                Ok(state) => take(place, track, state),
+                Err(Refusal { code: ErrorCode::ProducerFenced, .. }) => return Err(Trouble::Replaced),
+                Err(Refusal { code, message }) if code.is_retriable() && code != ErrorCode::CorruptMessage => {
+                    track.copy = None;
+                    outcome = Err(ClientError::kafka(code.code(), Some(&message), named(partition)));
+                }
+                Err(Refusal { code, message }) => track.stopped = Some(format!("the target refuses its batches: {code}: {message}")),
+            }
+        }
+        outcome.on_target()
+    }
+
+    fn locate(&mut self, lost: &BTreeMap<Partition, i64>) -> Outcome<()> {
+        let partitions = Vec::from_iter(lost.keys().cloned());
+        let starts = offsets(&mut self.source, &partitions, EARLIEST, false).on_source()?;
+        let ends = offsets(&mut self.source, &partitions, LATEST, false).on_source()?;
+        for (partition, offset) in lost {
+            if let Some(track) = self.shared.board().tracks.get_mut(partition) {
+                track.located(*offset, starts[partition], ends[partition]);
+            }
+        }
+        Ok(())
+    }
+
+    fn keep_rate(&self, bytes: usize) {
+        let (mut board, now) = (self.shared.board(), Instant::now());
+        let Some(rate) = board.rate.filter(|_| bytes > 0) else { return };
+        let due = board.paid_at.unwrap_or(now).max(now);
+        board.paid_at = Some(due + Duration::from_secs_f64(bytes as f64 / rate as f64));
+        drop(board);
+        while Instant::now() < due && !self.shared.board().is_halted {
+            pause(due.saturating_duration_since(Instant::now()).min(POLL));
+        }
+    }
+}
+
+/// The batch at an offset or after it; `None` if the offset is out of range or at the end. A thread that holds bytes already passes no
+/// `shared`, because it could wait for itself.
+fn first_batch(
+    shared: Option<&Shared>,
+    cluster: &mut Cluster,
+    partition: &Partition,
+    offset: i64,
+) -> Result<Option<BatchHeader>, ClientError> {
+    let admit = |bytes| shared.map(|shared| shared.hold(bytes));
+    cluster.retry(|cluster| {
+        let node = cluster.by_leader(std::slice::from_ref(partition))?.into_keys().next().unwrap_or(-1);
+        let asked = cluster.ask_batches(node, vec![Position::new(partition.clone(), offset)], 1, Duration::ZERO)?;
+        let (chunks, _held) = cluster.take_batches(asked, admit)?;
+        chunks.iter().filter(|chunk| chunk.error.is_retriable()).try_for_each(Chunk::check)?;
+        // A leader that throttles returns nothing, which does not say that the batch is gone.
+        if chunks.iter().any(|chunk| chunk.is_unanswered() && chunk.next_offset == offset) {
+            return Err(ClientError::kafka(ErrorCode::OffsetNotAvailable.code(), None, format!("{} at offset {offset}", named(partition))));
+        }
+        Ok(chunks.first().and_then(|chunk| BatchHeader::parse(&chunk.batches).ok()))
+    })
+}
+
+/// Asks a leader where leader epochs end. `epochs` gives the epoch in question and the leader's own, or -1.
+pub(super) fn epoch_ends(
+    cluster: &mut Cluster,
+    node: i32,
+    partitions: &[Partition],
+    epochs: impl Fn(&Partition) -> (i32, i32),
+) -> Result<Vec<(Partition, EpochEndOffset)>, ClientError> {
+    if partitions.is_empty() {
+        return Ok(Vec::new());
+    }
+    let one = |partition: &Partition| {
+        let (asked, current) = epochs(partition);
+        OffsetForLeaderPartition::default().with_partition(partition.1).with_leader_epoch(asked).with_current_leader_epoch(current)
+    };
+    let topics = by_topic(partitions, one, |name, all| OffsetForLeaderTopic::default().with_topic(topic_name(name)).with_partitions(all));
+    let answer =
+        cluster.call(&To::Node(node), |_| OffsetForLeaderEpochRequest::default().with_replica_id((-1).into()).with_topics(topics))?;
+    let asked: BTreeSet<_> = partitions.iter().into_tree();
+    let all = answer.topics.iter().flat_map(|topic| topic.partitions.iter().map(|p| ((topic.topic.to_string(), p.partition), p.clone())));
+    Ok(all.filter(|(partition, _)| asked.contains(partition)).collect())
+}

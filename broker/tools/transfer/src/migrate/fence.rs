@@ -1,0 +1,103 @@
+//! Shuts the source's clients out, by ACLs or by the operator's command, and lets them in again.
+//!
+//! Each denying ACL of the fence has a twin for a user that does not exist. By the twin any later command tells the fence from the source's
+//! own rules: it never copies the one, and never lifts the others.
+
+use std::collections::BTreeSet;
+use std::process::{Command, Stdio};
+
+use coreline_client::{Cluster, Settings, Stop};
+use coreline_text::figures::count;
+use coreline_view::failure::Failure;
+use coreline_view::rights;
+use coreline_wire::acl::{Acl, EVERYBODY, Operation, Permission, ResourceType};
+
+use super::trouble::{OnSide, Outcome, Trouble};
+use super::{Options, lockout};
+use crate::rules::protection::Guard;
+use crate::{checks, rules};
+
+const TWIN: &str = "User:coreline-migrate-fence";
+
+fn denial(principal: &str, topic: &str) -> Acl {
+    Acl { permission: Permission::Deny, ..Acl::allow(principal, Operation::Write, ResourceType::Topic, topic) }
+}
+
+/// The source's own rules.
+pub(super) fn without_fence(mut acls: BTreeSet<Acl>) -> BTreeSet<Acl> {
+    for twin in Vec::from_iter(acls.iter().filter(|acl| acl.principal == TWIN).cloned()) {
+        acls.remove(&denial(EVERYBODY, &twin.name));
+        acls.remove(&twin);
+    }
+    acls
+}
+
+/// Why the ACL fence cannot be used, as far as that shows before it is set.
+pub(super) fn obstacle(source: &mut Cluster, from: &Settings, topics: &[String]) -> Outcome<Option<String>> {
+    let needs_acls = "--fence acl needs a source that enforces ACLs and lists them; use --fence-command, or stop the clients";
+    let acls = match rules::acls(source) {
+        Err(error) if rules::is_not_offered(&error) => None,
+        acls => acls.on_source()?,
+    };
+    match acls {
+        Some(acls) if Guard::read(source).on_source()?.protection.is_enforced => lockout::obstacle(source, from, acls, topics).on_source(),
+        _ => Ok(Some(needs_acls.to_owned())),
+    }
+}
+
+/// Denies writes to those of the topics that still allow them.
+pub(super) fn set_acls(source: &mut Cluster, topics: &[String]) -> Outcome<()> {
+    let present = rules::acls(source).on_source()?.unwrap_or_default();
+    let open = topics.iter().filter(|topic| !present.contains(&denial(EVERYBODY, topic)));
+    for principal in [TWIN, EVERYBODY] {
+        rights::create(source, &Vec::from_iter(open.clone().map(|topic| denial(principal, topic)))).on_source()?;
+    }
+    // Under allow.everyone.if.no.acl.found, the first rule for a topic takes it from everybody.
+    let needed = [Operation::Read, Operation::DescribeConfigs].map(|operation| (ResourceType::Topic, operation));
+    Ok(checks::rights(source, "the source once it is fenced", &needed, Some(topics))?)
+}
+
+/// Removes a fence that an earlier command may have left. A source that does not list its ACLs never gets one.
+pub(super) fn lift_leftovers(source: &mut Cluster, topics: &[String]) -> Outcome<()> {
+    match rules::acls(source) {
+        Err(error) if rules::is_not_offered(&error) => Ok(()),
+        _ => lift_acls(source, topics),
+    }
+}
+
+/// Removes the fence of these topics, whichever command has set it.
+fn lift_acls(source: &mut Cluster, topics: &[String]) -> Outcome<()> {
+    let present = rules::acls(source).on_source()?.unwrap_or_default();
+    let fenced = Vec::from_iter(topics.iter().filter(|topic| present.contains(&denial(TWIN, topic))));
+    for principal in [EVERYBODY, TWIN] {
+        rights::delete(source, &Vec::from_iter(fenced.iter().map(|topic| denial(principal, topic)))).on_source()?;
+    }
+    if !fenced.is_empty() {
+        note!("lifted the fence of {} on the source", count(fenced.len(), "topic"));
+    }
+    Ok(())
+}
+
+/// Lets the clients in again, also after Ctrl-C. Says what is left to the operator.
+pub(super) fn lift(args: &Options, from: &Settings, topics: &[String]) {
+    let by_command = match (&args.fence_command, &args.unfence_command) {
+        (_, Some(command)) => shell("--unfence-command", command),
+        (Some(_), None) => Err(Trouble::failed("undo your --fence-command")),
+        (None, None) => Ok(()),
+    };
+    let connect = || Cluster::connect(Settings { stop: Stop::default(), ..from.clone() }).on_source();
+    let by_acls = if args.acl_fence { connect().and_then(|mut source| lift_acls(&mut source, topics)) } else { Ok(()) };
+    for trouble in [by_command, by_acls].into_iter().filter_map(Result::err) {
+        note!("the source's clients may still be shut out: {}", Failure::from(trouble).sentence().unwrap_or_default());
+    }
+}
+
+/// Runs the command of an option. Its output goes to standard error.
+pub(super) fn shell(option: &str, command: &str) -> Outcome<()> {
+    note!("running {option}");
+    match Command::new("sh").args(["-c", command]).stdin(Stdio::null()).stdout(std::io::stderr()).status() {
+        Ok(status) if status.success() => Ok(()),
+        Ok(status) => Err(Trouble::failed(format!("{option} failed with {status}"))),
+        Err(error) => Err(Trouble::failed(format!("cannot run {option}: sh: {error}"))),
+    }
+}

@@ -1,0 +1,154 @@
+//! `--from-registry`: the source's schema registry, followed like its topics.
+//!
+//! Hard deletes are not followed, because copied records may still carry those ids.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use coreline_client::schemas::SchemaError;
+use coreline_client::{Cluster, Stop};
+use coreline_http::Registry;
+use coreline_registry::{Code, Mode};
+use coreline_text::visible::harmless;
+use coreline_view::pattern::Pattern;
+use coreline_view::schema::contents::Contents;
+
+use super::Options;
+use super::trouble::{OnSide, Outcome, Trouble};
+use crate::schemas::copy::RegistryCopy;
+use crate::schemas::{NO_REGISTRY, rest_source};
+
+const SKIP: &str = "--skip-schema";
+
+pub(super) struct Follower {
+    registry: Arc<Registry>,
+    skips: Vec<Pattern>,
+    stop: Stop,
+    /// What the source had at the last round.
+    source: Contents,
+    /// Whether the target has been given that.
+    is_written: bool,
+    /// Whether all of it could be copied.
+    pub(super) is_whole: bool,
+    /// A large registry is read less often, so that the migration's other chores get their turns.
+    due: Instant,
+}
+
+impl Follower {
+    /// Neither reads the source nor changes anything. `None` without `--from-registry`.
+    pub(super) fn new(args: &Options, target: &mut Cluster, stop: &Stop) -> Outcome<Option<Follower>> {
+        let has_schemas = target.serves_schemas().on_target()?;
+        let Some(registry) = &args.from_registry else {
+            let mut is_importing = || target.schemas().mode(None, true).is_ok_and(|mode| mode == Mode::Import);
+            if args.cutover && has_schemas && is_importing() {
+                return Err(Trouble::failed(
+                    "nothing was changed, because the target's schema registry is in IMPORT mode and may lack schemas; \
+                     add --from-registry, or finish `coreline schema import`",
+                ));
+            }
+            return Ok(None);
+        };
+        if !has_schemas {
+            return Err(Trouble::failed(NO_REGISTRY));
+        }
+        Ok(Some(Follower {
+            registry: Arc::clone(registry),
+            skips: Pattern::parse_all(&args.skip_schema, false)?,
+            stop: stop.clone(),
+            source: Contents::default(),
+            is_written: false,
+            is_whole: true,
+            due: Instant::now(),
+        }))
+    }
+
+    /// Changes nothing. A command that is meant to end fails here if it would fail after all its work.
+    pub(super) fn check(&mut self, args: &Options, target: &mut Cluster) -> Outcome<()> {
+        self.source = self.read(true)?;
+        let mut copy = RegistryCopy::prepare(target, &self.source, &self.skips).map_err(of_target)?;
+        copy.validate(target).map_err(of_target)?;
+        let is_refused = !copy.plan.problems.is_empty() && (args.once || args.cutover || args.dry_run);
+        if args.dry_run || is_refused {
+            copy.remarks(SKIP).iter().for_each(|remark| note!("{remark}"));
+        }
+        note!(
+            "the registry at {} has {} versions, of which the target lacks {}",
+            self.registry,
+            self.source.versions.len(),
+            copy.plan.versions.len()
+        );
+        if is_refused { Err(Trouble::failed("nothing was changed")) } else { Ok(()) }
+    }
+
+    pub(super) fn is_due(&self) -> bool {
+        self.due <= Instant::now()
+    }
+
+    /// Copies what is new, and returns what the operator should know. With `afresh` it also notices a version that was replaced.
+    pub(super) fn sync(&mut self, target: &mut Cluster, afresh: bool) -> Outcome<Vec<String>> {
+        let began = Instant::now();
+        let read = self.read(afresh);
+        self.due = Instant::now() + (began.elapsed() * 4).min(Duration::from_secs(120));
+        let source = read?;
+        if self.is_written && self.is_whole && source == self.source && !afresh {
+            return Ok(Vec::new());
+        }
+        self.source = source;
+        self.is_written = false;
+        let mut copy = RegistryCopy::prepare(target, &self.source, &self.skips).map_err(of_target)?;
+        copy.write(target).map_err(of_target)?;
+        self.is_written = true;
+        self.is_whole = copy.plan.problems.is_empty();
+        Ok(copy.remarks(SKIP))
+    }
+
+    /// Lets the target register schemas, with ids far above the source's.
+    pub(super) fn end(&self, target: &mut Cluster) -> Outcome<()> {
+        let copy = RegistryCopy::prepare(target, &self.source, &self.skips).map_err(of_target)?;
+        copy.end(target, Mode::ReadWrite).map(drop).map_err(of_target)
+    }
+
+    /// For a migration that has no topics left to copy, or whose source is lost. The registry of a lost cluster may still answer.
+    pub(super) fn finish_alone(&mut self, target: &mut Cluster, is_source_lost: bool) -> Outcome<()> {
+        let is_importing = target.schemas().mode(None, true).map_err(of_target)? == Mode::Import;
+        match self.sync(target, true) {
+            Ok(remarks) => remarks.iter().for_each(|remark| note!("{remark}")),
+            Err(Trouble::Passing(why)) if is_source_lost || !is_importing => {
+                note!("{}; the target keeps the schemas that it has", harmless(&why));
+                return if is_importing { self.end(target) } else { Ok(()) };
+            }
+            Err(trouble) => return Err(trouble),
+        }
+        if !self.is_whole {
+            return Err(Trouble::failed("the copy of the schema registry is incomplete for the reasons above"));
+        }
+        self.end(target)
+    }
+
+    /// Fails unless the target has all that the source has. The modes of subjects come only with the cutover.
+    pub(super) fn verify(&mut self, target: &mut Cluster) -> Outcome<()> {
+        let mut source = self.read(true)?;
+        if target.schemas().mode(None, true).map_err(of_target)? == Mode::Import {
+            source.settings.iter_mut().for_each(|settings| settings.mode = None);
+        }
+        let mut copy = RegistryCopy::prepare(target, &source, &self.skips).map_err(of_target)?;
+        copy.validate(target).map_err(of_target)?;
+        let differences = copy.differences();
+        differences.iter().take(50).for_each(|difference| note!("{}", harmless(difference)));
+        if differences.is_empty() { Ok(()) } else { Err(Trouble::failed("the target's schema registry lacks part of the source's")) }
+    }
+
+    fn read(&self, afresh: bool) -> Outcome<Contents> {
+        let known = if afresh { &[][..] } else { &self.source.versions };
+        rest_source::read(&self.registry, known, &self.stop)
+            .map_err(|error| if error.is_passing() { Trouble::Passing(error.message) } else { Trouble::failed(error.message) })
+    }
+}
+
+fn of_target(error: SchemaError) -> Trouble {
+    match error {
+        SchemaError::Client(error) => Trouble::of(error, |why| format!("target: {why}")),
+        SchemaError::Refused(refusal) if refusal.code == Code::Unavailable => Trouble::Passing(format!("target: {refusal}")),
+        SchemaError::Refused(refusal) => Trouble::failed(format!("target: {refusal}")),
+    }
+}

@@ -1,0 +1,183 @@
+//! `Survey`: the topics of both clusters at one moment, sorted by what a migration does with them.
+
+use std::collections::BTreeMap;
+
+use coreline_client::metadata::{Metadata, Topic, Topics};
+use coreline_client::{ClientError, Cluster, Partition, Settings};
+use coreline_text::order::IntoTree;
+use coreline_wire::ErrorCode;
+use coreline_wire::ids::{TopicId, TopicPartition};
+use coreline_wire::message::import::{ClosedTopic, Control};
+
+use super::ledger::Ledger;
+use super::named;
+use super::trouble::{OnSide, Outcome, Trouble};
+use crate::selection::Selection;
+
+/// The closed topics of a migration name their source by this and its cluster id.
+pub(super) const LABEL: &str = "migration from cluster ";
+
+/// Kafka keeps the state of tiered storage here, and does not mark it as internal.
+const TIERING_TOPIC: &str = "__remote_log_metadata";
+
+/// The connections of the command's main thread.
+pub(super) struct Clusters {
+    pub(super) source: Cluster,
+    pub(super) target: Cluster,
+    pub(super) selection: Selection,
+    /// The source's settings.
+    pub(super) from: Settings,
+}
+
+impl Clusters {
+    pub(super) fn survey(&mut self) -> Outcome<Survey> {
+        let source = self.source.retry(|cluster| cluster.metadata(Topics::All)).on_source()?;
+        let target = self.target.retry(|cluster| cluster.metadata(Topics::All)).on_target()?;
+        // The cluster ids are meant to be equal. A bootstrap name that is moved too early also ends here.
+        if let Some(both) = source.brokers.iter().find(|a| target.brokers.iter().any(|b| (&a.host, a.port) == (&b.host, b.port))) {
+            return Err(Trouble::failed(format!("--from and --brokers lead to the same broker, {}:{}", both.host, both.port)));
+        }
+        let closed = self.target.import_control(&Control::List).on_target()?.topics;
+        Survey::new(source, target, closed, &self.selection)
+    }
+
+    /// Fails after Ctrl-C.
+    pub(super) fn go_on(&self) -> Outcome<()> {
+        if self.from.stop.is_raised() { Err(Trouble::failed("interrupted")) } else { Ok(()) }
+    }
+}
+
+/// See the module documentation.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Survey {
+    pub(super) source: Metadata,
+    pub(super) target: Metadata,
+    pub(super) label: String,
+    /// The source's topics that are copied, or will be.
+    pub(super) copied: Vec<Topic>,
+    /// Those whose cutover is done.
+    pub(super) opened: Vec<Topic>,
+    /// Those whose cutover is done, and in whose place the target has another topic by now.
+    pub(super) replaced: Vec<String>,
+    /// Those that cannot be copied, with the reason.
+    pub(super) refused: BTreeMap<String, String>,
+    /// The target's closed topics from this source.
+    pub(super) closed: BTreeMap<String, ClosedTopic>,
+    pub(super) ledger: Ledger,
+}
+
+impl Survey {
+    fn new(source: Metadata, target: Metadata, closed: Vec<ClosedTopic>, selection: &Selection) -> Outcome<Survey> {
+        let mut survey = Survey { label: label(&source), ..Survey::default() };
+        survey.ledger = Ledger::new(&survey.label, &target, &closed);
+        let marks = survey.ledger.stored()?.unwrap_or_default();
+        let mut closed: BTreeMap<_, _> = closed.into_iter().map(|topic| (topic.name.clone(), topic)).into_tree();
+        let ids: BTreeMap<_, _> = target.topics.iter().map(|topic| (&topic.name, topic.id)).into_tree();
+        for topic in source.topics.iter().filter(|topic| !topic.internal && selection.has(&topic.name)) {
+            let name = &topic.name;
+            if name == TIERING_TOPIC && !selection.asked().contains(name) && !closed.contains_key(name) {
+                continue;
+            }
+            // A shrink closes the topic for a while, and gives it a new id.
+            let is_replaced = ids.get(name).is_some_and(|id| *id != topic.id || closed.contains_key(name));
+            if is_replaced && survey.ledger.open_topics.contains(name) && marks.has_moved(topic) {
+                survey.replaced.push(name.clone());
+                continue;
+            }
+            let why = match (closed.get(name), ids.get(name)) {
+                _ if topic.error != ErrorCode::None || topic.partitions.is_empty() => format!("the source answers {}", topic.error),
+                _ if topic.id.is_nil() => "it has no topic id; raise the source's inter.broker.protocol.version to 3.0".to_owned(),
+                (Some(copy), _) if copy.state.source != survey.label => {
+                    format!("the target has closed it for {}; add --exclude {name}", copy.state.source)
+                }
+                (Some(copy), _) if copy.id != id_of(topic) => format!("the source has deleted and created it again; {}", start_over(name)),
+                (None, Some(id)) if *id != topic.id => {
+                    format!("the target serves a topic of this name, which may be in use; add --exclude {name}")
+                }
+                (None, Some(_)) => {
+                    survey.opened.push(topic.clone());
+                    continue;
+                }
+                _ => {
+                    survey.copied.push(topic.clone());
+                    continue;
+                }
+            };
+            survey.refused.insert(name.clone(), format!("topic '{name}' is not copied: {why}"));
+        }
+        closed.retain(|name, copy| copy.state.source == survey.label && selection.has(name));
+        // A listing also omits what the user may no longer see, so the copy stays.
+        for name in closed.keys().filter(|name| source.topics.binary_search_by(|topic| topic.name.cmp(name)).is_err()) {
+            let why =
+                format!("the source no longer lists topic '{name}'; if it was deleted, run this command with --cancel --topic {name}");
+            survey.refused.insert(name.clone(), why);
+        }
+        Ok(Survey { source, target, closed, ..survey })
+    }
+
+    /// Fails for a name that is most likely mistyped.
+    pub(super) fn check(&self, selection: &Selection) -> Outcome<()> {
+        let names = self.copied.iter().chain(&self.opened).map(|topic| &topic.name).chain(self.refused.keys()).chain(&self.replaced);
+        let names = Vec::from_iter(names.cloned());
+        match selection.unmatched(&names) {
+            Some(pattern) => Err(Trouble::failed(format!("the source has no topic '{pattern}' to copy"))),
+            None if names.is_empty() => Err(Trouble::failed("the source has no topic to copy")),
+            None => Ok(()),
+        }
+    }
+
+    /// The names of the copied topics, sorted.
+    pub(super) fn names(&self) -> Vec<String> {
+        self.copied.iter().map(|topic| topic.name.clone()).collect()
+    }
+
+    pub(super) fn copies(&self, name: &str) -> bool {
+        self.copied.binary_search_by(|topic| topic.name.as_str().cmp(name)).is_ok()
+    }
+
+    /// Names a partition that lacks a leader or an in-sync replica. On the source it may have records beyond its high watermark.
+    pub(super) fn out_of_sync(&self) -> Option<String> {
+        [("source", &self.source), ("target", &self.target)].into_iter().find_map(|(side, metadata)| {
+            let partition = out_of_sync(metadata, |name| self.copies(name))?;
+            Some(format!("{} has replicas out of sync on the {side}", named(&partition)))
+        })
+    }
+}
+
+/// The same for the wanted and the internal topics of one cluster.
+pub(super) fn out_of_sync(metadata: &Metadata, is_wanted: impl Fn(&str) -> bool) -> Option<Partition> {
+    metadata.topics.iter().filter(|topic| topic.internal || is_wanted(&topic.name)).find_map(|topic| {
+        topic.partitions.iter().find(|p| p.leader < 0 || p.in_sync.len() < p.replicas.len()).map(|p| (topic.name.clone(), p.index))
+    })
+}
+
+pub(super) fn label(source: &Metadata) -> String {
+    format!("{LABEL}{}", source.cluster_id.as_deref().unwrap_or_default())
+}
+
+/// The advice for a copy that cannot go on.
+pub(super) fn start_over(topic: &str) -> String {
+    format!("to copy it anew, first run this command with --cancel --topic {topic}")
+}
+
+pub(super) fn id_of(topic: &Topic) -> TopicId {
+    TopicId(topic.id.into_bytes())
+}
+
+pub(super) fn address(topic: TopicId, index: i32) -> TopicPartition {
+    TopicPartition { topic, partition: index }
+}
+
+pub(super) fn partitions(topics: &[Topic]) -> Vec<Partition> {
+    topics.iter().flat_map(|topic| topic.partitions.iter().map(|p| (topic.name.clone(), p.index))).collect()
+}
+
+/// An offset for each partition.
+pub(super) type Offsets = BTreeMap<Partition, i64>;
+
+/// The result of ListOffsets, which has all these partitions.
+pub(super) fn offsets(cluster: &mut Cluster, partitions: &[Partition], time: i64, committed: bool) -> Result<Offsets, ClientError> {
+    let found = cluster.offsets_at(partitions, time, committed)?;
+    let missing = |partition| ClientError::kafka(ErrorCode::OffsetNotAvailable.code(), None, named(partition));
+    partitions.iter().map(|partition| Ok((partition.clone(), found.get(partition).ok_or_else(|| missing(partition))?.offset))).collect()
+}

@@ -1,0 +1,77 @@
+//! `Trouble`: an error with the cluster that it came from, and whether a running migration waits it out.
+
+use coreline_client::ClientError;
+use coreline_view::failure::Failure;
+use coreline_wire::ErrorCode;
+
+pub(super) type Outcome<T> = Result<T, Trouble>;
+
+/// See the module documentation.
+#[derive(Debug)]
+pub(super) enum Trouble {
+    /// It may be gone at the next try.
+    Passing(String),
+    /// A later command has taken the topics over.
+    Replaced,
+    Final(Failure),
+}
+
+impl Trouble {
+    pub(super) fn failed(why: impl Into<String>) -> Trouble {
+        Trouble::Final(Failure::Failed(why.into()))
+    }
+
+    pub(super) fn of(error: ClientError, word: impl Fn(&str) -> String) -> Trouble {
+        match error {
+            ClientError::Kafka { code: ErrorCode::ProducerFenced, .. } => Trouble::Replaced,
+            ClientError::NoTopic { .. } | ClientError::Kafka { code: ErrorCode::BrokerNotAvailable, .. } => {
+                Trouble::Passing(word(&error.to_string()))
+            }
+            _ if error.is_retriable() => Trouble::Passing(word(&error.to_string())),
+            _ => Trouble::failed(word(&error.to_string())),
+        }
+    }
+}
+
+impl From<Failure> for Trouble {
+    fn from(failure: Failure) -> Trouble {
+        Trouble::Final(failure)
+    }
+}
+
+impl From<Trouble> for Failure {
+    fn from(trouble: Trouble) -> Failure {
+        match trouble {
+            Trouble::Passing(why) => Failure::Failed(why),
+            Trouble::Replaced => Failure::Failed("another `coreline migrate` has taken over, so this one ends".into()),
+            Trouble::Final(failure) => failure,
+        }
+    }
+}
+
+/// Names the cluster in an error.
+pub(super) trait OnSide<T> {
+    fn on_source(self) -> Outcome<T>;
+    fn on_target(self) -> Outcome<T>;
+}
+
+impl<T> OnSide<T> for Result<T, ClientError> {
+    fn on_source(self) -> Outcome<T> {
+        self.map_err(|error| Trouble::of(error, |why| format!("source: {}", reword(why))))
+    }
+
+    fn on_target(self) -> Outcome<T> {
+        self.map_err(|error| Trouble::of(error, |why| format!("target: {why}")))
+    }
+}
+
+/// Names the source in a mistake in its options.
+pub fn of_source(failure: Failure) -> Failure {
+    Failure::Usage(format!("source: {}", reword(failure.sentence().unwrap_or_default())))
+}
+
+/// Advice about a connection, with the names of the source's options.
+fn reword(advice: &str) -> String {
+    let names = [(" --brokers", " --from"), (" --tls", " --from-tls"), (" -U ", " --from-user "), (" -F", " --from-config")];
+    names.iter().fold(advice.replace(" -X ", " --from-property "), |text, (usual, own)| text.replace(usual, own))
+}
