@@ -2,7 +2,7 @@
 //!
 //! Exit codes: 0 success, 1 the cluster is unreachable or returned an error, or the requested thing does not exist, 2 wrong usage. Every
 //! command prints a table, or JSON with `--json`; `cli.md` documents fields and formats.
-//! The Kafka client is in `coreline_client`, and the rules of health, latency and placement are in `coreline_status`.
+//! The Kafka client is in `coreline_client`, and the rules of health and latency are in `coreline_status`.
 //! What the console shows too, such as decoded records and the rows that are read from a cluster, is in `coreline_view`.
 //!
 //! | file | owns |
@@ -69,7 +69,7 @@ pub use client::access;
 pub use client::metadata::LEDGER_PREFIX;
 pub use coreline_auth::{self as tls, scram};
 pub use coreline_http as https;
-pub use coreline_status::{activity, balance, health, lag};
+pub use coreline_status::{activity, health, lag};
 use coreline_text::order::Order;
 pub use coreline_text::{nearest, properties};
 pub use coreline_view::{coding, decode, failure, now_ms, partition_list, record_json};

@@ -21,7 +21,7 @@ use coreline_dataplane::shard::{Shard, ShardReply, ShardRequest};
 use coreline_metadata::MetadataImage;
 use coreline_status::health::{ASK_CALLER, ASK_HEALTH, ASK_SPARED, Answer, Caller, Facts, Health, Report, Spared, TAG};
 use coreline_status::latency::samples;
-use coreline_status::{activity, balance, inspect, rack_loss, self_test};
+use coreline_status::{activity, inspect, rack_loss, self_test};
 use coreline_wire::acl::{CLUSTER_NAME, EVERYBODY, ResourceType, WILDCARD};
 use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
@@ -52,8 +52,8 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
     if let Some(question) = request.unknown_tagged_fields.get(&activity::TAG) {
         response = with_field(response, activity::TAG, Box::pin(super::activity::answer(shard, &gate, question)).await);
     }
-    if request.unknown_tagged_fields.contains_key(&balance::TAG) {
-        response = with_field(response, balance::TAG, Box::pin(super::balance::answer(shard, &gate)).await);
+    if request.unknown_tagged_fields.contains_key(&coreline_balancer::TAG) {
+        response = with_field(response, coreline_balancer::TAG, Box::pin(super::balance::answer(shard, &gate)).await);
     }
     if let Some(question) = request.unknown_tagged_fields.get(&coreline_tier::report::TAG) {
         response = with_field(response, coreline_tier::report::TAG, Box::pin(super::tier::answer(shard, &gate, question)).await);

@@ -1,4 +1,4 @@
-//! How a cluster is doing and where its replicas should go, decided without I/O. The server and the command line share these rules.
+//! How a cluster is doing, decided without I/O. The server and the command line share these rules.
 //!
 //! | file | owns |
 //! |---|---|
@@ -9,17 +9,13 @@
 //! | `latency/` | the samples of requests, and why they are slow |
 //! | `activity` | the rates of topics, and the history of rates and lags |
 //! | `lag` | the lag of a group |
-//! | `plan` | where replicas go on command |
-//! | `balance/` | what the controller moves by itself, by measured load |
 //! | `inspect` | what a running broker adds to a debug bundle |
 
 pub mod activity;
-pub mod balance;
 pub mod health;
 pub mod inspect;
 pub mod lag;
 pub mod latency;
-pub mod plan;
 pub mod rack_loss;
 pub mod self_test;
 pub mod state;

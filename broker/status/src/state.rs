@@ -98,7 +98,7 @@ impl State {
     }
 
     /// The place of a node's rack in the `leader.racks` of a partition's topic. All other nodes share the last place.
-    pub(crate) fn leader_rank(&self, partition: &Placed, id: i32) -> usize {
+    pub fn leader_rank(&self, partition: &Placed, id: i32) -> usize {
         let Some(racks) = self.leader_racks.get(&partition.name.0) else { return 0 };
         let rack = self.find(id).and_then(|node| node.rack.as_ref());
         racks.iter().position(|name| Some(name) == rack).unwrap_or(racks.len())

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use coreline_status::balance::Status;
+use coreline_balancer::Status;
 use coreline_testkit::client::Network;
 use coreline_testkit::load::Load;
 use coreline_testkit::machine::skipped;

@@ -23,10 +23,11 @@ const CRATE_TABLE: &[(&str, &[&str])] = &[
     ("http", &["text", "auth", "registry"]),
     ("tier", &["wire", "http"]),
     ("status", &["wire", "text"]),
-    ("view", &["wire", "text", "auth", "registry", "client", "http", "tier", "status", "schema"]),
+    ("balancer", &["wire", "text", "status"]),
+    ("view", &["wire", "text", "auth", "registry", "client", "http", "tier", "status", "balancer", "schema"]),
     ("transfer", &["wire", "text", "auth", "registry", "client", "http", "tier", "status", "view"]),
-    ("cli", &["wire", "text", "auth", "registry", "tuning", "client", "http", "tier", "status", "transfer", "schema", "view"]),
-    ("console", &["wire", "text", "auth", "registry", "client", "http", "tier", "status", "schema", "view"]),
+    ("cli", &["wire", "text", "auth", "registry", "tuning", "client", "http", "tier", "status", "balancer", "transfer", "schema", "view"]),
+    ("console", &["wire", "text", "auth", "registry", "client", "http", "tier", "status", "balancer", "schema", "view"]),
     (
         "dataplane",
         &[
@@ -44,6 +45,7 @@ const CRATE_TABLE: &[(&str, &[&str])] = &[
             "http",
             "tier",
             "status",
+            "balancer",
             "schema",
         ],
     ),
@@ -65,6 +67,7 @@ const CRATE_TABLE: &[(&str, &[&str])] = &[
             "http",
             "tier",
             "status",
+            "balancer",
             "transfer",
             "view",
             "cli",
@@ -359,7 +362,7 @@ const REACTOR_HOMES: &[&str] = &[
 ];
 
 /// Crates without any I/O.
-const PURE_CRATES: &[&str] = &["wire", "status"];
+const PURE_CRATES: &[&str] = &["wire", "status", "balancer"];
 
 /// Checks who does I/O.
 pub(crate) fn io_homes(source: &Source) -> Vec<String> {
@@ -447,6 +450,6 @@ mod tests {
         assert_eq!(io_homes(&Source::new("broker/dataplane/src/partition/append.rs", "use coreline_reactor::sleep;\n")).len(), 1);
         assert!(io_homes(&Source::new("broker/dataplane/src/net/accept.rs", "use coreline_reactor::RingSocket;\n")).is_empty());
         assert_eq!(io_homes(&Source::new("wire/src/frame.rs", "let t = std::time::Instant::now();\n")).len(), 1);
-        assert_eq!(io_homes(&Source::new("broker/status/src/plan.rs", "use std::fs;\n")).len(), 1);
+        assert_eq!(io_homes(&Source::new("broker/server/balancer/src/planner.rs", "use std::fs;\n")).len(), 1);
     }
 }

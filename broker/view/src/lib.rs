@@ -33,7 +33,7 @@ pub mod tier;
 pub mod user;
 
 use coreline_client::{self as client, client_config};
-use coreline_status::{activity, balance, health, lag};
+use coreline_status::{activity, health, lag};
 
 /// Milliseconds since 1970.
 pub fn now_ms() -> i64 {

@@ -1,7 +1,7 @@
 //! `coreline cluster balance --status`: the load that the controller measures, its moves with their reasons, and why nothing moves.
 
 use clap::Args;
-use coreline_status::balance::{DiskStatus, MoveStatus, NodeStatus, percent};
+use coreline_balancer::{DiskStatus, MoveStatus, NodeStatus, percent};
 use coreline_view::cluster::balance::fetch;
 
 use super::moves::{self, PlanArgs};

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use coreline_status::plan::{self, Plan, changed};
+use coreline_balancer::reassignment::{self, Plan, changed};
 use coreline_text::order::IntoTree;
 use coreline_wire::ErrorCode;
 use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
@@ -228,7 +228,7 @@ pub(crate) fn balance(session: &mut Session, args: &PlanArgs) -> Result<(), Fail
         return Err(Failure::Failed(format!("node {id} is {why}; balance when it is back or out of the cluster")));
     }
     let disks = state::disks(&state, &mut session.cluster, true);
-    let plan = plan::balance(&state, &|p| size(&disks, p.leader, &p.name).unwrap_or(0));
+    let plan = reassignment::balance(&state, &|p| size(&disks, p.leader, &p.name).unwrap_or(0));
     carry_out(session, &state, plan, args.action(), args)
 }
 
@@ -240,7 +240,7 @@ pub(crate) fn replicas(session: &mut Session, args: &ReplicasArgs) -> Result<(),
     if chosen.is_empty() && !args.all {
         return Err(no_topic_fits(&pattern));
     }
-    let plan = plan::with_factor(&state, &chosen, factor);
+    let plan = reassignment::with_factor(&state, &chosen, factor);
     let reached = plan.iter().filter(|(_, replicas)| replicas.len() == factor).count();
     if reached < chosen.iter().filter(|p| p.target().len() != factor).count() {
         let live = count(state.nodes.iter().filter(|node| node.takes_replicas()).count(), "live node");

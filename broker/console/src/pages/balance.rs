@@ -1,6 +1,6 @@
 //! What `coreline cluster balance --status` shows: the load of the nodes, the balancer's moves with their reasons, and why nothing moves.
 
-use coreline_status::balance::{MoveStatus, NodeStatus, percent};
+use coreline_balancer::{MoveStatus, NodeStatus, percent};
 use coreline_view::embed::show_bytes;
 use maud::{Markup, html};
 

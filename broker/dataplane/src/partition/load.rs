@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use coreline_status::balance::{COPIED_BATCH_WORK, REQUEST_WORK, ReplicaLoad};
+use coreline_balancer::{COPIED_BATCH_WORK, REQUEST_WORK, ReplicaLoad};
 use coreline_storage::io::Disk;
 use coreline_wire::TopicPartition;
 use coreline_wire::error_code::ErrorCode;

@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coreline_status::balance::ReplicaLoad;
+use coreline_balancer::ReplicaLoad;
 use coreline_storage::cleaner::setbacks::Setback;
 use coreline_storage::io::Disk;
 use coreline_storage::log::producer_state::ActiveProducer;

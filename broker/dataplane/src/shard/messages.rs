@@ -7,8 +7,8 @@ use std::panic::AssertUnwindSafe;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use coreline_balancer::{Ask, ShardLoad, Status};
 use coreline_status::activity::{NodeActivity, Subject};
-use coreline_status::balance::{Ask, ShardLoad, Status};
 use coreline_status::health::{Condition, Facts};
 use coreline_status::latency::Scope;
 use coreline_wire::ids::BrokerId;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use coreline_status::balance::Status;
+use coreline_balancer::Status;
 use coreline_status::health::Facts;
 use coreline_status::health::links::Link;
 use coreline_status::self_test::Outcome;

@@ -1,19 +1,20 @@
 //! Runs the balancer on the quorum's leader: asks the nodes for their load, plans on a pool thread, and carries out the steps.
 //!
-//! All rules are in `coreline_status::balance`. A balancer lasts for one quorum epoch, and only while `balance.mode` is not `off`.
+//! All rules are in `coreline_balancer`. A balancer lasts for one quorum epoch, and only while `balance.mode` is not `off`.
 
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
 use coreline_dataplane::metrics::{Counter, Gauge, ShardMetrics};
 use coreline_dataplane::runtime::{blocking, clock};
-use coreline_dataplane::security::audit::{self, Change};
-use coreline_dataplane::shard::Shard;
-use coreline_dataplane::shard::node::load;
-use coreline_dataplane::time;
-use coreline_metadata::MetadataImage;
+use coreline_dataplane::security::{audit};
+use coreline_dataplane::security::audit::{Change};
+use coreline_dataplane::shard::{Shard};
+use coreline_dataplane::shard::node::{load};
+use coreline_dataplane::{time};
+use coreline_metadata::{MetadataImage};
 use coreline_metadata::config::balance::{BalanceMode, BalanceSettings};
-use coreline_status::balance::{Ask, Balancer, Kind, LoadReport, Metadata, Mode, Orders, Round, Settings, Status, Step};
+use coreline_balancer::{Ask, Balancer, Kind, LoadReport, Metadata, Mode, Orders, Round, Settings, Status, Step};
 use coreline_storage::io::Disk;
 use coreline_wire::ids::BrokerId;
 

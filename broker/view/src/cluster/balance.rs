@@ -1,6 +1,6 @@
 //! Asks for the status of balancing: the load that the controller measures, and its moves.
 
-use coreline_status::balance::{Status, TAG};
+use coreline_balancer::{Status, TAG};
 
 use super::own_field;
 use crate::client::{Cluster, To};

@@ -195,7 +195,7 @@ impl<C> ClientWith<C> {
     }
 
     /// As `cluster balance --status`.
-    pub fn balance(&mut self) -> Result<crate::balance::Status, Failure> {
+    pub fn balance(&mut self) -> Result<coreline_balancer::Status, Failure> {
         cluster::balance::fetch(&mut self.0)
     }
 

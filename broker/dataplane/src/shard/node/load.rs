@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use coreline_status::balance::{Ask, DiskLoad, LoadReport, REQUEST_WORK, ShardLoad, Status};
+use coreline_balancer::{Ask, DiskLoad, LoadReport, REQUEST_WORK, ShardLoad, Status};
 use coreline_storage::disks::{Trouble, Volume};
 use coreline_storage::io::DiskSpace;
 use coreline_wire::TopicPartition;

@@ -11,6 +11,7 @@
 //! | `step` | a step, and why none is possible |
 //! | `balancer` | the rounds: when to measure, plan, wait and cancel |
 //! | `status` | what `coreline cluster balance --status` and the console show |
+//! | `reassignment` | where replicas go on an operator's command, without measurements |
 //!
 //! The broker's `cluster/balance/driver.rs` runs a [`Balancer`] on the controller's node.
 
@@ -23,6 +24,7 @@ mod levels;
 #[cfg(test)]
 mod model_tests;
 mod planner;
+pub mod reassignment;
 mod report;
 mod status;
 mod step;
