@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use coreline_broker::start::cli::{self, Command, EXIT_USAGE};
 use coreline_broker::start::config_stored::MetadataLogs;
+use coreline_broker::start::stopped_node::StoppedNode;
 use coreline_broker::start::{bundle, clone, dev, log_tool, logging, preflight, private_files, recover, shards};
 use coreline_dataplane::error::Fatal;
 use coreline_dataplane::sandbox;
@@ -30,7 +31,9 @@ fn main() -> ExitCode {
         Command::Serve(_) if !dev::end_with_keeper() => return ExitCode::FAILURE,
         Command::Serve(config) => *config,
         Command::Dev(command) => return ExitCode::from(u8::try_from(dev::run(&command)).unwrap_or(1)),
-        Command::Log(command) => return ExitCode::from(u8::try_from(log_tool::run(&command)).unwrap_or(1)),
+        Command::Log(command) => {
+            return ExitCode::from(u8::try_from(coreline_cli::exit_code(log_tool::run(&command, &StoppedNode))).unwrap_or(1));
+        }
         Command::Bundle(wanted) => return ExitCode::from(u8::try_from(bundle::run(&wanted)).unwrap_or(1)),
         Command::Recover(command) => return ExitCode::from(u8::try_from(recover::run(&command)).unwrap_or(1)),
         Command::Clone(command) => return ExitCode::from(u8::try_from(clone::run(&command)).unwrap_or(1)),

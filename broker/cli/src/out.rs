@@ -3,7 +3,7 @@
 use std::io::{IsTerminal, Write};
 
 pub use coreline_text::figures::list;
-pub use coreline_text::visible::{harmless, quoted, steers};
+pub use coreline_text::visible::{harmless, harmless_json, quoted, steers};
 use serde::Serialize;
 
 use crate::failure::Failure;
@@ -135,14 +135,6 @@ pub fn table(head: &[&str], rows: &[Vec<String>]) -> Vec<String> {
     let mut lines = vec![line(&mut head.iter().copied())];
     lines.extend(shown.iter().map(|row| line(&mut row.iter().map(String::as_str))));
     lines
-}
-
-/// [`harmless`] for JSON text, whose meaning does not change: outside of strings, the only such character in JSON is the line end.
-pub fn harmless_json(text: &str) -> String {
-    if !text.chars().any(|c| steers(c) && c != '\n') {
-        return text.to_string();
-    }
-    text.chars().map(|c| if steers(c) && c != '\n' { format!("\\u{:04x}", u32::from(c)) } else { c.to_string() }).collect()
 }
 
 /// The value, or `-` for none.

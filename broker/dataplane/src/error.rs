@@ -158,6 +158,14 @@ fn restore(text: &str) -> &'static str {
     if text.contains("estore") { "" } else { ". Restore the data directory from a copy" }
 }
 
+/// The error message when a metadata log with its whole history does not know the partition in `path`.
+pub fn unknown_partition(path: &std::path::Path) -> String {
+    format!(
+        "the metadata log has no record of the partition in {}: the log or its end was lost. Restore quorum/ from a copy, or move the directories of such partitions away",
+        path.display()
+    )
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -20,7 +20,7 @@ use super::log_file::LogFileConfig;
 use super::runtime::QuorumRuntime;
 use crate::controller::testing::World;
 use crate::controller::{ControllerRequest, NewTopic};
-use crate::start::log_tool::metadata::{Found, read};
+use crate::start::stopped_node::metadata::{Found, read};
 
 fn config(salt: u64) -> QuorumConfig {
     let log = LogFileConfig { file_bytes_max: 20 * 4096, prewrite_bytes: 8 * 4096 };

@@ -316,14 +316,6 @@ impl<D: Disk> MetadataLog for QuorumHandle<D> {
     }
 }
 
-/// The error message when a metadata log with its whole history does not know the partition in `path`.
-pub fn unknown_partition(path: &Path) -> String {
-    format!(
-        "the metadata log has no record of the partition in {}: the log or its end was lost. Restore quorum/ from a copy, or move the directories of such partitions away",
-        path.display()
-    )
-}
-
 pub(super) fn library_config(config: &QuorumConfig) -> Result<openraft::Config, QuorumError> {
     let settings = openraft::Config {
         cluster_name: "coreline".to_owned(),

@@ -16,14 +16,16 @@ use coreline_storage::verify::Severity;
 use coreline_wire::ids::BrokerId;
 use futures_lite::future::block_on;
 
-use super::config_stored::{check_owner, node_of, owner_of};
-use super::log_tool::metadata::{self, Found};
-use super::log_tool::repair::home;
+use super::config_stored::{node_of, owner_of};
+use super::log_tool::home;
 use super::recover::exchange_log;
-use crate::cluster::join::register::OLD_LOG;
+use crate::cluster::join::register::{OLD_LOG};
+use super::stopped_node::{metadata};
+use super::stopped_node::metadata::{Found};
 use crate::cluster::node_file::NodeFile;
 use crate::cluster::place_file::{self, Provenance};
 use crate::quorum::{offline, rename};
+use crate::start::log_tool::check_owner;
 
 /// Make the copy of a data directory part of a new cluster, for a restore or a drill. Run it on the copy of every node.
 #[derive(Args, Debug)]

@@ -3,7 +3,6 @@
 //! This repairs a stored setting that prevents clients from connecting. It fails while a broker uses the directory.
 
 use std::collections::BTreeMap;
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -27,7 +26,8 @@ use crate::controller::config::{alter_configs, image_after};
 use crate::handler::config_losses::{refusal_of, shortened};
 use crate::handler::incremental_alter_configs::plan;
 use crate::quorum::offline;
-use crate::start::log_tool::metadata::{self, Found};
+use crate::start::log_tool::check_owner;
+use crate::start::stopped_node::metadata::{self, Found};
 
 /// Access to the metadata logs of stopped brokers.
 pub struct MetadataLogs;
@@ -173,19 +173,6 @@ pub(super) fn owner_of(dir: &DataDir) -> Result<i32, Failure> {
             Err(Failure::Usage(format!("{path}: permission denied; run this command as the broker's user")))
         }
         Err(error) => Err(Failure::Failed(judge_storage(&error).sentence)),
-    }
-}
-
-/// The broker could not open files written by another user, including root.
-pub(super) fn check_owner(path: &Path) -> Result<(), Failure> {
-    let (owner, me) = (std::fs::metadata(path.join("quorum")).map(|quorum| quorum.uid()), nix::unistd::geteuid().as_raw());
-    match owner {
-        Ok(owner) if owner != me => Err(Failure::Usage(format!(
-            "{} is owned by user id {owner}: run this command as that user (`sudo -u '#{owner}' ...`), otherwise the broker \
-            cannot open the files that it writes",
-            path.display()
-        ))),
-        _ => Ok(()),
     }
 }
 

@@ -16,7 +16,7 @@ use coreline_wire::TopicId;
 use coreline_wire::ids::BrokerId;
 use futures_lite::future::block_on;
 
-use super::log_tool::metadata::{self, Found};
+use super::stopped_node::metadata::{self, Found};
 use super::{data_dirs, resources};
 
 /// A start needs room for its journals, and for what they hold. It is never more than the mark below which a running node purges.

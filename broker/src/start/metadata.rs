@@ -6,8 +6,9 @@ use std::sync::{Arc, Mutex};
 
 use coreline_controller::deletion::{DeletionRequest, Ending};
 use coreline_controller::deletion_due::Reason;
-use coreline_dataplane::error::{Fatal, judge_metadata_log, judge_recovery, judge_storage};
-use coreline_dataplane::runtime::task_queue::{self, Queue, Task};
+use coreline_dataplane::error::{Fatal, judge_metadata_log, judge_recovery, judge_storage, unknown_partition};
+use coreline_dataplane::runtime::{task_queue};
+use coreline_dataplane::runtime::task_queue::{Queue, Task};
 use coreline_dataplane::{random, time};
 use coreline_metadata::config::{Config, effective};
 use coreline_metadata::{Endpoint, MetadataImage};
@@ -21,7 +22,6 @@ use crate::cluster::Node;
 use crate::cluster::join::register::NodeStartup;
 use crate::controller::driver::Controller;
 use crate::controller::{BrokerRegistration, ControllerClient, ControllerRequest};
-use crate::quorum::driver::unknown_partition;
 use crate::quorum::{QuorumConfig, QuorumError, QuorumHandle, relocation};
 
 /// Refuses a `--cluster-id` that is not this cluster's.

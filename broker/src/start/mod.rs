@@ -33,6 +33,7 @@ mod resources;
 pub mod shards;
 pub mod shutdown;
 pub mod simulated;
+pub mod stopped_node;
 mod stores;
 
 /// The number and the commit, as `--version` prints them.

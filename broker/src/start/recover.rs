@@ -2,7 +2,7 @@
 //!
 //! The new log begins with this node's metadata, which may lack the last changes. Epochs and ids therefore jump beyond anything that those
 //! can have used. The log gets a new generation, by which the other nodes know that they must give up theirs.
-//! Of a damaged log it takes what is readable, and the logs of other nodes can fill the gaps (`log_tool/readable.rs`).
+//! Of a damaged log it takes what is readable, and the logs of other nodes can fill the gaps (`stopped_node/readable.rs`).
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -28,10 +28,12 @@ use futures_lite::future::block_on;
 use nix::errno::Errno;
 use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 
-use super::config_stored::{check_owner, node_of};
-use super::log_tool::metadata::{self, Found};
-use super::log_tool::readable::Readable;
+use super::config_stored::{node_of};
 use crate::cluster::join::register::{OLD_LOG, new_member_id};
+use super::stopped_node::{metadata};
+use super::stopped_node::metadata::{Found};
+use super::stopped_node::readable::{Readable};
+use crate::start::log_tool::{check_owner};
 use crate::cluster::leader_among;
 use crate::cluster::node_file::NodeFile;
 use crate::controller::decide::decide;

@@ -109,6 +109,14 @@ pub fn quoted(name: &str) -> String {
     if plain { name.to_string() } else { format!("'{}'", name.replace('\'', r"'\''")) }
 }
 
+/// [`harmless`] for JSON text, whose meaning does not change: outside of strings, the only such character in JSON is the line end.
+pub fn harmless_json(text: &str) -> String {
+    if !text.chars().any(|c| steers(c) && c != '\n') {
+        return text.to_string();
+    }
+    text.chars().map(|c| if steers(c) && c != '\n' { format!("\\u{:04x}", u32::from(c)) } else { c.to_string() }).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

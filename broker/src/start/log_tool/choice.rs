@@ -5,7 +5,7 @@ use coreline_storage::io::OfflineDisk;
 use coreline_wire::ids::{TopicId, TopicPartition};
 use futures_lite::future::block_on;
 
-use crate::start::log_tool::metadata::Found;
+use super::Found;
 
 /// The selected partitions; by default all.
 #[derive(Clone, Copy, Debug, Default)]

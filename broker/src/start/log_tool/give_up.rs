@@ -8,13 +8,8 @@ use coreline_dataplane::error::judge_storage;
 use coreline_dataplane::time;
 use coreline_storage::data_dir::DataDir;
 use coreline_storage::disks::survey::Found;
-use coreline_storage::io::OfflineDisk;
-use futures_lite::future::block_on;
 
-use super::usage;
-use crate::quorum::offline;
-use crate::start::config_stored::check_owner;
-use crate::start::data_dirs::look;
+use super::{usage, NodeFiles, check_owner};
 
 /// Which directory of which node.
 #[derive(Args, Debug)]
@@ -31,10 +26,10 @@ pub struct GiveUp {
 }
 
 /// Returns the report.
-pub(super) fn run(command: &GiveUp) -> Result<String, Failure> {
+pub(super) fn run(command: &GiveUp, files: &dyn NodeFiles) -> Result<String, Failure> {
     let (dir, lost) = (DataDir::new(&command.data_dir), DataDir::new(&command.lost).absolute());
     let _lock = super::lock(&dir)?;
-    let (mut roster, is_of_cluster) = match block_on(look(&OfflineDisk, dir.root(), true)).map_err(|error| usage(&error))? {
+    let (mut roster, is_of_cluster) = match files.survey(dir.root()).map_err(|error| usage(&error))? {
         Found::Formatted { roster, is_of_cluster } => (roster, is_of_cluster),
         Found::Unusable(why) => return Err(Failure::Failed(why)),
         Found::Empty => return Err(Failure::Usage(format!("{} is not a Coreline data directory", dir.root().display()))),
@@ -54,13 +49,6 @@ pub(super) fn run(command: &GiveUp) -> Result<String, Failure> {
     }
     check_owner(dir.root())?;
     roster.give_up(id, time::now_ms());
-    let write = async |disk| {
-        // Both copies, so that damage to one does not bring the directory back.
-        for _ in 0..2 {
-            roster.write(&disk, &dir).await.map_err(|error| judge_storage(&error))?;
-        }
-        Ok(())
-    };
-    offline::on_disk(&dir, write).map_err(|fatal| Failure::Failed(fatal.sentence))?;
+    files.write_roster(&dir, roster)?;
     Ok(format!("{lost} is given up.\n{loss}\nMount an empty disk there or take it out of log.dirs, and start the node.\n"))
 }

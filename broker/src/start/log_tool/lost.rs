@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::{self, File};
-use std::io::{BufRead, BufReader, BufWriter, Read, Write};
+use std::io::{BufReader, BufWriter, Write};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -21,8 +21,7 @@ use coreline_wire::record::batch::HEADER_BYTES;
 use coreline_wire::record::control::EndTransactionMarker;
 use coreline_wire::record::{BatchHeader, Origin, RawBatch, ValidBatch, validate};
 
-use super::BATCH_BYTES_MAX;
-use super::metadata::{self, Found};
+use super::{BATCH_BYTES_MAX, Found, NodeFiles};
 
 /// Longer than the first line with any topic's name.
 const FIRST_LINE_BYTES_MAX: u64 = 512;
@@ -52,9 +51,9 @@ struct Tally {
     damage: Vec<String>,
 }
 
-pub(super) fn run(args: &Lost) -> Result<(), Failure> {
+pub(super) fn run(args: &Lost, node: &dyn NodeFiles) -> Result<(), Failure> {
     let mut out = BufWriter::new(std::io::stdout().lock());
-    let tally = print(args, &mut out)?;
+    let tally = print(args, |dir, found| node.read_metadata(dir, found), &mut out)?;
     out.flush()?;
     eprintln!("{} records were printed.", tally.printed);
     if tally.undecided > 0 {
@@ -64,12 +63,12 @@ pub(super) fn run(args: &Lost) -> Result<(), Failure> {
     if tally.damage.is_empty() { Ok(()) } else { Err(Failure::Reported) }
 }
 
-fn print(args: &Lost, out: &mut impl Write) -> Result<Tally, Failure> {
+fn print(args: &Lost, read_metadata: impl FnOnce(&DataDir, &mut Found), out: &mut impl Write) -> Result<Tally, Failure> {
     let mut files = BTreeMap::new();
     args.paths.iter().try_for_each(|path| find(path, &mut files))?;
     let mut found = Found::default();
     if let Some(dir) = args.paths.iter().map(DataDir::new).find(|dir| dir.quorum().is_dir() && !files.is_empty()) {
-        futures_lite::future::block_on(metadata::read(&dir, &mut found));
+        read_metadata(&dir, &mut found);
     }
     // Health names the topics as they are named now.
     let renamed = |file: TailFile| match found.image.topic(file.tail.partition.topic) {

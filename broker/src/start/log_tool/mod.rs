@@ -4,19 +4,20 @@
 //! damaged or repairable files or an output error, 2 wrong usage. `cli.md` documents the JSON fields.
 
 mod choice;
+mod findings;
 mod give_up;
 mod json;
 mod lines;
 mod lost;
-pub(crate) mod metadata;
-pub(super) mod readable;
-pub(super) mod repair;
+mod node_files;
+mod repair;
 mod salvage;
 mod several;
 mod text;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Write};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
@@ -32,10 +33,13 @@ use coreline_wire::ids::{TopicId, TopicPartition};
 use coreline_wire::record::{BatchHeader, TimestampType};
 use futures_lite::future::block_on;
 
-use crate::quorum::driver::unknown_partition;
+use coreline_dataplane::error::{unknown_partition};
 use choice::Choice;
+pub use findings::{Found};
 use lines::Lines;
-use metadata::Found;
+pub use node_files::NodeFiles;
+pub use repair::home;
+pub use salvage::Salvage;
 
 /// Commands for a data directory.
 #[derive(Subcommand, Debug)]
@@ -80,7 +84,7 @@ pub struct Target {
 }
 
 /// Topic names by id.
-pub(crate) type Names = BTreeMap<TopicId, String>;
+pub type Names = BTreeMap<TopicId, String>;
 
 /// Receives and prints the findings.
 trait Sink {
@@ -112,25 +116,33 @@ struct Totals {
     damage: u64,
 }
 
-/// Runs a command and returns the exit code.
-pub fn run(command: &LogCommand) -> i32 {
+/// Runs a command. Damage that it has printed gives [`Failure::Reported`].
+pub fn run(command: &LogCommand, files: &dyn NodeFiles) -> Result<(), Failure> {
     let (target, records, dump) = match command {
-        LogCommand::GiveUp(args) => {
-            return give_up::run(args).map_or_else(|failure| exit_code(Err(failure)), |report| coreline_cli::print(&report));
-        }
+        LogCommand::GiveUp(args) => return Ok(std::io::stdout().write_all(give_up::run(args, files)?.as_bytes())?),
         LogCommand::Verify(target) => (target, false, false),
         LogCommand::Dump { target, records } => (target, *records, true),
-        LogCommand::Repair(args) => return exit_code(repair::run(args)),
-        LogCommand::Lost(args) => return exit_code(lost::run(args)),
+        LogCommand::Repair(args) => return repair::run(args, files),
+        LogCommand::Lost(args) => return lost::run(args, files),
     };
     let out: Box<dyn Write> = Box::new(std::io::BufWriter::new(std::io::stdout().lock()));
-    let done = match target.dir.is_file() && target.more.is_empty() {
-        true => walk_file(target, records, dump, Lines::new(out)),
-        false => walk(target, records, dump, Lines::new(out)),
+    let totals = match target.dir.is_file() && target.more.is_empty() {
+        true => walk_file(files, target, records, dump, Lines::new(out))?,
+        false => walk(files, target, records, dump, Lines::new(out))?,
     };
-    match done {
-        Ok(totals) if totals.damage + totals.repairable > 0 => Failure::Reported.exit_code(),
-        done => exit_code(done.map(|_| ())),
+    if totals.damage + totals.repairable > 0 { Err(Failure::Reported) } else { Ok(()) }
+}
+
+/// The broker could not open files written by another user, including root.
+pub fn check_owner(path: &Path) -> Result<(), Failure> {
+    let (owner, me) = (std::fs::metadata(path.join("quorum")).map(|quorum| quorum.uid()), nix::unistd::geteuid().as_raw());
+    match owner {
+        Ok(owner) if owner != me => Err(Failure::Usage(format!(
+            "{} is owned by user id {owner}: run this command as that user (`sudo -u '#{owner}' ...`), otherwise the broker \
+            cannot open the files that it writes",
+            path.display()
+        ))),
+        _ => Ok(()),
     }
 }
 
@@ -166,7 +178,7 @@ fn sink(target: &Target, records: bool, lines: Lines, names: Names) -> Box<dyn S
 }
 
 /// Reads a directory, or the chosen part of it.
-fn walk(target: &Target, records: bool, dump: bool, lines: Lines) -> Result<Totals, Failure> {
+fn walk(files: &dyn NodeFiles, target: &Target, records: bool, dump: bool, lines: Lines) -> Result<Totals, Failure> {
     let mut dirs: Vec<DataDir> = [&target.dir].into_iter().chain(&target.more).map(DataDir::new).collect();
     let _locks = dirs.iter().map(lock).collect::<Result<Vec<_>, _>>()?;
     if !dump && let Some(path) = block_on(coreline_storage::disks::first_unsettled(&OfflineDisk, &dirs)) {
@@ -174,7 +186,7 @@ fn walk(target: &Target, records: bool, dump: bool, lines: Lines) -> Result<Tota
         return Err(Failure::Failed(format!("cannot verify {}, because it was moved or linked by hand: {how}", path.display())));
     }
     let mut found = Found::default();
-    several::read_metadata(&mut dirs, target.topic.is_some(), &mut found)?;
+    several::read_metadata(files, &mut dirs, target.topic.is_some(), &mut found)?;
     let dir = dirs[0].clone();
     let choice = Choice::of(target.topic.as_deref(), target.partition, &dir, &found);
     let damaged = found.findings.iter().any(|finding| finding.severity == Severity::Damage);
@@ -208,7 +220,7 @@ fn walk(target: &Target, records: bool, dump: bool, lines: Lines) -> Result<Tota
 }
 
 /// Reads one segment file, in a data directory or copied elsewhere.
-fn walk_file(target: &Target, records: bool, dump: bool, lines: Lines) -> Result<Totals, Failure> {
+fn walk_file(files: &dyn NodeFiles, target: &Target, records: bool, dump: bool, lines: Lines) -> Result<Totals, Failure> {
     if target.topic.is_some() {
         return Err(Failure::Usage(format!("{} is a file: --topic needs a data directory", target.dir.display())));
     }
@@ -226,7 +238,7 @@ fn walk_file(target: &Target, records: bool, dump: bool, lines: Lines) -> Result
     let (mut found, mut held) = (Found::default(), None);
     if topics.is_some() {
         held = lock(&dir)?;
-        block_on(metadata::read(&dir, &mut found));
+        files.read_metadata(&dir, &mut found);
     }
     let sink = sink(target, records, lines, found.names.clone());
     let mut walk = Walk::new(sink, &dir, &found, Choice::default(), dump);

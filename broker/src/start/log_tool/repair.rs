@@ -7,27 +7,22 @@ use std::path::PathBuf;
 
 use clap::Args;
 use coreline_cli::failure::Failure;
-use coreline_cli::out::{Colour, Out};
-use coreline_dataplane::error::judge_storage;
-use coreline_dataplane::random;
+use coreline_dataplane::error::{judge_storage};
+use coreline_dataplane::{random};
 use coreline_storage::StorageError;
 use coreline_storage::data_dir::{DataDir, JournalId};
 use coreline_storage::disks::roster::Roster;
 use coreline_storage::io::{OfflineDisk, shared_memory};
 use coreline_storage::repair::{self, Keep, Outcome, Plan};
 use coreline_storage::verify::{self, Fate, Finding, Item, Severity, Visitor};
+use coreline_text::visible::{harmless, harmless_json};
 use coreline_view::meter::Meter;
 use coreline_wire::ids::TopicPartition;
 use futures_lite::future::block_on;
 use serde::Serialize;
 
-use super::metadata::{self, Found};
-use super::partition_name;
 use super::salvage::Salvage;
-use crate::cluster::node_file::NodeFile;
-use crate::cluster::place_file;
-use crate::quorum::offline;
-use crate::start::config_stored::check_owner;
+use super::{Found, Lines, NodeFiles, check_owner, partition_name};
 
 /// Most findings that are listed; `log verify` has all.
 const FINDINGS_MAX: usize = 20;
@@ -71,7 +66,7 @@ struct Lost {
     file: String,
 }
 
-pub(super) fn run(args: &Repair) -> Result<(), Failure> {
+pub(super) fn run(args: &Repair, files: &dyn NodeFiles) -> Result<(), Failure> {
     let dirs = Vec::from_iter(args.dirs.iter().map(DataDir::new));
     let (mut locks, mut report) = (Vec::new(), Report::default());
     for dir in &dirs {
@@ -95,14 +90,14 @@ pub(super) fn run(args: &Repair) -> Result<(), Failure> {
             .notes
             .push(format!("Finished an interrupted repair; the old files are in {}.", repair::finish(dir).map_err(failed)?.display()));
     }
-    repair_all(args, &dirs, report)
+    repair_all(args, files, &dirs, report)
 }
 
-fn repair_all(args: &Repair, dirs: &[DataDir], mut report: Report) -> Result<(), Failure> {
+fn repair_all(args: &Repair, files: &dyn NodeFiles, dirs: &[DataDir], mut report: Report) -> Result<(), Failure> {
     let home = home(dirs)?;
-    let node_file = block_on(NodeFile::read(&OfflineDisk, home)).map_err(|error| of_cluster(&error.to_string()))?;
+    let is_of_cluster = files.is_of_cluster(home).map_err(|error| of_cluster(&error.to_string()))?;
     let mut found = Found::default();
-    block_on(metadata::read(home, &mut found));
+    files.read_metadata(home, &mut found);
     let mut check = Check { found: &found, damage: Vec::new(), count: 0, progress: Progress::new("checked", dirs.iter().map(size).sum()) };
     found.findings.iter().for_each(|finding| check.item(Item::Finding(finding.clone())));
     let has_damaged_log = check.count > 0;
@@ -120,12 +115,12 @@ fn repair_all(args: &Repair, dirs: &[DataDir], mut report: Report) -> Result<(),
         block_on(verify::walk(dir, &mut check)).map_err(failed)?;
         let is_unknown = |tp: &TopicPartition| found.whole_history && found.fate(*tp) == Fate::Unknown;
         let lacks_topics = has_damaged_log || block_on(dir.list_partitions(&OfflineDisk)).map_err(failed)?.iter().any(is_unknown);
-        damaged.extend((check.count > before || lacks_topics && node_file.is_none()).then_some(dir));
+        damaged.extend((check.count > before || lacks_topics && !is_of_cluster).then_some(dir));
     }
     check.progress.meter.end();
     report.damage = check.damage;
     report.damage.extend(check.count.checked_sub(FINDINGS_MAX + 1).map(|more| format!("{} more; see `coreline log verify`", more + 1)));
-    if node_file.is_some() && has_damaged_log {
+    if is_of_cluster && has_damaged_log {
         let otherwise = "If most nodes have a damaged one, stop all and run `coreline cluster recover`.";
         report.notes.push(format!("The next start copies the metadata log from the other nodes. {otherwise}"));
     }
@@ -139,17 +134,17 @@ fn repair_all(args: &Repair, dirs: &[DataDir], mut report: Report) -> Result<(),
         );
     }
     let has_no_identity = |dir: &&DataDir| !matches!(block_on(dir.read_meta(&OfflineDisk)), Ok(Some(_)));
-    if let Some(dir) = dirs.iter().find(has_no_identity).filter(|_| node_file.is_some() || dirs.len() > 1) {
+    if let Some(dir) = dirs.iter().find(has_no_identity).filter(|_| is_of_cluster || dirs.len() > 1) {
         return Err(of_cluster(&format!("{} has lost its identity (meta.a and meta.b)", dir.root().display())));
     }
     let keep = |tp| match found.image.partition(tp) {
         None if found.image.was_removed(tp.topic) || !dirs.iter().any(|dir| dir.partition(tp).exists()) => Keep::Nothing,
-        known if args.last_copy || node_file.is_none() || known.is_some_and(|known| known.replicas.len() == 1) => Keep::Everything,
+        known if args.last_copy || !is_of_cluster || known.is_some_and(|known| known.replicas.len() == 1) => Keep::Everything,
         _ => Keep::Prefix,
     };
     let plans = survey(args, &damaged, &keep)?;
     let outcomes = BTreeMap::from_iter(plans.iter().flat_map(Plan::outcomes));
-    let salvage = if node_file.is_none() { Salvage::plan(home, &found, has_damaged_log, &outcomes)? } else { None };
+    let salvage = if is_of_cluster { None } else { Salvage::plan(files, home, &found, has_damaged_log, &outcomes)? };
     let mut names = found.names.clone();
     if let Some(salvage) = &salvage {
         names.extend(salvage.image.topics_sorted().iter().map(|topic| (topic.id, topic.name.to_string())));
@@ -161,10 +156,12 @@ fn repair_all(args: &Repair, dirs: &[DataDir], mut report: Report) -> Result<(),
     if args.dry_run {
         return report.print(args, &format!("{totals} Nothing was changed."));
     }
-    node_file.map_or(Ok(()), |file| distrust(home, file))?;
+    if is_of_cluster {
+        files.distrust(home)?;
+    }
     stage(&plans)?;
     report.save(home)?;
-    salvage.map_or(Ok(()), |salvage| salvage.write(home))?;
+    salvage.map_or(Ok(()), |salvage| files.replace_metadata(home, salvage))?;
     for dir in damaged {
         report.notes.push(format!("The replaced files are in {}, which you can remove.", repair::commit(dir).map_err(failed)?.display()));
     }
@@ -173,7 +170,7 @@ fn repair_all(args: &Repair, dirs: &[DataDir], mut report: Report) -> Result<(),
 }
 
 /// Of one node's directories, the one with the metadata log. If that is empty, the first.
-pub(in crate::start) fn home(dirs: &[DataDir]) -> Result<&DataDir, Failure> {
+pub fn home(dirs: &[DataDir]) -> Result<&DataDir, Failure> {
     let has = |dir: &DataDir, name: &str| ["a", "b"].iter().any(|copy| dir.root().join(name).with_extension(copy).exists());
     let has_log = |dir: &&DataDir| std::fs::read_dir(dir.quorum()).is_ok_and(|mut files| files.next().is_some());
     let rosters: Vec<_> = dirs.iter().filter_map(|dir| block_on(Roster::of(&OfflineDisk, dir)).ok()).collect();
@@ -219,19 +216,6 @@ fn stage(plans: &[Plan]) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Makes the node register like the copy of a running one, whose replicas may lack records.
-fn distrust(home: &DataDir, file: NodeFile) -> Result<(), Failure> {
-    let marked = offline::on_disk(home, async |disk| {
-        let steps = async {
-            place_file::mark_copy(&disk, home).await?;
-            home.take_clean_shutdown(&disk).await?;
-            NodeFile { clean: false, ..file }.write(&disk, home).await
-        };
-        steps.await.map_err(|error| judge_storage(&error))
-    });
-    marked.map_err(|fatal| Failure::Failed(fatal.sentence))
-}
-
 impl Report {
     fn add(&mut self, name: &str, outcome: &Outcome) {
         self.records_kept += outcome.records;
@@ -263,9 +247,13 @@ impl Report {
     }
 
     fn print(&self, args: &Repair, summary: &str) -> Result<(), Failure> {
-        let mut out = Out::stdout(args.json, Colour::Never);
-        if args.json { out.value(self) } else { self.lines().chain([summary.to_owned()]).try_for_each(|line| out.line(&line)) }?;
-        out.flush()
+        let mut out = Lines::new(Box::new(std::io::BufWriter::new(std::io::stdout().lock())));
+        if args.json {
+            out.line(&harmless_json(&serde_json::to_string_pretty(self).expect("a report is plain data")));
+        } else {
+            self.lines().chain([summary.to_owned()]).for_each(|line| out.line(&harmless(&line)));
+        }
+        Ok(out.end()?)
     }
 }
 

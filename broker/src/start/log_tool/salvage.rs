@@ -1,41 +1,39 @@
 //! `Salvage`: a new metadata log for a node that runs alone, from the readable entries of the old one and from its partitions.
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::os::unix::fs::PermissionsExt;
 
 use coreline_cli::failure::Failure;
 use coreline_dataplane::error::{Fatal, judge_storage};
-use coreline_dataplane::random;
-use coreline_metadata::record::MetadataRecord;
-use coreline_metadata::replay::replay_batch;
+use coreline_dataplane::{random};
+use coreline_metadata::record::{MetadataRecord};
+use coreline_metadata::replay::{replay_batch};
 use coreline_metadata::{ConfigResourceKind, MetadataDelta, MetadataImage, PartitionImage};
-use coreline_storage::StorageError;
-use coreline_storage::data_dir::{DataDir, Meta};
-use coreline_storage::io::{Disk, OfflineDisk};
+use coreline_storage::data_dir::{DataDir};
+use coreline_storage::io::{OfflineDisk};
 use coreline_storage::repair::Outcome;
 use coreline_wire::ids::{BrokerId, LeaderEpoch, ProducerId, TopicPartition};
 use futures_lite::future::block_on;
 
-use super::metadata::Found;
-use super::readable::Readable;
-use crate::cluster::join::register::OLD_LOG;
-use crate::quorum::offline;
-use crate::start::recover::{exchange_log, leap};
+use super::{Found, NodeFiles};
 
 /// A directory with a higher number is taken for a stray one.
 const PARTITIONS_MAX: i32 = 1_000_000;
 
-pub(super) struct Salvage {
-    pub(super) image: MetadataImage,
+/// The metadata that replace those of a node.
+pub struct Salvage {
+    /// What the new log begins with.
+    pub image: MetadataImage,
     pub(super) notes: Vec<String>,
-    node: BrokerId,
-    has_identity: bool,
+    /// The node's id.
+    pub node: BrokerId,
+    /// False if the directory has lost `meta.a` and `meta.b`.
+    pub has_identity: bool,
 }
 
 impl Salvage {
     /// `None` if the metadata log is sound and knows all that the partitions have.
     pub(super) fn plan(
+        files: &dyn NodeFiles,
         dir: &DataDir,
         found: &Found,
         is_damaged: bool,
@@ -43,7 +41,7 @@ impl Salvage {
     ) -> Result<Option<Salvage>, Failure> {
         let meta = block_on(dir.read_meta(&OfflineDisk)).ok().flatten();
         let mut notes = Vec::new();
-        let image = if is_damaged || found.is_empty { readable(dir, &mut notes)? } else { found.image.clone() };
+        let image = if is_damaged || found.is_empty { readable(files, dir, &mut notes)? } else { found.image.clone() };
         let node = meta.as_ref().map(|meta| BrokerId::new(meta.node_id)).or(image.brokers().next().map(|broker| broker.id));
         if image.is_cluster() {
             return Err(Failure::Failed("nothing was changed: this node of a cluster has lost the files cluster.a and cluster.b".into()));
@@ -84,42 +82,14 @@ impl Salvage {
             image.next_producer_id = image.next_producer_id.max(ProducerId::new(id + 1));
         }
     }
-
-    /// Replaces the log, which stays in `quorum.old/`, and writes a lost identity.
-    pub(super) fn write(self, dir: &DataDir) -> Result<(), Failure> {
-        let (other, node, mut directory_id) = (dir.root().join(OLD_LOG), self.node, [0; 16]);
-        let written = offline::on_disk(dir, async |disk| {
-            if !self.has_identity {
-                random::fill(&mut directory_id).map_err(|error| Fatal::new(format!("cannot get random numbers: {error}")))?;
-                let meta = Meta { cluster_id: String::new(), node_id: node.get(), directory_id };
-                write_identity(&disk, dir, &meta).await.map_err(|error| judge_storage(&error))?;
-            }
-            dir.create_dirs(&disk).await.map_err(|error| judge_storage(&error))?;
-            offline::begin_log(&disk, &other, &leap(self.image, node), u64::from(node.get().unsigned_abs())).await?;
-            fs::set_permissions(&other, fs::Permissions::from_mode(0o700)).map_err(|error| Fatal::new(format!("{OLD_LOG}: {error}")))
-        });
-        written.and_then(|()| exchange_log(dir)).map_err(|fatal| Failure::Failed(format!("{fatal}; run the command again")))
-    }
 }
 
-/// Only an empty directory can be formatted, so the files come from one.
-async fn write_identity<D: Disk>(disk: &D, dir: &DataDir, meta: &Meta) -> Result<(), StorageError> {
-    let empty = DataDir::new(dir.root().join(OLD_LOG));
-    disk.remove_dir_all(empty.root()).await?;
-    disk.create_dir(empty.root()).await?;
-    empty.open_or_format(disk, meta).await?;
-    for name in ["meta.a", "meta.b"] {
-        disk.rename(&empty.root().join(name), &dir.root().join(name)).await?;
-    }
-    Ok(())
-}
-
-fn readable(dir: &DataDir, notes: &mut Vec<String>) -> Result<MetadataImage, Failure> {
-    let readable = Readable::of(&[dir])?;
-    let (last, lost) = (readable.image.position.index, readable.lost());
+fn readable(files: &dyn NodeFiles, dir: &DataDir, notes: &mut Vec<String>) -> Result<MetadataImage, Failure> {
+    let (image, lost) = files.readable_metadata(dir)?;
+    let last = image.position.index;
     notes.push(format!(
         "The metadata log has lost {lost} of its first {last} entries, and any later ones. Check retention with `coreline config list \
          --data-dir` before the start, and topics, users and ACLs after it."
     ));
-    Ok(readable.image)
+    Ok(image)
 }

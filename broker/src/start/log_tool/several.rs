@@ -3,15 +3,12 @@
 use coreline_cli::failure::Failure;
 use coreline_storage::data_dir::DataDir;
 use coreline_storage::disks::survey;
-use coreline_storage::io::OfflineDisk;
 use coreline_storage::verify::{Finding, Severity};
-use futures_lite::future::block_on;
 
-use super::metadata::{self, Found};
-use crate::start::data_dirs::look;
+use super::{Found, NodeFiles};
 
 /// Reads the metadata log if one of the directories has it, and puts that one first.
-pub(super) fn read_metadata(dirs: &mut [DataDir], needs_names: bool, found: &mut Found) -> Result<(), Failure> {
+pub(super) fn read_metadata(files: &dyn NodeFiles, dirs: &mut [DataDir], needs_names: bool, found: &mut Found) -> Result<(), Failure> {
     let mut rosters = Vec::new();
     for (at, dir) in dirs.iter().enumerate() {
         // If some of them are lost, the others are still checked.
@@ -19,7 +16,7 @@ pub(super) fn read_metadata(dirs: &mut [DataDir], needs_names: bool, found: &mut
         if !parts.iter().any(|part| part.exists()) {
             return Err(Failure::Usage(format!("{} is not a Coreline data directory", dir.root().display())));
         }
-        match block_on(look(&OfflineDisk, dir.root(), false)) {
+        match files.survey(dir.root()) {
             Ok(survey::Found::Formatted { roster, .. }) => rosters.push((at, roster)),
             Ok(survey::Found::Unusable(why)) => {
                 found.findings.push(Finding { severity: Severity::Damage, path: dir.root().into(), position: None, why })
@@ -45,6 +42,6 @@ pub(super) fn read_metadata(dirs: &mut [DataDir], needs_names: bool, found: &mut
             None => return Ok(()),
         }
     }
-    block_on(metadata::read(&dirs[0], found));
+    files.read_metadata(&dirs[0], found);
     Ok(())
 }

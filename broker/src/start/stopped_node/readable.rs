@@ -1,7 +1,7 @@
 //! `Readable`: the metadata that damaged logs still give, from one copy or from those of several nodes.
 //!
 //! Entries with the same epoch and index are equal in all logs of a cluster. So the log that ends last counts, as in an election, and the
-//! others fill its gaps with entries whose epochs fit there. Callers: `salvage.rs`, `start/recover.rs`.
+//! others fill its gaps with entries whose epochs fit there. Callers: `stopped_node/mod.rs`, `start/recover.rs`.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -7,10 +7,10 @@ use coreline_metadata::replay::replay_batch;
 use coreline_metadata::{ImagePosition, MetadataDelta, MetadataImage};
 use coreline_storage::StorageError;
 use coreline_storage::data_dir::DataDir;
-use coreline_storage::io::{Disk, OfflineDisk};
+use coreline_storage::io::OfflineDisk;
 use coreline_storage::snapshot_file::SnapshotFile;
-use coreline_storage::verify::{Fate, Finding, Severity, damaged_copy};
-use coreline_wire::ids::{TopicId, TopicPartition};
+use coreline_storage::verify::{Finding, Severity, damaged_copy};
+use coreline_wire::ids::TopicId;
 
 use crate::cluster::node_file::NodeFile;
 use crate::quorum::driver::shorter_than_snapshot;
@@ -20,53 +20,7 @@ use crate::quorum::mark::{self, shorter_than_mark};
 use crate::quorum::snapshot::{CONTENT_BYTES_MAX, CONTENT_VERSION, SnapshotContent};
 use crate::quorum::stored::{FrameBody, StoredPayload};
 use crate::quorum::types::LogId;
-use crate::start::log_tool::Names;
-
-/// The content of the files.
-#[derive(Default)]
-pub(crate) struct Found {
-    /// Topic names by id.
-    pub(crate) names: Names,
-    /// Detected problems.
-    pub(crate) findings: Vec<Finding>,
-    /// Kind, place and content of each entry.
-    pub(crate) lines: Vec<(&'static str, String, String)>,
-    /// Number of log entries.
-    pub(crate) entries: u64,
-    /// The log is readable and complete from its first entry, so it has every topic that ever existed.
-    pub(crate) whole_history: bool,
-    /// The metadata image, as far as the files can be read.
-    pub(crate) image: MetadataImage,
-    /// The metadata are undamaged, so a topic that is missing in them does not exist.
-    believed: bool,
-    /// Neither entries nor a snapshot exist: the next start creates new metadata.
-    pub(crate) is_empty: bool,
-    /// The log's records with the index of their entry.
-    records: Vec<(u64, Vec<MetadataRecord>)>,
-}
-
-impl Found {
-    /// How the next start treats a partition. If the metadata are damaged, an unknown partition may exist.
-    pub(crate) fn fate(&self, tp: TopicPartition) -> Fate {
-        match self.image.contains(tp) {
-            false if !self.believed => Fate::Exists,
-            true => Fate::Exists,
-            false if self.image.was_removed(tp.topic) => Fate::Removed,
-            false => Fate::Unknown,
-        }
-    }
-
-    fn damage(&mut self, path: &Path, position: Option<u64>, why: impl Into<String>) {
-        self.findings.push(Finding { severity: Severity::Damage, path: path.to_path_buf(), position, why: why.into() });
-    }
-
-    fn error(&mut self, path: &Path, error: &StorageError) {
-        match error {
-            StorageError::Corrupt { path, position, why } => self.damage(path, *position, why.clone()),
-            other => self.damage(path, None, other.to_string()),
-        }
-    }
-}
+pub(crate) use crate::start::log_tool::Found;
 
 /// Reads all files.
 pub(crate) async fn read(dir: &DataDir, found: &mut Found) {
