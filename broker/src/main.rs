@@ -6,11 +6,11 @@ use std::sync::Arc;
 use coreline_broker::start::cli::{self, Command, EXIT_USAGE};
 use coreline_broker::start::config_stored::MetadataLogs;
 use coreline_broker::start::stopped_node::StoppedNode;
-use coreline_broker::start::{bundle, clone, dev, log_tool, logging, preflight, private_files, recover, shards};
-use coreline_dataplane::error::Fatal;
-use coreline_dataplane::sandbox;
-use coreline_dataplane::security::audit;
-use coreline_dataplane::sys::{self, Allocator};
+use coreline_broker::start::{bundle, clone, dev, logging, preflight, private_files, recover, shards};
+use coreline_dataplane::error::{Fatal};
+use coreline_dataplane::{sandbox, sys};
+use coreline_dataplane::security::{audit};
+use coreline_dataplane::sys::{Allocator};
 
 #[global_allocator]
 static ALLOCATOR: Allocator = Allocator;
@@ -32,7 +32,7 @@ fn main() -> ExitCode {
         Command::Serve(config) => *config,
         Command::Dev(command) => return ExitCode::from(u8::try_from(dev::run(&command)).unwrap_or(1)),
         Command::Log(command) => {
-            return ExitCode::from(u8::try_from(coreline_cli::exit_code(log_tool::run(&command, &StoppedNode))).unwrap_or(1));
+            return ExitCode::from(u8::try_from(coreline_cli::exit_code(coreline_offline::run(&command, &StoppedNode))).unwrap_or(1));
         }
         Command::Bundle(wanted) => return ExitCode::from(u8::try_from(bundle::run(&wanted)).unwrap_or(1)),
         Command::Recover(command) => return ExitCode::from(u8::try_from(recover::run(&command)).unwrap_or(1)),

@@ -9,14 +9,14 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
-use coreline_cli::completions::{self, CompletionShell};
-use coreline_cli::{ConfigCommand, ToolCommand, help, kafka_words};
+use coreline_cli::{completions, ConfigCommand, ToolCommand, help, kafka_words};
+use coreline_cli::completions::{CompletionShell};
 use coreline_metadata::config::{Config, ConfigError, Environment, print};
+use coreline_offline::{LogCommand};
 
 use crate::start::bundle::Bundle;
 use crate::start::clone::CloneCommand;
 use crate::start::dev::DevCommand;
-use crate::start::log_tool::LogCommand;
 use crate::start::preflight::trial;
 use crate::start::recover::RecoverCommand;
 

@@ -10,6 +10,7 @@ use clap::Args;
 use coreline_auth::scram::Hash;
 use coreline_cli::failure::Failure;
 use coreline_dataplane::error::{Fatal, judge_storage};
+use coreline_offline::{check_owner, home};
 use coreline_storage::data_dir::DataDir;
 use coreline_storage::io::OfflineDisk;
 use coreline_storage::verify::Severity;
@@ -17,7 +18,6 @@ use coreline_wire::ids::BrokerId;
 use futures_lite::future::block_on;
 
 use super::config_stored::{node_of, owner_of};
-use super::log_tool::home;
 use super::recover::exchange_log;
 use crate::cluster::join::register::{OLD_LOG};
 use super::stopped_node::{metadata};
@@ -25,7 +25,6 @@ use super::stopped_node::metadata::{Found};
 use crate::cluster::node_file::NodeFile;
 use crate::cluster::place_file::{self, Provenance};
 use crate::quorum::{offline, rename};
-use crate::start::log_tool::check_owner;
 
 /// Make the copy of a data directory part of a new cluster, for a restore or a drill. Run it on the copy of every node.
 #[derive(Args, Debug)]

@@ -14,6 +14,7 @@ use coreline_dataplane::error::{Fatal, judge_storage};
 use coreline_metadata::config::shortening::{Shortening, is_protected};
 use coreline_metadata::config::{Config, agreement, keeping, registry};
 use coreline_metadata::{ConfigResource, ConfigResourceKind, MetadataImage, TopicImage};
+use coreline_offline::{check_owner};
 use coreline_storage::StorageError;
 use coreline_storage::data_dir::{DataDir, DataDirLock};
 use coreline_storage::io::OfflineDisk;
@@ -26,7 +27,6 @@ use crate::controller::config::{alter_configs, image_after};
 use crate::handler::config_losses::{refusal_of, shortened};
 use crate::handler::incremental_alter_configs::plan;
 use crate::quorum::offline;
-use crate::start::log_tool::check_owner;
 use crate::start::stopped_node::metadata::{self, Found};
 
 /// Access to the metadata logs of stopped brokers.

@@ -20,7 +20,6 @@ mod first_user;
 mod full_disk;
 mod guarding;
 mod locked_memory;
-pub mod log_tool;
 pub mod logging;
 pub mod maintenance;
 mod memory_dir;

@@ -49,6 +49,7 @@ const CRATE_TABLE: &[(&str, &[&str])] = &[
             "schema",
         ],
     ),
+    ("offline", &["wire", "text", "storage", "metadata", "client", "view", "dataplane"]),
     (
         "broker",
         &[
@@ -67,6 +68,7 @@ const CRATE_TABLE: &[(&str, &[&str])] = &[
             "http",
             "tier",
             "status",
+            "offline",
             "balancer",
             "transfer",
             "view",

@@ -20,7 +20,7 @@ use crate::quorum::mark::{self, shorter_than_mark};
 use crate::quorum::snapshot::{CONTENT_BYTES_MAX, CONTENT_VERSION, SnapshotContent};
 use crate::quorum::stored::{FrameBody, StoredPayload};
 use crate::quorum::types::LogId;
-pub(crate) use crate::start::log_tool::Found;
+pub(crate) use coreline_offline::Found;
 
 /// Reads all files.
 pub(crate) async fn read(dir: &DataDir, found: &mut Found) {

@@ -15,6 +15,7 @@ use std::path::Path;
 use coreline_dataplane::error::{Fatal, judge_storage};
 use coreline_dataplane::random;
 use coreline_metadata::MetadataImage;
+use coreline_offline::{Found, NodeFiles, Salvage};
 use coreline_storage::StorageError;
 use coreline_storage::data_dir::{DataDir, Meta};
 use coreline_storage::disks::roster::Roster;
@@ -29,7 +30,6 @@ use crate::cluster::node_file::NodeFile;
 use crate::cluster::place_file;
 use crate::quorum::offline;
 use crate::start::data_dirs::look;
-use crate::start::log_tool::{Found, NodeFiles, Salvage};
 use crate::start::recover::{exchange_log, leap};
 
 /// Gives `coreline log` those files.

@@ -1,23 +1,23 @@
 //! The output of `coreline log --json`: one object per line, each with a `type`.
 
 use coreline_storage::verify::{Item, Severity};
+use coreline_text::visible::harmless_json;
+use coreline_view::coding::base64;
 use coreline_wire::ids::Offset;
 use coreline_wire::record::{BatchHeader, Record, retain, validate};
 use serde_json::{Value, json};
 
-use crate::start::log_tool::{BATCH_BYTES_MAX, Lines, Names, Sink, Totals, partition_name, timestamp_type};
-use coreline_cli::coding::base64;
-use coreline_cli::out::harmless_json;
+use crate::{BATCH_BYTES_MAX, Lines, Names, Sink, Totals, partition_name, timestamp_type};
 
 /// Prints JSON.
-pub(super) struct Json {
+pub(crate) struct Json {
     lines: Lines,
     names: Names,
     records: bool,
 }
 
 impl Json {
-    pub(super) fn new(lines: Lines, names: Names, records: bool) -> Json {
+    pub(crate) fn new(lines: Lines, names: Names, records: bool) -> Json {
         Json { lines, names, records }
     }
 

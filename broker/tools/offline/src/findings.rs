@@ -8,7 +8,7 @@ use coreline_storage::StorageError;
 use coreline_storage::verify::{Fate, Finding, Severity};
 use coreline_wire::ids::TopicPartition;
 
-use super::Names;
+use crate::Names;
 
 /// The content of the files.
 #[derive(Default)]

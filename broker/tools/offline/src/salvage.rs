@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use coreline_cli::failure::Failure;
 use coreline_dataplane::error::{Fatal, judge_storage};
 use coreline_dataplane::{random};
 use coreline_metadata::record::{MetadataRecord};
@@ -11,10 +10,11 @@ use coreline_metadata::{ConfigResourceKind, MetadataDelta, MetadataImage, Partit
 use coreline_storage::data_dir::{DataDir};
 use coreline_storage::io::{OfflineDisk};
 use coreline_storage::repair::Outcome;
+use coreline_view::failure::Failure;
 use coreline_wire::ids::{BrokerId, LeaderEpoch, ProducerId, TopicPartition};
 use futures_lite::future::block_on;
 
-use super::{Found, NodeFiles};
+use crate::{Found, NodeFiles};
 
 /// A directory with a higher number is taken for a stray one.
 const PARTITIONS_MAX: i32 = 1_000_000;
@@ -23,7 +23,7 @@ const PARTITIONS_MAX: i32 = 1_000_000;
 pub struct Salvage {
     /// What the new log begins with.
     pub image: MetadataImage,
-    pub(super) notes: Vec<String>,
+    pub(crate) notes: Vec<String>,
     /// The node's id.
     pub node: BrokerId,
     /// False if the directory has lost `meta.a` and `meta.b`.
@@ -32,7 +32,7 @@ pub struct Salvage {
 
 impl Salvage {
     /// `None` if the metadata log is sound and knows all that the partitions have.
-    pub(super) fn plan(
+    pub(crate) fn plan(
         files: &dyn NodeFiles,
         dir: &DataDir,
         found: &Found,

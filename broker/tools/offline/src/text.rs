@@ -1,21 +1,21 @@
 //! The text output of `coreline log`: one line per item, in columns.
 
 use coreline_storage::verify::{Item, Severity};
+use coreline_text::visible::harmless;
+use coreline_view::coding::hex;
 use coreline_wire::record::{retain, validate};
 
-use crate::start::log_tool::{BATCH_BYTES_MAX, Lines, Names, Sink, Totals, partition_name, timestamp_type};
-use coreline_cli::coding::hex;
-use coreline_cli::out::harmless;
+use crate::{BATCH_BYTES_MAX, Lines, Names, Sink, Totals, partition_name, timestamp_type};
 
 /// Prints text.
-pub(super) struct Text {
+pub(crate) struct Text {
     lines: Lines,
     names: Names,
     records: bool,
 }
 
 impl Text {
-    pub(super) fn new(lines: Lines, names: Names, records: bool) -> Text {
+    pub(crate) fn new(lines: Lines, names: Names, records: bool) -> Text {
         Text { lines, names, records }
     }
 

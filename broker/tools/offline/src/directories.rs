@@ -1,14 +1,14 @@
 //! The directories that `coreline log verify` and `dump` were given: which has the metadata log, and which of their node's are left out.
 
-use coreline_cli::failure::Failure;
 use coreline_storage::data_dir::DataDir;
 use coreline_storage::disks::survey;
 use coreline_storage::verify::{Finding, Severity};
+use coreline_view::failure::Failure;
 
-use super::{Found, NodeFiles};
+use crate::{Found, NodeFiles};
 
 /// Reads the metadata log if one of the directories has it, and puts that one first.
-pub(super) fn read_metadata(files: &dyn NodeFiles, dirs: &mut [DataDir], needs_names: bool, found: &mut Found) -> Result<(), Failure> {
+pub(crate) fn read_metadata(files: &dyn NodeFiles, dirs: &mut [DataDir], needs_names: bool, found: &mut Found) -> Result<(), Failure> {
     let mut rosters = Vec::new();
     for (at, dir) in dirs.iter().enumerate() {
         // If some of them are lost, the others are still checked.

@@ -1,9 +1,19 @@
-//! `coreline log verify|dump DATA_DIR`: checks or prints the data directory of a stopped broker, or a single segment file, as text or JSON.
+//! `coreline log`: the commands for the data directories of a stopped broker.
 //!
-//! Nothing is changed. It fails while a broker uses the directory, because the files are inconsistent then. Exit codes: 0 no problems, 1
+//! | file | owns |
+//! |---|---|
+//! | `directories`, `choice` | which directories and which partitions are read |
+//! | `text`, `json`, `lines` | the output |
+//! | `repair`, `salvage` | the repair of partitions, and of the metadata log of a single node |
+//! | `give_up`, `lost` | giving up a disk; printing the records in `lost/tails/` |
+//! | `node_files`, `findings` | what the server reads and writes for these commands; what it finds in the metadata log |
+//!
+//! This file has `verify` and `dump`, which check or print a data directory or a single segment file.
+//! They change nothing. They fail while a broker uses the directory, because the files are inconsistent then. Exit codes: 0 no problems, 1
 //! damaged or repairable files or an output error, 2 wrong usage. `cli.md` documents the JSON fields.
 
 mod choice;
+mod directories;
 mod findings;
 mod give_up;
 mod json;
@@ -12,7 +22,6 @@ mod lost;
 mod node_files;
 mod repair;
 mod salvage;
-mod several;
 mod text;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,19 +30,19 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
-use coreline_cli::exit_code;
-use coreline_cli::failure::Failure;
-use coreline_dataplane::error::judge_storage;
+use coreline_cli::{exit_code};
+use coreline_cli::failure::{Failure};
+use coreline_dataplane::error::{judge_storage, unknown_partition};
 use coreline_storage::StorageError;
 use coreline_storage::data_dir::{DataDir, DataDirLock};
 use coreline_storage::io::OfflineDisk;
 use coreline_storage::journal::EntryHeader;
 use coreline_storage::verify::{self, Fate, Finding, Item, Severity, Visitor};
+use coreline_view::failure::Failure;
 use coreline_wire::ids::{TopicId, TopicPartition};
 use coreline_wire::record::{BatchHeader, TimestampType};
 use futures_lite::future::block_on;
 
-use coreline_dataplane::error::{unknown_partition};
 use choice::Choice;
 pub use findings::{Found};
 use lines::Lines;
@@ -186,7 +195,7 @@ fn walk(files: &dyn NodeFiles, target: &Target, records: bool, dump: bool, lines
         return Err(Failure::Failed(format!("cannot verify {}, because it was moved or linked by hand: {how}", path.display())));
     }
     let mut found = Found::default();
-    several::read_metadata(files, &mut dirs, target.topic.is_some(), &mut found)?;
+    directories::read_metadata(files, &mut dirs, target.topic.is_some(), &mut found)?;
     let dir = dirs[0].clone();
     let choice = Choice::of(target.topic.as_deref(), target.partition, &dir, &found);
     let damaged = found.findings.iter().any(|finding| finding.severity == Severity::Damage);

@@ -9,7 +9,7 @@ use coreline_storage::disks::roster::Roster;
 use coreline_storage::disks::survey;
 use coreline_view::failure::Failure;
 
-use super::{Found, Salvage};
+use crate::{Found, Salvage};
 
 /// The server's crate implements it. That has the program's `main`, so this one cannot depend on it.
 pub trait NodeFiles {

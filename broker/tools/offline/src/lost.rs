@@ -9,19 +9,19 @@ use std::io::{BufReader, BufWriter, Write};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use coreline_cli::failure::Failure;
-use coreline_cli::out::harmless;
-use coreline_cli::record_json;
 use coreline_client::records::fetched;
 use coreline_metadata::deleted::former_name;
 use coreline_metadata::image::is_coordinator_topic;
 use coreline_storage::data_dir::DataDir;
 use coreline_storage::data_dir::tails::{FIRST_WORDS, Tail};
+use coreline_text::visible::harmless;
+use coreline_view::failure::Failure;
+use coreline_view::record_json;
 use coreline_wire::record::batch::HEADER_BYTES;
 use coreline_wire::record::control::EndTransactionMarker;
 use coreline_wire::record::{BatchHeader, Origin, RawBatch, ValidBatch, validate};
 
-use super::{BATCH_BYTES_MAX, Found, NodeFiles};
+use crate::{BATCH_BYTES_MAX, Found, NodeFiles};
 
 /// Longer than the first line with any topic's name.
 const FIRST_LINE_BYTES_MAX: u64 = 512;
@@ -51,7 +51,7 @@ struct Tally {
     damage: Vec<String>,
 }
 
-pub(super) fn run(args: &Lost, node: &dyn NodeFiles) -> Result<(), Failure> {
+pub(crate) fn run(args: &Lost, node: &dyn NodeFiles) -> Result<(), Failure> {
     let mut out = BufWriter::new(std::io::stdout().lock());
     let tally = print(args, |dir, found| node.read_metadata(dir, found), &mut out)?;
     out.flush()?;
@@ -241,7 +241,7 @@ mod tests {
 
     fn printed(folder: &Path, topic: Option<&str>, uncommitted: bool) -> (String, Tally) {
         let mut out = Vec::new();
-        let tally = print(&Lost { paths: vec![folder.to_owned()], topic: topic.map(str::to_owned), uncommitted }, &mut out).unwrap();
+        let tally = print(&Lost { paths: vec![folder.to_owned()], topic: topic.map(str::to_owned), uncommitted }, |_, _| {}, &mut out).unwrap();
         let rows = serde_json::Deserializer::from_slice(&out).into_iter::<serde_json::Value>();
         (rows.map(|row| row.unwrap()["value"].as_str().unwrap().to_owned()).collect(), tally)
     }

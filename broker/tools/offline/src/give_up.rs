@@ -3,13 +3,13 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use coreline_cli::failure::Failure;
-use coreline_dataplane::error::judge_storage;
-use coreline_dataplane::time;
+use coreline_dataplane::error::{judge_storage};
+use coreline_dataplane::{time};
 use coreline_storage::data_dir::DataDir;
 use coreline_storage::disks::survey::Found;
+use coreline_view::failure::Failure;
 
-use super::{usage, NodeFiles, check_owner};
+use crate::{NodeFiles, check_owner, usage};
 
 /// Which directory of which node.
 #[derive(Args, Debug)]
@@ -26,9 +26,9 @@ pub struct GiveUp {
 }
 
 /// Returns the report.
-pub(super) fn run(command: &GiveUp, files: &dyn NodeFiles) -> Result<String, Failure> {
+pub(crate) fn run(command: &GiveUp, files: &dyn NodeFiles) -> Result<String, Failure> {
     let (dir, lost) = (DataDir::new(&command.data_dir), DataDir::new(&command.lost).absolute());
-    let _lock = super::lock(&dir)?;
+    let _lock = crate::lock(&dir)?;
     let (mut roster, is_of_cluster) = match files.survey(dir.root()).map_err(|error| usage(&error))? {
         Found::Formatted { roster, is_of_cluster } => (roster, is_of_cluster),
         Found::Unusable(why) => return Err(Failure::Failed(why)),

@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::Args;
-use coreline_cli::failure::Failure;
 use coreline_dataplane::error::{judge_storage};
 use coreline_dataplane::{random};
 use coreline_storage::StorageError;
@@ -16,13 +15,14 @@ use coreline_storage::io::{OfflineDisk, shared_memory};
 use coreline_storage::repair::{self, Keep, Outcome, Plan};
 use coreline_storage::verify::{self, Fate, Finding, Item, Severity, Visitor};
 use coreline_text::visible::{harmless, harmless_json};
+use coreline_view::failure::Failure;
 use coreline_view::meter::Meter;
 use coreline_wire::ids::TopicPartition;
 use futures_lite::future::block_on;
 use serde::Serialize;
 
-use super::salvage::Salvage;
-use super::{Found, Lines, NodeFiles, check_owner, partition_name};
+use crate::salvage::{Salvage};
+use crate::{Found, Lines, NodeFiles, check_owner, partition_name};
 
 /// Most findings that are listed; `log verify` has all.
 const FINDINGS_MAX: usize = 20;
@@ -66,11 +66,11 @@ struct Lost {
     file: String,
 }
 
-pub(super) fn run(args: &Repair, files: &dyn NodeFiles) -> Result<(), Failure> {
+pub(crate) fn run(args: &Repair, files: &dyn NodeFiles) -> Result<(), Failure> {
     let dirs = Vec::from_iter(args.dirs.iter().map(DataDir::new));
     let (mut locks, mut report) = (Vec::new(), Report::default());
     for dir in &dirs {
-        let shared = super::lock(dir)?;
+        let shared = crate::lock(dir)?;
         if ![dir.root().join("meta.a"), dir.root().join("meta.b"), dir.quorum()].iter().any(|part| part.exists()) {
             return Err(Failure::Usage(format!("{} is not a Coreline data directory", dir.root().display())));
         }
@@ -79,7 +79,7 @@ pub(super) fn run(args: &Repair, files: &dyn NodeFiles) -> Result<(), Failure> {
         } else {
             drop(shared);
             check_owner(dir.root())?;
-            locks.push(dir.lock().map_err(|error| super::usage(&error))?);
+            locks.push(dir.lock().map_err(|error| crate::usage(&error))?);
         }
     }
     for dir in dirs.iter().filter(|dir| repair::is_interrupted(dir)) {

@@ -4,30 +4,30 @@ use std::fmt::Display;
 use std::io::{self, Write};
 
 /// Lines of output.
-pub(super) struct Lines {
+pub(crate) struct Lines {
     out: Box<dyn Write>,
     failed: Option<io::Error>,
 }
 
 impl Lines {
-    pub(super) fn new(out: Box<dyn Write>) -> Lines {
+    pub(crate) fn new(out: Box<dyn Write>) -> Lines {
         Lines { out, failed: None }
     }
 
     /// Writes a line, unless an earlier write has failed.
-    pub(super) fn line(&mut self, line: &dyn Display) {
+    pub(crate) fn line(&mut self, line: &dyn Display) {
         if self.failed.is_none() {
             self.failed = writeln!(self.out, "{line}").err();
         }
     }
 
     /// Whether all writes have succeeded.
-    pub(super) fn is_open(&self) -> bool {
+    pub(crate) fn is_open(&self) -> bool {
         self.failed.is_none()
     }
 
     /// Flushes the output; returns the first error of any write.
-    pub(super) fn end(&mut self) -> io::Result<()> {
+    pub(crate) fn end(&mut self) -> io::Result<()> {
         match self.failed.take() {
             Some(error) => Err(error),
             None => self.out.flush(),

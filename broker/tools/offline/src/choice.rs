@@ -5,18 +5,18 @@ use coreline_storage::io::OfflineDisk;
 use coreline_wire::ids::{TopicId, TopicPartition};
 use futures_lite::future::block_on;
 
-use super::Found;
+use crate::Found;
 
 /// The selected partitions; by default all.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Choice {
+pub(crate) struct Choice {
     topic: Option<TopicId>,
     partition: Option<i32>,
 }
 
 impl Choice {
     /// Selects the existing topic of this name, or a deleted one that still has files. The error names valid choices.
-    pub(super) fn of(name: Option<&str>, partition: Option<i32>, dir: &DataDir, found: &Found) -> Result<Choice, String> {
+    pub(crate) fn of(name: Option<&str>, partition: Option<i32>, dir: &DataDir, found: &Found) -> Result<Choice, String> {
         let Some(name) = name else { return Ok(Choice::default()) };
         let root = dir.root().display();
         let on_disk = block_on(dir.list_partitions(&OfflineDisk)).unwrap_or_default();
@@ -41,12 +41,12 @@ impl Choice {
     }
 
     /// Whether all partitions are selected.
-    pub(super) fn is_everything(&self) -> bool {
+    pub(crate) fn is_everything(&self) -> bool {
         self.topic.is_none()
     }
 
     /// Whether a partition is selected.
-    pub(super) fn has(&self, tp: TopicPartition) -> bool {
+    pub(crate) fn has(&self, tp: TopicPartition) -> bool {
         self.topic.is_none_or(|topic| tp.topic == topic) && self.partition.is_none_or(|partition| tp.partition == partition)
     }
 }
