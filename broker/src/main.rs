@@ -7,10 +7,10 @@ use coreline_broker::start::cli::{self, Command, EXIT_USAGE};
 use coreline_broker::start::config_stored::MetadataLogs;
 use coreline_broker::start::stopped_node::StoppedNode;
 use coreline_broker::start::{bundle, clone, dev, logging, preflight, private_files, recover, shards};
-use coreline_dataplane::error::{Fatal};
-use coreline_dataplane::{sandbox, sys};
-use coreline_dataplane::security::{audit};
-use coreline_dataplane::sys::{Allocator};
+use coreline_dataplane::error::Fatal;
+use coreline_dataplane::sandbox;
+use coreline_dataplane::security::audit;
+use coreline_dataplane::sys::{self, Allocator};
 
 #[global_allocator]
 static ALLOCATOR: Allocator = Allocator;

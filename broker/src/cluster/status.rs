@@ -3,15 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use coreline_dataplane::metrics::topics::{TopicShare};
+use coreline_balancer::Status;
+use coreline_dataplane::metrics::topics::TopicShare;
 use coreline_dataplane::metrics::{Counter, Gauge, ShardMetrics};
-use coreline_dataplane::runtime::{clock};
+use coreline_dataplane::runtime::clock;
 use coreline_dataplane::shard::quorum::{QuorumMember, QuorumSource, QuorumView};
-use coreline_dataplane::shard::topic::losses::{Part};
-use coreline_dataplane::{time};
-use coreline_metadata::probation::{Effect};
+use coreline_dataplane::shard::topic::losses::Part;
+use coreline_dataplane::time;
+use coreline_metadata::probation::Effect;
 use coreline_metadata::{BrokerImage, MetadataImage};
-use coreline_balancer::{Status};
 use coreline_status::health::Facts;
 use coreline_status::health::links::Link;
 use coreline_storage::io::Disk;

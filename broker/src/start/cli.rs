@@ -9,10 +9,10 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
-use coreline_cli::{completions, ConfigCommand, ToolCommand, help, kafka_words};
-use coreline_cli::completions::{CompletionShell};
+use coreline_cli::completions::{self, CompletionShell};
+use coreline_cli::{ConfigCommand, ToolCommand, help, kafka_words};
 use coreline_metadata::config::{Config, ConfigError, Environment, print};
-use coreline_offline::{LogCommand};
+use coreline_offline::LogCommand;
 
 use crate::start::bundle::Bundle;
 use crate::start::clone::CloneCommand;

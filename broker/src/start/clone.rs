@@ -19,9 +19,8 @@ use futures_lite::future::block_on;
 
 use super::config_stored::{node_of, owner_of};
 use super::recover::exchange_log;
-use crate::cluster::join::register::{OLD_LOG};
-use super::stopped_node::{metadata};
-use super::stopped_node::metadata::{Found};
+use super::stopped_node::metadata::{self, Found};
+use crate::cluster::join::register::OLD_LOG;
 use crate::cluster::node_file::NodeFile;
 use crate::cluster::place_file::{self, Provenance};
 use crate::quorum::{offline, rename};

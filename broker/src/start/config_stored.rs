@@ -14,7 +14,7 @@ use coreline_dataplane::error::{Fatal, judge_storage};
 use coreline_metadata::config::shortening::{Shortening, is_protected};
 use coreline_metadata::config::{Config, agreement, keeping, registry};
 use coreline_metadata::{ConfigResource, ConfigResourceKind, MetadataImage, TopicImage};
-use coreline_offline::{check_owner};
+use coreline_offline::check_owner;
 use coreline_storage::StorageError;
 use coreline_storage::data_dir::{DataDir, DataDirLock};
 use coreline_storage::io::OfflineDisk;

@@ -25,7 +25,7 @@ const CRATE_TABLE: &[(&str, &[&str])] = &[
     ("status", &["wire", "text"]),
     ("balancer", &["wire", "text", "status"]),
     ("view", &["wire", "text", "auth", "registry", "client", "http", "tier", "status", "balancer", "schema"]),
-    ("transfer", &["wire", "text", "auth", "registry", "client", "http", "tier", "status", "view"]),
+    ("transfer", &["wire", "text", "auth", "registry", "client", "http", "tier", "status", "schema", "view"]),
     ("cli", &["wire", "text", "auth", "registry", "tuning", "client", "http", "tier", "status", "balancer", "transfer", "schema", "view"]),
     ("console", &["wire", "text", "auth", "registry", "client", "http", "tier", "status", "balancer", "schema", "view"]),
     (

@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use coreline_dataplane::runtime::{blocking, clock};
-use coreline_dataplane::{time};
-use coreline_metadata::{MetadataImage};
-use coreline_metadata::planted::{planted};
 use coreline_balancer::{self as balance, LoadReport};
+use coreline_dataplane::runtime::{blocking, clock};
+use coreline_dataplane::time;
+use coreline_metadata::MetadataImage;
+use coreline_metadata::planted::planted;
 use coreline_storage::io::Disk;
 use coreline_wire::ids::BrokerId;
 

@@ -5,16 +5,15 @@
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
+use coreline_balancer::{Ask, Balancer, Kind, LoadReport, Metadata, Mode, Orders, Round, Settings, Status, Step};
 use coreline_dataplane::metrics::{Counter, Gauge, ShardMetrics};
 use coreline_dataplane::runtime::{blocking, clock};
-use coreline_dataplane::security::{audit};
-use coreline_dataplane::security::audit::{Change};
-use coreline_dataplane::shard::{Shard};
-use coreline_dataplane::shard::node::{load};
-use coreline_dataplane::{time};
-use coreline_metadata::{MetadataImage};
+use coreline_dataplane::security::audit::{self, Change};
+use coreline_dataplane::shard::Shard;
+use coreline_dataplane::shard::node::load;
+use coreline_dataplane::time;
+use coreline_metadata::MetadataImage;
 use coreline_metadata::config::balance::{BalanceMode, BalanceSettings};
-use coreline_balancer::{Ask, Balancer, Kind, LoadReport, Metadata, Mode, Orders, Round, Settings, Status, Step};
 use coreline_storage::io::Disk;
 use coreline_wire::ids::BrokerId;
 

@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coreline_dataplane::partition::load::{PLACED_FOR};
-use coreline_dataplane::runtime::placement::{Layout};
-use coreline_metadata::image::{is_coordinator_topic};
-use coreline_metadata::moved_shards::{MovedShards};
-use coreline_metadata::placed::{Placed};
-use coreline_metadata::racks::{RackRules};
-use coreline_metadata::{BrokerImage, MetadataImage, PartitionImage, TopicImage};
 use coreline_balancer::{Assignment, Member, Metadata, Standing};
+use coreline_dataplane::partition::load::PLACED_FOR;
+use coreline_dataplane::runtime::placement::Layout;
+use coreline_metadata::image::is_coordinator_topic;
+use coreline_metadata::moved_shards::MovedShards;
+use coreline_metadata::placed::Placed;
+use coreline_metadata::racks::RackRules;
+use coreline_metadata::{BrokerImage, MetadataImage, PartitionImage, TopicImage};
 use coreline_wire::ids::BrokerId;
 use coreline_wire::{TopicId, TopicPartition};
 

@@ -4,10 +4,10 @@ use std::path::Path;
 
 use coreline_metadata::record::{MetadataRecord, decode_batch};
 use coreline_metadata::replay::replay_batch;
-use coreline_metadata::{ImagePosition, MetadataDelta, MetadataImage};
+use coreline_metadata::{ImagePosition, MetadataDelta};
 use coreline_storage::StorageError;
 use coreline_storage::data_dir::DataDir;
-use coreline_storage::io::OfflineDisk;
+use coreline_storage::io::{Disk, OfflineDisk};
 use coreline_storage::snapshot_file::SnapshotFile;
 use coreline_storage::verify::{Finding, Severity, damaged_copy};
 use coreline_wire::ids::TopicId;

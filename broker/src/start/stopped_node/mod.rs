@@ -25,7 +25,7 @@ use coreline_view::failure::Failure;
 use futures_lite::future::block_on;
 
 use self::readable::Readable;
-use crate::cluster::joining::OLD_LOG;
+use crate::cluster::join::register::OLD_LOG;
 use crate::cluster::node_file::NodeFile;
 use crate::cluster::place_file;
 use crate::quorum::offline;
@@ -66,7 +66,7 @@ impl NodeFiles for StoppedNode {
         block_on(look(&OfflineDisk, path, true))
     }
 
-    fn write_roster(&self, dir: &DataDir, mut roster: Roster) -> Result<(), Failure> {
+    fn write_roster(&self, dir: &DataDir, roster: Roster) -> Result<(), Failure> {
         let write = async |disk| {
             // Both copies, so that damage to one does not bring a directory back.
             for _ in 0..2 {

@@ -1,4 +1,4 @@
-//! Tests the test: each fault of `broker/cli/src/planted.rs` must make some seed fail, with the right complaint.
+//! Tests the test: each fault of `broker/tools/transfer/src/planted.rs` must make some seed fail, with the right complaint.
 
 use coreline_testkit::nodes::report;
 

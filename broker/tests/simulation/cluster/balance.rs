@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use coreline_dataplane::metrics::{Counter};
+use coreline_balancer::{Status, TAG};
+use coreline_dataplane::metrics::Counter;
 use coreline_dataplane::runtime::simulation::{Simulation, spawn_on};
 use coreline_metadata::{MetadataImage, PartitionImage};
-use coreline_balancer::{Status, TAG};
 use coreline_storage::io::sim::Rng;
 use coreline_wire::ErrorCode;
 use coreline_wire::ids::BrokerId;

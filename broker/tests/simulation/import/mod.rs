@@ -7,9 +7,9 @@ mod source;
 
 use std::time::Duration;
 
-use coreline_dataplane::runtime::{clock};
+use coreline_dataplane::runtime::clock;
 use coreline_dataplane::runtime::simulation::{Simulation, spawn_on};
-use coreline_metadata::feature::{CORELINE};
+use coreline_metadata::feature::CORELINE;
 use coreline_metadata::planted::bugs::{Bug, PLANTED};
 use coreline_storage::data_dir::DataDir;
 use coreline_transfer::shrink::{Fault, GroupOffsets, Offset, Shrink, Site};

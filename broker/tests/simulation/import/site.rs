@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use coreline_broker::start::simulated::{Main, SimulatedBroker};
-use coreline_dataplane::peer::memory::{MemoryNetwork};
-use coreline_dataplane::runtime::{clock, simulation};
-use coreline_dataplane::runtime::simulation::{spawn_on};
-use coreline_metadata::{MetadataImage};
-use coreline_metadata::config::{Config};
+use coreline_dataplane::peer::memory::MemoryNetwork;
+use coreline_dataplane::runtime::clock;
+use coreline_dataplane::runtime::simulation::{self, spawn_on};
+use coreline_metadata::MetadataImage;
+use coreline_metadata::config::Config;
 use coreline_storage::io::SimDisk;
 use coreline_storage::io::sim::{CrashMode, Rng};
 use coreline_transfer::shrink::{Fault, GroupOffsets, Offset, Plan, Site};

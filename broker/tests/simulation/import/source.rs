@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use coreline_dataplane::{time};
+use coreline_dataplane::time;
 use coreline_storage::io::sim::Rng;
 use coreline_transfer::shrink::{Fault, Site};
 use coreline_wire::record::batch::{patch_base_offset, patch_leader_epoch};

@@ -3,8 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use coreline_dataplane::error::{judge_storage};
-use coreline_dataplane::{time};
+use coreline_dataplane::time;
 use coreline_storage::data_dir::DataDir;
 use coreline_storage::disks::survey::Found;
 use coreline_view::failure::Failure;

@@ -30,8 +30,6 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
-use coreline_cli::{exit_code};
-use coreline_cli::failure::{Failure};
 use coreline_dataplane::error::{judge_storage, unknown_partition};
 use coreline_storage::StorageError;
 use coreline_storage::data_dir::{DataDir, DataDirLock};
@@ -44,7 +42,7 @@ use coreline_wire::record::{BatchHeader, TimestampType};
 use futures_lite::future::block_on;
 
 use choice::Choice;
-pub use findings::{Found};
+pub use findings::Found;
 use lines::Lines;
 pub use node_files::NodeFiles;
 pub use repair::home;

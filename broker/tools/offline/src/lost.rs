@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::{self, File};
-use std::io::{BufReader, BufWriter, Write};
+use std::io::{BufRead, BufReader, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -241,7 +241,8 @@ mod tests {
 
     fn printed(folder: &Path, topic: Option<&str>, uncommitted: bool) -> (String, Tally) {
         let mut out = Vec::new();
-        let tally = print(&Lost { paths: vec![folder.to_owned()], topic: topic.map(str::to_owned), uncommitted }, |_, _| {}, &mut out).unwrap();
+        let tally =
+            print(&Lost { paths: vec![folder.to_owned()], topic: topic.map(str::to_owned), uncommitted }, |_, _| {}, &mut out).unwrap();
         let rows = serde_json::Deserializer::from_slice(&out).into_iter::<serde_json::Value>();
         (rows.map(|row| row.unwrap()["value"].as_str().unwrap().to_owned()).collect(), tally)
     }

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::Args;
-use coreline_dataplane::error::{judge_storage};
-use coreline_dataplane::{random};
+use coreline_dataplane::error::judge_storage;
+use coreline_dataplane::random;
 use coreline_storage::StorageError;
 use coreline_storage::data_dir::{DataDir, JournalId};
 use coreline_storage::disks::roster::Roster;
@@ -21,7 +21,7 @@ use coreline_wire::ids::TopicPartition;
 use futures_lite::future::block_on;
 use serde::Serialize;
 
-use crate::salvage::{Salvage};
+use crate::salvage::Salvage;
 use crate::{Found, Lines, NodeFiles, check_owner, partition_name};
 
 /// Most findings that are listed; `log verify` has all.

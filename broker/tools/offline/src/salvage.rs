@@ -2,13 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use coreline_dataplane::error::{Fatal, judge_storage};
-use coreline_dataplane::{random};
-use coreline_metadata::record::{MetadataRecord};
-use coreline_metadata::replay::{replay_batch};
+use coreline_metadata::record::MetadataRecord;
+use coreline_metadata::replay::replay_batch;
 use coreline_metadata::{ConfigResourceKind, MetadataDelta, MetadataImage, PartitionImage};
-use coreline_storage::data_dir::{DataDir};
-use coreline_storage::io::{OfflineDisk};
+use coreline_storage::data_dir::DataDir;
+use coreline_storage::io::OfflineDisk;
 use coreline_storage::repair::Outcome;
 use coreline_view::failure::Failure;
 use coreline_wire::ids::{BrokerId, LeaderEpoch, ProducerId, TopicPartition};

@@ -10,7 +10,7 @@ use kafka_protocol::messages::CreateTopicsRequest;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use serde::{Deserialize, Serialize};
 
-use crate::{UNUSED_NAME, refusal, tiering};
+use crate::{UNUSED_NAME, tiering};
 
 /// They name brokers of the source.
 const OF_PLACEMENT: [&str; 2] = ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];

@@ -3,7 +3,6 @@
 use coreline_client::Cluster;
 use coreline_client::schemas::{Dump, references_first};
 use coreline_registry::{Code, Deleted, Listing, Mode};
-use coreline_text::figures::count;
 use coreline_text::order::IntoTree;
 use coreline_text::visible::harmless;
 use coreline_view::failure::Failure;

@@ -9,7 +9,6 @@
 //!   producer may be that of a later transaction, and would commit aborted records.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::hash::Hasher;
 use std::ops::Range;
 
 use coreline_wire::record::BatchHeader;

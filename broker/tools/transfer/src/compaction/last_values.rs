@@ -6,7 +6,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use coreline_text::figures::count;
 use coreline_wire::record::BatchHeader;
 
 use super::{Batch, align, fingerprint, with_records};

@@ -44,8 +44,11 @@ mod verify;
 use std::sync::Arc;
 use std::time::Duration;
 
+use coreline_client::{Cluster, Partition, Settings};
 use coreline_http::Registry;
 use coreline_text::figures::count;
+use coreline_text::visible::harmless;
+use coreline_view::failure::Failure;
 use coreline_view::interrupt;
 use coreline_wire::message::import::CLIENT_ID;
 
@@ -56,9 +59,6 @@ use self::survey::Clusters;
 pub use self::trouble::of_source;
 use self::trouble::{OnSide, Outcome};
 use crate::selection::Selection;
-use coreline_client::{Cluster, Partition, Settings};
-use coreline_text::visible::harmless;
-use coreline_view::failure::Failure;
 
 /// What a migration is asked for. `coreline migrate --help` explains each field under the same name.
 #[allow(missing_docs)]

@@ -4,8 +4,6 @@
 //! stays, and so does every rule of a topic, group or transactional id that the target serves already.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
-use std::ops::Bound;
 
 use coreline_text::order::IntoTree;
 use coreline_wire::acl::{Acl, Operation, PatternType, Permission, ResourceType, WILDCARD};

@@ -7,6 +7,7 @@ use coreline_registry::{Mode, Schema, SchemaId, Settings, SubjectVersion, Versio
 use coreline_text::order::IntoTree;
 use coreline_view::schema::contents::{Contents, Problem};
 
+/// What a copy changes in the target, and what stands in its way.
 #[derive(Debug, Default, PartialEq, Eq)]
 #[must_use]
 pub struct Plan {

@@ -15,6 +15,7 @@ use coreline_view::failure::Failure;
 use coreline_view::schema::contents::{self, Contents, Problem};
 use serde_json::Value;
 
+/// Replays the topic in which another registry stores its schemas.
 pub fn read(cluster: &mut Cluster, topic: &str) -> Result<Contents, Failure> {
     let metadata = cluster.retry(|cluster| cluster.metadata(Topics::Named(&[topic.to_owned()])))?;
     let count = metadata.topic(topic).map_or(0, |found| found.partitions.len() as i32);

@@ -17,7 +17,6 @@ use coreline_wire::TopicId;
 use super::plan::Log;
 use crate::compaction::fingerprint;
 use crate::planted::Fault;
-use crate::refusal;
 
 /// Most keys in the table, which then takes about 150 MB. More keys take further passes over the records.
 pub(super) const TABLE_KEYS_MAX: usize = 4_000_000;
