@@ -101,6 +101,11 @@ impl Fetcher {
         self.positions = positions;
     }
 
+    /// Changes what happens at an offset that is not in the log.
+    pub fn set_out_of_range(&mut self, out_of_range: OutOfRange) {
+        self.reading.out_of_range = out_of_range;
+    }
+
     /// Stops reading a partition.
     pub fn drop_partition(&mut self, partition: &Partition) {
         self.positions.remove(partition);

@@ -30,8 +30,10 @@ pub(crate) fn run(session: &mut Session, plan: &Plan, printer: &mut Printer) -> 
             return Err(Failure::Failed(format!("offset {offset} does not exist; the partition has {} to {}", range.start, range.end)));
         }
     }
-    // With several partitions, one without that offset is read from its first offset.
-    let out_of_range = if bounds.len() == 1 { OutOfRange::Fail } else { OutOfRange::Earliest };
+    // With several partitions, one without that offset is read from its first offset. Retention may also have moved a start or a time
+    // since it was looked up.
+    let is_exact = bounds.len() == 1 && matches!(plan.range.from, Point::Offset(_));
+    let out_of_range = if is_exact { OutOfRange::Fail } else { OutOfRange::Earliest };
     let mut fetcher = Fetcher::new(Reading { committed: plan.committed, wait: plan.wait, out_of_range });
     let ends = |p: &Partition| to.as_ref().and_then(|to| to.get(p)).copied().unwrap_or(i64::MAX);
     let positions: BTreeMap<Partition, i64> = from.into_iter().filter(|(p, offset)| *offset < ends(p)).into_tree();
@@ -74,6 +76,10 @@ pub(crate) fn run(session: &mut Session, plan: &Plan, printer: &mut Printer) -> 
         }
         if printer.count > seen {
             (seen, last) = (printer.count, Instant::now());
+            // From here on, a jump would leave a gap in what is printed.
+            if bounds.len() == 1 {
+                fetcher.set_out_of_range(OutOfRange::Fail);
+            }
         } else if plan.idle.is_some_and(|idle| last.elapsed() >= idle) {
             return Ok(End::Reached);
         }
