@@ -18,6 +18,9 @@ const HOLDS_FOR_US: u64 = 60_000_000;
 ///
 /// Diverges: Kafka 4.5 refuses it for good (KAFKA-15591). That ends a librdkafka producer whose topic is deleted and made again.
 const NEW_LOG_HOLDS_FOR_US: u64 = 2_000_000;
+/// A producer sends its batches again in their order. If it insists on a later one for this long, the earlier one will not come: another
+/// topic with this name has stored it.
+const INSISTS_FOR_US: u64 = 2_000_000;
 /// Most entries of each of the two generations. When the newer one is full, the older one is forgotten early.
 const GENERATION_MAX: usize = 32 * 1024;
 
@@ -74,6 +77,22 @@ struct Refusal {
     at_us: u64,
     /// When a log without records first refused this producer.
     new_log_since_us: Option<u64>,
+    /// The lowest sequence that it has lately held back, and since when.
+    held: Option<(i32, u64)>,
+}
+
+impl Refusal {
+    fn holds_back(&mut self, sequence: i32, arrived_us: u64, now_us: u64) -> bool {
+        if self.lowest_sequence >= sequence || arrived_us >= self.at_us + HOLDS_FOR_US {
+            return false;
+        }
+        match self.held {
+            Some((held, since_us)) if held == sequence => return arrived_us < since_us + INSISTS_FOR_US,
+            Some((held, since_us)) if held < sequence && now_us < since_us + 2 * INSISTS_FOR_US => {}
+            _ => self.held = Some((sequence, now_us)),
+        }
+        true
+    }
 }
 
 /// The recent refusals of a node.
@@ -121,8 +140,8 @@ impl RefusedBatches {
         let Some((producer, sequence)) = batch.identity.parts() else { return false };
         let keys = batch.topic.map(|topic| Key { producer, topic, partition: batch.partition });
         let mut generations = self.generations();
-        let is_earlier = |refusal: Refusal| refusal.lowest_sequence < sequence && batch.arrived_us < refusal.at_us + HOLDS_FOR_US;
-        if keys.iter().any(|key| generations.get(key).is_some_and(is_earlier)) {
+        let holds = keys.map(|key| generations.get(&key).is_some_and(|refusal| refusal.holds_back(sequence, batch.arrived_us, now_us)));
+        if holds.contains(&true) {
             return true;
         }
         if !batch.is_log_new || sequence == 0 {
@@ -149,7 +168,10 @@ impl RefusedBatches {
         let known = generations.remove(&key).filter(|known| now_us < known.at_us + HOLDS_FOR_US);
         let refusal = match known {
             Some(known) if known.lowest_sequence < sequence => known,
-            _ => Refusal { lowest_sequence: sequence, at_us: now_us, new_log_since_us: known.and_then(|known| known.new_log_since_us) },
+            _ => {
+                let new_log_since_us = known.and_then(|known| known.new_log_since_us);
+                Refusal { lowest_sequence: sequence, at_us: now_us, new_log_since_us, held: None }
+            }
         };
         if generations.newer.len() >= GENERATION_MAX || now_us >= generations.newer_since_us + HOLDS_FOR_US {
             generations.older = std::mem::take(&mut generations.newer);
@@ -164,8 +186,8 @@ impl RefusedBatches {
 }
 
 impl Generations {
-    fn get(&self, key: &Key) -> Option<Refusal> {
-        self.newer.get(key).or_else(|| self.older.get(key)).copied()
+    fn get(&mut self, key: &Key) -> Option<&mut Refusal> {
+        self.newer.get_mut(key).or_else(|| self.older.get_mut(key))
     }
 
     fn remove(&mut self, key: &Key) -> Option<Refusal> {
@@ -220,6 +242,20 @@ mod tests {
         refused.note(identity(1, 0, 0), BY_ID, 3, 100);
         assert!(refused.holds_back(&batch(identity(1, 0, 1), 200), 2 * HOLDS_FOR_US));
         assert!(!refused.holds_back(&batch(identity(1, 0, 1), 100 + HOLDS_FOR_US), 2 * HOLDS_FOR_US));
+    }
+
+    #[test]
+    fn a_later_batch_goes_in_once_its_producer_has_stopped_sending_the_earlier_one() {
+        let refused = RefusedBatches::default();
+        let refuse = |turn| refused.note(identity(1, 0, 5), Topic::named(b"orders"), 3, turn * INSISTS_FOR_US);
+        let holds = |sequence, turn| refused.holds_back(&batch(identity(1, 0, sequence), turn * INSISTS_FOR_US), turn * INSISTS_FOR_US);
+        for turn in 0..3 {
+            refuse(turn);
+            assert!(holds(6, turn) && holds(7, turn), "the earlier batch still comes");
+        }
+        assert!(holds(7, 3) && !holds(6, 3));
+        assert!(holds(9, 10), "a quota may have delayed it");
+        assert!(!holds(9, 11));
     }
 
     #[test]
