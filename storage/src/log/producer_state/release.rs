@@ -15,7 +15,8 @@ impl ProducerTable {
         let is_next = |last: &BatchMark| super::sequence_after(last.last_sequence, 1) == batch.first_sequence;
         let goes_on = producer.marks.iter().any(is_repeated) || producer.marks.back().is_some_and(is_next);
         let may_change = if batch.epoch == producer.epoch { !goes_on } else { batch.epoch > producer.epoch && !is_open };
-        if may_change && producer.marks.back().map(|mark| mark.last_offset).or(producer.last_marker()) < Some(below) {
+        // A later marker proves nothing: it may end a transaction whose records are all in the other topic.
+        if may_change && producer.marks.back().is_none_or(|mark| mark.last_offset < below) {
             producer.marks.clear();
             producer.epoch = batch.epoch;
             producer.markers.iter_mut().for_each(|markers| markers.starts_over = false);
