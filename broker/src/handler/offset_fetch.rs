@@ -33,6 +33,7 @@ use kafka_protocol::messages::offset_fetch_response::{
 use kafka_protocol::messages::{GroupId, OffsetFetchRequest, OffsetFetchResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
 
+use super::api_versions::uses_librdkafka;
 use super::codec;
 
 /// First version with several groups.
@@ -101,13 +102,6 @@ fn is_named_as_coordinator(shard: &Shard, group_id: &str) -> bool {
     let Some(topic) = image.topic_by_name(GROUP_OFFSETS_TOPIC) else { return false };
     let partition = topic.partition(partition_of(group_id, topic.partitions.len() as i32));
     partition.is_some_and(|partition| partition.leader == shard.node_id())
-}
-
-fn uses_librdkafka(ctx: &RequestContext) -> bool {
-    let software = ctx.connection.client_software.borrow();
-    let Some((name, version)) = software.as_ref() else { return false };
-    // Confluent's bindings give their own names. Others may name the library only in their version.
-    name == "librdkafka" || name.starts_with("confluent-kafka-") || version.contains("rdkafka")
 }
 
 async fn handle_by_id(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {

@@ -23,8 +23,9 @@ use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartiti
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{
-    BrokerId, CreateTopicsRequest, DeleteTopicsRequest, FetchRequest, FindCoordinatorRequest, GroupId, ListOffsetsRequest, MetadataRequest,
-    OffsetCommitRequest, OffsetFetchRequest, ProduceRequest, TopicName,
+    ApiVersionsRequest, BrokerId, CreateTopicsRequest, DeleteTopicsRequest, EndTxnRequest, FetchRequest, FindCoordinatorRequest, GroupId,
+    InitProducerIdRequest, ListOffsetsRequest, MetadataRequest, OffsetCommitRequest, OffsetFetchRequest, ProduceRequest, TopicName,
+    TransactionalId,
 };
 use kafka_protocol::protocol::{Encodable, StrBytes};
 use uuid::Uuid;
@@ -421,5 +422,27 @@ fn a_session_at_the_end_of_its_logs_misses_nothing() {
         assert_eq!(fetch(at_end(), &mut || {}), [(partition, 0, 11, false)]);
     }
     assert_eq!(fetch(from(PARTITIONS, 0).with_max_wait_ms(1), &mut || {}), [(PARTITIONS, 0, 0, false)], "a new partition");
+    broker.stop();
+}
+
+#[test]
+fn only_librdkafka_may_abort_a_transaction_that_has_not_begun() {
+    const INVALID_TXN_STATE: i16 = 48;
+    let data = dir();
+    let broker = Broker::start(CORELINE, data.path(), &["--shards", "1"]);
+    for (software, expected) in [("librdkafka", [0, INVALID_TXN_STATE]), ("apache-kafka-java", [INVALID_TXN_STATE; 2])] {
+        let (mut stream, id) = (broker.connect(), TransactionalId(software.into()));
+        let hello = ApiVersionsRequest::default().with_client_software_name(software.into()).with_client_software_version("2.15.0".into());
+        ask(&mut stream, 3, &hello);
+        let init = InitProducerIdRequest::default().with_transactional_id(Some(id.clone())).with_transaction_timeout_ms(60_000);
+        let producer = testkit::waiting::wait_for("a producer id", || {
+            ask(&mut stream, 1, &FindCoordinatorRequest::default().with_key(software.into()).with_key_type(1));
+            let answer = ask(&mut stream, 1, &init);
+            if answer.error_code == 0 { Ok(answer) } else { Err(format!("{answer:?}")) }
+        });
+        let end = EndTxnRequest::default().with_transactional_id(id).with_producer_id(producer.producer_id);
+        let end = end.with_producer_epoch(producer.producer_epoch);
+        assert_eq!([false, true].map(|committed| ask(&mut stream, 1, &end.clone().with_committed(committed)).error_code), expected);
+    }
     broker.stop();
 }
