@@ -312,8 +312,19 @@ impl Trial {
         self.cluster.wait_until_whole();
     }
 
+    /// Markers follow their commit, and those of a deleted topic follow its return. So this waits for each acknowledged record.
     fn records(&self, topic: &str) -> Vec<Stored> {
-        let line = format!(r"consume {topic} -e -X isolation.level=read_committed -f %p,%o,%v\n");
+        let mut awaited = self.read(topic, "read_uncommitted");
+        awaited.retain(|record| self.programs.ledger().acknowledged.contains(&record.value));
+        wait_for("the markers of all acknowledged records", || {
+            let records = self.read(topic, "read_committed");
+            awaited.retain(|awaited| !records.contains(awaited));
+            if awaited.is_empty() { Ok(records) } else { Err(format!("{topic}: {awaited:?}")) }
+        })
+    }
+
+    fn read(&self, topic: &str, isolation: &str) -> Vec<Stored> {
+        let line = format!(r"consume {topic} -e -X isolation.level={isolation} -f %p,%o,%v\n");
         let record = |line: &str| {
             let fields = Vec::from_iter(line.split(','));
             Stored { partition: fields[0].parse().unwrap(), offset: fields[1].parse().unwrap(), value: fields[2].to_owned() }

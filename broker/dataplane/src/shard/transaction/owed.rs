@@ -60,6 +60,10 @@ pub(super) async fn to_former_owners(
         }
         let is_kept = |index: i32| image.past(topic.id).is_some_and(|past| past.owed_to(marker.producer.id, index).is_some());
         let new = Vec::from_iter(names.iter().map(|named| named.1).filter(|index| topic.partition(*index).is_some() && !is_kept(*index)));
+        // A leader that has not heard of the deletion would take the producer's next records into this transaction, unless its epoch rises.
+        if !new.is_empty() && !marker.raises_epoch && began_before(deleted_in, 0) {
+            write(shard, topic, marker, names.clone()).await;
+        }
         if !new.is_empty() && !deletion::submit(shard, DeletionRequest::Owe(topic.id, marker, new)).await {
             held.extend(names.into_iter().map(|named| (named, ErrorCode::NotController)));
         }
