@@ -133,7 +133,10 @@ fn harm_to_racks(state: &State, id: i32, min_racks: &BTreeMap<String, String>) -
     if !needs_it.is_empty() {
         let next = "add a replica there with `coreline topic replicas`, or lower that setting";
         return Some((
-            format!("it is the only replica in its rack of {}, and min.insync.racks needs that; {next}", some_of(&needs_it)),
+            format!(
+                "it is the only replica in its rack of {}, and min.insync.racks needs that, so it stays in the ISR; {next}",
+                some_of(&needs_it)
+            ),
             false,
         ));
     }

@@ -42,7 +42,12 @@ impl<D: Disk> Node<D> {
             let _under_way = under_way;
             let Some(member) = node.member() else { return };
             match ruling {
-                Some(ruling) if must_go => _ = clock::within(OWN_VERDICT_WITHIN, rule(&member, ruling)).await,
+                Some(ruling) if must_go => {
+                    let reason = ruling.verdict.as_ref().map(|verdict| verdict.reason.clone()).filter(|_| ruling.id == own);
+                    if let (None, Some(reason)) = (clock::within(OWN_VERDICT_WITHIN, rule(&member, ruling)).await, reason) {
+                        tracing::warn!("node {own} puts itself on probation, because {reason}; the quorum has not stored that yet");
+                    }
+                }
                 Some(ruling) => rule(&member, ruling).await,
                 None => {}
             }
