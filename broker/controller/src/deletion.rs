@@ -67,11 +67,11 @@ pub struct Ending {
 pub(super) fn decide(image: &MetadataImage, request: &DeletionRequest) -> Decision<ControllerResponse> {
     let outcome = match request {
         DeletionRequest::Delete { topics, at_once, now_ms } => {
-            let remove = |topic: &TopicImage| match at_once.contains(&topic.id) {
-                true => vec![MetadataRecord::RemoveTopic { id: topic.id.0 }],
+            let records = |topic: &TopicImage| match at_once.contains(&topic.id) {
+                true => remove(image, topic),
                 false => delete(image, topic, *now_ms),
             };
-            let mut decision = topic::delete_topics_by(image, topics, remove);
+            let mut decision = topic::delete_topics_by(image, topics, records);
             decision.records.extend(disks::forget_names(image, &decision.records));
             return decision.map(ControllerResponse::DeleteTopics);
         }
@@ -111,12 +111,27 @@ fn stored(image: &MetadataImage, record: DeletionRecord) -> Vec<MetadataRecord> 
     if image.has_inert_deletions() { vec![MetadataRecord::Deletion(record)] } else { legacy::records(image, &record).unwrap_or_default() }
 }
 
-/// The leader epoch with which a topic takes a name: above those of the topics that clients may still know by it.
+/// The leader epoch with which a partition begins under a name: above those of the topics that have lost the name.
 ///
 /// librdkafka ignores a leader with a lower epoch than it has seen under the name, and would send to the old one for ever.
 pub(super) fn first_epoch(image: &MetadataImage, name: &str) -> LeaderEpoch {
-    let holders = image.deletions_of(name).iter().filter_map(|note| image.topic(note.id)).chain(image.topic_by_name(name));
-    holders.flat_map(|topic| &topic.partitions).map(|partition| partition.leader_epoch.next()).max().unwrap_or(LeaderEpoch::ZERO)
+    let kept = image.deletions_of(name).iter().filter_map(|note| image.kept(name, note)).map(|topic| last_epoch(topic));
+    kept.chain(image.retired_epoch(name)).max().map_or(LeaderEpoch::ZERO, LeaderEpoch::next)
+}
+
+fn last_epoch(topic: &TopicImage) -> LeaderEpoch {
+    topic.partitions.iter().map(|partition| partition.leader_epoch).fold(LeaderEpoch::ZERO, Ord::max)
+}
+
+/// What `first_epoch` needs to know of a topic that loses its name. No epoch is below 0, so that one needs no record.
+fn retire(image: &MetadataImage, topic: &TopicImage) -> Vec<MetadataRecord> {
+    let epoch = Some(last_epoch(topic)).filter(|epoch| *epoch > LeaderEpoch::ZERO);
+    epoch.map_or_else(Vec::new, |epoch| stored(image, DeletionRecord::Retire(topic.name.to_string(), epoch)))
+}
+
+/// The records that delete a topic without keeping it.
+fn remove(image: &MetadataImage, topic: &TopicImage) -> Vec<MetadataRecord> {
+    [vec![MetadataRecord::RemoveTopic { id: topic.id.0 }], retire(image, topic)].concat()
 }
 
 /// The records that remove a deleted topic for good.
@@ -130,7 +145,8 @@ fn delete(image: &MetadataImage, topic: &TopicImage, now_ms: i64) -> Vec<Metadat
     if image.closure(topic.id).is_some() || check_feature(image).is_err() {
         return vec![MetadataRecord::RemoveTopic { id: topic.id.0 }];
     }
-    stored(image, DeletionRecord::Delete { id: topic.id, position: image.position.index, deleted_at_ms: now_ms })
+    let deletion = DeletionRecord::Delete { id: topic.id, position: image.position.index, deleted_at_ms: now_ms };
+    [stored(image, deletion), retire(image, topic)].concat()
 }
 
 /// With `replace_at_ms`, a topic that has the name is deleted at that time.
@@ -153,7 +169,7 @@ fn undelete(image: &MetadataImage, id: TopicId, name: &str, replace_at_ms: Optio
     let mut after = image.clone();
     replay_batch(&mut after, &mut MetadataDelta::default(), &records);
     topic::check_name(&after, name, &topic::Taken::default())?;
-    let leader_epoch = topic.partitions.iter().map(|partition| partition.leader_epoch.next()).fold(first_epoch(image, name), Ord::max);
+    let leader_epoch = last_epoch(topic).next().max(first_epoch(&after, name));
     let back = stored(image, DeletionRecord::Return { id, name: name.to_owned(), position: image.position.index, leader_epoch });
     replay_batch(&mut after, &mut MetadataDelta::default(), &back);
     let (nodes, deleted_in) = (Nodes::of(&after), image.note_of(topic).map_or(0, |note| note.deleted_in));

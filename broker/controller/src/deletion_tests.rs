@@ -82,6 +82,10 @@ fn the_leader_epochs_under_a_name_only_rise() {
     world.delete("t").expect("deleted");
     assert_eq!(world.undelete(old, "t", false), Ok(()));
     assert_eq!(epoch(&world, "t"), 2);
+    world.delete("t").expect("deleted");
+    assert_eq!(world.ask(DeletionRequest::End(world.endings())), Ok(()));
+    world.create(NewTopic::with_defaults("t")).expect("created");
+    assert_eq!((world.image.deletions().count(), epoch(&world, "t")), (0, 3));
 }
 
 #[test]
@@ -208,7 +212,8 @@ fn a_name_has_had_another_holder_also_if_that_is_gone_for_good() {
     world.create(NewTopic::with_defaults("t")).expect("created");
     let new = world.delete("t").expect("deleted");
     world.ask(DeletionRequest::Purge(vec![new])).expect("purged");
-    assert!(had_other(&world, "t") && !had_other(&world, "u"));
+    assert!(had_other(&world, "t"));
+    assert!(had_other(&world, "u"), "nothing is noted of those that had another name");
 }
 
 #[test]

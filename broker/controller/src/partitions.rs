@@ -6,7 +6,7 @@ use coreline_metadata::racks::RackRules;
 use coreline_metadata::record::MetadataRecord;
 use coreline_metadata::{MetadataImage, TopicImage};
 use coreline_wire::error_code::ErrorCode;
-use coreline_wire::ids::{BrokerId, LeaderEpoch};
+use coreline_wire::ids::BrokerId;
 
 use super::decision::{ControllerLimits, Decision};
 use super::placement::{self, Replicas};
@@ -76,11 +76,8 @@ pub(super) fn grow(
         Some(assignments) => placement::obey_racks(image, &racks, has as i32, assigned(image, topic, added, assignments)?)?,
         None => placement::spread(image, nodes, topic.id, added, replication_factor(topic), &racks)?,
     };
-    Ok(placed
-        .into_iter()
-        .enumerate()
-        .map(|(index, replicas)| replicas.into_record(topic.id, (has + index) as i32, LeaderEpoch::ZERO))
-        .collect())
+    let epoch = super::deletion::first_epoch(image, &topic.name);
+    Ok(placed.into_iter().enumerate().map(|(index, replicas)| replicas.into_record(topic.id, (has + index) as i32, epoch)).collect())
 }
 
 fn assigned(image: &MetadataImage, topic: &TopicImage, added: usize, assignments: &[Vec<BrokerId>]) -> Result<Vec<Replicas>, ApiError> {

@@ -7,7 +7,7 @@
 pub mod legacy;
 mod record;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use coreline_wire::ids::{LeaderEpoch, PartitionIndex, ProducerId, TopicId, TopicPartition};
@@ -61,6 +61,8 @@ pub(crate) struct Deletions {
     /// By the name that their topics had, in the order of their positions.
     notes: Arc<SharedMap<Arc<str>, Arc<Vec<Note>>>>,
     pasts: Arc<BTreeMap<TopicId, Arc<Past>>>,
+    /// The last leader epoch under each name that a topic has lost, the latest loss last.
+    retired: Arc<VecDeque<(Arc<str>, LeaderEpoch)>>,
     /// The metadata log has had a [`DeletionRecord`].
     has_records: bool,
 }
@@ -70,14 +72,16 @@ pub(crate) struct Deletions {
 pub struct StoredDeletions {
     notes: Vec<(String, Vec<Note>)>,
     pasts: Vec<(TopicId, Past)>,
+    retired: VecDeque<(Arc<str>, LeaderEpoch)>,
 }
 
 impl StoredDeletions {
     /// `None` while the form of `legacy.rs` is in use.
     pub fn of(image: &MetadataImage) -> Option<StoredDeletions> {
-        let Deletions { notes, pasts, .. } = Some(&image.deletions).filter(|all| all.has_records)?;
+        let Deletions { notes, pasts, retired, .. } = Some(&image.deletions).filter(|all| all.has_records)?;
         let notes = BTreeMap::from_iter(notes.iter()).into_iter().map(|(name, notes)| (name.to_string(), notes.to_vec())).collect();
-        Some(StoredDeletions { notes, pasts: pasts.iter().map(|(id, past)| (*id, Past::clone(past))).collect() })
+        let pasts = pasts.iter().map(|(id, past)| (*id, Past::clone(past))).collect();
+        Some(StoredDeletions { notes, pasts, retired: VecDeque::clone(retired) })
     }
 
     /// Fills an image that is read from a snapshot.
@@ -87,7 +91,7 @@ impl StoredDeletions {
             Arc::make_mut(&mut all.notes).insert(Arc::from(name.as_str()), Arc::new(notes.clone()));
         }
         all.pasts = Arc::new(self.pasts.iter().map(|(id, past)| (*id, Arc::new(past.clone()))).collect());
-        all.has_records = true;
+        (all.retired, all.has_records) = (Arc::new(self.retired.clone()), true);
     }
 }
 
@@ -190,7 +194,14 @@ impl MetadataImage {
         let notes = self.deletions_of(name);
         let own = notes.iter().rfind(|note| note.id == topic.id);
         let is_later = |note: &Note| note.id != topic.id && own.is_none_or(|own| note.deleted_in > own.deleted_in);
-        self.topic_id(name).is_some() || own.is_some_and(|own| own.has_successor) || notes.iter().any(is_later)
+        // Only its own note tells who has had the name since. Other topics may have gone without a trace.
+        let is_unknown = own.is_none() && self.has_inert_deletions();
+        is_unknown || self.topic_id(name).is_some() || own.is_some_and(|own| own.has_successor) || notes.iter().any(is_later)
+    }
+
+    /// The last leader epoch that a deleted topic had under this name, if that was above 0 and is still remembered.
+    pub fn retired_epoch(&self, name: &str) -> Option<LeaderEpoch> {
+        self.deletions.retired.iter().rfind(|(retired, _)| **retired == *name).map(|(_, epoch)| *epoch)
     }
 
     /// What a topic keeps of its deletions.

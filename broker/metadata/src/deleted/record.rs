@@ -9,6 +9,9 @@ use super::{Note, Past, former_name, hidden_name};
 use crate::claim::Marker;
 use crate::{ConfigResource, MetadataDelta, MetadataImage, topic_name};
 
+/// Most names whose last leader epoch is remembered. Beyond it the oldest are forgotten.
+const RETIRED_MAX: usize = 4096;
+
 /// A change of a deleted topic. Variants are only added at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DeletionRecord {
@@ -38,6 +41,8 @@ pub enum DeletionRecord {
     Owe(TopicId, Marker, Vec<PartitionIndex>),
     /// These partitions have the marker that was owed to this producer.
     Deliver(TopicId, ProducerId, Vec<PartitionIndex>),
+    /// A topic loses this name in this leader epoch. That outlasts the topic, because clients remember it.
+    Retire(String, LeaderEpoch),
 }
 
 pub(crate) fn replay(image: &mut MetadataImage, delta: &mut MetadataDelta, record: &DeletionRecord) {
@@ -48,6 +53,12 @@ pub(crate) fn replay(image: &mut MetadataImage, delta: &mut MetadataDelta, recor
         }
         DeletionRecord::Return { id, ref name, position, leader_epoch } => bring_back(image, delta, id, name, (position, leader_epoch)),
         DeletionRecord::Forget(id, ref name) => return set_note(image, name, id, None),
+        DeletionRecord::Retire(ref name, epoch) => {
+            let retired = Arc::make_mut(&mut image.deletions.retired);
+            retired.retain(|(other, _)| **other != **name);
+            retired.drain(..(retired.len() + 1).saturating_sub(RETIRED_MAX));
+            return retired.push_back((Arc::from(name.as_str()), epoch));
+        }
         DeletionRecord::Owe(id, marker, ref partitions) => {
             change_past(image, delta, id, |past| past.owed.push((marker, partitions.clone())))
         }
