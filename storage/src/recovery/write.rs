@@ -40,7 +40,11 @@ pub(crate) async fn put_back_all<D: Disk>(
 ) -> Result<(), StorageError> {
     let mut work = Vec::new();
     for (tp, redo) in redos.iter_mut() {
-        if let Some(why) = redo.stopped() {
+        // No table and no folder is left of a removed log, but a journal has its last batches, and the metadata may not be current yet.
+        let is_unknown = redo.stopped().is_some() && redo.is_empty() && !merged.contains_key(tp);
+        if is_unknown && disk.list_dir(&dir.partition(*tp)).await.is_err_and(|error| error.is_not_found()) {
+            tracing::info!(partition = %tp, "the journal has the last records of a log that was removed");
+        } else if let Some(why) = redo.stopped() {
             tracing::error!(partition = %tp, why, "recovery skipped the rest of the journal for this partition");
             report.notes.push(format!("{tp}: recovery skipped the rest of the journal from {why}"));
         }
