@@ -50,7 +50,7 @@ fn show_left(ms: i64) -> String {
 }
 
 /// The oldest first.
-fn kept(cluster: &mut Cluster) -> Result<Vec<KeptTopic>, ClientError> {
+pub(crate) fn kept(cluster: &mut Cluster) -> Result<Vec<KeptTopic>, ClientError> {
     if cluster.can_undelete()? { cluster.deleted_topics(&Request::List) } else { Ok(Vec::new()) }
 }
 
