@@ -21,6 +21,7 @@ from confluent_kafka import (
 BOOTSTRAP, TOPIC, RESET = sys.argv[1:]
 POLL_S = 0.2
 wanted: set[str] = set()
+careful: set[str] = set()
 numbers = itertools.count()
 
 
@@ -102,6 +103,8 @@ class Client:
                 commits = False
                 time.sleep(0.15)
             if not commits:
+                while self.name in careful and producer.flush(1):
+                    pass
                 self.patiently(producer.abort_transaction)
             for value in values:
                 self.say(f"{'acknowledged' if commits else 'aborted'} {value}")
@@ -157,6 +160,8 @@ def main() -> None:
         if order == "start":
             wanted.add(name)
             threading.Thread(target=Client(name).run).start()
+        elif order == "careful":
+            careful.symmetric_difference_update([name])
         else:
             wanted.discard(name)
     os._exit(0)

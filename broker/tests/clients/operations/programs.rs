@@ -1,7 +1,8 @@
 //! `Programs`: the two processes with the stock clients, each of which runs five applications in threads.
 //!
 //! A program takes `BOOTSTRAP TOPIC AUTO_OFFSET_RESET`, and reads the lines `start NAME` and `stop NAME`. A name is `LIBRARY-ROLE`, and
-//! also the client id, the group and the transactional id. Each line of its output is a name and an event:
+//! also the client id, the group and the transactional id. For librdkafka, `careful NAME` turns a flush before each abort on or off.
+//! Each line of its output is a name and an event:
 //!
 //! | event | of |
 //! |---|---|

@@ -300,8 +300,14 @@ impl Trial {
         self.cycle(|cluster, node| _ = cluster.stop(node));
     }
 
+    /// If librdkafka aborts a batch that was stored and never answered, it uses its sequences again and ends at the refusal. No broker
+    /// can tell the next batch from a late copy, so across a kill that application waits for its answers before it aborts.
     fn kill(&mut self) {
+        self.programs.order("careful", "librdkafka-transactional");
+        self.await_progress();
         self.cycle(|cluster, node| cluster.kill(&[node]));
+        self.await_progress();
+        self.programs.order("careful", "librdkafka-transactional");
     }
 
     fn cycle(&mut self, end: fn(&mut Cluster, usize)) {
