@@ -156,7 +156,7 @@ impl<D: Disk> Core<D> {
         if let Some(name) = opened.image.tiers.topics.keys().find_map(|id| opened.image.topic_name(*id)).filter(|_| process.tier.is_none())
         {
             let mut settings = "set remote.log.storage.system.enable and remote.log.storage.url".to_owned();
-            if crate::metadata::deleted::is_hidden_name(name) {
+            if coreline_metadata::deleted::is_hidden_name(name) {
                 settings += ", until `coreline topic delete --purge --deleted` has removed the topic from there";
             }
             return Err(Fatal::new(format!("topic '{name}' has records in tiered storage, and this node has no store: {settings}")));
