@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::io;
 
 use coreline_client::topic_name;
-use coreline_status::health::{ASK_SPARED, Spared, TAG};
+use coreline_health::health::{ASK_SPARED, Spared, TAG};
 use coreline_text::visible::harmless;
 use coreline_wire::ApiKey;
 use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};

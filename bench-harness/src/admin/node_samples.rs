@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use coreline_status::latency::samples::Question;
-use coreline_status::latency::{Missing, NodeSamples, Scope, Window};
+use coreline_health::latency::samples::Question;
+use coreline_health::latency::{Missing, NodeSamples, Scope, Window};
 
 use crate::admin::Admin;
 use crate::admin::samples::{Described, NOW};

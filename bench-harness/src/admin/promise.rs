@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use coreline_client::topic_name;
-use coreline_status::latency::{NodeSamples, Scope};
+use coreline_health::latency::{NodeSamples, Scope};
 use coreline_text::visible::harmless;
 use coreline_wire::{ApiKey, ErrorCode, TopicId};
 use kafka_protocol::messages::create_partitions_request::{CreatePartitionsAssignment, CreatePartitionsTopic};

@@ -4,8 +4,8 @@ use std::io;
 use std::path::PathBuf;
 
 use coreline_client::topic_name;
-use coreline_status::latency::samples::{Question, TAG};
-use coreline_status::latency::{NodeSamples, Scope, Window};
+use coreline_health::latency::samples::{Question, TAG};
+use coreline_health::latency::{NodeSamples, Scope, Window};
 use coreline_wire::ApiKey;
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use kafka_protocol::messages::{DescribeClusterRequest, DescribeLogDirsRequest};

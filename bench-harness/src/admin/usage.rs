@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 
 use coreline_client::topic_name;
-use coreline_status::activity::{NodeActivity, Subject, TAG};
+use coreline_health::activity::{NodeActivity, Subject, TAG};
 use coreline_wire::{ApiKey, ErrorCode};
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;

@@ -2,8 +2,8 @@
 //!
 //! A cause needs evidence. Time that neither the nodes nor the client show is not explained.
 
-use coreline_status::latency::samples::StandstillCause;
-use coreline_status::latency::{Api, BOUNDS_US, Cause, Report, Samples, StandstillRow, Verdict, analyze, older_nodes, show_share};
+use coreline_health::latency::samples::StandstillCause;
+use coreline_health::latency::{Api, BOUNDS_US, Cause, Report, Samples, StandstillRow, Verdict, analyze, older_nodes, show_share};
 use coreline_text::visible::harmless;
 
 use super::nodes::{self, Slow, named};

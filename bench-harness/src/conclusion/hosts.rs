@@ -5,8 +5,8 @@
 
 use std::path::Path;
 
-use coreline_status::latency::samples::HostFinding;
-use coreline_status::latency::{NodeSamples, show_share, show_us};
+use coreline_health::latency::samples::HostFinding;
+use coreline_health::latency::{NodeSamples, show_share, show_us};
 use coreline_text::figures::list;
 use coreline_text::visible::harmless;
 use coreline_tuning::sysfs::Root;
@@ -100,7 +100,7 @@ fn without_cpu(node: &NodeSamples) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use coreline_status::latency::Samples;
+    use coreline_health::latency::Samples;
     use coreline_tuning::snapshot::Snapshot;
 
     use super::*;

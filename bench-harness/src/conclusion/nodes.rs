@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use coreline_status::latency::{Api, BOUNDS_US, Cause, NodeSamples, Samples};
+use coreline_health::latency::{Api, BOUNDS_US, Cause, NodeSamples, Samples};
 use coreline_text::figures::list;
 
 use crate::objective::{Figure, show_time};

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 
-use coreline_status::activity::{Rates, Subject};
-use coreline_status::self_test::show_rate;
+use coreline_health::activity::{Rates, Subject};
+use coreline_health::self_test::show_rate;
 
 use super::Guarded;
 use crate::admin::Admin;

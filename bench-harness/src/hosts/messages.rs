@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use coreline_status::latency::{Missing, NodeSamples, Samples};
+use coreline_health::latency::{Missing, NodeSamples, Samples};
 use serde::{Deserialize, Serialize};
 
 use super::carried::{Payload, Secrets};

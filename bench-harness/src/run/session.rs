@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coreline_status::latency::{Api, Scope, analyze};
+use coreline_health::latency::{Api, Scope, analyze};
 use coreline_text::visible::harmless;
 use serde::Serialize;
 

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use coreline_status::latency::Scope;
+use coreline_health::latency::Scope;
 
 use super::{Run, setup};
 use crate::admin::Admin;

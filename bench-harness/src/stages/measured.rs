@@ -4,8 +4,8 @@
 
 use std::time::Duration;
 
-use coreline_status::latency::samples::{Band as NodeBand, SlowRequest};
-use coreline_status::latency::{Api, BOUNDS_US, INTERVAL_MS, NodeSamples, Samples, Window};
+use coreline_health::latency::samples::{Band as NodeBand, SlowRequest};
+use coreline_health::latency::{Api, BOUNDS_US, INTERVAL_MS, NodeSamples, Samples, Window};
 
 use super::{ApiStages, Band, api_stages};
 
@@ -97,7 +97,7 @@ pub(crate) fn apis(samples: &Samples) -> Vec<ApiStages> {
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use coreline_status::latency::samples::{ShardSamples, Standstill, StandstillCause};
+    use coreline_health::latency::samples::{ShardSamples, Standstill, StandstillCause};
 
     use super::*;
 

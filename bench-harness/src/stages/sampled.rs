@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use coreline_status::latency::Samples;
+use coreline_health::latency::Samples;
 
 /// What the nodes of a cluster say about the measured phase.
 #[derive(Clone, Debug, Default)]

@@ -7,8 +7,8 @@ use std::net::TcpListener;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use coreline_health::latency::BOUNDS_US;
 use coreline_http::server::{self, Connection, Handler, Limits, Pending, Request};
-use coreline_status::latency::BOUNDS_US;
 
 use super::ledger::{Ledger, WINDOWS};
 

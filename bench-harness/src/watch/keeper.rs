@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use std::sync::mpsc::SyncSender;
 use std::time::{Duration, Instant};
 
-use coreline_status::health::Spared;
+use coreline_health::health::Spared;
 use coreline_text::figures::list;
 use coreline_text::visible::harmless;
 use coreline_wire::TopicId;

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 
-use coreline_status::latency::BOUNDS_US;
+use coreline_health::latency::BOUNDS_US;
 
 use super::placement::Spare;
 use crate::client::obstacle::Obstacle;

@@ -33,7 +33,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use coreline_status::latency::Scope;
+use coreline_health::latency::Scope;
 use coreline_text::visible::harmless;
 use evidence::{Cause, Timeline, Trouble};
 use judge::Missed;

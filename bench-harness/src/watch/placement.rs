@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use coreline_status::health::Spared;
+use coreline_health::health::Spared;
 
 use super::SECOND;
 use crate::admin::promise::Layout;

@@ -10,10 +10,10 @@ use coreline_dataplane::runtime::clock;
 use coreline_dataplane::shard::quorum::{QuorumMember, QuorumSource, QuorumView};
 use coreline_dataplane::shard::topic::losses::Part;
 use coreline_dataplane::time;
+use coreline_health::health::Facts;
+use coreline_health::health::links::Link;
 use coreline_metadata::probation::Effect;
 use coreline_metadata::{BrokerImage, MetadataImage};
-use coreline_status::health::Facts;
-use coreline_status::health::links::Link;
 use coreline_storage::io::Disk;
 use coreline_wire::TopicPartition;
 use coreline_wire::ids::{BrokerId, LeaderEpoch};
@@ -59,7 +59,7 @@ impl<D: Disk> QuorumSource for Node<D> {
         Box::pin(self.ask_for_balance())
     }
 
-    fn test_link(&self, peer: BrokerId) -> LocalBoxFuture<'_, coreline_status::self_test::Outcome> {
+    fn test_link(&self, peer: BrokerId) -> LocalBoxFuture<'_, coreline_health::self_test::Outcome> {
         Box::pin(self.measure_link(peer))
     }
 

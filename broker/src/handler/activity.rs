@@ -9,7 +9,7 @@ use coreline_dataplane::runtime::yield_budget::Pace;
 use coreline_dataplane::runtime::{ShardId, blocking};
 use coreline_dataplane::security::gate::Gate;
 use coreline_dataplane::shard::{Shard, ShardReply, ShardRequest};
-use coreline_status::activity::Subject;
+use coreline_health::activity::Subject;
 use coreline_wire::acl::{CLUSTER_NAME, ResourceType};
 use coreline_wire::error_code::ErrorCode;
 

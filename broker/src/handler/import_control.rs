@@ -8,7 +8,7 @@ use coreline_dataplane::error::HandlerError;
 use coreline_dataplane::request::{HandlerResult, RequestContext, Response};
 use coreline_dataplane::shard::Shard;
 use coreline_dataplane::shard::topic::id_reuse;
-use coreline_status::health::ANY_RUN;
+use coreline_health::health::ANY_RUN;
 use coreline_wire::api::ApiKey;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::message::import::{self, Begin, Control, Imports, Refusal};

@@ -10,7 +10,7 @@ use coreline_dataplane::runtime::blocking;
 use coreline_dataplane::security::gate::Gate;
 use coreline_dataplane::shard::Shard;
 use coreline_dataplane::shard::node::{host_check, latency};
-use coreline_status::latency::samples::{Question, Scope};
+use coreline_health::latency::samples::{Question, Scope};
 use coreline_wire::acl::{CLUSTER_NAME, ResourceType};
 use coreline_wire::error_code::ErrorCode;
 

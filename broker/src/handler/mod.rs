@@ -2,7 +2,7 @@
 //!
 //! A handler receives the shard, the request's context and its body, and returns a [`Response`] with the body; `dispatch` adds the header.
 //! It never writes to the socket. Handlers are listed one per line in alphabetical order.
-//! Those that carry records are in the data plane, `broker/dataplane/src/handler/`.
+//! Those that carry records are in the data plane, `broker/server/dataplane/src/handler/`.
 
 mod activity;
 pub mod add_offsets_to_txn;

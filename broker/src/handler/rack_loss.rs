@@ -1,4 +1,4 @@
-//! Answers the tagged field of DescribeCluster that asks what the loss of a rack would do. `coreline_status::rack_loss` has the rules.
+//! Answers the tagged field of DescribeCluster that asks what the loss of a rack would do. `coreline_health::rack_loss` has the rules.
 //!
 //! It needs Describe on the cluster. Topics that the client may not describe count, but are not named.
 
@@ -10,11 +10,11 @@ use coreline_dataplane::runtime::yield_budget::Pace;
 use coreline_dataplane::runtime::{ShardId, blocking};
 use coreline_dataplane::security::gate::Gate;
 use coreline_dataplane::shard::{Shard, ShardReply, ShardRequest};
+use coreline_health::rack_loss::{Case, Fate, Harm, Outlook, Replica};
 use coreline_metadata::MetadataImage;
 use coreline_metadata::config::promise::Promise;
 use coreline_metadata::disks::Disks;
 use coreline_metadata::racks::RackRules;
-use coreline_status::rack_loss::{Case, Fate, Harm, Outlook, Replica};
 use coreline_wire::TopicPartition;
 use coreline_wire::acl::{CLUSTER_NAME, ResourceType};
 use coreline_wire::error_code::ErrorCode;

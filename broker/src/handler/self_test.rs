@@ -11,7 +11,7 @@ use bytes::Bytes;
 use coreline_dataplane::runtime::{ShardId, clock};
 use coreline_dataplane::security::gate::Gate;
 use coreline_dataplane::shard::{Shard, ShardReply, ShardRequest};
-use coreline_status::self_test::{DiskFigures, Outcome, STEP_WITHIN, Step};
+use coreline_health::self_test::{DiskFigures, Outcome, STEP_WITHIN, Step};
 use coreline_text::figures::show_bytes;
 use coreline_tuning::knob::ProbeKind;
 use coreline_tuning::prove::disk::DiskFile;

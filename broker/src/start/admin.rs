@@ -13,9 +13,9 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
 
-use coreline_status::health::limits::Uses;
-use coreline_status::health::{Health, Report};
-use coreline_status::inspect::Files;
+use coreline_health::health::limits::Uses;
+use coreline_health::health::{Health, Report};
+use coreline_health::inspect::Files;
 use futures_util::StreamExt;
 
 pub use guard::Guard;

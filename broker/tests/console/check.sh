@@ -5,7 +5,7 @@ cd "$(dirname "$0")/../../.."
 target=$(readlink -m "${CARGO_TARGET_DIR:-target}")
 tools=$target/console-tools browser=broker/tests/clients/browser
 mkdir -p "$tools"
-cp $browser/*.js $browser/*.json broker/console/assets/console.js "$tools"
+cp $browser/*.js $browser/*.json broker/tools/console/assets/console.js "$tools"
 cd "$tools"
 if ! cmp -s package-lock.json installed; then
   npm ci --no-audit --no-fund --silent

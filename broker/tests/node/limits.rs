@@ -41,7 +41,7 @@ fn groups_and_partitions_are_warned_of_and_a_raised_limit_takes_more() {
     }
     let metrics = broker.http("GET /metrics/node HTTP/1.1").1;
     assert!(metrics.contains("coreline_limit_used{limit=\"groups\"} 4\n") && metrics.contains("coreline_limit_max{limit=\"groups\"} 5\n"));
-    for limit in coreline_status::health::limits::ALL {
+    for limit in coreline_health::health::limits::ALL {
         assert!(metrics.contains(&format!("coreline_limit_used{{limit=\"{}\"}}", limit.name)), "nothing measures {}", limit.name);
     }
     assert!(run(&broker, "topic create more --partitions 3", "").result().is_err());

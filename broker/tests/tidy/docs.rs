@@ -1,8 +1,8 @@
 //! Documents that repeat what the code says: the README's test command, and the tables of APIs, settings, metrics and limits.
 
 use coreline_dataplane::metrics::registry;
+use coreline_health::health::limits;
 use coreline_metadata::config::{BROKER_KEYS, TOPIC_KEYS, print};
-use coreline_status::health::limits;
 use coreline_wire::api;
 
 use crate::source::{documents, root};
@@ -31,7 +31,7 @@ pub(crate) fn check() -> Vec<String> {
     let read = |name: &str| std::fs::read_to_string(root().join(name)).unwrap_or_default();
     complaints.extend(own_marks(&read("broker/tests/config/kafka-4.4.tsv")));
     complaints.extend(test_command(&read("README.md"), &read(".ci/run")));
-    complaints.extend(unlisted_metrics("metrics/registry.rs", &read("broker/dataplane/src/metrics/registry.rs")));
+    complaints.extend(unlisted_metrics("metrics/registry.rs", &read("broker/server/dataplane/src/metrics/registry.rs")));
     complaints.extend(documents().iter().flat_map(|(path, text)| unlisted_metrics(path, text)));
     complaints
 }

@@ -22,12 +22,15 @@ const CRATE_TABLE: &[(&str, &[&str])] = &[
     ("client", &["wire", "text", "auth", "registry"]),
     ("http", &["text", "auth", "registry"]),
     ("tier", &["wire", "http"]),
-    ("status", &["wire", "text"]),
-    ("balancer", &["wire", "text", "status"]),
-    ("view", &["wire", "text", "auth", "registry", "client", "http", "tier", "status", "balancer", "schema"]),
-    ("transfer", &["wire", "text", "auth", "registry", "client", "http", "tier", "status", "schema", "view"]),
-    ("cli", &["wire", "text", "auth", "registry", "tuning", "client", "http", "tier", "status", "balancer", "transfer", "schema", "view"]),
-    ("console", &["wire", "text", "auth", "registry", "client", "http", "tier", "status", "balancer", "schema", "view"]),
+    ("health", &["wire", "text"]),
+    ("balancer", &["wire", "text", "health"]),
+    ("reports", &["wire", "text", "auth", "registry", "client", "http", "tier", "health", "balancer", "schema"]),
+    ("transfer", &["wire", "text", "auth", "registry", "client", "http", "tier", "health", "schema", "reports"]),
+    (
+        "cli",
+        &["wire", "text", "auth", "registry", "tuning", "client", "http", "tier", "health", "balancer", "transfer", "schema", "reports"],
+    ),
+    ("console", &["wire", "text", "auth", "registry", "client", "http", "tier", "health", "balancer", "schema", "reports"]),
     (
         "dataplane",
         &[
@@ -44,12 +47,12 @@ const CRATE_TABLE: &[(&str, &[&str])] = &[
             "client",
             "http",
             "tier",
-            "status",
+            "health",
             "balancer",
             "schema",
         ],
     ),
-    ("offline", &["wire", "text", "storage", "metadata", "client", "view", "dataplane"]),
+    ("offline", &["wire", "text", "storage", "metadata", "client", "reports", "dataplane"]),
     (
         "broker",
         &[
@@ -67,17 +70,17 @@ const CRATE_TABLE: &[(&str, &[&str])] = &[
             "client",
             "http",
             "tier",
-            "status",
+            "health",
             "offline",
             "balancer",
             "transfer",
-            "view",
+            "reports",
             "cli",
             "console",
             "schema",
         ],
     ),
-    ("bench-harness", &["wire", "text", "tuning", "client", "http", "status"]),
+    ("bench-harness", &["wire", "text", "tuning", "client", "http", "health"]),
     ("testkit", &["wire", "storage"]),
 ];
 
@@ -130,10 +133,10 @@ pub(crate) fn crate_uses(source: &Source) -> Vec<String> {
 }
 
 pub(crate) const COMMAND_LINE_RULE: &str = "The running server does not use the command line: only `main.rs` and `start/` do. Think: what both \
-need belongs below them, in broker/status (rules and messages), broker/client (Kafka requests) or broker/http.";
+need belongs below them, in broker/common/health (rules and messages), broker/common/client (Kafka requests) or broker/common/http.";
 
 pub(crate) const COMMAND_LINE_CRATE_RULE: &str = "Only the broker's crate depends on the command line, so that the console and the load tester \
-are built without it. Think: what they share with it belongs in broker/view or below, and the console runs commands through `Process`.";
+are built without it. Think: what they share with it belongs in broker/tools/reports or below, and the console runs commands through `Process`.";
 
 /// Checks that the table lets no other crate use the command line.
 pub(crate) fn command_line_dependents() -> Vec<String> {
@@ -213,7 +216,7 @@ fn layer_of(layers: &[&[&str]], path: &str) -> Option<usize> {
 
 /// Checks every use of one module of the broker by another, in both of its crates.
 pub(crate) fn broker_modules(sources: &[Source]) -> Vec<String> {
-    ["broker/src/", "broker/dataplane/src/"].into_iter().flat_map(|root| modules(sources, root, BROKER_LAYERS)).collect()
+    ["broker/src/", "broker/server/dataplane/src/"].into_iter().flat_map(|root| modules(sources, root, BROKER_LAYERS)).collect()
 }
 
 /// Checks every use of one module of storage by another.
@@ -354,17 +357,17 @@ to the list.";
 
 /// Files and folders that may name the reactor.
 const REACTOR_HOMES: &[&str] = &[
-    "broker/dataplane/src/time.rs",
+    "broker/server/dataplane/src/time.rs",
     "storage/src/io/",
-    "broker/dataplane/src/net/",
-    "broker/dataplane/src/peer/sockets.rs",
+    "broker/server/dataplane/src/net/",
+    "broker/server/dataplane/src/peer/sockets.rs",
     "broker/src/quorum/",
-    "broker/dataplane/src/runtime/",
+    "broker/server/dataplane/src/runtime/",
     "broker/src/start/",
 ];
 
 /// Crates without any I/O.
-const PURE_CRATES: &[&str] = &["wire", "status", "balancer"];
+const PURE_CRATES: &[&str] = &["wire", "health", "balancer"];
 
 /// Checks who does I/O.
 pub(crate) fn io_homes(source: &Source) -> Vec<String> {
@@ -449,8 +452,8 @@ mod tests {
 
     #[test]
     fn io_outside_the_shells_is_found() {
-        assert_eq!(io_homes(&Source::new("broker/dataplane/src/partition/append.rs", "use coreline_reactor::sleep;\n")).len(), 1);
-        assert!(io_homes(&Source::new("broker/dataplane/src/net/accept.rs", "use coreline_reactor::RingSocket;\n")).is_empty());
+        assert_eq!(io_homes(&Source::new("broker/server/dataplane/src/partition/append.rs", "use coreline_reactor::sleep;\n")).len(), 1);
+        assert!(io_homes(&Source::new("broker/server/dataplane/src/net/accept.rs", "use coreline_reactor::RingSocket;\n")).is_empty());
         assert_eq!(io_homes(&Source::new("wire/src/frame.rs", "let t = std::time::Instant::now();\n")).len(), 1);
         assert_eq!(io_homes(&Source::new("broker/server/balancer/src/planner.rs", "use std::fs;\n")).len(), 1);
     }

@@ -97,9 +97,9 @@ const UNSAFE_HOMES: &[&str] = &[
     "bench-harness/src/floor/store/disk.rs",
     "storage/reactor/",
     "storage/src/io/",
-    "broker/auth/src/kerberos/library.rs",
-    "broker/dataplane/src/net/sendfile.rs",
-    "broker/dataplane/src/sys.rs",
+    "broker/common/auth/src/kerberos/library.rs",
+    "broker/server/dataplane/src/net/sendfile.rs",
+    "broker/server/dataplane/src/sys.rs",
     "broker/tests/cluster/sick.rs",
     "broker/tests/node/process.rs",
     "broker/tests/node/service.rs",
@@ -170,11 +170,11 @@ mod tests {
     #[test]
     fn unsafe_is_found_outside_and_unexplained() {
         let found = |path: &str, text: &str| unsafe_homes(&Source::new(path, text)).len();
-        assert_eq!(found("broker/dataplane/src/net/send.rs", "// SAFETY: fine\nunsafe { f() }\n"), 1);
+        assert_eq!(found("broker/server/dataplane/src/net/send.rs", "// SAFETY: fine\nunsafe { f() }\n"), 1);
         assert_eq!(found("storage/src/io/aligned.rs", "unsafe { f() }\n"), 1);
         assert_eq!(found("storage/src/io/aligned.rs", "// SAFETY: the length was checked\nunsafe { f() }\n"), 0);
         assert_eq!(
-            found("broker/dataplane/src/net/send.rs", "// unsafe would be wrong here\nlet s = \"unsafe\"; #[allow(unsafe_code)]\n"),
+            found("broker/server/dataplane/src/net/send.rs", "// unsafe would be wrong here\nlet s = \"unsafe\"; #[allow(unsafe_code)]\n"),
             0
         );
     }

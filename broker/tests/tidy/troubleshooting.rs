@@ -1,6 +1,6 @@
 //! The page "Troubleshooting" has a place for every alert and every finding of health, and a trial runs each of its blocks of commands.
 
-use coreline_status::health::Symptom;
+use coreline_health::health::Symptom;
 
 use crate::paths::anchor_of;
 use crate::source::{Source, root};
@@ -55,7 +55,7 @@ fn alerts(rules: &str, sections: &[(String, String)]) -> Vec<String> {
 
 /// Findings that do not come from a `Symptom`, and so have no place.
 fn findings_without_place(source: &Source) -> Vec<String> {
-    let knows_health = source.path.starts_with("broker/status/src/health/") || source.code().contains("health::");
+    let knows_health = source.path.starts_with("broker/common/health/src/health/") || source.code().contains("health::");
     let calls_it =
         |line: &str| line.match_indices("finding(").any(|(at, _)| !line[..at].ends_with(['.', '_']) && !line[..at].ends_with("fn "));
     let is_checked = knows_health && !source.is_test();
@@ -85,7 +85,7 @@ mod tests {
 
     #[test]
     fn a_finding_without_a_place_is_found() {
-        let count = |code| findings_without_place(&Source::new("broker/status/src/health/new.rs", code)).len();
+        let count = |code| findings_without_place(&Source::new("broker/common/health/src/health/new.rs", code)).len();
         assert_eq!(
             ["Symptom::Limit.finding(a, b)", "pub fn finding(&self)", "push(finding(a, b))", "health::finding(a, b)"].map(count),
             [0, 0, 1, 1]

@@ -19,24 +19,25 @@ pub(crate) fn check(sources: &[Source]) -> Vec<String> {
     let mut complaints = Vec::new();
     // These turn settings into addresses, ages, predicates and the configuration of logs, which counts as a use.
     let users = [
-        "broker/metadata/src/config/mod.rs",
-        "broker/metadata/src/config/authorization.rs",
-        "broker/metadata/src/config/budget.rs",
-        "broker/metadata/src/config/cluster.rs",
-        "broker/metadata/src/config/console.rs",
-        "broker/metadata/src/config/container.rs",
-        "broker/metadata/src/config/effective.rs",
-        "broker/metadata/src/config/exposure.rs",
-        "broker/metadata/src/config/durability.rs",
-        "broker/metadata/src/config/kerberos.rs",
-        "broker/metadata/src/config/tiering.rs",
-        "broker/metadata/src/config/topic_keys.rs",
+        "broker/server/metadata/src/config/mod.rs",
+        "broker/server/metadata/src/config/authorization.rs",
+        "broker/server/metadata/src/config/budget.rs",
+        "broker/server/metadata/src/config/cluster.rs",
+        "broker/server/metadata/src/config/console.rs",
+        "broker/server/metadata/src/config/container.rs",
+        "broker/server/metadata/src/config/effective.rs",
+        "broker/server/metadata/src/config/exposure.rs",
+        "broker/server/metadata/src/config/durability.rs",
+        "broker/server/metadata/src/config/kerberos.rs",
+        "broker/server/metadata/src/config/tiering.rs",
+        "broker/server/metadata/src/config/topic_keys.rs",
     ];
     let used: String = sources.iter().filter(|s| users.contains(&s.path.as_str())).map(Source::code).collect::<Vec<_>>().join("\n");
-    let readers = outside("broker/metadata/src/config") + &used;
+    let readers = outside("broker/server/metadata/src/config") + &used;
     // The controller reads these from the metadata, by their names.
-    let named_in = |file: &str| sources.iter().find(|s| s.path == format!("broker/metadata/src/config/{file}")).map_or("", Source::code);
-    let of_racks = sources.iter().find(|s| s.path == "broker/metadata/src/racks.rs").map_or("", Source::code);
+    let named_in =
+        |file: &str| sources.iter().find(|s| s.path == format!("broker/server/metadata/src/config/{file}")).map_or("", Source::code);
+    let of_racks = sources.iter().find(|s| s.path == "broker/server/metadata/src/racks.rs").map_or("", Source::code);
     let by_name = [named_in("balance.rs"), named_in("tiering.rs"), named_in("shortening.rs"), of_racks].concat();
     let reads = |code: &str, key: &str| reads(code, key) || by_name.contains(&format!("\"{key}\""));
     for key in BROKER_KEYS {
@@ -49,13 +50,13 @@ pub(crate) fn check(sources: &[Source]) -> Vec<String> {
     for key in TOPIC_KEYS.iter().filter(|key| !key.doc.contains("has no effect") && !reads(&readers, key.name)) {
         complaints.push(format!("the topic setting {} is read nowhere", key.name));
     }
-    let registry = sources.iter().find(|s| s.path == "broker/dataplane/src/metrics/registry.rs").map_or("", Source::code);
+    let registry = sources.iter().find(|s| s.path == "broker/server/dataplane/src/metrics/registry.rs").map_or("", Source::code);
     // `observe.rs` copies counters from other parts.
-    let mut counters = outside("broker/dataplane/src/metrics");
-    counters.extend(sources.iter().filter(|s| s.path == "broker/dataplane/src/metrics/observe.rs").map(Source::code));
+    let mut counters = outside("broker/server/dataplane/src/metrics");
+    counters.extend(sources.iter().filter(|s| s.path == "broker/server/dataplane/src/metrics/observe.rs").map(Source::code));
     for function in ["observe_store(", "observe_frame(", ".appended(", ".fetched("]
         .iter()
-        .filter(|f| !outside("broker/dataplane/src/metrics").contains(**f))
+        .filter(|f| !outside("broker/server/dataplane/src/metrics").contains(**f))
     {
         complaints.push(format!("no code calls {function}) of metrics/observe.rs"));
     }
@@ -100,10 +101,10 @@ mod tests {
     fn an_unread_setting_and_an_unused_metric_are_found() {
         let sources = [
             Source::new(
-                "broker/dataplane/src/metrics/registry.rs",
+                "broker/server/dataplane/src/metrics/registry.rs",
                 "    pub enum Counter: Counter {\n        Lonely = \"coreline_lonely_total\",\n        Used = \"x\",\n",
             ),
-            Source::new("broker/dataplane/src/net/accept.rs", "metrics.inc(Counter::Used); config.num_partitions;"),
+            Source::new("broker/server/dataplane/src/net/accept.rs", "metrics.inc(Counter::Used); config.num_partitions;"),
         ];
         let complaints = check(&sources);
         let about = |name: &str| complaints.iter().any(|c| c.split(' ').any(|word| word == name));

@@ -1,7 +1,7 @@
 //! Which cause and which node a latency gets, for samples that are made up.
 
-use coreline_status::latency::Missing;
-use coreline_status::latency::samples::{Band, Interval, SlowRequest, Standstill};
+use coreline_health::latency::Missing;
+use coreline_health::latency::samples::{Band, Interval, SlowRequest, Standstill};
 
 use super::*;
 use crate::conclusion::decide::tests::{histogram, run};

@@ -6,7 +6,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use coreline_status::state::{Placed, State};
+use coreline_health::state::{Placed, State};
 
 /// Nodes that differ by less than this many bytes, or by less than a tenth, count as even.
 const GAP_BYTES_MIN: i64 = 64 << 20;

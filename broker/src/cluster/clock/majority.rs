@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use coreline_dataplane::time::Origins;
-use coreline_status::health::clocks::{AGREE_WITHIN_MS, DISPUTE_MAX_MS};
+use coreline_health::health::clocks::{AGREE_WITHIN_MS, DISPUTE_MAX_MS};
 use coreline_wire::ids::BrokerId;
 
 /// A probe that took longer says too little of the other clock.

@@ -1,7 +1,7 @@
 //! What the quorum's leader does as the controller: it fences nodes, admits them, chooses the voters, and has lost replicas replaced.
 //!
 //! These files keep the time and dial other nodes. What they remember is not stored, and begins anew with each election. They change
-//! the metadata by requests, which the crate `broker/controller/` turns into records, and `controller/driver.rs` commits.
+//! the metadata by requests, which the crate `broker/server/controller/` turns into records, and `controller/driver.rs` commits.
 //!
 //! | file | has |
 //! |---|---|

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use coreline_dataplane::peer::{Hello, Link, PeerError, Peers, Purpose};
 use coreline_dataplane::runtime::clock;
-use coreline_status::health::{Finding, lost_majority};
+use coreline_health::health::{Finding, lost_majority};
 use coreline_storage::io::Disk;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use coreline_dataplane::shard::node::health;
 use coreline_dataplane::time;
+use coreline_health::health::links::{Link, Reach};
 use coreline_metadata::planted::planted;
-use coreline_status::health::links::{Link, Reach};
 use coreline_storage::io::Disk;
 use coreline_wire::ids::BrokerId;
 

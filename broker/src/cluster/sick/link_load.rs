@@ -13,7 +13,7 @@ use coreline_dataplane::peer::{Link, Purpose};
 use coreline_dataplane::runtime::credits::WakerCell;
 use coreline_dataplane::runtime::{clock, task_queue};
 use coreline_dataplane::time;
-use coreline_status::self_test::{LinkFigures, Outcome, STEP_WITHIN};
+use coreline_health::self_test::{LinkFigures, Outcome, STEP_WITHIN};
 use coreline_storage::io::Disk;
 use coreline_wire::ids::BrokerId;
 use futures_lite::future::or;

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-use coreline_status::health::links::{Link, Reach};
+use coreline_health::health::links::{Link, Reach};
 
 /// The answered probes that loss is counted over.
 const PROBES_KEPT: usize = 40;

@@ -1,7 +1,7 @@
 //! Sick nodes: a node that runs but holds others up is put on probation, which takes its leaderships and its place in the ISRs.
 //!
 //! Each node reports in its heartbeats what has lasted, of itself and of its peers. The controller weighs the reports, and stores a
-//! verdict in the metadata. `broker/controller/src/probation.rs` decides what follows for the partitions.
+//! verdict in the metadata. `broker/server/controller/src/probation.rs` decides what follows for the partitions.
 //!
 //! | file | runs on | has |
 //! |---|---|---|

@@ -10,7 +10,7 @@ use coreline_dataplane::net::hang_up;
 use coreline_dataplane::peer::{Link, PeerError, Purpose};
 use coreline_dataplane::runtime::{blocking, clock};
 use coreline_dataplane::time;
-use coreline_status::health::links::{Link as Described, Reach};
+use coreline_health::health::links::{Link as Described, Reach};
 use coreline_storage::io::Disk;
 use coreline_wire::ids::BrokerId;
 use socket2::SockRef;

@@ -10,7 +10,7 @@ use coreline_dataplane::runtime::yield_budget::Pace;
 use coreline_dataplane::shard::Shard;
 use coreline_dataplane::shard::node::{activity, topic_metrics};
 use coreline_dataplane::time;
-use coreline_status::activity::STEP_MS;
+use coreline_health::activity::STEP_MS;
 
 use super::share_lags;
 use super::topics::{add_other_nodes, has_groups, lags};

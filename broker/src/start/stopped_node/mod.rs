@@ -16,12 +16,12 @@ use coreline_dataplane::error::{Fatal, judge_storage};
 use coreline_dataplane::random;
 use coreline_metadata::MetadataImage;
 use coreline_offline::{Found, NodeFiles, Salvage};
+use coreline_reports::failure::Failure;
 use coreline_storage::StorageError;
 use coreline_storage::data_dir::{DataDir, Meta};
 use coreline_storage::disks::roster::Roster;
 use coreline_storage::disks::survey;
 use coreline_storage::io::{Disk, OfflineDisk};
-use coreline_view::failure::Failure;
 use futures_lite::future::block_on;
 
 use self::readable::Readable;

@@ -2,7 +2,7 @@
 
 use std::net::Ipv4Addr;
 
-use coreline_status::{rack_loss, self_test};
+use coreline_health::{rack_loss, self_test};
 use coreline_testkit as testkit;
 use coreline_wire::ErrorCode;
 use coreline_wire::acl::{CLUSTER_NAME, Operation, Permission, ResourceType};

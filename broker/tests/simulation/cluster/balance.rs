@@ -1,6 +1,6 @@
 //! The balancer in a simulated cluster: a hot node, a new node beside a power cut, a full disk, and cordoned directories.
 //!
-//! A request counts as 10 ms of its shard here. The model in `broker/status` tries the planner on many more clusters.
+//! A request counts as 10 ms of its shard here. The model in `broker/common/health` tries the planner on many more clusters.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use coreline_dataplane::shard::node::health;
+use coreline_health::health::{Health, judge};
 use coreline_metadata::planted::bugs::Bug;
-use coreline_status::health::{Health, judge};
 use coreline_storage::data_dir::DataDir;
 use coreline_storage::data_dir::tails::Tail;
 use coreline_storage::io::Disk;

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use coreline_dataplane::runtime::clock;
+use coreline_health::rack_loss::{Fate, Outlook, Stop, TAG};
 use coreline_metadata::planted::bugs::Bug;
 use coreline_metadata::racks::RackRules;
-use coreline_status::rack_loss::{Fate, Outlook, Stop, TAG};
 use coreline_storage::io::sim::Rng;
 use coreline_wire::{ErrorCode, TopicPartition};
 use futures_util::future::join_all;

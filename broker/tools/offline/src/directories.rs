@@ -1,9 +1,9 @@
 //! The directories that `coreline log verify` and `dump` were given: which has the metadata log, and which of their node's are left out.
 
+use coreline_reports::failure::Failure;
 use coreline_storage::data_dir::DataDir;
 use coreline_storage::disks::survey;
 use coreline_storage::verify::{Finding, Severity};
-use coreline_view::failure::Failure;
 
 use crate::{Found, NodeFiles};
 

@@ -4,9 +4,9 @@ use std::path::PathBuf;
 
 use clap::Args;
 use coreline_dataplane::time;
+use coreline_reports::failure::Failure;
 use coreline_storage::data_dir::DataDir;
 use coreline_storage::disks::survey::Found;
-use coreline_view::failure::Failure;
 
 use crate::{NodeFiles, check_owner, usage};
 

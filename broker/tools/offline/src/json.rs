@@ -1,8 +1,8 @@
 //! The output of `coreline log --json`: one object per line, each with a `type`.
 
+use coreline_reports::coding::base64;
 use coreline_storage::verify::{Item, Severity};
 use coreline_text::visible::harmless_json;
-use coreline_view::coding::base64;
 use coreline_wire::ids::Offset;
 use coreline_wire::record::{BatchHeader, Record, retain, validate};
 use serde_json::{Value, json};

@@ -31,12 +31,12 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use coreline_dataplane::error::{judge_storage, unknown_partition};
+use coreline_reports::failure::Failure;
 use coreline_storage::StorageError;
 use coreline_storage::data_dir::{DataDir, DataDirLock};
 use coreline_storage::io::OfflineDisk;
 use coreline_storage::journal::EntryHeader;
 use coreline_storage::verify::{self, Fate, Finding, Item, Severity, Visitor};
-use coreline_view::failure::Failure;
 use coreline_wire::ids::{TopicId, TopicPartition};
 use coreline_wire::record::{BatchHeader, TimestampType};
 use futures_lite::future::block_on;

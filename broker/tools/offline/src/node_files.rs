@@ -3,11 +3,11 @@
 use std::path::Path;
 
 use coreline_metadata::MetadataImage;
+use coreline_reports::failure::Failure;
 use coreline_storage::StorageError;
 use coreline_storage::data_dir::DataDir;
 use coreline_storage::disks::roster::Roster;
 use coreline_storage::disks::survey;
-use coreline_view::failure::Failure;
 
 use crate::{Found, Salvage};
 

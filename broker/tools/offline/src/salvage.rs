@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use coreline_metadata::record::MetadataRecord;
 use coreline_metadata::replay::replay_batch;
 use coreline_metadata::{ConfigResourceKind, MetadataDelta, MetadataImage, PartitionImage};
+use coreline_reports::failure::Failure;
 use coreline_storage::data_dir::DataDir;
 use coreline_storage::io::OfflineDisk;
 use coreline_storage::repair::Outcome;
-use coreline_view::failure::Failure;
 use coreline_wire::ids::{BrokerId, LeaderEpoch, ProducerId, TopicPartition};
 use futures_lite::future::block_on;
 

@@ -1,8 +1,8 @@
 //! The text output of `coreline log`: one line per item, in columns.
 
+use coreline_reports::coding::hex;
 use coreline_storage::verify::{Item, Severity};
 use coreline_text::visible::harmless;
-use coreline_view::coding::hex;
 use coreline_wire::record::{retain, validate};
 
 use crate::{BATCH_BYTES_MAX, Lines, Names, Sink, Totals, partition_name, timestamp_type};

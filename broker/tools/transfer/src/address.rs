@@ -1,7 +1,7 @@
 //! `StoreAddress`: the directory or bucket that a command names, for backups and for tiered storage.
 
+use coreline_reports::failure::Failure;
 use coreline_tier::objects::Addressing;
-use coreline_view::failure::Failure;
 
 /// A store as the user has named it.
 #[derive(Clone, Debug)]

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use coreline_client::Cluster;
 use coreline_client::configs::{self as rows, Resource};
 use coreline_client::metadata::Topics;
+use coreline_reports::failure::Failure;
 use coreline_text::order::IntoTree;
-use coreline_view::failure::Failure;
 use coreline_wire::message::import::{ALL_TEXT_BYTES_MAX, ClosedTopic, Control};
 
 use crate::refusal;

@@ -21,7 +21,7 @@
 
 /// Tells the user something beside a command's output.
 macro_rules! note {
-    ($($text:tt)*) => { coreline_view::notes::note(format!($($text)*)) };
+    ($($text:tt)*) => { coreline_reports::notes::note(format!($($text)*)) };
 }
 
 pub mod address;
@@ -47,9 +47,9 @@ mod tiering;
 use std::time::Duration;
 
 use coreline_client::Stop;
+use coreline_reports::failure::Failure;
+use coreline_reports::interrupt;
 use coreline_text::visible::quoted;
-use coreline_view::failure::Failure;
-use coreline_view::interrupt;
 
 /// A name of a topic, group or transactional id that nobody uses. Questions about it reveal defaults and rights.
 pub(crate) const UNUSED_NAME: &str = "-coreline-unused-name";

@@ -1,7 +1,7 @@
 //! `Selection`: the topics that `--topic` and `--exclude` choose.
 
-use coreline_view::failure::Failure;
-use coreline_view::pattern::Pattern;
+use coreline_reports::failure::Failure;
+use coreline_reports::pattern::Pattern;
 
 /// The topics that the user has chosen.
 #[derive(Clone, Debug)]

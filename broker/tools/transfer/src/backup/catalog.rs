@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use coreline_http::Entry;
+use coreline_reports::failure::Failure;
 use coreline_text::order::IntoTree;
 use coreline_text::visible::harmless;
-use coreline_view::failure::Failure;
 
 use super::flaw::Flaw;
 use super::manifest::{self, Manifest, Pack};

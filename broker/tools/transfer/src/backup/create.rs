@@ -12,12 +12,12 @@ use std::time::Duration;
 use coreline_client::batches::{Chunk, Position};
 use coreline_client::metadata::Topics;
 use coreline_client::{ClientError, Cluster, Partition};
+use coreline_reports::failure::Failure;
+use coreline_reports::interrupt;
+use coreline_reports::meter::Meter;
 use coreline_text::order::IntoTree;
 use coreline_text::visible::harmless;
 use coreline_tier::pack;
-use coreline_view::failure::Failure;
-use coreline_view::interrupt;
-use coreline_view::meter::Meter;
 use coreline_wire::ErrorCode;
 use coreline_wire::ids::TopicId;
 use coreline_wire::message::import::RETIRED_PRODUCER;
@@ -305,11 +305,11 @@ impl<'a> Writer<'a> {
         let mut settings = settings::read(cluster, &Vec::from_iter(instant.topics.iter().map(|topic| topic.name.clone())))?;
         let (mut sizes, manifest) = (checks::sizes(cluster)?.partitions, &mut self.manifest);
         if settings.values().any(settings::Settings::is_tiered) {
-            sizes.extend(coreline_view::tier::reports::whole_sizes(cluster));
+            sizes.extend(coreline_reports::tier::reports::whole_sizes(cluster));
         }
         manifest.rules = rules::read(cluster)?;
         manifest.protection = Some(Protection::of(cluster, &manifest.rules)?);
-        manifest.users = coreline_view::user::describe(cluster, None)?.into_iter().map(|user| user.name).collect();
+        manifest.users = coreline_reports::user::describe(cluster, None)?.into_iter().map(|user| user.name).collect();
         (manifest.time_ms, manifest.nodes, manifest.groups) = (instant.time_ms, instant.nodes, instant.groups);
         (self.total, self.unsettled) = (self.copied, BTreeSet::new());
         let mut before = std::mem::take(&mut manifest.topics);
@@ -372,7 +372,7 @@ impl<'a> Writer<'a> {
     }
 
     fn take(&mut self, cluster: &mut Cluster, chunk: &Chunk) -> Result<(), Failure> {
-        let ((name, index), manifest, now_ms) = (&chunk.partition, &mut self.manifest, coreline_view::now_ms());
+        let ((name, index), manifest, now_ms) = (&chunk.partition, &mut self.manifest, coreline_reports::now_ms());
         let log = manifest.topics.get_mut(name).and_then(|topic| topic.partitions.get_mut(*index as usize));
         let Some((log, increment)) = log.zip(self.open.get_mut(&chunk.partition)) else { return Ok(()) };
         if chunk.error == ErrorCode::OffsetOutOfRange {
@@ -488,7 +488,7 @@ impl<'a> Writer<'a> {
 
 fn empty_log(last_id: &mut u64, start: i64) -> Log {
     *last_id += 1;
-    Log { id: *last_id, start, end: start, complete_ms: coreline_view::now_ms(), proven_to: Some(start), ..Log::default() }
+    Log { id: *last_id, start, end: start, complete_ms: coreline_reports::now_ms(), proven_to: Some(start), ..Log::default() }
 }
 
 /// Whether the topic is known to be deleted or replaced.

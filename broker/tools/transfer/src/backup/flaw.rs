@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use coreline_view::failure::Failure;
+use coreline_reports::failure::Failure;
 
 /// Each has a sentence that names the file.
 #[derive(Clone, Debug, PartialEq, Eq)]

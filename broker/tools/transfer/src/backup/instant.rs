@@ -121,7 +121,7 @@ impl<'a> Prelude<'a> {
 
     /// The instant without its groups.
     fn ends(&mut self, cluster: &mut Cluster) -> Result<Instant, ClientError> {
-        let time_ms = coreline_view::now_ms();
+        let time_ms = coreline_reports::now_ms();
         let mut metadata = cluster.metadata(Topics::All)?;
         metadata.topics.retain(|topic| !topic.internal && (self.is_chosen)(&topic.name) && !self.importing.contains(&topic.name));
         for topic in &metadata.topics {

@@ -34,8 +34,8 @@ mod schemas;
 mod store;
 mod verify;
 
-use coreline_view::failure::Failure;
-use coreline_view::moment::show_time;
+use coreline_reports::failure::Failure;
+use coreline_reports::moment::show_time;
 use serde::Serialize;
 
 use crate::some_of;

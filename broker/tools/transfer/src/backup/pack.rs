@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
-use coreline_view::failure::Failure;
+use coreline_reports::failure::Failure;
 use serde::{Deserialize, Serialize};
 
 use super::flaw::Flaw;

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use coreline_client::Cluster;
 use coreline_client::metadata::Metadata;
+use coreline_reports::failure::Failure;
 use coreline_text::order::IntoTree;
 use coreline_text::visible::{harmless, quoted};
-use coreline_view::failure::Failure;
 use coreline_wire::acl::{Permission, ResourceType};
 use coreline_wire::message::import::{ClosedTopic, Imports};
 use serde::{Deserialize, Serialize};
@@ -185,7 +185,7 @@ impl Plan {
     }
 
     fn name_missing_users(&self, cluster: &mut Cluster, manifest: &Manifest) -> Result<(), Failure> {
-        let present: BTreeSet<_> = coreline_view::user::describe(cluster, None)?.into_iter().map(|user| user.name).into_tree();
+        let present: BTreeSet<_> = coreline_reports::user::describe(cluster, None)?.into_iter().map(|user| user.name).into_tree();
         // A cluster in use lacks the users that its operator has deleted.
         let is_named = |user: &str| self.rules.new_acls().any(|acl| acl.principal.strip_prefix("User:") == Some(user));
         let missing = manifest.users.iter().filter(|user| !present.contains(*user) && (!self.progress.is_in_use || is_named(user)));

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use coreline_client::groups::Listed;
 use coreline_client::metadata::Topics;
 use coreline_client::{ClientError, Cluster};
+use coreline_reports::failure::Failure;
 use coreline_text::order::IntoTree;
 use coreline_text::visible::quoted;
-use coreline_view::failure::Failure;
 use coreline_wire::ErrorCode;
 
 use crate::groups::{self, Group, Groups, METADATA_LIMIT, queues};

@@ -3,10 +3,10 @@
 use coreline_client::Cluster;
 use coreline_client::schemas::{Dump, references_first};
 use coreline_registry::{Code, Deleted, Listing, Mode};
+use coreline_reports::failure::Failure;
+use coreline_reports::schema::contents::Contents;
 use coreline_text::order::IntoTree;
 use coreline_text::visible::harmless;
-use coreline_view::failure::Failure;
-use coreline_view::schema::contents::Contents;
 use serde_json::Value;
 
 use super::manifest::Manifest;

@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use coreline_http::{Bucket, Entry};
+use coreline_reports::failure::Failure;
+use coreline_reports::moment::show_bytes;
 use coreline_tier::objects::Objects;
-use coreline_view::failure::Failure;
-use coreline_view::moment::show_bytes;
 
 use super::directory::{Directory, Lock};
 use super::flaw::Flaw;

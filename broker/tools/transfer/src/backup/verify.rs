@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use coreline_reports::failure::Failure;
+use coreline_reports::meter::Meter;
 use coreline_text::figures::list;
 use coreline_text::order::IntoTree;
 use coreline_text::visible::harmless;
 use coreline_tier::pack;
-use coreline_view::failure::Failure;
-use coreline_view::meter::Meter;
 
 use super::Summary;
 use super::catalog::Catalog;

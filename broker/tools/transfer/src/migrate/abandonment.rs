@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use coreline_client::metadata::Topics;
 use coreline_client::{Cluster, Settings};
+use coreline_reports::failure::Failure;
+use coreline_reports::now_ms;
 use coreline_text::figures::count;
 use coreline_text::order::IntoTree;
 use coreline_text::visible::harmless;
-use coreline_view::failure::Failure;
-use coreline_view::now_ms;
 use coreline_wire::message::import::{Begin, ClosedTopic, Control, NewTopic, Part, Producers, Run};
 
 use super::ledger::Ledger;

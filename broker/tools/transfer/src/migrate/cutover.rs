@@ -8,10 +8,10 @@ use std::time::{Duration, Instant};
 use coreline_client::metadata::Topics;
 use coreline_client::offsets::LATEST;
 use coreline_client::{ClientError, Cluster, To, text};
+use coreline_reports::failure::Failure;
 use coreline_text::figures::count;
 use coreline_text::order::IntoTree;
 use coreline_text::visible::harmless;
-use coreline_view::failure::Failure;
 use coreline_wire::message::import::{Control, Part};
 use kafka_protocol::messages::ListTransactionsRequest;
 

@@ -7,9 +7,9 @@ use std::collections::BTreeSet;
 use std::process::{Command, Stdio};
 
 use coreline_client::{Cluster, Settings, Stop};
+use coreline_reports::failure::Failure;
+use coreline_reports::rights;
 use coreline_text::figures::count;
-use coreline_view::failure::Failure;
-use coreline_view::rights;
 use coreline_wire::acl::{Acl, EVERYBODY, Operation, Permission, ResourceType};
 
 use super::trouble::{OnSide, Outcome, Trouble};

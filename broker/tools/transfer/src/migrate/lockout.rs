@@ -10,7 +10,7 @@ use coreline_client::configs::{self as rows, Resource};
 use coreline_client::metadata::Topics;
 use coreline_client::sasl::Sasl;
 use coreline_client::{ClientError, Cluster, Settings, To};
-use coreline_status::health::{ASK_CALLER, Caller, TAG};
+use coreline_health::health::{ASK_CALLER, Caller, TAG};
 use coreline_wire::acl::{Acl, AclIndex, Operation, PatternType, Permission, ResourceType, WILDCARD};
 use kafka_protocol::messages::DescribeClusterRequest;
 

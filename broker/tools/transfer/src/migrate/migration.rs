@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 use coreline_client::Partition;
 use coreline_client::metadata::Topic;
 use coreline_client::offsets::{EARLIEST, LATEST};
+use coreline_reports::meter::Meter;
+use coreline_reports::now_ms;
 use coreline_text::order::IntoTree;
 use coreline_text::visible::harmless;
-use coreline_view::meter::Meter;
-use coreline_view::now_ms;
 use coreline_wire::message::import::{Begin, Producers, Run};
 
 use super::copier::Copier;

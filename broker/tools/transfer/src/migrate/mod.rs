@@ -46,10 +46,10 @@ use std::time::Duration;
 
 use coreline_client::{Cluster, Partition, Settings};
 use coreline_http::Registry;
+use coreline_reports::failure::Failure;
+use coreline_reports::interrupt;
 use coreline_text::figures::count;
 use coreline_text::visible::harmless;
-use coreline_view::failure::Failure;
-use coreline_view::interrupt;
 use coreline_wire::message::import::CLIENT_ID;
 
 use self::migration::Migration;

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use coreline_client::metadata::{Topic, Topics};
 use coreline_client::{ClientError, Cluster, To};
+use coreline_reports::moment::show_bytes;
 use coreline_text::figures::count;
 use coreline_text::order::IntoTree;
 use coreline_text::visible::harmless;
-use coreline_view::moment::show_bytes;
 use coreline_wire::ErrorCode;
 use coreline_wire::acl::{Operation, ResourceType};
 use coreline_wire::message::import::{Begin, Imports, NewTopic, Producers};
@@ -155,7 +155,7 @@ impl Plan {
         let (mut topics, mut unsupported) = (Vec::new(), BTreeMap::<String, Vec<&str>>::new());
         let mut weaker = BTreeMap::<String, Vec<&str>>::new();
         let has_tiers = all.values().any(settings::Settings::is_tiered);
-        let whole_sizes = if has_tiers { coreline_view::tier::reports::whole_sizes(&mut clusters.source) } else { BTreeMap::new() };
+        let whole_sizes = if has_tiers { coreline_reports::tier::reports::whole_sizes(&mut clusters.source) } else { BTreeMap::new() };
         for (topic, settings) in survey.copied.iter().filter_map(|topic| Some((topic, all.get(&topic.name)?))) {
             let fitted = tiering::fit(&mut defaults, &mut clusters.target, settings, args.keep_local).on_target()?;
             // A copy that has begun was allowed to keep its records locally.
@@ -200,7 +200,7 @@ impl Plan {
         self.rule_differences = outlook.differences();
         self.unsupported.extend(outlook.plan.unsupported.iter().cloned());
         self.warnings.extend(outlook.warnings.iter().cloned());
-        let users = |cluster| match coreline_view::user::describe(cluster, None) {
+        let users = |cluster| match coreline_reports::user::describe(cluster, None) {
             Err(error) if rules::is_withheld(&error) => Ok(BTreeSet::new()),
             users => users.map(|users| users.into_iter().map(|user| user.name).into_tree::<BTreeSet<_>>()),
         };

@@ -9,9 +9,9 @@ use coreline_client::schemas::SchemaError;
 use coreline_client::{Cluster, Stop};
 use coreline_http::Registry;
 use coreline_registry::{Code, Mode};
+use coreline_reports::pattern::Pattern;
+use coreline_reports::schema::contents::Contents;
 use coreline_text::visible::harmless;
-use coreline_view::pattern::Pattern;
-use coreline_view::schema::contents::Contents;
 
 use super::Options;
 use super::trouble::{OnSide, Outcome, Trouble};

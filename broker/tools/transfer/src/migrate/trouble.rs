@@ -1,7 +1,7 @@
 //! `Trouble`: an error with the cluster that it came from, and whether a running migration waits it out.
 
 use coreline_client::ClientError;
-use coreline_view::failure::Failure;
+use coreline_reports::failure::Failure;
 use coreline_wire::ErrorCode;
 
 pub(super) type Outcome<T> = Result<T, Trouble>;

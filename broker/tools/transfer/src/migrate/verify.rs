@@ -17,12 +17,12 @@ use coreline_client::metadata::Topic;
 use coreline_client::offsets::{EARLIEST, LATEST};
 use coreline_client::records::Want;
 use coreline_client::{ClientError, Cluster, Partition};
+use coreline_reports::meter::Meter;
+use coreline_reports::moment::show_bytes;
+use coreline_reports::now_ms;
 use coreline_text::figures::count;
 use coreline_text::order::IntoTree;
 use coreline_text::visible::harmless;
-use coreline_view::meter::Meter;
-use coreline_view::moment::show_bytes;
-use coreline_view::now_ms;
 use coreline_wire::ErrorCode;
 use coreline_wire::record::Batches;
 

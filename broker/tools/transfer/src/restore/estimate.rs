@@ -2,8 +2,8 @@
 
 use std::ops::Range;
 
-use coreline_view::failure::Failure;
-use coreline_view::now_ms;
+use coreline_reports::failure::Failure;
+use coreline_reports::now_ms;
 use coreline_wire::message::import::NewTopic;
 
 use super::Options;

@@ -5,9 +5,9 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use coreline_client::{ClientError, Cluster};
+use coreline_reports::failure::Failure;
+use coreline_reports::meter::Meter;
 use coreline_tier::pack;
-use coreline_view::failure::Failure;
-use coreline_view::meter::Meter;
 use coreline_wire::ids::{TopicId, TopicPartition};
 use coreline_wire::message::import::{Control, LogState, Part, Run};
 

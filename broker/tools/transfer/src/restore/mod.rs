@@ -13,9 +13,9 @@ pub(crate) mod filler;
 mod retired_producers;
 
 use coreline_client::Cluster;
+use coreline_reports::failure::Failure;
+use coreline_reports::interrupt;
 use coreline_text::visible::harmless;
-use coreline_view::failure::Failure;
-use coreline_view::interrupt;
 use coreline_wire::ids::TopicId;
 use coreline_wire::message::import::{Begin, ClosedTopic, Control, Producers};
 

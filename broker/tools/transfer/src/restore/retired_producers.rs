@@ -4,8 +4,8 @@
 //! the cluster before. Ids that have the bit therefore move up by a step at each restore that retires.
 
 use bytes::Bytes;
+use coreline_reports::failure::Failure;
 use coreline_tier::pack;
-use coreline_view::failure::Failure;
 use coreline_wire::message::import::RETIRED_PRODUCER;
 use coreline_wire::record::batch::HEADER_BYTES;
 use coreline_wire::record::{BatchHeader, retain};

@@ -19,8 +19,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use coreline_client::configs::{self as rows, Resource};
 use coreline_client::{ClientError, Cluster, To, text};
+use coreline_reports::rights;
 use coreline_text::order::{IntoTree, Order};
-use coreline_view::rights;
 use coreline_wire::ErrorCode;
 use coreline_wire::acl::{Acl, Cover, GROUP_PREFIX, Permission, hosts_of};
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use coreline_client::{ClientError, Cluster};
-use coreline_view::rights;
+use coreline_reports::rights;
 use coreline_wire::acl::{Acl, AclIndex, Asker, Defaults, Operation, ResourceType, Verdict};
 use serde::{Deserialize, Serialize};
 

@@ -5,9 +5,9 @@
 use coreline_client::Cluster;
 use coreline_client::schemas::SchemaError;
 use coreline_registry::{Code, Mode, SchemaId, Settings, Status};
+use coreline_reports::pattern::Pattern;
+use coreline_reports::schema::contents::{Contents, Problem};
 use coreline_text::visible::{harmless, quoted};
-use coreline_view::pattern::Pattern;
-use coreline_view::schema::contents::{Contents, Problem};
 
 use super::plan::{Plan, version_name};
 

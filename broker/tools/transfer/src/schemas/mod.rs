@@ -12,7 +12,7 @@ pub mod rest_source;
 pub mod topic_source;
 
 use coreline_client::schemas::SchemaError;
-use coreline_view::failure::Failure;
+use coreline_reports::failure::Failure;
 
 /// Why a cluster cannot take schemas.
 pub const NO_REGISTRY: &str = "the cluster has no schema registry: --brokers must name a Coreline of this release or a later one";

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use coreline_client::schemas::{Dump, references_first};
 use coreline_registry::{Mode, Schema, SchemaId, Settings, SubjectVersion, VersionKey};
+use coreline_reports::schema::contents::{Contents, Problem};
 use coreline_text::order::IntoTree;
-use coreline_view::schema::contents::{Contents, Problem};
 
 /// What a copy changes in the target, and what stands in its way.
 #[derive(Debug, Default, PartialEq, Eq)]

@@ -8,8 +8,8 @@ use std::time::Duration;
 use coreline_client::Stop;
 use coreline_http::{Registry, RegistryError};
 use coreline_registry::{SubjectVersion, VersionKey};
+use coreline_reports::schema::contents::{self, Contents, Problem};
 use coreline_text::order::IntoTree;
-use coreline_view::schema::contents::{self, Contents, Problem};
 use serde_json::Value;
 
 use super::plan;

@@ -10,9 +10,9 @@ use coreline_client::offsets::{EARLIEST, LATEST};
 use coreline_client::peek::Peek;
 use coreline_client::records::Fetched;
 use coreline_registry::{SchemaId, SubjectVersion, VersionKey};
+use coreline_reports::failure::Failure;
+use coreline_reports::schema::contents::{self, Contents, Problem};
 use coreline_text::order::IntoTree;
-use coreline_view::failure::Failure;
-use coreline_view::schema::contents::{self, Contents, Problem};
 use serde_json::Value;
 
 /// Replays the topic in which another registry stores its schemas.

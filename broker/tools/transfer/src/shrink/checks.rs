@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use coreline_client::configs::{self as rows, Resource};
 use coreline_client::metadata::Topic;
 use coreline_client::{ClientError, Cluster};
+use coreline_reports::moment::show_bytes;
 use coreline_text::figures::list;
 use coreline_text::order::IntoTree;
-use coreline_view::moment::show_bytes;
 use coreline_wire::ErrorCode;
 use coreline_wire::acl::{Operation, ResourceType};
 

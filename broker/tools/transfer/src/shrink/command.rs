@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use coreline_client::offsets::LATEST;
 use coreline_client::{ClientError, Cluster, Settings};
+use coreline_reports::failure::Failure;
+use coreline_reports::interrupt;
+use coreline_reports::moment::show_bytes;
 use coreline_text::figures::count;
 use coreline_text::visible::harmless;
-use coreline_view::failure::Failure;
-use coreline_view::interrupt;
-use coreline_view::moment::show_bytes;
 use coreline_wire::TopicId;
 use coreline_wire::message::import::{CLIENT_ID, ClosedTopic, Control, Purpose};
 
@@ -137,7 +137,7 @@ async fn examine(site: &mut Connection, shrink: &mut Shrink, name: &str, begun: 
     let partitions = Vec::from_iter(topic.partitions.iter().map(|p| (name.to_owned(), p.index)));
     // In this order: a record that arrives in between does not look like an open transaction.
     let ends = cluster.offsets_at(&partitions, LATEST, false)?;
-    let stable = coreline_view::range::bounds(cluster, &partitions, true)?;
+    let stable = coreline_reports::range::bounds(cluster, &partitions, true)?;
     let open = stable.values().zip(ends.values()).position(|(stable, end)| stable.end < end.offset);
     let logs = topic.partitions.iter().zip(stable.values());
     let logs = Vec::from_iter(logs.map(|(p, log)| Log { offsets: log.start..log.end.max(log.start), leader: (p.leader, p.leader_epoch) }));

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use coreline_client::metadata::Topics;
 use coreline_client::{ClientError, Cluster, To};
-use coreline_view::meter::Meter;
-use coreline_view::moment::show_bytes;
+use coreline_reports::meter::Meter;
+use coreline_reports::moment::show_bytes;
 use coreline_wire::ErrorCode;
 use coreline_wire::message::import::{Control, Imports, LogState, Part, Refusal, Run};
 use kafka_protocol::messages::{FetchRequest, FetchResponse};

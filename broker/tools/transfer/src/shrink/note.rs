@@ -5,8 +5,8 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use coreline_reports::moment::show_bytes;
 use coreline_text::figures::count;
-use coreline_view::moment::show_bytes;
 use coreline_wire::TopicId;
 use coreline_wire::message::import::{ALL_TEXT_BYTES_MAX, ClosedTopic, Purpose, TEXT_BYTES_MAX};
 use coreline_wire::record::Compression;

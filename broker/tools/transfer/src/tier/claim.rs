@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use coreline_client::{Cluster, To};
+use coreline_reports::failure::Failure;
+use coreline_reports::tier::reports::{self, NO_TIERING, Reports};
+use coreline_reports::tier::status::TierStatus;
 use coreline_text::order::IntoTree;
 use coreline_text::visible::harmless;
 use coreline_tier::newer::Newer;
 use coreline_tier::report::Question;
-use coreline_view::failure::Failure;
-use coreline_view::tier::reports::{self, NO_TIERING, Reports};
-use coreline_view::tier::status::TierStatus;
 
 use crate::some_of;
 

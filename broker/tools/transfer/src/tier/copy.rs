@@ -1,8 +1,8 @@
 //! Copies the packs of a partition into a closed topic, and ends the transactions that are open after the last one.
 
+use coreline_reports::failure::Failure;
 use coreline_tier::library::Library;
 use coreline_tier::name::Folder;
-use coreline_view::failure::Failure;
 use coreline_wire::ids::{Offset, TopicPartition};
 use coreline_wire::record::control::EndTransactionMarker;
 

@@ -5,12 +5,12 @@ use std::io::{self, ErrorKind};
 use std::sync::Arc;
 use std::time::Duration;
 
+use coreline_reports::failure::Failure;
 use coreline_tier::Flaw;
 use coreline_tier::catalog::Pack;
 use coreline_tier::library::Library;
 use coreline_tier::name::Folder;
 use coreline_tier::objects::{Address, Objects};
-use coreline_view::failure::Failure;
 use coreline_wire::ids::Offset;
 
 use crate::address::{Medium, StoreAddress};

@@ -7,6 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use coreline_client::{Cluster, To};
+use coreline_reports::failure::Failure;
+use coreline_reports::meter::Meter;
+use coreline_reports::tier::reports::{self, Reports};
 use coreline_text::order::IntoTree;
 use coreline_text::visible::harmless;
 use coreline_tier::Flaw;
@@ -16,9 +19,6 @@ use coreline_tier::lease::MARKER;
 use coreline_tier::library::Library;
 use coreline_tier::name::{Folder, Id, TIERS};
 use coreline_tier::report::{Question, SUSPECTS_MAX, Suspect, TieredTopic};
-use coreline_view::failure::Failure;
-use coreline_view::meter::Meter;
-use coreline_view::tier::reports::{self, Reports};
 use coreline_wire::ids::Offset;
 use serde::Serialize;
 

@@ -1,0 +1,227 @@
+//! `coreline topic|group|config|quota|cluster|produce|consume|offsets|profile`: commands for any cluster that speaks the Kafka protocol.
+//!
+//! Exit codes: 0 success, 1 the cluster is unreachable or returned an error, or the requested thing does not exist, 2 wrong usage. Every
+//! command prints a table, or JSON with `--json`; `cli.md` documents fields and formats.
+//! The Kafka client is in `coreline_client`, and the rules of health and latency are in `coreline_health`.
+//! What the console shows too, such as decoded records and the rows that are read from a cluster, is in `coreline_reports`.
+//!
+//! | file | owns |
+//! |---|---|
+//! | `remote`, `profile` | the selected cluster and the client settings |
+//! | `embed/` | running a command for the web console |
+//! | `out` | output |
+//! | `template/`, `record_input`, `console_property` | parsing and printing of records and their formats |
+//! | `input`, `csv` | the input of `produce`; rows and fields of CSV |
+//! | `kafka_words` | options of Kafka's own tools |
+//! | `topic/`, `group/`, `transaction/`, `offsets/`, `config/`, `quota`, `acl/`, `cluster/`, `produce/`, `consume/` | the commands |
+//! | `user`, `token`, `password`, `local` | users and tokens, their secrets, and the operator socket |
+//! | `backup`, `migrate`, `restore`, `tier/` | the arguments and the output of what `coreline_transfer` does |
+//! | `schema/` | the schema registry |
+//! | `latency/` | the latency samples of all nodes |
+//! | `ready` | the health check of a container |
+//! | `inspect` | what a running broker adds to a debug bundle |
+//! | `outcome` | the result of each item that a command changes |
+//! | `help`, `examples`, `completions` | help, examples, shell completion and man pages |
+
+/// Tells the user something beside a command's output: on standard error, or through the program that runs the command.
+macro_rules! note {
+    ($($text:tt)*) => { coreline_reports::notes::note(format!($($text)*)) };
+}
+
+mod acl;
+mod backup;
+mod cluster;
+pub mod completions;
+mod config;
+mod console_property;
+mod consume;
+mod csv;
+pub mod embed;
+pub mod examples;
+mod group;
+pub mod help;
+mod input;
+pub mod inspect;
+pub mod kafka_words;
+pub mod latency;
+pub mod local;
+mod migrate;
+mod offsets;
+pub mod out;
+mod outcome;
+mod password;
+mod produce;
+mod profile;
+mod quota;
+mod ready;
+mod record_input;
+mod remote;
+mod restore;
+mod schema;
+mod template;
+mod tier;
+mod token;
+mod topic;
+mod transaction;
+mod user;
+
+pub use client::access;
+pub use client::metadata::LEDGER_PREFIX;
+pub use coreline_auth::{self as tls, scram};
+pub use coreline_health::{activity, health, lag};
+pub use coreline_http as https;
+pub use coreline_reports::{coding, decode, failure, now_ms, partition_list, record_json};
+use coreline_text::order::Order;
+pub use coreline_text::{nearest, properties};
+
+use clap::Subcommand;
+use coreline_client as client;
+use coreline_reports::notes::notify;
+use coreline_reports::{moment, pattern, range};
+
+use crate::client::metadata::Topic;
+use crate::client::{Partition, client_config};
+pub use client::flexible::Own;
+pub use config::command::{ConfigCommand, StoredSettings};
+pub use config::{command as config_command, rows as config_rows};
+use failure::Failure;
+pub use remote::Remote;
+
+/// A command that connects to a cluster.
+#[derive(Subcommand, Debug)]
+pub enum ToolCommand {
+    #[command(alias = "topics")]
+    /// Manage topics: create, list, describe, alter, delete, add partitions, shrink, replicas, trim.
+    Topic(topic::TopicArgs),
+    /// Inspect and operate the cluster: health, nodes, drain, decommission, move, balance.
+    Cluster(cluster::ClusterArgs),
+    /// Ask whether one node is ready, as a container's health check. Exit code 1 if it is not.
+    Ready(ready::ReadyArgs),
+    /// Send records to a topic, from standard input, a file or the command line.
+    Produce(Box<produce::ProduceArgs>),
+    /// Read records from topics.
+    Consume(Box<consume::ConsumeArgs>),
+    #[command(alias = "groups")]
+    /// Manage consumer groups: list, describe, lag, members, delete, reset.
+    Group(group::GroupArgs),
+    /// Show and change offsets of topics and groups.
+    Offsets(offsets::OffsetsArgs),
+    #[command(aliases = ["transactions", "txn"])]
+    /// Inspect and end transactions: list, describe, abort.
+    Transaction(transaction::TransactionArgs),
+    #[command(alias = "schemas")]
+    /// Manage the schema registry: list, get, register, test, delete, config, mode, import, export.
+    Schema(Box<schema::SchemaArgs>),
+    /// Move from Kafka: copy topics, offsets and rules, follow them, and cut over.
+    Migrate(Box<migrate::MigrateArgs>),
+    /// Back up a running cluster to a directory or an S3 bucket: create, list, verify, restore.
+    Backup(Box<backup::BackupArgs>),
+    /// Operate tiered storage: status, verify, restore, claim.
+    Tier(Box<tier::TierArgs>),
+    /// Manage client quotas: list, set, unset.
+    Quota(quota::QuotaArgs),
+    #[command(alias = "users")]
+    /// Manage users: list, create, password, delete.
+    User(user::UserArgs),
+    #[command(alias = "tokens")]
+    /// Manage delegation tokens: create, list, renew, expire.
+    Token(token::TokenArgs),
+    #[command(alias = "acls")]
+    /// Manage access rules: list, add, remove, check, mode.
+    Acl(acl::AclArgs),
+    /// Manage profiles, which are named clusters.
+    Profile(profile::ProfileArgs),
+}
+
+/// Runs a command and returns the exit code.
+pub fn run(command: &ToolCommand) -> i32 {
+    exit_code(carry_out(command))
+}
+
+fn carry_out(command: &ToolCommand) -> Result<(), Failure> {
+    match command {
+        ToolCommand::Topic(args) => topic::run(args),
+        ToolCommand::Cluster(args) => cluster::run(args),
+        ToolCommand::Ready(args) => ready::run(args),
+        ToolCommand::Produce(args) => produce::run(args),
+        ToolCommand::Consume(args) => consume::run(args),
+        ToolCommand::Group(args) => group::run(args),
+        ToolCommand::Offsets(args) => offsets::run(args),
+        ToolCommand::Transaction(args) => transaction::run(args),
+        ToolCommand::Schema(args) => schema::run(args),
+        ToolCommand::Migrate(args) => migrate::run(args),
+        ToolCommand::Backup(args) => backup::run(args),
+        ToolCommand::Tier(args) => tier::run(args),
+        ToolCommand::Quota(args) => quota::run(args),
+        ToolCommand::User(args) => user::run(args),
+        ToolCommand::Token(args) => token::run(args),
+        ToolCommand::Acl(args) => acl::run(args),
+        ToolCommand::Profile(args) => profile::run(args),
+    }
+}
+
+/// Runs a command on the settings of a running cluster, or on those in `stored`, and returns the exit code.
+pub fn run_config(command: &ConfigCommand, stored: &dyn StoredSettings) -> i32 {
+    exit_code(config::command::run(command, stored))
+}
+
+/// Prints text and returns the exit code. A closed output is not an error.
+pub fn print(text: &str) -> i32 {
+    exit_code(completions::print(text))
+}
+
+/// Prints the error, if any, and returns the exit code.
+pub fn exit_code(result: Result<(), Failure>) -> i32 {
+    match result {
+        Ok(()) => 0,
+        Err(failure) => {
+            if let Some(sentence) = failure.sentence() {
+                eprintln!("coreline: {}", out::harmless(sentence));
+            }
+            failure.exit_code()
+        }
+    }
+}
+
+/// Parses `KEY=VALUE`.
+fn key_value(text: &str) -> Result<(String, String), Failure> {
+    match text.split_once('=') {
+        Some((key, value)) if !key.is_empty() => Ok((key.to_string(), value.to_string())),
+        _ => Err(Failure::Usage(format!("'{text}' is not KEY=VALUE"))),
+    }
+}
+
+/// All partitions of the topics, or only these of each; a missing partition is an error.
+fn choose_partitions(topics: &[Topic], only: Option<&[i32]>) -> Result<Vec<Partition>, Failure> {
+    let mut chosen = Vec::new();
+    for topic in topics {
+        match only {
+            None => chosen.extend(topic.partitions.iter().map(|p| (topic.name.clone(), p.index))),
+            Some(only) => {
+                for index in only {
+                    if !topic.partitions.iter().any(|p| p.index == *index) {
+                        let last = topic.partitions.len() as i32 - 1;
+                        return Err(Failure::Failed(format!("topic '{}' has no partition {index}, only 0 to {last}", topic.name)));
+                    }
+                    chosen.push((topic.name.clone(), *index));
+                }
+            }
+        }
+    }
+    chosen.order();
+    Ok(chosen)
+}
+
+#[cfg(test)]
+mod record_json_tests;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pairs_are_read() {
+        assert_eq!(key_value("a=b=c"), Ok(("a".into(), "b=c".into())));
+        assert!(key_value("a").is_err() && key_value("=b").is_err());
+    }
+}

@@ -1,0 +1,94 @@
+//! `coreline tier status`: the store, and the bytes, offsets and troubles of tiered topics. The console shows the same.
+
+use clap::Args;
+use coreline_reports::tier::reports::Reports;
+use coreline_reports::tier::status::{TierPartition, TierStatus, TierTopic};
+use coreline_text::figures::count;
+
+use super::size;
+use crate::failure::Failure;
+use crate::out::{Out, Row, list, or_dash};
+use crate::pattern::Pattern;
+use crate::remote::Session;
+
+#[derive(Args, Debug)]
+pub(super) struct StatusArgs {
+    /// Only these topics, by name or pattern [default: all tiered ones].
+    #[arg(value_name = "TOPIC")]
+    topics: Vec<String>,
+    /// A row for each partition, with its offsets.
+    #[arg(long)]
+    partitions: bool,
+}
+
+pub(super) fn run(args: &StatusArgs, session: &mut Session) -> Result<(), Failure> {
+    let patterns = Pattern::parse_all(&args.topics, false)?;
+    let mut status = TierStatus::of(&Reports::gather(&mut session.cluster)?);
+    if let Some(unused) = patterns.iter().find(|pattern| !status.topics.iter().any(|topic| pattern.fits(&topic.name))) {
+        return Err(Failure::Failed(format!("no tiered topic matches '{}'; `coreline tier status` lists them", unused.text())));
+    }
+    status.topics.retain(|topic| patterns.is_empty() || patterns.iter().any(|pattern| pattern.fits(&topic.name)));
+    let out = &mut session.out;
+    if out.json { out.value(&status) } else { print(&status, out, args.partitions) }?;
+    out.flush()
+}
+
+fn print(status: &TierStatus, out: &mut Out, by_partition: bool) -> Result<(), Failure> {
+    out.title(&match &status.store {
+        Some(store) => format!("store {store}: {}", count(status.topics.len(), "tiered topic")),
+        None => "no store: tiered storage needs remote.log.storage.system.enable and remote.log.storage.url on all nodes".to_owned(),
+    })?;
+    status.warnings().iter().try_for_each(|warning| out.line(warning))?;
+    let watching = status.nodes.iter().filter(|node| node.store.is_some() && node.outage.is_none() && !node.may_remove);
+    let watching = Vec::from_iter(watching.map(|node| node.node));
+    if !watching.is_empty() && (!status.topics.is_empty() || status.dropped > 0) {
+        out.line(&format!("note: no objects are removed yet by node {}, until the store's owner is certain", list(&watching)))?;
+    }
+    if status.dropped > 0 {
+        out.line(&format!("note: the objects of {} are being removed", count(status.dropped, "deleted tier")))?;
+    }
+    if status.hides_topics {
+        out.line("note: there are further tiered topics, which this user may not describe")?;
+    }
+    if by_partition {
+        out.table(&Vec::from_iter(status.topics.iter().flat_map(|topic| &topic.partitions)))
+    } else {
+        out.table(&status.topics)
+    }
+}
+
+impl Row for TierTopic {
+    const HEAD: &'static [&'static str] = &["TOPIC", "PARTITIONS", "IN-TIER", "LOCAL", "PENDING", "TROUBLE"];
+
+    fn cells(&self) -> Vec<String> {
+        vec![
+            self.name.clone(),
+            self.partitions.len().to_string(),
+            size(self.tier_bytes),
+            or_dash(self.local_bytes.map(size)),
+            or_dash(self.pending_bytes.map(size)),
+            or_dash(self.trouble.as_ref()),
+        ]
+    }
+}
+
+impl Row for &TierPartition {
+    const HEAD: &'static [&'static str] =
+        &["TOPIC", "PARTITION", "LEADER", "LOG-START", "LOCAL-START", "TIER-END", "END", "IN-TIER", "LOCAL", "PENDING", "TROUBLE"];
+
+    fn cells(&self) -> Vec<String> {
+        vec![
+            self.topic.clone(),
+            self.partition.to_string(),
+            or_dash(self.leader),
+            self.log_start.to_string(),
+            or_dash(self.local_start),
+            self.tier_end.to_string(),
+            or_dash(self.end),
+            size(self.tier_bytes),
+            or_dash(self.local_bytes.map(size)),
+            or_dash(self.pending_bytes.map(size)),
+            or_dash(self.trouble.as_ref()),
+        ]
+    }
+}

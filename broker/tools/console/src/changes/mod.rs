@@ -1,0 +1,194 @@
+//! `Change`: a form that stands for a `coreline` command. The console shows that command and runs it, so both have the same verdict.
+//!
+//! `topics`, `cluster` and `access` list the changes, `form` draws them, `line` builds the commands, and `resend` feeds one a record.
+//! `plan` holds a change to what its preview has shown.
+
+pub(crate) mod access;
+mod cluster;
+mod form;
+pub(crate) mod line;
+mod plan;
+mod resend;
+mod topics;
+
+use coreline_reports::embed::Ran;
+use coreline_text::visible::harmless;
+use maud::{Markup, html};
+
+use self::line::Line;
+use self::plan::Promise;
+use crate::layout::{Page, Section};
+use crate::params::{Params, link};
+use crate::parts::notice;
+use crate::reply::{Reply, Trouble};
+use crate::site::Visit;
+use crate::{locked, times};
+
+struct Change {
+    /// The end of its address.
+    name: &'static str,
+    /// Of the page and of its button.
+    title: &'static str,
+    about: &'static str,
+    fields: &'static [Field],
+    /// The field whose value the user must type, because the change destroys something.
+    confirm: Option<&'static str>,
+    preview: Option<Preview>,
+    /// What the preview stands for.
+    promise: Promise,
+    /// The command's input is the record that the fields name.
+    takes_record: bool,
+    line: fn(&Params) -> Result<Line, Trouble>,
+    /// The page to go to afterwards.
+    then: fn(&Params) -> String,
+}
+
+/// What most changes have.
+const PLAIN: Change = Change {
+    name: "",
+    title: "",
+    about: "",
+    fields: &[],
+    confirm: None,
+    preview: None,
+    promise: Promise::Rows,
+    takes_record: false,
+    line: |_| Ok(Line::default()),
+    then: |_| "/".to_owned(),
+};
+
+/// How a command is told to only show its effect. The user must have seen that before the change is made.
+#[derive(Clone, Copy, PartialEq)]
+enum Preview {
+    WithDryRun,
+    WithoutExecute,
+    /// With `--dry-run` for the preview, and `--execute` once that is confirmed.
+    Both,
+}
+
+/// Name, label, kind, and a hint below it.
+struct Field(&'static str, &'static str, Kind, &'static str);
+
+#[derive(PartialEq)]
+enum Kind {
+    /// Comes with the address.
+    Fixed,
+    Required,
+    Optional,
+    /// A whole number from this one up, or nothing.
+    Number(i32),
+    Lines,
+    Password,
+    Check,
+    Menu(&'static [(&'static str, &'static str)]),
+}
+
+enum Step {
+    /// With its plan.
+    Previewed(Markup, String),
+    Done(Markup),
+}
+
+pub(crate) fn answer(visit: &mut Visit<'_>, name: &str) -> Result<Reply, Trouble> {
+    let found = [topics::ALL, cluster::ALL, access::ALL].into_iter().flatten().find(|change| change.name == name);
+    let (change, params) = (found.ok_or_else(|| Trouble::new(404, "The console has no such form."))?, visit.params);
+    if visit.site.options.is_read_only {
+        return Err(Trouble::new(403, "This console changes nothing, because `console.read.only` is true. Use the command line."));
+    }
+    // The script asks for the command while the user types.
+    if visit.request.is_refresh {
+        return Ok(Reply::of("text/plain; charset=utf-8", change.shown(params, false).into_bytes()));
+    }
+    let then = (change.then)(params);
+    let (status, message, preview) = match visit.request.is_post.then(|| change.submit(visit)) {
+        None => (200, html! {}, None),
+        Some(Err(trouble)) => (trouble.status, notice("bad", &trouble.why), None),
+        Some(Ok(Step::Previewed(preview, plan))) => (200, html! {}, Some((preview, plan))),
+        Some(Ok(Step::Done(result))) => {
+            let done = &mut locked(&visit.session.seen).done;
+            *done = (done.0 + 1, Some(result));
+            return Ok(Reply::redirect(link(&then, &[("done", &done.0.to_string())])));
+        }
+    };
+    let section = Section::of(then.split('?').next().unwrap_or_default());
+    Ok(Page { status, ..Page::new(section, change.title, form::form(visit, change, section, message, preview)) }.reply(visit))
+}
+
+impl Change {
+    fn command(&self, params: &Params) -> Result<Line, Trouble> {
+        for Field(key, title, kind, _) in self.fields {
+            if let (Kind::Number(least), text) = (kind, params.get(key).trim())
+                && !text.is_empty()
+                && !text.parse().is_ok_and(|number: i32| number >= *least)
+            {
+                return Err(Trouble::input(format!("{title}: '{text}' is not a whole number from {least} to {}.", i32::MAX)));
+            }
+        }
+        (self.line)(params)
+    }
+
+    /// The command for the preview.
+    fn tried(&self, line: Line) -> Line {
+        line.flag("dry-run", matches!(self.preview, Some(Preview::WithDryRun | Preview::Both)))
+    }
+
+    /// The command that makes the change.
+    fn applied(&self, line: Line, is_confirmed: bool) -> Line {
+        line.flag("execute", self.preview == Some(Preview::WithoutExecute) || is_confirmed && self.preview == Some(Preview::Both))
+    }
+
+    /// The plan of the preview that the user has confirmed, unless the fields have changed since.
+    fn confirmed<'a>(&self, params: &'a Params) -> Option<&'a str> {
+        params.get("previewed").split_once('|').filter(|(_, command)| *command == self.shown(params, false)).map(|(plan, _)| plan)
+    }
+
+    /// The command, or a comment that says why there is none.
+    fn shown(&self, params: &Params, is_confirmed: bool) -> String {
+        match self.command(params).map(|line| self.applied(line, is_confirmed).shown()) {
+            Ok(line) if line.len() > crate::limits::VALUE_BYTES_SHOWN => "# The command is too long to show.".to_owned(),
+            Ok(line) => line,
+            Err(trouble) => format!("# {:.300}", harmless(&trouble.why)),
+        }
+    }
+
+    fn submit(&self, visit: &mut Visit<'_>) -> Result<Step, Trouble> {
+        let params = visit.params;
+        let (mut line, confirmed) = (self.command(params)?, self.confirmed(params));
+        let time = line.time().map(times::read).transpose()?;
+        // The record would get an id of this cluster's registry, which means something else to its readers.
+        if (params.has("schema") || params.has("key-schema")) && visit.site.options.schemas.has_other_registry() {
+            return Err(Trouble::input("This console decodes by another registry. Encode with `coreline produce --registry URL`."));
+        }
+        if let Some(file) = confirmed.and_then(|plan| self.promise.file(plan)) {
+            line = line.with_offsets(file);
+        }
+        let mut has_plan = false;
+        if self.preview.is_some() {
+            let mut ran = self.run(visit, self.tried(line.clone()))?;
+            let plan = self.promise.plan(&ran.output);
+            has_plan = plan.is_some();
+            if let Some(plan) = plan.filter(|plan| !confirmed.is_some_and(|confirmed| self.promise.holds(confirmed, plan))) {
+                let again = "Nothing was changed, because the effect is no longer that of the last preview. This is the present one.";
+                ran.notes.splice(..0, confirmed.map(|_| again.to_owned()).or(time.map(times::understood)));
+                return Ok(Step::Previewed(form::preview(&ran), plan));
+            }
+        }
+        if let Some(wanted) = self.confirm.filter(|_| has_plan || self.preview.is_none()).map(|field| harmless(params.get(field)))
+            && params.get("confirm").trim() != wanted.trim()
+        {
+            return Err(Trouble::input(format!("Nothing was changed. Type `{wanted}` to confirm.")));
+        }
+        let ran = self.run(visit, self.applied(line, has_plan))?;
+        Ok(Step::Done(form::done(self, &ran, &self.shown(params, has_plan))))
+    }
+
+    fn run(&self, visit: &mut Visit<'_>, line: Line) -> Result<Ran, Trouble> {
+        let mut ran = if self.takes_record { resend::run(visit, &line.words()) } else { visit.run(&line.words(), line.input) }?;
+        if ran.code != 0 {
+            return Err(Trouble::of_command(400, ran.notes.join("\n")));
+        }
+        // Here a button does that.
+        ran.notes.retain(|note| !note.contains("add --execute"));
+        Ok(ran)
+    }
+}

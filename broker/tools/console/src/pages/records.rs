@@ -1,0 +1,398 @@
+//! The records of a topic: newest, from an offset or a time, live, and searched. The address holds the whole state of a search.
+
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+use coreline_reports::coding::hex;
+use coreline_reports::decode::{SchemaId, show_schema};
+use coreline_reports::embed::{Bounds, Client, KeyHome, Partition, Point, Topic, parse_point, show_bytes};
+use coreline_reports::{now_ms, partition_list};
+use coreline_text::order::IntoTree;
+use maud::{Markup, html};
+
+use super::search::{self, NO_PROGRESS, Progress};
+use super::verdict::{self, Reach};
+use super::{record, topics};
+use crate::layout::Page;
+use crate::limits::{BROWSE_MAX, PARTITIONS_READ_MAX, ROWS, SEARCH_MAX, SEARCH_STEP_MAX};
+use crate::params::{Params, link};
+use crate::parts::{count, empty, notice, select, table, time};
+use crate::records::bytes;
+use crate::records::filter::{Filter, KINDS, PLACES};
+use crate::records::reader::{Effort, PREVIEW_BYTES, Preview, Reader, Row};
+use crate::records::scan::{Log, Ranges, scan};
+use crate::records::sieve::{self, FORM_FIELDS, FORMS, Sieve};
+use crate::records::tally::Claim;
+use crate::reply::Trouble;
+use crate::site::Visit;
+use crate::{Work, times};
+
+const STARTS: &[(&str, &str)] =
+    &[("newest", "Newest"), ("oldest", "Oldest"), ("offset", "Offset"), ("time", "Time"), ("live", "Live tail")];
+const VIEWS: &[(&str, &str)] = &[("text", "Text"), ("hex", "Hex")];
+const ISOLATIONS: &[(&str, &str)] = &[("committed", "Committed"), ("all", "All")];
+const EXPORT_HINT: &str = "The records of all pages, partition by partition";
+/// Different reasons that a list gives for its records that are not decoded.
+const REASONS_SHOWN: usize = 3;
+
+struct Found {
+    rows: Vec<Row>,
+    /// What is left to read.
+    rest: Ranges,
+    is_backward: bool,
+    /// The end of each partition.
+    ends: BTreeMap<i32, i64>,
+    effort: Effort,
+    warnings: Vec<String>,
+    /// What a search has shown, should it have no rows.
+    claim: Option<Claim>,
+    reach: Reach,
+    /// With this step.
+    progress: Progress,
+    home: Option<KeyHome>,
+    since_ms: Option<i64>,
+    /// The field `starts`.
+    starts: String,
+}
+
+pub(super) fn page(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
+    let topic = topics::named(visit)?;
+    let (status, results) = match find(visit, &topic) {
+        Ok(found) => (200, results(visit, &found)),
+        Err(trouble) if trouble.status < 500 => (trouble.status, notice("bad", &trouble.why)),
+        Err(trouble) => return Err(trouble),
+    };
+    let (is_live, body) =
+        (status == 200 && visit.params.get("from") == "live", html! { .card.records { (toolbar(visit.params)) (results) } });
+    let page = topics::frame(visit, &topic, is_live, body)?;
+    Ok(Page { status, refresh_ms: page.refresh_ms.map(|ms| ms / 2), ..page })
+}
+
+/// Reads `PARTITION.OFFSET_PARTITION.OFFSET`.
+pub(super) fn places(text: &str) -> Result<Vec<(i32, i64)>, Trouble> {
+    let place = |part: &str| part.split_once('.').and_then(|(partition, offset)| partition.parse().ok().zip(offset.parse().ok()));
+    let all = text.split_terminator('_').map(place).collect::<Option<_>>();
+    all.ok_or_else(|| Trouble::input("The position in this address is damaged. Search again."))
+}
+
+pub(super) fn show_places(all: &mut dyn Iterator<Item = (i32, i64)>) -> String {
+    all.map(|(partition, offset)| format!("{partition}.{offset}")).collect::<Vec<_>>().join("_")
+}
+
+/// Where to read forwards from; `None` is backwards from the end. The links of a list have the field `since`, so that `-20s` stays the
+/// time that it was for the first page.
+pub(super) fn start(params: &Params) -> Result<Option<Point>, Trouble> {
+    let at = params.get("at").trim();
+    let point = match params.choice("from", STARTS)? {
+        from @ ("offset" | "time") if at.is_empty() => return Err(Trouble::input(format!("Give the {from} to start at."))),
+        "offset" if !at.starts_with('@') => parse_point(at, now_ms()).map_err(Trouble::input)?,
+        "offset" | "time" if params.has("since") => Point::Time(params.number("since")?),
+        "offset" | "time" => Point::Time(times::read(at)?),
+        "oldest" => Point::Earliest,
+        _ => return Ok(None),
+    };
+    // Negative times have other meanings in ListOffsets.
+    Ok(Some(if matches!(point, Point::Time(..0)) { Point::Earliest } else { point }))
+}
+
+/// The time before which no record is wanted. Timestamps may be out of order, so such records can follow the start.
+pub(super) fn since_ms(start: Option<Point>) -> Option<i64> {
+    if let Some(Point::Time(ms)) = start { Some(ms) } else { None }
+}
+
+/// Whether the start moves with the ends of the log. The links of a list then have its offsets in the field `starts`.
+fn is_relative(start: Option<Point>) -> bool {
+    matches!(start, Some(Point::Latest | Point::FromEnd(_) | Point::FromStart(_)))
+}
+
+/// The first offset of each partition.
+pub(super) fn starts(
+    client: &mut Client,
+    params: &Params,
+    start: Option<Point>,
+    bounds: &BTreeMap<Partition, Bounds>,
+) -> Result<BTreeMap<Partition, i64>, Trouble> {
+    let mut starts = client.resolve(start.unwrap_or(Point::Earliest), bounds)?;
+    if is_relative(start) {
+        let earlier = places(params.get("starts"))?.into_iter().into_tree::<BTreeMap<_, _>>();
+        starts.iter_mut().for_each(|((_, index), first)| *first = earlier.get(index).copied().unwrap_or(*first));
+    }
+    Ok(starts)
+}
+
+pub(super) fn is_committed(params: &Params) -> Result<bool, Trouble> {
+    Ok(params.choice("isolation", ISOLATIONS)? == "committed")
+}
+
+/// Each warning names partitions that are left out.
+pub(super) fn chosen(params: &Params, topic: &Topic, warnings: &mut Vec<String>) -> Result<Vec<Partition>, Trouble> {
+    let (list, mut wanted) = (params.get("partitions").replace(' ', ""), topic.partitions.clone());
+    if !list.is_empty() {
+        let mut is_wanted = vec![false; wanted.len()];
+        // Part by part, because each may stand for a million numbers.
+        for part in list.split(',') {
+            for index in partition_list(part).map_err(Trouble::input)? {
+                is_wanted[record::partition(topic, index.into())?.1 as usize] = true;
+            }
+        }
+        wanted.retain(|p| is_wanted.get(p.index as usize) == Some(&true));
+    }
+    if wanted.len() > PARTITIONS_READ_MAX {
+        wanted.truncate(PARTITIONS_READ_MAX);
+        warnings.push(format!("Only the first {PARTITIONS_READ_MAX} partitions are read. Name others in the field Partitions."));
+    }
+    let led = topics::led(&topic.name, &wanted);
+    warnings.extend(
+        (led.len() < wanted.len()).then(|| format!("Left out: {} without a leader.", count(wanted.len() - led.len(), "partition"))),
+    );
+    Ok(led)
+}
+
+fn find(visit: &mut Visit<'_>, topic: &Topic) -> Result<Found, Trouble> {
+    let params = visit.params;
+    let outlet = visit.outlet;
+    let memory = &visit.site.memory;
+    let mut warnings = Vec::new();
+    let (filter, start, mut partitions) = (Filter::of(params)?, start(params)?, chosen(params, topic, &mut warnings)?);
+    let is_every_partition = partitions.len() == topic.partitions.len();
+    let home = search::narrow(visit, topic, &mut partitions)?;
+    let (cursor, after) = (
+        places(params.get("cursor"))?.into_iter().into_tree::<BTreeMap<_, _>>(),
+        places(params.get("after"))?.into_iter().into_tree::<BTreeMap<_, _>>(),
+    );
+    let committed = is_committed(params)?;
+    let is_live = params.get("from") == "live";
+    let is_backward = start.is_none();
+    let shows_stored = params.choice("view", VIEWS)? == "hex";
+    let decoder = sieve::decoder(visit, &topic.name, filter.is_some() || !shows_stored)?;
+    let to_lower = (visit.request.work() == Work::Search).then_some(&*visit.site.process);
+    let client = visit.kafka()?;
+    // First, so that new records cannot pass for an open transaction.
+    let written = if is_live { BTreeMap::new() } else { client.ends(&partitions)? };
+    let bounds = client.bounds(&partitions, committed)?;
+    if bounds.iter().any(|(partition, bounds)| written.get(partition).is_some_and(|end| *end > bounds.end)) {
+        warnings.push("An open transaction holds back newer records. Choose All under Transactions to see them.".into());
+    }
+    let (starts, since_ms) = (starts(client, params, start, &bounds)?, since_ms(start));
+    let ranges = bounds.iter().zip(starts.values()).filter_map(|(((_, index), bounds), first)| {
+        let offsets = match cursor.get(index) {
+            None if !cursor.is_empty() => return None,
+            None => bounds.start.max(*after.get(index).unwrap_or(first))..bounds.end,
+            Some(at) if is_backward => bounds.start..bounds.end.min(*at),
+            Some(at) => bounds.start.max(*at)..bounds.end,
+        };
+        (!offsets.is_empty()).then_some((*index, offsets))
+    });
+    let ranges: Ranges = ranges.collect();
+    let (mut progress, tally) = Progress::of(params, &ranges)?;
+    let bound = match filter.is_some() && !is_live {
+        true if params.has("quick") => SEARCH_STEP_MAX,
+        true => SEARCH_MAX,
+        false => BROWSE_MAX,
+    };
+    let mut reader = Reader {
+        client,
+        topic: &topic.name,
+        is_paced: filter.is_some() || is_live,
+        sieve: Sieve { filter, since_ms, decoder, memory },
+        shows_stored,
+        rows_max: ROWS - progress.listed.len(),
+        committed,
+        has_left: &|| outlet.has_left(),
+        to_lower,
+        began: Instant::now(),
+        bound,
+        effort: Effort { tally, ..Effort::default() },
+    };
+    let (rows, rest) = scan(&mut reader, ranges, is_backward)?;
+    if reader.is_spent() && rows.len() == reader.rows_max && rest.len() > 1 {
+        warnings
+            .push("Not all partitions were read far enough to sort them. The next page has the rest; or choose fewer partitions.".into());
+    }
+    if let Some((partition, offsets)) = &reader.effort.skipped {
+        let command = format!("coreline consume {} -p {partition} -o {}:{}", topic.name, offsets.start, offsets.end);
+        warnings.push(format!("Records that take more than 16 MiB to unpack are left out. Read the first with `{command}`."));
+    }
+    if let Some(partition) = reader.effort.short {
+        warnings.push(format!("The leader of partition {partition} has fewer records than a moment ago. Load the page again."));
+    }
+    if progress.has_gaps && warnings.is_empty() {
+        warnings.push("An earlier step of this search has left out records.".into());
+    }
+    // Without rows, every warning is about records that were not read.
+    progress.has_gaps = !warnings.is_empty();
+    progress.bytes = progress.bytes.saturating_add(reader.effort.bytes as u64);
+    progress.listed.extend(rows.iter().map(|row| (row.partition, row.offset)));
+    let claim = reader.sieve.filter.as_ref().map(|filter| reader.effort.tally.claim(filter, progress.has_gaps));
+    let is_over = rows.is_empty() && rest.is_empty() && !params.has("cursor") && !is_live;
+    let begins_at_start = bounds.values().zip(starts.values()).all(|(bounds, first)| *first <= bounds.start);
+    let reach = match &home {
+        _ if !progress.is_first_page || !progress.listed.is_empty() => Reach::Rest,
+        Some(KeyHome::Likely(_)) => Reach::KeyHome,
+        _ if begins_at_start && after.is_empty() && is_every_partition => Reach::WholeTopic,
+        _ => Reach::Part,
+    };
+    match &claim {
+        Some(Claim::Refused(why)) if is_over => return Err(Trouble::input(why)),
+        Some(Claim::Refused(why)) if progress.listed.is_empty() => warnings.push(why.clone()),
+        _ => {}
+    }
+    // A partition that has no leader for a moment keeps its place in a live tail.
+    let ends = after.into_iter().chain(bounds.iter().map(|(partition, bounds)| (partition.1, bounds.end))).into_tree();
+    let starts = show_places(&mut starts.iter().filter(|_| is_relative(start)).map(|((_, index), first)| (*index, *first)));
+    Ok(Found { rows, rest, is_backward, ends, effort: reader.effort, warnings, claim, reach, progress, home, since_ms, starts })
+}
+
+fn toolbar(params: &Params) -> Markup {
+    let menu = |field, label, menu| html! { label { (label) (select(field, label, menu, params.get(field))) } };
+    html! {
+        form.toolbar #search action="/records" role="search" {
+            input type="hidden" name="topic" value=(params.get("topic"));
+            (menu("from", "Start", STARTS))
+            label.at { "At" input name="at" value=(params.get("at")); }
+            label.short {
+                "Partitions" input name="partitions" value=(params.get("partitions")) placeholder="all" title="Such as 0,2 or 0-3";
+            }
+            (menu("isolation", "Transactions", ISOLATIONS))
+            (menu("view", "Show as", VIEWS))
+            (menu(FORM_FIELDS[0], "Keys", FORMS))
+            (menu(FORM_FIELDS[1], "Values", FORMS))
+            (menu("in", "Look in", PLACES))
+            (menu("match", "Match", KINDS))
+            label.wide { "Search for" input type="search" name="q" value=(params.get("q")); }
+            button.primary { "Search" }
+        }
+    }
+}
+
+fn results(visit: &Visit<'_>, found: &Found) -> Markup {
+    let params = visit.params;
+    let topic = params.get("topic");
+    let is_live = params.get("from") == "live";
+    let rows = html! {
+        @for one in &found.rows { (row(params, one)) }
+        @if params.has("after") && !found.rest.is_empty() {
+            tr.gap { td colspan="6" { "More has arrived than a live tail reads. Records may be left out here." } }
+        }
+    };
+    let tail = is_live.then(|| visit.here(&[("cursor", ""), ("after", &show_places(&mut found.ends.clone().into_iter()))]));
+    html! {
+        .results {
+            // The script keeps these from step to step, and replaces the doubts.
+            .notes {
+                @if let Some(ms) = found.since_ms { (notice("info", &times::understood(ms))) }
+                @if let Some(home) = &found.home { (search::home_notice(visit, home)) }
+                @for warning in &found.warnings { (notice("warn", warning)) }
+                (undecoded(&found.rows))
+            }
+            .doubts { (verdict::doubts(params, &found.effort.tally, found.effort.undecoded.as_deref(), !found.progress.listed.is_empty())) }
+            .found data-tail=[tail] {
+                @if is_live || !found.rows.is_empty() {
+                    (table(&["Time (UTC)", "#Partition", "#Offset", "Key", "Value", "#Size"], rows))
+                } @else if found.is_cut_short() {
+                    (empty("Nothing so far", "If you know when the record was written, a start near that time finds it sooner."))
+                } @else if let Some(claim) = &found.claim {
+                    (verdict::nothing_found(params, claim, found.reach))
+                } @else {
+                    (empty("No records here", &format!("Choose another start, or send one: `coreline produce {topic} -v hello`.")))
+                }
+            }
+            .pager { @if is_live { span { "Waiting for new records. They appear at the top." } } @else { (pager(visit, found)) } }
+        }
+    }
+}
+
+impl Found {
+    /// Whether the step has ended by its time or its bytes, before the page was full.
+    fn is_cut_short(&self) -> bool {
+        self.progress.listed.len() < ROWS && !self.rest.is_empty()
+    }
+}
+
+/// Why records of the list are shown as bytes.
+fn undecoded(rows: &[Row]) -> Markup {
+    let mut reasons: Vec<(&str, &str)> = Vec::new();
+    for (part, preview) in rows.iter().flat_map(|row| [("Values", &row.value), ("Keys", &row.key)]) {
+        let reason = preview.as_ref().and_then(|preview| preview.failure.as_ref()).map(|(why, _)| (part, why.as_str()));
+        reasons.extend(reason.filter(|reason| reasons.len() < REASONS_SHOWN && !reasons.contains(reason)));
+    }
+    html! { @for (part, why) in reasons { p.notice.warn { (part) " shown as bytes: " (bytes::line(why.as_bytes(), why.len())) } } }
+}
+
+fn pager(visit: &Visit<'_>, found: &Found) -> Markup {
+    let Found { progress, rest, effort, .. } = found;
+    let params = visit.params;
+    let topic = params.get("topic");
+    let is_cut_short = found.is_cut_short();
+    let runs_on = is_cut_short && params.has("q");
+    let cursor = show_places(&mut rest.iter().map(|(index, rest)| (*index, if found.is_backward { rest.end } else { rest.start })));
+    let listed = show_places(&mut progress.listed.iter().copied());
+    let saved = if runs_on { progress.save(&effort.tally, rest) } else { Default::default() };
+    let home = search::home_field(found.home.as_ref());
+    let carried = NO_PROGRESS.iter().zip(&saved).map(|((field, _), value)| (*field, value.as_str()));
+    let since = found.since_ms.map(|ms| ms.to_string()).unwrap_or_default();
+    let start = [("since", since.as_str()), ("starts", found.starts.as_str())];
+    let next: Vec<(&str, &str)> = carried.chain([("cursor", cursor.as_str()), ("home", home.as_str())]).chain(start).collect();
+    let has_more = !cursor.is_empty() || !progress.is_first_page;
+    html! {
+        span role=[runs_on.then_some("status")] {
+            (count(progress.listed.len(), "record"))
+            @if params.has("q") { " found after reading " (count(effort.tally.records, "record")) }
+            @if is_cut_short {
+                @let bytes = show_bytes(i64::try_from(progress.bytes).unwrap_or(i64::MAX));
+                b.when-stopped { ", stopped after " (bytes) }
+                b.when-running { ", " (bytes) " so far" }
+                @if runs_on { " (" (progress.percent(rest)) " %)" }
+            }
+        }
+        // One place for all links, so that Stop stays the same element while they appear.
+        .actions {
+            @if !listed.is_empty() {
+                a.button.small href=(link("/records/download", &[("topic", topic), ("list", &listed)])) { "Download" }
+                a.button.small href=(link("/records/export", &[("topic", topic), ("list", &listed), ("format", "csv")])) { "CSV" }
+            }
+            @if has_more && !listed.is_empty() {
+                a.button.small href=(export(params, &start, "jsonl")) title=(EXPORT_HINT) { "Download all" }
+                a.button.small href=(export(params, &start, "csv")) title=(EXPORT_HINT) { "All as CSV" }
+            }
+        }
+        @if runs_on {
+            progress value=(progress.percent(rest)) max="100" aria-label="Share of the offsets that is searched" {}
+            button.small.stop.when-running type="button" { "Stop" }
+        }
+        @if !cursor.is_empty() {
+            a.button.small.primary[is_cut_short].resume[runs_on].when-stopped[runs_on] rel="next" href=(visit.here(&next)) {
+                @if is_cut_short { "Continue" } @else if found.is_backward { "Older" } @else { "Newer" }
+            }
+        }
+    }
+}
+
+/// The address of a download of everything that the form selects, on all its pages and in all its partitions.
+fn export(params: &Params, start: &[(&str, &str)], format: &str) -> String {
+    params.link("/records/export", &[&NO_PROGRESS[..], start, &[("format", format), ("cursor", ""), ("home", ""), ("list", "")]].concat())
+}
+
+fn row(params: &Params, row: &Row) -> Markup {
+    let preview = |preview: &Option<Preview>| match preview {
+        None => html! { em { "null" } },
+        Some(Preview { bytes, failure: None }) if bytes.is_empty() => html! { em { "empty" } },
+        Some(Preview { bytes, .. }) if params.get("view") == "hex" => bytes::line(hex(bytes).as_bytes(), PREVIEW_BYTES),
+        Some(Preview { bytes, failure }) => html! {
+            @if let Some((_, schema)) = failure {
+                span.badge.warn { @if let Some(id @ SchemaId::Id(_)) = schema { (show_schema(*id)) "?" } @else { "not decoded" } } " "
+            }
+            (bytes::line(bytes, PREVIEW_BYTES))
+        },
+    };
+    html! {
+        tr.record {
+            td.tight { a.open href=(record::address(params, row.partition, row.offset)) aria-expanded="false" { (time(row.timestamp)) } }
+            td.n { (row.partition) }
+            td.n { (row.offset) }
+            td.mono.key { (preview(&row.key)) }
+            td.mono.value { (preview(&row.value)) }
+            td.n.muted { (show_bytes(row.bytes as i64)) }
+        }
+    }
+}
