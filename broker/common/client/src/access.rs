@@ -3,8 +3,6 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use coreline_text::order::IntoTree;
-
 use crate::client_config::ClientConfig;
 pub use crate::dialogue::{Dialogue, Step};
 use crate::sasl::names_user;
@@ -34,7 +32,7 @@ impl Protection {
     /// The same from names and values that the caller has read from a file of another format.
     pub fn of_settings<'a>(settings: impl Iterator<Item = (&'a str, &'a str)>, path: &Path) -> Result<Protection, String> {
         let own = settings.filter(|(name, _)| Protection::takes(name));
-        Protection::of(SecurityProperties(own.map(|(name, value)| (name.to_ascii_lowercase(), value.trim().to_owned())).into_tree()), path)
+        Protection::of(SecurityProperties(own.map(|(name, value)| (name.to_ascii_lowercase(), value.trim().to_owned())).collect()), path)
     }
 
     fn of(mut properties: SecurityProperties, path: &Path) -> Result<Protection, String> {

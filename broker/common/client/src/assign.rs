@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use coreline_text::order::{IntoTree, Order};
 use coreline_wire::Decoder;
 use kafka_protocol::messages::{ConsumerProtocolAssignment, ConsumerProtocolSubscription, consumer_protocol_assignment::TopicPartition};
 use kafka_protocol::protocol::Encodable;
@@ -53,7 +52,7 @@ pub fn read_assignment(bytes: &[u8]) -> Option<Vec<Partition>> {
             partitions.push((topic.clone(), d.i32().ok()?));
         }
     }
-    partitions.order();
+    partitions.sort();
     Some(partitions)
 }
 
@@ -73,7 +72,7 @@ fn prefixed<M: Encodable>(message: &M) -> Bytes {
 /// Divides the partitions of each topic among its subscribers into contiguous ranges; if they do not divide evenly, earlier members get one
 /// more. `members` are ids with their topics, in the order of assignment.
 pub fn range(members: &[(String, Vec<String>)], partitions: &BTreeMap<String, i32>) -> BTreeMap<String, Vec<Partition>> {
-    let mut given: BTreeMap<String, Vec<Partition>> = members.iter().map(|(id, _)| (id.clone(), Vec::new())).into_tree();
+    let mut given: BTreeMap<String, Vec<Partition>> = members.iter().map(|(id, _)| (id.clone(), Vec::new())).collect();
     for (topic, count) in partitions {
         let takers: Vec<&String> = members.iter().filter(|(_, topics)| topics.contains(topic)).map(|(id, _)| id).collect();
         let takers_count = takers.len() as i32;

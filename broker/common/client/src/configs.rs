@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use coreline_text::order::Order;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
@@ -164,7 +163,7 @@ pub fn describe(cluster: &mut Cluster, resource: &Resource, names: Option<&[Stri
         ClientError::check(result.error_code, result.error_message.as_deref(), || format!("settings of {resource}"))?;
         Ok(result.configs.iter().map(row).collect::<Vec<_>>())
     })?;
-    rows.order_by(|a, b| a.name.cmp(&b.name));
+    rows.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(rows)
 }
 
@@ -187,7 +186,7 @@ pub fn of_topics(cluster: &mut Cluster, topics: &[String]) -> Result<BTreeMap<St
                 let name = result.resource_name.to_string();
                 ClientError::check(result.error_code, result.error_message.as_deref(), || format!("settings of topic '{name}'"))?;
                 let mut rows: Vec<ConfigRow> = result.configs.iter().map(row).collect();
-                rows.order_by(|a, b| a.name.cmp(&b.name));
+                rows.sort_by(|a, b| a.name.cmp(&b.name));
                 all.push((name, rows));
             }
             Ok(all)
@@ -208,7 +207,7 @@ pub fn names(cluster: &mut Cluster, kind: i8) -> Result<Vec<String>, ClientError
         let of_kind = answer.config_resources.iter().filter(|r| r.resource_type == kind);
         Ok(of_kind.map(|r| r.resource_name.to_string()).collect::<Vec<_>>())
     })?;
-    names.order();
+    names.sort();
     Ok(names)
 }
 
@@ -278,7 +277,7 @@ impl Effect {
     pub fn new(mut losses: Vec<Loss>, unknown_names: Vec<String>) -> Effect {
         let records = losses.iter().fold(0, |sum: u64, loss| sum.saturating_add(loss.records));
         let (topics, unknown_partitions) = (losses.len(), losses.iter().map(|loss| u64::from(loss.unknown_partitions)).sum());
-        losses.order_by(|a, b| (b.records, &a.topic).cmp(&(a.records, &b.topic)));
+        losses.sort_by(|a, b| (b.records, &a.topic).cmp(&(a.records, &b.topic)));
         losses.truncate(LOSSES_MAX);
         Effect { losses, topics, records, unknown_partitions, unknown_names }
     }

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
-use coreline_text::order::IntoTree;
 use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, RequestHeader, ResponseHeader, SaslHandshakeRequest};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request};
 
@@ -182,7 +181,7 @@ impl Connection {
             version = range.map_or(0, |k| k.max_version).clamp(0, version - 1);
         };
         ClientError::check(answer.error_code, None, || format!("{}: ApiVersions", self.at))?;
-        self.versions = Versions(answer.api_keys.iter().map(|k| (k.api_key, (k.min_version, k.max_version))).into_tree());
+        self.versions = Versions(answer.api_keys.iter().map(|k| (k.api_key, (k.min_version, k.max_version))).collect());
         // Coreline does not list its own APIs; a feature stands for each.
         for spec in coreline_wire::api::OWN {
             let needed = match spec.key {

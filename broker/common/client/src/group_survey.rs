@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use coreline_text::order::{IntoTree, Order};
 use coreline_wire::ErrorCode;
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use kafka_protocol::messages::{
@@ -43,7 +42,7 @@ impl Cluster {
                 }
             }
         }
-        found.order_by(|a, b| a.0.group.cmp(&b.0.group));
+        found.sort_by(|a, b| a.0.group.cmp(&b.0.group));
         Ok(found)
     }
 
@@ -86,7 +85,7 @@ impl Cluster {
         for group in groups.iter().filter(|g| !["", "consumer", "classic"].contains(&g.kind.as_str())) {
             described.entry(group.group.clone()).or_insert_with(|| of_list(group));
         }
-        let mut committed = self.committed_of(&to, described.keys().map(String::as_str).into_tree())?;
+        let mut committed = self.committed_of(&to, described.keys().map(String::as_str).collect())?;
         Ok(described.into_iter().map(|(group, described)| (described, committed.remove(&group).unwrap_or_default())).collect())
     }
 

@@ -1,6 +1,5 @@
 //! Lists the groups of all brokers and describes single groups, of every type.
 
-use coreline_text::order::Order;
 use coreline_wire::ErrorCode;
 use kafka_protocol::messages::{
     ConsumerGroupDescribeRequest, DeleteGroupsRequest, DescribeGroupsRequest, GroupId, ListGroupsRequest, consumer_group_describe_response,
@@ -151,7 +150,7 @@ impl Cluster {
 }
 
 fn sort(all: &mut Vec<Listed>) {
-    all.order_by(|a, b| a.group.cmp(&b.group));
+    all.sort_by(|a, b| a.group.cmp(&b.group));
     // A group that moves meanwhile may be listed by two brokers.
     all.dedup_by(|a, b| a.group == b.group);
 }
@@ -170,7 +169,7 @@ pub(super) fn of_consumer(group: &str, node: i32, found: consumer_group_describe
             t.partitions.iter().map(|p| (t.topic_name.to_string(), *p)).collect::<Vec<_>>()
         };
         let mut partitions: Vec<Partition> = m.assignment.topic_partitions.iter().flat_map(each).collect();
-        partitions.order();
+        partitions.sort();
         DescribedMember {
             id: m.member_id.to_string(),
             instance: m.instance_id.as_ref().map(|i| i.to_string()),

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use coreline_text::order::{IntoTree, Order};
 use coreline_wire::ErrorCode;
 use kafka_protocol::messages::leave_group_request::MemberIdentity;
 use kafka_protocol::messages::{
@@ -154,12 +153,12 @@ impl Member {
             let order = member.group_instance_id.as_ref().unwrap_or(&member.member_id).to_string();
             members.push((order, member.member_id.to_string(), topics));
         }
-        members.order();
+        members.sort();
         let mut names: Vec<String> = members.iter().flat_map(|(_, _, topics)| topics.clone()).collect();
-        names.order();
+        names.sort();
         names.dedup();
         let metadata = cluster.metadata(Topics::Named(&names))?;
-        let counts: BTreeMap<String, i32> = metadata.topics.iter().map(|t| (t.name.clone(), t.partitions.len() as i32)).into_tree();
+        let counts: BTreeMap<String, i32> = metadata.topics.iter().map(|t| (t.name.clone(), t.partitions.len() as i32)).collect();
         let members: Vec<(String, Vec<String>)> = members.into_iter().map(|(_, id, topics)| (id, topics)).collect();
         let given = assign::range(&members, &counts);
         Ok(given

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use coreline_text::order::{IntoTree, Order};
 use coreline_wire::ErrorCode;
 use kafka_protocol::messages::{MetadataRequest, MetadataResponse, metadata_request::MetadataRequestTopic};
 use uuid::Uuid;
@@ -96,7 +95,7 @@ impl Cluster {
     pub fn metadata(&mut self, which: Topics<'_>) -> Result<Metadata, ClientError> {
         let answer = self.call(&To::Any, |version| request(which, version))?;
         let metadata = read(answer);
-        self.nodes = metadata.brokers.iter().map(|b| (b.id, address::join(&b.host, b.port))).into_tree();
+        self.nodes = metadata.brokers.iter().map(|b| (b.id, address::join(&b.host, b.port))).collect();
         self.controller = metadata.controller.filter(|c| self.nodes.contains_key(c));
         for topic in &metadata.topics {
             for p in topic.partitions.iter().filter(|p| p.leader >= 0) {
@@ -207,7 +206,7 @@ fn read(answer: MetadataResponse) -> Metadata {
                     offline: ids(&p.offline_replicas),
                 })
                 .collect();
-            partitions.order_by_key(|p| p.index);
+            partitions.sort_by_key(|p| p.index);
             Topic {
                 name: t.name.as_ref().map_or(String::new(), |n| n.to_string()),
                 id: t.topic_id,
@@ -217,13 +216,13 @@ fn read(answer: MetadataResponse) -> Metadata {
             }
         })
         .collect();
-    topics.order_by(|a, b| a.name.cmp(&b.name));
+    topics.sort_by(|a, b| a.name.cmp(&b.name));
     let mut brokers: Vec<Broker> = answer
         .brokers
         .iter()
         .map(|b| Broker { id: *b.node_id, host: b.host.to_string(), port: b.port, rack: b.rack.as_ref().map(|r| r.to_string()) })
         .collect();
-    brokers.order_by_key(|b| b.id);
+    brokers.sort_by_key(|b| b.id);
     Metadata {
         cluster_id: answer.cluster_id.map(|id| id.to_string()),
         controller: Some(*answer.controller_id).filter(|id| *id >= 0),

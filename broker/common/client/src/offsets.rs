@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use coreline_text::order::IntoTree;
 use coreline_wire::ErrorCode;
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_protocol::messages::offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
@@ -99,7 +98,7 @@ impl Cluster {
         time: i64,
         committed: bool,
     ) -> Result<BTreeMap<Partition, OffsetAt>, ClientError> {
-        self.list_offsets(&partitions.iter().map(|p| (p.clone(), time)).into_tree(), committed)
+        self.list_offsets(&partitions.iter().map(|p| (p.clone(), time)).collect(), committed)
     }
 
     /// The committed offsets of a group, without negative ones, which mean none.

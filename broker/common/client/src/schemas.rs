@@ -8,7 +8,6 @@ use coreline_registry::{
     Answer, Change, Changed, Code, Config, Deleted, FEATURE, Guid, Imported, Listing, Mode, PAGE_BYTES, Proposal, Query, Reference,
     RegistryError, SchemaId, Settings, Status, Subject, SubjectVersion, TextFormat, Version, VersionKey, VersionPage,
 };
-use coreline_text::order::{IntoTree, Order};
 use coreline_wire::ApiKey;
 use coreline_wire::message::import::encode;
 use serde::Serialize;
@@ -238,7 +237,7 @@ impl Schemas<'_> {
     pub fn dump(&mut self) -> Result<Dump, SchemaError> {
         let listing = Listing { deleted: Deleted::Included, must_be_whole: true, ..Listing::default() };
         let listed = self.list(&listing, 0, usize::MAX)?;
-        let mut versions: BTreeMap<VersionKey, SubjectVersion> = listed.into_iter().map(|version| (version.key(), version)).into_tree();
+        let mut versions: BTreeMap<VersionKey, SubjectVersion> = listed.into_iter().map(|version| (version.key(), version)).collect();
         // A version on a late page may reference one that was registered after its own page was read.
         let mut needed: Vec<VersionKey> = versions.values().flat_map(referenced_keys).collect();
         while let Some(key) = needed.pop() {
@@ -350,8 +349,8 @@ impl Schemas<'_> {
 
 /// Sorts versions by subject and number, except that each comes after those that it references.
 pub fn references_first(mut versions: Vec<SubjectVersion>) -> Vec<SubjectVersion> {
-    versions.order_by(|a, b| (&a.subject, a.version).cmp(&(&b.subject, b.version)));
-    let index_of: BTreeMap<VersionKey, usize> = versions.iter().enumerate().map(|(index, version)| (version.key(), index)).into_tree();
+    versions.sort_by(|a, b| (&a.subject, a.version).cmp(&(&b.subject, b.version)));
+    let index_of: BTreeMap<VersionKey, usize> = versions.iter().enumerate().map(|(index, version)| (version.key(), index)).collect();
     let mut waiting: Vec<Option<SubjectVersion>> = versions.into_iter().map(Some).collect();
     let mut is_visited = vec![false; waiting.len()];
     let mut sorted = Vec::with_capacity(waiting.len());

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use coreline_text::order::{IntoTree, Order};
 use coreline_wire::ErrorCode;
 use coreline_wire::message::describe_share_group_offsets::{AskedGroup, DescribeShareGroupOffsetsRequest};
 use kafka_protocol::messages::alter_share_group_offsets_request::{
@@ -83,7 +82,7 @@ impl Cluster {
             Err(_) => ShareStanding::Unavailable,
         };
         let found = self.retry(|cluster| cluster.share_offsets_once(group))?;
-        Ok(found.into_iter().map(|(partition, found)| (partition, standing(found))).into_tree())
+        Ok(found.into_iter().map(|(partition, found)| (partition, standing(found))).collect())
     }
 
     fn share_offsets_once(&mut self, group: &str) -> Result<Vec<(Partition, Result<ShareProgress, ClientError>)>, ClientError> {
@@ -108,7 +107,7 @@ impl Cluster {
             .share_offsets(group)?
             .into_iter()
             .map(|(p, at)| (p, Committed { offset: at.start_offset, metadata: String::new() }))
-            .into_tree())
+            .collect())
     }
 
     /// Changes them for a group without members, which is created if it is missing.
@@ -142,7 +141,7 @@ impl Cluster {
             ClientError::check(answer.error_code, answer.error_message.as_deref(), || format!("cannot delete offsets of group '{group}'"))?;
             let code =
                 |name: &str| answer.responses.iter().find(|topic| topic.topic_name.as_str() == name).map_or(-1, |topic| topic.error_code);
-            Ok(partitions.iter().map(|p| (p.clone(), ErrorCode::from_code(code(&p.0)))).into_tree())
+            Ok(partitions.iter().map(|p| (p.clone(), ErrorCode::from_code(code(&p.0)))).collect())
         })
     }
 }
@@ -151,7 +150,7 @@ fn member(member: &Member) -> DescribedMember {
     let topics = member.assignment.topic_partitions.iter();
     let mut partitions: Vec<Partition> =
         topics.flat_map(|topic| topic.partitions.iter().map(|p| (topic.topic_name.to_string(), *p))).collect();
-    partitions.order();
+    partitions.sort();
     let (id, client_id, host) = (member.member_id.to_string(), member.client_id.to_string(), member.client_host.to_string());
     DescribedMember { id, instance: None, client_id, host, partitions, tasks: None }
 }

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use coreline_text::order::IntoTree;
 use coreline_wire::message::streams_group_describe::{DescribedStreamsGroup, DescribedStreamsMember, StreamsGroupDescribeRequest};
 use coreline_wire::message::streams_group_heartbeat::TaskIds;
 
@@ -21,7 +20,7 @@ impl Cluster {
         let request = StreamsGroupDescribeRequest { group_ids: groups.iter().map(ToString::to_string).collect(), ..Default::default() };
         let found = self.call(&to, |_| Own(request))?.0.groups;
         let sources: BTreeSet<String> =
-            found.iter().flat_map(|group| group.subtopologies()).flat_map(|part| part.sources()).cloned().into_tree();
+            found.iter().flat_map(|group| group.subtopologies()).flat_map(|part| part.sources()).cloned().collect();
         let metadata = if sources.is_empty() { Metadata::default() } else { self.metadata(Topics::Named(&Vec::from_iter(sources)))? };
         for group in found {
             if is_found(&group.group_id, group.error.code(), group.message.as_deref())? {

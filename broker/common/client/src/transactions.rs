@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use coreline_text::order::{IntoTree, Order};
 use coreline_wire::ErrorCode;
 use coreline_wire::acl::{self, Permission, ResourceType};
 use kafka_protocol::messages::describe_producers_request::TopicRequest;
@@ -100,7 +99,7 @@ impl Cluster {
                 ClientError::check(one.error_code, None, || format!("transactional id '{id}'"))?;
                 let partitions = one.topics.iter().flat_map(|t| t.partitions.iter().map(|index| (t.topic.to_string(), *index)));
                 let mut partitions: Vec<Partition> = partitions.collect();
-                partitions.order();
+                partitions.sort();
                 all.push(Transaction {
                     started_ms: (state == "Ongoing" || state.starts_with("Prepare")).then_some(one.transaction_start_time_ms),
                     last_started_ms: one.transaction_start_time_ms,
@@ -142,7 +141,7 @@ impl Cluster {
                 }
             }
         }
-        all.order_by(|a, b| (&a.partition, a.first_offset).cmp(&(&b.partition, b.first_offset)));
+        all.sort_by(|a, b| (&a.partition, a.first_offset).cmp(&(&b.partition, b.first_offset)));
         Ok(all)
     }
 
@@ -201,7 +200,7 @@ impl Cluster {
     /// Leader and leader epoch of each partition of the coordinators. An error while one has no leader: nobody lists its transactions.
     pub fn coordinator_epochs(&mut self) -> Result<BTreeMap<i32, (i32, i32)>, ClientError> {
         match self.topics(&[STATE_TOPIC.to_string()], false) {
-            Ok(topics) => Ok(topics.iter().flat_map(|t| &t.partitions).map(|p| (p.index, (p.leader, p.leader_epoch))).into_tree()),
+            Ok(topics) => Ok(topics.iter().flat_map(|t| &t.partitions).map(|p| (p.index, (p.leader, p.leader_epoch))).collect()),
             Err(ClientError::NoTopic { .. }) => Ok(BTreeMap::new()),
             Err(error) => Err(error),
         }
@@ -233,7 +232,7 @@ impl Cluster {
 }
 
 fn sort(all: &mut Vec<Transaction>) {
-    all.order_by(|a, b| a.id.cmp(&b.id));
+    all.sort_by(|a, b| a.id.cmp(&b.id));
     // An id that moves meanwhile may be listed by two brokers.
     all.dedup_by(|a, b| a.id == b.id);
 }

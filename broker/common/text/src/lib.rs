@@ -5,7 +5,6 @@ pub mod dates;
 pub mod encoding;
 pub mod figures;
 pub mod nearest;
-pub mod order;
 pub mod properties;
 pub mod providers;
 pub mod text_file;

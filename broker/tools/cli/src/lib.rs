@@ -71,7 +71,6 @@ pub use coreline_auth::{self as tls, scram};
 pub use coreline_health::{activity, health, lag};
 pub use coreline_http as https;
 pub use coreline_reports::{coding, decode, failure, now_ms, partition_list, record_json};
-use coreline_text::order::Order;
 pub use coreline_text::{nearest, properties};
 
 use clap::Subcommand;
@@ -208,7 +207,7 @@ fn choose_partitions(topics: &[Topic], only: Option<&[i32]>) -> Result<Vec<Parti
             }
         }
     }
-    chosen.order();
+    chosen.sort();
     Ok(chosen)
 }
 

@@ -4,7 +4,6 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use clap::{Args, Subcommand};
-use coreline_text::order::Order;
 use kafka_protocol::messages::create_delegation_token_request::CreatableRenewers;
 use kafka_protocol::messages::describe_delegation_token_response::DescribedDelegationToken;
 use kafka_protocol::messages::{
@@ -167,7 +166,7 @@ fn describe(cluster: &mut Cluster) -> Result<Vec<DescribedDelegationToken>, Clie
     let make = |_| DescribeDelegationTokenRequest::default().with_owners(None);
     let mut tokens =
         cluster.ask(&To::Any, make, |answer| ClientError::check(answer.error_code, None, || "tokens".into()).map(|()| answer.tokens))?;
-    tokens.order_by_key(|token| token.issue_timestamp);
+    tokens.sort_by_key(|token| token.issue_timestamp);
     Ok(tokens)
 }
 

@@ -2,7 +2,6 @@
 
 use std::cmp::Ordering;
 
-use coreline_text::order::Order;
 use maud::{Markup, html};
 
 use crate::reply::Trouble;
@@ -45,7 +44,7 @@ impl Sorting {
 
     /// Equal rows keep their order, which is that of their names.
     pub(crate) fn apply<T>(&self, rows: &mut [T], rank: impl Fn(&T) -> Rank<'_>) {
-        rows.order_by(|a, b| {
+        rows.sort_by(|a, b| {
             let (a, b) = (rank(a), rank(b));
             let order = a.partial_cmp(&b).unwrap_or(Ordering::Equal);
             if self.is_descending && a != Rank::Unknown && b != Rank::Unknown { order.reverse() } else { order }

@@ -2,7 +2,6 @@
 
 use coreline_health::latency::samples::{NAME_CHARS_MAX, TAG};
 pub use coreline_health::latency::*;
-use coreline_text::order::Order;
 use kafka_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
 
 use crate::client::{ClientError, Cluster, To};
@@ -58,7 +57,7 @@ pub fn fetch(cluster: &mut Cluster, window: Window, scope: &Scope) -> Result<Sam
             Err(why) => all.missing.push(Missing { node, why }),
         }
     }
-    all.nodes.order_by_key(|samples| samples.node);
+    all.nodes.sort_by_key(|samples| samples.node);
     // An older node ignores the scope, and answers for all requests.
     let older: Vec<_> = all.nodes.extract_if(.., |samples| !scope.is_everything() && samples.scoped.is_none()).collect();
     if all.nodes.is_empty() && !older.is_empty() {

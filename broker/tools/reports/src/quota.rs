@@ -1,6 +1,5 @@
 //! `QuotaRow`: the client quotas of a cluster, by user, client id and IP address.
 
-use coreline_text::order::Order;
 use kafka_protocol::messages::DescribeClientQuotasRequest;
 use kafka_protocol::messages::describe_client_quotas_request::ComponentData;
 use serde::Serialize;
@@ -50,6 +49,6 @@ pub fn describe(cluster: &mut Cluster, parts: &[(&str, Option<String>)]) -> Resu
         }
         Ok(rows)
     })?;
-    rows.order_by(|a, b| (&a.user, &a.client_id, &a.ip, &a.quota).cmp(&(&b.user, &b.client_id, &b.ip, &b.quota)));
+    rows.sort_by(|a, b| (&a.user, &a.client_id, &a.ip, &a.quota).cmp(&(&b.user, &b.client_id, &b.ip, &b.quota)));
     Ok(rows)
 }

@@ -2,8 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use coreline_text::order::IntoTree;
-
 use crate::client::offsets::{EARLIEST, LATEST, OffsetAt};
 use crate::client::partial::LeftOut;
 use crate::client::{ClientError, Cluster, Partition};
@@ -114,7 +112,7 @@ pub fn bounds(cluster: &mut Cluster, partitions: &[Partition], committed: bool) 
     let start = cluster.offsets_at(partitions, EARLIEST, committed)?;
     let end = cluster.offsets_at(partitions, LATEST, committed)?;
     let of = |all: &BTreeMap<Partition, OffsetAt>, p: &Partition| all.get(p).map_or(0, |at| at.offset);
-    Ok(partitions.iter().map(|p| (p.clone(), Bounds { start: of(&start, p), end: of(&end, p) })).into_tree())
+    Ok(partitions.iter().map(|p| (p.clone(), Bounds { start: of(&start, p), end: of(&end, p) })).collect())
 }
 
 /// The same for a list, which does without the partitions whose leader does not answer.
@@ -146,7 +144,7 @@ pub fn resolve(
         Point::Time(time) => cluster.offsets_at(&partitions, time, committed)?,
         _ => BTreeMap::new(),
     };
-    Ok(bounds.iter().map(|(p, b)| (p.clone(), offset_of(point, *b, times.get(p).copied()))).into_tree())
+    Ok(bounds.iter().map(|(p, b)| (p.clone(), offset_of(point, *b, times.get(p).copied()))).collect())
 }
 
 #[cfg(test)]

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use coreline_auth::scram::Hash;
-use coreline_text::order::{IntoTree, Order};
 use coreline_wire::ErrorCode;
 use kafka_protocol::messages::DescribeUserScramCredentialsRequest;
 use kafka_protocol::messages::describe_user_scram_credentials_request::UserName;
@@ -33,9 +32,9 @@ pub fn describe(cluster: &mut Cluster, only: Option<&str>) -> Result<Vec<UserRow
             ClientError::check(found.error_code, found.error_message.as_deref(), || format!("user '{}'", found.user))?;
             let iterations = |code| found.credential_infos.iter().find(|info| info.mechanism == code).map(|info| info.iterations);
             let mechanisms = MECHANISMS.into_iter().filter_map(|(code, hash)| Some((hash.mechanism(), iterations(code)?)));
-            rows.push(UserRow { name: found.user.to_string(), mechanisms: mechanisms.into_tree() });
+            rows.push(UserRow { name: found.user.to_string(), mechanisms: mechanisms.collect() });
         }
-        rows.order_by(|a, b| a.name.cmp(&b.name));
+        rows.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(rows)
     })
 }

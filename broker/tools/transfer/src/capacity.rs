@@ -8,7 +8,6 @@ use coreline_client::Cluster;
 use coreline_client::configs::{self as rows, Resource};
 use coreline_client::metadata::Topics;
 use coreline_reports::failure::Failure;
-use coreline_text::order::IntoTree;
 use coreline_wire::message::import::{ALL_TEXT_BYTES_MAX, ClosedTopic, Control};
 
 use crate::refusal;
@@ -31,7 +30,7 @@ pub(crate) type Shares = BTreeMap<String, Share>;
 pub(crate) fn check(target: &mut Cluster, wanted: Shares) -> Result<(), Failure> {
     let topics = target.retry(|target| target.metadata(Topics::All))?.topics;
     let mut present: Shares =
-        topics.into_iter().map(|topic| (topic.name, Share { partitions: topic.partitions.len(), text_bytes: 0 })).into_tree();
+        topics.into_iter().map(|topic| (topic.name, Share { partitions: topic.partitions.len(), text_bytes: 0 })).collect();
     // These include the hidden topics of shrinks.
     let share =
         |topic: &ClosedTopic| Share { partitions: topic.leaders.len(), text_bytes: topic.state.source.len() + topic.state.note.len() };

@@ -10,7 +10,6 @@ use coreline_client::metadata::Topics;
 use coreline_client::{ClientError, Cluster, Partition, To, text, topic_name};
 use coreline_reports::failure::Failure;
 use coreline_reports::moment::show_bytes;
-use coreline_text::order::IntoTree;
 use coreline_wire::ErrorCode;
 use coreline_wire::acl::{Operation, PatternType, ResourceType, WILDCARD};
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -67,7 +66,7 @@ pub(crate) fn rights(cluster: &mut Cluster, place: &str, needed: &[Right], topic
         let named = named.map(|acl| if acl.pattern == PatternType::Prefixed { acl.name.clone() + UNUSED_NAME } else { acl.name.clone() });
         let names = match (resource, topics) {
             (ResourceType::Topic, Some(topics)) => topics.to_vec(),
-            _ => std::iter::once(UNUSED_NAME.to_owned()).chain(named.into_tree::<BTreeSet<_>>()).collect(),
+            _ => std::iter::once(UNUSED_NAME.to_owned()).chain(named.collect::<BTreeSet<_>>()).collect(),
         };
         for some in names.chunks(AT_ONCE) {
             let refused = cluster.retry(|cluster| refused(cluster, (resource, operation), some))?;
@@ -152,7 +151,7 @@ pub(crate) fn sizes(cluster: &mut Cluster) -> Result<Sizes, ClientError> {
             let answer = cluster.call(&To::Node(node), |_| DescribeLogDirsRequest::default().with_topics(None))?;
             ClientError::check(answer.error_code, None, || format!("the disks of broker {node}"))?;
             // Directories on one file system report the same figures.
-            let disks: BTreeSet<_> = answer.results.iter().map(|dir| (dir.total_bytes, dir.usable_bytes)).into_tree();
+            let disks: BTreeSet<_> = answer.results.iter().map(|dir| (dir.total_bytes, dir.usable_bytes)).collect();
             disks.iter().filter_map(|(total, free)| room(*total, *free)).for_each(|free| *sizes.free.entry(node).or_default() += free);
             for topic in answer.results.iter().flat_map(|dir| &dir.topics) {
                 for p in &topic.partitions {

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use coreline_client::transactions::Open;
 use coreline_client::{ClientError, Cluster};
-use coreline_text::order::IntoTree;
 use coreline_wire::ErrorCode;
 use coreline_wire::ids::TopicId;
 use coreline_wire::message::import::{Begin, Control, Imports, LogState, Part, Refusal, Run};
@@ -114,7 +113,7 @@ impl Importer {
     pub(crate) fn append_once(&mut self, cluster: &mut Cluster, parts: &[Part]) -> Result<Vec<Result<LogState, Refusal>>, ClientError> {
         if self.is_stale || parts.iter().any(|part| self.leader(part).is_none()) {
             let closed = cluster.import_control(&Control::List)?.topics.into_iter();
-            self.topics = closed.map(|topic| (topic.id, (topic.name, topic.leaders.iter().map(|(node, _)| *node).collect()))).into_tree();
+            self.topics = closed.map(|topic| (topic.id, (topic.name, topic.leaders.iter().map(|(node, _)| *node).collect()))).collect();
             // A node may have come back at another address.
             cluster.metadata(coreline_client::metadata::Topics::None)?;
         }

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use coreline_client::configs::{self as rows, Change, Resource};
 use coreline_client::{ClientError, Cluster, To, text, topic_name};
-use coreline_text::order::IntoTree;
 use coreline_wire::ErrorCode;
 use kafka_protocol::messages::CreateTopicsRequest;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
@@ -73,7 +72,7 @@ impl Settings {
         let of_broker = self.broker.iter().filter(|(name, value)| defaults.get(*name) != Some(value));
         let inherited = of_default.chain(of_broker).filter(|(name, value)| *name != MIN_ISR || promises_more(value));
         let all = inherited.chain(&self.topic).filter(|(name, _)| !OF_PLACEMENT.contains(&name.as_str()));
-        all.map(|(name, value)| (name.clone(), value.clone())).into_tree()
+        all.map(|(name, value)| (name.clone(), value.clone())).collect()
     }
 }
 

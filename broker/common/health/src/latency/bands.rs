@@ -4,7 +4,6 @@
 
 use std::collections::BTreeMap;
 
-use coreline_text::order::Order;
 use serde::Serialize;
 
 use super::samples::{BANDS, BOUNDS_US, Band};
@@ -142,7 +141,7 @@ pub(super) fn ranked<K: Ord>(weights: impl Iterator<Item = (K, f64)>) -> Vec<Ran
     weights.filter(|(_, weight)| *weight > 0.0).for_each(|(key, weight)| *sums.entry(key).or_insert(0.0) += weight);
     let all: f64 = sums.values().sum();
     let mut ranked: Vec<_> = sums.into_iter().map(|(key, sum)| Ranked { key, sum, share: sum / all }).collect();
-    ranked.order_by(|a, b| b.sum.total_cmp(&a.sum));
+    ranked.sort_by(|a, b| b.sum.total_cmp(&a.sum));
     ranked
 }
 

@@ -1,6 +1,5 @@
 //! What a report's figures leave out: records that clients held back, standstills beside the verdict, and older nodes. Pure.
 
-use coreline_text::order::Order;
 use serde::Serialize;
 
 use super::bands::Percentiles;
@@ -50,7 +49,7 @@ fn of_requests(node: &NodeSamples, api: Api, limit_us: u64) -> Option<(i32, f64,
         .map(|request| (request.at_ms as f64 * 1e3, request.total_us as f64))
         .map(|(ended_us, took_us)| (ended_us - took_us, ended_us - limit_us as f64))
         .collect();
-    times.order_by(|a, b| a.0.total_cmp(&b.0));
+    times.sort_by(|a, b| a.0.total_cmp(&b.0));
     let mut covered_us = 0.0;
     let mut reached_us = f64::MIN;
     for (from_us, to_us) in times {

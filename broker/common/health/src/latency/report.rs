@@ -2,7 +2,6 @@
 
 use std::cmp::Reverse;
 
-use coreline_text::order::Order;
 use serde::Serialize;
 
 use super::Samples;
@@ -114,13 +113,13 @@ pub fn analyze(samples: &Samples, api: Api) -> Report {
     let requests = counts.requests();
     let stacks = [("all", 1), ("slowest 1 %", 100), ("slowest 0.1 %", 1_000)].into_iter().filter(|(_, one_in)| requests >= *one_in);
     let mut slowest: Vec<SlowRow> = nodes.iter().flat_map(|node| slow_rows(node.node, &node.slowest, api)).collect();
-    slowest.order_by_key(|row| Reverse(row.request.total_us));
+    slowest.sort_by_key(|row| Reverse(row.request.total_us));
     let standstills = standstill::rows(nodes, api);
     let verdict = verdict::judge(nodes, api, &bands, &slowest, &standstills);
     let held_back = notes::held_back(nodes, api, counts.percentiles(), &standstills);
     // After the verdict, which is about the requests that are counted.
     slowest.extend(nodes.iter().filter_map(|node| Some(slow_rows(node.node, &node.scoped.as_ref()?.earlier, api))).flatten());
-    slowest.order_by_key(|row| Reverse(row.request.total_us));
+    slowest.sort_by_key(|row| Reverse(row.request.total_us));
     slowest.truncate(SLOWEST_MAX);
     let mut notes = verdict.as_ref().map_or_else(Vec::new, |verdict| notes::notes(nodes, verdict, held_back.as_ref(), &standstills));
     let objective_us = nodes.iter().find_map(|node| Some(node.objective.as_ref()?.objective_us)).filter(|_| api == Api::Produce);
@@ -162,7 +161,7 @@ fn shard_rows(node: &NodeSamples, api: Api) -> impl Iterator<Item = ShardRow> {
             count: one.count,
             longest_us: one.longest_us,
         }));
-        pauses.order_by_key(|pause| Reverse(pause.longest_us));
+        pauses.sort_by_key(|pause| Reverse(pause.longest_us));
         ShardRow {
             node: node.node,
             shard,

@@ -3,7 +3,6 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use coreline_text::order::Order;
 use serde::Serialize;
 
 use super::samples::{Api, INTERVAL_MS, NodeSamples, Standstill, StandstillCause};
@@ -45,7 +44,7 @@ pub(super) fn rows(nodes: &[NodeSamples], api: Api) -> Vec<StandstillRow> {
             rows.push(StandstillRow { node: node.node, times: *times, share, sentence, next: next(node.node, times.cause) });
         }
     }
-    rows.order_by_key(|row| Reverse(row.times.total_us.saturating_mul(row.mean_us())));
+    rows.sort_by_key(|row| Reverse(row.times.total_us.saturating_mul(row.mean_us())));
     rows
 }
 

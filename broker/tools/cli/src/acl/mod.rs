@@ -6,7 +6,6 @@ use std::net::IpAddr;
 
 use clap::{Args, Subcommand, ValueEnum};
 pub(crate) use coreline_reports::rights;
-use coreline_text::order::Order;
 use coreline_wire::acl::{
     Acl, AclIndex, CLUSTER_NAME, EVERYBODY, GROUP_PREFIX, Operation, Permission, ResourceType, Verdict, WILDCARD, admin_acls,
 };
@@ -223,7 +222,7 @@ fn list(session: &mut Session, principal: Option<String>, covered: Option<(Resou
     let of_user = |acl: &&Acl| principal.as_ref().is_none_or(|user| acl.principal == *user || acl.principal == EVERYBODY);
     let covers = |acl: &&Acl| covered.is_none_or(|(resource, name)| acl.resource == resource && acl.covers(name));
     let mut rows: Vec<AclRow> = acls.iter().filter(of_user).filter(covers).map(AclRow::from).collect();
-    rows.order_by(|a, b| a.principal.cmp(&b.principal));
+    rows.sort_by(|a, b| a.principal.cmp(&b.principal));
     session.out.rows(&rows)?;
     session.out.flush()?;
     let mut denials = acls.iter().filter(of_user).filter(covers).filter(|acl| acl.permission == Permission::Deny).peekable();

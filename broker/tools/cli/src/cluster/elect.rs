@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
-use coreline_text::order::IntoTree;
 use coreline_wire::ErrorCode;
 use kafka_protocol::messages::ElectLeadersRequest;
 use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
@@ -114,7 +113,7 @@ fn hold(session: &mut Session, to: &To, partitions: &[&Placed], unclean: bool) -
         |answer| {
             ClientError::check(answer.error_code, None, || "election".into())?;
             let results = answer.replica_election_results.iter().flat_map(|topic| topic.partition_result.iter().map(move |p| (topic, p)));
-            Ok(results.map(|(topic, p)| ((topic.topic.to_string(), p.partition_id), ErrorCode::from_code(p.error_code))).into_tree())
+            Ok(results.map(|(topic, p)| ((topic.topic.to_string(), p.partition_id), ErrorCode::from_code(p.error_code))).collect())
         },
     )
 }

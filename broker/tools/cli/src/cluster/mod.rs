@@ -17,7 +17,6 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 pub(crate) use coreline_reports::cluster::state;
-use coreline_text::order::Order;
 use kafka_protocol::messages::{DescribeClusterRequest, DescribeLogDirsRequest};
 use serde::Serialize;
 
@@ -247,7 +246,7 @@ fn brokers(session: &mut Session) -> Result<(), Failure> {
                 fenced: Some(b.is_fenced),
             })
             .collect();
-        rows.order_by_key(|b| b.id);
+        rows.sort_by_key(|b| b.id);
     }
     session.out.rows(&rows)
 }
@@ -311,7 +310,7 @@ fn apis(session: &mut Session) -> Result<(), Failure> {
         max: k.max_version,
     };
     let mut rows: Vec<ApiRow> = about.api_keys.iter().map(row).collect();
-    rows.order_by_key(|r| r.key);
+    rows.sort_by_key(|r| r.key);
     session.out.rows(&rows)
 }
 
@@ -414,7 +413,7 @@ fn logdirs(session: &mut Session, broker: Option<i32>, topics: &[String], every:
             });
         }
     }
-    logs.order_by(|a, b| (a.broker, &a.directory, &a.topic, a.partition).cmp(&(b.broker, &b.directory, &b.topic, b.partition)));
+    logs.sort_by(|a, b| (a.broker, &a.directory, &a.topic, a.partition).cmp(&(b.broker, &b.directory, &b.topic, b.partition)));
     if every { session.out.rows(&logs) } else { session.out.rows(&directories) }?;
     session.out.flush()?;
     crate::outcome::left_out(&missing)

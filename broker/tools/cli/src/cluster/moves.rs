@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use coreline_balancer::reassignment::{self, Plan, changed};
-use coreline_text::order::IntoTree;
 use coreline_wire::ErrorCode;
 use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use kafka_protocol::messages::{AlterPartitionReassignmentsRequest, BrokerId};
@@ -151,7 +150,7 @@ pub(crate) fn move_partitions(session: &mut Session, args: &MoveArgs) -> Result<
         let cancel = if args.plan.dry_run { Action::Show("would be cancelled") } else { Action::Cancel };
         return carry_out(session, &state, plan, if args.cancel { cancel } else { Action::Show("moving") }, &args.plan);
     }
-    if args.to.iter().into_tree::<BTreeSet<_>>().len() < args.to.len() {
+    if args.to.iter().collect::<BTreeSet<_>>().len() < args.to.len() {
         return Err(Failure::Usage("--to names a node twice".into()));
     }
     if let Some(p) = partitions.iter().find(|p| p.target().len() != args.to.len()) {
@@ -165,7 +164,7 @@ pub(crate) fn move_partitions(session: &mut Session, args: &MoveArgs) -> Result<
 
 /// All of the file is checked before anything moves.
 fn plan_of_file(state: &State, reassignments: Vec<Reassignment>) -> Result<Plan<'_>, Failure> {
-    let known: BTreeMap<&Partition, &Placed> = state.partitions.iter().map(|p| (&p.name, p)).into_tree();
+    let known: BTreeMap<&Partition, &Placed> = state.partitions.iter().map(|p| (&p.name, p)).collect();
     let mut plan = Plan::new();
     for Reassignment { topic, partition, replicas, .. } in reassignments {
         let name = (topic, partition);
@@ -300,7 +299,7 @@ fn carry_out(session: &mut Session, state: &State, plan: Plan<'_>, action: Actio
 
 /// Sends reassignments, and notes those that are refused.
 fn submit(session: &mut Session, to: &To, rows: &mut [MoveRow], cancel: bool) -> Result<(), ClientError> {
-    let mut rows: BTreeMap<Partition, &mut MoveRow> = rows.iter_mut().map(|row| ((row.topic.clone(), row.partition), row)).into_tree();
+    let mut rows: BTreeMap<Partition, &mut MoveRow> = rows.iter_mut().map(|row| ((row.topic.clone(), row.partition), row)).collect();
     let one = |p: &Partition| {
         let replicas = (!cancel).then(|| rows[p].to.iter().copied().map(BrokerId).collect());
         ReassignablePartition::default().with_partition_index(p.1).with_replicas(replicas)
@@ -331,7 +330,7 @@ fn follow(session: &mut Session, rows: &mut [MoveRow], args: &PlanArgs) -> Resul
     let mut looks_without_moves = 0;
     loop {
         let state = state::read(&mut session.cluster)?;
-        let now: BTreeMap<&Partition, &Placed> = state.partitions.iter().map(|p| (&p.name, p)).into_tree();
+        let now: BTreeMap<&Partition, &Placed> = state.partitions.iter().map(|p| (&p.name, p)).collect();
         let mut open = Vec::new();
         for row in rows.iter_mut().filter(|row| row.status == "moving") {
             match now.get(&(row.topic.clone(), row.partition)) {

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use coreline_text::order::IntoTree;
 use coreline_text::text_file;
 use serde::Deserialize;
 
@@ -52,7 +51,7 @@ fn parse(text: &str) -> Result<Vec<Reassignment>, String> {
             "is no partition"
         } else if one.replicas.is_empty() {
             "has no replicas"
-        } else if one.replicas.iter().into_tree::<BTreeSet<_>>().len() < one.replicas.len() {
+        } else if one.replicas.iter().collect::<BTreeSet<_>>().len() < one.replicas.len() {
             "names a node twice"
         } else if one.log_dirs.iter().any(|directory| directory != "any") {
             "names a directory in \"log_dirs\"; this command moves between nodes, and kafka-reassign-partitions.sh also between disks"

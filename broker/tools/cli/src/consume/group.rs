@@ -4,8 +4,6 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use coreline_text::order::IntoTree;
-
 use crate::client::fetch::{Fetcher, OutOfRange, PollError, Reading};
 use crate::client::member::{Member, Membership, Standing};
 use crate::client::offsets::Committed;
@@ -172,11 +170,11 @@ fn begin(session: &mut Session, group: &str, plan: &Plan, share: &mut Share, ass
         let own = share.fetcher.positions().get(p).filter(|_| of_group == share.committed.get(p).copied()).copied();
         (p.clone(), own.or(of_group).unwrap_or(never))
     };
-    let positions = assigned.iter().map(position).into_tree();
+    let positions = assigned.iter().map(position).collect();
     share.fetcher.assign(positions);
-    share.committed = assigned.iter().filter_map(|p| Some((p.clone(), committed.get(p)?.offset))).into_tree();
+    share.committed = assigned.iter().filter_map(|p| Some((p.clone(), committed.get(p)?.offset))).collect();
     if plan.to_end {
-        share.ends = Some(bounds.iter().map(|(p, b)| (p.clone(), b.end)).into_tree());
+        share.ends = Some(bounds.iter().map(|(p, b)| (p.clone(), b.end)).collect());
     }
     Ok(())
 }
@@ -189,7 +187,7 @@ fn commit(session: &mut Session, member: &mut Member, share: &mut Share) -> Resu
         .iter()
         .filter(|(p, at)| share.committed.get(*p) != Some(at))
         .map(|(p, at)| (p.clone(), Committed { offset: *at, metadata: String::new() }))
-        .into_tree();
+        .collect();
     let standing = member.commit(&mut session.cluster, &moved)?;
     if standing != Standing::Lost {
         share.committed.extend(moved.into_iter().map(|(p, c)| (p, c.offset)));

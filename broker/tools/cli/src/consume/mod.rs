@@ -8,7 +8,6 @@ mod share;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use coreline_text::order::Order;
 
 use self::decoded::{DecodeArgs, Decoding};
 use crate::client::metadata::Topics;
@@ -258,7 +257,7 @@ fn topics(session: &mut Session, given: &[Pattern]) -> Result<Vec<String>, Failu
             }
         }
     }
-    names.order();
+    names.sort();
     names.dedup();
     Ok(names)
 }

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::time::Instant;
 
 use coreline_reports::meter::Progress;
-use coreline_text::order::IntoTree;
 
 use crate::client::fetch::{Fetcher, OutOfRange, PollError, Reading};
 use crate::client::records::Want;
@@ -36,7 +35,7 @@ pub(crate) fn run(session: &mut Session, plan: &Plan, printer: &mut Printer) -> 
     let out_of_range = if is_exact { OutOfRange::Fail } else { OutOfRange::Earliest };
     let mut fetcher = Fetcher::new(Reading { committed: plan.committed, wait: plan.wait, out_of_range });
     let ends = |p: &Partition| to.as_ref().and_then(|to| to.get(p)).copied().unwrap_or(i64::MAX);
-    let positions: BTreeMap<Partition, i64> = from.into_iter().filter(|(p, offset)| *offset < ends(p)).into_tree();
+    let positions: BTreeMap<Partition, i64> = from.into_iter().filter(|(p, offset)| *offset < ends(p)).collect();
     fetcher.assign(positions);
     let mut progress = Progress::new(session.out.terminal);
     let (mut seen, mut last) = (0, Instant::now());

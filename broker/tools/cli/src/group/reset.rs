@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use coreline_reports::group::partitions::Partitions;
-use coreline_text::order::{IntoTree, Order};
 use serde::Serialize;
 
 use crate::client::Partition;
@@ -65,7 +64,7 @@ pub(crate) fn run(session: &mut Session, args: &ResetArgs, target: &Target) -> R
         return Err(Failure::Failed(format!("group '{}' exists and is not a share group", args.group)));
     }
     let committed: BTreeMap<Partition, i64> =
-        session.cluster.positions(&args.group, is_share)?.into_iter().map(|(p, c)| (p, c.offset)).into_tree();
+        session.cluster.positions(&args.group, is_share)?.into_iter().map(|(p, c)| (p, c.offset)).collect();
     let in_file = if let Target::Offsets(offsets) = target { Some(offsets) } else { None };
     let known = Partitions::of(&mut session.cluster, in_file.unwrap_or(&committed).keys().map(|(topic, _)| topic))?;
     let partitions = chosen(session, args, target, &committed, &known)?;
@@ -88,7 +87,7 @@ pub(crate) fn run(session: &mut Session, args: &ResetArgs, target: &Target) -> R
     }
     if args.execute {
         let offsets =
-            rows.iter().map(|r| ((r.topic.clone(), r.partition), Committed { offset: r.after, metadata: String::new() })).into_tree();
+            rows.iter().map(|r| ((r.topic.clone(), r.partition), Committed { offset: r.after, metadata: String::new() })).collect();
         session.cluster.set_positions(&args.group, is_share, &offsets)?;
     }
     if args.export {
@@ -144,7 +143,7 @@ fn chosen(
         let topics = session.cluster.topics(&[topic.to_string()], false)?;
         all.extend(crate::choose_partitions(&topics, only.as_deref())?);
     }
-    all.order();
+    all.sort();
     all.dedup();
     Ok(all)
 }

@@ -4,7 +4,6 @@ use std::cmp::Reverse;
 use std::path::PathBuf;
 
 use clap::Args;
-use coreline_text::order::Order;
 use serde::Serialize;
 
 use super::{
@@ -76,7 +75,7 @@ pub(crate) fn latency(remote: &Remote, args: &LatencyArgs) -> Result<(), Failure
     }
     let apis = Api::ALL.into_iter().filter(|api| args.api.is_none_or(|wanted| wanted == *api));
     let mut reports: Vec<Report> = apis.map(|api| analyze(&samples, api)).collect();
-    reports.order_by_key(|report| Reverse(report.verdict.as_ref().map(|verdict| verdict.mean_us)));
+    reports.sort_by_key(|report| Reverse(report.verdict.as_ref().map(|verdict| verdict.mean_us)));
     let out = &mut session.out;
     if out.json {
         out.value(&Printed { reports: &reports, missing: &samples.missing, counted_since_ms: samples.counted_since_ms() })?;
@@ -134,7 +133,7 @@ fn print(out: &mut Out, mut report: Report, when: &str, top: usize) -> Result<()
         out.line(&format!("  note: {note}"))?;
     }
     report.shards.retain(|shard| shard.requests > 0);
-    report.shards.order_by_key(|shard| Reverse(shard.largest.as_ref().map(|stage| stage.mean_us)));
+    report.shards.sort_by_key(|shard| Reverse(shard.largest.as_ref().map(|stage| stage.mean_us)));
     report.shards.truncate(top);
     section(out, &report.stacks)?;
     section(out, &report.shards)?;

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use coreline_text::order::IntoTree;
 use serde_json::Value;
 
 use crate::client::Partition;
@@ -26,7 +25,7 @@ struct Columns {
 /// cause.
 pub(crate) fn read(text: &str, group: &str) -> Result<BTreeMap<Partition, i64>, String> {
     let rows = if text.trim_start().starts_with(['[', '{']) { of_json(text)? } else { of_table(text)? };
-    let groups: BTreeSet<&str> = rows.iter().filter_map(|row| row.group.as_deref()).into_tree();
+    let groups: BTreeSet<&str> = rows.iter().filter_map(|row| row.group.as_deref()).collect();
     if groups.len() > 1 && !groups.contains(group) {
         let all: Vec<&str> = groups.into_iter().collect();
         return Err(format!("has offsets of groups {}, but none of '{group}'", all.join(", ")));
@@ -45,7 +44,7 @@ pub(crate) fn read(text: &str, group: &str) -> Result<BTreeMap<Partition, i64>, 
     }
     match offsets.is_empty() {
         true => Err("has no line with TOPIC PARTITION OFFSET".into()),
-        false => Ok(offsets.into_iter().map(|(partition, (offset, _))| (partition, offset)).into_tree()),
+        false => Ok(offsets.into_iter().map(|(partition, (offset, _))| (partition, offset)).collect()),
     }
 }
 

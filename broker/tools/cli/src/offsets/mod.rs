@@ -5,7 +5,6 @@ pub(crate) mod file;
 use std::collections::BTreeMap;
 
 use clap::{Args, Subcommand};
-use coreline_text::order::IntoTree;
 use serde::Serialize;
 
 use crate::client::Partition;
@@ -100,7 +99,7 @@ pub(crate) fn run(args: &OffsetsArgs) -> Result<(), Failure> {
             let offsets = offsets.iter().map(|o| parse_commit(o)).collect::<Result<BTreeMap<_, _>, _>>()?;
             let mut session = args.remote.open()?;
             // Brokers accept commits for partitions that do not exist.
-            let names: std::collections::BTreeSet<String> = offsets.keys().map(|(topic, _)| topic.clone()).into_tree();
+            let names: std::collections::BTreeSet<String> = offsets.keys().map(|(topic, _)| topic.clone()).collect();
             for topic in session.cluster.topics(&names.into_iter().collect::<Vec<_>>(), false)? {
                 let wanted: Vec<i32> = offsets.keys().filter(|(name, _)| *name == topic.name).map(|(_, p)| *p).collect();
                 choose_partitions(std::slice::from_ref(&topic), Some(&wanted))?;

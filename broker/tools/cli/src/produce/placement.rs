@@ -5,8 +5,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use coreline_text::order::IntoTree;
-
 use crate::client::key_sample::Sighting;
 use crate::client::partitioner::{Partitioner, Spread};
 use crate::out::harmless;
@@ -38,7 +36,7 @@ impl Placement {
     pub(super) fn new(topic: &str, count: u32, sample: &[Sighting]) -> Placement {
         let agrees = |spread, key: &[u8], partition| hashed(spread, key, count) == partition;
         // The newest records show what the producers do now.
-        let recent: BTreeSet<(&[u8], i32)> = sample.iter().filter(|one| one.is_recent).map(|one| (&one.key[..], one.partition)).into_tree();
+        let recent: BTreeSet<(&[u8], i32)> = sample.iter().filter(|one| one.is_recent).map(|one| (&one.key[..], one.partition)).collect();
         let agreeing = |spread| recent.iter().filter(|(key, partition)| agrees(spread, key, *partition)).count();
         let by_crc32 = agreeing(Spread::Crc32);
         let is_no_chance = f64::from(count).powf(by_crc32 as f64) >= ODDS_MIN;

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use coreline_text::order::IntoTree;
 use coreline_wire::{ErrorCode, TopicId};
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
@@ -185,7 +184,7 @@ pub(crate) fn add_partitions(session: &mut Session, args: &AddArgs) -> Result<()
     let timeout_ms = session.cluster.timeout_ms();
     // Report a missing topic before changing any.
     let topics = session.cluster.topics(&args.topics, false)?;
-    let present: BTreeMap<String, i32> = topics.into_iter().map(|t| (t.name, t.partitions.len() as i32)).into_tree();
+    let present: BTreeMap<String, i32> = topics.into_iter().map(|t| (t.name, t.partitions.len() as i32)).collect();
     each(session, "topic", &args.topics, |session, name| {
         let count = args.to.unwrap_or(present.get(name).copied().unwrap_or(0).saturating_add(args.num.unwrap_or(0)));
         if present.get(name) == Some(&count) {
@@ -271,7 +270,7 @@ pub(crate) fn trim(session: &mut Session, args: &TrimArgs, before: Before) -> Re
         let end = bounds.get(p).map_or(0, |b| b.end);
         return Err(Failure::Failed(format!("partition {} ends at {end}, before {offset}; use an offset up to {end}, or `end`", p.1)));
     }
-    let mut starts: BTreeMap<Partition, i64> = bounds.iter().map(|(p, b)| (p.clone(), b.start)).into_tree();
+    let mut starts: BTreeMap<Partition, i64> = bounds.iter().map(|(p, b)| (p.clone(), b.start)).collect();
     if args.dry_run {
         obstacle(session, &args.topic).map_or(Ok(()), Err)?;
         starts.extend(targets);

@@ -1,6 +1,5 @@
 //! `coreline transaction list` and `describe`.
 
-use coreline_text::order::Order;
 use serde::Serialize;
 
 use crate::client::Partition;
@@ -131,7 +130,7 @@ impl Row for PartitionRow {
 pub(crate) fn describe(session: &mut Session, patterns: &[Pattern]) -> Result<(), Failure> {
     let Partial { found, left_out: missing } = reachable(session, patterns)?;
     let mut all: Vec<Partition> = found.iter().flat_map(|one| one.partitions.iter().cloned()).collect();
-    all.order();
+    all.sort();
     all.dedup();
     // A marker is missing most often because its partition has no leader, so a partition that does not answer is no error here.
     let mut ask = |partitions: &[Partition]| session.cluster.briefly(|cluster| cluster.open_transactions(partitions)).ok();

@@ -6,7 +6,6 @@ use coreline_client::configs::{self, Resource};
 use coreline_client::metadata::{Topic, Topics};
 use coreline_client::offsets::{EARLIEST, LATEST};
 use coreline_client::{ClientError, Cluster, Partition};
-use coreline_text::order::IntoTree;
 use coreline_wire::ErrorCode;
 use serde_json::{Value, json};
 
@@ -26,7 +25,7 @@ pub(super) fn list(call: &mut Call<'_>) -> Result<Answer, Refusal> {
 pub(super) fn describe(call: &mut Call<'_>, name: &str) -> Result<Answer, Refusal> {
     let mut topic = json!({ "name": name, "partitions": shown_partitions(&existing(call.cluster, name)?) });
     match configs::describe(call.cluster, &Resource::Topic(name.to_owned()), None).map_err(Refusal::from) {
-        Ok(rows) => topic["configs"] = json!(rows.into_iter().map(|row| (row.name, row.value)).into_tree::<BTreeMap<_, _>>()),
+        Ok(rows) => topic["configs"] = json!(rows.into_iter().map(|row| (row.name, row.value)).collect::<BTreeMap<_, _>>()),
         // The rest needs only Describe.
         Err(refusal) if refusal.status() == 403 => {}
         Err(refusal) => return Err(refusal),

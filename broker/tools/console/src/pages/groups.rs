@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 use coreline_health::activity::Subject;
 use coreline_reports::embed::{DescribedMember, GroupDetail, LagRow, Listed, Partial, Peek};
 use coreline_reports::now_ms;
-use coreline_text::order::Order;
 use maud::{Markup, html};
 
 use super::trends;
@@ -251,7 +250,7 @@ impl Ages {
 
     fn of_group(&mut self, visit: &mut Visit<'_>, rows: &[LagRow]) -> String {
         let mut behind: Vec<&LagRow> = rows.iter().filter(|row| row.lag.is_some_and(|lag| lag > 0)).collect();
-        behind.order_by_key(|row| Reverse(row.lag));
+        behind.sort_by_key(|row| Reverse(row.lag));
         let ages: Vec<i64> = behind.iter().take(PARTITIONS_AGED).filter_map(|row| self.of(visit, row)).collect();
         match ages.iter().max() {
             Some(age) if ages.len() < behind.len() => format!("≥ {}", duration(*age)),

@@ -5,7 +5,6 @@ use coreline_health::health::State;
 use coreline_reports::embed::{NodeRow, show_bytes};
 use coreline_reports::now_ms;
 use coreline_text::figures::list;
-use coreline_text::order::Order;
 use maud::{Markup, html};
 
 use super::{overview, topics, trends};
@@ -79,7 +78,7 @@ pub(super) fn status(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
 pub(super) fn partitions(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
     let (node, state) = named(visit)?;
     let mut all: Vec<_> = state.partitions.iter().filter(|p| p.is_on(node.id) && passes_filter(visit, &p.name.0)).collect();
-    all.order_by_key(|p| (p.in_sync.contains(&node.id), p.internal));
+    all.sort_by_key(|p| (p.in_sync.contains(&node.id), p.internal));
     let (shown, pager) = paged(visit, "page", &all)?;
     let rows = html! {
         @for p in shown { tr {
@@ -107,7 +106,7 @@ pub(super) fn settings(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
     let (node, state) = named(visit)?;
     let mut all = visit.kafka()?.node_settings(node.id)?;
     all.retain(|row| passes_filter(visit, &row.name));
-    all.order_by_key(|row| row.source == "default");
+    all.sort_by_key(|row| row.source == "default");
     let (shown, pager) = paged(visit, "page", &all)?;
     let rows = html! {
         @for row in shown { tr {

@@ -6,7 +6,6 @@ use coreline_reports::embed::{NodeRow, Partial, show_bytes};
 use coreline_reports::failure::Failure;
 use coreline_reports::now_ms;
 use coreline_text::figures::list;
-use coreline_text::order::Order;
 use maud::{Markup, html};
 
 use super::trends;
@@ -149,7 +148,7 @@ fn moves(visit: &Visit<'_>, state: &State) -> Result<Markup, Trouble> {
 fn unwell(visit: &Visit<'_>, health: &Health) -> Result<Markup, Trouble> {
     let mut worst_first = Vec::from_iter(&health.unwell);
     // The sort is stable, and keeps the order of names.
-    worst_first.order_by_key(|p| (p.leader.is_some(), p.problem == "under-replicated"));
+    worst_first.sort_by_key(|p| (p.leader.is_some(), p.problem == "under-replicated"));
     let (shown, pager) = paged(visit, "unwell", &worst_first)?;
     let rows = html! {
         @for p in shown { tr {

@@ -7,7 +7,6 @@ use coreline_reports::coding::hex;
 use coreline_reports::decode::{SchemaId, show_schema};
 use coreline_reports::embed::{Bounds, Client, KeyHome, Partition, Point, Topic, parse_point, show_bytes};
 use coreline_reports::{now_ms, partition_list};
-use coreline_text::order::IntoTree;
 use maud::{Markup, html};
 
 use super::search::{self, NO_PROGRESS, Progress};
@@ -114,7 +113,7 @@ pub(super) fn starts(
 ) -> Result<BTreeMap<Partition, i64>, Trouble> {
     let mut starts = client.resolve(start.unwrap_or(Point::Earliest), bounds)?;
     if is_relative(start) {
-        let earlier = places(params.get("starts"))?.into_iter().into_tree::<BTreeMap<_, _>>();
+        let earlier = places(params.get("starts"))?.into_iter().collect::<BTreeMap<_, _>>();
         starts.iter_mut().for_each(|((_, index), first)| *first = earlier.get(index).copied().unwrap_or(*first));
     }
     Ok(starts)
@@ -157,8 +156,8 @@ fn find(visit: &mut Visit<'_>, topic: &Topic) -> Result<Found, Trouble> {
     let is_every_partition = partitions.len() == topic.partitions.len();
     let home = search::narrow(visit, topic, &mut partitions)?;
     let (cursor, after) = (
-        places(params.get("cursor"))?.into_iter().into_tree::<BTreeMap<_, _>>(),
-        places(params.get("after"))?.into_iter().into_tree::<BTreeMap<_, _>>(),
+        places(params.get("cursor"))?.into_iter().collect::<BTreeMap<_, _>>(),
+        places(params.get("after"))?.into_iter().collect::<BTreeMap<_, _>>(),
     );
     let committed = is_committed(params)?;
     let is_live = params.get("from") == "live";
@@ -238,7 +237,7 @@ fn find(visit: &mut Visit<'_>, topic: &Topic) -> Result<Found, Trouble> {
         _ => {}
     }
     // A partition that has no leader for a moment keeps its place in a live tail.
-    let ends = after.into_iter().chain(bounds.iter().map(|(partition, bounds)| (partition.1, bounds.end))).into_tree();
+    let ends = after.into_iter().chain(bounds.iter().map(|(partition, bounds)| (partition.1, bounds.end))).collect();
     let starts = show_places(&mut starts.iter().filter(|_| is_relative(start)).map(|((_, index), first)| (*index, *first)));
     Ok(Found { rows, rest, is_backward, ends, effort: reader.effort, warnings, claim, reach, progress, home, since_ms, starts })
 }

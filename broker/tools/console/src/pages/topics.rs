@@ -6,7 +6,6 @@ use std::time::Instant;
 use coreline_client::configs::ConfigRow;
 use coreline_health::activity::{Activity, Rates, Subject};
 use coreline_reports::embed::{Partition, Topic, TopicPartition, show_bytes};
-use coreline_text::order::Order;
 use maud::{Markup, html};
 
 use super::trends::{self, bytes_rate, records_rate};
@@ -340,7 +339,7 @@ pub(super) fn readers(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
 pub(super) fn settings(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
     let topic = named(visit)?;
     let mut all = visit.kafka()?.settings(&topic.name)?;
-    all.order_by_key(|row| (row.source != "topic", row.source == "default"));
+    all.sort_by_key(|row| (row.source != "topic", row.source == "default"));
     let rows = html! {
         @for row in &all { tr {
             @let value = row.value.as_deref().unwrap_or_default();

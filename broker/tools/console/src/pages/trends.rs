@@ -3,7 +3,6 @@
 use coreline_health::activity::{Activity, KEPT_MS, Rates, STEP_MS};
 use coreline_reports::embed::{LagRow, show_bytes};
 use coreline_reports::now_ms;
-use coreline_text::order::Order;
 use maud::{Markup, html};
 
 use super::charts::clock;
@@ -65,7 +64,7 @@ pub(super) fn lag(activity: &Activity, partitions: &[LagRow]) -> Markup {
     topics.retain(|(_, points)| !points.is_empty());
     let others = topics.len().saturating_sub(LAG_CHARTS_MAX);
     if others > 0 {
-        topics.order_by(|a, b| peak(&b.1).total_cmp(&peak(&a.1)));
+        topics.sort_by(|a, b| peak(&b.1).total_cmp(&peak(&a.1)));
         topics.truncate(LAG_CHARTS_MAX);
     }
     let more = if others > 0 { format!("{} with less lag are left out.", count(others, "topic")) } else { String::new() };

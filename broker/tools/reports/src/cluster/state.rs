@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 pub use coreline_health::state::{Node, Placed, State, some_of};
-use coreline_text::order::{IntoTree, Order};
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_topic_partitions_request::{Cursor, TopicRequest};
 use kafka_protocol::messages::{
@@ -56,7 +55,7 @@ pub fn read(cluster: &mut Cluster) -> Result<State, ClientError> {
             ClientError::check(answer.error_code, answer.error_message.as_deref(), || "the cluster's brokers".into())?;
             let listed = answer.brokers.iter();
             nodes = listed.map(|b| node(*b.broker_id, &b.host, b.port, b.rack.as_ref().map(ToString::to_string), b.is_fenced)).collect();
-            nodes.order_by_key(|node| node.id);
+            nodes.sort_by_key(|node| node.id);
         }
         let is_coreline = read_settings(cluster, &mut nodes)?;
         let mut partitions = Vec::new();
@@ -127,7 +126,7 @@ pub fn disks(state: &State, cluster: &mut Cluster, sizes: bool) -> BTreeMap<i32,
         }
         Ok(disk)
     };
-    state.nodes.iter().filter(|node| !node.fenced).map(|node| (node.id, cluster.briefly(|cluster| read(cluster, node.id)))).into_tree()
+    state.nodes.iter().filter(|node| !node.fenced).map(|node| (node.id, cluster.briefly(|cluster| read(cluster, node.id)))).collect()
 }
 
 /// DescribeCluster with a question that only Coreline answers; `None` if the broker does not have that request.
@@ -197,31 +196,31 @@ fn read_settings(cluster: &mut Cluster, nodes: &mut [Node]) -> Result<bool, Clie
         (node.drained, node.leaving, node.full) = (is_set(DRAINED), is_set(LEAVING), is_set(FULL));
         node.cordoned = own.clone().any(|setting| &*setting.name == CORDONED);
         let damaged = own.filter(|setting| &*setting.name == DAMAGED).filter_map(|setting| setting.value.as_deref());
-        node.damaged = damaged.flat_map(|list| list.split(',')).map(str::to_owned).into_tree();
+        node.damaged = damaged.flat_map(|list| list.split(',')).map(str::to_owned).collect();
     }
     Ok(answer.results.iter().flat_map(|result| &result.configs).any(|setting| &*setting.name == OWN_SETTING))
 }
 
 fn topics_of(partitions: &[&Placed]) -> Vec<String> {
-    partitions.iter().map(|p| p.name.0.clone()).into_tree::<BTreeSet<_>>().into_iter().collect()
+    partitions.iter().map(|p| p.name.0.clone()).collect::<BTreeSet<_>>().into_iter().collect()
 }
 
 /// The in-sync replicas that each of these partitions needs for `acks=all`.
 pub fn min_isr(cluster: &mut Cluster, partitions: &[&Placed]) -> Result<BTreeMap<Partition, usize>, ClientError> {
     let settings = rows::of_topics(cluster, &topics_of(partitions))?;
     let of = |p: &Placed| settings.get(&p.name.0)?.iter().find(|row| row.name == "min.insync.replicas")?.value.as_ref()?.parse().ok();
-    Ok(partitions.iter().map(|p| (p.name.clone(), of(p).unwrap_or(1).min(p.replicas.len()))).into_tree())
+    Ok(partitions.iter().map(|p| (p.name.clone(), of(p).unwrap_or(1).min(p.replicas.len()))).collect())
 }
 
 /// The effective value of a setting, by topic, for those of these partitions' topics that list it.
 pub fn setting(cluster: &mut Cluster, partitions: &[&Placed], name: &str) -> Result<BTreeMap<String, String>, ClientError> {
     let settings = rows::of_topics(cluster, &topics_of(partitions))?.into_iter();
-    Ok(settings.filter_map(|(topic, rows)| Some((topic, rows.into_iter().find(|row| row.name == name)?.value?))).into_tree())
+    Ok(settings.filter_map(|(topic, rows)| Some((topic, rows.into_iter().find(|row| row.name == name)?.value?))).collect())
 }
 
 /// The nodes that each of these partitions without a leader waits for: its eligible replicas, or else its last leader.
 pub fn awaited(cluster: &mut Cluster, partitions: &[&Placed]) -> Result<BTreeMap<Partition, Vec<i32>>, ClientError> {
-    let mut found: BTreeMap<Partition, Vec<i32>> = partitions.iter().map(|p| (p.name.clone(), p.in_sync.clone())).into_tree();
+    let mut found: BTreeMap<Partition, Vec<i32>> = partitions.iter().map(|p| (p.name.clone(), p.in_sync.clone())).collect();
     if partitions.is_empty() || !cluster.supports::<DescribeTopicPartitionsRequest>(&To::Any)? {
         return Ok(found);
     }

@@ -25,7 +25,6 @@ use std::sync::Arc;
 use coreline_registry::Guid;
 use coreline_schema::frame::{self, Framed};
 use coreline_schema::{Error, Format, Message, Parsers, Payload, Style};
-use coreline_text::order::IntoTree;
 
 pub use self::cache::Cache;
 use self::catalog::Unresolved;
@@ -322,7 +321,7 @@ impl Decoder {
         let reading = |(index, text): (usize, Result<String, Unresolved>)| {
             (index, text.map_or_else(failed, |text| Reading::Decoded { text, source: sources[&index].clone() }))
         };
-        self.parse(&file.schema, payloads).into_iter().map(reading).into_tree()
+        self.parse(&file.schema, payloads).into_iter().map(reading).collect()
     }
 
     fn parse(&mut self, schema: &coreline_schema::Schema, alike: Alike<Result<Payload, &str>>) -> Alike<Result<String, Unresolved>> {

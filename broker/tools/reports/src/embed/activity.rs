@@ -2,7 +2,6 @@
 
 use coreline_health::activity::{Activity, NodeActivity, Subject, TAG};
 use coreline_health::latency::Missing;
-use coreline_text::order::Order;
 use kafka_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
 
 use crate::client::{ClientError, Cluster, To};
@@ -25,7 +24,7 @@ pub(crate) fn fetch(cluster: &mut Cluster, subject: &Subject) -> Result<Activity
             Err(why) => all.missing.push(Missing { node, why }),
         }
     }
-    all.nodes.order_by_key(|activity| activity.node);
+    all.nodes.sort_by_key(|activity| activity.node);
     Ok(all)
 }
 

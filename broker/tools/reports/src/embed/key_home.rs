@@ -4,8 +4,6 @@
 
 use std::collections::BTreeSet;
 
-use coreline_text::order::IntoTree;
-
 use crate::client::key_sample::Sighting;
 use crate::client::partitioner::{Partitioner, Spread};
 use crate::decode::is_binary;
@@ -50,7 +48,7 @@ pub(super) fn decide(key: &str, count: u32, sample: &[Sighting]) -> KeyHome {
     }
     let sufficient: Vec<Spread> = both.into_iter().filter(|spread| sample.iter().all(|one| explains(*spread, one))).collect();
     let spreads = if sufficient.is_empty() { &both[..] } else { &sufficient };
-    KeyHome::Likely(spreads.iter().flat_map(|spread| spellings.iter().map(|bytes| hashed(*spread, bytes))).into_tree())
+    KeyHome::Likely(spreads.iter().flat_map(|spread| spellings.iter().map(|bytes| hashed(*spread, bytes))).collect())
 }
 
 #[cfg(test)]

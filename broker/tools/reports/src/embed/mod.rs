@@ -10,7 +10,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coreline_auth::scram::Hash;
-use coreline_text::order::{IntoTree, Order};
 use coreline_wire::ErrorCode;
 use coreline_wire::acl::Acl;
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
@@ -250,7 +249,7 @@ impl<C> ClientWith<C> {
     pub fn reachable_transactions(&mut self) -> Result<Partial<Transaction>, Failure> {
         let mut all = self.0.reachable_transactions(|_| true)?;
         all.found.retain(|one| one.started_ms.is_some());
-        all.found.order_by_key(|one| one.started_ms);
+        all.found.sort_by_key(|one| one.started_ms);
         Ok(all)
     }
 
@@ -298,7 +297,7 @@ impl<C> ClientWith<C> {
 
     /// The end offsets of sorted partitions.
     pub fn ends(&mut self, partitions: &[Partition]) -> Result<BTreeMap<Partition, i64>, Failure> {
-        Ok(self.0.offsets_at(partitions, LATEST, false)?.into_iter().map(|(partition, at)| (partition, at.offset)).into_tree())
+        Ok(self.0.offsets_at(partitions, LATEST, false)?.into_iter().map(|(partition, at)| (partition, at.offset)).collect())
     }
 
     /// First offset and end of sorted partitions.
@@ -374,7 +373,7 @@ impl<C> ClientWith<C> {
     /// As `acl list`.
     pub fn acls(&mut self) -> Result<Vec<Acl>, Failure> {
         let mut all: Vec<Acl> = rights::describe(&mut self.0)?.iter().cloned().collect();
-        all.order_by(|a, b| a.principal.cmp(&b.principal));
+        all.sort_by(|a, b| a.principal.cmp(&b.principal));
         Ok(all)
     }
 

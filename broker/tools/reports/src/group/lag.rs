@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use coreline_text::order::IntoTree;
 use serde::Serialize;
 
 use super::partitions::Partitions;
@@ -67,7 +66,7 @@ pub fn details(cluster: &mut Cluster, groups: &[Listed]) -> Result<Vec<GroupDeta
     let mut surveyed = Vec::new();
     for (described, committed) in cluster.survey(groups)? {
         let shared = if described.is_share() { cluster.share_standings(&described.group)? } else { BTreeMap::new() };
-        let offsets = committed.into_iter().map(|(partition, committed)| (partition, committed.offset)).into_tree();
+        let offsets = committed.into_iter().map(|(partition, committed)| (partition, committed.offset)).collect();
         surveyed.push(Surveyed { described, offsets, shared });
     }
     let partitions = Partitions::of(cluster, surveyed.iter().flat_map(Surveyed::topics))?;
@@ -87,7 +86,7 @@ struct Surveyed {
 impl Surveyed {
     fn topics(&self) -> BTreeSet<&String> {
         let assigned = self.described.members.iter().flat_map(|member| &member.partitions);
-        self.offsets.keys().chain(self.shared.keys()).chain(assigned).map(|(topic, _)| topic).into_tree()
+        self.offsets.keys().chain(self.shared.keys()).chain(assigned).map(|(topic, _)| topic).collect()
     }
 
     fn detail(self, partitions: &Partitions, bounds: &BTreeMap<Partition, Bounds>) -> GroupDetail {
@@ -125,7 +124,7 @@ fn rows(
     others: impl IntoIterator<Item = Partition>,
     bounds: &BTreeMap<Partition, Bounds>,
 ) -> Vec<LagRow> {
-    let mut owners: BTreeMap<Partition, Option<&DescribedMember>> = committed.keys().cloned().chain(others).map(|p| (p, None)).into_tree();
+    let mut owners: BTreeMap<Partition, Option<&DescribedMember>> = committed.keys().cloned().chain(others).map(|p| (p, None)).collect();
     owners.extend(described.members.iter().flat_map(|m| m.partitions.iter().map(move |p| (p.clone(), Some(m)))));
     let row = |(p, owner): (Partition, Option<&DescribedMember>)| {
         let committed = committed.get(&p).copied();

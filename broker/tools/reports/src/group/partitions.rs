@@ -2,8 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use coreline_text::order::IntoTree;
-
 use crate::client::metadata::Topics;
 use crate::client::{ClientError, Cluster, Partition};
 
@@ -16,9 +14,9 @@ pub struct Partitions {
 impl Partitions {
     /// Asks the cluster.
     pub fn of<'a>(cluster: &mut Cluster, topics: impl IntoIterator<Item = &'a String>) -> Result<Partitions, ClientError> {
-        let mut is_led: BTreeMap<_, _> = topics.into_iter().map(|name| (name.clone(), BTreeMap::new())).into_tree();
+        let mut is_led: BTreeMap<_, _> = topics.into_iter().map(|name| (name.clone(), BTreeMap::new())).collect();
         for topic in cluster.metadata(Topics::Named(&Vec::from_iter(is_led.keys().cloned())))?.topics {
-            is_led.insert(topic.name, topic.partitions.iter().map(|partition| (partition.index, partition.leader >= 0)).into_tree());
+            is_led.insert(topic.name, topic.partitions.iter().map(|partition| (partition.index, partition.leader >= 0)).collect());
         }
         Ok(Partitions { is_led })
     }

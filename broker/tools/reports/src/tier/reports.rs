@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use coreline_health::latency::Missing;
-use coreline_text::order::{IntoTree, Order};
 use coreline_tier::report::{LedPartition, Question, Report, TAG, TieredTopic};
 use kafka_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
 
@@ -40,8 +39,8 @@ impl Reports {
                 Err(why) => all.missing.push(Missing { node, why }),
             }
         }
-        all.given.order_by_key(|report| report.node);
-        all.missing.order_by_key(|missing| missing.node);
+        all.given.sort_by_key(|report| report.node);
+        all.missing.sort_by_key(|missing| missing.node);
         Ok(all)
     }
 
@@ -73,7 +72,7 @@ impl Reports {
     /// Each partition whose leader has answered, with that node's report. Of two that claim to lead, the one that is further counts.
     pub fn led(&self) -> BTreeMap<Partition, (&Report, &LedPartition)> {
         let mut rows = Vec::from_iter(self.given.iter().flat_map(|report| report.led.iter().map(move |row| (report, row))));
-        rows.order_by_key(|(_, row)| (row.tier_end, row.high_watermark));
+        rows.sort_by_key(|(_, row)| (row.tier_end, row.high_watermark));
         let mut all = BTreeMap::new();
         for (report, row) in rows {
             all.insert((row.topic.clone(), row.partition), (report, row));
@@ -85,7 +84,7 @@ impl Reports {
 /// The bytes of tiered partitions in both tiers, as far as the cluster tells them. They serve estimates, so an error gives none.
 pub fn whole_sizes(cluster: &mut Cluster) -> BTreeMap<Partition, u64> {
     let reports = Reports::gather(cluster).unwrap_or_default();
-    reports.led().into_iter().map(|(partition, (_, row))| (partition, row.local_bytes.max(row.tier_bytes + row.pending_bytes))).into_tree()
+    reports.led().into_iter().map(|(partition, (_, row))| (partition, row.local_bytes.max(row.tier_bytes + row.pending_bytes))).collect()
 }
 
 /// Asks once. The report is `None` if the broker does not know the question.

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use coreline_health::latency::Missing;
-use coreline_text::order::IntoTree;
 use coreline_tier::entry::Entry;
 use coreline_tier::report::{LedPartition, Report};
 use serde::Serialize;
@@ -111,7 +110,7 @@ impl TierStatus {
             missing: reports.missing.clone(),
             topics: topics.collect(),
             hides_topics: reports.given.iter().any(|report| report.hides_topics),
-            dropped: reports.given.iter().flat_map(|report| &report.dropped).into_tree::<BTreeSet<_>>().len(),
+            dropped: reports.given.iter().flat_map(|report| &report.dropped).collect::<BTreeSet<_>>().len(),
         }
     }
 

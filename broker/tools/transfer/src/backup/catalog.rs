@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use coreline_http::Entry;
 use coreline_reports::failure::Failure;
-use coreline_text::order::IntoTree;
 use coreline_text::visible::harmless;
 
 use super::flaw::Flaw;
@@ -40,7 +39,7 @@ fn number_of(name: &str, ending: &str) -> Option<u32> {
 impl<'a> Catalog<'a> {
     pub(super) fn read(place: &'a Store) -> Result<Catalog<'a>, Failure> {
         let mut files = place.list("backups")?;
-        let finished = files.keys().filter_map(|name| number_of(name, FINISHED)).into_tree();
+        let finished = files.keys().filter_map(|name| number_of(name, FINISHED)).collect();
         files.append(&mut place.list("packs")?);
         Ok(Catalog { place, files, finished })
     }
@@ -132,7 +131,7 @@ impl<'a> Catalog<'a> {
                 let of_pack = number_of(name, ".pack").filter(|number| keep.is_some() || *number == new.number);
                 of_pack.or(number_of(name, PARTIAL)).is_some_and(|number| number <= new.number)
             })
-            .into_tree();
+            .collect();
         let spare = |unused: &mut BTreeSet<&str>, manifest: &Manifest| {
             manifest.packs.iter().for_each(|pack| _ = unused.remove(pack.name.as_str()));
         };

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use coreline_client::{ClientError, Cluster};
-use coreline_text::order::IntoTree;
 use coreline_wire::ErrorCode;
 use coreline_wire::message::import::{ClosedTopic, Control, Purpose};
 
@@ -30,7 +29,7 @@ pub(super) fn importing(cluster: &mut Cluster, is_chosen: Filter<'_>) -> Result<
             Some(_) => pause(Duration::from_millis(100)),
             None => {
                 closed.retain(|topic| matches!(topic.state.purpose, Purpose::Import { .. }));
-                return Ok(Some(closed.into_iter().map(|topic| topic.name).into_tree()));
+                return Ok(Some(closed.into_iter().map(|topic| topic.name).collect()));
             }
         }
     }

@@ -15,7 +15,6 @@ use coreline_client::{ClientError, Cluster, Partition};
 use coreline_reports::failure::Failure;
 use coreline_reports::interrupt;
 use coreline_reports::meter::Meter;
-use coreline_text::order::IntoTree;
 use coreline_text::visible::harmless;
 use coreline_tier::pack;
 use coreline_wire::ErrorCode;
@@ -180,7 +179,7 @@ fn basis(catalog: &Catalog<'_>, cluster_id: String, is_full: bool) -> Result<Man
 /// An earlier release passed gaps without proof, and could damage a pack on NFS. So its logs are read once.
 fn find_gaps(catalog: &Catalog<'_>, manifest: &mut Manifest, is_wanted: Filter<'_>) {
     let unread = manifest.logs().filter(|(name, _, log)| log.proven_to.is_none() && is_wanted(name));
-    let cursors = Cursors(unread.map(|(.., log)| (log.id, log.start)).into_tree());
+    let cursors = Cursors(unread.map(|(.., log)| (log.id, log.start)).collect());
     if cursors.0.is_empty() {
         return;
     }
@@ -242,7 +241,7 @@ impl<'a> Writer<'a> {
         let is_compared = |log: &Log| !(log.is_proven() || is_earlier(log) && log.bytes < small);
         let compared = Vec::from_iter(manifest.logs().map(|(.., log)| log).filter(|log| is_compared(log)));
         let first_pack = if compared.iter().any(|log| is_earlier(log)) { 0 } else { self.earlier_packs };
-        let cursors = Cursors(compared.iter().map(|log| (log.id, log.start)).into_tree());
+        let cursors = Cursors(compared.iter().map(|log| (log.id, log.start)).collect());
         let packs = if compared.is_empty() { &[][..] } else { &manifest.packs[first_pack..] };
         let located = proof::locate(self.place, packs, &cursors);
         for (name, topic) in &mut manifest.topics {
@@ -436,7 +435,7 @@ impl<'a> Writer<'a> {
     fn drop_deleted(&mut self, cluster: &mut Cluster, error: ClientError) -> Result<(), ClientError> {
         let Ok(now) = cluster.metadata(Topics::All) else { return Err(error) };
         let is_gone = |name: &&String| now.topic(name).is_none_or(|topic| topic.id.into_bytes() != self.manifest.topics[*name].id.0);
-        let gone: BTreeSet<_> = self.open.keys().map(|(name, _)| name).filter(is_gone).cloned().into_tree();
+        let gone: BTreeSet<_> = self.open.keys().map(|(name, _)| name).filter(is_gone).cloned().collect();
         self.open.retain(|(name, _), _| !gone.contains(name));
         for name in &gone {
             self.meter.end();

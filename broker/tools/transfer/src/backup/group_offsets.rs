@@ -9,7 +9,6 @@ use coreline_client::batches::Position;
 use coreline_client::metadata::Topics;
 use coreline_client::offsets::LATEST;
 use coreline_client::{ClientError, Cluster, Partition, To, text};
-use coreline_text::order::IntoTree;
 use coreline_tier::pack;
 use coreline_wire::ErrorCode;
 use coreline_wire::record::validate;
@@ -93,14 +92,14 @@ fn ends(cluster: &mut Cluster, is_stable: bool) -> Result<Offsets, ClientError> 
             }
             partitions.extend(topic.partitions.iter().map(|partition| (topic.name.clone(), partition.index)));
         }
-        Ok(cluster.offsets_at(&partitions, LATEST, is_stable)?.into_iter().map(|(partition, at)| (partition, at.offset)).into_tree())
+        Ok(cluster.offsets_at(&partitions, LATEST, is_stable)?.into_iter().map(|(partition, at)| (partition, at.offset)).collect())
     })
 }
 
 /// The groups that transactions have written to from these offsets on. `None` if not all records since then can be read.
 fn written_since(cluster: &mut Cluster, settled: &Offsets) -> Result<Option<BTreeMap<Partition, BTreeSet<String>>>, ClientError> {
     let ends = ends(cluster, false)?;
-    let mut reached: Offsets = ends.keys().map(|partition| (partition.clone(), settled.get(partition).copied().unwrap_or(0))).into_tree();
+    let mut reached: Offsets = ends.keys().map(|partition| (partition.clone(), settled.get(partition).copied().unwrap_or(0))).collect();
     let mut written = BTreeMap::<Partition, BTreeSet<String>>::new();
     loop {
         reached.retain(|partition, offset| *offset < ends[partition]);

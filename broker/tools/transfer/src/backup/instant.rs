@@ -15,7 +15,6 @@ use coreline_client::metadata::{Topic, Topics};
 use coreline_client::offsets::{EARLIEST, LATEST};
 use coreline_client::transactions::Transaction;
 use coreline_client::{ClientError, Cluster, Partition, To, topic_name};
-use coreline_text::order::IntoTree;
 use coreline_wire::ErrorCode;
 use coreline_wire::message::import::{Control, PAUSE_MS_MAX};
 use kafka_protocol::messages::OffsetForLeaderEpochRequest;
@@ -98,7 +97,7 @@ impl<'a> Prelude<'a> {
     /// In this order, a shrink has either moved its group offsets before they are read, or gives its topic another id than `ids` has.
     fn read(cluster: &mut Cluster, is_chosen: Filter<'a>) -> Result<Prelude<'a>, ClientError> {
         let topics = cluster.retry(|cluster| cluster.metadata(Topics::All))?.topics;
-        let ids = topics.into_iter().map(|topic| (topic.name, topic.id)).into_tree();
+        let ids = topics.into_iter().map(|topic| (topic.name, topic.id)).collect();
         let importing = match closed_topics::importing(cluster, is_chosen)? {
             Some(importing) => importing,
             // No leader names the end of a topic that is being filled.
@@ -155,7 +154,7 @@ fn pause_commits(
     ms: u32,
     pauses: &mut BTreeMap<i32, u64>,
 ) -> Result<bool, ClientError> {
-    for node in coordinators.values().map(|(node, _)| *node).into_tree::<BTreeSet<_>>() {
+    for node in coordinators.values().map(|(node, _)| *node).collect::<BTreeSet<_>>() {
         match cluster.import_control_at(node, &Control::PauseCommits { ms }) {
             Ok(answer) => _ = pauses.insert(node, answer.run),
             Err(ClientError::Unsupported { .. } | ClientError::Kafka { code: ErrorCode::ClusterAuthorizationFailed, .. }) => {

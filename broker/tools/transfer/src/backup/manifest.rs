@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use coreline_text::order::IntoTree;
 use coreline_wire::ids::TopicId;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -107,7 +106,7 @@ impl Manifest {
     }
 
     pub(super) fn starts(&self) -> Cursors {
-        Cursors(self.logs().map(|(.., log)| (log.id, log.start)).into_tree())
+        Cursors(self.logs().map(|(.., log)| (log.id, log.start)).collect())
     }
 }
 

@@ -13,7 +13,6 @@ use coreline_reports::failure::Failure;
 use coreline_reports::moment::show_time;
 use coreline_reports::pattern::Pattern;
 use coreline_reports::rights;
-use coreline_text::order::IntoTree;
 use coreline_wire::acl::{Acl, ResourceType};
 use coreline_wire::ids::{TopicId, TopicPartition};
 use coreline_wire::message::import::{Begin, ClosedTopic, Control, NewTopic, Producers, Purpose, Run};
@@ -120,13 +119,13 @@ fn follows_import(next: Run, closed: &[ClosedTopic]) -> bool {
 fn check_capacity(cluster: &mut Cluster, begin: &Begin) -> Result<(), Failure> {
     let text_bytes = begin.source.len() + Progress::default().note().len();
     let share = |topic: &NewTopic| (topic.name.clone(), Share { partitions: topic.leader_epochs.len(), text_bytes });
-    capacity::check(cluster, begin.topics.iter().map(share).into_tree())
+    capacity::check(cluster, begin.topics.iter().map(share).collect())
 }
 
 fn survey(cluster: &mut Cluster, manifest: &Manifest) -> Result<Survey, Failure> {
     let mut imports = cluster.import_control(&Control::List)?;
     let metadata = cluster.retry(|cluster| cluster.metadata(Topics::All))?;
-    let mut open: BTreeSet<_> = metadata.topics.iter().filter(|topic| !topic.internal).map(|topic| topic.name.clone()).into_tree();
+    let mut open: BTreeSet<_> = metadata.topics.iter().filter(|topic| !topic.internal).map(|topic| topic.name.clone()).collect();
     // A topic that is being shrunk has had its clients.
     for topic in imports.topics.iter().filter(|topic| matches!(topic.state.purpose, Purpose::Import { .. })) {
         open.remove(&topic.name);
@@ -165,7 +164,7 @@ fn check_complete(manifest: &Manifest, findings: &Findings) -> Result<(), Failur
 fn chosen(args: &RestoreOptions, mut manifest: Manifest) -> Result<Chosen, Failure> {
     let selection = &args.common.selection;
     selection.check(&Vec::from_iter(manifest.topics.keys().cloned()), &format!("backup {}", manifest.number))?;
-    let others = manifest.topics.keys().filter(|name| !selection.has(name)).cloned().into_tree();
+    let others = manifest.topics.keys().filter(|name| !selection.has(name)).cloned().collect();
     manifest.topics.retain(|name, _| selection.has(name));
     let excluded = Pattern::parse_all(&args.exclude_group, false)?;
     let topics = &manifest.topics;
@@ -182,14 +181,14 @@ fn chosen(args: &RestoreOptions, mut manifest: Manifest) -> Result<Chosen, Failu
     if !args.common.selection.asked().is_empty() && !args.with_rules && !args.only_rules {
         manifest.users.clear();
     }
-    let originals = manifest.topics.keys().map(|was| (args.common.name.as_ref().unwrap_or(was).clone(), was.clone())).into_tree();
+    let originals = manifest.topics.keys().map(|was| (args.common.name.as_ref().unwrap_or(was).clone(), was.clone())).collect();
     if let Some(name) = &args.common.name {
         if manifest.topics.len() != 1 {
             return Err(Failure::Usage(format!("--as needs exactly one topic, and {} are chosen", manifest.topics.len())));
         }
-        manifest.topics = manifest.topics.into_values().map(|topic| (name.clone(), topic)).into_tree();
+        manifest.topics = manifest.topics.into_values().map(|topic| (name.clone(), topic)).collect();
         for group in manifest.groups.values_mut() {
-            group.topics = std::mem::take(&mut group.topics).into_values().map(|offsets| (name.clone(), offsets)).into_tree();
+            group.topics = std::mem::take(&mut group.topics).into_values().map(|offsets| (name.clone(), offsets)).collect();
         }
     }
     for (key, value) in &args.common.configs {
@@ -209,7 +208,7 @@ fn prepare(args: &RestoreOptions, cluster: &mut Cluster, manifest: &Manifest, su
         let how = if other.state.source.starts_with(RESTORE_SOURCE) { "; continue that with --backup, or use --cancel" } else { "" };
         return Err(refusal(format!("topic '{}' is being filled from {}{how}", other.name, other.state.source)));
     }
-    let begun: BTreeMap<_, _> = closed.iter().map(|topic| (&topic.name, topic.id)).into_tree();
+    let begun: BTreeMap<_, _> = closed.iter().map(|topic| (&topic.name, topic.id)).collect();
     let taken = Vec::from_iter(manifest.topics.keys().filter(|name| metadata.topic(name).is_some() && !begun.contains_key(name)));
     restore::check_names(&taken)?;
     let is_new = args.common.name.is_none() && metadata.cluster_id.as_ref() != Some(&manifest.cluster_id);

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use coreline_client::Cluster;
 use coreline_client::metadata::Metadata;
 use coreline_reports::failure::Failure;
-use coreline_text::order::IntoTree;
 use coreline_text::visible::{harmless, quoted};
 use coreline_wire::acl::{Permission, ResourceType};
 use coreline_wire::message::import::{ClosedTopic, Imports};
@@ -156,8 +155,8 @@ impl Plan {
         let renamed = chosen.originals.iter().find(|(name, was)| name != was).filter(|_| exposure.is_none() && present.acls.is_some());
         let Some((name, was)) = renamed else { return Ok(exposure) };
         // What the backup allowed may have been revoked.
-        let denials = original.acls.iter().filter(|acl| acl.permission == Permission::Deny).cloned().into_tree();
-        Ok(rules::widening(cluster, (was, &denials), (name, &target.acls.iter().cloned().into_tree()))?)
+        let denials = original.acls.iter().filter(|acl| acl.permission == Permission::Deny).cloned().collect();
+        Ok(rules::widening(cluster, (was, &denials), (name, &target.acls.iter().cloned().collect()))?)
     }
 
     pub(super) fn report(self, summary: Summary) -> Restored {
@@ -172,7 +171,7 @@ impl Plan {
 
     /// Without a rule that denies, a wider one that allows may reach the restored records.
     fn warn_of_denials(&self, chosen: &Chosen, wanted: &Rules, present: &Rules) {
-        let after: BTreeSet<_> = present.acls.iter().flatten().chain(self.rules.new_acls()).into_tree();
+        let after: BTreeSet<_> = present.acls.iter().flatten().chain(self.rules.new_acls()).collect();
         let denials = wanted.acls.iter().flatten().filter(|acl| acl.permission == Permission::Deny && acl.resource == ResourceType::Topic);
         for acl in denials {
             let is_kept = after.contains(acl);
@@ -185,7 +184,7 @@ impl Plan {
     }
 
     fn name_missing_users(&self, cluster: &mut Cluster, manifest: &Manifest) -> Result<(), Failure> {
-        let present: BTreeSet<_> = coreline_reports::user::describe(cluster, None)?.into_iter().map(|user| user.name).into_tree();
+        let present: BTreeSet<_> = coreline_reports::user::describe(cluster, None)?.into_iter().map(|user| user.name).collect();
         // A cluster in use lacks the users that its operator has deleted.
         let is_named = |user: &str| self.rules.new_acls().any(|acl| acl.principal.strip_prefix("User:") == Some(user));
         let missing = manifest.users.iter().filter(|user| !present.contains(*user) && (!self.progress.is_in_use || is_named(user)));
@@ -222,8 +221,7 @@ fn scope(args: &RestoreOptions, chosen: &Chosen, survey: &Survey, progress: Prog
     } else {
         is_narrow.then_some("only some topics are restored")
     };
-    let named =
-        || Named { topics: chosen.originals.keys().cloned().into_tree(), groups: chosen.manifest.groups.keys().cloned().into_tree() };
+    let named = || Named { topics: chosen.originals.keys().cloned().collect(), groups: chosen.manifest.groups.keys().cloned().collect() };
     let spared = if args.only_rules { chosen.others.clone() } else { survey.open.clone() };
     Scope { refusal, only: is_narrow.then(named), spared }
 }

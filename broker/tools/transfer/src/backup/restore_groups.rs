@@ -6,7 +6,6 @@ use coreline_client::groups::Listed;
 use coreline_client::metadata::Topics;
 use coreline_client::{ClientError, Cluster};
 use coreline_reports::failure::Failure;
-use coreline_text::order::IntoTree;
 use coreline_text::visible::quoted;
 use coreline_wire::ErrorCode;
 
@@ -75,7 +74,7 @@ impl Facts {
             cluster.retry(|cluster| groups.keys().try_for_each(|name| cluster.coordinator(name).map(drop)))?;
         }
         Ok(Facts {
-            present: cluster.list_groups()?.into_iter().map(|listed| (listed.group.clone(), listed)).into_tree(),
+            present: cluster.list_groups()?.into_iter().map(|listed| (listed.group.clone(), listed)).collect(),
             has_share_groups: queues::are_offered(cluster)?,
             metadata_max: groups::metadata_limit(cluster)?.0,
         })

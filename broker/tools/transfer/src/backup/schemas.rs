@@ -5,7 +5,6 @@ use coreline_client::schemas::{Dump, references_first};
 use coreline_registry::{Code, Deleted, Listing, Mode};
 use coreline_reports::failure::Failure;
 use coreline_reports::schema::contents::Contents;
-use coreline_text::order::IntoTree;
 use coreline_text::visible::harmless;
 use serde_json::Value;
 
@@ -51,7 +50,7 @@ impl Restore {
         let mut copy = RegistryCopy::prepare(cluster, &contents, &[]).map_err(|error| refused(&error.to_string()))?;
         if !copy.plan.is_takeover {
             let present = cluster.schemas().dump().map_err(failure)?.versions;
-            let states: std::collections::BTreeMap<_, _> = present.iter().map(|version| (version.key(), version.is_deleted)).into_tree();
+            let states: std::collections::BTreeMap<_, _> = present.iter().map(|version| (version.key(), version.is_deleted)).collect();
             for version in &mut copy.plan.versions {
                 // What the backup's own cluster lacks was deleted on purpose. Its id must resolve, but it must not be listed again.
                 version.is_deleted = states.get(&version.key()).copied().unwrap_or(version.is_deleted || is_own_cluster);

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use coreline_reports::failure::Failure;
 use coreline_reports::meter::Meter;
 use coreline_text::figures::list;
-use coreline_text::order::IntoTree;
 use coreline_text::visible::harmless;
 use coreline_tier::pack;
 
@@ -106,7 +105,7 @@ fn look(catalog: &Catalog<'_>, manifest: &Manifest) -> Findings {
 
 /// Reads the batches after the cursors, or with `reads_all` every byte, and reports damage.
 pub(super) fn read(catalog: &Catalog<'_>, manifest: &Manifest, mut cursors: Cursors, reads_all: bool) -> Findings {
-    let names: BTreeMap<_, _> = manifest.logs().map(|(topic, index, log)| (log.id, (topic, index))).into_tree();
+    let names: BTreeMap<_, _> = manifest.logs().map(|(topic, index, log)| (log.id, (topic, index))).collect();
     let (mut findings, mut meter, mut done) = (Findings::default(), Meter::new("verified"), 0);
     let total = manifest.packs.iter().map(|pack| pack.bytes).sum();
     for pack in &manifest.packs {
@@ -142,7 +141,7 @@ pub(super) fn read(catalog: &Catalog<'_>, manifest: &Manifest, mut cursors: Curs
     }
     meter.end();
     findings.incomplete =
-        manifest.logs().filter(|(.., log)| cursors.is_before((log.id, log.end))).map(|(topic, ..)| topic.to_owned()).into_tree();
+        manifest.logs().filter(|(.., log)| cursors.is_before((log.id, log.end))).map(|(topic, ..)| topic.to_owned()).collect();
     findings
 }
 

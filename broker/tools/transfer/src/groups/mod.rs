@@ -16,7 +16,6 @@ use coreline_client::configs::{self as rows, Resource};
 use coreline_client::groups::Listed;
 use coreline_client::metadata::Topics;
 use coreline_client::{ClientError, Cluster, To, text, topic_name};
-use coreline_text::order::Order;
 use coreline_wire::ErrorCode;
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
@@ -145,7 +144,7 @@ fn read_with(
     let mut groups = cluster.retry(|cluster| {
         let mut groups = Groups::new();
         let mut listed = list(cluster)?;
-        listed.order_by_key(|group| (group.coordinator, group.kind == "share"));
+        listed.sort_by_key(|group| (group.coordinator, group.kind == "share"));
         for alike in listed.chunk_by(|a, b| (a.coordinator, a.kind == "share") == (b.coordinator, b.kind == "share")) {
             let (to, names) = (To::Node(alike[0].coordinator), Vec::from_iter(alike.iter().map(|group| GroupId(text(&group.group)))));
             if alike[0].kind == "share" {

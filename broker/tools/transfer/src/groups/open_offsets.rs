@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 
 use coreline_client::metadata::Topic;
 use coreline_client::{ClientError, Cluster, To, text, topic_name};
-use coreline_text::order::Order;
 use coreline_wire::ErrorCode;
 use kafka_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use kafka_protocol::messages::{GroupId, OffsetFetchRequest};
@@ -26,7 +25,7 @@ pub(crate) fn groups(cluster: &mut Cluster, topics: &[String]) -> Result<BTreeSe
     let asked = Vec::from_iter(topics.iter().map(all_partitions));
     let mut listed = list(cluster)?;
     listed.retain(|group| group.kind != "share");
-    listed.order_by_key(|group| group.coordinator);
+    listed.sort_by_key(|group| group.coordinator);
     let mut found = BTreeSet::new();
     for some in listed.chunk_by(|a, b| a.coordinator == b.coordinator).flat_map(|alike| alike.chunks(groups_at_once)) {
         let ask = |name: &str| OffsetFetchRequestGroup::default().with_group_id(GroupId(text(name))).with_topics(Some(asked.clone()));

@@ -8,7 +8,6 @@ use coreline_client::flexible::Own;
 use coreline_client::metadata::Topics;
 use coreline_client::offsets::{EARLIEST, LATEST};
 use coreline_client::{ClientError, Cluster, Partition, To, text, topic_name};
-use coreline_text::order::IntoTree;
 use coreline_wire::ErrorCode;
 use coreline_wire::message::describe_share_group_offsets::{
     AskedGroup, DescribeShareGroupOffsetsRequest, FINISHED_TAG, FinishedRange, GroupOffsets, PartitionOffset,
@@ -43,7 +42,7 @@ pub(super) struct Asked<'a> {
 
 /// The state as the cluster stores it.
 pub(super) fn stored(cluster: &mut Cluster, asked: &Asked<'_>) -> Result<Groups, ClientError> {
-    Ok(describe(cluster, asked)?.iter().map(|found| (found.group_id.clone(), group_of(found, &BTreeMap::new()))).into_tree())
+    Ok(describe(cluster, asked)?.iter().map(|found| (found.group_id.clone(), group_of(found, &BTreeMap::new()))).collect())
 }
 
 /// The state from which the groups continue in a copy.
@@ -51,7 +50,7 @@ pub(super) fn to_copy(cluster: &mut Cluster, asked: &Asked<'_>) -> Result<Groups
     let mut described = describe(cluster, asked)?;
     let mut logs = BTreeMap::new();
     let by_lag = described.iter().filter(|group| !group.tells_finished).flat_map(started_partitions);
-    let by_lag = Vec::from_iter(by_lag.into_iter().into_tree::<BTreeSet<_>>());
+    let by_lag = Vec::from_iter(by_lag.into_iter().collect::<BTreeSet<_>>());
     if !by_lag.is_empty() {
         let ends_before = offsets(cluster, &by_lag, LATEST)?;
         described = describe(cluster, asked)?;
@@ -62,14 +61,14 @@ pub(super) fn to_copy(cluster: &mut Cluster, asked: &Asked<'_>) -> Result<Groups
             Some((partition, log))
         }));
     }
-    let names: BTreeSet<_> = described.iter().flat_map(|group| &group.topics).map(|topic| topic.name.clone()).into_tree();
+    let names: BTreeSet<_> = described.iter().flat_map(|group| &group.topics).map(|topic| topic.name.clone()).collect();
     let counts = partition_counts(cluster, &Vec::from_iter(names))?;
     let complete = |found: &GroupOffsets| {
         let mut group = group_of(found, &logs);
         add_unstarted(&mut group, found, &counts);
         (found.group_id.clone(), group)
     };
-    Ok(described.iter().map(complete).into_tree())
+    Ok(described.iter().map(complete).collect())
 }
 
 /// Fits the share groups of a backup to its logs. `ends_of` gives the end offsets of a topic's partitions.
@@ -210,12 +209,12 @@ fn partition_counts(cluster: &mut Cluster, names: &[String]) -> Result<BTreeMap<
     for topic in topics.iter().filter(|topic| topic.error != ErrorCode::UnknownTopicOrPartition) {
         ClientError::check(topic.error.code(), None, || format!("topic '{}'", topic.name))?;
     }
-    Ok(topics.into_iter().map(|topic| (topic.name, topic.partitions.len() as i32)).into_tree())
+    Ok(topics.into_iter().map(|topic| (topic.name, topic.partitions.len() as i32)).collect())
 }
 
 fn offsets(cluster: &mut Cluster, partitions: &[Partition], time: i64) -> Result<BTreeMap<Partition, i64>, ClientError> {
     match cluster.offsets_at(partitions, time, false) {
-        Ok(found) => Ok(found.into_iter().map(|(partition, at)| (partition, at.offset)).into_tree()),
+        Ok(found) => Ok(found.into_iter().map(|(partition, at)| (partition, at.offset)).collect()),
         // The next try does not list a topic that was deleted meanwhile.
         Err(ClientError::NoTopic { topic }) => {
             Err(ClientError::kafka(ErrorCode::RequestTimedOut.code(), Some("it was deleted"), format!("topic '{topic}'")))

@@ -7,7 +7,6 @@ use coreline_client::{Cluster, Settings};
 use coreline_reports::failure::Failure;
 use coreline_reports::now_ms;
 use coreline_text::figures::count;
-use coreline_text::order::IntoTree;
 use coreline_text::visible::harmless;
 use coreline_wire::message::import::{Begin, ClosedTopic, Control, NewTopic, Part, Producers, Run};
 
@@ -47,7 +46,7 @@ pub(super) fn run(
     let closed = target.import_control(&Control::List).on_target()?.topics;
     let mut all = closed.clone();
     all.retain(|topic| topic.state.source.starts_with(LABEL));
-    let addresses: BTreeSet<_> = all.iter().map(|topic| format!("; there is one from {}", Memo::of(topic).from.join(","))).into_tree();
+    let addresses: BTreeSet<_> = all.iter().map(|topic| format!("; there is one from {}", Memo::of(topic).from.join(","))).collect();
     let by_id = source.as_ref().map(|(metadata, _)| survey::label(metadata));
     let is_named = |topic: &&ClosedTopic| {
         Some(&topic.state.source) == by_id.as_ref() || Memo::of(topic).from.iter().any(|address| from.brokers.contains(address))
@@ -122,7 +121,7 @@ fn take_back(target: &mut Cluster, ledger: &mut Ledger, listed: &[RuleChange]) -
     ledger.take(target)?;
     let present = changes::entries(&rules::read(target).on_target()?);
     let stored = ledger.marks(true)?;
-    let listed: BTreeSet<_> = listed.iter().map(|change| &change.rule).into_tree();
+    let listed: BTreeSet<_> = listed.iter().map(|change| &change.rule).collect();
     let mut removed = wave::for_cancel(&present, &stored);
     removed.retain(|change| listed.contains(&change.rule));
     // Saved first, so that after a crash no rule that this command has removed counts as removed by the operator.

@@ -13,7 +13,6 @@ use coreline_client::metadata::{Metadata, Topics};
 use coreline_client::offsets::{EARLIEST, LATEST, by_topic};
 use coreline_client::{ClientError, Cluster, Partition, To, topic_name};
 use coreline_reports::now_ms;
-use coreline_text::order::{IntoTree, Order};
 use coreline_wire::ErrorCode;
 use coreline_wire::message::import::{LogState, Part, Refusal, Run};
 use coreline_wire::record::BatchHeader;
@@ -203,7 +202,7 @@ impl Worker<'_> {
         let unchecked = |(partition, track): (&Partition, &Track)| {
             Some((partition.clone(), (track.copy.filter(|_| track.position().is_none())?, track.leader_epoch)))
         };
-        let copies: BTreeMap<_, _> = self.shared.board().led_by(node).filter_map(unchecked).into_tree();
+        let copies: BTreeMap<_, _> = self.shared.board().led_by(node).filter_map(unchecked).collect();
         let epochs = |partition: &Partition| (copies[partition].0.last_epoch.max(0), copies[partition].1);
         let mut outcome = Ok(());
         for (partition, found) in epoch_ends(&mut self.source, node, &Vec::from_iter(copies.keys().cloned()), epochs).on_source()? {
@@ -313,10 +312,10 @@ impl Worker<'_> {
 
     /// Sends a fetch that continues behind the chunks that are about to be appended.
     fn ask(&mut self, node: i32, pending: &[Chunk], wait: Duration) -> Outcome<Option<Fetch>> {
-        let pending: BTreeMap<_, _> = pending.iter().map(|chunk| (&chunk.partition, chunk.next_offset)).into_tree();
+        let pending: BTreeMap<_, _> = pending.iter().map(|chunk| (&chunk.partition, chunk.next_offset)).collect();
         let board = self.shared.board();
         let mut led = Vec::from_iter(board.led_by(node).filter(|(_, track)| !track.is_held_back()));
-        led.order_by_key(|(_, track)| track.served_ms);
+        led.sort_by_key(|(_, track)| track.served_ms);
         let positions = Vec::from_iter(led.into_iter().filter_map(|(partition, track)| {
             let (offset, topic_id) = (*pending.get(partition).unwrap_or(&track.position()?), Uuid::from_bytes(track.address.topic.0));
             Some(Position { partition: partition.clone(), offset, topic_id, leader_epoch: track.leader_epoch })
@@ -326,8 +325,7 @@ impl Worker<'_> {
         if positions.is_empty() {
             return Ok(None);
         }
-        let (asked_ms, epochs) =
-            (now_ms(), positions.iter().map(|position| (position.partition.clone(), position.leader_epoch)).into_tree());
+        let (asked_ms, epochs) = (now_ms(), positions.iter().map(|position| (position.partition.clone(), position.leader_epoch)).collect());
         let asked = self.source.ask_batches(node, positions, bytes, wait).inspect_err(|_| self.shared.board().distrust(node));
         Ok(Some(Fetch { asked: asked.on_source()?, asked_ms, epochs }))
     }
@@ -417,7 +415,7 @@ pub(super) fn epoch_ends(
     let topics = by_topic(partitions, one, |name, all| OffsetForLeaderTopic::default().with_topic(topic_name(name)).with_partitions(all));
     let answer =
         cluster.call(&To::Node(node), |_| OffsetForLeaderEpochRequest::default().with_replica_id((-1).into()).with_topics(topics))?;
-    let asked: BTreeSet<_> = partitions.iter().into_tree();
+    let asked: BTreeSet<_> = partitions.iter().collect();
     let all = answer.topics.iter().flat_map(|topic| topic.partitions.iter().map(|p| ((topic.topic.to_string(), p.partition), p.clone())));
     Ok(all.filter(|(partition, _)| asked.contains(partition)).collect())
 }

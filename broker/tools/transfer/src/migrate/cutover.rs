@@ -10,7 +10,6 @@ use coreline_client::offsets::LATEST;
 use coreline_client::{ClientError, Cluster, To, text};
 use coreline_reports::failure::Failure;
 use coreline_text::figures::count;
-use coreline_text::order::IntoTree;
 use coreline_text::visible::harmless;
 use coreline_wire::message::import::{Control, Part};
 use kafka_protocol::messages::ListTransactionsRequest;
@@ -339,7 +338,7 @@ pub(super) fn after_the_fact(args: &Options, clusters: &mut Clusters, survey: &S
         drop_ledger(clusters, &mut survey.ledger.clone());
     }
     let epochs = survey.opened.iter().flat_map(|topic| &topic.partitions).map(|p| p.leader_epoch);
-    let epochs: BTreeMap<_, _> = partitions(&survey.opened).into_iter().zip(epochs).into_tree();
+    let epochs: BTreeMap<_, _> = partitions(&survey.opened).into_iter().zip(epochs).collect();
     let ends = clusters.target.retry(|target| {
         let (mut ends, mut both) = (Offsets::new(), partitions(&target.metadata(Topics::Named(&names))?.topics));
         both.retain(|partition| epochs.contains_key(partition));

@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 
 use coreline_client::metadata::{LEDGER_PREFIX, Metadata};
 use coreline_client::{ClientError, Cluster};
-use coreline_text::order::IntoTree;
 use coreline_wire::ErrorCode;
 use coreline_wire::message::import::{Begin, ClosedTopic, Control, NewTopic, Producers, TEXT_BYTES_MAX};
 use coreline_wire::record::crc32c::crc32c;
@@ -35,7 +34,7 @@ impl Ledger {
     /// `closed` are all closed topics of the target.
     pub(super) fn new(label: &str, target: &Metadata, closed: &[ClosedTopic]) -> Ledger {
         let copies = Vec::from_iter(closed.iter().filter(|topic| topic.state.source == label).cloned());
-        let copied: BTreeSet<_> = copies.iter().map(|copy| &copy.name).into_tree();
+        let copied: BTreeSet<_> = copies.iter().map(|copy| &copy.name).collect();
         let open = target.topics.iter().filter(|topic| !topic.internal && !copied.contains(&topic.name));
         let name = name(label);
         // With no more replicas than the other topics, it holds up no removal of a node.
@@ -45,7 +44,7 @@ impl Ledger {
             label: label.to_owned(),
             replicas: replicas.unwrap_or(REPLICAS_MAX).min(target.brokers.len()),
             topic: closed.iter().find(|topic| topic.name == name).cloned(),
-            open_topics: open.map(|topic| topic.name.clone()).into_tree(),
+            open_topics: open.map(|topic| topic.name.clone()).collect(),
             copies,
         }
     }

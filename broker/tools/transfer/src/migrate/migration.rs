@@ -8,7 +8,6 @@ use coreline_client::metadata::Topic;
 use coreline_client::offsets::{EARLIEST, LATEST};
 use coreline_reports::meter::Meter;
 use coreline_reports::now_ms;
-use coreline_text::order::IntoTree;
 use coreline_text::visible::harmless;
 use coreline_wire::message::import::{Begin, Producers, Run};
 
@@ -295,7 +294,7 @@ impl<'a> Migration<'a> {
         let sizes = checks::sizes_if_told(source).on_source()?.unwrap_or_default().partitions;
         let starts = offsets(source, &partitions, EARLIEST, false).on_source()?;
         let ends = offsets(source, &partitions, LATEST, false).on_source()?;
-        self.extents = partitions.iter().map(|p| (p.clone(), (sizes.get(p).copied().unwrap_or(0), starts[p], ends[p]))).into_tree();
+        self.extents = partitions.iter().map(|p| (p.clone(), (sizes.get(p).copied().unwrap_or(0), starts[p], ends[p]))).collect();
         Ok(())
     }
 

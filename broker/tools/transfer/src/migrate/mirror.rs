@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use coreline_client::{ClientError, Cluster};
-use coreline_text::order::IntoTree;
 use coreline_text::visible::harmless;
 use coreline_wire::message::import::{Control, REQUEST_BYTES_MAX};
 
@@ -85,7 +84,7 @@ impl Migration<'_> {
         })?;
         // If the ledger is missing from now on, somebody has deleted it.
         self.mirror.had_imports |= self.survey.ledger.exists();
-        let differences: BTreeSet<_> = outlook.differences().into_iter().into_tree();
+        let differences: BTreeSet<_> = outlook.differences().into_iter().collect();
         for difference in differences.difference(&self.mirror.differences) {
             self.meter.end();
             note!("{}", harmless(difference));

@@ -8,7 +8,6 @@ use coreline_client::groups::Listed;
 use coreline_client::metadata::Metadata;
 use coreline_client::offsets::{EARLIEST, LATEST};
 use coreline_client::{ClientError, Cluster, Partition};
-use coreline_text::order::IntoTree;
 use coreline_wire::ErrorCode;
 
 use super::named;
@@ -73,7 +72,7 @@ pub(super) fn of_copies(clusters: &mut Clusters, survey: &Survey) -> Outcome<Vec
         }
     }
     // Old formats are the oldest records of a log, or the newest after a downgrade of its format. Only a copy reads all between them.
-    let mut last: Offsets = next.keys().map(|partition| (partition.clone(), ends[partition] - 1)).into_tree();
+    let mut last: Offsets = next.keys().map(|partition| (partition.clone(), ends[partition] - 1)).collect();
     for partition in in_old_format(clusters, &next)? {
         stopped.push(format!("{} cannot be copied: {}", named(&partition), old_format(next[&partition])));
         last.remove(&partition);

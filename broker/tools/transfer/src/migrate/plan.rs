@@ -6,7 +6,6 @@ use coreline_client::metadata::{Topic, Topics};
 use coreline_client::{ClientError, Cluster, To};
 use coreline_reports::moment::show_bytes;
 use coreline_text::figures::count;
-use coreline_text::order::IntoTree;
 use coreline_text::visible::harmless;
 use coreline_wire::ErrorCode;
 use coreline_wire::acl::{Operation, ResourceType};
@@ -145,7 +144,7 @@ fn check_capacity(clusters: &mut Clusters, survey: &Survey) -> Outcome<()> {
     let text_bytes = survey.label.len() + memo.note().len();
     let copies = survey.copied.iter().map(|topic| (topic.name.clone(), Share { partitions: topic.partitions.len(), text_bytes }));
     let ledger = (survey.ledger.topic_name(), Share { partitions: 1, text_bytes });
-    Ok(capacity::check(&mut clusters.target, copies.chain([ledger]).into_tree())?)
+    Ok(capacity::check(&mut clusters.target, copies.chain([ledger]).collect())?)
 }
 
 impl Plan {
@@ -202,7 +201,7 @@ impl Plan {
         self.warnings.extend(outlook.warnings.iter().cloned());
         let users = |cluster| match coreline_reports::user::describe(cluster, None) {
             Err(error) if rules::is_withheld(&error) => Ok(BTreeSet::new()),
-            users => users.map(|users| users.into_iter().map(|user| user.name).into_tree::<BTreeSet<_>>()),
+            users => users.map(|users| users.into_iter().map(|user| user.name).collect::<BTreeSet<_>>()),
         };
         let mut known = users(source).on_source()?;
         let principals = rules.acls.iter().flatten().filter_map(|acl| acl.principal.strip_prefix("User:"));

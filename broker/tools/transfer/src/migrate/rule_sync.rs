@@ -2,7 +2,6 @@
 
 use coreline_client::{ClientError, Cluster};
 use coreline_text::figures::count;
-use coreline_text::order::IntoTree;
 use coreline_wire::acl::ResourceType;
 
 use super::ledger::{self, Ledger};
@@ -138,8 +137,8 @@ impl Outlook {
 fn scope(clusters: &mut Clusters, survey: &Survey, ledger: &Ledger, sides: &Sides) -> Outcome<Scope> {
     let mut scope = Scope {
         open_topics: ledger.open_topics.clone(),
-        coming_topics: ledger.copies.iter().map(|copy| copy.name.clone()).chain(survey.names()).into_tree(),
-        wave: survey.names().into_iter().into_tree(),
+        coming_topics: ledger.copies.iter().map(|copy| copy.name.clone()).chain(survey.names()).collect(),
+        wave: survey.names().into_iter().collect(),
         ..Scope::default()
     };
     if scope.open_topics.is_empty() {
@@ -157,13 +156,13 @@ fn scope(clusters: &mut Clusters, survey: &Survey, ledger: &Ledger, sides: &Side
     if acls_of(ResourceType::Group).next().is_some() || differing.iter().any(|rule| Kind::of(rule) == Kind::GroupSetting) {
         let with_offsets = groups::stored(&mut clusters.target, |topic| ledger.open_topics.contains(topic)).on_target()?;
         let with_members = clusters.target.list_groups().on_target()?.into_iter().filter(obstacles::has_members);
-        scope.live_groups = with_offsets.into_keys().chain(with_members.map(|listed| listed.group)).into_tree();
-        scope.coming_groups = groups::read(&mut clusters.source, |topic| survey.copies(topic)).on_source()?.into_keys().into_tree();
+        scope.live_groups = with_offsets.into_keys().chain(with_members.map(|listed| listed.group)).collect();
+        scope.coming_groups = groups::read(&mut clusters.source, |topic| survey.copies(topic)).on_source()?.into_keys().collect();
     }
     let of_ids = Vec::from_iter(acls_of(ResourceType::TransactionalId));
     if !of_ids.is_empty() {
         let known = clusters.target.transactions(|id| of_ids.iter().any(|acl| acl.covers(id))).on_target()?;
-        scope.live_transactional_ids = known.into_iter().map(|transaction| transaction.id).into_tree();
+        scope.live_transactional_ids = known.into_iter().map(|transaction| transaction.id).collect();
     }
     Ok(scope)
 }

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use coreline_client::metadata::{Metadata, Topic, Topics};
 use coreline_client::{ClientError, Cluster, Partition, Settings};
-use coreline_text::order::IntoTree;
 use coreline_wire::ErrorCode;
 use coreline_wire::ids::{TopicId, TopicPartition};
 use coreline_wire::message::import::{ClosedTopic, Control};
@@ -71,8 +70,8 @@ impl Survey {
         let mut survey = Survey { label: label(&source), ..Survey::default() };
         survey.ledger = Ledger::new(&survey.label, &target, &closed);
         let marks = survey.ledger.stored()?.unwrap_or_default();
-        let mut closed: BTreeMap<_, _> = closed.into_iter().map(|topic| (topic.name.clone(), topic)).into_tree();
-        let ids: BTreeMap<_, _> = target.topics.iter().map(|topic| (&topic.name, topic.id)).into_tree();
+        let mut closed: BTreeMap<_, _> = closed.into_iter().map(|topic| (topic.name.clone(), topic)).collect();
+        let ids: BTreeMap<_, _> = target.topics.iter().map(|topic| (&topic.name, topic.id)).collect();
         for topic in source.topics.iter().filter(|topic| !topic.internal && selection.has(&topic.name)) {
             let name = &topic.name;
             if name == TIERING_TOPIC && !selection.asked().contains(name) && !closed.contains_key(name) {

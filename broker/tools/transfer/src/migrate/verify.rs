@@ -21,7 +21,6 @@ use coreline_reports::meter::Meter;
 use coreline_reports::moment::show_bytes;
 use coreline_reports::now_ms;
 use coreline_text::figures::count;
-use coreline_text::order::IntoTree;
 use coreline_text::visible::harmless;
 use coreline_wire::ErrorCode;
 use coreline_wire::record::Batches;
@@ -82,7 +81,7 @@ impl Verifier {
 
     /// The first difference of each partition.
     pub(super) fn compare(&mut self, clusters: &mut Clusters, partitions: &[Partition]) -> Outcome<Vec<String>> {
-        let names = Vec::from_iter(partitions.iter().map(|partition| partition.0.clone()).into_tree::<BTreeSet<_>>());
+        let names = Vec::from_iter(partitions.iter().map(|partition| partition.0.clone()).collect::<BTreeSet<_>>());
         let settings = settings::read(&mut clusters.source, &names).on_source()?;
         let sizes = checks::sizes_if_told(&mut clusters.source).on_source()?.unwrap_or_default().partitions;
         let stable = offsets(&mut clusters.source, partitions, LATEST, true).on_source()?;

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use coreline_text::order::IntoTree;
 use coreline_wire::acl::Acl;
 
 use super::Rules;
@@ -36,7 +35,7 @@ pub(crate) fn between(present: &Rules, wanted: &Rules, mode: Mode) -> Vec<RuleCh
     let wants = entries(wanted);
     let compares_acls = present.acls.is_some() && wanted.acls.is_some();
     let mut changes = Vec::new();
-    for rule in has.keys().chain(wants.keys()).into_tree::<BTreeSet<_>>() {
+    for rule in has.keys().chain(wants.keys()).collect::<BTreeSet<_>>() {
         let change = RuleChange { rule: rule.clone(), before: has.get(rule).cloned(), after: wants.get(rule).cloned() };
         let is_compared = compares_acls || !matches!(rule, Rule::Acl(_));
         let is_allowed = change.after.is_some() || mode == Mode::Mirror;

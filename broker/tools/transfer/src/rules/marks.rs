@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use coreline_client::metadata::Topic;
-use coreline_text::order::IntoTree;
 use coreline_wire::record::crc32c::crc32c;
 use serde::{Deserialize, Serialize};
 
@@ -58,7 +57,7 @@ impl Marks {
     /// The first marks of a ledger. `added` are those that earlier releases kept in the notes of the copied topics.
     pub(crate) fn first(added: impl Iterator<Item = Mark>, follows_unmarked_wave: bool) -> Marks {
         Marks {
-            rules: added.map(|mark| (mark, Agreed { origin: Origin::Writing, value: None })).into_tree(),
+            rules: added.map(|mark| (mark, Agreed { origin: Origin::Writing, value: None })).collect(),
             moved: BTreeMap::new(),
             follows_unmarked_wave,
             lacks_acls: follows_unmarked_wave,

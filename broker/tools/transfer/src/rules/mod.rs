@@ -20,7 +20,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use coreline_client::configs::{self as rows, Resource};
 use coreline_client::{ClientError, Cluster, To, text};
 use coreline_reports::rights;
-use coreline_text::order::{IntoTree, Order};
 use coreline_wire::ErrorCode;
 use coreline_wire::acl::{Acl, Cover, GROUP_PREFIX, Permission, hosts_of};
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
@@ -66,7 +65,7 @@ pub(crate) fn read(cluster: &mut Cluster) -> Result<Rules, ClientError> {
 pub(crate) fn acls(cluster: &mut Cluster) -> Result<Option<BTreeSet<Acl>>, ClientError> {
     match rights::describe(cluster) {
         Err(ClientError::Kafka { code: ErrorCode::SecurityDisabled, .. }) => Ok(None),
-        acls => Ok(Some(acls?.iter().cloned().into_tree())),
+        acls => Ok(Some(acls?.iter().cloned().collect())),
     }
 }
 
@@ -91,12 +90,12 @@ pub(crate) fn quotas(cluster: &mut Cluster) -> Result<Vec<Quota>, ClientError> {
     for entry in entries.unwrap_or_default() {
         let parts = entry.entity.iter().map(|part| (part.entity_type.to_string(), part.entity_name.as_deref().map(str::to_owned)));
         quotas.extend(entry.values.iter().map(|one| Quota {
-            entity: parts.clone().into_tree(),
+            entity: parts.clone().collect(),
             name: one.key.to_string(),
             value: one.value,
         }));
     }
-    quotas.order_by(|a, b| (&a.entity, &a.name).cmp(&(&b.entity, &b.name)));
+    quotas.sort_by(|a, b| (&a.entity, &a.name).cmp(&(&b.entity, &b.name)));
     Ok(quotas)
 }
 
@@ -117,7 +116,7 @@ pub(crate) fn group_settings(cluster: &mut Cluster) -> Result<BTreeMap<String, V
             let name = found.resource_name.to_string();
             ClientError::check(found.error_code, found.error_message.as_deref(), || format!("settings of group '{name}'"))?;
             let own = found.configs.into_iter().filter(|one| one.config_source == GROUP_SOURCE);
-            let values: Values = own.filter_map(|one| Some((one.name.to_string(), one.value?.to_string()))).into_tree();
+            let values: Values = own.filter_map(|one| Some((one.name.to_string(), one.value?.to_string()))).collect();
             all.extend((!values.is_empty()).then_some((name, values)));
         }
     }
@@ -214,8 +213,8 @@ pub(crate) fn apply(cluster: &mut Cluster, changes: &[RuleChange], dry_run: bool
     }
     if !dry_run {
         // In this order nobody has a right in between that neither set gives.
-        new_acls.order_by_key(|acl| acl.permission == Permission::Allow);
-        old_acls.order_by_key(|acl| acl.permission == Permission::Deny);
+        new_acls.sort_by_key(|acl| acl.permission == Permission::Allow);
+        old_acls.sort_by_key(|acl| acl.permission == Permission::Deny);
         rights::create(cluster, &new_acls)?;
         rights::delete(cluster, &old_acls)?;
     }

@@ -5,7 +5,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use coreline_text::order::IntoTree;
 use coreline_wire::acl::{Acl, Operation, PatternType, Permission, ResourceType, WILDCARD};
 
 use super::marks::{Agreed, Digest, Mark, Marks, Origin, digest, mark_of};
@@ -87,7 +86,7 @@ pub(crate) fn for_cancel(target: &Entries, marks: &Marks) -> Vec<RuleChange> {
 /// The marks to store before the changes of [`for_cancel`] are made. What a cancel leaves is the operator's from then on. Its marks stay,
 /// because only they keep a later run from bringing back a rule that the operator has removed.
 pub(crate) fn marks_for_cancel(target: &Entries, marks: &Marks) -> Marks {
-    let values: BTreeMap<_, _> = target.iter().map(|(rule, value)| (mark_of(rule), digest(value))).into_tree();
+    let values: BTreeMap<_, _> = target.iter().map(|(rule, value)| (mark_of(rule), digest(value))).collect();
     let after = |(mark, stored): (&Mark, &Agreed)| {
         let value = values.get(mark).copied();
         let agreed = settled(Some(*stored), value)?;
@@ -98,7 +97,7 @@ pub(crate) fn marks_for_cancel(target: &Entries, marks: &Marks) -> Marks {
         };
         Some((*mark, Agreed { origin, ..agreed }))
     };
-    Marks { rules: marks.rules.iter().filter_map(after).into_tree(), ..marks.clone() }
+    Marks { rules: marks.rules.iter().filter_map(after).collect(), ..marks.clone() }
 }
 
 fn compare(sides: &Sides, marks: &Marks, scope: &Scope) -> RulePlan {
@@ -111,7 +110,7 @@ fn compare(sides: &Sides, marks: &Marks, scope: &Scope) -> RulePlan {
     plan.marks.lacks_others &= sides.unlisted.contains(&Kind::Quota) && sides.unlisted.contains(&Kind::GroupSetting);
     let administrators = administrators(&sides.target);
     let withheld = withheld_denials(sides, scope);
-    for rule in sides.source.keys().chain(sides.target.keys()).into_tree::<BTreeSet<_>>() {
+    for rule in sides.source.keys().chain(sides.target.keys()).collect::<BTreeSet<_>>() {
         let change = RuleChange { rule: rule.clone(), before: sides.target.get(rule).cloned(), after: sides.source.get(rule).cloned() };
         let mark = mark_of(rule);
         let is_unmarked = if Kind::of(rule) == Kind::Acl { marks.lacks_acls } else { marks.lacks_others };

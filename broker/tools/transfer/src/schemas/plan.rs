@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use coreline_client::schemas::{Dump, references_first};
 use coreline_registry::{Mode, Schema, SchemaId, Settings, SubjectVersion, VersionKey};
 use coreline_reports::schema::contents::{Contents, Problem};
-use coreline_text::order::IntoTree;
 
 /// What a copy changes in the target, and what stands in its way.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -36,7 +35,7 @@ impl Plan {
             ..Plan::default()
         };
         source.problems.iter().for_each(|problem| plan.refuse(problem.clone(), is_skipped));
-        let present: BTreeMap<VersionKey, &SubjectVersion> = target.versions.iter().map(|version| (version.key(), version)).into_tree();
+        let present: BTreeMap<VersionKey, &SubjectVersion> = target.versions.iter().map(|version| (version.key(), version)).collect();
         let mut due = Vec::new();
         for version in plan.usable_versions(source, is_skipped) {
             let mut wanted = version.clone();
@@ -91,13 +90,13 @@ impl Plan {
     }
 
     fn add_settings(&mut self, source: &Contents, target: &Dump) {
-        let by_subject = |all: &[Settings]| all.iter().map(|one| (one.subject.clone(), one.clone())).into_tree::<BTreeMap<_, _>>();
+        let by_subject = |all: &[Settings]| all.iter().map(|one| (one.subject.clone(), one.clone())).collect::<BTreeMap<_, _>>();
         let (wanted, present) = (by_subject(&source.settings), by_subject(&target.settings));
-        let served: BTreeSet<&str> = target.versions.iter().map(|version| version.subject.as_str()).into_tree();
-        let copied: BTreeSet<&str> = source.versions.iter().map(|version| version.subject.as_str()).into_tree();
+        let served: BTreeSet<&str> = target.versions.iter().map(|version| version.subject.as_str()).collect();
+        let copied: BTreeSet<&str> = source.versions.iter().map(|version| version.subject.as_str()).collect();
         // A setting that the source has dropped since an earlier run goes too, but not that of a subject that the source never had.
         let dropped = present.keys().filter(|subject| self.is_takeover && subject.as_deref().is_some_and(|name| copied.contains(name)));
-        for subject in wanted.keys().chain(dropped).into_tree::<BTreeSet<_>>() {
+        for subject in wanted.keys().chain(dropped).collect::<BTreeSet<_>>() {
             let unset = Settings { subject: subject.clone(), ..Settings::default() };
             let known = present.get(subject).unwrap_or(&unset);
             let mut settings = wanted.get(subject).unwrap_or(&unset).clone();

@@ -9,7 +9,6 @@ use coreline_client::Stop;
 use coreline_http::{Registry, RegistryError};
 use coreline_registry::{SubjectVersion, VersionKey};
 use coreline_reports::schema::contents::{self, Contents, Problem};
-use coreline_text::order::IntoTree;
 use serde_json::Value;
 
 use super::plan;
@@ -20,7 +19,7 @@ const TRIES: u32 = 3;
 
 /// The schemas of `known` versions are not fetched again.
 pub fn read(registry: &Registry, known: &[SubjectVersion], stop: &Stop) -> Result<Contents, RegistryError> {
-    let reader = Reader { registry, known: known.iter().map(|version| (version.key(), version)).into_tree(), stop };
+    let reader = Reader { registry, known: known.iter().map(|version| (version.key(), version)).collect(), stop };
     let listed = reader.get("/subjects?deleted=true")?;
     let subjects: Vec<String> = serde_json::from_value(listed).map_err(|_| reader.unusable("/subjects", "a list of names"))?;
     let mut contents = Contents::default();
@@ -97,7 +96,7 @@ impl Reader<'_> {
 
     /// A version that was read late may reference one that was registered after its subject was read.
     fn add_referenced(&self, contents: &mut Contents) -> Result<(), RegistryError> {
-        let mut asked: BTreeSet<VersionKey> = contents.versions.iter().map(SubjectVersion::key).into_tree();
+        let mut asked: BTreeSet<VersionKey> = contents.versions.iter().map(SubjectVersion::key).collect();
         let mut next = 0;
         while let Some(version) = contents.versions.get(next) {
             for reference in version.schema.references.clone() {

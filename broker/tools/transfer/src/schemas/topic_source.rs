@@ -12,7 +12,6 @@ use coreline_client::records::Fetched;
 use coreline_registry::{SchemaId, SubjectVersion, VersionKey};
 use coreline_reports::failure::Failure;
 use coreline_reports::schema::contents::{self, Contents, Problem};
-use coreline_text::order::IntoTree;
 use serde_json::Value;
 
 /// Replays the topic in which another registry stores its schemas.
@@ -117,7 +116,7 @@ impl Replay {
     }
 
     fn finish(mut self) -> Contents {
-        let ids: BTreeSet<SchemaId> = self.versions.values().map(|(_, version)| version.id).into_tree();
+        let ids: BTreeSet<SchemaId> = self.versions.values().map(|(_, version)| version.id).collect();
         for (offset, lost) in std::mem::take(&mut self.overwritten).into_iter().filter(|(_, lost)| !ids.contains(&lost.id)) {
             let why =
                 format!("a later record has replaced version {} of '{}', so no version has id {}", lost.version, lost.subject, lost.id);

@@ -8,7 +8,6 @@ use std::collections::BTreeSet;
 use std::error::Error;
 use std::ops::Range;
 
-use coreline_text::order::Order;
 use coreline_wire::record::control::EndTransactionMarker;
 use coreline_wire::record::{BatchBuilder, BatchError, BatchHeader, Batches, Origin, RawBatch, ValidBatch, retain, validate};
 use kafka_protocol::messages::fetch_response::PartitionData;
@@ -26,7 +25,7 @@ pub(super) struct Fetched {
 /// The whole batches of a fetch of committed records that have offsets in `range`.
 pub(super) fn of_response(data: PartitionData, range: &Range<i64>) -> Result<Vec<Fetched>, BatchError> {
     let mut aborted = data.aborted_transactions.unwrap_or_default();
-    aborted.order_by_key(|transaction| Reverse(transaction.first_offset));
+    aborted.sort_by_key(|transaction| Reverse(transaction.first_offset));
     let (mut aborting, mut all) = (BTreeSet::new(), Vec::new());
     for batch in Batches::new(data.records.unwrap_or_default()).filter(|batch| !matches!(batch, Err(BatchError::Truncated { .. }))) {
         let batch = batch?.1.validate(Origin::Log)?;

@@ -7,7 +7,6 @@ use coreline_client::metadata::Topic;
 use coreline_client::{ClientError, Cluster};
 use coreline_reports::moment::show_bytes;
 use coreline_text::figures::list;
-use coreline_text::order::IntoTree;
 use coreline_wire::ErrorCode;
 use coreline_wire::acl::{Operation, ResourceType};
 
@@ -115,7 +114,7 @@ pub(super) fn offset_metadata(cluster: &mut Cluster, groups: &[GroupOffsets]) ->
 
 /// A sentence that names those of these share groups that have members, if any has. Their offsets cannot be set.
 pub(super) fn busy_queues(cluster: &mut Cluster, queues: &[GroupOffsets]) -> Result<Option<String>, ClientError> {
-    let names: BTreeSet<_> = queues.iter().map(|queue| &queue.name).into_tree();
+    let names: BTreeSet<_> = queues.iter().map(|queue| &queue.name).collect();
     let mut listed = cluster.list_groups()?;
     listed.retain(|group| names.contains(&group.group) && !matches!(group.state.as_str(), "Empty" | "Dead"));
     let running = Vec::from_iter(listed.iter().map(|group| format!("group '{}' has members", group.group)));

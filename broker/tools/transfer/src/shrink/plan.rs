@@ -5,7 +5,6 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use coreline_text::order::Order;
 use serde::{Deserialize, Serialize};
 
 use super::Offset;
@@ -100,7 +99,7 @@ impl Plan {
     pub(super) fn all_groups(&self, mut found: Vec<GroupOffsets>) -> Vec<GroupOffsets> {
         found.retain(|group| !group.is_share);
         found.extend(self.share_groups.iter().cloned());
-        found.order_by(|a, b| a.name.cmp(&b.name));
+        found.sort_by(|a, b| a.name.cmp(&b.name));
         found
     }
 

@@ -6,7 +6,6 @@ use coreline_client::{Cluster, To};
 use coreline_reports::failure::Failure;
 use coreline_reports::tier::reports::{self, NO_TIERING, Reports};
 use coreline_reports::tier::status::TierStatus;
-use coreline_text::order::IntoTree;
 use coreline_text::visible::harmless;
 use coreline_tier::newer::Newer;
 use coreline_tier::report::Question;
@@ -40,7 +39,7 @@ pub fn claim(cluster: &mut Cluster, args: ClaimOptions) -> Result<TierStatus, Fa
         let offsets = format!("offsets {tier_end} to {}", end - 1);
         note!("warning: the store has {offsets} of topic '{}' partition {partition}, which this cluster has not uploaded", harmless(topic));
     }
-    let topics = Vec::from_iter(lost.into_iter().map(|newer| newer.topic).into_tree::<BTreeSet<_>>());
+    let topics = Vec::from_iter(lost.into_iter().map(|newer| newer.topic).collect::<BTreeSet<_>>());
     if args.execute && !topics.is_empty() {
         if !args.discard_newer {
             return Err(Failure::Failed(format!(

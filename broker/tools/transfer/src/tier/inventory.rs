@@ -7,7 +7,6 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use coreline_text::order::Order;
 use coreline_tier::Flaw;
 use coreline_tier::catalog::Pack;
 use coreline_tier::chain::Chain;
@@ -65,7 +64,7 @@ impl<'a> Inventory<'a> {
         for (folder, name) in listing.keys().filter_map(|object| Folder::of_object(object)) {
             folders.entry(folder).or_default().push(name);
         }
-        folders.values_mut().for_each(|names| names.order_by_key(|name| Reverse((name.epoch, name.end, name.random))));
+        folders.values_mut().for_each(|names| names.sort_by_key(|name| Reverse((name.epoch, name.end, name.random))));
         Ok(Inventory { library, listing, folders })
     }
 
@@ -99,7 +98,7 @@ impl<'a> Inventory<'a> {
                 None => {}
             }
         }
-        topics.order_by(|a, b| (&a.context.topic, a.written_ms).cmp(&(&b.context.topic, b.written_ms)));
+        topics.sort_by(|a, b| (&a.context.topic, a.written_ms).cmp(&(&b.context.topic, b.written_ms)));
         Ok((topics, unreadable))
     }
 

@@ -9,7 +9,6 @@ use coreline_health::health::TIER_RESTORE_SOURCE;
 use coreline_reports::failure::Failure;
 use coreline_reports::moment::show_time;
 use coreline_reports::tier::reports::Reports;
-use coreline_text::order::IntoTree;
 use coreline_text::visible::harmless;
 use coreline_tier::library::Library;
 use coreline_tier::name::{Folder, Id, TIERS};
@@ -214,7 +213,7 @@ fn prepare(args: &RestoreOptions, cluster: &mut Cluster, library: &Library, chos
         begins.push(Begin { run: None, source: topic.source(), producers: Producers::Retire, topics: vec![new], validate_only: true });
     }
     let share = |topic: &Chosen| (topic.name.clone(), Share { partitions: topic.logs.len(), text_bytes: topic.source().len() });
-    capacity::check(cluster, chosen.iter().map(share).into_tree())?;
+    capacity::check(cluster, chosen.iter().map(share).collect())?;
     estimate.check(&args.common)?;
     for begin in &begins {
         cluster.import_control(&Control::Begin(begin.clone()))?;
@@ -242,7 +241,7 @@ fn begun(cluster: &mut Cluster, chosen: &[Chosen]) -> Result<BTreeMap<Partition,
         }
     }
     restore::check_names(&taken)?;
-    Ok(cluster.offsets_at(&partitions, LATEST, false)?.into_iter().map(|(partition, at)| (partition, at.offset)).into_tree())
+    Ok(cluster.offsets_at(&partitions, LATEST, false)?.into_iter().map(|(partition, at)| (partition, at.offset)).collect())
 }
 
 /// True if the cluster is set up with this very store, which another cluster owns. It uploads nothing then.
@@ -267,7 +266,7 @@ fn new_topic(
     defaults: &mut Defaults,
     topic: &Chosen,
 ) -> Result<(NewTopic, settings::Values), Failure> {
-    let own = topic.stored.context.settings.iter().chain(&args.common.configs).cloned().into_tree();
+    let own = topic.stored.context.settings.iter().chain(&args.common.configs).cloned().collect();
     // A pack has only the topic's own settings, and not the defaults of its cluster.
     let wanted = settings::Settings { topic: own, default: defaults.values.clone(), ..settings::Settings::default() };
     let values = args.common.settings(cluster, defaults, &topic.name, &wanted, Some(&wanted))?;
@@ -278,7 +277,7 @@ fn new_topic(
         replicas: args.common.replicas.unwrap_or(-1),
         settings: values.clone().into_iter().collect(),
     };
-    Ok((new, defaults.values.clone().into_iter().chain(values).into_tree()))
+    Ok((new, defaults.values.clone().into_iter().chain(values).collect()))
 }
 
 fn rows(chosen: &[Chosen]) -> Vec<PartitionRow> {

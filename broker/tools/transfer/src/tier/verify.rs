@@ -10,7 +10,6 @@ use coreline_client::{Cluster, To};
 use coreline_reports::failure::Failure;
 use coreline_reports::meter::Meter;
 use coreline_reports::tier::reports::{self, Reports};
-use coreline_text::order::IntoTree;
 use coreline_text::visible::harmless;
 use coreline_tier::Flaw;
 use coreline_tier::chain::Chain;
@@ -201,10 +200,10 @@ impl Findings {
     /// Sorts the listed objects that no catalog has, by the reports from before and after the listing.
     fn name_strays(&mut self, library: &Library, listing: &Listing, reports: [&Reports; 2]) -> Result<(), Flaw> {
         let now = reports[1].topics();
-        let topics: BTreeMap<_, _> = now.values().map(|topic| (topic.tier, topic)).into_tree();
+        let topics: BTreeMap<_, _> = now.values().map(|topic| (topic.tier, topic)).collect();
         let given = reports.iter().flat_map(|reports| &reports.given);
         let own = given.flat_map(|report| report.topics.iter().map(|topic| topic.tier).chain(report.dropped.iter().copied()));
-        let own: BTreeSet<Id> = own.into_iter().into_tree();
+        let own: BTreeSet<Id> = own.into_iter().collect();
         // A listing has the objects of a folder in a row.
         let mut last: Option<(Folder, Chain)> = None;
         for object in listing.keys() {
@@ -243,7 +242,7 @@ impl Findings {
         }
         let mut failures = Vec::from_iter(marker_flaw.map(|flaw| format!("{flaw}, so the nodes do not use the store")));
         if !self.damage.is_empty() {
-            let names = Vec::from_iter(self.damage.iter().map(|damage| &damage.topic).into_tree::<BTreeSet<_>>());
+            let names = Vec::from_iter(self.damage.iter().map(|damage| &damage.topic).collect::<BTreeSet<_>>());
             let next = "replicas upload again what they still have. If a later check finds the same, put the objects back, or give the \
                         records up with `coreline topic trim`";
             failures.push(format!("{} lacks records of {}; {next}", self.store, some_of(&names)));
