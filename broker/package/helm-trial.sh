@@ -83,7 +83,7 @@ decommission() { # pod
   podman start "trial-coreline-$1-coreline" >/dev/null
   expect 'is decommissioned: lower replicas' podman logs "trial-coreline-$1-coreline"
   podman pod rm --force --time 0 "trial-coreline-$1" >/dev/null
-  podman volume rm "tmp-$1" >/dev/null
+  podman volume rm --force "tmp-$1" >/dev/null
 }
 
 report_ready() { # pod, True or False
