@@ -23,9 +23,9 @@ use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartiti
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{
-    ApiVersionsRequest, BrokerId, CreateTopicsRequest, DeleteTopicsRequest, EndTxnRequest, FetchRequest, FindCoordinatorRequest, GroupId,
-    InitProducerIdRequest, ListOffsetsRequest, MetadataRequest, OffsetCommitRequest, OffsetFetchRequest, ProduceRequest, TopicName,
-    TransactionalId,
+    ApiVersionsRequest, BrokerId, ConsumerGroupHeartbeatRequest, CreateTopicsRequest, DeleteTopicsRequest, EndTxnRequest, FetchRequest,
+    FindCoordinatorRequest, GroupId, InitProducerIdRequest, ListOffsetsRequest, MetadataRequest, OffsetCommitRequest, OffsetFetchRequest,
+    ProduceRequest, TopicName, TransactionalId,
 };
 use kafka_protocol::protocol::{Encodable, StrBytes};
 use uuid::Uuid;
@@ -444,5 +444,33 @@ fn only_librdkafka_may_abort_a_transaction_that_has_not_begun() {
         let end = end.with_producer_epoch(producer.producer_epoch);
         assert_eq!([false, true].map(|committed| ask(&mut stream, 1, &end.clone().with_committed(committed)).error_code), expected);
     }
+    broker.stop();
+}
+
+#[test]
+fn a_subscriber_of_a_deleted_topic_is_not_told_that_it_has_no_offsets() {
+    const UNSTABLE_OFFSET_COMMIT: i16 = 88;
+    let data = dir();
+    let broker = Broker::start(CORELINE, data.path(), &["--shards", "1"]);
+    let (mut stream, name) = (broker.connect(), TopicName("orders".into()));
+    create(&mut stream, "orders", 1);
+    let join = ConsumerGroupHeartbeatRequest::default().with_group_id(GroupId("running".into())).with_rebalance_timeout_ms(60_000);
+    let join = join.with_subscribed_topic_names(Some(vec![name.clone()])).with_topic_partitions(Some(Vec::new()));
+    testkit::waiting::wait_for("a member", || {
+        ask(&mut stream, 1, &FindCoordinatorRequest::default().with_key("running".into()));
+        let answer = ask(&mut stream, 0, &join);
+        if answer.error_code == 0 { Ok(()) } else { Err(format!("{answer:?}")) }
+    });
+    let mut is_unstable = |group: &'static str, require_stable| {
+        let topic = OffsetFetchRequestTopic::default().with_name(name.clone()).with_partition_indexes(vec![0]);
+        let request = OffsetFetchRequest::default().with_group_id(GroupId(group.into())).with_topics(Some(vec![topic]));
+        let answer = ask(&mut stream, 7, &request.with_require_stable(require_stable));
+        answer.topics.iter().any(|topic| topic.partitions[0].error_code == UNSTABLE_OFFSET_COMMIT)
+    };
+    assert!(!is_unstable("running", true));
+    testkit::cli::run(CORELINE, broker.addr, &["topic", "delete", "orders"], "").ok();
+    assert_eq!([is_unstable("running", true), is_unstable("running", false), is_unstable("other", true)], [true, false, false]);
+    testkit::cli::run(CORELINE, broker.addr, &["topic", "create", "orders"], "").ok();
+    assert!(!is_unstable("running", true));
     broker.stop();
 }

@@ -29,8 +29,7 @@ impl GroupCoordinator {
             if slot.state == SlotState::Loading {
                 return None;
             }
-            let running = slot.groups.iter().filter(|(_, group)| group.classic().is_none_or(|group| !group.members.is_empty()));
-            found.extend(running.filter(|(id, _)| slot.is_subscribed(id, topic)).map(|(id, _)| id.to_string()));
+            found.extend(slot.groups.keys().filter(|id| slot.has_subscriber(id, topic)).map(|id| id.to_string()));
         }
         Some(found)
     }
@@ -49,6 +48,12 @@ impl GroupCoordinator {
 }
 
 impl Slot {
+    /// Whether a member of the group subscribes to this name.
+    pub(super) fn has_subscriber(&self, group_id: &str, topic: &str) -> bool {
+        let is_running = self.groups.get(group_id).is_some_and(|group| group.classic().is_none_or(|group| !group.members.is_empty()));
+        is_running && self.is_subscribed(group_id, topic)
+    }
+
     pub(super) fn describe(&self, ctx: &mut Context<'_>, token: Token, group_id: &str) {
         let missing = |message: String| DescribeAnswer {
             error: ErrorCode::GroupIdNotFound,

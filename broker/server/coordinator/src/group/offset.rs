@@ -76,13 +76,14 @@ impl Slot {
         };
         let topics = request.topics.unwrap_or_else(all).into_iter().map(|(name, wanted)| (name.clone(), of_topic(&name, wanted)));
         let mut topics: Vec<(String, Vec<FetchedOffset>)> = topics.collect();
-        if request.require_stable && self.image.pending.has_group(&request.group_id) {
-            for (topic, partitions) in &mut topics {
-                for offset in
-                    partitions.iter_mut().filter(|offset| self.is_unstable(ctx.cluster, &request.group_id, (topic, offset.partition)))
-                {
-                    *offset = FetchedOffset { error: ErrorCode::UnstableOffsetCommit, ..FetchedOffset::none(offset.partition) };
-                }
+        let (group, has_pending) = (&request.group_id, self.image.pending.has_group(&request.group_id));
+        for (topic, partitions) in topics.iter_mut().filter(|_| request.require_stable) {
+            // A member that is told of no offset now would start at the end if the topic returns. It asks again, until it has lost
+            // these partitions.
+            let may_return = ctx.cluster.may_return(topic) && self.has_subscriber(group, topic);
+            let is_unstable = |partition| may_return || has_pending && self.is_unstable(ctx.cluster, group, (topic, partition));
+            for offset in partitions.iter_mut().filter(|offset| is_unstable(offset.partition)) {
+                *offset = FetchedOffset { error: ErrorCode::UnstableOffsetCommit, ..FetchedOffset::none(offset.partition) };
             }
         }
         ctx.answer(token, GroupResponse::Fetch(FetchAnswer { error: ErrorCode::None, topics }));
