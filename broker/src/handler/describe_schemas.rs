@@ -128,7 +128,7 @@ async fn answer(shard: &Shard, gate: &Gate<'_>, query: Query) -> Outcome<Answer>
         && format.changes(version.schema.schema_type)
         && !referenced_subjects(image, &version.schema).into_iter().all(|name| subject::may_describe(gate, name))
     {
-        return Err(Code::Forbidden.because("A resolved schema needs the right Describe on every subject that it references"));
+        return Err(Code::Forbidden.because("A resolved schema needs the permission Describe on every subject that it references"));
     }
     printed(image, served::version(version, &repaired), format).await.map(|version| Answer::Version(Box::new(version)))
 }
@@ -157,7 +157,9 @@ async fn page(image: &Arc<SchemaImage>, gate: &Gate<'_>, listing: &Listing, afte
     let mut pace = Pace::new();
     let gate = if listing.must_be_whole { gate.clone() } else { gate.quiet() };
     let admits = |name: &str| match subject::may_describe(&gate, name) {
-        false if listing.must_be_whole => Err(Code::Forbidden.because("A copy of the registry needs the right Describe on every subject")),
+        false if listing.must_be_whole => {
+            Err(Code::Forbidden.because("A copy of the registry needs the permission Describe on every subject"))
+        }
         is_allowed => Ok(is_allowed),
     };
     // A subject may have settings and no version.

@@ -28,7 +28,7 @@ pub fn answer(api: ApiKey, ctx: &RequestContext, body: Bytes) -> HandlerResult {
     }
     match api {
         ApiKey::ImportControl | ApiKey::ImportAppend => {
-            super::import_control::answer(Err(ApiError::new(error.code, "This needs the right Alter on the cluster.")))
+            super::import_control::answer(Err(ApiError::new(error.code, "This needs the permission Alter on the cluster.")))
         }
         ApiKey::DescribeAcls => codec::encode(ctx, &with_message!(DescribeAclsResponse)),
         ApiKey::DescribeClientQuotas => codec::encode(ctx, &with_message!(DescribeClientQuotasResponse).with_entries(None)),

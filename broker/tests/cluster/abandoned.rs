@@ -10,8 +10,8 @@ use nix::sys::signal::Signal;
 use crate::CORELINE;
 use crate::backup::{attempt, run, single};
 
-const NOTE: &str = "note: 1 topic closed to clients for an import: t\n";
-const PROBLEM: &str = "problem: 1 topic closed to clients for an import: t; its command has stopped";
+const NOTE: &str = "note: 1 topic locked for an import: t\n";
+const PROBLEM: &str = "problem: 1 topic locked for an import: t; its command has stopped";
 
 /// Waits until all nodes say this, and whether the cluster is healthy.
 fn await_verdict(target: &mut Cluster, is_healthy: bool, finding: &str) {

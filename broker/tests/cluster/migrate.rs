@@ -154,7 +154,7 @@ fn the_acl_fence_waits_for_transactions_is_lifted_on_failure_and_is_not_copied()
     source.ok("topic create t");
     source.ok("acl add alice --consume t --group g");
     source.ok("acl add ANONYMOUS --deny describe --group hidden");
-    target.migrate(&source, "--dry-run").fails(1, "lacks rights on the source: Describe on group 'hidden'");
+    target.migrate(&source, "--dry-run").fails(1, "lacks permissions on the source: Describe on group 'hidden'");
     source.ok("acl remove ANONYMOUS --deny describe --group hidden --execute");
     assert!(target.migrate(&source, "--dry-run").ok().contains("missing users: alice;"));
     target.migrate(&source, CUTOVER).fails(1, "the source enforces ACLs and the target does not");

@@ -71,7 +71,7 @@ fn three_waves_and_a_cancel_undo_no_change_of_either_operator() {
     let (removed, said) = as_announced(&target, &source, "--cancel --exclude shop-a");
     assert!(removed.is_empty() && said.contains("no ACL, quota or group setting is removed"), "{said}");
     let health = target.ok("cluster health");
-    assert!(!health.contains("closed") && !target.ok("topic list").contains("migration"), "{health}");
+    assert!(!health.contains("locked for") && !target.ok("topic list").contains("migration"), "{health}");
 
     run_all(&target, &["acl remove cy --allow describe --cluster --execute", "quota set --user ann producer_byte_rate=9000"]);
     run_all(&source, &["acl remove ann --consume shop-a --group live --execute", "config unset group live consumer.session.timeout.ms"]);

@@ -217,7 +217,7 @@ fn verify_and_restore_name_damage_and_pass_over_orphans() {
     assert!(!ran(&cluster, &verify).fails_with(1, &[]).contains(name(&packs[2])));
     ran(&cluster, &format!("{verify} --full"))
         .fails_with(1, &["offsets 11 to 14", &format!("{} has a checksum mismatch", name(&packs[2]))]);
-    ran(&cluster, &format!("{restore} --as part --keep-local")).fails_with(1, &[name(&packs[2]), "stay closed", "--skip-damaged"]);
+    ran(&cluster, &format!("{restore} --as part --keep-local")).fails_with(1, &[name(&packs[2]), "stay locked", "--skip-damaged"]);
     assert!(run(&cluster, &format!("{restore} --cancel")).contains("deleted 1 topic"));
 
     fs::remove_file(&packs[2]).unwrap();
@@ -247,11 +247,11 @@ fn a_restore_names_the_offsets_of_newest_packs_that_are_lost() {
     });
     let (copy, packs) = copy_of(&cluster);
     let said = || ran(&cluster, &format!("tier restore {} --as restored --dry-run", copy.display())).err;
-    assert!(said().contains("cannot tell whether its newest packs are lost"), "{}", said());
+    assert!(said().contains("cannot tell whether its newest remote segments are lost"), "{}", said());
 
     fs::create_dir(copy.join("topics")).unwrap();
     fs::copy(&description, copy.join("topics").join(name(&description))).unwrap();
-    assert!(!said().contains("newest packs"), "{}", said());
+    assert!(!said().contains("newest remote segments"), "{}", said());
     packs[1..].iter().for_each(|pack| fs::remove_file(pack).unwrap());
     assert!(said().contains("partition 0, so the restore leaves out offsets 7 to 14"), "{}", said());
 }

@@ -251,7 +251,7 @@ fn a_denied_user_gets_neither_records_nor_name_by_any_way_in_and_any_login() {
             let (listed, read) = visit(&site, login);
             let has_records = !["the admin port", "a copy"].contains(&way);
             // A backup or a copy that would lack a topic is refused as a whole.
-            let has_got_in = listed.contains(OPEN) || listed.contains("the user lacks rights");
+            let has_got_in = listed.contains(OPEN) || listed.contains("the user lacks permissions");
             let found = [has_got_in, listed.contains(NAME), (listed.clone() + &read).contains(CONTENT)];
             if found != [is_in, is_allowed, is_allowed && has_records] {
                 let line = listed.lines().find(|line| line.contains(NAME)).unwrap_or(&listed);

@@ -55,7 +55,7 @@ impl Node {
         for mode in ["--dry-run", "--execute"] {
             self.run(&format!("topic shrink {shrink} {mode}")).fails_with(1, &["nothing was changed", cause]);
         }
-        assert!(!self.ok("cluster health").contains("closed"));
+        assert!(!self.ok("cluster health").contains("locked for"));
     }
 
     fn transactor(&self, id: &str) -> Transactor {
@@ -136,14 +136,14 @@ fn a_shrink_that_an_earlier_release_has_left_is_not_healthy_and_gets_its_keys_ch
     let source = |shift| json!({"start": 0, "end": 1, "read_end": 1, "leader": begun.topics[0].leaders[0].0, "shift": shift});
     let note = json!({"to": 1, "epoch": 1, "sources": [source(0), source(1)], "share_groups": []});
     control(&mut command, &Control::Note { run: begun.run, notes: vec![(begun.topics[1].id, note.to_string())] });
-    assert!(node.ok("cluster health").contains("note: 1 topic closed to clients for a shrink: t"));
+    assert!(node.ok("cluster health").contains("note: 1 topic locked for a shrink: t"));
 
     drop(command);
     let said = until("the problem", || node.run("cluster health").result().err());
-    assert!(said.contains("problem: 1 topic closed to clients for a shrink: t; its command has stopped"), "{said}");
+    assert!(said.contains("problem: 1 topic locked for a shrink: t; its command has stopped"), "{said}");
     let node = node.restart("");
     assert_eq!(node.broker.http("GET /cluster/health HTTP/1.1").0, 503);
-    node.run("topic shrink t --to 1 --execute").fails_with(1, &["'k' in partitions 0 and 1", "stays closed"]);
+    node.run("topic shrink t --to 1 --execute").fails_with(1, &["'k' in partitions 0 and 1", "stays locked"]);
     node.ok("topic shrink t --to 1 --execute --ignore-keys");
     node.ok("cluster health --wait=60s");
 }

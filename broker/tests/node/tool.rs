@@ -434,7 +434,8 @@ fn completions_and_man_pages() {
     }
     let help = user.run(&["consume", "--help"]).ok();
     let at = |part: &str| help.find(part).unwrap_or_else(|| panic!("{part:?} is missing in\n{help}"));
-    assert!(at("Options:") < at("--exit-at-end") && at("--exit-at-end") < at("Cluster and output:") && at("--brokers") < at("Formats:"));
+    let parts = ["Examples:", "Formats:", "Options:", "--exit-at-end", "Decoding:", "Cluster and output:", "--brokers"];
+    assert!(parts.map(at).is_sorted(), "{help}");
     assert!(user.run(&["man"]).ok().contains(".TH coreline 1"));
     let folder = user.home.path().join("man");
     user.run(&["man", &folder.display().to_string()]).ok();

@@ -130,7 +130,7 @@ impl Library {
         }
         let index = self.read_index(folder, pack.name, pack.index_bytes)?;
         if index.pack(pack.index_bytes) != *pack {
-            return Err(self.damage(&folder.object(pack.name), "is not the pack that its catalog lists"));
+            return Err(self.damage(&folder.object(pack.name), "is not the remote segment that its catalog lists"));
         }
         let index = Arc::new(index);
         self.indexes().keep(folder, pack, Arc::clone(&index));
@@ -204,7 +204,7 @@ impl Library {
 
     /// The packs before one whose index is damaged, if only one object in the store can be the last of them.
     fn catalog_before(&self, folder: Folder, pack: &Pack) -> Result<Catalog, Flaw> {
-        let unknown = || self.damage(&folder.object(pack.name), "follows no pack that is known");
+        let unknown = || self.damage(&folder.object(pack.name), "follows no remote segment that is known");
         if pack.position == 0 {
             return Ok(Catalog::default());
         }
@@ -258,7 +258,7 @@ impl Library {
     /// The pack with this offset, which lies between the log start and the tier end.
     pub fn pack_with(&self, folder: Folder, newest: &Link, offset: Offset) -> Result<Pack, Flaw> {
         let found = self.find(folder, newest, offset, i64::MIN)?.filter(|pack| pack.from <= offset);
-        found.ok_or_else(|| self.damage(&folder.object(newest.pack.name), &format!("lists no pack with offset {offset}")))
+        found.ok_or_else(|| self.damage(&folder.object(newest.pack.name), &format!("lists no remote segment with offset {offset}")))
     }
 
     /// All packs of an entry that reach above its log start, oldest first.
@@ -284,7 +284,7 @@ impl Library {
     pub(crate) fn no_pack(&self, folder: Folder, offsets: Range<Offset>) -> Flaw {
         self.damage(
             &folder.to_string(),
-            &format!("has no pack that is known to have offsets {} to {}", offsets.start, offsets.end.previous()),
+            &format!("has no remote segment that is known to have offsets {} to {}", offsets.start, offsets.end.previous()),
         )
     }
 

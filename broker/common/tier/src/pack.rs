@@ -166,7 +166,9 @@ impl Index {
 
 /// The length of a pack's index with the header, and the index's checksum.
 pub fn parse_header(bytes: &[u8]) -> Result<(u32, u32), String> {
-    let [MAGIC, version, length, crc, ..] = *bytes.as_chunks::<4>().0 else { return Err("does not begin like a pack".to_owned()) };
+    let [MAGIC, version, length, crc, ..] = *bytes.as_chunks::<4>().0 else {
+        return Err("does not begin like a remote segment".to_owned());
+    };
     match [version, length, crc].map(u32::from_le_bytes) {
         [VERSION, length, crc] if (HEADER_BYTES as u32..=PART_BYTES_MAX).contains(&length) => Ok((length, crc)),
         [VERSION, length, _] => Err(format!("claims an index of {length} bytes")),

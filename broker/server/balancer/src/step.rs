@@ -97,7 +97,7 @@ const EXPLANATIONS: [(Obstacle, &str); 13] = [
     (Obstacle::NoTarget, "a possible target is drained, slow, full, cordoned or just started"),
     (Obstacle::Racks, "replicas would share a rack"),
     (Obstacle::LeaderRacks, "leader.racks keeps leaders in their racks"),
-    (Obstacle::Pinned, "partitions are pinned, closed or placed by an operator"),
+    (Obstacle::Pinned, "partitions are pinned, locked or placed by an operator"),
     (Obstacle::Resting, "partitions rest after a move"),
     (Obstacle::Unsettled, "partitions are moving, out of sync or not on their preferred leader"),
     (Obstacle::OtherWork, "its time does not go into its partitions"),

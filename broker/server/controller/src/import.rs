@@ -33,7 +33,7 @@ pub(super) fn decide(image: &MetadataImage, control: &Control, env: &mut Env<'_>
     let answer = draft.take(control, env).and_then(|(run, ids)| {
         let text_bytes: usize = draft.image.imports.closed.values().map(|closure| closure.source.len() + closure.note.len()).sum();
         if text_bytes > ALL_TEXT_BYTES_MAX {
-            return refuse(ErrorCode::PolicyViolation, "The sources and notes of all closed topics would exceed 16 MiB.");
+            return refuse(ErrorCode::PolicyViolation, "The sources and notes of all locked topics would exceed 16 MiB.");
         }
         Ok(describe(&draft.image, run, &ids))
     });

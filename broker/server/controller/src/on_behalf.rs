@@ -108,7 +108,7 @@ pub fn deletion_refusal(gate: &Gate<'_, impl Witness>, image: &MetadataImage, re
         let code = gate.as_for(api).refusal(ResourceType::Topic, name)?;
         // An id must not reveal a name.
         let topic = if gate.sees(ResourceType::Topic, name) { format!("topic '{name}'") } else { "the topic".to_owned() };
-        Some(ApiError::new(code, format!("Not authorized: this needs the right {right} on {topic}.")))
+        Some(ApiError::new(code, format!("Not authorized: this needs the permission {right} on {topic}.")))
     };
     let old_name = |id: &TopicId| image.deleted_topic(*id).map(|topic| former_name(&topic.name));
     match request {

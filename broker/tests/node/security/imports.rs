@@ -93,7 +93,7 @@ fn an_unfinished_shrink_hides_its_copy_and_can_be_cancelled_or_resumed() {
             admin.call(12, &fetch(&hidden, Uuid::nil())).responses[0].partitions[0].error_code,
             ErrorCode::NotLeaderOrFollower.code()
         );
-        assert!(ok(broker.addr, "cluster health").contains("closed to clients for a shrink: t"));
+        assert!(ok(broker.addr, "cluster health").contains("locked for a shrink: t"));
         for change in ["topic delete t", "topic add-partitions t -n 1"] {
             assert!(coreline(broker.addr, change).1.contains("is being shrunk"), "{change}");
         }

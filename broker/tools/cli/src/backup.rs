@@ -58,7 +58,7 @@ struct Create {
     /// Copy everything again, and use no file of earlier backups.
     #[arg(long)]
     full: bool,
-    /// Check rights and space, and show how much would be copied.
+    /// Check permissions and space, and show how much would be copied.
     #[arg(long)]
     dry_run: bool,
 }

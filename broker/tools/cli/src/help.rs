@@ -3,11 +3,13 @@
 use clap::builder::ValueParser;
 use clap::{Arg, Command};
 
-use crate::completions;
 use crate::examples::{CLUSTER_EXAMPLES, EXAMPLES};
+use crate::{completions, remote};
 
 /// Widest help line.
 const WIDTH: usize = 100;
+/// The layout of a help with examples, which come before the options.
+const EXAMPLES_FIRST: &str = "{about-with-newline}\n{usage-heading} {usage}{after-help}\n\n{all-args}";
 
 /// Adds them to all commands.
 pub fn dress(command: Command) -> Command {
@@ -20,8 +22,12 @@ fn walk(mut command: Command, path: &str) -> Command {
         if let Some(long) = command.get_after_long_help().map(ToString::to_string).filter(|long| !long.contains("Examples:")) {
             command = command.after_long_help(format!("{}\n\n{examples}", long.trim_end()));
         }
-        command = command.after_help(examples);
+        command = command.after_help(examples).help_template(EXAMPLES_FIRST);
     }
+    // Sections follow the order of the arguments, and `mut_arg` moves one to the end.
+    let common = command.get_arguments().filter(|arg| arg.get_help_heading() == Some(remote::HEADING));
+    let common = Vec::from_iter(common.map(|arg| arg.get_id().clone()));
+    let command = common.iter().fold(command, |command, id| command.mut_arg(id, |arg| arg));
     command.mut_args(|arg| named(arg, path)).mut_subcommands(|sub| {
         let path = if path.is_empty() { sub.get_name().to_string() } else { format!("{path} {}", sub.get_name()) };
         walk(sub, &path)

@@ -43,7 +43,7 @@ pub struct MigrateArgs {
     /// Keep all records of tiered topics on the nodes' disks, and leave out the settings of tiered storage.
     #[arg(long)]
     keep_local: bool,
-    /// Copy no ACLs, and cut over even if only the source enforces rights.
+    /// Copy no ACLs, and cut over even if only the source enforces ACLs.
     #[arg(long)]
     without_acls: bool,
     #[command(flatten)]
@@ -54,13 +54,13 @@ pub struct MigrateArgs {
     /// Go on without something of that registry that cannot be copied, by the name that the command printed; repeatable.
     #[arg(long, value_name = "NAME", requires = "from_registry", help_heading = "Source")]
     skip_schema: Vec<String>,
-    /// When the source has come to rest, open the topics here. There is no way back.
+    /// When the source has come to rest, unlock the topics here. There is no way back.
     #[arg(long, help_heading = CUTOVER)]
     cutover: bool,
     /// How to stop the source's producers [default: you stop them].
     #[arg(long, value_name = "HOW", requires = "cutover", help_heading = CUTOVER)]
     fence: Option<FenceKind>,
-    /// Cut over even if the target gives a right to these topics that the source does not give.
+    /// Cut over even if the target gives a permission for these topics that the source does not give.
     #[arg(long, help_heading = CUTOVER)]
     keep_rights: bool,
     /// Shell command that cuts the clients off from the source, but not this host.
@@ -69,7 +69,7 @@ pub struct MigrateArgs {
     /// Shell command that undoes it if the cutover is given up.
     #[arg(long, value_name = "COMMAND", requires = "fence_command", help_heading = CUTOVER)]
     unfence_command: Option<String>,
-    /// Shell command that sends the clients here, once the topics are open.
+    /// Shell command that sends the clients here, once the topics are unlocked.
     #[arg(long, value_name = "COMMAND", requires = "cutover", help_heading = CUTOVER)]
     switch_command: Option<String>,
     /// Begin the cutover when the copy is at most this far behind.
@@ -84,7 +84,7 @@ pub struct MigrateArgs {
     /// How long to watch the source for late writes afterwards.
     #[arg(long, value_name = "DURATION", default_value = "1m", value_parser = parse_duration, help_heading = CUTOVER)]
     watch: Duration,
-    /// The source is gone: abort its open transactions and open what was copied.
+    /// The source is gone: abort its open transactions and unlock what was copied.
     #[arg(long, requires = "cutover", conflicts_with_all = ["verify", "fence", "fence_command"], help_heading = CUTOVER)]
     source_lost: bool,
     #[command(flatten)]

@@ -121,7 +121,7 @@ fn create(cluster: &mut Cluster, new: &NewPassword, if_not_exists: bool) -> Resu
             set_password(cluster, new, false)?;
             if let rules @ 1.. = if new.admin { 0 } else { allowances(cluster, user) } {
                 let user = harmless(&quoted(user));
-                note!("{user} has the rights of {} that existed before; `coreline acl list {user}` shows them", count(rules, "ACL"));
+                note!("{user} has the permissions of {} that existed before; `coreline acl list {user}` shows them", count(rules, "ACL"));
             }
             "created"
         }

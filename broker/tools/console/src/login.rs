@@ -104,7 +104,7 @@ fn form(site: &Site, request: &Request, trouble: Option<&Trouble>) -> Reply {
                 button { "Log in with the token" }
             }
         }
-        p.muted { "Use your Kafka user: the console has the same rights. No user yet? On this node, run" }
+        p.muted { "Use your Kafka user: the console has the same permissions. No user yet? On this node, run" }
         code { "coreline user create NAME --admin --local DATA_DIR" }
     };
     layout::alone(trouble.map_or(200, |trouble| trouble.status), "Log in", &body)

@@ -130,7 +130,7 @@ pub fn advice(code: ErrorCode) -> Option<&'static str> {
         ErrorCode::DelegationTokenRequestNotAllowed => {
             "tokens need a login with a password, a certificate, Kerberos or OAuth that has not expired, and none of its groups may have a DENY rule"
         }
-        ErrorCode::DelegationTokenAuthorizationFailed => "a token for another user needs the right CreateTokens on that user",
+        ErrorCode::DelegationTokenAuthorizationFailed => "a token for another user needs the permission CreateTokens on that user",
         ErrorCode::InvalidRecord => "records in a compacted topic need a key",
         ErrorCode::TopicAuthorizationFailed
         | ErrorCode::TransactionalIdAuthorizationFailed

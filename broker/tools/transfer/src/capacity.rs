@@ -60,7 +60,7 @@ fn excess(mut all: Shares, wanted: Shares, partitions_max: usize) -> Option<Stri
     let closed = all.values().filter(|share| share.text_bytes > 0);
     let text_bytes: usize = closed.clone().map(|share| share.text_bytes).sum();
     (text_bytes > ALL_TEXT_BYTES_MAX)
-        .then(|| format!("the notes of {} closed topics would exceed the cluster's limit of 16 MiB; take fewer at once", closed.count()))
+        .then(|| format!("the notes of {} locked topics would exceed the cluster's limit of 16 MiB; take fewer at once", closed.count()))
 }
 
 #[cfg(test)]
@@ -81,6 +81,6 @@ mod tests {
         assert!(excess(topics(0..600, 1000, 0), topics(500..1001, 1000, 100)).unwrap().contains("1001000 partitions"));
         assert!(excess(topics(0..1000, 1000, 100), topics(0..1, 1001, 100)).unwrap().contains("1000001 partitions"));
         assert_eq!(excess(topics(0..10, 1, 1 << 20), topics(5..16, 1, 1 << 20)), None);
-        assert!(excess(topics(0..10, 1, 1 << 20), topics(5..17, 1, 1 << 20)).unwrap().contains("17 closed topics"));
+        assert!(excess(topics(0..10, 1, 1 << 20), topics(5..17, 1, 1 << 20)).unwrap().contains("17 locked topics"));
     }
 }

@@ -57,7 +57,7 @@ pub(crate) fn rights(cluster: &mut Cluster, place: &str, needed: &[Right], topic
         Err(ClientError::Kafka { code: ErrorCode::ClusterAuthorizationFailed, .. }) => BTreeSet::new(),
         // The rights are tried all the same, on the names that are known.
         Err(error) if rules::is_not_offered(&error) => BTreeSet::new(),
-        Err(error) => return Err(Failure::Failed(format!("cannot check the user's rights on {place}: {error}"))),
+        Err(error) => return Err(Failure::Failed(format!("cannot check the user's permissions on {place}: {error}"))),
         Ok(Some(acls)) => acls,
     };
     let mut missing = Vec::new();
@@ -83,7 +83,7 @@ pub(crate) fn rights(cluster: &mut Cluster, place: &str, needed: &[Right], topic
     if missing.is_empty() {
         return Ok(());
     }
-    Err(Failure::Failed(format!("nothing was changed, because the user lacks rights on {place}: {}", missing.join(", "))))
+    Err(Failure::Failed(format!("nothing was changed, because the user lacks permissions on {place}: {}", missing.join(", "))))
 }
 
 /// The names for which the right is missing, found by requests that have no effect.

@@ -87,7 +87,7 @@ pub(super) fn judge(facts: &Facts) -> Findings {
     for ((command, work), names) in alike {
         let topics = count(names.len(), "topic");
         let more = if names.len() > NAMED_MAX { ", ..." } else { "" };
-        let what = format!("{topics} closed to clients for {}: {}{more}", work.noun(), names[..names.len().min(NAMED_MAX)].join(", "));
+        let what = format!("{topics} locked for {}: {}{more}", work.noun(), names[..names.len().min(NAMED_MAX)].join(", "));
         match command {
             Command::Gone => verdict.problems.push(Symptom::ClosedTopic.finding(format!("{what}; its command has stopped"), work.remedy())),
             Command::Unseen => {

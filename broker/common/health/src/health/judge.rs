@@ -126,7 +126,7 @@ fn of_stalls(facts: &Facts) -> Vec<Finding> {
 fn of_repairs(facts: &Facts) -> Vec<Finding> {
     let reported = facts.reports.keys().filter_map(|id| Some(condition(facts, *id)?.repairs_without_room));
     let waiting = reported.fold(facts.repairs_without_room, usize::max);
-    let what = format!("the repair of {} waits, because no node has room for a copy", count(waiting, "partition"));
+    let what = format!("the re-replication of {} waits, because no node has room for a copy", count(waiting, "partition"));
     Vec::from_iter(
         (waiting > 0).then(|| Symptom::OutOfSync.finding(what, "bring the absent replicas back, free or add space, or add a node")),
     )
@@ -358,7 +358,7 @@ fn of_tiering(id: i32, own: &Condition) -> Option<Finding> {
     if let Some(seconds) = seconds_left {
         what += &format!(". At the present rate its disk is full in about {} min", seconds / 60);
     }
-    let next = "`coreline tier status` names the partitions, and `coreline tier verify` the damaged objects. If the store has another owner \
+    let next = "`coreline tier status` names the partitions, and `coreline tier verify` the damaged objects. If remote storage has another owner \
                 that is gone for good, or was replaced by an empty one, `coreline tier claim` takes it over";
     Some(Symptom::TierFails.finding(what, next))
 }

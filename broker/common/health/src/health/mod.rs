@@ -295,7 +295,7 @@ impl Health {
 
     /// The verdict for a user who lacks this right.
     pub fn without_right(right: &str) -> Health {
-        let next = "ask for that right, or run `coreline cluster health --local DATA_DIR` on a node";
+        let next = "ask for that permission, or run `coreline cluster health --local DATA_DIR` on a node";
         Health { unknown: vec![Symptom::LockedOut.finding(format!("this user may not {right}"), next)], refused: true, ..Health::default() }
     }
 

@@ -45,7 +45,7 @@ symptoms! {
     LateRecords: "records-that-return-too-late",
     GivenUpJobs: "a-queue-gives-records-up",
     DeletedTopic: "a-deleted-topic",
-    ClosedTopic: "a-topic-stays-closed",
+    ClosedTopic: "a-topic-stays-locked",
     Defaults: "a-default-does-not-apply",
     NoController: "no-controller",
     StaleMetadata: "stale-metadata",

@@ -181,5 +181,5 @@ fn schema_not_found(name: impl std::fmt::Display) -> RegistryError {
 }
 
 fn hidden(name: impl std::fmt::Display) -> RegistryError {
-    Code::Forbidden.because(format!("Schema {name} needs the right Describe on one of its subjects"))
+    Code::Forbidden.because(format!("Schema {name} needs the permission Describe on one of its subjects"))
 }

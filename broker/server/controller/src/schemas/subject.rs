@@ -191,14 +191,14 @@ fn need(gate: &Gate<'_, impl Witness>, (api, right): Right, subject: &str) -> Ou
         return Ok(());
     }
     Err(Code::Forbidden
-        .because(format!("User is denied operation {right} on Subject: {subject}. It needs that right on the topic {topic}")))
+        .because(format!("User is denied operation {right} on Subject: {subject}. It needs that permission on the topic {topic}")))
 }
 
 fn need_cluster(gate: &Gate<'_, impl Witness>) -> Outcome<()> {
     if gate.as_for(ApiKey::ImportControl).admits() {
         Ok(())
     } else {
-        Err(Code::Forbidden.because("This needs the right Alter on the cluster"))
+        Err(Code::Forbidden.because("This needs the permission Alter on the cluster"))
     }
 }
 

@@ -35,7 +35,7 @@ impl Tiering {
                 beyond.iter().try_for_each(|(folder, names)| names.iter().try_for_each(|name| library.remove(&folder.object(*name))))
             });
             removal.await?;
-            tracing::warn!(%topic, "the packs beyond the tier ends are removed, by command");
+            tracing::warn!(%topic, "the remote segments beyond the tier ends are removed, by command");
         }
         Ok(())
     }

@@ -111,7 +111,7 @@ fn an_emptied_store_is_filled_again_and_older_packs_are_found_when_they_are_put_
         let end = site.release_all(lost_to).await;
         site.read(lost_to..end, true).await;
         site.assert_unreadable(0).await;
-        site.await_health(false, "has no pack that is known to have offsets 0 to").await;
+        site.await_health(false, "has no remote segment that is known to have offsets 0 to").await;
 
         site.store.with_objects(|objects| versions.into_iter().for_each(|(name, bytes)| _ = objects.entry(name).or_insert(bytes)));
         assert_eq!(site.read_all().await.0, 0);

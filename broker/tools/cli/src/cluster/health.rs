@@ -68,7 +68,7 @@ pub(crate) fn health(remote: &Remote, args: &HealthArgs) -> Result<(), Failure> 
         let state = health.state();
         let controller = health.controller.map_or("no controller".to_string(), |id| format!("controller {id}"));
         let (brokers, partitions) = (count(health.brokers, "broker"), count(health.partitions, "partition"));
-        let figures = format!("{brokers}, {controller}, {partitions}, {} unwell", health.unwell.len());
+        let figures = format!("{brokers}, {controller}, {partitions}, {} unhealthy", health.unwell.len());
         out.line(&format!("{state}: {}", if health.refused { "the cluster does not tell this client" } else { &figures }))?;
         out.table(&health.unwell)?;
         for (kind, finding) in findings(&health) {

@@ -31,7 +31,7 @@ pub struct TierArgs {
 enum TierCommand {
     /// Show the store, and what each tiered topic has there and on the nodes' disks.
     Status(status::StatusArgs),
-    /// Check that the store has all packs of this cluster, and that they are undamaged. Changes nothing.
+    /// Check that the store has all remote segments of this cluster, and that they are undamaged. Changes nothing.
     Verify(Verify),
     /// List the topics in a store, or import them with the same offsets. Needs nothing of the cluster that wrote them.
     Restore(Restore),
@@ -59,7 +59,7 @@ struct Verify {
     service: Service,
     #[command(flatten)]
     choice: Choice,
-    /// Read every byte, and not only the index and the length of each pack.
+    /// Read every byte, and not only the index and the length of each remote segment.
     #[arg(long)]
     full: bool,
 }
@@ -90,7 +90,7 @@ struct Restore {
     replicas: Option<i16>,
     #[command(flatten)]
     common: Restoring,
-    /// Read all packs first, and restore of a damaged partition only the newest packs that are sound and follow each other.
+    /// Read all remote segments first. Of a damaged partition, restore only the newest ones that are sound and follow each other.
     #[arg(long)]
     skip_damaged: bool,
 }
@@ -100,10 +100,10 @@ struct Claim {
     /// Take the store over, instead of only saying what that means.
     #[arg(long)]
     execute: bool,
-    /// Take a store that has lost its packs, although the replicas no longer have all of their records.
+    /// Take a store that has lost its remote segments, although the replicas no longer have all of their records.
     #[arg(long)]
     empty: bool,
-    /// Remove the packs whose records this cluster lacks, because it is an older copy. Their offsets are used again.
+    /// Remove the remote segments whose records this cluster lacks, because it is an older copy. Their offsets are used again.
     #[arg(long)]
     discard_newer: bool,
 }
@@ -133,9 +133,9 @@ fn verify(args: &Verify, session: &mut Session) -> Result<(), Failure> {
         found.unknown.iter().try_for_each(|name| out.line(&format!("unknown: {name} belongs to no topic of this cluster, and stays")))?;
     }
     if !out.json && found.failures.is_empty() {
-        let counts = [(found.topics.len(), "topic"), (found.partitions, "partition"), (found.packs, "pack")];
+        let counts = [(found.topics.len(), "topic"), (found.partitions, "partition"), (found.packs, "remote segment")];
         let counts = counts.map(|(number, noun)| count(number, noun)).join(", ");
-        let (state, how) = if args.full { ("is sound", "verified") } else { ("has all its packs", "that --full would read") };
+        let (state, how) = if args.full { ("is sound", "verified") } else { ("has all its remote segments", "that --full would read") };
         out.line(&format!("{} {state}: {counts}, {} {how}", found.store, size(found.bytes)))?;
     }
     out.flush()?;

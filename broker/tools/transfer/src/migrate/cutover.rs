@@ -146,7 +146,7 @@ impl Cutover<'_> {
                 return Ok(());
             }
             if limit.is_some_and(|limit| began.elapsed() > limit.saturating_add(args.quiet_time)) {
-                return Err(Trouble::failed(format!("the cutover was given up, and the topics stay closed: {}", self.awaited)));
+                return Err(Trouble::failed(format!("the cutover was given up, and the topics stay locked: {}", self.awaited)));
             }
             self.migration.meter.say(&format!("the cutover waits: {}", self.awaited));
             pause(2 * TICK);

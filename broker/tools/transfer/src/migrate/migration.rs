@@ -196,7 +196,7 @@ impl<'a> Migration<'a> {
             return Ok(());
         }
         self.heed_copier()?;
-        Err(Trouble::failed("the copy is incomplete for the reasons above, and its topics stay closed"))
+        Err(Trouble::failed("the copy is incomplete for the reasons above, and its topics stay locked"))
     }
 
     /// The time up to which all partitions that go on are copied beyond doubt.

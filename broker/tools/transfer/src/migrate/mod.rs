@@ -158,7 +158,7 @@ fn carry_out(args: &Options, selection: Selection, from: Settings, mut target: C
     }
     migration.persist(Migration::rest)?;
     let topics = migration.survey.names();
-    conclude(out, "copied", &topics, &format!("copied {}; they are closed to clients until --cutover", count(topics.len(), "topic")))
+    conclude(out, "copied", &topics, &format!("copied {}; they are locked until --cutover", count(topics.len(), "topic")))
 }
 
 fn conclude(out: &mut dyn Reporter, status: &str, topics: &[String], sentence: &str) -> Outcome<()> {

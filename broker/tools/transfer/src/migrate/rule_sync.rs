@@ -130,7 +130,7 @@ impl Outlook {
         let first = blocking.next()?;
         let acls = count(1 + blocking.count(), "ACL");
         let next = "before the cutover, remove each with `coreline acl remove`, or add --keep-rights";
-        Some(format!("the target gives rights to these topics that the source does not give, by {acls} ({first}); {next}"))
+        Some(format!("the target gives permissions for these topics that the source does not give, by {acls} ({first}); {next}"))
     }
 }
 

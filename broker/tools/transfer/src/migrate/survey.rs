@@ -87,7 +87,7 @@ impl Survey {
                 _ if topic.error != ErrorCode::None || topic.partitions.is_empty() => format!("the source answers {}", topic.error),
                 _ if topic.id.is_nil() => "it has no topic id; raise the source's inter.broker.protocol.version to 3.0".to_owned(),
                 (Some(copy), _) if copy.state.source != survey.label => {
-                    format!("the target has closed it for {}; add --exclude {name}", copy.state.source)
+                    format!("the target has locked it for {}; add --exclude {name}", copy.state.source)
                 }
                 (Some(copy), _) if copy.id != id_of(topic) => format!("the source has deleted and created it again; {}", start_over(name)),
                 (None, Some(id)) if *id != topic.id => {

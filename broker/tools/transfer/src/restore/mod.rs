@@ -98,7 +98,7 @@ pub(crate) fn carry_out<T>(
     total: u64,
     fill: impl FnOnce(&mut Filler<'_>, &[TopicId]) -> Result<T, Failure>,
 ) -> Result<T, Failure> {
-    const NEXT: &str = "the topics stay closed: the same command continues, and --cancel deletes them";
+    const NEXT: &str = "the topics stay locked: the same command continues, and --cancel deletes them";
     interrupt::catch(cluster.stop())?;
     steps(cluster, requests, total, fill).map_err(|failure| unfinished(cluster.stop(), &failure, NEXT))
 }

@@ -102,7 +102,7 @@ pub fn run(settings: Settings, args: &Options, report: Reporter<'_>) -> Result<(
         return execute(&mut site, shrink, name, can_keep, report);
     }
     match begun {
-        Some(_) => note!("this shrink has begun, and the topic is closed to clients; add --execute to resume, or --cancel"),
+        Some(_) => note!("this shrink has begun, and the topic is locked; add --execute to resume, or --cancel"),
         None => {
             note!("nothing was changed; add --execute to close the topic and copy {}", show_bytes(site.sizes.iter().sum::<u64>() as i64))
         }
@@ -111,7 +111,7 @@ pub fn run(settings: Settings, args: &Options, report: Reporter<'_>) -> Result<(
 }
 
 fn refused_for(reasons: &[String], has_begun: bool) -> Failure {
-    let state = if has_begun { "; the topic stays closed to clients until this shrink is finished or cancelled" } else { "" };
+    let state = if has_begun { "; the topic stays locked until this shrink is finished or cancelled" } else { "" };
     refused(format!("{}{state}", reasons.join("; and ")))
 }
 
@@ -172,10 +172,10 @@ fn stopped(site: &mut Connection, name: &str, why: &str) -> Failure {
     let sentence = match unfinished(&mut site.cluster, name) {
         Ok(None) => format!("{why}; the topic is open to clients"),
         Ok(Some((_, successor))) if successor.name == name => {
-            format!("{why}; the topic stays closed to clients: run the command again to finish")
+            format!("{why}; the topic stays locked: run the command again to finish")
         }
-        Ok(Some(_)) => format!("{why}; the topic stays closed to clients: {both}"),
-        Err(_) => format!("{why}; the topic may be closed to clients: {both}"),
+        Ok(Some(_)) => format!("{why}; the topic stays locked: {both}"),
+        Err(_) => format!("{why}; the topic may be locked: {both}"),
     };
     if site.cluster.stop().is_raised() { interrupt::failure(site.cluster.stop(), sentence) } else { Failure::Failed(sentence) }
 }

@@ -130,7 +130,7 @@ impl<'a> Inventory<'a> {
         // Retention removes the oldest packs first. So the chain has a hole if any of its packs is left below the break.
         let mut below = self.folders.get(&folder).into_iter().flatten().filter(|name| entry.log_start < name.end && name.end <= reached);
         if below.any(|name| chain.may_have(*name)) {
-            let unlisted = || format!("{}/{folder} has no catalog of the packs below offset {reached}", self.library.url());
+            let unlisted = || format!("{}/{folder} has no catalog of the remote segments below offset {reached}", self.library.url());
             damage.push(obstacle.unwrap_or_else(unlisted));
         }
         packs.reverse();

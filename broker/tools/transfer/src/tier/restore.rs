@@ -103,9 +103,9 @@ fn choose(args: &RestoreOptions, library: &Library, lists_deleted: bool) -> Resu
     let inventory = Inventory::take(library)?;
     let (mut topics, unreadable) = inventory.topics()?;
     let store = library.url();
-    unreadable.iter().for_each(|tier| note!("warning: no pack in {store}/{TIERS}/{tier} can be read, so its topic is not known"));
+    unreadable.iter().for_each(|tier| note!("warning: no remote segment in {store}/{TIERS}/{tier} can be read, so its topic is not known"));
     if topics.is_empty() {
-        return Err(Failure::Failed(format!("{store} has no packs of tiered storage; name the place of remote.log.storage.url")));
+        return Err(Failure::Failed(format!("{store} has no remote segments of tiered storage; name the place of remote.log.storage.url")));
     }
     if let Some(unused) = args.tiers.iter().find(|tier| !topics.iter().any(|topic| topic.tier == **tier)) {
         return Err(Failure::Failed(format!("{store} has no tier {unused}; --list shows them")));
@@ -139,15 +139,20 @@ fn warn_of_absences(topic: &Chosen) {
     for (index, log) in undamaged() {
         if let Some(end) = topic.stored.ends.get(&(index as i32)).filter(|end| **end > log.offsets.end) {
             let offsets = format!("offsets {} to {}", log.offsets.end, end - 1);
-            note!("warning: the store lacks the newest packs of topic {name} partition {index}, so the restore leaves out {offsets}");
+            note!(
+                "warning: the store lacks the newest remote segments of topic {name} partition {index}, so the restore leaves out {offsets}"
+            );
         }
     }
     if topic.stored.ends.is_empty() {
-        note!("the store does not say where topic {name} ended, so the restore cannot tell whether its newest packs are lost");
+        note!("the store does not say where topic {name} ended, so the restore cannot tell whether its newest remote segments are lost");
     }
     let empty = Vec::from_iter(undamaged().filter(|(_, log)| log.packs.is_empty()).map(|(index, _)| index.to_string()));
     if !empty.is_empty() {
-        note!("warning: the store has no pack of these partitions of topic {name}, so they begin empty at offset 0: {}", some_of(&empty));
+        note!(
+            "warning: the store has no remote segment of these partitions of topic {name}, so they begin empty at offset 0: {}",
+            some_of(&empty)
+        );
     }
 }
 
@@ -234,7 +239,9 @@ fn begun(cluster: &mut Cluster, chosen: &[Chosen]) -> Result<BTreeMap<Partition,
                 partitions.extend((0..own.leaders.len() as i32).map(|at| (name.clone(), at)))
             }
             Some(other) if is_restore(other) => {
-                return Err(refusal(format!("the restore of topic '{name}' has begun with other packs; end it with --cancel first")));
+                return Err(refusal(format!(
+                    "the restore of topic '{name}' has begun with other remote segments; end it with --cancel first"
+                )));
             }
             Some(other) => return Err(refusal(format!("topic '{name}' is being filled from {}", other.state.source))),
             None => taken.extend(metadata.topic(name).map(|_| name)),

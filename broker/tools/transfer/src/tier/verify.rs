@@ -121,9 +121,10 @@ fn check_marker(library: &Library, chosen: &[&TieredTopic], listing: &Listing) -
     }
     match library.marker() {
         Ok(Some(_)) => Ok(None),
-        Ok(None) if listing.is_empty() => {
-            Err(Flaw::Outage(format!("{} has no marker and no pack, so it may be another place, or not mounted here", library.url())))
-        }
+        Ok(None) if listing.is_empty() => Err(Flaw::Outage(format!(
+            "{} has no marker and no remote segment, so it may be another place, or not mounted here",
+            library.url()
+        ))),
         Ok(None) => Ok(Some(library.damage(MARKER, "is missing"))),
         Err(damage @ Flaw::Damage { .. }) => Ok(Some(damage)),
         Err(outage) => Err(outage),
@@ -142,7 +143,7 @@ impl Findings {
                 let chain = Chain::of(library, folder, entry)?;
                 self.partitions += 1;
                 for gap in chain.gaps(entry.log_start..entry.end) {
-                    self.add_damage(&topic.name, partition, gap, "no catalog that can be read lists a pack with them".to_owned());
+                    self.add_damage(&topic.name, partition, gap, "no catalog that can be read lists a remote segment with them".to_owned());
                 }
                 for pack in &chain.packs {
                     meter.show(self.bytes, total);
@@ -192,7 +193,12 @@ impl Findings {
         for ((topic, partition), (_, row)) in reports.led() {
             let gap = Offset::new(row.tier_end.max(row.log_start))..Offset::new(row.local_start);
             if !gap.is_empty() && self.topics.contains(&topic) {
-                self.add_damage(&topic, partition, gap, "they are neither in a committed pack nor in the leader's log".to_owned());
+                self.add_damage(
+                    &topic,
+                    partition,
+                    gap,
+                    "they are neither in a committed remote segment nor in the leader's log".to_owned(),
+                );
             }
         }
     }

@@ -160,7 +160,7 @@ impl<D: Disk> Partition<D> {
         let (found, listed) = tiering.run(Lane::Upkeep, job).await.map_err(|flaw| flaw.to_string())?;
         let change = match found.into_iter().find(|found| !self.contradicts(found)) {
             Some(found) => {
-                tracing::warn!(partition = %self.id, from = %tier.entry.end, to = %found.end, "adopting packs that the metadata have lost");
+                tracing::warn!(partition = %self.id, from = %tier.entry.end, to = %found.end, "adopting remote segments that the metadata have lost");
                 Change::Adopt { after: tier.entry.newest(), found: Box::new(found) }
             }
             // Retention has removed these records before the topic had a tier.
