@@ -32,7 +32,10 @@ pub(crate) fn check() -> Vec<String> {
     complaints.extend(own_marks(&read("broker/tests/config/kafka-4.4.tsv")));
     complaints.extend(test_command(&read("README.md"), &read(".ci/run")));
     complaints.extend(unlisted_metrics("metrics/registry.rs", &read("broker/server/dataplane/src/metrics/registry.rs")));
-    complaints.extend(documents().iter().flat_map(|(path, text)| unlisted_metrics(path, text)));
+    // The release notes name what is withdrawn.
+    complaints.extend(
+        documents().iter().filter(|(path, _)| !path.ends_with("releases.md")).flat_map(|(path, text)| unlisted_metrics(path, text)),
+    );
     complaints
 }
 

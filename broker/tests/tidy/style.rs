@@ -66,8 +66,10 @@ pub(crate) fn banned(source: &Source) -> Vec<String> {
         return Vec::new();
     }
     let mut complaints = Vec::new();
-    // `tests/common/` is where cargo expects what several tests share.
-    for part in source.path.split(['/', '.']).filter(|part| BANNED_FILES.contains(part) && !source.is_test()) {
+    // `tests/common/` is where cargo expects what several tests share. `broker/common/` holds only crates, each with its own subject.
+    for part in
+        source.path.trim_start_matches("broker/common/").split(['/', '.']).filter(|part| BANNED_FILES.contains(part) && !source.is_test())
+    {
         complaints.push(format!("{}: `{part}` is no noun of the glossary; name the file by what it owns", source.path));
     }
     for (word, instead) in BANNED.iter().filter(|(word, _)| source.text.contains(word)) {
