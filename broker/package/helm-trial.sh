@@ -99,6 +99,10 @@ expect '"super.users" = "User:a;User:b"' render 'settings: {super.users: ["User:
 expect '"log.retention.hours" = "720"' render 'settings: {log.retention.hours: 24}' --set settings.log.retention.hours=720
 expect 'broker.rack has two values' render 'settings: {broker.rack: a}' --set settings.broker.rack=b
 expect 'overridden by KAFKA_SHARDS.*node.id follows' render '{settings: {shards: 1, node.id: 1}, env: [{name: KAFKA_SHARDS, value: "2"}]}'
+expect '"log.cleanup.policy" = ""' render 'settings: {log.cleanup.policy: []}'
+expect 'broker.rack: write it in quotes.*ssl.key.password: write.*node.id follows' render 'settings: {broker.rack: 1.10, ssl.key.password: 1, node.id: 1}'
+expect 'two values for KAFKA_SHARDS' render 'env: [{name: KAFKA_CFG_SHARDS, value: "1"}, {name: KAFKA_SHARDS, value: "2"}]'
+expect 'kafka-9094, port: 9094' render 'settings: {listeners: "SASL_SSL://:9094"}' --show-only templates/services.yaml
 expect 'give all pods one address' render 'settings: {advertised.listeners: "a:1"}'
 expect '"KAFKA_SSL_KEY_PASSWORD": "aHVudGVyMg=="' render 'settings: {ssl.key.password: hunter2}'
 if render 'settings: {ssl.key.password: hunter2}' | grep hunter2; then exit 1; fi

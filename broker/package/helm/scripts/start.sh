@@ -32,6 +32,12 @@ if [ -e "$CORELINE_DECOMMISSIONED_MARK" ]; then
 fi
 
 listeners=$(given listeners)
+# Java takes 0.0.0.0 for the addresses of both families.
+case $all$listeners in '[::]'*0.0.0.0:*)
+  KAFKA_CFG_LISTENERS=$(echo "$listeners" | sed -E 's#(^|,|//) *0\.0\.0\.0:#\1[::]:#g')
+  export KAFKA_CFG_LISTENERS
+  ;;
+esac
 default listeners "PLAINTEXT://$all:9092"
 default advertised.listeners "$(echo "${listeners:-PLAINTEXT://:9092}" | sed -E "s#(^|,|//) *(0\.0\.0\.0|\[::\])?:([0-9])#\1$address:\3#g")"
 default admin.listen "$all:9644"

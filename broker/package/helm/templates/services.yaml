@@ -22,4 +22,7 @@ metadata:
 spec:
   selector: {{- include "coreline.selector" . | nindent 4 }}
   ports:
-    - { name: kafka, port: 9092 }
+    {{- $listeners := get (include "coreline.sorted" . | fromJson).given "KAFKA_LISTENERS" | nospace }}
+    {{- range without (regexFindAll `:[0-9]+(,|$)` $listeners -1 | join "" | replace ":" "" | splitList "," | uniq) "" "0" "9093" | default (list "9092") }}
+    - { name: kafka{{ if ne . "9092" }}-{{ . }}{{ end }}, port: {{ . }} }
+    {{- end }}
