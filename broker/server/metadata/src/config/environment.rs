@@ -3,7 +3,7 @@
 //! They are settings only with `--kafka-env`, because a shell may have them for another program. Otherwise a warning names them.
 
 use std::collections::BTreeMap;
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 
 use super::file::{FileLine, FileLines, FileValue};
 use super::kafka_absent::{self, Absent, matches};
@@ -24,11 +24,26 @@ const NO_SETTINGS: [&str; 9] = [
     "*_SERVICE_PORT",
 ];
 
+/// Variables from which the scripts of other images make files or options, with what does that here.
+const OF_SCRIPTS: [(&[&str], &str); 3] = [
+    (&["CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID"], "a new cluster takes its id from KAFKA_CLUSTER_FOUNDING_ID"),
+    (
+        &["KAFKA_SSL_KEYSTORE_FILENAME", "KAFKA_SSL_KEYSTORE_CREDENTIALS", "KAFKA_SSL_KEY_CREDENTIALS"],
+        "set KAFKA_SSL_KEYSTORE_LOCATION to the whole path, KAFKA_SSL_KEYSTORE_PASSWORD, and KAFKA_SSL_KEY_PASSWORD if it differs",
+    ),
+    (
+        &["KAFKA_SSL_TRUSTSTORE_FILENAME", "KAFKA_SSL_TRUSTSTORE_CREDENTIALS"],
+        "set KAFKA_SSL_TRUSTSTORE_LOCATION to the whole path, and KAFKA_SSL_TRUSTSTORE_PASSWORD",
+    ),
+];
+
 /// The variables of a process that may be settings. No `Debug`: they hold passwords.
 #[derive(Default)]
 pub struct Environment {
     /// Name and value, by the setting that they stand for.
     variables: BTreeMap<String, (String, OsString)>,
+    /// Those of `OF_SCRIPTS`, with their advice.
+    of_scripts: Vec<(String, &'static str)>,
     is_taken: bool,
 }
 
@@ -37,13 +52,24 @@ impl Environment {
     pub fn new(all: impl IntoIterator<Item = (OsString, OsString)>, is_taken: bool) -> Environment {
         let mut all: Vec<_> = all.into_iter().filter_map(|(name, value)| Some((name.into_string().ok()?, value))).collect();
         all.sort_by_key(|(name, value)| (!value.is_empty(), name.starts_with("KAFKA_CFG_")));
-        Environment { variables: all.into_iter().filter_map(|(name, value)| Some((setting(&name)?, (name, value)))).collect(), is_taken }
+        let of_scripts =
+            Vec::from_iter(all.iter().filter(|_| is_taken).filter_map(|(name, value)| Some((name.clone(), advice(name, value)?))));
+        all.retain(|(name, _)| of_scripts.iter().all(|(other, _)| other != name));
+        let variables = all.into_iter().filter_map(|(name, value)| Some((setting(&name)?, (name, value)))).collect();
+        Environment { variables, of_scripts, is_taken }
     }
 
     /// The settings that are taken, with their values.
     pub(super) fn settings(&self) -> impl Iterator<Item = (&str, &str)> {
         self.variables.iter().filter(|_| self.is_taken).filter_map(|(key, (_, value))| Some((key.as_str(), value.to_str()?)))
     }
+}
+
+fn advice(variable: &str, value: &OsStr) -> Option<&'static str> {
+    if variable == "KAFKA_OPTS" && value.to_string_lossy().contains("-Djava.security.") {
+        return Some("name krb5.conf in KRB5_CONFIG, and put the entry of a JAAS file into the listener's sasl.jaas.config");
+    }
+    OF_SCRIPTS.iter().find(|(names, _)| names.contains(&variable) && !value.is_empty()).map(|(_, advice)| *advice)
 }
 
 /// One underscore is a dot, two are an underscore, three a dash.
@@ -65,6 +91,7 @@ impl ConfigBuilder {
     /// Applies the variables like the lines of a `server.properties`, or notes that they are not applied.
     pub(super) fn environment(&mut self, environment: &Environment) {
         let (mut file, mut names) = (FileLines { lines: Vec::new(), is_properties: true }, Vec::new());
+        self.passed_over.extend(environment.of_scripts.iter().map(|(name, advice)| (PLACE.into(), name.clone(), *advice)));
         for (key, (name, value)) in &environment.variables {
             match (environment.is_taken, value.to_str()) {
                 (false, _) if !mistakes::is_meant_for_broker(key) => {}
@@ -112,6 +139,17 @@ mod tests {
         ] {
             assert_eq!(setting(&format!("KAFKA_CFG_LISTENER_NAME_{variable}")), Some(format!("listener.name.{meant}")));
         }
+    }
+
+    #[test]
+    fn what_the_scripts_of_other_images_read_is_named_with_its_replacement() {
+        let variables =
+            [("CLUSTER_ID", "a"), ("KAFKA_SSL_TRUSTSTORE_FILENAME", "t.jks"), ("KAFKA_OPTS", "-Djava.security.krb5.conf=/etc/k.conf")];
+        let notes = load(&variables, true).expect("valid").notes().concat();
+        for replacement in ["KAFKA_CLUSTER_FOUNDING_ID", "KAFKA_SSL_TRUSTSTORE_PASSWORD", "KRB5_CONFIG"] {
+            assert!(notes.contains(replacement), "{notes}");
+        }
+        assert!(load(&[("KAFKA_OPTS", "-Xmx1G"), ("CLUSTER_ID", "")], true).expect("valid").notes().is_empty());
     }
 
     #[test]
