@@ -246,8 +246,8 @@ fn no_log_of_a_deleted_topic_is_open_and_restarts_and_a_decommission_cost_it_no_
     assert!(deleted(&cluster).iter().all(|topic| topic["bytes"].as_u64() > Some(10_000)));
     let leaving = cluster.id(2);
     run(&cluster, &format!("cluster decommission {leaving}"));
-    cluster.wait_for("its end", |cluster| if json(cluster, "cluster nodes").len() == 2 { Ok(()) } else { Err(String::new()) });
-    cluster.kill(&[2]);
+    cluster.wait_for_exit(2);
+    cluster.wait_for("its removal", |cluster| if json(cluster, "cluster nodes").len() == 2 { Ok(()) } else { Err(String::new()) });
     assert!(run(&cluster, "topic undelete *i*").contains("would be undeleted") && deleted(&cluster).len() == 2);
     run(&cluster, "topic undelete *i* --execute");
     catch_up(&cluster);

@@ -469,8 +469,9 @@ fn a_subscriber_of_a_deleted_topic_is_not_told_that_it_has_no_offsets() {
     };
     assert!(!is_unstable("running", true));
     testkit::cli::run(CORELINE, broker.addr, &["topic", "delete", "orders"], "").ok();
-    assert_eq!([is_unstable("running", true), is_unstable("running", false), is_unstable("other", true)], [true, false, false]);
+    testkit::waiting::wait_until("the subscriber has to ask again", || is_unstable("running", true));
+    assert!(!is_unstable("running", false) && !is_unstable("other", true));
     testkit::cli::run(CORELINE, broker.addr, &["topic", "create", "orders"], "").ok();
-    assert!(!is_unstable("running", true));
+    testkit::waiting::wait_until("the new topic has no offsets", || !is_unstable("running", true));
     broker.stop();
 }
