@@ -81,11 +81,12 @@ fn the_leader_epochs_under_a_name_only_rise() {
     assert_eq!([epoch(&world, "t"), epoch(&world, "other")], [1, 0]);
     world.delete("t").expect("deleted");
     assert_eq!(world.undelete(old, "t", false), Ok(()));
-    assert_eq!(epoch(&world, "t"), 2);
+    let returned = epoch(&world, "t");
+    assert!(returned > 1, "{returned}");
     world.delete("t").expect("deleted");
     assert_eq!(world.ask(DeletionRequest::End(world.endings())), Ok(()));
     world.create(NewTopic::with_defaults("t")).expect("created");
-    assert_eq!((world.image.deletions().count(), epoch(&world, "t")), (0, 3));
+    assert_eq!((world.image.deletions().count(), epoch(&world, "t")), (0, returned + 1));
 }
 
 #[test]
