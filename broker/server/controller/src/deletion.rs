@@ -111,19 +111,11 @@ fn stored(image: &MetadataImage, record: DeletionRecord) -> Vec<MetadataRecord> 
     if image.has_inert_deletions() { vec![MetadataRecord::Deletion(record)] } else { legacy::records(image, &record).unwrap_or_default() }
 }
 
-/// The leader epoch with which a partition begins under a name: above those of the topics that have lost the name.
-///
-/// librdkafka ignores a leader with a lower epoch than it has seen under the name, and would send to the old one for ever.
-pub(super) fn first_epoch(image: &MetadataImage, name: &str) -> LeaderEpoch {
-    let kept = image.deletions_of(name).iter().filter_map(|note| image.kept(name, note)).map(|topic| last_epoch(topic));
-    kept.chain(image.retired_epoch(name)).max().map_or(LeaderEpoch::ZERO, LeaderEpoch::next)
-}
-
 fn last_epoch(topic: &TopicImage) -> LeaderEpoch {
     topic.partitions.iter().map(|partition| partition.leader_epoch).fold(LeaderEpoch::ZERO, Ord::max)
 }
 
-/// What `first_epoch` needs to know of a topic that loses its name. No epoch is below 0, so that one needs no record.
+/// Notes the leader epoch that clients may remember under a topic's name. No epoch is below 0, so that one needs no record.
 fn retire(image: &MetadataImage, topic: &TopicImage) -> Vec<MetadataRecord> {
     let epoch = Some(last_epoch(topic)).filter(|epoch| *epoch > LeaderEpoch::ZERO);
     epoch.map_or_else(Vec::new, |epoch| stored(image, DeletionRecord::Retire(topic.name.to_string(), epoch)))
@@ -169,7 +161,9 @@ fn undelete(image: &MetadataImage, id: TopicId, name: &str, replace_at_ms: Optio
     let mut after = image.clone();
     replay_batch(&mut after, &mut MetadataDelta::default(), &records);
     topic::check_name(&after, name, &topic::Taken::default())?;
-    let leader_epoch = last_epoch(topic).next().max(first_epoch(&after, name));
+    // Clients ignore a leader whose epoch is below the one that they have seen under the name.
+    let seen = image.topic_by_name(name).map(|present| last_epoch(present)).into_iter().chain(image.retired_epoch(name));
+    let leader_epoch = seen.fold(last_epoch(topic), Ord::max).next();
     let back = stored(image, DeletionRecord::Return { id, name: name.to_owned(), position: image.position.index, leader_epoch });
     replay_batch(&mut after, &mut MetadataDelta::default(), &back);
     let (nodes, deleted_in) = (Nodes::of(&after), image.note_of(topic).map_or(0, |note| note.deleted_in));

@@ -70,23 +70,20 @@ fn delete_and_undo(has_old_nodes: bool) {
 }
 
 #[test]
-fn the_leader_epochs_under_a_name_only_rise() {
-    let mut world = World::with_topics(&["t"]);
+fn the_leader_epoch_under_a_name_outlasts_its_topic() {
+    let mut world = World::with_topics(&["t", "other"]);
     world.set_safety(true);
-    let epoch = |world: &World, name| world.image.topic_by_name(name).expect("it exists").partitions[0].leader_epoch.get();
-    let old = world.delete("t").expect("deleted");
-    for name in ["t", "other"] {
-        world.create(NewTopic::with_defaults(name)).expect("created");
-    }
-    assert_eq!([epoch(&world, "t"), epoch(&world, "other")], [1, 0]);
+    let epoch = |world: &World, name| world.image.topic_by_name(name).expect("it exists").partitions[0].leader_epoch;
+    let [id, other] = ["t", "other"].map(|name| world.delete(name).expect("deleted"));
+    assert_eq!(world.image.retired_epoch("t"), None);
+    assert_eq!(world.undelete(id, "t", false), Ok(()));
+    let seen = epoch(&world, "t");
     world.delete("t").expect("deleted");
-    assert_eq!(world.undelete(old, "t", false), Ok(()));
-    let returned = epoch(&world, "t");
-    assert!(returned > 1, "{returned}");
-    world.delete("t").expect("deleted");
-    assert_eq!(world.ask(DeletionRequest::End(world.endings())), Ok(()));
+    assert_eq!(world.ask(DeletionRequest::Purge(vec![id])), Ok(()));
     world.create(NewTopic::with_defaults("t")).expect("created");
-    assert_eq!((world.image.deletions().count(), epoch(&world, "t")), (0, returned + 1));
+    assert_eq!((world.image.retired_epoch("t"), epoch(&world, "t").get()), (Some(seen), 0));
+    assert_eq!(world.undelete(other, "t", true), Ok(()));
+    assert!(epoch(&world, "t") > seen);
 }
 
 #[test]

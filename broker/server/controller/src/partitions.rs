@@ -76,8 +76,7 @@ pub(super) fn grow(
         Some(assignments) => placement::obey_racks(image, &racks, has as i32, assigned(image, topic, added, assignments)?)?,
         None => placement::spread(image, nodes, topic.id, added, replication_factor(topic), &racks)?,
     };
-    let epoch = super::deletion::first_epoch(image, &topic.name);
-    Ok(placed.into_iter().enumerate().map(|(index, replicas)| replicas.into_record(topic.id, (has + index) as i32, epoch)).collect())
+    Ok(placed.into_iter().enumerate().map(|(index, replicas)| replicas.into_record(topic.id, (has + index) as i32)).collect())
 }
 
 fn assigned(image: &MetadataImage, topic: &TopicImage, added: usize, assignments: &[Vec<BrokerId>]) -> Result<Vec<Replicas>, ApiError> {

@@ -36,9 +36,16 @@ impl Replicas {
     }
 
     /// The record that creates the partition. Its first in-sync replica is the leader.
-    pub fn into_record(self, topic: TopicId, partition: PartitionIndex, leader_epoch: LeaderEpoch) -> MetadataRecord {
+    pub fn into_record(self, topic: TopicId, partition: PartitionIndex) -> MetadataRecord {
         let leader = self.isr.first().copied().unwrap_or(BrokerId::NONE);
-        MetadataRecord::Partition { topic: topic.0, partition, replicas: self.replicas, isr: self.isr, leader, leader_epoch }
+        MetadataRecord::Partition {
+            topic: topic.0,
+            partition,
+            replicas: self.replicas,
+            isr: self.isr,
+            leader,
+            leader_epoch: LeaderEpoch::ZERO,
+        }
     }
 }
 

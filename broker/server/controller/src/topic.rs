@@ -107,8 +107,7 @@ pub(super) fn create_topic(
         key: key.clone(),
         value: Some(value.clone()),
     }));
-    let epoch = super::deletion::first_epoch(image, &topic.name);
-    records.extend(partitions.into_iter().enumerate().map(|(index, replicas)| replicas.into_record(id, index as i32, epoch)));
+    records.extend(partitions.into_iter().enumerate().map(|(index, replicas)| replicas.into_record(id, index as i32)));
     let created =
         CreatedTopic { name: topic.name.clone(), id, partitions: count, replication_factor, configs: configs.into_iter().collect() };
     Ok((created, records))

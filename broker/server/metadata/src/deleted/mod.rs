@@ -7,7 +7,7 @@
 pub mod legacy;
 mod record;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use coreline_wire::ids::{LeaderEpoch, PartitionIndex, ProducerId, TopicId, TopicPartition};
@@ -55,14 +55,16 @@ impl Past {
     }
 }
 
+/// For each name that a topic has lost: a number that orders the losses, and the highest leader epoch under that name.
+type Retired = BTreeMap<Arc<str>, (u64, LeaderEpoch)>;
+
 /// The part of an image that is about deletions.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Deletions {
     /// By the name that their topics had, in the order of their positions.
     notes: Arc<SharedMap<Arc<str>, Arc<Vec<Note>>>>,
     pasts: Arc<BTreeMap<TopicId, Arc<Past>>>,
-    /// The last leader epoch under each name that a topic has lost, the latest loss last.
-    retired: Arc<VecDeque<(Arc<str>, LeaderEpoch)>>,
+    retired: Arc<Retired>,
     /// The metadata log has had a [`DeletionRecord`].
     has_records: bool,
 }
@@ -72,7 +74,7 @@ pub(crate) struct Deletions {
 pub struct StoredDeletions {
     notes: Vec<(String, Vec<Note>)>,
     pasts: Vec<(TopicId, Past)>,
-    retired: VecDeque<(Arc<str>, LeaderEpoch)>,
+    retired: Retired,
 }
 
 impl StoredDeletions {
@@ -81,7 +83,7 @@ impl StoredDeletions {
         let Deletions { notes, pasts, retired, .. } = Some(&image.deletions).filter(|all| all.has_records)?;
         let notes = BTreeMap::from_iter(notes.iter()).into_iter().map(|(name, notes)| (name.to_string(), notes.to_vec())).collect();
         let pasts = pasts.iter().map(|(id, past)| (*id, Past::clone(past))).collect();
-        Some(StoredDeletions { notes, pasts, retired: VecDeque::clone(retired) })
+        Some(StoredDeletions { notes, pasts, retired: Retired::clone(retired) })
     }
 
     /// Fills an image that is read from a snapshot.
@@ -199,9 +201,9 @@ impl MetadataImage {
         is_unknown || self.topic_id(name).is_some() || own.is_some_and(|own| own.has_successor) || notes.iter().any(is_later)
     }
 
-    /// The last leader epoch that a deleted topic had under this name, if that was above 0 and is still remembered.
+    /// The highest leader epoch that a deleted topic had under this name, if that was above 0 and is still remembered.
     pub fn retired_epoch(&self, name: &str) -> Option<LeaderEpoch> {
-        self.deletions.retired.iter().rfind(|(retired, _)| **retired == *name).map(|(_, epoch)| *epoch)
+        self.deletions.retired.get(name).map(|(_, epoch)| *epoch)
     }
 
     /// What a topic keeps of its deletions.

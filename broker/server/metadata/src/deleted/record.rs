@@ -9,8 +9,8 @@ use super::{Note, Past, former_name, hidden_name};
 use crate::claim::Marker;
 use crate::{ConfigResource, MetadataDelta, MetadataImage, topic_name};
 
-/// Most names whose last leader epoch is remembered. Beyond it the oldest are forgotten.
-const RETIRED_MAX: usize = 4096;
+/// The leader epoch under a name is forgotten when this many others have been noted after it.
+const RETIRED_MAX: u64 = 4096;
 
 /// A change of a deleted topic. Variants are only added at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -53,12 +53,7 @@ pub(crate) fn replay(image: &mut MetadataImage, delta: &mut MetadataDelta, recor
         }
         DeletionRecord::Return { id, ref name, position, leader_epoch } => bring_back(image, delta, id, name, (position, leader_epoch)),
         DeletionRecord::Forget(id, ref name) => return set_note(image, name, id, None),
-        DeletionRecord::Retire(ref name, epoch) => {
-            let retired = Arc::make_mut(&mut image.deletions.retired);
-            retired.retain(|(other, _)| **other != **name);
-            retired.drain(..(retired.len() + 1).saturating_sub(RETIRED_MAX));
-            return retired.push_back((Arc::from(name.as_str()), epoch));
-        }
+        DeletionRecord::Retire(ref name, epoch) => return retire(image, name, epoch),
         DeletionRecord::Owe(id, marker, ref partitions) => {
             change_past(image, delta, id, |past| past.owed.push((marker, partitions.clone())))
         }
@@ -94,6 +89,14 @@ fn bring_back(image: &mut MetadataImage, delta: &mut MetadataDelta, id: TopicId,
         delta.partition_changed(TopicPartition { topic: id, partition });
     }
     change_past(image, delta, id, |past| past.returned = Some((leader_epoch, count)))
+}
+
+fn retire(image: &mut MetadataImage, name: &str, epoch: LeaderEpoch) {
+    let epoch = image.retired_epoch(name).map_or(epoch, |known| known.max(epoch));
+    let retired = Arc::make_mut(&mut image.deletions.retired);
+    let number = retired.values().map(|(number, _)| number + 1).max().unwrap_or(0);
+    retired.retain(|_, (earlier, _)| *earlier + RETIRED_MAX > number);
+    retired.insert(Arc::from(name), (number, epoch));
 }
 
 fn rename(image: &mut MetadataImage, delta: &mut MetadataDelta, id: TopicId, name: &str) -> Option<()> {
