@@ -33,7 +33,6 @@ use kafka_protocol::messages::metadata_response::{MetadataResponseBroker, Metada
 use kafka_protocol::messages::{BrokerId, MetadataRequest, MetadataResponse, TopicName};
 
 use super::admin::{OPERATIONS_NOT_ASKED, submit, topic_id, uuid};
-use super::api_versions::uses_librdkafka;
 use super::codec;
 use crate::controller::{ControllerRequest, NewTopic};
 
@@ -82,37 +81,17 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
         }
     }
     let (version, listener) = (ctx.api_version, Arc::clone(&ctx.connection.listener));
-    let hides_epochs = uses_librdkafka(ctx);
-    let complete = move |answer: &mut MetadataResponse| {
-        add_partitions(answer, &image, version, &listener);
-        if hides_epochs {
-            hide_reused_epochs(answer, &image);
-        }
-    };
     if is_long {
         let finish = move || {
-            complete(&mut answer);
+            add_partitions(&mut answer, &image, version, &listener);
             codec::encode_body(ApiKey::Metadata, version, &answer)
         };
         return compute::thread_for(ctx.connection.id).await.run(finish).await.map(Response::Frame);
     }
-    complete(&mut answer);
+    add_partitions(&mut answer, &image, version, &listener);
     // Made in one turn, encoded in another.
     Pace::new().steps(rows).await;
     codec::encode(ctx, &answer)
-}
-
-/// Diverges: librdkafka ignores a leader with a lower epoch than it has seen under the name, also of a deleted topic, and would send to
-/// the old leader for ever. It takes a leader without an epoch.
-fn hide_reused_epochs(answer: &mut MetadataResponse, image: &MetadataImage) {
-    for topic in &mut answer.topics {
-        let Some(seen) = topic.name.as_ref().and_then(|name| image.retired_epoch(name)) else { continue };
-        topic
-            .partitions
-            .iter_mut()
-            .filter(|partition| partition.leader_epoch < seen.get())
-            .for_each(|partition| partition.leader_epoch = -1);
-    }
 }
 
 fn asks_for_all(request: &MetadataRequest, version: i16) -> bool {

@@ -125,6 +125,11 @@ impl Cluster {
         self.0.deleted_topic(id).is_some()
     }
 
+    /// Whether the topic with this id has been deleted and brought back.
+    pub(crate) fn has_returned(&self, id: TopicId) -> bool {
+        self.0.past(id).is_some()
+    }
+
     /// Whether no topic has this name, and a deleted one can be brought back under it.
     pub(crate) fn may_return(&self, name: &str) -> bool {
         self.0.deletions_of(name).iter().any(|note| self.0.kept(name, note).is_some()) && self.0.topic_id(name).is_none()

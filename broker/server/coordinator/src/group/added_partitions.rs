@@ -29,9 +29,11 @@ fn carried(stored: &Stored, id: TopicId) -> Option<i32> {
 }
 
 /// The number for a commit in the topic with this name and id.
-pub(super) fn first_partitions(cluster: &Cluster, (name, id): (&str, TopicId), stored: Option<&Stored>) -> Option<i32> {
+pub(super) fn first_partitions(cluster: &Cluster, (name, id): (&str, TopicId), topics: Option<&BTreeMap<String, Stored>>) -> Option<i32> {
     let present = || cluster.topic(name).filter(|(live, _)| *live == id).map(|(_, count)| count);
-    stored.and_then(|stored| carried(stored, id)).or_else(present)
+    // Just after a topic's return, its offsets may still be stored under its hidden name.
+    let under_other_name = || topics.filter(|_| cluster.has_returned(id))?.values().find_map(|stored| carried(stored, id));
+    topics.and_then(|topics| carried(topics.get(name)?, id)).or_else(under_other_name).or_else(present)
 }
 
 /// The partitions that a topic has got since the first of these offsets.

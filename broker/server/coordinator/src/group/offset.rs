@@ -115,8 +115,7 @@ fn commit_records(ctx: &Context<'_>, image: &Image, request: OffsetCommit) -> (V
         // The topic was deleted or replaced after the handler looked it up. The record would overwrite an offset of its successor.
         let is_deleted = || ctx.cluster.is_gone(topic_id) || ctx.cluster.is_kept(topic_id);
         let is_outdated = ctx.cluster.name(topic_id).map_or_else(is_deleted, |name| name != topic);
-        let stored = image.offsets.get(&request.group_id).and_then(|topics| topics.get(&topic));
-        let first_partitions = first_partitions(ctx.cluster, (&topic, topic_id), stored);
+        let first_partitions = first_partitions(ctx.cluster, (&topic, topic_id), image.offsets.get(&request.group_id));
         for commit in partitions {
             if is_outdated {
                 outcomes.push((commit.partition, ErrorCode::CoordinatorLoadInProgress));
