@@ -16,6 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use coreline_controller::deletion::DeletionRequest;
 use coreline_dataplane::request::{HandlerResult, RequestContext, Response};
 use coreline_dataplane::runtime::yield_budget::Pace;
 use coreline_dataplane::runtime::{clock, compute};
@@ -33,6 +34,7 @@ use kafka_protocol::messages::metadata_response::{MetadataResponseBroker, Metada
 use kafka_protocol::messages::{BrokerId, MetadataRequest, MetadataResponse, TopicName};
 
 use super::admin::{OPERATIONS_NOT_ASKED, submit, topic_id, uuid};
+use super::api_versions::uses_librdkafka;
 use super::codec;
 use crate::controller::{ControllerRequest, NewTopic};
 
@@ -42,6 +44,8 @@ const BY_ID_VERSION: i16 = 12;
 const CREATE_WITHIN: Duration = Duration::from_secs(5);
 /// A response with more topics and partitions is made on a compute thread. So many take the shard about a quarter of a millisecond.
 const ROWS_ON_SHARD_MAX: usize = 1024;
+/// Longest wait for the controller to raise leader epochs.
+const OUTGROW_WITHIN: Duration = Duration::from_secs(1);
 /// How Apache Kafka's own client names itself in ApiVersions.
 const JAVA_CLIENT: &str = "apache-kafka-java";
 
@@ -57,6 +61,9 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
         if !missing.is_empty() {
             create(shard, ctx, missing).await;
         }
+    }
+    if uses_librdkafka(ctx) {
+        outgrow_namesakes(shard, &request).await;
     }
     let rows = rows_of_answer(&shard.image(), &request, ctx.api_version);
     let is_long = rows > ROWS_ON_SHARD_MAX;
@@ -92,6 +99,21 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
     // Made in one turn, encoded in another.
     Pace::new().steps(rows).await;
     codec::encode(ctx, &answer)
+}
+
+/// Diverges: librdkafka ignores a leader with a lower epoch than it has seen under the name, also of a deleted topic, and would send to
+/// the old leader for ever. For all other programs, a new topic stays at Kafka's epoch 0.
+async fn outgrow_namesakes(shard: &Shard, request: &MetadataRequest) {
+    let image = shard.image();
+    let find =
+        |asked: &MetadataRequestTopic| image.live_topic(topic_id(asked.topic_id)).or_else(|| image.topic_by_name(asked.name.as_ref()?));
+    let low = request.topics.iter().flatten().filter_map(find).filter(|topic| image.epoch_to_outgrow(topic).is_some());
+    let ids = BTreeSet::from_iter(low.map(|topic| topic.id));
+    if !ids.is_empty() {
+        let request = ControllerRequest::Deletion(DeletionRequest::Outgrow(Vec::from_iter(ids)));
+        // If this fails, the client's next request repeats it.
+        drop(clock::within(OUTGROW_WITHIN, shard.controller.submit(request)).await);
+    }
 }
 
 fn asks_for_all(request: &MetadataRequest, version: i16) -> bool {

@@ -52,6 +52,8 @@ pub enum DeletionRequest {
     Owe(TopicId, Marker, Vec<PartitionIndex>),
     /// These partitions have got that marker. Likewise.
     Deliver(TopicId, Marker, Vec<PartitionIndex>),
+    /// Raise the leader epochs of these topics above those of the deleted topics with their names. Likewise.
+    Outgrow(Vec<TopicId>),
 }
 
 /// Names the note of one deletion.
@@ -81,6 +83,10 @@ pub(super) fn decide(image: &MetadataImage, request: &DeletionRequest) -> Decisi
             Ok(distinct.into_iter().filter_map(|id| image.deleted_topic(*id)).flat_map(|topic| purge(image, topic)).collect())
         }
         DeletionRequest::End(endings) => Ok(endings.iter().flat_map(|ending| end(image, ending)).collect()),
+        DeletionRequest::Outgrow(ids) => {
+            let raise = |id: &TopicId| Some(DeletionRecord::Raise(*id, image.epoch_to_outgrow(image.live_topic(*id)?)?.next()));
+            Ok(ids.iter().filter_map(raise).flat_map(|record| stored(image, record)).collect())
+        }
         DeletionRequest::Owe(id, marker, partitions) => owe(image, *id, *marker, partitions),
         DeletionRequest::Deliver(id, marker, partitions) => {
             let is_owed = |partition: &i32| image.past(*id).and_then(|past| past.owed_to(marker.producer.id, *partition)) == Some(marker);

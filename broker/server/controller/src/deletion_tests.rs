@@ -82,8 +82,12 @@ fn the_leader_epoch_under_a_name_outlasts_its_topic() {
     assert_eq!(world.ask(DeletionRequest::Purge(vec![id])), Ok(()));
     world.create(NewTopic::with_defaults("t")).expect("created");
     assert_eq!((world.image.retired_epoch("t"), epoch(&world, "t").get()), (Some(seen), 0));
+    for _ in 0..2 {
+        assert_eq!(world.ask(DeletionRequest::Outgrow(Vec::from_iter(world.image.topic_id("t")))), Ok(()));
+        assert_eq!(epoch(&world, "t"), seen.next());
+    }
     assert_eq!(world.undelete(other, "t", true), Ok(()));
-    assert!(epoch(&world, "t") > seen);
+    assert!(epoch(&world, "t") > seen.next());
 }
 
 #[test]

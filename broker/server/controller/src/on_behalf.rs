@@ -124,7 +124,11 @@ pub fn deletion_refusal(gate: &Gate<'_, impl Witness>, image: &MetadataImage, re
             ];
             needs.into_iter().flatten().find_map(|(api, right, name)| lacks(api, right, name))
         }
-        DeletionRequest::Delete { .. } | DeletionRequest::End(_) | DeletionRequest::Owe(..) | DeletionRequest::Deliver(..) => {
+        DeletionRequest::Delete { .. }
+        | DeletionRequest::End(_)
+        | DeletionRequest::Owe(..)
+        | DeletionRequest::Deliver(..)
+        | DeletionRequest::Outgrow(_) => {
             Some(ApiError::new(ErrorCode::ClusterAuthorizationFailed, "Not authorized: only nodes ask for this."))
         }
     }
@@ -144,7 +148,10 @@ pub(super) fn refusal_without_caller(image: &MetadataImage, request: &Controller
         }
         DeleteTopics { .. } | CreatePartitions { .. } | AlterConfigs { .. } | AlterClientQuotas { .. } => true,
         ElectLeaders { .. } | Reassign { .. } | UpdateFeatures { .. } | UnregisterBroker { .. } | Import(_) => true,
-        Deletion(request) => !matches!(request, DeletionRequest::End(_) | DeletionRequest::Owe(..) | DeletionRequest::Deliver(..)),
+        Deletion(request) => !matches!(
+            request,
+            DeletionRequest::End(_) | DeletionRequest::Owe(..) | DeletionRequest::Deliver(..) | DeletionRequest::Outgrow(_)
+        ),
         Schemas(request) => !matches!(request, SchemaRequest::CatchUp),
         _ => false,
     };

@@ -57,7 +57,7 @@ pub fn records(image: &MetadataImage, record: &DeletionRecord) -> Option<Vec<Met
             (rename(image, topic, name), topic.name.to_string(), note.map(|note| value(position, note.deleted_at_ms)))
         }
         DeletionRecord::Forget(id, ref name) => (Vec::new(), hidden_name_of(name, id), None),
-        DeletionRecord::Owe(..) | DeletionRecord::Deliver(..) | DeletionRecord::Retire(..) => return None,
+        DeletionRecord::Owe(..) | DeletionRecord::Deliver(..) | DeletionRecord::Retire(..) | DeletionRecord::Raise(..) => return None,
     };
     records.push(setting(NOTES, &hidden_name, note));
     Some(records)

@@ -206,6 +206,11 @@ impl MetadataImage {
         self.deletions.retired.get(name).map(|(_, epoch)| *epoch)
     }
 
+    /// That epoch, if a partition of the topic that now has the name is below it.
+    pub fn epoch_to_outgrow(&self, topic: &TopicImage) -> Option<LeaderEpoch> {
+        self.retired_epoch(&topic.name).filter(|seen| topic.partitions.iter().any(|partition| partition.leader_epoch < *seen))
+    }
+
     /// What a topic keeps of its deletions.
     pub fn past(&self, id: TopicId) -> Option<&Arc<Past>> {
         self.deletions.pasts.get(&id)

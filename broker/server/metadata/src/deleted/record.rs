@@ -43,6 +43,8 @@ pub enum DeletionRecord {
     Deliver(TopicId, ProducerId, Vec<PartitionIndex>),
     /// A topic loses this name in this leader epoch. That outlasts the topic, because clients remember it.
     Retire(String, LeaderEpoch),
+    /// The partitions of this topic that have a lower leader epoch get this one. Their leaders stay.
+    Raise(TopicId, LeaderEpoch),
 }
 
 pub(crate) fn replay(image: &mut MetadataImage, delta: &mut MetadataDelta, record: &DeletionRecord) {
@@ -53,6 +55,7 @@ pub(crate) fn replay(image: &mut MetadataImage, delta: &mut MetadataDelta, recor
         }
         DeletionRecord::Return { id, ref name, position, leader_epoch } => bring_back(image, delta, id, name, (position, leader_epoch)),
         DeletionRecord::Forget(id, ref name) => return set_note(image, name, id, None),
+        DeletionRecord::Raise(id, epoch) => raise(image, delta, id, epoch),
         DeletionRecord::Retire(ref name, epoch) => return retire(image, name, epoch),
         DeletionRecord::Owe(id, marker, ref partitions) => {
             change_past(image, delta, id, |past| past.owed.push((marker, partitions.clone())))
@@ -84,11 +87,17 @@ fn bring_back(image: &mut MetadataImage, delta: &mut MetadataDelta, id: TopicId,
     set_note(image, name, id, None);
     name_taken(image, name);
     rename(image, delta, id, name)?;
-    for (partition, state) in (0..).zip(&mut Arc::make_mut(image.topics.get_mut(&id)?).partitions) {
-        (state.leader_epoch, state.partition_epoch) = (leader_epoch, state.partition_epoch + 1);
+    raise(image, delta, id, leader_epoch)?;
+    change_past(image, delta, id, |past| past.returned = Some((leader_epoch, count)))
+}
+
+fn raise(image: &mut MetadataImage, delta: &mut MetadataDelta, id: TopicId, epoch: LeaderEpoch) -> Option<()> {
+    let partitions = (0..).zip(&mut Arc::make_mut(image.topics.get_mut(&id)?).partitions);
+    for (partition, state) in partitions.filter(|(_, state)| state.leader_epoch < epoch) {
+        (state.leader_epoch, state.partition_epoch) = (epoch, state.partition_epoch + 1);
         delta.partition_changed(TopicPartition { topic: id, partition });
     }
-    change_past(image, delta, id, |past| past.returned = Some((leader_epoch, count)))
+    Some(())
 }
 
 fn retire(image: &mut MetadataImage, name: &str, epoch: LeaderEpoch) {
