@@ -21,7 +21,7 @@ pub(crate) fn unix_ns() -> i64 {
 }
 
 /// CPU seconds of this process so far: user and system.
-pub fn own_cpu_seconds() -> (f64, f64) {
+pub(crate) fn own_cpu_seconds() -> (f64, f64) {
     use nix::sys::resource::{UsageWho, getrusage};
     let seconds = |t: nix::sys::time::TimeVal| t.tv_sec() as f64 + t.tv_usec() as f64 / 1e6;
     getrusage(UsageWho::RUSAGE_SELF).map_or((0.0, 0.0), |u| (seconds(u.user_time()), seconds(u.system_time())))

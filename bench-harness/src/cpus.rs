@@ -31,7 +31,7 @@ pub fn check(cpus: &[usize]) -> io::Result<()> {
 }
 
 /// Pins the calling thread and processes that it starts to these CPUs; empty: any.
-pub fn keep_on(cpus: &[usize]) -> io::Result<()> {
+pub(crate) fn keep_on(cpus: &[usize]) -> io::Result<()> {
     if cpus.is_empty() {
         return Ok(());
     }
@@ -54,7 +54,7 @@ pub fn realtime(priority: u32) -> io::Result<()> {
 }
 
 /// The calling thread's id, for [`times`].
-pub fn thread_id() -> i32 {
+pub(crate) fn thread_id() -> i32 {
     gettid().as_raw()
 }
 

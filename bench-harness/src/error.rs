@@ -12,17 +12,17 @@
 use std::io;
 
 /// Exit code of a run that was measured and is valid.
-pub const EXIT_OK: u8 = 0;
+pub(crate) const EXIT_OK: u8 = 0;
 /// Exit code of an invalid result or a missed objective.
-pub const EXIT_INVALID: u8 = 1;
+pub(crate) const EXIT_INVALID: u8 = 1;
 /// Exit code of a wrong command line, scenario or objective.
 pub const EXIT_USAGE: u8 = 2;
 /// Exit code of a target that cannot be reached, started or kept.
-pub const EXIT_TARGET: u8 = 3;
+pub(crate) const EXIT_TARGET: u8 = 3;
 /// Exit code of a run that proves neither that its objective is met nor that it is missed.
-pub const EXIT_CANNOT_TELL: u8 = 4;
+pub(crate) const EXIT_CANNOT_TELL: u8 = 4;
 /// Exit code of an interrupted run.
-pub const EXIT_INTERRUPTED: u8 = 130;
+pub(crate) const EXIT_INTERRUPTED: u8 = 130;
 
 /// Why a command ended without a result. Users never see [`BenchError::Interrupted`]: the commands write an interrupted result instead.
 #[derive(Debug, thiserror::Error)]

@@ -30,7 +30,7 @@ pub fn check(flag: &AtomicBool) -> Result<(), BenchError> {
 
 /// The [`io::Error`] of an interrupted wait; the caller's `check` turns it into [`BenchError::Interrupted`]. Its kind is not `Interrupted`,
 /// because the standard library retries such errors.
-pub fn as_io() -> io::Error {
+pub(crate) fn as_io() -> io::Error {
     io::Error::other("interrupted")
 }
 
@@ -50,7 +50,7 @@ pub fn pause(time: Duration, flag: &AtomicBool) -> Result<(), BenchError> {
 
 /// Runs `work` on another thread and waits for it; `None` if the flag was raised and `work` did not end within `grace`. The thread then
 /// continues in the background.
-pub fn on_thread<T: Send + 'static>(flag: &AtomicBool, grace: Duration, work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+pub(crate) fn on_thread<T: Send + 'static>(flag: &AtomicBool, grace: Duration, work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
     let (sender, done) = channel();
     std::thread::Builder::new().spawn(move || drop(sender.send(work()))).ok()?;
     let mut raised: Option<Instant> = None;

@@ -18,7 +18,7 @@ use crate::interrupt;
 use crate::result::disk::{DiskProbe, Spread};
 
 /// [`disk`] with an end when the flag is raised; `None` then and after an error.
-pub fn disk_unless(flag: &AtomicBool, dir: &Path, time: Duration) -> Option<DiskProbe> {
+pub(crate) fn disk_unless(flag: &AtomicBool, dir: &Path, time: Duration) -> Option<DiskProbe> {
     let dir = dir.to_path_buf();
     interrupt::on_thread(flag, Duration::ZERO, move || disk(&dir, time).ok())?
 }
@@ -60,7 +60,7 @@ pub fn sha256(file: &Path, flag: &AtomicBool) -> Option<String> {
 }
 
 /// The same for the jars in a directory: the sum of `cd DIR; sha256sum -- *.jar | sha256sum`.
-pub fn sha256_of_jars(dir: &Path, flag: &AtomicBool) -> Option<String> {
+pub(crate) fn sha256_of_jars(dir: &Path, flag: &AtomicBool) -> Option<String> {
     let list = "cd -- \"$0\" && sha256sum -- *.jar | sha256sum";
     sum_of(Command::new("/bin/sh").arg("-c").arg(list).arg(dir).env("LC_ALL", "C"), flag)
 }
@@ -73,7 +73,7 @@ fn sum_of(command: &mut Command, flag: &AtomicBool) -> Option<String> {
 }
 
 /// The first digits of the SHA-256 of this program's executable; read once.
-pub fn own_sha256() -> Option<String> {
+pub(crate) fn own_sha256() -> Option<String> {
     static OWN: OnceLock<Option<String>> = OnceLock::new();
     OWN.get_or_init(|| sha256(&std::env::current_exe().ok()?, &AtomicBool::new(false))).clone()
 }

@@ -75,7 +75,7 @@ pub fn seconds(text: &str) -> Result<u32, String> {
 }
 
 /// The same within a range.
-pub fn seconds_within(range: RangeInclusive<u32>) -> impl Fn(&str) -> Result<u32, String> + Clone + Send + Sync + 'static {
+pub(crate) fn seconds_within(range: RangeInclusive<u32>) -> impl Fn(&str) -> Result<u32, String> + Clone + Send + Sync + 'static {
     move |text| match seconds(text)? {
         seconds if range.contains(&seconds) => Ok(seconds),
         _ => Err(format!("must be {} to {} seconds", range.start(), range.end())),
@@ -83,7 +83,7 @@ pub fn seconds_within(range: RangeInclusive<u32>) -> impl Fn(&str) -> Result<u32
 }
 
 /// Records per second, from a rate in records or in bytes: `10k/s`, `10MB/s`. `10M` is records, because only bytes have a B.
-pub fn record_rate(text: &str, record_bytes: u32) -> Result<f64, String> {
+pub(crate) fn record_rate(text: &str, record_bytes: u32) -> Result<f64, String> {
     let amount = text.trim().trim_end_matches("/s");
     if amount.ends_with("bit") || amount.ends_with("bps") || ["Kb", "Mb", "Gb"].iter().any(|unit| amount.ends_with(unit)) {
         return Err(format!("`{text}` looks like bits; write bytes per second, such as 10MB/s"));

@@ -11,12 +11,12 @@ use tracing::level_filters::LevelFilter;
 /// The default logger; its initial level is `log.level`.
 pub const ROOT: &str = "root";
 /// The consensus library, which is very verbose at the info level.
-pub const LIBRARY: &str = "openraft";
+pub(crate) const LIBRARY: &str = "openraft";
 /// The logger of shards. Its level also applies to the runtime and to start-up, unless they have their own.
 const SHARD: &str = "coreline_broker::shard";
 const PARTS_OF_SHARD: [&str; 2] = ["coreline_broker::runtime", "coreline_broker::start"];
 /// All loggers: prefixes of module paths.
-pub const LOGGERS: &[&str] = &[
+pub(crate) const LOGGERS: &[&str] = &[
     "coreline_broker::controller",
     "coreline_broker::coordinator",
     "coreline_broker::handler",
@@ -45,7 +45,7 @@ const CRATE_LOGGERS: [(&str, &str); 9] = [
 ];
 
 /// A module's path as the log shows it, in two pieces.
-pub fn shown_path(module: &str) -> (&str, &str) {
+pub(crate) fn shown_path(module: &str) -> (&str, &str) {
     CRATE_LOGGERS.iter().find_map(|(krate, logger)| Some((*logger, module.strip_prefix(krate)?))).unwrap_or((module, ""))
 }
 

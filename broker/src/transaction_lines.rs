@@ -41,7 +41,7 @@ pub fn start(shard: &Rc<Shard>, peers: &Rc<Peers>) {
 }
 
 /// The same for share groups, on any shard.
-pub fn start_for_shares(shard: &Rc<Shard>, peers: &Rc<Peers>) {
+pub(crate) fn start_for_shares(shard: &Rc<Shard>, peers: &Rc<Peers>) {
     let _ = shard.share.other_nodes.set(Box::new(open::<calls::Call>(shard, peers)));
 }
 

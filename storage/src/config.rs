@@ -256,7 +256,7 @@ impl Default for StoreConfig {
 
 impl StoreConfig {
     /// A store's part of its shard's memory and descriptors, on a node with so many disks.
-    pub fn for_one_of(&self, disks: usize) -> StoreConfig {
+    pub(crate) fn for_one_of(&self, disks: usize) -> StoreConfig {
         let part = |whole: usize, least: usize| (whole / disks).max(least.min(whole));
         StoreConfig {
             shared_memory_bytes: part(self.shared_memory_bytes, SHARED_MEMORY_BYTES_MIN).next_multiple_of(ALIGNMENT_MAX),

@@ -328,7 +328,7 @@ impl DataDir {
     }
 
     /// Partitions that have something else in the place of their directory: as a rule a link that leads nowhere.
-    pub async fn list_blocked<D: Disk>(&self, disk: &D) -> StorageResult<Vec<TopicPartition>> {
+    pub(crate) async fn list_blocked<D: Disk>(&self, disk: &D) -> StorageResult<Vec<TopicPartition>> {
         list_named(disk, &self.topics(), false).await
     }
 

@@ -81,7 +81,7 @@ impl IoError {
     }
 
     /// True for a lack of descriptors or memory, after which the call can be repeated. A flush cannot: it may have lost data.
-    pub fn is_shortage(&self) -> bool {
+    pub(crate) fn is_shortage(&self) -> bool {
         self.is_out_of_descriptors() || self.source.raw_os_error() == Some(libc::ENOMEM) && self.op != IoOp::Sync
     }
 

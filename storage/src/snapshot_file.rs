@@ -42,7 +42,7 @@ pub struct Snapshot {
 
 impl Snapshot {
     /// Refuses content of a version below `version_min`, which no release has written.
-    pub fn check_version(&self, version_min: u32) -> StorageResult<()> {
+    pub(crate) fn check_version(&self, version_min: u32) -> StorageResult<()> {
         if self.version >= version_min {
             return Ok(());
         }

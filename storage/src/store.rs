@@ -125,7 +125,7 @@ impl<D: Disk> Store<D> {
     }
 
     /// As `open`, beside the stores of other shards on the same volume.
-    pub async fn open_on(disk: D, volume: Arc<Volume>, journal_id: JournalId, config: StoreConfig) -> Result<Self, StorageError> {
+    pub(crate) async fn open_on(disk: D, volume: Arc<Volume>, journal_id: JournalId, config: StoreConfig) -> Result<Self, StorageError> {
         let Volume { dir, poison, claims, .. } = &*volume;
         config.validate().map_err(|why| StorageError::InvalidConfig { name: "store", value: 0, why })?;
         let (base, recovered) = CheckpointFile::open(&disk, dir, BASE_NAME).await?;

@@ -74,7 +74,7 @@ pub struct Plan {
 }
 
 /// The host with the layout that a profile gives it.
-pub fn laid_out(facts: &Facts, profile: &Profile) -> Facts {
+pub(crate) fn laid_out(facts: &Facts, profile: &Profile) -> Facts {
     facts.clone().laid_out(Mode::of(profile.wishes.get("net_irq")))
 }
 
@@ -182,7 +182,7 @@ fn step(facts: &Facts, knob: &Knob, path: &str, new: String) -> Option<Step> {
 }
 
 /// True if any number of `new` is below the one of `old`; other words are never lower.
-pub fn is_lower(new: &str, old: &str) -> bool {
+pub(crate) fn is_lower(new: &str, old: &str) -> bool {
     new.split_whitespace().zip(old.split_whitespace()).any(|(n, o)| match (n.parse::<u64>(), o.parse::<u64>()) {
         (Ok(n), Ok(o)) => n < o,
         _ => false,

@@ -10,7 +10,7 @@ use crate::proc::mounts;
 use crate::snapshot::Snapshot;
 
 /// Paths that [`Platform::of`] reads.
-pub const READS: &[&str] = &[
+pub(crate) const READS: &[&str] = &[
     "/.dockerenv?",
     "/run/.containerenv?",
     "/run/systemd/container",
@@ -100,7 +100,7 @@ impl Platform {
 }
 
 /// A line of `/proc/self/status` after its name.
-pub fn status_line<'a>(status: &'a str, name: &str) -> Option<&'a str> {
+pub(crate) fn status_line<'a>(status: &'a str, name: &str) -> Option<&'a str> {
     status.lines().find_map(|line| line.strip_prefix(name)).map(str::trim)
 }
 

@@ -220,7 +220,7 @@ impl Snapshot {
     }
 
     /// Writes the recorded form.
-    pub fn to_recording(&self) -> String {
+    pub(crate) fn to_recording(&self) -> String {
         let mut text = String::new();
         for (path, entry) in &self.entries {
             let mark = if entry.read_only { " [ro]" } else { "" };

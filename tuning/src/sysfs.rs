@@ -25,7 +25,7 @@ impl Root {
     }
 
     /// True for the host itself, where system calls give further facts.
-    pub fn is_host(&self) -> bool {
+    pub(crate) fn is_host(&self) -> bool {
         self.prefix == Path::new("/")
     }
 
@@ -40,7 +40,7 @@ impl Root {
     }
 
     /// The trimmed content of a setting, and whether its file mode is read-only (as for interrupts that the kernel manages).
-    pub fn try_read(&self, path: &str) -> io::Result<(String, bool)> {
+    pub(crate) fn try_read(&self, path: &str) -> io::Result<(String, bool)> {
         // Reading a FIFO could block forever.
         let metadata = std::fs::metadata(self.path(path))?;
         if !metadata.is_file() {
@@ -61,7 +61,7 @@ impl Root {
     }
 
     /// Names in a directory, sorted.
-    pub fn try_list(&self, path: &str) -> io::Result<Vec<String>> {
+    pub(crate) fn try_list(&self, path: &str) -> io::Result<Vec<String>> {
         let mut names = Vec::new();
         for entry in std::fs::read_dir(self.path(path))? {
             names.extend(entry?.file_name().into_string());
@@ -122,7 +122,7 @@ impl Root {
 }
 
 /// The current word of a setting shown as `a [b] c`; the whole text without brackets.
-pub fn bracketed(text: &str) -> &str {
+pub(crate) fn bracketed(text: &str) -> &str {
     text.split_whitespace().find_map(|w| w.strip_prefix('[')?.strip_suffix(']')).unwrap_or(text)
 }
 

@@ -86,7 +86,7 @@ pub fn shown(path: &str) -> String {
 
 /// A tree in memory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct MemoryTree {
+pub(crate) struct MemoryTree {
     /// Text by path.
     pub settings: BTreeMap<String, String>,
 }

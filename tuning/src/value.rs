@@ -79,7 +79,7 @@ pub fn mask_of(cpus: impl IntoIterator<Item = usize>) -> String {
 pub type CpuSet = BTreeSet<usize>;
 
 /// The CPUs of a mask; `None` for anything else.
-pub fn cpus_of_mask(text: &str) -> Option<CpuSet> {
+pub(crate) fn cpus_of_mask(text: &str) -> Option<CpuSet> {
     let mut cpus = CpuSet::new();
     for (at, digit) in text.trim().chars().rev().filter(|c| *c != ',').enumerate().take(8192 / 4) {
         let nibble = digit.to_digit(16)?;

@@ -174,7 +174,7 @@ impl ApiSpec {
 
     /// Version of the response header that goes with this version: 1 when flexible, else 0. ApiVersions always answers with 0 (KIP-511),
     /// since the client does not know yet what the broker understands.
-    pub const fn response_header_version(&self, version: i16) -> i16 {
+    pub(crate) const fn response_header_version(&self, version: i16) -> i16 {
         if self.is_flexible(version) && !matches!(self.key, ApiKey::ApiVersions) { 1 } else { 0 }
     }
 }

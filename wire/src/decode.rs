@@ -196,7 +196,7 @@ impl<'a> Decoder<'a> {
 
     /// Reads a zig-zag varlong of at most 10 bytes.
     #[inline]
-    pub fn varlong(&mut self) -> Result<i64, DecodeError> {
+    pub(crate) fn varlong(&mut self) -> Result<i64, DecodeError> {
         let (value, len) = varint::read_u64(&self.buf[self.at..]).map_err(|e| self.varint_error(e))?;
         self.at += len;
         Ok(varint::zigzag_i64(value))
@@ -215,7 +215,7 @@ impl<'a> Decoder<'a> {
 
     /// Checks a count of elements that each take at least `min_size` bytes, and takes it out of the message's element budget.
     #[inline]
-    pub fn check_count(&mut self, count: u64, min_size: usize) -> Result<usize, DecodeError> {
+    pub(crate) fn check_count(&mut self, count: u64, min_size: usize) -> Result<usize, DecodeError> {
         let possible = self.remaining() / min_size.max(1);
         if count > possible as u64 {
             return Err(self.error(DecodeErrorKind::CountTooLarge { count, possible }));

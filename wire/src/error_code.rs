@@ -25,7 +25,7 @@ macro_rules! error_codes {
             pub const ALL: &'static [ErrorCode] = &[$(ErrorCode::$variant,)*];
 
             /// The code with this number, or `None` when the table does not hold it.
-            pub const fn try_from_code(code: i16) -> Option<ErrorCode> {
+            pub(crate) const fn try_from_code(code: i16) -> Option<ErrorCode> {
                 match code {
                     $($code => Some(ErrorCode::$variant),)*
                     _ => None,

@@ -130,7 +130,7 @@ pub fn readable(bytes: &[u8]) -> Cow<'_, str> {
 impl Decoder<'_> {
     /// Reads a string of the message `whole`, on which this decoder was made; null allowed.
     #[inline]
-    pub fn nullable_string(&mut self, whole: &Bytes, flexible: bool) -> Result<Option<WireString>, DecodeError> {
+    pub(crate) fn nullable_string(&mut self, whole: &Bytes, flexible: bool) -> Result<Option<WireString>, DecodeError> {
         Ok(self.nullable_text(flexible)?.map(|range| WireString::of_peer(whole.slice(range))))
     }
 
@@ -160,7 +160,7 @@ impl Decoder<'_> {
 
     /// Reads a byte string, null allowed: where its bytes lie in the decoder's input. Record sets are read like this too.
     #[inline]
-    pub fn nullable_bytes(&mut self, flexible: bool) -> Result<Option<Range<usize>>, DecodeError> {
+    pub(crate) fn nullable_bytes(&mut self, flexible: bool) -> Result<Option<Range<usize>>, DecodeError> {
         let len = if flexible { self.unsigned_varint()? as i64 - 1 } else { self.i32()? as i64 };
         if len == -1 {
             return Ok(None);
@@ -226,7 +226,7 @@ pub fn put_bytes_len<W: Sink + ?Sized>(w: &mut W, len: usize, flexible: bool) {
 }
 
 /// Writes a byte string or null.
-pub fn put_nullable_bytes<W: Sink + ?Sized>(w: &mut W, bytes: Option<&[u8]>, flexible: bool) {
+pub(crate) fn put_nullable_bytes<W: Sink + ?Sized>(w: &mut W, bytes: Option<&[u8]>, flexible: bool) {
     match bytes {
         Some(bytes) => {
             put_bytes_len(w, bytes.len(), flexible);

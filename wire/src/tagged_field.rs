@@ -7,7 +7,7 @@ use crate::decode::{DecodeError, DecodeErrorKind, Decoder};
 use crate::encode::{Sink, measure};
 
 /// The most tags unknown to us that one structure may carry.
-pub const MAX_UNKNOWN_TAGS: usize = 64;
+pub(crate) const MAX_UNKNOWN_TAGS: usize = 64;
 
 /// Element budget taken by one unknown tag: a decoder that keeps them pays for a map node, not just for the bytes.
 const UNKNOWN_TAG_COST: usize = 8;

@@ -4,7 +4,7 @@
 
 /// Why a varint could not be read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum VarintError {
+pub(crate) enum VarintError {
     /// The bytes end inside it.
     Truncated,
     /// It is longer than its type allows or carries bits beyond it.
@@ -13,7 +13,7 @@ pub enum VarintError {
 
 /// Reads an unsigned 32-bit varint from the front of `buf`: value and bytes taken.
 #[inline]
-pub fn read_u32(buf: &[u8]) -> Result<(u32, usize), VarintError> {
+pub(crate) fn read_u32(buf: &[u8]) -> Result<(u32, usize), VarintError> {
     // Lengths, counts and tags below 128 are almost all there is.
     if let Some(&first) = buf.first()
         && first < 0x80
@@ -36,7 +36,7 @@ pub fn read_u32(buf: &[u8]) -> Result<(u32, usize), VarintError> {
 
 /// Reads an unsigned 64-bit varint from the front of `buf`: value and bytes taken.
 #[inline]
-pub fn read_u64(buf: &[u8]) -> Result<(u64, usize), VarintError> {
+pub(crate) fn read_u64(buf: &[u8]) -> Result<(u64, usize), VarintError> {
     let mut value = 0u64;
     for i in 0..10 {
         let byte = *buf.get(i).ok_or(VarintError::Truncated)?;
@@ -60,7 +60,7 @@ pub const fn len_u32(value: u32) -> usize {
 
 /// Bytes that `value` takes as an unsigned varint, 1 to 10.
 #[inline]
-pub const fn len_u64(value: u64) -> usize {
+pub(crate) const fn len_u64(value: u64) -> usize {
     let bits = 64 - (value | 1).leading_zeros() as usize;
     bits.div_ceil(7)
 }
@@ -80,13 +80,13 @@ pub fn write_u64(mut value: u64, out: &mut [u8; 10]) -> usize {
 
 /// Undoes zig-zag.
 #[inline]
-pub const fn zigzag_i32(value: u32) -> i32 {
+pub(crate) const fn zigzag_i32(value: u32) -> i32 {
     (value >> 1) as i32 ^ -((value & 1) as i32)
 }
 
 /// Undoes zig-zag.
 #[inline]
-pub const fn zigzag_i64(value: u64) -> i64 {
+pub(crate) const fn zigzag_i64(value: u64) -> i64 {
     (value >> 1) as i64 ^ -((value & 1) as i64)
 }
 
@@ -98,7 +98,7 @@ pub const fn unzigzag_i32(value: i32) -> u32 {
 
 /// Zig-zag: small magnitudes become small unsigned numbers.
 #[inline]
-pub const fn unzigzag_i64(value: i64) -> u64 {
+pub(crate) const fn unzigzag_i64(value: i64) -> u64 {
     ((value << 1) ^ (value >> 63)) as u64
 }
 

@@ -183,7 +183,7 @@ impl Local {
     }
 
     /// Waits until the Kafka listener of every node accepts a connection.
-    pub fn wait_until_it_serves(&mut self) -> Result<(), BenchError> {
+    pub(crate) fn wait_until_it_serves(&mut self) -> Result<(), BenchError> {
         let begun = Instant::now();
         let address = resolve(&self.bootstrap).ok_or_else(|| BenchError::target(&self.name, "its address does not resolve"))?;
         let mut silent: Vec<SocketAddr> = self.recipe.other_ports.iter().map(|port| SocketAddr::new(address.ip(), *port)).collect();
@@ -212,7 +212,7 @@ impl Local {
     }
 
     /// Continues it and waits until it accepts connections.
-    pub fn thaw(&mut self) -> Result<(), BenchError> {
+    pub(crate) fn thaw(&mut self) -> Result<(), BenchError> {
         self.supervisor.signal(Signal::SIGCONT);
         self.wait_until_it_serves()
     }

@@ -63,7 +63,7 @@ pub struct Surroundings {
 
 impl Surroundings {
     /// The defaults for this process.
-    pub fn of_this_process(flag: &Flag) -> Result<Surroundings, BenchError> {
+    pub(crate) fn of_this_process(flag: &Flag) -> Result<Surroundings, BenchError> {
         let program = std::env::current_exe().map_err(|error| BenchError::host("finding this program's executable", error))?;
         Ok(Surroundings {
             program,
@@ -172,7 +172,7 @@ impl Server {
     }
 
     /// Continues it and waits until it accepts connections; does nothing for an address.
-    pub fn thaw(&mut self) -> Result<(), BenchError> {
+    pub(crate) fn thaw(&mut self) -> Result<(), BenchError> {
         match self {
             Server::Local(local) if local.pid().is_some() => local.thaw(),
             _ => Ok(()),

@@ -116,7 +116,7 @@ impl Spec {
     }
 
     /// `HOST:PORT`, if it is a running server.
-    pub fn running_at(&self) -> Option<&str> {
+    pub(crate) fn running_at(&self) -> Option<&str> {
         match self {
             Spec::Address(address) | Spec::Secured { address, .. } => Some(address),
             _ => None,

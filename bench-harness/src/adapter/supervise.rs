@@ -110,7 +110,7 @@ impl Supervisor {
     }
 
     /// Waits for the server's exit; `None` after the time limit. Zero does not wait.
-    pub fn wait_exit(&mut self, limit: Duration) -> Option<String> {
+    pub(crate) fn wait_exit(&mut self, limit: Duration) -> Option<String> {
         self.running?;
         match self.answers.recv_timeout(limit) {
             Ok(answer) => {
@@ -139,7 +139,7 @@ impl Supervisor {
 
 impl Supervisor {
     /// Do not wait for the supervisor when this is dropped. It still stops the server and deletes the directory.
-    pub fn leave_to_itself(&mut self) {
+    pub(crate) fn leave_to_itself(&mut self) {
         self.is_left = true;
     }
 

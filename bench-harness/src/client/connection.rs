@@ -55,7 +55,7 @@ impl Connection {
     }
 
     /// Whether it is connected; checks it after a write event.
-    pub fn check_connected(&mut self) -> io::Result<bool> {
+    pub(crate) fn check_connected(&mut self) -> io::Result<bool> {
         if !self.connected {
             if let Some(error) = self.socket().take_error()? {
                 return Err(error);

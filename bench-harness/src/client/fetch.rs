@@ -14,7 +14,7 @@ use super::versions::TOPIC_IDS_FROM;
 use crate::identity::client_id;
 
 /// First version with sessions.
-pub const SESSIONS_FROM: i16 = 7;
+pub(crate) const SESSIONS_FROM: i16 = 7;
 /// First version with varints and tagged fields.
 const FLEXIBLE_FROM: i16 = 12;
 

@@ -180,12 +180,12 @@ impl Poll {
     }
 
     /// How long before a deadline it wakes up, nanoseconds.
-    pub fn margin_ns(&self) -> u64 {
+    pub(crate) fn margin_ns(&self) -> u64 {
         self.margin.now_ns
     }
 
     /// Time without a CPU since the beginning, nanoseconds.
-    pub fn held_up_ns(&self) -> u64 {
+    pub(crate) fn held_up_ns(&self) -> u64 {
         self.held_up_ns
     }
 }

@@ -37,7 +37,7 @@ const SPOKEN: [(ApiKey, i16, i16); 30] = [
 ];
 
 /// First version of Produce and of Fetch that names topics by id.
-pub const TOPIC_IDS_FROM: i16 = 13;
+pub(crate) const TOPIC_IDS_FROM: i16 = 13;
 /// First version of Metadata with topic ids.
 const METADATA_IDS_FROM: i16 = 10;
 

@@ -39,7 +39,7 @@ impl Cgroup {
     }
 
     /// CPU time so far, microseconds: all, user, system.
-    pub fn cpu_us(&self) -> Option<(u64, u64, u64)> {
+    pub(crate) fn cpu_us(&self) -> Option<(u64, u64, u64)> {
         parse_cpu_stat(&fs::read_to_string(self.path.join("cpu.stat")).ok()?)
     }
 

@@ -104,7 +104,7 @@ impl Cells {
     }
 
     /// Sets the start as soon as it is known. Earlier data counts for the first second.
-    pub fn start_at(&mut self, start_ns: u64) {
+    pub(crate) fn start_at(&mut self, start_ns: u64) {
         if self.start_ns != start_ns {
             self.flush();
             self.start_ns = start_ns;
@@ -135,7 +135,7 @@ impl Cells {
     }
 
     /// Records `ns` once for each of the times, which ascend and are mostly in the same second.
-    pub fn record_each(&mut self, metric: Metric, intended: &[u64], ns: u64) {
+    pub(crate) fn record_each(&mut self, metric: Metric, intended: &[u64], ns: u64) {
         match intended {
             [first, .., last] if self.second_of(*first) != self.second_of(*last) => {
                 intended.iter().for_each(|i| self.record(metric, *i, ns, 1))

@@ -7,11 +7,11 @@
 use crate::result::ConsumerDelivery;
 
 /// Gaps remembered per stream.
-pub const GAPS_MAX: usize = 64;
+pub(crate) const GAPS_MAX: usize = 64;
 const UNORDERED_GAPS_MAX: usize = 10_000;
 
 /// Ranges of records without acknowledgement remembered per stream.
-pub const NOT_ACKED_MAX: usize = 4096;
+pub(crate) const NOT_ACKED_MAX: usize = 4096;
 
 /// Most losses that a result lists for a set of consumers.
 pub const LOSSES_MAX: usize = 1_000;
@@ -31,7 +31,7 @@ pub struct Sent {
 impl Sent {
     /// Adds a range that was not acknowledged. Beyond [`NOT_ACKED_MAX`] ranges the last one is extended, which can hide a loss but never
     /// reports a false one.
-    pub fn not_acked(&mut self, range: Range) {
+    pub(crate) fn not_acked(&mut self, range: Range) {
         let full = self.not_acked.len() >= NOT_ACKED_MAX;
         match self.not_acked.last_mut() {
             Some(last) if last.1 == range.0 || full => *last = (last.0.min(range.0), last.1.max(range.1)),
@@ -100,7 +100,7 @@ impl Checker {
     }
 
     /// Allows any order, with a gap for each record that a share group can have in flight.
-    pub fn allow_any_order(&mut self) {
+    pub(crate) fn allow_any_order(&mut self) {
         self.is_ordered = false;
     }
 

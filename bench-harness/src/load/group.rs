@@ -130,7 +130,7 @@ impl Membership {
     }
 
     /// Returns if it is absent.
-    pub fn come_back(&mut self) {
+    pub(crate) fn come_back(&mut self) {
         if self.state == State::Away {
             self.state = State::Outside;
         }

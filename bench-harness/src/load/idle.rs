@@ -62,7 +62,7 @@ impl IdleSet {
     }
 
     /// A socket is writable: sends ApiVersions.
-    pub fn on_writable(&mut self, i: usize, c: &mut Context<'_>) {
+    pub(crate) fn on_writable(&mut self, i: usize, c: &mut Context<'_>) {
         let (link, greeting) = &mut self.links[i];
         let mut greet = || -> io::Result<()> {
             link.on_writable()?;
@@ -82,7 +82,7 @@ impl IdleSet {
     }
 
     /// A socket is readable: the response, or its end.
-    pub fn on_readable(&mut self, i: usize, c: &mut Context<'_>) {
+    pub(crate) fn on_readable(&mut self, i: usize, c: &mut Context<'_>) {
         let (link, greeting) = &mut self.links[i];
         let Some(connection) = link.ready() else { return };
         let read = connection.fill().and_then(|_| connection.next_frame());

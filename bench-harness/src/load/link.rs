@@ -61,12 +61,12 @@ impl Link {
     }
 
     /// Whether it is connected and has written everything.
-    pub fn can_write(&self) -> bool {
+    pub(crate) fn can_write(&self) -> bool {
         self.connection.as_ref().is_some_and(|c| c.is_connected() && c.is_flushed())
     }
 
     /// The socket is writable: completes the connection and writes buffered data. An error does not close it yet.
-    pub fn on_writable(&mut self) -> io::Result<()> {
+    pub(crate) fn on_writable(&mut self) -> io::Result<()> {
         if let Some(connection) = &mut self.connection
             && connection.check_connected()?
         {
@@ -93,7 +93,7 @@ impl Link {
     }
 
     /// Time of the next attempt; never while it is open.
-    pub fn wake_ns(&self) -> u64 {
+    pub(crate) fn wake_ns(&self) -> u64 {
         match &self.connection {
             None => self.at_ns,
             Some(c) if !c.is_connected() => self.at_ns + CONNECT_NS,

@@ -10,7 +10,7 @@
 //! sending. Big-endian. The rest of the value is filler, covered like the header by the batch's checksum.
 
 /// Bytes of the header.
-pub const STAMP_BYTES: usize = 32;
+pub(crate) const STAMP_BYTES: usize = 32;
 /// Start of the header's variable part.
 pub const SEQUENCE_AT: usize = 8;
 

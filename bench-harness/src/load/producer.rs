@@ -143,7 +143,7 @@ impl Producer {
     }
 
     /// Gives it a connection per broker.
-    pub fn add_lane(&mut self, token: u64) {
+    pub(crate) fn add_lane(&mut self, token: u64) {
         self.lanes.push(Lane {
             link: Link::new(token),
             order: VecDeque::new(),
@@ -448,7 +448,7 @@ impl Producer {
     }
 
     /// Checks the timeouts of requests and batches. Called a few times per second.
-    pub fn check_timeouts(&mut self, c: &mut Context<'_>) {
+    pub(crate) fn check_timeouts(&mut self, c: &mut Context<'_>) {
         let p = &c.plan.scenario.producers;
         let timeout = u64::from(p.request_timeout_ms) * 1_000_000;
         self.check_coordinator_timeout(timeout, c);
@@ -467,7 +467,7 @@ impl Producer {
     }
 
     /// A socket is writable: of a lane, or (after all lanes) of the connection to the transaction coordinator.
-    pub fn on_writable(&mut self, lane: usize, c: &mut Context<'_>) {
+    pub(crate) fn on_writable(&mut self, lane: usize, c: &mut Context<'_>) {
         if lane == self.lanes.len() {
             return self.on_coordinator_writable(c);
         }
@@ -477,7 +477,7 @@ impl Producer {
     }
 
     /// One of these sockets is readable.
-    pub fn on_readable(&mut self, lane: usize, c: &mut Context<'_>) {
+    pub(crate) fn on_readable(&mut self, lane: usize, c: &mut Context<'_>) {
         if lane == self.lanes.len() {
             return self.on_coordinator_readable(c);
         }

@@ -165,18 +165,18 @@ impl ReaderSet {
     }
 
     /// Adds the set's consumer of this number with a token per broker, and its membership, if it is in a group.
-    pub fn add_member(&mut self, number: u32, tokens: &[u64], group: Option<Membership>) {
+    pub(crate) fn add_member(&mut self, number: u32, tokens: &[u64], group: Option<Membership>) {
         self.members.push(Member { number, lanes: tokens.iter().map(|t| FetchLane::new(*t)).collect(), assigned: Vec::new(), group });
     }
 
     /// Gives the set the members of a share group, each with a token per broker and one for its heartbeats.
-    pub fn make_share_group(&mut self, name: String, tokens: Vec<Vec<u64>>) {
+    pub(crate) fn make_share_group(&mut self, name: String, tokens: Vec<Vec<u64>>) {
         self.share = Some(ShareGroup::new(name, &self.config, tokens));
         self.checker.allow_any_order();
     }
 
     /// For a share group: the bytes of responses per byte of keys and values, and with a backlog the seconds until its first record.
-    pub fn share_figures(&self) -> Vec<(&'static str, f64)> {
+    pub(crate) fn share_figures(&self) -> Vec<(&'static str, f64)> {
         let Some(share) = self.share.as_ref().filter(|_| self.bytes > 0) else { return Vec::new() };
         let first = share.first_record_ns.filter(|_| self.backlog_end.iter().any(|end| *end > 0));
         let first = first.map(|at| ("first_record_s", at.saturating_sub(self.began_ns) as f64 / 1e9));
@@ -203,7 +203,7 @@ impl ReaderSet {
     }
 
     /// Whether everything up to `ends` was read.
-    pub fn has_reached(&self, ends: &[i64]) -> bool {
+    pub(crate) fn has_reached(&self, ends: &[i64]) -> bool {
         self.started && self.is_beyond(ends)
     }
 
@@ -402,7 +402,7 @@ impl ReaderSet {
     }
 
     /// A socket is writable: of a lane, or (after all lanes) of the group connection.
-    pub fn on_writable(&mut self, m: usize, lane: usize, c: &mut Context<'_>) {
+    pub(crate) fn on_writable(&mut self, m: usize, lane: usize, c: &mut Context<'_>) {
         if let Some(share) = &mut self.share {
             return share.on_writable(m, lane, c);
         }
@@ -417,7 +417,7 @@ impl ReaderSet {
     }
 
     /// A socket is readable: of a lane or of the group connection.
-    pub fn on_readable(&mut self, m: usize, lane: usize, c: &mut Context<'_>) {
+    pub(crate) fn on_readable(&mut self, m: usize, lane: usize, c: &mut Context<'_>) {
         let before = c.cells.counts.received;
         c.topology.nodes.get(lane).inspect(|node| c.cells.through(lane, node.id));
         self.take_answers(m, lane, c);
@@ -553,7 +553,7 @@ impl ReaderSet {
     }
 
     /// Checks the timeouts of requests. Called a few times per second.
-    pub fn check_timeouts(&mut self, c: &mut Context<'_>) {
+    pub(crate) fn check_timeouts(&mut self, c: &mut Context<'_>) {
         let patience = u64::from(self.config.max_wait_ms) * 1_000_000 + ANSWER_NS;
         if let Some(share) = &mut self.share {
             share.check_timeouts(patience, c);

@@ -55,7 +55,7 @@ impl Pacer {
     }
 
     /// About when the `n`th record from now is due (0: the next one); exact for a constant rate.
-    pub fn eta(&self, n: u64) -> u64 {
+    pub(crate) fn eta(&self, n: u64) -> u64 {
         match self.shape {
             Shape::Constant => self.due(self.taken + n),
             _ if self.next == NEVER => NEVER,

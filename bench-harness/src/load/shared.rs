@@ -95,12 +95,12 @@ impl Shared {
     }
 
     /// Start of the schedule; [`FAR`] while it is not known.
-    pub fn start_ns(&self) -> u64 {
+    pub(crate) fn start_ns(&self) -> u64 {
         self.start_ns.load(Ordering::Relaxed)
     }
 
     /// Sets the start.
-    pub fn start_at(&self, ns: u64) {
+    pub(crate) fn start_at(&self, ns: u64) {
         self.start_ns.store(ns, Ordering::Relaxed);
     }
 
@@ -116,12 +116,12 @@ impl Shared {
     }
 
     /// The version alone, cheap.
-    pub fn topology_version(&self) -> u64 {
+    pub(crate) fn topology_version(&self) -> u64 {
         self.topology_version.load(Ordering::Acquire)
     }
 
     /// Replaces the topology.
-    pub fn set_topology(&self, topology: Topology) {
+    pub(crate) fn set_topology(&self, topology: Topology) {
         let mut guard = self.topology.lock().unwrap_or_else(PoisonError::into_inner);
         *guard = Arc::new(topology);
         self.topology_version.fetch_add(1, Ordering::Release);

@@ -16,7 +16,7 @@ use crate::scenario::Producers;
 use crate::scenario::value_pool::{FillerBytes, ValuePool};
 
 /// Space before the batch for the head of the request.
-pub const HEAD_ROOM: usize = 512;
+pub(crate) const HEAD_ROOM: usize = 512;
 /// Space after the batch for the end of the request.
 const TAIL_ROOM: usize = 3;
 
@@ -146,7 +146,7 @@ impl Template {
     }
 
     /// Most records of a batch; with mixed sizes, of records of the mean size.
-    pub fn records_max(&self) -> usize {
+    pub(crate) fn records_max(&self) -> usize {
         self.values.len()
     }
 

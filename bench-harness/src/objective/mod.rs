@@ -169,12 +169,12 @@ impl Objective {
     }
 
     /// Its latencies.
-    pub fn latencies(&self) -> impl Iterator<Item = Latency> {
+    pub(crate) fn latencies(&self) -> impl Iterator<Item = Latency> {
         self.terms.iter().filter_map(|term| term.figure.latency())
     }
 
     /// Its highest quantile; 0: none.
-    pub fn highest_quantile(&self) -> f64 {
+    pub(crate) fn highest_quantile(&self) -> f64 {
         self.terms.iter().filter_map(|term| if let Figure::Quantile(_, q) = term.figure { Some(q) } else { None }).fold(0.0, f64::max)
     }
 }
@@ -276,7 +276,7 @@ pub fn percent(quantile: f64) -> String {
 }
 
 /// A share (0 to 1) in percent with at most three decimals, rounded down, so that a value just below a limit does not look like the limit.
-pub fn share_percent(share: f64) -> String {
+pub(crate) fn share_percent(share: f64) -> String {
     // A decimal share may be stored as a slightly lower number.
     trimmed((share * 1e5 + 1e-6).floor() / 1e3)
 }

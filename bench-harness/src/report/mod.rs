@@ -39,7 +39,7 @@ pub(crate) fn utc(unix_ms: i64, format: &str) -> String {
 }
 
 /// The host in one line: CPU, number of CPUs, memory, kernel, virtualisation.
-pub fn host_line(host: &Value) -> String {
+pub(crate) fn host_line(host: &Value) -> String {
     let text = |name: &str| host.get(name).and_then(Value::as_str);
     let mut parts: Vec<String> = Vec::new();
     parts.extend(text("cpu_model").map(str::to_string));

@@ -80,7 +80,7 @@ impl Figures for RunResult {
 }
 
 /// The cost for the server, if measured.
-pub fn server_cost(run: &RunResult) -> Option<ServerCost> {
+pub(crate) fn server_cost(run: &RunResult) -> Option<ServerCost> {
     serde_json::from_value(run.server_cost.clone()?).ok()
 }
 
@@ -117,7 +117,7 @@ pub fn stalled_s(run: &RunResult) -> u32 {
 }
 
 /// All comparable figures of a run, in the order of a report.
-pub fn comparable(run: &RunResult) -> Vec<Named> {
+pub(crate) fn comparable(run: &RunResult) -> Vec<Named> {
     let mut all = Vec::new();
     let mut add = |name: String, unit, value: f64, better| {
         if value.is_finite() && value > 0.0 {

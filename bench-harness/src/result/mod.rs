@@ -478,22 +478,22 @@ impl RunResult {
     }
 
     /// Acknowledged records per second in the measured phase.
-    pub fn acked_per_s(&self) -> f64 {
+    pub(crate) fn acked_per_s(&self) -> f64 {
         per_second(self.measured.counts.acked, self.measured.seconds)
     }
 
     /// Acknowledged bytes per second in the measured phase.
-    pub fn acked_bytes_per_s(&self) -> f64 {
+    pub(crate) fn acked_bytes_per_s(&self) -> f64 {
         per_second(self.measured.counts.acked_bytes, self.measured.seconds)
     }
 
     /// Records per second that consumers received in the measured phase.
-    pub fn received_per_s(&self) -> f64 {
+    pub(crate) fn received_per_s(&self) -> f64 {
         per_second(self.measured.counts.received, self.measured.seconds)
     }
 
     /// Bytes per second that consumers received in the measured phase.
-    pub fn received_bytes_per_s(&self) -> f64 {
+    pub(crate) fn received_bytes_per_s(&self) -> f64 {
         per_second(self.measured.counts.received_bytes, self.measured.seconds)
     }
 
@@ -518,7 +518,7 @@ impl RunResult {
     }
 
     /// Errors of the measured phase.
-    pub fn error_count(&self) -> u64 {
+    pub(crate) fn error_count(&self) -> u64 {
         self.measured.counts.errors
     }
 }

@@ -26,6 +26,6 @@ pub fn is_late(verdict: &Validity) -> bool {
 }
 
 /// Whether a run is invalid only because the load generator was late.
-pub fn is_only_late(verdict: &Validity) -> bool {
+pub(crate) fn is_only_late(verdict: &Validity) -> bool {
     !verdict.reasons.is_empty() && verdict.reasons.iter().all(|reason| reason.starts_with(LATE))
 }

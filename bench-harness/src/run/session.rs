@@ -70,7 +70,7 @@ impl Default for Around {
 }
 
 /// Starts a new server (unless the scenario does it), runs the scenario, stops the server, and adds the data about the environment.
-pub fn run_fresh(
+pub(crate) fn run_fresh(
     scenario: &Scenario,
     server: &mut Server,
     around: &Around,

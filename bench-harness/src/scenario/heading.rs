@@ -48,7 +48,7 @@ impl Scenario {
     }
 
     /// The same for a command that tries many rates.
-    pub fn heading_without_rate(&self) -> String {
+    pub(crate) fn heading_without_rate(&self) -> String {
         self.heading_after(format!("Records of {}", self.values()))
     }
 

@@ -46,7 +46,7 @@ use crate::guard::Guard;
 use crate::scenario::value_pool::ValuePool;
 
 /// Bytes at the front of every value that prove its delivery; see `payload`.
-pub const VALUE_BYTES_MIN: u64 = 32;
+pub(crate) const VALUE_BYTES_MIN: u64 = 32;
 
 /// A workload.
 #[derive(Clone, Debug, PartialEq)]

@@ -137,7 +137,7 @@ fn no_answer(why: &str) -> Answer {
 }
 
 /// The result of a search that was interrupted before its server was ready.
-pub fn interrupted_before(scenario: &Scenario, objective: &Objective, target: &str) -> SloResult {
+pub(crate) fn interrupted_before(scenario: &Scenario, objective: &Objective, target: &str) -> SloResult {
     SloResult {
         schema: 1,
         scenario: scenario.name.clone(),

@@ -7,11 +7,11 @@ use histogram::{Config, Histogram, SparseHistogram};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// Buckets per power of two, as a power of two.
-pub const GROUPING_POWER: u8 = 10;
+pub(crate) const GROUPING_POWER: u8 = 10;
 /// Highest value, as a power of two of nanoseconds.
-pub const MAX_VALUE_POWER: u8 = 40;
+pub(crate) const MAX_VALUE_POWER: u8 = 40;
 /// Fewest samples beyond a quantile.
-pub const SAMPLES_BEYOND: f64 = 10.0;
+pub(crate) const SAMPLES_BEYOND: f64 = 10.0;
 
 const MAX_VALUE: u64 = (1 << MAX_VALUE_POWER) - 1;
 const QUANTILES: [f64; 8] = [0.5, 0.75, 0.9, 0.95, 0.99, 0.999, 0.9999, 0.99999];

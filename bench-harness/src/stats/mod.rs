@@ -13,7 +13,7 @@ use coreline_tuning::prove::stats::{interval, mean, t_quantile};
 use serde::{Deserialize, Serialize};
 
 /// Fewest pairs for a verdict: three pairs agree by chance once in four times.
-pub const PAIRS_MIN: usize = 4;
+pub(crate) const PAIRS_MIN: usize = 4;
 /// Resamples of the bootstrap.
 const RESAMPLES: usize = 4_000;
 
@@ -104,7 +104,7 @@ pub fn verdict(ratio: Option<Ratio>, noise: Option<Ratio>, better: Better) -> Wi
 /// The mean difference of a target from itself, as a logarithm.
 ///
 /// The end of the interval would not do: few noise pairs always have a wide interval.
-pub fn noise_floor(noise: Ratio) -> f64 {
+pub(crate) fn noise_floor(noise: Ratio) -> f64 {
     noise.point.ln().abs()
 }
 
@@ -119,7 +119,7 @@ fn bootstrap(values: &[f64], seed: u64) -> (f64, f64) {
 }
 
 /// The geometric mean of positive numbers; `None` of nothing.
-pub fn geometric_mean(values: &[f64]) -> Option<f64> {
+pub(crate) fn geometric_mean(values: &[f64]) -> Option<f64> {
     let logs: Vec<f64> = values.iter().map(|value| value.ln()).collect();
     (!logs.is_empty()).then(|| mean(&logs).exp())
 }
@@ -138,7 +138,7 @@ pub fn median(values: &[f64]) -> Option<f64> {
 
 /// Slope of the least-squares line through `(x, y)`, and half the width of its 95 % interval. `None` for fewer than three points or equal
 /// x.
-pub fn slope(points: &[(f64, f64)]) -> Option<(f64, f64)> {
+pub(crate) fn slope(points: &[(f64, f64)]) -> Option<(f64, f64)> {
     let n = points.len() as f64;
     if points.len() < 3 {
         return None;

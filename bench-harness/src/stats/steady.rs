@@ -4,7 +4,7 @@
 pub const SECONDS: usize = 10;
 
 /// Slope of `values` over their index with half the width of its 95 % confidence interval; `None` below three values.
-pub fn slope(values: &[f64]) -> Option<(f64, f64)> {
+pub(crate) fn slope(values: &[f64]) -> Option<(f64, f64)> {
     let points: Vec<(f64, f64)> = values.iter().enumerate().map(|(index, value)| (index as f64, *value)).collect();
     crate::stats::slope(&points)
 }

@@ -12,7 +12,7 @@ use super::place_file;
 use crate::quorum::member;
 
 /// Runs after the last registration of a start, before the node serves.
-pub async fn prepare_heirs<D: Disk>(disks: &OpenDisks<D>) -> StorageResult<()> {
+pub(crate) async fn prepare_heirs<D: Disk>(disks: &OpenDisks<D>) -> StorageResult<()> {
     for (index, disk, dir) in disks.online().filter(|(index, ..)| *index > 0) {
         let Some(file) = NodeFile::read(disks.first().0, disks.first().1).await? else { break };
         let prepared = async {

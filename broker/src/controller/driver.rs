@@ -36,7 +36,7 @@ use crate::controller::api::{ControllerError, ControllerRequest, ControllerRespo
 use crate::quorum::{MetadataLog, QuorumError};
 
 /// Maximum number of queued requests. Further requests get [`ControllerError::Overloaded`], which clients retry.
-pub const WAITING_REQUESTS_MAX: usize = 1_024;
+pub(crate) const WAITING_REQUESTS_MAX: usize = 1_024;
 /// A log entry with this many records (about 1 MiB) takes no further request.
 const RECORDS_PER_ENTRY: usize = 20_000;
 
@@ -90,7 +90,7 @@ impl Controller {
     }
 
     /// Gives further decisions a new measurement of the nodes' disks.
-    pub fn set_room(&self, room: Arc<super::room::Room>) {
+    pub(crate) fn set_room(&self, room: Arc<super::room::Room>) {
         self.0.limits.borrow_mut().room = room;
     }
 
@@ -111,7 +111,7 @@ impl Controller {
 
     /// Starts to publish changes; every shard must have [`Controller::first_image`]. Before this call, an answer means only that the change
     /// is committed and applied.
-    pub fn attach_publisher(&self, publisher: Rc<dyn Publisher>) {
+    pub(crate) fn attach_publisher(&self, publisher: Rc<dyn Publisher>) {
         self.0.publishing.attach(publisher);
     }
 

@@ -18,13 +18,13 @@ use uuid::Uuid;
 use crate::controller::{ApiError, ControllerError, ControllerRequest, ControllerResponse, on_behalf};
 
 /// The value if authorized operations were not requested.
-pub const OPERATIONS_NOT_ASKED: i32 = i32::MIN;
+pub(crate) const OPERATIONS_NOT_ASKED: i32 = i32::MIN;
 
 /// Sends a request to the controller and waits for at most the client's timeout. The request may still take effect after a timeout.
 ///
 /// # Errors
 /// A retriable error for the client. As in Kafka, a timeout of 0 or less expires before anything is done.
-pub async fn ask_controller(
+pub(crate) async fn ask_controller(
     shard: &Shard,
     ctx: &RequestContext,
     request: ControllerRequest,
@@ -56,7 +56,7 @@ pub async fn submit(shard: &Shard, ctx: &RequestContext, request: ControllerRequ
 }
 
 /// Passes the elements without an error to `ask`, and returns one result per element.
-pub async fn only_valid<T, R>(
+pub(crate) async fn only_valid<T, R>(
     elements: Vec<Result<T, ApiError>>,
     ask: impl AsyncFnOnce(Vec<T>) -> Result<Vec<Result<R, ApiError>>, ApiError>,
 ) -> Vec<Result<R, ApiError>> {
@@ -101,7 +101,7 @@ pub async fn announce(ctx: &RequestContext, action: &'static str, name: &str, de
 ///
 /// # Errors
 /// Errors of `ask`, which apply to all elements.
-pub async fn within_mutation_quota<T, R, F>(
+pub(crate) async fn within_mutation_quota<T, R, F>(
     shard: &Shard,
     ctx: &RequestContext,
     strict: bool,

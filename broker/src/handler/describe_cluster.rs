@@ -100,7 +100,7 @@ async fn own_answer(shard: &Shard, gate: &Gate<'_>, with_health: bool) -> Result
 }
 
 /// Marks the topics that a verdict would name and that the client may not describe.
-pub async fn hide_topics(gate: &Gate<'_>, facts: &mut Facts) {
+pub(crate) async fn hide_topics(gate: &Gate<'_>, facts: &mut Facts) {
     let names = facts.state.partitions.iter().map(|partition| &*partition.name.0).chain(facts.closed.keys().map(String::as_str));
     let reported = facts.reports.values().filter_map(|report| if let Report::Given(own) = report { Some(&own.setbacks) } else { None });
     let names = names.chain(reported.flatten().filter_map(|setback| Some(&*setback.partition.as_ref()?.0)));

@@ -224,7 +224,7 @@ impl<D: Disk> QuorumHandle<D> {
     }
 
     /// True when the log still has its first entry. A topic that is neither in the image nor removed has then never existed.
-    pub fn has_whole_history(&self) -> bool {
+    pub(crate) fn has_whole_history(&self) -> bool {
         self.log.with(|content| content.purged.is_none())
     }
 
@@ -239,14 +239,14 @@ impl<D: Disk> QuorumHandle<D> {
 
     /// Makes a snapshot of everything applied and waits for it.
     #[cfg(test)]
-    pub async fn snapshot_of_all(&self) -> Result<(), QuorumError> {
+    pub(crate) async fn snapshot_of_all(&self) -> Result<(), QuorumError> {
         self.snapshot().await?;
         self.wait_for_snapshot(self.state.last_applied().map_or(0, |last| last.index), Duration::from_secs(30)).await
     }
 
     /// Waits until a snapshot covers the log up to an index.
     #[cfg(test)]
-    pub async fn wait_for_snapshot(&self, index: u64, within: Duration) -> Result<(), QuorumError> {
+    pub(crate) async fn wait_for_snapshot(&self, index: u64, within: Duration) -> Result<(), QuorumError> {
         use coreline_dataplane::runtime::clock;
         let purged = async {
             while self.log.with(|content| content.purged.is_none_or(|last| last.index < index)) {
@@ -373,7 +373,7 @@ pub(super) fn check_together<D: Disk>(dir: &Path, log: &LogReader, machine: &Sta
 }
 
 /// The error message when the log ends before the newest snapshot.
-pub fn shorter_than_snapshot(last: Option<LogId>, snapshot: Option<LogId>) -> String {
+pub(crate) fn shorter_than_snapshot(last: Option<LogId>, snapshot: Option<LogId>) -> String {
     format!(
         "the metadata log ends at entry {:?}, but the newest snapshot ends at {:?}: the end of the log was lost, with all changes after the snapshot. Restore quorum/ from a copy",
         last.map(|id| id.index),

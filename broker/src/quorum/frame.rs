@@ -135,7 +135,7 @@ pub fn scan(bytes: &[u8], first_sequence: Option<u64>) -> Result<Scan, ScanError
 }
 
 /// Every good frame of a file, whatever lies between them; `None` for a file of a newer build.
-pub fn sound_frames(bytes: &[u8]) -> Option<Vec<Frame>> {
+pub(crate) fn sound_frames(bytes: &[u8]) -> Option<Vec<Frame>> {
     let (mut frames, mut at) = (Vec::new(), 0);
     while at < bytes.len() {
         at += match read_frame(bytes, at) {

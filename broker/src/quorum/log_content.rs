@@ -113,7 +113,7 @@ impl LogContent {
     }
 
     /// The first frame of a new file.
-    pub fn state_frame(&self, node: u64) -> FrameBody {
+    pub(crate) fn state_frame(&self, node: u64) -> FrameBody {
         FrameBody::State {
             node,
             vote: self.vote.as_ref().map(Into::into),
@@ -131,7 +131,7 @@ impl LogContent {
     }
 
     /// The last known committed entry, as stored with new entries.
-    pub fn stored_committed(&self) -> Option<StoredLogId> {
+    pub(crate) fn stored_committed(&self) -> Option<StoredLogId> {
         self.committed.map(Into::into)
     }
 }

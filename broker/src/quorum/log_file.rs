@@ -286,7 +286,7 @@ impl<D: Disk> LogFiles<D> {
     }
 
     /// Removes the oldest files whose entries all have an index of at most `index`.
-    pub async fn remove_through(&mut self, index: u64) -> StorageResult<()> {
+    pub(crate) async fn remove_through(&mut self, index: u64) -> StorageResult<()> {
         while self.sealed.front().is_some_and(|oldest| oldest.last_index.is_none_or(|last| last <= index))
             && let Some(oldest) = self.sealed.pop_front()
         {
@@ -303,7 +303,7 @@ impl<D: Disk> LogFiles<D> {
     }
 
     /// Number of files.
-    pub fn file_count(&self) -> usize {
+    pub(crate) fn file_count(&self) -> usize {
         self.sealed.len() + usize::from(self.active.is_some())
     }
 }

@@ -150,7 +150,7 @@ impl<D: Disk> Mark<D> {
 }
 
 /// The error message when the log ends before the marked entry.
-pub fn shorter_than_mark(last: Option<LogId>, mark: u64) -> String {
+pub(crate) fn shorter_than_mark(last: Option<LogId>, mark: u64) -> String {
     format!(
         "the metadata log ends at entry {:?}, but entry {mark} was durable: the end of the log was lost. Restore quorum/ from a copy; to continue without the \
          lost entries, remove mark.a and mark.b there",

@@ -84,7 +84,7 @@ impl<D: Disk> QuorumHandle<D> {
     ///
     /// # Errors
     /// `Storage` for damage, another member's files, a newer format or a disk error.
-    pub async fn open_member(
+    pub(crate) async fn open_member(
         disk: D,
         dir: &Path,
         (member, founds): (u64, bool),
@@ -190,17 +190,17 @@ impl<D: Disk> QuorumHandle<D> {
     }
 
     /// The voters as of the last change that is complete and committed.
-    pub fn settled_voters(&self) -> Option<BTreeSet<u64>> {
+    pub(crate) fn settled_voters(&self) -> Option<BTreeSet<u64>> {
         self.raft().ok()?.metrics().borrow_watched().committed_membership_config.membership().get_joint_config().first().cloned()
     }
 
     /// The number of entries that this member has, committed or not, with those in its snapshot.
-    pub fn entry_count(&self) -> u64 {
+    pub(crate) fn entry_count(&self) -> u64 {
         self.log.last().map_or(0, |last| last.index).max(self.image().position.index) + 1
     }
 
     /// The entries of the log that create topics, committed or not.
-    pub fn topic_entries(&self) -> BTreeMap<[u8; 16], LogId> {
+    pub(crate) fn topic_entries(&self) -> BTreeMap<[u8; 16], LogId> {
         let mut found = BTreeMap::new();
         self.log.with(|content| {
             for entry in content.entries.values() {
@@ -214,13 +214,13 @@ impl<D: Disk> QuorumHandle<D> {
     }
 
     /// True if the log has gone on without an entry that it once had. False if a snapshot covers its place.
-    pub fn has_dropped(&self, entry: LogId) -> bool {
+    pub(crate) fn has_dropped(&self, entry: LogId) -> bool {
         let now = self.log.with(|content| content.entries.get(&entry.index).map(|now| now.log_id));
         now.map_or(entry.index > self.image().position.index, |now| now != entry)
     }
 
     /// The image with the registrations and unfencings of all entries in the log, committed or not. Only its brokers mean anything.
-    pub fn brokers_of_whole_log(&self) -> Arc<MetadataImage> {
+    pub(crate) fn brokers_of_whole_log(&self) -> Arc<MetadataImage> {
         use MetadataRecord::{RegisterNode, UnfenceBroker};
         let (mut image, mut delta) = (self.image(), MetadataDelta::default());
         self.log.with(|content| {
@@ -289,7 +289,7 @@ impl<D: Disk> QuorumHandle<D> {
     }
 
     /// Sets whether this member stands for election when it hears no leader. It does at first.
-    pub fn allow_elections(&self, allowed: bool) {
+    pub(crate) fn allow_elections(&self, allowed: bool) {
         if let Ok(raft) = self.raft() {
             raft.runtime_config().elect(allowed);
         }
@@ -358,7 +358,7 @@ impl<D: Disk> QuorumHandle<D> {
     }
 
     /// True while the log cannot go on because the disk is full.
-    pub fn waits_for_room(&self) -> bool {
+    pub(crate) fn waits_for_room(&self) -> bool {
         self.retry.is_waiting()
     }
 

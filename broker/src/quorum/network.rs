@@ -70,13 +70,13 @@ pub(crate) fn entries_after(mut previous: Option<StoredLogId>, entries: &[Stored
 }
 
 /// Connections to other members.
-pub trait QuorumNetwork {
+pub(crate) trait QuorumNetwork {
     /// A line to a member. It connects when it is used.
     fn line(&self, member: u64) -> Box<dyn QuorumLine>;
 }
 
 /// Carries one message at a time to a member.
-pub trait QuorumLine {
+pub(crate) trait QuorumLine {
     /// Sends a message and waits for its answer, for a bounded time. The future may be dropped.
     fn call(&mut self, message: Message) -> LocalBoxFuture<'_, io::Result<Answer>>;
 }

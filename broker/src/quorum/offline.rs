@@ -54,7 +54,7 @@ pub fn on_disk(dir: &DataDir, work: impl AsyncFnOnce(DirectDisk) -> Result<(), F
 }
 
 /// Writes a log into `dir`, in place of what is there. It begins with a snapshot of `image` and has `member` as its only member.
-pub async fn begin_log<D: Disk>(disk: &D, dir: &Path, image: &MetadataImage, member: u64) -> Result<(), Fatal> {
+pub(crate) async fn begin_log<D: Disk>(disk: &D, dir: &Path, image: &MetadataImage, member: u64) -> Result<(), Fatal> {
     let failed = |error: &dyn std::fmt::Display| Fatal::new(format!("cannot write {}: {error}", dir.display()));
     let last = LogId::new_term_index(image.position.quorum_epoch, image.position.index);
     let members = Membership::new(vec![BTreeSet::from([member])], BTreeMap::from([(member, BasicNode::default())]));

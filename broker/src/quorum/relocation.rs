@@ -53,7 +53,7 @@ struct Keeper<D: Disk> {
 
 impl<D: Disk> QuorumHandle<D> {
     /// Keeps the log on a disk that works, and returns when all are offline. A write that takes longer than `write_limit` counts as hung.
-    pub async fn keep_on_working_disk(self, disks: OpenDisks<D>, write_limit: Duration) {
+    pub(crate) async fn keep_on_working_disk(self, disks: OpenDisks<D>, write_limit: Duration) {
         self.snapshots.home.watch(Arc::clone(&disks.node), write_limit);
         let (refused, busy) = disks.disks.iter().map(|_| (0, Rc::default())).unzip();
         Rc::new(Keeper { quorum: self, disks, refused: RefCell::new(refused), busy }).run().await;
@@ -195,7 +195,7 @@ async fn inform<D: Disk>(disk: &D, dir: &DataDir, newest: &Roster) -> StorageRes
 ///
 /// # Errors
 /// If the log had moved to a directory, and the node has then run without that and on the old log.
-pub async fn discard_old_logs<D: Disk>(disks: &OpenDisks<D>) -> StorageResult<()> {
+pub(crate) async fn discard_old_logs<D: Disk>(disks: &OpenDisks<D>) -> StorageResult<()> {
     let ((first_disk, first), Some(newest)) = (disks.first(), disks.node.roster_at_start()) else { return Ok(()) };
     let has_log = async |disk: &D, dir: &DataDir| disk.list_dir(&dir.quorum()).await.is_ok_and(|files| !files.is_empty());
     for (index, disk, dir) in disks.known().skip(1) {

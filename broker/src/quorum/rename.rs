@@ -22,7 +22,7 @@ use super::stored::{FrameBody, StoredPayload};
 use super::{frame, state_machine};
 
 /// The address of a node until it registers. It has no port, so nothing is looked up or dialled.
-pub const NO_ADDRESS: &str = "not started yet";
+pub(crate) const NO_ADDRESS: &str = "not started yet";
 
 /// Writes the renamed files of `from`, which has no damage, durably into the empty directory `to`.
 pub fn copy(from: &Path, to: &Path, cluster_id: &str) -> io::Result<()> {

@@ -34,7 +34,7 @@ use super::snapshot_cluster::ClusterContent;
 use super::stored::{StoredLogId, StoredMembershipConfig};
 
 /// Newest version of the content that this build reads and writes.
-pub const CONTENT_VERSION: u32 = 7;
+pub(crate) const CONTENT_VERSION: u32 = 7;
 /// The end of version 2. Version 1 ends with the length of a short list, so never with this.
 const CLUSTER_MAGIC: &[u8; 8] = b"CLQSvrs2";
 /// The end of version 3.
@@ -227,7 +227,7 @@ impl SnapshotContent {
     }
 
     /// Builds the image. The error message describes a contradiction in the content.
-    pub fn to_image(&self) -> Result<MetadataImage, String> {
+    pub(crate) fn to_image(&self) -> Result<MetadataImage, String> {
         let mut image = MetadataImage::empty();
         image.position = ImagePosition { quorum_epoch: self.quorum_epoch, index: self.index };
         image.cluster_id = Arc::from(self.cluster_id.as_str());

@@ -75,12 +75,12 @@ impl MetadataState {
     }
 
     /// Takes the changes that were applied since the last call.
-    pub fn take_delta(&self) -> MetadataDelta {
+    pub(crate) fn take_delta(&self) -> MetadataDelta {
         std::mem::take(&mut self.0.applied.borrow_mut().delta)
     }
 
     /// Id of the last applied entry.
-    pub fn last_applied(&self) -> Option<LogId> {
+    pub(crate) fn last_applied(&self) -> Option<LogId> {
         self.0.applied.borrow().last
     }
 
@@ -90,7 +90,7 @@ impl MetadataState {
     }
 
     /// Sets the node that leads the quorum. It is part of the image but not of the log.
-    pub fn set_controller(&self, id: BrokerId) {
+    pub(crate) fn set_controller(&self, id: BrokerId) {
         let mut applied = self.0.applied.borrow_mut();
         if applied.image.controller_id != id {
             Arc::make_mut(&mut applied.image).controller_id = id;
@@ -242,17 +242,17 @@ impl<D: Disk> StateMachine<D> {
     }
 
     /// Repeats writes of snapshots on a full disk.
-    pub fn disk_full_retry(&self) -> DiskFullRetry {
+    pub(crate) fn disk_full_retry(&self) -> DiskFullRetry {
         self.snapshots.retry.clone()
     }
 
     /// The last entry in the newest snapshot, if there is one.
-    pub fn snapshot_last(&self) -> Option<LogId> {
+    pub(crate) fn snapshot_last(&self) -> Option<LogId> {
         self.snapshots.current.borrow().as_ref().and_then(|(meta, _)| meta.last_log_id)
     }
 
     /// Members of the quorum as of the newest snapshot.
-    pub fn snapshot_membership(&self) -> Option<StoredMembership> {
+    pub(crate) fn snapshot_membership(&self) -> Option<StoredMembership> {
         self.snapshots.current.borrow().as_ref().map(|(meta, _)| meta.last_membership.clone())
     }
 }

@@ -53,12 +53,12 @@ impl<D: Disk> LogStore<D> {
     }
 
     /// Sets whether this node is the only voter. If it is, every flushed entry is committed, and start-up applies them all.
-    pub fn set_sole_voter(&mut self, sole: bool) {
+    pub(crate) fn set_sole_voter(&mut self, sole: bool) {
         self.sole_voter = sole;
     }
 
     /// Sets the object that repeats writes on a full disk.
-    pub fn set_disk_full_retry(&mut self, retry: DiskFullRetry) {
+    pub(crate) fn set_disk_full_retry(&mut self, retry: DiskFullRetry) {
         self.retry = retry;
     }
 
@@ -73,7 +73,7 @@ impl<D: Disk> LogStore<D> {
     }
 
     /// Number of files on disk.
-    pub fn file_count(&self) -> usize {
+    pub(crate) fn file_count(&self) -> usize {
         self.files.file_count()
     }
 

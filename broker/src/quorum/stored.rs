@@ -143,7 +143,7 @@ impl From<&Membership> for StoredMembershipConfig {
 
 impl StoredMembershipConfig {
     /// Converts to the library's type. The error is a message.
-    pub fn to_membership(&self) -> Result<Membership, String> {
+    pub(crate) fn to_membership(&self) -> Result<Membership, String> {
         // The library accepts this, although no entry could be committed after it.
         if self.configs.iter().any(Vec::is_empty) {
             return Err("the membership of the quorum is invalid: a set of voters is empty".to_owned());
@@ -167,7 +167,7 @@ impl From<&Entry> for StoredEntry {
 
 impl StoredEntry {
     /// Converts to the library's type. The error is a message. Applying a converted entry cannot fail.
-    pub fn to_entry(&self) -> Result<Entry, String> {
+    pub(crate) fn to_entry(&self) -> Result<Entry, String> {
         let payload = match &self.payload {
             StoredPayload::Blank => EntryPayload::Blank,
             StoredPayload::Records(bytes) => {

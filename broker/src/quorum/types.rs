@@ -20,7 +20,7 @@ openraft::declare_raft_types!(
 
 /// Records that are committed together. Clones share them.
 #[derive(Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-pub struct RecordBatch(pub Arc<[MetadataRecord]>);
+pub(crate) struct RecordBatch(pub Arc<[MetadataRecord]>);
 
 impl fmt::Display for RecordBatch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -44,10 +44,10 @@ pub type Vote = openraft::type_config::alias::VoteOf<QuorumTypes>;
 /// Voters and observers of the quorum.
 pub type Membership = openraft::Membership<u64, openraft::impls::BasicNode>;
 /// A membership with the id of the entry that set it.
-pub type StoredMembership = openraft::type_config::alias::StoredMembershipOf<QuorumTypes>;
+pub(crate) type StoredMembership = openraft::type_config::alias::StoredMembershipOf<QuorumTypes>;
 /// Identity of a snapshot.
 pub type SnapshotMeta = openraft::type_config::alias::SnapshotMetaOf<QuorumTypes>;
 /// The payload of a log entry.
 pub type Payload = openraft::type_config::alias::PayloadOf<QuorumTypes>;
 /// A snapshot: its identity and its bytes.
-pub type MetadataSnapshot = openraft::type_config::alias::SnapshotOf<QuorumTypes, bytes::Bytes>;
+pub(crate) type MetadataSnapshot = openraft::type_config::alias::SnapshotOf<QuorumTypes, bytes::Bytes>;

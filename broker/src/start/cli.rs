@@ -80,7 +80,7 @@ pub fn definition() -> clap::Command {
 }
 
 /// Parses arguments; the first one is the program's name.
-pub fn parse_from<I, T>(args: I) -> Result<Command, CliError>
+pub(crate) fn parse_from<I, T>(args: I) -> Result<Command, CliError>
 where
     I: IntoIterator<Item = T>,
     T: Into<OsString> + Clone,
@@ -130,7 +130,7 @@ fn command() -> clap::Command {
 
 /// Why the arguments are invalid.
 #[derive(Debug)]
-pub enum CliError {
+pub(crate) enum CliError {
     /// The arguments themselves, or a request for help or the version.
     Usage(clap::Error),
     /// The configuration.

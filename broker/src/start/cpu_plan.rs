@@ -3,7 +3,7 @@
 use coreline_tuning::topology::Cpu;
 
 /// Up to this number each shard has helper threads of its own. On a larger node, at most so many share a crew.
-pub const CREW_SHARDS: usize = 16;
+pub(crate) const CREW_SHARDS: usize = 16;
 
 /// The place of one shard.
 #[derive(Clone, Debug, PartialEq, Eq)]

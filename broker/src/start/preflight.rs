@@ -88,7 +88,7 @@ pub fn allow_huge_pages_for_records() {
 }
 
 /// Limits the wake-up latency of the host's cores while the result lives. The setting is in microseconds, -1 for no limit.
-pub fn hold_cpu_latency(latency_us: i32) -> Option<DmaLatency> {
+pub(crate) fn hold_cpu_latency(latency_us: i32) -> Option<DmaLatency> {
     let latency_us = u16::try_from(latency_us).ok()?;
     match DmaLatency::hold(&Root::at("/"), latency_us) {
         Ok(held) => {
@@ -130,7 +130,7 @@ pub fn lock_memory(wanted: bool) {
 
 /// Grows the kernel's table of descriptors while the process has one thread. With more, each doubling of the table holds the shard that
 /// accepts a connection or opens a file for several milliseconds. Errors are reported by [`check`].
-pub fn grow_descriptor_table() {
+pub(crate) fn grow_descriptor_table() {
     /// Half a megabyte of kernel memory.
     const DESCRIPTORS: u64 = 65_536;
     if let Ok(limit) = prepare_descriptors()
@@ -154,7 +154,7 @@ pub fn check(shards: i32, path: &Path) -> Result<Plan, Fatal> {
 }
 
 /// The same for a data directory that may have the entries `named` before it is formatted.
-pub fn check_beside(shards: i32, path: &Path, named: &[String]) -> Result<Plan, Fatal> {
+pub(crate) fn check_beside(shards: i32, path: &Path, named: &[String]) -> Result<Plan, Fatal> {
     prepare_data_dir(check_host(shards, "auto")?, path, named)
 }
 

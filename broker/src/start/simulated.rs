@@ -80,7 +80,7 @@ struct ConnectedCore {
 }
 
 /// A core that has opened its partitions, for a look at its state.
-pub struct OpenCore {
+pub(crate) struct OpenCore {
     /// Its shard.
     pub shard: Rc<Shard>,
     /// Its partitions.

@@ -62,7 +62,7 @@ impl Broker {
     }
 
     /// The same without [`SMALL_JOURNAL`], for a test of the defaults.
-    pub fn start_with_defaults(program: &str, data_dir: &Path, args: &[&str]) -> Broker {
+    pub(crate) fn start_with_defaults(program: &str, data_dir: &Path, args: &[&str]) -> Broker {
         let mut command = command(program);
         command.args(SERVE).arg(data_dir).args(args);
         Broker::run(command)

@@ -210,7 +210,7 @@ impl History {
     }
 
     /// Notes a commit whose request timed out.
-    pub fn commit_timed_out(&mut self, group: &str, partition: i32, offset: i64) {
+    pub(crate) fn commit_timed_out(&mut self, group: &str, partition: i32, offset: i64) {
         self.commits.entry((group.to_owned(), partition)).or_default().late.insert(offset);
     }
 

@@ -33,7 +33,7 @@ pub fn admin_ready(port: u16) -> bool {
 }
 
 /// ApiVersions version 0, the one request that every broker understands before anything else.
-pub fn answers_api_versions(port: u16) -> bool {
+pub(crate) fn answers_api_versions(port: u16) -> bool {
     const REQUEST: [u8; 14] = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 0xff, 0xff];
     let mut answer = [0; 10];
     connect(port)

@@ -111,7 +111,7 @@ fn clients_folder() -> PathBuf {
 }
 
 /// Cargo's build directory, in which the test program is `PROFILE/deps/NAME`.
-pub fn target_folder() -> PathBuf {
+pub(crate) fn target_folder() -> PathBuf {
     std::env::current_exe().unwrap().ancestors().nth(3).expect("the test program is where Cargo has put it").to_owned()
 }
 

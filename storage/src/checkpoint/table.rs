@@ -101,7 +101,7 @@ impl CheckpointFile {
 
     /// Refuses a table whose other generation is gone: that may have been the newer one. Not for a table that a newer one covers: it was
     /// being removed.
-    pub fn check_alone(&self) -> StorageResult<()> {
+    pub(crate) fn check_alone(&self) -> StorageResult<()> {
         match &self.alone {
             None => Ok(()),
             Some(path) => Err(StorageError::corrupt(
@@ -158,20 +158,20 @@ impl CheckpointFile {
 }
 
 /// Directory of the tables.
-pub fn checkpoint_dir(dir: &DataDir) -> PathBuf {
+pub(crate) fn checkpoint_dir(dir: &DataDir) -> PathBuf {
     dir.root().join("checkpoint")
 }
 
 /// Name of the table that recovery writes.
-pub const BASE_NAME: &str = "base";
+pub(crate) const BASE_NAME: &str = "base";
 
 /// Name of a journal's table.
-pub fn journal_table_name(journal: JournalId) -> String {
+pub(crate) fn journal_table_name(journal: JournalId) -> String {
     journal.to_string()
 }
 
 /// Names of the tables in the data directory, without generation.
-pub async fn table_names<D: Disk>(disk: &D, dir: &DataDir) -> StorageResult<Vec<String>> {
+pub(crate) async fn table_names<D: Disk>(disk: &D, dir: &DataDir) -> StorageResult<Vec<String>> {
     let mut names: Vec<String> = Vec::new();
     for entry in disk.list_dir(&checkpoint_dir(dir)).await? {
         if let Some((name, "a" | "b")) = entry.name.rsplit_once('.')

@@ -149,12 +149,12 @@ impl ChunkPool {
     }
 
     /// Bytes available for new chunks.
-    pub fn room_bytes(&self) -> usize {
+    pub(crate) fn room_bytes(&self) -> usize {
         (self.0.budget() + self.0.lent_beside()).saturating_sub(self.used_bytes())
     }
 
     /// Whether readers hold more than half of the lent bytes allowed. New readers should then read from the file if they can.
-    pub fn is_lent_out(&self) -> bool {
+    pub(crate) fn is_lent_out(&self) -> bool {
         self.lent_bytes() > self.0.budget() / LENT_BYTES_PART / 2
     }
 
@@ -167,13 +167,13 @@ impl ChunkPool {
     }
 
     /// Raises the budget to at least `bytes`.
-    pub fn raise_budget(&self, bytes: usize) {
+    pub(crate) fn raise_budget(&self, bytes: usize) {
         self.0.budget_bytes.fetch_max(bytes.next_multiple_of(ALIGNMENT_MIN), Ordering::Relaxed);
     }
 
     /// The budget in bytes.
     #[inline]
-    pub fn budget_bytes(&self) -> usize {
+    pub(crate) fn budget_bytes(&self) -> usize {
         self.0.budget()
     }
 }
@@ -318,7 +318,7 @@ impl Chunk {
     }
 
     /// Reads up to `most` bytes of a file, as far as they fit, after the published bytes and publishes them. Blocks. Returns their number.
-    pub fn append_from(&self, file: BorrowedFd<'_>, position: u64, most: usize) -> io::Result<usize> {
+    pub(crate) fn append_from(&self, file: BorrowedFd<'_>, position: u64, most: usize) -> io::Result<usize> {
         let position = libc::off_t::try_from(position).map_err(|_| io::Error::from(io::ErrorKind::InvalidInput))?;
         let (len, most) = (self.len(), most.min(self.remaining()));
         // SAFETY: the range `len..len + most` lies within the allocation and above the published length, as in `append`. Only what the

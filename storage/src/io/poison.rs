@@ -19,7 +19,7 @@ impl Poison {
     }
 
     /// Of a directory that is known to be unusable.
-    pub fn with_cause(cause: &str) -> Poison {
+    pub(crate) fn with_cause(cause: &str) -> Poison {
         Poison(Arc::new(OnceLock::from(Arc::from(cause))))
     }
 

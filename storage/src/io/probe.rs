@@ -52,7 +52,7 @@ impl DiskProbe {
     }
 
     /// Whether a durable write is a single request: the device has FUA, or no volatile cache that must be flushed.
-    pub fn durable_write_is_one_request(&self) -> Option<bool> {
+    pub(crate) fn durable_write_is_one_request(&self) -> Option<bool> {
         match (self.fua, self.volatile_cache) {
             (Some(true), _) | (_, Some(false)) => Some(true),
             (Some(false), Some(true)) => Some(false),

@@ -27,7 +27,7 @@ use super::slabs::{self, HUGE_PAGE_BYTES, SLAB_BYTES, Slab};
 use crate::limits::{ALIGNMENT_MAX, ALIGNMENT_MIN};
 
 /// Bytes at the start of the memory that are read and written as [`SharedMemory::word`]s.
-pub const WORDS_BYTES: usize = 4096;
+pub(crate) const WORDS_BYTES: usize = 4096;
 /// The tmpfs that every Linux system has.
 pub const DEFAULT_DIR: &str = "/dev/shm";
 /// Bytes of a file before its memory: they name the owner.
@@ -159,7 +159,7 @@ impl SharedMemory {
     }
 
     /// A job for another thread that allocates the pages from `start` on. It must succeed before they are used.
-    pub fn provision(&self, start: usize) -> impl FnOnce() -> io::Result<()> + Send + use<> {
+    pub(crate) fn provision(&self, start: usize) -> impl FnOnce() -> io::Result<()> + Send + use<> {
         let mapped = if let Keeper::Mapped(mapped) = &self.0.keeper { Some(Arc::clone(mapped)) } else { None };
         move || {
             let Some(mapped) = mapped else { return Ok(()) };
@@ -293,7 +293,7 @@ pub fn file_of(memory_dir: &Path, owner: &Path) -> io::Result<PathBuf> {
 
 /// The file in which an earlier process has left the memory of a directory. Name and inode of the directory last; its device number may
 /// change whenever its volume is attached, and only keeps clones of a volume apart while both are there.
-pub fn find_left(memory_dir: &Path, owner: &Path) -> io::Result<Option<PathBuf>> {
+pub(crate) fn find_left(memory_dir: &Path, owner: &Path) -> io::Result<Option<PathBuf>> {
     let own = std::fs::metadata(owner)?;
     let exact = file_of(memory_dir, owner)?;
     if exact.try_exists()? {
@@ -317,7 +317,7 @@ pub fn find_left(memory_dir: &Path, owner: &Path) -> io::Result<Option<PathBuf>>
 }
 
 /// Refuses a directory that is not in a tmpfs: elsewhere a store to mapped memory can wait for the disk, or fail when it is full.
-pub fn check_dir(dir: &Path) -> io::Result<()> {
+pub(crate) fn check_dir(dir: &Path) -> io::Result<()> {
     let found = nix::sys::statfs::statfs(dir)?.filesystem_type();
     if found == nix::sys::statfs::TMPFS_MAGIC {
         return Ok(());
@@ -326,7 +326,7 @@ pub fn check_dir(dir: &Path) -> io::Result<()> {
 }
 
 /// What a process left in `file`, if there is any.
-pub fn read_left(file: &Path) -> io::Result<Option<Bytes>> {
+pub(crate) fn read_left(file: &Path) -> io::Result<Option<Bytes>> {
     let opened = match open(OpenOptions::new().read(true), file) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         other => other?,
@@ -356,7 +356,7 @@ pub fn remove(file: &Path) -> io::Result<()> {
 
 /// Removes this user's memory of directories that do not exist any more and that no process uses. Other containers see other directories:
 /// only what was made in this mount namespace is judged.
-pub fn remove_orphans(memory_dir: &Path) {
+pub(crate) fn remove_orphans(memory_dir: &Path) {
     let Ok(entries) = std::fs::read_dir(memory_dir) else { return };
     for entry in entries.flatten() {
         let path = entry.path();

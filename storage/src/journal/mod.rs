@@ -60,7 +60,7 @@ pub(crate) use state::STATE_KIND;
 
 /// What the acknowledgement of an entry waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum AckAfter {
+pub(crate) enum AckAfter {
     /// The entry is durable.
     Flush,
     /// It outlives this process: it is in shared memory, or written to the device.
@@ -206,7 +206,7 @@ impl<D: Disk> Journal<D> {
 
     /// As `push`, for an entry that is acknowledged earlier. It is written at once only if the acknowledgement has to wait for that, and
     /// flushed only with a durable entry or when a task waits for it.
-    pub fn push_as<'a>(&self, header: EntryHeader, data: impl Into<EntryData<'a>>, after: AckAfter) -> StorageResult<Ticket> {
+    pub(crate) fn push_as<'a>(&self, header: EntryHeader, data: impl Into<EntryData<'a>>, after: AckAfter) -> StorageResult<Ticket> {
         let (inner, data) = (&*self.0, data.into());
         let state = &mut *inner.state.borrow_mut();
         if let Err(refused) = inner.check_room(state, data.len()) {
@@ -237,7 +237,7 @@ impl<D: Disk> Journal<D> {
 
     /// Whether a push of `bytes` bytes of data would succeed at this moment. Reserves nothing.
     #[inline]
-    pub fn try_reserve(&self, bytes: usize) -> bool {
+    pub(crate) fn try_reserve(&self, bytes: usize) -> bool {
         self.0.check_free_room(&mut self.0.state.borrow_mut(), bytes).is_ok()
     }
 
@@ -270,14 +270,14 @@ impl<D: Disk> Journal<D> {
 
     /// Whether what was pushed under `ticket`, and all before it, is there after the end of this process.
     #[inline]
-    pub fn outlives_process(&self, ticket: Ticket) -> bool {
+    pub(crate) fn outlives_process(&self, ticket: Ticket) -> bool {
         let state = self.0.state.borrow();
         let written = state.marks.written();
         ticket.0 <= written || state.frames.outlives_process(written)
     }
 
     /// Asks for what was pushed under `ticket` to become durable, if nothing else makes it so; does not wait.
-    pub fn want_durable(&self, ticket: Ticket) {
+    pub(crate) fn want_durable(&self, ticket: Ticket) {
         debug_assert_ne!(ticket, Ticket::LOOSE);
         let mut state = self.0.state.borrow_mut();
         if ticket.0 > state.durable_wanted {
@@ -288,7 +288,7 @@ impl<D: Disk> Journal<D> {
     }
 
     /// Makes all written frames durable, with at most one flush; without a flush if no frame needs one.
-    pub async fn flush_written(&self) -> StorageResult<()> {
+    pub(crate) async fn flush_written(&self) -> StorageResult<()> {
         let (written, needed) = {
             let marks = &self.0.state.borrow().marks;
             (marks.written(), marks.needs_flush(marks.written()))
@@ -339,7 +339,7 @@ impl<D: Disk> Journal<D> {
 
     /// Reports that this journal's checkpoint table number `sequence` is durable. The journal's state records it with its next write, at
     /// the latest half a second after the newest frame or table, so that a start can detect an older copy of the table.
-    pub fn note_table(&self, sequence: u64) {
+    pub(crate) fn note_table(&self, sequence: u64) {
         self.0.state.borrow_mut().table = sequence;
         self.0.wake_writer();
     }
@@ -368,7 +368,7 @@ impl<D: Disk> Journal<D> {
     }
 
     /// The disk-full error while there is no space for the next file that frames wait for.
-    pub fn no_room(&self) -> Option<StorageError> {
+    pub(crate) fn no_room(&self) -> Option<StorageError> {
         let state = self.0.state.borrow();
         let no_room = state.files.no_room && state.files.may_lack(state.frames.space.head_slot());
         let error = || IoError::new(IoOp::Allocate, &self.0.dir, None, std::io::Error::from_raw_os_error(libc::ENOSPC));
@@ -386,7 +386,7 @@ impl<D: Disk> Journal<D> {
     }
 
     /// Calls `hook` with each new value of `written`, in order; it may push. Replaces an earlier hook.
-    pub fn set_on_written(&self, hook: impl FnMut(Ticket) + 'static) {
+    pub(crate) fn set_on_written(&self, hook: impl FnMut(Ticket) + 'static) {
         *self.0.on_written.borrow_mut() = Some(Box::new(hook));
     }
 
@@ -406,7 +406,7 @@ impl<D: Disk> Journal<D> {
     }
 
     /// The mode in use (never `Probe`).
-    pub fn sync_mode(&self) -> SyncMode {
+    pub(crate) fn sync_mode(&self) -> SyncMode {
         self.0.mode
     }
 
@@ -426,7 +426,7 @@ impl<D: Disk> Journal<D> {
     }
 
     /// Waits until `run` has ended.
-    pub async fn wait_ended(&self) {
+    pub(crate) async fn wait_ended(&self) {
         self.0.progress.until(|| self.0.state.borrow().ended.then_some(())).await;
     }
 

@@ -20,7 +20,7 @@ pub struct Ticket(pub u64);
 
 impl Ticket {
     /// Of a batch that has no entry yet. `Store::wait_durable` waits for everything that was appended before the call.
-    pub const LOOSE: Ticket = Ticket(u64::MAX);
+    pub(crate) const LOOSE: Ticket = Ticket(u64::MAX);
 }
 
 /// A frame among all that a journal ever had.
@@ -264,7 +264,7 @@ pub struct ReplayReport {
 
 impl ReplayReport {
     /// Describes `lost_end` to an operator; `None` if nothing is missing.
-    pub fn lost_end_text(&self) -> Option<String> {
+    pub(crate) fn lost_end_text(&self) -> Option<String> {
         let (first, last) = self.lost_end?;
         Some(format!(
             "frames {} to {} are missing: their records are in the segments, but any records acknowledged after them are lost",

@@ -8,7 +8,7 @@ use coreline_wire::ids::{Offset, ProducerId};
 use super::fields::Fields;
 
 /// Transactions in one file. Few in a debug build, so that tests get files; a file of any length can be read.
-pub const ABORTED_PER_FILE: usize = if cfg!(debug_assertions) { 4 } else { 1024 };
+pub(crate) const ABORTED_PER_FILE: usize = if cfg!(debug_assertions) { 4 } else { 1024 };
 
 /// An aborted transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,7 +60,7 @@ impl AbortedIndex {
     }
 
     /// See the field.
-    pub fn void_below(&self) -> Offset {
+    pub(crate) fn void_below(&self) -> Offset {
         self.void_below
     }
 
@@ -70,24 +70,24 @@ impl AbortedIndex {
     }
 
     /// The files that a reader of `from..to` needs.
-    pub fn files_for(&self, from: Offset, to: Offset) -> impl Iterator<Item = AbortedFile> {
+    pub(crate) fn files_for(&self, from: Offset, to: Offset) -> impl Iterator<Item = AbortedFile> {
         let first = self.files.partition_point(|file| file.last_offset < from);
         self.files[first..].iter().copied().filter(move |file| file.first_offset < to)
     }
 
     /// The transactions in memory that a reader of `from..to` needs.
-    pub fn recent_for(&self, from: Offset, to: Offset) -> impl Iterator<Item = Aborted> {
+    pub(crate) fn recent_for(&self, from: Offset, to: Offset) -> impl Iterator<Item = Aborted> {
         let first = self.recent.partition_point(|one| one.last_offset < from);
         self.recent[first..].iter().copied().filter(move |one| one.overlaps(from, to))
     }
 
     /// The content of the next file, if that many markers lie below `end`.
-    pub fn next_file(&self, end: Offset) -> Option<&[Aborted]> {
+    pub(crate) fn next_file(&self, end: Offset) -> Option<&[Aborted]> {
         self.recent.get(..ABORTED_PER_FILE).filter(|all| all.iter().all(|one| one.last_offset < end))
     }
 
     /// Replaces transactions by their file, unless the index has changed while that was written.
-    pub fn filed(&mut self, all: &[Aborted]) {
+    pub(crate) fn filed(&mut self, all: &[Aborted]) {
         if self.recent.starts_with(all) {
             self.files.extend(AbortedFile::of(all));
             self.recent.drain(..all.len());

@@ -97,7 +97,7 @@ impl Cuts {
     }
 
     /// No cut was running at any time since `earlier`.
-    pub fn none_since(&self, earlier: Cuts) -> bool {
+    pub(crate) fn none_since(&self, earlier: Cuts) -> bool {
         !earlier.running && self.begun == earlier.begun
     }
 

@@ -22,7 +22,7 @@ pub struct LeaderEpochs {
 
 impl LeaderEpochs {
     /// Builds from saved entries; an error text when they do not strictly increase.
-    pub fn from_entries(entries: Vec<EpochStart>) -> Result<LeaderEpochs, &'static str> {
+    pub(crate) fn from_entries(entries: Vec<EpochStart>) -> Result<LeaderEpochs, &'static str> {
         let ordered = entries.windows(2).all(|w| w[0].epoch < w[1].epoch && w[0].start_offset < w[1].start_offset);
         let positive = entries.iter().all(|e| e.epoch > LeaderEpoch::NONE && e.start_offset > Offset::NONE);
         if ordered && positive { Ok(LeaderEpochs { entries }) } else { Err("leader epochs do not strictly increase") }

@@ -20,7 +20,7 @@ use super::write::append_plan::producer_batch;
 pub use ages::ProducerAges;
 
 /// Batches remembered per producer: what a client may have in flight at once.
-pub const BATCHES_KEPT: usize = 5;
+pub(crate) const BATCHES_KEPT: usize = 5;
 /// Most producers of one log. At this number a leader refuses batches of new ones, because forgetting one could store its retry twice.
 pub const PRODUCERS_MAX: usize = 1_000_000;
 /// A producer may repeat a batch for this long: three times the longest default delivery timeout of the common clients.
@@ -189,7 +189,7 @@ impl ProducerTable {
     }
 
     /// Producers with the offset of their last record, or else of their last marker: these batches stay when a log is compacted.
-    pub fn last_offsets(&self) -> impl Iterator<Item = (ProducerId, Offset)> {
+    pub(crate) fn last_offsets(&self) -> impl Iterator<Item = (ProducerId, Offset)> {
         self.producers.iter().filter_map(|(id, p)| Some((*id, p.marks.back().map(|mark| mark.last_offset).or(p.last_marker())?)))
     }
 
@@ -229,7 +229,7 @@ impl ProducerTable {
 
     /// Decides about any batch of a client.
     #[inline]
-    pub fn check_as(&self, batch: &ProducerBatch, is_transactional: bool) -> Result<ProducerVerdict, ProducerError> {
+    pub(crate) fn check_as(&self, batch: &ProducerBatch, is_transactional: bool) -> Result<ProducerVerdict, ProducerError> {
         // KIP-360: a producer without state (new, expired, deleted) may start with any sequence.
         let Some(producer) = self.producers.get(&batch.producer_id) else { return Ok(ProducerVerdict::Append) };
         if batch.epoch < producer.epoch {
@@ -374,7 +374,7 @@ impl ProducerTable {
     }
 
     /// Whether `truncate_back(end)` gives the right transactions. Otherwise the table has to be rebuilt from the log.
-    pub fn can_truncate_back(&self, end: Offset) -> bool {
+    pub(crate) fn can_truncate_back(&self, end: Offset) -> bool {
         self.transactions().is_none_or(|all| all.can_truncate_back(end))
     }
 
@@ -399,7 +399,7 @@ impl ProducerTable {
     }
 
     /// Producers whose batches `truncate_back(end)` forgets although the log may have earlier batches of them.
-    pub fn lost_by_cut(&self, end: Offset) -> impl Iterator<Item = ProducerId> {
+    pub(crate) fn lost_by_cut(&self, end: Offset) -> impl Iterator<Item = ProducerId> {
         let is_lost = move |p: &Producer| {
             let is_first = |oldest: &BatchMark| oldest.first_sequence == 0 && (p.epoch.get() == 0 || p.markers.is_some());
             p.marks.front().is_some_and(|oldest| oldest.last_offset >= end && !is_first(oldest))

@@ -112,18 +112,18 @@ impl CheckpointEntry {
     }
 
     /// Whether a journal entry of the partition in this frame is from before a cut.
-    pub fn voids(&self, journal: u64, frame: FrameId) -> bool {
+    pub(crate) fn voids(&self, journal: u64, frame: FrameId) -> bool {
         self.cut
             .is_some_and(|cut| cut.journal == journal && cut.frame.generation == frame.generation && frame.sequence <= cut.frame.sequence)
     }
 
     /// Whether the files may still have batches that a cut has removed.
-    pub fn has_unfinished_cut(&self) -> bool {
+    pub(crate) fn has_unfinished_cut(&self) -> bool {
         self.cut.is_some_and(|cut| cut.unfinished)
     }
 
     /// Whether the files of a segment stay when the log is cut back to the recovery point.
-    pub fn keeps_segment(&self, base: Offset) -> bool {
+    pub(crate) fn keeps_segment(&self, base: Offset) -> bool {
         match base.cmp(&self.point.segment_base) {
             Ordering::Less => self.log_start < self.point.segment_base,
             Ordering::Equal => self.point.position > 0,

@@ -132,7 +132,7 @@ impl LogState {
     }
 
     /// True if the log was deleted or no longer has this segment.
-    pub fn is_without(&self, base: Offset) -> bool {
+    pub(crate) fn is_without(&self, base: Offset) -> bool {
         self.deleted || self.segments.get(base).is_none()
     }
 
@@ -143,7 +143,7 @@ impl LogState {
     }
 
     /// First batch in memory that the saved checkpoint does not cover. Its journal frame and all later ones are still needed.
-    pub fn first_live(&self) -> Option<&TailBatch> {
+    pub(crate) fn first_live(&self) -> Option<&TailBatch> {
         let point = &self.saved.point;
         self.tail.batches_from_position(point.segment_base, point.position).next().map(|(_, batch)| batch)
     }
@@ -166,7 +166,7 @@ impl LogState {
     }
 
     /// Starts a new active segment, unless the current one is empty.
-    pub fn roll_active(&mut self) {
+    pub(crate) fn roll_active(&mut self) {
         if self.segments.active().size > 0 {
             self.segments.roll();
             // The next append begins a block of its own.
@@ -183,14 +183,14 @@ impl LogState {
 
     /// The last stable offset with this high watermark.
     #[inline]
-    pub fn stable_below(&self, high_watermark: Offset) -> Offset {
+    pub(crate) fn stable_below(&self, high_watermark: Offset) -> Offset {
         let Some(first) = self.producers.transactions().and_then(|all| all.first_unstable()) else { return high_watermark };
         let first = if planted!(StableOffsetOneTooHigh) { first.next() } else { first };
         first.max(self.log_start).min(high_watermark)
     }
 
     /// Takes the producers that were saved, or with `rebuilt` found in the log.
-    pub fn set_producers(&mut self, mut table: ProducerTable, rebuilt: bool) {
+    pub(crate) fn set_producers(&mut self, mut table: ProducerTable, rebuilt: bool) {
         table.settle(self.high_watermark);
         self.saved_void_below = table.transactions().map_or(Offset::ZERO, |all| all.aborted.void_below());
         self.has_stale_aborted |= rebuilt;
@@ -199,13 +199,13 @@ impl LogState {
     }
 
     /// Forgets the aborted transactions whose markers lie below `offset`, because their records are gone. Saved with the next append.
-    pub fn forget_aborted_below(&mut self, offset: Offset) {
+    pub(crate) fn forget_aborted_below(&mut self, offset: Offset) {
         self.has_stale_aborted |= self.producers.transactions_mut().is_some_and(|all| all.aborted.forget_below(offset));
     }
 
     /// The recovery point that the flushed bytes allow: the end of the last batch that lies wholly in them. It does not leave a sealed
     /// segment before that was cut to its exact size, because from then on the file's size is all that says where its batches end.
-    pub fn flushed_point(&self) -> RecoveryPoint {
+    pub(crate) fn flushed_point(&self) -> RecoveryPoint {
         self.point_if(|segment| segment.flushed, |segment| segment.trimmed)
     }
 
@@ -236,7 +236,7 @@ impl LogState {
     }
 
     /// Checksums of the bytes before a recovery point, for the checkpoint.
-    pub fn saved_sums(&self, point: &RecoveryPoint) -> SavedSums {
+    pub(crate) fn saved_sums(&self, point: &RecoveryPoint) -> SavedSums {
         self.sums_with(point, |segment| segment.sum_marks)
     }
 
@@ -247,7 +247,7 @@ impl LogState {
     }
 
     /// Drops the oldest chunk if it has this id and is flushed; returns its capacity in bytes.
-    pub fn evict_front(&mut self, id: u64) -> Option<usize> {
+    pub(crate) fn evict_front(&mut self, id: u64) -> Option<usize> {
         let capacity = self.tail.front().filter(|c| c.id == id && self.is_evictable(c))?.capacity();
         self.tail.pop_front();
         Some(capacity)
@@ -265,7 +265,7 @@ impl LogState {
     }
 
     /// Drops all chunks of segments up to this one and returns their ids.
-    pub fn drop_chunks_up_to(&mut self, segment_base: Offset) -> Vec<u64> {
+    pub(crate) fn drop_chunks_up_to(&mut self, segment_base: Offset) -> Vec<u64> {
         let mut ids = Vec::new();
         while let Some(front) = self.tail.front().filter(|front| front.segment_base <= segment_base) {
             ids.push(front.id);
@@ -275,7 +275,7 @@ impl LogState {
     }
 
     /// The bytes of a segment's range that are in memory; everything above `mark`, the segment's send mark, is.
-    pub fn memory_slices(&self, segment_base: Offset, from: u32, to: u32, mark: u32) -> Vec<Bytes> {
+    pub(crate) fn memory_slices(&self, segment_base: Offset, from: u32, to: u32, mark: u32) -> Vec<Bytes> {
         let mut slices = Vec::new();
         let mut from = from.max(mark);
         let held_from = match self.tail.first_position() {
@@ -299,13 +299,13 @@ impl LogState {
 
     /// Moves the acknowledged end as far as the marks allow; returns it if it has moved.
     #[inline]
-    pub fn advance_ack_end(&mut self) -> Option<Offset> {
+    pub(crate) fn advance_ack_end(&mut self) -> Option<Offset> {
         let (durable_end, log_end) = (self.durable_end, self.log_end());
         self.ack_progress.advance(durable_end, log_end)
     }
 
     /// Remembers where a read ended.
-    pub fn note_read_end(&mut self, offset: Offset, segment_base: Offset, position: u32) {
+    pub(crate) fn note_read_end(&mut self, offset: Offset, segment_base: Offset, position: u32) {
         if self.read_marks.iter().any(|m| m.0 == offset) {
             return;
         }
@@ -327,7 +327,7 @@ impl LogState {
     }
 
     /// The same for each batch, and what takes a look at every segment: in debug builds only.
-    pub fn debug_check(&self) {
+    pub(crate) fn debug_check(&self) {
         if !cfg!(debug_assertions) {
             return;
         }

@@ -161,7 +161,7 @@ impl Tail {
     }
 
     /// The checksum of a block of a segment, if it was taken when its batches were appended.
-    pub fn early_sum(&self, segment_base: Offset, block: u32) -> Option<u32> {
+    pub(crate) fn early_sum(&self, segment_base: Offset, block: u32) -> Option<u32> {
         let end = (block + 1) * SUM_BLOCK_BYTES;
         self.pieces(segment_base, end - 1, end).next()?.0.sums.of_block(block)
     }
@@ -180,7 +180,7 @@ impl Tail {
     }
 
     /// Gives back a chunk that was reserved for a batch that did not become part of the log.
-    pub fn drop_empty_newest(&mut self) {
+    pub(crate) fn drop_empty_newest(&mut self) {
         if self.chunks.back().is_some_and(|c| c.batches.is_empty()) {
             self.chunks.pop_back();
         }
@@ -208,13 +208,13 @@ impl Tail {
     }
 
     /// Segment and position of the first byte held.
-    pub fn first_position(&self) -> Option<(Offset, u32)> {
+    pub(crate) fn first_position(&self) -> Option<(Offset, u32)> {
         self.chunks.front().map(|c| (c.segment_base, c.start))
     }
 
     /// Batches from the one that contains `offset` (or the first after it) on, each with its segment's base offset.
     #[inline]
-    pub fn batches_from_offset(&self, offset: Offset) -> impl Iterator<Item = (Offset, &TailBatch)> {
+    pub(crate) fn batches_from_offset(&self, offset: Offset) -> impl Iterator<Item = (Offset, &TailBatch)> {
         // Most readers want the newest batch.
         let newest = self.chunks.back().and_then(|c| c.batches.last().map(|b| (b.base_offset..b.next_offset, c.batches.len() - 1)));
         if let Some((_, batch)) = newest.filter(|(offsets, _)| offsets.contains(&offset)) {
@@ -226,7 +226,7 @@ impl Tail {
     }
 
     /// Batches of a segment whose end comes after `position`, and all of later segments.
-    pub fn batches_from_position(&self, segment_base: Offset, position: u32) -> impl Iterator<Item = (Offset, &TailBatch)> {
+    pub(crate) fn batches_from_position(&self, segment_base: Offset, position: u32) -> impl Iterator<Item = (Offset, &TailBatch)> {
         let from = (segment_base, position);
         let chunk = self.chunks.partition_point(|c| c.batches.last().is_none_or(|b| (c.segment_base, b.end) <= from));
         let batch = self.chunks.get(chunk).map_or(0, |c| c.batches.partition_point(|b| (c.segment_base, b.end) <= from));

@@ -41,7 +41,7 @@ pub struct Transactions {
 
 impl Transactions {
     /// The open transaction of a producer.
-    pub fn open_of(&self, id: ProducerId) -> Option<Transaction> {
+    pub(crate) fn open_of(&self, id: ProducerId) -> Option<Transaction> {
         self.open.get(&id).copied()
     }
 
@@ -51,7 +51,7 @@ impl Transactions {
     }
 
     /// The lowest offset of a transaction that readers must not see yet.
-    pub fn first_unstable(&self) -> Option<Offset> {
+    pub(crate) fn first_unstable(&self) -> Option<Offset> {
         self.unstable.first().copied()
     }
 
@@ -81,12 +81,12 @@ impl Transactions {
     }
 
     /// The content of the next file of aborted transactions, if one is due.
-    pub fn next_file(&self) -> Option<&[Aborted]> {
+    pub(crate) fn next_file(&self) -> Option<&[Aborted]> {
         self.aborted.next_file(self.ended_from)
     }
 
     /// Whether the state of a log that is cut at `end` follows from this one. Otherwise the log has to be read.
-    pub fn can_truncate_back(&self, end: Offset) -> bool {
+    pub(crate) fn can_truncate_back(&self, end: Offset) -> bool {
         end >= self.ended_from
     }
 

@@ -152,12 +152,12 @@ impl Redo {
     }
 
     /// Whether a segment's file has bytes after the end, which only this journal can have put there.
-    pub fn is_exceeded_by(&self, segment_base: Offset, size: u64) -> bool {
+    pub(crate) fn is_exceeded_by(&self, segment_base: Offset, size: u64) -> bool {
         !self.may_be_exceeded() && is_beyond(&self.end, segment_base, size)
     }
 
     /// Files may be longer than the log without anything being lost: it was truncated or anchored, or not all of it was taken.
-    pub fn may_be_exceeded(&self) -> bool {
+    pub(crate) fn may_be_exceeded(&self) -> bool {
         self.went_back || self.stopped.is_some() || self.anchored && !planted!(LooseIsEvidence)
     }
 

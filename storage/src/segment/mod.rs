@@ -124,13 +124,13 @@ impl Segment {
     }
 
     /// Below this position the file's bytes never change: what `sendfile` may serve.
-    pub fn send_mark(&self, alignment: u32) -> u32 {
+    pub(crate) fn send_mark(&self, alignment: u32) -> u32 {
         if self.sealed && self.flushed == self.size { self.size } else { self.flushed & !(alignment - 1) }
     }
 
     /// Notes a batch put at the end.
     #[inline]
-    pub fn add_batch(
+    pub(crate) fn add_batch(
         &mut self,
         bytes: u32,
         next_offset: Offset,
@@ -153,7 +153,7 @@ impl Segment {
     }
 
     /// Forgets the loaded indexes of a sealed segment, and the sums that the sidecar has.
-    pub fn unload_index(&mut self) {
+    pub(crate) fn unload_index(&mut self) {
         self.sums.forget_below(self.sums_saved);
         self.unloaded_bytes += self.index.offsets.size_bytes() as u32;
         self.index = SegmentIndex::default();
@@ -187,7 +187,7 @@ impl SegmentIndex {
     }
 
     /// The start of a batch, as late as it is known at or below an offset, and the largest timestamp before it.
-    pub fn largest_before(&self, relative_offset: i64) -> Option<(u32, i64)> {
+    pub(crate) fn largest_before(&self, relative_offset: i64) -> Option<(u32, i64)> {
         let entries = self.times.entries();
         let after = entries.partition_point(|e| i64::from(e.relative_offset) <= relative_offset);
         entries[..after].last().filter(|_| !self.has_gaps).map(|e| (e.position, e.max_timestamp_ms))
@@ -200,7 +200,7 @@ impl SegmentIndex {
 
     /// Notes a batch that starts at `at`.
     #[inline]
-    pub fn add_batch(&mut self, at: OffsetEntry, bytes: u32, base_offset: Offset, max_timestamp_ms: i64, interval_bytes: u32) {
+    pub(crate) fn add_batch(&mut self, at: OffsetEntry, bytes: u32, base_offset: Offset, max_timestamp_ms: i64, interval_bytes: u32) {
         // Only a batch after a huge gap is beyond 31 bits. It is alone in its segment and is found without an entry.
         let fits = at.relative_offset <= i32::MAX as u32;
         if fits && (self.offsets.entries().is_empty() || self.bytes_since_entry >= interval_bytes) {
@@ -233,7 +233,7 @@ impl SegmentIndex {
     }
 
     /// Puts the index of the part before this one in front.
-    pub fn prepend(&mut self, head: SegmentIndex) {
+    pub(crate) fn prepend(&mut self, head: SegmentIndex) {
         let head_max = head.max_timestamp.map_or(i64::MIN, |(max, _)| max);
         self.has_gaps |= head.has_gaps;
         self.offsets.prepend(head.offsets);
@@ -258,7 +258,7 @@ pub struct IndexFileHeader {
 }
 
 /// Bytes of an index file: which of the two it is, its header, its entries.
-pub fn encode_index_file(magic: &[u8; 8], header: &IndexFileHeader, entry_bytes: usize, entries: &[u8]) -> Vec<u8> {
+pub(crate) fn encode_index_file(magic: &[u8; 8], header: &IndexFileHeader, entry_bytes: usize, entries: &[u8]) -> Vec<u8> {
     let (max_timestamp, max_timestamp_offset) = header.max_timestamp.unwrap_or((i64::MIN, Offset::NONE));
     let mut out = Vec::with_capacity(INDEX_HEADER_BYTES + entries.len());
     out.extend_from_slice(magic);

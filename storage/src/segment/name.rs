@@ -10,12 +10,12 @@ pub fn log_file(base_offset: Offset) -> String {
 }
 
 /// Name of the sparse offset index.
-pub fn offset_index_file(base_offset: Offset) -> String {
+pub(crate) fn offset_index_file(base_offset: Offset) -> String {
     format!("{base_offset:020}.index")
 }
 
 /// Name of the sparse time index.
-pub fn time_index_file(base_offset: Offset) -> String {
+pub(crate) fn time_index_file(base_offset: Offset) -> String {
     format!("{base_offset:020}.timeindex")
 }
 
@@ -25,17 +25,17 @@ pub fn sums_file(base_offset: Offset) -> String {
 }
 
 /// Name of the producer snapshot that covers everything below `offset`.
-pub fn producer_snapshot_file(offset: Offset) -> String {
+pub(crate) fn producer_snapshot_file(offset: Offset) -> String {
     format!("{offset:020}.producers")
 }
 
 /// Name of the file of aborted transactions whose last marker has this offset.
-pub fn aborted_file(last_offset: Offset) -> String {
+pub(crate) fn aborted_file(last_offset: Offset) -> String {
     format!("{last_offset:020}.aborted")
 }
 
 /// Name that a log file beyond the recovered end is moved to; never read again, kept for inspection.
-pub fn cut_file(base_offset: Offset, generation: u64) -> String {
+pub(crate) fn cut_file(base_offset: Offset, generation: u64) -> String {
     format!("{base_offset:020}.log.cut.{generation}")
 }
 
@@ -45,17 +45,17 @@ pub fn compacted_file(base_offset: Offset, generation: u64) -> String {
 }
 
 /// Name of its checksums before that exchange.
-pub fn compacted_sums_file(base_offset: Offset, generation: u64) -> String {
+pub(crate) fn compacted_sums_file(base_offset: Offset, generation: u64) -> String {
     format!("{base_offset:020}.sums.compacted.{generation}")
 }
 
 /// Name of the copy that replaces a segment which is cut below bytes that `sendfile` may still send.
-pub fn kept_file(base_offset: Offset) -> String {
+pub(crate) fn kept_file(base_offset: Offset) -> String {
     format!("{base_offset:020}.log.kept")
 }
 
 /// The offset that a file's name begins with.
-pub fn base_of(name: &str) -> Option<Offset> {
+pub(crate) fn base_of(name: &str) -> Option<Offset> {
     let (digits, _) = name.split_once('.')?;
     let whole = digits.len() == 20 && digits.bytes().all(|b| b.is_ascii_digit());
     if whole { digits.parse().ok().map(Offset::new) } else { None }

@@ -60,7 +60,7 @@ impl OffsetIndex {
     }
 
     /// Puts the entries of the part before this one in front.
-    pub fn prepend(&mut self, mut head: OffsetIndex) {
+    pub(crate) fn prepend(&mut self, mut head: OffsetIndex) {
         head.entries.append(&mut self.entries);
         self.entries = head.entries;
     }

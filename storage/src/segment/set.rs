@@ -22,7 +22,7 @@ impl SegmentSet {
     }
 
     /// Builds from loaded segments in order; `None` when there are none or their bases do not increase.
-    pub fn from_segments(segments: Vec<Segment>) -> Option<SegmentSet> {
+    pub(crate) fn from_segments(segments: Vec<Segment>) -> Option<SegmentSet> {
         let ordered = segments.windows(2).all(|w| w[0].base_offset < w[1].base_offset);
         (ordered && !segments.is_empty()).then(|| SegmentSet { segments: segments.into() })
     }
@@ -35,7 +35,7 @@ impl SegmentSet {
 
     /// The segment that is appended to.
     #[inline]
-    pub fn active_mut(&mut self) -> &mut Segment {
+    pub(crate) fn active_mut(&mut self) -> &mut Segment {
         self.segments.back_mut().expect("a set is never empty")
     }
 
@@ -90,7 +90,7 @@ impl SegmentSet {
     }
 
     /// Takes out the oldest segment when all of it lies below `log_start`; never the active one.
-    pub fn take_below(&mut self, log_start: Offset) -> Option<Segment> {
+    pub(crate) fn take_below(&mut self, log_start: Offset) -> Option<Segment> {
         let oldest = self.segments.front()?;
         let droppable = self.segments.len() > 1 && oldest.sealed && oldest.trimmed && oldest.next_offset <= log_start;
         if droppable { self.segments.pop_front() } else { None }

@@ -9,14 +9,14 @@ use std::ops::Range;
 use coreline_wire::ids::{Offset, TopicPartition};
 
 /// Bytes of a segment that one sum covers.
-pub const SUM_BLOCK_BYTES: u32 = 64 << 10;
+pub(crate) const SUM_BLOCK_BYTES: u32 = 64 << 10;
 /// First bytes of a sidecar.
 pub const SUMS_MAGIC: &[u8; 8] = b"CLN-SUMS";
 /// Bytes of a sidecar before its sums.
 pub const SUMS_HEADER_BYTES: usize = 52;
 const SUMS_VERSION: u16 = 1;
 /// Largest sidecar: of a segment of 2 GiB.
-pub const SUMS_FILE_BYTES_MAX: usize = SUMS_HEADER_BYTES + 4 * (1 << 31) / SUM_BLOCK_BYTES as usize;
+pub(crate) const SUMS_FILE_BYTES_MAX: usize = SUMS_HEADER_BYTES + 4 * (1 << 31) / SUM_BLOCK_BYTES as usize;
 
 /// CRC-32 of the bytes from the last multiple of 64 KiB up to a position.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -46,7 +46,7 @@ impl SumMarks {
     }
 
     /// The sum up to `position`, when it is one of the marks.
-    pub fn sum_at(&self, position: u32) -> Option<u32> {
+    pub(crate) fn sum_at(&self, position: u32) -> Option<u32> {
         if position.is_multiple_of(SUM_BLOCK_BYTES) {
             return Some(0);
         }
@@ -93,7 +93,7 @@ impl SegmentSums {
     }
 
     /// As a checkpoint at `position` keeps them; what it does not know is looked for in the sidecar and in the log.
-    pub fn from_saved(saved: &SavedSums, position: u32) -> SegmentSums {
+    pub(crate) fn from_saved(saved: &SavedSums, position: u32) -> SegmentSums {
         if saved.fits(position) {
             SegmentSums { first: saved.first, full: saved.full.clone(), marks: SumMarks::at(position, saved.prefix.unwrap_or(0)) }
         } else {
@@ -102,7 +102,7 @@ impl SegmentSums {
     }
 
     /// What a checkpoint at `position` keeps, when the sum up to there is `prefix`.
-    pub fn to_saved(&self, position: u32, prefix: Option<u32>) -> SavedSums {
+    pub(crate) fn to_saved(&self, position: u32, prefix: Option<u32>) -> SavedSums {
         let blocks = (position / SUM_BLOCK_BYTES).saturating_sub(self.first) as usize;
         SavedSums { first: self.first, full: self.full.iter().take(blocks).copied().collect(), prefix }
     }
@@ -194,7 +194,7 @@ impl SegmentSums {
 
     /// Puts the blocks before the first known one in front. `head` is hashed up to exactly there (or is of all of a segment of which
     /// nothing is known here).
-    pub fn prepend(&mut self, mut head: SegmentSums) {
+    pub(crate) fn prepend(&mut self, mut head: SegmentSums) {
         debug_assert!(head.first == 0 && head.first + head.full.len() as u32 >= self.first);
         head.full.truncate(self.first as usize);
         head.full.append(&mut self.full);
@@ -287,7 +287,7 @@ pub fn sign(mut file: Vec<u8>, tp: TopicPartition) -> Vec<u8> {
 }
 
 /// Reads the sidecar of a partition's segment.
-pub fn decode_signed(base_offset: Offset, tp: TopicPartition, file: &[u8]) -> Result<Sidecar, &'static str> {
+pub(crate) fn decode_signed(base_offset: Offset, tp: TopicPartition, file: &[u8]) -> Result<Sidecar, &'static str> {
     let sidecar = SegmentSums::decode(base_offset, file)?;
     match file[40..44] {
         ref signed if *signed == owner(tp).to_le_bytes() => Ok(sidecar),
@@ -312,7 +312,7 @@ pub struct Sidecar {
 }
 
 /// CRC-32 of more bytes after those that gave `sum`.
-pub fn extend_sum(sum: u32, bytes: &[u8]) -> u32 {
+pub(crate) fn extend_sum(sum: u32, bytes: &[u8]) -> u32 {
     tally!(hashed, bytes.len());
     let mut hasher = crc32fast::Hasher::new_with_initial(sum);
     hasher.update(bytes);
@@ -347,7 +347,7 @@ impl VerifiedBlocks {
     }
 
     /// Position up to which a block was checked; `None` when nothing of it was.
-    pub fn checked_to(&self, block: u32) -> Option<u32> {
+    pub(crate) fn checked_to(&self, block: u32) -> Option<u32> {
         let whole = self.bits.get(block as usize / 64).is_some_and(|word| word & (1 << (block % 64)) != 0);
         let partly = (self.partial / SUM_BLOCK_BYTES == block && !self.partial.is_multiple_of(SUM_BLOCK_BYTES)).then_some(self.partial);
         if whole { Some((block + 1).saturating_mul(SUM_BLOCK_BYTES)) } else { partly }

@@ -50,7 +50,7 @@ impl TimeIndex {
 
     /// Puts the entries of the part before this one in front. `head_max_timestamp_ms` is the largest timestamp of that part: entries of
     /// this part did not know it.
-    pub fn prepend(&mut self, mut head: TimeIndex, head_max_timestamp_ms: i64) {
+    pub(crate) fn prepend(&mut self, mut head: TimeIndex, head_max_timestamp_ms: i64) {
         for entry in std::mem::take(&mut self.entries) {
             head.push(TimeEntry { max_timestamp_ms: entry.max_timestamp_ms.max(head_max_timestamp_ms), ..entry });
         }

@@ -88,7 +88,7 @@ impl Volume {
     }
 
     /// Takes the volume offline if an error says that its device or file system has failed. True if so.
-    pub fn note_error(&self, error: &StorageError) -> bool {
+    pub(crate) fn note_error(&self, error: &StorageError) -> bool {
         let codes = [libc::EIO, libc::EROFS, libc::ENODEV, libc::ENXIO, libc::EUCLEAN, libc::ESTALE, libc::ENOTCONN];
         let has_failed = matches!(error, StorageError::Io(e) if e.source.raw_os_error().is_some_and(|code| codes.contains(&code)));
         if has_failed {

@@ -68,7 +68,7 @@ impl Disk {
     }
 
     /// True if it does not rotate.
-    pub fn is_fast(&self) -> bool {
+    pub(crate) fn is_fast(&self) -> bool {
         self.kind != DiskKind::Rotating
     }
 }

@@ -86,7 +86,7 @@ impl HostCpus {
     }
 
     /// `cpus` with the other threads of their cores.
-    pub fn whole_cores(&self, cpus: &CpuSet) -> CpuSet {
+    pub(crate) fn whole_cores(&self, cpus: &CpuSet) -> CpuSet {
         let cores: CpuSet = cpus.iter().map(|cpu| self.core(*cpu)).collect();
         self.online.iter().copied().filter(|cpu| cores.contains(&self.core(*cpu))).collect()
     }

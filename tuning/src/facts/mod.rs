@@ -255,7 +255,7 @@ impl Facts {
     }
 
     /// The same host with the layout for this way to place interrupts.
-    pub fn laid_out(mut self, mode: Mode) -> Facts {
+    pub(crate) fn laid_out(mut self, mode: Mode) -> Facts {
         self.layout = Layout::decide(&self, mode);
         self
     }
@@ -266,17 +266,17 @@ impl Facts {
     }
 
     /// The mount with the data directory.
-    pub fn data_mount(&self) -> Option<&Mount> {
+    pub(crate) fn data_mount(&self) -> Option<&Mount> {
         self.mount.as_ref()
     }
 
     /// The block device of the data directory's file system, as named below `/sys/block`.
-    pub fn data_device(&self) -> Option<String> {
+    pub(crate) fn data_device(&self) -> Option<String> {
         block::device_of(&self.snapshot, self.data_mount()?)
     }
 
     /// The mount option that keeps flushes of the data directory from its disks, unless those are known to cache no writes.
-    pub fn dropped_flushes(&self) -> Option<&str> {
+    pub(crate) fn dropped_flushes(&self) -> Option<&str> {
         const OPTIONS: [&str; 5] = ["nobarrier", "barrier=0", "fsync_mode=nobarrier", "volatile", "fsync=volatile"];
         let option = self.data_mount()?.options.split(',').find(|option| OPTIONS.contains(option))?;
         let disks = self.data_device().and_then(|device| block::disks_below(&self.snapshot, &device));
@@ -285,7 +285,7 @@ impl Facts {
     }
 
     /// True if irqbalance runs and the files of `persist` do not exclude this device's driver from it.
-    pub fn is_balanced(&self, nic: &Nic) -> bool {
+    pub(crate) fn is_balanced(&self, nic: &Nic) -> bool {
         let ban = format!("--banmod={}", nic.driver.as_deref().unwrap_or(""));
         let variables = self.snapshot.get(&format!("/{}", crate::persist::IRQBALANCE_VARIABLES));
         let is_banned = variables.is_none_or(|text| text.split([' ', '"']).any(|word| word == ban));
@@ -298,12 +298,12 @@ impl Facts {
     }
 
     /// True when irqbalance runs.
-    pub fn runs_irqbalance(&self) -> bool {
+    pub(crate) fn runs_irqbalance(&self) -> bool {
         ["/run/irqbalance", "/run/irqbalance.pid", "/run/irqbalance/irqbalance.pid"].iter().any(|path| self.snapshot.exists(path))
     }
 
     /// Whether this process has a capability (number in `linux/capability.h`). If the kernel does not report it, root has it.
-    pub fn has_capability(&self, number: u32) -> bool {
+    pub(crate) fn has_capability(&self, number: u32) -> bool {
         let status = self.snapshot.get("/proc/self/status").unwrap_or("");
         let set = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("CapEff:")?.trim(), 16).ok());
         set.map_or(self.platform.root_user, |set| set >> number & 1 == 1)

@@ -69,7 +69,7 @@ pub struct Nic {
 
 impl Nic {
     /// More than one receive queue, so that load can be spread.
-    pub fn is_multi_queue(&self) -> bool {
+    pub(crate) fn is_multi_queue(&self) -> bool {
         self.rx_queues > 1
     }
 

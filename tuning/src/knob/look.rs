@@ -53,7 +53,7 @@ impl Look {
     }
 
     /// Does not apply to this host.
-    pub fn inapplicable(why: impl Into<String>) -> Look {
+    pub(crate) fn inapplicable(why: impl Into<String>) -> Look {
         Look::new(Severity::Inapplicable, why)
     }
 
@@ -78,7 +78,7 @@ impl Look {
     }
 
     /// Adds the wanted value.
-    pub fn wanting(self, wanted: impl Into<String>) -> Look {
+    pub(crate) fn wanting(self, wanted: impl Into<String>) -> Look {
         Look { wanted: wanted.into(), ..self }
     }
 
@@ -93,7 +93,7 @@ impl Look {
     }
 
     /// Adds those of which too little is known. Without a setting to write, the knob as a whole cannot tell then.
-    pub fn doubting(mut self, unknown: Vec<String>) -> Look {
+    pub(crate) fn doubting(mut self, unknown: Vec<String>) -> Look {
         if !unknown.is_empty() && self.settings.is_empty() {
             self.severity = Severity::Unknown;
             "cannot tell".clone_into(&mut self.current);

@@ -61,7 +61,7 @@ pub enum ProbeKind {
 }
 
 /// The load that shows the effect of knobs of network devices: loopback traffic does not pass them.
-pub const DEVICE_TRAFFIC: &str = "traffic with another host over a network device";
+pub(crate) const DEVICE_TRAFFIC: &str = "traffic with another host over a network device";
 
 /// A setting that a knob may write.
 #[derive(Clone, Copy, Debug)]
@@ -92,7 +92,7 @@ impl Write {
     }
 
     /// The same, never lowered.
-    pub const fn raising(self) -> Write {
+    pub(crate) const fn raising(self) -> Write {
         Write { raise_only: true, ..self }
     }
 

@@ -170,12 +170,12 @@ impl Layout {
     }
 
     /// What the kernel command line should isolate: the whole cores of the reserved CPUs, if that leaves one.
-    pub fn to_isolate(host: &HostCpus) -> Option<CpuSet> {
+    pub(crate) fn to_isolate(host: &HostCpus) -> Option<CpuSet> {
         Some(host.whole_cores(host.reserved.as_ref()?)).filter(|cpus| !cpus.is_empty() && *cpus != host.online)
     }
 
     /// A value for `--cpus`: the CPUs that are isolated already, or else all but a quarter of each node's cores.
-    pub fn to_reserve(host: &HostCpus) -> Option<CpuSet> {
+    pub(crate) fn to_reserve(host: &HostCpus) -> Option<CpuSet> {
         let of_node = |cpus: &CpuSet| {
             let cores: CpuSet = cpus.iter().map(|cpu| host.core(*cpu)).collect();
             cores.iter().copied().skip((cores.len() / 4).max(1)).collect::<Vec<_>>()

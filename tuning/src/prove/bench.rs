@@ -16,7 +16,7 @@ use serde_json::Value;
 use super::{Measure, Metric};
 
 /// Environment variable with the path of the JSON file.
-pub const FILE_VARIABLE: &str = "CORELINE_PROVE_JSON";
+pub(crate) const FILE_VARIABLE: &str = "CORELINE_PROVE_JSON";
 /// Largest document that is read, bytes.
 const DOCUMENT_BYTES_MAX: u64 = 64 << 20;
 /// Metrics of a scenario, if it has them; milliseconds.
@@ -94,7 +94,7 @@ impl Bench {
     }
 
     /// The scenario's target if it is a server on this host; unknown for a command of the user.
-    pub fn target_on_this_host(&self) -> Option<&str> {
+    pub(crate) fn target_on_this_host(&self) -> Option<&str> {
         let What::Scenario(_, arguments) = &self.0 else { return None };
         let mut found = "coreline";
         for (i, argument) in arguments.iter().enumerate() {

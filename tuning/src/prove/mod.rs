@@ -19,7 +19,7 @@ use crate::knob::ProbeKind;
 /// Probability that a knob without effect is called good or bad.
 const ALPHA: f64 = 0.05;
 /// Fewest rounds for a useful interval.
-pub const ROUNDS_MIN: usize = 3;
+pub(crate) const ROUNDS_MIN: usize = 3;
 
 /// One number of a measurement; lower is better.
 #[derive(Clone, Debug, PartialEq, Serialize)]

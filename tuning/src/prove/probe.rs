@@ -42,7 +42,7 @@ impl Distribution {
 }
 
 /// A probe of CPU or network.
-pub struct LatencyProbe {
+pub(crate) struct LatencyProbe {
     /// Which.
     pub kind: ProbeKind,
     /// How long.

@@ -38,7 +38,7 @@ pub fn unseen(knob: &Knob, steps: &[Step], outside: Option<&Bench>, disks: Optio
 }
 
 /// The disks of a directory, as named below `/sys/block`: empty for a file system in memory, `None` if unknown.
-pub fn disks_below(dir: &Path, facts: &Facts) -> Option<Vec<String>> {
+pub(crate) fn disks_below(dir: &Path, facts: &Facts) -> Option<Vec<String>> {
     let device = fs::metadata(dir).ok()?.dev();
     let device = if major(device) > 0 {
         device

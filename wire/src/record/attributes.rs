@@ -54,7 +54,7 @@ impl Attributes {
     }
 
     /// The same with the control bit.
-    pub const fn with_control(self, on: bool) -> Attributes {
+    pub(crate) const fn with_control(self, on: bool) -> Attributes {
         self.with(CONTROL, on)
     }
 

@@ -14,7 +14,7 @@ use std::borrow::Cow;
 use crate::decode::{DecodeError, DecodeErrorKind, Decoder};
 
 /// Smallest encoding of a record: length, attributes, two deltas, null key, null value, no headers.
-pub const MIN_RECORD_BYTES: usize = 7;
+pub(crate) const MIN_RECORD_BYTES: usize = 7;
 
 /// One record, borrowed from its payload.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -21,7 +21,7 @@ pub fn subscription(topics: &[String]) -> Bytes {
 }
 
 /// The topics of a subscription of any version: later versions only append fields. `None` if it is invalid.
-pub fn read_subscription(bytes: &[u8]) -> Option<Vec<String>> {
+pub(crate) fn read_subscription(bytes: &[u8]) -> Option<Vec<String>> {
     let mut d = Decoder::new(bytes);
     (d.i16().ok()? >= 0).then_some(())?;
     // No memory is reserved from a count in the message: items are read one by one.

@@ -44,7 +44,7 @@ impl fmt::Display for LeftOut {
 
 impl Cluster {
     /// Asks every live node for its part. While one fails, all are asked again for a while, because its part may move to the others.
-    pub fn ask_each<T>(
+    pub(crate) fn ask_each<T>(
         &mut self,
         mut ask: impl FnMut(&mut Cluster, i32) -> Result<Vec<T>, ClientError>,
     ) -> Result<Partial<T>, ClientError> {

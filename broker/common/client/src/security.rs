@@ -15,7 +15,7 @@ use super::sasl::Sasl;
 /// The setting that chooses among [`PROTOCOLS`].
 pub const PROTOCOL: &str = "security.protocol";
 /// Kafka's security protocols.
-pub const PROTOCOLS: [&str; 4] = ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
+pub(crate) const PROTOCOLS: [&str; 4] = ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
 
 /// Settings of TLS and SASL by their names in lower case. They may hold secrets, so `Debug` shows only the names.
 #[derive(Clone, Default, PartialEq, Eq)]

@@ -125,7 +125,7 @@ pub fn some_of(partitions: &[&Placed]) -> String {
 }
 
 /// The same with other labels.
-pub fn some_labelled(partitions: &[&Placed], label: impl Fn(&Placed) -> String) -> String {
+pub(crate) fn some_labelled(partitions: &[&Placed], label: impl Fn(&Placed) -> String) -> String {
     let named: Vec<String> = partitions.iter().take(3).map(|p| label(p)).collect();
     let more = if partitions.len() > named.len() { ", ..." } else { "" };
     format!("{} ({}{more})", count(partitions.len(), "partition"), named.join(", "))

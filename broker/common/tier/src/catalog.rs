@@ -96,7 +96,7 @@ impl Catalog {
     }
 
     /// The groups that reach above an offset. The catalog of a group names the groups before it again, and its `from` leaves those out.
-    pub fn groups_above(&self, offset: Offset) -> impl Iterator<Item = &Group> {
+    pub(crate) fn groups_above(&self, offset: Offset) -> impl Iterator<Item = &Group> {
         self.groups.iter().filter(move |group| group.last.pack.end() > offset)
     }
 

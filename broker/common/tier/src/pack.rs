@@ -17,7 +17,7 @@ pub const EXTENT_BYTES: u32 = 1 << 20;
 /// Magic, version, and the length and checksum of the index.
 pub const HEADER_BYTES: usize = 16;
 /// No part of a pack is read that claims to be larger.
-pub const PART_BYTES_MAX: u32 = 512 << 20;
+pub(crate) const PART_BYTES_MAX: u32 = 512 << 20;
 const MAGIC: [u8; 4] = *b"CLTP";
 const VERSION: u32 = 1;
 
@@ -137,7 +137,7 @@ impl Index {
     }
 
     /// What has to be sound for these offsets: their extents, and with the pack's last offset its producers.
-    pub fn parts_for(&self, offsets: Range<Offset>) -> impl Iterator<Item = Part> {
+    pub(crate) fn parts_for(&self, offsets: Range<Offset>) -> impl Iterator<Item = Part> {
         let producers = Some(self.producers).filter(|part| part.bytes > 0 && offsets.end >= self.label.name.end);
         let extents = self.extents_from(offsets.start).iter().take_while(move |extent| extent.from < offsets.end);
         extents.map(|extent| extent.part).chain(producers)

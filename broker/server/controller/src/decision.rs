@@ -97,7 +97,7 @@ impl ControllerLimits {
     }
 
     /// The replication factor of a coordinator's topic in a cluster of this many nodes; `None` for other topics.
-    pub fn coordinator_factor(&self, topic: &str, nodes: usize) -> Option<usize> {
+    pub(crate) fn coordinator_factor(&self, topic: &str, nodes: usize) -> Option<usize> {
         let set = match topic {
             GROUP_OFFSETS_TOPIC => self.offsets_replication_factor,
             TRANSACTION_STATE_TOPIC => self.transactions_replication_factor,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 /// Most deletions that are noted. Beyond it the oldest ones end.
-pub const DELETIONS_MAX: usize = 10_000;
+pub(crate) const DELETIONS_MAX: usize = 10_000;
 
 /// What a node knows of the note of one deletion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -17,14 +17,14 @@ use super::decision::Decision;
 use crate::api::{ApiError, FeatureUpdate, UpgradeType};
 
 /// Feature that reports the metadata format to tools.
-pub const METADATA_VERSION_FEATURE: &str = "metadata.version";
+pub(crate) const METADATA_VERSION_FEATURE: &str = "metadata.version";
 /// Its level: Kafka's 4.1-IV1, the release whose APIs are served.
-pub const METADATA_VERSION: i16 = 27;
+pub(crate) const METADATA_VERSION: i16 = 27;
 
 /// Feature that lets groups use the new consumer protocol (KIP-848): 1 on, 0 off.
-pub const GROUP_VERSION_FEATURE: &str = "group.version";
+pub(crate) const GROUP_VERSION_FEATURE: &str = "group.version";
 /// Feature that tells clients which protocol of transactions to use: from level 2 on that of KIP-890. Both are served at any level.
-pub const TRANSACTION_VERSION_FEATURE: &str = "transaction.version";
+pub(crate) const TRANSACTION_VERSION_FEATURE: &str = "transaction.version";
 /// Stored for level 0 of a feature that comes on by itself. A level of 0 is not stored, and a cluster without one gets the newest.
 const SWITCHED_OFF: i16 = -1;
 

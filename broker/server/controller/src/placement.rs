@@ -36,7 +36,7 @@ impl Replicas {
     }
 
     /// The record that creates the partition. Its first in-sync replica is the leader.
-    pub fn into_record(self, topic: TopicId, partition: PartitionIndex) -> MetadataRecord {
+    pub(crate) fn into_record(self, topic: TopicId, partition: PartitionIndex) -> MetadataRecord {
         let leader = self.isr.first().copied().unwrap_or(BrokerId::NONE);
         MetadataRecord::Partition {
             topic: topic.0,
@@ -144,7 +144,7 @@ pub fn manual(image: &MetadataImage, topic: &NewTopic) -> Result<Vec<Replicas>, 
 }
 
 /// Checks one partition's replica assignment. `factor` is the number of replicas of the topic's other partitions.
-pub fn check_assignment(
+pub(crate) fn check_assignment(
     image: &MetadataImage,
     index: PartitionIndex,
     replicas: &[BrokerId],

@@ -8,10 +8,10 @@ use super::decision::Decision;
 use crate::api::ControllerResponse;
 
 /// Number of ids in a block, as in Kafka.
-pub const BLOCK_LEN: i32 = 1000;
+pub(crate) const BLOCK_LEN: i32 = 1000;
 
 /// Allocates the next block.
-pub fn allocate_block(image: &MetadataImage, broker: BrokerId) -> Decision<ControllerResponse> {
+pub(crate) fn allocate_block(image: &MetadataImage, broker: BrokerId) -> Decision<ControllerResponse> {
     let first = image.next_producer_id;
     // 2^63 ids in blocks of a thousand do not run out.
     let next_producer_id = first + i64::from(BLOCK_LEN);

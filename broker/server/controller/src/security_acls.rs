@@ -56,7 +56,7 @@ pub(super) fn delete(known: &AclIndex, filters: &[AclFilter]) -> Decision<Vec<Re
 }
 
 /// The records that make a user an administrator, also beyond the limit of ACLs; none for the user `*`, whose rules would apply to all.
-pub fn admin_records(image: &MetadataImage, user: &str, env: &Env<'_>) -> Vec<MetadataRecord> {
+pub(crate) fn admin_records(image: &MetadataImage, user: &str, env: &Env<'_>) -> Vec<MetadataRecord> {
     if user == WILDCARD {
         return Vec::new();
     }

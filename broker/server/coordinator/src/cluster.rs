@@ -191,7 +191,7 @@ impl Cluster {
     }
 
     /// A setting of an individual group, if it is set and a number.
-    pub fn group_setting(&self, group: &str, key: &str) -> Option<i32> {
+    pub(crate) fn group_setting(&self, group: &str, key: &str) -> Option<i32> {
         let resource = ConfigResource { kind: ConfigResourceKind::Group, name: Arc::from(group) };
         self.0.config(&resource)?.get(key)?.parse().ok()
     }

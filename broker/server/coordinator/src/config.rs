@@ -133,7 +133,7 @@ impl Default for GroupConfig {
 
 impl GroupConfig {
     /// The assignor for groups whose members have no preference.
-    pub fn consumer_assignor(&self) -> Assignor {
+    pub(crate) fn consumer_assignor(&self) -> Assignor {
         self.consumer_assignors.first().copied().unwrap_or(Assignor::Uniform)
     }
 }
@@ -164,17 +164,17 @@ impl MigrationPolicy {
     }
 
     /// Whether classic groups may become consumer groups.
-    pub fn upgrades(self) -> bool {
+    pub(crate) fn upgrades(self) -> bool {
         matches!(self, MigrationPolicy::Bidirectional | MigrationPolicy::Upgrade)
     }
 
     /// Whether consumer groups may become classic groups.
-    pub fn downgrades(self) -> bool {
+    pub(crate) fn downgrades(self) -> bool {
         matches!(self, MigrationPolicy::Bidirectional | MigrationPolicy::Downgrade)
     }
 
     /// Whether no group may change its protocol.
-    pub fn is_disabled(self) -> bool {
+    pub(crate) fn is_disabled(self) -> bool {
         self == MigrationPolicy::Disabled
     }
 }

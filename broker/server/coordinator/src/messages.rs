@@ -434,7 +434,7 @@ impl GroupRequest {
 
 impl OffsetCommit {
     /// Whether it has neither a generation nor a member.
-    pub fn names_no_member(&self) -> bool {
+    pub(crate) fn names_no_member(&self) -> bool {
         self.generation_id < 0 && self.member_id.is_empty() && self.instance_id.is_none()
     }
 

@@ -56,7 +56,7 @@ pub fn queue(api: ApiKey) -> Queue {
 }
 
 /// How a request is ordered with others of its connection; `None` for an unsupported API.
-pub fn request_kind(api: Option<ApiKey>) -> RequestKind {
+pub(crate) fn request_kind(api: Option<ApiKey>) -> RequestKind {
     match api {
         Some(ApiKey::Produce) => RequestKind::Append,
         // A long poll, a rebalance.

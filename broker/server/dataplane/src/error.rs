@@ -28,7 +28,7 @@ impl HandlerError {
 }
 
 /// The error code for a failure of a partition's log. Most make the client look for another leader or retry.
-pub fn storage_error_code(error: &StorageError) -> ErrorCode {
+pub(crate) fn storage_error_code(error: &StorageError) -> ErrorCode {
     match error {
         StorageError::Full => ErrorCode::NotEnoughReplicas,
         StorageError::EntryTooLarge { .. } => ErrorCode::RecordListTooLarge,
@@ -40,7 +40,7 @@ pub fn storage_error_code(error: &StorageError) -> ErrorCode {
 }
 
 /// The code for a producer whose batch was not appended.
-pub fn append_error_code(error: &AppendError) -> ErrorCode {
+pub(crate) fn append_error_code(error: &AppendError) -> ErrorCode {
     match error {
         AppendError::OutOfOrderSequence { .. } => ErrorCode::OutOfOrderSequenceNumber,
         AppendError::InvalidProducerEpoch { .. } => ErrorCode::InvalidProducerEpoch,

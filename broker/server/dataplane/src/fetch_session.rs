@@ -11,13 +11,13 @@ use coreline_wire::ids::{LeaderEpoch, Offset, PartitionIndex};
 use hashbrown::HashMap;
 
 /// Session epoch that requests a full fetch and a new session.
-pub const INITIAL_EPOCH: i32 = 0;
+pub(crate) const INITIAL_EPOCH: i32 = 0;
 /// Session epoch that closes the session, or fetches without one.
-pub const FINAL_EPOCH: i32 = -1;
+pub(crate) const FINAL_EPOCH: i32 = -1;
 /// A session that was not used for this long can be evicted when all slots are taken (a fixed value in Kafka).
-pub const EVICTION_IDLE_MS: i64 = 120_000;
+pub(crate) const EVICTION_IDLE_MS: i64 = 120_000;
 /// Most partitions of one session; a larger full fetch gets no session.
-pub const SESSION_PARTITIONS_MAX: usize = 100_000;
+pub(crate) const SESSION_PARTITIONS_MAX: usize = 100_000;
 
 /// How a request identifies a topic: by name up to version 12, by id from version 13 (KIP-516).
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -197,7 +197,7 @@ impl SessionCache {
     }
 
     /// True if a later fetch of the session has begun than the one with this epoch.
-    pub fn has_gone_past(&self, session_id: i32, epoch: i32) -> bool {
+    pub(crate) fn has_gone_past(&self, session_id: i32, epoch: i32) -> bool {
         self.sessions.get(&session_id).is_some_and(|session| session.epoch != next_epoch(epoch))
     }
 
@@ -271,12 +271,12 @@ impl SessionCache {
     }
 
     /// Notes the connection that has used a session last.
-    pub fn set_connection(&mut self, session_id: i32, connection: u64) {
+    pub(crate) fn set_connection(&mut self, session_id: i32, connection: u64) {
         self.sessions.get_mut(&session_id).into_iter().for_each(|session| session.connection = connection);
     }
 
     /// Takes out the sessions of a connection that moves to another shard.
-    pub fn depart(&mut self, connection: u64) -> MovingSessions {
+    pub(crate) fn depart(&mut self, connection: u64) -> MovingSessions {
         MovingSessions(self.sessions.extract_if(|_, session| session.connection == connection).collect())
     }
 
@@ -295,7 +295,7 @@ impl SessionCache {
 
     /// Creates an empty session for a full fetch, to be filled with `remember`. Returns its id, or 0 if the fetch has no or too many
     /// partitions, or if no slot is free.
-    pub fn establish(&mut self, random: i32, uses_topic_ids: bool, partitions: usize, now_ms: i64) -> i32 {
+    pub(crate) fn establish(&mut self, random: i32, uses_topic_ids: bool, partitions: usize, now_ms: i64) -> i32 {
         if self.slots == 0 || partitions == 0 || partitions > SESSION_PARTITIONS_MAX {
             return 0;
         }
@@ -335,7 +335,7 @@ impl SessionCache {
     }
 
     /// False if the session is reserved for another user.
-    pub fn is_open_to(&self, session_id: i32, user: &str) -> bool {
+    pub(crate) fn is_open_to(&self, session_id: i32, user: &str) -> bool {
         self.sessions.get(&session_id).and_then(|session| session.user.as_deref()).is_none_or(|owner| owner == user)
     }
 
@@ -359,7 +359,7 @@ impl SessionCache {
     /// Whether an incremental response must include this partition; stores its new values.
     ///
     /// A partition with records moves to the end, so that each partition gets a part of the byte limit over several responses.
-    pub fn must_send(&mut self, session_id: i32, key: &FetchKey, outcome: FetchOutcome) -> bool {
+    pub(crate) fn must_send(&mut self, session_id: i32, key: &FetchKey, outcome: FetchOutcome) -> bool {
         let Some(session) = self.sessions.get_mut(&session_id) else { return true };
         let Some(entry) = session.entries.get_mut(key) else { return true };
         let mut send = outcome.bytes > 0 || outcome.must_send;

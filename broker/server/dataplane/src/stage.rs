@@ -7,7 +7,7 @@ use coreline_wire::TopicPartition;
 use coreline_wire::ids::BrokerId;
 
 /// A shorter wait for the shard or for earlier requests stays in the stage around it, so that a quick request pays nothing for them.
-pub const LONG_WAIT_US: u64 = 500;
+pub(crate) const LONG_WAIT_US: u64 = 500;
 
 /// The stages in the order of processing, then the waits that only some requests have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -100,7 +100,7 @@ impl Stage {
 }
 
 /// Number of stages.
-pub const STAGE_COUNT: usize = 18;
+pub(crate) const STAGE_COUNT: usize = 18;
 
 /// Time that a request has spent in each stage, in microseconds. Small and `Copy`, since it is sent with the request, also over the mesh.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -156,7 +156,7 @@ impl StageStamps {
 
     /// Call before a request is parked. If it was parked before, it was not ready then, so no wait for its shard has delayed it so far.
     #[inline]
-    pub fn park_again(&mut self) {
+    pub(crate) fn park_again(&mut self) {
         if self.spent_us(Stage::Park) > 0 {
             self.shift(Stage::ShardWait, Stage::Park, u64::MAX);
             self.owner_wait_us = 0;
@@ -218,7 +218,7 @@ impl StageStamps {
     }
 
     /// Time charged to a stage, in microseconds.
-    pub fn spent_us(&self, stage: Stage) -> u32 {
+    pub(crate) fn spent_us(&self, stage: Stage) -> u32 {
         self.spent_us[stage as usize]
     }
 
@@ -228,12 +228,12 @@ impl StageStamps {
     }
 
     /// The sum of all stages but `park`, which waits for external events, in microseconds.
-    pub fn active_us(&self) -> u64 {
+    pub(crate) fn active_us(&self) -> u64 {
         self.total_us().saturating_sub(u64::from(self.spent_us(Stage::Park))) + u64::from(self.spent_us(Stage::Throttle))
     }
 
     /// Time of the last mark, on the clock of `start`.
-    pub fn last_us(&self) -> u64 {
+    pub(crate) fn last_us(&self) -> u64 {
         self.last_us
     }
 }

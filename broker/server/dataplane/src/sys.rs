@@ -30,7 +30,7 @@ pub fn recv(socket: BorrowedFd<'_>, buffer: &mut BytesMut, len_max: usize) -> io
 }
 
 /// Lets a TCP socket count as readable only from this many bytes on (`SO_RCVLOWAT`), or when its buffer is full or its stream has ended.
-pub fn set_readable_from(socket: BorrowedFd<'_>, bytes: usize) -> io::Result<()> {
+pub(crate) fn set_readable_from(socket: BorrowedFd<'_>, bytes: usize) -> io::Result<()> {
     let bytes = libc::c_int::try_from(bytes).unwrap_or(libc::c_int::MAX);
     let size = size_of_val(&bytes) as libc::socklen_t;
     // SAFETY: the pointer and size describe a live integer, which the kernel only reads.
@@ -39,7 +39,7 @@ pub fn set_readable_from(socket: BorrowedFd<'_>, bytes: usize) -> io::Result<()>
 }
 
 /// Whether a TCP socket holds bytes that the other side or the network has had no room for.
-pub fn has_unsent_bytes(socket: BorrowedFd<'_>) -> bool {
+pub(crate) fn has_unsent_bytes(socket: BorrowedFd<'_>) -> bool {
     let mut bytes: libc::c_int = 0;
     // SAFETY: this request writes one integer, and the pointer is that of a live one.
     let result = unsafe { libc::ioctl(socket.as_raw_fd(), libc::SIOCOUTQNSD as _, &raw mut bytes) };
@@ -55,7 +55,7 @@ pub(crate) fn unacknowledged_bytes(socket: BorrowedFd<'_>) -> Option<u64> {
 }
 
 /// The bytes that a socket has received and nobody has read; 0 if the kernel does not tell.
-pub fn unread_bytes(socket: BorrowedFd<'_>) -> usize {
+pub(crate) fn unread_bytes(socket: BorrowedFd<'_>) -> usize {
     let mut bytes: libc::c_int = 0;
     // SAFETY: this request writes one integer, and the pointer is that of a live one.
     unsafe { libc::ioctl(socket.as_raw_fd(), libc::FIONREAD, &raw mut bytes) };
@@ -63,7 +63,7 @@ pub fn unread_bytes(socket: BorrowedFd<'_>) -> usize {
 }
 
 /// How long ago the last data of a TCP socket reached this host, in microseconds. The kernel counts that in steps of [`tick_us`].
-pub fn last_arrival_age_us(socket: BorrowedFd<'_>) -> Option<u64> {
+pub(crate) fn last_arrival_age_us(socket: BorrowedFd<'_>) -> Option<u64> {
     // SAFETY: zeroed memory is a valid `tcp_info` (integers only).
     let mut info: libc::tcp_info = unsafe { std::mem::zeroed() };
     let mut size = size_of_val(&info) as libc::socklen_t;
@@ -92,7 +92,7 @@ pub struct TcpCounts {
 }
 
 /// The counters of a TCP socket.
-pub fn tcp_counts(socket: BorrowedFd<'_>) -> Option<TcpCounts> {
+pub(crate) fn tcp_counts(socket: BorrowedFd<'_>) -> Option<TcpCounts> {
     // The kernel's `tcp_info`, of which that of libc is only the beginning.
     let mut info = [0u8; 224];
     let mut size = info.len() as libc::socklen_t;
@@ -137,7 +137,7 @@ pub(crate) fn each_descriptor(mut look: impl FnMut(BorrowedFd<'_>)) {
 }
 
 /// The time between two ticks of the kernel, in microseconds: 1 to 10 ms.
-pub fn tick_us() -> u64 {
+pub(crate) fn tick_us() -> u64 {
     static TICK_US: std::sync::OnceLock<u64> = std::sync::OnceLock::new();
     *TICK_US.get_or_init(|| {
         // SAFETY: zeroed memory is a valid `timespec` (integers only).
@@ -198,7 +198,7 @@ pub fn allocations() -> u64 {
 }
 
 /// Leaves the allocations of some work out of the count.
-pub fn uncounted<T>(work: impl FnOnce() -> T) -> T {
+pub(crate) fn uncounted<T>(work: impl FnOnce() -> T) -> T {
     let before = ALLOCATIONS.get();
     let result = work();
     ALLOCATIONS.set(before);

@@ -90,7 +90,7 @@ pub fn us_at(moment: Tick) -> u64 {
 
 /// The first moment at which [`monotonic_us`] gives this value.
 #[inline]
-pub fn tick_at(us: u64) -> Tick {
+pub(crate) fn tick_at(us: u64) -> Tick {
     Tick::origin().plus_us(us.saturating_sub(1))
 }
 

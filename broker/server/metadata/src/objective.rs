@@ -13,7 +13,7 @@ use crate::{MetadataImage, PartitionImage};
 /// The setting with the p99 of Produce that the cluster tries to hold.
 pub const OBJECTIVE_KEY: &str = "latency.objective.ms";
 /// The setting that says for how long a slow follower stays out of the ISR.
-pub const RETURN_KEY: &str = "replica.slow.return.ms";
+pub(crate) const RETURN_KEY: &str = "replica.slow.return.ms";
 /// The setting of a topic that keeps slow followers in its ISR where it is `false`.
 pub const EVICTION_KEY: &str = "replica.slow.eviction.enable";
 

@@ -17,7 +17,7 @@ use crate::{ConfigResource, MetadataImage};
 /// The setting of a node whose layout is not round robin over all shards.
 pub const LAYOUT_KEY: &str = "broker.shard.layout";
 /// From this number of shards on, the metadata shard owns no partitions. That costs at most 3 % of the cores.
-pub const LARGE_NODE_SHARDS: u16 = 32;
+pub(crate) const LARGE_NODE_SHARDS: u16 = 32;
 
 /// Index of a shard in this process, from 0. Never written to disk.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]

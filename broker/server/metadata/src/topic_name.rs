@@ -4,7 +4,7 @@
 //! names replace one with the other. Callers: `controller/src/topic.rs`, the image, the metadata handler.
 
 /// Longest name, in characters.
-pub const NAME_LEN_MAX: usize = 249;
+pub(crate) const NAME_LEN_MAX: usize = 249;
 /// Kafka's metadata log; a topic with this name cannot be created.
 pub const CLUSTER_METADATA_TOPIC: &str = "__cluster_metadata";
 

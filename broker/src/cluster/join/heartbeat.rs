@@ -171,7 +171,7 @@ impl<D: Disk> Node<D> {
     /// Has this node unfenced, now and whenever it is fenced while it runs. Returns when its shards know it, and when the cluster has as
     /// many live nodes as `expected`, so that the first topics of a new cluster get all their replicas. From now on its heartbeats say
     /// whether `room` is short.
-    pub async fn go_live(self: &Rc<Self>, expected: usize, room: Claims) {
+    pub(crate) async fn go_live(self: &Rc<Self>, expected: usize, room: Claims) {
         self.room.get_or_init(|| room);
         while self.unfence().await {
             clock::sleep(RETRY).await;

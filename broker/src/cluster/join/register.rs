@@ -54,7 +54,7 @@ const TURN_WITHIN: Duration = Duration::from_secs(3);
 /// A start waits this long for the others to say that its directory is an old copy. It is less than the shortest election timeout.
 const ASKED_WITHIN: Duration = Duration::from_millis(250);
 /// The directory of a metadata log that was replaced, in the data directory.
-pub const OLD_LOG: &str = "quorum.old";
+pub(crate) const OLD_LOG: &str = "quorum.old";
 
 /// What a node says of itself when it registers, beyond its Hello.
 #[derive(Clone, Debug)]
@@ -187,14 +187,14 @@ impl<D: Disk> NodeStartup<D> {
     }
 
     /// Makes each loss of the journals' shared memory count as a boot of the machine, by mixing its number into the boot id.
-    pub fn note_memory_loss(&mut self, loss: u32) {
+    pub(crate) fn note_memory_loss(&mut self, loss: u32) {
         if self.presence.boot_id != [0; 16] {
             self.presence.boot_id = (u128::from_be_bytes(self.presence.boot_id) ^ u128::from(loss)).to_be_bytes();
         }
     }
 
     /// The metadata that this node has, which may be old; `None` if its directory is not formatted.
-    pub fn local_image(&self) -> Option<Arc<MetadataImage>> {
+    pub(crate) fn local_image(&self) -> Option<Arc<MetadataImage>> {
         self.meta.as_ref().map(|_| self.node.image())
     }
 
@@ -573,7 +573,7 @@ impl Notice {
 ///
 /// # Errors
 /// When the system gives no random numbers.
-pub fn new_member_id() -> Result<u64, Fatal> {
+pub(crate) fn new_member_id() -> Result<u64, Fatal> {
     Ok(random::number().map_err(no_randomness)? >> 2 | 1 << 62)
 }
 

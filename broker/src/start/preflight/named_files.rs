@@ -9,7 +9,7 @@ use coreline_metadata::config::{Config, Settings, Source};
 use super::data_dir;
 
 /// The entries of the data directory that are such files or hold them.
-pub fn in_data_dir(config: &Config) -> Vec<String> {
+pub(crate) fn in_data_dir(config: &Config) -> Vec<String> {
     let of_listeners = config.client_listeners().iter().flat_map(|listener| paths(config.of_listener(&listener.name)));
     let file =
         config.entries().find_map(|(_, entry)| if let Source::File { path, .. } = &entry.source { Some(path.as_str()) } else { None });

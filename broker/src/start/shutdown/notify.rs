@@ -30,7 +30,7 @@ pub fn reloading() {
 }
 
 /// Creates the file that the Helm chart names, if this is why the node ends. A controller of any release says so only in these words.
-pub fn if_decommissioned(why: &str) {
+pub(crate) fn if_decommissioned(why: &str) {
     let mark = std::env::var_os("CORELINE_DECOMMISSIONED_MARK").filter(|_| why.contains("was taken out of the cluster"));
     if let Some(Err(error)) = mark.map(std::fs::File::create) {
         tracing::warn!("cannot create the file of CORELINE_DECOMMISSIONED_MARK: {error}");

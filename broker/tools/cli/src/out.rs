@@ -138,7 +138,7 @@ pub fn table(head: &[&str], rows: &[Vec<String>]) -> Vec<String> {
 }
 
 /// The value, or `-` for none.
-pub fn or_dash<T: std::fmt::Display>(value: Option<T>) -> String {
+pub(crate) fn or_dash<T: std::fmt::Display>(value: Option<T>) -> String {
     value.map_or_else(|| "-".to_string(), |v| v.to_string())
 }
 

@@ -46,7 +46,7 @@ impl KeyMap {
     }
 
     /// Notes that every record up to `offset` was looked at.
-    pub fn set_latest(&mut self, offset: Offset) {
+    pub(crate) fn set_latest(&mut self, offset: Offset) {
         self.latest = self.latest.max(offset);
     }
 
@@ -86,7 +86,7 @@ impl KeyMap {
 }
 
 /// Bytes of a slot.
-pub const SLOT_BYTES: usize = 24;
+pub(crate) const SLOT_BYTES: usize = 24;
 /// Smallest table.
 const SLOTS_MIN: usize = 4;
 

@@ -80,7 +80,7 @@ pub struct Dirty {
 
 impl Dirty {
     /// Most bytes that a pass reads and writes for each dirty byte: it reads the dirty part, then reads and writes the whole log.
-    pub fn cost_per_byte(self) -> u64 {
+    pub(crate) fn cost_per_byte(self) -> u64 {
         1 + 2_000_000u64.div_ceil(self.dirty_ppm.max(1).into())
     }
 }

@@ -40,7 +40,7 @@ use disk::not_found;
 use model::Node;
 
 /// Alignment of the simulated device in bytes.
-pub const SIM_ALIGNMENT: usize = 4096;
+pub(crate) const SIM_ALIGNMENT: usize = 4096;
 /// Polls before a sleeper may advance the clock, so that other tasks run first.
 const SLEEP_POLLS: u32 = 16;
 

@@ -92,7 +92,7 @@ impl Sweep<'_> {
 
     /// All possible disks after a crash at this point if each pending change is either kept or lost. As there are 2^n of them, returns
     /// `None` if there are more than `pending_max` or 16 pending changes.
-    pub fn crash_every_way(&self, pending_max: usize) -> Option<Vec<SimDisk>> {
+    pub(crate) fn crash_every_way(&self, pending_max: usize) -> Option<Vec<SimDisk>> {
         let pending = self.model.pending().len();
         if pending > pending_max.min(16) {
             return None;

@@ -64,7 +64,7 @@ impl AckProgress {
     }
 
     /// Whether `flush.messages` or `flush.ms` require a flush of a batch whose class does not. Counts the batch.
-    pub fn flush_due(&mut self, records: i64, now_ms: i64, flush_messages: i64, flush_ms: i64) -> bool {
+    pub(crate) fn flush_due(&mut self, records: i64, now_ms: i64, flush_messages: i64, flush_ms: i64) -> bool {
         if self.unflushed_records == 0 {
             self.unflushed_since_ms = now_ms;
         }

@@ -114,7 +114,7 @@ pub fn plan(view: &AppendView<'_>, header: &BatchHeader, ctx: &AppendContext) ->
 
 /// The sequence numbers of an idempotent producer's batch; control batches have none.
 #[inline]
-pub fn producer_batch(header: &BatchHeader) -> Option<ProducerBatch> {
+pub(crate) fn producer_batch(header: &BatchHeader) -> Option<ProducerBatch> {
     let idempotent = header.producer_id >= 0 && header.base_sequence >= 0 && !header.attributes.is_control();
     idempotent.then_some(ProducerBatch {
         producer_id: ProducerId::new(header.producer_id),

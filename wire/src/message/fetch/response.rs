@@ -280,7 +280,7 @@ impl<S: SpanLen> FetchResponse<S> {
 
 impl<S: SpanLen> FetchPartitionResponse<S> {
     /// Bytes of record data.
-    pub fn records_len(&self) -> usize {
+    pub(crate) fn records_len(&self) -> usize {
         self.records.iter().map(SpanLen::span_len).sum()
     }
 

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::{Facts, Finding, Report, Symptom};
 
 /// From this use on, health and the log warn.
-pub const WARNING_PERCENT: u64 = 80;
+pub(crate) const WARNING_PERCENT: u64 = 80;
 
 /// What a limit counts for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -123,7 +123,7 @@ impl ClassicGroup {
     }
 
     /// The record that the log must have for the current state; `None` if the state is not stable or empty, or its write failed.
-    pub fn settled_value(&self) -> Option<GroupValue> {
+    pub(crate) fn settled_value(&self) -> Option<GroupValue> {
         let settled = matches!(self.state, ClassicState::Stable | ClassicState::Empty) && !self.unwritten;
         let assignments = self.members.values().map(|member| (&*member.id, member.assignment.clone())).collect();
         settled.then(|| self.to_value(&assignments, self.state_timestamp_ms))

@@ -39,7 +39,7 @@ pub struct Member {
 
 impl Member {
     /// Creates a member from its JoinGroup.
-    pub fn from_join(id: Rc<str>, request: JoinGroup, token: Token) -> Self {
+    pub(crate) fn from_join(id: Rc<str>, request: JoinGroup, token: Token) -> Self {
         Member {
             knows_id: !request.member_id.is_empty() || request.instance_id.is_some(),
             id,

@@ -273,7 +273,7 @@ impl GroupCoordinator {
     }
 
     /// Asserts that a restart would restore each settled live group exactly, field by field.
-    pub fn check_against_images(&self) {
+    pub(crate) fn check_against_images(&self) {
         for slot in self.slots.iter().filter(|slot| slot.is_loaded()) {
             for (id, group) in slot.groups.iter().filter_map(|(id, group)| Some((id, group.classic()?))) {
                 let in_flight = self.writes.any_of_group(id);

@@ -57,12 +57,12 @@ impl ClassicState {
     }
 
     /// Whether a rebalance can start in this state.
-    pub const fn can_rebalance(self) -> bool {
+    pub(crate) const fn can_rebalance(self) -> bool {
         self.may_become(ClassicState::PreparingRebalance)
     }
 
     /// The transitions in Graphviz format.
-    pub fn graphviz() -> String {
+    pub(crate) fn graphviz() -> String {
         let mut out = String::from("digraph classic_group {\n");
         for from in Self::ALL {
             for to in Self::ALL.into_iter().filter(|to| from.may_become(*to)) {

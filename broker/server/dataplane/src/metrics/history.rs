@@ -157,7 +157,7 @@ impl History {
 }
 
 /// The start of the interval that holds this time.
-pub fn interval_of(ms: i64) -> i64 {
+pub(crate) fn interval_of(ms: i64) -> i64 {
     ms - ms.rem_euclid(INTERVAL_MS)
 }
 

@@ -5,7 +5,7 @@ use coreline_health::health::limits::Uses;
 use super::spec::{MetricKind, MetricSpec};
 
 /// The use of each limit, and the limit.
-pub const SPECS: [MetricSpec; 2] = [
+pub(crate) const SPECS: [MetricSpec; 2] = [
     MetricSpec {
         name: "coreline_limit_used",
         kind: MetricKind::Gauge,

@@ -108,13 +108,13 @@ impl Recorder {
     }
 
     /// Ready from the first request of an interval on.
-    pub fn poll_in_use(&mut self, cx: &Context<'_>) -> Poll<()> {
+    pub(crate) fn poll_in_use(&mut self, cx: &Context<'_>) -> Poll<()> {
         self.waker = (!self.is_in_use).then(|| cx.waker().clone());
         if self.is_in_use { Poll::Ready(()) } else { Poll::Pending }
     }
 
     /// Looks up the topics of the slowest requests that have no name yet.
-    pub fn name_topics(&mut self, name: &dyn Fn(TopicId) -> Option<Arc<str>>) {
+    pub(crate) fn name_topics(&mut self, name: &dyn Fn(TopicId) -> Option<Arc<str>>) {
         self.watches.name_topics(name);
         for slot in self.slowest.iter_mut().flat_map(|slowest| &mut slowest.slots).flatten().filter(|slot| slot.topic.is_none()) {
             slot.topic = slot.stamps.partition().and_then(|partition| name(partition.topic));

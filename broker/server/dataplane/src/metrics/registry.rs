@@ -25,7 +25,7 @@ macro_rules! metrics {
             }
 
             /// How many of the units that a shard counts make one of the unit in the name.
-            pub fn divisor(self) -> u32 {
+            pub(crate) fn divisor(self) -> u32 {
                 match self { $( $name::$variant => [$($units,)? 1][0], )+ }
             }
         }
@@ -345,13 +345,13 @@ pub const ERRORS: MetricSpec = MetricSpec {
     help: "Errors of partitions in Produce and Fetch requests, by Kafka's name of the code.",
 };
 /// Total time of requests.
-pub const REQUEST_SECONDS: MetricSpec = MetricSpec {
+pub(crate) const REQUEST_SECONDS: MetricSpec = MetricSpec {
     name: "coreline_request_seconds",
     kind: MetricKind::Histogram,
     help: "Time from the first byte of a request to the last byte of its response, by API.",
 };
 /// Requests by stage.
-pub const STAGE_SECONDS: MetricSpec = MetricSpec {
+pub(crate) const STAGE_SECONDS: MetricSpec = MetricSpec {
     name: "coreline_request_stage_seconds",
     kind: MetricKind::Histogram,
     help: "Time of requests by API and stage; all but throttle add up to the total. Stages that take no time are not counted.",
@@ -369,45 +369,45 @@ pub const BAND_STAGE_SECONDS: MetricSpec = MetricSpec {
     help: "Time spent in each stage by the requests of a band, see coreline_request_band_requests_total.",
 };
 /// Pauses of a shard by name.
-pub const PAUSE_SECONDS: MetricSpec = MetricSpec {
+pub(crate) const PAUSE_SECONDS: MetricSpec = MetricSpec {
     name: "coreline_pause_seconds",
     kind: MetricKind::Histogram,
     help: "Times of 1 ms or more for which a task or request held its shard. \
         By cause: broker; host if other threads had the CPU for most of it; unknown if it was blocked or a hypervisor had the CPU.",
 };
 /// Standstills.
-pub const STANDSTILL_SECONDS: MetricSpec = MetricSpec {
+pub(crate) const STANDSTILL_SECONDS: MetricSpec = MetricSpec {
     name: "coreline_standstill_seconds_total",
     kind: MetricKind::Counter,
     help: "Time in which a shard could not run, by cause: stop, cpu_quota, hypervisor, other_program or unknown. \
         For a node, that of the shard that lost most.",
 };
 /// The latency objective.
-pub const OBJECTIVE_SECONDS: MetricSpec =
+pub(crate) const OBJECTIVE_SECONDS: MetricSpec =
     MetricSpec { name: "coreline_latency_objective_seconds", kind: MetricKind::Gauge, help: "latency.objective.ms; 0 without one." };
 /// Gauges that clients push.
-pub const CLIENT_METRIC: MetricSpec = MetricSpec {
+pub(crate) const CLIENT_METRIC: MetricSpec = MetricSpec {
     name: "coreline_client_metric",
     kind: MetricKind::Gauge,
     help: "Gauges pushed by clients (KIP-714), by metric name and client.",
 };
 /// Sums that clients push.
-pub const CLIENT_METRIC_TOTAL: MetricSpec = MetricSpec {
+pub(crate) const CLIENT_METRIC_TOTAL: MetricSpec = MetricSpec {
     name: "coreline_client_metric_total",
     kind: MetricKind::Counter,
     help: "Sums pushed by clients (KIP-714), by metric name and client.",
 };
 /// Clients that push.
-pub const CLIENT_METRIC_CLIENTS: MetricSpec = MetricSpec {
+pub(crate) const CLIENT_METRIC_CLIENTS: MetricSpec = MetricSpec {
     name: "coreline_client_metric_clients",
     kind: MetricKind::Gauge,
     help: "Clients that recently requested their metrics subscription.",
 };
 /// Pushes.
-pub const CLIENT_METRIC_PUSHES: MetricSpec =
+pub(crate) const CLIENT_METRIC_PUSHES: MetricSpec =
     MetricSpec { name: "coreline_client_metric_pushes_total", kind: MetricKind::Counter, help: "Accepted pushes of client metrics." };
 /// Points of pushes that were not kept.
-pub const CLIENT_METRIC_LEFT_OUT: MetricSpec = MetricSpec {
+pub(crate) const CLIENT_METRIC_LEFT_OUT: MetricSpec = MetricSpec {
     name: "coreline_client_metric_left_out_total",
     kind: MetricKind::Counter,
     help: "Data points of pushed metrics that were dropped because a limit was reached.",
@@ -425,16 +425,16 @@ pub const TOPIC_BYTES_OUT: MetricSpec = MetricSpec {
     help: "Bytes of record batches in fetch responses, by topic.",
 };
 /// Records into a topic.
-pub const TOPIC_RECORDS_IN: MetricSpec =
+pub(crate) const TOPIC_RECORDS_IN: MetricSpec =
     MetricSpec { name: "kafka_server_brokertopicmetrics_messagesin_total", kind: MetricKind::Counter, help: "Records appended, by topic." };
 /// Produces to a topic.
-pub const TOPIC_PRODUCES: MetricSpec = MetricSpec {
+pub(crate) const TOPIC_PRODUCES: MetricSpec = MetricSpec {
     name: "kafka_server_brokertopicmetrics_totalproducerequests_total",
     kind: MetricKind::Counter,
     help: "Accepted produce requests, by topic; a request for several partitions counts once for each.",
 };
 /// Fetches of a topic.
-pub const TOPIC_FETCHES: MetricSpec = MetricSpec {
+pub(crate) const TOPIC_FETCHES: MetricSpec = MetricSpec {
     name: "kafka_server_brokertopicmetrics_totalfetchrequests_total",
     kind: MetricKind::Counter,
     help: "Completed fetch requests, by topic; a response with several partitions counts once for each.",
@@ -452,25 +452,25 @@ pub const TOPICS_LEFT_OUT: MetricSpec = MetricSpec {
     help: "Topics without their own metrics because metrics.topics.max was reached; topics with more traffic take precedence.",
 };
 /// Lag of groups.
-pub const GROUP_LAG: MetricSpec = MetricSpec {
+pub(crate) const GROUP_LAG: MetricSpec = MetricSpec {
     name: "kafka_consumergroup_lag",
     kind: MetricKind::Gauge,
     help: "Records that a group has yet to read, by group and topic. In a partition without an offset, all records count.",
 };
 /// Lags that are not reported.
-pub const GROUP_LAGS_LEFT_OUT: MetricSpec = MetricSpec {
+pub(crate) const GROUP_LAGS_LEFT_OUT: MetricSpec = MetricSpec {
     name: "coreline_consumergroup_lags_left_out",
     kind: MetricKind::Gauge,
     help: "Group and topic pairs without a reported lag: the smallest beyond metrics.group.lags.max, and those with an unknown log end.",
 };
 /// Lag of groups by partition. Under the name of [`GROUP_LAG`] it would double every sum.
-pub const PARTITION_LAG: MetricSpec = MetricSpec {
+pub(crate) const PARTITION_LAG: MetricSpec = MetricSpec {
     name: "kafka_consumergroup_partition_lag",
     kind: MetricKind::Gauge,
     help: "Records that a group has yet to read, by group, topic and partition.",
 };
 /// Lags of partitions that are not reported.
-pub const PARTITION_LAGS_LEFT_OUT: MetricSpec = MetricSpec {
+pub(crate) const PARTITION_LAGS_LEFT_OUT: MetricSpec = MetricSpec {
     name: "coreline_consumergroup_partition_lags_left_out",
     kind: MetricKind::Gauge,
     help: "Group and partition pairs beyond metrics.partition.lags.max, or with an unknown log end.",
@@ -497,13 +497,13 @@ pub const CLUSTER_HEALTH: MetricSpec = MetricSpec {
     help: "1 for the state in which this node finds the cluster: healthy, not_healthy or unknown. /cluster/health says why.",
 };
 /// The end of a port's certificate.
-pub const CERTIFICATE_LEFT: MetricSpec = MetricSpec {
+pub(crate) const CERTIFICATE_LEFT: MetricSpec = MetricSpec {
     name: "coreline_tls_certificate_left_seconds",
     kind: MetricKind::Gauge,
     help: "Time until the first certificate of a listener's chain or truststore expires, by listener.",
 };
 /// A failed exchange of certificates.
-pub const CERTIFICATE_REFUSED: MetricSpec = MetricSpec {
+pub(crate) const CERTIFICATE_REFUSED: MetricSpec = MetricSpec {
     name: "coreline_tls_certificate_refused",
     kind: MetricKind::Gauge,
     help: "1 if a listener's files have changed but cannot be used, so that it keeps the old certificates, by listener.",
@@ -536,7 +536,7 @@ pub const HTTP_WAITING_READS: MetricSpec = MetricSpec {
     help: "Reads on http.listen that may wait for records, at most 64.",
 };
 /// Information about the build.
-pub const BUILD_INFO: MetricSpec = MetricSpec {
+pub(crate) const BUILD_INFO: MetricSpec = MetricSpec {
     name: "coreline_build_info",
     kind: MetricKind::Gauge,
     help: "Always 1; the labels have the version, the commit, and the I/O mode (`io`: uring or epoll).",

@@ -19,7 +19,7 @@ use super::topics::Traffic;
 use crate::stage::{STAGE_COUNT, Stage, StageStamps};
 
 /// Upper bounds of the exported histogram buckets, microseconds, inclusive: six per decade from 10 us to 10 s, then a minute.
-pub const BUCKET_BOUNDS_US: [u64; 38] = BOUNDS_US;
+pub(crate) const BUCKET_BOUNDS_US: [u64; 38] = BOUNDS_US;
 
 /// The shortest pause, microseconds.
 pub(crate) const PAUSE_US_MIN: u64 = 1_000;
@@ -179,7 +179,7 @@ impl ShardMetrics {
 
     /// Has the load and the pauses of this shard sampled, also if it only serves the connections of others.
     #[inline]
-    pub fn keep_sampling(&self) {
+    pub(crate) fn keep_sampling(&self) {
         self.recorder().begin();
     }
 

@@ -8,7 +8,7 @@ use super::history::interval_of;
 
 /// At most one row for each interval, shard and cause.
 #[derive(Debug, Default)]
-pub struct StandstillSums(BTreeMap<(i64, u16, StandstillCause), Standstill>);
+pub(crate) struct StandstillSums(BTreeMap<(i64, u16, StandstillCause), Standstill>);
 
 impl StandstillSums {
     /// Adds one that ended at this time.

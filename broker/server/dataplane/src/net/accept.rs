@@ -88,7 +88,7 @@ impl Net {
     }
 
     /// Whether a failed handshake or login from this address is to be logged: one a minute is.
-    pub fn may_log(&self, address: IpAddr) -> bool {
+    pub(crate) fn may_log(&self, address: IpAddr) -> bool {
         self.quota.strangers.may_log(address, time::now())
     }
 

@@ -166,7 +166,7 @@ impl Connection {
     }
 
     /// Time of the last byte received or sent, or of the last response.
-    pub fn active_at(&self) -> Instant {
+    pub(crate) fn active_at(&self) -> Instant {
         self.progress.active_at.get().instant()
     }
 

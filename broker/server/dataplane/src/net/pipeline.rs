@@ -61,7 +61,7 @@ impl<T, R> Pipeline<T, R> {
     }
 
     /// Whether an unanswered request waits for other clients.
-    pub fn has_long_poll(&self) -> bool {
+    pub(crate) fn has_long_poll(&self) -> bool {
         self.unanswered.has_long_poll()
     }
 
@@ -93,7 +93,7 @@ impl<T, R> Pipeline<T, R> {
     }
 
     /// Whether the oldest request is answered.
-    pub fn front_is_done(&self) -> bool {
+    pub(crate) fn front_is_done(&self) -> bool {
         self.front().is_some()
     }
 
@@ -120,7 +120,7 @@ impl<T, R> Pipeline<T, R> {
 
     /// Stores a request's response and returns the value kept for it. Called exactly once per slot.
     #[inline]
-    pub fn finish_with(&mut self, slot: Slot, bytes: usize, response: R) -> Option<T> {
+    pub(crate) fn finish_with(&mut self, slot: Slot, bytes: usize, response: R) -> Option<T> {
         self.pending_bytes += bytes;
         let state = self.state(slot)?;
         let State::Running(kind, kept) = state else {
@@ -134,7 +134,7 @@ impl<T, R> Pipeline<T, R> {
     }
 
     /// Removes the newest slot, whose request gets no response.
-    pub fn withdraw(&mut self, slot: Slot) {
+    pub(crate) fn withdraw(&mut self, slot: Slot) {
         if slot.0 + 1 == self.first + self.slots.len() as u64
             && let Some(State::Running(kind, _)) = self.slots.pop_back()
         {

@@ -97,7 +97,7 @@ impl ConnectionQuota {
     }
 
     /// Changes the limits.
-    pub fn set_limits(&self, limits: ConnectionLimits) {
+    pub(crate) fn set_limits(&self, limits: ConnectionLimits) {
         self.change(|counts| counts.limits = limits);
     }
 
@@ -107,13 +107,13 @@ impl ConnectionQuota {
     }
 
     /// True if the newest connection has taken a descriptor that the logs may need.
-    pub fn exceeds_files(&self) -> bool {
+    pub(crate) fn exceeds_files(&self) -> bool {
         let counts = self.counts();
         counts.files_max.is_some_and(|most| counts.total > most)
     }
 
     /// Notes how much of each limit is used.
-    pub fn note_uses(&self, uses: &mut Uses) {
+    pub(crate) fn note_uses(&self, uses: &mut Uses) {
         let counts = self.counts();
         uses.note(&CONNECTIONS, (counts.total, counts.limits.total));
         counts.files_max.into_iter().for_each(|most| uses.note(&CONNECTION_FILES, (counts.total, most)));
@@ -125,7 +125,7 @@ impl ConnectionQuota {
     /// Whether the shard must close its most idle connection, which was last active at `quietest` (`None` if the shard has no connection).
     /// True if there are too many connections and no other shard has one that was idle for longer. A shard's first call only registers its
     /// value, so that the shards can compare.
-    pub fn is_too_many(&self, shard: ShardId, quietest: Option<Instant>) -> bool {
+    pub(crate) fn is_too_many(&self, shard: ShardId, quietest: Option<Instant>) -> bool {
         let mut counts = self.counts();
         if counts.total <= counts.limits.total {
             counts.quietest.clear();
@@ -140,7 +140,7 @@ impl ConnectionQuota {
     }
 
     /// Counts a new connection. Returns how long it must wait because of the creation rate, at most one sample of the window.
-    pub fn creation_wait(&self, now_ms: u64) -> Duration {
+    pub(crate) fn creation_wait(&self, now_ms: u64) -> Duration {
         let Some(per_second) = self.counts().limits.creation_rate else { return Duration::ZERO };
         self.created.record(now_ms, 1);
         Duration::from_millis(self.created.over_ms(now_ms, f64::from(per_second)).min(self.window.part_ms))
@@ -185,7 +185,7 @@ impl ConnectionQuota {
     }
 
     /// The limits for a stranger from this address. One with a limit of its own, such as a proxy, may use that for strangers too.
-    pub fn stranger_limits(&self, address: IpAddr) -> StrangerLimits {
+    pub(crate) fn stranger_limits(&self, address: IpAddr) -> StrangerLimits {
         let limits = &self.counts().limits;
         let total = (limits.total / 4).max(STRANGERS_MIN);
         let own = limits.overrides.get(&address.to_canonical()).copied().unwrap_or(0);
@@ -241,7 +241,7 @@ impl Drop for ConnectionPermit {
 
 /// Limits the rate at which one shard accepts connections: a token bucket that holds one second's worth.
 #[derive(Debug)]
-pub struct AcceptRate {
+pub(crate) struct AcceptRate {
     per_second: u32,
     /// Tokens, in thousandths of a connection.
     level: u64,

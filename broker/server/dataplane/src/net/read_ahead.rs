@@ -95,7 +95,7 @@ impl ReadAhead {
     }
 
     /// Reads the window that contains `from` into the page cache, at most up to `to`, and waits for it. Errors come from the device.
-    pub async fn bring_in(&self, file: &Source, from: u64, to: u64) -> io::Result<()> {
+    pub(crate) async fn bring_in(&self, file: &Source, from: u64, to: u64) -> io::Result<()> {
         let (sender, done) = oneshot::channel();
         self.ask(file, from, to, sender);
         // The sender is dropped only if a thread panics, which ends the process.
@@ -144,7 +144,7 @@ impl ReadAhead {
     }
 
     /// Whether some of the range is queued or being read. Pages that are still being read look like resident ones.
-    pub fn is_in_work(&self, file: &Source, from: u64, to: u64) -> bool {
+    pub(crate) fn is_in_work(&self, file: &Source, from: u64, to: u64) -> bool {
         if self.in_work.load(Ordering::Acquire) == 0 {
             return false;
         }

@@ -18,7 +18,7 @@ pub(super) const PREFIX_BYTES: usize = 4;
 /// A connection keeps so much memory for frames that arrive whole and alone. A spare buffer for each would cost more than decoding it.
 const SHORT_FRAMES_BYTES: usize = 1024;
 /// How every TLS connection begins: the type of a handshake record and the major version.
-pub const TLS_HANDSHAKE: [u8; 2] = [22, 3];
+pub(crate) const TLS_HANDSHAKE: [u8; 2] = [22, 3];
 
 /// Invalid framing; the connection is closed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -44,7 +44,7 @@ pub enum FrameError {
 
 /// See the module documentation.
 #[derive(Debug)]
-pub struct ReceiveBuffer {
+pub(crate) struct ReceiveBuffer {
     bytes: BytesMut,
     short_frames: Option<BytesMut>,
     /// A frame that was taken and not started, or has arrived alone; it comes next.
@@ -125,7 +125,7 @@ impl ReceiveBuffer {
 
     /// The number of bytes that is worth a wake-up: the rest of a big frame, or a step of it; otherwise any.
     #[inline]
-    pub fn awaited_bytes(&self) -> usize {
+    pub(crate) fn awaited_bytes(&self) -> usize {
         let missing = self.frame_bytes().ok().flatten().map_or(0, |size| size.saturating_sub(self.bytes.len()));
         if missing < RECEIVE_AWAITED_BYTES_MIN { 1 } else { missing.min(RECEIVE_STEP_BYTES) }
     }
@@ -201,12 +201,12 @@ impl ReceiveBuffer {
 
     /// The memory that it holds while a frame arrives that is too big for the smallest buffer; otherwise 0.
     #[inline]
-    pub fn big_frame_capacity(&self) -> usize {
+    pub(crate) fn big_frame_capacity(&self) -> usize {
         if matches!(self.frame_bytes(), Ok(Some(size)) if size > RECEIVE_BUFFER_BYTES) { self.bytes.capacity() } else { 0 }
     }
 
     /// When memory is short: gives up the space that was reserved ahead, and reserves none for the next frame.
-    pub fn tighten(&mut self) {
+    pub(crate) fn tighten(&mut self) {
         self.recent_frame_bytes = 0;
         if self.bytes.capacity() > (2 * self.bytes.len()).max(RECEIVE_BUFFER_BYTES) {
             self.bytes = BytesMut::from(&self.bytes[..]);

@@ -48,7 +48,7 @@ pub fn announce<'a>(parts: impl Iterator<Item = &'a Chunk>) {
 
 /// Current size of a step in bytes. Steps are short while a journal write is in flight, because the producers that wait for it are answered
 /// after the current step.
-pub fn step_bytes() -> usize {
+pub(crate) fn step_bytes() -> usize {
     thread_local! {
         static SHORT_STEPS: Cell<u32> = const { Cell::new(0) };
     }

@@ -66,7 +66,7 @@ impl Strangers {
     }
 
     /// Whether a failure of a stranger from this address is to be logged now.
-    pub fn may_log(&self, address: IpAddr, now: Instant) -> bool {
+    pub(crate) fn may_log(&self, address: IpAddr, now: Instant) -> bool {
         let (address, logged_at) = (address.to_canonical(), &mut self.counts().logged_at);
         let is_recent = |at: &Instant| now.saturating_duration_since(*at) < LOGGED_EVERY;
         if logged_at.get(&address).is_some_and(is_recent) {

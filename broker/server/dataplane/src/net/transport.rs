@@ -49,7 +49,7 @@ impl Transport {
     }
 
     /// The same socket with the session that a handshake on it has made.
-    pub fn with_tls(self, session: Box<Session>) -> Transport {
+    pub(crate) fn with_tls(self, session: Box<Session>) -> Transport {
         let Transport::Plain(socket) = self else { unreachable!("a handshake succeeds only on a plain socket") };
         Transport::Tls(TlsSocket { socket, session: RefCell::new(session) })
     }
@@ -60,12 +60,12 @@ impl Transport {
     }
 
     /// Another descriptor of the socket, if it is one and the process has one left.
-    pub fn second_descriptor(&self) -> Option<OwnedFd> {
+    pub(crate) fn second_descriptor(&self) -> Option<OwnedFd> {
         self.socket()?.try_clone_to_owned().ok()
     }
 
     /// Gives up this descriptor without ending the connection, and returns the session if it has TLS.
-    pub fn into_session(self) -> Option<Box<Session>> {
+    pub(crate) fn into_session(self) -> Option<Box<Session>> {
         if let Transport::Tls(tls) = self { Some(tls.session.into_inner()) } else { None }
     }
 
@@ -111,7 +111,7 @@ impl Transport {
     }
 
     /// From now on, also in a wait that has begun, nobody needs to be woken before [`Transport::receive`] may have this many bytes.
-    pub fn wake_from(&self, bytes: usize) -> io::Result<()> {
+    pub(crate) fn wake_from(&self, bytes: usize) -> io::Result<()> {
         match self {
             Transport::Plain(socket) => sys::set_readable_from(socket.as_fd(), bytes),
             // Records are longer than their data, so at least this much still has to arrive.
@@ -148,7 +148,7 @@ impl Transport {
     }
 
     /// The socket, unless it has TLS.
-    pub fn plain_socket(&self) -> Option<BorrowedFd<'_>> {
+    pub(crate) fn plain_socket(&self) -> Option<BorrowedFd<'_>> {
         if let Transport::Plain(socket) = self { Some(socket.as_fd()) } else { None }
     }
 
@@ -161,7 +161,7 @@ impl Transport {
     }
 
     /// Whether it has [`Transport::sendfile`]. If not, file ranges are read and sent as bytes.
-    pub fn has_sendfile(&self) -> bool {
+    pub(crate) fn has_sendfile(&self) -> bool {
         matches!(self, Transport::Plain(_))
     }
 
@@ -212,7 +212,7 @@ impl Transport {
     }
 
     /// Whether bytes that it has taken still wait for room at the other side.
-    pub fn has_unsent_bytes(&self) -> bool {
+    pub(crate) fn has_unsent_bytes(&self) -> bool {
         match self {
             Transport::Plain(socket) | Transport::Tls(TlsSocket { socket, .. }) => sys::has_unsent_bytes(socket.as_fd()),
             Transport::Memory(_) => false,
@@ -220,7 +220,7 @@ impl Transport {
     }
 
     /// How long ago its last bytes reached this host, in microseconds; `None` without TCP. It is a system call.
-    pub fn last_arrival_age_us(&self) -> Option<u64> {
+    pub(crate) fn last_arrival_age_us(&self) -> Option<u64> {
         match self {
             Transport::Plain(socket) | Transport::Tls(TlsSocket { socket, .. }) => sys::last_arrival_age_us(socket.as_fd()),
             Transport::Memory(_) => None,
@@ -228,7 +228,7 @@ impl Transport {
     }
 
     /// The bytes that have reached this host and were not received yet. With TLS the records' headers and tags count too.
-    pub fn unread_bytes(&self) -> usize {
+    pub(crate) fn unread_bytes(&self) -> usize {
         match self {
             Transport::Plain(socket) => sys::unread_bytes(socket.as_fd()),
             Transport::Tls(tls) => sys::unread_bytes(tls.socket.as_fd()) + tls.held_bytes(),

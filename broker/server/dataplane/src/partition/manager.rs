@@ -215,7 +215,7 @@ impl<D: Disk> PartitionManager<D> {
     }
 
     /// Their number.
-    pub fn fenced_count(&self) -> usize {
+    pub(crate) fn fenced_count(&self) -> usize {
         self.unusable().len()
     }
 
@@ -245,7 +245,7 @@ impl<D: Disk> PartitionManager<D> {
     }
 
     /// The leader to name to a client that gets `error` (KIP-951).
-    pub fn leader_for(&self, id: TopicPartition, error: ErrorCode) -> Option<CurrentLeader> {
+    pub(crate) fn leader_for(&self, id: TopicPartition, error: ErrorCode) -> Option<CurrentLeader> {
         let excluded = match error {
             ErrorCode::NotLeaderOrFollower => self.broker,
             ErrorCode::FencedLeaderEpoch => BrokerId::NONE,
@@ -262,7 +262,7 @@ impl<D: Disk> PartitionManager<D> {
     }
 
     /// Reports all further changes to `replicator`, for as long as that exists.
-    pub fn replicate_with(&self, replicator: Weak<dyn Replicator<D>>) {
+    pub(crate) fn replicate_with(&self, replicator: Weak<dyn Replicator<D>>) {
         *self.replicator.borrow_mut() = Some(replicator);
     }
 

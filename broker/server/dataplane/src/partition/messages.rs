@@ -166,7 +166,7 @@ pub struct Ends {
 impl Ends {
     /// Whether this part has nothing to read.
     #[inline]
-    pub fn are_reached_by(self, part: &FetchPart) -> bool {
+    pub(crate) fn are_reached_by(self, part: &FetchPart) -> bool {
         part.want.fetch_offset >= if part.committed_only { self.last_stable_offset } else { self.high_watermark }
     }
 }

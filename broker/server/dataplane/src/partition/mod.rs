@@ -408,7 +408,7 @@ impl<D: Disk> Partition<D> {
     }
 
     /// Makes the replica connections of this partition look at it.
-    pub fn tell_watchers(&self) {
+    pub(crate) fn tell_watchers(&self) {
         self.watchers.borrow().iter().for_each(Watcher::tell);
     }
 
@@ -440,12 +440,12 @@ impl<D: Disk> Partition<D> {
 
     /// The size of the ISR and its minimum, if this node leads and the ISR is too small for acks=all.
     #[inline(always)]
-    pub fn below_min_isr(&self) -> Option<(usize, usize)> {
+    pub(crate) fn below_min_isr(&self) -> Option<(usize, usize)> {
         self.as_leader(|leader| (leader.in_sync_count(), leader.min_isr())).filter(|(in_sync, min)| in_sync < min)
     }
 
     /// Returns whether to log an error now. Consumers and followers retry all the time, so this is true at most once a minute.
-    pub fn should_log_error(&self) -> bool {
+    pub(crate) fn should_log_error(&self) -> bool {
         let now = time::now();
         let is_due = self.error_logged_at.get().is_none_or(|logged_at| now.saturating_duration_since(logged_at) >= ERROR_LOG_INTERVAL);
         if is_due {
@@ -456,7 +456,7 @@ impl<D: Disk> Partition<D> {
 
     /// Loads the log for its first append. If this takes longer than `limit`, the load continues in the background and the result is
     /// `None`. Later callers get `None` at once until the load ends.
-    pub async fn load_within(&self, limit: Duration) -> Option<Result<(), ErrorCode>> {
+    pub(crate) async fn load_within(&self, limit: Duration) -> Option<Result<(), ErrorCode>> {
         let is_loading = self.loading.borrow().is_some();
         self.wait_for_load(if is_loading { Duration::ZERO } else { limit }).await
     }

@@ -68,7 +68,7 @@ impl Role {
     }
 
     /// Neither leads nor copies in `epoch`, for which this node is elected.
-    pub fn stand_by(&mut self, epoch: LeaderEpoch) {
+    pub(crate) fn stand_by(&mut self, epoch: LeaderEpoch) {
         if !matches!(self, Role::Closed { .. }) {
             *self = Role::follower(epoch);
         }
@@ -88,7 +88,7 @@ impl Role {
     }
 
     /// The same, to change it.
-    pub fn leader_mut(&mut self) -> Option<&mut LeaderState> {
+    pub(crate) fn leader_mut(&mut self) -> Option<&mut LeaderState> {
         if let Role::Leader(leader) = self { Some(leader) } else { None }
     }
 

@@ -134,7 +134,7 @@ impl Link {
     }
 
     /// Bytes that have arrived of frames that were not received yet.
-    pub fn buffered_bytes(&self) -> usize {
+    pub(crate) fn buffered_bytes(&self) -> usize {
         self.stream.received.borrow().len()
     }
 

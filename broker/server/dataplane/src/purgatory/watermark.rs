@@ -145,7 +145,7 @@ impl<T: Copy + Ord> Watermark<T> {
     }
 
     /// Removes a waiter, unless it was woken.
-    pub fn unwatch(&self, key: u64) {
+    pub(crate) fn unwatch(&self, key: u64) {
         self.waiters.borrow_mut().remove(key);
     }
 }

@@ -133,7 +133,7 @@ impl Objective {
     }
 
     /// Counts appends of a leader.
-    pub fn count_own_disk(&self, more: DiskCount) {
+    pub(crate) fn count_own_disk(&self, more: DiskCount) {
         let mut count = self.node.own_disk.lock().unwrap_or_else(PoisonError::into_inner);
         count.all += more.all;
         count.missed += more.missed;
@@ -147,13 +147,13 @@ impl Objective {
     }
 
     /// Counts a connection among those that share the budget, until the result is dropped.
-    pub fn share_pace(&self) -> Paced<'_> {
+    pub(crate) fn share_pace(&self) -> Paced<'_> {
         self.node.connections.fetch_add(1, Relaxed);
         Paced(&self.node)
     }
 
     /// Bytes per second for a connection on which replicas catch up; `None` if the node has no requests.
-    pub fn catch_up_rate(&self, now_us: u64) -> Option<u64> {
+    pub(crate) fn catch_up_rate(&self, now_us: u64) -> Option<u64> {
         Some(self.budget_in_use(now_us)?.connection_rate(self.node.connections.load(Relaxed)))
     }
 
@@ -188,7 +188,7 @@ impl Objective {
     }
 
     /// Notes the nodes that this shard finds slow.
-    pub fn set_slow_followers(&self, nodes: BTreeSet<i32>) {
+    pub(crate) fn set_slow_followers(&self, nodes: BTreeSet<i32>) {
         self.node.slow_followers.lock().unwrap_or_else(PoisonError::into_inner).insert(self.metrics.shard(), nodes);
     }
 

@@ -17,9 +17,9 @@ use super::window::{SharedRate, WindowSpec};
 use crate::metadata::client_quota::QuotaKey;
 
 /// Most buckets of the process; each takes about 300 bytes plus its names.
-pub const BUCKETS_MAX: usize = 10_000;
+pub(crate) const BUCKETS_MAX: usize = 10_000;
 /// A bucket is removed after this long without use, in milliseconds, as in Kafka.
-pub const IDLE_MS: u64 = 3_600_000;
+pub(crate) const IDLE_MS: u64 = 3_600_000;
 
 /// The usage of an entity.
 #[derive(Debug)]

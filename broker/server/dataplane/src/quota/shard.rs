@@ -89,7 +89,7 @@ impl ShardQuotas {
     }
 
     /// True while there is a request_percentage quota.
-    pub fn times_requests(&self) -> bool {
+    pub(crate) fn times_requests(&self) -> bool {
         self.times_requests.get()
     }
 
@@ -126,7 +126,7 @@ impl ShardQuotas {
     }
 
     /// Most bytes of a fetch answer: what fits a whole window.
-    pub fn fetch_bytes_max(&self, client: QuotaClient<'_>) -> u64 {
+    pub(crate) fn fetch_bytes_max(&self, client: QuotaClient<'_>) -> u64 {
         match self.bound(client, QuotaKey::ConsumerByteRate, now_ms()) {
             Some((_, bound)) => (bound * self.registry.window().full_ms() as f64 / 1000.0) as u64,
             None => u64::MAX,

@@ -79,7 +79,7 @@ impl QuotaTable {
     }
 
     /// The quota of new connections of an address.
-    pub fn find_address(&self, address: &str) -> Option<(BucketKey, f64)> {
+    pub(crate) fn find_address(&self, address: &str) -> Option<(BucketKey, f64)> {
         let key = QuotaKey::ConnectionCreationRate;
         if !self.has(key) {
             return None;

@@ -35,7 +35,7 @@ impl Tokens {
     }
 
     /// Takes tokens unless the bucket is already below zero.
-    pub fn take_strict(&self, now_ms: u64, per_second: f64, amount: f64) -> bool {
+    pub(crate) fn take_strict(&self, now_ms: u64, per_second: f64, amount: f64) -> bool {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let open = self.level(&mut state, now_ms, per_second) >= 0.0;
         if open {

@@ -21,7 +21,7 @@ impl WindowSpec {
     }
 
     /// Length of the full parts in milliseconds. An idle client may use the quota's rate times this at once.
-    pub fn full_ms(&self) -> u64 {
+    pub(crate) fn full_ms(&self) -> u64 {
         u64::from(self.samples - 1) * self.part_ms
     }
 }
@@ -49,7 +49,7 @@ impl SharedRate {
     }
 
     /// Removes an amount that was just recorded.
-    pub fn unrecord(&self, now_ms: u64, amount: u64) {
+    pub(crate) fn unrecord(&self, now_ms: u64, amount: u64) {
         self.change(now_ms, |held| held.saturating_sub(amount));
     }
 
@@ -76,7 +76,7 @@ impl SharedRate {
     }
 
     /// Milliseconds until the rate is back at `per_second`; 0 if it is not above.
-    pub fn over_ms(&self, now_ms: u64, per_second: f64) -> u64 {
+    pub(crate) fn over_ms(&self, now_ms: u64, per_second: f64) -> u64 {
         let span_ms = (self.spec.full_ms() + now_ms % self.spec.part_ms) as f64;
         let due_ms = self.used(now_ms) as f64 * 1000.0 / per_second;
         if due_ms > span_ms { (due_ms - span_ms).round().min(THROTTLE_MS_MAX) as u64 } else { 0 }

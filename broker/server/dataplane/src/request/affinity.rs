@@ -47,7 +47,7 @@ impl Affinity {
 
     /// At the end of a window: the shard to move to, if one is clearly better than `home`. `salt` spreads connections over equal shards.
     #[must_use]
-    pub fn better_shard(&mut self, home: ShardId, salt: usize, now_us: u64) -> Option<ShardId> {
+    pub(crate) fn better_shard(&mut self, home: ShardId, salt: usize, now_us: u64) -> Option<ShardId> {
         if self.requests < WINDOW_REQUESTS << self.moves || now_us < self.window_ends_us {
             return None;
         }
@@ -72,7 +72,7 @@ impl Affinity {
     }
 
     /// Notes that the connection leaves a crowded shard.
-    pub fn retreat(&mut self, now_us: u64) {
+    pub(crate) fn retreat(&mut self, now_us: u64) {
         self.begin_window(now_us + REST_US);
     }
 

@@ -207,7 +207,7 @@ impl Track {
     }
 
     /// What was not counted yet, nanoseconds; from now on it is.
-    pub fn take_worked_ns(&self) -> u64 {
+    pub(crate) fn take_worked_ns(&self) -> u64 {
         self.worked_ns.take()
     }
 
@@ -308,7 +308,7 @@ impl ConnectionState {
     }
 
     /// Takes out what goes along to another shard. Quotas are looked up again there, and watches begin anew.
-    pub fn depart(&self) -> MovingState {
+    pub(crate) fn depart(&self) -> MovingState {
         let ConnectionState { id, peer, protocol, copies_files, .. } = *self;
         let (listener, principal, login) = (Arc::clone(&self.listener), self.principal.clone(), self.login.clone());
         let (login_ends_ms, affinity, software) = (self.login_ends_ms.clone(), self.affinity.take(), self.client_software.take());
@@ -327,7 +327,7 @@ impl ConnectionState {
 }
 
 /// The state of a connection between two shards.
-pub struct MovingState(Box<dyn FnOnce() -> ConnectionState + Send>);
+pub(crate) struct MovingState(Box<dyn FnOnce() -> ConnectionState + Send>);
 
 impl MovingState {
     /// The state on the new shard.

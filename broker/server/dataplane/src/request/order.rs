@@ -33,7 +33,7 @@ impl Unanswered {
     }
 
     /// Whether one of them waits for other clients.
-    pub fn has_long_poll(self) -> bool {
+    pub(crate) fn has_long_poll(self) -> bool {
         self.long_polls > 0
     }
 

@@ -70,7 +70,7 @@ pub fn totals() -> (Duration, Duration) {
 
 /// When the running task was last resumed. On a shard this reads no clock.
 #[inline]
-pub fn resumed_us() -> u64 {
+pub(crate) fn resumed_us() -> u64 {
     us_at(resumed())
 }
 
@@ -81,7 +81,7 @@ pub(crate) fn resumed() -> Tick {
 }
 
 /// How long the running task has waited since `from_us`, without the holds.
-pub fn waited_us(from_us: u64) -> u64 {
+pub(crate) fn waited_us(from_us: u64) -> u64 {
     let to_us = resumed_us();
     to_us.saturating_sub(from_us) - held_us(from_us, to_us)
 }
@@ -103,7 +103,7 @@ pub fn mark(stamps: &mut StageStamps, stage: Stage, now_us: u64) {
 
 /// Charges only the holds since the last mark.
 #[inline]
-pub fn mark_holds(stamps: &mut StageStamps, now_us: u64) {
+pub(crate) fn mark_holds(stamps: &mut StageStamps, now_us: u64) {
     if now_us >= stamps.last_us() + LONG_WAIT_US {
         stamps.spend(Stage::ShardWait, held_us(stamps.last_us(), now_us), now_us);
     }
@@ -111,7 +111,7 @@ pub fn mark_holds(stamps: &mut StageStamps, now_us: u64) {
 
 /// How long bytes that are received now have probably lain in their socket, which was last read at `read_us`.
 #[inline]
-pub fn unnoticed_us(read_us: u64, now_us: u64) -> u64 {
+pub(crate) fn unnoticed_us(read_us: u64, now_us: u64) -> u64 {
     let Some(turn_us) = LAST_TURN.get().filter(|_| now_us >= read_us + LONG_WAIT_US).map(us_at) else { return 0 };
     held_us(HOLDS.get().arrival_us(turn_us).max(read_us), now_us)
 }

@@ -13,7 +13,7 @@ use crate::sys;
 use crate::time::{self, Tick, us_at};
 
 /// The shortest gap. The kernel's time of arrival is too coarse for shorter waits, which `busy.rs` estimates.
-pub const GAP_MIN_US: u64 = 10_000;
+pub(crate) const GAP_MIN_US: u64 = 10_000;
 const GAP_MIN: Duration = Duration::from_micros(GAP_MIN_US);
 /// After a shorter sleep that ended as usual, the kernel is not asked. So at most 20 wake-ups a second pay for that without a reason.
 const ALWAYS_ASKED_US: u64 = 50_000;

@@ -222,7 +222,7 @@ enum CallKind<Q: MeshRequest, R: Send + 'static> {
 
 impl<Q: MeshRequest, R: Send + 'static> Call<Q, R> {
     /// Lets go of the account of the request that has made this call, which outlasts it.
-    pub fn stop_charging(&self) {
+    pub(crate) fn stop_charging(&self) {
         if let CallKind::Remote { lane, id } = &self.0
             && let Some(lane::CallState::Waiting { account, .. }) = lane.calls.borrow_mut().get_mut(id)
         {

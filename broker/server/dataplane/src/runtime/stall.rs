@@ -23,7 +23,7 @@ use crate::metrics::{Counter, Gauge, ShardMetrics, Timing};
 use crate::time::{self, Tick};
 
 /// A poll at least this long is counted as a stall.
-pub const STALL: Duration = Duration::from_millis(2);
+pub(crate) const STALL: Duration = Duration::from_millis(2);
 /// The name of the time in which the reactor submits operations on files.
 pub(super) const SUBMISSION: &str = "io_submit";
 /// That of a request from another shard after its first wait.
@@ -45,7 +45,7 @@ thread_local! {
 }
 
 /// Whether a task that has more to do should let others run first. Never on other threads than a shard's, nor in a simulation.
-pub fn is_turn_used_up() -> bool {
+pub(crate) fn is_turn_used_up() -> bool {
     BEGAN.get().is_some_and(|began| Tick::now() >= began + turn_limit())
 }
 
@@ -69,7 +69,7 @@ pub(super) fn turn_began() -> Option<Tick> {
 
 /// Gives the current poll another name than that of its task.
 #[inline]
-pub fn name_turn(name: &'static str) {
+pub(crate) fn name_turn(name: &'static str) {
     NAME.replace(name);
 }
 
@@ -113,7 +113,7 @@ impl StallDetector {
     }
 
     /// Call at the end of a poll that began at `began`.
-    pub fn turn_over(&self, began: Instant) {
+    pub(crate) fn turn_over(&self, began: Instant) {
         self.poll_ends(began.into());
     }
 

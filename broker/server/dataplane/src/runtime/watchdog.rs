@@ -26,7 +26,7 @@ use crate::runtime::standstill::Standstills;
 use crate::runtime::task_queue::Task;
 
 /// A shard with pending work that has not run for this long is woken. Each check takes the CPU from a shard, so they are rare.
-pub const POKE_AFTER: Duration = Duration::from_millis(100);
+pub(crate) const POKE_AFTER: Duration = Duration::from_millis(100);
 /// The time between two rounds while shards have work.
 pub(super) const ROUND: Duration = Duration::from_millis(POKE_AFTER.as_millis() as u64 / 2);
 /// The watchdog goes to sleep after this many rounds in which no shard had work.
@@ -127,7 +127,7 @@ impl Pulse {
     }
 
     /// Marks the calling thread as the shard's.
-    pub fn on_this_thread(&self) {
+    pub(crate) fn on_this_thread(&self) {
         self.tid.store(nix::unistd::gettid().as_raw(), Ordering::Relaxed);
         if let Some(alarm) = Alarm::of_this_thread() {
             self.alarm.get_or_init(|| alarm);
@@ -164,7 +164,7 @@ impl Pulse {
     }
 
     /// Call on the shard after polling a task.
-    pub fn turn_ends(&self) {
+    pub(crate) fn turn_ends(&self) {
         self.inside.store(false, Ordering::Relaxed);
     }
 
@@ -198,13 +198,13 @@ impl Pulse {
     }
 
     /// Amount of pending work: begun by the shard itself, or sent by others.
-    pub fn work_outstanding(&self) -> u64 {
+    pub(crate) fn work_outstanding(&self) -> u64 {
         let inbound = self.inbound.lock().unwrap_or_else(PoisonError::into_inner);
         self.work.load(Ordering::Relaxed) + inbound.iter().map(|lane| lane.waiting()).sum::<u64>()
     }
 
     /// Adds the counter of a new lane to this shard.
-    pub fn inbound_lane(&self) -> Arc<LaneCount> {
+    pub(crate) fn inbound_lane(&self) -> Arc<LaneCount> {
         let lane = Arc::new(LaneCount::default());
         self.inbound.lock().unwrap_or_else(PoisonError::into_inner).push(Arc::clone(&lane));
         lane

@@ -29,7 +29,7 @@ pub fn of_password(mechanism: ScramMechanism, password: &[u8], salt: &[u8], iter
 
 /// A credential that no password fits. Its salt looks like a real one and is the same on all nodes and at every try, so that a stranger
 /// cannot tell whether a user exists.
-pub fn made_up(image: &MetadataImage, mechanism: ScramMechanism, name: &str) -> Credential {
+pub(crate) fn made_up(image: &MetadataImage, mechanism: ScramMechanism, name: &str) -> Credential {
     // Without a secret there are no users either.
     let key = image.security.secret.as_ref().map_or(image.cluster_id.as_bytes(), Secret::expose);
     // Not SHA-512, which makes the HMACs of tokens from the same secret.

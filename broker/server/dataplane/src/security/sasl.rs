@@ -117,7 +117,7 @@ pub enum Next {
 
 /// See the module documentation.
 #[derive(Debug, Default)]
-pub struct SaslState {
+pub(crate) struct SaslState {
     session: Option<Session>,
     exchange: Option<Exchange>,
 }
@@ -157,7 +157,7 @@ impl SaslState {
 
     /// Begins a session of at most `longest`, and returns its lifetime. Fails if a re-authentication names another principal;
     /// its groups may change.
-    pub fn establish(
+    pub(crate) fn establish(
         &mut self,
         identity: Identity,
         mechanism: Mechanism,

@@ -182,7 +182,7 @@ impl Shard {
     }
 
     /// Counts the shards that a produce or fetch request has used, and whether it has sent a message to another one.
-    pub fn count_use(&self, ctx: &RequestContext, used: impl Iterator<Item = ShardId>, has_crossed: bool) {
+    pub(crate) fn count_use(&self, ctx: &RequestContext, used: impl Iterator<Item = ShardId>, has_crossed: bool) {
         if self.count > 1 {
             ctx.connection.affinity.borrow_mut().count(used);
             self.metrics.add(Counter::CrossShardRequests, has_crossed.into());
@@ -297,7 +297,7 @@ impl Shard {
     }
 
     /// A random number that clients cannot guess.
-    pub fn random_i32(&self) -> i32 {
+    pub(crate) fn random_i32(&self) -> i32 {
         random::number().map_or(1, |r| r as i32)
     }
 

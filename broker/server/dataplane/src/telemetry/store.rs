@@ -17,7 +17,7 @@ use super::subscription::{Asked, ClientFacts};
 /// Most clients.
 pub const CLIENTS_MAX: usize = 4_096;
 /// Most series of one client.
-pub const SERIES_PER_CLIENT: usize = 256;
+pub(crate) const SERIES_PER_CLIENT: usize = 256;
 /// Most series of all clients.
 pub const SERIES_MAX: usize = 50_000;
 /// A client is removed after this many push intervals without a request, but not before [`FORGET_MS`].

@@ -9,7 +9,7 @@ use crate::config::resource_keys::{ClientMetricsSettings, match_pattern};
 use crate::metadata::{ConfigResourceKind, MetadataImage};
 
 /// Push interval of clients without a matching subscription, in milliseconds.
-pub const INTERVAL_MS_DEFAULT: i32 = 300_000;
+pub(crate) const INTERVAL_MS_DEFAULT: i32 = 300_000;
 /// Shortest push interval.
 const INTERVAL_MS_MIN: i32 = 100;
 

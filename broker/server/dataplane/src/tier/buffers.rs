@@ -38,7 +38,7 @@ impl Buffers {
     }
 
     /// Memory for a whole pack.
-    pub fn take_object(&self) -> Vec<u8> {
+    pub(crate) fn take_object(&self) -> Vec<u8> {
         let spare = self.spare().objects.pop();
         spare.unwrap_or_else(|| Vec::with_capacity(OBJECT_BYTES))
     }

@@ -61,7 +61,7 @@ const TROUBLES_MAX: usize = 1_000;
 /// Longest sleep of work that waits for its share, because the share may grow.
 const PACE_PAUSE_MAX: Duration = Duration::from_millis(100);
 /// Time between two looks for a free slot of the node's uploads.
-pub const SLOT_PAUSE: Duration = Duration::from_millis(20);
+pub(crate) const SLOT_PAUSE: Duration = Duration::from_millis(20);
 /// An upload that has waited so long gets a further slot, with its memory.
 const FURTHER_SLOT_AFTER: Duration = Duration::from_millis(300);
 
@@ -219,7 +219,7 @@ impl Tiering {
     }
 
     /// Waits for one of the node's uploads; `None` if the store is out or the shard is stopping.
-    pub async fn upload_slot(&self) -> Option<UploadSlot<'_>> {
+    pub(crate) async fn upload_slot(&self) -> Option<UploadSlot<'_>> {
         let began = time::now();
         while self.node.may_upload() {
             let has_waited = time::now() - began >= FURTHER_SLOT_AFTER;
@@ -242,7 +242,7 @@ impl Tiering {
     }
 
     /// True from [`Tiering::stop`] on.
-    pub fn is_stopping(&self) -> bool {
+    pub(crate) fn is_stopping(&self) -> bool {
         self.stopping.get() > 0
     }
 
@@ -278,7 +278,7 @@ impl Tiering {
     }
 
     /// Whether this duty has failed at its last try.
-    pub fn has_trouble(&self, partition: TopicPartition, duty: Duty) -> bool {
+    pub(crate) fn has_trouble(&self, partition: TopicPartition, duty: Duty) -> bool {
         self.troubles.borrow().contains_key(&(partition, duty))
     }
 
@@ -288,25 +288,25 @@ impl Tiering {
     }
 
     /// The troubles of that work, and of the uploads as a whole.
-    pub fn general_troubles(&self) -> impl Iterator<Item = String> {
+    pub(crate) fn general_troubles(&self) -> impl Iterator<Item = String> {
         [self.removal_trouble.borrow().clone(), self.describing_trouble.borrow().clone(), self.backlog.get().trouble()]
             .into_iter()
             .flatten()
     }
 
     /// Whether a read of the partition has failed at its last try.
-    pub fn has_failed_read(&self, partition: TopicPartition) -> bool {
+    pub(crate) fn has_failed_read(&self, partition: TopicPartition) -> bool {
         self.troubles.borrow().range((partition, Duty::Read(Offset::MIN))..=(partition, Duty::Read(Offset::MAX))).next().is_some()
     }
 
     /// Forgets the troubles that do not matter any more.
-    pub fn keep_troubles(&self, matters: impl Fn(TopicPartition, Duty) -> bool) {
+    pub(crate) fn keep_troubles(&self, matters: impl Fn(TopicPartition, Duty) -> bool) {
         self.troubles.borrow_mut().retain(|(partition, duty), _| matters(*partition, *duty));
     }
 }
 
 /// A check for a job: the store must be this cluster's, as far as this image knows.
-pub fn ownership(image: &MetadataImage) -> impl Fn(&Library) -> Result<(), Flaw> + Clone + Send + use<> {
+pub(crate) fn ownership(image: &MetadataImage) -> impl Fn(&Library) -> Result<(), Flaw> + Clone + Send + use<> {
     let (tiers, cluster_id) = (Arc::clone(&image.tiers), Arc::clone(&image.cluster_id));
     move |library| match Standing::of(tiers.lease.as_ref(), &cluster_id, library.marker()?.as_ref()) {
         Standing::Owned { .. } => Ok(()),
@@ -316,7 +316,7 @@ pub fn ownership(image: &MetadataImage) -> impl Fn(&Library) -> Result<(), Flaw>
 }
 
 /// A new id.
-pub fn random_id() -> Result<Id, Flaw> {
+pub(crate) fn random_id() -> Result<Id, Flaw> {
     let mut bytes = [0; 16];
     random::fill(&mut bytes).map_err(|error| Flaw::Outage(format!("the system gives no random numbers: {error}")))?;
     Ok(Id(bytes))

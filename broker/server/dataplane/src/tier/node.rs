@@ -69,7 +69,7 @@ pub struct Sight {
 }
 
 /// One of the node's uploads, which bound their memory.
-pub struct UploadSlot<'a>(&'a NodeTier);
+pub(crate) struct UploadSlot<'a>(&'a NodeTier);
 
 /// Gives the brokers that this thread's simulation starts a store, whatever their settings name.
 pub fn simulate_store(objects: Option<Arc<dyn Objects>>) {
@@ -187,17 +187,17 @@ impl NodeTier {
     }
 
     /// Takes those that concern a shard.
-    pub fn take_suspects(&self, is_own: impl Fn(TopicPartition) -> bool) -> Vec<(TopicPartition, Offset)> {
+    pub(crate) fn take_suspects(&self, is_own: impl Fn(TopicPartition) -> bool) -> Vec<(TopicPartition, Offset)> {
         self.suspects.lock().unwrap_or_else(PoisonError::into_inner).extract_if(.., |(partition, _)| is_own(*partition)).collect()
     }
 
     /// True once this process has seen that the store is the one with the uploaded records.
-    pub fn has_seen_store(&self) -> bool {
+    pub(crate) fn has_seen_store(&self) -> bool {
         self.has_seen_store.load(Relaxed)
     }
 
     /// True if uploads may be tried.
-    pub fn may_upload(&self) -> bool {
+    pub(crate) fn may_upload(&self) -> bool {
         self.has_seen_store() && self.outage().is_none()
     }
 
@@ -215,7 +215,7 @@ impl NodeTier {
     }
 
     /// One of the usual slots, unless all are taken.
-    pub fn take_upload_slot(&self) -> Option<UploadSlot<'_>> {
+    pub(crate) fn take_upload_slot(&self) -> Option<UploadSlot<'_>> {
         self.take_slot_of(UPLOADERS)
     }
 

@@ -109,7 +109,7 @@ impl Tiering {
     }
 
     /// The same, for a reader that takes an empty answer for the end of the log.
-    pub async fn offer_within(self: &Rc<Self>, remote: Remote, wanted: Wanted, limit: Duration) -> Offer {
+    pub(crate) async fn offer_within(self: &Rc<Self>, remote: Remote, wanted: Wanted, limit: Duration) -> Offer {
         let deadline = time::now() + limit;
         loop {
             let (seen, offer) = (self.arrivals.get(), self.offer(remote, wanted));
@@ -123,14 +123,14 @@ impl Tiering {
     }
 
     /// False while [`Tiering::offer`] would say `Later`.
-    pub fn has_answer(&self, folder: Folder, offset: Offset) -> bool {
+    pub(crate) fn has_answer(&self, folder: Folder, offset: Offset) -> bool {
         let mut reads = self.reads.borrow_mut();
         let has_failed = matches!(reads.lookups.get(&(folder, offset)), Some(Some(_)));
         reads.extents.with(folder, offset).map_or(has_failed, |slot| !matches!(slot.content, Content::Awaited))
     }
 
     /// Frees the extents that nobody uses. Call now and then.
-    pub fn drop_unused_extents(&self) {
+    pub(crate) fn drop_unused_extents(&self) {
         self.reads.borrow_mut().extents.drop_unused(&self.node.cached_bytes, time::now());
     }
 

@@ -96,7 +96,7 @@ impl TlsContext {
     }
 
     /// Whether the handshake itself admits only nodes, by their host names. Their certificates then have no id.
-    pub fn knows_nodes_by_name(&self) -> bool {
+    pub(crate) fn knows_nodes_by_name(&self) -> bool {
         matches!(self.sources.node, Some(NodeRule::ByName(_)))
     }
 

@@ -119,7 +119,7 @@ impl Certificates {
     }
 
     /// The ports whose certificate or authority has expired, or whose new files were refused.
-    pub fn in_trouble(&self) -> Vec<String> {
+    pub(crate) fn in_trouble(&self) -> Vec<String> {
         let is_bad = |(days, refused): (f64, bool)| days < 0.0 || refused;
         self.all().filter(|context| is_bad(context.state(time::now_ms()))).map(|context| context.name_in_trouble(time::now_ms())).collect()
     }

@@ -10,7 +10,7 @@ pub const MODE_KEY: &str = "balance.mode";
 /// The setting that says how long a node or a disk may be absent before its replicas are replaced.
 pub const REPAIR_AFTER_KEY: &str = "balance.repair.after.ms";
 /// The setting that says over how long load is measured.
-pub const WINDOW_KEY: &str = "balance.window.ms";
+pub(crate) const WINDOW_KEY: &str = "balance.window.ms";
 /// The setting of a topic that pins it where it is `false`.
 pub const ENABLE_KEY: &str = "balance.enable";
 /// The setting of a node that lists the log directories which get no new replicas (KIP-1066).

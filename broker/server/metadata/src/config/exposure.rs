@@ -38,17 +38,17 @@ pub struct OpenPort {
 
 impl Config {
     /// Whether every client of the listener has to prove who it is.
-    pub fn authenticates(&self, listener: &Listener) -> bool {
+    pub(crate) fn authenticates(&self, listener: &Listener) -> bool {
         listener.protocol.is_sasl() || (listener.protocol.is_tls() && self.of_listener(&listener.name).ssl_client_auth == "required")
     }
 
     /// Whether some listener [`Config::authenticates`].
-    pub fn has_authenticating_listener(&self) -> bool {
+    pub(crate) fn has_authenticating_listener(&self) -> bool {
         self.client_listeners().iter().any(|listener| self.authenticates(listener))
     }
 
     /// The listeners on which a client can prove who it is, whether it must or not.
-    pub fn listeners_with_logins(&self) -> impl Iterator<Item = &Listener> {
+    pub(crate) fn listeners_with_logins(&self) -> impl Iterator<Item = &Listener> {
         let asks = |listener: &Listener| listener.protocol.is_tls() && self.of_listener(&listener.name).ssl_client_auth != "none";
         self.client_listeners().iter().filter(move |listener| listener.protocol.is_sasl() || asks(listener))
     }

@@ -202,7 +202,7 @@ pub fn held_by(image: &MetadataImage, id: BrokerId) -> Option<(&'static str, Val
 }
 
 /// True if a node has switched compaction off.
-pub fn has_node_without_cleaner(image: &MetadataImage) -> bool {
+pub(crate) fn has_node_without_cleaner(image: &MetadataImage) -> bool {
     of_cluster(image, CLEANER_KEY) == Some(Value::Bool(false))
 }
 

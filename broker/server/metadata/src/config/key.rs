@@ -155,7 +155,7 @@ impl Spec {
     }
 
     /// Lower bound, inclusive; negative values mean never.
-    pub const fn or_never(self, min: i64) -> Spec {
+    pub(crate) const fn or_never(self, min: i64) -> Spec {
         Spec { valid: Valid::OrNever(min), ..self }
     }
 
@@ -175,7 +175,7 @@ impl Spec {
     }
 
     /// The accepted names, in any letter case.
-    pub const fn one_of_any_case(self, names: &'static [&'static str]) -> Spec {
+    pub(crate) const fn one_of_any_case(self, names: &'static [&'static str]) -> Spec {
         Spec { valid: Valid::OneOfAnyCase(names), ..self }
     }
 
@@ -205,17 +205,17 @@ impl Spec {
     }
 
     /// DescribeConfigs lists it only if it is set.
-    pub const fn only_when_set(self) -> Spec {
+    pub(crate) const fn only_when_set(self) -> Spec {
         Spec { only_when_set: true, ..self }
     }
 
     /// Can be set on a single broker only, not on all of them at once.
-    pub const fn of_one_broker(self) -> Spec {
+    pub(crate) const fn of_one_broker(self) -> Spec {
         Spec { of_one_broker: true, ..self }
     }
 
     /// Can also be set for one listener, as `listener.name.<name>.<key>`. See `Config::of_listener`.
-    pub const fn per_listener(self) -> Spec {
+    pub(crate) const fn per_listener(self) -> Spec {
         Spec { per_listener: true, ..self }
     }
 
@@ -249,7 +249,7 @@ impl PartialEq for Key {
 
 impl Key {
     /// The default in text form; `None` when the key is unset by default.
-    pub fn default_text(&self) -> Option<&'static str> {
+    pub(crate) fn default_text(&self) -> Option<&'static str> {
         self.spec.default
     }
 
@@ -274,7 +274,7 @@ impl Key {
     }
 
     /// True if it cannot be set on all brokers at once.
-    pub fn is_of_one_broker(&self) -> bool {
+    pub(crate) fn is_of_one_broker(&self) -> bool {
         self.spec.of_one_broker
     }
 
@@ -354,12 +354,12 @@ impl Key {
     }
 
     /// True for a list whose duplicate items are removed.
-    pub fn has_items_once(&self) -> bool {
+    pub(crate) fn has_items_once(&self) -> bool {
         self.kind == Kind::List && !matches!(self.spec.valid, Valid::Check(_))
     }
 
     /// The part of an invalid text to name in a message: the first invalid item of a list, otherwise the whole text.
-    pub fn refused_part(&self, text: &str) -> String {
+    pub(crate) fn refused_part(&self, text: &str) -> String {
         match self.spec.valid {
             Valid::ListOf(names, _) => {
                 parse_list(text).into_iter().find(|i| !names.contains(&i.as_str())).unwrap_or_else(|| text.to_string())
@@ -507,7 +507,7 @@ macro_rules! settings_struct {
 
         impl $name {
             /// Converts validated values, one per key in the order of the table.
-            pub fn from_values(values: &[$crate::config::value::Value]) -> $name {
+            pub(crate) fn from_values(values: &[$crate::config::value::Value]) -> $name {
                 assert_eq!(values.len(), $table.len(), "one value per key");
                 let mut pairs = $table.iter().zip(values);
                 $name {

@@ -223,7 +223,7 @@ impl Config {
     }
 
     /// Largest jitter of that age, in milliseconds: `log.roll.jitter.ms` or `log.roll.jitter.hours`.
-    pub fn roll_jitter_ms(&self) -> i64 {
+    pub(crate) fn roll_jitter_ms(&self) -> i64 {
         self.settings.log_roll_jitter_ms.unwrap_or(i64::from(self.settings.log_roll_jitter_hours) * MS_PER_HOUR)
     }
 

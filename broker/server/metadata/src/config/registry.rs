@@ -8,7 +8,7 @@ use super::node_keys::NODE_KEYS;
 use super::{BROKER_KEYS, CLIENT_METRICS_KEYS, GROUP_KEYS, TOPIC_KEYS};
 
 /// Index of a broker key in its table.
-pub fn broker_index(name: &str) -> Option<usize> {
+pub(crate) fn broker_index(name: &str) -> Option<usize> {
     BROKER_KEYS.iter().position(|key| key.name == name)
 }
 
@@ -23,7 +23,7 @@ pub fn altered_broker_key(name: &str) -> Option<&'static Key> {
 }
 
 /// Maps an alternative Kafka name to the name of the key.
-pub fn broker_alias(name: &str) -> &str {
+pub(crate) fn broker_alias(name: &str) -> &str {
     match name {
         "broker.id" => "node.id",
         "log.dir" => "log.dirs",
@@ -53,7 +53,7 @@ pub fn extends_a_key(name: &str) -> bool {
 }
 
 /// The error for an unknown broker key, with a suggestion.
-pub fn unknown_broker_key(name: &str) -> String {
+pub(crate) fn unknown_broker_key(name: &str) -> String {
     if let Some(broker) = topic_key(name).and_then(Key::synonym) {
         return format!("is a topic setting; the broker setting for its default is {broker}");
     }
@@ -64,7 +64,7 @@ pub fn unknown_broker_key(name: &str) -> String {
 }
 
 /// The broker key that was probably meant.
-pub fn nearest_broker_key(name: &str) -> Option<&'static str> {
+pub(crate) fn nearest_broker_key(name: &str) -> Option<&'static str> {
     nearest(&name.to_ascii_lowercase(), BROKER_KEYS.iter().map(|key| key.name))
 }
 

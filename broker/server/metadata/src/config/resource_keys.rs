@@ -90,7 +90,7 @@ settings! {
 }
 
 /// Client attributes that a pattern of `match` can name.
-pub const MATCH_ATTRIBUTES: &[&str] =
+pub(crate) const MATCH_ATTRIBUTES: &[&str] =
     &["client_instance_id", "client_id", "client_software_name", "client_software_version", "client_source_address", "client_source_port"];
 /// Bounds of `interval.ms`.
 const INTERVAL_MS: std::ops::RangeInclusive<i64> = 100..=3_600_000;
@@ -121,7 +121,7 @@ pub fn match_pattern(pattern: &str) -> Option<(&'static str, Regex)> {
 }
 
 /// Checks all settings of a subscription together.
-pub fn check_client_metrics(set: &ConfigMap) -> Result<(), AlterError> {
+pub(crate) fn check_client_metrics(set: &ConfigMap) -> Result<(), AlterError> {
     if let Some(interval) = set.get("interval.ms").and_then(|text| text.parse::<i64>().ok())
         && !INTERVAL_MS.contains(&interval)
     {

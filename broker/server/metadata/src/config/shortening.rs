@@ -9,7 +9,7 @@ use super::{Config, TopicSettings};
 use crate::MetadataImage;
 
 /// The setting of a topic that forbids its deletion, a trim, and a change of settings that deletes records.
-pub const PROTECTION_KEY: &str = "delete.protection.enable";
+pub(crate) const PROTECTION_KEY: &str = "delete.protection.enable";
 
 /// Whether the topic has [`PROTECTION_KEY`].
 pub fn is_protected(image: &MetadataImage, topic: &str) -> bool {

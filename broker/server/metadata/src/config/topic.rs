@@ -92,7 +92,7 @@ impl Config {
     }
 
     /// One topic setting with its source and synonyms.
-    pub fn resolve_topic_key(&self, key: &'static Key, overrides: &Overrides<'_>) -> Resolved {
+    pub(crate) fn resolve_topic_key(&self, key: &'static Key, overrides: &Overrides<'_>) -> Resolved {
         let mut synonyms = Vec::new();
         push_dynamic(&mut synonyms, key, overrides.topic, ConfigSource::Topic);
         if let Some(broker) = key.synonym().and_then(registry::broker_key) {
@@ -114,7 +114,7 @@ impl Config {
     }
 
     /// One setting of a group with its source and synonyms; `own` has the settings of the group itself.
-    pub fn resolve_group_key(&self, key: &'static Key, own: Option<&ConfigMap>, overrides: &Overrides<'_>) -> Resolved {
+    pub(crate) fn resolve_group_key(&self, key: &'static Key, own: Option<&ConfigMap>, overrides: &Overrides<'_>) -> Resolved {
         let mut synonyms = Vec::new();
         push_dynamic(&mut synonyms, key, own, ConfigSource::Group);
         match key.synonym().and_then(|name| registry::broker_key(name).map(|broker| (name, broker))) {
@@ -129,7 +129,7 @@ impl Config {
     }
 
     /// One setting of a client metrics subscription. As in Kafka, its default is not listed as a synonym.
-    pub fn resolve_client_metrics_key(&self, key: &'static Key, own: Option<&ConfigMap>) -> Resolved {
+    pub(crate) fn resolve_client_metrics_key(&self, key: &'static Key, own: Option<&ConfigMap>) -> Resolved {
         let mut synonyms = Vec::new();
         push_dynamic(&mut synonyms, key, own, ConfigSource::ClientMetrics);
         match synonyms.first() {

@@ -8,13 +8,13 @@ use super::broker_keys::SEGMENT_BYTES_MIN;
 use super::key::{Spec, Unit, settings};
 
 /// Values of `cleanup.policy`.
-pub const CLEANUP_POLICIES: &[&str] = &["compact", "delete"];
+pub(crate) const CLEANUP_POLICIES: &[&str] = &["compact", "delete"];
 /// Values of `compression.type`.
 pub const COMPRESSION_TYPES: &[&str] = &["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"];
 /// Values of `message.timestamp.type`.
-pub const TIMESTAMP_TYPES: &[&str] = &["CreateTime", "LogAppendTime"];
+pub(crate) const TIMESTAMP_TYPES: &[&str] = &["CreateTime", "LogAppendTime"];
 /// Values of `durability.class`, strongest first.
-pub const DURABILITY_CLASSES: &[&str] = &["durable", "replicated", "memory"];
+pub(crate) const DURABILITY_CLASSES: &[&str] = &["durable", "replicated", "memory"];
 
 /// Values of `confluent.key.subject.name.strategy` and `confluent.value.subject.name.strategy`.
 const SUBJECT_NAME_STRATEGIES: &[&str] = &[
@@ -24,7 +24,7 @@ const SUBJECT_NAME_STRATEGIES: &[&str] = &[
 ];
 
 /// Checks a compression level of gzip.
-pub fn gzip_level(text: &str) -> Result<(), String> {
+pub(crate) fn gzip_level(text: &str) -> Result<(), String> {
     let known = text == "-1" || text.parse().is_ok_and(|level: i32| (1..=9).contains(&level));
     if known { Ok(()) } else { Err("The levels are 1 to 9, and -1 for the default".into()) }
 }
@@ -204,7 +204,7 @@ impl TopicSettings {
     }
 
     /// True if records get the time of their append as their timestamp.
-    pub fn is_log_append_time(&self) -> bool {
+    pub(crate) fn is_log_append_time(&self) -> bool {
         self.message_timestamp_type == "LogAppendTime"
     }
 }

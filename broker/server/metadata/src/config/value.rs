@@ -29,7 +29,7 @@ impl Value {
     }
 
     /// Removes duplicate items from a list, as Kafka does for its file.
-    pub fn with_items_once(self) -> Value {
+    pub(crate) fn with_items_once(self) -> Value {
         let Value::List(items) = self else { return self };
         let mut once: Vec<String> = Vec::with_capacity(items.len());
         for item in items {

@@ -130,6 +130,6 @@ pub struct TopicShare {
 }
 
 /// Removes the epochs in which the partitions were assigned.
-pub fn without_epochs(owned: &OwnedPartitions) -> Partitions {
+pub(crate) fn without_epochs(owned: &OwnedPartitions) -> Partitions {
     owned.iter().map(|(topic, partitions)| (*topic, partitions.keys().copied().collect())).collect()
 }

@@ -127,7 +127,7 @@ impl ConsumerState {
     }
 
     /// The group's epoch; 0 before the first.
-    pub fn group_epoch(&self) -> i32 {
+    pub(crate) fn group_epoch(&self) -> i32 {
         self.epoch.map_or(0, |epoch| epoch.epoch)
     }
 
@@ -142,7 +142,7 @@ impl ConsumerState {
     }
 
     /// The topics of which a member has a partition.
-    pub fn owned_topics(&self) -> impl Iterator<Item = TopicId> {
+    pub(crate) fn owned_topics(&self) -> impl Iterator<Item = TopicId> {
         self.owners.keys().copied()
     }
 
@@ -152,7 +152,7 @@ impl ConsumerState {
     }
 
     /// A member's current assignment; a new member has epoch 0 and no partitions.
-    pub fn current_of(&self, member: &str) -> CurrentValue {
+    pub(crate) fn current_of(&self, member: &str) -> CurrentValue {
         self.current.get(member).cloned().unwrap_or_else(|| CurrentValue { previous_epoch: -1, ..CurrentValue::default() })
     }
 
@@ -207,12 +207,12 @@ impl ConsumerState {
     }
 
     /// Number of members that use the classic protocol.
-    pub fn classic_members(&self) -> usize {
+    pub(crate) fn classic_members(&self) -> usize {
         self.members.values().filter(|member| member.classic.is_some()).count()
     }
 
     /// The assignor that most members prefer; with equal votes the first by name.
-    pub fn preferred_assignor(&self) -> Option<&str> {
+    pub(crate) fn preferred_assignor(&self) -> Option<&str> {
         self.assignors.most_frequent().map(String::as_str)
     }
 

@@ -69,12 +69,12 @@ impl Connection {
     }
 
     /// Closes the connection of a node that cannot serve, which has logged why.
-    pub fn shut_out(&self) {
+    pub(crate) fn shut_out(&self) {
         self.close(Closing::Refused);
     }
 
     /// While producers wait for the memory of responses: closes the connection if its client has stopped reading.
-    pub fn take_back_responses(&self, now: Instant) {
+    pub(crate) fn take_back_responses(&self, now: Instant) {
         self.close_if_unread(now, "producers need the memory (tail.memory.bytes)");
     }
 

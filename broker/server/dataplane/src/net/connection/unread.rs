@@ -25,7 +25,7 @@ impl Connection {
     }
 
     /// Called by the shard's sweeper.
-    pub fn sweep_reader(&self, metrics: &ShardMetrics) {
+    pub(crate) fn sweep_reader(&self, metrics: &ShardMetrics) {
         let Some(mut stamps) = self.unread.get() else { return };
         stamps.mark(Stage::ReaderWait, monotonic_us());
         if stamps.total_us() < UNREAD_US_MIN {

@@ -45,7 +45,7 @@ impl Negotiation {
     }
 
     /// Whether [`Negotiation::process`] has something to do.
-    pub fn has_record(&self) -> bool {
+    pub(crate) fn has_record(&self) -> bool {
         record_bytes(&self.incoming[self.seen..]).is_some()
     }
 
@@ -80,7 +80,7 @@ impl Negotiation {
     }
 
     /// What follows the handshake.
-    pub fn into_session(self) -> Result<Box<Session>, Error> {
+    pub(crate) fn into_session(self) -> Result<Box<Session>, Error> {
         if self.seen > 0 {
             return Err(InvalidMessage::TrailingData("handshake").into());
         }

@@ -54,7 +54,7 @@ pub struct Unread {
 
 /// The result of a validation on the shard's own thread.
 #[derive(Debug)]
-pub enum ReadHere {
+pub(crate) enum ReadHere {
     /// The batch to append, or the error for the client.
     Read(Result<ValidBatch, Produced>),
     /// The batch must be validated on another thread.
@@ -112,12 +112,12 @@ impl Unread {
     }
 
     /// Also checks the schema ids of the records.
-    pub fn with_schemas(self, schemas: Option<SchemaCheck>) -> Unread {
+    pub(crate) fn with_schemas(self, schemas: Option<SchemaCheck>) -> Unread {
         Unread { schemas, ..self }
     }
 
     /// Validates the records, unless this would delay the shard's other tasks too long.
-    pub fn read_here(mut self) -> ReadHere {
+    pub(crate) fn read_here(mut self) -> ReadHere {
         let (most, unpacked_most) = match (&self.codec, self.batch.header().compression()) {
             (Some(_), _) => (RECODED_HERE_MAX, UNPACKED_HERE_MAX),
             (None, Some(Compression::None)) => (PLAIN_HERE_MAX, UNPACKED_HERE_MAX),

@@ -96,7 +96,7 @@ impl<D: Disk> Partition<D> {
     }
 
     /// Compares the log of a follower that subscribes. True if it should lead instead of this replica.
-    pub fn is_outdone_by(&self, who: Subscriber, epoch: LeaderEpoch, at: LogPosition, history: Option<&History>) -> bool {
+    pub(crate) fn is_outdone_by(&self, who: Subscriber, epoch: LeaderEpoch, at: LogPosition, history: Option<&History>) -> bool {
         let hear = |doubt: &mut Doubt, assigned: &PartitionImage| {
             doubt.starts_at(self.log.log_start_offset());
             epoch == assigned.leader_epoch
@@ -107,7 +107,7 @@ impl<D: Disk> Partition<D> {
     }
 
     /// The log start that a follower which outdoes this replica has to take first.
-    pub fn start_owed_by(&self, replica: BrokerId) -> Option<Offset> {
+    pub(crate) fn start_owed_by(&self, replica: BrokerId) -> Option<Offset> {
         if let Trust::InDoubt(doubt) = &*self.trust.borrow() { doubt.start_owed_by(replica) } else { None }
     }
 
@@ -124,7 +124,7 @@ impl<D: Disk> Partition<D> {
     }
 
     /// The request of this follower for the lead, if it is eligible.
-    pub fn takeover(&self, broker_epoch: i64) -> Option<IsrChange> {
+    pub(crate) fn takeover(&self, broker_epoch: i64) -> Option<IsrChange> {
         self.assigned.borrow().elr.contains(&self.broker).then(|| self.lead_for((self.broker, broker_epoch)))
     }
 

@@ -41,7 +41,7 @@ pub struct Findings<'a> {
 
 /// What the latency objective asks of one ISR.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Stance {
+pub(crate) struct Stance {
     /// Members that are to leave.
     pub evicted: Vec<BrokerId>,
     /// Followers that must not join.
@@ -52,7 +52,7 @@ pub struct Stance {
 
 impl<D: Disk> Partition<D> {
     /// True if this node leads, and the topic and its replicas would allow an eviction.
-    pub fn may_evict(&self) -> bool {
+    pub(crate) fn may_evict(&self) -> bool {
         self.has_spare_replica() && !self.assigned.borrow().is_moving()
     }
 
@@ -63,7 +63,7 @@ impl<D: Disk> Partition<D> {
     }
 
     /// Times the append that was just made. Returns true if the caller has to begin to ask for [`Partition::report_lateness`].
-    pub fn time_append(&self, is_of_client: bool, objective_us: u64) -> bool {
+    pub(crate) fn time_append(&self, is_of_client: bool, objective_us: u64) -> bool {
         let mut timing = self.timing.borrow_mut();
         let timing = timing.get_or_insert_default();
         self.as_leader(|leader| timing.lateness.appended(leader, self.log.log_end_offset(), is_of_client, objective_us, monotonic_us()));
@@ -86,7 +86,7 @@ impl<D: Disk> Partition<D> {
     }
 
     /// Passes on what was timed. Returns true if the caller has to ask again.
-    pub fn report_lateness(&self, now_us: u64, take: impl FnMut(Report)) -> bool {
+    pub(crate) fn report_lateness(&self, now_us: u64, take: impl FnMut(Report)) -> bool {
         let mut timing = self.timing.borrow_mut();
         let Some(timing) = timing.as_mut() else { return false };
         timing.is_listed = self.as_leader(|leader| timing.lateness.report(leader, now_us, take)) == Some(true);
@@ -94,7 +94,7 @@ impl<D: Disk> Partition<D> {
     }
 
     /// Decides what the findings mean for this ISR now.
-    pub fn stance(&self, findings: &Findings<'_>, image: &MetadataImage, disks: &Disks, now_us: u64) -> Stance {
+    pub(crate) fn stance(&self, findings: &Findings<'_>, image: &MetadataImage, disks: &Disks, now_us: u64) -> Stance {
         let Some(min_isr) = self.as_leader(LeaderState::min_isr) else { return Stance::default() };
         let assigned = self.assigned.borrow();
         let is_slow = |id: BrokerId| findings.slow.contains(&id);

@@ -33,7 +33,7 @@ pub struct Registration {
 
 /// The time, and how long a follower may be behind (`replica.lag.time.max.ms`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LagLimit {
+pub(crate) struct LagLimit {
     /// The monotonic clock in microseconds.
     pub now_us: u64,
     /// The limit in microseconds.
@@ -49,7 +49,7 @@ impl LagLimit {
 
 impl LeaderState {
     /// The request that the controller has to get, if the ISR should change or an earlier request is still open.
-    pub fn isr_change(
+    pub(crate) fn isr_change(
         &mut self,
         partition: TopicPartition,
         log_end: Offset,
@@ -111,7 +111,7 @@ impl LeaderState {
     }
 
     /// True while [`LeaderState::recall`] holds the high watermark for a follower.
-    pub fn has_recalled(&self) -> bool {
+    pub(crate) fn has_recalled(&self) -> bool {
         self.followers.iter().any(|follower| follower.is_recalled)
     }
 
@@ -130,7 +130,7 @@ impl LeaderState {
     }
 
     /// True if a replica outside the ISR has the records that it needs to join.
-    pub fn has_candidate(&self) -> bool {
+    pub(crate) fn has_candidate(&self) -> bool {
         self.proposal.is_none() && self.followers.iter().any(|follower| !self.isr.contains(&follower.id) && self.is_complete(follower))
     }
 

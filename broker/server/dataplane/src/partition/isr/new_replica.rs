@@ -32,7 +32,7 @@ impl<D: Disk> Partition<D> {
     }
 
     /// Starts the flush if this is a new replica that has just copied all committed records of its leader.
-    pub fn flush_copy(self: &Rc<Self>, leader: FollowerState) {
+    pub(crate) fn flush_copy(self: &Rc<Self>, leader: FollowerState) {
         let (epoch, end) = (leader.epoch, self.log.log_end_offset());
         if !self.owes_flush(epoch) || end < leader.high_watermark || self.copy_flush.get() == CopyFlush::Running(epoch) {
             return;

@@ -26,7 +26,7 @@ impl<D: Disk> PartitionManager<D> {
     }
 
     /// Gives up the damaged replicas that no election can need any more, because another node leads and has everything acknowledged.
-    pub fn give_up_damaged(&self) {
+    pub(crate) fn give_up_damaged(&self) {
         let image = self.image();
         self.fenced.borrow_mut().retain(|id| {
             let Some(partition) = image.partition(*id).filter(|_| !self.roomless.borrow().contains(id)) else { return true };
@@ -55,7 +55,7 @@ impl<D: Disk> PartitionManager<D> {
     }
 
     /// Handles some of the replicas that have come or left. Those with an error wait for the next call. Must not be cancelled.
-    pub async fn settle_moved(&self) -> Result<(), StorageError> {
+    pub(crate) async fn settle_moved(&self) -> Result<(), StorageError> {
         // An earlier call may still wait for a disk that hangs.
         let ids: Vec<TopicPartition> = self.moved.borrow().difference(&self.settling.borrow()).copied().take(MOVES_MAX).collect();
         self.settling.borrow_mut().extend(ids.iter().filter_map(|id| self.moved.borrow_mut().take(id)));

@@ -48,7 +48,7 @@ impl Departures {
     }
 
     /// True if no log is on its way from this shard.
-    pub fn are_finished(&self) -> bool {
+    pub(crate) fn are_finished(&self) -> bool {
         self.unfinished.get() == 0
     }
 }

@@ -37,12 +37,12 @@ pub async fn read<D: Disk>(partitions: &PartitionManager<D>, parts: impl Iterato
 }
 
 /// Whether the rest of a response that is half full is too small for a partition. The disk is read in blocks, so it is left unused.
-pub fn is_sliver(left: i32, max_bytes: i32, wanted: i32) -> bool {
+pub(crate) fn is_sliver(left: i32, max_bytes: i32, wanted: i32) -> bool {
     left < wanted && left < max_bytes / 2
 }
 
 /// As [`read`], as far as each part's grant goes. It does not wait for the tier.
-pub fn read_granted<'a, D: Disk>(
+pub(crate) fn read_granted<'a, D: Disk>(
     partitions: &PartitionManager<D>,
     parts: impl Iterator<Item = (&'a FetchPart, Grant)>,
     max_bytes: i32,
@@ -409,7 +409,7 @@ async fn read_remote<D: Disk>(
 }
 
 /// The part of a response for a part of a log.
-pub fn into_chunk(span: ReadSpan) -> Chunk {
+pub(crate) fn into_chunk(span: ReadSpan) -> Chunk {
     match span {
         ReadSpan::Memory(bytes) => Chunk::Bytes(bytes),
         ReadSpan::File { file, position, len, ahead } => Chunk::File(FileSpan { file, position: position.get(), len, ahead }),

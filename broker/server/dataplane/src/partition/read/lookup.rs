@@ -158,7 +158,7 @@ fn epoch_end<D: Disk>(partitions: &PartitionManager<D>, query: &EpochQuery) -> E
 }
 
 /// The size of each log, in order. `None` means that the log is not on this shard or cannot be used.
-pub async fn log_sizes<D: Disk>(partitions: &PartitionManager<D>, asked: &[TopicPartition]) -> Vec<Option<LogSize>> {
+pub(crate) async fn log_sizes<D: Disk>(partitions: &PartitionManager<D>, asked: &[TopicPartition]) -> Vec<Option<LogSize>> {
     let (mut pace, mut all) = (Pace::new(), Vec::with_capacity(asked.len()));
     for id in asked {
         pace.step().await;

@@ -71,7 +71,7 @@ pub struct Signal {
 
 /// What a watch means for a fetch that is about to be answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum WatchStatus {
+pub(crate) enum WatchStatus {
     /// The presumed offsets are right.
     Unchanged,
     /// Its answer is on the way.
@@ -99,7 +99,7 @@ impl Signal {
     }
 
     /// Demands the answer of an awaited watch, unless it stands or lingers: then the owner sleeps, and would not see the demand.
-    pub fn hurry(&self) -> WatchStatus {
+    pub(crate) fn hurry(&self) -> WatchStatus {
         let verdict = |state: u8| match state & (STANDS | STALE | LINGERS) {
             STANDS => WatchStatus::Unchanged,
             state if state & LINGERS != 0 => WatchStatus::Outdated,

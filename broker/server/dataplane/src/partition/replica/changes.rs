@@ -65,7 +65,7 @@ impl Changes {
     }
 
     /// Makes all deferred changes urgent.
-    pub fn release_deferred(&self) {
+    pub(crate) fn release_deferred(&self) {
         let (mut urgent, mut deferred) = (self.urgent.borrow_mut(), self.deferred.borrow_mut());
         while let Some(number) = deferred.pop() {
             urgent.push(number);

@@ -104,7 +104,7 @@ impl Repair {
     }
 
     /// True if it removes records below the high watermark, which producers and consumers may rely on.
-    pub fn loses_records(self, own: LogPosition, high_watermark: Offset) -> bool {
+    pub(crate) fn loses_records(self, own: LogPosition, high_watermark: Offset) -> bool {
         self.end().max(own.start) < high_watermark
     }
 }

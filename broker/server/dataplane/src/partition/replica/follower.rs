@@ -68,7 +68,7 @@ pub(in crate::partition) enum Absence {
 
 impl<D: Disk> Partition<D> {
     /// The node that this replica has to copy from, with its leader epoch.
-    pub fn leader_to_follow(&self) -> Option<(BrokerId, LeaderEpoch)> {
+    pub(crate) fn leader_to_follow(&self) -> Option<(BrokerId, LeaderEpoch)> {
         let (assigned, is_follower) = (self.assigned.borrow(), matches!(*self.role.borrow(), Role::Follower(_)));
         let has_other_leader = assigned.leader != BrokerId::NONE && assigned.leader != self.broker;
         (is_follower && has_other_leader).then_some((assigned.leader, assigned.leader_epoch))
@@ -83,19 +83,19 @@ impl<D: Disk> Partition<D> {
     }
 
     /// The position to report to the leader of `epoch`.
-    pub fn follower_position(&self, epoch: LeaderEpoch) -> Option<LogPosition> {
+    pub(crate) fn follower_position(&self, epoch: LeaderEpoch) -> Option<LogPosition> {
         self.following(epoch).map(|_| LogPosition { ack_end: self.reported_end(epoch), ..self.log.position() })
     }
 
     /// Tells `changes` whenever the position of this follower has moved.
-    pub fn report_to(&self, number: Number, changes: &Rc<Changes>) {
+    pub(crate) fn report_to(&self, number: Number, changes: &Rc<Changes>) {
         let mut watchers = self.watchers.borrow_mut();
         watchers.clear();
         watchers.push(Watcher { node: self.assigned.borrow().leader, number, changes: Rc::clone(changes) });
     }
 
     /// Appends a batch of the leader of `epoch`; `None` if this replica no longer follows it.
-    pub fn append_from_leader(&self, epoch: LeaderEpoch, batch: &ValidBatch) -> Option<Result<(), AppendError>> {
+    pub(crate) fn append_from_leader(&self, epoch: LeaderEpoch, batch: &ValidBatch) -> Option<Result<(), AppendError>> {
         // Its leader may still have the deleted topic of this id.
         self.following(epoch).filter(|_| self.closed().is_none_or(|closed| !closed.is_reborn))?;
         self.count_copy(batch.size_bytes());
@@ -109,12 +109,12 @@ impl<D: Disk> Partition<D> {
     }
 
     /// Takes over how old the producers are on the leader of `epoch`, so that a copy of its history keeps no more of them than it does.
-    pub fn learn_ages(&self, epoch: LeaderEpoch, ages: ProducerAges) {
+    pub(crate) fn learn_ages(&self, epoch: LeaderEpoch, ages: ProducerAges) {
         self.producer_ages.set(Some((epoch, ages)).filter(|_| !planted!(CopiedProducersKept)));
     }
 
     /// True if compaction has removed records between this log and the end of the leader's next batch, and that may matter.
-    pub fn meets_compacted(&self, next: &BatchHeader) -> bool {
+    pub(crate) fn meets_compacted(&self, next: &BatchHeader) -> bool {
         let end = self.log.log_end_offset();
         if end == self.log.log_start_offset() {
             self.absence.set(Absence::Harmless);
@@ -124,7 +124,7 @@ impl<D: Disk> Partition<D> {
 
     /// After [`Partition::meets_compacted`]: true if the log has to be copied again, because tombstones or markers for its records may be
     /// among what was removed. Nobody has kept those for a replica that returns from a backup.
-    pub async fn may_miss_deletions(&self) -> bool {
+    pub(crate) async fn may_miss_deletions(&self) -> bool {
         // No setting of today tells how long deletions were kept while this log was away.
         if self.absence.get() != Absence::Watched {
             self.absence.set(Absence::TooLong);
@@ -146,7 +146,7 @@ impl<D: Disk> Partition<D> {
     }
 
     /// The leader's log start offset, if this log still starts below it and can move there.
-    pub fn start_to_adopt(&self) -> Option<Offset> {
+    pub(crate) fn start_to_adopt(&self) -> Option<Offset> {
         let start = Some(self.following(self.leader_epoch())?.log_start).filter(|start| self.log.log_start_offset() < *start)?;
         let start = self.deleted_below(start);
         (self.log.log_start_offset() < start && start <= self.high_watermark.get()).then_some(start)

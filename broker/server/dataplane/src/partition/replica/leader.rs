@@ -200,12 +200,12 @@ impl LeaderState {
     }
 
     /// True if an earlier leader may have reported a higher high watermark (KIP-207).
-    pub fn is_behind_earlier_leader(&self) -> bool {
+    pub(crate) fn is_behind_earlier_leader(&self) -> bool {
         !self.followers.is_empty() && self.high_watermark < self.epoch_start
     }
 
     /// Notes that the leader's own log satisfies the durability class up to `end`.
-    pub fn own_ack_end(&mut self, end: Offset) {
+    pub(crate) fn own_ack_end(&mut self, end: Offset) {
         self.ack_end = end;
         self.advance();
     }
@@ -261,7 +261,7 @@ impl LeaderState {
     }
 
     /// Ends a subscription. The follower's lag is counted from now on, also if nothing is appended.
-    pub fn unsubscribe(&mut self, who: Subscriber, log_end: Offset, now_us: u64) {
+    pub(crate) fn unsubscribe(&mut self, who: Subscriber, log_end: Offset, now_us: u64) {
         let Some(follower) = self.followers.iter_mut().find(|follower| follower.subscriber == Some(who)) else { return };
         if follower.is_level(log_end) {
             follower.caught_up_us = Some(now_us);
@@ -299,19 +299,19 @@ impl LeaderState {
     }
 
     /// Records that the slowest follower lacks, among those that have reported in this epoch.
-    pub fn largest_lag(&self, log_end: Offset) -> i64 {
+    pub(crate) fn largest_lag(&self, log_end: Offset) -> i64 {
         let known = self.followers.iter().filter(|follower| follower.ack_end != Offset::NONE);
         known.map(|follower| log_end - follower.ack_end).max().unwrap_or(0)
     }
 
     /// True if all followers that are subscribed or in sync have deleted the records below `start`.
-    pub fn followers_start_at(&self, start: Offset) -> bool {
+    pub(crate) fn followers_start_at(&self, start: Offset) -> bool {
         let mut live = self.followers.iter().filter(|follower| follower.subscriber.is_some() || self.counts(follower.id));
         live.all(|follower| follower.log_start >= start)
     }
 
     /// Lets a follower serve a consumer that reads at `offset`, if it is in sync and has that offset (KIP-392).
-    pub fn send_consumer_to(&mut self, replica: BrokerId, offset: Offset) -> bool {
+    pub(crate) fn send_consumer_to(&mut self, replica: BrokerId, offset: Offset) -> bool {
         let Some(follower) = self.followers.iter_mut().find(|follower| follower.id == replica) else { return false };
         let fits =
             self.isr.contains(&replica) && follower.subscriber.is_some() && (follower.log_start..=follower.ack_end).contains(&offset);
@@ -320,7 +320,7 @@ impl LeaderState {
     }
 
     /// True if consumers may wait for this follower's high watermark.
-    pub fn serves_consumers(&self, replica: BrokerId) -> bool {
+    pub(crate) fn serves_consumers(&self, replica: BrokerId) -> bool {
         self.followers.iter().any(|follower| follower.id == replica && follower.serves_consumers)
     }
 

@@ -57,7 +57,7 @@ impl<D: Disk> Partition<D> {
     }
 
     /// True if this node leads, and a follower in sync has stored the records below `end`.
-    pub fn is_stored_by_follower(&self, end: Offset) -> bool {
+    pub(crate) fn is_stored_by_follower(&self, end: Offset) -> bool {
         self.as_leader(|leader| leader.followers.iter().any(|other| leader.isr.contains(&other.id) && other.is_level(end))) == Some(true)
     }
 
@@ -83,7 +83,7 @@ impl<D: Disk> Partition<D> {
     }
 
     /// Ends a follower's subscription, unless it was replaced.
-    pub fn unsubscribe(&self, who: Subscriber) {
+    pub(crate) fn unsubscribe(&self, who: Subscriber) {
         if self.as_leader(|leader| leader.is_subscribed(who)) == Some(true) {
             self.lead(|leader| leader.unsubscribe(who, self.log.log_end_offset(), monotonic_us()));
             self.watchers.borrow_mut().retain(|watcher| watcher.node != who.replica);
@@ -105,12 +105,12 @@ impl<D: Disk> Partition<D> {
     }
 
     /// True if `leader.replication.throttled.replicas` names this node.
-    pub fn is_throttled_leader(&self) -> bool {
+    pub(crate) fn is_throttled_leader(&self) -> bool {
         self.config.borrow().throttled_leaders.contains(self.id.partition, self.broker)
     }
 
     /// True if `follower.replication.throttled.replicas` names a replica that is not in sync.
-    pub fn is_throttled_follower(&self, replica: BrokerId) -> bool {
+    pub(crate) fn is_throttled_follower(&self, replica: BrokerId) -> bool {
         self.config.borrow().throttled_followers.contains(self.id.partition, replica) && !self.assigned.borrow().isr.contains(&replica)
     }
 

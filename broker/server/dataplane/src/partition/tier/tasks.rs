@@ -113,7 +113,7 @@ impl<D: Disk> PartitionManager<D> {
     }
 
     /// The tiered partitions that this node is elected to lead.
-    pub async fn tier_report(&self) -> Vec<LedPartition> {
+    pub(crate) async fn tier_report(&self) -> Vec<LedPartition> {
         let troubles = self.tiering.get().map(|tiering| tiering.troubles()).unwrap_or_default();
         let elected = self.tiered(|partition| partition.assigned.borrow().leader == self.broker).await;
         let rows = elected.iter().filter_map(|partition| {
@@ -136,7 +136,7 @@ impl<D: Disk> PartitionManager<D> {
     }
 
     /// This shard's part of the node's health.
-    pub async fn tier_condition(&self) -> TierCondition {
+    pub(crate) async fn tier_condition(&self) -> TierCondition {
         let pending_bytes = Cell::new(0);
         let count = |partition: &Partition<D>| {
             pending_bytes.set(pending_bytes.get() + partition.tier().map_or(0, |tier| partition.log.estimate_bytes_from(tier.entry.end)));

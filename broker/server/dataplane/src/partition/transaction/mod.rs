@@ -118,7 +118,7 @@ impl<D: Disk> Partition<D> {
     }
 
     /// The producers whose transaction has been open since before this time, if this node leads.
-    pub fn open_since(&self, before_ms: i64) -> Vec<ActiveProducer> {
+    pub(crate) fn open_since(&self, before_ms: i64) -> Vec<ActiveProducer> {
         let open = self.as_leader(|_| self.log.open_transactions()).filter(|_| self.ends_transactions()).unwrap_or_default();
         open.iter().filter(|open| open.since_ms < before_ms).filter_map(|open| self.log.producer(open.producer_id)).collect()
     }

@@ -23,7 +23,7 @@ mod transactions;
 use subject::join_subjects;
 
 /// Smallest `log.segment.bytes` and `segment.bytes`, as Kafka 4 has it (KIP-1030).
-pub const SEGMENT_BYTES_MIN: i64 = 1024 * 1024;
+pub(crate) const SEGMENT_BYTES_MIN: i64 = 1024 * 1024;
 
 join_subjects! {
     [
