@@ -2,13 +2,13 @@
 
 use coreline_health::latency::samples::{NAME_CHARS_MAX, TAG};
 pub use coreline_health::latency::*;
-use kafka_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
+use kafka_protocol::messages::DescribeClusterRequest;
 
 use crate::client::{ClientError, Cluster, To};
+use crate::cluster::own_field;
 use crate::failure::Failure;
 
 const NOT_KEPT: &str = "keeps no latency samples; only Coreline does, and an older release needs an upgrade";
-const NO_SCOPES: &str = "runs an older release, which cannot count by topic or client";
 
 #[derive(serde::Serialize)]
 struct Asked {
@@ -32,11 +32,13 @@ pub fn scope_note(samples: &Samples) -> Option<String> {
 /// Asks every node, or through the operator socket only that one. Fails without Describe on the cluster, or if no node has samples.
 pub fn fetch(cluster: &mut Cluster, window: Window, scope: &Scope) -> Result<Samples, Failure> {
     let client = scope.client.as_ref().map(|id| id.chars().take(NAME_CHARS_MAX).collect());
-    let question = &Asked { window, scope: Scope { topic: scope.topic.clone(), client } };
+    let question = Asked { window, scope: Scope { topic: scope.topic.clone(), client } };
+    let question = serde_json::to_vec(&question).expect("it has only texts and numbers");
+    let ask = |cluster: &mut Cluster, to| own_field::with_nodes::<NodeSamples>(cluster, &to, TAG, &question, "the latency of requests");
     if !cluster.retry(|cluster| cluster.supports::<DescribeClusterRequest>(&To::Any))? {
         return Err(Failure::Failed(format!("the broker {NOT_KEPT}")));
     }
-    let (described, first) = cluster.retry(|cluster| ask(cluster, &To::Any, question))?;
+    let (described, first) = cluster.retry(|cluster| ask(cluster, To::Any))?;
     let (asked, is_local) = (first.as_ref().map(|samples| samples.node), cluster.is_local());
     let mut all = Samples { nodes: Vec::from_iter(first), missing: Vec::new() };
     for broker in described.brokers.iter().filter(|broker| Some(*broker.broker_id) != asked) {
@@ -46,7 +48,7 @@ pub fn fetch(cluster: &mut Cluster, window: Window, scope: &Scope) -> Result<Sam
         } else if is_local {
             Err("the operator socket reaches only its own node".to_owned())
         } else {
-            match cluster.briefly(|cluster| ask(cluster, &To::Node(node), question)) {
+            match cluster.briefly(|cluster| ask(cluster, To::Node(node))) {
                 Ok((_, Some(other))) if other.node != node => Err(format!("node {} answers at its address", other.node)),
                 Ok((_, samples)) => samples.ok_or_else(|| format!("it {NOT_KEPT}")),
                 Err(error) => Err(error.to_string()),
@@ -58,22 +60,5 @@ pub fn fetch(cluster: &mut Cluster, window: Window, scope: &Scope) -> Result<Sam
         }
     }
     all.nodes.sort_by_key(|samples| samples.node);
-    // An older node ignores the scope, and answers for all requests.
-    let older: Vec<_> = all.nodes.extract_if(.., |samples| !scope.is_everything() && samples.scoped.is_none()).collect();
-    if all.nodes.is_empty() && !older.is_empty() {
-        return Err(Failure::Failed(format!("the broker {NO_SCOPES}")));
-    }
-    all.missing.extend(older.iter().map(|samples| Missing { node: samples.node, why: format!("it {NO_SCOPES}") }));
     if all.nodes.is_empty() { Err(Failure::Failed(format!("the broker {NOT_KEPT}"))) } else { Ok(all) }
-}
-
-fn ask(cluster: &mut Cluster, to: &To, question: &Asked) -> Result<(DescribeClusterResponse, Option<NodeSamples>), ClientError> {
-    let question = serde_json::to_vec(question).expect("it has only texts and numbers");
-    let described = cluster.call(to, |version| {
-        DescribeClusterRequest::default().with_include_fenced_brokers(version >= 2).with_unknown_tagged_field(TAG, question.into())
-    })?;
-    ClientError::check(described.error_code, described.error_message.as_deref(), || "the latency of requests".into())?;
-    let samples = described.unknown_tagged_fields.get(&TAG).map(|json| serde_json::from_slice(json)).transpose();
-    let samples = samples.map_err(|error| ClientError::Protocol { at: "latency samples".into(), why: error.to_string() })?;
-    Ok((described, samples))
 }

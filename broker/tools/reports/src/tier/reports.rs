@@ -7,6 +7,7 @@ use coreline_tier::report::{LedPartition, Question, Report, TAG, TieredTopic};
 use kafka_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
 
 use crate::client::{ClientError, Cluster, Partition, To};
+use crate::cluster::own_field;
 use crate::failure::Failure;
 
 /// The answer of a broker that ignores the question.
@@ -89,15 +90,8 @@ pub fn whole_sizes(cluster: &mut Cluster) -> BTreeMap<Partition, u64> {
 
 /// Asks once. The report is `None` if the broker does not know the question.
 pub fn ask(cluster: &mut Cluster, to: &To, question: &Question) -> Result<(DescribeClusterResponse, Option<Report>), ClientError> {
-    const WHAT: &str = "tiered storage";
     let question = serde_json::to_vec(question).expect("it has only texts and numbers");
-    let mut described = cluster.call(to, |version| {
-        DescribeClusterRequest::default().with_include_fenced_brokers(version >= 2).with_unknown_tagged_field(TAG, question.into())
-    })?;
-    ClientError::check(described.error_code, described.error_message.as_deref(), || WHAT.into())?;
-    let report = described.unknown_tagged_fields.remove(&TAG).map(|json| serde_json::from_slice(&json)).transpose();
-    let report = report.map_err(|error| ClientError::Protocol { at: WHAT.into(), why: error.to_string() })?;
-    Ok((described, report))
+    own_field::with_nodes(cluster, to, TAG, &question, "tiered storage")
 }
 
 fn report_of(cluster: &mut Cluster, node: i32) -> Result<Report, String> {
