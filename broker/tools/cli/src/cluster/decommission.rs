@@ -68,10 +68,10 @@ pub(crate) fn decommission(session: &mut Session, args: &DecommissionArgs) -> Re
         );
     }
     if !was_leaving && !args.cancel {
-        check_room(&state, &state::disks(&state, &mut session.cluster, true), id)?;
+        check_room(&state, &state::disks(&state, &mut session.cluster), id)?;
     }
     if was_leaving == args.cancel {
-        switch(session, &state, id, LEAVING, !args.cancel)?;
+        switch(session, &state, id, &[LEAVING], !args.cancel)?;
         if !args.cancel && state.nodes.iter().filter(|node| !node.leaving).count() == 3 {
             eprintln!("coreline: two nodes will remain, and only three survive the loss of any one; --cancel keeps node {id}");
         }
@@ -80,7 +80,7 @@ pub(crate) fn decommission(session: &mut Session, args: &DecommissionArgs) -> Re
     let mut has_looked_again = false;
     let progress = loop {
         let state = state::read(&mut session.cluster)?;
-        let mut progress = progress(&state, &state::disks(&state, &mut session.cluster, true), id);
+        let mut progress = progress(&state, &state::disks(&state, &mut session.cluster), id);
         let is_down_and_empty = progress.partitions == 0 && state.find(id).is_some_and(|node| node.leaving && node.fenced);
         if is_down_and_empty && crate::topic::deleted::kept(&mut session.cluster).is_ok_and(|topics| !topics.is_empty()) {
             let why = "it is down, and may have the only replica of a deleted topic. Start it, or wait for the topics of \

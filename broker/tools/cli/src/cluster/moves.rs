@@ -226,7 +226,7 @@ pub(crate) fn balance(session: &mut Session, args: &PlanArgs) -> Result<(), Fail
         let (id, why) = (node.id, if node.leaving { "being decommissioned" } else { "down" });
         return Err(Failure::Failed(format!("node {id} is {why}; balance when it is back or out of the cluster")));
     }
-    let disks = state::disks(&state, &mut session.cluster, true);
+    let disks = state::disks(&state, &mut session.cluster);
     let plan = reassignment::balance(&state, &|p| size(&disks, p.leader, &p.name).unwrap_or(0));
     carry_out(session, &state, plan, args.action(), args)
 }
@@ -254,7 +254,7 @@ pub(crate) fn replicas(session: &mut Session, args: &ReplicasArgs) -> Result<(),
 }
 
 fn carry_out(session: &mut Session, state: &State, plan: Plan<'_>, action: Action, args: &PlanArgs) -> Result<(), Failure> {
-    let disks = if plan.is_empty() { BTreeMap::new() } else { state::disks(state, &mut session.cluster, true) };
+    let disks = if plan.is_empty() { BTreeMap::new() } else { state::disks(state, &mut session.cluster) };
     let mut arriving: BTreeMap<i32, i64> = BTreeMap::new();
     let mut rows = Vec::new();
     for (p, to) in &plan {

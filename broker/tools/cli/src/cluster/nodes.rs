@@ -43,12 +43,8 @@ pub(crate) fn nodes(session: &mut Session) -> Result<(), Failure> {
     session.out.rows(&node_rows(&mut session.cluster, &state))
 }
 
-/// Sets or removes a switch of a node. The request goes to any node, since that one may be down.
-pub(crate) fn switch(session: &mut Session, state: &State, id: i32, key: &str, on: bool) -> Result<(), Failure> {
-    switch_all(session, state, id, &[key], on)
-}
-
-fn switch_all(session: &mut Session, state: &State, id: i32, keys: &[&str], on: bool) -> Result<(), Failure> {
+/// Sets or removes switches of a node. The request goes to any node, since that one may be down.
+pub(crate) fn switch(session: &mut Session, state: &State, id: i32, keys: &[&str], on: bool) -> Result<(), Failure> {
     state::named_node(state, id)?;
     // Kafka would store the unknown setting and do nothing.
     if !state.is_coreline {
@@ -67,7 +63,7 @@ fn switch_all(session: &mut Session, state: &State, id: i32, keys: &[&str], on: 
 /// Drains a node. Succeeds only when stopping it harms no client, so that `drain N && stop` is safe.
 pub(crate) fn drain(session: &mut Session, id: i32, is_at_once: bool) -> Result<(), Failure> {
     let state = state::read_whole(&mut session.cluster)?;
-    switch_all(session, &state, id, if is_at_once { &[DRAINED, DRAINED_NOW] } else { &[DRAINED] }, true)?;
+    switch(session, &state, id, if is_at_once { &[DRAINED, DRAINED_NOW] } else { &[DRAINED] }, true)?;
     let led: Vec<&Placed> = state.partitions.iter().filter(|p| p.leader == Some(id) && p.in_sync.len() > 1).collect();
     if is_at_once && !led.is_empty() {
         note!(
@@ -149,13 +145,9 @@ pub(crate) fn resume(session: &mut Session, id: i32) -> Result<(), Failure> {
     if state::named_node(&state, id)?.leaving {
         return Err(Failure::Failed(format!("node {id} is being decommissioned; `coreline cluster decommission {id} --cancel` ends that")));
     }
-    // A node of an earlier release refuses the second setting, which then is not set either.
-    switch_all(session, &state, id, &[DRAINED, DRAINED_NOW], false).or_else(|_| switch(session, &state, id, DRAINED, false))?;
-    report(
-        &mut session.out,
-        "node",
-        &[Outcome::done(&id.to_string(), if state::named_node(&state, id)?.drained { "resumed" } else { "not drained" })],
-    )
+    switch(session, &state, id, &[DRAINED, DRAINED_NOW], false)?;
+    let status = if state::named_node(&state, id)?.drained { "resumed" } else { "not drained" };
+    report(&mut session.out, "node", &[Outcome::done(&id.to_string(), status)])
 }
 
 #[cfg(test)]

@@ -79,7 +79,7 @@ pub(super) fn list(session: &mut Session, patterns: &[Pattern]) -> Result<(), Fa
 
 /// The bytes of each topic, on the nodes that tell them.
 fn sizes(cluster: &mut Cluster) -> BTreeMap<String, i64> {
-    let disks = state::read(cluster).map(|state| state::disks(&state, cluster, true)).unwrap_or_default();
+    let disks = state::read(cluster).map(|state| state::disks(&state, cluster)).unwrap_or_default();
     let mut sizes = BTreeMap::new();
     for ((topic, _), bytes) in disks.into_values().flatten().flat_map(|disk| disk.bytes) {
         *sizes.entry(topic).or_default() += bytes;

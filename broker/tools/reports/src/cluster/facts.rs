@@ -1,27 +1,18 @@
-//! Gathers the facts of health through Kafka's requests, for clusters that give no verdict: Kafka, and older releases of Coreline.
+//! Gathers the facts of health through Kafka's requests, for a cluster that gives no verdict of its own, such as Kafka.
 
 use coreline_wire::ErrorCode;
 use coreline_wire::acl::Operation;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{DescribeClusterRequest, MetadataRequest};
 
-use super::exposure;
-use super::quorum;
 use super::state::{self, Placed};
 use crate::client::{ClientError, Cluster, To, topic_name};
-use crate::health::{Condition, Facts, Health, Report, Symptom, judge};
+use crate::health::{Condition, Facts, Health, Report, judge};
 
 /// No rule names this topic, so only a user who may describe all topics is told that it does not exist.
 const ANY_TOPIC: &str = "-any-topic-for-cluster-health";
 
 pub(crate) fn judge_from_outside(cluster: &mut Cluster) -> Result<Health, ClientError> {
-    if cluster.is_local() {
-        let unknown = vec![
-            Symptom::Maintenance
-                .finding("this broker's release gives no verdict on its operator socket", "use --brokers instead of --local"),
-        ];
-        return Ok(Health { unknown, refused: true, ..Health::default() });
-    }
     match cluster.retry(missing_right)? {
         Some(right) => Ok(Health::without_right(right)),
         None => Ok(judge(&gather(cluster)?)),
@@ -47,31 +38,12 @@ fn missing_right(cluster: &mut Cluster) -> Result<Option<&'static str>, ClientEr
 }
 
 fn gather(cluster: &mut Cluster) -> Result<Facts, ClientError> {
-    let (mut state, mut facts) = (state::read(cluster)?, Facts::default());
-    let is_cluster = state.is_coreline && state.nodes.len() > 1;
-    if is_cluster {
-        let quorum = cluster.briefly(quorum::read).ok();
-        (state.controller, facts.voters) = quorum.as_ref().map(|quorum| (quorum.leader, quorum.voters())).unzip();
-        facts.following =
-            state.nodes.iter().map(|node| node.id).filter(|id| quorum.iter().any(|quorum| quorum.is_followed_by(*id))).collect();
-    }
-    let disks = if is_cluster { state::disks(&state, cluster, false) } else { Default::default() };
+    let (state, mut facts) = (state::read(cluster)?, Facts::default());
     let short = state.partitions.iter().filter(|p| p.leader.is_none() || p.in_sync.len() < p.replicas.len());
     let (led, leaderless): (Vec<&Placed>, Vec<&Placed>) = short.partition(|p| p.leader.is_some());
     (facts.min_isr, facts.awaited) = (state::min_isr(cluster, &led)?, state::awaited(cluster, &leaderless)?);
-    let open = exposure::open_listeners(cluster, &state, |id| !matches!(disks.get(&id), Some(Err(_))));
     for node in state.nodes.iter().filter(|node| !node.fenced) {
-        let open = open.iter().filter(|(id, _)| *id == node.id).map(|(_, names)| names.clone()).collect();
-        let report = match disks.get(&node.id) {
-            Some(Err(error @ ClientError::Kafka { code: ErrorCode::KafkaStorageError, .. })) => {
-                Report::Given(Condition { failure: Some(format!("it cannot use its disk: {error}")), ..Condition::default() })
-            }
-            Some(Err(error)) => Report::Missing(error.to_string()),
-            disk => {
-                Report::Given(Condition { open, free_bytes: disk.and_then(|disk| disk.as_ref().ok()?.free_bytes), ..Condition::default() })
-            }
-        };
-        facts.reports.insert(node.id, report);
+        facts.reports.insert(node.id, Report::Given(Condition::default()));
         facts.advertised.entry(node.address.clone()).or_default().insert(node.id);
     }
     Ok(Facts { partitions: state.partitions.len(), state, ..facts })

@@ -1,7 +1,6 @@
 //! A cluster as a whole: its nodes, partitions, quorum, health and balancing.
 
 pub mod balance;
-mod exposure;
 mod facts;
 pub mod health;
 pub mod nodes;

@@ -32,7 +32,7 @@ pub struct NodeRow {
 /// A row for each node. What the quorum or a node does not report is left empty.
 pub fn node_rows(cluster: &mut Cluster, state: &State) -> Vec<NodeRow> {
     let quorum = cluster.briefly(quorum::read).ok();
-    let disks = state::disks(state, cluster, true);
+    let disks = state::disks(state, cluster);
     let rows = state.nodes.iter().map(|node| {
         let id = node.id;
         let member = quorum.as_ref().and_then(|quorum| quorum.replicas.iter().find(|member| member.node == id));

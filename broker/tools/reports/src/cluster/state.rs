@@ -110,10 +110,10 @@ pub fn select<'a>(state: &'a State, (topic, only): &Selection) -> Result<Vec<&'a
     }
 }
 
-/// The disks of the live nodes, or why a node cannot tell. Sizes of partitions are read only if `sizes` is set.
-pub fn disks(state: &State, cluster: &mut Cluster, sizes: bool) -> BTreeMap<i32, Result<Disk, ClientError>> {
+/// The disks of the live nodes, or why a node cannot tell.
+pub fn disks(state: &State, cluster: &mut Cluster) -> BTreeMap<i32, Result<Disk, ClientError>> {
     let read = |cluster: &mut Cluster, id: i32| {
-        let answer = cluster.call(&To::Node(id), |_| DescribeLogDirsRequest::default().with_topics((!sizes).then(Vec::new)))?;
+        let answer = cluster.call(&To::Node(id), |_| DescribeLogDirsRequest::default().with_topics(None))?;
         let mut disk = Disk::default();
         let has_working = answer.results.iter().any(|directory| directory.error_code == 0);
         for directory in answer.results.into_iter().filter(|directory| directory.error_code == 0 || !has_working) {
