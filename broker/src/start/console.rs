@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use coreline_auth::pem::Pem;
 use coreline_auth::trust::Trust;
 use coreline_auth::{client_config, system_trust};
-use coreline_cli::embed::{self, Command, OwnNode, Ran, Route};
+use coreline_cli::hosted::{self, Command, OwnNode, Ran, Route};
 use coreline_console::{Options, Process, Schemas, Work, api};
 use coreline_dataplane::error::Fatal;
 use coreline_dataplane::metrics::registry::{HTTP_CONNECTIONS, HTTP_REQUEST_TIME, HTTP_REQUESTS, HTTP_WAITING_READS};
@@ -216,7 +216,7 @@ impl Process for Broker {
     }
 
     fn run(&self, command: Command<'_>) -> Ran {
-        embed::run(command)
+        hosted::run(command)
     }
 
     fn changes(&self) -> u64 {

@@ -5,8 +5,8 @@ use coreline_http::Addressing;
 use coreline_transfer::address::StoreAddress;
 use coreline_transfer::backup::{self, CreateOptions, RestoreOptions, Restored, Store, Summary};
 
-use crate::embed::hosted;
 use crate::failure::Failure;
+use crate::hosted;
 use crate::moment::show_bytes;
 use crate::out::{Out, Row};
 use crate::remote::Remote;

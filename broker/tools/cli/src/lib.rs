@@ -8,7 +8,7 @@
 //! | file | owns |
 //! |---|---|
 //! | `remote`, `profile` | the selected cluster and the client settings |
-//! | `embed/` | running a command for the web console |
+//! | `hosted` | running a command for the web console |
 //! | `out` | output |
 //! | `template/`, `record_input`, `console_property` | parsing and printing of records and their formats |
 //! | `input`, `csv` | the input of `produce`; rows and fields of CSV |
@@ -36,10 +36,10 @@ mod config;
 mod console_property;
 mod consume;
 mod csv;
-pub mod embed;
 pub mod examples;
 mod group;
 pub mod help;
+pub mod hosted;
 mod input;
 pub mod inspect;
 pub mod kafka_words;

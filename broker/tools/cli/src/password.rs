@@ -7,7 +7,7 @@ use crate::client::password::{Ask, BYTES_MAX, ask, of_bytes, of_file};
 
 /// A new password for a user: from the file if there is one, else typed twice at a terminal, else from standard input.
 pub(crate) fn new_one(user: &str, file: Option<&Path>) -> Result<String, String> {
-    if let Some(typed) = crate::embed::hosted::input() {
+    if let Some(typed) = crate::hosted::input() {
         return of_bytes(&typed).map_err(|why| format!("the password {why}"));
     }
     if let Some(path) = file.filter(|path| *path != Path::new("-")) {

@@ -1,7 +1,7 @@
 //! The web console: pages for topics, records, schemas, groups, latency and access, served from the broker's process.
 //!
 //! It is a Kafka client with its user's own login, so ACLs, quotas and the audit log apply as to any client. It reads through
-//! `coreline_reports::embed`, and makes each change by running the command that it shows. Of the broker and the command line it knows only
+//! `coreline_reports`, and makes each change by running the command that it shows. Of the broker and the command line it knows only
 //! [`Process`].
 //!
 //! | file, in the order of a request | owns |
@@ -81,22 +81,14 @@ pub trait Process: Send + Sync {
     fn lower_thread(&self, work: Work);
     /// Returns the memory that the calling thread has freed to the system.
     fn give_back_memory(&self);
-    /// Runs a command of the command line on the calling thread. Without that, the console changes nothing.
-    fn run(&self, _command: Command<'_>) -> Ran {
-        Ran { code: 1, notes: vec!["this program runs no commands; use the command line".into()], ..Ran::default() }
-    }
+    /// Runs a command of the command line on the calling thread.
+    fn run(&self, command: Command<'_>) -> Ran;
     /// The broker's time of day in milliseconds since 1970, which is right also if the host's clock is not.
-    fn now_ms(&self) -> i64 {
-        coreline_reports::now_ms()
-    }
+    fn now_ms(&self) -> i64;
     /// A number that grows whenever the broker may have stopped accepting a login.
-    fn changes(&self) -> u64 {
-        0
-    }
+    fn changes(&self) -> u64;
     /// The broker's answer to this user's query by id or GUID, if that is a schema and needs no request. Does not block.
-    fn known_schema(&self, _user: &str, _query: Query) -> Option<SubjectVersion> {
-        None
-    }
+    fn known_schema(&self, user: &str, query: Query) -> Option<SubjectVersion>;
 }
 
 /// Serves on a port until the process ends, and returns its address. Until the first connection, that is one sleeping thread.

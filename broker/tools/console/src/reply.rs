@@ -1,5 +1,6 @@
 //! `Reply`: a response before its common headers, and `Trouble`, the reason for an error page.
 
+use coreline_client::ClientError;
 use coreline_reports::failure::Failure;
 use maud::Markup;
 
@@ -83,5 +84,11 @@ impl From<Failure> for Trouble {
     fn from(failure: Failure) -> Trouble {
         let why = failure.sentence().unwrap_or_default();
         Trouble::of_command(if why.contains("INVALID_") { 400 } else { 502 }, why.to_owned())
+    }
+}
+
+impl From<ClientError> for Trouble {
+    fn from(error: ClientError) -> Trouble {
+        Failure::from(error).into()
     }
 }

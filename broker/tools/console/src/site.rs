@@ -8,7 +8,8 @@ use std::time::Instant;
 
 use coreline_auth::secret::Secret;
 use coreline_health::health::Caller;
-use coreline_reports::embed::{Client, Login, NoClient, Ran};
+use coreline_reports::embed::{self, Cluster, Command, Login, NoClient, Ran};
+use coreline_reports::rights::caller;
 
 use crate::guard::{self, Claims};
 use crate::layout::{Page, Section};
@@ -72,7 +73,7 @@ pub(crate) struct Site {
 
 /// A Kafka client with its share of the memory.
 pub(crate) struct Link {
-    pub(crate) client: Client,
+    pub(crate) client: Cluster,
     pub(crate) lease: Arc<Lease>,
 }
 
@@ -145,7 +146,7 @@ impl Site {
         let mut visit = Visit { site: self, request, params: &request.params, session, outlet, link: None };
         let mut result = request.check_token(session).and_then(|()| visit.route());
         if let Some(mut link) = visit.link.take() {
-            link.client.rest();
+            link.client.forget_routes();
             if link.lease.is_large() {
                 self.process.give_back_memory();
             }
@@ -171,11 +172,12 @@ impl Site {
             Trouble::new(503, format!("This node does not answer. It may be starting, stopping, or waiting for its cluster ({why})."))
         };
         let lease = Arc::new(self.memory.lease(0)?);
-        let mut client = Client::connect(self.process.route().map_err(down)?, login, lease.clone()).map_err(|error| match error {
+        let route = self.process.route().map_err(down)?;
+        let mut client = embed::connect("coreline-console", route, login, lease.clone()).map_err(|error| match error {
             NoClient::Refused => Trouble::new(401, "The broker has refused this login."),
             NoClient::Unreachable(why) => down(why),
         })?;
-        let user = welcome(client.caller()?)?;
+        let user = welcome(caller(&mut client)?)?;
         Ok((Link { client, lease }, user))
     }
 
@@ -185,7 +187,7 @@ impl Site {
         let rested = resting.iter().position(|entry| Arc::ptr_eq(&entry.0, session)).and_then(|at| resting.remove(at));
         drop(resting);
         if let Some((_, _, mut link)) = rested
-            && let Ok(caller) = link.client.caller()
+            && let Ok(caller) = caller(&mut link.client)
         {
             return welcome(caller).map(|_| link);
         }
@@ -229,14 +231,14 @@ impl Visit<'_> {
     }
 
     /// The user's client.
-    pub(crate) fn kafka(&mut self) -> Result<&mut Client, Trouble> {
+    pub(crate) fn kafka(&mut self) -> Result<&mut Cluster, Trouble> {
         let link = self.take_link()?;
         Ok(&mut self.link.insert(link).client)
     }
 
     /// Runs a command as the user.
     pub(crate) fn run(&mut self, words: &[String], input: Vec<u8>) -> Result<Ran, Trouble> {
-        Ok(self.site.process.run(self.take_link()?.client.command(words, input)))
+        Ok(self.site.process.run(Command::new(self.take_link()?.client, words, input)))
     }
 
     /// This page with some fields changed.

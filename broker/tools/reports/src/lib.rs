@@ -4,8 +4,8 @@
 //!
 //! | file | owns |
 //! |---|---|
-//! | `embed/` | the connections of one user, and all that the console reads through them |
-//! | `cluster/`, `group/`, `tier/`, `latency`, `quota`, `rights`, `user` | the requests for one subject, and the rows made of the answers |
+//! | `embed/` | the connections of the console's users, and the commands that it runs |
+//! | `cluster/`, `group/`, `tier/`, `latency`, `quota`, `rights`, `topic`, `user` | the requests for one subject, and the rows made of the answers |
 //! | `decode/`, `record_json` | records with a schema, integers and internal topics as JSON, and back |
 //! | `schema/` | schemas and exports of registries in files |
 //! | `moment`, `range`, `coding` | parsing and printing of times, offsets and bytes |
@@ -30,6 +30,7 @@ pub mod record_json;
 pub mod rights;
 pub mod schema;
 pub mod tier;
+pub mod topic;
 pub mod user;
 
 use coreline_client::{self as client, client_config};

@@ -16,6 +16,7 @@ use kafka_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAcl
 use crate::client::configs::{self as rows, Resource};
 use crate::client::metadata::Topics;
 use crate::client::{ClientError, Cluster, To, text};
+use crate::failure::Failure;
 
 /// The setting that says whether rules are enforced.
 pub const MODE_KEY: &str = "authorization.mode";
@@ -93,17 +94,19 @@ impl Rules {
 }
 
 fn reads_groups(cluster: &mut Cluster) -> Option<bool> {
-    caller(cluster).map(|caller| caller.node_reads_groups)
+    caller(cluster).ok().map(|caller| caller.node_reads_groups)
 }
 
 /// Whether the client itself could change rules with authorization on. False also for Kafka and for earlier releases.
 pub fn is_administrator(cluster: &mut Cluster) -> bool {
-    caller(cluster).is_some_and(|caller| caller.is_administrator)
+    caller(cluster).is_ok_and(|caller| caller.is_administrator)
 }
 
-fn caller(cluster: &mut Cluster) -> Option<Caller> {
-    let answer = cluster.call(&To::Any, |_| DescribeClusterRequest::default().with_unknown_tagged_field(TAG, ASK_CALLER.into()));
-    serde_json::from_slice(answer.ok()?.unknown_tagged_fields.get(&TAG)?).ok()
+/// Who the broker takes this client for. Fails at once if the broker has closed the connection.
+pub fn caller(cluster: &mut Cluster) -> Result<Caller, Failure> {
+    let answer = cluster.call(&To::Any, |_| DescribeClusterRequest::default().with_unknown_tagged_field(TAG, ASK_CALLER.into()))?;
+    let caller = answer.unknown_tagged_fields.get(&TAG).and_then(|json| serde_json::from_slice(json).ok());
+    caller.ok_or_else(|| Failure::Failed("the node that answers runs a release without a console".into()))
 }
 
 impl Rights {

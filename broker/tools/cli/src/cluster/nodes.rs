@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use coreline_reports::cluster::nodes::{NodeRow, node_rows};
+use coreline_reports::cluster::nodes::{NodeRow, read};
 use coreline_reports::cluster::quorum;
 use kafka_protocol::messages::IncrementalAlterConfigsRequest;
 
@@ -39,8 +39,7 @@ impl Row for NodeRow {
 
 /// Lists the nodes.
 pub(crate) fn nodes(session: &mut Session) -> Result<(), Failure> {
-    let state = state::read(&mut session.cluster)?;
-    session.out.rows(&node_rows(&mut session.cluster, &state))
+    session.out.rows(&read(&mut session.cluster)?.0)
 }
 
 /// Sets or removes switches of a node. The request goes to any node, since that one may be down.

@@ -178,7 +178,7 @@ pub(crate) fn run(args: &GroupArgs) -> Result<(), Failure> {
 
 /// Reads an offsets file, or standard input.
 pub(crate) fn offsets_of(path: &Path, group: &str) -> Result<BTreeMap<Partition, i64>, Failure> {
-    if let Some(given) = crate::embed::hosted::input() {
+    if let Some(given) = crate::hosted::input() {
         let text = text_file::decode(&given).map_err(|error| error.to_string());
         return text.and_then(|text| file::read(&text, group)).map_err(Failure::Usage);
     }

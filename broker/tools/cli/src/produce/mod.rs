@@ -253,10 +253,10 @@ pub(crate) fn run(args: &ProduceArgs) -> Result<(), Failure> {
     };
     let linger = config.millis(Key::Linger)?.unwrap_or(LINGER);
     let base = base(args)?;
-    let given = crate::embed::hosted::record().map(|record| Described { record, ..Described::default() });
+    let given = crate::hosted::record().map(|record| Described { record, ..Described::default() });
     let input: Option<Box<dyn Read + Send>> = if args.tombstone || !args.values.is_empty() || given.is_some() {
         None
-    } else if let Some(given) = crate::embed::hosted::input() {
+    } else if let Some(given) = crate::hosted::input() {
         Some(Box::new(std::io::Cursor::new(given)))
     } else {
         match args.file.as_ref().filter(|f| f.as_os_str() != "-") {

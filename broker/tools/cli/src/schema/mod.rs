@@ -15,8 +15,8 @@ use coreline_registry::{Compatibility, Mode, Version};
 pub(crate) use coreline_reports::schema::{contents, saved};
 use coreline_transfer::schemas::{NO_REGISTRY, failure};
 
-use crate::embed::hosted;
 use crate::failure::Failure;
+use crate::hosted;
 use crate::remote::{Remote, Session};
 
 /// The arguments of `coreline schema`.

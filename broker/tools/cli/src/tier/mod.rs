@@ -11,8 +11,8 @@ use coreline_tier::objects::Addressing;
 use coreline_transfer::address::StoreAddress;
 use coreline_transfer::tier::{self, ClaimOptions, PartitionRow, RestoreOptions, TopicRow};
 
-use crate::embed::hosted;
 use crate::failure::Failure;
+use crate::hosted;
 use crate::moment::show_bytes;
 use crate::out::{Row, or_dash};
 use crate::remote::{Remote, Session};

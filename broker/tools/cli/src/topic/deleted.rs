@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use coreline_reports::cluster::state;
 use coreline_reports::moment::show_time;
+use coreline_reports::topic::kept;
 use coreline_text::figures::{count, show_bytes};
 use coreline_wire::message::deleted_topics::{KeptTopic, Request};
 use coreline_wire::{ErrorCode, TopicId};
@@ -47,11 +48,6 @@ fn show_left(ms: i64) -> String {
     let units = [(86_400, "days"), (3_600, "h"), (60, "min")];
     let (length, unit) = units.into_iter().find(|(length, _)| seconds >= 2 * length).unwrap_or((1, "s"));
     format!("{} {unit}", (seconds + length / 2) / length)
-}
-
-/// The oldest first.
-pub(crate) fn kept(cluster: &mut Cluster) -> Result<Vec<KeptTopic>, ClientError> {
-    if cluster.can_undelete()? { cluster.deleted_topics(&Request::List) } else { Ok(Vec::new()) }
 }
 
 fn check_support(cluster: &mut Cluster) -> Result<(), Failure> {

@@ -1,7 +1,7 @@
 //! `coreline topic`: the arguments of create, list, describe, alter, delete, undelete, add-partitions, shrink, replicas and trim.
 
 mod change;
-pub(crate) mod deleted;
+mod deleted;
 pub(crate) mod show;
 mod shrink;
 

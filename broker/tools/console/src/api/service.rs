@@ -8,7 +8,8 @@ use std::time::Instant;
 
 use coreline_client::Cluster;
 use coreline_client::produce::Producer;
-use coreline_reports::embed::{Client, Login, NoClient, Room};
+use coreline_reports::embed::{self, Login, NoClient, Room};
+use coreline_reports::rights;
 use coreline_schema::Parsers;
 
 use super::accounts::{Account, Accounts, Credentials, LoginState, Recognition};
@@ -42,7 +43,7 @@ pub(super) struct Service {
 /// A Kafka client with its share of the memory.
 struct Link {
     account: Arc<Account>,
-    client: Client,
+    client: Cluster,
     lease: Arc<Lease>,
     producer: Option<Producer>,
     recognition: Option<Recognition>,
@@ -136,16 +137,16 @@ impl Service {
 
     pub(super) fn answer(&self, request: &Request, has_left: &dyn Fn() -> bool) -> Result<Answer, Refusal> {
         let result = self.link(&request.account, &request.login).and_then(|mut link| {
-            link.client.cluster().set_timeout(OPERATION_MAX);
+            link.client.set_timeout(OPERATION_MAX);
             let mut result = run(&mut Call {
                 request,
-                cluster: link.client.cluster(),
+                cluster: &mut link.client,
                 producer: &mut link.producer,
                 parsers: &self.parsers,
                 has_left,
                 process: &*self.process,
             });
-            link.client.rest();
+            link.client.forget_routes();
             if link.lease.is_large() || request.lease.is_large() {
                 self.process.give_back_memory();
             }
@@ -181,7 +182,7 @@ impl Service {
     fn connect(&self, account: &Arc<Account>, login: &Login) -> Result<Link, Refusal> {
         let lease = Arc::new(self.memory.empty_lease());
         let route = self.process.route().map_err(|why| down(&why))?;
-        let client = Client::connect_as(CLIENT_ID, route, login, lease.clone()).map_err(|error| match error {
+        let client = embed::connect(CLIENT_ID, route, login, lease.clone()).map_err(|error| match error {
             NoClient::Refused => Refusal::new(401, "The broker no longer accepts this login."),
             NoClient::Unreachable(why) => down(&why),
         })?;
@@ -211,7 +212,7 @@ impl Service {
 
 impl Link {
     fn check(&mut self, changes: u64) -> Result<(), Refusal> {
-        let caller = self.client.caller().map_err(|failure| down(failure.sentence().unwrap_or_default()))?;
+        let caller = rights::caller(&mut self.client).map_err(|failure| down(failure.sentence().unwrap_or_default()))?;
         if caller.is_bound_to_hosts {
             let why = "brokers see the address of this port, not yours. Use a Kafka client, or another user.";
             return Err(Refusal::new(40301, format!("An ACL with a host applies to {}, and {why}", caller.user)));

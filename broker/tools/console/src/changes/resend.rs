@@ -1,6 +1,6 @@
 //! Gives a stored record to `coreline produce`, within the console's memory.
 
-use coreline_reports::embed::{Copied, Fetched, Ran, Room, show_bytes};
+use coreline_reports::embed::{self, Command, Fetched, Ran, Room, show_bytes};
 
 use crate::limits::{MEMORY_BYTES_MAX, PAGE_BYTES};
 use crate::pages::record;
@@ -23,11 +23,11 @@ pub(super) fn run(visit: &mut Visit<'_>, words: &[String]) -> Result<Ran, Troubl
         if !lease.admit(cost(record)?) {
             return Err(Trouble::no_memory());
         }
-        copied = Some(Copied::from(record));
+        copied = Some(embed::copied(record));
         Ok(())
     })?;
     let copied = copied.expect("the reader fails unless it has passed the record");
-    let ran = visit.site.process.run(client.produce_command(words, copied));
+    let ran = visit.site.process.run(Command { record: Some(copied), ..Command::new(client, words, Vec::new()) });
     if lease.is_large() {
         visit.site.process.give_back_memory();
     }

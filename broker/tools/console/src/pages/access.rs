@@ -1,6 +1,8 @@
 //! Users, ACLs and quotas, and which rule decides a request.
 
 use coreline_reports::embed::show_bytes;
+use coreline_reports::rights::{self, Rules};
+use coreline_reports::{quota, user};
 use coreline_wire::acl::{Acl, PatternType, Permission, WILDCARD};
 use maud::{Markup, html};
 
@@ -28,7 +30,7 @@ pub(super) fn users(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
 }
 
 fn user_list(visit: &mut Visit<'_>) -> Result<Markup, Trouble> {
-    let mut all = visit.kafka()?.users()?;
+    let mut all = user::describe(visit.kafka()?, None)?;
     all.retain(|user| passes_filter(visit, &user.name));
     let (shown, pager) = paged(visit, "page", &all)?;
     let rows = html! {
@@ -55,7 +57,7 @@ fn user_list(visit: &mut Visit<'_>) -> Result<Markup, Trouble> {
 }
 
 pub(super) fn acls(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
-    let mode = visit.kafka()?.acl_mode().unwrap_or_default();
+    let mode = Rules::settings(visit.kafka()?).map(|rules| rules.mode).unwrap_or_default();
     let actions = html! {
         @if mode != "off" { (action(visit, "primary", "Grant a role", "grant", &[])) (action(visit, "", "Add rule", "add-acl", &[])) }
         (action(visit, "", "Change mode", "acl-mode", &[("mode", if mode == "off" { "report" } else { &mode })]))
@@ -66,7 +68,8 @@ pub(super) fn acls(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
 }
 
 fn acl_list(visit: &mut Visit<'_>, mode: &str) -> Result<Markup, Trouble> {
-    let mut all = visit.kafka()?.acls()?;
+    let mut all = Vec::from_iter(rights::describe(visit.kafka()?)?.iter().cloned());
+    all.sort_by(|a, b| a.principal.cmp(&b.principal));
     all.retain(|acl| passes_filter(visit, &acl.principal) || passes_filter(visit, &acl.name));
     let (shown, pager) = paged(visit, "page", &all)?;
     let rows = html! {
@@ -116,7 +119,7 @@ pub(super) fn quotas(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
 }
 
 fn quota_list(visit: &mut Visit<'_>) -> Result<Markup, Trouble> {
-    let all = visit.kafka()?.quotas()?;
+    let all = quota::describe(visit.kafka()?, &[])?;
     let (shown, pager) = paged(visit, "page", &all)?;
     let rows = html! {
         @for row in shown { tr {

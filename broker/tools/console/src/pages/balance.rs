@@ -1,6 +1,7 @@
 //! What `coreline cluster balance --status` shows: the load of the nodes, the balancer's moves with their reasons, and why nothing moves.
 
 use coreline_balancer::{MoveStatus, NodeStatus, percent};
+use coreline_reports::cluster::balance;
 use coreline_reports::embed::show_bytes;
 use maud::{Markup, html};
 
@@ -14,7 +15,7 @@ use crate::site::Visit;
 const REFRESH_MS: usize = 5_000;
 
 pub(super) fn page(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
-    let status = visit.kafka()?.balance()?;
+    let status = balance::fetch(visit.kafka()?)?;
     let body = html! {
         section.verdict.info { h2 { (sentence(&status.summary)) } }
         div { @for note in &status.notes { (notice("warn", &note.sentence())) } }

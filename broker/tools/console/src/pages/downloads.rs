@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use coreline_reports::decode::{Reading, Readings};
 use coreline_reports::embed::{Fetched, Partition, Peek, Topic};
+use coreline_reports::range;
 
 use super::{record, records, topics};
 use crate::Work;
@@ -68,7 +69,7 @@ fn selected(visit: &mut Visit<'_>, topic: &Topic, file: &mut File<'_>) -> Result
     if let Some(why) = left_out.first() {
         return Err(Trouble::new(409, format!("The download would be incomplete. {why}")));
     }
-    let bounds = visit.kafka()?.bounds(&partitions, committed)?;
+    let bounds = range::bounds(visit.kafka()?, &partitions, committed)?;
     let start = records::start(params)?;
     let starts = records::starts(visit.kafka()?, params, start, &bounds)?;
     let decoder = sieve::decoder(visit, &topic.name, filter.is_some())?;

@@ -4,7 +4,8 @@ use std::cmp::Reverse;
 use std::time::{Duration, Instant};
 
 use coreline_health::activity::Subject;
-use coreline_reports::embed::{DescribedMember, GroupDetail, LagRow, Listed, Partial, Peek};
+use coreline_reports::embed::{DescribedMember, GroupDetail, LagRow, Listed, Partial, Peek, activity};
+use coreline_reports::group::lag;
 use coreline_reports::now_ms;
 use maud::{Markup, html};
 
@@ -107,9 +108,9 @@ pub(super) fn listing(visit: &mut Visit<'_>, all: Vec<Listed>, topic: Option<&st
 /// Without the groups that are gone or may not be described, and with the partitions of all topics or of one.
 fn details(visit: &mut Visit<'_>, groups: &[Listed], topic: Option<&str>) -> Result<Vec<GroupDetail>, Trouble> {
     let client = visit.kafka()?;
-    let mut details = match client.lag(groups).map_err(Trouble::from) {
+    let mut details = match lag::details(client, groups).map_err(Trouble::from) {
         // Describe on the cluster lists all groups, also those that the user may not describe.
-        Err(Trouble { status: 403, .. }) => groups.chunks(1).filter_map(|one| client.lag(one).ok()?.pop()).collect(),
+        Err(Trouble { status: 403, .. }) => groups.chunks(1).filter_map(|one| lag::details(client, one).ok()?.pop()).collect(),
         details => details?,
     };
     details.iter_mut().for_each(|group| group.partitions.retain(|row| topic.is_none_or(|topic| row.topic == topic)));
@@ -160,13 +161,13 @@ fn state(state: &str) -> Markup {
 pub(super) fn one(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
     let id = visit.params.need("group")?;
     let missing = || Trouble::new(404, format!("Group '{id}' does not exist."));
-    let group = visit.kafka()?.group(id)?.ok_or_else(missing)?;
+    let group = visit.kafka()?.describe_group(id)?.ok_or_else(missing)?;
     let offset = if group.is_share() { "#Start offset" } else { "#Committed" };
     let listed =
         Listed { group: id.into(), state: group.state, kind: group.kind.into(), protocol: String::new(), coordinator: group.coordinator };
-    let (detail, mut ages) = (visit.kafka()?.lag(&[listed])?.pop().ok_or_else(missing)?, Ages::new());
+    let (detail, mut ages) = (lag::details(visit.kafka()?, &[listed])?.pop().ok_or_else(missing)?, Ages::new());
     let lag = total_lag(&detail);
-    let history = visit.kafka()?.activity(&Subject::Group(id.to_owned())).unwrap_or_default();
+    let history = activity::fetch(visit.kafka()?, &Subject::Group(id.to_owned())).unwrap_or_default();
     let body = html! {
         (figures(&[
             ("State", detail.state),

@@ -2,7 +2,7 @@
 
 use coreline_reports::embed::show_time;
 use coreline_reports::latency::{
-    Api, INTERVAL_MS, KEPT_MS, Report, Scope, ShardRow, SlowRow, Window, analyze, scope_note, show_share, show_us,
+    Api, INTERVAL_MS, KEPT_MS, Report, Scope, ShardRow, SlowRow, Window, analyze, fetch, scope_note, show_share, show_us,
 };
 use coreline_reports::now_ms;
 use maud::{Markup, html};
@@ -88,8 +88,8 @@ fn narrowing(visit: &Visit<'_>) -> Markup {
 /// The report, and a sentence for each node or time that is not in it.
 fn report(visit: &mut Visit<'_>, window: Window, only: Option<i64>) -> Result<(Report, Vec<String>), Trouble> {
     let scope = scope(visit);
-    let (mut samples, is_wanted) =
-        (visit.kafka()?.latency_of(window, &scope)?, |node: i32| only.is_none_or(|only| only == i64::from(node)));
+    let mut samples = fetch(visit.kafka()?, window, &scope)?;
+    let is_wanted = |node: i32| only.is_none_or(|only| only == i64::from(node));
     samples.nodes.retain(|one| is_wanted(one.node));
     samples.missing.retain(|one| is_wanted(one.node));
     if samples.nodes.is_empty() && samples.missing.is_empty() {

@@ -1,8 +1,10 @@
 //! One node: its state, version, disk and traffic, the partitions that it holds, and its settings.
 
+use coreline_client::configs::{self, Resource};
 use coreline_health::activity::Subject;
 use coreline_health::health::State;
-use coreline_reports::embed::{NodeRow, show_bytes};
+use coreline_reports::cluster::nodes;
+use coreline_reports::embed::{NodeRow, activity, show_bytes};
 use coreline_reports::now_ms;
 use coreline_text::figures::list;
 use maud::{Markup, html};
@@ -22,7 +24,7 @@ const TABS: &[(&str, &str)] = &[("/node", "Status"), ("/node/partitions", "Parti
 /// The node that the request names, and the state of its cluster.
 fn named(visit: &mut Visit<'_>) -> Result<(NodeRow, State), Trouble> {
     let id = visit.params.number("node")?;
-    let (rows, state) = visit.kafka()?.nodes()?;
+    let (rows, state) = nodes::read(visit.kafka()?)?;
     let node = rows.into_iter().find(|row| i64::from(row.id) == id);
     Ok((node.ok_or_else(|| Trouble::new(404, format!("There is no node {id} in this cluster.")))?, state))
 }
@@ -47,7 +49,7 @@ fn frame(visit: &Visit<'_>, node: &NodeRow, state: &State, body: Markup) -> Page
 
 pub(super) fn status(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
     let (node, state) = named(visit)?;
-    let mut activity = visit.kafka()?.activity(&Subject::Node)?;
+    let mut activity = activity::fetch(visit.kafka()?, &Subject::Node)?;
     activity.nodes.retain(|one| one.node == node.id);
     activity.missing.retain(|one| one.node == node.id);
     let own = activity.nodes.first();
@@ -104,7 +106,7 @@ pub(super) fn partitions(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
 
 pub(super) fn settings(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
     let (node, state) = named(visit)?;
-    let mut all = visit.kafka()?.node_settings(node.id)?;
+    let mut all = configs::describe(visit.kafka()?, &Resource::Broker(node.id), None)?;
     all.retain(|row| passes_filter(visit, &row.name));
     all.sort_by_key(|row| row.source == "default");
     let (shown, pager) = paged(visit, "page", &all)?;

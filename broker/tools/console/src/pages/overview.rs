@@ -2,8 +2,8 @@
 
 use coreline_health::activity::Subject;
 use coreline_health::health::{Health, State};
-use coreline_reports::embed::{NodeRow, Partial, show_bytes};
-use coreline_reports::failure::Failure;
+use coreline_reports::cluster::{health, nodes};
+use coreline_reports::embed::{NodeRow, Partial, activity, show_bytes};
 use coreline_reports::now_ms;
 use coreline_text::figures::list;
 use maud::{Markup, html};
@@ -20,7 +20,7 @@ use crate::reply::Trouble;
 use crate::site::Visit;
 
 pub(super) fn page(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
-    let health = visit.kafka()?.health()?;
+    let health = health::look(visit.kafka()?)?;
     // Each refresh would add refusals to the audit log.
     if health.refused {
         let body = html! {
@@ -30,8 +30,8 @@ pub(super) fn page(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
         };
         return Ok(Page::new(Section::Overview, "Overview", body));
     }
-    let cluster = visit.kafka()?.nodes().map_err(Trouble::from);
-    let activity = visit.kafka()?.activity(&Subject::Node).map_err(Trouble::from);
+    let cluster = nodes::read(visit.kafka()?).map_err(Trouble::from);
+    let activity = activity::fetch(visit.kafka()?, &Subject::Node).map_err(Trouble::from);
     let actions = html! { @if let Ok(activity) = &activity { span.muted { "Cluster id " code { (name(&activity.cluster_id)) } } } };
     let body = html! {
         (verdict(&health))
@@ -160,7 +160,9 @@ fn unwell(visit: &Visit<'_>, health: &Health) -> Result<Markup, Trouble> {
 }
 
 fn transactions(visit: &mut Visit<'_>) -> Result<Markup, Trouble> {
-    let Partial { found: all, left_out: missing } = visit.kafka()?.reachable_transactions()?;
+    let Partial { found: mut all, left_out: missing } = visit.kafka()?.reachable_transactions(|_| true)?;
+    all.retain(|one| one.started_ms.is_some());
+    all.sort_by_key(|one| one.started_ms);
     let missing = left_out(&missing, "transactions");
     if all.is_empty() {
         return Ok(match () {
@@ -189,7 +191,7 @@ fn transactions(visit: &mut Visit<'_>) -> Result<Markup, Trouble> {
 /// A live page asks only once, so that it does not fill the audit log with refusals.
 fn hides_transactions(visit: &mut Visit<'_>) -> Result<bool, Trouble> {
     if !visit.request.is_refresh {
-        let hides = visit.kafka()?.cluster().hides_transactions().map_err(Failure::from)?;
+        let hides = visit.kafka()?.hides_transactions()?;
         locked(&visit.session.seen).are_transactions_hidden = hides;
     }
     Ok(locked(&visit.session.seen).are_transactions_hidden)

@@ -5,8 +5,8 @@ use std::time::Instant;
 
 use coreline_reports::coding::hex;
 use coreline_reports::decode::{SchemaId, show_schema};
-use coreline_reports::embed::{Bounds, Client, KeyHome, Partition, Point, Topic, parse_point, show_bytes};
-use coreline_reports::{now_ms, partition_list};
+use coreline_reports::embed::{Bounds, Cluster, KeyHome, Partition, Point, Topic, parse_point, show_bytes};
+use coreline_reports::{now_ms, partition_list, range, topic};
 use maud::{Markup, html};
 
 use super::search::{self, NO_PROGRESS, Progress};
@@ -106,12 +106,12 @@ fn is_relative(start: Option<Point>) -> bool {
 
 /// The first offset of each partition.
 pub(super) fn starts(
-    client: &mut Client,
+    client: &mut Cluster,
     params: &Params,
     start: Option<Point>,
     bounds: &BTreeMap<Partition, Bounds>,
 ) -> Result<BTreeMap<Partition, i64>, Trouble> {
-    let mut starts = client.resolve(start.unwrap_or(Point::Earliest), bounds)?;
+    let mut starts = range::resolve(client, start.unwrap_or(Point::Earliest), bounds, false)?;
     if is_relative(start) {
         let earlier = places(params.get("starts"))?.into_iter().collect::<BTreeMap<_, _>>();
         starts.iter_mut().for_each(|((_, index), first)| *first = earlier.get(index).copied().unwrap_or(*first));
@@ -167,8 +167,8 @@ fn find(visit: &mut Visit<'_>, topic: &Topic) -> Result<Found, Trouble> {
     let to_lower = (visit.request.work() == Work::Search).then_some(&*visit.site.process);
     let client = visit.kafka()?;
     // First, so that new records cannot pass for an open transaction.
-    let written = if is_live { BTreeMap::new() } else { client.ends(&partitions)? };
-    let bounds = client.bounds(&partitions, committed)?;
+    let written = if is_live { BTreeMap::new() } else { topic::ends(client, &partitions)? };
+    let bounds = range::bounds(client, &partitions, committed)?;
     if bounds.iter().any(|(partition, bounds)| written.get(partition).is_some_and(|end| *end > bounds.end)) {
         warnings.push("An open transaction holds back newer records. Choose All under Transactions to see them.".into());
     }

@@ -62,9 +62,9 @@ fn other_registry(visit: &Visit<'_>) -> Markup {
 
 pub(super) fn list(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
     let deleted = Deleted::from_flags(visit.params.has("deleted"), false);
-    let mut all = visit.kafka()?.registry().subjects("", deleted)?;
-    let level = visit.kafka()?.registry().config(None, true).ok().and_then(|config| config.compatibility);
-    let mode = visit.kafka()?.registry().mode(None, true).ok();
+    let mut all = visit.kafka()?.schemas().subjects("", deleted)?;
+    let level = visit.kafka()?.schemas().config(None, true).ok().and_then(|config| config.compatibility);
+    let mode = visit.kafka()?.schemas().mode(None, true).ok();
     let totals = figures(&[
         ("Subjects", number(all.len() as i64)),
         ("Versions", number(all.iter().map(|subject| i64::from(subject.version_count)).sum())),
@@ -95,7 +95,7 @@ pub(super) fn list(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
 pub(super) fn of_topic(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
     let topic = topics::named(visit)?;
     let prefix = format!("{}-", topic.name);
-    let mut all = visit.kafka()?.registry().subjects(&prefix, Deleted::Hidden)?;
+    let mut all = visit.kafka()?.schemas().subjects(&prefix, Deleted::Hidden)?;
     // `orders-eu-value` belongs to another topic than `orders`, and no record has a dash in its name.
     all.retain(|subject| subject.name.strip_prefix(&prefix).is_some_and(|rest| !rest.contains('-')));
     let body = html! {
@@ -138,7 +138,7 @@ fn listing(visit: &Visit<'_>, all: &mut [Subject]) -> Result<Markup, Trouble> {
 /// The version that the request names: by its id, by its GUID, or by subject and number.
 fn named(visit: &mut Visit<'_>) -> Result<SubjectVersion, Trouble> {
     let params = visit.params;
-    let mut registry = visit.kafka()?.registry();
+    let mut registry = visit.kafka()?.schemas();
     let invalid = |error: coreline_registry::RegistryError| Trouble::input(error.message);
     Ok(if params.has("id") {
         let id = i32::try_from(params.number("id")?).map_err(|_| Trouble::input("The id is larger than any schema's."))?;
@@ -156,7 +156,7 @@ pub(super) fn one(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
     let shown = named(visit)?;
     let view = visit.params.choice("view", VIEWS)?;
     let subject = shown.subject.as_str();
-    let mut registry = visit.kafka()?.registry();
+    let mut registry = visit.kafka()?.schemas();
     let versions = registry.versions(subject, Deleted::Included)?;
     let live = registry.versions(subject, Deleted::Hidden).unwrap_or_default();
     let level = registry.config(Some(subject), true).ok().and_then(|config| config.compatibility);

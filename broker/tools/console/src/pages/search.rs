@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use coreline_reports::embed::{KeyHome, Partition, Topic};
+use coreline_reports::embed::{KeyHome, Partition, Topic, key_home};
 use coreline_reports::partition_list;
 use coreline_text::figures::list;
 use maud::{Markup, html};
@@ -76,7 +76,10 @@ pub(super) fn narrow(visit: &mut Visit<'_>, topic: &Topic, partitions: &mut Vec<
     }
     let home = match params.get("home") {
         "" if params.has("cursor") => return Ok(None),
-        "" => visit.kafka()?.key_home(topic, params.get("q")),
+        "" => {
+            let count = topic.partitions.len() as u32;
+            key_home::decide(params.get("q"), count, &visit.kafka()?.sample_keys(&topic.name, count))
+        }
         known => {
             let indexes = known.split(',').map(|index| partition_list(index).ok()?.first().copied()).collect::<Option<BTreeSet<i32>>>();
             KeyHome::Likely(indexes.ok_or_else(|| Trouble::input("The partitions in this address are damaged. Search again."))?)

@@ -1,6 +1,7 @@
 //! What `coreline tier status` shows of one topic: its bytes and offsets in the store and on the leaders' disks, and their troubles.
 
 use coreline_reports::embed::{TierPartition, TierStatus, TierTopic, show_bytes};
+use coreline_reports::tier::reports::Reports;
 use maud::{Markup, html};
 
 use super::topics;
@@ -11,7 +12,7 @@ use crate::site::Visit;
 
 pub(super) fn page(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
     let topic = topics::named(visit)?;
-    let status = visit.kafka()?.tiers()?;
+    let status = TierStatus::of(&Reports::gather(visit.kafka()?)?);
     let body = match status.topics.iter().find(|tiered| tiered.name == topic.name) {
         Some(tiered) => tier(visit, &status, tiered)?,
         None => html! { .card { (empty("This topic is not tiered", "With a store, `remote.storage.enable=true` uploads its records.")) } },

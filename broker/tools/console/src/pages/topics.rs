@@ -3,9 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use coreline_client::configs::ConfigRow;
+use coreline_client::configs::{self, ConfigRow, Resource};
+use coreline_client::metadata::Topics;
 use coreline_health::activity::{Activity, Rates, Subject};
-use coreline_reports::embed::{Partition, Topic, TopicPartition, show_bytes};
+use coreline_reports::embed::{Partition, Topic, TopicPartition, activity, show_bytes};
+use coreline_reports::group::lag;
+use coreline_reports::{range, topic};
 use maud::{Markup, html};
 
 use super::trends::{self, bytes_rate, records_rate};
@@ -47,7 +50,7 @@ const SIZES_AT_ONCE: usize = 2_000;
 const MEASURING: &str = "…";
 
 pub(super) fn list(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
-    let mut all = visit.kafka()?.topics()?;
+    let mut all = visit.kafka()?.metadata(Topics::All)?.topics;
     all.retain(|topic| !topic.internal || visit.params.has("internal"));
     let every = || all.iter().flat_map(|topic| &topic.partitions);
     let partitions = every().count();
@@ -98,7 +101,7 @@ pub(super) fn list(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
 
 /// The topics that can still be brought back, the newest first.
 pub(super) fn deleted(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
-    let mut all = visit.kafka()?.deleted_topics()?;
+    let mut all = topic::kept(visit.kafka()?)?;
     all.retain(|topic| passes_filter(visit, &topic.name));
     all.reverse();
     let (shown, pager) = paged(visit, "page", &all)?;
@@ -148,7 +151,7 @@ fn sort(visit: &mut Visit<'_>, sorting: &Sorting, activity: &Activity, topics: &
 
 /// A page does without rates if no node gives them.
 fn activity(visit: &mut Visit<'_>, subject: &Subject) -> Result<Activity, Trouble> {
-    Ok(visit.kafka()?.activity(subject).unwrap_or_default())
+    Ok(activity::fetch(visit.kafka()?, subject).unwrap_or_default())
 }
 
 fn is_short(partition: &TopicPartition) -> bool {
@@ -177,7 +180,7 @@ fn sizes(visit: &mut Visit<'_>, partitions: &[Partition]) -> Result<BTreeMap<Par
     if visit.request.is_refresh && locked(&visit.session.seen).are_sizes_refused {
         return Ok(BTreeMap::new());
     }
-    let sizes = visit.kafka()?.sizes(partitions).map_err(Trouble::from);
+    let sizes = topic::sizes(visit.kafka()?, partitions).map_err(Trouble::from);
     locked(&visit.session.seen).are_sizes_refused = matches!(sizes, Err(Trouble { status: 403, .. }));
     Ok(sizes.unwrap_or_default())
 }
@@ -221,7 +224,7 @@ fn bytes_rates(topic: &Topic, rates: Rates, activity: &Activity) -> [String; 2] 
 fn records_rates(visit: &mut Visit<'_>, topics: &[Topic], counted: &[Rates], activity: &Activity) -> Result<Vec<String>, Trouble> {
     let is_counted = |topic: &Topic| !topic.internal && !activity.nodes.is_empty() && activity.missing.is_empty();
     let partitions = sorted_partitions(topics.iter().filter(|topic| !is_counted(topic)));
-    let ends = if partitions.is_empty() { BTreeMap::new() } else { visit.kafka()?.ends(&partitions).unwrap_or_default() };
+    let ends = if partitions.is_empty() { BTreeMap::new() } else { topic::ends(visit.kafka()?, &partitions).unwrap_or_default() };
     let (now, mut seen) = (Instant::now(), locked(&visit.session.seen));
     let is_full = seen.ends.len() + topics.len() > REMEMBERED_MAX;
     seen.ends.retain(|_, (at, ..)| !is_full && now.duration_since(*at).as_secs() < 300);
@@ -245,7 +248,7 @@ fn records_rates(visit: &mut Visit<'_>, topics: &[Topic], counted: &[Rates], act
 /// The topic that the request names.
 pub(super) fn named(visit: &mut Visit<'_>) -> Result<Topic, Trouble> {
     let name = visit.params.need("topic")?;
-    visit.kafka()?.topic(name)?.ok_or_else(|| Trouble::new(404, format!("Topic '{name}' does not exist.")))
+    topic::find(visit.kafka()?, name)?.ok_or_else(|| Trouble::new(404, format!("Topic '{name}' does not exist.")))
 }
 
 /// A page of one topic. Only a live one can show a rate.
@@ -257,7 +260,7 @@ pub(super) fn frame(visit: &mut Visit<'_>, topic: &Topic, is_live: bool, body: M
 fn frame_with(visit: &mut Visit<'_>, topic: &Topic, activity: Option<&Activity>, body: Markup) -> Result<Page, Trouble> {
     let own = [("topic", topic.name.as_str())];
     let size = known(topic_sizes(visit, std::slice::from_ref(topic))?[0].map(show_bytes));
-    let settings = visit.kafka()?.settings(&topic.name).unwrap_or_default();
+    let settings = configs::describe(visit.kafka()?, &Resource::Topic(topic.name.clone()), None).unwrap_or_default();
     let setting = |name: &str| settings.iter().find(|row| row.name == name);
     let kept = match setting("cleanup.policy").and_then(|row| row.value.as_deref()) {
         Some("compact") => "compacted".to_owned(),
@@ -291,7 +294,7 @@ pub(super) fn partitions(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
     let topic = named(visit)?;
     let (shown, pager) = paged(visit, "page", &topic.partitions)?;
     let asked = led(&topic.name, shown);
-    let (bounds, missing) = visit.kafka()?.reachable_bounds(&asked).unwrap_or_default();
+    let (bounds, missing) = range::reachable_bounds(visit.kafka()?, &asked, false).unwrap_or_default();
     let sizes = sizes(visit, &asked)?;
     let rows = html! {
         @for p in shown { tr {
@@ -315,7 +318,7 @@ pub(super) fn partitions(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
 
 pub(super) fn traffic(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
     let topic = named(visit)?;
-    let activity = visit.kafka()?.activity(&Subject::Topic(topic.name.clone()))?;
+    let activity = activity::fetch(visit.kafka()?, &Subject::Topic(topic.name.clone()))?;
     let body = html! {
         @if topic.internal { (crate::parts::notice("info", "What coordinators write to an internal topic is not counted here.")) }
         (trends::traffic(&activity))
@@ -327,7 +330,7 @@ pub(super) fn traffic(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
 pub(super) fn readers(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
     let topic = named(visit)?;
     let all = visit.kafka()?.reachable_groups()?;
-    let groups = visit.kafka()?.readers_among(&all.found, &topic.name)?;
+    let groups = lag::readers(visit.kafka()?, &all.found, &topic.name)?;
     let body = match groups.is_empty() {
         true if !all.left_out.is_empty() => empty("No reader is known", "The nodes that are left out may have some."),
         true => empty("No group reads this topic", &format!("Start one with `coreline consume {} --group NAME`.", topic.name)),
@@ -338,7 +341,7 @@ pub(super) fn readers(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
 
 pub(super) fn settings(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
     let topic = named(visit)?;
-    let mut all = visit.kafka()?.settings(&topic.name)?;
+    let mut all = configs::describe(visit.kafka()?, &Resource::Topic(topic.name.clone()), None)?;
     all.sort_by_key(|row| (row.source != "topic", row.source == "default"));
     let rows = html! {
         @for row in &all { tr {

@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use coreline_reports::decode::{Part, Reading, SchemaId};
-use coreline_reports::embed::{Client, Fetched, Partition, Peek};
+use coreline_reports::embed::{Cluster, Fetched, Partition, Peek};
 
 use super::filter::{Doubt, MatchResult};
 use super::scan::{Log, Seen};
@@ -55,7 +55,7 @@ pub(crate) struct Effort {
 }
 
 pub(crate) struct Reader<'a> {
-    pub(crate) client: &'a mut Client,
+    pub(crate) client: &'a mut Cluster,
     pub(crate) topic: &'a str,
     pub(crate) sieve: Sieve<'a>,
     /// Rows have the stored bytes, also of what is decoded.
@@ -143,7 +143,7 @@ pub(crate) fn size(record: &Fetched<'_>) -> usize {
 
 /// Passes the record at an offset to `take`.
 pub(crate) fn one(
-    client: &mut Client,
+    client: &mut Cluster,
     at: &(Partition, i64),
     take: &mut dyn FnMut(&Fetched<'_>) -> Result<(), Trouble>,
 ) -> Result<(), Trouble> {

@@ -3,9 +3,10 @@
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
+use coreline_client::produce::NewRecord;
 use coreline_http::Registry;
-use coreline_reports::decode::{Cache, Decoder, Form, Part, Readings, Rule, SchemaFile};
-use coreline_reports::embed::{Client, Fetched, Partition, Peek, Peeked};
+use coreline_reports::decode::{Cache, Catalog, Decoder, Form, Part, Readings, Rule, SchemaFile};
+use coreline_reports::embed::{Cluster, Fetched, Partition, Peek, Peeked, copied};
 
 use super::filter::{COPIES_MAX, Filter, Judged, MatchResult};
 use super::reader::size;
@@ -66,7 +67,7 @@ pub(crate) fn decoder(visit: &mut Visit<'_>, topic: &str, is_wanted: bool) -> Re
         Ok(Rule { form, file: file.map(|file| file.map(Arc::new)) })
     };
     let rules = [rule(Part::Key)?, rule(Part::Value)?];
-    let catalog = visit.kafka()?.catalog(registry.clone()).sharing(cache, &visit.session.user);
+    let catalog = Catalog::new(visit.kafka()?, registry.clone()).sharing(cache, &visit.session.user);
     Ok(Decoder::new(rules, catalog).bounded(DECODED_BYTES_MAX))
 }
 
@@ -84,10 +85,10 @@ pub(crate) struct Sieve<'a> {
 pub(crate) type Receiver<'a> = dyn FnMut(&Fetched<'_>, &Readings, &Judged) -> bool + 'a;
 
 impl Sieve<'_> {
-    /// As [`Client::peek`]. Records that need the parser's process wait for a few more, because a call for each is much slower.
+    /// As [`Cluster::peek`]. Records that need the parser's process wait for a few more, because a call for each is much slower.
     pub(crate) fn peek(
         &mut self,
-        client: &mut Client,
+        client: &mut Cluster,
         partition: &Partition,
         peek: &Peek,
         each: &mut Receiver<'_>,
@@ -138,41 +139,15 @@ impl Sieve<'_> {
 /// Copies of records, which outlive their fetch.
 #[derive(Default)]
 struct Waiting {
-    records: Vec<Copied>,
+    /// Each without its bytes, and those bytes.
+    records: Vec<(Fetched<'static>, NewRecord)>,
     bytes: usize,
-}
-
-struct Copied {
-    /// Without its bytes.
-    numbers: Fetched<'static>,
-    key: Option<Vec<u8>>,
-    value: Option<Vec<u8>>,
-    headers: Vec<(String, Option<Vec<u8>>)>,
 }
 
 impl Waiting {
     fn add(&mut self, record: &Fetched<'_>) {
-        let &Fetched { partition, offset, timestamp, append_time, leader_epoch, producer_id, producer_epoch, .. } = record;
-        let (topic, key, value, headers) = ("", None, None, Vec::new());
         self.bytes += size(record) + record.headers.len() * size_of::<(String, Option<Vec<u8>>)>();
-        self.records.push(Copied {
-            numbers: Fetched {
-                topic,
-                partition,
-                offset,
-                timestamp,
-                append_time,
-                leader_epoch,
-                producer_id,
-                producer_epoch,
-                key,
-                value,
-                headers,
-            },
-            key: record.key.map(<[u8]>::to_vec),
-            value: record.value.map(<[u8]>::to_vec),
-            headers: record.headers.iter().map(|(name, value)| (name.to_string(), value.map(<[u8]>::to_vec))).collect(),
-        });
+        self.records.push((Fetched { topic: "", key: None, value: None, headers: Vec::new(), ..*record }, copied(record)));
     }
 
     fn is_full(&self) -> bool {
@@ -180,7 +155,7 @@ impl Waiting {
     }
 
     fn fetched<'a>(&'a self, topic: &'a str) -> Vec<Fetched<'a>> {
-        let fetched = |Copied { numbers, key, value, headers }: &'a Copied| Fetched {
+        let fetched = |(numbers, NewRecord { key, value, headers, .. }): &'a (Fetched<'static>, NewRecord)| Fetched {
             topic,
             key: key.as_deref(),
             value: value.as_deref(),

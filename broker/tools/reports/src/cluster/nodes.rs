@@ -29,10 +29,11 @@ pub struct NodeRow {
     pub metadata_lag: Option<i64>,
 }
 
-/// A row for each node. What the quorum or a node does not report is left empty.
-pub fn node_rows(cluster: &mut Cluster, state: &State) -> Vec<NodeRow> {
+/// A row for each node, and the state that they are made of. What the quorum or a node does not report is left empty.
+pub fn read(cluster: &mut Cluster) -> Result<(Vec<NodeRow>, State), ClientError> {
+    let state = state::read(cluster)?;
     let quorum = cluster.briefly(quorum::read).ok();
-    let disks = state::disks(state, cluster);
+    let disks = state::disks(&state, cluster);
     let rows = state.nodes.iter().map(|node| {
         let id = node.id;
         let member = quorum.as_ref().and_then(|quorum| quorum.replicas.iter().find(|member| member.node == id));
@@ -59,5 +60,5 @@ pub fn node_rows(cluster: &mut Cluster, state: &State) -> Vec<NodeRow> {
             metadata_lag: member.map(|member| member.lag),
         }
     });
-    rows.collect()
+    Ok((rows.collect(), state))
 }

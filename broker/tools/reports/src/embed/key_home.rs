@@ -17,7 +17,8 @@ pub enum KeyHome {
     Anywhere(&'static str),
 }
 
-pub(super) fn decide(key: &str, count: u32, sample: &[Sighting]) -> KeyHome {
+/// Judges by a sample of the keys of a topic with `count` partitions.
+pub fn decide(key: &str, count: u32, sample: &[Sighting]) -> KeyHome {
     let hashed = |spread, key: &[u8]| Partitioner::new(spread, 0).choose(Some(key), count);
     let explains = |spread, one: &Sighting| hashed(spread, &one.key) == one.partition;
     // Java's clients hash with murmur2, librdkafka with CRC-32.

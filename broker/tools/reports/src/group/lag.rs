@@ -63,16 +63,34 @@ impl LagRow {
 
 /// Progress of groups in every partition of their topics. Requests cover all groups at once.
 pub fn details(cluster: &mut Cluster, groups: &[Listed]) -> Result<Vec<GroupDetail>, Failure> {
+    let surveyed = survey(cluster, groups)?;
+    let partitions = Partitions::of(cluster, surveyed.iter().flat_map(Surveyed::topics))?;
+    let led = Vec::from_iter(partitions.all().filter(|partition| partitions.is_led(partition)));
+    let (bounds, left_out) = reachable_bounds(cluster, &led, false)?;
+    Ok(surveyed.into_iter().map(|group| GroupDetail { left_out: left_out.clone(), ..group.detail(&partitions, &bounds) }).collect())
+}
+
+/// Those of the groups, which are sorted, that have an offset or a member in a topic. No request asks this.
+pub fn readers(cluster: &mut Cluster, groups: &[Listed], topic: &String) -> Result<Vec<Listed>, Failure> {
+    /// Groups whose offsets are in memory at once.
+    const GROUPS_AT_ONCE: usize = 500;
+    let mut readers = Vec::new();
+    for some in groups.chunks(GROUPS_AT_ONCE) {
+        for group in survey(cluster, some)?.iter().filter(|group| group.topics().contains(topic)) {
+            readers.extend(some.binary_search_by(|listed| listed.group.cmp(&group.described.group)).map(|at| some[at].clone()));
+        }
+    }
+    Ok(readers)
+}
+
+fn survey(cluster: &mut Cluster, groups: &[Listed]) -> Result<Vec<Surveyed>, Failure> {
     let mut surveyed = Vec::new();
     for (described, committed) in cluster.survey(groups)? {
         let shared = if described.is_share() { cluster.share_standings(&described.group)? } else { BTreeMap::new() };
         let offsets = committed.into_iter().map(|(partition, committed)| (partition, committed.offset)).collect();
         surveyed.push(Surveyed { described, offsets, shared });
     }
-    let partitions = Partitions::of(cluster, surveyed.iter().flat_map(Surveyed::topics))?;
-    let led = Vec::from_iter(partitions.all().filter(|partition| partitions.is_led(partition)));
-    let (bounds, left_out) = reachable_bounds(cluster, &led, false)?;
-    Ok(surveyed.into_iter().map(|group| GroupDetail { left_out: left_out.clone(), ..group.detail(&partitions, &bounds) }).collect())
+    Ok(surveyed)
 }
 
 /// What its coordinator says about a group.

@@ -7,7 +7,7 @@ use std::cell::RefCell;
 use std::io::{self, Write};
 
 use clap::{FromArgMatches, Subcommand};
-use coreline_reports::embed::{Command, Ran};
+pub use coreline_reports::embed::{Command, OwnNode, Ran, Route};
 use coreline_reports::notes::kept_during;
 
 use crate::ToolCommand;
