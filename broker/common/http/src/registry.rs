@@ -11,6 +11,7 @@ use base64::Engine;
 use coreline_auth::pem::Pem;
 use coreline_auth::secret::Secret;
 use coreline_auth::trust::Trust;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use rustls::pki_types::ServerName;
 use serde_json::Value;
 use ureq::Agent;
@@ -51,7 +52,8 @@ impl RegistrySettings {
 }
 
 /// Why a request has no result.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
 pub struct RegistryError {
     /// The HTTP status; `None` if no usable answer came.
     pub status: Option<u16>,
@@ -72,14 +74,6 @@ impl RegistryError {
         matches!(self.status, None | Some(408 | 429 | 500..))
     }
 }
-
-impl fmt::Display for RegistryError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.message)
-    }
-}
-
-impl std::error::Error for RegistryError {}
 
 /// A client of one registry, which may have several addresses.
 pub struct Registry {
@@ -125,17 +119,10 @@ impl Registry {
 
     /// A subject as one segment of a path, or as the value of a parameter.
     pub fn escape(name: &str) -> String {
+        const WITH_DOTS: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'~');
+        const WITHOUT_DOTS: &AsciiSet = &WITH_DOTS.remove(b'.');
         // Servers and proxies resolve `.` and `..` in a path.
-        let are_dots_plain = name.bytes().any(|byte| byte != b'.');
-        let mut escaped = String::new();
-        for byte in name.bytes() {
-            if byte.is_ascii_alphanumeric() || b"-_~".contains(&byte) || byte == b'.' && are_dots_plain {
-                escaped.push(char::from(byte));
-            } else {
-                escaped.push_str(&format!("%{byte:02X}"));
-            }
-        }
-        escaped
+        utf8_percent_encode(name, if name.bytes().all(|byte| byte == b'.') { WITH_DOTS } else { WITHOUT_DOTS }).to_string()
     }
 }
 
@@ -220,19 +207,7 @@ fn cause(error: ureq::Error) -> String {
 fn without_login(url: &str) -> (String, Option<Vec<u8>>) {
     let (scheme, rest) = url.split_at(url.find("://").map_or(0, |at| at + 3));
     let (login, place) = rest.rsplit_once('@').map_or((None, rest), |(login, place)| (Some(login), place));
-    (format!("{scheme}{}", place.trim_end_matches('/')), login.map(unescape))
-}
-
-fn unescape(text: &str) -> Vec<u8> {
-    let mut pieces = text.split('%');
-    let mut bytes = pieces.next().unwrap_or_default().as_bytes().to_vec();
-    for piece in pieces {
-        let digits = piece.get(..2).filter(|digits| digits.bytes().all(|digit| digit.is_ascii_hexdigit()));
-        let byte = digits.and_then(|digits| u8::from_str_radix(digits, 16).ok());
-        bytes.push(byte.unwrap_or(b'%'));
-        bytes.extend_from_slice(&piece.as_bytes()[if byte.is_some() { 2 } else { 0 }..]);
-    }
-    bytes
+    (format!("{scheme}{}", place.trim_end_matches('/')), login.map(|login| percent_decode_str(login).collect()))
 }
 
 #[cfg(test)]

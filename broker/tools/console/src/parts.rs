@@ -123,10 +123,7 @@ pub(crate) fn passes_filter(visit: &Visit<'_>, name: &str) -> bool {
 
 /// The rows of the page that a field names, and the links to the other pages.
 pub(crate) fn paged<'a, T>(visit: &Visit<'_>, field: &str, all: &'a [T]) -> Result<(&'a [T], Markup), Trouble> {
-    pager(visit, field, all.len()).map(|(rows, links)| (&all[rows], links))
-}
-
-fn pager(visit: &Visit<'_>, field: &str, count: usize) -> Result<(std::ops::Range<usize>, Markup), Trouble> {
+    let count = all.len();
     let last = count.div_ceil(ROWS).max(1);
     let page = if visit.params.has(field) { (visit.params.number(field)? as usize).clamp(1, last) } else { 1 };
     let rows = (page - 1) * ROWS..count.min(page * ROWS);
@@ -142,7 +139,7 @@ fn pager(visit: &Visit<'_>, field: &str, count: usize) -> Result<(std::ops::Rang
             }
         }
     };
-    Ok((rows, links))
+    Ok((&all[rows], links))
 }
 
 /// `1,234,567`. Offsets are shown without commas, to be copied.

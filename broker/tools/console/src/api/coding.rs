@@ -5,6 +5,7 @@ use std::collections::btree_map::Entry;
 
 use coreline_registry::{self as registry, Deleted, Guid, Proposal, SchemaType, SubjectVersion, TextFormat};
 use coreline_reports::coding::{base64, from_base64};
+use coreline_reports::decode::Part;
 use coreline_schema::frame::{self, Framed, SchemaId};
 use coreline_schema::json::Raw;
 use coreline_schema::{Message, Reference, Schema, Style};
@@ -15,34 +16,11 @@ use super::media::Format;
 use super::records::Column;
 use super::service::Call;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Side {
-    Key,
-    Value,
-}
-
-impl Side {
-    pub(super) fn name(self) -> &'static str {
-        match self {
-            Side::Key => "key",
-            Side::Value => "value",
-        }
-    }
-
-    /// The header that may name its schema.
-    pub(super) fn header(self) -> &'static str {
-        match self {
-            Side::Key => frame::KEY_HEADER,
-            Side::Value => frame::VALUE_HEADER,
-        }
-    }
-
-    /// The parameter `format` overrides the media type, and `key_format` overrides both for keys.
-    pub(super) fn format(self, call: &Call<'_>) -> Result<Format, Refusal> {
-        let query = &call.request.query;
-        let named = query.get("key_format").filter(|_| self == Side::Key).or(query.get("format"));
-        named.map_or(Ok(Format::of_media(call.request.media)), Format::named)
-    }
+/// The parameter `format` overrides the media type, and `key_format` overrides both for keys.
+pub(super) fn format(call: &Call<'_>, part: Part) -> Result<Format, Refusal> {
+    let query = &call.request.query;
+    let named = query.get("key_format").filter(|_| part == Part::Key).or(query.get("format"));
+    named.map_or(Ok(Format::of_media(call.request.media)), Format::named)
 }
 
 /// The bytes of all keys or values, and the id of their schema.
@@ -51,9 +29,9 @@ pub(super) struct Encoded {
     pub(super) schema_id: Option<i32>,
 }
 
-pub(super) fn encode(call: &mut Call<'_>, topic: &str, side: Side, column: &Column<'_>) -> Result<Encoded, Refusal> {
-    let format = side.format(call)?;
-    let name = side.name();
+pub(super) fn encode(call: &mut Call<'_>, topic: &str, part: Part, column: &Column<'_>) -> Result<Encoded, Refusal> {
+    let format = format(call, part)?;
+    let name = part.name();
     let has_schema = column.schema.is_some() || column.schema_id.is_some();
     let Some(schema_type) = schema_type(format) else {
         if has_schema {
@@ -73,7 +51,7 @@ pub(super) fn encode(call: &mut Call<'_>, topic: &str, side: Side, column: &Colu
     if texts.is_empty() && !has_schema {
         return Ok(Encoded { cells, schema_id: None });
     }
-    let version = named_schema(call, &format!("{topic}-{name}"), side, schema_type, column)?;
+    let version = named_schema(call, &format!("{topic}-{name}"), part, schema_type, column)?;
     let id = version.id;
     let schema = resolved(call, version)?;
     let message = column.message.as_ref().map_or(Message::First, |name| Message::Name(name.to_string()));
@@ -100,11 +78,11 @@ fn to_bytes(format: Format, json: Raw<'_>) -> Result<Vec<u8>, &'static str> {
 fn named_schema(
     call: &mut Call<'_>,
     subject: &str,
-    side: Side,
+    part: Part,
     wanted: SchemaType,
     column: &Column<'_>,
 ) -> Result<SubjectVersion, Refusal> {
-    let name = side.name();
+    let name = part.name();
     call.cluster.set_timeout(PARSED_WITHIN);
     let mut registry = call.cluster.schemas();
     let found = match (column.schema_id, &column.schema) {
@@ -119,7 +97,7 @@ fn named_schema(
         }
         (None, None) => {
             let (code, hint) =
-                if side == Side::Key { (42201, " For keys that are plain text, add ?key_format=string.") } else { (42202, "") };
+                if part == Part::Key { (42201, " For keys that are plain text, add ?key_format=string.") } else { (42202, "") };
             return Err(Refusal::new(
                 code,
                 format!("Request includes {name}s but does not include {name}_schema or {name}_schema_id.{hint}"),
@@ -138,7 +116,7 @@ fn named_schema(
 pub(super) struct Stored<'a> {
     /// `None` is null.
     pub(super) bytes: Option<&'a [u8]>,
-    /// The value of its [`Side::header`].
+    /// The value of its [`Part::header`].
     pub(super) header: Option<&'a [u8]>,
 }
 

@@ -7,11 +7,14 @@ use std::time::{Duration, Instant};
 use coreline_client::Partition;
 use coreline_client::offsets::{EARLIEST, LATEST};
 use coreline_client::poll::{Poll, Polled};
+use coreline_client::produce::NewRecord;
 use coreline_client::records::{Fetched, Want};
 use coreline_reports::coding::base64;
+use coreline_reports::decode::Part;
+use coreline_reports::embed::copied;
 
 use super::answer::{Answer, Refusal, shown};
-use super::coding::{Decoder, Side, Stored};
+use super::coding::{self, Decoder, Stored};
 use super::limits::{READ_BYTES_DEFAULT, READ_BYTES_MAX, READ_WAIT_MAX, READ_WAIT_STEP};
 use super::raw::{Array, Object};
 use super::service::Call;
@@ -25,10 +28,7 @@ const RESPONSE_BYTES: usize = 2 * READ_BYTES_MAX;
 
 struct Record {
     offset: i64,
-    timestamp: i64,
-    key: Option<Vec<u8>>,
-    value: Option<Vec<u8>>,
-    headers: Vec<(String, Option<Vec<u8>>)>,
+    content: NewRecord,
 }
 
 /// What the fetches of a request have brought.
@@ -41,8 +41,8 @@ struct Haul {
 
 pub(super) fn answer(call: &mut Call<'_>, partition: &Partition) -> Result<Answer, Refusal> {
     let query = &call.request.query;
-    let mut keys = Decoder::new(Side::Key.format(call)?);
-    let mut values = Decoder::new(Side::Value.format(call)?);
+    let mut keys = Decoder::new(coding::format(call, Part::Key)?);
+    let mut values = Decoder::new(coding::format(call, Part::Value)?);
     let bytes_max = query.number::<usize>("max_bytes")?.unwrap_or(READ_BYTES_DEFAULT).clamp(1, READ_BYTES_MAX);
     let wait = Duration::from_millis(query.number("timeout")?.unwrap_or(0)).min(READ_WAIT_MAX);
     topics::check_partition(&topics::existing(call.cluster, &partition.0)?, partition.1)?;
@@ -57,13 +57,13 @@ pub(super) fn answer(call: &mut Call<'_>, partition: &Partition) -> Result<Answe
     let mut written = Array::new();
     'steps: for step in haul.records.chunks(RECORDS_PER_STEP) {
         let [key_cells, value_cells] =
-            [Side::Key, Side::Value].map(|side| step.iter().map(|record| record.stored(side)).collect::<Vec<_>>());
+            [Part::Key, Part::Value].map(|part| step.iter().map(|record| record.stored(part)).collect::<Vec<_>>());
         let texts = keys.decode(call, &key_cells)?.into_iter().zip(values.decode(call, &value_cells)?);
         for (record, texts) in step.iter().zip(texts) {
             match texts {
                 (Ok(key), Ok(value)) if written.bytes() < RESPONSE_BYTES => written.push(record.shown(partition, &key, &value)),
-                (Err(why), _) if written.is_empty() => return Ok(undecodable(record.offset, Side::Key, &why)),
-                (_, Err(why)) if written.is_empty() => return Ok(undecodable(record.offset, Side::Value, &why)),
+                (Err(why), _) if written.is_empty() => return Ok(undecodable(record.offset, Part::Key, &why)),
+                (_, Err(why)) if written.is_empty() => return Ok(undecodable(record.offset, Part::Value, &why)),
                 _ => {
                     haul.next = record.offset;
                     break 'steps;
@@ -118,37 +118,31 @@ impl Haul {
             return Want::NotThis;
         }
         self.bytes += bytes;
-        self.records.push(Record {
-            offset: record.offset,
-            timestamp: record.timestamp,
-            key: record.key.map(<[u8]>::to_vec),
-            value: record.value.map(<[u8]>::to_vec),
-            headers: record.headers.iter().map(|(name, value)| (name.to_string(), value.map(<[u8]>::to_vec))).collect(),
-        });
+        self.records.push(Record { offset: record.offset, content: copied(record) });
         Want::More
     }
 }
 
 impl Record {
-    fn stored(&self, side: Side) -> Stored<'_> {
-        let bytes = if side == Side::Key { &self.key } else { &self.value };
-        let header = self.headers.iter().rfind(|(name, _)| name == side.header()).and_then(|(_, value)| value.as_deref());
+    fn stored(&self, part: Part) -> Stored<'_> {
+        let bytes = if part == Part::Key { &self.content.key } else { &self.content.value };
+        let header = self.content.headers.iter().rfind(|(name, _)| name == part.header()).and_then(|(_, value)| value.as_deref());
         Stored { bytes: bytes.as_deref(), header }
     }
 
     fn shown(&self, (topic, partition): &Partition, key: &str, value: &str) -> Object {
         let mut headers = Array::new();
-        for (name, value) in &self.headers {
+        for (name, value) in &self.content.headers {
             headers.push(Object::new().with("name", name).with("value", &value.as_deref().map(base64)));
         }
         let placed = Object::new().with("topic", topic).with("partition", partition).with("offset", &self.offset);
-        placed.with("timestamp", &self.timestamp).with_raw("key", key).with_raw("value", value).with_raw("headers", headers.end())
+        placed.with("timestamp", &self.content.timestamp).with_raw("key", key).with_raw("value", value).with_raw("headers", headers.end())
     }
 }
 
 /// It names the offset, so that a client can choose to go on after it.
-fn undecodable(offset: i64, side: Side, why: &str) -> Answer {
-    let hint = if side == Side::Key { "key_format=string or key_format=binary" } else { "format=binary" };
-    let message = format!("The {} at offset {offset} cannot be decoded: {}. Read it with {hint}.", side.name(), why.trim_end_matches('.'));
+fn undecodable(offset: i64, part: Part, why: &str) -> Answer {
+    let hint = if part == Part::Key { "key_format=string or key_format=binary" } else { "format=binary" };
+    let message = format!("The {} at offset {offset} cannot be decoded: {}. Read it with {hint}.", part.name(), why.trim_end_matches('.'));
     Answer { status: 422, ..Object::new().with("error_code", &42203).with("message", &message).with("offset", &offset).into() }
 }

@@ -5,14 +5,14 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use coreline_client::metadata::Topic;
 use coreline_client::partitioner::{Partitioner, Spread};
 use coreline_client::produce::NewRecord;
+use coreline_reports::decode::Part;
 
 use super::answer::{Answer, Refusal};
-use super::coding::{self, Side};
 use super::limits::COPIES_OF_BODY;
 use super::raw::{Array, Object};
 use super::records::Posted;
 use super::service::Call;
-use super::{delivery, topics};
+use super::{coding, delivery, topics};
 
 /// What a record or a header takes beside its bytes, with its result.
 const ITEM_BYTES: usize = 512;
@@ -24,8 +24,8 @@ pub(super) fn answer(call: &mut Call<'_>, name: &str, of_path: Option<i32>) -> R
     call.hold(body.len() * COPIES_OF_BODY + items * ITEM_BYTES)?;
     // A topic is created only for records that can be encoded.
     let known = topics::find(call.cluster, name, false)?;
-    let keys = coding::encode(call, name, Side::Key, &posted.keys)?;
-    let values = coding::encode(call, name, Side::Value, &posted.values)?;
+    let keys = coding::encode(call, name, Part::Key, &posted.keys)?;
+    let values = coding::encode(call, name, Part::Value, &posted.values)?;
     // The defaults of a schema can make records much larger than their JSON.
     let encoded_bytes: usize = keys.cells.iter().chain(&values.cells).flatten().map(Vec::len).sum();
     call.hold(encoded_bytes * COPIES_OF_BODY + items * ITEM_BYTES)?;

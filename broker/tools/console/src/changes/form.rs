@@ -102,13 +102,7 @@ fn cell(value: &Value) -> Markup {
 
 /// The old and the new value of each setting that a row changes.
 fn differences(row: &Value) -> Markup {
-    let value = |value: &Value| {
-        if value.is_null() {
-            html! { "the default" }
-        } else {
-            cell(value)
-        }
-    };
+    let value = |value: &Value| html! { @if value.is_null() { "the default" } @else { (cell(value)) } };
     html! {
         @for one in row["changes"].as_array().into_iter().flatten() {
             p { (cell(&one["setting"])) " from " (value(&one["old"])) " to " (value(&one["new"])) }

@@ -73,11 +73,7 @@ pub(super) fn lag(activity: &Activity, partitions: &[LagRow]) -> Markup {
         .trends { @for (topic, points) in &topics { (chart_until(topic, points, present(topic), |lag| number(lag as i64))) } }
         (footnote(activity, now_ms, &more))
     };
-    if topics.is_empty() {
-        html! {}
-    } else {
-        card("Lag", body)
-    }
+    html! { @if !topics.is_empty() { (card("Lag", body)) } }
 }
 
 fn footnote(activity: &Activity, now_ms: i64, more: &str) -> Markup {
