@@ -121,7 +121,7 @@ pub(crate) fn run(args: &BackupArgs) -> Result<(), Failure> {
             let (state, bytes) = if *dry_run { ("would be written", "or so to copy") } else { ("is complete", "copied") };
             backup::create(&mut session.cluster, &place, &options, |summary| print(out, summary, state, bytes))
         }
-        BackupCommand::List(place) => backup::list(&place.open()?, |all| out.rows(all).and_then(|()| out.flush())),
+        BackupCommand::List(place) => backup::list(&place.open()?, |all| out.rows(all)),
         BackupCommand::Verify(Verify { place, backup: number, dry_run }) => {
             let (state, bytes) = if *dry_run { ("has all its files", "to read") } else { ("is sound", "verified") };
             print(out, &backup::verify(&place.open()?, *number, *dry_run)?, state, bytes)
@@ -155,8 +155,7 @@ impl PlaceArgs {
 /// Prints a line for each rule and each group that is left out, and then the summary.
 fn print_restored(out: &mut Out, restored: &Restored, dry_run: bool) -> Result<(), Failure> {
     if out.json {
-        out.value(restored)?;
-        return out.flush();
+        return out.value(restored);
     }
     let Restored { summary, rules_added, rules_left_out, groups_left_out, schemas_added } = restored;
     let (would, added, left_out) = if dry_run { ("would ", "would add", "would leave out") } else { ("", "added", "left out") };
@@ -179,15 +178,13 @@ fn print(out: &mut Out, summary: &Summary, state: &str, bytes: &str) -> Result<(
     let Summary { backup, time, partitions, groups, .. } = summary;
     let (topics, size) = (summary.topics.len(), show_bytes(summary.bytes as i64));
     let line = format!("backup {backup} of {time} {state}: {topics} topics, {partitions} partitions, {groups} groups, {size} {bytes}");
-    if out.json { out.value(summary) } else { out.line(&line) }?;
-    out.flush()
+    out.value_or_line(summary, &line)
 }
 
 impl Row for Summary {
     const HEAD: &'static [&'static str] = &["BACKUP", "TIME", "TOPICS", "PARTITIONS", "GROUPS", "SIZE"];
 
     fn cells(&self) -> Vec<String> {
-        let [topics, partitions, groups] = [self.topics.len(), self.partitions, self.groups].map(|count| count.to_string());
-        vec![self.backup.to_string(), self.time.clone(), topics, partitions, groups, show_bytes(self.bytes as i64)]
+        cells![self.backup, self.time, self.topics.len(), self.partitions, self.groups, show_bytes(self.bytes as i64)]
     }
 }

@@ -28,6 +28,11 @@ macro_rules! note {
     ($($text:tt)*) => { coreline_reports::notes::note(format!($($text)*)) };
 }
 
+/// The cells of a table's row, each as [`out::cell`] shows it.
+macro_rules! cells {
+    ($($value:expr),+ $(,)?) => { vec![$(crate::out::cell(&$value)),+] };
+}
+
 mod acl;
 mod backup;
 mod cluster;

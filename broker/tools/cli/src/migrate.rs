@@ -130,34 +130,25 @@ pub(crate) fn run(args: &MigrateArgs) -> Result<(), Failure> {
 
 impl Reporter for Out {
     fn plan(&mut self, plan: &Plan) -> Result<(), Failure> {
-        if self.json {
-            self.value(plan)?;
-        } else {
-            self.table(&plan.topics)?;
+        self.value_or(plan, |out| {
+            out.table(&plan.topics)?;
             let mut lines = plan.summary();
             lines.extend(plan.unsupported.iter().map(|what| format!("not supported by the target: {what}")));
             lines.extend(plan.rule_changes.iter().map(|change| format!("would {change}")));
-            lines.iter().chain(&plan.rule_differences).try_for_each(|line| self.line(line))?;
-        }
-        self.flush()
+            lines.iter().chain(&plan.rule_differences).try_for_each(|line| out.line(line))
+        })
     }
 
     fn cancel_plan(&mut self, topics: &[String], rule_changes: &[String], lines: &[String]) -> Result<(), Failure> {
-        if self.json {
-            self.value(&serde_json::json!({ "status": "would be deleted", "topics": topics, "rule_changes": rule_changes }))?;
-        } else {
-            lines.iter().try_for_each(|line| self.line(line))?;
-            self.line(&format!(
-                "would delete the copies of {}",
-                if topics.is_empty() { "no topic".to_owned() } else { topics.join(", ") }
-            ))?;
-        }
-        self.flush()
+        let names = if topics.is_empty() { "no topic".to_owned() } else { topics.join(", ") };
+        self.value_or(&serde_json::json!({ "status": "would be deleted", "topics": topics, "rule_changes": rule_changes }), |out| {
+            lines.iter().try_for_each(|line| out.line(line))?;
+            out.line(&format!("would delete the copies of {names}"))
+        })
     }
 
     fn outcome(&mut self, status: &str, topics: &[String], sentence: &str) -> Result<(), Failure> {
-        if self.json { self.value(&serde_json::json!({ "status": status, "topics": topics })) } else { self.line(sentence) }?;
-        self.flush()
+        self.value_or_line(&serde_json::json!({ "status": status, "topics": topics }), sentence)
     }
 }
 
@@ -166,7 +157,7 @@ impl Row for TopicRow {
     fn cells(&self) -> Vec<String> {
         let [size, copied] = [self.bytes, self.copied_bytes].map(|bytes| show_bytes(bytes as i64));
         let settings = Vec::from_iter(self.settings.iter().map(|(name, value)| format!("{name}={value}"))).join(" ");
-        vec![self.name.clone(), self.partitions.to_string(), self.replicas.to_string(), size, copied, self.durability.clone(), settings]
+        cells![self.name, self.partitions, self.replicas, size, copied, self.durability, settings]
     }
 }
 

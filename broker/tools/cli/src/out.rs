@@ -5,6 +5,7 @@ use std::io::{IsTerminal, Write};
 pub use coreline_text::figures::list;
 pub use coreline_text::visible::{harmless, harmless_json, quoted, steers};
 use serde::Serialize;
+use serde_json::Value;
 
 use crate::failure::Failure;
 
@@ -81,19 +82,56 @@ impl Out {
         Ok(self.out.flush()?)
     }
 
-    /// Writes a value as indented JSON.
+    /// Writes a value as indented JSON, and flushes.
     pub fn value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Failure> {
         let text = serde_json::to_string_pretty(value).map_err(|e| Failure::Failed(format!("cannot write JSON: {e}")))?;
-        self.raw_line(&harmless_json(&text))
+        self.raw_line(&harmless_json(&text))?;
+        self.flush()
     }
 
-    /// Writes rows: a table, or an array of objects.
+    /// Writes a value as JSON, or else what `text` writes, and flushes.
+    pub(crate) fn value_or<T: Serialize + ?Sized>(
+        &mut self,
+        value: &T,
+        text: impl FnOnce(&mut Out) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        if self.json { self.value(value) } else { text(self).and_then(|()| self.flush()) }
+    }
+
+    /// The same with one line as the text.
+    pub(crate) fn value_or_line<T: Serialize + ?Sized>(&mut self, value: &T, line: &str) -> Result<(), Failure> {
+        self.value_or(value, |out| out.line(line))
+    }
+
+    /// The same with a text for each item, and empty lines between them.
+    pub(crate) fn sections<T: Serialize>(
+        &mut self,
+        items: &[T],
+        text: impl Fn(&mut Out, &T) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        self.value_or(items, |out| {
+            for (index, item) in items.iter().enumerate() {
+                if index > 0 {
+                    out.line("")?;
+                }
+                text(out, item)?;
+            }
+            Ok(())
+        })
+    }
+
+    /// Writes rows as a table or as an array of objects, and flushes.
     pub fn rows<T: Row>(&mut self, rows: &[T]) -> Result<(), Failure> {
-        if self.json {
-            return self.value(rows);
-        }
-        if rows.is_empty() && self.terminal {
+        if rows.is_empty() && self.terminal && !self.json {
             eprintln!("coreline: nothing found");
+        }
+        self.value_or(rows, |out| out.table(rows))
+    }
+
+    /// Writes an empty line and a table, if it has rows.
+    pub(crate) fn next_table<T: Row>(&mut self, rows: &[T]) -> Result<(), Failure> {
+        if !rows.is_empty() {
+            self.line("")?;
         }
         self.table(rows)
     }
@@ -135,6 +173,17 @@ pub fn table(head: &[&str], rows: &[Vec<String>]) -> Vec<String> {
     let mut lines = vec![line(&mut head.iter().copied())];
     lines.extend(shown.iter().map(|row| line(&mut row.iter().map(String::as_str))));
     lines
+}
+
+/// A text or a number as it is, a list with commas, `yes` or `no`, and `-` for none.
+pub(crate) fn cell(value: &impl Serialize) -> String {
+    match serde_json::json!(value) {
+        Value::Null => "-".to_owned(),
+        Value::Bool(is_set) => if is_set { "yes" } else { "no" }.to_owned(),
+        Value::String(text) => text,
+        Value::Array(items) => list(&Vec::from_iter(items.iter().map(cell))),
+        other => other.to_string(),
+    }
 }
 
 /// The value, or `-` for none.

@@ -65,7 +65,7 @@ impl Row for Outcome {
     const HEAD: &'static [&'static str] = &["NAME", "STATUS"];
     fn cells(&self) -> Vec<String> {
         let changes = Vec::from_iter(self.changes.iter().map(Difference::to_string)).join("; ");
-        vec![self.name.clone(), if changes.is_empty() { self.status.clone() } else { format!("{}: {changes}", self.status) }]
+        cells![self.name, if changes.is_empty() { self.status.clone() } else { format!("{}: {changes}", self.status) }]
     }
 }
 
@@ -96,7 +96,7 @@ impl Outcome {
 
 /// Prints the outcomes, and each failure also on standard error. Returns an error if one failed.
 pub(crate) fn report(out: &mut Out, noun: &str, outcomes: &[Outcome]) -> Result<(), Failure> {
-    let printed = out.rows(outcomes).and_then(|()| out.flush());
+    let printed = out.rows(outcomes);
     let mut failed = 0;
     for outcome in outcomes {
         if let Some(why) = &outcome.message {

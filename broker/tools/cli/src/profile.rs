@@ -24,7 +24,7 @@ use crate::client::security::SecurityProperties;
 use crate::client_config::{ClientConfig, Key};
 use crate::failure::Failure;
 use crate::moment::parse_duration;
-use crate::out::{Colour, Out, Row, or_dash};
+use crate::out::{Colour, Out, Row};
 
 /// Largest profiles file, in bytes.
 const FILE_BYTES_MAX: usize = 1 << 20;
@@ -142,7 +142,7 @@ impl Row for ProfileRow {
     const HEAD: &'static [&'static str] = &["NAME", "CURRENT", "BROKERS", "TIMEOUT"];
     fn cells(&self) -> Vec<String> {
         let current = if self.current { "*" } else { "" };
-        vec![self.name.clone(), current.into(), self.brokers.clone(), or_dash(self.timeout.as_ref())]
+        cells![self.name, current, self.brokers, self.timeout]
     }
 }
 
@@ -164,7 +164,6 @@ fn no_profile(name: &str) -> Failure {
 pub(crate) fn run(args: &ProfileArgs) -> Result<(), Failure> {
     let path = path().ok_or_else(|| Failure::Usage("cannot locate the profiles file: neither XDG_CONFIG_HOME nor HOME is set".into()))?;
     let mut file = read(&path)?;
-    let mut out = Out::stdout(args.json, Colour::Auto);
     match &args.command {
         ProfileCommand::Create { name, brokers, timeout, properties, user, command_config, force } => {
             let properties: Vec<String> =
@@ -174,7 +173,6 @@ pub(crate) fn run(args: &ProfileArgs) -> Result<(), Failure> {
             let brokers = brokers.ok_or_else(|| Failure::Usage("the file has no bootstrap.servers: add --brokers HOST:PORT".into()))?;
             let created = create(&mut file, name, brokers, timeout.as_deref(), *force)?;
             *created = created.clone().with_security(command_config.as_deref(), &properties)?;
-            write(&path, &file)?;
         }
         ProfileCommand::List => {
             let row = |(name, p): (&String, &Profile)| ProfileRow {
@@ -184,22 +182,20 @@ pub(crate) fn run(args: &ProfileArgs) -> Result<(), Failure> {
                 timeout: p.timeout.clone(),
             };
             let rows: Vec<ProfileRow> = file.profiles.iter().map(row).collect();
-            out.rows(&rows)?;
+            return Out::stdout(args.json, Colour::Auto).rows(&rows);
         }
         ProfileCommand::Use { name } => {
             if !file.profiles.contains_key(name) {
                 return Err(no_profile(name));
             }
             file.current = Some(name.clone());
-            write(&path, &file)?;
         }
         ProfileCommand::Delete { name } => {
             file.profiles.remove(name).ok_or_else(|| no_profile(name))?;
             file.current = file.current.filter(|current| current != name);
-            write(&path, &file)?;
         }
     }
-    out.flush()
+    write(&path, &file)
 }
 
 fn create<'a>(file: &'a mut File, name: &str, brokers: &str, timeout: Option<&str>, force: bool) -> Result<&'a mut Profile, Failure> {

@@ -112,7 +112,7 @@ impl Row for QuotaRow {
             Some(None) => "(default)".to_string(),
             Some(Some(name)) => name.clone(),
         };
-        vec![show(&self.user), show(&self.client_id), show(&self.ip), self.quota.clone(), self.value.to_string()]
+        cells![show(&self.user), show(&self.client_id), show(&self.ip), self.quota, self.value.to_string()]
     }
 }
 
@@ -138,8 +138,7 @@ pub(crate) fn run(args: &QuotaArgs) -> Result<(), Failure> {
 
 fn list(remote: &Remote, entity: &Entity) -> Result<(), Failure> {
     let mut session = remote.open()?;
-    session.out.rows(&describe(&mut session.cluster, &entity.parts())?)?;
-    session.out.flush()
+    session.out.rows(&describe(&mut session.cluster, &entity.parts())?)
 }
 
 fn alter(remote: &Remote, entity: &[(&str, Option<String>)], ops: &[(String, Option<f64>)], dry_run: bool) -> Result<(), Failure> {

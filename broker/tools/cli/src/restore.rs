@@ -59,8 +59,7 @@ impl Restoring {
     pub(crate) fn print_cancelled(&self, out: &mut Out, names: &[String]) -> Result<(), Failure> {
         let line =
             format!("{} {} of an unfinished restore", if self.dry_run { "would delete" } else { "deleted" }, count(names.len(), "topic"));
-        if out.json { out.value(names) } else { out.line(&line) }?;
-        out.flush()
+        out.value_or_line(names, &line)
     }
 }
 

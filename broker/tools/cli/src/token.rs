@@ -90,7 +90,7 @@ impl Row for TokenRow {
     const HEAD: &'static [&'static str] = &["ID", "OWNER", "RENEWERS", "EXPIRES", "AT-THE-LATEST", "HMAC"];
     fn cells(&self) -> Vec<String> {
         let hmac = self.hmac.clone().unwrap_or_else(|| "(hidden)".into());
-        vec![self.id.clone(), self.owner.clone(), list(&self.renewers), show_time(self.expires_ms), show_time(self.max_ms), hmac]
+        cells![self.id, self.owner, self.renewers, show_time(self.expires_ms), show_time(self.max_ms), hmac]
     }
 }
 
@@ -129,8 +129,7 @@ pub(crate) fn run(args: &TokenArgs) -> Result<(), Failure> {
             return report(&mut out, "token", &[Outcome::done(id, &status)]);
         }
     };
-    out.rows(&rows)?;
-    out.flush()
+    out.rows(&rows)
 }
 
 /// Not retried: each try would make another token.

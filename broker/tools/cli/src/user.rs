@@ -87,7 +87,7 @@ pub(crate) fn name(text: &str) -> Result<String, String> {
 impl Row for UserRow {
     const HEAD: &'static [&'static str] = &["NAME", "MECHANISMS"];
     fn cells(&self) -> Vec<String> {
-        vec![self.name.clone(), self.mechanisms.keys().copied().collect::<Vec<_>>().join(",")]
+        cells![self.name, self.mechanisms.keys().copied().collect::<Vec<_>>().join(",")]
     }
 }
 
@@ -95,7 +95,7 @@ impl Row for UserRow {
 pub(crate) fn run(args: &UserArgs) -> Result<(), Failure> {
     let mut session = args.remote.remote().open()?;
     let outcome = match &args.command {
-        UserCommand::List => return session.out.rows(&describe(&mut session.cluster, None)?).and_then(|()| session.out.flush()),
+        UserCommand::List => return session.out.rows(&describe(&mut session.cluster, None)?),
         UserCommand::Delete { users, keep_acls } => {
             return outcome::each(&mut session, "user", users, |session, user| delete(session, user, *keep_acls));
         }

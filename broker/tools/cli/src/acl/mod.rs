@@ -224,7 +224,6 @@ fn list(session: &mut Session, principal: Option<String>, covered: Option<(Resou
     let mut rows: Vec<AclRow> = acls.iter().filter(of_user).filter(covers).map(AclRow::from).collect();
     rows.sort_by(|a, b| a.principal.cmp(&b.principal));
     session.out.rows(&rows)?;
-    session.out.flush()?;
     let mut denials = acls.iter().filter(of_user).filter(covers).filter(|acl| acl.permission == Permission::Deny).peekable();
     if let Some(rules) = denials.peek().and_then(|_| Rules::settings_or_defaults(&mut session.cluster).ok()) {
         for (acl, why) in denials.filter_map(|acl| Some((acl, rules.futility(&mut session.cluster, acl)?))) {
@@ -305,8 +304,7 @@ fn explain(before: &Rights, after: &Rights, changed: &[Acl], force: bool) -> Res
 }
 
 fn print_changed(out: &mut Out, acls: &[Acl], status: impl Fn(&Acl) -> &'static str) -> Result<(), Failure> {
-    out.rows(&acls.iter().map(|acl| ChangedRow { acl: acl.into(), status: status(acl) }).collect::<Vec<_>>())?;
-    out.flush()
+    out.rows(&acls.iter().map(|acl| ChangedRow { acl: acl.into(), status: status(acl) }).collect::<Vec<_>>())
 }
 
 fn check(
@@ -337,14 +335,10 @@ fn check(
         Verdict::NoRule => "no rule allows it".to_owned(),
     };
     let allowed = is_off || verdict.allows();
-    if session.out.json {
-        let acl = if let Verdict::Rule(acl) = verdict { Some(AclRow::from(acl)) } else { None };
-        session.out.value(&serde_json::json!({ "allowed": allowed, "reason": reason, "acl": acl, "mode": mode }))?;
-    } else {
-        let served = if !allowed && mode == "report" { "; it is served nevertheless, because the mode is report" } else { "" };
-        session.out.line(&format!("{}: {reason}{served}", if allowed { "allowed" } else { "denied" }))?;
-    }
-    session.out.flush()?;
+    let acl = if let Verdict::Rule(acl) = verdict { Some(AclRow::from(acl)) } else { None };
+    let served = if !allowed && mode == "report" { "; it is served nevertheless, because the mode is report" } else { "" };
+    let line = format!("{}: {reason}{served}", if allowed { "allowed" } else { "denied" });
+    session.out.value_or_line(&serde_json::json!({ "allowed": allowed, "reason": reason, "acl": acl, "mode": mode }), &line)?;
     let covering = || rights.acls.iter().filter(|acl| acl.resource == asked.1 && acl.covers(asked.2));
     if host.is_none() && covering().any(|acl| acl.host != WILDCARD) {
         note!("some rules for it depend on the client's address; give one with --host");
@@ -391,6 +385,5 @@ fn switch(session: &mut Session, mode: Mode, dry_run: bool, force: bool) -> Resu
 }
 
 fn print_mode(out: &mut Out, mode: &str) -> Result<(), Failure> {
-    if out.json { out.value(&serde_json::json!({ "mode": mode })) } else { out.line(mode) }?;
-    out.flush()
+    out.value_or_line(&serde_json::json!({ "mode": mode }), mode)
 }

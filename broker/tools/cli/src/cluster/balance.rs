@@ -7,7 +7,7 @@ use coreline_reports::cluster::balance::fetch;
 use super::moves::{self, PlanArgs};
 use crate::failure::Failure;
 use crate::moment::show_bytes;
-use crate::out::{Row, or_dash};
+use crate::out::Row;
 use crate::remote::Session;
 
 #[derive(Args, Debug)]
@@ -24,30 +24,17 @@ impl Row for NodeStatus {
     fn cells(&self) -> Vec<String> {
         let (mean, max) = self.busy_mean_and_max().unzip();
         let disks: Vec<String> = self.disks.iter().map(DiskStatus::describe).collect();
-        vec![
-            self.node.to_string(),
-            self.state.clone(),
-            self.replicas.to_string(),
-            self.leaders.to_string(),
-            or_dash(mean.map(percent)),
-            or_dash(max.map(percent)),
-            or_dash((!disks.is_empty()).then(|| disks.join(", "))),
-        ]
+        let disks = (!disks.is_empty()).then(|| disks.join(", "));
+        cells![self.node, self.state, self.replicas, self.leaders, mean.map(percent), max.map(percent), disks]
     }
 }
 
 impl Row for MoveStatus {
     const HEAD: &'static [&'static str] = &["STATE", "MOVE", "PARTITION", "FROM", "TO", "TO-COPY", "REASON"];
     fn cells(&self) -> Vec<String> {
-        vec![
-            self.state.clone(),
-            self.kind.clone(),
-            or_dash(self.topic.as_ref().map(|topic| format!("{topic}:{}", self.partition))),
-            self.from.clone(),
-            self.to.clone(),
-            show_bytes(i64::try_from(self.bytes).unwrap_or(i64::MAX)),
-            self.reason.clone(),
-        ]
+        let partition = self.topic.as_ref().map(|topic| format!("{topic}:{}", self.partition));
+        let size = show_bytes(i64::try_from(self.bytes).unwrap_or(i64::MAX));
+        cells![self.state, self.kind, partition, self.from, self.to, size, self.reason]
     }
 }
 
@@ -64,12 +51,7 @@ pub(super) fn balance(session: &mut Session, args: &BalanceArgs) -> Result<(), F
     status.notes.iter().try_for_each(|note| out.line(&format!("note: {}", note.sentence())))?;
     if !status.nodes.is_empty() {
         out.line(&format!("balance.mode={}, balance.window.ms={}", status.mode, status.window_ms))?;
-        out.line("")?;
-        out.table(&status.nodes)?;
+        out.next_table(&status.nodes)?;
     }
-    if !status.moves.is_empty() {
-        out.line("")?;
-        out.table(&status.moves)?;
-    }
-    Ok(())
+    out.next_table(&status.moves)
 }

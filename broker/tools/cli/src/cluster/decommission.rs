@@ -63,9 +63,7 @@ pub(crate) fn decommission(session: &mut Session, args: &DecommissionArgs) -> Re
     let state = state::read(&mut session.cluster)?;
     let was_leaving = state::named_node(&state, id)?.leaving;
     if state::hides_topics(&mut session.cluster)? {
-        eprintln!(
-            "coreline: this user may not describe all topics, so node {id} may hold more than is shown; keep it running until it is out"
-        );
+        note!("this user may not describe all topics, so node {id} may hold more than is shown; keep it running until it is out");
     }
     if !was_leaving && !args.cancel {
         check_room(&state, &state::disks(&state, &mut session.cluster), id)?;
@@ -73,7 +71,7 @@ pub(crate) fn decommission(session: &mut Session, args: &DecommissionArgs) -> Re
     if was_leaving == args.cancel {
         switch(session, &state, id, &[LEAVING], !args.cancel)?;
         if !args.cancel && state.nodes.iter().filter(|node| !node.leaving).count() == 3 {
-            eprintln!("coreline: two nodes will remain, and only three survive the loss of any one; --cancel keeps node {id}");
+            note!("two nodes will remain, and only three survive the loss of any one; --cancel keeps node {id}");
         }
     }
     let (mut wait, mut samples) = (args.wait.start(), VecDeque::new());
@@ -107,7 +105,7 @@ pub(crate) fn decommission(session: &mut Session, args: &DecommissionArgs) -> Re
     if wait.is_some() && progress.status != "removed" {
         return Err(Failure::Failed(format!("the decommission of node {id} was cancelled")));
     }
-    if session.out.json { session.out.value(&progress) } else { session.out.line(&progress.sentence()) }
+    session.out.value_or_line(&progress, &progress.sentence())
 }
 
 fn check_room(state: &State, disks: &BTreeMap<i32, Result<Disk, ClientError>>, id: i32) -> Result<(), Failure> {

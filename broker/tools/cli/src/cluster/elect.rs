@@ -12,7 +12,7 @@ use super::state::{self, Placed, selection, some_of};
 use crate::client::offsets::by_topic;
 use crate::client::{ClientError, Partition, To, topic_name};
 use crate::failure::Failure;
-use crate::out::{Row, list, or_dash};
+use crate::out::Row;
 use crate::remote::Session;
 
 #[derive(Args, Debug)]
@@ -43,8 +43,7 @@ struct ElectionRow {
 impl Row for ElectionRow {
     const HEAD: &'static [&'static str] = &["TOPIC", "PARTITION", "LEADER-BEFORE", "REPLICAS", "WAITS-FOR", "STATUS"];
     fn cells(&self) -> Vec<String> {
-        let (replicas, waits_for) = (list(&self.replicas), list(&self.waits_for));
-        vec![self.topic.clone(), self.partition.to_string(), or_dash(self.leader), replicas, waits_for, self.status.clone()]
+        cells![self.topic, self.partition, self.leader, self.replicas, self.waits_for, self.status]
     }
 }
 
@@ -89,11 +88,8 @@ pub(crate) fn elect(session: &mut Session, args: &ElectArgs) -> Result<(), Failu
         return session.out.line(&format!("every partition{seen} has {leader}"));
     }
     session.out.rows(&rows)?;
-    session.out.flush()?;
     if only_shown && !rows.is_empty() {
-        eprintln!(
-            "coreline: nothing was elected; start a node of WAITS-FOR if you can, or add --execute to give up the records only it has"
-        );
+        note!("nothing was elected; start a node of WAITS-FOR if you can, or add --execute to give up the records only it has");
     }
     let next = match args.unclean {
         true => "give them a live replica with `coreline cluster replace` or `move`, then elect again",

@@ -10,7 +10,7 @@ use super::wait::WaitArg;
 use crate::client::{ClientError, Cluster};
 use crate::failure::Failure;
 use crate::health::{Finding, Health, UnwellRow};
-use crate::out::{Row, list, or_dash};
+use crate::out::Row;
 use crate::remote::Remote;
 use crate::topic::show::count;
 
@@ -33,7 +33,7 @@ pub(crate) struct HealthArgs {
 impl Row for UnwellRow {
     const HEAD: &'static [&'static str] = &["TOPIC", "PARTITION", "PROBLEM", "LEADER", "MISSING"];
     fn cells(&self) -> Vec<String> {
-        vec![self.topic.clone(), self.partition.to_string(), self.problem.to_string(), or_dash(self.leader), list(&self.missing)]
+        cells![self.topic, self.partition, self.problem, self.leader, self.missing]
     }
 }
 
@@ -61,10 +61,7 @@ pub(crate) fn health(remote: &Remote, args: &HealthArgs) -> Result<(), Failure> 
             None => break (found?, None),
         }
     };
-    let mut out = remote.out();
-    if out.json {
-        out.value(&health)?;
-    } else {
+    remote.out().value_or(&health, |out| {
         let state = health.state();
         let controller = health.controller.map_or("no controller".to_string(), |id| format!("controller {id}"));
         let (brokers, partitions) = (count(health.brokers, "broker"), count(health.partitions, "partition"));
@@ -78,8 +75,8 @@ pub(crate) fn health(remote: &Remote, args: &HealthArgs) -> Result<(), Failure> 
                 out.line(&format!("  see: {}", finding.see))?;
             }
         }
-    }
-    out.flush()?;
+        Ok(())
+    })?;
     gave_up.or((!health.healthy).then_some(Failure::Reported)).map_or(Ok(()), Err)
 }
 

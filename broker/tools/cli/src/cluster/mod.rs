@@ -116,18 +116,14 @@ enum ClusterCommand {
 
 /// Runs a command.
 pub(crate) fn run(args: &ClusterArgs) -> Result<(), Failure> {
-    if let ClusterCommand::Health(health) = &args.command {
-        return health::health(&args.remote, health);
-    }
-    if let ClusterCommand::Latency(asked) = &args.command {
-        return latency(&args.remote, asked);
-    }
     let local = match &args.command {
+        // These two connect by themselves.
+        ClusterCommand::Health(health) => return health::health(&args.remote, health),
+        ClusterCommand::Latency(asked) => return latency(&args.remote, asked),
         ClusterCommand::Drain { local, .. } | ClusterCommand::Resume { local, .. } => local.clone(),
         _ => None,
     };
-    let mut session = args.remote.through(local).open()?;
-    let session = &mut session;
+    let session = &mut args.remote.through(local).open()?;
     match &args.command {
         ClusterCommand::Info => info(session)?,
         ClusterCommand::Brokers => brokers(session)?,
@@ -199,15 +195,7 @@ struct BrokerRow {
 impl Row for BrokerRow {
     const HEAD: &'static [&'static str] = &["ID", "HOST", "PORT", "RACK", "CONTROLLER", "FENCED"];
     fn cells(&self) -> Vec<String> {
-        let yes = |b: bool| if b { "yes" } else { "no" }.to_string();
-        vec![
-            self.id.to_string(),
-            self.host.clone(),
-            self.port.to_string(),
-            or_dash(self.rack.as_ref()),
-            yes(self.controller),
-            or_dash(self.fenced.map(yes)),
-        ]
+        cells![self.id, self.host, self.port, self.rack, self.controller, self.fenced]
     }
 }
 
@@ -228,24 +216,18 @@ fn brokers(session: &mut Session) -> Result<(), Failure> {
     let mut rows = broker_rows(&all);
     if session.cluster.supports::<DescribeClusterRequest>(&To::Any)? {
         // KIP-1073: include fenced brokers.
-        let make = |version: i16| {
-            let request = DescribeClusterRequest::default();
-            if version >= 2 { request.with_include_fenced_brokers(true) } else { request }
-        };
-        let answer = session.cluster.call(&To::Any, make)?;
+        let answer =
+            session.cluster.call(&To::Any, |version| DescribeClusterRequest::default().with_include_fenced_brokers(version >= 2))?;
         ClientError::check(answer.error_code, answer.error_message.as_deref(), || "the cluster's brokers".into())?;
-        rows = answer
-            .brokers
-            .iter()
-            .map(|b| BrokerRow {
-                id: *b.broker_id,
-                host: b.host.to_string(),
-                port: b.port,
-                rack: b.rack.as_ref().map(|r| r.to_string()),
-                controller: *answer.controller_id == *b.broker_id,
-                fenced: Some(b.is_fenced),
-            })
-            .collect();
+        let listed = answer.brokers.iter().map(|b| BrokerRow {
+            id: *b.broker_id,
+            host: b.host.to_string(),
+            port: b.port,
+            rack: b.rack.as_ref().map(|r| r.to_string()),
+            controller: *answer.controller_id == *b.broker_id,
+            fenced: Some(b.is_fenced),
+        });
+        rows = listed.collect();
         rows.sort_by_key(|b| b.id);
     }
     session.out.rows(&rows)
@@ -264,7 +246,7 @@ impl Row for FeatureRow {
     const HEAD: &'static [&'static str] = &["FEATURE", "SUPPORTED", "FINALIZED"];
     fn cells(&self) -> Vec<String> {
         let supported = self.supported_min.zip(self.supported_max).map(|(min, max)| format!("{min}-{max}"));
-        vec![self.name.clone(), or_dash(supported), or_dash(self.finalized)]
+        cells![self.name, supported, self.finalized]
     }
 }
 
@@ -297,7 +279,7 @@ struct ApiRow {
 impl Row for ApiRow {
     const HEAD: &'static [&'static str] = &["KEY", "API", "MIN", "MAX"];
     fn cells(&self) -> Vec<String> {
-        vec![self.key.to_string(), self.name.clone(), self.min.to_string(), self.max.to_string()]
+        cells![self.key, self.name, self.min, self.max]
     }
 }
 
@@ -329,14 +311,14 @@ struct LogDirRow {
 impl Row for LogDirRow {
     const HEAD: &'static [&'static str] = &["BROKER", "DIRECTORY", "PARTITIONS", "SIZE", "VOLUME", "FREE", "ERROR"];
     fn cells(&self) -> Vec<String> {
-        vec![
-            self.broker.to_string(),
-            self.directory.clone(),
-            self.partitions.to_string(),
+        cells![
+            self.broker,
+            self.directory,
+            self.partitions,
             show_bytes(self.bytes),
-            or_dash(self.total_bytes.map(show_bytes)),
-            or_dash(self.usable_bytes.map(show_bytes)),
-            or_dash(self.error.as_ref()),
+            self.total_bytes.map(show_bytes),
+            self.usable_bytes.map(show_bytes),
+            self.error
         ]
     }
 }
@@ -354,14 +336,7 @@ struct LogRow {
 impl Row for LogRow {
     const HEAD: &'static [&'static str] = &["BROKER", "DIRECTORY", "TOPIC", "PARTITION", "SIZE", "LAG"];
     fn cells(&self) -> Vec<String> {
-        vec![
-            self.broker.to_string(),
-            self.directory.clone(),
-            self.topic.clone(),
-            self.partition.to_string(),
-            show_bytes(self.bytes),
-            self.offset_lag.to_string(),
-        ]
+        cells![self.broker, self.directory, self.topic, self.partition, show_bytes(self.bytes), self.offset_lag]
     }
 }
 
@@ -415,7 +390,6 @@ fn logdirs(session: &mut Session, broker: Option<i32>, topics: &[String], every:
     }
     logs.sort_by(|a, b| (a.broker, &a.directory, &a.topic, a.partition).cmp(&(b.broker, &b.directory, &b.topic, b.partition)));
     if every { session.out.rows(&logs) } else { session.out.rows(&directories) }?;
-    session.out.flush()?;
     crate::outcome::left_out(&missing)
 }
 

@@ -19,7 +19,7 @@ use crate::client::offsets::by_topic;
 use crate::client::{ClientError, Partition, To, topic_name};
 use crate::failure::Failure;
 use crate::moment::show_bytes;
-use crate::out::{Row, harmless, list, or_dash};
+use crate::out::{Row, harmless};
 use crate::pattern::Pattern;
 use crate::remote::Session;
 use crate::topic::show::{count, no_topic_fits};
@@ -104,8 +104,7 @@ struct MoveRow {
 impl Row for MoveRow {
     const HEAD: &'static [&'static str] = &["TOPIC", "PARTITION", "FROM", "TO", "TO-COPY", "STATUS"];
     fn cells(&self) -> Vec<String> {
-        let size = or_dash(self.bytes.map(show_bytes));
-        vec![self.topic.clone(), self.partition.to_string(), list(&self.from), list(&self.to), size, self.status.to_string()]
+        cells![self.topic, self.partition, self.from, self.to, self.bytes.map(show_bytes), self.status]
     }
 }
 
@@ -208,9 +207,9 @@ pub(crate) fn replace(session: &mut Session, args: &ReplaceArgs) -> Result<(), F
     carry_out(session, &state, plan, args.plan.action(), &args.plan)?;
     if !both.is_empty() {
         let both = harmless(&some_of(&both));
-        eprintln!("coreline: node {new} already has {both}; `coreline cluster decommission {old}` moves these to other nodes");
+        note!("node {new} already has {both}; `coreline cluster decommission {old}` moves these to other nodes");
     } else if !args.plan.dry_run {
-        eprintln!("coreline: node {old} stays in the cluster until `coreline cluster decommission {old}`");
+        note!("node {old} stays in the cluster until `coreline cluster decommission {old}`");
     }
     Ok(())
 }
@@ -285,15 +284,10 @@ fn carry_out(session: &mut Session, state: &State, plan: Plan<'_>, action: Actio
             .try_for_each(|some| submit(session, &state::receiver(state), some, action == Action::Cancel))?;
     }
     let waited = if action == Action::Show("would move") { Ok(()) } else { follow(session, &mut rows, args) };
-    if rows.is_empty() && !session.out.json {
-        session.out.line("nothing to move")?;
-    } else {
-        session.out.rows(&rows)?;
-    }
-    session.out.flush()?;
+    if rows.is_empty() { session.out.value_or_line(&rows, "nothing to move") } else { session.out.rows(&rows) }?;
     let mut failed = rows.iter().filter_map(|row| Some((row, row.message.as_ref()?))).peekable();
     let outcome = if failed.peek().is_some() { Err(Failure::Reported) } else { Ok(()) };
-    failed.for_each(|(row, why)| eprintln!("coreline: {}:{}: {}", harmless(&row.topic), row.partition, harmless(why)));
+    failed.for_each(|(row, why)| note!("{}:{}: {}", harmless(&row.topic), row.partition, harmless(why)));
     waited.and(outcome)
 }
 

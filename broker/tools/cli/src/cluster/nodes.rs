@@ -12,7 +12,7 @@ use crate::client::{ClientError, Partition, To};
 use crate::config::rows::{self, Resource};
 use crate::failure::Failure;
 use crate::moment::show_bytes;
-use crate::out::{Row, or_dash};
+use crate::out::Row;
 use crate::outcome::{Outcome, report};
 use crate::remote::Session;
 
@@ -22,18 +22,9 @@ impl Row for NodeRow {
     fn cells(&self) -> Vec<String> {
         let state =
             [Some(self.state), self.drained.then_some("drained"), self.leaving.then_some("leaving"), self.disk_full.then_some("full")];
-        vec![
-            self.id.to_string(),
-            self.address.clone(),
-            or_dash(self.rack.as_ref()),
-            state.into_iter().flatten().collect::<Vec<_>>().join(","),
-            or_dash(self.quorum),
-            self.leaders.to_string(),
-            self.replicas.to_string(),
-            self.out_of_sync.to_string(),
-            or_dash(self.bytes.map(show_bytes)),
-            or_dash(self.metadata_lag),
-        ]
+        let state = Vec::from_iter(state.into_iter().flatten());
+        let NodeRow { id, address, rack, quorum, leaders, replicas, out_of_sync, bytes, metadata_lag, .. } = self;
+        cells![id, address, rack, state, quorum, leaders, replicas, out_of_sync, bytes.map(show_bytes), metadata_lag]
     }
 }
 

@@ -9,7 +9,7 @@ use super::wait::Wait;
 use crate::config::rows::{self, Resource};
 use crate::failure::Failure;
 use crate::moment::show_time;
-use crate::out::{Row, or_dash};
+use crate::out::Row;
 use crate::remote::Session;
 
 /// The setting of all brokers with the number of voters.
@@ -28,13 +28,7 @@ pub(crate) enum QuorumCommand {
 impl Row for ReplicaRow {
     const HEAD: &'static [&'static str] = &["NODE", "ROLE", "LOG-END", "LAG", "CAUGHT-UP"];
     fn cells(&self) -> Vec<String> {
-        vec![
-            self.node.to_string(),
-            self.role.to_string(),
-            self.log_end_offset.to_string(),
-            self.lag.to_string(),
-            or_dash(self.last_caught_up.map(show_time)),
-        ]
+        cells![self.node, self.role, self.log_end_offset, self.lag, self.last_caught_up.map(show_time)]
     }
 }
 

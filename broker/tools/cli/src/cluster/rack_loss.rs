@@ -13,11 +13,11 @@ impl Row for Harm {
     const HEAD: &'static [&'static str] = &["TOPIC", "WRITES", "RECORDS", "PARTITIONS"];
     fn cells(&self) -> Vec<String> {
         let range = |run: &[i32]| if let [first, .., last] = run { format!("{first}-{last}") } else { list(run) };
-        vec![
+        cells![
             self.topic.clone().unwrap_or_else(|| "(hidden)".to_owned()),
-            self.fate.stop.map_or("go on", Stop::words).to_owned(),
-            if self.fate.could_lose { "could be lost" } else { "kept" }.to_owned(),
-            Vec::from_iter(self.partitions.chunk_by(|one, next| one + 1 == *next).map(range)).join(","),
+            self.fate.stop.map_or("go on", Stop::words),
+            if self.fate.could_lose { "could be lost" } else { "kept" },
+            Vec::from_iter(self.partitions.chunk_by(|one, next| one + 1 == *next).map(range)).join(",")
         ]
     }
 }
@@ -27,11 +27,7 @@ pub(super) fn without_rack(session: &mut Session, rack: &str) -> Result<(), Fail
     let what = format!("rack '{rack}'");
     let outlook = session.cluster.retry(|cluster| own_field::ask::<Outlook>(cluster, &To::Any, TAG, rack.as_bytes(), &what))?;
     let outlook = outlook.ok_or_else(|| Failure::Failed("this broker cannot tell: it is not Coreline, or needs an upgrade".into()))?;
-    match session.out.json {
-        true => session.out.value(&outlook)?,
-        false => print(&mut session.out, &outlook)?,
-    }
-    session.out.flush()?;
+    session.out.value_or(&outlook, |out| print(out, &outlook))?;
     if outlook.has_quorum && outlook.harms.is_empty() { Ok(()) } else { Err(Failure::Reported) }
 }
 

@@ -33,21 +33,16 @@ impl Row for DiskRow {
     const HEAD: &'static [&'static str] = &["NODE", "DISK", "FLUSH", "FLUSH-P99", "RATE"];
     fn cells(&self) -> Vec<String> {
         let own = self.figures;
-        vec![self.node.to_string(), self.path.clone(), show_us(own.flush_us), show_us(own.flush_p99_us), show_rate(own.bytes_per_s)]
+        cells![self.node, self.path, show_us(own.flush_us), show_us(own.flush_p99_us), show_rate(own.bytes_per_s)]
     }
 }
 
 impl Row for LinkRow {
     const HEAD: &'static [&'static str] = &["FROM", "TO", "ROUND-TRIP", "RATE", "FULL-PACKETS", "CLOCK"];
     fn cells(&self) -> Vec<String> {
-        vec![
-            self.from.to_string(),
-            self.to.to_string(),
-            show_us(self.figures.round_trip_us),
-            self.figures.bytes_per_s.map_or("-".to_owned(), show_rate),
-            if self.figures.bytes_per_s.is_some() { "pass" } else { "vanish" }.to_owned(),
-            format!("{:+} ms", self.figures.clock_ahead_ms),
-        ]
+        let (own, clock) = (&self.figures, format!("{:+} ms", self.figures.clock_ahead_ms));
+        let packets = if own.bytes_per_s.is_some() { "pass" } else { "vanish" };
+        cells![self.from, self.to, show_us(own.round_trip_us), own.bytes_per_s.map(show_rate), packets, clock]
     }
 }
 
@@ -56,7 +51,7 @@ impl Row for ClassRow {
     fn cells(&self) -> Vec<String> {
         let wait = |us: u64| if us == 0 { "no wait".to_owned() } else { show_us(us) };
         let [large, small] = [self.bytes_per_s, self.small_batches_bytes_per_s].map(show_rate);
-        vec![self.class.to_owned(), wait(self.acks_1_us), wait(self.acks_all_us), large, small]
+        cells![self.class, wait(self.acks_1_us), wait(self.acks_all_us), large, small]
     }
 }
 
@@ -76,11 +71,7 @@ pub(super) fn self_test(session: &mut Session, args: &SelfTestArgs) -> Result<()
     test.measure_links(links);
     let mut report = test.report;
     report.conclude();
-    match session.out.json {
-        true => session.out.value(&report)?,
-        false => print(&mut session.out, &report)?,
-    }
-    session.out.flush()?;
+    session.out.value_or(&report, |out| print(out, &report))?;
     if report.problems.is_empty() && report.unknown.is_empty() { Ok(()) } else { Err(Failure::Reported) }
 }
 
@@ -198,10 +189,7 @@ fn ask(cluster: &mut Cluster, node: i32, step: Step) -> Result<Option<Outcome>, 
 
 fn print(out: &mut Out, report: &Report) -> Result<(), Failure> {
     out.table(&report.disks)?;
-    if !report.links.is_empty() {
-        out.line("")?;
-        out.table(&report.links)?;
-    }
+    out.next_table(&report.links)?;
     if !report.classes.is_empty() {
         out.line("")?;
         out.line("the best that the slowest disk and link allow, with up to three replicas and even load:")?;

@@ -165,8 +165,7 @@ pub fn run(command: &ConfigCommand, settings: &dyn StoredSettings) -> Result<(),
             let resource = kind.unwrap_or(Kind::Topic).resource(name)?;
             let (mut out, mut rows) = describe(remote, stored, &resource, None, settings)?;
             rows.retain(|row| *all || is_set(row, &resource));
-            out.rows(&rows)?;
-            out.flush()
+            out.rows(&rows)
         }
         ConfigCommand::Get { remote, target, names } => {
             let resource = target.resource()?;
@@ -181,15 +180,11 @@ pub fn run(command: &ConfigCommand, settings: &dyn StoredSettings) -> Result<(),
                     None => format!("{resource} has no setting '{name}'; list all with `coreline config list {kind} {of} --all`"),
                 }));
             }
-            if out.json {
-                out.value(&rows)?;
-            } else if let ([row], [_]) = (rows.as_slice(), names.as_slice()) {
+            match (rows.as_slice(), names.as_slice()) {
                 // A single value is printed alone, for `$(...)`.
-                out.line(row.value.as_deref().unwrap_or_default())?;
-            } else {
-                out.table(&rows)?;
+                ([row], [_]) => out.value_or_line(&rows, row.value.as_deref().unwrap_or_default()),
+                _ => out.value_or(&rows, |out| out.table(&rows)),
             }
-            out.flush()
         }
         ConfigCommand::Set { remote, target, changes, consent } => {
             let changes: Vec<Change> =
@@ -226,9 +221,8 @@ pub fn is_set(row: &ConfigRow, resource: &Resource) -> bool {
     match resource {
         Resource::Topic(_) => row.source == "topic",
         Resource::Group(_) => row.source == "group",
-        Resource::ClientMetrics(_) => row.source != "default",
         Resource::BrokerLogger(_) => true,
-        Resource::Broker(_) | Resource::Brokers => row.source != "default",
+        Resource::ClientMetrics(_) | Resource::Broker(_) | Resource::Brokers => row.source != "default",
     }
 }
 

@@ -13,6 +13,6 @@ impl Row for rows::ConfigRow {
     const HEAD: &'static [&'static str] = &["CONFIG", "VALUE", "SOURCE"];
     fn cells(&self) -> Vec<String> {
         let value = if self.sensitive { "(hidden)".to_string() } else { or_dash(self.value.as_ref().filter(|v| !v.is_empty())) };
-        vec![self.name.clone(), value, self.source.to_string()]
+        cells![self.name, value, self.source]
     }
 }

@@ -24,9 +24,7 @@ struct OwnedRow {
 impl Row for OwnedRow {
     const HEAD: &'static [&'static str] = &["KIND", "NAME", "CONFIG", "VALUE", "SOURCE"];
     fn cells(&self) -> Vec<String> {
-        let mut cells = vec![self.kind.to_string(), self.of.clone()];
-        cells.extend(self.config.cells());
-        cells
+        [cells![self.kind, self.of], self.config.cells()].concat()
     }
 }
 
@@ -45,7 +43,6 @@ pub(crate) fn list(session: &mut Session, kind: Option<Kind>, all: bool) -> Resu
         }
     }
     print(&mut session.out, found)?;
-    session.out.flush()?;
     crate::outcome::left_out(&missing)
 }
 
@@ -56,8 +53,7 @@ pub(crate) fn print(out: &mut Out, found: Vec<(Resource, Vec<ConfigRow>)>) -> Re
         let (kind, of) = resource.kind_and_name();
         rows.extend(configs.into_iter().map(|config| OwnedRow { kind, of: of.clone(), config }));
     }
-    out.rows(&rows)?;
-    out.flush()
+    out.rows(&rows)
 }
 
 fn of_kind(session: &mut Session, kind: Kind, missing: &mut Vec<LeftOut>) -> Result<Vec<(Resource, Vec<ConfigRow>)>, Failure> {

@@ -163,9 +163,9 @@ pub(crate) fn run(args: &ConsumeArgs) -> Result<(), Failure> {
     let group = args.group.as_deref().or(config.option(Key::Group).filter(|_| group_range && args.partitions.is_none()));
     let is_of_file = |key| config.text(key).is_some() && config.option(key).is_none();
     if group.is_none() && is_of_file(Key::Group) {
-        eprintln!("coreline: the file's group.id is ignored, so no offset moves; -g joins a group");
+        note!("the file's group.id is ignored, so no offset moves; -g joins a group");
     } else if group.is_some() && args.instance.is_none() && is_of_file(Key::Instance) {
-        eprintln!("coreline: the file's group.instance.id is ignored, so no member is fenced; --instance names one");
+        note!("the file's group.instance.id is ignored, so no member is fenced; --instance names one");
     }
     if group.is_none() && (args.instance.is_some() || args.no_commit) {
         return Err(Failure::Usage("--instance and --no-commit need --group".into()));

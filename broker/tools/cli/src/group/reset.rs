@@ -11,7 +11,7 @@ use crate::failure::Failure;
 use crate::group::ResetArgs;
 use crate::lag::lag;
 use crate::offsets::file;
-use crate::out::{Row, harmless, or_dash, quoted};
+use crate::out::{Row, harmless, quoted};
 use crate::partition_list;
 use crate::range::{Bounds, Point, bounds, resolve};
 use crate::remote::Session;
@@ -45,7 +45,7 @@ struct ResetRow {
 impl Row for ResetRow {
     const HEAD: &'static [&'static str] = &["TOPIC", "PARTITION", "BEFORE", "AFTER", "LAG"];
     fn cells(&self) -> Vec<String> {
-        vec![self.topic.clone(), self.partition.to_string(), or_dash(self.before), self.after.to_string(), self.lag.to_string()]
+        cells![self.topic, self.partition, self.before, self.after, self.lag]
     }
 }
 

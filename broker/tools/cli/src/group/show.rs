@@ -33,7 +33,7 @@ impl Row for GroupRow {
     const HEAD: &'static [&'static str] = &["GROUP", "STATE", "TYPE", "PROTOCOL", "COORDINATOR"];
     fn cells(&self) -> Vec<String> {
         let dash = |text: &String| or_dash(Some(text).filter(|t| !t.is_empty()));
-        vec![self.group.clone(), dash(&self.state), dash(&self.kind), dash(&self.protocol), self.coordinator.to_string()]
+        cells![self.group, dash(&self.state), dash(&self.kind), dash(&self.protocol), self.coordinator]
     }
 }
 
@@ -54,7 +54,6 @@ pub(crate) fn list(session: &mut Session, patterns: &[Pattern], states: Option<&
     let row = |g: Listed| GroupRow { group: g.group, state: g.state, kind: g.kind, protocol: g.protocol, coordinator: g.coordinator };
     let rows: Vec<GroupRow> = listed.into_iter().map(row).collect();
     session.out.rows(&rows)?;
-    session.out.flush()?;
     left_out(&missing)
 }
 
@@ -86,16 +85,7 @@ fn incomplete(mut nodes: Vec<LeftOut>, details: &[GroupDetail]) -> Result<(), Fa
 impl Row for LagRow {
     const HEAD: &'static [&'static str] = &["TOPIC", "PARTITION", "COMMITTED", "START", "END", "LAG", "CLIENT-ID", "HOST"];
     fn cells(&self) -> Vec<String> {
-        vec![
-            self.topic.clone(),
-            self.partition.to_string(),
-            or_dash(self.committed),
-            or_dash(self.start),
-            or_dash(self.end),
-            or_dash(self.lag),
-            or_dash(self.client_id.as_ref()),
-            or_dash(self.host.as_ref()),
-        ]
+        cells![self.topic, self.partition, self.committed, self.start, self.end, self.lag, self.client_id, self.host]
     }
 }
 
@@ -116,27 +106,13 @@ fn total_in_words(detail: &GroupDetail) -> String {
 pub(crate) fn describe(session: &mut Session, patterns: &[Pattern]) -> Result<(), Failure> {
     let groups = chosen(session, patterns)?;
     let details = details(&mut session.cluster, &groups.found)?;
-    if session.out.json {
-        session.out.value(&details)?;
-    } else {
-        for (i, detail) in details.iter().enumerate() {
-            if i > 0 {
-                session.out.line("")?;
-            }
-            let assignor = if detail.assignor.is_empty() { String::new() } else { format!(", assignor {}", detail.assignor) };
-            session.out.line(&format!(
-                "group {}: {}, {}, {}{assignor}, coordinator {}, total lag {}",
-                detail.group,
-                detail.state,
-                detail.kind,
-                count(detail.members, "member"),
-                detail.coordinator,
-                total_in_words(detail)
-            ))?;
-            session.out.table(&detail.partitions)?;
-        }
-    }
-    session.out.flush()?;
+    session.out.sections(&details, |out, detail| {
+        let GroupDetail { group, state, kind, coordinator, .. } = detail;
+        let assignor = if detail.assignor.is_empty() { String::new() } else { format!(", assignor {}", detail.assignor) };
+        let (members, lag) = (count(detail.members, "member"), total_in_words(detail));
+        out.line(&format!("group {group}: {state}, {kind}, {members}{assignor}, coordinator {coordinator}, total lag {lag}"))?;
+        out.table(&detail.partitions)
+    })?;
     incomplete(groups.left_out, &details)
 }
 
@@ -157,15 +133,7 @@ struct SummaryRow {
 impl Row for SummaryRow {
     const HEAD: &'static [&'static str] = &["GROUP", "STATE", "MEMBERS", "TOTAL-LAG", "TOPIC", "PARTITIONS", "LAG"];
     fn cells(&self) -> Vec<String> {
-        vec![
-            self.group.clone(),
-            self.state.clone(),
-            self.members.to_string(),
-            self.total_lag.to_string(),
-            or_dash(self.topic.as_ref()),
-            self.partitions.to_string(),
-            self.lag.to_string(),
-        ]
+        cells![self.group, self.state, self.members, self.total_lag, self.topic, self.partitions, self.lag]
     }
 }
 
@@ -174,7 +142,6 @@ pub(crate) fn summary(session: &mut Session, patterns: &[Pattern]) -> Result<(),
     let groups = chosen(session, patterns)?;
     let details = details(&mut session.cluster, &groups.found)?;
     session.out.rows(&Vec::from_iter(details.iter().flat_map(summarize)))?;
-    session.out.flush()?;
     for detail in details.iter().filter(|detail| detail.unknown_lags() > 0) {
         let unknown = count(detail.unknown_lags(), "partition");
         note!(
@@ -221,8 +188,9 @@ struct OwnedRow {
 impl Row for MemberRow {
     const HEAD: &'static [&'static str] = &["MEMBER", "INSTANCE", "CLIENT-ID", "HOST", "PARTITIONS"];
     fn cells(&self) -> Vec<String> {
-        let owned: Vec<Partition> = self.partitions.iter().map(|o| (o.topic.clone(), o.partition)).collect();
-        vec![self.member.clone(), or_dash(self.instance.as_ref()), self.client_id.clone(), self.host.clone(), short(&owned)]
+        let of_topic = |run: &[OwnedRow]| format!("{}:{}", run[0].topic, numbers(&Vec::from_iter(run.iter().map(|owned| owned.partition))));
+        let owned = Vec::from_iter(self.partitions.chunk_by(|a, b| a.topic == b.topic).map(of_topic));
+        cells![self.member, self.instance, self.client_id, self.host, (!owned.is_empty()).then(|| owned.join(" "))]
     }
 }
 
@@ -262,10 +230,9 @@ pub(crate) fn members(session: &mut Session, group: &str) -> Result<(), Failure>
     };
     let rows: Vec<MemberRow> = described.members.into_iter().map(row).collect();
     match described.kind {
-        "streams" => session.out.rows(&rows.into_iter().map(ThreadRow).collect::<Vec<_>>())?,
-        _ => session.out.rows(&rows)?,
+        "streams" => session.out.rows(&rows.into_iter().map(ThreadRow).collect::<Vec<_>>()),
+        _ => session.out.rows(&rows),
     }
-    session.out.flush()
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ use super::{
 };
 use crate::failure::Failure;
 use crate::moment::{parse_duration, parse_time, say_zone, show_time};
-use crate::out::{Out, Row, or_dash};
+use crate::out::{Out, Row};
 use crate::remote::Remote;
 use crate::topic::show::count;
 
@@ -78,8 +78,7 @@ pub(crate) fn latency(remote: &Remote, args: &LatencyArgs) -> Result<(), Failure
     reports.sort_by_key(|report| Reverse(report.verdict.as_ref().map(|verdict| verdict.mean_us)));
     let out = &mut session.out;
     if out.json {
-        out.value(&Printed { reports: &reports, missing: &samples.missing, counted_since_ms: samples.counted_since_ms() })?;
-        return out.flush();
+        return out.value(&Printed { reports: &reports, missing: &samples.missing, counted_since_ms: samples.counted_since_ms() });
     }
     for Missing { node, why } in &samples.missing {
         out.line(&format!("left out: node {node}: {why}"))?;
@@ -126,7 +125,7 @@ fn print(out: &mut Out, mut report: Report, when: &str, top: usize) -> Result<()
     let objective = report.objective_us.map(|us| format!(" (objective: p99 <= {})", show_us(us))).unwrap_or_default();
     out.title(&format!("{}: {} in {when}{figures}{objective}", report.api.name(), count(report.requests as usize, "request")))?;
     report.slowest.truncate(top);
-    let Some(verdict) = &report.verdict else { return section(out, &report.slowest) };
+    let Some(verdict) = &report.verdict else { return out.next_table(&report.slowest) };
     out.line(&verdict.sentence)?;
     out.line(&format!("  next: {}", verdict.next))?;
     for note in &report.notes {
@@ -135,16 +134,9 @@ fn print(out: &mut Out, mut report: Report, when: &str, top: usize) -> Result<()
     report.shards.retain(|shard| shard.requests > 0);
     report.shards.sort_by_key(|shard| Reverse(shard.largest.as_ref().map(|stage| stage.mean_us)));
     report.shards.truncate(top);
-    section(out, &report.stacks)?;
-    section(out, &report.shards)?;
-    section(out, &report.slowest)
-}
-
-fn section<T: Row>(out: &mut Out, rows: &[T]) -> Result<(), Failure> {
-    if !rows.is_empty() {
-        out.line("")?;
-    }
-    out.table(rows)
+    out.next_table(&report.stacks)?;
+    out.next_table(&report.shards)?;
+    out.next_table(&report.slowest)
 }
 
 /// The stages that matter.
@@ -156,22 +148,24 @@ fn show_stages(stages: &[StageShare]) -> String {
 impl Row for Stack {
     const HEAD: &'static [&'static str] = &["REQUESTS", "COUNT", "MEAN", "STAGES"];
     fn cells(&self) -> Vec<String> {
-        vec![self.name.into(), self.requests.to_string(), show_us(self.mean_us), show_stages(&self.stages)]
+        cells![self.name, self.requests, show_us(self.mean_us), show_stages(&self.stages)]
     }
 }
 
 impl Row for ShardRow {
     const HEAD: &'static [&'static str] = &["NODE", "SHARD", "PER-SECOND", "P99", "LARGEST-STAGE", "BUSY", "CPU-WAIT", "LONGEST-PAUSE"];
     fn cells(&self) -> Vec<String> {
-        vec![
-            self.node.to_string(),
-            self.shard.to_string(),
-            format!("{:.1}", self.rate),
-            or_dash(self.percentiles.p99_us.map(show_us)),
+        let (rate, p99) = (format!("{:.1}", self.rate), self.percentiles.p99_us.map(show_us));
+        let pause = self.pauses.first().map(|pause| format!("{} in {} ({})", show_us(pause.longest_us), pause.task, pause.cause));
+        cells![
+            self.node,
+            self.shard,
+            rate,
+            p99,
             show_stages(self.largest.as_slice()),
             show_share(self.busy),
             show_share(self.cpu_wait),
-            or_dash(self.pauses.first().map(|pause| format!("{} in {} ({})", show_us(pause.longest_us), pause.task, pause.cause))),
+            pause
         ]
     }
 }
@@ -180,15 +174,8 @@ impl Row for SlowRow {
     const HEAD: &'static [&'static str] = &["ENDED", "TOOK", "NODE", "SHARD", "PARTITION", "CLIENT", "ADDRESS", "STAGES"];
     fn cells(&self) -> Vec<String> {
         let request = &self.request;
-        vec![
-            show_time(request.at_ms),
-            show_us(request.total_us),
-            self.node.to_string(),
-            request.shard.to_string(),
-            or_dash(request.topic.as_ref().zip(request.partition).map(|(topic, partition)| format!("{topic}:{partition}"))),
-            or_dash(request.client.as_ref()),
-            or_dash(request.address.as_ref()),
-            show_stages(&self.stages),
-        ]
+        let (ended, took) = (show_time(request.at_ms), show_us(request.total_us));
+        let partition = request.topic.as_ref().zip(request.partition).map(|(topic, partition)| format!("{topic}:{partition}"));
+        cells![ended, took, self.node, request.shard, partition, request.client, request.address, show_stages(&self.stages)]
     }
 }

@@ -12,7 +12,7 @@ use crate::client::offsets::Committed;
 use crate::failure::Failure;
 use crate::group::no_group;
 use crate::moment::show_time;
-use crate::out::{Row, or_dash, quoted};
+use crate::out::{Row, quoted};
 use crate::outcome::{Outcome, report};
 use crate::range::{Point, point, reachable_bounds, resolve};
 use crate::remote::{Remote, Session};
@@ -79,7 +79,7 @@ impl Row for OffsetRow {
     const HEAD: &'static [&'static str] = &["TOPIC", "PARTITION", "OFFSET", "NOTE"];
     fn cells(&self) -> Vec<String> {
         let note = self.metadata.clone().filter(|m| !m.is_empty()).or_else(|| self.timestamp.map(show_time));
-        vec![self.topic.clone(), self.partition.to_string(), self.offset.to_string(), or_dash(note)]
+        cells![self.topic, self.partition, self.offset, note]
     }
 }
 
@@ -151,7 +151,6 @@ fn of_topics(session: &mut Session, topics: &[String], point: Point, only: Optio
     };
     let rows: Vec<OffsetRow> = offsets.into_iter().map(row).collect();
     session.out.rows(&rows)?;
-    session.out.flush()?;
     crate::outcome::left_out(&missing)
 }
 
@@ -170,8 +169,7 @@ fn of_group(session: &mut Session, group: &str, topics: &[String], only: Option<
         timestamp: None,
     };
     let rows: Vec<OffsetRow> = committed.into_iter().filter(|(p, _)| wanted(p)).map(row).collect();
-    session.out.rows(&rows)?;
-    session.out.flush()
+    session.out.rows(&rows)
 }
 
 fn delete(session: &mut Session, group: &str, asked: &[(String, Option<Vec<i32>>)]) -> Result<(), Failure> {

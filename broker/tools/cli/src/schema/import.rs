@@ -10,7 +10,7 @@ use coreline_transfer::schemas::{rest_source, topic_source};
 use serde_json::json;
 
 use super::contents::Contents;
-use super::manage::{conclude, read_text};
+use super::manage::read_text;
 use super::{failure, open};
 use crate::client::Cluster;
 use crate::failure::Failure;
@@ -98,7 +98,7 @@ pub(super) fn import(remote: &Remote, args: &Import) -> Result<(), Failure> {
         "skipped": copy.plan.skipped,
         "unparsed": copy.unparsed,
     });
-    conclude(out, &report, &line)?;
+    out.value_or_line(&report, &line)?;
     if is_whole && status != "differs" { Ok(()) } else { Err(Failure::Reported) }
 }
 
@@ -128,13 +128,12 @@ pub(super) fn export(remote: &Remote, file: Option<&Path>) -> Result<(), Failure
     let mut session = open(remote)?;
     let contents = Contents::of(session.cluster.schemas().dump().map_err(failure)?);
     let Some(file) = file.filter(|file| file.as_os_str() != "-") else {
-        session.out.value(&contents.to_json())?;
-        return session.out.flush();
+        return session.out.value(&contents.to_json());
     };
     let text = format!("{:#}\n", contents.to_json());
     replace(file, text.as_bytes()).map_err(|error| Failure::Failed(format!("cannot write {}: {error}", file.display())))?;
     let count = contents.versions.len();
-    conclude(&mut session.out, &json!({ "versions": count }), &format!("exported {count} versions to {}", file.display()))
+    session.out.value_or_line(&json!({ "versions": count }), &format!("exported {count} versions to {}", file.display()))
 }
 
 /// An earlier export stays whole if this one fails.

@@ -9,13 +9,13 @@ use coreline_registry::{
 };
 use coreline_text::text_file;
 use serde::Serialize;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::saved::schema_in;
 use super::{failure, open};
 use crate::client::schemas::SchemaError;
 use crate::failure::Failure;
-use crate::out::{Out, Row, harmless, quoted};
+use crate::out::{Row, harmless, quoted};
 use crate::outcome::say_change;
 use crate::pattern::Pattern;
 use crate::remote::Remote;
@@ -72,8 +72,7 @@ impl Row for SubjectRow {
     const HEAD: &'static [&'static str] = &["SUBJECT", "TYPE", "VERSIONS", "LATEST", "ID", "COMPATIBILITY", "STATE"];
 
     fn cells(&self) -> Vec<String> {
-        let numbers = [self.versions.to_string(), self.latest.to_string(), self.id.to_string()];
-        [&[self.subject.clone(), self.schema_type.into()][..], &numbers, &[self.compatibility.into(), state(self.deleted)]].concat()
+        cells![self.subject, self.schema_type, self.versions, self.latest, self.id, self.compatibility, state(self.deleted)]
     }
 }
 
@@ -105,7 +104,7 @@ impl Row for VersionRow {
     const HEAD: &'static [&'static str] = &["SUBJECT", "VERSION", "ID", "TYPE", "STATE"];
 
     fn cells(&self) -> Vec<String> {
-        vec![self.subject.clone(), self.version.to_string(), self.id.to_string(), self.schema_type.into(), state(self.deleted)]
+        cells![self.subject, self.version, self.id, self.schema_type, state(self.deleted)]
     }
 }
 
@@ -134,7 +133,7 @@ pub(super) fn list(remote: &Remote, names: &[String], with_versions: bool, with_
         );
     }
     if with_versions {
-        session.out.rows(&Vec::from_iter(versions.iter().map(VersionRow::of)))?;
+        session.out.rows(&Vec::from_iter(versions.iter().map(VersionRow::of)))
     } else {
         session.out.rows(&Vec::from_iter(subjects.into_iter().map(|subject| SubjectRow {
             subject: subject.name,
@@ -144,9 +143,8 @@ pub(super) fn list(remote: &Remote, names: &[String], with_versions: bool, with_
             id: subject.latest_id,
             compatibility: subject.compatibility.name(),
             deleted: subject.is_deleted,
-        })))?;
+        })))
     }
-    session.out.flush()
 }
 
 pub(super) fn get(remote: &Remote, args: &Get) -> Result<(), Failure> {
@@ -168,10 +166,9 @@ pub(super) fn get(remote: &Remote, args: &Get) -> Result<(), Failure> {
         whole["references"] = written.get("references").cloned().unwrap_or(json!([]));
         whole["metadata"] = written["metadata"].clone();
         whole["rule_set"] = written["ruleSet"].clone();
-        session.out.value(&whole)?;
-    } else {
-        found.schema.text.lines().try_for_each(|line| session.out.line(&line.replace('\t', "  ")))?;
+        return session.out.value(&whole);
     }
+    found.schema.text.lines().try_for_each(|line| session.out.line(&line.replace('\t', "  ")))?;
     session.out.flush()
 }
 
@@ -185,7 +182,7 @@ pub(super) fn register(remote: &Remote, candidate: &Candidate) -> Result<(), Fai
         note!("unchanged");
     }
     let line = format!("subject {} has the schema as version {}, with id {}", quoted(&version.subject), version.version, version.id);
-    conclude(&mut session.out, &json!(VersionRow::of(&version)), &line)
+    session.out.value_or_line(&json!(VersionRow::of(&version)), &line)
 }
 
 pub(super) fn test(remote: &Remote, candidate: &Candidate) -> Result<(), Failure> {
@@ -194,7 +191,7 @@ pub(super) fn test(remote: &Remote, candidate: &Candidate) -> Result<(), Failure
     let mut session = open(remote)?;
     let reasons = session.cluster.schemas().test(proposal, None).map_err(refused)?;
     let verdict = if reasons.is_empty() { "compatible" } else { "incompatible" };
-    conclude(&mut session.out, &json!({ "compatible": reasons.is_empty(), "reasons": reasons }), verdict)?;
+    session.out.value_or_line(&json!({ "compatible": reasons.is_empty(), "reasons": reasons }), verdict)?;
     reasons.iter().for_each(|reason| note!("{}", harmless(reason)));
     if reasons.is_empty() { Ok(()) } else { Err(Failure::Reported) }
 }
@@ -209,7 +206,7 @@ pub(super) fn delete(remote: &Remote, subject: &str, version: Option<Version>, p
     let versions = deleted.map_err(failure)?;
     let numbers = Vec::from_iter(versions.iter().map(i32::to_string)).join(", ");
     let line = format!("{} version {numbers} of subject {}", if permanent { "removed" } else { "soft-deleted" }, quoted(subject));
-    conclude(&mut session.out, &json!({ "subject": subject, "versions": versions, "permanent": permanent }), &line)
+    session.out.value_or_line(&json!({ "subject": subject, "versions": versions, "permanent": permanent }), &line)
 }
 
 pub(super) fn config(remote: &Remote, subject: Option<&str>, change: Config, unset: bool) -> Result<(), Failure> {
@@ -231,7 +228,7 @@ pub(super) fn config(remote: &Remote, subject: Option<&str>, change: Config, uns
     if let Some(before) = before {
         say_change(&show(&before), &line);
     }
-    conclude(&mut session.out, &json!({ "subject": subject, "compatibility": level, "normalize": normalize }), &line)
+    session.out.value_or_line(&json!({ "subject": subject, "compatibility": level, "normalize": normalize }), &line)
 }
 
 pub(super) fn mode(remote: &Remote, subject: Option<&str>, set: Option<Mode>, force: bool, unset: bool) -> Result<(), Failure> {
@@ -251,7 +248,7 @@ pub(super) fn mode(remote: &Remote, subject: Option<&str>, set: Option<Mode>, fo
     if let Some(before) = before {
         say_change(before.name(), mode);
     }
-    conclude(&mut session.out, &json!({ "subject": subject, "mode": mode }), mode)
+    session.out.value_or_line(&json!({ "subject": subject, "mode": mode }), mode)
 }
 
 impl Candidate {
@@ -289,11 +286,6 @@ fn parse_reference(text: &str) -> Result<Reference, String> {
     let (subject, version) = numbered.unwrap_or((target, Version::Latest));
     let version = if let Version::Number(number) = version { number } else { -1 };
     Ok(Reference { name: name.to_owned(), subject: subject.to_owned(), version })
-}
-
-pub(super) fn conclude(out: &mut Out, json: &Value, line: &str) -> Result<(), Failure> {
-    if out.json { out.value(json) } else { out.line(line) }?;
-    out.flush()
 }
 
 fn state(is_deleted: bool) -> String {

@@ -14,7 +14,7 @@ use coreline_transfer::tier::{self, ClaimOptions, PartitionRow, RestoreOptions, 
 use crate::failure::Failure;
 use crate::hosted;
 use crate::moment::show_bytes;
-use crate::out::{Row, or_dash};
+use crate::out::Row;
 use crate::remote::{Remote, Session};
 use crate::restore::{Choice, Restoring, connect};
 
@@ -123,22 +123,19 @@ pub(crate) fn run(args: &TierArgs) -> Result<(), Failure> {
 fn verify(args: &Verify, session: &mut Session) -> Result<(), Failure> {
     let store = args.service.address(args.store.as_deref().unwrap_or_default());
     let found = tier::verify(&mut session.cluster, &store, &args.choice.selection()?, args.full)?;
-    let out = &mut session.out;
-    if out.json {
-        out.value(&found)?;
-    } else {
+    session.out.value_or(&found, |out| {
         for object in &found.orphans {
             out.line(&format!("orphan: {object} is not committed; unless its upload is under way, it goes when retention passes it"))?;
         }
         found.unknown.iter().try_for_each(|name| out.line(&format!("unknown: {name} belongs to no topic of this cluster, and stays")))?;
-    }
-    if !out.json && found.failures.is_empty() {
+        if !found.failures.is_empty() {
+            return Ok(());
+        }
         let counts = [(found.topics.len(), "topic"), (found.partitions, "partition"), (found.packs, "remote segment")];
         let counts = counts.map(|(number, noun)| count(number, noun)).join(", ");
         let (state, how) = if args.full { ("is sound", "verified") } else { ("has all its remote segments", "that --full would read") };
-        out.line(&format!("{} {state}: {counts}, {} {how}", found.store, size(found.bytes)))?;
-    }
-    out.flush()?;
+        out.line(&format!("{} {state}: {counts}, {} {how}", found.store, size(found.bytes)))
+    })?;
     if found.failures.is_empty() { Ok(()) } else { Err(Failure::Failed(found.failures.join("; "))) }
 }
 
@@ -154,7 +151,7 @@ fn restore(args: &Restore, remote: &Remote) -> Result<(), Failure> {
         return args.common.print_cancelled(out, &tier::cancel_restore(&mut connect(remote)?, &options)?);
     }
     if args.list {
-        return out.rows(&tier::list(&options)?).and_then(|()| out.flush());
+        return out.rows(&tier::list(&options)?);
     }
     let rows = tier::restore(|| connect(remote), &options)?;
     out.rows(&rows)?;
@@ -173,18 +170,15 @@ fn claim(args: &Claim, session: &mut Session) -> Result<(), Failure> {
     let status =
         tier::claim(&mut session.cluster, ClaimOptions { execute: args.execute, empty: args.empty, discard_newer: args.discard_newer })?;
     let store = status.store.as_deref().unwrap_or_default();
-    let out = &mut session.out;
-    if out.json {
-        out.value(&serde_json::json!({ "store": store, "claimed": args.execute }))?;
-    } else if args.execute {
-        out.line(&format!("this cluster owns {store} now; `coreline tier status` shows when all nodes use it"))?;
-    } else {
+    session.out.value_or(&serde_json::json!({ "store": store, "claimed": args.execute }), |out| {
+        if args.execute {
+            return out.line(&format!("this cluster owns {store} now; `coreline tier status` shows when all nodes use it"));
+        }
         status.warnings().iter().try_for_each(|warning| out.line(warning))?;
         out.line(&format!("a claim makes this cluster the owner of {store}: it uploads there, and removes what it has deleted"))?;
         out.line("another cluster that uses this store stops uploading, and can lose its tiered records for good")?;
-        out.line("claim it only if the cluster that this one was copied from is gone, and never in a drill")?;
-    }
-    out.flush()?;
+        out.line("claim it only if the cluster that this one was copied from is gone, and never in a drill")
+    })?;
     if !args.execute {
         note!("nothing was changed; add --execute to take the store over");
     }
@@ -207,7 +201,7 @@ impl Row for TopicRow {
     fn cells(&self) -> Vec<String> {
         let TopicRow { topic, tier, partitions, bytes, last_upload, deleted, damage } = self;
         let topic = if *deleted { format!("{topic} (deleted)") } else { topic.clone() };
-        vec![topic, tier.clone(), partitions.to_string(), size(*bytes), last_upload.clone(), or_dash(damage.first())]
+        cells![topic, tier, partitions, size(*bytes), last_upload, damage.first()]
     }
 }
 
@@ -216,6 +210,6 @@ impl Row for PartitionRow {
 
     fn cells(&self) -> Vec<String> {
         let PartitionRow { topic, partition, start, end, bytes, newest_record } = self;
-        vec![topic.clone(), partition.to_string(), start.to_string(), end.to_string(), size(*bytes), or_dash(newest_record.as_ref())]
+        cells![topic, partition, start, end, size(*bytes), newest_record]
     }
 }

@@ -7,7 +7,7 @@ use coreline_text::figures::count;
 
 use super::size;
 use crate::failure::Failure;
-use crate::out::{Out, Row, list, or_dash};
+use crate::out::{Out, Row, list};
 use crate::pattern::Pattern;
 use crate::remote::Session;
 
@@ -28,9 +28,7 @@ pub(super) fn run(args: &StatusArgs, session: &mut Session) -> Result<(), Failur
         return Err(Failure::Failed(format!("no tiered topic matches '{}'; `coreline tier status` lists them", unused.text())));
     }
     status.topics.retain(|topic| patterns.is_empty() || patterns.iter().any(|pattern| pattern.fits(&topic.name)));
-    let out = &mut session.out;
-    if out.json { out.value(&status) } else { print(&status, out, args.partitions) }?;
-    out.flush()
+    session.out.value_or(&status, |out| print(&status, out, args.partitions))
 }
 
 fn print(status: &TierStatus, out: &mut Out, by_partition: bool) -> Result<(), Failure> {
@@ -61,14 +59,8 @@ impl Row for TierTopic {
     const HEAD: &'static [&'static str] = &["TOPIC", "PARTITIONS", "IN-TIER", "LOCAL", "PENDING", "TROUBLE"];
 
     fn cells(&self) -> Vec<String> {
-        vec![
-            self.name.clone(),
-            self.partitions.len().to_string(),
-            size(self.tier_bytes),
-            or_dash(self.local_bytes.map(size)),
-            or_dash(self.pending_bytes.map(size)),
-            or_dash(self.trouble.as_ref()),
-        ]
+        let [local, pending] = [self.local_bytes, self.pending_bytes].map(|bytes| bytes.map(size));
+        cells![self.name, self.partitions.len(), size(self.tier_bytes), local, pending, self.trouble]
     }
 }
 
@@ -77,18 +69,8 @@ impl Row for &TierPartition {
         &["TOPIC", "PARTITION", "LEADER", "LOG-START", "LOCAL-START", "TIER-END", "END", "IN-TIER", "LOCAL", "PENDING", "TROUBLE"];
 
     fn cells(&self) -> Vec<String> {
-        vec![
-            self.topic.clone(),
-            self.partition.to_string(),
-            or_dash(self.leader),
-            self.log_start.to_string(),
-            or_dash(self.local_start),
-            self.tier_end.to_string(),
-            or_dash(self.end),
-            size(self.tier_bytes),
-            or_dash(self.local_bytes.map(size)),
-            or_dash(self.pending_bytes.map(size)),
-            or_dash(self.trouble.as_ref()),
-        ]
+        let TierPartition { topic, partition, leader, log_start, local_start, tier_end, end, trouble, .. } = self;
+        let [local, pending] = [self.local_bytes, self.pending_bytes].map(|bytes| bytes.map(size));
+        cells![topic, partition, leader, log_start, local_start, tier_end, end, size(self.tier_bytes), local, pending, trouble]
     }
 }

@@ -16,7 +16,7 @@ use crate::client::{ClientError, Cluster, Partition, To, text, topic_name};
 use crate::config::change::in_cluster;
 use crate::config::rows::{self, Change, Resource};
 use crate::failure::Failure;
-use crate::out::{Row, harmless, or_dash};
+use crate::out::{Row, harmless};
 use crate::outcome::{Outcome, each, report};
 use crate::pattern::Pattern;
 use crate::range::{self, Point};
@@ -221,7 +221,7 @@ struct TrimRow {
 impl Row for TrimRow {
     const HEAD: &'static [&'static str] = &["TOPIC", "PARTITION", "BEFORE", "START", "END"];
     fn cells(&self) -> Vec<String> {
-        vec![self.topic.clone(), self.partition.to_string(), self.before.to_string(), or_dash(Some(self.start)), self.end.to_string()]
+        cells![self.topic, self.partition, self.before, self.start, self.end]
     }
 }
 
@@ -313,6 +313,5 @@ pub(crate) fn trim(session: &mut Session, args: &TrimArgs, before: Before) -> Re
         end: b.end,
     };
     let rows: Vec<TrimRow> = bounds.iter().map(row).collect();
-    session.out.rows(&rows)?;
-    session.out.flush()
+    session.out.rows(&rows)
 }

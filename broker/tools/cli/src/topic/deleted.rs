@@ -38,7 +38,7 @@ impl Row for DeletedRow {
     const HEAD: &'static [&'static str] = &["NAME", "ID", "PARTITIONS", "SIZE", "DELETED", "LEFT"];
     fn cells(&self) -> Vec<String> {
         let (size, deleted) = (or_dash(self.bytes.map(show_bytes)), show_time(self.deleted_at_ms));
-        vec![self.name.clone(), self.id.clone(), self.partitions.to_string(), size, deleted, show_left(self.left_ms)]
+        cells![self.name, self.id, self.partitions, size, deleted, show_left(self.left_ms)]
     }
 }
 
@@ -69,8 +69,7 @@ pub(super) fn list(session: &mut Session, patterns: &[Pattern]) -> Result<(), Fa
         left_ms: topic.left_ms,
         name: topic.name,
     };
-    session.out.rows(&Vec::from_iter(topics.into_iter().map(row)))?;
-    session.out.flush()
+    session.out.rows(&Vec::from_iter(topics.into_iter().map(row)))
 }
 
 /// The bytes of each topic, on the nodes that tell them.

@@ -10,7 +10,7 @@ use crate::client::{ClientError, Partition};
 use crate::coding::kafka_id;
 use crate::config::rows::{self, ConfigRow};
 use crate::failure::Failure;
-use crate::out::{Row, list as numbers, or_dash};
+use crate::out::Row;
 use crate::pattern::Pattern;
 use crate::range::{Bounds, reachable_bounds};
 use crate::remote::Session;
@@ -26,7 +26,7 @@ struct TopicRow {
 impl Row for TopicRow {
     const HEAD: &'static [&'static str] = &["NAME", "PARTITIONS", "REPLICAS"];
     fn cells(&self) -> Vec<String> {
-        vec![self.name.clone(), self.partitions.to_string(), self.replicas.to_string()]
+        cells![self.name, self.partitions, self.replicas]
     }
 }
 
@@ -49,15 +49,7 @@ pub(crate) struct PartitionRow {
 impl Row for PartitionRow {
     const HEAD: &'static [&'static str] = &["PARTITION", "LEADER", "EPOCH", "REPLICAS", "IN-SYNC", "START", "END"];
     fn cells(&self) -> Vec<String> {
-        vec![
-            self.partition.to_string(),
-            or_dash(self.leader),
-            or_dash(self.leader_epoch),
-            numbers(&self.replicas),
-            numbers(&self.in_sync),
-            or_dash(self.start),
-            or_dash(self.end),
-        ]
+        cells![self.partition, self.leader, self.leader_epoch, self.replicas, self.in_sync, self.start, self.end]
     }
 }
 
@@ -102,8 +94,7 @@ pub(crate) fn list(session: &mut Session, internal: bool, patterns: &[Pattern]) 
         internal: t.internal,
     };
     let rows: Vec<TopicRow> = metadata.topics.iter().filter(wanted).map(row).collect();
-    session.out.rows(&rows)?;
-    session.out.flush()
+    session.out.rows(&rows)
 }
 
 /// The topics that the patterns match, sorted by name. An unknown name and a pattern without a match are errors.
@@ -137,30 +128,15 @@ pub(crate) fn describe(session: &mut Session, all_configs: bool, patterns: &[Pat
         }
     };
     let details: Vec<TopicDetail> = topics.iter().map(detail).collect();
-    if session.out.json {
-        session.out.value(&details)?;
-    } else {
-        for (i, detail) in details.iter().enumerate() {
-            if i > 0 {
-                session.out.line("")?;
-            }
-            let replicas = detail.partitions.iter().map(|p| p.replicas.len()).max().unwrap_or(0);
-            let id = detail.id.as_ref().map_or(String::new(), |id| format!(", id {id}"));
-            let internal = if detail.internal { ", internal" } else { "" };
-            session.out.line(&format!(
-                "topic {}: {}, {}{internal}{id}",
-                detail.name,
-                count(detail.partitions.len(), "partition"),
-                count(replicas, "replica")
-            ))?;
-            session.out.table(&detail.partitions)?;
-            if !detail.configs.is_empty() {
-                session.out.line("")?;
-                session.out.table(&detail.configs)?;
-            }
-        }
-    }
-    session.out.flush()?;
+    session.out.sections(&details, |out, detail| {
+        let replicas = detail.partitions.iter().map(|p| p.replicas.len()).max().unwrap_or(0);
+        let id = detail.id.as_ref().map_or(String::new(), |id| format!(", id {id}"));
+        let internal = if detail.internal { ", internal" } else { "" };
+        let (partitions, replicas) = (count(detail.partitions.len(), "partition"), count(replicas, "replica"));
+        out.line(&format!("topic {}: {partitions}, {replicas}{internal}{id}", detail.name))?;
+        out.table(&detail.partitions)?;
+        out.next_table(&detail.configs)
+    })?;
     crate::outcome::left_out(&missing)
 }
 

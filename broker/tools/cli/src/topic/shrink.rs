@@ -34,18 +34,8 @@ pub(super) fn run(remote: &Remote, args: &ShrinkArgs) -> Result<(), Failure> {
     let ShrinkArgs { to, ignore_keys, execute, dry_run, cancel, .. } = *args;
     let options = Options { topic: args.topic.clone(), to: to.filter(|_| !cancel), ignore_keys, execute, dry_run };
     let mut out = remote.out();
-    let mut print = |report: &Report| -> Result<(), Failure> {
-        if out.json {
-            out.value(report)?;
-        } else {
-            out.table(&report.partitions)?;
-            if !report.groups.is_empty() {
-                out.line("")?;
-                out.table(&report.groups)?;
-            }
-        }
-        out.flush()
-    };
+    let mut print =
+        |report: &Report| out.value_or(report, |out| out.table(&report.partitions).and_then(|()| out.next_table(&report.groups)));
     shrink::run(remote.settings_with(&remote.client_config()?)?, &options, &mut print)
 }
 
@@ -62,6 +52,6 @@ impl Row for GroupRow {
 
     fn cells(&self) -> Vec<String> {
         let more = if self.may_be_more { " or more" } else { "" };
-        vec![self.group.clone(), self.new_lag.to_string(), format!("{}{more}", self.read_twice)]
+        cells![self.group, self.new_lag, format!("{}{more}", self.read_twice)]
     }
 }

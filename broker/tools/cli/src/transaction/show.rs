@@ -8,7 +8,7 @@ use crate::client::partial::Partial;
 use crate::client::transactions::{Open, Transaction};
 use crate::failure::Failure;
 use crate::moment::show_time;
-use crate::out::{Row, or_dash};
+use crate::out::Row;
 use crate::outcome::left_out;
 use crate::pattern::Pattern;
 use crate::remote::Session;
@@ -59,16 +59,8 @@ fn seconds(ms: i64) -> String {
 impl Row for TransactionRow<usize> {
     const HEAD: &'static [&'static str] = &["ID", "STATE", "PRODUCER", "EPOCH", "OPEN-FOR", "TIMEOUT", "PARTITIONS", "COORDINATOR"];
     fn cells(&self) -> Vec<String> {
-        vec![
-            self.id.clone(),
-            self.state.clone(),
-            self.producer_id.to_string(),
-            self.producer_epoch.to_string(),
-            or_dash(self.age()),
-            seconds(self.timeout_ms.into()),
-            self.partitions.to_string(),
-            self.coordinator.to_string(),
-        ]
+        let timeout = seconds(self.timeout_ms.into());
+        cells![self.id, self.state, self.producer_id, self.producer_epoch, self.age(), timeout, self.partitions, self.coordinator]
     }
 }
 
@@ -84,7 +76,6 @@ pub(crate) fn list(session: &mut Session, patterns: &[Pattern], args: &ListArgs)
     let rows: Vec<_> =
         found.into_iter().map(|one| (one.partitions.len(), one)).map(|(count, one)| TransactionRow::of(one, count)).collect();
     session.out.rows(&rows)?;
-    session.out.flush()?;
     left_out(&missing)
 }
 
@@ -122,7 +113,7 @@ struct PartitionRow {
 impl Row for PartitionRow {
     const HEAD: &'static [&'static str] = &["TOPIC", "PARTITION", "FIRST-OFFSET", "STATUS"];
     fn cells(&self) -> Vec<String> {
-        vec![self.topic.clone(), self.partition.to_string(), or_dash(self.first_offset), self.status.into()]
+        cells![self.topic, self.partition, self.first_offset, self.status]
     }
 }
 
@@ -154,22 +145,13 @@ pub(crate) fn describe(session: &mut Session, patterns: &[Pattern]) -> Result<()
         TransactionRow::of(transaction, rows)
     };
     let details: Vec<_> = found.into_iter().map(detail).collect();
-    if session.out.json {
-        session.out.value(&details)?;
-        session.out.flush()?;
-        return left_out(&missing);
-    }
-    for (i, one) in details.iter().enumerate() {
-        if i > 0 {
-            session.out.line("")?;
-        }
+    session.out.sections(&details, |out, one| {
         let (age, timeout) = (one.age().map_or(String::new(), |age| format!(", open for {age}")), seconds(one.timeout_ms.into()));
         let TransactionRow { id, state, producer_id, producer_epoch, coordinator, .. } = one;
         let producer = format!("producer {producer_id} with epoch {producer_epoch}");
-        session.out.line(&format!("transaction {id}: {state}{age}, timeout {timeout}, {producer}, coordinator {coordinator}"))?;
-        session.out.table(&one.partitions)?;
-    }
-    session.out.flush()?;
+        out.line(&format!("transaction {id}: {state}{age}, timeout {timeout}, {producer}, coordinator {coordinator}"))?;
+        out.table(&one.partitions)
+    })?;
     left_out(&missing)
 }
 
@@ -187,8 +169,7 @@ struct HangingRow {
 impl Row for HangingRow {
     const HEAD: &'static [&'static str] = &["TOPIC", "PARTITION", "FIRST-OFFSET", "PRODUCER", "EPOCH", "LAST-RECORD"];
     fn cells(&self) -> Vec<String> {
-        let numbers = [self.partition.into(), self.first_offset, self.producer_id, self.producer_epoch.into()].map(|n| n.to_string());
-        [self.topic.clone()].into_iter().chain(numbers).chain([show_time(self.last_record_ms)]).collect()
+        cells![self.topic, self.partition, self.first_offset, self.producer_id, self.producer_epoch, show_time(self.last_record_ms)]
     }
 }
 
@@ -214,6 +195,5 @@ pub(crate) fn list_hanging(session: &mut Session, topics: &[String]) -> Result<(
         last_record_ms: last_ms,
     };
     let rows: Vec<HangingRow> = hanging(session, topics)?.into_iter().map(row).collect();
-    session.out.rows(&rows)?;
-    session.out.flush()
+    session.out.rows(&rows)
 }
