@@ -9,20 +9,11 @@ use crate::failure::Failure;
 use crate::hosted;
 use crate::moment::show_bytes;
 use crate::out::{Out, Row};
-use crate::remote::Remote;
+use crate::remote::{Invocation, Remote};
 use crate::restore::{Choice, Restoring, connect};
 
-/// The arguments of `coreline backup`.
-#[derive(Args, Debug)]
-pub struct BackupArgs {
-    #[command(flatten)]
-    remote: Remote,
-    #[command(subcommand)]
-    command: BackupCommand,
-}
-
 #[derive(Subcommand, Debug)]
-enum BackupCommand {
+pub(crate) enum BackupCommand {
     /// Back up records, topic settings, group offsets, schemas, ACLs and quotas, but no passwords. Copies only what the place lacks.
     Create(Create),
     /// List the backups in a place.
@@ -34,7 +25,7 @@ enum BackupCommand {
 }
 
 #[derive(Args, Debug)]
-struct PlaceArgs {
+pub(crate) struct PlaceArgs {
     /// A directory, or s3://BUCKET/PREFIX with keys in $AWS_ACCESS_KEY_ID and $AWS_SECRET_ACCESS_KEY.
     #[arg(value_name = "PLACE", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     place: String,
@@ -47,7 +38,7 @@ struct PlaceArgs {
 }
 
 #[derive(Args, Debug)]
-struct Create {
+pub(crate) struct Create {
     #[command(flatten)]
     place: PlaceArgs,
     #[command(flatten)]
@@ -64,7 +55,7 @@ struct Create {
 }
 
 #[derive(Args, Debug)]
-struct Verify {
+pub(crate) struct Verify {
     #[command(flatten)]
     place: PlaceArgs,
     /// Only this backup [default: all].
@@ -76,7 +67,7 @@ struct Verify {
 }
 
 #[derive(Args, Debug)]
-struct Restore {
+pub(crate) struct Restore {
     #[command(flatten)]
     place: PlaceArgs,
     #[command(flatten)]
@@ -109,7 +100,7 @@ struct Restore {
     exclude_group: Vec<String>,
 }
 
-pub(crate) fn run(args: &BackupArgs) -> Result<(), Failure> {
+pub(crate) fn run(args: &Invocation<BackupCommand>) -> Result<(), Failure> {
     if hosted::is_active() {
         return Err(Failure::Usage("this command uses files; run it in a terminal".into()));
     }

@@ -85,6 +85,8 @@ use coreline_reports::{moment, pattern, range};
 
 use crate::client::metadata::Topic;
 use crate::client::{Partition, client_config};
+use crate::local::LocalRemote;
+use crate::remote::Invocation;
 pub use client::flexible::Own;
 pub use config::command::{ConfigCommand, StoredSettings};
 pub use config::{command as config_command, rows as config_rows};
@@ -93,12 +95,13 @@ pub use remote::Remote;
 
 /// A command that connects to a cluster.
 #[derive(Subcommand, Debug)]
+#[allow(private_interfaces, reason = "other crates only parse a command and run it")]
 pub enum ToolCommand {
     #[command(alias = "topics")]
     /// Manage topics: create, list, describe, alter, delete, add partitions, shrink, replicas, trim.
-    Topic(topic::TopicArgs),
+    Topic(Invocation<topic::TopicCommand>),
     /// Inspect and operate the cluster: health, nodes, drain, decommission, move, balance.
-    Cluster(cluster::ClusterArgs),
+    Cluster(Invocation<cluster::ClusterCommand>),
     /// Ask whether one node is ready, as a container's health check. Exit code 1 if it is not.
     Ready(ready::ReadyArgs),
     /// Send records to a topic, from standard input, a file or the command line.
@@ -107,32 +110,32 @@ pub enum ToolCommand {
     Consume(Box<consume::ConsumeArgs>),
     #[command(alias = "groups")]
     /// Manage consumer groups: list, describe, lag, members, delete, reset.
-    Group(group::GroupArgs),
+    Group(Invocation<group::GroupCommand>),
     /// Show and change offsets of topics and groups.
-    Offsets(offsets::OffsetsArgs),
+    Offsets(Invocation<offsets::OffsetsCommand>),
     #[command(aliases = ["transactions", "txn"])]
     /// Inspect and end transactions: list, describe, abort.
-    Transaction(transaction::TransactionArgs),
+    Transaction(Invocation<transaction::TransactionCommand>),
     #[command(alias = "schemas")]
     /// Manage the schema registry: list, get, register, test, delete, config, mode, import, export.
-    Schema(Box<schema::SchemaArgs>),
+    Schema(Box<Invocation<schema::SchemaCommand>>),
     /// Move from Kafka: copy topics, offsets and rules, follow them, and cut over.
     Migrate(Box<migrate::MigrateArgs>),
     /// Back up a running cluster to a directory or an S3 bucket: create, list, verify, restore.
-    Backup(Box<backup::BackupArgs>),
+    Backup(Box<Invocation<backup::BackupCommand>>),
     /// Operate tiered storage: status, verify, restore, claim.
-    Tier(Box<tier::TierArgs>),
+    Tier(Box<Invocation<tier::TierCommand>>),
     /// Manage client quotas: list, set, unset.
     Quota(quota::QuotaArgs),
     #[command(alias = "users")]
     /// Manage users: list, create, password, delete.
-    User(user::UserArgs),
+    User(Invocation<user::UserCommand, LocalRemote>),
     #[command(alias = "tokens")]
     /// Manage delegation tokens: create, list, renew, expire.
-    Token(token::TokenArgs),
+    Token(Invocation<token::TokenCommand, LocalRemote>),
     #[command(alias = "acls")]
     /// Manage access rules: list, add, remove, check, mode.
-    Acl(acl::AclArgs),
+    Acl(Invocation<acl::AclCommand, LocalRemote>),
     /// Manage profiles, which are named clusters.
     Profile(profile::ProfileArgs),
 }

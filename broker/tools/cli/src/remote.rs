@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use clap::Args;
+use clap::{Args, Subcommand};
 use coreline_http::Registry;
 use coreline_reports::interrupt;
 
@@ -55,6 +55,15 @@ pub struct Remote {
     /// See `local.rs`.
     #[arg(skip)]
     local: Option<PathBuf>,
+}
+
+/// A subcommand with the common options.
+#[derive(Args, Debug)]
+pub(crate) struct Invocation<C: Subcommand, R: Args = Remote> {
+    #[command(flatten)]
+    pub(crate) remote: R,
+    #[command(subcommand)]
+    pub(crate) command: C,
 }
 
 /// The options that select a second cluster, from which a command reads.

@@ -3,7 +3,7 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use clap::{Args, Subcommand};
+use clap::Subcommand;
 use kafka_protocol::messages::create_delegation_token_request::CreatableRenewers;
 use kafka_protocol::messages::describe_delegation_token_response::DescribedDelegationToken;
 use kafka_protocol::messages::{
@@ -17,20 +17,11 @@ use crate::local::LocalRemote;
 use crate::moment::{parse_duration, show_time};
 use crate::out::{Row, list};
 use crate::outcome::{Outcome, report};
-use crate::remote::Session;
+use crate::remote::{Invocation, Session};
 use crate::user;
 
-/// Manage delegation tokens.
-#[derive(Args, Debug)]
-pub struct TokenArgs {
-    #[command(flatten)]
-    remote: LocalRemote,
-    #[command(subcommand)]
-    command: TokenCommand,
-}
-
 #[derive(Subcommand, Debug)]
-enum TokenCommand {
+pub(crate) enum TokenCommand {
     /// Create a token, and print its id and HMAC: the name and the password of its login.
     Create {
         /// The user whose rights it gives [default: you].
@@ -108,7 +99,7 @@ impl TokenRow {
 }
 
 /// Runs a command.
-pub(crate) fn run(args: &TokenArgs) -> Result<(), Failure> {
+pub(crate) fn run(args: &Invocation<TokenCommand, LocalRemote>) -> Result<(), Failure> {
     let Session { mut cluster, mut out, .. } = args.remote.remote().open()?;
     let rows = match &args.command {
         TokenCommand::Create { owner, renewers, max_lifetime } => vec![create(&mut cluster, owner.as_deref(), renewers, *max_lifetime)?],

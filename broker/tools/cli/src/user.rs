@@ -17,20 +17,11 @@ use crate::failure::Failure;
 use crate::local::LocalRemote;
 use crate::out::{Row, harmless, quoted};
 use crate::outcome::{self, Outcome, report};
-use crate::remote::Session;
+use crate::remote::{Invocation, Session};
 use crate::{acl, password};
 
-/// Manage users.
-#[derive(Args, Debug)]
-pub struct UserArgs {
-    #[command(flatten)]
-    remote: LocalRemote,
-    #[command(subcommand)]
-    command: UserCommand,
-}
-
 #[derive(Subcommand, Debug)]
-enum UserCommand {
+pub(crate) enum UserCommand {
     /// List the users and their mechanisms.
     List,
     /// Create a user. The password is asked for, or read from standard input.
@@ -61,7 +52,7 @@ enum UserCommand {
 }
 
 #[derive(Args, Debug)]
-struct NewPassword {
+pub(crate) struct NewPassword {
     /// Name of the user.
     #[arg(value_parser = name)]
     user: String,
@@ -92,7 +83,7 @@ impl Row for UserRow {
 }
 
 /// Runs a command.
-pub(crate) fn run(args: &UserArgs) -> Result<(), Failure> {
+pub(crate) fn run(args: &Invocation<UserCommand, LocalRemote>) -> Result<(), Failure> {
     let mut session = args.remote.remote().open()?;
     let outcome = match &args.command {
         UserCommand::List => return session.out.rows(&describe(&mut session.cluster, None)?),

@@ -4,7 +4,7 @@ mod words;
 
 use std::net::IpAddr;
 
-use clap::{Args, Subcommand, ValueEnum};
+use clap::{Subcommand, ValueEnum};
 pub(crate) use coreline_reports::rights;
 use coreline_wire::acl::{
     Acl, AclIndex, CLUSTER_NAME, EVERYBODY, GROUP_PREFIX, Operation, Permission, ResourceType, Verdict, WILDCARD, admin_acls,
@@ -18,19 +18,10 @@ use crate::config::rows::{self, Resource};
 use crate::failure::Failure;
 use crate::local::LocalRemote;
 use crate::out::{Out, Row, harmless};
-use crate::remote::Session;
-
-/// Manage access rules.
-#[derive(Args, Debug)]
-pub struct AclArgs {
-    #[command(flatten)]
-    remote: LocalRemote,
-    #[command(subcommand)]
-    command: AclCommand,
-}
+use crate::remote::{Invocation, Session};
 
 #[derive(Subcommand, Debug)]
-enum AclCommand {
+pub(crate) enum AclCommand {
     /// List all rules, or those that concern a user or a resource.
     List {
         /// Only the rules of this user or Group:NAME, and those of everybody.
@@ -100,7 +91,7 @@ enum AclCommand {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Mode {
+pub(crate) enum Mode {
     /// Everybody may do everything.
     Off,
     /// Everything is served; what the rules would refuse is logged.
@@ -150,7 +141,7 @@ impl Row for ChangedRow {
 }
 
 /// Runs a command.
-pub(crate) fn run(args: &AclArgs) -> Result<(), Failure> {
+pub(crate) fn run(args: &Invocation<AclCommand, LocalRemote>) -> Result<(), Failure> {
     let open = || args.remote.remote().open();
     match &args.command {
         AclCommand::List { user, topic, group } => {

@@ -15,7 +15,7 @@ mod wait;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use clap::{Args, Subcommand};
+use clap::Subcommand;
 pub(crate) use coreline_reports::cluster::state;
 use kafka_protocol::messages::{DescribeClusterRequest, DescribeLogDirsRequest};
 use serde::Serialize;
@@ -31,20 +31,11 @@ use crate::failure::Failure;
 use crate::latency::command::{LatencyArgs, latency};
 use crate::moment::show_bytes;
 use crate::out::{Row, or_dash};
-use crate::remote::{Remote, Session};
+use crate::remote::{Invocation, Session};
 use crate::topic::show::{count, partition_rows};
 
-/// Inspect and operate the cluster.
-#[derive(Args, Debug)]
-pub struct ClusterArgs {
-    #[command(flatten)]
-    remote: Remote,
-    #[command(subcommand)]
-    command: ClusterCommand,
-}
-
 #[derive(Subcommand, Debug)]
-enum ClusterCommand {
+pub(crate) enum ClusterCommand {
     /// Show cluster id, controller, and number of brokers and topics.
     Info,
     /// List brokers.
@@ -115,7 +106,7 @@ enum ClusterCommand {
 }
 
 /// Runs a command.
-pub(crate) fn run(args: &ClusterArgs) -> Result<(), Failure> {
+pub(crate) fn run(args: &Invocation<ClusterCommand>) -> Result<(), Failure> {
     let local = match &args.command {
         // These two connect by themselves.
         ClusterCommand::Health(health) => return health::health(&args.remote, health),
@@ -147,7 +138,7 @@ pub(crate) fn run(args: &ClusterArgs) -> Result<(), Failure> {
 }
 
 #[derive(Serialize)]
-struct Info {
+pub(crate) struct Info {
     cluster_id: Option<String>,
     controller: Option<i32>,
     brokers: usize,

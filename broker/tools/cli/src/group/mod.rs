@@ -17,23 +17,14 @@ use crate::offsets::file;
 use crate::outcome::{Outcome, each, report};
 use crate::pattern::Pattern;
 use crate::range::point;
-use crate::remote::{Remote, Session};
+use crate::remote::{Invocation, Session};
 use crate::topic::show::count;
 
 /// Largest offsets file: about a million partitions.
 const FILE_BYTES_MAX: usize = 64 << 20;
 
-/// Manage consumer, share and streams groups.
-#[derive(Args, Debug)]
-pub struct GroupArgs {
-    #[command(flatten)]
-    remote: Remote,
-    #[command(subcommand)]
-    command: GroupCommand,
-}
-
 #[derive(Subcommand, Debug)]
-enum GroupCommand {
+pub(crate) enum GroupCommand {
     /// List groups.
     List {
         #[command(flatten)]
@@ -69,7 +60,7 @@ enum GroupCommand {
 
 /// Groups to show.
 #[derive(Args, Debug)]
-struct Which {
+pub(crate) struct Which {
     /// Group names or patterns: * matches any text, ? one character.
     #[arg(value_name = "GROUP|PATTERN")]
     groups: Vec<String>,
@@ -85,7 +76,7 @@ impl Which {
 }
 
 #[derive(Args, Debug)]
-struct DeleteArgs {
+pub(crate) struct DeleteArgs {
     /// Group names or patterns: * matches any text, ? one character.
     #[arg(required = true, value_name = "GROUP|PATTERN")]
     groups: Vec<String>,
@@ -139,7 +130,7 @@ pub(crate) struct ResetArgs {
 }
 
 /// Runs a command.
-pub(crate) fn run(args: &GroupArgs) -> Result<(), Failure> {
+pub(crate) fn run(args: &Invocation<GroupCommand>) -> Result<(), Failure> {
     match &args.command {
         GroupCommand::List { which, state } => {
             let (patterns, states) = (which.patterns()?, state.as_deref().map(show::parse_states).transpose()?);

@@ -4,7 +4,7 @@ pub(crate) mod file;
 
 use std::collections::BTreeMap;
 
-use clap::{Args, Subcommand};
+use clap::Subcommand;
 use serde::Serialize;
 
 use crate::client::Partition;
@@ -15,20 +15,11 @@ use crate::moment::show_time;
 use crate::out::{Row, quoted};
 use crate::outcome::{Outcome, report};
 use crate::range::{Point, point, reachable_bounds, resolve};
-use crate::remote::{Remote, Session};
+use crate::remote::{Invocation, Session};
 use crate::{choose_partitions, partition_list};
 
-/// Show and change offsets.
-#[derive(Args, Debug)]
-pub struct OffsetsArgs {
-    #[command(flatten)]
-    remote: Remote,
-    #[command(subcommand)]
-    command: OffsetsCommand,
-}
-
 #[derive(Subcommand, Debug)]
-enum OffsetsCommand {
+pub(crate) enum OffsetsCommand {
     /// Show the offsets of topics, or the committed offsets of a group.
     Get {
         /// Names of the topics.
@@ -84,7 +75,7 @@ impl Row for OffsetRow {
 }
 
 /// Runs a command.
-pub(crate) fn run(args: &OffsetsArgs) -> Result<(), Failure> {
+pub(crate) fn run(args: &Invocation<OffsetsCommand>) -> Result<(), Failure> {
     match &args.command {
         OffsetsCommand::Get { topics, group, offset, partitions } => {
             let point = point(offset.as_deref().unwrap_or("end"))?;

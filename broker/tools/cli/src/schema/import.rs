@@ -22,7 +22,7 @@ use crate::remote::{Remote, Session, Source};
 const FILE_BYTES_MAX: usize = 1 << 30;
 
 #[derive(Args, Debug)]
-pub(super) struct Import {
+pub(crate) struct Import {
     /// The address of a registry, or a file that `export` wrote (- for standard input).
     #[arg(long, value_name = "URL|FILE", alias = "from-file", required_unless_present = "from_topic", conflicts_with = "from_topic")]
     from: Option<String>,

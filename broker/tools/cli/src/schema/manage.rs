@@ -21,7 +21,7 @@ use crate::pattern::Pattern;
 use crate::remote::Remote;
 
 #[derive(Args, Debug)]
-pub(super) struct Get {
+pub(crate) struct Get {
     /// The subject.
     #[arg(required_unless_present_any = ["id", "guid"], conflicts_with_all = ["id", "guid"])]
     subject: Option<String>,
@@ -40,7 +40,7 @@ pub(super) struct Get {
 }
 
 #[derive(Args, Debug)]
-pub(super) struct Candidate {
+pub(crate) struct Candidate {
     /// The subject: TOPIC-value or TOPIC-key, unless the serializers are set otherwise.
     subject: String,
     /// The file with the schema or with a registry's answer, or - for standard input.

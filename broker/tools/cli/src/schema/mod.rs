@@ -10,26 +10,17 @@ mod manage;
 
 use std::path::PathBuf;
 
-use clap::{Args, Subcommand};
+use clap::Subcommand;
 use coreline_registry::{Compatibility, Mode, Version};
 pub(crate) use coreline_reports::schema::{contents, saved};
 use coreline_transfer::schemas::{NO_REGISTRY, failure};
 
 use crate::failure::Failure;
 use crate::hosted;
-use crate::remote::{Remote, Session};
-
-/// The arguments of `coreline schema`.
-#[derive(Args, Debug)]
-pub struct SchemaArgs {
-    #[command(flatten)]
-    remote: Remote,
-    #[command(subcommand)]
-    command: SchemaCommand,
-}
+use crate::remote::{Invocation, Remote, Session};
 
 #[derive(Subcommand, Debug)]
-enum SchemaCommand {
+pub(crate) enum SchemaCommand {
     /// List the subjects, or their versions.
     List {
         /// Only these subjects, by name or with * and ?.
@@ -96,7 +87,7 @@ enum SchemaCommand {
     },
 }
 
-pub(crate) fn run(args: &SchemaArgs) -> Result<(), Failure> {
+pub(crate) fn run(args: &Invocation<SchemaCommand>) -> Result<(), Failure> {
     let remote = &args.remote;
     let uses_files = !matches!(
         args.command,

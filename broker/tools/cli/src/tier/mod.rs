@@ -15,20 +15,11 @@ use crate::failure::Failure;
 use crate::hosted;
 use crate::moment::show_bytes;
 use crate::out::Row;
-use crate::remote::{Remote, Session};
+use crate::remote::{Invocation, Remote, Session};
 use crate::restore::{Choice, Restoring, connect};
 
-/// The arguments of `coreline tier`.
-#[derive(Args, Debug)]
-pub struct TierArgs {
-    #[command(flatten)]
-    remote: Remote,
-    #[command(subcommand)]
-    command: TierCommand,
-}
-
 #[derive(Subcommand, Debug)]
-enum TierCommand {
+pub(crate) enum TierCommand {
     /// Show the store, and what each tiered topic has there and on the nodes' disks.
     Status(status::StatusArgs),
     /// Check that the store has all remote segments of this cluster, and that they are undamaged. Changes nothing.
@@ -51,7 +42,7 @@ struct Service {
 }
 
 #[derive(Args, Debug)]
-struct Verify {
+pub(crate) struct Verify {
     /// A directory, or s3://BUCKET/PREFIX with keys in $AWS_ACCESS_KEY_ID and $AWS_SECRET_ACCESS_KEY [default: the nodes' store].
     #[arg(value_name = "STORE", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     store: Option<String>,
@@ -65,7 +56,7 @@ struct Verify {
 }
 
 #[derive(Args, Debug)]
-struct Restore {
+pub(crate) struct Restore {
     /// A directory, or s3://BUCKET/PREFIX with keys in $AWS_ACCESS_KEY_ID and $AWS_SECRET_ACCESS_KEY. It is only read.
     #[arg(value_name = "STORE", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     store: String,
@@ -96,7 +87,7 @@ struct Restore {
 }
 
 #[derive(Args, Debug)]
-struct Claim {
+pub(crate) struct Claim {
     /// Take the store over, instead of only saying what that means.
     #[arg(long)]
     execute: bool,
@@ -108,7 +99,7 @@ struct Claim {
     discard_newer: bool,
 }
 
-pub(crate) fn run(args: &TierArgs) -> Result<(), Failure> {
+pub(crate) fn run(args: &Invocation<TierCommand>) -> Result<(), Failure> {
     if matches!(args.command, TierCommand::Verify(_) | TierCommand::Restore(_)) && hosted::is_active() {
         return Err(Failure::Usage("this command reads the store itself; run it in a terminal".into()));
     }

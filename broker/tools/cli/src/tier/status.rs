@@ -12,7 +12,7 @@ use crate::pattern::Pattern;
 use crate::remote::Session;
 
 #[derive(Args, Debug)]
-pub(super) struct StatusArgs {
+pub(crate) struct StatusArgs {
     /// Only these topics, by name or pattern [default: all tiered ones].
     #[arg(value_name = "TOPIC")]
     topics: Vec<String>,

@@ -16,19 +16,10 @@ use crate::config::change::Consent;
 use crate::config::units;
 use crate::failure::Failure;
 use crate::pattern::Pattern;
-use crate::remote::Remote;
-
-/// Manage topics.
-#[derive(Args, Debug)]
-pub struct TopicArgs {
-    #[command(flatten)]
-    remote: Remote,
-    #[command(subcommand)]
-    command: TopicCommand,
-}
+use crate::remote::Invocation;
 
 #[derive(Subcommand, Debug)]
-enum TopicCommand {
+pub(crate) enum TopicCommand {
     /// Create topics.
     Create(CreateArgs),
     /// List topics.
@@ -209,7 +200,7 @@ pub(crate) struct TrimArgs {
 }
 
 /// Runs a command.
-pub(crate) fn run(args: &TopicArgs) -> Result<(), Failure> {
+pub(crate) fn run(args: &Invocation<TopicCommand>) -> Result<(), Failure> {
     // Check the arguments before connecting.
     match &args.command {
         TopicCommand::Create(create) => {

@@ -14,20 +14,11 @@ use crate::failure::Failure;
 use crate::moment::parse_duration;
 use crate::outcome::{Outcome, each, report};
 use crate::pattern::Pattern;
-use crate::remote::{Remote, Session};
+use crate::remote::{Invocation, Session};
 use crate::topic::show::count;
 
-/// Manage transactions.
-#[derive(Args, Debug)]
-pub struct TransactionArgs {
-    #[command(flatten)]
-    remote: Remote,
-    #[command(subcommand)]
-    command: TransactionCommand,
-}
-
 #[derive(Subcommand, Debug)]
-enum TransactionCommand {
+pub(crate) enum TransactionCommand {
     /// List transactional ids with the state and age of their transaction.
     List(ListArgs),
     /// Show the partitions of a transaction: where it begins, and which markers are missing.
@@ -66,7 +57,7 @@ pub(crate) struct ListArgs {
 }
 
 #[derive(Args, Debug)]
-struct AbortArgs {
+pub(crate) struct AbortArgs {
     /// Transactional ids.
     #[arg(value_name = "ID", required_unless_present = "hanging", conflicts_with_all = ["hanging", "topics"])]
     ids: Vec<String>,
@@ -85,7 +76,7 @@ struct AbortArgs {
 }
 
 /// Runs a command.
-pub(crate) fn run(args: &TransactionArgs) -> Result<(), Failure> {
+pub(crate) fn run(args: &Invocation<TransactionCommand>) -> Result<(), Failure> {
     match &args.command {
         TransactionCommand::List(list) if list.hanging => show::list_hanging(&mut args.remote.open()?, &list.topics),
         TransactionCommand::List(list) => {
