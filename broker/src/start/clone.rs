@@ -81,7 +81,7 @@ fn clone(CloneCommand { data_dir: paths, name, dry_run }: &CloneCommand) -> Resu
     let next = match &file {
         None => "Start it like any data directory.\n".to_owned(),
         Some(_) => {
-            let nodes = coreline_cli::out::list(&Vec::from_iter(found.image.brokers().map(|broker| broker.id)));
+            let nodes = coreline_text::figures::list(&Vec::from_iter(found.image.brokers().map(|broker| broker.id)));
             let known =
                 if is_damaged { "Its metadata log is damaged, and comes from the others".into() } else { format!("Nodes: {nodes}") };
             format!("{known}. Clone each copy with the same name, then start them with a --join that names only the copies.\n")

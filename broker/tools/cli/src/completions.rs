@@ -38,13 +38,9 @@ pub enum CompletionShell {
 
 /// The script that registers this program for completions.
 pub fn completions(shell: CompletionShell) -> String {
-    let shell = match shell {
-        CompletionShell::Bash => "bash",
-        CompletionShell::Zsh => "zsh",
-        CompletionShell::Fish => "fish",
-    };
+    let shell = format!("{shell:?}").to_lowercase();
     let mut out = Vec::new();
-    if let Some(shell) = Shells::builtins().completer(shell) {
+    if let Some(shell) = Shells::builtins().completer(&shell) {
         // Writing to memory cannot fail.
         let _ = shell.write_registration(VARIABLE, "coreline", "coreline", "coreline", &mut out);
     }

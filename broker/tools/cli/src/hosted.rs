@@ -7,7 +7,7 @@ use std::cell::RefCell;
 use std::io::{self, Write};
 
 use clap::{FromArgMatches, Subcommand};
-pub use coreline_reports::embed::{Command, OwnNode, Ran, Route};
+use coreline_reports::embed::{Command, Ran};
 use coreline_reports::notes::kept_during;
 
 use crate::ToolCommand;

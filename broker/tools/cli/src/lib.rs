@@ -49,10 +49,10 @@ mod input;
 pub mod inspect;
 pub mod kafka_words;
 pub mod latency;
-pub mod local;
+mod local;
 mod migrate;
 mod offsets;
-pub mod out;
+mod out;
 mod outcome;
 mod password;
 mod produce;
@@ -70,18 +70,15 @@ mod topic;
 mod transaction;
 mod user;
 
-pub use client::access;
-pub use client::metadata::LEDGER_PREFIX;
 pub use coreline_auth::{self as tls, scram};
-pub use coreline_health::{activity, health, lag};
-pub use coreline_http as https;
-pub use coreline_reports::{coding, decode, failure, now_ms, partition_list, record_json};
-pub use coreline_text::{nearest, properties};
+pub use coreline_health::health;
+pub use coreline_reports::{coding, failure, now_ms};
 
 use clap::Subcommand;
 use coreline_client as client;
+use coreline_health::lag;
 use coreline_reports::notes::notify;
-use coreline_reports::{moment, pattern, range};
+use coreline_reports::{decode, moment, partition_list, pattern, range, record_json};
 
 use crate::client::metadata::Topic;
 use crate::client::{Partition, client_config};
@@ -91,7 +88,6 @@ pub use client::flexible::Own;
 pub use config::command::{ConfigCommand, StoredSettings};
 pub use config::{command as config_command, rows as config_rows};
 use failure::Failure;
-pub use remote::Remote;
 
 /// A command that connects to a cluster.
 #[derive(Subcommand, Debug)]

@@ -3,7 +3,6 @@
 use std::path::PathBuf;
 
 use clap::Args;
-pub use coreline_client::local::{SOCKET_NAME, with_short_path};
 
 use crate::remote::Remote;
 

@@ -2,8 +2,8 @@
 
 use std::io::{IsTerminal, Write};
 
-pub use coreline_text::figures::list;
-pub use coreline_text::visible::{harmless, harmless_json, quoted, steers};
+pub(crate) use coreline_text::figures::list;
+pub(crate) use coreline_text::visible::{harmless, harmless_json, quoted};
 use serde::Serialize;
 use serde_json::Value;
 
@@ -11,7 +11,7 @@ use crate::failure::Failure;
 
 /// When to use colours.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
-pub enum Colour {
+pub(crate) enum Colour {
     /// On a terminal, unless NO_COLOR is set.
     #[default]
     Auto,
@@ -22,7 +22,7 @@ pub enum Colour {
 }
 
 /// A table row that is also a JSON object.
-pub trait Row: Serialize {
+pub(crate) trait Row: Serialize {
     /// Column titles.
     const HEAD: &'static [&'static str];
     /// One cell per column.
@@ -30,18 +30,18 @@ pub trait Row: Serialize {
 }
 
 /// Standard output.
-pub struct Out {
+pub(crate) struct Out {
     out: Box<dyn Write>,
     /// Print JSON.
-    pub json: bool,
+    pub(crate) json: bool,
     colour: bool,
     /// Standard output is a terminal.
-    pub terminal: bool,
+    pub(crate) terminal: bool,
 }
 
 impl Out {
     /// Standard output.
-    pub fn stdout(json: bool, colour: Colour) -> Out {
+    pub(crate) fn stdout(json: bool, colour: Colour) -> Out {
         let terminal = std::io::stdout().is_terminal();
         let quiet = std::env::var_os("NO_COLOR").is_some_and(|v| !v.is_empty());
         let colour = match colour {
@@ -58,12 +58,12 @@ impl Out {
     }
 
     /// Writes bytes unchanged.
-    pub fn bytes(&mut self, bytes: &[u8]) -> Result<(), Failure> {
+    pub(crate) fn bytes(&mut self, bytes: &[u8]) -> Result<(), Failure> {
         Ok(self.out.write_all(bytes)?)
     }
 
     /// Writes a line. Control characters in names are escaped, so that they cannot add lines or colours.
-    pub fn line(&mut self, text: &str) -> Result<(), Failure> {
+    pub(crate) fn line(&mut self, text: &str) -> Result<(), Failure> {
         self.raw_line(&harmless(text))
     }
 
@@ -73,17 +73,17 @@ impl Out {
     }
 
     /// Writes a title line.
-    pub fn title(&mut self, text: &str) -> Result<(), Failure> {
+    pub(crate) fn title(&mut self, text: &str) -> Result<(), Failure> {
         if self.colour { self.raw_line(&format!("\x1b[1m{}\x1b[0m", harmless(text))) } else { self.line(text) }
     }
 
     /// Flushes the output.
-    pub fn flush(&mut self) -> Result<(), Failure> {
+    pub(crate) fn flush(&mut self) -> Result<(), Failure> {
         Ok(self.out.flush()?)
     }
 
     /// Writes a value as indented JSON, and flushes.
-    pub fn value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Failure> {
+    pub(crate) fn value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Failure> {
         let text = serde_json::to_string_pretty(value).map_err(|e| Failure::Failed(format!("cannot write JSON: {e}")))?;
         self.raw_line(&harmless_json(&text))?;
         self.flush()
@@ -121,7 +121,7 @@ impl Out {
     }
 
     /// Writes rows as a table or as an array of objects, and flushes.
-    pub fn rows<T: Row>(&mut self, rows: &[T]) -> Result<(), Failure> {
+    pub(crate) fn rows<T: Row>(&mut self, rows: &[T]) -> Result<(), Failure> {
         if rows.is_empty() && self.terminal && !self.json {
             eprintln!("coreline: nothing found");
         }
@@ -137,7 +137,7 @@ impl Out {
     }
 
     /// Writes rows as a table, also with `--json`; writes nothing if there are none.
-    pub fn table<T: Row>(&mut self, rows: &[T]) -> Result<(), Failure> {
+    pub(crate) fn table<T: Row>(&mut self, rows: &[T]) -> Result<(), Failure> {
         if rows.is_empty() {
             return Ok(());
         }
@@ -151,7 +151,7 @@ impl Out {
 }
 
 /// Formats a table: titles, then one line per row; numbers are right-aligned and control characters escaped.
-pub fn table(head: &[&str], rows: &[Vec<String>]) -> Vec<String> {
+pub(crate) fn table(head: &[&str], rows: &[Vec<String>]) -> Vec<String> {
     let shown: Vec<Vec<String>> = rows.iter().map(|row| row.iter().map(|cell| harmless(cell)).collect()).collect();
     let wide = |text: &str| text.chars().count();
     let mut columns: Vec<(usize, bool)> = head.iter().map(|title| (wide(title), true)).collect();

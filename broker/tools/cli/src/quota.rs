@@ -80,17 +80,12 @@ struct Entity {
 impl Entity {
     /// Type and name of each part; `None` for the default.
     fn parts(&self) -> Vec<(&'static str, Option<String>)> {
-        let mut parts = Vec::new();
-        for (kind, name, default) in [
+        let all = [
             ("user", &self.user, self.user_default),
             ("client-id", &self.client_id, self.client_id_default),
             ("ip", &self.ip, self.ip_default),
-        ] {
-            if name.is_some() || default {
-                parts.push((kind, name.clone()));
-            }
-        }
-        parts
+        ];
+        all.into_iter().filter(|(_, name, is_default)| name.is_some() || *is_default).map(|(kind, name, _)| (kind, name.clone())).collect()
     }
 
     /// The same, but an error if there is none.
@@ -119,7 +114,10 @@ impl Row for QuotaRow {
 /// Runs a command.
 pub(crate) fn run(args: &QuotaArgs) -> Result<(), Failure> {
     match &args.command {
-        QuotaCommand::List { entity } => list(&args.remote, entity),
+        QuotaCommand::List { entity } => {
+            let mut session = args.remote.open()?;
+            session.out.rows(&describe(&mut session.cluster, &entity.parts())?)
+        }
         QuotaCommand::Set { entity, quotas, dry_run } => {
             let mut ops = Vec::new();
             for quota in quotas {
@@ -134,11 +132,6 @@ pub(crate) fn run(args: &QuotaArgs) -> Result<(), Failure> {
             alter(&args.remote, &entity.required()?, &ops, *dry_run)
         }
     }
-}
-
-fn list(remote: &Remote, entity: &Entity) -> Result<(), Failure> {
-    let mut session = remote.open()?;
-    session.out.rows(&describe(&mut session.cluster, &entity.parts())?)
 }
 
 fn alter(remote: &Remote, entity: &[(&str, Option<String>)], ops: &[(String, Option<f64>)], dry_run: bool) -> Result<(), Failure> {

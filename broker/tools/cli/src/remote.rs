@@ -215,11 +215,11 @@ impl Remote {
                 (brokers, self.security(properties.unwrap_or_default(), config, &written).map_err(Failure::Usage)?)
             }
         };
-        let given = match (&self.timeout, config.millis(Key::OperationTimeout)?, profile.and_then(|p| p.timeout)) {
-            (Some(text), _, _) => Some(parse_duration(text).map_err(Failure::Usage)?),
-            (None, Some(timeout), _) => Some(timeout),
-            (None, None, Some(text)) => Some(parse_duration(&text).map_err(Failure::Usage)?),
-            (None, None, None) => None,
+        let given = match (&self.timeout, config.millis(Key::OperationTimeout)?) {
+            (None, Some(timeout)) => Some(timeout),
+            (own, _) => {
+                own.clone().or(profile.and_then(|p| p.timeout)).as_deref().map(parse_duration).transpose().map_err(Failure::Usage)?
+            }
         };
         let answer = config.millis(Key::RequestTimeout)?;
         // A longer timeout for one response also extends the default timeout of the operation.

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use crate::client::fetch::{Fetcher, OutOfRange, PollError, Reading};
+use crate::client::fetch::{Fetcher, OutOfRange, Reading};
 use crate::client::member::{Member, Membership, Standing};
 use crate::client::offsets::Committed;
 use crate::client::records::Want;
@@ -27,25 +27,24 @@ const IDLE: Duration = Duration::from_millis(100);
 /// Settings of the member.
 #[derive(Clone, Debug)]
 pub(crate) struct Terms {
-    group: String,
-    instance: Option<String>,
+    membership: Membership,
     /// Time between commits; `None` to commit nothing.
     commit: Option<Duration>,
-    session: Duration,
-    rebalance: Duration,
 }
 
 /// From the command line and the client configuration.
 pub(crate) fn terms(group: &str, instance: Option<&str>, no_commit: bool, config: &ClientConfig) -> Result<Terms, Failure> {
     let commits = !no_commit && config.flag(Key::AutoCommit)?.unwrap_or(true);
     let interval = config.millis(Key::CommitInterval)?.unwrap_or(COMMIT_INTERVAL);
-    Ok(Terms {
+    let membership = Membership {
         group: group.to_string(),
+        // They are known only once the cluster has answered.
+        topics: Vec::new(),
         instance: instance.or(config.option(Key::Instance)).map(str::to_string),
-        commit: commits.then_some(interval),
         session: config.millis(Key::SessionTimeout)?.unwrap_or(SESSION),
         rebalance: config.millis(Key::RebalanceTimeout)?.unwrap_or(REBALANCE),
-    })
+    };
+    Ok(Terms { membership, commit: commits.then_some(interval) })
 }
 
 /// The positions of a member in its partitions.
@@ -60,13 +59,7 @@ struct Share {
 /// Reads and prints.
 pub(crate) fn run(session: &mut Session, terms: &Terms, plan: &Plan, printer: &mut Printer) -> Result<End, Failure> {
     session.cluster.topics(&plan.topics, false)?;
-    let mut member = Member::new(Membership {
-        group: terms.group.clone(),
-        topics: plan.topics.clone(),
-        instance: terms.instance.clone(),
-        session: terms.session,
-        rebalance: terms.rebalance,
-    });
+    let mut member = Member::new(Membership { topics: plan.topics.clone(), ..terms.membership.clone() });
     let out_of_range = if plan.range.from == Point::Latest { OutOfRange::Latest } else { OutOfRange::Earliest };
     let fetcher = Fetcher::new(Reading { committed: plan.committed, wait: plan.wait, out_of_range });
     let mut share = Share { fetcher, committed: BTreeMap::new(), ends: None };
@@ -103,7 +96,7 @@ fn read(
                 Err(ClientError::Interrupted) => return Ok(End::Stopped),
                 assigned => assigned?,
             };
-            begin(session, &terms.group, plan, share, &assigned)?;
+            begin(session, &terms.membership.group, plan, share, &assigned)?;
         }
         if let Some(ends) = &share.ends
             && share.fetcher.positions().iter().all(|(p, at)| ends.get(p).is_none_or(|end| at >= end))
@@ -117,9 +110,7 @@ fn read(
         match polled {
             Ok(true) => {}
             Ok(false) => return Ok(End::Reached),
-            Err(PollError::Client(ClientError::Interrupted)) => return Ok(End::Stopped),
-            Err(PollError::Client(error)) => return Err(error.into()),
-            Err(PollError::Each(failure)) => return Err(failure),
+            Err(error) => return End::of(error),
         }
         if printer.count > seen {
             (seen, last) = (printer.count, Instant::now());
@@ -139,11 +130,9 @@ fn read(
             if terms.commit.is_some() && standing != Standing::Lost {
                 match commit(session, member, share) {
                     Err(ClientError::Interrupted) => return Ok(End::Stopped),
-                    committed => {
-                        if committed? != Standing::Stable {
-                            standing = Standing::Lost;
-                        }
-                    }
+                    Err(error) => return Err(error.into()),
+                    Ok(Standing::Stable) => {}
+                    Ok(_) => standing = Standing::Lost,
                 }
             }
         }

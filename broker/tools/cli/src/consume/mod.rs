@@ -10,6 +10,8 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 
 use self::decoded::{DecodeArgs, Decoding};
+use crate::client::ClientError;
+use crate::client::fetch::PollError;
 use crate::client::metadata::Topics;
 use crate::client::records::Fetched;
 use crate::client_config::{ClientConfig, Key};
@@ -21,7 +23,7 @@ use crate::range::{Point, Range, parse_range};
 use crate::remote::{Remote, Session};
 use crate::template::write::Writer;
 use crate::template::{self, Coding, Field, Form, Piece};
-use crate::topic::show::count;
+use crate::topic::show::{count, no_topic_fits};
 use crate::{console_property, now_ms, partition_list, record_json};
 
 /// Longest wait of a fetch for new records.
@@ -139,6 +141,17 @@ pub(crate) enum End {
     Stopped,
 }
 
+impl End {
+    /// What an error while polling means for the command.
+    fn of(error: PollError<Failure>) -> Result<End, Failure> {
+        match error {
+            PollError::Client(ClientError::Interrupted) => Ok(End::Stopped),
+            PollError::Client(error) => Err(error.into()),
+            PollError::Each(failure) => Err(failure),
+        }
+    }
+}
+
 /// Runs the command.
 pub(crate) fn run(args: &ConsumeArgs) -> Result<(), Failure> {
     let config = args.remote.client_config()?;
@@ -252,8 +265,7 @@ fn topics(session: &mut Session, given: &[Pattern]) -> Result<Vec<String>, Failu
             let before = names.len();
             names.extend(all.topics.iter().filter(|t| pattern.fits_own(&t.name)).map(|t| t.name.clone()));
             if names.len() == before {
-                let text = pattern.text();
-                return Err(Failure::Failed(format!("no topic matches '{text}'; list topics with `coreline topic list`")));
+                return Err(no_topic_fits(pattern));
             }
         }
     }

@@ -5,9 +5,9 @@ use std::time::Instant;
 
 use coreline_reports::meter::Progress;
 
-use crate::client::fetch::{Fetcher, OutOfRange, PollError, Reading};
+use crate::client::Partition;
+use crate::client::fetch::{Fetcher, OutOfRange, Reading};
 use crate::client::records::Want;
-use crate::client::{ClientError, Partition};
 use crate::consume::{End, Plan, Printer};
 use crate::failure::Failure;
 use crate::range::{Point, bounds, resolve};
@@ -69,9 +69,7 @@ pub(crate) fn run(session: &mut Session, plan: &Plan, printer: &mut Printer) -> 
         match polled {
             Ok(true) => {}
             Ok(false) => return Ok(End::Reached),
-            Err(PollError::Client(ClientError::Interrupted)) => return Ok(End::Stopped),
-            Err(PollError::Client(error)) => return Err(error.into()),
-            Err(PollError::Each(failure)) => return Err(failure),
+            Err(error) => return End::of(error),
         }
         if printer.count > seen {
             (seen, last) = (printer.count, Instant::now());

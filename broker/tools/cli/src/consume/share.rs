@@ -31,12 +31,7 @@ pub(crate) fn run(session: &mut Session, group: &str, plan: &Plan, printer: &mut
     let read = read(session, group, plan, printer, &mut member, &ends);
     session.stop.finish_first();
     member.leave(&mut session.cluster);
-    let end = match read {
-        Ok(end) => end,
-        Err(PollError::Client(ClientError::Interrupted)) => End::Stopped,
-        Err(PollError::Client(error)) => return Err(error.into()),
-        Err(PollError::Each(failure)) => return Err(failure),
-    };
+    let end = read.or_else(End::of)?;
     if is_new && printer.count == 0 && ends.values().any(|bounds| bounds.start < bounds.end) {
         let group = quoted(group);
         note!("a new share group starts at the end; for older records run `coreline group reset {group} --to earliest --execute`");

@@ -7,12 +7,12 @@ use serde::Serialize;
 
 use crate::client::Partition;
 use crate::client::offsets::Committed;
+use crate::cluster::state::selection;
 use crate::failure::Failure;
 use crate::group::ResetArgs;
 use crate::lag::lag;
 use crate::offsets::file;
 use crate::out::{Row, harmless, quoted};
-use crate::partition_list;
 use crate::range::{Bounds, Point, bounds, resolve};
 use crate::remote::Session;
 use crate::topic::show::count;
@@ -136,11 +136,8 @@ fn chosen(
     }
     let mut all = Vec::new();
     for spec in &args.topics {
-        let (topic, only) = match spec.split_once(':') {
-            Some((topic, list)) => (topic, Some(partition_list(list).map_err(Failure::Usage)?)),
-            None => (spec.as_str(), None),
-        };
-        let topics = session.cluster.topics(&[topic.to_string()], false)?;
+        let (topic, only) = selection(spec)?;
+        let topics = session.cluster.topics(&[topic], false)?;
         all.extend(crate::choose_partitions(&topics, only.as_deref())?);
     }
     all.sort();

@@ -9,6 +9,7 @@ use serde::Serialize;
 
 use crate::client::Partition;
 use crate::client::offsets::Committed;
+use crate::cluster::state::{Selection, selection};
 use crate::failure::Failure;
 use crate::group::no_group;
 use crate::moment::show_time;
@@ -102,13 +103,7 @@ pub(crate) fn run(args: &Invocation<OffsetsCommand>) -> Result<(), Failure> {
             report(&mut session.out, "offset", &outcomes)
         }
         OffsetsCommand::Delete { group, topics } => {
-            let mut asked = Vec::new();
-            for spec in topics {
-                asked.push(match spec.split_once(':') {
-                    Some((topic, list)) => (topic.to_string(), Some(partition_list(list).map_err(Failure::Usage)?)),
-                    None => (spec.clone(), None),
-                });
-            }
+            let asked = topics.iter().map(|spec| selection(spec)).collect::<Result<Vec<_>, _>>()?;
             delete(&mut args.remote.open()?, group, &asked)
         }
     }
@@ -163,7 +158,7 @@ fn of_group(session: &mut Session, group: &str, topics: &[String], only: Option<
     session.out.rows(&rows)
 }
 
-fn delete(session: &mut Session, group: &str, asked: &[(String, Option<Vec<i32>>)]) -> Result<(), Failure> {
+fn delete(session: &mut Session, group: &str, asked: &[Selection]) -> Result<(), Failure> {
     let is_share = session.cluster.is_share_group(group)?;
     let committed = session.cluster.positions(group, is_share)?;
     let wanted = |p: &Partition| asked.iter().any(|(topic, only)| *topic == p.0 && only.as_ref().is_none_or(|only| only.contains(&p.1)));

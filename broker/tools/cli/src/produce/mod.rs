@@ -161,20 +161,16 @@ enum Codec {
 impl Codec {
     /// Rejects a level that the codec does not support.
     fn check_level(self, level: Option<i32>) -> Result<(), Failure> {
-        let levels = match self {
-            Codec::Gzip => 0..=9,
-            Codec::Zstd => -7..=22,
-            Codec::None | Codec::Snappy | Codec::Lz4 if level.is_some() => {
-                return Err(Failure::Usage("--compression-level is for gzip (0 to 9) and zstd (-7 to 22)".into()));
-            }
-            _ => return Ok(()),
+        let Some(level) = level else { return Ok(()) };
+        let (low, high) = match self {
+            Codec::Gzip => (0, 9),
+            Codec::Zstd => (-7, 22),
+            _ => return Err(Failure::Usage("--compression-level is for gzip (0 to 9) and zstd (-7 to 22)".into())),
         };
-        match level {
-            Some(level) if !levels.contains(&level) => {
-                let (low, high) = levels.into_inner();
-                Err(Failure::Usage(format!("invalid compression level {level}; use {low} to {high}")))
-            }
-            _ => Ok(()),
+        if (low..=high).contains(&level) {
+            Ok(())
+        } else {
+            Err(Failure::Usage(format!("invalid compression level {level}; use {low} to {high}")))
         }
     }
 
@@ -194,23 +190,13 @@ impl Codec {
 enum Acks {
     /// All in-sync replicas.
     #[value(alias = "-1")]
-    All,
+    All = -1,
     /// The leader only.
     #[value(name = "1", alias = "leader")]
-    One,
+    One = 1,
     /// None.
     #[value(name = "0", alias = "none")]
-    Zero,
-}
-
-impl Acks {
-    fn code(self) -> i16 {
-        match self {
-            Acks::All => -1,
-            Acks::One => 1,
-            Acks::Zero => 0,
-        }
-    }
+    Zero = 0,
 }
 
 /// A message from the input thread.
@@ -269,8 +255,7 @@ pub(crate) fn run(args: &ProduceArgs) -> Result<(), Failure> {
     };
     let mut session = args.remote.open_with(&config)?;
     let encoders = args.encode.encoders(&session.cluster, &config)?;
-    let mut sender = Sender::new(&mut session, target, base, producing)?;
-    sender.encode_with(encoders);
+    let mut sender = Sender::new(&mut session, target, base, producing, encoders)?;
     let result = match input {
         None => {
             let value = |v: &String| Described {
@@ -392,7 +377,7 @@ fn producing(args: &ProduceArgs, config: &ClientConfig) -> Result<Producing, Fai
     let batch_bytes =
         args.batch_bytes.map_or_else(|| config.value(Key::BatchBytes, "a number of bytes up to 100 MiB", size), |n| Ok(Some(n)))?;
     Ok(Producing {
-        acks: acks.code(),
+        acks: acks as i16,
         codec: codec.of(),
         level,
         // Idempotence needs acks=all.

@@ -96,8 +96,14 @@ pub(crate) struct Sender {
 }
 
 impl Sender {
-    /// Looks up the topic and gets a producer id.
-    pub(crate) fn new(session: &mut Session, target: Target, base: Base, producing: Producing) -> Result<Sender, Failure> {
+    /// Looks up the topic and gets a producer id. The encoders are for keys and for values.
+    pub(crate) fn new(
+        session: &mut Session,
+        target: Target,
+        base: Base,
+        producing: Producing,
+        encoders: [Option<Encoder>; 2],
+    ) -> Result<Sender, Failure> {
         let mut counts = BTreeMap::new();
         if let Some(topic) = &target.topic {
             counts.insert(topic.clone(), partition_count(session, topic, &target)?);
@@ -109,7 +115,7 @@ impl Sender {
             target,
             base,
             producer,
-            encoders: [None, None],
+            encoders,
             partitioner,
             counts,
             placements: BTreeMap::new(),
@@ -122,11 +128,6 @@ impl Sender {
             place: 0,
             sent: Sent::default(),
         })
-    }
-
-    /// Has keys and values encoded from JSON.
-    pub(crate) fn encode_with(&mut self, encoders: [Option<Encoder>; 2]) {
-        self.encoders = encoders;
     }
 
     /// Whether it encodes keys or values.

@@ -83,15 +83,9 @@ pub(crate) fn check(pieces: &[Piece]) -> Result<(), String> {
     for (i, piece) in pieces.iter().enumerate() {
         let Piece::Field(field, coding) = piece else { continue };
         let delimited = matches!(pieces.get(i + 1), None | Some(Piece::Literal(_)));
+        key_known |= *field == Field::KeyBytes;
+        value_known |= *field == Field::ValueBytes;
         let sized = match field {
-            Field::KeyBytes => {
-                key_known = true;
-                false
-            }
-            Field::ValueBytes => {
-                value_known = true;
-                false
-            }
             Field::Key => key_known && *coding == Coding::Plain,
             Field::Value => value_known && *coding == Coding::Plain,
             _ => false,
@@ -197,7 +191,7 @@ impl<R: Read> Reader<R> {
             self.note = Some("the input begins with a byte order mark, which is sent as part of the first record; add --text to remove it");
         }
         let mut described = Described::default();
-        let (mut key_len, mut value_len) = (None, None);
+        let mut lengths = Lengths::default();
         for (i, piece) in pieces.iter().enumerate() {
             let (field, coding) = match piece {
                 Piece::Literal(bytes) => {
@@ -209,12 +203,12 @@ impl<R: Read> Reader<R> {
             if let Coding::Big(bytes) | Coding::Little(bytes) = coding {
                 let raw = self.input.exactly(bytes)?;
                 let number = if matches!(coding, Coding::Big(_)) { signed(raw.iter()) } else { signed(raw.iter().rev()) };
-                set_number(&mut described, &mut key_len, &mut value_len, field, number)?;
+                set_number(&mut described, &mut lengths, field, number)?;
                 continue;
             }
             let len = match field {
-                Field::Key if coding == Coding::Plain => key_len,
-                Field::Value if coding == Coding::Plain => value_len,
+                Field::Key if coding == Coding::Plain => lengths.key,
+                Field::Value if coding == Coding::Plain => lengths.value,
                 _ => None,
             };
             let behind = match pieces.get(i + 1) {
@@ -241,7 +235,7 @@ impl<R: Read> Reader<R> {
                     }
                 },
             };
-            set(&mut described, &mut key_len, &mut value_len, field, raw, self.rules.now_ms)?;
+            set(&mut described, &mut lengths, field, raw, self.rules.now_ms)?;
         }
         Ok(described)
     }
@@ -423,14 +417,14 @@ fn signed<'a>(bytes: impl Iterator<Item = &'a u8>) -> i64 {
     if bits == 0 { 0 } else { number << (64 - bits) >> (64 - bits) }
 }
 
-fn set(
-    described: &mut Described,
-    key_len: &mut Option<i64>,
-    value_len: &mut Option<i64>,
-    field: Field,
-    raw: Option<Vec<u8>>,
-    now_ms: i64,
-) -> Result<(), String> {
+/// What the length fields of a record have said so far.
+#[derive(Default)]
+struct Lengths {
+    key: Option<i64>,
+    value: Option<i64>,
+}
+
+fn set(described: &mut Described, lengths: &mut Lengths, field: Field, raw: Option<Vec<u8>>, now_ms: i64) -> Result<(), String> {
     match field {
         Field::Key => described.record.key = raw,
         Field::Value => described.record.value = raw,
@@ -441,7 +435,7 @@ fn set(
                 Field::Date => described.timestamp = Some(parse_time(&text, now_ms)?),
                 _ => {
                     let number = text.trim().parse().map_err(|_| format!("'{text}' is not a number"))?;
-                    set_number(described, key_len, value_len, field, number)?;
+                    set_number(described, lengths, field, number)?;
                 }
             }
         }
@@ -449,16 +443,10 @@ fn set(
     Ok(())
 }
 
-fn set_number(
-    described: &mut Described,
-    key_len: &mut Option<i64>,
-    value_len: &mut Option<i64>,
-    field: Field,
-    number: i64,
-) -> Result<(), String> {
+fn set_number(described: &mut Described, lengths: &mut Lengths, field: Field, number: i64) -> Result<(), String> {
     match field {
-        Field::KeyBytes => *key_len = Some(number),
-        Field::ValueBytes => *value_len = Some(number),
+        Field::KeyBytes => lengths.key = Some(number),
+        Field::ValueBytes => lengths.value = Some(number),
         // `%T` is what `consume` prints, so it stays milliseconds.
         Field::Timestamp => {
             described.timestamp = Some(number);

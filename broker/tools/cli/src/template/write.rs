@@ -25,11 +25,12 @@ impl Writer {
         // After a length of -1, the field is empty.
         let (mut key_sized, mut value_sized) = (false, false);
         for (i, piece) in self.pieces.iter().enumerate() {
-            let Piece::Field(field, coding) = piece else {
-                if let Piece::Literal(bytes) = piece {
+            let (field, coding) = match piece {
+                Piece::Field(field, coding) => (field, coding),
+                Piece::Literal(bytes) => {
                     out.extend_from_slice(bytes);
+                    continue;
                 }
-                continue;
             };
             match field {
                 Field::KeyBytes => key_sized = true,
