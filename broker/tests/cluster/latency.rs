@@ -3,7 +3,7 @@
 use std::process::Command;
 use std::time::{Duration, Instant, SystemTime};
 
-use coreline_cli::latency::INTERVAL_MS;
+use coreline_reports::latency::INTERVAL_MS;
 use coreline_testkit::machine::skipped;
 use coreline_testkit::namespaces::{on_own_thread, run};
 use coreline_testkit::nodes::Cluster;

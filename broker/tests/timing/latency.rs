@@ -7,7 +7,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use coreline_cli::inspect;
-use coreline_cli::latency::samples;
+use coreline_reports::latency::samples;
 use coreline_testkit::cli::{self, Ran};
 use coreline_testkit::client::text;
 use coreline_testkit::frames::{ask, ask_as, framed};

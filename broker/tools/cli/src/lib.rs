@@ -17,7 +17,6 @@
 //! | `user`, `token`, `password`, `local` | users and tokens, their secrets, and the operator socket |
 //! | `backup`, `migrate`, `restore`, `tier/` | the arguments and the output of what `coreline_transfer` does |
 //! | `schema/` | the schema registry |
-//! | `latency/` | the latency samples of all nodes |
 //! | `ready` | the health check of a container |
 //! | `inspect` | what a running broker adds to a debug bundle |
 //! | `outcome` | the result of each item that a command changes |
@@ -48,7 +47,6 @@ pub mod hosted;
 mod input;
 pub mod inspect;
 pub mod kafka_words;
-pub mod latency;
 mod local;
 mod migrate;
 mod offsets;

@@ -4,12 +4,12 @@ use std::cmp::Reverse;
 use std::path::PathBuf;
 
 use clap::Args;
-use serde::Serialize;
-
-use super::{
+use coreline_reports::latency::{
     Api, INTERVAL_MS, KEPT_MS, Missing, Report, SLOWEST_MAX, Scope, ShardRow, SlowRow, Stack, StageShare, Window, analyze, fetch,
     scope_note, show_share, show_us,
 };
+use serde::Serialize;
+
 use crate::failure::Failure;
 use crate::moment::{parse_duration, parse_time, say_zone, show_time};
 use crate::out::{Out, Row};
