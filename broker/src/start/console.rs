@@ -7,7 +7,6 @@ use coreline_auth::pem::Pem;
 use coreline_auth::trust::Trust;
 use coreline_auth::{client_config, system_trust};
 use coreline_cli::hosted;
-use coreline_reports::embed::{Command, OwnNode, Ran, Route};
 use coreline_console::{Options, Process, Schemas, Work, api};
 use coreline_dataplane::error::Fatal;
 use coreline_dataplane::metrics::registry::{HTTP_CONNECTIONS, HTTP_REQUEST_TIME, HTTP_REQUESTS, HTTP_WAITING_READS};
@@ -20,6 +19,7 @@ use coreline_metadata::Endpoint;
 use coreline_metadata::access::{Principal, Who};
 use coreline_metadata::config::{Config, HostPort, Listener, Source};
 use coreline_registry::{Query, SubjectVersion};
+use coreline_reports::embed::{Command, OwnNode, Ran, Route};
 use rustls::ServerConfig;
 use rustls::pki_types::ServerName;
 

@@ -196,18 +196,11 @@ fn key_value(text: &str) -> Result<(String, String), Failure> {
 fn choose_partitions(topics: &[Topic], only: Option<&[i32]>) -> Result<Vec<Partition>, Failure> {
     let mut chosen = Vec::new();
     for topic in topics {
-        match only {
-            None => chosen.extend(topic.partitions.iter().map(|p| (topic.name.clone(), p.index))),
-            Some(only) => {
-                for index in only {
-                    if !topic.partitions.iter().any(|p| p.index == *index) {
-                        let last = topic.partitions.len() as i32 - 1;
-                        return Err(Failure::Failed(format!("topic '{}' has no partition {index}, only 0 to {last}", topic.name)));
-                    }
-                    chosen.push((topic.name.clone(), *index));
-                }
-            }
+        let all = Vec::from_iter(topic.partitions.iter().map(|p| p.index));
+        if let Some(index) = only.into_iter().flatten().find(|index| !all.contains(index)) {
+            return Err(Failure::Failed(format!("topic '{}' has no partition {index}, only 0 to {}", topic.name, all.len() as i32 - 1)));
         }
+        chosen.extend(only.unwrap_or(&all).iter().map(|index| (topic.name.clone(), *index)));
     }
     chosen.sort();
     Ok(chosen)

@@ -193,6 +193,8 @@ pub(crate) fn or_dash<T: std::fmt::Display>(value: Option<T>) -> String {
 
 #[cfg(test)]
 mod tests {
+    use coreline_text::visible::steers;
+
     use super::*;
 
     #[test]

@@ -15,7 +15,7 @@ use crate::client::{ClientError, Cluster, To, text};
 use crate::failure::Failure;
 use crate::local::LocalRemote;
 use crate::moment::{parse_duration, show_time};
-use crate::out::{Row, list};
+use crate::out::Row;
 use crate::outcome::{Outcome, report};
 use crate::remote::{Invocation, Session};
 use crate::user;

@@ -4,7 +4,7 @@ use coreline_health::latency::samples::{NAME_CHARS_MAX, TAG};
 pub use coreline_health::latency::*;
 use kafka_protocol::messages::DescribeClusterRequest;
 
-use crate::client::{ClientError, Cluster, To};
+use crate::client::{Cluster, To};
 use crate::cluster::own_field;
 use crate::failure::Failure;
 

@@ -156,17 +156,9 @@ impl Row for ShardRow {
     const HEAD: &'static [&'static str] = &["NODE", "SHARD", "PER-SECOND", "P99", "LARGEST-STAGE", "BUSY", "CPU-WAIT", "LONGEST-PAUSE"];
     fn cells(&self) -> Vec<String> {
         let (rate, p99) = (format!("{:.1}", self.rate), self.percentiles.p99_us.map(show_us));
+        let [busy, cpu_wait] = [self.busy, self.cpu_wait].map(show_share);
         let pause = self.pauses.first().map(|pause| format!("{} in {} ({})", show_us(pause.longest_us), pause.task, pause.cause));
-        cells![
-            self.node,
-            self.shard,
-            rate,
-            p99,
-            show_stages(self.largest.as_slice()),
-            show_share(self.busy),
-            show_share(self.cpu_wait),
-            pause
-        ]
+        cells![self.node, self.shard, rate, p99, show_stages(self.largest.as_slice()), busy, cpu_wait, pause]
     }
 }
 

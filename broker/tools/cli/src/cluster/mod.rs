@@ -303,15 +303,8 @@ struct LogDirRow {
 impl Row for LogDirRow {
     const HEAD: &'static [&'static str] = &["BROKER", "DIRECTORY", "PARTITIONS", "SIZE", "VOLUME", "FREE", "ERROR"];
     fn cells(&self) -> Vec<String> {
-        cells![
-            self.broker,
-            self.directory,
-            self.partitions,
-            show_bytes(self.bytes),
-            self.total_bytes.map(show_bytes),
-            self.usable_bytes.map(show_bytes),
-            self.error
-        ]
+        let [total, usable] = [self.total_bytes, self.usable_bytes].map(|bytes| bytes.map(show_bytes));
+        cells![self.broker, self.directory, self.partitions, show_bytes(self.bytes), total, usable, self.error]
     }
 }
 

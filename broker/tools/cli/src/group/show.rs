@@ -188,9 +188,8 @@ struct OwnedRow {
 impl Row for MemberRow {
     const HEAD: &'static [&'static str] = &["MEMBER", "INSTANCE", "CLIENT-ID", "HOST", "PARTITIONS"];
     fn cells(&self) -> Vec<String> {
-        let of_topic = |run: &[OwnedRow]| format!("{}:{}", run[0].topic, numbers(&Vec::from_iter(run.iter().map(|owned| owned.partition))));
-        let owned = Vec::from_iter(self.partitions.chunk_by(|a, b| a.topic == b.topic).map(of_topic));
-        cells![self.member, self.instance, self.client_id, self.host, (!owned.is_empty()).then(|| owned.join(" "))]
+        let owned: Vec<Partition> = self.partitions.iter().map(|o| (o.topic.clone(), o.partition)).collect();
+        cells![self.member, self.instance, self.client_id, self.host, short(&owned)]
     }
 }
 
