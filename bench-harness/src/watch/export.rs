@@ -76,7 +76,7 @@ fn text(ledger: &Ledger) -> String {
         let node = node.map_or(String::new(), |node| format!(",{}", label("node", node)));
         (label("cause", obstacle.word()) + &node, 1)
     });
-    out.family("obstacle", "gauge", "1 for each trouble of the watcher's own, by cause: login, certificate, rights or name.", obstacles);
+    out.family("obstacle", "gauge", "1 for each error of the watcher's own, by cause: login, certificate, rights or name.", obstacles);
     let help = "Partitions of the watcher's topic that the node leads. Without one it gets no records.";
     out.family("node_partitions", "gauge", help, nodes().map(|(node, totals)| (node, totals.partitions)));
     let help = "Time from when a record was due until its acknowledgement (produce) or until it was read (e2e), by its leader.";

@@ -298,7 +298,7 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "The watcher {{ $labels.instance }} has trouble of its own ({{ $labels.cause }}); the cluster may be sound."
+          summary: "The watcher {{ $labels.instance }} has an error of its own ({{ $labels.cause }}); the cluster may be sound."
           description: "Run `journalctl -u coreline-watch` on its host; it has the error."
           runbook: "docs/operate/troubleshooting.md#the-watcher-reports-a-failure"
       - alert: CorelineWatchNodeGetsNoRecords

@@ -159,7 +159,9 @@ impl<D: Disk> Core<D> {
             if coreline_metadata::deleted::is_hidden_name(name) {
                 settings += ", until `coreline topic delete --purge --deleted` has removed the topic from there";
             }
-            return Err(Fatal::new(format!("topic '{name}' has records in tiered storage, and this node has no store: {settings}")));
+            return Err(Fatal::new(format!(
+                "topic '{name}' has records in tiered storage, and this node has no remote storage: {settings}"
+            )));
         }
         let mut store_config = effective::store_config(&config, segment_files);
         store_config.sendfile &= sendfile;
@@ -169,7 +171,7 @@ impl<D: Disk> Core<D> {
         }
         let journal = (id.index(), JournalId(random::number().map_err(metadata::no_randomness)?));
         let store = Stores::open(&disks, &opened.inventory, journal, &store_config, |tp| layout.owner(tp) == id).await;
-        let store = store.map_err(|error| judge_storage(&error).of(format!("shard {id}: cannot open the store")))?;
+        let store = store.map_err(|error| judge_storage(&error).of(format!("shard {id}: cannot open remote storage")))?;
         let quotas = Rc::new(ShardQuotas::new(buckets, Rc::clone(&metrics)));
         let live = Rc::new(LiveConfig::new(Arc::clone(&config)));
         let resolve = {

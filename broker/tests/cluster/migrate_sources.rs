@@ -260,7 +260,7 @@ fn a_source_that_lists_no_acls_quotas_or_sizes_is_copied_with_warnings() {
     source.side.ok("quota set --user ann producer_byte_rate=1000");
     source.move_to(&target, "--once").ok();
     source.behave(Manner { is_managed: true, ..Manner::default() });
-    source.move_to(&target, "--dry-run").fails_with(1, &["the source's authorizer does not list its rules", "--without-acls"]);
+    source.move_to(&target, "--dry-run").fails_with(1, &["the source's authorizer does not list its ACLs", "--without-acls"]);
     source.move_to(&target, &format!("{CUTOVER} --without-acls --fence acl")).fails(1, "nothing was changed");
     let warnings = ["does not tell the sizes", "does not list its quotas"];
     source.move_to(&target, &format!("{CUTOVER} --without-acls --verify")).fails_with(0, &warnings);

@@ -85,7 +85,7 @@ fn a_single_node_with_a_fenced_partition_is_not_healthy() {
     cluster.spawn(node);
     cluster.wait_for("a record", |cluster| run(cluster, node, "produce t --create -v x"));
     cluster.stop(node);
-    cluster.expect_errors(&["the partition is fenced"]);
+    cluster.expect_errors(&["the partition is offline"]);
     std::fs::remove_file(crate::disks::largest_segment(&cluster.data_dir(node)).unwrap().1).unwrap();
     cluster.spawn(node);
     wait_for_problem(&mut cluster, node, "cannot read all records of 1 partition (t:0)");

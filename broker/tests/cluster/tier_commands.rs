@@ -131,7 +131,10 @@ fn status_shows_both_tiers_and_the_examples_work() {
     assert_eq!([&partition["log_start"], &partition["end"]], [0, 8]);
     assert!(partition["tier_bytes"].as_u64() > Some(LARGE_BYTES as u64), "{partition}");
     let table = run(&cluster, "tier status");
-    assert!(table.starts_with(&format!("store {}: 1 tiered topic\n", store(&cluster).display())) && !table.contains("plain"), "{table}");
+    assert!(
+        table.starts_with(&format!("remote storage {}: 1 tiered topic\n", store(&cluster).display())) && !table.contains("plain"),
+        "{table}"
+    );
     ran(&cluster, "tier status plain").fails(1, "no tiered topic matches 'plain'");
     ran(&cluster, "topic shrink orders --to 1").fails(1, "a tiered topic cannot shrink");
 
@@ -317,5 +320,5 @@ fn a_backup_and_a_migration_have_the_tiered_records() {
         reach(&mut tiered, topic, "local_start", 11);
         assert_eq!(records(&tiered, topic), all);
     }
-    assert!(run(&plain, "tier status").starts_with("no store"));
+    assert!(run(&plain, "tier status").starts_with("no remote storage"));
 }

@@ -67,7 +67,7 @@ fn bad_settings_are_refused_with_their_names() {
     // The switch alone, as a file from Kafka has it, gives no store.
     trial.cluster.arguments = vec!["--set=remote.log.storage.system.enable=true".to_owned()];
     trial.cluster.spawn(0);
-    trial.cluster.wait_for_failure(0, "and this node has no store: set remote.log.storage.system.enable");
+    trial.cluster.wait_for_failure(0, "and this node has no remote storage: set remote.log.storage.system.enable");
     trial.cluster.arguments = arguments(&trial.store);
     trial.spawn(0);
     trial.read("t", 0..100);

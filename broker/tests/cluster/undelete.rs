@@ -258,7 +258,7 @@ fn no_log_of_a_deleted_topic_is_open_and_restarts_and_a_decommission_cost_it_no_
 fn a_node_keeps_only_the_newest_that_its_memory_allows_for_and_none_is_held_against_it() {
     let mut cluster = alone();
     run(&cluster, KEEP);
-    cluster.expect_errors(&["the partition is fenced"]);
+    cluster.expect_errors(&["the partition is offline"]);
     run(&cluster, "topic create first second broken -p 2");
     produce(&cluster, "broken", 0..100);
     let id = id_of(&cluster, "broken");

@@ -148,7 +148,7 @@ fn a_new_password_ends_a_session_and_authorization_comes_back_after_a_question()
     let node = Node::start(&[SECURED[0], "super.users=User:ANONYMOUS"]);
     ["ann", "bob"].into_iter().for_each(|user| node.add_user(user, "--admin"));
     let [ann, bob] = ["ann", "bob"].map(|user| node.logged_in(user));
-    ann.post("/change/acl-mode", "/change/acl-mode", "mode=off").is(200, "no rule would apply");
+    ann.post("/change/acl-mode", "/change/acl-mode", "mode=off").is(200, "no ACL would apply");
     assert_eq!(node.run("acl mode", ""), "on\n");
     for mode in ["off", "on"] {
         assert!(ann.try_change("acl-mode", &format!("mode={mode}")).is_ok());

@@ -63,7 +63,7 @@ impl Acl {
             () if principal.starts_with(GROUP_PREFIX) && !reach.reads_groups => {
                 Some("no login has groups until a listener with OAUTHBEARER has sasl.oauthbearer.groups.claim.name".to_owned())
             }
-            () if reach.defaults.has_super_user(principal) => Some(format!("{principal} is in super.users, so no rule applies to it")),
+            () if reach.defaults.has_super_user(principal) => Some(format!("{principal} is in super.users, so no ACL applies to it")),
             () if self.host.parse().is_ok_and(|host: core::net::IpAddr| host.is_unspecified()) => {
                 Some(format!("no client has the address {}: * stands for all hosts", self.host))
             }
@@ -79,7 +79,7 @@ impl Acl {
             _ if has_stray_edge(name) => STRAY,
             _ if name.ends_with('*') => "ends with *, which is no wildcard here: a prefix has the pattern type PREFIXED and no *",
             ResourceType::Topic if !name.bytes().all(is_in_topic) => {
-                "cannot exist: a rule has one name, of a-z, A-Z, 0-9, '.', '_' and '-'"
+                "cannot exist: an ACL has one name, of a-z, A-Z, 0-9, '.', '_' and '-'"
             }
             ResourceType::User if !name.starts_with("User:") && !"User:".starts_with(name) => "is written User:NAME",
             _ => return None,

@@ -106,11 +106,13 @@ impl Standing {
         match (lease, marker) {
             (None, None) => Standing::Unclaimed,
             (Some(lease), None) if !lease.is_settled() => Standing::Unclaimed,
-            (Some(_), None) => {
-                Standing::Foreign(format!("has no object {MARKER}: it is another store, not mounted, or not shared by all nodes"))
-            }
+            (Some(_), None) => Standing::Foreign(format!(
+                "has no object {MARKER}: it is another remote storage location, not mounted, or not shared by all nodes"
+            )),
             (_, Some(marker)) if marker.cluster_id != cluster_id => Standing::Foreign(format!("belongs to cluster {}", marker.cluster_id)),
-            (Some(lease), Some(marker)) if lease.store != marker.store => Standing::Foreign("is not the store of the metadata".to_owned()),
+            (Some(lease), Some(marker)) if lease.store != marker.store => {
+                Standing::Foreign("is not the remote storage of the metadata".to_owned())
+            }
             (Some(lease), Some(marker)) if lease.tokens.contains(&marker.owner) => {
                 Standing::Owned { is_current: lease.token() == Some(marker.owner) }
             }

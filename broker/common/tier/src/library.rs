@@ -82,7 +82,7 @@ impl Library {
         let read = self.objects.read(MARKER, 0, MARKER_BYTES);
         let is_silent = read.as_ref().is_err_and(|error| error.kind() == ErrorKind::TimedOut);
         let marker = match read {
-            Ok(bytes) => Marker::decode(&bytes).map(Some).ok_or_else(|| self.damage(MARKER, "is not the marker of a store")),
+            Ok(bytes) => Marker::decode(&bytes).map(Some).ok_or_else(|| self.damage(MARKER, "is not the marker of remote storage")),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
             Err(error) => Err(self.failed_read(MARKER, &error)),
         };

@@ -340,7 +340,7 @@ fn a_store_is_owned_only_with_a_known_token() {
     for (lease, marker, words) in [
         (Some(&second), None, "not mounted"),
         (Some(&second), Some(second.marker("theirs")), "belongs to cluster theirs"),
-        (Some(&second), Some(Marker { store: id(101), ..marker.clone() }), "not the store"),
+        (Some(&second), Some(Marker { store: id(101), ..marker.clone() }), "not the remote storage"),
         (Some(&second), Some(third.marker("ours")), "is a copy"),
         (Some(&late), Some(marker.clone()), "is a copy"),
         (None, Some(marker), "is a copy"),

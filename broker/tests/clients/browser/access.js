@@ -37,9 +37,9 @@ try {
   assert.match(await submit('/change/add-acl', { ...denial, user: 'bobby ', name: 'orders' }, 'Preview'), /"bobby " begins or ends/);
   assert.match(await submit('/change/add-acl', { ...denial, user: 'Group:temps', name: 'orders' }, 'Preview'), /no login has groups/);
   assert.match(await submit('/change/create-user', { user: 'carol ', password: 'p', again: 'p' }, 'Create user'), /cannot begin or end/);
-  assert.match(await submit('/change/grant', { user: 'bobby', produce: 'orders, payroll' }, 'Preview'), /a rule has one name/);
+  assert.match(await submit('/change/grant', { user: 'bobby', produce: 'orders, payroll' }, 'Preview'), /an ACL has one name/);
   assert.doesNotMatch(await submit('/change/add-acl', { ...denial, name: 'orders' }, 'Preview'), /out of the console/);
-  assert.match(await press('Add rule'), /Add rule: done/);
+  assert.match(await press('Add ACL'), /Add ACL: done/);
 
   for (const user of ['User:bobby', '*', 'bobby ']) {
     assert.match(await submit('/change/set-quota', { user, value: '1000' }, 'Set quota'), /would limit nobody/);

@@ -17,33 +17,33 @@ fn rules_are_added_explained_and_removed_without_surprises() {
     };
     says("acl add alice --consume orders", 1, "coreline acl mode report");
     says("acl check alice read topic orders", 0, "allowed: authorization is off");
-    says("acl mode on", 1, "no user is known who could change rules");
+    says("acl mode on", 1, "no user is known who could change ACLs");
     protect(broker.addr);
 
     ok(broker.addr, "acl add alice --consume orders --group app");
     ok(broker.addr, "acl add alice --consume ord*");
     says("acl add alice --deny read --topic orders-eu*", 0, "added");
     says("acl add alice --consume orders-eu-1 --dry-run", 0, "User:alice still may not read topic orders-eu-1");
-    says("acl check alice read group app", 0, "allowed: the rule \"allow User:alice read on group app\"");
-    says("acl check alice read topic orders-eu-1", 1, "denied: the rule \"deny User:alice read on topic prefix orders-eu\"");
-    says("acl check bob read topic orders", 1, "denied: no rule allows it");
+    says("acl check alice read group app", 0, "allowed: the ACL \"allow User:alice read on group app\"");
+    says("acl check alice read topic orders-eu-1", 1, "denied: the ACL \"deny User:alice read on topic prefix orders-eu\"");
+    says("acl check bob read topic orders", 1, "denied: no ACL allows it");
 
     let all = ok(broker.addr, "acl list");
-    says("acl remove alice", 2, "no rule is given");
-    says("acl remove alice --topic orders --execute", 2, "no rule is given");
+    says("acl remove alice", 2, "no ACL is given");
+    says("acl remove alice --topic orders --execute", 2, "no ACL is given");
     says("acl add alice --produce a*b", 2, "only at its end");
-    says("acl remove * --all --execute", 1, "User:* has no such rule");
-    says("acl remove alice --consume * --execute", 1, "has no such rule");
+    says("acl remove * --all --execute", 1, "User:* has no such ACL");
+    says("acl remove alice --consume * --execute", 1, "has no such ACL");
     says("acl remove alice --all", 0, "nothing was removed; add --execute");
     says("acl remove alice --deny read --topic orders-eu*", 0, "User:alice may read topic orders-eu* afterwards");
-    says("acl remove ANONYMOUS --all --execute", 1, "nobody could change rules afterwards");
-    says("acl add * --deny all --cluster", 1, "nobody could change rules afterwards");
+    says("acl remove ANONYMOUS --all --execute", 1, "nobody could change ACLs afterwards");
+    says("acl add * --deny all --cluster", 1, "nobody could change ACLs afterwards");
     assert_eq!(ok(broker.addr, "acl list"), all);
 
     says(
         "acl remove alice --consume orders --execute",
         0,
-        "may still read topic orders, by the rule \"allow User:alice read on topic prefix ord\"",
+        "may still read topic orders, by the ACL \"allow User:alice read on topic prefix ord\"",
     );
     let listed: serde_json::Value = serde_json::from_str(&ok(broker.addr, "acl list alice --topic orders --json")).unwrap();
     let rules: Vec<_> = listed.as_array().unwrap().iter().map(|rule| format!("{} {}", rule["operation"], rule["name"])).collect();

@@ -69,7 +69,7 @@ fn a_denial_or_a_quota_that_would_match_nobody_is_refused() {
     assert!(!ok(broker.addr, "cluster health").contains("nothing is denied"));
     broker.stop();
     let broker = server::start(data.path(), &[], &[RULED[0], "super.users=User:ANONYMOUS;User:bob"]);
-    assert!(ok(broker.addr, "cluster health").contains("nothing is denied by 7 DENY rules"));
+    assert!(ok(broker.addr, "cluster health").contains("nothing is denied by 7 DENY ACLs"));
     assert!(ok(broker.addr, "acl list").contains("does not apply as it is written: User:bob is in super.users"));
 }
 

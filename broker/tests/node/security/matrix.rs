@@ -231,6 +231,6 @@ fn a_user_without_rights_learns_nothing_and_changes_nothing() {
     assert_eq!(state(&mut admin, broker.addr), before);
     assert_eq!(
         coreline(broker.addr, "acl check ANONYMOUS describe cluster --host 127.0.0.2"),
-        (1, "denied: no rule allows it\n".to_owned())
+        (1, "denied: no ACL allows it\n".to_owned())
     );
 }

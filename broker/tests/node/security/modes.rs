@@ -94,7 +94,7 @@ fn an_administrator_switches_authorization_off_and_on_again() {
     let broker = server::start(&home.path().join("d"), SASL, &[]);
     let sh = |line: &str| shell(home.path(), &format!("coreline {line} -F admin.properties 2>&1")).unwrap();
     create_users(home.path(), server::address(&broker, "APPS"), &["admin --admin"]);
-    assert!(sh("acl mode off --dry-run").contains("no rule would apply"));
+    assert!(sh("acl mode off --dry-run").contains("no ACL would apply"));
     let expected = ["on\n", "coreline: changed from on to off\noff\n", "coreline: changed from off to on\non\n", "on\n"];
     assert_eq!(["acl mode", "acl mode off", "acl mode on", "acl mode"].map(sh), expected);
     // librdkafka and kafka-python know no other types.

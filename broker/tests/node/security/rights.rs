@@ -183,7 +183,7 @@ fn a_new_cluster_with_logins_or_with_kafkas_authorizer_starts_protected() {
     let class = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
     let broker = server::start(was_open.path(), &[], &[class, "allow.everyone.if.no.acl.found=true"]);
     let said = ok(broker.addr, "acl add other --consume t");
-    assert!(said.contains("this is the first rule for topic t, so all others lose their access"), "{said}");
+    assert!(said.contains("this is the first ACL for topic t, so all others lose their access"), "{said}");
     assert_eq!(["t", "u"].map(|topic| Client::admin(broker.addr).produce(topic)), [29, 3]);
 }
 

@@ -49,12 +49,12 @@ fn rules_for_groups_apply_once_the_claim_is_named_and_follow_each_login() {
     let broker = Broker::run(command(home.path(), "d", &signer, &[]));
     says("acl add alice --produce own --consume own");
     says("acl add alice --allow create --topic t");
-    assert!(says("acl add Group:sales --produce t --consume t").contains("rules for groups allow nothing until"));
+    assert!(says("acl add Group:sales --produce t --consume t").contains("ACLs for groups allow nothing until"));
     assert!(says("acl add Group:temps --deny all --topic t --topic own").contains("no login has groups until"));
     let mut alice = member(&broker, &signer, &["sales", "temps", "admins"]);
     assert_eq!(["t", "own"].map(|topic| alice.call(7, &create_topics(topic, false)).topics[0].error_code), [0; 2]);
     assert_eq!(["t", "own"].map(|topic| writes_and_reads(&mut alice, topic)), [[NOT_AUTHORIZED; 2], [0; 2]]);
-    assert!(says("acl check alice read topic t --member-of sales").contains("denied: no rule allows it"));
+    assert!(says("acl check alice read topic t --member-of sales").contains("denied: no ACL allows it"));
     broker.stop();
 
     // A denial binds every login whose groups are not known: the token lacks the claim, the path is wrong, or the setting has gone.
@@ -91,8 +91,8 @@ fn rules_for_groups_apply_once_the_claim_is_named_and_follow_each_login() {
         }
         writes_and_reads(&mut alice, "t");
     }
-    assert!(says("acl check alice read topic t --member-of sales").contains("allowed: the rule \"allow Group:sales read on topic t\""));
-    assert!(says("acl check alice read topic own --member-of sales --member-of temps").contains("denied: the rule \"deny Group:temps"));
+    assert!(says("acl check alice read topic t --member-of sales").contains("allowed: the ACL \"allow Group:sales read on topic t\""));
+    assert!(says("acl check alice read topic own --member-of sales --member-of temps").contains("denied: the ACL \"deny Group:temps"));
     assert!(says("acl check Group:sales write topic t").contains("allowed"));
     assert!(says("acl check alice read topic t").contains("name those of the user with --member-of"));
     let has = |parts: [&str; 2]| std::fs::read_to_string(&audit).unwrap().lines().any(|line| parts.iter().all(|part| line.contains(part)));

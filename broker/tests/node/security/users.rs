@@ -56,8 +56,8 @@ fn the_first_administrator_comes_through_the_operator_socket_and_back_after_a_lo
     fails("coreline topic create t -F alice.properties", "SASL_AUTHENTICATION_FAILED");
     sh("coreline acl add alice --deny all --cluster --force --local d && coreline acl add '*' --deny read --topic x --local d").unwrap();
     let said = sh("echo alice-secret | coreline user create alice --admin --local d 2>&1").unwrap();
-    assert!(said.contains("reset") && said.contains("removed the rule 'deny User:alice all on cluster'"), "{said}");
-    assert!(said.contains("the rule 'deny User:* read on topic x' still applies") && said.matches("still applies").count() == 1, "{said}");
+    assert!(said.contains("reset") && said.contains("removed the ACL 'deny User:alice all on cluster'"), "{said}");
+    assert!(said.contains("the ACL 'deny User:* read on topic x' still applies") && said.matches("still applies").count() == 1, "{said}");
     sh("coreline acl list -F alice.properties").unwrap();
     sh("coreline topic create t -F alice.properties").unwrap();
     broker.stop();

@@ -75,9 +75,9 @@ fn run_page(page: &str) {
 }
 
 /// The manual shows what a host with io_uring prints.
-fn without_note_on_epoll(printed: String) -> String {
-    let Some((before, note)) = printed.split_once("note: node 1 uses epoll") else { return printed };
-    let (_, after) = note.split_once("#a-node-runs-without-io_uring\n").expect("a note ends with its place in the manual");
+fn without_warning_on_epoll(printed: String) -> String {
+    let Some((before, warning)) = printed.split_once("warning: node 1 uses epoll") else { return printed };
+    let (_, after) = warning.split_once("#a-node-runs-without-io_uring\n").expect("a warning ends with its place in the manual");
     [before, after].concat()
 }
 
@@ -102,7 +102,7 @@ impl Tour {
             Kind::Broker => self.start_broker(&block.text),
             Kind::Shell => self.run_shell(&block.text),
             Kind::Output => {
-                let printed = without_note_on_epoll(self.printed.take().ok_or("an output block without a command before it")?);
+                let printed = without_warning_on_epoll(self.printed.take().ok_or("an output block without a command before it")?);
                 let wanted = self.with_ports(&block.text);
                 if matches(&wanted, &printed) { Ok(()) } else { Err(format!("the block before it printed otherwise:\n{printed}")) }
             }

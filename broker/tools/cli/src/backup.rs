@@ -159,7 +159,7 @@ fn print_restored(out: &mut Out, restored: &Restored, dry_run: bool) -> Result<(
         out.line(&format!("{left_out} the offsets of group '{group}', because {why}"))?;
     }
     if !rules_left_out.is_empty() {
-        out.line("--with-rules adds missing rules with the topics, and --only-rules afterwards; --dry-run lists them first")?;
+        out.line("--with-rules adds missing ACLs, quotas and group configs with the topics, and --only-rules afterwards; --dry-run lists them first")?;
     }
     if dry_run { print(out, summary, "would be restored", "to copy") } else { print(out, summary, "is restored", "copied") }
 }

@@ -113,7 +113,7 @@ pub enum ToolCommand {
     #[command(alias = "schemas")]
     /// Manage the schema registry: list, get, register, test, delete, config, mode, import, export.
     Schema(Box<Invocation<schema::SchemaCommand>>),
-    /// Move from Kafka: copy topics, offsets and rules, follow them, and cut over.
+    /// Move from Kafka: copy topics, offsets, ACLs and quotas, follow them, and cut over.
     Migrate(Box<migrate::MigrateArgs>),
     /// Back up a running cluster to a directory or an S3 bucket: create, list, verify, restore.
     Backup(Box<Invocation<backup::BackupCommand>>),
@@ -128,7 +128,7 @@ pub enum ToolCommand {
     /// Manage delegation tokens: create, list, renew, expire.
     Token(Invocation<token::TokenCommand, LocalRemote>),
     #[command(alias = "acls")]
-    /// Manage access rules: list, add, remove, check, mode.
+    /// Manage ACLs: list, add, remove, check, mode.
     Acl(Invocation<acl::AclCommand, LocalRemote>),
     /// Manage profiles, which are named clusters.
     Profile(profile::ProfileArgs),

@@ -11,7 +11,7 @@ use crate::remote::Remote;
 pub(crate) struct LocalRemote {
     #[command(flatten)]
     remote: Remote,
-    /// Use the operator socket of the broker that runs on this data directory: no login, all rights. For the broker's user and root.
+    /// Use the operator socket of the broker that runs on this data directory: no login, all permissions. For the broker's user and root.
     #[arg(long, value_name = "DATA_DIR", global = true, conflicts_with_all = ["brokers", "profile"], help_heading = crate::remote::HEADING)]
     local: Option<PathBuf>,
 }

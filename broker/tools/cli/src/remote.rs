@@ -46,7 +46,7 @@ pub struct Remote {
     /// When to use colours.
     #[arg(long, value_name = "WHEN", value_enum, default_value = "auto", global = true, help_heading = HEADING)]
     color: Colour,
-    /// Connect with TLS; -X ssl.truststore.location=FILE names an authority other than the system's.
+    /// Connect with TLS; -X ssl.truststore.location=FILE names a CA other than the system's.
     #[arg(long, global = true, help_heading = HEADING)]
     tls: bool,
     /// Log in as this user; the password is asked for, or read from -X sasl.password.location=FILE.

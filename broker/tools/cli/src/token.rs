@@ -24,7 +24,7 @@ use crate::user;
 pub(crate) enum TokenCommand {
     /// Create a token, and print its id and HMAC: the name and the password of its login.
     Create {
-        /// The user whose rights it gives [default: you].
+        /// The user whose permissions it gives [default: you].
         #[arg(long, value_name = "USER", value_parser = user::name)]
         owner: Option<String>,
         /// A further user who may renew and expire it; repeatable.

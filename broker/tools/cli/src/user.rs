@@ -235,6 +235,6 @@ pub(crate) fn unknown(cluster: &mut Cluster, principal: &str) -> Option<String> 
     let near = coreline_text::nearest::nearest(name, users.iter().map(|user| user.name.as_str()));
     let hint = near.map(|near| format!("; did you mean {near}?")).unwrap_or_default();
     Some(format!(
-        "there is no user {name}: the rules apply once it is created, or to a certificate, OAuth token or Kerberos login of that name{hint}"
+        "there is no user {name}: the ACLs apply once it is created, or to a certificate, OAuth token or Kerberos login of that name{hint}"
     ))
 }

@@ -189,7 +189,8 @@ fn walk(files: &dyn NodeFiles, target: &Target, records: bool, dump: bool, lines
     let mut dirs: Vec<DataDir> = [&target.dir].into_iter().chain(&target.more).map(DataDir::new).collect();
     let _locks = dirs.iter().map(lock).collect::<Result<Vec<_>, _>>()?;
     if !dump && let Some(path) = block_on(coreline_storage::disks::first_unsettled(&OfflineDisk, &dirs)) {
-        let how = "start the node once, and verify then. If it fences the partition, put its files into the folder that the log names";
+        let how =
+            "start the node once, and verify then. If it takes the partition offline, put its files into the folder that the log names";
         return Err(Failure::Failed(format!("cannot verify {}, because it was moved or linked by hand: {how}", path.display())));
     }
     let mut found = Found::default();

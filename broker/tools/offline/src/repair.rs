@@ -103,8 +103,7 @@ fn repair_all(args: &Repair, files: &dyn NodeFiles, dirs: &[DataDir], mut report
     let has_damaged_log = check.count > 0;
     let mut damaged = Vec::new();
     if let Some(path) = block_on(coreline_storage::disks::first_unsettled(&OfflineDisk, dirs)) {
-        let how =
-            "start the node once. If it fences the partition, put what is left of it into the folder that the log names, and repair then";
+        let how = "start the node once. If it takes the partition offline, put what is left of it into the folder that the log names, and repair then";
         return Err(Failure::Failed(format!("{} was moved or linked by hand, and a repair would take it for lost: {how}", path.display())));
     }
     for dir in dirs {

@@ -128,7 +128,7 @@ pub fn advice(code: ErrorCode) -> Option<&'static str> {
         ErrorCode::LeaderNotAvailable => "check the cluster with `coreline cluster health`",
         ErrorCode::UnsupportedVersion => "the cluster does not support this operation",
         ErrorCode::DelegationTokenRequestNotAllowed => {
-            "tokens need a login with a password, a certificate, Kerberos or OAuth that has not expired, and none of its groups may have a DENY rule"
+            "tokens need a login with a password, a certificate, Kerberos or OAuth that has not expired, and none of its groups may have a DENY ACL"
         }
         ErrorCode::DelegationTokenAuthorizationFailed => "a token for another user needs the permission CreateTokens on that user",
         ErrorCode::InvalidRecord => "records in a compacted topic need a key",
@@ -137,7 +137,7 @@ pub fn advice(code: ErrorCode) -> Option<&'static str> {
         | ErrorCode::GroupAuthorizationFailed
         | ErrorCode::ClusterAuthorizationFailed => "ask the cluster's operator for permission",
         ErrorCode::SecurityDisabled => {
-            "authorization is off; after `coreline acl mode report`, rules can be added and nobody is refused yet"
+            "authorization is off; after `coreline acl mode report`, ACLs can be added and nobody is refused yet"
         }
         _ => return None,
     })

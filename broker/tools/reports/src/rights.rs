@@ -68,7 +68,7 @@ impl Rules {
     /// The note for somebody who asks about groups, or changes their rules, on a cluster whose logins have none.
     pub fn groups_note(&self) -> Option<&'static str> {
         (self.reads_groups != Some(true))
-            .then_some("rules for groups allow nothing until a listener with OAUTHBEARER has sasl.oauthbearer.groups.claim.name")
+            .then_some("ACLs for groups allow nothing until a listener with OAUTHBEARER has sasl.oauthbearer.groups.claim.name")
     }
 
     /// The same as [`Rules::settings`], with the defaults for a user who may not read settings.
@@ -165,29 +165,29 @@ impl Rights {
                 (&acl.principal, hosts_of(&acl.host).map(|hosts| hosts.addr()), (acl.operation, acl.resource, &*acl.name));
             let what = format!("{} {}{}", acl.resource, acl.name, if acl.pattern == PatternType::Prefixed { "*" } else { "" });
             match [before, self].map(|rights| rights.decide(STRANGER, None, asked) == Verdict::Unprotected) {
-                [false, true] => _ = notes.insert(format!("no rule covers {what} afterwards, so everybody may do everything with it")),
-                [true, false] => _ = notes.insert(format!("this is the first rule for {what}, so all others lose their access to it")),
+                [false, true] => _ = notes.insert(format!("no ACL covers {what} afterwards, so everybody may do everything with it")),
+                [true, false] => _ = notes.insert(format!("this is the first ACL for {what}, so all others lose their access to it")),
                 _ => {}
             }
             notes.extend(self.rules.groups_note().filter(|_| user.starts_with(GROUP_PREFIX) && self.acls.contains(acl)).map(str::to_owned));
             if acl.host != WILDCARD && self.acls.contains(acl) && !self.rules.defaults.has_super_user(user) {
                 let who = if user == EVERYBODY { "everybody but super.users" } else { user };
                 notes.insert(format!(
-                    "a rule for the host {} shuts {who} out of the console and the HTTP API, where brokers do not see a client's address",
+                    "an ACL for the host {} shuts {who} out of the console and the HTTP API, where brokers do not see a client's address",
                     acl.host
                 ));
             }
             let (is_there, may) = (self.acls.contains(acl), format!("{} {what}", acl.operation));
             notes.extend(match (is_there, acl.permission, self.decide(user, host, asked)) {
-                (_, _, Verdict::SuperUser) => Some(format!("{user} is in super.users, so no rule applies to it")),
+                (_, _, Verdict::SuperUser) => Some(format!("{user} is in super.users, so no ACL applies to it")),
                 (false, Permission::Allow, Verdict::Rule(other)) if other.permission == Permission::Allow => {
-                    Some(format!("{user} may still {may}, by the rule \"{other}\""))
+                    Some(format!("{user} may still {may}, by the ACL \"{other}\""))
                 }
                 (false, Permission::Deny, Verdict::Rule(other)) if other.permission == Permission::Allow => {
-                    Some(format!("{user} may {may} afterwards, by the rule \"{other}\""))
+                    Some(format!("{user} may {may} afterwards, by the ACL \"{other}\""))
                 }
                 (true, Permission::Allow, Verdict::Rule(other)) if other.permission == Permission::Deny => {
-                    Some(format!("{user} still may not {may}, by the rule \"{other}\""))
+                    Some(format!("{user} still may not {may}, by the ACL \"{other}\""))
                 }
                 _ => None,
             });

@@ -124,7 +124,7 @@ impl Importer {
             match self.leader(part) {
                 Some(node @ 0..) => by_node.entry(node).or_default().push(place),
                 Some(_) => {}
-                None => results[place] = Err(Refusal::new(ErrorCode::UnknownTopicId, "the topic was deleted or opened")),
+                None => results[place] = Err(Refusal::new(ErrorCode::UnknownTopicId, "the topic was deleted or unlocked")),
             }
         }
         let of = |places: &[usize]| places.iter().map(|place| parts[*place].clone()).collect();

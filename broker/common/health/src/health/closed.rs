@@ -142,10 +142,10 @@ impl Work {
     /// The next step while all is in order.
     fn outlook(self) -> &'static str {
         match self {
-            Work::Shrink => "wait: `coreline topic shrink` opens them when its copy is complete",
-            Work::Restore => "wait: `coreline backup restore` opens them when its copy is complete",
-            Work::TierRestore => "wait: `coreline tier restore` opens them when its copy is complete",
-            Work::Migration | Work::RestingMigration => "`coreline migrate --cutover` opens them",
+            Work::Shrink => "wait: `coreline topic shrink` unlocks them when its copy is complete",
+            Work::Restore => "wait: `coreline backup restore` unlocks them when its copy is complete",
+            Work::TierRestore => "wait: `coreline tier restore` unlocks them when its copy is complete",
+            Work::Migration | Work::RestingMigration => "`coreline migrate --cutover` unlocks them",
         }
     }
 }

@@ -444,7 +444,7 @@ impl<D: Disk> PartitionManager<D> {
             Err(error) if (error.is_of_one_log() || error.is_disk_full()) && self.stores.trouble_of(id) != Some(Trouble::Offline) => {
                 tracing::error!(
                     partition = %id, topic = %topic.name, %error,
-                    "the partition is fenced and its files are not changed: see `coreline log verify`, restore them and start again, or delete the topic"
+                    "the partition is offline and its files are not changed: see `coreline log verify`, restore them and start again, or delete the topic"
                 );
                 self.fenced.borrow_mut().insert(id);
                 return Ok(());

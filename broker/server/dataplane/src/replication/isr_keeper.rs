@@ -142,7 +142,7 @@ fn hand_over<D: Disk>(replicas: &Replicas<D>, partition: &Partition<D>) -> Optio
     let change = partition.handover(&Surroundings { able: &able, now_us: monotonic_us(), patience_us: patience_us(replicas) })?;
     if partition.should_log_error() {
         let (node, log_end) = (change.isr[0].0, partition.log.log_end_offset());
-        tracing::warn!(partition = %partition.id, topic = %partition.topic, %log_end, "node {node} has more records: handing the lead to it");
+        tracing::warn!(partition = %partition.id, topic = %partition.topic, %log_end, "node {node} has more records: handing leadership to it");
     }
     Some(change)
 }

@@ -133,7 +133,9 @@ async fn report<D: Disk>(replicas: &Replicas<D>, slow: bool) {
     let request = ControllerRequest::ReportSlow { id, epoch: replicas.peers.identity().get().broker_epoch, slow };
     clock::within(ANSWER_WITHIN, replicas.shard.controller.submit(request)).await;
     match (slow, replicas.partitions.image().is_slow(id)) {
-        (true, true) => tracing::warn!("this node's disk makes producers miss the latency objective: other replicas take over its leads"),
+        (true, true) => {
+            tracing::warn!("this node's disk makes producers miss the latency objective: other replicas take over its leadership")
+        }
         (false, false) => tracing::info!("this node's disk no longer counts as slow, and it may lead again"),
         _ => {}
     }

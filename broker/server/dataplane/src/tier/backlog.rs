@@ -28,7 +28,7 @@ impl Backlog {
 
     /// The sentence for health, if uploads fall behind.
     pub fn trouble(self) -> Option<String> {
-        let next = "check the store's speed, remote.log.storage.uploads.max and remote.log.manager.copy.max.bytes.per.second";
+        let next = "check the speed of remote storage, remote.log.storage.uploads.max and remote.log.manager.copy.max.bytes.per.second";
         (self.rises >= SAMPLES && self.last > self.from + GROWTH_BYTES).then(|| format!("uploads fall behind the producers; {next}"))
     }
 }

@@ -260,7 +260,7 @@ impl Tiering {
             if let Some((folder, pack)) = packs.next().filter(|_| !may_be_empty && found != tiers.lease.as_ref().map(|lease| lease.store)) {
                 let listed = library.list(&folder.to_string())?;
                 if !listed.contains_key(&folder.object(pack.name)) {
-                    let why = "is missing, so this is not the store with the cluster's records. If that one is lost for good, add --empty";
+                    let why = "is missing, so this is not the remote storage with the cluster's records. If that one is lost for good, add --empty";
                     return Err(library.damage(&folder.object(pack.name), why));
                 }
             }

@@ -86,7 +86,7 @@ impl Threads {
             }
         };
         Pool::submit(&self.0[lane as usize], lane, Box::new(job)).map_err(Flaw::Outage)?;
-        answered.await.map_err(|_| Flaw::Outage("a thread for the store has ended".to_owned()))
+        answered.await.map_err(|_| Flaw::Outage("a thread for remote storage has ended".to_owned()))
     }
 }
 
@@ -95,13 +95,13 @@ impl Pool {
         let (name, threads_max) = lane.name_and_threads();
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         if state.waiting.len() >= WAITING_MAX {
-            return Err(format!("{WAITING_MAX} requests wait for the store"));
+            return Err(format!("{WAITING_MAX} requests wait for remote storage"));
         }
         if state.idle <= state.waiting.len() && state.threads < threads_max {
             let pool = Arc::clone(self);
             match std::thread::Builder::new().name(name.to_owned()).spawn(move || pool.work()) {
                 Ok(_) => state.threads += 1,
-                Err(error) if state.threads == 0 => return Err(format!("cannot start a thread for the store: {error}")),
+                Err(error) if state.threads == 0 => return Err(format!("cannot start a thread for remote storage: {error}")),
                 Err(_) => {}
             }
         }

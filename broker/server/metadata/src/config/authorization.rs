@@ -103,7 +103,7 @@ pub fn note(config: &Config, image: &MetadataImage) -> Option<String> {
             given = given.word()
         )),
         (None, None) if config.has_logins() => Some(
-            "authorization is off, so every user may do everything: `coreline acl mode report` shows which rules are needed".to_owned(),
+            "authorization is off, so every user may do everything: `coreline acl mode report` shows which ACLs are needed".to_owned(),
         ),
         (Some(Mode::On), _) if image.security.acls.is_empty() && !has_way_in => {
             Some("authorization is on and there are no ACLs, so no client may do anything: create an administrator with `coreline user create NAME --admin --local DATA_DIR`".to_owned())

@@ -71,7 +71,9 @@ pub fn check_topic(config: &Config, image: &MetadataImage, settings: &TopicSetti
         return Ok(());
     }
     if address(config).is_none() {
-        return Err(format!("{ENABLE_KEY} needs a store: set remote.log.storage.system.enable and remote.log.storage.url on all nodes"));
+        return Err(format!(
+            "{ENABLE_KEY} needs remote storage: set remote.log.storage.system.enable and remote.log.storage.url on all nodes"
+        ));
     }
     if !image.has_level(feature::TIER, 1) {
         return Err(format!("{ENABLE_KEY} needs {} 1, which comes on once every node is upgraded and running", feature::TIER));
@@ -145,7 +147,7 @@ mod tests {
 
     #[test]
     fn settings_that_contradict_each_other_are_refused() {
-        assert!(judge("", &[], 1).0.unwrap_err().contains("needs a store"));
+        assert!(judge("", &[], 1).0.unwrap_err().contains("needs remote storage"));
         assert!(judge("", &STORE, 0).0.unwrap_err().contains(feature::TIER));
         for (settings, words) in [
             ("cleanup.policy=compact,delete", "cannot be compacted"),

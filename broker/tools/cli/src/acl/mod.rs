@@ -22,14 +22,14 @@ use crate::remote::{Invocation, Session};
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum AclCommand {
-    /// List all rules, or those that concern a user or a resource.
+    /// List all ACLs, or those that concern a user or a resource.
     List {
-        /// Only the rules of this user or Group:NAME, and those of everybody.
+        /// Only the ACLs of this user or Group:NAME, and those of everybody.
         user: Option<String>,
-        /// Only the rules that cover this topic.
+        /// Only the ACLs that cover this topic.
         #[arg(long, value_name = "NAME", conflicts_with = "group")]
         topic: Option<String>,
-        /// Only the rules that cover this group.
+        /// Only the ACLs that cover this group.
         #[arg(long, value_name = "NAME")]
         group: Option<String>,
     },
@@ -37,30 +37,30 @@ pub(crate) enum AclCommand {
     Add {
         #[command(flatten)]
         selection: Selection,
-        /// Show the rules without adding them.
+        /// Show the ACLs without adding them.
         #[arg(long)]
         dry_run: bool,
-        /// Go on even if nobody could change rules afterwards, or if a denial would have no effect yet.
+        /// Go on even if nobody could change ACLs afterwards, or if a denial would have no effect yet.
         #[arg(long)]
         force: bool,
     },
-    /// Remove the rules that `add` makes of the same arguments. Only shows them unless --execute is given.
+    /// Remove the ACLs that `add` makes of the same arguments. Only shows them unless --execute is given.
     Remove {
         #[command(flatten)]
         selection: Selection,
-        /// Every rule that names the user.
+        /// Every ACL that names the user.
         #[arg(long, conflicts_with_all = ["rights", "host"])]
         all: bool,
         /// Remove them.
         #[arg(long)]
         execute: bool,
-        /// Go on even if nobody could change rules afterwards.
+        /// Go on even if nobody could change ACLs afterwards.
         #[arg(long)]
         force: bool,
     },
-    /// Say whether a user may do something, and which rule decides. The exit code is 1 if the rules deny it.
+    /// Say whether a user may do something, and which ACL decides. The exit code is 1 if the ACLs deny it.
     Check {
-        /// The user, or Group:NAME for a member that has no rules of its own.
+        /// The user, or Group:NAME for a member that has no ACLs of its own.
         user: String,
         /// read, write, create, delete, alter, describe, describe-configs, alter-configs, ...
         #[arg(value_parser = words::operation)]
@@ -70,21 +70,21 @@ pub(crate) enum AclCommand {
         resource: ResourceType,
         /// The name of the resource; none for the cluster.
         name: Option<String>,
-        /// The address that the user connects from [default: one that no rule names].
+        /// The address that the user connects from [default: one that no ACL names].
         #[arg(long, value_name = "ADDRESS")]
         host: Option<IpAddr>,
         /// A group that the user's OAuth token names; repeatable.
         #[arg(long, value_name = "GROUP")]
         member_of: Vec<String>,
     },
-    /// Show or change whether the rules are enforced, for the whole cluster.
+    /// Show or change whether the ACLs are enforced, for the whole cluster.
     Mode {
         /// The new mode.
         mode: Option<Mode>,
         /// Say what the new mode would do, without changing it.
         #[arg(long, requires = "mode")]
         dry_run: bool,
-        /// Switch on even if nobody could change rules afterwards.
+        /// Switch on even if nobody could change ACLs afterwards.
         #[arg(long)]
         force: bool,
     },
@@ -94,9 +94,9 @@ pub(crate) enum AclCommand {
 pub(crate) enum Mode {
     /// Everybody may do everything.
     Off,
-    /// Everything is served; what the rules would refuse is logged.
+    /// Everything is served; what the ACLs would refuse is logged.
     Report,
-    /// What the rules do not allow is refused.
+    /// What the ACLs do not allow is refused.
     On,
 }
 
@@ -180,13 +180,13 @@ pub(crate) fn run(args: &Invocation<AclCommand, LocalRemote>) -> Result<(), Fail
 /// Gives a user the rules of an administrator, and names the rules that override them.
 pub(crate) fn grant_admin(cluster: &mut Cluster, user: &str) -> Result<(), Failure> {
     if user == WILDCARD {
-        return Err(Failure::Failed("no rules were added, because those of the user * would apply to everybody".to_owned()));
+        return Err(Failure::Failed("no ACLs were added, because those of the user * would apply to everybody".to_owned()));
     }
     let settings = Rules::settings(cluster)?;
     rights::create(cluster, &admin_acls(user, settings.defaults.allows_everyone()))?;
     // A user who may add rules need not be allowed to list them.
     for acl in denials(cluster, &[&format!("User:{user}"), EVERYBODY]).unwrap_or_default() {
-        note!("{}", harmless(&format!("the rule '{acl}' still applies; `coreline acl remove` removes it")));
+        note!("{}", harmless(&format!("the ACL '{acl}' still applies; `coreline acl remove` removes it")));
     }
     Ok(())
 }
@@ -198,7 +198,7 @@ pub(crate) fn remove_denials(cluster: &mut Cluster, user: &str) -> Result<(), Fa
         rights::delete(cluster, &acls)?;
     }
     for acl in acls {
-        note!("{}", harmless(&format!("removed the rule '{acl}'")));
+        note!("{}", harmless(&format!("removed the ACL '{acl}'")));
     }
     Ok(())
 }
@@ -218,7 +218,7 @@ fn list(session: &mut Session, principal: Option<String>, covered: Option<(Resou
     let mut denials = acls.iter().filter(of_user).filter(covers).filter(|acl| acl.permission == Permission::Deny).peekable();
     if let Some(rules) = denials.peek().and_then(|_| Rules::settings_or_defaults(&mut session.cluster).ok()) {
         for (acl, why) in denials.filter_map(|acl| Some((acl, rules.futility(&mut session.cluster, acl)?))) {
-            note!("{}", harmless(&format!("warning: the rule '{acl}' does not apply as it is written: {why}")));
+            note!("{}", harmless(&format!("warning: the ACL '{acl}' does not apply as it is written: {why}")));
         }
     }
     Ok(())
@@ -228,11 +228,11 @@ fn add(session: &mut Session, selection: &Selection, dry_run: bool, force: bool)
     let before = Rights::read(&mut session.cluster, selection.admin)?;
     let acls = without_idle_pairs(selection.acls(before.rules.defaults.allows_everyone()));
     if let Some(why) = acls.iter().find_map(|acl| before.rules.futility(&mut session.cluster, acl)) {
-        return Err(Failure::Failed(format!("nothing was added, because a rule would have no effect: {why}")));
+        return Err(Failure::Failed(format!("nothing was added, because an ACL would have no effect: {why}")));
     }
     let after = before.with(before.acls.iter().chain(&acls).cloned().collect());
     if before.rules.mode == "off" {
-        let why = "authorization is off, so no rule applies until `coreline acl mode on`";
+        let why = "authorization is off, so no ACL applies until `coreline acl mode on`";
         if !force && acls.iter().any(|acl| acl.permission == Permission::Deny) {
             return Err(Failure::Failed(format!("nothing was denied, because {why}; change the mode first, or add --force")));
         }
@@ -271,7 +271,7 @@ fn remove(session: &mut Session, selection: &Selection, all: bool, execute: bool
     let (acls, rest): (Vec<Acl>, Vec<Acl>) =
         before.acls.iter().cloned().partition(|acl| if all { acl.principal == user } else { named.contains(acl) });
     if acls.is_empty() {
-        return Err(Failure::Failed(format!("{user} has no such rule, so nothing was removed; `coreline acl list` shows the rules")));
+        return Err(Failure::Failed(format!("{user} has no such ACL, so nothing was removed; `coreline acl list` shows the ACLs")));
     }
     explain(&before, &before.with(AclIndex::from_iter(rest)), &acls, force)?;
     if execute {
@@ -288,7 +288,7 @@ fn remove(session: &mut Session, selection: &Selection, all: bool, execute: bool
 fn explain(before: &Rights, after: &Rights, changed: &[Acl], force: bool) -> Result<(), Failure> {
     if !force && before.has_administrator() && !after.has_administrator() {
         let advice = "make another user an administrator first with `coreline acl add USER --admin`, or add --force";
-        return Err(Failure::Failed(format!("nothing was changed, because nobody could change rules afterwards; {advice}")));
+        return Err(Failure::Failed(format!("nothing was changed, because nobody could change ACLs afterwards; {advice}")));
     }
     after.surprises(before, changed).iter().for_each(|note| note!("{}", harmless(note)));
     Ok(())
@@ -321,9 +321,9 @@ fn check(
         _ if is_off => "authorization is off".to_owned(),
         Verdict::SuperUser if rights.decide(user, host, asked) != Verdict::SuperUser => format!("a group of {user} is in super.users"),
         Verdict::SuperUser => format!("{user} is in super.users"),
-        Verdict::Rule(acl) => format!("the rule \"{acl}\""),
-        Verdict::Unprotected => "no rule covers it, and allow.everyone.if.no.acl.found is true".to_owned(),
-        Verdict::NoRule => "no rule allows it".to_owned(),
+        Verdict::Rule(acl) => format!("the ACL \"{acl}\""),
+        Verdict::Unprotected => "no ACL covers it, and allow.everyone.if.no.acl.found is true".to_owned(),
+        Verdict::NoRule => "no ACL allows it".to_owned(),
     };
     let allowed = is_off || verdict.allows();
     let acl = if let Verdict::Rule(acl) = verdict { Some(AclRow::from(acl)) } else { None };
@@ -332,13 +332,13 @@ fn check(
     session.out.value_or_line(&serde_json::json!({ "allowed": allowed, "reason": reason, "acl": acl, "mode": mode }), &line)?;
     let covering = || rights.acls.iter().filter(|acl| acl.resource == asked.1 && acl.covers(asked.2));
     if host.is_none() && covering().any(|acl| acl.host != WILDCARD) {
-        note!("some rules for it depend on the client's address; give one with --host");
+        note!("some ACLs for it depend on the client's address; give one with --host");
     }
     let names_groups = !groups.is_empty() || user.starts_with(GROUP_PREFIX);
     match rights.rules.groups_note() {
         Some(note) if names_groups => note!("{note}"),
         None if !names_groups && covering().any(|acl| acl.principal.starts_with(GROUP_PREFIX)) => {
-            note!("some rules for it are for groups; name those of the user with --member-of");
+            note!("some ACLs for it are for groups; name those of the user with --member-of");
         }
         _ => {}
     }
@@ -356,7 +356,7 @@ fn switch(session: &mut Session, mode: Mode, dry_run: bool, force: bool) -> Resu
         if rules.mode != "on" && !stays_in_charge && !(Rights { rules, acls }).has_administrator() {
             let advice = "run this as an administrator, make one with `coreline acl add USER --admin --local DATA_DIR`, or add --force";
             return Err(Failure::Failed(format!(
-                "nothing was changed, because no user is known who could change rules afterwards; {advice}"
+                "nothing was changed, because no user is known who could change ACLs afterwards; {advice}"
             )));
         }
     }
@@ -364,9 +364,9 @@ fn switch(session: &mut Session, mode: Mode, dry_run: bool, force: bool) -> Resu
     rows::alter(&mut session.cluster, &Resource::Brokers, &[(MODE_KEY.to_owned(), Some(word.clone()))], dry_run)?;
     if dry_run {
         let effect = match mode {
-            Mode::Off => "no rule would apply, so every client could read, write and delete everything",
-            Mode::Report => "every client could read, write and delete everything, and what the rules do not allow would be logged",
-            Mode::On => "whatever the rules do not allow would be refused",
+            Mode::Off => "no ACL would apply, so every client could read, write and delete everything",
+            Mode::Report => "every client could read, write and delete everything, and what the ACLs do not allow would be logged",
+            Mode::On => "whatever the ACLs do not allow would be refused",
         };
         note!("with the mode {word}, {effect}");
     } else if let Ok(before) = before {

@@ -31,7 +31,7 @@ pub(crate) struct Selection {
     #[arg(long, value_name = "OPERATION,...", value_delimiter = ',', value_parser = operation, group = "rights")]
     #[arg(conflicts_with_all = ["produce", "consume", "admin"])]
     allow: Vec<Operation>,
-    /// Deny these operations, whatever other rules allow.
+    /// Deny these operations, whatever other ACLs allow.
     #[arg(long, value_name = "OPERATION,...", value_delimiter = ',', value_parser = operation, group = "rights")]
     #[arg(conflicts_with_all = ["produce", "consume", "admin"])]
     deny: Vec<Operation>,
@@ -57,9 +57,7 @@ impl Selection {
     pub(crate) fn check(&self) -> Result<(), Failure> {
         let is_plain = !self.allow.is_empty() || !self.deny.is_empty();
         let mistake = match () {
-            () if self.acls(false).is_empty() => {
-                "no rule is given; use --produce, --consume, --admin, or --allow or --deny with a resource"
-            }
+            () if self.acls(false).is_empty() => "no ACL is given; use --produce, --consume, --admin, or --allow or --deny with a resource",
             () if !is_plain && (self.cluster || !self.topic.is_empty()) => "--topic and --cluster need --allow or --deny",
             () if !is_plain && !self.group.is_empty() && self.consume.is_empty() => "--group needs --consume, --allow or --deny",
             () if !is_plain && !self.transactional_id.is_empty() && self.produce.is_empty() => {

@@ -78,7 +78,7 @@ pub(crate) enum ClusterCommand {
     Drain {
         /// Id of the node.
         node: i32,
-        /// For a sick node: move its leads without its help, and take it out of the ISRs that can spare it. Records with acks=1 that only
+        /// For a sick node: move its leaders without its help, and take it out of the ISRs that can spare it. Records with acks=1 that only
         /// this node has are lost.
         #[arg(long)]
         now: bool,

@@ -73,7 +73,7 @@ pub(crate) fn drain(session: &mut Session, id: i32, is_at_once: bool) -> Result<
         if !may_pass || wait.pause(&harm).is_err() {
             let still_leads = state.partitions.iter().any(|p| p.leader == Some(id) && p.in_sync.len() > 1);
             let way_on =
-                if still_leads && may_pass && !is_at_once { ". If it is sick, --now moves its leads without its help" } else { "" };
+                if still_leads && may_pass && !is_at_once { ". If it is sick, --now moves its leaders without its help" } else { "" };
             return Err(Failure::Failed(format!(
                 "do not stop node {id} yet: {harm}. It stays drained until `coreline cluster resume {id}`{way_on}"
             )));

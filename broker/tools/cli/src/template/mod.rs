@@ -107,7 +107,7 @@ Formats:
 
 /// The end of a command's help: examples and formats.
 pub(crate) fn help(examples: &str) -> String {
-    format!("Examples:\n{examples}\n\n{HELP}")
+    format!("Examples:\n  {examples}\n\n{HELP}")
 }
 
 impl Field {

@@ -20,20 +20,20 @@ use crate::restore::{Choice, Restoring, connect};
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum TierCommand {
-    /// Show the store, and what each tiered topic has there and on the nodes' disks.
+    /// Show remote storage, and what each tiered topic has there and on the nodes' disks.
     Status(status::StatusArgs),
-    /// Check that the store has all remote segments of this cluster, and that they are undamaged. Changes nothing.
+    /// Check that remote storage has all remote segments of this cluster, and that they are undamaged. Changes nothing.
     Verify(Verify),
-    /// List the topics in a store, or import them with the same offsets. Needs nothing of the cluster that wrote them.
+    /// List the topics in remote storage, or import them with the same offsets. Needs nothing of the cluster that wrote them.
     Restore(Restore),
-    /// Make this cluster the owner of its store, after a copy or a move of its data directories.
+    /// Make this cluster the owner of its remote storage, after a copy or a move of its data directories.
     Claim(Claim),
 }
 
 /// How a bucket is reached.
 #[derive(Args, Debug)]
 struct Service {
-    /// Address of the S3 service [default: the nodes' for their store, else $AWS_ENDPOINT_URL, else Amazon's in $AWS_REGION].
+    /// Address of the S3 service [default: the nodes' for their remote storage, else $AWS_ENDPOINT_URL, else Amazon's in $AWS_REGION].
     #[arg(long, value_name = "URL", aliases = ["endpoint-url", "s3-endpoint"])]
     endpoint: Option<String>,
     /// Whether the bucket's name goes into the path or the host name [default: as the service needs it, if that is known; else path].
@@ -43,7 +43,7 @@ struct Service {
 
 #[derive(Args, Debug)]
 pub(crate) struct Verify {
-    /// A directory, or s3://BUCKET/PREFIX with keys in $AWS_ACCESS_KEY_ID and $AWS_SECRET_ACCESS_KEY [default: the nodes' store].
+    /// A directory, or s3://BUCKET/PREFIX with keys in $AWS_ACCESS_KEY_ID and $AWS_SECRET_ACCESS_KEY [default: the nodes' remote storage].
     #[arg(value_name = "STORE", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     store: Option<String>,
     #[command(flatten)]
@@ -62,7 +62,7 @@ pub(crate) struct Restore {
     store: String,
     #[command(flatten)]
     service: Service,
-    /// Only list the topics in the store. Needs no cluster.
+    /// Only list the topics in remote storage. Needs no cluster.
     #[arg(long, conflicts_with_all = ["cancel", "dry_run"])]
     list: bool,
     #[command(flatten)]
@@ -88,10 +88,10 @@ pub(crate) struct Restore {
 
 #[derive(Args, Debug)]
 pub(crate) struct Claim {
-    /// Take the store over, instead of only saying what that means.
+    /// Take over remote storage, instead of only saying what that means.
     #[arg(long)]
     execute: bool,
-    /// Take a store that has lost its remote segments, although the replicas no longer have all of their records.
+    /// Take remote storage that has lost its remote segments, although the replicas no longer have all of their records.
     #[arg(long)]
     empty: bool,
     /// Remove the remote segments whose records this cluster lacks, because it is an older copy. Their offsets are used again.
@@ -101,7 +101,7 @@ pub(crate) struct Claim {
 
 pub(crate) fn run(args: &Invocation<TierCommand>) -> Result<(), Failure> {
     if matches!(args.command, TierCommand::Verify(_) | TierCommand::Restore(_)) && hosted::is_active() {
-        return Err(Failure::Usage("this command reads the store itself; run it in a terminal".into()));
+        return Err(Failure::Usage("this command reads remote storage itself; run it in a terminal".into()));
     }
     match &args.command {
         TierCommand::Status(one) => status::run(one, &mut args.remote.open()?),
@@ -153,7 +153,7 @@ fn restore(args: &Restore, remote: &Remote) -> Result<(), Failure> {
     }
     out.flush()?;
     note!("each partition ends with its last upload, so partitions end at different moments, and a transaction may be there only in part");
-    note!("a store has no group offsets, ACLs or schemas, and may still have records that were deleted after the last upload");
+    note!("remote storage has no group offsets, ACLs or schemas, and may still have records that were deleted after the last upload");
     Ok(())
 }
 
@@ -167,11 +167,11 @@ fn claim(args: &Claim, session: &mut Session) -> Result<(), Failure> {
         }
         status.warnings().iter().try_for_each(|warning| out.line(warning))?;
         out.line(&format!("a claim makes this cluster the owner of {store}: it uploads there, and removes what it has deleted"))?;
-        out.line("another cluster that uses this store stops uploading, and can lose its tiered records for good")?;
+        out.line("another cluster that uses this remote storage stops uploading, and can lose its tiered records for good")?;
         out.line("claim it only if the cluster that this one was copied from is gone, and never in a drill")
     })?;
     if !args.execute {
-        note!("nothing was changed; add --execute to take the store over");
+        note!("nothing was changed; add --execute to take over remote storage");
     }
     Ok(())
 }

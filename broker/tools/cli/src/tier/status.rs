@@ -33,14 +33,16 @@ pub(super) fn run(args: &StatusArgs, session: &mut Session) -> Result<(), Failur
 
 fn print(status: &TierStatus, out: &mut Out, by_partition: bool) -> Result<(), Failure> {
     out.title(&match &status.store {
-        Some(store) => format!("store {store}: {}", count(status.topics.len(), "tiered topic")),
-        None => "no store: tiered storage needs remote.log.storage.system.enable and remote.log.storage.url on all nodes".to_owned(),
+        Some(store) => format!("remote storage {store}: {}", count(status.topics.len(), "tiered topic")),
+        None => {
+            "no remote storage: tiered storage needs remote.log.storage.system.enable and remote.log.storage.url on all nodes".to_owned()
+        }
     })?;
     status.warnings().iter().try_for_each(|warning| out.line(warning))?;
     let watching = status.nodes.iter().filter(|node| node.store.is_some() && node.outage.is_none() && !node.may_remove);
     let watching = Vec::from_iter(watching.map(|node| node.node));
     if !watching.is_empty() && (!status.topics.is_empty() || status.dropped > 0) {
-        out.line(&format!("note: no objects are removed yet by node {}, until the store's owner is certain", list(&watching)))?;
+        out.line(&format!("note: no objects are removed yet by node {}, until the owner of remote storage is certain", list(&watching)))?;
     }
     if status.dropped > 0 {
         out.line(&format!("note: the objects of {} are being removed", count(status.dropped, "deleted tier")))?;
@@ -56,7 +58,7 @@ fn print(status: &TierStatus, out: &mut Out, by_partition: bool) -> Result<(), F
 }
 
 impl Row for TierTopic {
-    const HEAD: &'static [&'static str] = &["TOPIC", "PARTITIONS", "IN-TIER", "LOCAL", "PENDING", "TROUBLE"];
+    const HEAD: &'static [&'static str] = &["TOPIC", "PARTITIONS", "IN-TIER", "LOCAL", "PENDING", "ERROR"];
 
     fn cells(&self) -> Vec<String> {
         let [local, pending] = [self.local_bytes, self.pending_bytes].map(|bytes| bytes.map(size));
@@ -66,7 +68,7 @@ impl Row for TierTopic {
 
 impl Row for &TierPartition {
     const HEAD: &'static [&'static str] =
-        &["TOPIC", "PARTITION", "LEADER", "LOG-START", "LOCAL-START", "TIER-END", "END", "IN-TIER", "LOCAL", "PENDING", "TROUBLE"];
+        &["TOPIC", "PARTITION", "LEADER", "LOG-START", "LOCAL-START", "TIER-END", "END", "IN-TIER", "LOCAL", "PENDING", "ERROR"];
 
     fn cells(&self) -> Vec<String> {
         let TierPartition { topic, partition, leader, log_start, local_start, tier_end, end, trouble, .. } = self;

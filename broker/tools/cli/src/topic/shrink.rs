@@ -24,7 +24,7 @@ pub(crate) struct ShrinkArgs {
     /// Only check, and show the new offsets and what each group would read twice.
     #[arg(long, conflicts_with = "execute")]
     dry_run: bool,
-    /// End an unfinished shrink, and open the topic as it was.
+    /// End an unfinished shrink, and unlock the topic as it was.
     #[arg(long)]
     cancel: bool,
 }

@@ -25,8 +25,8 @@ pub(crate) const RESOURCES: &[(&str, &str)] =
 pub(crate) const DEFAULT: &str = "(default)";
 const PERMISSIONS: &[(&str, &str)] = &[("allow", "Allow"), ("deny", "Deny")];
 const MODES: &[(&str, &str)] = &[
-    ("report", "report: serve everything, log what the rules would refuse"),
-    ("on", "on: enforce the rules"),
+    ("report", "report: serve everything, log what the ACLs would refuse"),
+    ("on", "on: enforce the ACLs"),
     ("off", "off: everybody may do everything"),
 ];
 const QUOTAS: &[(&str, &str)] = &[
@@ -73,7 +73,7 @@ pub(super) const ALL: &[Change] = &[
     Change {
         name: "grant",
         title: "Grant a role",
-        about: "Adds the rules that a producer, a consumer or an administrator needs. A name that ends with `*` is a prefix.",
+        about: "Adds the ACLs that a producer, a consumer or an administrator needs. A name that ends with `*` is a prefix.",
         fields: &[
             ANY_USER,
             Field("produce", "Produce to topic", Optional, ""),
@@ -90,15 +90,15 @@ pub(super) const ALL: &[Change] = &[
     },
     Change {
         name: "add-acl",
-        title: "Add rule",
-        about: "A rule that denies overrides all that allow.",
+        title: "Add ACL",
+        about: "An ACL that denies overrides all that allow.",
         fields: &[
             ANY_USER,
             Field("permission", "Permission", Menu(PERMISSIONS), ""),
             Field("operation", "Operation", Menu(OPERATIONS), ""),
             Field("resource", "Resource", Menu(RESOURCES), ""),
             Field("name", "Name", Optional, "`orders`, a prefix such as `shop-*`, or `*`. None for the cluster."),
-            Field("host", "Only from address", Optional, "A user to whom such a rule applies cannot use the console."),
+            Field("host", "Only from address", Optional, "A user to whom such an ACL applies cannot use the console."),
         ],
         preview: Some(Preview::WithDryRun),
         line: |p| rule("acl add", p),
@@ -106,7 +106,7 @@ pub(super) const ALL: &[Change] = &[
     },
     Change {
         name: "remove-acl",
-        title: "Remove rule",
+        title: "Remove ACL",
         about: "The preview says what else follows from it.",
         fields: &[
             USER,
@@ -122,8 +122,8 @@ pub(super) const ALL: &[Change] = &[
     },
     Change {
         name: "remove-acls",
-        title: "Remove all rules",
-        about: "Removes every rule that names this user.",
+        title: "Remove all ACLs",
+        about: "Removes every ACL that names this user.",
         fields: &[USER],
         confirm: Some("user"),
         preview: Some(Preview::WithoutExecute),

@@ -59,10 +59,10 @@ fn user_list(visit: &mut Visit<'_>) -> Result<Markup, Trouble> {
 pub(super) fn acls(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
     let mode = Rules::settings(visit.kafka()?).map(|rules| rules.mode).unwrap_or_default();
     let actions = html! {
-        @if mode != "off" { (action(visit, "primary", "Grant a role", "grant", &[])) (action(visit, "", "Add rule", "add-acl", &[])) }
+        @if mode != "off" { (action(visit, "primary", "Grant a role", "grant", &[])) (action(visit, "", "Add ACL", "add-acl", &[])) }
         (action(visit, "", "Change mode", "acl-mode", &[("mode", if mode == "off" { "report" } else { &mode })]))
     };
-    let next = "Everybody may do everything. Change the mode to `report` to add rules without refusing anybody yet.";
+    let next = "Everybody may do everything. Change the mode to `report` to add ACLs without refusing anybody yet.";
     let body = if mode == "off" { Ok(html! { .card { (empty("Authorization is off", next)) } }) } else { acl_list(visit, &mode) };
     Ok(frame(visit, actions, body))
 }
@@ -85,11 +85,11 @@ fn acl_list(visit: &mut Visit<'_>, mode: &str) -> Result<Markup, Trouble> {
     };
     Ok(html! {
         @if mode == "report" {
-            (notice("warn", "The mode is `report`: everything is served, and what these rules would refuse is logged."))
+            (notice("warn", "The mode is `report`: everything is served, and what these ACLs would refuse is logged."))
         }
         .card {
             (filter(visit, "Filter by user or name", html! {}))
-            @if all.is_empty() { (empty("No rules found", "Grant a user a role, such as producer or consumer of a topic.")) }
+            @if all.is_empty() { (empty("No ACLs found", "Grant a user a role, such as producer or consumer of a topic.")) }
             @else { (table(&["Principal", "Permission", "Operation", "Resource", "Name", "Host", ""], rows)) (pager) }
         }
     })
@@ -164,7 +164,7 @@ pub(super) fn check(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
         }
         @match result {
             Ok(Some(verdict)) => { (verdict) }
-            Ok(None) => { (empty("May this user do that?", "Describe a request to see which rule decides it.")) }
+            Ok(None) => { (empty("May this user do that?", "Describe a request to see which ACL decides it.")) }
             Err(trouble) => { (notice("bad", &trouble.why)) }
         }
     };

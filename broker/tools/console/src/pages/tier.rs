@@ -15,7 +15,9 @@ pub(super) fn page(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
     let status = TierStatus::of(&Reports::gather(visit.kafka()?)?);
     let body = match status.topics.iter().find(|tiered| tiered.name == topic.name) {
         Some(tiered) => tier(visit, &status, tiered)?,
-        None => html! { .card { (empty("This topic is not tiered", "With a store, `remote.storage.enable=true` uploads its records.")) } },
+        None => {
+            html! { .card { (empty("This topic is not tiered", "With remote storage, `remote.storage.enable=true` uploads its records.")) } }
+        }
     };
     topics::frame(visit, &topic, false, body)
 }
@@ -23,7 +25,7 @@ pub(super) fn page(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
 fn tier(visit: &Visit<'_>, status: &TierStatus, topic: &TierTopic) -> Result<Markup, Trouble> {
     let (shown, pager) = paged(visit, "page", &topic.partitions)?;
     let totals = [
-        ("Store", known(status.store.as_ref())),
+        ("Remote storage", known(status.store.as_ref())),
         ("In the tier", size(topic.tier_bytes)),
         ("Not uploaded", known(topic.pending_bytes.map(size))),
     ];

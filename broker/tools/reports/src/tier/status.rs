@@ -119,7 +119,11 @@ impl TierStatus {
         let mut all = Vec::new();
         for TierNode { node, store, outage, .. } in &self.nodes {
             if *store != self.store {
-                all.push(store.as_ref().map_or(format!("node {node} has no store"), |own| format!("node {node} has another store: {own}")));
+                all.push(
+                    store
+                        .as_ref()
+                        .map_or(format!("node {node} has no remote storage"), |own| format!("node {node} has other remote storage: {own}")),
+                );
             }
             all.extend(outage.as_ref().map(|why| format!("outage on node {node}: {why}")));
         }

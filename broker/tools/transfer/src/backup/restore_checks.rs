@@ -211,7 +211,7 @@ fn scope(args: &RestoreOptions, chosen: &Chosen, survey: &Survey, progress: Prog
     let refusal = if args.only_rules {
         None
     } else if progress.has_rules {
-        Some("it may have been removed since this restore added its rules")
+        Some("it may have been removed since this restore added its ACLs, quotas and group configs")
     } else if args.with_rules || Fault::RestoreAddsRules.is_planted() {
         None
     } else if progress.is_in_use && survey.open.is_empty() {

@@ -103,7 +103,7 @@ pub(super) fn run(
     }
     open(args, target, &chosen)?;
     if args.dry_run {
-        return conclude(out, "would be opened", &names, &format!("would open {}", names.join(", ")));
+        return conclude(out, "would be unlocked", &names, &format!("would open {}", names.join(", ")));
     }
     conclude(out, "open", &names, &format!("the target now serves {topics}; what was not copied is lost"))?;
     cutover::switch(args)?;
@@ -134,7 +134,9 @@ fn take_back(target: &mut Cluster, ledger: &mut Ledger, listed: &[RuleChange]) -
     }
     ledger.save(target, &marks)?;
     let name = ledger.topic_name();
-    note!("topic '{name}' stays, so that a later run undoes no change of the target's rules; delete it to have all rules copied again");
+    note!(
+        "topic '{name}' stays, so that a later run undoes no change of the target's ACLs, quotas and group configs; delete it to have them all copied again"
+    );
     Ok(())
 }
 

@@ -119,8 +119,10 @@ impl Ledger {
 pub(super) fn fitting_note(marks: &Marks) -> Outcome<String> {
     let note = marks.note();
     if note.len() > TEXT_BYTES_MAX {
-        let what = format!("the marks of {} rules and {} topics", marks.rules.len(), marks.moved.len());
-        return Err(Trouble::failed(format!("{what} exceed the target's limit of 2 MiB; remove unused rules, or add --without-acls")));
+        let what = format!("the marks of {} ACLs, quotas and group configs and of {} topics", marks.rules.len(), marks.moved.len());
+        return Err(Trouble::failed(format!(
+            "{what} exceed the target's limit of 2 MiB; remove unused ACLs and quotas, or add --without-acls"
+        )));
     }
     Ok(note)
 }
@@ -133,7 +135,7 @@ fn name(label: &str) -> String {
 fn unless_taken<T>(result: Result<T, ClientError>) -> Outcome<T> {
     match result {
         Err(ClientError::Kafka { code: ErrorCode::ProducerFenced, .. }) => {
-            Err(Trouble::Passing("another `coreline migrate` is changing the target's rules".into()))
+            Err(Trouble::Passing("another `coreline migrate` is changing the target's ACLs, quotas and group configs".into()))
         }
         other => other.on_target(),
     }

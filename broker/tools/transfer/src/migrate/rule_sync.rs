@@ -96,8 +96,8 @@ impl Wave<'_> {
         if !self.args.without_acls {
             found.acls = match rules::acls(source) {
                 Err(error) if rules::is_not_offered(&error) => {
-                    let next = "give the target its rules with `coreline acl add`, and add --without-acls";
-                    return Err(Trouble::failed(format!("the source's authorizer does not list its rules ({error}); {next}")));
+                    let next = "give the target its ACLs with `coreline acl add`, and add --without-acls";
+                    return Err(Trouble::failed(format!("the source's authorizer does not list its ACLs ({error}); {next}")));
                 }
                 acls => acls.on_source()?.map(fence::without_fence),
             };

@@ -138,7 +138,9 @@ fn write_rules<S: serde::Serializer>(rules: &BTreeMap<Mark, Agreed>, serializer:
 
 fn read_rules<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<BTreeMap<Mark, Agreed>, D::Error> {
     let text = String::deserialize(deserializer)?;
-    let read = |word| read_word(word).ok_or_else(|| serde::de::Error::custom(format!("`{word:.40}` is no mark of a rule")));
+    let read = |word| {
+        read_word(word).ok_or_else(|| serde::de::Error::custom(format!("`{word:.40}` is no mark of an ACL, a quota or a group config")))
+    };
     text.split_whitespace().map(read).collect()
 }
 

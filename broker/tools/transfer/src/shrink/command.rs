@@ -193,7 +193,7 @@ fn cancel(site: &mut Connection, args: &Options) -> Result<(), Failure> {
         )));
     }
     if args.dry_run {
-        note!("nothing was changed; without --dry-run, topic '{name}' opens again with its {has}");
+        note!("nothing was changed; without --dry-run, topic '{name}' is unlocked again with its {has}");
         return Ok(());
     }
     let mut shrink = Shrink::new(name, to as i32, false);

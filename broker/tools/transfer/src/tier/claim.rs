@@ -28,7 +28,7 @@ pub fn claim(cluster: &mut Cluster, args: ClaimOptions) -> Result<TierStatus, Fa
     let reports = Reports::gather(cluster)?;
     let status = TierStatus::of(&reports);
     let Some(store) = &status.store else {
-        return Err(Failure::Failed("there is no store to claim: no node has remote.log.storage.url".into()));
+        return Err(Failure::Failed("there is no remote storage to claim: no node has remote.log.storage.url".into()));
     };
     let lost = match would_be_lost(cluster, &reports) {
         // The warnings below name an outage.
@@ -37,7 +37,10 @@ pub fn claim(cluster: &mut Cluster, args: ClaimOptions) -> Result<TierStatus, Fa
     };
     for Newer { topic, partition, tier_end, end, .. } in &lost {
         let offsets = format!("offsets {tier_end} to {}", end - 1);
-        note!("warning: the store has {offsets} of topic '{}' partition {partition}, which this cluster has not uploaded", harmless(topic));
+        note!(
+            "warning: remote storage has {offsets} of topic '{}' partition {partition}, which this cluster has not uploaded",
+            harmless(topic)
+        );
     }
     let topics = Vec::from_iter(lost.into_iter().map(|newer| newer.topic).collect::<BTreeSet<_>>());
     if args.execute && !topics.is_empty() {
@@ -62,7 +65,7 @@ pub fn claim(cluster: &mut Cluster, args: ClaimOptions) -> Result<TierStatus, Fa
 fn would_be_lost(cluster: &mut Cluster, reports: &Reports) -> Result<Vec<Newer>, Failure> {
     let newer = match reports::ask(cluster, &To::Any, &Question::Newer) {
         Err(error) if error.to_string().contains("the question is not understood") => {
-            note!("warning: this node's release cannot tell whether the store has newer records than the cluster");
+            note!("warning: this node's release cannot tell whether remote storage has newer records than the cluster");
             Vec::new()
         }
         answer => answer?.1.unwrap_or_default().newer,

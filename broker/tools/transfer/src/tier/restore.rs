@@ -134,23 +134,27 @@ fn warn_of_absences(topic: &Chosen) {
     let undamaged = || topic.logs.iter().enumerate().filter(|(_, log)| log.damage.is_empty());
     for (index, log) in undamaged().filter(|(_, log)| !log.absent.is_empty()) {
         let offsets = format!("offsets {} to {}", log.absent.start, log.absent.end - 1);
-        note!("warning: the store lacks {offsets} of topic {name} partition {index}; they are lost, or were deleted after its last upload");
+        note!(
+            "warning: remote storage lacks {offsets} of topic {name} partition {index}; they are lost, or were deleted after its last upload"
+        );
     }
     for (index, log) in undamaged() {
         if let Some(end) = topic.stored.ends.get(&(index as i32)).filter(|end| **end > log.offsets.end) {
             let offsets = format!("offsets {} to {}", log.offsets.end, end - 1);
             note!(
-                "warning: the store lacks the newest remote segments of topic {name} partition {index}, so the restore leaves out {offsets}"
+                "warning: remote storage lacks the newest remote segments of topic {name} partition {index}, so the restore leaves out {offsets}"
             );
         }
     }
     if topic.stored.ends.is_empty() {
-        note!("the store does not say where topic {name} ended, so the restore cannot tell whether its newest remote segments are lost");
+        note!(
+            "remote storage does not say where topic {name} ended, so the restore cannot tell whether its newest remote segments are lost"
+        );
     }
     let empty = Vec::from_iter(undamaged().filter(|(_, log)| log.packs.is_empty()).map(|(index, _)| index.to_string()));
     if !empty.is_empty() {
         note!(
-            "warning: the store has no remote segment of these partitions of topic {name}, so they begin empty at offset 0: {}",
+            "warning: remote storage has no remote segment of these partitions of topic {name}, so they begin empty at offset 0: {}",
             some_of(&empty)
         );
     }
@@ -175,7 +179,7 @@ pub fn list(args: &RestoreOptions) -> Result<Vec<TopicRow>, Failure> {
 fn check_choice(args: &RestoreOptions, chosen: &[Chosen]) -> Result<(), Failure> {
     if let Some(pair) = chosen.windows(2).find(|pair| pair[0].stored.context.topic == pair[1].stored.context.topic) {
         let name = &pair[0].stored.context.topic;
-        return Err(refusal(format!("the store has several topics that were named '{name}'; choose one of --list with --tier")));
+        return Err(refusal(format!("remote storage has several topics that were named '{name}'; choose one of --list with --tier")));
     }
     if chosen.is_empty() || args.common.name.is_some() && chosen.len() > 1 {
         let needs = if args.common.name.is_some() { "--as needs exactly one topic" } else { "a restore needs a topic" };
@@ -191,7 +195,7 @@ fn check_choice(args: &RestoreOptions, chosen: &[Chosen]) -> Result<(), Failure>
     if damaged.is_empty() || args.skip_damaged {
         return Ok(());
     }
-    Err(refusal(format!("the store lacks records of {}; add --skip-damaged, or --exclude", some_of(&Vec::from_iter(damaged)))))
+    Err(refusal(format!("remote storage lacks records of {}; add --skip-damaged, or --exclude", some_of(&Vec::from_iter(damaged)))))
 }
 
 /// Makes all checks of the cluster. Returns the request that creates each topic, and the bytes that are left to copy.
@@ -261,7 +265,7 @@ fn has_unclaimed_store(cluster: &mut Cluster, library: &Library) -> bool {
     let own = cluster.metadata(Topics::None).ok().and_then(|metadata| metadata.cluster_id);
     let is_foreign = library.marker().ok().flatten().is_some_and(|marker| Some(marker.cluster_id) != own);
     if is_foreign {
-        note!("warning: the store belongs to another cluster, so this one keeps all records on its disks until `coreline tier claim`");
+        note!("warning: remote storage belongs to another cluster, so this one keeps all records on its disks until `coreline tier claim`");
     }
     is_foreign
 }

@@ -67,7 +67,7 @@ pub fn verify(cluster: &mut Cluster, store: &StoreAddress, selection: &Selection
     let known = reports.topics();
     selection.check(&Vec::from_iter(known.keys().cloned()), "the cluster's tiered storage")?;
     let chosen = Vec::from_iter(known.values().filter(|topic| selection.has(&topic.name)));
-    let cannot_tell = |flaw: Flaw| Failure::Failed(format!("cannot tell whether the store is sound: {flaw}"));
+    let cannot_tell = |flaw: Flaw| Failure::Failed(format!("cannot tell whether remote storage is sound: {flaw}"));
     let listing = list(&library, &chosen, selection.is_all()).map_err(cannot_tell)?;
     let lacks_marker = check_marker(&library, &chosen, &listing).map_err(cannot_tell)?;
 
@@ -97,7 +97,7 @@ fn open(address: &StoreAddress, reports: &Reports) -> Result<Library, Failure> {
     let own = reports.with_store();
     let own_url = own.and_then(|report| report.url.as_ref());
     let Some(url) = Some(&address.url).filter(|url| !url.is_empty()).or(own_url) else {
-        return Err(Failure::Failed("there is no store to verify: no node has remote.log.storage.url".into()));
+        return Err(Failure::Failed("there is no remote storage to verify: no node has remote.log.storage.url".into()));
     };
     let usual_endpoint = own.filter(|_| Some(url) == own_url).and_then(|report| report.endpoint.clone());
     store::open(&StoreAddress { url: url.clone(), ..address.clone() }, usual_endpoint)
@@ -246,7 +246,7 @@ impl Findings {
         for Damage { topic, partition, first_offset, last_offset, why } in &self.damage {
             note!("{}", harmless(&format!("topic '{topic}' partition {partition}, offsets {first_offset} to {last_offset}: {why}")));
         }
-        let mut failures = Vec::from_iter(marker_flaw.map(|flaw| format!("{flaw}, so the nodes do not use the store")));
+        let mut failures = Vec::from_iter(marker_flaw.map(|flaw| format!("{flaw}, so the nodes do not use remote storage")));
         if !self.damage.is_empty() {
             let names = Vec::from_iter(self.damage.iter().map(|damage| &damage.topic).collect::<BTreeSet<_>>());
             let next = "replicas upload again what they still have. If a later check finds the same, put the objects back, or give the \

@@ -33,7 +33,7 @@ pub enum RepairError {
         high_watermark: Offset,
     },
     /// The leader has removed all of this log's records, and the store may have lost them since.
-    #[error("the store is not known to have the records of this log yet")]
+    #[error("remote storage is not known to have the records of this log yet")]
     AwaitsProof,
     /// See `only_copy.rs`.
     #[error(

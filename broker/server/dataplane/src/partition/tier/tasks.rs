@@ -149,7 +149,7 @@ impl<D: Disk> PartitionManager<D> {
                 None => tiering.troubles().into_values().chain(tiering.general_troubles()).collect(),
             },
             None if self.image().tiers.topics.is_empty() => Default::default(),
-            None => ["it has no store: set remote.log.storage.system.enable and remote.log.storage.url".to_owned()].into(),
+            None => ["it has no remote storage: set remote.log.storage.system.enable and remote.log.storage.url".to_owned()].into(),
         };
         TierCondition { troubles, pending_bytes: pending_bytes.get() }
     }
