@@ -47,9 +47,9 @@ pub struct Bucket {
     prefix: String,
     keys: Keys,
     agent: Agent,
-    /// It gives up soon, and tells a missing or short object from other failures by the error's kind.
     /// By name, the last two versions that [`Bucket::replace`] has written.
     versions: Mutex<BTreeMap<String, [Option<String>; 2]>>,
+    /// It gives up soon, and tells a missing or short object from other failures by the error's kind.
     is_for_server: bool,
 }
 
