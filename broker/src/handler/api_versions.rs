@@ -19,6 +19,7 @@ use coreline_metadata::feature::UNSTORED_ALONE;
 use coreline_wire::api::{self, ApiKey};
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::message::api_versions as addressed;
+use coreline_wire::message::flexible::Flexible;
 use kafka_protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
 use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 
@@ -35,7 +36,7 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
         if let Some(error) = misdirection(&asked, &shard.image().cluster_id, shard.node_id().get()) {
             return codec::encode(ctx, &ApiVersionsResponse::default().with_error_code(error.code()));
         }
-        let [name, version] = asked.software.map(|text| text.to_string().into());
+        let (name, version) = (asked.software_name.into(), asked.software_version.into());
         ApiVersionsRequest::default().with_client_software_name(name).with_client_software_version(version)
     } else {
         codec::decode(ctx, body)?

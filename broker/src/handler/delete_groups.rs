@@ -14,6 +14,7 @@ use coreline_dataplane::request::{HandlerResult, RequestContext, Response};
 use coreline_dataplane::shard::Shard;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::message::delete_groups::{self, Deletion};
+use coreline_wire::message::flexible::Flexible;
 use futures_util::StreamExt;
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
 use kafka_protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse, GroupId};
@@ -40,9 +41,9 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
     let results: Vec<DeletableGroupResult> =
         futures_util::stream::iter(once_each(request.groups_names)).map(delete).buffered(BESIDE_EACH_OTHER).collect().await;
     if ctx.api_version >= delete_groups::VERSION {
-        let results =
-            results.iter().map(|r| Deletion { group_id: r.group_id.to_string().into(), error_code: r.error_code, error_message: None });
-        return Ok(Response::Frame(delete_groups::encode(results)));
+        let results = results.iter().map(|r| Deletion { group_id: r.group_id.to_string(), error_code: r.error_code, error_message: None });
+        let response = delete_groups::DeleteGroupsResponse { throttle_time_ms: 0, results: results.collect() };
+        return Ok(Response::Frame(Bytes::from(response.encoded(ctx.api_version)).into()));
     }
     codec::encode(ctx, &DeleteGroupsResponse::default().with_results(results))
 }

@@ -22,6 +22,7 @@ use coreline_wire::acl::ResourceType;
 use coreline_wire::api::ApiKey;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{LeaderEpoch, Offset};
+use coreline_wire::message::flexible::Flexible;
 use coreline_wire::message::offset_commit::{self as by_id, OffsetCommitTopicResponse};
 use coreline_wire::message::txn_offset_commit;
 use kafka_protocol::messages::offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
@@ -123,7 +124,7 @@ pub(super) fn asked_by_id(request: by_id::OffsetCommitRequest, image: &MetadataI
         partition: p.index,
         offset: Offset::new(p.offset),
         leader_epoch: LeaderEpoch::new(p.leader_epoch),
-        metadata: p.metadata.map(|text| text.to_string()),
+        metadata: p.metadata,
         refused: ErrorCode::None,
     };
     let topics = request.topics.into_iter().map(|topic| Asked {
@@ -132,10 +133,10 @@ pub(super) fn asked_by_id(request: by_id::OffsetCommitRequest, image: &MetadataI
         partitions: topic.partitions.into_iter().map(partition).collect(),
     });
     let group = OffsetCommit {
-        group_id: request.group_id.to_string(),
+        group_id: request.group_id,
         generation_id: request.generation_id_or_member_epoch,
-        member_id: request.member_id.to_string(),
-        instance_id: request.group_instance_id.map(|id| id.to_string()),
+        member_id: request.member_id,
+        instance_id: request.group_instance_id,
         retention_ms: -1,
         reports_missing_group: true,
         topics: Vec::new(),
@@ -196,7 +197,7 @@ fn respond(outcomes: Outcomes<TopicName>) -> OffsetCommitResponse {
 
 pub(super) fn respond_by_id(outcomes: Outcomes<TopicId>) -> Response {
     let topics = outcomes.into_iter().map(|(topic_id, partitions)| OffsetCommitTopicResponse { topic_id, partitions }).collect();
-    Response::Frame(by_id::OffsetCommitResponse { throttle_time_ms: 0, topics }.encode())
+    Response::Frame(Bytes::from(by_id::OffsetCommitResponse { throttle_time_ms: 0, topics }.encoded(by_id::VERSION)).into())
 }
 
 #[cfg(test)]

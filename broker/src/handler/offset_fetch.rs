@@ -24,6 +24,7 @@ use coreline_metadata::image::GROUP_OFFSETS_TOPIC;
 use coreline_wire::TopicId;
 use coreline_wire::acl::ResourceType;
 use coreline_wire::error_code::ErrorCode;
+use coreline_wire::message::flexible::Flexible;
 use coreline_wire::message::offset_fetch as by_id;
 use hashbrown::HashSet;
 use kafka_protocol::messages::offset_fetch_response::{
@@ -114,7 +115,7 @@ async fn handle_by_id(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> H
         answer.topics.retain(|(name, _)| gate.topic(name));
         groups.push(respond_by_id(group, answer, &shard.image()));
     }
-    Ok(Response::Frame(by_id::OffsetFetchResponse { throttle_time_ms: 0, groups }.encode()))
+    Ok(Response::Frame(Bytes::from(by_id::OffsetFetchResponse { throttle_time_ms: 0, groups }.encoded(by_id::VERSION)).into()))
 }
 
 /// The request for the coordinator, without unknown ids.
@@ -122,7 +123,7 @@ fn group_by_id(group: &by_id::OffsetFetchGroup, require_stable: bool, image: &Me
     let named = |(id, partitions): &(TopicId, Vec<i32>)| Some((image.live_topic(*id)?.name.to_string(), partitions.clone()));
     OffsetFetch {
         group_id: group.group_id.to_string(),
-        member_id: group.member_id.as_ref().map(|id| id.to_string()),
+        member_id: group.member_id.clone(),
         member_epoch: group.member_epoch,
         topics: group.topics.as_ref().map(|topics| topics.iter().filter_map(named).collect()),
         require_stable,
@@ -155,7 +156,7 @@ fn respond_by_id(group: by_id::OffsetFetchGroup, answer: FetchAnswer, image: &Me
 }
 
 fn partition_by_id(p: FetchedOffset) -> by_id::OffsetFetchPartition {
-    let metadata = Some(p.metadata.into());
+    let metadata = Some(p.metadata);
     by_id::OffsetFetchPartition {
         index: p.partition,
         offset: p.offset.get(),

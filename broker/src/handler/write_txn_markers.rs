@@ -14,6 +14,7 @@ use coreline_dataplane::shard::transaction::markers;
 use coreline_wire::TopicPartition;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::message::WriteTxnMarkersRequest;
+use coreline_wire::message::flexible::Flexible;
 use coreline_wire::message::write_txn_markers::WritableMarker;
 use kafka_protocol::messages::write_txn_markers_response::{
     WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,

@@ -12,6 +12,7 @@ use coreline_testkit::frames::{ask, receive, send};
 use coreline_testkit::{self as testkit, Broker, dir, read_frame};
 use coreline_wire::api::{self, ApiKey};
 use coreline_wire::message::flexible::Flexible;
+use coreline_wire::message::flexible::Flexible;
 use coreline_wire::message::streams_group_describe::StreamsGroupDescribeRequest;
 use coreline_wire::message::streams_group_heartbeat::StreamsGroupHeartbeatRequest;
 use coreline_wire::record::BatchBuilder;
@@ -150,10 +151,12 @@ fn empty(api: ApiKey, version: i16) -> Vec<u8> {
     }
     let mut own = Vec::new();
     match (api, version) {
-        (ApiKey::OffsetCommit, 10) => coreline_wire::message::OffsetCommitRequest::default().write(&mut own),
-        (ApiKey::ApiVersions, 5) => coreline_wire::message::api_versions::ApiVersionsRequest::default().write(&mut own),
-        (ApiKey::TxnOffsetCommit, 6) => coreline_wire::message::txn_offset_commit::TxnOffsetCommitRequest::default().write(&mut own),
-        (ApiKey::OffsetFetch, 10) => coreline_wire::message::OffsetFetchRequest::default().write(&mut own),
+        (ApiKey::OffsetCommit, 10) => coreline_wire::message::OffsetCommitRequest::default().write(&mut own, version),
+        (ApiKey::ApiVersions, 5) => coreline_wire::message::api_versions::ApiVersionsRequest::default().write(&mut own, version),
+        (ApiKey::TxnOffsetCommit, 6) => {
+            coreline_wire::message::txn_offset_commit::TxnOffsetCommitRequest::default().write(&mut own, version)
+        }
+        (ApiKey::OffsetFetch, 10) => coreline_wire::message::OffsetFetchRequest::default().write(&mut own, version),
         (ApiKey::ShareFetch | ApiKey::ShareAcknowledge, 2) => {
             coreline_wire::message::share::ShareRequest::default().write(api, version, &mut own);
         }

@@ -119,13 +119,13 @@ fn generate_with(random: &mut Random, api: ApiKey, version: i16, tags: bool, acc
 fn through_kafka_protocol(api: ApiKey, version: i16, body: &[u8]) -> Result<Vec<u8>, String> {
     match api {
         ApiKey::OffsetCommit if version == offset_commit::VERSION => {
-            return through(body, |b| OffsetCommitRequest::decode(b, version), |r, w| r.write(w));
+            return through::<OffsetCommitRequest>(body, version);
         }
         ApiKey::ApiVersions if version == 5 => {
-            return through(body, |b| crate::message::api_versions::ApiVersionsRequest::decode(b, version), |r, w| r.write(w));
+            return through::<crate::message::api_versions::ApiVersionsRequest>(body, version);
         }
         ApiKey::TxnOffsetCommit if version == 6 => {
-            return through(body, |b| crate::message::txn_offset_commit::TxnOffsetCommitRequest::decode(b, version), |r, w| r.write(w));
+            return through::<crate::message::txn_offset_commit::TxnOffsetCommitRequest>(body, version);
         }
         ApiKey::ShareFetch | ApiKey::ShareAcknowledge => {
             // The flat list drops topics without partitions, so the content is compared instead of the bytes.
@@ -138,10 +138,10 @@ fn through_kafka_protocol(api: ApiKey, version: i16, body: &[u8]) -> Result<Vec<
             }
         }
         ApiKey::OffsetFetch if version == offset_fetch::VERSION => {
-            return through(body, |b| OffsetFetchRequest::decode(b, version), |r, w| r.write(w));
+            return through::<OffsetFetchRequest>(body, version);
         }
         ApiKey::WriteTxnMarkers if version == write_txn_markers::VERSION => {
-            return through(body, |b| WriteTxnMarkersRequest::decode(b, version), |r, w| r.write(version, w));
+            return through::<WriteTxnMarkersRequest>(body, version);
         }
         _ => {}
     }
@@ -160,8 +160,8 @@ fn through_kafka_protocol(api: ApiKey, version: i16, body: &[u8]) -> Result<Vec<
         ($($api:ident => $request:ident),* $(,)?) => {
             match api {
                 $(ApiKey::$api => both::<kp::$request>(version, body),)*
-                ApiKey::StreamsGroupHeartbeat => through(body, |b| StreamsGroupHeartbeatRequest::decode(b, version), |r, w| r.write(w, version)),
-                ApiKey::StreamsGroupDescribe => through(body, |b| StreamsGroupDescribeRequest::decode(b, version), |r, w| r.write(w, version)),
+                ApiKey::StreamsGroupHeartbeat => through::<StreamsGroupHeartbeatRequest>(body, version),
+                ApiKey::StreamsGroupDescribe => through::<StreamsGroupDescribeRequest>(body, version),
                 ApiKey::Produce | ApiKey::Fetch | ApiKey::ImportControl | ApiKey::ImportAppend | ApiKey::DescribeSchemas | ApiKey::AlterSchemas | ApiKey::DeletedTopics => unreachable!("not fenced"),
             }
         };
@@ -203,10 +203,8 @@ fn through_kafka_protocol(api: ApiKey, version: i16, body: &[u8]) -> Result<Vec<
 }
 
 /// The same by our own codec.
-fn through<T>(body: &[u8], decode: impl Fn(&Bytes) -> Result<T, DecodeError>, write: impl Fn(&T, &mut Vec<u8>)) -> Result<Vec<u8>, String> {
-    let mut out = Vec::new();
-    write(&decode(&Bytes::copy_from_slice(body)).map_err(|e| format!("decode: {e}"))?, &mut out);
-    Ok(out)
+fn through<T: Flexible>(body: &[u8], version: i16) -> Result<Vec<u8>, String> {
+    Ok(T::decode(&Bytes::copy_from_slice(body), version).map_err(|e| format!("decode: {e}"))?.encoded(version))
 }
 
 /// Runs `check` on random requests of every fenced API and version; the seed is part of every failure.

@@ -49,7 +49,7 @@ pub struct NodeEndpoint {
 
 impl NodeEndpoint {
     pub(super) fn decode_array(d: &mut Decoder<'_>, body: &Bytes) -> Result<Vec<Self>, DecodeError> {
-        read_array(d, true, false, 4 + 1 + 4 + 1 + 1, |d| {
+        read_array(d, true, 4 + 1 + 4 + 1 + 1, |d| {
             let endpoint =
                 NodeEndpoint { node_id: d.i32()?, host: d.string(body, true)?, port: d.i32()?, rack: d.nullable_string(body, true)? };
             tagged_field::skip(d)?;

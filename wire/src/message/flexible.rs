@@ -203,15 +203,24 @@ impl<T: Flexible + Ord> Flexible for BTreeSet<T> {
     }
 }
 
-/// An array of structures of two fields.
+/// A structure of two fields.
+impl<A: Flexible, B: Flexible> Flexible for (A, B) {
+    fn read(d: &mut Decoder<'_>, version: i16) -> Result<Self, DecodeError> {
+        let pair = (A::read(d, version)?, B::read(d, version)?);
+        tagged_field::skip(d).map(|()| pair)
+    }
+
+    fn write(&self, out: &mut Vec<u8>, version: i16) {
+        self.0.write(out, version);
+        self.1.write(out, version);
+        tagged_field::write_none(out);
+    }
+}
+
+/// An array of such structures.
 impl<K: Flexible + Ord, V: Flexible> Flexible for BTreeMap<K, V> {
     fn read(d: &mut Decoder<'_>, version: i16) -> Result<Self, DecodeError> {
-        let mut map = BTreeMap::new();
-        for _ in 0..d.array(true, 3)? {
-            map.insert(K::read(d, version)?, V::read(d, version)?);
-            tagged_field::skip(d)?;
-        }
-        Ok(map)
+        (0..d.array(true, 3)?).map(|_| <(K, V)>::read(d, version)).collect()
     }
 
     fn write(&self, out: &mut Vec<u8>, version: i16) {

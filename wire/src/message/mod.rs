@@ -43,25 +43,14 @@ fn served(api: ApiKey, version: i16) -> Result<&'static ApiSpec, DecodeError> {
     }
 }
 
-/// Refuses every version but one.
-fn only(api: ApiKey, version: i16, own: i16) -> Result<(), DecodeError> {
-    let refused = DecodeError { at: 0, kind: DecodeErrorKind::UnsupportedVersion { api_key: api.code(), version } };
-    if version == own { Ok(()) } else { Err(refused) }
-}
-
-/// Reads an array of elements of at least `min_size` bytes each; null reads as empty where `nullable`.
+/// Reads an array of elements of at least `min_size` bytes each.
 fn read_array<'a, T>(
     d: &mut Decoder<'a>,
     flexible: bool,
-    nullable: bool,
     min_size: usize,
     mut element: impl FnMut(&mut Decoder<'a>) -> Result<T, DecodeError>,
 ) -> Result<Vec<T>, DecodeError> {
-    let count = match d.nullable_array(flexible, min_size)? {
-        Some(count) => count,
-        None if nullable => 0,
-        None => return Err(d.error(DecodeErrorKind::UnexpectedNull)),
-    };
+    let count = d.array(flexible, min_size)?;
     // The count was checked against the bytes that are left and against the element budget.
     let mut out = Vec::with_capacity(count);
     for _ in 0..count {

@@ -215,9 +215,9 @@ impl ProduceResponse {
     pub fn decode(body: &Bytes, version: i16) -> Result<ProduceResponse, DecodeError> {
         let flexible = served(ApiKey::Produce, version)?.is_flexible(version);
         let mut d = Decoder::new(body);
-        let topics = read_array(&mut d, flexible, false, min_topic_size(version, flexible), |d| {
+        let topics = read_array(&mut d, flexible, min_topic_size(version, flexible), |d| {
             let (name, topic_id) = read_topic(d, body, version, flexible)?;
-            let partitions = read_array(d, flexible, false, 22, |d| ProducePartitionResponse::decode(d, body, version, flexible))?;
+            let partitions = read_array(d, flexible, 22, |d| ProducePartitionResponse::decode(d, body, version, flexible))?;
             skip_tags(d, flexible)?;
             Ok(ProduceTopicResponse { name, topic_id, partitions })
         })?;
@@ -337,7 +337,7 @@ impl ProducePartitionResponse {
             out.log_start_offset = d.i64()?;
         }
         if version >= 8 {
-            out.record_errors = read_array(d, flexible, false, 6, |d| {
+            out.record_errors = read_array(d, flexible, 6, |d| {
                 let batch_index = d.i32()?;
                 let message = d.nullable_string(body, flexible)?;
                 skip_tags(d, flexible)?;

@@ -142,7 +142,7 @@ impl ShareRequest {
         let limits = if fetches { FetchLimits::decode(d, version)? } else { FetchLimits::default() };
         let renews = version >= 2 && d.bool()?;
         let partitions = read_topics(d, |d, id| {
-            let acknowledgements = read_array(d, true, false, 8 + 8 + 1 + 1, |d| {
+            let acknowledgements = read_array(d, true, 8 + 8 + 1 + 1, |d| {
                 let (first_offset, last_offset) = (d.i64()?, d.i64()?);
                 let types = d.nullable_bytes(true)?.ok_or_else(|| d.error(DecodeErrorKind::UnexpectedNull))?;
                 d.charge(types.len())?;
@@ -285,7 +285,7 @@ impl SharePartition {
         (partition.acknowledged, partition.current_leader) = (Outcome::decode(d, body)?, LeaderIdAndEpoch::decode(d)?);
         if fetches {
             partition.records.extend(d.nullable_bytes(true)?.filter(|range| !range.is_empty()).map(|range| body.slice(range)));
-            partition.acquired = read_array(d, true, false, 8 + 8 + 2 + 1, |d| {
+            partition.acquired = read_array(d, true, 8 + 8 + 2 + 1, |d| {
                 let range = Acquired { first_offset: d.i64()?, last_offset: d.i64()?, delivery_count: d.i16()? };
                 skip(d).map(|()| range)
             })?;

@@ -1,5 +1,4 @@
-//! How topics are named: Produce and Fetch by name up to v12 and by id from v13 on (KIP-516), others by id; and the tag section behind most
-//! structures.
+//! How topics are named: Produce and Fetch by name up to v12 and by id from v13 on (KIP-516); and the tag section behind most structures.
 
 use std::ops::Range;
 
@@ -87,11 +86,6 @@ pub(super) fn read_listing<'a, P>(
         skip_tags(d, flexible)?;
     }
     Ok(())
-}
-
-/// Reads the id of a topic.
-pub(super) fn read_id(d: &mut Decoder<'_>) -> Result<TopicId, DecodeError> {
-    Ok(TopicId(d.uuid()?))
 }
 
 /// Writes the name or the id of a topic, whichever the version carries.

@@ -2,11 +2,12 @@
 //! v5 (cordoned directories), ApiVersions v5 and DeleteGroups v3.
 
 use bytes::{Buf, Bytes};
-use coreline_wire::TopicId;
 use coreline_wire::api::ApiKey;
+use coreline_wire::message::flexible::Flexible;
 use coreline_wire::message::offset_commit::{OffsetCommitPartition, OffsetCommitRequest, OffsetCommitResponse, OffsetCommitTopic};
 use coreline_wire::message::offset_fetch::{OffsetFetchGroup, OffsetFetchRequest, OffsetFetchResponse};
 use coreline_wire::message::{api_versions, delete_groups, txn_offset_commit};
+use coreline_wire::{Decoder, TopicId};
 use kafka_protocol::messages::{
     DeleteGroupsRequest, DeleteTopicsRequest, DescribeLogDirsRequest, DescribeLogDirsResponse, MetadataRequest, TxnOffsetCommitRequest,
     delete_topics_request as dt, describe_log_dirs_response as dl,
@@ -39,12 +40,12 @@ pub fn ask_dirs(
 }
 
 fn ask_commit(session: &mut Session, case: &str, request: &OffsetCommitRequest) {
-    session.ask_own(&format!("by id: {case}"), ApiKey::OffsetCommit, 10, |out| request.write(out), |_, body| tell_commit(body));
+    session.ask_own(&format!("by id: {case}"), ApiKey::OffsetCommit, 10, |out| request.write(out, 10), |_, body| tell_commit(body));
 }
 
 fn ask_fetch(session: &mut Session, case: &str, groups: Vec<OffsetFetchGroup>, require_stable: bool) {
     let request = OffsetFetchRequest { groups, require_stable };
-    session.ask_own(&format!("by id: {case}"), ApiKey::OffsetFetch, 10, |out| request.write(out), |_, body| tell_fetch(body));
+    session.ask_own(&format!("by id: {case}"), ApiKey::OffsetFetch, 10, |out| request.write(out, 10), |_, body| tell_fetch(body));
 }
 
 /// All of this file but log directories.
@@ -54,10 +55,12 @@ pub fn cases(session: &mut Session) {
     fetches(session, id);
     let request = commit(session, "leaving", vec![topic(id, 0, 1, None)]);
     ask_commit(session, "before the deletion", &request);
-    let names = [request.group_id.to_string().into()].map(kafka_protocol::messages::GroupId);
+    let names = [request.group_id.clone().into()].map(kafka_protocol::messages::GroupId);
     for case in ["a group", "again"] {
         let write = |out: &mut Vec<u8>| DeleteGroupsRequest::default().with_groups_names(names.to_vec()).encode(out, 2).expect("as v2");
-        session.ask_own(case, ApiKey::DeleteGroups, 3, write, |_, body| format!("{:?}", delete_groups::decode(&body)));
+        session.ask_own(case, ApiKey::DeleteGroups, 3, write, |_, body| {
+            format!("{:?}", delete_groups::DeleteGroupsResponse::decode(&body, 3).map(|answer| answer.results))
+        });
     }
     deleted(session, id);
     addressed(session);
@@ -67,10 +70,14 @@ fn addressed(session: &mut Session) {
     let here = session.call(12, &MetadataRequest::default()).expect("an answer");
     for (cluster, cluster_id) in [("this", here.cluster_id.as_deref()), ("another", Some("other")), ("no", None)] {
         for (node, node_id) in [("this", here.brokers[0].node_id.0), ("another", 77), ("no", -1)] {
-            let request =
-                api_versions::ApiVersionsRequest { software: ["a".into(), "1".into()], cluster_id: cluster_id.map(Into::into), node_id };
+            let request = api_versions::ApiVersionsRequest {
+                software_name: "a".into(),
+                software_version: "1".into(),
+                cluster_id: cluster_id.map(Into::into),
+                node_id,
+            };
             let tell = |_: &Session, mut body: Bytes| format!("{}, with APIs: {}", body.get_i16(), body.get_u8() > 1);
-            session.ask_own(&format!("{cluster} cluster, {node} node"), ApiKey::ApiVersions, 5, |out| request.write(out), tell);
+            session.ask_own(&format!("{cluster} cluster, {node} node"), ApiKey::ApiVersions, 5, |out| request.write(out, 5), tell);
         }
     }
 }
@@ -87,19 +94,19 @@ pub fn ask_txn_commit(session: &mut Session, case: &str, named: &TxnOffsetCommit
         OffsetCommitTopic { topic_id: id, partitions: partitions.collect() }
     });
     let request = txn_offset_commit::TxnOffsetCommitRequest {
-        transactional_id: named.transactional_id.to_string().into(),
+        transactional_id: named.transactional_id.to_string(),
         producer_id: named.producer_id.0,
         producer_epoch: named.producer_epoch,
         commit: OffsetCommitRequest {
-            group_id: named.group_id.to_string().into(),
+            group_id: named.group_id.to_string(),
             generation_id_or_member_epoch: named.generation_id,
-            member_id: named.member_id.to_string().into(),
+            member_id: named.member_id.to_string(),
             group_instance_id: named.group_instance_id.as_deref().map(Into::into),
             topics: topics.collect(),
         },
     };
     let id = request.commit.topics.first().map_or(NOBODY, |topic| topic.topic_id).to_string();
-    session.ask_own(case, ApiKey::TxnOffsetCommit, 6, |out| request.write(out), |_, body| tell_commit(body).replace(&id, "asked"));
+    session.ask_own(case, ApiKey::TxnOffsetCommit, 6, |out| request.write(out, 6), |_, body| tell_commit(body).replace(&id, "asked"));
 }
 
 const NOBODY: TopicId = TopicId([0x5a; 16]);
@@ -115,10 +122,18 @@ fn commit(session: &Session, group: &str, topics: Vec<OffsetCommitTopic>) -> Off
 
 /// Topics by whether they are known and partitions by number: Kafka's order is that of a hash map.
 fn tell_commit(body: Bytes) -> String {
-    let mut response = OffsetCommitResponse::decode(&body, 10).expect("an answer");
+    let mut response: OffsetCommitResponse = whole(&body);
     response.topics.iter_mut().for_each(|t| t.partitions.sort_by_key(|(partition, _)| *partition));
     response.topics.sort_by_key(|t| (t.topic_id == NOBODY, t.topic_id.is_zero()));
     shown(format!("{response:?}"))
+}
+
+/// Reads an answer in version 10 to its last byte.
+fn whole<T: Flexible>(body: &[u8]) -> T {
+    let mut decoder = Decoder::new(body);
+    let answer = T::read(&mut decoder, 10).expect("an answer");
+    decoder.finish().expect("nothing follows it");
+    answer
 }
 
 fn shown(text: String) -> String {
@@ -175,7 +190,7 @@ fn asked(session: &Session, group: &str, topics: Option<&[(TopicId, &[i32])]>) -
 
 /// As [`tell_commit`].
 fn tell_fetch(body: Bytes) -> String {
-    let mut response = OffsetFetchResponse::decode(&body, 10).expect("an answer");
+    let mut response: OffsetFetchResponse = whole(&body);
     for group in &mut response.groups {
         group.topics.iter_mut().for_each(|(_, partitions)| partitions.sort_by_key(|p| p.index));
         group.topics.sort_by_key(|(id, _)| (*id == NOBODY, id.is_zero()));

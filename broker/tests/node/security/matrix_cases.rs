@@ -5,7 +5,8 @@ use std::fmt::Debug;
 use coreline_wire::acl::Operation::{self, *};
 use coreline_wire::acl::ResourceType::{self, Cluster, Group, Topic, TransactionalId};
 use coreline_wire::acl::{ANY, Acl};
-use coreline_wire::message::{api_versions, offset_commit, offset_fetch, share, txn_offset_commit};
+use coreline_wire::message::flexible::Flexible;
+use coreline_wire::message::{api_versions, delete_groups, offset_commit, offset_fetch, share, txn_offset_commit};
 use coreline_wire::record::BatchBuilder;
 use coreline_wire::{TopicId, api};
 use kafka_protocol::messages::*;
@@ -314,7 +315,7 @@ fn offset_fetch(name: &str, is_named: bool) -> Case {
         let topics = is_named.then(|| vec![(TopicId(n.id.into_bytes()), vec![0])]);
         let group = offset_fetch::OffsetFetchGroup { group_id: n.group.into(), member_id: None, member_epoch: -1, topics };
         let mut body = Vec::new();
-        offset_fetch::OffsetFetchRequest { groups: vec![group], require_stable: false }.write(&mut body);
+        offset_fetch::OffsetFetchRequest { groups: vec![group], require_stable: false }.write(&mut body, 10);
         client.send_body(9, 10, &body);
         let group = offset_fetch::OffsetFetchResponse::decode(&client.receive_body(9, 10), 10).unwrap().groups.remove(0);
         let partitions = group.topics.iter().flat_map(|(_, partitions)| partitions);
@@ -339,7 +340,7 @@ fn ask_commit(client: &mut Client, (key, version): (i16, i16), body: &[u8]) -> S
 fn offsets() -> Vec<Case> {
     let commit_by_id = |client: &mut Client, n: Names| {
         let mut body = Vec::new();
-        commit_by_id(n).write(&mut body);
+        commit_by_id(n).write(&mut body, 10);
         ask_commit(client, (8, 10), &body)
     };
     let doomed = |case| Case { group: "m-ended", prepare: committed, ..case };
@@ -353,7 +354,7 @@ fn offsets() -> Vec<Case> {
         })),
         doomed(case("", &[(Group, Delete)], |n, _| with!(DeleteGroupsRequest { groups_names: vec![s(n.group)] })).later(|client, n| {
             client.send(3, &with!(DeleteGroupsRequest { groups_names: vec![s(n.group)] }));
-            format!("{:?}", coreline_wire::message::delete_groups::decode(&client.receive_body(42, 3)).unwrap())
+            format!("{:?}", delete_groups::DeleteGroupsResponse::decode(&client.receive_body(42, 3), 3).unwrap().results)
         })),
     ]
 }
@@ -428,7 +429,7 @@ fn transactions() -> Vec<Case> {
                 producer_epoch: 0,
                 commit: commit_by_id(n),
             }
-            .write(&mut body);
+            .write(&mut body, 6);
             ask_commit(client, (28, 6), &body)
         }),
         case("", &[(TransactionalId, Write)], |_, _| with!(EndTxnRequest { transactional_id: s(TRANSACTIONAL_ID), producer_id: STRANGER })),
@@ -450,7 +451,8 @@ fn cluster() -> Vec<Case> {
         case("", &[], |_, _| with!(ApiVersionsRequest { client_software_name: s("a"), client_software_version: s("1") })).later(
             |client, _| {
                 let mut body = Vec::new();
-                api_versions::ApiVersionsRequest { software: ["a".into(), "1".into()], cluster_id: None, node_id: -1 }.write(&mut body);
+                api_versions::ApiVersionsRequest { software_name: "a".into(), software_version: "1".into(), cluster_id: None, node_id: -1 }
+                    .write(&mut body, 5);
                 client.send_body(18, 5, &body);
                 format!("{:?}", client.receive::<ApiVersionsRequest>(5))
             },

@@ -346,9 +346,9 @@ impl FetchResponse<Bytes> {
             out.error_code = ErrorCode::from_code(d.i16()?);
             out.session_id = d.i32()?;
         }
-        out.topics = read_array(&mut d, flexible, false, min_topic_size(version, flexible), |d| {
+        out.topics = read_array(&mut d, flexible, min_topic_size(version, flexible), |d| {
             let (name, topic_id) = read_topic(d, body, version, flexible)?;
-            let partitions = read_array(d, flexible, false, 25, |d| FetchPartitionResponse::decode(d, body, version, flexible))?;
+            let partitions = read_array(d, flexible, 25, |d| FetchPartitionResponse::decode(d, body, version, flexible))?;
             skip_tags(d, flexible)?;
             Ok(FetchTopicResponse { name, topic_id, partitions })
         })?;

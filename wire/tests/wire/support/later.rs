@@ -1,7 +1,8 @@
 //! Sample requests in versions that `kafka-protocol` does not know, by our own codecs.
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use coreline_wire::message::api_versions::{self, ApiVersionsRequest};
+use coreline_wire::message::flexible::Flexible;
 use coreline_wire::message::offset_commit::{self, OffsetCommitPartition, OffsetCommitRequest, OffsetCommitTopic};
 use coreline_wire::message::offset_fetch::{self, OffsetFetchGroup, OffsetFetchRequest};
 use coreline_wire::message::share::{Acknowledgement, FetchLimits, ShareRequest};
@@ -13,7 +14,7 @@ const ID: TopicId = TopicId([1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 
 
 /// The sample's body; `None` for every other version.
 pub(super) fn body(api: ApiKey, version: i16) -> Option<Bytes> {
-    let mut out = BytesMut::new();
+    let mut out = Vec::new();
     match api {
         ApiKey::OffsetCommit if version == offset_commit::VERSION => {
             let noted = OffsetCommitPartition { index: 4, offset: 1234, leader_epoch: 3, metadata: Some("note".into()) };
@@ -25,15 +26,21 @@ pub(super) fn body(api: ApiKey, version: i16) -> Option<Bytes> {
                 group_instance_id: Some("instance".into()),
                 topics: vec![OffsetCommitTopic { topic_id: ID, partitions: vec![noted, bare] }],
             };
-            request.write(&mut out);
+            request.write(&mut out, version);
         }
         ApiKey::ApiVersions if version == api_versions::VERSION => {
-            ApiVersionsRequest { software: ["client".into(), "1.0".into()], cluster_id: Some("cluster".into()), node_id: 3 }
-                .write(&mut out);
+            ApiVersionsRequest {
+                software_name: "client".into(),
+                software_version: "1.0".into(),
+                cluster_id: Some("cluster".into()),
+                node_id: 3,
+            }
+            .write(&mut out, version);
         }
         ApiKey::TxnOffsetCommit if version == txn_offset_commit::VERSION => {
             let commit = OffsetCommitRequest::decode(&body(ApiKey::OffsetCommit, 10)?, 10).ok()?;
-            TxnOffsetCommitRequest { transactional_id: "copier".into(), producer_id: 4000, producer_epoch: 2, commit }.write(&mut out);
+            TxnOffsetCommitRequest { transactional_id: "copier".into(), producer_id: 4000, producer_epoch: 2, commit }
+                .write(&mut out, version);
         }
         ApiKey::OffsetFetch if version == offset_fetch::VERSION => {
             let group = OffsetFetchGroup {
@@ -43,7 +50,7 @@ pub(super) fn body(api: ApiKey, version: i16) -> Option<Bytes> {
                 topics: Some(vec![(ID, vec![0, 1])]),
             };
             let all = OffsetFetchGroup { group_id: "other".into(), member_epoch: -1, ..OffsetFetchGroup::default() };
-            OffsetFetchRequest { groups: vec![group, all], require_stable: true }.write(&mut out);
+            OffsetFetchRequest { groups: vec![group, all], require_stable: true }.write(&mut out, version);
         }
         ApiKey::ShareFetch | ApiKey::ShareAcknowledge => {
             let id = |partition| coreline_wire::TopicPartition { topic: ID, partition };
@@ -68,11 +75,11 @@ pub(super) fn body(api: ApiKey, version: i16) -> Option<Bytes> {
                 coordinator_epoch: 9,
                 transaction_version: 2,
             };
-            WriteTxnMarkersRequest { markers: vec![marker] }.write(version, &mut out);
+            WriteTxnMarkersRequest { markers: vec![marker] }.write(&mut out, version);
         }
         _ => return None,
     }
-    Some(out.freeze())
+    Some(out.into())
 }
 
 /// What a body of such a version holds, in readable form; `None` for every other version.
