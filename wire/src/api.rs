@@ -5,16 +5,22 @@
 
 use std::fmt;
 
-macro_rules! api_keys {
-    ($(($variant:ident, $key:literal),)*) => {
+/// Each row has the name of an API, its key, the versions that are served, and the first flexible one.
+macro_rules! apis {
+    ($($(#[$doc:meta])+ $table:ident { $(($variant:ident, $key:literal, $min:literal..=$max:literal, $flexible:expr),)* })*) => {
+        $(
+            $(#[$doc])+
+            pub const $table: &[ApiSpec] = &[$(row(ApiKey::$variant, $min, $max, $flexible),)*];
+        )*
+
         /// Key of a served API.
         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
         #[repr(i16)]
         pub enum ApiKey {
-            $(
+            $($(
                 #[doc = concat!("API key ", stringify!($key), ".")]
                 $variant = $key,
-            )*
+            )*)*
         }
 
         impl ApiKey {
@@ -22,7 +28,7 @@ macro_rules! api_keys {
             #[inline]
             pub const fn from_code(key: i16) -> Option<ApiKey> {
                 match key {
-                    $($key => Some(ApiKey::$variant),)*
+                    $($($key => Some(ApiKey::$variant),)*)*
                     _ => None,
                 }
             }
@@ -30,89 +36,97 @@ macro_rules! api_keys {
             /// Its name in the protocol guide, such as `Produce`.
             pub const fn name(self) -> &'static str {
                 match self {
-                    $(ApiKey::$variant => stringify!($variant),)*
+                    $($(ApiKey::$variant => stringify!($variant),)*)*
                 }
             }
         }
     };
 }
 
-api_keys! {
-    (ImportControl, 30_077),
-    (ImportAppend, 30_078),
-    (DescribeSchemas, 30_079),
-    (AlterSchemas, 30_080),
-    (DeletedTopics, 30_081),
-    (Produce, 0),
-    (Fetch, 1),
-    (ListOffsets, 2),
-    (Metadata, 3),
-    (OffsetCommit, 8),
-    (OffsetFetch, 9),
-    (FindCoordinator, 10),
-    (JoinGroup, 11),
-    (Heartbeat, 12),
-    (LeaveGroup, 13),
-    (SyncGroup, 14),
-    (DescribeGroups, 15),
-    (ListGroups, 16),
-    (SaslHandshake, 17),
-    (ApiVersions, 18),
-    (CreateTopics, 19),
-    (DeleteTopics, 20),
-    (DeleteRecords, 21),
-    (InitProducerId, 22),
-    (OffsetForLeaderEpoch, 23),
-    (AddPartitionsToTxn, 24),
-    (AddOffsetsToTxn, 25),
-    (EndTxn, 26),
-    (WriteTxnMarkers, 27),
-    (TxnOffsetCommit, 28),
-    (DescribeAcls, 29),
-    (CreateAcls, 30),
-    (DeleteAcls, 31),
-    (DescribeConfigs, 32),
-    (AlterConfigs, 33),
-    (AlterReplicaLogDirs, 34),
-    (DescribeLogDirs, 35),
-    (SaslAuthenticate, 36),
-    (CreatePartitions, 37),
-    (CreateDelegationToken, 38),
-    (RenewDelegationToken, 39),
-    (ExpireDelegationToken, 40),
-    (DescribeDelegationToken, 41),
-    (DeleteGroups, 42),
-    (ElectLeaders, 43),
-    (IncrementalAlterConfigs, 44),
-    (AlterPartitionReassignments, 45),
-    (ListPartitionReassignments, 46),
-    (OffsetDelete, 47),
-    (DescribeClientQuotas, 48),
-    (AlterClientQuotas, 49),
-    (DescribeUserScramCredentials, 50),
-    (AlterUserScramCredentials, 51),
-    (DescribeQuorum, 55),
-    (UpdateFeatures, 57),
-    (DescribeCluster, 60),
-    (DescribeProducers, 61),
-    (UnregisterBroker, 64),
-    (DescribeTransactions, 65),
-    (ListTransactions, 66),
-    (ConsumerGroupHeartbeat, 68),
-    (ConsumerGroupDescribe, 69),
-    (GetTelemetrySubscriptions, 71),
-    (PushTelemetry, 72),
-    (ListConfigResources, 74),
-    (DescribeTopicPartitions, 75),
-    (ShareGroupHeartbeat, 76),
-    (ShareGroupDescribe, 77),
-    (ShareFetch, 78),
-    (ShareAcknowledge, 79),
-    (StreamsGroupHeartbeat, 88),
-    (StreamsGroupDescribe, 89),
-    (DescribeShareGroupOffsets, 90),
-    (AlterShareGroupOffsets, 91),
-    (DeleteShareGroupOffsets, 92),
+apis! {
+    /// Every served API of Kafka, by ascending key.
+    ALL {
+        (Produce, 0, 3..=13, 9),
+        (Fetch, 1, 4..=18, 12),
+        (ListOffsets, 2, 1..=11, 6),
+        (Metadata, 3, 0..=13, 9),
+        (OffsetCommit, 8, 2..=10, 8),
+        (OffsetFetch, 9, 1..=10, 6),
+        (FindCoordinator, 10, 0..=6, 3),
+        (JoinGroup, 11, 0..=9, 6),
+        (Heartbeat, 12, 0..=4, 4),
+        (LeaveGroup, 13, 0..=5, 4),
+        (SyncGroup, 14, 0..=5, 4),
+        (DescribeGroups, 15, 0..=6, 5),
+        (ListGroups, 16, 0..=5, 3),
+        (SaslHandshake, 17, 0..=1, NEVER_FLEXIBLE),
+        (ApiVersions, 18, 0..=5, 3),
+        (CreateTopics, 19, 2..=7, 5),
+        (DeleteTopics, 20, 1..=6, 4),
+        (DeleteRecords, 21, 0..=2, 2),
+        (InitProducerId, 22, 0..=5, 2),
+        (OffsetForLeaderEpoch, 23, 2..=4, 4),
+        (AddPartitionsToTxn, 24, 0..=5, 3),
+        (AddOffsetsToTxn, 25, 0..=4, 3),
+        (EndTxn, 26, 0..=5, 3),
+        (WriteTxnMarkers, 27, 1..=2, 1),
+        (TxnOffsetCommit, 28, 0..=6, 3),
+        (DescribeAcls, 29, 1..=3, 2),
+        (CreateAcls, 30, 1..=3, 2),
+        (DeleteAcls, 31, 1..=3, 2),
+        (DescribeConfigs, 32, 1..=4, 4),
+        (AlterConfigs, 33, 0..=2, 2),
+        (AlterReplicaLogDirs, 34, 1..=2, 2),
+        (DescribeLogDirs, 35, 1..=5, 2),
+        (SaslAuthenticate, 36, 0..=2, 2),
+        (CreatePartitions, 37, 0..=3, 2),
+        (CreateDelegationToken, 38, 1..=3, 2),
+        (RenewDelegationToken, 39, 1..=2, 2),
+        (ExpireDelegationToken, 40, 1..=2, 2),
+        (DescribeDelegationToken, 41, 1..=3, 2),
+        (DeleteGroups, 42, 0..=3, 2),
+        (ElectLeaders, 43, 0..=2, 2),
+        (IncrementalAlterConfigs, 44, 0..=1, 1),
+        (AlterPartitionReassignments, 45, 0..=1, 0),
+        (ListPartitionReassignments, 46, 0..=0, 0),
+        (OffsetDelete, 47, 0..=0, NEVER_FLEXIBLE),
+        (DescribeClientQuotas, 48, 0..=1, 1),
+        (AlterClientQuotas, 49, 0..=1, 1),
+        (DescribeUserScramCredentials, 50, 0..=0, 0),
+        (AlterUserScramCredentials, 51, 0..=0, 0),
+        (DescribeQuorum, 55, 0..=2, 0),
+        (UpdateFeatures, 57, 0..=2, 0),
+        (DescribeCluster, 60, 0..=2, 0),
+        (DescribeProducers, 61, 0..=0, 0),
+        (UnregisterBroker, 64, 0..=0, 0),
+        (DescribeTransactions, 65, 0..=0, 0),
+        (ListTransactions, 66, 0..=2, 0),
+        (ConsumerGroupHeartbeat, 68, 0..=1, 0),
+        (ConsumerGroupDescribe, 69, 0..=1, 0),
+        (GetTelemetrySubscriptions, 71, 0..=0, 0),
+        (PushTelemetry, 72, 0..=0, 0),
+        (ListConfigResources, 74, 0..=1, 0),
+        (DescribeTopicPartitions, 75, 0..=0, 0),
+        (ShareGroupHeartbeat, 76, 1..=1, 0),
+        (ShareGroupDescribe, 77, 1..=1, 0),
+        (ShareFetch, 78, 1..=2, 0),
+        (ShareAcknowledge, 79, 1..=2, 0),
+        (StreamsGroupHeartbeat, 88, 0..=1, 0),
+        (StreamsGroupDescribe, 89, 0..=1, 0),
+        (DescribeShareGroupOffsets, 90, 0..=1, 0),
+        (AlterShareGroupOffsets, 91, 0..=0, 0),
+        (DeleteShareGroupOffsets, 92, 0..=0, 0),
+    }
+
+    /// Coreline's own APIs, which ApiVersions does not list; see [`crate::message::import`], [`crate::message::deleted_topics`] and
+    /// the crate `coreline-registry`.
+    OWN {
+        (ImportControl, 30_077, 0..=0, NEVER_FLEXIBLE),
+        (ImportAppend, 30_078, 0..=0, NEVER_FLEXIBLE),
+        (DescribeSchemas, 30_079, 0..=0, NEVER_FLEXIBLE),
+        (AlterSchemas, 30_080, 0..=0, NEVER_FLEXIBLE),
+        (DeletedTopics, 30_081, 0..=0, NEVER_FLEXIBLE),
+    }
 }
 
 impl ApiKey {
@@ -127,7 +141,7 @@ impl ApiKey {
         match self {
             ApiKey::Produce => &ALL[0],
             ApiKey::Fetch => &ALL[1],
-            _ => find(self.code()).expect("every variant has a row, as a test checks"),
+            _ => find(self.code()).expect("every variant comes from a row"),
         }
     }
 }
@@ -167,11 +181,6 @@ impl ApiSpec {
         version >= self.first_flexible
     }
 
-    /// Version of the request header that goes with this version: 2 when flexible, else 1.
-    pub const fn request_header_version(&self, version: i16) -> i16 {
-        if self.is_flexible(version) { 2 } else { 1 }
-    }
-
     /// Version of the response header that goes with this version: 1 when flexible, else 0. ApiVersions always answers with 0 (KIP-511),
     /// since the client does not know yet what the broker understands.
     pub(crate) const fn response_header_version(&self, version: i16) -> i16 {
@@ -186,90 +195,6 @@ const fn row(key: ApiKey, min: i16, max: i16, first_flexible: i16) -> ApiSpec {
 
 /// The first flexible version of an API that has none.
 const NEVER_FLEXIBLE: i16 = i16::MAX;
-
-/// Coreline's own APIs, which ApiVersions does not list; see [`crate::message::import`], [`crate::message::deleted_topics`] and
-/// the crate `coreline-registry`.
-pub const OWN: &[ApiSpec] = &[
-    row(ApiKey::ImportControl, 0, 0, NEVER_FLEXIBLE),
-    row(ApiKey::ImportAppend, 0, 0, NEVER_FLEXIBLE),
-    row(ApiKey::DescribeSchemas, 0, 0, NEVER_FLEXIBLE),
-    row(ApiKey::AlterSchemas, 0, 0, NEVER_FLEXIBLE),
-    row(ApiKey::DeletedTopics, 0, 0, NEVER_FLEXIBLE),
-];
-
-/// Every served API of Kafka, by ascending key.
-pub const ALL: &[ApiSpec] = &[
-    row(ApiKey::Produce, 3, 13, 9),
-    row(ApiKey::Fetch, 4, 18, 12),
-    row(ApiKey::ListOffsets, 1, 11, 6),
-    row(ApiKey::Metadata, 0, 13, 9),
-    row(ApiKey::OffsetCommit, 2, 10, 8),
-    row(ApiKey::OffsetFetch, 1, 10, 6),
-    row(ApiKey::FindCoordinator, 0, 6, 3),
-    row(ApiKey::JoinGroup, 0, 9, 6),
-    row(ApiKey::Heartbeat, 0, 4, 4),
-    row(ApiKey::LeaveGroup, 0, 5, 4),
-    row(ApiKey::SyncGroup, 0, 5, 4),
-    row(ApiKey::DescribeGroups, 0, 6, 5),
-    row(ApiKey::ListGroups, 0, 5, 3),
-    row(ApiKey::SaslHandshake, 0, 1, NEVER_FLEXIBLE),
-    row(ApiKey::ApiVersions, 0, 5, 3),
-    row(ApiKey::CreateTopics, 2, 7, 5),
-    row(ApiKey::DeleteTopics, 1, 6, 4),
-    row(ApiKey::DeleteRecords, 0, 2, 2),
-    row(ApiKey::InitProducerId, 0, 5, 2),
-    row(ApiKey::OffsetForLeaderEpoch, 2, 4, 4),
-    row(ApiKey::AddPartitionsToTxn, 0, 5, 3),
-    row(ApiKey::AddOffsetsToTxn, 0, 4, 3),
-    row(ApiKey::EndTxn, 0, 5, 3),
-    row(ApiKey::WriteTxnMarkers, 1, 2, 1),
-    row(ApiKey::TxnOffsetCommit, 0, 6, 3),
-    row(ApiKey::DescribeAcls, 1, 3, 2),
-    row(ApiKey::CreateAcls, 1, 3, 2),
-    row(ApiKey::DeleteAcls, 1, 3, 2),
-    row(ApiKey::DescribeConfigs, 1, 4, 4),
-    row(ApiKey::AlterConfigs, 0, 2, 2),
-    row(ApiKey::AlterReplicaLogDirs, 1, 2, 2),
-    row(ApiKey::DescribeLogDirs, 1, 5, 2),
-    row(ApiKey::SaslAuthenticate, 0, 2, 2),
-    row(ApiKey::CreatePartitions, 0, 3, 2),
-    row(ApiKey::CreateDelegationToken, 1, 3, 2),
-    row(ApiKey::RenewDelegationToken, 1, 2, 2),
-    row(ApiKey::ExpireDelegationToken, 1, 2, 2),
-    row(ApiKey::DescribeDelegationToken, 1, 3, 2),
-    row(ApiKey::DeleteGroups, 0, 3, 2),
-    row(ApiKey::ElectLeaders, 0, 2, 2),
-    row(ApiKey::IncrementalAlterConfigs, 0, 1, 1),
-    row(ApiKey::AlterPartitionReassignments, 0, 1, 0),
-    row(ApiKey::ListPartitionReassignments, 0, 0, 0),
-    row(ApiKey::OffsetDelete, 0, 0, NEVER_FLEXIBLE),
-    row(ApiKey::DescribeClientQuotas, 0, 1, 1),
-    row(ApiKey::AlterClientQuotas, 0, 1, 1),
-    row(ApiKey::DescribeUserScramCredentials, 0, 0, 0),
-    row(ApiKey::AlterUserScramCredentials, 0, 0, 0),
-    row(ApiKey::DescribeQuorum, 0, 2, 0),
-    row(ApiKey::UpdateFeatures, 0, 2, 0),
-    row(ApiKey::DescribeCluster, 0, 2, 0),
-    row(ApiKey::DescribeProducers, 0, 0, 0),
-    row(ApiKey::UnregisterBroker, 0, 0, 0),
-    row(ApiKey::DescribeTransactions, 0, 0, 0),
-    row(ApiKey::ListTransactions, 0, 2, 0),
-    row(ApiKey::ConsumerGroupHeartbeat, 0, 1, 0),
-    row(ApiKey::ConsumerGroupDescribe, 0, 1, 0),
-    row(ApiKey::GetTelemetrySubscriptions, 0, 0, 0),
-    row(ApiKey::PushTelemetry, 0, 0, 0),
-    row(ApiKey::ListConfigResources, 0, 1, 0),
-    row(ApiKey::DescribeTopicPartitions, 0, 0, 0),
-    row(ApiKey::ShareGroupHeartbeat, 1, 1, 0),
-    row(ApiKey::ShareGroupDescribe, 1, 1, 0),
-    row(ApiKey::ShareFetch, 1, 2, 0),
-    row(ApiKey::ShareAcknowledge, 1, 2, 0),
-    row(ApiKey::StreamsGroupHeartbeat, 0, 1, 0),
-    row(ApiKey::StreamsGroupDescribe, 0, 1, 0),
-    row(ApiKey::DescribeShareGroupOffsets, 0, 1, 0),
-    row(ApiKey::AlterShareGroupOffsets, 0, 0, 0),
-    row(ApiKey::DeleteShareGroupOffsets, 0, 0, 0),
-];
 
 /// Versions that are served and newer than `kafka-protocol`: for each API the highest version which that crate reads and writes. Whose next
 /// version has the same bytes is read and written as that one; the others have codecs of their own.
@@ -356,7 +281,7 @@ mod tests {
             let api = kp::ApiKey::try_from(key).expect("known to kafka-protocol");
             assert_eq!(format!("{api:?}"), spec.name);
             for version in spec.min..=spec.max {
-                assert_eq!(spec.request_header_version(version), api.request_header_version(version), "{} v{version}", spec.name);
+                assert_eq!(1 + i16::from(spec.is_flexible(version)), api.request_header_version(version), "{} v{version}", spec.name);
                 assert_eq!(spec.response_header_version(version), api.response_header_version(version), "{} v{version}", spec.name);
             }
         }
