@@ -23,12 +23,12 @@ use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
 
-use crate::api;
+use crate::api::{self, ApiKey};
 use crate::decode::{DecodeError, DecodeErrorKind, Decoder};
 use crate::encode::Sink;
 use crate::primitive::{put_string, readable};
 use crate::tagged_field;
-use schema::{Field, Kind, Struct};
+use schema::{Fields, Kind};
 
 /// The request that a body begins with, of a served API and version other than Produce and Fetch.
 pub fn admit(api_key: i16, version: i16, body: &Bytes) -> Result<Bytes, DecodeError> {
@@ -36,13 +36,23 @@ pub fn admit(api_key: i16, version: i16, body: &Bytes) -> Result<Bytes, DecodeEr
     let Some(spec) = api::find(api_key) else {
         return Err(d.error(DecodeErrorKind::UnknownApi(api_key)));
     };
-    let Some(request) = requests::request(spec.key).filter(|_| spec.serves(version)) else {
+    let Some(request) = fields_of(spec.key).filter(|_| spec.serves(version)) else {
         return Err(d.error(DecodeErrorKind::UnsupportedVersion { api_key, version }));
     };
     let mut walk = Walk { version, flexible: spec.is_flexible(version), unreadable: Vec::new() };
     walk.structure(&mut d, request)?;
     let request = body.slice(..d.position());
     Ok(if walk.unreadable.is_empty() { request } else { repaired(&request, &walk.unreadable, walk.flexible) })
+}
+
+/// The structure of an API's request; `None` for an API that has a decoder of its own.
+fn fields_of(api: ApiKey) -> Option<Fields> {
+    requests::request(api)
+        .or_else(|| admin_requests::request(api))
+        .or_else(|| group_requests::request(api))
+        .or_else(|| security_requests::request(api))
+        .or_else(|| share_requests::request(api))
+        .or_else(|| transaction_requests::request(api))
 }
 
 /// A copy of a request with readable text in place of some strings.
@@ -72,20 +82,16 @@ struct Walk {
 }
 
 impl Walk {
-    fn structure(&mut self, d: &mut Decoder<'_>, structure: &Struct) -> Result<(), DecodeError> {
-        for field in structure.fields {
+    fn structure(&mut self, d: &mut Decoder<'_>, structure: Fields) -> Result<(), DecodeError> {
+        for field in structure {
             if field.exists_in(self.version) {
-                self.field(d, field)?;
+                self.value(d, field.kind, field.is_nullable_in(self.version))?;
             }
         }
         if self.flexible {
             tagged_field::skip(d)?;
         }
         Ok(())
-    }
-
-    fn field(&mut self, d: &mut Decoder<'_>, field: &Field) -> Result<(), DecodeError> {
-        self.value(d, field.kind, field.is_nullable_in(self.version))
     }
 
     fn value(&mut self, d: &mut Decoder<'_>, kind: Kind, nullable: bool) -> Result<(), DecodeError> {
@@ -138,7 +144,7 @@ impl Walk {
             Kind::Bytes | Kind::Array(_) => length(4),
             Kind::Optional(_) => 1,
             Kind::Struct(structure) => {
-                let fields = structure.fields.iter().filter(|field| field.exists_in(self.version));
+                let fields = structure.iter().filter(|field| field.exists_in(self.version));
                 fields.map(|field| self.min_size(field.kind)).sum::<usize>() + self.flexible as usize
             }
         }

@@ -1,8 +1,7 @@
 //! The structure of the requests about share groups and streams groups, as in Kafka 4.4's message schemas.
-//!
-//! Callers: `requests`, which finds them by API.
 
-use super::schema::{BOOL, I16, I32, I64, Kind, STRING, Struct, field, structs};
+use super::schema::{BOOL, Fields, I16, I32, I64, Kind, STRING, field, fields, structs};
+use crate::api::ApiKey;
 
 const STRINGS: Kind = Kind::Array(&STRING);
 const I16S: Kind = Kind::Array(&I16);
@@ -27,54 +26,46 @@ const ASKED_GROUPS: Kind = structs![field("group_id", STRING), field("topics", P
 const START_OFFSETS: Kind = structs![field("partition_index", I32), field("start_offset", I64)];
 const ALTERED_TOPICS: Kind = structs![field("topic_name", STRING), field("partitions", START_OFFSETS)];
 const DELETED_TOPICS: Kind = structs![field("topic_name", STRING)];
-const TOPOLOGY: Kind = Kind::Optional(&Struct { fields: &[field("epoch", I32), field("subtopologies", SUBTOPOLOGIES)] });
-const ENDPOINT: Kind = Kind::Optional(&Struct { fields: &[field("host", STRING), field("port", I16)] });
+const TOPOLOGY: Kind = Kind::Optional(&[field("epoch", I32), field("subtopologies", SUBTOPOLOGIES)]);
+const ENDPOINT: Kind = Kind::Optional(&[field("host", STRING), field("port", I16)]);
 
-pub(super) static SHARE_GROUP_HEARTBEAT: Struct = Struct {
-    fields: &[
-        field("group_id", STRING),
-        field("member_id", STRING),
-        field("member_epoch", I32),
-        field("rack_id", STRING).nullable(0),
-        field("subscribed_topic_names", STRINGS).nullable(0),
-    ],
-};
-
-pub(super) static SHARE_GROUP_DESCRIBE: Struct =
-    Struct { fields: &[field("group_ids", STRINGS), field("include_authorized_operations", BOOL)] };
-
-pub(super) static STREAMS_GROUP_HEARTBEAT: Struct = Struct {
-    fields: &[
-        field("group_id", STRING),
-        field("member_id", STRING),
-        field("member_epoch", I32),
-        field("endpoint_information_epoch", I32),
-        field("instance_id", STRING).nullable(0),
-        field("rack_id", STRING).nullable(0),
-        field("rebalance_timeout_ms", I32),
-        field("topology", TOPOLOGY),
-        field("active_tasks", PARTITIONS).nullable(0),
-        field("standby_tasks", PARTITIONS).nullable(0),
-        field("warmup_tasks", PARTITIONS).nullable(0),
-        field("process_id", STRING).nullable(0),
-        field("user_endpoint", ENDPOINT),
-        field("client_tags", PAIRS).nullable(0),
-        field("task_offsets", TASK_OFFSETS).nullable(0),
-        field("task_end_offsets", TASK_OFFSETS).nullable(0),
-        field("shutdown_application", BOOL),
-    ],
-};
-
-pub(super) static STREAMS_GROUP_DESCRIBE: Struct = Struct {
-    fields: &[
-        field("group_ids", STRINGS),
-        field("include_authorized_operations", BOOL),
-        field("include_topology_description", BOOL).since(1),
-    ],
-};
-
-pub(super) static DESCRIBE_SHARE_GROUP_OFFSETS: Struct = Struct { fields: &[field("groups", ASKED_GROUPS)] };
-
-pub(super) static ALTER_SHARE_GROUP_OFFSETS: Struct = Struct { fields: &[field("group_id", STRING), field("topics", ALTERED_TOPICS)] };
-
-pub(super) static DELETE_SHARE_GROUP_OFFSETS: Struct = Struct { fields: &[field("group_id", STRING), field("topics", DELETED_TOPICS)] };
+pub(super) fn request(api: ApiKey) -> Option<Fields> {
+    Some(match api {
+        ApiKey::ShareGroupHeartbeat => fields![
+            field("group_id", STRING),
+            field("member_id", STRING),
+            field("member_epoch", I32),
+            field("rack_id", STRING).nullable(0),
+            field("subscribed_topic_names", STRINGS).nullable(0),
+        ],
+        ApiKey::ShareGroupDescribe => fields![field("group_ids", STRINGS), field("include_authorized_operations", BOOL)],
+        ApiKey::StreamsGroupHeartbeat => fields![
+            field("group_id", STRING),
+            field("member_id", STRING),
+            field("member_epoch", I32),
+            field("endpoint_information_epoch", I32),
+            field("instance_id", STRING).nullable(0),
+            field("rack_id", STRING).nullable(0),
+            field("rebalance_timeout_ms", I32),
+            field("topology", TOPOLOGY),
+            field("active_tasks", PARTITIONS).nullable(0),
+            field("standby_tasks", PARTITIONS).nullable(0),
+            field("warmup_tasks", PARTITIONS).nullable(0),
+            field("process_id", STRING).nullable(0),
+            field("user_endpoint", ENDPOINT),
+            field("client_tags", PAIRS).nullable(0),
+            field("task_offsets", TASK_OFFSETS).nullable(0),
+            field("task_end_offsets", TASK_OFFSETS).nullable(0),
+            field("shutdown_application", BOOL),
+        ],
+        ApiKey::StreamsGroupDescribe => fields![
+            field("group_ids", STRINGS),
+            field("include_authorized_operations", BOOL),
+            field("include_topology_description", BOOL).since(1),
+        ],
+        ApiKey::DescribeShareGroupOffsets => fields![field("groups", ASKED_GROUPS)],
+        ApiKey::AlterShareGroupOffsets => fields![field("group_id", STRING), field("topics", ALTERED_TOPICS)],
+        ApiKey::DeleteShareGroupOffsets => fields![field("group_id", STRING), field("topics", DELETED_TOPICS)],
+        _ => return None,
+    })
+}

@@ -3,9 +3,7 @@
 //! None of the described requests has tagged fields of its own; any tag is an unknown one. Callers: `fence`, its tables and its tests.
 
 /// A structure: its fields in wire order. In flexible versions a tagged-field section follows.
-pub(super) struct Struct {
-    pub(super) fields: &'static [Field],
-}
+pub(super) type Fields = &'static [Field];
 
 /// What a field holds.
 #[derive(Clone, Copy)]
@@ -19,9 +17,9 @@ pub(super) enum Kind {
     /// An array.
     Array(&'static Kind),
     /// A structure.
-    Struct(&'static Struct),
+    Struct(Fields),
     /// A structure that may be null.
-    Optional(&'static Struct),
+    Optional(Fields),
 }
 
 /// One field.
@@ -78,10 +76,17 @@ impl Field {
     }
 }
 
+/// A request with these fields.
+macro_rules! fields {
+    ($($field:expr),* $(,)?) => {
+        const { &[$($field),*] }
+    };
+}
+
 /// An array of structures with these fields.
 macro_rules! structs {
     ($($field:expr),* $(,)?) => {
-        $crate::fence::schema::Kind::Array(&$crate::fence::schema::Kind::Struct(&$crate::fence::schema::Struct { fields: &[$($field),*] }))
+        $crate::fence::schema::Kind::Array(&$crate::fence::schema::Kind::Struct(&[$($field),*]))
     };
 }
-pub(super) use structs;
+pub(super) use {fields, structs};

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use kafka_protocol::messages as kp;
 use kafka_protocol::protocol::{Decodable, Encodable};
 
-use super::schema::{Kind, Struct};
-use super::{admit, requests};
+use super::schema::{Fields, Kind};
+use super::{admit, fields_of};
 use crate::api::{self, ApiKey};
 use crate::decode::{DecodeError, DecodeErrorKind, Decoder};
 use crate::encode::Sink;
@@ -37,9 +37,9 @@ struct Generator<'r> {
 }
 
 impl Generator<'_> {
-    fn structure(&mut self, structure: &Struct) {
+    fn structure(&mut self, structure: Fields) {
         let version = self.version;
-        for field in structure.fields.iter().filter(|field| field.exists_in(version)) {
+        for field in structure.iter().filter(|field| field.exists_in(version)) {
             let null = field.is_nullable_in(self.version) && self.random.below(3) == 0;
             self.value(field.kind, null);
         }
@@ -108,7 +108,7 @@ fn generate(random: &mut Random, api: ApiKey, version: i16, tags: bool) -> Optio
 }
 
 fn generate_with(random: &mut Random, api: ApiKey, version: i16, tags: bool, accented: &'static [u8]) -> Option<(Vec<u8>, Vec<usize>)> {
-    let request = requests::request(api)?;
+    let request = fields_of(api)?;
     let flexible = api.spec().is_flexible(version);
     let mut generator = Generator { random, version, flexible, out: Vec::new(), counts: Vec::new(), tags, accented };
     generator.structure(request);
@@ -225,7 +225,7 @@ fn for_random_requests(tags: bool, rounds: u64, mut check: impl FnMut(ApiKey, i1
 fn every_request_but_produce_and_fetch_has_a_table() {
     for spec in api::ALL {
         let own_decoder = matches!(spec.key, ApiKey::Produce | ApiKey::Fetch);
-        assert_eq!(requests::request(spec.key).is_none(), own_decoder, "{}", spec.name);
+        assert_eq!(fields_of(spec.key).is_none(), own_decoder, "{}", spec.name);
         let refused = check_request(spec.key.code(), spec.max + 1, &[]).expect_err("above the maximum");
         assert!(matches!(refused.kind, DecodeErrorKind::UnsupportedVersion { .. }));
     }
