@@ -4,7 +4,6 @@
 //! All elements of one message together are held under [`Decoder::MAX_ELEMENTS`], so decoded memory is bounded by more than the frame.
 //! Callers: `header`, `fence`, `message/*`, `record/*`.
 
-use std::fmt;
 use std::ops::Range;
 
 use crate::varint;
@@ -20,9 +19,10 @@ pub struct DecodeError {
 }
 
 /// What was wrong with the bytes.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum DecodeErrorKind {
     /// More bytes were promised or needed than are left.
+    #[error("{needed} bytes needed, {left} left")]
     Truncated {
         /// Bytes that were needed.
         needed: usize,
@@ -30,10 +30,13 @@ pub enum DecodeErrorKind {
         left: usize,
     },
     /// A length or a count below -1, or -1 where null has no meaning.
+    #[error("length {0}")]
     BadLength(i64),
     /// Null where the schema does not allow it.
+    #[error("null where a value is required")]
     UnexpectedNull,
     /// A count that cannot fit into the bytes that are left.
+    #[error("count {count}, at most {possible} can follow")]
     CountTooLarge {
         /// The count that was read.
         count: u64,
@@ -41,47 +44,34 @@ pub enum DecodeErrorKind {
         possible: usize,
     },
     /// All elements of the message together exceed the budget.
+    #[error("more than {} elements in one message", Decoder::MAX_ELEMENTS)]
     TooManyElements,
     /// A variable-length integer that does not end or does not fit.
+    #[error("malformed varint")]
     BadVarint,
     /// More than [`crate::tagged_field::MAX_UNKNOWN_TAGS`] unknown tagged fields in one structure.
+    #[error("too many unknown tagged fields")]
     TooManyTags,
     /// Tags not in strictly ascending order (KIP-482).
+    #[error("tags are not in ascending order")]
     TagOrder,
     /// A tagged field whose content does not fill its declared size, or a tag that this version does not know as such.
+    #[error("tagged field {0} is malformed")]
     BadTag(u32),
     /// Bytes left over after the message.
+    #[error("{0} bytes left over")]
     TrailingBytes(usize),
     /// An API key that is not served.
+    #[error("API key {0} is not served")]
     UnknownApi(i16),
     /// A version of a known API that is not served.
+    #[error("version {version} of API key {api_key} is not served")]
     UnsupportedVersion {
         /// The API key.
         api_key: i16,
         /// The version asked for.
         version: i16,
     },
-}
-
-impl fmt::Display for DecodeErrorKind {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            DecodeErrorKind::Truncated { needed, left } => write!(f, "{needed} bytes needed, {left} left"),
-            DecodeErrorKind::BadLength(n) => write!(f, "length {n}"),
-            DecodeErrorKind::UnexpectedNull => f.write_str("null where a value is required"),
-            DecodeErrorKind::CountTooLarge { count, possible } => write!(f, "count {count}, at most {possible} can follow"),
-            DecodeErrorKind::TooManyElements => write!(f, "more than {} elements in one message", Decoder::MAX_ELEMENTS),
-            DecodeErrorKind::BadVarint => f.write_str("malformed varint"),
-            DecodeErrorKind::TooManyTags => f.write_str("too many unknown tagged fields"),
-            DecodeErrorKind::TagOrder => f.write_str("tags are not in ascending order"),
-            DecodeErrorKind::BadTag(tag) => write!(f, "tagged field {tag} is malformed"),
-            DecodeErrorKind::TrailingBytes(n) => write!(f, "{n} bytes left over"),
-            DecodeErrorKind::UnknownApi(key) => write!(f, "API key {key} is not served"),
-            DecodeErrorKind::UnsupportedVersion { api_key, version } => {
-                write!(f, "version {version} of API key {api_key} is not served")
-            }
-        }
-    }
 }
 
 /// A cursor over untrusted bytes.

@@ -33,8 +33,3 @@ impl<S: SpanLen> SpanLen for Chunk<S> {
         }
     }
 }
-
-/// Total length of a list of chunks in bytes.
-pub fn total_len<S: SpanLen>(chunks: &[Chunk<S>]) -> usize {
-    chunks.iter().map(SpanLen::span_len).sum()
-}

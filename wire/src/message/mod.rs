@@ -26,7 +26,7 @@ pub use fetch::{FetchRequest, FetchResponse};
 pub use offset_commit::{OffsetCommitRequest, OffsetCommitResponse};
 pub use offset_fetch::{OffsetFetchRequest, OffsetFetchResponse};
 pub use produce::{ProduceRequest, ProduceResponse};
-pub use topic::{Listing, ListingInPlace};
+pub use topic::ListingInPlace;
 pub use write_txn_markers::WriteTxnMarkersRequest;
 
 use crate::api::{ApiKey, ApiSpec};

@@ -21,8 +21,7 @@ use bytes::{Bytes, BytesMut};
 
 use super::current_leader::{LeaderIdAndEpoch, NodeEndpoint};
 use super::topic::{
-    Listing, ListingInPlace, min_topic_size, nested_listing, read_listing, read_topic, skip_tags, write_asked_topic, write_no_tags,
-    write_topic,
+    ListingInPlace, min_topic_size, nested_listing, read_listing, read_topic, skip_tags, write_asked_topic, write_no_tags, write_topic,
 };
 use super::{read_array, served};
 use crate::api::ApiKey;

@@ -19,14 +19,6 @@ pub(super) fn read_topic(d: &mut Decoder<'_>, body: &Bytes, version: i16, flexib
 }
 
 /// Receives the topics of a request while it is decoded, so that the caller decides where they are stored.
-pub trait Listing<P> {
-    /// The next topic, by name or by id; so many partitions follow.
-    fn topic(&mut self, name: WireString, topic_id: TopicId, partitions: usize);
-    /// The next partition of the last topic.
-    fn partition(&mut self, partition: P);
-}
-
-/// The same for a caller that keeps the body, and so needs no handle on each name.
 pub trait ListingInPlace<P> {
     /// The next topic, by id or by a name at this place of the body; so many partitions follow. The name need not be UTF-8.
     fn next_topic(&mut self, body: &Bytes, name: Range<usize>, topic_id: TopicId, partitions: usize);
@@ -34,26 +26,17 @@ pub trait ListingInPlace<P> {
     fn next_partition(&mut self, partition: P);
 }
 
-impl<P, L: Listing<P>> ListingInPlace<P> for L {
-    fn next_topic(&mut self, body: &Bytes, name: Range<usize>, topic_id: TopicId, partitions: usize) {
-        self.topic(WireString::of_peer(body.slice(name)), topic_id, partitions);
-    }
-
-    fn next_partition(&mut self, partition: P) {
-        self.partition(partition);
-    }
-}
-
-/// Implements [`Listing`] for a vector of topics that each hold their partitions.
+/// Implements [`ListingInPlace`] for a vector of topics that each hold their partitions.
 macro_rules! nested_listing {
     ($topic:ident, $partition:ty) => {
-        impl Listing<$partition> for Vec<$topic> {
-            fn topic(&mut self, name: WireString, topic_id: TopicId, partitions: usize) {
+        impl ListingInPlace<$partition> for Vec<$topic> {
+            fn next_topic(&mut self, body: &Bytes, name: std::ops::Range<usize>, topic_id: TopicId, partitions: usize) {
+                let name = WireString::of_peer(body.slice(name));
                 // The count was checked against the bytes that are left and against the element budget.
                 self.push($topic { name, topic_id, partitions: Vec::with_capacity(partitions) });
             }
 
-            fn partition(&mut self, partition: $partition) {
+            fn next_partition(&mut self, partition: $partition) {
                 self.last_mut().expect("a topic comes first").partitions.push(partition);
             }
         }

@@ -160,6 +160,23 @@ pub struct BatchHeader {
 }
 
 impl BatchHeader {
+    /// That of a batch without records, producer and time, before [`BatchHeader::seal`].
+    pub(super) const EMPTY: BatchHeader = BatchHeader {
+        base_offset: 0,
+        batch_length: 0,
+        partition_leader_epoch: -1,
+        magic: MAGIC,
+        crc: 0,
+        attributes: Attributes(0),
+        last_offset_delta: -1,
+        base_timestamp: -1,
+        max_timestamp: -1,
+        producer_id: -1,
+        producer_epoch: -1,
+        base_sequence: -1,
+        record_count: 0,
+    };
+
     /// Reads the header at the front of `bytes`, which need not hold the whole batch. Checks magic and the lower bound of the length.
     #[inline(always)]
     pub fn parse(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
@@ -206,6 +223,13 @@ impl BatchHeader {
         put(out, PRODUCER_EPOCH_AT, self.producer_epoch.to_be_bytes());
         put(out, BASE_SEQUENCE_AT, self.base_sequence.to_be_bytes());
         put(out, RECORD_COUNT_AT, self.record_count.to_be_bytes());
+    }
+
+    /// Writes the header into the gap at the front of `batch`, with the length and the checksum of that batch.
+    pub(super) fn seal(mut self, batch: &mut [u8]) {
+        self.batch_length = i32::try_from(batch.len() - LOG_OVERHEAD_BYTES).expect("a batch is below 2 GiB");
+        self.write(batch.first_chunk_mut().expect("the batch begins with the gap"));
+        patch_crc(batch);
     }
 
     /// Size of the whole batch in bytes.

@@ -4,8 +4,8 @@
 
 use bytes::Bytes;
 
-use super::attributes::{Attributes, Compression, TimestampType};
-use super::batch::{self, BatchHeader, HEADER_BYTES, LOG_OVERHEAD_BYTES, MAGIC};
+use super::attributes::{Compression, TimestampType};
+use super::batch::{BatchHeader, HEADER_BYTES};
 use super::compression::{self, CompressionError};
 use super::iter::Record;
 use crate::encode::Sink;
@@ -18,18 +18,8 @@ pub type HeaderPair<'a> = (&'a str, Option<&'a [u8]>);
 #[derive(Clone, Debug)]
 pub struct BatchBuilder {
     buf: Vec<u8>,
-    codec: Compression,
+    header: BatchHeader,
     level: Option<i32>,
-    attributes: Attributes,
-    base_offset: i64,
-    leader_epoch: i32,
-    producer_id: i64,
-    producer_epoch: i16,
-    base_sequence: i32,
-    base_timestamp: i64,
-    max_timestamp: i64,
-    record_count: i32,
-    last_offset_delta: i32,
 }
 
 impl Default for BatchBuilder {
@@ -41,21 +31,7 @@ impl Default for BatchBuilder {
 impl BatchBuilder {
     /// An empty batch: not compressed, no producer, base offset 0, leader epoch -1, `CreateTime`.
     pub fn new() -> BatchBuilder {
-        BatchBuilder {
-            buf: vec![0; HEADER_BYTES],
-            codec: Compression::None,
-            level: None,
-            attributes: Attributes::default(),
-            base_offset: 0,
-            leader_epoch: -1,
-            producer_id: -1,
-            producer_epoch: -1,
-            base_sequence: -1,
-            base_timestamp: -1,
-            max_timestamp: -1,
-            record_count: 0,
-            last_offset_delta: -1,
-        }
+        BatchBuilder { buf: vec![0; HEADER_BYTES], header: BatchHeader::EMPTY, level: None }
     }
 
     /// Reserves room for this many bytes of records.
@@ -66,53 +42,53 @@ impl BatchBuilder {
 
     /// Compresses the records with this codec when the batch is built; `None` is the codec's default level.
     pub fn compression(mut self, codec: Compression, level: Option<i32>) -> Self {
-        self.codec = codec;
+        self.header.attributes = self.header.attributes.with_compression(codec);
         self.level = level;
         self
     }
 
     /// Names the idempotent producer and the sequence number of the first record.
     pub fn producer(mut self, id: i64, epoch: i16, base_sequence: i32) -> Self {
-        self.producer_id = id;
-        self.producer_epoch = epoch;
-        self.base_sequence = base_sequence;
+        self.header.producer_id = id;
+        self.header.producer_epoch = epoch;
+        self.header.base_sequence = base_sequence;
         self
     }
 
     /// Marks the batch as part of a transaction.
     pub fn transactional(mut self) -> Self {
-        self.attributes = self.attributes.with_transactional(true);
+        self.header.attributes = self.header.attributes.with_transactional(true);
         self
     }
 
     /// Marks the batch as holding control records.
     pub fn control(mut self) -> Self {
-        self.attributes = self.attributes.with_control(true);
+        self.header.attributes = self.header.attributes.with_control(true);
         self
     }
 
     /// Sets the timestamp type.
     pub fn timestamp_type(mut self, timestamp_type: TimestampType) -> Self {
-        self.attributes = self.attributes.with_timestamp_type(timestamp_type);
+        self.header.attributes = self.header.attributes.with_timestamp_type(timestamp_type);
         self
     }
 
     /// Sets the offset of the first record.
     pub fn base_offset(mut self, base_offset: i64) -> Self {
-        self.base_offset = base_offset;
+        self.header.base_offset = base_offset;
         self
     }
 
     /// Sets the partition leader epoch.
     pub fn leader_epoch(mut self, leader_epoch: i32) -> Self {
-        self.leader_epoch = leader_epoch;
+        self.header.partition_leader_epoch = leader_epoch;
         self
     }
 
     /// Appends a record with the next offset. `timestamp_ms` counts from 1970. A batch holds at most `i32::MAX` records and bytes, which is
     /// for the caller to keep.
     pub fn push(&mut self, timestamp_ms: i64, key: Option<&[u8]>, value: Option<&[u8]>, headers: &[HeaderPair<'_>]) {
-        self.push_at(self.last_offset_delta + 1, timestamp_ms, key, value, headers);
+        self.push_at(self.header.last_offset_delta + 1, timestamp_ms, key, value, headers);
     }
 
     /// Appends a record at a given offset delta, above all before it: compaction leaves gaps.
@@ -122,7 +98,7 @@ impl BatchBuilder {
 
     /// Appends a record of another batch as it is, with the next offset.
     pub fn push_record(&mut self, timestamp_ms: i64, record: &Record<'_>) {
-        self.push_record_at(self.last_offset_delta + 1, timestamp_ms, record);
+        self.push_record_at(self.header.last_offset_delta + 1, timestamp_ms, record);
     }
 
     /// The same at a given offset delta, above all before it.
@@ -139,13 +115,13 @@ impl BatchBuilder {
         value: Option<&[u8]>,
         headers: impl Iterator<Item = (&'h [u8], Option<&'h [u8]>)> + Clone,
     ) {
-        assert!(offset_delta > self.last_offset_delta, "offset delta {offset_delta} after {}", self.last_offset_delta);
-        if self.record_count == 0 {
-            self.base_timestamp = timestamp_ms;
-            self.max_timestamp = timestamp_ms;
+        assert!(offset_delta > self.header.last_offset_delta, "offset delta {offset_delta} after {}", self.header.last_offset_delta);
+        if self.header.record_count == 0 {
+            self.header.base_timestamp = timestamp_ms;
+            self.header.max_timestamp = timestamp_ms;
         }
-        self.max_timestamp = self.max_timestamp.max(timestamp_ms);
-        let timestamp_delta = timestamp_ms.wrapping_sub(self.base_timestamp);
+        self.header.max_timestamp = self.header.max_timestamp.max(timestamp_ms);
+        let timestamp_delta = timestamp_ms.wrapping_sub(self.header.base_timestamp);
         let body = 1
             + varint::len_u64(varint::unzigzag_i64(timestamp_delta))
             + varint_len(offset_delta)
@@ -168,13 +144,13 @@ impl BatchBuilder {
             put_nullable(w, value);
         }
         debug_assert_eq!(w.len() - start, body, "both passes agree");
-        self.record_count += 1;
-        self.last_offset_delta = offset_delta;
+        self.header.record_count += 1;
+        self.header.last_offset_delta = offset_delta;
     }
 
     /// Number of records so far.
     pub fn record_count(&self) -> i32 {
-        self.record_count
+        self.header.record_count
     }
 
     /// Size of the batch so far in bytes, before compression.
@@ -184,40 +160,18 @@ impl BatchBuilder {
 
     /// Builds the batch. It must hold a record: the protocol knows empty batches only as a trace of compaction.
     pub fn build(self) -> Result<Bytes, CompressionError> {
-        assert!(self.record_count > 0, "a batch holds at least one record");
-        let mut header = BatchHeader {
-            base_offset: self.base_offset,
-            batch_length: 0,
-            partition_leader_epoch: self.leader_epoch,
-            magic: MAGIC,
-            crc: 0,
-            attributes: self.attributes.with_compression(self.codec),
-            last_offset_delta: self.last_offset_delta,
-            base_timestamp: self.base_timestamp,
-            max_timestamp: self.max_timestamp,
-            producer_id: self.producer_id,
-            producer_epoch: self.producer_epoch,
-            base_sequence: self.base_sequence,
-            record_count: self.record_count,
+        assert!(self.header.record_count > 0, "a batch holds at least one record");
+        let mut batch = match self.header.compression().unwrap_or_default() {
+            Compression::None => self.buf,
+            codec => {
+                let mut out = vec![0; HEADER_BYTES];
+                compression::compress(codec, self.level, &self.buf[HEADER_BYTES..], &mut out)?;
+                out
+            }
         };
-        if self.codec == Compression::None {
-            let mut buf = self.buf;
-            seal(&mut header, &mut buf);
-            return Ok(Bytes::from(buf));
-        }
-        let mut out = vec![0; HEADER_BYTES];
-        compression::compress(self.codec, self.level, &self.buf[HEADER_BYTES..], &mut out)?;
-        seal(&mut header, &mut out);
-        Ok(Bytes::from(out))
+        self.header.seal(&mut batch);
+        Ok(Bytes::from(batch))
     }
-}
-
-/// Fills in the length, writes the header into the gap at the front and the checksum over the rest.
-fn seal(header: &mut BatchHeader, buf: &mut [u8]) {
-    header.batch_length = i32::try_from(buf.len() - LOG_OVERHEAD_BYTES).expect("a batch is below 2 GiB");
-    let gap = buf.first_chunk_mut::<HEADER_BYTES>().expect("the buffer begins with the gap");
-    header.write(gap);
-    batch::patch_crc(buf);
 }
 
 fn varint_len(value: i32) -> usize {

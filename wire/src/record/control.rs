@@ -1,7 +1,7 @@
 //! Control records: transaction markers and the quorum's own. A control batch holds records whose key says what kind they are.
 //!
-//! Key: int16 version 0, int16 type. Value of a transaction marker: int16 version 0, int32 coordinator epoch. A marker occupies one offset.
-//! Callers: the transaction coordinator, the last stable offset, compaction.
+//! Key: int16 version 0, int16 type (0 abort, 1 commit). Value of a transaction marker: int16 version 0, int32 coordinator epoch.
+//! A marker occupies one offset. Callers: the transaction coordinator, the last stable offset, compaction.
 
 use bytes::Bytes;
 
@@ -19,61 +19,22 @@ pub enum ControlType {
     Abort,
     /// The transaction was committed.
     Commit,
-    /// The quorum has a new leader (KIP-595).
-    LeaderChange,
-    /// First record of a metadata snapshot (KIP-630).
-    SnapshotHeader,
-    /// Last record of a metadata snapshot (KIP-630).
-    SnapshotFooter,
-    /// The quorum's protocol version (KIP-853).
-    KRaftVersion,
-    /// The quorum's voters (KIP-853).
-    KRaftVoters,
-    /// One that we do not know; readers skip it.
-    Unknown(i16),
+    /// Any other kind, such as those of Kafka's metadata quorum; readers skip it.
+    Other(i16),
 }
 
 impl ControlType {
-    /// Its number in the key.
-    pub const fn code(self) -> i16 {
-        match self {
-            ControlType::Abort => 0,
-            ControlType::Commit => 1,
-            ControlType::LeaderChange => 2,
-            ControlType::SnapshotHeader => 3,
-            ControlType::SnapshotFooter => 4,
-            ControlType::KRaftVersion => 5,
-            ControlType::KRaftVoters => 6,
-            ControlType::Unknown(code) => code,
-        }
-    }
-
-    /// The kind with this number.
-    pub const fn from_code(code: i16) -> ControlType {
-        match code {
-            0 => ControlType::Abort,
-            1 => ControlType::Commit,
-            2 => ControlType::LeaderChange,
-            3 => ControlType::SnapshotHeader,
-            4 => ControlType::SnapshotFooter,
-            5 => ControlType::KRaftVersion,
-            6 => ControlType::KRaftVoters,
-            other => ControlType::Unknown(other),
-        }
-    }
-
     /// Reads the key of a control record. Later versions may append to it.
     pub fn parse(key: &[u8]) -> Result<ControlType, DecodeError> {
         let mut d = Decoder::new(key);
         if d.i16()? < 0 {
             return Err(d.error(DecodeErrorKind::BadLength(-1)));
         }
-        Ok(ControlType::from_code(d.i16()?))
-    }
-
-    fn key(self) -> [u8; 4] {
-        let [a, b] = self.code().to_be_bytes();
-        [0, 0, a, b]
+        Ok(match d.i16()? {
+            0 => ControlType::Abort,
+            1 => ControlType::Commit,
+            other => ControlType::Other(other),
+        })
     }
 }
 
@@ -110,12 +71,12 @@ impl EndTransactionMarker {
 
     /// Builds the control batch that carries the marker.
     pub fn batch(&self, producer_id: i64, producer_epoch: i16, timestamp_ms: i64) -> Bytes {
-        let kind = if self.committed { ControlType::Commit } else { ControlType::Abort };
+        let key = [0, 0, 0, u8::from(self.committed)];
         let mut value = Vec::with_capacity(6);
         value.i16(0);
         value.i32(self.coordinator_epoch);
         let mut builder = BatchBuilder::new().producer(producer_id, producer_epoch, -1).transactional().control();
-        builder.push(timestamp_ms, Some(&kind.key()), Some(&value), &[]);
+        builder.push(timestamp_ms, Some(&key), Some(&value), &[]);
         builder.build().expect("nothing is compressed")
     }
 }
@@ -143,10 +104,10 @@ mod tests {
 
     #[test]
     fn kinds_are_numbered_as_in_kafka_and_others_are_kept() {
-        for code in -3..10 {
-            assert_eq!(ControlType::from_code(code).code(), code);
+        assert_eq!(ControlType::parse(&[0, 0, 0, 0]), Ok(ControlType::Abort));
+        for code in (-3..0).chain(2..10) {
+            assert_eq!(ControlType::parse(&[[0, 0], i16::to_be_bytes(code)].concat()), Ok(ControlType::Other(code)));
         }
-        assert_eq!(ControlType::parse(&[0, 0, 0, 2]), Ok(ControlType::LeaderChange));
         assert_eq!(ControlType::parse(&[0, 1, 0, 1, 9]), Ok(ControlType::Commit));
         assert!(ControlType::parse(&[0, 0, 0]).is_err());
         assert!(ControlType::parse(&[0xff, 0xff, 0, 0]).is_err());

@@ -7,7 +7,7 @@ use std::ops::{Range, RangeInclusive};
 use bytes::{Bytes, BytesMut};
 
 use super::batch::HEADER_BYTES;
-use super::{BatchHeader, Compression, Origin, RawBatch, Record, Records, compression, retain};
+use super::{BatchHeader, Compression, Origin, RawBatch, Record, Records, compression};
 
 /// The records of a batch, with the position of each.
 #[derive(Debug)]
@@ -61,7 +61,7 @@ impl IndexedBatch {
         out.resize(HEADER_BYTES, 0);
         parts.for_each(|(_, bytes)| out.extend_from_slice(&self.payload[bytes]));
         let attributes = self.header.attributes.with_compression(Compression::None);
-        retain::seal(&mut BatchHeader { attributes, record_count: count as i32, ..self.header }, &mut out);
+        BatchHeader { attributes, record_count: count as i32, ..self.header }.seal(&mut out);
         Some(out.freeze())
     }
 

@@ -4,7 +4,7 @@
 //! makes their timestamp deltas new. Caller: `storage compaction/filter.rs`, which decides what stays.
 
 use super::attributes::TimestampType;
-use super::batch::{self, BatchHeader, HEADER_BYTES, LOG_OVERHEAD_BYTES};
+use super::batch::{BatchHeader, HEADER_BYTES};
 use super::compression::{self, CompressionError};
 use super::iter::Record;
 use super::validate::timestamp_of;
@@ -69,7 +69,7 @@ impl Rewriter {
     }
 
     /// Appends the batch to `out`, compressed as it was. There must be a record in it.
-    pub fn finish(mut self, out: &mut Vec<u8>) -> Result<(), CompressionError> {
+    pub fn finish(self, out: &mut Vec<u8>) -> Result<(), CompressionError> {
         assert!(self.header.record_count > 0, "a batch without records is written by `empty`");
         let start = out.len();
         out.resize(start + HEADER_BYTES, 0);
@@ -77,7 +77,7 @@ impl Rewriter {
             Some(Compression::None) | None => out.extend_from_slice(&self.records),
             Some(codec) => compression::compress(codec, None, &self.records, out)?,
         }
-        seal(&mut self.header, &mut out[start..]);
+        self.header.seal(&mut out[start..]);
         Ok(())
     }
 }
@@ -89,29 +89,12 @@ pub fn empty(header: &BatchHeader, out: &mut Vec<u8>) {
         .with_timestamp_type(kept.timestamp_type())
         .with_transactional(kept.is_transactional())
         .with_control(kept.is_control());
-    let mut header = BatchHeader { attributes, base_timestamp: -1, record_count: 0, ..*header };
-    let start = out.len();
-    out.resize(start + HEADER_BYTES, 0);
-    seal(&mut header, &mut out[start..]);
+    with_header(&BatchHeader { attributes, base_timestamp: -1, record_count: 0, ..*header }, &[], out);
 }
 
 /// A batch without records, producer and time, which only takes a log beyond `offset`.
 pub fn filler(offset: i64, leader_epoch: i32) -> Vec<u8> {
-    let header = BatchHeader {
-        base_offset: offset,
-        batch_length: 0,
-        partition_leader_epoch: leader_epoch,
-        magic: batch::MAGIC,
-        crc: 0,
-        attributes: Attributes::default(),
-        last_offset_delta: 0,
-        base_timestamp: -1,
-        max_timestamp: -1,
-        producer_id: -1,
-        producer_epoch: -1,
-        base_sequence: -1,
-        record_count: 0,
-    };
+    let header = BatchHeader { base_offset: offset, partition_leader_epoch: leader_epoch, last_offset_delta: 0, ..BatchHeader::EMPTY };
     let mut out = Vec::new();
     with_header(&header, &[], &mut out);
     out
@@ -119,17 +102,10 @@ pub fn filler(offset: i64, leader_epoch: i32) -> Vec<u8> {
 
 /// Appends a batch of these stored records under another header. Length and checksum are computed.
 pub fn with_header(header: &BatchHeader, payload: &[u8], out: &mut Vec<u8>) {
-    let (start, mut header) = (out.len(), *header);
+    let start = out.len();
     out.resize(start + HEADER_BYTES, 0);
     out.extend_from_slice(payload);
-    seal(&mut header, &mut out[start..]);
-}
-
-pub(super) fn seal(header: &mut BatchHeader, batch: &mut [u8]) {
-    header.batch_length = i32::try_from(batch.len() - LOG_OVERHEAD_BYTES).expect("a part of a batch is below 2 GiB, as the batch was");
-    let front = batch.first_chunk_mut::<HEADER_BYTES>().expect("room for the header was made");
-    header.write(front);
-    batch::patch_crc(batch);
+    header.seal(&mut out[start..]);
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@
 
 use bytes::{Bytes, BytesMut};
 use coreline_wire::api::ApiKey;
-use coreline_wire::message::chunk::{Chunk, SpanLen, total_len};
+use coreline_wire::message::chunk::{Chunk, SpanLen};
 use coreline_wire::message::{FetchRequest, FetchResponse, ProduceRequest, ProduceResponse};
 use coreline_wire::{DecodeError, DecodeErrorKind};
 use kafka_protocol::messages as kp;
@@ -36,7 +36,7 @@ fn join(chunks: &[Chunk<Bytes>]) -> Bytes {
             Chunk::Bytes(bytes) | Chunk::Span(bytes) => out.extend_from_slice(bytes),
         }
     }
-    assert_eq!(out.len(), total_len(chunks));
+    assert_eq!(out.len(), chunks.iter().map(SpanLen::span_len).sum::<usize>());
     out.freeze()
 }
 
@@ -242,7 +242,7 @@ fn spans_lie_in_order_where_their_records_belong() {
             ..FetchResponse::default()
         };
         let chunks = response.encode(version);
-        assert!(total_len(&chunks) > 112);
+        assert!(chunks.iter().map(SpanLen::span_len).sum::<usize>() > 112);
         let spans: Vec<_> = chunks.iter().filter_map(|c| if let Chunk::Span(span) = c { Some(span.0) } else { None }).collect();
         assert_eq!(spans, [5, 7, 100]);
         // With the spans filled in, a client reads them back where they belong.

@@ -7,7 +7,7 @@ use crate::decode::{DecodeError, Decoder};
 use crate::encode::{Sink, measure};
 use crate::ids::{PartitionIndex, TopicId};
 use crate::message::served;
-use crate::message::topic::{Listing, ListingInPlace, nested_listing, read_listing, write_no_tags, write_topic};
+use crate::message::topic::{ListingInPlace, nested_listing, read_listing, write_no_tags, write_topic};
 use crate::primitive::{WireString, put_array, put_nullable_string, put_string};
 use crate::tagged_field;
 
