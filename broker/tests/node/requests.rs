@@ -12,7 +12,6 @@ use coreline_testkit::frames::{ask, receive, send};
 use coreline_testkit::{self as testkit, Broker, dir, read_frame};
 use coreline_wire::api::{self, ApiKey};
 use coreline_wire::message::flexible::Flexible;
-use coreline_wire::message::flexible::Flexible;
 use coreline_wire::message::streams_group_describe::StreamsGroupDescribeRequest;
 use coreline_wire::message::streams_group_heartbeat::StreamsGroupHeartbeatRequest;
 use coreline_wire::record::BatchBuilder;

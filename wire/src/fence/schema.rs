@@ -78,9 +78,10 @@ impl Field {
 
 /// A request with these fields.
 macro_rules! fields {
-    ($($field:expr),* $(,)?) => {
-        const { &[$($field),*] }
-    };
+    ($($field:expr),* $(,)?) => {{
+        const FIELDS: $crate::fence::schema::Fields = &[$($field),*];
+        FIELDS
+    }};
 }
 
 /// An array of structures with these fields.
