@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use crate::decode::{DecodeError, DecodeErrorKind, Decoder};
 use crate::encode::Sink;
-use crate::primitive::{put_array, put_null_array, put_nullable_string, put_string, readable};
+use crate::primitive::{put_array, put_null_array, put_nullable_bytes, put_nullable_string, put_string, readable};
 use crate::{ApiKey, ErrorCode, TopicId, tagged_field};
 
 /// A value with a flexible encoding.
@@ -164,6 +164,17 @@ impl Flexible for String {
 
     fn write(&self, out: &mut Vec<u8>, _: i16) {
         put_string(out, self, true);
+    }
+}
+
+impl Flexible for Bytes {
+    fn read(d: &mut Decoder<'_>, _: i16) -> Result<Self, DecodeError> {
+        let bytes = d.nullable_bytes(true)?.ok_or_else(|| d.error(DecodeErrorKind::UnexpectedNull))?;
+        Ok(Bytes::copy_from_slice(d.part(&bytes)))
+    }
+
+    fn write(&self, out: &mut Vec<u8>, _: i16) {
+        put_nullable_bytes(out, Some(self), true);
     }
 }
 

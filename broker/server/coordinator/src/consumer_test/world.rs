@@ -510,11 +510,11 @@ impl World {
         self.check_log();
         for group in (0..GROUPS).map(|n| format!("g{n}")) {
             let Some(state) = self.machine.consumer_group(&group) else { continue };
-            if state.members.is_empty() || state.classic_members() == state.members.len() {
+            if state.members.values().all(|member| member.classic.is_some()) {
                 continue;
             }
             self.seen.settled += 1;
-            assert_eq!(state.state().name(), "Stable", "{group} has not come to rest: {state:#?}");
+            assert_eq!(state.state(), "Stable", "{group} has not come to rest: {state:#?}");
             let readers = self.clients.iter().filter(|client| client.group == group && client.joined);
             let read: BTreeSet<(TopicId, i32)> = readers.clone().flat_map(|client| pairs(&client.owned)).collect();
             assert_eq!(readers.map(|client| pairs(&client.owned).count()).sum::<usize>(), read.len(), "{group}: read twice");

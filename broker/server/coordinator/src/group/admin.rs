@@ -166,7 +166,7 @@ impl Slot {
     fn listed(&self, id: &str, group: &Group) -> ListedGroup {
         let (kind, state) = match group {
             Group::Classic(group) => return group.listed(),
-            Group::Consumer(_) => (CONSUMER, self.image.consumer.get(id).map(|state| state.state().name())),
+            Group::Consumer(_) => (CONSUMER, self.image.consumer.get(id).map(|state| state.state())),
             Group::Share(_) => (share::NAME, self.image.share.get(id).map(|roster| roster.state())),
             Group::Streams(_) => (streams::NAME, self.image.streams.get(id).map(|roster| roster.state())),
         };

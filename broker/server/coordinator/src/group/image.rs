@@ -50,13 +50,7 @@ impl Image {
             }
             Record::Share(record) => Roster::replay(&mut self.share, record),
             Record::Streams(record) => Roster::replay(&mut self.streams, record),
-            Record::Consumer(record) => {
-                let state = self.consumer.entry(record.group().to_owned()).or_default();
-                state.replay(record);
-                if state.is_unknown() {
-                    self.consumer.remove(record.group());
-                }
-            }
+            Record::Consumer(record) => Roster::replay(&mut self.consumer, record),
             Record::Offset { group, topic, partition, value: None } => self.forget_offset(group, topic, *partition),
         }
     }

@@ -38,7 +38,6 @@ pub mod streams;
 mod subscription;
 mod sync;
 mod tally;
-mod trial;
 mod write;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -52,7 +51,7 @@ use coreline_wire::ids::{LeaderEpoch, Offset, TopicPartition};
 pub use classic::ClassicGroup;
 pub(crate) use consumer::Regexes;
 pub use consumer::compile_pattern;
-pub use consumer::{Assignor, ConsumerGroup, ConsumerGroupState, ConsumerState, HEARTBEAT_INTERVAL, SESSION_TIMEOUT, Search};
+pub use consumer::{Assignor, ConsumerGroup, ConsumerState, Search};
 pub use image::Image;
 pub use kind::Group;
 pub use member::Member;

@@ -8,8 +8,8 @@
 //! Everything is big-endian. Strings have an i16 length and blobs an i32 length; v4 has compact lengths and tagged fields, of which only
 //! the topic id is known. A record without a value is a tombstone. Like Kafka 4.3, this writes offset key v1 with value v4 (v3 without a
 //! topic id, v1 with an individual expiry), and group key v2 with value v3. Unlike Kafka, it puts the topic id after a value v1, and a
-//! count of partitions (i32) after that id or under tag 10,000 of v4. Records of consumer groups are in `consumer_record`, those of share
-//! groups and streams groups in `roster`. Other key versions are skipped.
+//! count of partitions (i32) after that id or under tag 10,000 of v4. The records of the other kinds of groups are in `roster`.
+//! Other key versions are skipped.
 //!
 //! Used by the driver for both directions and by `group::image` for replay.
 
@@ -17,7 +17,7 @@ use bytes::{Buf, BufMut, Bytes};
 use coreline_wire::TopicId;
 use coreline_wire::ids::{LeaderEpoch, Offset};
 
-use crate::group::consumer::record::ConsumerRecord;
+use crate::group::consumer::record::Consumer;
 use crate::group::roster::RosterRecord;
 use crate::group::share::Share;
 use crate::group::streams::Streams;
@@ -45,7 +45,7 @@ pub enum Record {
         value: Option<GroupValue>,
     },
     /// A part of a consumer group (KIP-848).
-    Consumer(ConsumerRecord),
+    Consumer(RosterRecord<Consumer>),
     /// A part of a share group (KIP-932).
     Share(RosterRecord<Share>),
     /// A part of a streams group (KIP-1071).
@@ -153,8 +153,9 @@ impl Record {
     pub fn group(&self) -> &str {
         match self {
             Record::Offset { group, .. } | Record::Group { group, .. } => group,
-            Record::Consumer(record) => record.group(),
-            Record::Share(RosterRecord { group, .. }) | Record::Streams(RosterRecord { group, .. }) => group,
+            Record::Consumer(record) => &record.group,
+            Record::Share(record) => &record.group,
+            Record::Streams(record) => &record.group,
         }
     }
 }
@@ -196,7 +197,7 @@ impl LogRecord for Record {
             GROUP_KEY_VERSION => Record::Group { group: Form::Classic.text(&mut key)?, value: value.map(decode_group).transpose()? },
             number @ 10..=15 => return Ok(RosterRecord::decode(number, key, value)?.map(Record::Share)),
             number @ 17..=23 => return Ok(RosterRecord::decode(number, key, value)?.map(Record::Streams)),
-            other => return Ok(ConsumerRecord::decode(other, key, value)?.map(Record::Consumer)),
+            other => return Ok(RosterRecord::decode(other, key, value)?.map(Record::Consumer)),
         };
         Ok(Some(record))
     }

@@ -5,6 +5,7 @@
 //! epoch has increased.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use coreline_wire::error_code::ErrorCode;
@@ -60,7 +61,7 @@ pub(super) fn join(
             None => return Obstacle::refuse(ErrorCode::UnknownMemberId, ""),
         }
     }
-    let previous = draft.state().members.get(member_id);
+    let previous = draft.state().members.get(member_id).map(Arc::as_ref);
     let member = described(previous, request, &subscription);
     let changed = previous.is_none_or(|previous| previous.topics != member.topics || previous.regex != member.regex);
     if previous != Some(&member) {
@@ -72,18 +73,19 @@ pub(super) fn join(
     }
     follow_epoch(view, draft);
     let owned = by_id(&subscription.owned, view.cluster);
-    let Ok(next) = reconcile(draft.state(), member_id, Some(&owned)) else {
+    let Some(next) = reconcile(draft.state(), member_id, Some(&owned)) else {
         return Obstacle::refuse(ErrorCode::UnknownMemberId, "");
     };
-    if draft.state().current.get(member_id) != Some(&next) {
-        draft.set_current(member_id, next.clone());
+    let generation_id = next.epoch;
+    if draft.state().current.get(member_id).map(Arc::as_ref) != Some(&next) {
+        draft.set_current(member_id, next);
     }
     deadlines.push(Deadline::Rejoin(member_id.to_owned(), None));
     deadlines.push(Deadline::Session(member_id.to_owned(), request.session_timeout_ms));
     deadlines.push(Deadline::Sync(member_id.to_owned(), Some(request.rebalance_timeout_ms)));
     Ok(JoinAnswer {
         error: ErrorCode::None,
-        generation_id: next.epoch,
+        generation_id,
         protocol_type: Some(CONSUMER.to_owned()),
         protocol_name: Some(protocol.clone()),
         // No member is the leader, because the coordinator computes the assignment.
@@ -120,7 +122,7 @@ fn member<'a>(
     member_id: &str,
     instance_id: Option<&str>,
     generation_id: i32,
-) -> Result<(&'a ClassicValue, CurrentValue), Obstacle> {
+) -> Result<(&'a ClassicValue, Arc<CurrentValue>), Obstacle> {
     if let Some(instance) = instance_id {
         match state.static_member(instance) {
             None => return Obstacle::refuse(ErrorCode::UnknownMemberId, ""),

@@ -12,9 +12,10 @@ use super::classic::{assignment, by_id};
 use super::draft::Draft;
 use super::state::ConsumerState;
 use super::{Obstacle, View};
-use crate::group::consumer::record::{ClassicValue, CurrentValue, EpochValue, MemberState, MemberValue, OwnedPartitions, TargetEpochValue};
+use crate::group::consumer::record::{ClassicValue, CurrentValue, EpochValue, MemberValue, OwnedPartitions};
 use crate::group::embedded::{self, CONSUMER};
 use crate::group::member::Member;
+use crate::group::roster::Entry;
 use crate::group::{ClassicGroup, ClassicState};
 
 /// Adds the members of a classic group to an empty draft, each with its partitions. An empty group has none.
@@ -41,13 +42,10 @@ pub(super) fn upgrade(view: &View<'_>, draft: &mut Draft<'_>, classic: &ClassicG
         draft.set_member(id, value);
         let target = crate::group::consumer::request::without_epochs(&assigned);
         draft.set_target(id, target);
-        draft.set_current(
-            id,
-            CurrentValue { epoch, previous_epoch: epoch, state: MemberState::Stable, assigned, ..CurrentValue::default() },
-        );
+        draft.set_current(id, CurrentValue { epoch, previous_epoch: epoch, assigned, ..CurrentValue::default() });
     }
-    draft.set_epoch(EpochValue { epoch, metadata_hash: 0 });
-    draft.set_target_epoch(TargetEpochValue { epoch, timestamp_ms: view.now.wall_ms });
+    draft.push(Entry::Epoch(Some(EpochValue { epoch, metadata_hash: 0 }.into())));
+    draft.set_target_epoch(view.now.wall_ms);
     tracing::info!(group = %view.group_id, epoch, members = classic.members.len(), "the classic group is upgraded");
     Ok(())
 }

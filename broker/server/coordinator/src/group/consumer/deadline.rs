@@ -96,7 +96,7 @@ impl Slot {
             && (!matches!(timer, Timer::Reconcile { .. }) || current.state == MemberState::UnrevokedPartitions);
         if is_over {
             tracing::info!(group = %group_id, %member, %timer, "a deadline has passed, the member is removed");
-            let draft = Draft::new(&group_id, self.image.consumer.get_mut(&*group_id));
+            let draft = Draft::new(&mut self.image.consumer, &group_id);
             let decision = Slot::fence(&View::of(ctx, &group_id), draft, &[member], None);
             self.carry_out(ctx, &group_id, None, decision);
         }

@@ -1,5 +1,7 @@
 //! ConsumerGroupDescribe: reports the durable state of a group.
 
+use std::sync::Arc;
+
 use coreline_wire::error_code::ErrorCode;
 
 use super::Assignor;
@@ -10,7 +12,7 @@ use crate::group::consumer::request::{ConsumerDescribeAnswer, DescribedConsumer,
 
 /// Describes a group, without deleted topics.
 pub(super) fn describe(state: &ConsumerState, cluster: &Cluster, default: Assignor) -> ConsumerDescribeAnswer {
-    let member = |(id, member): (&String, &MemberValue)| {
+    let member = |(id, member): (&String, &Arc<MemberValue>)| {
         let current = state.current_of(id);
         DescribedConsumer {
             member_id: id.clone(),
@@ -22,14 +24,14 @@ pub(super) fn describe(state: &ConsumerState, cluster: &Cluster, default: Assign
             topics: member.topics.iter().cloned().collect(),
             regex: member.regex.clone().filter(|regex| !regex.is_empty()),
             assignment: shares(&held(&current), cluster),
-            target: state.targets.get(id).map(|target| shares(target, cluster)).unwrap_or_default(),
+            target: shares(&state.target_of(id).partitions, cluster),
             is_classic: member.classic.is_some(),
         }
     };
     ConsumerDescribeAnswer {
         error: ErrorCode::None,
         message: None,
-        state: state.state().name().to_owned(),
+        state: state.state().to_owned(),
         epoch: state.group_epoch(),
         assignment_epoch: state.assignment_epoch(),
         assignor: state.preferred_assignor().unwrap_or(default.name()).to_owned(),
@@ -46,7 +48,7 @@ fn held(current: &CurrentValue) -> Partitions {
     held
 }
 
-fn shares(partitions: &Partitions, cluster: &Cluster) -> Vec<TopicShare> {
+pub(in crate::group) fn shares(partitions: &Partitions, cluster: &Cluster) -> Vec<TopicShare> {
     let share = |(id, partitions): (&coreline_wire::TopicId, &std::collections::BTreeSet<i32>)| {
         let name = cluster.name(*id)?.to_owned();
         Some(TopicShare { id: *id, name, partitions: partitions.iter().copied().collect() })

@@ -1,12 +1,14 @@
 //! ConsumerGroupHeartbeat: a member joins, reports changes, confirms revoked partitions, and receives its assignment.
 
+use std::sync::Arc;
+
 use coreline_metadata::access::authorizer::Sight;
 use coreline_wire::TopicId;
 use coreline_wire::error_code::ErrorCode;
 
 use super::assignor::Assignor;
 use super::draft::Draft;
-use super::reconcile::{Fenced, reconcile};
+use super::reconcile::reconcile;
 use super::state::{ConsumerState, LEAVE_EPOCH, STATIC_LEAVE_EPOCH};
 use super::target::{assignor_of, follow_epoch, is_within, raise_epoch};
 use super::{Deadline, Obstacle, View, regex};
@@ -66,7 +68,7 @@ pub(super) fn heartbeat(
     admit(draft, request, member_id)?;
     let before = draft.state().current_of(member_id);
 
-    let previous = draft.state().members.get(member_id);
+    let previous = draft.state().members.get(member_id).map(Arc::as_ref);
     let member = described(previous, request);
     let mut changed = previous.is_none_or(|previous| previous.topics != member.topics || previous.regex != member.regex);
     if previous != Some(&member) {
@@ -140,9 +142,9 @@ fn admit(draft: &mut Draft<'_>, request: &ConsumerHeartbeat, member_id: &str) ->
 /// Moves the state of a static member to its new id, with epoch 0: description, target and partitions.
 pub(super) fn replace_static(draft: &mut Draft<'_>, old: &str, new: &str) {
     let Some(member) = draft.state().members.get(old).cloned() else { return };
-    let target = draft.state().targets.get(old).cloned().unwrap_or_default();
-    let current = CurrentValue { epoch: 0, previous_epoch: 0, ..draft.state().current_of(old) };
-    draft.remove(old);
+    let target = draft.state().target_of(old).partitions.clone();
+    let current = CurrentValue { epoch: 0, previous_epoch: 0, ..Arc::unwrap_or_clone(draft.state().current_of(old)) };
+    draft.remove_member(old);
     draft.set_member(new, member);
     draft.set_target(new, target);
     draft.set_current(new, current);
@@ -225,11 +227,10 @@ fn follow_target(
     request: &ConsumerHeartbeat,
     deadlines: &mut Vec<Deadline>,
 ) -> Result<(), Obstacle> {
-    let Ok(next) = reconcile(draft.state(), member_id, request.owned.as_ref()) else {
-        let Fenced = Fenced;
+    let Some(next) = reconcile(draft.state(), member_id, request.owned.as_ref()) else {
         return Obstacle::refuse(ErrorCode::FencedMemberEpoch, "this release cannot read the member's stored state; it must rejoin");
     };
-    if draft.state().current.get(member_id) == Some(&next) {
+    if draft.state().current.get(member_id).map(Arc::as_ref) == Some(&next) {
         return Ok(());
     }
     let timeout = draft.state().members.get(member_id).map_or(0, |member| member.rebalance_timeout_ms);

@@ -1,5 +1,7 @@
 //! Removal of members: they leave, permanently or temporarily (static members), or their session expires.
 
+use std::sync::Arc;
+
 use coreline_wire::error_code::ErrorCode;
 
 use super::draft::Draft;
@@ -37,7 +39,7 @@ pub(super) fn leave(
     };
     if request.instance_id.is_some() && request.member_epoch == STATIC_LEAVE_EPOCH {
         // It keeps its partitions until it returns or its session expires.
-        let current = draft.state().current_of(member_id);
+        let current = Arc::unwrap_or_clone(draft.state().current_of(member_id));
         draft.set_current(member_id, CurrentValue { epoch: STATIC_LEAVE_EPOCH, revoking: OwnedPartitions::new(), ..current });
         return Ok((None, answer));
     }
@@ -48,7 +50,7 @@ pub(super) fn leave(
 pub(super) fn remove(view: &View<'_>, draft: &mut Draft<'_>, members: &[String], deadlines: &mut Vec<Deadline>) {
     for member in members {
         tracing::info!(group = %view.group_id, %member, "a member leaves the consumer group");
-        draft.remove(member);
+        draft.remove_member(member);
         deadlines.push(Deadline::None(member.clone()));
     }
     let used: Vec<String> = draft.state().regexes.keys().cloned().collect();

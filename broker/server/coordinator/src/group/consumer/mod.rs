@@ -30,11 +30,12 @@ use std::rc::Rc;
 use coreline_wire::error_code::ErrorCode;
 
 pub use assignor::Assignor;
+pub(super) use describe::shares;
 pub(crate) use regex::Regexes;
 pub use regex::Search;
 pub use regex::compile as compile_pattern;
 pub(super) use slot::{ConsumerWrite, Waiting};
-pub use state::{ConsumerGroupState, ConsumerState};
+pub use state::ConsumerState;
 
 use super::Context;
 use super::pacing::{Pacing, Sweep};
@@ -114,9 +115,9 @@ impl<'a> View<'a> {
 }
 
 /// Group setting for the session timeout.
-pub const SESSION_TIMEOUT: &str = "consumer.session.timeout.ms";
+const SESSION_TIMEOUT: &str = "consumer.session.timeout.ms";
 /// Group setting for the heartbeat interval.
-pub const HEARTBEAT_INTERVAL: &str = "consumer.heartbeat.interval.ms";
+const HEARTBEAT_INTERVAL: &str = "consumer.heartbeat.interval.ms";
 
 /// Why a decision is not possible.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -15,25 +15,20 @@ use coreline_wire::TopicId;
 use super::state::ConsumerState;
 use crate::group::consumer::record::{CurrentValue, MemberState, OwnedPartitions, Partitions};
 
-/// The member must rejoin without partitions.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Fenced;
-
-/// Computes the member's next state. `owned` are the partitions that it reports, if any.
-pub(super) fn reconcile(state: &ConsumerState, member: &str, owned: Option<&Partitions>) -> Result<CurrentValue, Fenced> {
+/// Computes the member's next state. `owned` are the partitions that it reports, if any. `None` if it must rejoin without partitions.
+pub(super) fn reconcile(state: &ConsumerState, member: &str, owned: Option<&Partitions>) -> Option<CurrentValue> {
     let current = state.current_of(member);
     let target_epoch = state.assignment_epoch();
-    let nothing = Partitions::new();
-    let target = state.targets.get(member).unwrap_or(&nothing);
-    let step = Step { state, target, target_epoch, owned, current: &current };
+    let target = state.target_of(member);
+    let step = Step { state, target: &target.partitions, target_epoch, owned, current: &current };
     match current.state {
-        MemberState::Stable if current.epoch == target_epoch => Ok(current),
-        MemberState::Stable | MemberState::UnreleasedPartitions => Ok(step.next(current.epoch)),
-        MemberState::UnrevokedPartitions if step.owns_any(&current.revoking) => Ok(current),
+        MemberState::Stable if current.epoch == target_epoch => Some(CurrentValue::clone(&current)),
+        MemberState::Stable | MemberState::UnreleasedPartitions => Some(step.next(current.epoch)),
+        MemberState::UnrevokedPartitions if step.owns_any(&current.revoking) => Some(CurrentValue::clone(&current)),
         // Everything is given up: the member gets its next epoch.
-        MemberState::UnrevokedPartitions => Ok(step.next(current.epoch.saturating_add(1))),
-        MemberState::Unknown if owned.is_some_and(Partitions::is_empty) => Ok(step.next(target_epoch)),
-        MemberState::Unknown => Err(Fenced),
+        MemberState::UnrevokedPartitions => Some(step.next(current.epoch.saturating_add(1))),
+        MemberState::Unknown if owned.is_some_and(Partitions::is_empty) => Some(step.next(target_epoch)),
+        MemberState::Unknown => None,
     }
 }
 
@@ -94,5 +89,5 @@ pub(super) fn still_waits(state: &ConsumerState, member: &str) -> bool {
     let current = state.current_of(member);
     let Some(target) = state.targets.get(member) else { return false };
     let missing = |topic: &TopicId, partition: &i32| !current.assigned.get(topic).is_some_and(|had| had.contains_key(partition));
-    target.iter().any(|(topic, partitions)| partitions.iter().any(|p| missing(topic, p) && state.owner(*topic, *p).is_some()))
+    target.partitions.iter().any(|(topic, partitions)| partitions.iter().any(|p| missing(topic, p) && state.owner(*topic, *p).is_some()))
 }

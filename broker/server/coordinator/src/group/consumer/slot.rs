@@ -89,13 +89,14 @@ pub(super) struct Decision {
 }
 
 impl Decision {
-    fn answer(response: GroupResponse, deadlines: Vec<Deadline>) -> Self {
-        Decision { records: Vec::new(), response: Some(response), deadlines, kind_change: KindChange::Stay, topics_checked: false }
-    }
-
     fn of(draft: Draft<'_>, response: GroupResponse, deadlines: Vec<Deadline>) -> Self {
-        let records = draft.records.into_iter().map(Record::Consumer).collect();
-        Decision { records, response: Some(response), deadlines, kind_change: KindChange::Stay, topics_checked: false }
+        Decision {
+            records: draft.change.records,
+            response: Some(response),
+            deadlines,
+            kind_change: KindChange::Stay,
+            topics_checked: false,
+        }
     }
 }
 
@@ -192,7 +193,7 @@ impl Slot {
             _ => (Pacing::default(), false),
         };
         let view = View { stale, is_unconfirmed, pacing, ..View::of(ctx, group_id) };
-        let mut draft = Draft::new(group_id, self.image.consumer.get_mut(&**group_id));
+        let mut draft = Draft::new(&mut self.image.consumer, group_id);
         let mut deadlines = Vec::new();
         match request {
             GroupRequest::ConsumerHeartbeat(asked) if asked.member_epoch < 0 => {
@@ -248,17 +249,17 @@ impl Slot {
             }
             GroupRequest::Sync(asked) => {
                 let answer = classic::sync(&view, draft.state(), asked, &mut deadlines)?;
-                Ok(Decision::answer(GroupResponse::Sync(answer), deadlines))
+                Ok(Decision::of(draft, GroupResponse::Sync(answer), deadlines))
             }
             GroupRequest::Heartbeat(asked) => {
                 let error = classic::heartbeat(&view, draft.state(), asked, &mut deadlines)?;
-                Ok(Decision::answer(GroupResponse::Heartbeat(error), deadlines))
+                Ok(Decision::of(draft, GroupResponse::Heartbeat(error), deadlines))
             }
             GroupRequest::Leave(asked) => {
                 let (gone, members) = classic::leave(draft.state(), &asked.members);
                 let response = GroupResponse::Leave(LeaveAnswer { error: ErrorCode::None, members });
                 if gone.is_empty() {
-                    Ok(Decision::answer(response, deadlines))
+                    Ok(Decision::of(draft, response, deadlines))
                 } else {
                     Ok(Slot::fence(&view, draft, &gone, Some(response)))
                 }
@@ -274,8 +275,7 @@ impl Slot {
         }
         let mut deadlines = Vec::new();
         leave::remove(view, &mut draft, members, &mut deadlines);
-        let records = draft.records.into_iter().map(Record::Consumer).collect();
-        Decision { records, response, deadlines, kind_change: KindChange::Stay, topics_checked: false }
+        Decision { records: draft.change.records, response, deadlines, kind_change: KindChange::Stay, topics_checked: false }
     }
 
     /// Returns whether the subscribed topics must be checked again, and whether the results of all needed searches are known. Starts
@@ -555,13 +555,13 @@ impl Slot {
 
 /// Deletes a group without members from the log.
 fn forget(state: &ConsumerState, group_id: &str) -> Decision {
-    let records = state.tombstones(group_id).into_iter().map(Record::Consumer).collect();
+    let records = state.tombstones(group_id);
     Decision { records, response: None, deadlines: Vec::new(), kind_change: KindChange::Classic(None), topics_checked: false }
 }
 
 /// Replaces the consumer group in the log by a classic one.
 fn downgraded(state: &ConsumerState, group: Box<ClassicGroup>, response: Option<GroupResponse>) -> Decision {
-    let mut records: Vec<Record> = state.tombstones(&group.id).into_iter().map(Record::Consumer).collect();
+    let mut records = state.tombstones(&group.id);
     records.push(Record::Group { group: group.id.to_string(), value: group.settled_value() });
     let deadlines = state.members.keys().cloned().map(Deadline::None).collect();
     Decision { records, response, deadlines, kind_change: KindChange::Classic(Some(group)), topics_checked: false }

@@ -1,6 +1,7 @@
 //! Increases the group's epoch after changes, and computes the new target assignment.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use coreline_wire::TopicId;
 
@@ -9,20 +10,22 @@ use super::assignor::{Assignor, GroupSpec, Subscriber};
 use super::draft::Draft;
 use super::state::ConsumerState;
 use crate::cluster::Cluster;
-use crate::group::consumer::record::{EpochValue, MemberValue, Partitions, TargetEpochValue};
+use crate::group::consumer::record::{EpochValue, MemberValue, Partitions};
+use crate::group::roster::Entry;
 
 /// Increases the epoch if a subscription or the subscribed topics changed. A new group starts at epoch 1, or at 2 if its first member
 /// subscribes to topics, as in Kafka.
 pub(super) fn raise_epoch(view: &View<'_>, draft: &mut Draft<'_>, changed: bool) {
     let metadata_hash = metadata_hash(draft.state(), view.cluster);
     let state = draft.state();
-    let wants_topics = |member: &MemberValue| !member.topics.is_empty() || member.regex.as_ref().is_some_and(|regex| !regex.is_empty());
-    let epoch = match state.epoch {
+    let wants_topics =
+        |member: &Arc<MemberValue>| !member.topics.is_empty() || member.regex.as_ref().is_some_and(|regex| !regex.is_empty());
+    let epoch = match &state.epoch {
         Some(known) if !changed && known.metadata_hash == metadata_hash => return,
         Some(known) => known.epoch.saturating_add(1),
         None => 1 + i32::from(state.members.values().any(wants_topics)),
     };
-    draft.set_epoch(EpochValue { epoch, metadata_hash });
+    draft.push(Entry::Epoch(Some(EpochValue { epoch, metadata_hash }.into())));
 }
 
 /// Increases the epoch after the removal of a member.
@@ -30,7 +33,7 @@ pub(super) fn raise_epoch_after_loss(view: &View<'_>, draft: &mut Draft<'_>) {
     raise_epoch(view, draft, true);
     // No heartbeat will come to compute the empty assignment.
     if draft.state().members.is_empty() {
-        draft.set_target_epoch(TargetEpochValue { epoch: draft.state().group_epoch(), timestamp_ms: view.now.wall_ms });
+        draft.set_target_epoch(view.now.wall_ms);
     }
 }
 
@@ -87,11 +90,11 @@ fn assign(view: &View<'_>, draft: &mut Draft<'_>) {
     let members: Vec<String> = state.members.keys().cloned().collect();
     for member in members {
         let target = assigned.get(&member).cloned().unwrap_or_default();
-        if draft.state().targets.get(&member) != Some(&target) {
+        if draft.state().targets.get(&member).is_none_or(|known| known.partitions != target) {
             draft.set_target(&member, target);
         }
     }
-    draft.set_target_epoch(TargetEpochValue { epoch, timestamp_ms: view.now.wall_ms });
+    draft.set_target_epoch(view.now.wall_ms);
 }
 
 fn spec<'a>(state: &'a ConsumerState, cluster: &Cluster) -> GroupSpec<'a> {
@@ -105,8 +108,8 @@ fn spec<'a>(state: &'a ConsumerState, cluster: &Cluster) -> GroupSpec<'a> {
                 spec.topics.insert(topic, partitions);
             }
         }
-        let subscriber = Subscriber { instance_id: member.instance_id.as_deref(), topics, target: state.targets.get(id) };
-        spec.members.insert(id, subscriber);
+        let target = state.targets.get(id).map(|target| &target.partitions);
+        spec.members.insert(id, Subscriber { instance_id: member.instance_id.as_deref(), topics, target });
     }
     spec
 }

@@ -1,14 +1,15 @@
-//! The roster: the durable state that share groups and streams groups have in common, and drafts of changes to it.
+//! The roster: the durable state that consumer groups, share groups and streams groups have in common, and drafts of changes to it.
 //!
-//! Both kinds have an epoch, members, a target assignment with its epoch, each member's current assignment, and one record about their
-//! topics. They differ in the values, which a [`Kind`] names. Each record replaces one entry, so replay does not depend on what compaction
-//! has left. A decision works on a [`Draft`]; `slot` appends its records and answers when they are durable.
+//! Each kind has an epoch, members, a target assignment with its epoch, each member's current assignment, and records about its topics.
+//! The kinds differ in the values, which a [`Kind`] names. Each record replaces one entry, so replay does not depend on what compaction
+//! has left. A decision works on a [`Draft`]; `slot` or `consumer/slot.rs` appends its records and answers when they are durable.
 
 mod quota;
 mod record;
 mod slot;
 #[cfg(test)]
 mod tests;
+mod trial;
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -24,8 +25,8 @@ pub(super) use slot::RosterWrite;
 
 use super::Timer;
 use super::record::Record;
-use super::trial::{Reversible, Trial};
 use crate::cluster::Cluster;
+use trial::Trial;
 
 /// The value of a record.
 pub trait Value: Flexible + Clone + Eq + Debug + Default {}
@@ -44,6 +45,10 @@ pub trait Index<Member, Current>: Clone + Eq + Debug + Default {
 pub trait Kind: Clone + Eq + Debug + Default {
     /// Their numbers.
     const KEYS: Keys;
+    /// The epoch of its empty assignment before the first one is stored.
+    const FIRST_EPOCH: i32 = FIRST_EPOCH;
+    /// Whether it has one record of [`Kind::Topics`] for each subscribed regular expression, in place of one for the group.
+    const HAS_REGEXES: bool = false;
     /// The group's epoch, and what it was raised for.
     type Epoch: Value;
     /// What the group knows about its topics.
@@ -59,6 +64,11 @@ pub trait Kind: Clone + Eq + Debug + Default {
 
     /// The record as one of `__consumer_offsets`.
     fn record(record: RosterRecord<Self>) -> Record;
+
+    /// False refuses the record of a member. Otherwise its texts are cut to what a record can hold.
+    fn fits(_member: &Self::Member) -> bool {
+        true
+    }
 }
 
 /// A group as the log has it. Values are shared with its records.
@@ -66,8 +76,9 @@ pub trait Kind: Clone + Eq + Debug + Default {
 pub struct Roster<K: Kind> {
     pub(super) epoch: Option<Arc<K::Epoch>>,
     pub(super) topics: Option<Arc<K::Topics>>,
+    pub(crate) regexes: BTreeMap<String, Arc<K::Topics>>,
     pub(super) target_epoch: Option<Arc<TargetEpoch>>,
-    pub(super) members: BTreeMap<String, Arc<K::Member>>,
+    pub(crate) members: BTreeMap<String, Arc<K::Member>>,
     pub(super) targets: BTreeMap<String, Arc<K::Target>>,
     pub(super) current: BTreeMap<String, Arc<K::Current>>,
     pub(super) index: K::Index,
@@ -84,7 +95,7 @@ impl<K: Kind> Roster<K> {
     }
 
     pub(super) fn assignment_epoch(&self) -> i32 {
-        self.target_epoch.as_ref().map_or(FIRST_EPOCH, |target| target.epoch)
+        self.target_epoch.as_ref().map_or(K::FIRST_EPOCH, |target| target.epoch)
     }
 
     pub(super) fn target_of(&self, member: &str) -> Arc<K::Target> {
@@ -94,10 +105,6 @@ impl<K: Kind> Roster<K> {
     pub(super) fn current_of(&self, member: &str) -> Arc<K::Current> {
         self.current.get(member).cloned().unwrap_or_default()
     }
-}
-
-impl<K: Kind> Reversible for Roster<K> {
-    type Step = Entry<K>;
 
     fn take(&mut self, entry: &Entry<K>) {
         fn replace<T>(all: &mut BTreeMap<String, Arc<T>>, member: &str, value: Option<Arc<T>>) -> Option<Arc<T>> {
@@ -110,6 +117,7 @@ impl<K: Kind> Reversible for Roster<K> {
             Entry::Epoch(value) => self.epoch = value.clone(),
             Entry::Topics(value) => self.topics = value.clone(),
             Entry::TargetEpoch(value) => self.target_epoch = value.clone(),
+            Entry::Regex(regex, value) => _ = replace(&mut self.regexes, regex, value.clone()),
             Entry::Target(member, value) => _ = replace(&mut self.targets, member, value.clone()),
             Entry::Member(member, value) => {
                 let old = replace(&mut self.members, member, value.clone());
@@ -122,11 +130,13 @@ impl<K: Kind> Reversible for Roster<K> {
         }
     }
 
+    /// The entry that restores what `entry` is about to replace.
     fn inverse(&self, entry: &Entry<K>) -> Entry<K> {
         match entry {
             Entry::Epoch(_) => Entry::Epoch(self.epoch.clone()),
             Entry::Topics(_) => Entry::Topics(self.topics.clone()),
             Entry::TargetEpoch(_) => Entry::TargetEpoch(self.target_epoch.clone()),
+            Entry::Regex(regex, _) => Entry::Regex(regex.clone(), self.regexes.get(regex).cloned()),
             Entry::Member(member, _) => Entry::Member(member.clone(), self.members.get(member).cloned()),
             Entry::Target(member, _) => Entry::Target(member.clone(), self.targets.get(member).cloned()),
             Entry::Current(member, _) => Entry::Current(member.clone(), self.current.get(member).cloned()),
@@ -146,7 +156,7 @@ pub(super) struct Change {
 /// A decision in progress: the roster as it will be, and the change that leads there.
 pub(super) struct Draft<'a, K: Kind> {
     pub(super) group: Rc<str>,
-    pub(super) roster: Trial<'a, Roster<K>>,
+    pub(super) roster: Trial<'a, K>,
     pub(super) change: Change,
 }
 

@@ -1,6 +1,7 @@
-//! Records of share groups and streams groups in `__consumer_offsets`, byte by byte as Kafka 4.4 writes them.
+//! Records of consumer groups, share groups and streams groups in `__consumer_offsets`, byte by byte as Kafka 4.4 writes them.
 //!
-//! A key is the record's number, the group and perhaps the member, in the classic encoding. A value is version 0 and a flexible structure.
+//! A key is the record's number, the group and perhaps a member or a regular expression, in the classic encoding. A value is version 0
+//! and a flexible structure.
 
 use std::sync::Arc;
 
@@ -28,6 +29,8 @@ pub enum Entry<K: Kind> {
     Epoch(Option<Arc<K::Epoch>>),
     /// See [`Kind::Topics`].
     Topics(Option<Arc<K::Topics>>),
+    /// See [`Kind::HAS_REGEXES`].
+    Regex(String, Option<Arc<K::Topics>>),
     /// See [`TargetEpoch`].
     TargetEpoch(Option<Arc<TargetEpoch>>),
     /// See [`Kind::Member`].
@@ -64,6 +67,8 @@ impl<K: Kind> RosterRecord<K> {
             Entry::Epoch(value) => (K::KEYS.epoch, None, value.as_deref().map(write)),
             Entry::Topics(value) => (K::KEYS.topics, None, value.as_deref().map(write)),
             Entry::TargetEpoch(value) => (K::KEYS.target_epoch, None, value.as_deref().map(write)),
+            Entry::Regex(regex, value) => (K::KEYS.topics, Some(regex), value.as_deref().map(write)),
+            Entry::Member(_, Some(value)) if !K::fits(value) => return Err(RecordError::TooLong),
             Entry::Member(member, value) => (K::KEYS.member, Some(member), value.as_deref().map(write)),
             Entry::Target(member, value) => (K::KEYS.target, Some(member), value.as_deref().map(write)),
             Entry::Current(member, value) => (K::KEYS.current, Some(member), value.as_deref().map(write)),
@@ -79,6 +84,7 @@ impl<K: Kind> RosterRecord<K> {
         let (group, member) = (Form::Classic.text(&mut key), Form::Classic.text(&mut key));
         let entry = match number {
             n if n == K::KEYS.epoch => Entry::Epoch(read(value)?),
+            n if n == K::KEYS.topics && K::HAS_REGEXES => Entry::Regex(member?, read(value)?),
             n if n == K::KEYS.topics => Entry::Topics(read(value)?),
             n if n == K::KEYS.target_epoch => Entry::TargetEpoch(read(value)?),
             n if n == K::KEYS.member => Entry::Member(member?, read(value)?),

@@ -10,8 +10,9 @@ use coreline_wire::error_code::ErrorCode;
 use super::{Share, ShareGroup, StateTopic, Topics, assignor};
 use crate::cluster::Cluster;
 use crate::group::Context;
+use crate::group::consumer::shares;
 use crate::group::roster::{Draft, Entry, Refusal, Roster, refuse};
-use crate::messages::{ConsumerDescribeAnswer, DescribedConsumer, HOLD_MS, ShareStep, ShareTopics, TopicShare};
+use crate::messages::{ConsumerDescribeAnswer, DescribedConsumer, HOLD_MS, ShareStep, ShareTopics};
 
 pub(in crate::group) fn administer(
     ctx: &Context<'_>,
@@ -75,9 +76,6 @@ pub(super) fn list_topics(cluster: &Cluster, draft: &mut Draft<'_, Share>, add: 
 pub(in crate::group) fn describe(roster: &Roster<Share>, cluster: &Cluster) -> ConsumerDescribeAnswer {
     let members = roster.members.iter().map(|(id, member)| {
         let current = roster.current_of(id);
-        let shares = current.partitions.iter().filter_map(|(id, partitions)| {
-            Some(TopicShare { id: *id, name: cluster.name(*id)?.to_owned(), partitions: partitions.iter().copied().collect() })
-        });
         DescribedConsumer {
             member_id: id.clone(),
             rack_id: member.rack_id.clone(),
@@ -85,7 +83,7 @@ pub(in crate::group) fn describe(roster: &Roster<Share>, cluster: &Cluster) -> C
             client_id: member.client_id.clone(),
             client_host: member.client_host.clone(),
             topics: member.topics.iter().cloned().collect(),
-            assignment: shares.collect(),
+            assignment: shares(&current.partitions, cluster),
             ..DescribedConsumer::default()
         }
     });

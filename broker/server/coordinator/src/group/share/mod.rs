@@ -14,7 +14,7 @@ use coreline_wire::{TopicId, TopicPartition, flexible};
 pub(super) use admin::{administer, describe};
 pub(super) use heartbeat::{heartbeat, remove, validate};
 
-use super::consumer::record::Partitions;
+use super::consumer::record::{Partitions, Target};
 use super::pacing::{Epochs, Pacing};
 use super::record::Record;
 use super::roster::{FIRST_EPOCH, Index, Keys, Kind, Roster, RosterRecord};
@@ -82,11 +82,6 @@ flexible! {
         client_id: String,
         client_host: String,
         topics: BTreeSet<String>,
-    }
-
-    /// The partitions that a member should read.
-    pub struct Target {
-        partitions: Partitions,
     }
 
     /// The partitions that a member was told to read.

@@ -8,7 +8,6 @@ use coreline_wire::message::streams_group_heartbeat::TaskIds;
 use super::streams::{heartbeat, join, report};
 use super::{GROUP, World};
 use crate::group::Event;
-use crate::group::consumer::record::ConsumerRecord;
 use crate::group::roster::{Entry, RosterRecord};
 use crate::machine::{LogRecord, Token};
 use crate::messages::{ConsumerHeartbeat, GroupRequest, GroupResponse, ShareHeartbeat};
@@ -122,7 +121,7 @@ impl Group {
         let is_assignment = |record: &Record| {
             matches!(
                 record,
-                Record::Consumer(ConsumerRecord::TargetEpoch { .. })
+                Record::Consumer(RosterRecord { entry: Entry::TargetEpoch(_), .. })
                     | Record::Share(RosterRecord { entry: Entry::TargetEpoch(_), .. })
                     | Record::Streams(RosterRecord { entry: Entry::TargetEpoch(_), .. })
             )
