@@ -1,14 +1,13 @@
 //! Encodes and decodes the record batches of a coordinator's topic, with any compression codec.
 
-use std::borrow::Cow;
-
 use bytes::Bytes;
 use coreline_metadata::claim::Claim;
 use coreline_wire::ids::ProducerId;
 use coreline_wire::record::batch::HEADER_BYTES;
-use coreline_wire::record::compression::{self, CompressionError};
+use coreline_wire::record::compression::CompressionError;
 use coreline_wire::record::control::EndTransactionMarker;
-use coreline_wire::record::{BatchBuilder, BatchError, Batches, Compression, Origin, Records, ValidBatch};
+use coreline_wire::record::validate::{self, RecordsError};
+use coreline_wire::record::{BatchBuilder, BatchError, Batches, Compression, Origin};
 
 use super::machine::{Encoded, LogRecord, Machine, Transactional};
 
@@ -44,9 +43,9 @@ pub(super) enum ReadError {
     #[error("{0}")]
     Batch(#[from] BatchError),
     #[error("{0}")]
-    Compression(#[from] CompressionError),
+    Records(#[from] RecordsError),
     #[error("{0}")]
-    Records(#[from] coreline_wire::decode::DecodeError),
+    Record(#[from] coreline_wire::decode::DecodeError),
 }
 
 /// Largest size of a decompressed batch. The largest batch that a log accepts is far below.
@@ -80,14 +79,13 @@ pub(super) fn decode<T: LogRecord>(batches: &Bytes, records: &mut Vec<Logged<T>>
         let (_, raw) = batch?;
         let batch = raw.validate(Origin::Log)?;
         let header = batch.header();
-        let (count, producer) = (header.record_count, ProducerId::new(header.producer_id));
+        let producer = ProducerId::new(header.producer_id);
         if header.attributes.is_control() {
             let marker = EndTransactionMarker::of_batch(header, batch.bytes());
             records.extend(marker.map(|marker| Logged::Of(producer, Transactional::End { committed: marker.committed })));
             continue;
         }
-        let payload = payload(&batch)?;
-        for record in Records::new(&payload, count)? {
+        for record in validate::records(header, batch.bytes(), DECOMPRESSED_BYTES_MAX, &mut Vec::new())? {
             let record = record?;
             match record.key.map(|key| T::decode(key, record.value)) {
                 Some(Ok(Some(record))) if header.attributes.is_transactional() => {
@@ -100,17 +98,6 @@ pub(super) fn decode<T: LogRecord>(batches: &Bytes, records: &mut Vec<Logged<T>>
         }
     }
     Ok(())
-}
-
-fn payload(batch: &ValidBatch) -> Result<Cow<'_, [u8]>, ReadError> {
-    match batch.header().compression() {
-        None | Some(Compression::None) => Ok(Cow::Borrowed(batch.payload())),
-        Some(codec) => {
-            let mut out = Vec::new();
-            compression::decompress(codec, batch.payload(), DECOMPRESSED_BYTES_MAX, &mut out)?;
-            Ok(Cow::Owned(out))
-        }
-    }
 }
 
 #[cfg(test)]

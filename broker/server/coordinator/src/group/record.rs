@@ -13,9 +13,11 @@
 //!
 //! Used by the driver for both directions and by `group::image` for replay.
 
-use bytes::{Buf, BufMut, Bytes};
-use coreline_wire::TopicId;
+use bytes::Bytes;
+use coreline_wire::encode::Sink;
 use coreline_wire::ids::{LeaderEpoch, Offset};
+use coreline_wire::primitive::{put_nullable_string, put_string};
+use coreline_wire::{DecodeError, Decoder, TopicId};
 
 use crate::group::consumer::record::Consumer;
 use crate::group::roster::RosterRecord;
@@ -132,6 +134,12 @@ pub enum RecordError {
     TooLong,
 }
 
+impl From<DecodeError> for RecordError {
+    fn from(_: DecodeError) -> Self {
+        RecordError::Truncated
+    }
+}
+
 const OFFSET_KEY_VERSION: i16 = 1;
 const GROUP_KEY_VERSION: i16 = 2;
 /// The first version with a field for the topic id.
@@ -167,14 +175,14 @@ impl LogRecord for Record {
         let mut key = Vec::with_capacity(64);
         let value = match self {
             Record::Offset { group, topic, partition, value } => {
-                key.put_i16(OFFSET_KEY_VERSION);
+                key.i16(OFFSET_KEY_VERSION);
                 put_text(&mut key, group)?;
                 put_text(&mut key, topic)?;
-                key.put_i32(*partition);
+                key.i32(*partition);
                 value.as_ref().map(encode_offset).transpose()?
             }
             Record::Group { group, value } => {
-                key.put_i16(GROUP_KEY_VERSION);
+                key.i16(GROUP_KEY_VERSION);
                 put_text(&mut key, group)?;
                 value.as_ref().map(encode_group).transpose()?
             }
@@ -186,15 +194,16 @@ impl LogRecord for Record {
     }
 
     /// Ignores bytes after the last known field, as Kafka does. Other versions of keys belong to other kinds of groups.
-    fn decode(mut key: &[u8], value: Option<&[u8]>) -> Result<Option<Record>, RecordError> {
-        let record = match get_i16(&mut key)? {
+    fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<Record>, RecordError> {
+        let key = &mut Decoder::new(key);
+        let record = match key.i16()? {
             0 | 1 => {
-                let group = Form::Classic.text(&mut key)?;
-                let topic = Form::Classic.text(&mut key)?;
-                let partition = get_i32(&mut key)?;
+                let group = Form::Classic.text(key)?;
+                let topic = Form::Classic.text(key)?;
+                let partition = key.i32()?;
                 Record::Offset { group, topic, partition, value: value.map(decode_offset).transpose()? }
             }
-            GROUP_KEY_VERSION => Record::Group { group: Form::Classic.text(&mut key)?, value: value.map(decode_group).transpose()? },
+            GROUP_KEY_VERSION => Record::Group { group: Form::Classic.text(key)?, value: value.map(decode_group).transpose()? },
             number @ 10..=15 => return Ok(RosterRecord::decode(number, key, value)?.map(Record::Share)),
             number @ 17..=23 => return Ok(RosterRecord::decode(number, key, value)?.map(Record::Streams)),
             other => return Ok(RosterRecord::decode(other, key, value)?.map(Record::Consumer)),
@@ -206,53 +215,53 @@ impl LogRecord for Record {
 fn encode_offset(value: &OffsetValue) -> Result<Vec<u8>, RecordError> {
     let mut out = Vec::with_capacity(64 + value.metadata.len());
     if value.expire_timestamp_ms >= 0 {
-        out.put_i16(OFFSET_VALUE_VERSION_WITH_EXPIRY);
-        out.put_i64(value.offset.get());
+        out.i16(OFFSET_VALUE_VERSION_WITH_EXPIRY);
+        out.i64(value.offset.get());
         put_text(&mut out, &value.metadata)?;
-        out.put_i64(value.commit_timestamp_ms);
-        out.put_i64(value.expire_timestamp_ms);
+        out.i64(value.commit_timestamp_ms);
+        out.i64(value.expire_timestamp_ms);
         // No version has both fields. Kafka's tools and earlier releases ignore what follows the last one.
         if value.topic_id != TopicId::ZERO {
-            out.put_slice(&value.topic_id.0);
+            out.put(&value.topic_id.0);
             out.extend(value.first_partitions.into_iter().flat_map(i32::to_be_bytes));
         }
     } else if value.topic_id != TopicId::ZERO {
-        out.put_i16(OFFSET_VALUE_VERSION_WITH_TOPIC_ID);
-        out.put_i64(value.offset.get());
-        out.put_i32(value.leader_epoch.get());
+        out.i16(OFFSET_VALUE_VERSION_WITH_TOPIC_ID);
+        out.i64(value.offset.get());
+        out.i32(value.leader_epoch.get());
         put_compact_text(&mut out, &value.metadata)?;
-        out.put_i64(value.commit_timestamp_ms);
-        put_varint(&mut out, 1 + u32::from(value.first_partitions.is_some()));
-        put_varint(&mut out, TOPIC_ID_TAG);
-        put_varint(&mut out, value.topic_id.0.len() as u32);
-        out.put_slice(&value.topic_id.0);
+        out.i64(value.commit_timestamp_ms);
+        out.unsigned_varint(1 + u32::from(value.first_partitions.is_some()));
+        out.unsigned_varint(TOPIC_ID_TAG);
+        out.unsigned_varint(value.topic_id.0.len() as u32);
+        out.put(&value.topic_id.0);
         if let Some(count) = value.first_partitions {
-            put_varint(&mut out, FIRST_PARTITIONS_TAG);
-            put_varint(&mut out, size_of::<i32>() as u32);
-            out.put_i32(count);
+            out.unsigned_varint(FIRST_PARTITIONS_TAG);
+            out.unsigned_varint(size_of::<i32>() as u32);
+            out.i32(count);
         }
     } else {
-        out.put_i16(OFFSET_VALUE_VERSION);
-        out.put_i64(value.offset.get());
-        out.put_i32(value.leader_epoch.get());
+        out.i16(OFFSET_VALUE_VERSION);
+        out.i64(value.offset.get());
+        out.i32(value.leader_epoch.get());
         put_text(&mut out, &value.metadata)?;
-        out.put_i64(value.commit_timestamp_ms);
+        out.i64(value.commit_timestamp_ms);
     }
     Ok(out)
 }
 
-fn decode_offset(mut bytes: &[u8]) -> Result<OffsetValue, RecordError> {
-    let cursor = &mut bytes;
+fn decode_offset(bytes: &[u8]) -> Result<OffsetValue, RecordError> {
+    let cursor = &mut Decoder::new(bytes);
     let version = value_version(cursor)?;
     let form = Form::of(version);
-    let offset = Offset::new(get_i64(cursor)?);
-    let leader_epoch = if version >= 3 { LeaderEpoch::new(get_i32(cursor)?) } else { LeaderEpoch::NONE };
+    let offset = Offset::new(cursor.i64()?);
+    let leader_epoch = if version >= 3 { LeaderEpoch::new(cursor.i32()?) } else { LeaderEpoch::NONE };
     let metadata = form.text(cursor)?;
-    let commit_timestamp_ms = get_i64(cursor)?;
-    let expire_timestamp_ms = if version == 1 { get_i64(cursor)? } else { -1 };
-    let mut topic_id = cursor.first_chunk().filter(|_| version == 1).map_or(TopicId::ZERO, |id| TopicId(*id));
+    let commit_timestamp_ms = cursor.i64()?;
+    let expire_timestamp_ms = if version == 1 { cursor.i64()? } else { -1 };
+    let mut topic_id = cursor.rest().first_chunk().filter(|_| version == 1).map_or(TopicId::ZERO, |id| TopicId(*id));
     let count = |bytes: &[u8]| bytes.try_into().ok().map(i32::from_be_bytes);
-    let mut first_partitions = cursor.get(size_of::<TopicId>()..).filter(|_| version == 1).and_then(count);
+    let mut first_partitions = cursor.rest().get(size_of::<TopicId>()..).filter(|_| version == 1).and_then(count);
     form.tags(cursor, |tag, bytes| match tag {
         TOPIC_ID_TAG => topic_id = bytes.try_into().map_or(topic_id, TopicId),
         FIRST_PARTITIONS_TAG => first_partitions = count(bytes),
@@ -263,56 +272,53 @@ fn decode_offset(mut bytes: &[u8]) -> Result<OffsetValue, RecordError> {
 
 fn encode_group(value: &GroupValue) -> Result<Vec<u8>, RecordError> {
     let mut out = Vec::with_capacity(256);
-    out.put_i16(GROUP_VALUE_VERSION);
+    out.i16(GROUP_VALUE_VERSION);
     put_text(&mut out, &value.protocol_type)?;
-    out.put_i32(value.generation);
+    out.i32(value.generation);
     put_nullable_text(&mut out, value.protocol.as_deref())?;
     put_nullable_text(&mut out, value.leader.as_deref())?;
-    out.put_i64(value.state_timestamp_ms);
-    out.put_i32(i32::try_from(value.members.len()).map_err(|_| RecordError::TooLong)?);
+    out.i64(value.state_timestamp_ms);
+    out.i32(i32::try_from(value.members.len()).map_err(|_| RecordError::TooLong)?);
     for member in &value.members {
         put_text(&mut out, &member.member_id)?;
         put_nullable_text(&mut out, member.instance_id.as_deref())?;
         put_text(&mut out, &member.client_id)?;
         put_text(&mut out, &member.client_host)?;
-        out.put_i32(member.rebalance_timeout_ms);
-        out.put_i32(member.session_timeout_ms);
+        out.i32(member.rebalance_timeout_ms);
+        out.i32(member.session_timeout_ms);
         put_blob(&mut out, &member.subscription)?;
         put_blob(&mut out, &member.assignment)?;
     }
     Ok(out)
 }
 
-fn decode_group(mut bytes: &[u8]) -> Result<GroupValue, RecordError> {
-    let cursor = &mut bytes;
+fn decode_group(bytes: &[u8]) -> Result<GroupValue, RecordError> {
+    let cursor = &mut Decoder::new(bytes);
     let version = value_version(cursor)?;
     let form = Form::of(version);
     let protocol_type = form.text(cursor)?;
-    let generation = get_i32(cursor)?;
+    let generation = cursor.i32()?;
     let protocol = form.nullable_text(cursor)?;
     let leader = form.nullable_text(cursor)?;
-    let state_timestamp_ms = if version >= 2 { get_i64(cursor)? } else { -1 };
+    let state_timestamp_ms = if version >= 2 { cursor.i64()? } else { -1 };
     let count = form.count(cursor)?;
-    if count > cursor.len() / MEMBER_BYTES_MIN {
+    if count > cursor.remaining() / MEMBER_BYTES_MIN {
         return Err(RecordError::Truncated);
     }
-    let mut members = Vec::new();
-    for _ in 0..count {
-        members.push(decode_member(cursor, version)?);
-    }
+    let members = (0..count).map(|_| decode_member(cursor, version)).collect::<Result<_, _>>()?;
     form.tags(cursor, |_, _| {})?;
     Ok(GroupValue { protocol_type, generation, protocol, leader, state_timestamp_ms, members })
 }
 
-fn decode_member(cursor: &mut &[u8], version: i16) -> Result<MemberValue, RecordError> {
+fn decode_member(cursor: &mut Decoder<'_>, version: i16) -> Result<MemberValue, RecordError> {
     let form = Form::of(version);
     let member = MemberValue {
         member_id: form.text(cursor)?,
         instance_id: if version >= 3 { form.nullable_text(cursor)? } else { None },
         client_id: form.text(cursor)?,
         client_host: form.text(cursor)?,
-        rebalance_timeout_ms: if version >= 1 { get_i32(cursor)? } else { -1 },
-        session_timeout_ms: get_i32(cursor)?,
+        rebalance_timeout_ms: if version >= 1 { cursor.i32()? } else { -1 },
+        session_timeout_ms: cursor.i32()?,
         subscription: form.blob(cursor)?,
         assignment: form.blob(cursor)?,
     };
@@ -320,8 +326,8 @@ fn decode_member(cursor: &mut &[u8], version: i16) -> Result<MemberValue, Record
     Ok(member)
 }
 
-fn value_version(cursor: &mut &[u8]) -> Result<i16, RecordError> {
-    match get_i16(cursor)? {
+fn value_version(cursor: &mut Decoder<'_>) -> Result<i16, RecordError> {
+    match cursor.i16()? {
         version @ 0..=NEWEST_VALUE_VERSION => Ok(version),
         other => Err(RecordError::ValueVersion(other)),
     }
@@ -339,114 +345,68 @@ impl Form {
         if value_version >= FIRST_FLEXIBLE_VALUE_VERSION { Form::Flexible } else { Form::Classic }
     }
 
-    pub(crate) fn text(self, cursor: &mut &[u8]) -> Result<String, RecordError> {
+    pub(crate) fn text(self, cursor: &mut Decoder<'_>) -> Result<String, RecordError> {
         self.nullable_text(cursor)?.ok_or(RecordError::UnexpectedNull)
     }
 
-    pub(crate) fn nullable_text(self, cursor: &mut &[u8]) -> Result<Option<String>, RecordError> {
+    pub(crate) fn nullable_text(self, cursor: &mut Decoder<'_>) -> Result<Option<String>, RecordError> {
         let len = match self {
-            Form::Classic => i64::from(get_i16(cursor)?),
-            Form::Flexible => i64::from(get_varint(cursor)?) - 1,
+            Form::Classic => i64::from(cursor.i16()?),
+            Form::Flexible => i64::from(cursor.unsigned_varint()?) - 1,
         };
         let Ok(len) = usize::try_from(len) else { return Ok(None) };
-        let text = std::str::from_utf8(take(cursor, len)?).map_err(|_| RecordError::NotUtf8)?;
+        let text = std::str::from_utf8(cursor.bytes(len)?).map_err(|_| RecordError::NotUtf8)?;
         Ok(Some(text.to_owned()))
     }
 
-    pub(crate) fn blob(self, cursor: &mut &[u8]) -> Result<Bytes, RecordError> {
-        let len = match self {
-            Form::Classic => i64::from(get_i32(cursor)?),
-            Form::Flexible => i64::from(get_varint(cursor)?) - 1,
-        };
-        let len = usize::try_from(len).map_err(|_| RecordError::UnexpectedNull)?;
-        Ok(Bytes::copy_from_slice(take(cursor, len)?))
+    pub(crate) fn blob(self, cursor: &mut Decoder<'_>) -> Result<Bytes, RecordError> {
+        let len = self.count(cursor)?;
+        Ok(Bytes::copy_from_slice(cursor.bytes(len)?))
     }
 
-    pub(crate) fn count(self, cursor: &mut &[u8]) -> Result<usize, RecordError> {
+    pub(crate) fn count(self, cursor: &mut Decoder<'_>) -> Result<usize, RecordError> {
         let count = match self {
-            Form::Classic => i64::from(get_i32(cursor)?),
-            Form::Flexible => i64::from(get_varint(cursor)?) - 1,
+            Form::Classic => i64::from(cursor.i32()?),
+            Form::Flexible => i64::from(cursor.unsigned_varint()?) - 1,
         };
         usize::try_from(count).map_err(|_| RecordError::UnexpectedNull)
     }
 
     /// Reads the tagged fields and passes them to `visit`, which ignores unknown ones.
-    pub(crate) fn tags(self, cursor: &mut &[u8], mut visit: impl FnMut(u32, &[u8])) -> Result<(), RecordError> {
+    pub(crate) fn tags(self, cursor: &mut Decoder<'_>, mut visit: impl FnMut(u32, &[u8])) -> Result<(), RecordError> {
         if let Form::Flexible = self {
-            for _ in 0..get_varint(cursor)? {
-                let tag = get_varint(cursor)?;
-                let len = get_varint(cursor)?;
-                visit(tag, take(cursor, usize::try_from(len).map_err(|_| RecordError::Truncated)?)?);
+            for _ in 0..cursor.unsigned_varint()? {
+                let tag = cursor.unsigned_varint()?;
+                let len = cursor.unsigned_varint()?;
+                visit(tag, cursor.bytes(len as usize)?);
             }
         }
         Ok(())
     }
 }
 
-pub(crate) fn take<'a>(cursor: &mut &'a [u8], len: usize) -> Result<&'a [u8], RecordError> {
-    let (head, tail) = cursor.split_at_checked(len).ok_or(RecordError::Truncated)?;
-    *cursor = tail;
-    Ok(head)
-}
-
-pub(crate) fn get_i16(cursor: &mut &[u8]) -> Result<i16, RecordError> {
-    cursor.try_get_i16().map_err(|_| RecordError::Truncated)
-}
-
-pub(crate) fn get_i32(cursor: &mut &[u8]) -> Result<i32, RecordError> {
-    cursor.try_get_i32().map_err(|_| RecordError::Truncated)
-}
-
-pub(crate) fn get_i64(cursor: &mut &[u8]) -> Result<i64, RecordError> {
-    cursor.try_get_i64().map_err(|_| RecordError::Truncated)
-}
-
-pub(crate) fn get_varint(cursor: &mut &[u8]) -> Result<u32, RecordError> {
-    let mut value = 0u32;
-    for shift in (0..32).step_by(7) {
-        let byte = cursor.try_get_u8().map_err(|_| RecordError::Truncated)?;
-        value |= u32::from(byte & 0x7f) << shift;
-        if byte & 0x80 == 0 {
-            return Ok(value);
-        }
-    }
-    Err(RecordError::Truncated)
-}
-
 pub(crate) fn put_text(out: &mut Vec<u8>, text: &str) -> Result<(), RecordError> {
-    out.put_i16(i16::try_from(text.len()).map_err(|_| RecordError::TooLong)?);
-    out.put_slice(text.as_bytes());
-    Ok(())
-}
-
-/// Writes a compact string. Limits its length to that of the classic form, so that a value can be written in either form.
-pub(crate) fn put_compact_text(out: &mut Vec<u8>, text: &str) -> Result<(), RecordError> {
-    let len = i16::try_from(text.len()).map_err(|_| RecordError::TooLong)?;
-    // Compact lengths are stored plus one; zero means null.
-    put_varint(out, u32::from(len.unsigned_abs()) + 1);
-    out.put_slice(text.as_bytes());
-    Ok(())
-}
-
-pub(crate) fn put_varint(out: &mut Vec<u8>, mut value: u32) {
-    while value >= 0x80 {
-        out.put_u8(value as u8 | 0x80);
-        value >>= 7;
-    }
-    out.put_u8(value as u8);
+    put_nullable_text(out, Some(text))
 }
 
 fn put_nullable_text(out: &mut Vec<u8>, text: Option<&str>) -> Result<(), RecordError> {
-    match text {
-        Some(text) => put_text(out, text)?,
-        None => out.put_i16(-1),
-    }
+    put_nullable_string(out, text.map(fitting).transpose()?, false);
     Ok(())
 }
 
+pub(crate) fn put_compact_text(out: &mut Vec<u8>, text: &str) -> Result<(), RecordError> {
+    put_string(out, fitting(text)?, true);
+    Ok(())
+}
+
+/// Refuses a text that would be cut. Both forms have the limit of the classic one, so that a value can be written in either.
+fn fitting(text: &str) -> Result<&str, RecordError> {
+    if text.len() <= super::TEXT_BYTES_MAX { Ok(text) } else { Err(RecordError::TooLong) }
+}
+
 fn put_blob(out: &mut Vec<u8>, blob: &[u8]) -> Result<(), RecordError> {
-    out.put_i32(i32::try_from(blob.len()).map_err(|_| RecordError::TooLong)?);
-    out.put_slice(blob);
+    out.i32(i32::try_from(blob.len()).map_err(|_| RecordError::TooLong)?);
+    out.put(blob);
     Ok(())
 }
 

@@ -6,11 +6,14 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use bytes::{Buf, BufMut, Bytes};
+use bytes::Bytes;
 use coreline_metadata::claim::Producer;
+use coreline_wire::Decoder;
+use coreline_wire::encode::Sink;
 use coreline_wire::ids::{ProducerEpoch, ProducerId};
+use coreline_wire::message::flexible::write_tagged;
 
-use crate::group::record::{Form, RecordError, get_i16, get_i32, get_i64, put_compact_text, put_text, put_varint};
+use crate::group::record::{Form, RecordError, put_compact_text, put_text};
 use crate::machine::{Encoded, LogRecord};
 
 /// A partition of a transaction: the name of its topic, and its number.
@@ -106,63 +109,59 @@ impl LogRecord for Record {
 
     fn encode(&self) -> Result<Encoded, RecordError> {
         let mut key = Vec::with_capacity(4 + self.id.len());
-        key.put_i16(KEY_VERSION);
+        key.i16(KEY_VERSION);
         put_text(&mut key, &self.id)?;
         Ok((key.into(), self.value.as_ref().map(encode_value).transpose()?.map(Bytes::from)))
     }
 
-    fn decode(mut key: &[u8], value: Option<&[u8]>) -> Result<Option<Record>, RecordError> {
-        if get_i16(&mut key)? != KEY_VERSION {
+    fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<Record>, RecordError> {
+        let key = &mut Decoder::new(key);
+        if key.i16()? != KEY_VERSION {
             return Ok(None);
         }
-        Ok(Some(Record { id: Form::Classic.text(&mut key)?.into(), value: value.map(decode_value).transpose()? }))
+        Ok(Some(Record { id: Form::Classic.text(key)?.into(), value: value.map(decode_value).transpose()? }))
     }
 }
 
 fn encode_value(value: &Value) -> Result<Vec<u8>, RecordError> {
     let mut out = Vec::with_capacity(128);
-    out.put_i16(VALUE_VERSION);
-    out.put_i64(value.producer.id.get());
-    out.put_i16(value.producer.epoch.get());
-    out.put_i32(value.timeout_ms);
-    out.put_i8(value.state as i8);
+    out.i16(VALUE_VERSION);
+    out.i64(value.producer.id.get());
+    out.i16(value.producer.epoch.get());
+    out.i32(value.timeout_ms);
+    out.i8(value.state as i8);
     let partitions: Vec<&Named> = value.partitions.iter().collect();
     let topics = || partitions.chunk_by(|a, b| a.0 == b.0);
-    put_varint(&mut out, if value.state == State::Empty { 0 } else { topics().count() as u32 + 1 });
+    out.unsigned_varint(if value.state == State::Empty { 0 } else { topics().count() as u32 + 1 });
     for topic in topics() {
         put_compact_text(&mut out, &topic[0].0)?;
-        put_varint(&mut out, topic.len() as u32 + 1);
-        topic.iter().for_each(|(_, partition)| out.put_i32(*partition));
-        put_varint(&mut out, 0);
+        out.unsigned_varint(topic.len() as u32 + 1);
+        topic.iter().for_each(|(_, partition)| out.i32(*partition));
+        out.unsigned_varint(0);
     }
-    out.put_i64(value.updated_ms);
-    out.put_i64(value.started_ms);
-    let tags: [(u32, bool, &[u8]); 4] = [
-        (PREVIOUS_ID_TAG, value.previous_id != ProducerId::NONE, &value.previous_id.get().to_be_bytes()),
-        (NEXT_ID_TAG, value.next_id != ProducerId::NONE, &value.next_id.get().to_be_bytes()),
-        (CLIENT_VERSION_TAG, value.raised_epoch, &RAISING_VERSION.to_be_bytes()),
-        (LAST_EPOCH_TAG, value.last_epoch != ProducerEpoch::NONE, &value.last_epoch.get().to_be_bytes()),
+    out.i64(value.updated_ms);
+    out.i64(value.started_ms);
+    let tag = |tag, is_set: bool, bytes: &[u8]| is_set.then(|| (tag, bytes.to_vec()));
+    let tags = [
+        tag(PREVIOUS_ID_TAG, value.previous_id != ProducerId::NONE, &value.previous_id.get().to_be_bytes()),
+        tag(NEXT_ID_TAG, value.next_id != ProducerId::NONE, &value.next_id.get().to_be_bytes()),
+        tag(CLIENT_VERSION_TAG, value.raised_epoch, &RAISING_VERSION.to_be_bytes()),
+        tag(LAST_EPOCH_TAG, value.last_epoch != ProducerEpoch::NONE, &value.last_epoch.get().to_be_bytes()),
     ];
-    let present = || tags.iter().filter(|(_, is_set, _)| *is_set);
-    put_varint(&mut out, present().count() as u32);
-    for (tag, _, bytes) in present() {
-        put_varint(&mut out, *tag);
-        put_varint(&mut out, bytes.len() as u32);
-        out.put_slice(bytes);
-    }
+    write_tagged(&mut out, &tags);
     Ok(out)
 }
 
-fn decode_value(mut bytes: &[u8]) -> Result<Value, RecordError> {
-    let cursor = &mut bytes;
-    let form = match get_i16(cursor)? {
+fn decode_value(bytes: &[u8]) -> Result<Value, RecordError> {
+    let cursor = &mut Decoder::new(bytes);
+    let form = match cursor.i16()? {
         0 => Form::Classic,
         VALUE_VERSION => Form::Flexible,
         other => return Err(RecordError::ValueVersion(other)),
     };
-    let producer = Producer { id: ProducerId::new(get_i64(cursor)?), epoch: ProducerEpoch::new(get_i16(cursor)?) };
-    let timeout_ms = get_i32(cursor)?;
-    let state = cursor.try_get_u8().map_err(|_| RecordError::Truncated)?;
+    let producer = Producer { id: ProducerId::new(cursor.i64()?), epoch: ProducerEpoch::new(cursor.i16()?) };
+    let timeout_ms = cursor.i32()?;
+    let state = cursor.u8()?;
     let state = *State::ALL.get(usize::from(state)).ok_or(RecordError::State(state))?;
     let topics = match form.count(cursor) {
         Err(RecordError::UnexpectedNull) => 0,
@@ -172,17 +171,17 @@ fn decode_value(mut bytes: &[u8]) -> Result<Value, RecordError> {
     for _ in 0..topics {
         let topic: Arc<str> = form.text(cursor)?.into();
         for _ in 0..form.count(cursor)? {
-            partitions.insert((topic.clone(), get_i32(cursor)?));
+            partitions.insert((topic.clone(), cursor.i32()?));
         }
         form.tags(cursor, |_, _| {})?;
     }
-    let (updated_ms, started_ms) = (get_i64(cursor)?, get_i64(cursor)?);
+    let (updated_ms, started_ms) = (cursor.i64()?, cursor.i64()?);
     let mut value = Value { state, partitions, started_ms, ..Value::empty(producer, timeout_ms, updated_ms) };
-    form.tags(cursor, |tag, mut bytes| match tag {
-        PREVIOUS_ID_TAG => value.previous_id = get_i64(&mut bytes).map_or(ProducerId::NONE, ProducerId::new),
-        NEXT_ID_TAG => value.next_id = get_i64(&mut bytes).map_or(ProducerId::NONE, ProducerId::new),
-        CLIENT_VERSION_TAG => value.raised_epoch = get_i16(&mut bytes).is_ok_and(|version| version >= RAISING_VERSION),
-        LAST_EPOCH_TAG => value.last_epoch = get_i16(&mut bytes).map_or(ProducerEpoch::NONE, ProducerEpoch::new),
+    form.tags(cursor, |tag, bytes| match tag {
+        PREVIOUS_ID_TAG => value.previous_id = Decoder::new(bytes).i64().map_or(ProducerId::NONE, ProducerId::new),
+        NEXT_ID_TAG => value.next_id = Decoder::new(bytes).i64().map_or(ProducerId::NONE, ProducerId::new),
+        CLIENT_VERSION_TAG => value.raised_epoch = Decoder::new(bytes).i16().is_ok_and(|version| version >= RAISING_VERSION),
+        LAST_EPOCH_TAG => value.last_epoch = Decoder::new(bytes).i16().map_or(ProducerEpoch::NONE, ProducerEpoch::new),
         _ => {}
     })?;
     Ok(value)

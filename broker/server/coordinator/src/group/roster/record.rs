@@ -5,12 +5,13 @@
 
 use std::sync::Arc;
 
-use bytes::{BufMut, Bytes};
+use bytes::Bytes;
+use coreline_wire::encode::Sink;
 use coreline_wire::message::flexible::Flexible;
 use coreline_wire::{Decoder, flexible};
 
 use super::Kind;
-use crate::group::record::{Form, RecordError, get_i16, put_text};
+use crate::group::record::{Form, RecordError, put_text};
 use crate::machine::Encoded;
 
 /// One record of a group.
@@ -74,14 +75,14 @@ impl<K: Kind> RosterRecord<K> {
             Entry::Current(member, value) => (K::KEYS.current, Some(member), value.as_deref().map(write)),
         };
         let mut key = Vec::new();
-        key.put_i16(number);
+        key.i16(number);
         [&self.group].into_iter().chain(member).try_for_each(|name| put_text(&mut key, name))?;
         Ok((key.into(), value))
     }
 
     /// Decodes the rest of a key and its value; `None` if the number belongs to another kind.
-    pub(crate) fn decode(number: i16, mut key: &[u8], value: Option<&[u8]>) -> Result<Option<Self>, RecordError> {
-        let (group, member) = (Form::Classic.text(&mut key), Form::Classic.text(&mut key));
+    pub(crate) fn decode(number: i16, key: &mut Decoder<'_>, value: Option<&[u8]>) -> Result<Option<Self>, RecordError> {
+        let (group, member) = (Form::Classic.text(key), Form::Classic.text(key));
         let entry = match number {
             n if n == K::KEYS.epoch => Entry::Epoch(read(value)?),
             n if n == K::KEYS.topics && K::HAS_REGEXES => Entry::Regex(member?, read(value)?),
@@ -103,9 +104,10 @@ fn write(value: &impl Flexible) -> Bytes {
 }
 
 fn read<T: Flexible>(value: Option<&[u8]>) -> Result<Option<Arc<T>>, RecordError> {
-    let Some(mut bytes) = value else { return Ok(None) };
-    match get_i16(&mut bytes)? {
-        VERSION => T::read(&mut Decoder::new(bytes), VERSION).map(|value| Some(Arc::new(value))).map_err(|_| RecordError::Truncated),
+    let Some(bytes) = value else { return Ok(None) };
+    let cursor = &mut Decoder::new(bytes);
+    match cursor.i16()? {
+        VERSION => Ok(Some(Arc::new(T::read(cursor, VERSION)?))),
         other => Err(RecordError::ValueVersion(other)),
     }
 }
