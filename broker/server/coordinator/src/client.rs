@@ -147,9 +147,7 @@ impl GroupClient {
             other => OffsetDeleteAnswer { error: mismatch(&other), topics: Vec::new() },
         }
     }
-}
 
-impl GroupClient {
     /// ConsumerGroupHeartbeat.
     pub async fn consumer_heartbeat(&self, request: ConsumerHeartbeat) -> ConsumerHeartbeatAnswer {
         match self.call(GroupRequest::ConsumerHeartbeat(Box::new(request))).await {
@@ -160,7 +158,7 @@ impl GroupClient {
 
     /// ConsumerGroupDescribe of one group.
     pub async fn consumer_describe(&self, group_id: String) -> ConsumerDescribeAnswer {
-        match self.call(GroupRequest::ConsumerDescribe { group_id }).await {
+        match self.call(GroupRequest::ConsumerDescribe(group_id)).await {
             GroupResponse::ConsumerDescribe(answer) => *answer,
             other => ConsumerDescribeAnswer::error(mismatch(&other), None),
         }

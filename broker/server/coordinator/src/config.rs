@@ -123,7 +123,7 @@ impl Default for GroupConfig {
             consumer_max_heartbeat_interval_ms: 15_000,
             consumer_max_size: 1_000,
             consumer_assignors: vec![Assignor::Uniform, Assignor::Range],
-            migration: MigrationPolicy::Bidirectional,
+            migration: MigrationPolicy { upgrades: true, downgrades: true },
             share_max_size: 200,
             streams_max_size: 1_000,
             defaults: GroupDefaults::default(),
@@ -140,42 +140,23 @@ impl GroupConfig {
 
 /// Which groups may change to the other protocol while they have members.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum MigrationPolicy {
-    /// Classic groups and consumer groups.
-    Bidirectional,
-    /// Classic groups.
-    Upgrade,
-    /// Consumer groups.
-    Downgrade,
-    /// None.
-    Disabled,
+pub struct MigrationPolicy {
+    /// Classic groups may become consumer groups.
+    pub(crate) upgrades: bool,
+    /// Consumer groups may become classic groups.
+    pub(crate) downgrades: bool,
 }
 
 impl MigrationPolicy {
-    /// The policy of this name.
-    pub fn from_name(name: &str) -> Option<MigrationPolicy> {
-        match name.to_ascii_lowercase().as_str() {
-            "bidirectional" => Some(MigrationPolicy::Bidirectional),
-            "upgrade" => Some(MigrationPolicy::Upgrade),
-            "downgrade" => Some(MigrationPolicy::Downgrade),
-            "disabled" => Some(MigrationPolicy::Disabled),
-            _ => None,
-        }
-    }
-
-    /// Whether classic groups may become consumer groups.
-    pub(crate) fn upgrades(self) -> bool {
-        matches!(self, MigrationPolicy::Bidirectional | MigrationPolicy::Upgrade)
-    }
-
-    /// Whether consumer groups may become classic groups.
-    pub(crate) fn downgrades(self) -> bool {
-        matches!(self, MigrationPolicy::Bidirectional | MigrationPolicy::Downgrade)
+    /// The policy of this name. The setting allows only these and `bidirectional`.
+    fn from_name(name: &str) -> MigrationPolicy {
+        let is = |policy| name.eq_ignore_ascii_case(policy);
+        MigrationPolicy { upgrades: !is("downgrade") && !is("disabled"), downgrades: !is("upgrade") && !is("disabled") }
     }
 
     /// Whether no group may change its protocol.
     pub(crate) fn is_disabled(self) -> bool {
-        self == MigrationPolicy::Disabled
+        !self.upgrades && !self.downgrades
     }
 }
 
@@ -198,7 +179,7 @@ impl From<&Config> for GroupConfig {
             consumer_max_heartbeat_interval_ms: config.group_consumer_max_heartbeat_interval_ms,
             consumer_max_size: usize::try_from(config.group_consumer_max_size).unwrap_or(1),
             consumer_assignors: config.group_consumer_assignors.iter().filter_map(|name| Assignor::from_name(name)).collect(),
-            migration: MigrationPolicy::from_name(&config.group_consumer_migration_policy).unwrap_or(MigrationPolicy::Bidirectional),
+            migration: MigrationPolicy::from_name(&config.group_consumer_migration_policy),
             share_max_size: usize::try_from(config.group_share_max_size).unwrap_or(1),
             streams_max_size: usize::try_from(config.group_streams_max_size).unwrap_or(1),
             max_groups: usize::try_from(config.group_coordinator_max_groups).unwrap_or(1),

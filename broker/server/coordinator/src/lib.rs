@@ -27,7 +27,7 @@ pub mod share;
 mod timer;
 pub mod transaction;
 
-pub use group::consumer::{record as consumer_record, request as consumer_request};
+pub use group::consumer::record as consumer_record;
 pub use group::record;
 
 use std::future::Future;

@@ -43,11 +43,8 @@ pub enum GroupRequest {
     DeleteOffsets(OffsetDelete),
     /// ConsumerGroupHeartbeat (KIP-848). Parked until durable.
     ConsumerHeartbeat(Box<ConsumerHeartbeat>),
-    /// ConsumerGroupDescribe of one group.
-    ConsumerDescribe {
-        /// The group.
-        group_id: String,
-    },
+    /// ConsumerGroupDescribe, one group by its name.
+    ConsumerDescribe(String),
     /// The marker of a transaction for a partition of `__consumer_offsets`. Parked until durable.
     EndTransaction {
         /// The partition.
@@ -390,7 +387,7 @@ impl GroupRequest {
             GroupRequest::Describe(group_id) | GroupRequest::Delete(group_id) => Some(group_id),
             GroupRequest::DeleteOffsets(request) => Some(&request.group_id),
             GroupRequest::ConsumerHeartbeat(request) => Some(&request.group_id),
-            GroupRequest::ConsumerDescribe { group_id } => Some(group_id),
+            GroupRequest::ConsumerDescribe(group_id) => Some(group_id),
             GroupRequest::ShareHeartbeat(request) => Some(&request.group_id),
             GroupRequest::StreamsHeartbeat(asked) => Some(&asked.request.group_id),
             GroupRequest::ShareDescribe(id) | GroupRequest::ShareAdmin(id, _) | GroupRequest::StreamsDescribe(id) => Some(id),
@@ -425,7 +422,7 @@ impl GroupRequest {
             GroupRequest::StreamsDescribe(_) => {
                 GroupResponse::StreamsDescribe(Box::new(DescribedStreamsGroup { error, ..Default::default() }))
             }
-            GroupRequest::ConsumerDescribe { .. } | GroupRequest::ShareDescribe(_) => {
+            GroupRequest::ConsumerDescribe(_) | GroupRequest::ShareDescribe(_) => {
                 GroupResponse::ConsumerDescribe(Box::new(ConsumerDescribeAnswer::error(error, None)))
             }
         }

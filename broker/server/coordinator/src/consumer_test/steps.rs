@@ -83,7 +83,7 @@ impl Group {
     }
 
     fn describe(&mut self) -> ConsumerDescribeAnswer {
-        match self.ask(GroupRequest::ConsumerDescribe { group_id: "g".into() }) {
+        match self.ask(GroupRequest::ConsumerDescribe("g".into())) {
             GroupResponse::ConsumerDescribe(answer) => *answer,
             other => panic!("{other:?}"),
         }

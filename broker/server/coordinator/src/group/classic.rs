@@ -29,12 +29,11 @@ pub(super) struct InitialDelay {
 }
 
 /// A classic group.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ClassicGroup {
     /// Its name.
     pub id: Rc<str>,
     pub(super) state: ClassicState,
-    pub(super) previous_state: ClassicState,
     pub(super) state_timestamp_ms: i64,
     pub(super) protocol_type: Option<String>,
     pub(super) protocol_name: Option<String>,
@@ -67,29 +66,7 @@ pub struct ClassicGroup {
 impl ClassicGroup {
     /// Creates a group that has never had a member.
     pub fn new(id: Rc<str>, now_ms: i64) -> Self {
-        ClassicGroup {
-            id,
-            state: ClassicState::Empty,
-            previous_state: ClassicState::Dead,
-            state_timestamp_ms: now_ms,
-            protocol_type: None,
-            protocol_name: None,
-            generation_id: 0,
-            leader: None,
-            members: BTreeMap::new(),
-            static_members: BTreeMap::new(),
-            pending_joins: BTreeSet::new(),
-            pending_syncs: BTreeSet::new(),
-            new_member_added: false,
-            initial_delay: None,
-            assignment_write: None,
-            unwritten: false,
-            was_written: false,
-            subscribed: None,
-            supporters: Tally::default(),
-            straggler: None,
-            sweep: Sweep::default(),
-        }
+        ClassicGroup { id, state_timestamp_ms: now_ms, ..ClassicGroup::default() }
     }
 
     /// Restores a group from the log: stable with members, otherwise empty.
@@ -150,7 +127,6 @@ impl ClassicGroup {
 
     pub(super) fn move_to(&mut self, next: ClassicState, now_ms: i64) {
         assert!(self.state.may_become(next), "group {:?}: illegal move {} -> {next}", self.id, self.state);
-        self.previous_state = self.state;
         self.state = next;
         self.state_timestamp_ms = now_ms;
     }
@@ -188,6 +164,12 @@ impl ClassicGroup {
             }
         }
         if self.members.contains_key(member_id) { ErrorCode::None } else { ErrorCode::UnknownMemberId }
+    }
+
+    /// The same for a member that must be of the present generation.
+    pub(super) fn validate_generation(&self, member_id: &str, instance_id: Option<&str>, generation_id: i32) -> ErrorCode {
+        let error = self.validate_member(member_id, instance_id);
+        if error.is_ok() && generation_id != self.generation_id { ErrorCode::IllegalGeneration } else { error }
     }
 
     /// Whether a member may join: it must have the group's type, and share at least one protocol with all members.
@@ -259,14 +241,9 @@ impl ClassicGroup {
         if leader.is_some_and(|member| member.awaiting_join.is_some()) {
             return true;
         }
-        let joined = self.members.values().find(|member| member.awaiting_join.is_some());
-        match joined.map(|member| member.id.clone()) {
-            Some(id) => {
-                self.leader = Some(id);
-                true
-            }
-            None => false,
-        }
+        let Some(joined) = self.members.values().find(|member| member.awaiting_join.is_some()) else { return false };
+        self.leader = Some(joined.id.clone());
+        true
     }
 
     /// The response to `member_id` with the current generation; includes the metadata of all members if `with_members` is set.

@@ -97,7 +97,7 @@ impl Slot {
             | GroupRequest::List(_)
             | GroupRequest::EndTransaction { .. }
             | GroupRequest::ConsumerHeartbeat(_)
-            | GroupRequest::ConsumerDescribe { .. }
+            | GroupRequest::ConsumerDescribe(_)
             | GroupRequest::ShareHeartbeat(_)
             | GroupRequest::ShareDescribe(_)
             | GroupRequest::ShareAdmin(..)

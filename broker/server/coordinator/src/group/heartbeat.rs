@@ -18,12 +18,9 @@ impl Slot {
 
 impl ClassicGroup {
     fn heartbeat(&self, ctx: &mut Context<'_>, request: &Heartbeat) -> ErrorCode {
-        let error = self.validate_member(&request.member_id, request.instance_id.as_deref());
+        let error = self.validate_generation(&request.member_id, request.instance_id.as_deref(), request.generation_id);
         if !error.is_ok() {
             return error;
-        }
-        if request.generation_id != self.generation_id {
-            return ErrorCode::IllegalGeneration;
         }
         match self.state {
             ClassicState::Empty | ClassicState::Dead => ErrorCode::UnknownMemberId,

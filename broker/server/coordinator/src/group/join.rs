@@ -8,10 +8,11 @@ use std::rc::Rc;
 use coreline_wire::error_code::ErrorCode;
 
 use super::member::Member;
+use super::rebalance::answer_parked;
 use super::returns::Return;
 use super::state::ClassicState;
 use super::{ClassicGroup, Context, Group, Slot, TEXT_BYTES_MAX, Timer, Token};
-use crate::messages::{GroupResponse, JoinAnswer, JoinGroup, SyncAnswer};
+use crate::messages::{GroupResponse, JoinAnswer, JoinGroup};
 
 /// Most bytes of the client id in a generated member id.
 const CLIENT_ID_IN_MEMBER_ID_MAX: usize = 1_024;
@@ -181,16 +182,11 @@ impl ClassicGroup {
     /// Replaces the id of a static member, and answers parked requests of the old id, because there are now two clients.
     pub(super) fn replace(&mut self, ctx: &mut Context<'_>, old_id: &Rc<str>, new_id: &Rc<str>) -> Option<Member> {
         let was_leader = self.is_leader(old_id);
-        let old = self.members.remove(old_id)?;
+        let mut old = self.members.remove(old_id)?;
         self.pending_syncs.remove(old_id);
         ctx.clear_timer(self.session_timer(old_id));
-        if let Some(token) = old.awaiting_join {
-            refuse(ctx, token, ErrorCode::FencedInstanceId, old_id);
-        }
-        if let Some(token) = old.awaiting_sync {
-            ctx.answer(token, GroupResponse::Sync(SyncAnswer::error(ErrorCode::FencedInstanceId)));
-        }
-        let member = Member { id: new_id.clone(), awaiting_join: None, awaiting_sync: None, ..old.clone() };
+        answer_parked(ctx, &mut old, ErrorCode::FencedInstanceId);
+        let member = Member { id: new_id.clone(), ..old.clone() };
         if let Some(instance_id) = &member.instance_id {
             self.static_members.insert(instance_id.clone(), new_id.clone());
         }
@@ -198,16 +194,13 @@ impl ClassicGroup {
         if was_leader {
             self.leader = Some(new_id.clone());
         }
-        Some(Member { awaiting_join: None, awaiting_sync: None, ..old })
+        Some(old)
     }
 }
 
 /// Creates a member id of the form `prefix-uuid`, as in Kafka.
 pub(super) fn member_id(prefix: &str, nonce: [u8; 16]) -> Rc<str> {
-    let mut end = prefix.len().min(CLIENT_ID_IN_MEMBER_ID_MAX);
-    while !prefix.is_char_boundary(end) {
-        end -= 1;
-    }
+    let end = prefix.floor_char_boundary(CLIENT_ID_IN_MEMBER_ID_MAX);
     Rc::from(format!("{}-{}", &prefix[..end], uuid::Builder::from_random_bytes(nonce).into_uuid()))
 }
 

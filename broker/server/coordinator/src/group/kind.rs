@@ -27,14 +27,6 @@ impl Group {
             _ => None,
         }
     }
-
-    /// The consumer group, if it is one.
-    pub fn consumer(&self) -> Option<&ConsumerGroup> {
-        match self {
-            Group::Consumer(group) => Some(group),
-            _ => None,
-        }
-    }
 }
 
 impl Slot {

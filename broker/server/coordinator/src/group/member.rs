@@ -9,7 +9,7 @@ use crate::group::record::MemberValue;
 use crate::messages::JoinGroup;
 
 /// A member of a classic group.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Member {
     /// Its id, unique in the group.
     pub id: Rc<str>,
@@ -68,10 +68,8 @@ impl Member {
             session_timeout_ms: value.session_timeout_ms,
             protocols: vec![(protocol.to_owned(), value.subscription.clone())],
             assignment: value.assignment.clone(),
-            awaiting_join: None,
-            awaiting_sync: None,
-            is_new: false,
             knows_id: true,
+            ..Member::default()
         }
     }
 

@@ -141,7 +141,7 @@ fn search_later(search: Search) -> Action {
 }
 
 /// The group coordinator of one node.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct GroupCoordinator {
     config: GroupConfig,
     slots: Vec<Slot>,
@@ -223,6 +223,13 @@ impl Context<'_> {
         self.actions.push(Action::ClearTimer { partition: self.partition, timer });
     }
 
+    fn set_or_clear_timer(&mut self, timer: Timer, after_ms: Option<i32>) {
+        match after_ms {
+            Some(after_ms) => self.set_timer(timer, after_ms),
+            None => self.clear_timer(timer),
+        }
+    }
+
     fn append(&mut self, records: Vec<Record>, pending: PendingWrite) -> WriteId {
         let records = Rc::new(records);
         let parts = self.parts.take();
@@ -235,15 +242,7 @@ impl Context<'_> {
 impl GroupCoordinator {
     /// Creates a coordinator without partitions.
     pub fn new(config: GroupConfig) -> Self {
-        GroupCoordinator {
-            config,
-            slots: Vec::new(),
-            writes: Writes::default(),
-            cluster: Cluster::default(),
-            regexes: Regexes::default(),
-            fullest: String::new(),
-            idle: idle::Idle::default(),
-        }
+        GroupCoordinator { config, ..GroupCoordinator::default() }
     }
 
     /// Whether all partitions are loaded.
@@ -272,6 +271,7 @@ impl GroupCoordinator {
     }
 
     /// Asserts that a restart would restore each settled live group exactly, field by field.
+    #[cfg(test)]
     pub(crate) fn check_against_images(&self) {
         for slot in self.slots.iter().filter(|slot| slot.is_loaded()) {
             for (id, group) in slot.groups.iter().filter_map(|(id, group)| Some((id, group.classic()?))) {

@@ -158,12 +158,9 @@ impl ClassicGroup {
             // Only members may commit to a group that is in use. Producers from before KIP-447 cannot name one.
             return if request.transaction.is_some() { ErrorCode::None } else { ErrorCode::UnknownMemberId };
         }
-        let error = self.validate_member(&request.member_id, request.instance_id.as_deref());
+        let error = self.validate_generation(&request.member_id, request.instance_id.as_deref(), request.generation_id);
         if !error.is_ok() {
             return error;
-        }
-        if request.generation_id != self.generation_id {
-            return ErrorCode::IllegalGeneration;
         }
         // The member belongs to this generation, but owns nothing before it has its assignment.
         if self.is(ClassicState::CompletingRebalance) && request.transaction.is_none() {

@@ -9,9 +9,10 @@
 use std::fmt;
 
 /// The state of a classic group.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub enum ClassicState {
     /// No members; offsets may remain.
+    #[default]
     Empty,
     /// Members are asked to rejoin; the join phase.
     PreparingRebalance,
@@ -62,6 +63,7 @@ impl ClassicState {
     }
 
     /// The transitions in Graphviz format.
+    #[cfg(test)]
     pub(crate) fn graphviz() -> String {
         let mut out = String::from("digraph classic_group {\n");
         for from in Self::ALL {

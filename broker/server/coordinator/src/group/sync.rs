@@ -56,12 +56,9 @@ impl ClassicGroup {
 
     fn validate_sync(&self, request: &SyncGroup) -> ErrorCode {
         let differs = |asked: &Option<String>, ours: &Option<String>| asked.is_some() && ours.is_some() && asked != ours;
-        let error = self.validate_member(&request.member_id, request.instance_id.as_deref());
+        let error = self.validate_generation(&request.member_id, request.instance_id.as_deref(), request.generation_id);
         if !error.is_ok() {
             return error;
-        }
-        if request.generation_id != self.generation_id {
-            return ErrorCode::IllegalGeneration;
         }
         // KIP-559.
         if differs(&request.protocol_type, &self.protocol_type) || differs(&request.protocol_name, &self.protocol_name) {

@@ -9,18 +9,22 @@ pub struct Tally(BTreeMap<String, usize>);
 impl Tally {
     /// Replaces the names of one member.
     pub(super) fn exchange<'a>(&mut self, old: impl IntoIterator<Item = &'a String>, new: impl IntoIterator<Item = &'a String>) {
-        for name in new {
-            match self.0.get_mut(name) {
-                Some(count) => *count += 1,
-                None => _ = self.0.insert(name.clone(), 1),
-            }
+        new.into_iter().for_each(|name| self.add(name));
+        old.into_iter().for_each(|name| self.remove(name));
+    }
+
+    pub(super) fn add(&mut self, name: &str) {
+        match self.0.get_mut(name) {
+            Some(count) => *count += 1,
+            None => _ = self.0.insert(name.to_owned(), 1),
         }
-        for name in old {
-            let count = self.0.get_mut(name).expect("a member's names are counted when it is added");
-            *count -= 1;
-            if *count == 0 {
-                self.0.remove(name);
-            }
+    }
+
+    pub(super) fn remove(&mut self, name: &str) {
+        let count = self.0.get_mut(name).expect("a name is added before it is removed");
+        *count -= 1;
+        if *count == 0 {
+            self.0.remove(name);
         }
     }
 

@@ -11,6 +11,7 @@ use super::consumer::ConsumerWrite;
 use super::member::Member;
 use super::roster::RosterWrite;
 use super::state::ClassicState;
+use super::tally::Tally;
 use super::{Action, ClassicGroup, Context, Deletion, Group, GroupCoordinator, Slot, Token, WriteId, append_error, marker};
 use crate::Now;
 use crate::group::record::{GroupValue, Record};
@@ -124,9 +125,9 @@ struct Write {
 pub(super) struct Writes {
     next: u64,
     in_flight: BTreeMap<WriteId, Write>,
-    by_group: BTreeMap<String, usize>,
+    by_group: Tally,
     /// Number of these writes that change the group itself.
-    states_by_group: BTreeMap<String, usize>,
+    states_by_group: Tally,
     /// Number of overdue writes.
     overdue: usize,
 }
@@ -136,9 +137,9 @@ impl Writes {
         let write = WriteId(self.next);
         self.next += 1;
         if let Some(first) = records.first() {
-            *self.by_group.entry(first.group().to_owned()).or_default() += 1;
+            self.by_group.add(first.group());
             if pending.is_state() {
-                *self.states_by_group.entry(first.group().to_owned()).or_default() += 1;
+                self.states_by_group.add(first.group());
             }
         }
         self.in_flight.insert(write, Write { partition, records, pending, parts, overdue: false });
@@ -151,15 +152,13 @@ impl Writes {
 
     /// The records of a group in flight, in order.
     pub(super) fn records_of_group<'a>(&'a self, group_id: &'a str) -> impl Iterator<Item = &'a Record> {
-        let writes = self.any_of_group(group_id).then(|| self.in_flight.values());
-        // All records of a write belong to one group.
-        let of_group = move |write: &&Write| write.records.first().is_some_and(|record| record.group() == group_id);
-        writes.into_iter().flatten().filter(of_group).flat_map(|write| write.records.iter())
+        self.offsets_of_group(group_id).map(|(record, _)| record)
     }
 
     /// The same, each with whether it is part of a transaction.
     pub(super) fn offsets_of_group<'a>(&'a self, group_id: &'a str) -> impl Iterator<Item = (&'a Record, bool)> {
         let writes = self.any_of_group(group_id).then(|| self.in_flight.values());
+        // All records of a write belong to one group.
         let of_group = move |write: &&Write| write.records.first().is_some_and(|record| record.group() == group_id);
         writes.into_iter().flatten().filter(of_group).flat_map(|write| {
             let is_transactional = matches!(write.pending, PendingWrite::Commit { transaction: Some(_), .. });
@@ -173,12 +172,12 @@ impl Writes {
     }
 
     pub(super) fn any_of_group(&self, group_id: &str) -> bool {
-        self.by_group.contains_key(group_id)
+        self.by_group.count(group_id) > 0
     }
 
     /// Whether a write of the group itself, not of its offsets, is in flight.
     pub(super) fn any_state_of_group(&self, group_id: &str) -> bool {
-        self.states_by_group.contains_key(group_id)
+        self.states_by_group.count(group_id) > 0
     }
 
     /// Whether this write is overdue.
@@ -227,21 +226,12 @@ impl Writes {
         let ended = self.in_flight.remove(&write)?;
         self.overdue -= usize::from(ended.overdue);
         if let Some(first) = ended.records.first() {
-            one_less(&mut self.by_group, first.group());
+            self.by_group.remove(first.group());
             if ended.pending.is_state() {
-                one_less(&mut self.states_by_group, first.group());
+                self.states_by_group.remove(first.group());
             }
         }
         Some(ended)
-    }
-}
-
-fn one_less(counts: &mut BTreeMap<String, usize>, group_id: &str) {
-    if let Some(count) = counts.get_mut(group_id) {
-        *count -= 1;
-        if *count == 0 {
-            counts.remove(group_id);
-        }
     }
 }
 
@@ -272,9 +262,7 @@ impl GroupCoordinator {
         slot.settle(&mut ctx, &group_id);
         ctx.actions
     }
-}
 
-impl GroupCoordinator {
     /// Answers the requests that wait for an overdue write or behind it, so that clients retry. The write's effect on the group depends on
     /// its outcome.
     pub(super) fn overdue(&mut self, id: WriteId, now: Now) -> Vec<Action> {

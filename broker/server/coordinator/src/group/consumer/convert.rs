@@ -27,7 +27,7 @@ pub(super) fn upgrade(view: &View<'_>, draft: &mut Draft<'_>, classic: &ClassicG
     if classic.is(ClassicState::Empty) {
         return Ok(());
     }
-    if !view.config.migration.upgrades() {
+    if !view.config.migration.upgrades {
         return refuse("its upgrade is disabled");
     }
     if classic.protocol_type.as_deref() != Some(CONSUMER) {
@@ -86,7 +86,7 @@ pub(super) fn downgrade(view: &View<'_>, state: &ConsumerState, leaving: &[Strin
     if staying.is_empty() {
         return None;
     }
-    if !view.config.migration.downgrades() || staying.len() > view.config.max_size {
+    if !view.config.migration.downgrades || staying.len() > view.config.max_size {
         tracing::info!(group = %view.group_id, members = staying.len(), "the consumer group is not downgraded");
         return None;
     }
@@ -106,10 +106,8 @@ pub(super) fn downgrade(view: &View<'_>, state: &ConsumerState, leaving: &[Strin
             session_timeout_ms: classic.session_timeout_ms,
             protocols: classic.protocols.clone(),
             assignment: assignment(&current, view.cluster, classic.protocols.first().map(|(_, metadata)| metadata)),
-            awaiting_join: None,
-            awaiting_sync: None,
-            is_new: false,
             knows_id: true,
+            ..Member::default()
         });
     }
     group.protocol_name = group.select_protocol();

@@ -15,50 +15,31 @@ impl Slot {
             Some(Group::Consumer(group)) => (&mut group.rejoining, &mut group.unconfirmed),
             _ => (&mut forgotten.0, &mut forgotten.1),
         };
-        let name = |member: &str| (group_id.clone(), Rc::<str>::from(member));
-        let mut set = |timer: Timer, after_ms: Option<i32>| match after_ms {
-            Some(after_ms) => ctx.set_timer(timer, after_ms),
-            None => ctx.clear_timer(timer),
-        };
         for deadline in deadlines {
+            let group = group_id.clone();
             match deadline {
-                Deadline::Session(id, after_ms) => {
-                    let (group, member) = name(&id);
-                    set(Timer::Session { group, member }, Some(after_ms));
-                }
-                Deadline::Reconcile(id, after_ms) => {
-                    let (group, member) = name(&id);
-                    set(Timer::Reconcile { group, member }, after_ms);
-                }
-                Deadline::Confirm(id, true) => {
-                    unconfirmed.insert(id);
-                }
-                Deadline::Confirm(id, false) => {
-                    unconfirmed.remove(&id);
-                }
-                Deadline::Rejoin(id, after_ms) => {
-                    let (group, member) = name(&id);
-                    match after_ms {
-                        Some(_) if !rejoining.insert(id) => {}
-                        Some(after_ms) => set(Timer::Rejoin { group, member }, Some(after_ms)),
-                        None => {
-                            rejoining.remove(&*member);
-                            set(Timer::Rejoin { group, member }, None);
-                        }
+                Deadline::Session(id, after_ms) => ctx.set_timer(Timer::Session { group, member: id.into() }, after_ms),
+                Deadline::Reconcile(id, after_ms) => ctx.set_or_clear_timer(Timer::Reconcile { group, member: id.into() }, after_ms),
+                Deadline::Sync(id, after_ms) => ctx.set_or_clear_timer(Timer::MemberSync { group, member: id.into() }, after_ms),
+                Deadline::Confirm(id, true) => _ = unconfirmed.insert(id),
+                Deadline::Confirm(id, false) => _ = unconfirmed.remove(&id),
+                Deadline::Rejoin(id, Some(after_ms)) => {
+                    if rejoining.insert(id.clone()) {
+                        ctx.set_timer(Timer::Rejoin { group, member: id.into() }, after_ms);
                     }
                 }
-                Deadline::Sync(id, after_ms) => {
-                    let (group, member) = name(&id);
-                    set(Timer::MemberSync { group, member }, after_ms);
+                Deadline::Rejoin(id, None) => {
+                    rejoining.remove(&id);
+                    ctx.clear_timer(Timer::Rejoin { group, member: id.into() });
                 }
                 Deadline::None(id) => {
                     rejoining.remove(&id);
                     unconfirmed.remove(&id);
-                    let (group, member) = name(&id);
-                    set(Timer::Session { group: group.clone(), member: member.clone() }, None);
-                    set(Timer::Reconcile { group: group.clone(), member: member.clone() }, None);
-                    set(Timer::Rejoin { group: group.clone(), member: member.clone() }, None);
-                    set(Timer::MemberSync { group, member }, None);
+                    let member = Rc::<str>::from(id);
+                    ctx.clear_timer(Timer::Session { group: group.clone(), member: member.clone() });
+                    ctx.clear_timer(Timer::Reconcile { group: group.clone(), member: member.clone() });
+                    ctx.clear_timer(Timer::Rejoin { group: group.clone(), member: member.clone() });
+                    ctx.clear_timer(Timer::MemberSync { group, member });
                 }
             }
         }

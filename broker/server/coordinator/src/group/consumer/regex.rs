@@ -4,7 +4,6 @@
 //! Limits are [`PATTERN_BYTES_MAX`] and [`COMPILED_BYTES_MAX`]; beyond them the error is `INVALID_REGULAR_EXPRESSION`. Names have at most
 //! 249 bytes. Searching all names may take long, so [`Search`] does it in steps, with the shard's other work in between.
 
-use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -41,7 +40,7 @@ pub fn compile(pattern: &str) -> Result<Regex, String> {
 }
 
 /// Replaces RE2's literal syntax `\Q...\E`, which the regex library does not support.
-fn unquoted(pattern: &str) -> Cow<'_, str> {
+fn unquoted(pattern: &str) -> String {
     let mut rest = pattern;
     let mut out = String::new();
     while let Some(at) = quote(rest) {
@@ -51,11 +50,7 @@ fn unquoted(pattern: &str) -> Cow<'_, str> {
         out.push_str(&regex::escape(&quoted[..end]));
         rest = quoted.get(end + 2..).unwrap_or_default();
     }
-    if out.is_empty() && rest.len() == pattern.len() {
-        return Cow::Borrowed(pattern);
-    }
-    out.push_str(rest);
-    Cow::Owned(out)
+    out + rest
 }
 
 /// Position of `\Q`, ignoring a Q after an escaped backslash.

@@ -14,10 +14,11 @@ use super::{ConsumerGroup, ConsumerState, Deadline, Obstacle, View, classic, con
 use crate::group::admin::append_parts;
 use crate::group::consumer::request::{ConsumerDescribeAnswer, ConsumerHeartbeatAnswer};
 use crate::group::pacing::{Epochs, Pacing};
+use crate::group::rebalance::answer_parked;
 use crate::group::record::Record;
 use crate::group::write::{PendingWrite, Removal};
 use crate::group::{ClassicGroup, Context, Group, Slot, Timer, Token, append_error, search_later};
-use crate::messages::{FetchAnswer, GroupRequest, GroupResponse, JoinAnswer, LeaveAnswer, OffsetCommit, OffsetFetch, SyncAnswer};
+use crate::messages::{FetchAnswer, GroupRequest, GroupResponse, JoinAnswer, LeaveAnswer, OffsetCommit, OffsetFetch};
 
 /// An event that waits for a write or a search of its group.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -117,7 +118,7 @@ impl Slot {
         let is_consumer = matches!(self.groups.get(&group_id), Some(Group::Consumer(_)));
         let busy = ctx.writes.any_state_of_group(&group_id);
         match request {
-            GroupRequest::ConsumerDescribe { .. } => {
+            GroupRequest::ConsumerDescribe(_) => {
                 let answer = self.describe_consumer(ctx, &group_id);
                 ctx.answer(token, GroupResponse::ConsumerDescribe(Box::new(answer)));
                 return None;
@@ -130,16 +131,16 @@ impl Slot {
             }
             _ if !is_consumer => return Some(request),
             GroupRequest::Join(_) | GroupRequest::Sync(_) | GroupRequest::Heartbeat(_) | GroupRequest::Leave(_) => {}
-            GroupRequest::Commit(mut asked) if !busy => {
+            GroupRequest::Commit(_) | GroupRequest::Delete(_) if busy => {
+                self.wait(ctx, &group_id, Waiting::Request { token, request, nonce });
+                return None;
+            }
+            GroupRequest::Commit(mut asked) => {
                 let error = self.validate_consumer_commit(&mut asked);
                 if error.is_ok() {
                     return Some(GroupRequest::Commit(asked));
                 }
                 ctx.answer(token, GroupResponse::Commit(asked.refuse(error)));
-                return None;
-            }
-            GroupRequest::Commit(_) => {
-                self.wait(ctx, &group_id, Waiting::Request { token, request, nonce });
                 return None;
             }
             GroupRequest::Fetch(ref asked) => {
@@ -151,11 +152,7 @@ impl Slot {
                 return None;
             }
             GroupRequest::Delete(_) => {
-                if busy {
-                    self.wait(ctx, &group_id, Waiting::Request { token, request, nonce });
-                } else {
-                    self.delete_consumer(ctx, &group_id, token);
-                }
+                self.delete_consumer(ctx, &group_id, token);
                 return None;
             }
             other => return Some(other),
@@ -281,9 +278,8 @@ impl Slot {
     /// Returns whether the subscribed topics must be checked again, and whether the results of all needed searches are known. Starts
     /// missing searches; the group stays marked until they are complete.
     fn check_topics(&mut self, ctx: &mut Context<'_>, group_id: &str) -> (bool, bool) {
-        match self.groups.get(group_id) {
-            Some(Group::Consumer(group)) if !group.stale => return (false, false),
-            _ => {}
+        if matches!(self.groups.get(group_id), Some(Group::Consumer(group)) if !group.stale) {
+            return (false, false);
         }
         let patterns = self.image.consumer.get(group_id).into_iter().flat_map(|state| state.regexes.keys());
         let mut searched = true;
@@ -321,26 +317,16 @@ impl Slot {
             self.set_deadlines(ctx, group_id, sessions);
         } else {
             self.converting.insert(group_id.clone());
-            self.dismiss(ctx, group_id);
+            // The members of a classic group that is being upgraded no longer wait for each other.
+            for member in self.classic_mut(group_id).into_iter().flat_map(|group| group.members.values_mut()) {
+                answer_parked(ctx, member, ErrorCode::RebalanceInProgress);
+            }
         }
         let (answer, then) = match (caller, response) {
             (Some((token, _, _)), Some(response)) => (Some((token, response)), None),
             (caller, _) => (None, caller),
         };
         ctx.append(records, PendingWrite::Consumer(Box::new(ConsumerWrite { answer, then, deadlines, kind_change })));
-    }
-
-    /// Answers the members of a classic group that wait for each other, because the group is being upgraded.
-    fn dismiss(&mut self, ctx: &mut Context<'_>, group_id: &str) {
-        let Some(Group::Classic(group)) = self.groups.get_mut(group_id) else { return };
-        for member in group.members.values_mut() {
-            if let Some(token) = member.awaiting_join.take() {
-                ctx.answer(token, GroupResponse::Join(JoinAnswer::error(ErrorCode::RebalanceInProgress, &member.id)));
-            }
-            if let Some(token) = member.awaiting_sync.take() {
-                ctx.answer(token, GroupResponse::Sync(SyncAnswer::error(ErrorCode::RebalanceInProgress)));
-            }
-        }
     }
 
     /// Handles the end of a consumer group's write.
@@ -398,11 +384,11 @@ impl Slot {
 
     /// Sets deadlines again for members that were not removed because the write failed.
     fn try_again(&mut self, ctx: &mut Context<'_>, group_id: &Rc<str>, deadlines: &[Deadline]) {
-        let gone = deadlines.iter().filter_map(|deadline| if let Deadline::None(member) = deadline { Some(member) } else { None });
-        let again: Vec<String> = gone.cloned().collect();
-        for member in again {
-            let timeout = self.session_timeout_ms(ctx, group_id, &member);
-            self.set_deadlines(ctx, group_id, vec![Deadline::Session(member, timeout)]);
+        for deadline in deadlines {
+            if let Deadline::None(member) = deadline {
+                let timeout = self.session_timeout_ms(ctx, group_id, member);
+                self.set_deadlines(ctx, group_id, vec![Deadline::Session(member.clone(), timeout)]);
+            }
         }
     }
 
@@ -569,14 +555,8 @@ fn downgraded(state: &ConsumerState, group: Box<ClassicGroup>, response: Option<
 
 fn refuse(ctx: &mut Context<'_>, token: Token, request: &GroupRequest, verdict: Obstacle) {
     let Obstacle::Refuse(error, message) = verdict else { return };
-    let response = match request {
-        GroupRequest::ConsumerHeartbeat(_) => {
-            let message = Some(message).filter(|message| !message.is_empty());
-            GroupResponse::ConsumerHeartbeat(ConsumerHeartbeatAnswer::error(error, message))
-        }
-        request => request.refuse(error),
-    };
-    ctx.answer(token, response);
+    let response = request.refuse(error);
+    ctx.answer(token, if message.is_empty() { response } else { response.with_message(message) });
 }
 
 /// Converts a response to a refusal of the same kind.

@@ -321,12 +321,7 @@ fn may_overtake(request: &GroupRequest) -> bool {
 }
 
 fn set_timers(ctx: &mut Context<'_>, timers: impl IntoIterator<Item = (Timer, Option<i32>)>) {
-    for (timer, after_ms) in timers {
-        match after_ms {
-            Some(after_ms) => ctx.set_timer(timer, after_ms),
-            None => ctx.clear_timer(timer),
-        }
-    }
+    timers.into_iter().for_each(|(timer, after_ms)| ctx.set_or_clear_timer(timer, after_ms));
 }
 
 /// Wait before another attempt to remove a member whose deadline has passed.

@@ -21,7 +21,7 @@ pub struct CheckedGroups(pub ShardGroupDriver, pub Rc<OnceCell<Weak<Shard>>>);
 
 impl GroupTransport for CheckedGroups {
     fn call(&self, request: GroupRequest) -> LocalFuture<'static, GroupResponse> {
-        let is_read = matches!(request, GroupRequest::Fetch(_) | GroupRequest::Describe(_) | GroupRequest::ConsumerDescribe { .. });
+        let is_read = matches!(request, GroupRequest::Fetch(_) | GroupRequest::Describe(_) | GroupRequest::ConsumerDescribe(_));
         let is_heartbeat = matches!(request, GroupRequest::Heartbeat(_) | GroupRequest::ConsumerHeartbeat(_));
         let in_doubt = self.1.get().filter(|_| is_read || is_heartbeat).and_then(Weak::upgrade).and_then(|shard| {
             let (quorum, image) = (shard.quorum.clone().filter(|quorum| !quorum.has_lease())?, shard.image());
