@@ -129,7 +129,7 @@ mod tests {
                         .with_correlation_id(77)
                         .with_client_id(client.map(StrBytes::from_static_str));
                     let mut theirs = Vec::new();
-                    theirs_header.encode(&mut theirs, spec.request_header_version(version)).expect("encodes");
+                    theirs_header.encode(&mut theirs, 1 + i16::from(spec.is_flexible(version))).expect("encodes");
                     assert_eq!(ours, theirs, "{} v{version}", spec.name);
 
                     for cut in 0..ours.len() {

@@ -117,7 +117,7 @@ fn topic(id: TopicId, partition: i32, offset: i64, metadata: Option<&str>) -> Of
 }
 
 fn commit(session: &Session, group: &str, topics: Vec<OffsetCommitTopic>) -> OffsetCommitRequest {
-    OffsetCommitRequest { group_id: session.group_name(group).into(), generation_id_or_member_epoch: -1, topics, ..Default::default() }
+    OffsetCommitRequest { group_id: session.group_name(group), generation_id_or_member_epoch: -1, topics, ..Default::default() }
 }
 
 /// Topics by whether they are known and partitions by number: Kafka's order is that of a hash map.
@@ -185,7 +185,7 @@ fn commits(session: &mut Session, id: TopicId) {
 
 fn asked(session: &Session, group: &str, topics: Option<&[(TopicId, &[i32])]>) -> OffsetFetchGroup {
     let topics = topics.map(|topics| topics.iter().map(|(id, partitions)| (*id, partitions.to_vec())).collect());
-    OffsetFetchGroup { group_id: session.group_name(group).into(), member_id: None, member_epoch: -1, topics }
+    OffsetFetchGroup { group_id: session.group_name(group), member_id: None, member_epoch: -1, topics }
 }
 
 /// As [`tell_commit`].

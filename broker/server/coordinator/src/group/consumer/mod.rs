@@ -19,7 +19,7 @@ mod leave;
 mod reconcile;
 pub mod record;
 mod regex;
-pub mod request;
+pub(crate) mod request;
 mod slot;
 mod state;
 mod target;
