@@ -42,9 +42,7 @@ impl Cluster {
     pub fn import_receive(&mut self, appending: Appending) -> Result<Vec<Result<LogState, Refusal>>, ClientError> {
         let Appending { node, sent, parts } = appending;
         let body = self.receive::<Body<APPEND, 1>>(node, Lane::Short, sent, self.settings.answer)?;
-        let mut states = body.read::<AppendResponse>()?.map_err(refused)?;
-        // An earlier release takes the checksum for one more part.
-        states.truncate(parts);
+        let states = body.read::<AppendResponse>()?.map_err(refused)?;
         if states.len() != parts {
             let why = format!("{} answers to an import into {parts} partitions", states.len());
             return Err(ClientError::Protocol { at: format!("broker {node}"), why });

@@ -344,9 +344,7 @@ fn of_nodes(facts: &Facts) -> Vec<Finding> {
 }
 
 fn of_directory(id: i32, reported: &Finding) -> Finding {
-    // An earlier release names no place.
-    let see = if reported.see.is_empty() { Symptom::FailedDisk.place() } else { reported.see.clone() };
-    Finding { what: format!("node {id}: {}", reported.what), next: reported.next.clone(), see }
+    Finding { what: format!("node {id}: {}", reported.what), ..reported.clone() }
 }
 
 fn of_tiering(id: i32, own: &Condition) -> Option<Finding> {

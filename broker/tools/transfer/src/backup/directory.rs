@@ -25,18 +25,12 @@ const LOCK_TRIES: usize = 10;
 pub(super) struct Lock {
     path: PathBuf,
     _file: File,
-    /// Earlier releases lock only the directory.
-    _directory: File,
 }
 
 impl Lock {
     /// Creates the directory, and removes what killed commands have left. `None` if another command has the lock.
     pub(super) fn take(root: &Path) -> io::Result<Option<Lock>> {
         create_dir(root)?;
-        let directory = File::open(root)?;
-        if is_held(&directory) {
-            return Ok(None);
-        }
         // Linux keeps the lock of an NFS directory to one host. That of a file which is open for writing goes to the server.
         let path = root.join(LOCK);
         for _ in 0..LOCK_TRIES {
@@ -47,7 +41,7 @@ impl Lock {
             // The last holder may have removed the file since it was opened here.
             if is_same_file(&file, &path) {
                 remove_temporary_files(root);
-                return Ok(Some(Lock { path, _file: file, _directory: directory }));
+                return Ok(Some(Lock { path, _file: file }));
             }
         }
         Ok(None)

@@ -120,7 +120,7 @@ impl Plan {
             plan.groups_left_out = restore_groups::check(cluster, &manifest.groups, chosen.is_renamed())?.map_err(refusal)?;
             let mut written = manifest.groups.clone();
             written.retain(|name, _| !plan.groups_left_out.contains_key(name));
-            queues::warnings(cluster, &written)?.iter().for_each(|warning| note!("warning: {}", harmless(warning)));
+            queues::warnings(&written).iter().for_each(|warning| note!("warning: {}", harmless(warning)));
             plan.warn_of_denials(chosen, &wanted, &present);
         }
         plan.name_missing_users(cluster, manifest)?;

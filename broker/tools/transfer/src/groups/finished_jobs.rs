@@ -1,6 +1,6 @@
 //! `Finished`: the jobs that a share group has finished above its start offset, and how many of them a copy delivers again. Pure.
 //!
-//! Coreline tells and takes their offsets. Kafka and earlier releases tell only a lag, from which at best their number follows.
+//! Coreline tells and takes their offsets. Kafka tells only a lag, from which at best their number follows.
 
 use std::ops::Range;
 
@@ -68,13 +68,12 @@ impl Finished {
         }
     }
 
-    /// `can_keep` says whether the cluster takes ranges.
-    pub(crate) fn repeats(&self, can_keep: bool) -> Repeats {
+    /// The finished jobs that a broker does not take.
+    pub(crate) fn repeats(&self) -> Repeats {
         let count = match self {
             Finished::Unknown => 0,
             Finished::Count(count) => *count,
-            Finished::Ranges(all) if can_keep => offsets_in(&all[self.kept().len()..]),
-            Finished::Ranges(all) => offsets_in(all),
+            Finished::Ranges(all) => offsets_in(&all[self.kept().len()..]),
         };
         Repeats { count, may_be_more: self.is_unknown() }
     }
@@ -152,8 +151,7 @@ mod tests {
     #[test]
     fn ranges_that_a_cluster_does_not_take_are_counted() {
         let many = Finished::Ranges((0..FINISHED_RANGES_MAX as i64 + 4).map(|n| 3 * n + 1..3 * n + 3).collect());
-        assert_eq!(many.repeats(true).count, 8);
-        assert_eq!(many.repeats(false).count, 8 + 2 * FINISHED_RANGES_MAX as i64);
+        assert_eq!(many.repeats().count, 8);
     }
 
     #[test]
@@ -178,7 +176,7 @@ mod tests {
             let place = QueuePosition::by_lag(start, open.len() as i64, log);
             prop_assert!(place.start <= open.first().copied().unwrap_or(end));
             let again = (place.start.max(log_start)..end).filter(|offset| !open.contains(offset)).count() as i64;
-            let said = place.finished.repeats(true);
+            let said = place.finished.repeats();
             prop_assert!(said.may_be_more || said.count == again, "{said:?} of {again}");
         }
     }

@@ -20,7 +20,6 @@ use kafka_protocol::messages::{AlterShareGroupOffsetsRequest, GroupId};
 
 use super::finished_jobs::{Finished, QueuePosition, Repeats, Surroundings};
 use super::{Group, Groups, Offset, check_read};
-use crate::UNUSED_NAME;
 
 /// Whether the cluster has share groups.
 pub(crate) fn are_offered(cluster: &mut Cluster) -> Result<bool, ClientError> {
@@ -84,34 +83,14 @@ pub(crate) fn fit(groups: &mut Groups, ends_of: impl Fn(&str) -> Vec<i64>) {
     }
 }
 
-/// Whether every node takes the finished jobs of a share group along with its start offsets.
-pub(crate) fn can_keep_finished(cluster: &mut Cluster) -> Result<bool, ClientError> {
-    cluster.retry(|cluster| {
-        for node in cluster.metadata(Topics::None)?.brokers {
-            if !cluster.supports::<Own<DescribeShareGroupOffsetsRequest>>(&To::Node(node.id))? {
-                return Ok(false);
-            }
-            // The mark comes with an error too, so the node need not be this group's coordinator.
-            let groups = vec![AskedGroup { group_id: UNUSED_NAME.to_owned(), topics: Some(Vec::new()), wants_finished: true }];
-            let answer = cluster.call(&To::Node(node.id), |_| Own(DescribeShareGroupOffsetsRequest { groups }))?.0;
-            if !answer.groups.iter().any(|group| group.tells_finished) {
-                return Ok(false);
-            }
-        }
-        Ok(true)
-    })
-}
-
 /// A sentence for each share group that gets finished jobs again once these offsets are written to the target.
-pub(crate) fn warnings(target: &mut Cluster, groups: &Groups) -> Result<Vec<String>, ClientError> {
-    let has_ranges = groups.values().flat_map(Group::offsets).any(|at| !at.finished.kept().is_empty());
-    let can_keep = has_ranges && can_keep_finished(target)?;
+pub(crate) fn warnings(groups: &Groups) -> Vec<String> {
     let repeats = groups.iter().filter(|(_, group)| group.is_share).map(|(name, group)| {
         let mut sum = Repeats::default();
-        group.offsets().for_each(|at| sum.add(at.finished.repeats(can_keep)));
+        group.offsets().for_each(|at| sum.add(at.finished.repeats()));
         (name.as_str(), sum)
     });
-    Ok(sentences(repeats))
+    sentences(repeats)
 }
 
 /// The warnings for these share groups. The last one sums up those beyond [`WARNINGS_MAX`].

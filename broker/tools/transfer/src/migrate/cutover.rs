@@ -178,7 +178,7 @@ impl Cutover<'_> {
         if let Some(why) = protection::exposure(migration.args, guarded.as_ref(), &mut migration.clusters.target, &[])? {
             return Err(Trouble::failed(why));
         }
-        let repeats = queues::warnings(&mut migration.clusters.target, &self.standing.groups).on_target()?;
+        let repeats = queues::warnings(&self.standing.groups);
         let is_final = self.look()? && self.is_copied()?;
         repeats.iter().filter(|_| is_final).for_each(|warning| self.migration.say_once(format!("warning: {warning}")));
         Ok(is_final)

@@ -98,8 +98,7 @@ pub(super) fn check_and_show(
     let outlook = Wave { args, had_imports, is_opening: args.cutover }.look(clusters, survey, &survey.ledger)?;
     let groups = groups::read(&mut clusters.source, |topic| survey.copies(topic)).on_source()?;
     plan.groups = groups.len();
-    let repeats = queues::warnings(&mut clusters.target, &groups).on_target()?;
-    plan.warnings.extend(repeats.iter().map(|warning| format!("as the source stands now, {warning}")));
+    plan.warnings.extend(queues::warnings(&groups).iter().map(|warning| format!("as the source stands now, {warning}")));
     plan.add_others(args, clusters, survey, &outlook)?;
     // A copy that has begun goes on with its other topics.
     let is_strict = survey.closed.is_empty() || survey.copied.is_empty() || args.dry_run || args.cutover;

@@ -18,7 +18,6 @@ use super::plan::Log;
 use super::report::Report;
 use super::steps::{Examined, open_transaction, stored_plan};
 use super::{Fault, Shrink, Site};
-use crate::groups::queues;
 
 /// After a failure, the cluster gets this long to say whether the topic is closed.
 const LAST_LOOK: Duration = Duration::from_secs(2);
@@ -87,19 +86,17 @@ pub fn run(settings: Settings, args: &Options, report: Reporter<'_>) -> Result<(
         None => examine(site, &mut shrink, name, begun.as_ref()).await,
     });
     let Examined { plan, groups, refusals: further, warnings } = examined.map_err(refused)?;
-    let cluster = &mut site.cluster;
     refusals.extend(further);
-    refusals.extend(checks::offset_metadata(cluster, &groups)?);
-    let can_keep = queues::can_keep_finished(cluster)?;
+    refusals.extend(checks::offset_metadata(&mut site.cluster, &groups)?);
     if !args.execute {
-        report(&Report::of(&plan, &groups, can_keep))?;
+        report(&Report::of(&plan, &groups))?;
     }
     if !refusals.is_empty() {
         return Err(refused_for(&refusals, begun.is_some()));
     }
     warnings.iter().for_each(|warning| note!("warning: {}", harmless(warning)));
     if args.execute {
-        return execute(&mut site, shrink, name, can_keep, report);
+        return execute(&mut site, shrink, name, report);
     }
     match begun {
         Some(_) => note!("this shrink has begun, and the topic is locked; add --execute to resume, or --cancel"),
@@ -154,11 +151,11 @@ async fn examine_rest(site: &mut Connection, (old, successor): &Pair) -> Result<
     Ok(Examined { plan, groups, refusals, warnings: Vec::new() })
 }
 
-fn execute(site: &mut Connection, mut shrink: Shrink, name: &str, can_keep: bool, report: Reporter<'_>) -> Result<(), Failure> {
+fn execute(site: &mut Connection, mut shrink: Shrink, name: &str, report: Reporter<'_>) -> Result<(), Failure> {
     interrupt::catch(site.cluster.stop())?;
     let (plan, groups) = site.persist(async |site| shrink.prepare(site).await).map_err(|why| stopped(site, name, &why))?;
     // Once the topic is open, the cluster no longer has the plan. A closed output must not leave the topic closed.
-    let reported = report(&Report::of(&plan, &groups, can_keep));
+    let reported = report(&Report::of(&plan, &groups));
     site.persist(async |site| shrink.open(site).await).map_err(|why| stopped(site, name, &why))?;
     note!("topic '{name}' has {} now; start its clients again", count(plan.to, "partition"));
     reported

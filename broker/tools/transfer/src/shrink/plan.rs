@@ -151,27 +151,15 @@ impl Plan {
             }
             ranges.extend(finished.iter().map(|range| range.start + source.shift..range.end + source.shift));
             if let Some(at) = at.filter(|at| at.offset < source.read_end && !matches!(at.finished, Finished::Ranges(_))) {
-                moved.twice.add(at.finished.repeats(true));
+                moved.twice.add(at.finished.repeats());
             }
         }
         let start = start.unwrap_or(self.end_of(target));
         assert!(ranges.first().is_none_or(|first| first.start > start), "the job at offset {start} is not finished: {ranges:?}");
         let all = Finished::Ranges(ranges);
-        moved.twice.add(all.repeats(true));
+        moved.twice.add(all.repeats());
         moved.lag += self.end_of(target) - start - offsets_in(all.kept());
         moved.group.offsets.insert(target as i32, Offset::of_queue(start, Finished::Ranges(all.kept().to_vec())));
-    }
-}
-
-impl Moved {
-    /// The same in a cluster that takes only the start offsets of share groups.
-    pub(super) fn without_ranges(mut self) -> Moved {
-        for at in self.group.offsets.values_mut() {
-            let lost = offsets_in(std::mem::take(&mut at.finished).kept());
-            self.lag += lost;
-            self.twice.count += lost;
-        }
-        self
     }
 }
 
@@ -242,18 +230,15 @@ mod tests {
             }
             let plan = Plan::new(to, 7, sources).expect("small offsets");
             let moved = plan.move_group(&group);
-            let mut above_start = 0;
             for (index, (source, (_, is_finished, _, has_state))) in plan.sources.iter().zip(&shapes).enumerate() {
                 let at = &moved.group.offsets[&((index % to) as i32)];
                 for offset in source.start..source.read_end {
                     let new = offset + source.shift;
                     let is_kept = at.finished.kept().iter().any(|range| range.contains(&new));
                     prop_assert_eq!(new < at.offset || is_kept, *has_state && is_finished[offset as usize]);
-                    above_start += i64::from(is_kept);
                 }
             }
             prop_assert_eq!(moved.twice, Repeats::default());
-            prop_assert_eq!(moved.without_ranges().twice.count, above_start);
         }
     }
 }

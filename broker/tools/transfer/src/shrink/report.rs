@@ -40,8 +40,7 @@ pub struct GroupRow {
 }
 
 impl Report {
-    /// `can_keep` says whether the cluster takes the finished jobs of share groups.
-    pub(super) fn of(plan: &Plan, groups: &[GroupOffsets], can_keep: bool) -> Report {
+    pub(super) fn of(plan: &Plan, groups: &[GroupOffsets]) -> Report {
         let partitions = (0..).zip(&plan.sources).map(|(partition, source)| PartitionRow {
             partition,
             start: source.start,
@@ -50,8 +49,7 @@ impl Report {
             new_start: source.start + source.shift,
             new_end: source.end + source.shift,
         });
-        let moved = groups.iter().map(|group| plan.move_group(group));
-        let moved = Vec::from_iter(moved.map(|moved| if can_keep { moved } else { moved.without_ranges() }));
+        let moved = Vec::from_iter(groups.iter().map(|group| plan.move_group(group)));
         let repeats = moved.iter().filter(|moved| moved.group.is_share).map(|moved| (moved.group.name.as_str(), moved.twice));
         queues::sentences(repeats).iter().for_each(|warning| note!("warning: {}", harmless(warning)));
         let row = |Moved { group, lag, twice }| GroupRow {

@@ -63,13 +63,7 @@ pub fn claim(cluster: &mut Cluster, args: ClaimOptions) -> Result<TierStatus, Fa
 
 /// The partitions of which the store has records that a claim would give up.
 fn would_be_lost(cluster: &mut Cluster, reports: &Reports) -> Result<Vec<Newer>, Failure> {
-    let newer = match reports::ask(cluster, &To::Any, &Question::Newer) {
-        Err(error) if error.to_string().contains("the question is not understood") => {
-            note!("warning: this node's release cannot tell whether remote storage has newer records than the cluster");
-            Vec::new()
-        }
-        answer => answer?.1.unwrap_or_default().newer,
-    };
+    let newer = reports::ask(cluster, &To::Any, &Question::Newer)?.1.unwrap_or_default().newer;
     let led = reports.led();
     let is_lost = |newer: &Newer| newer.would_be_lost(led.get(&(newer.topic.clone(), newer.partition)).map(|(_, row)| *row));
     Ok(newer.into_iter().filter(is_lost).collect())
