@@ -14,7 +14,7 @@ use uuid::Uuid;
 use super::backoff::Backoff;
 use super::cluster::Lane;
 use super::connection::Sent;
-use super::{ClientError, Cluster, Partition, To, topic_name};
+use super::{ClientError, Cluster, Partition, To, millis, named, topic_name};
 
 /// Most bytes of one response. A larger batch is returned alone (KIP-74).
 pub const RESPONSE_BYTES: usize = 8 << 20;
@@ -70,10 +70,9 @@ pub struct Chunk {
 impl Chunk {
     /// Its error, with the place.
     pub fn check(&self) -> Result<(), ClientError> {
-        let (topic, index) = &self.partition;
         let why = "the leader returns no records although its log goes on; its storage may be slow, and a gap ends with the next record";
         let hint = (self.error == ErrorCode::OffsetNotAvailable && self.offset < self.high_watermark).then_some(why);
-        ClientError::check(self.error.code(), hint, || format!("cannot fetch topic '{topic}' partition {index} at offset {}", self.offset))
+        ClientError::check(self.error.code(), hint, || format!("cannot fetch {} at offset {}", named(&self.partition), self.offset))
     }
 
     /// Whether it has no batch, although it does not show the end of the log. AutoMQ answers a late read with a high watermark of -1.
@@ -193,9 +192,8 @@ impl Cluster {
             chunk.error = ErrorCode::OffsetNotAvailable;
             return Ok(());
         }
-        let (topic, index) = &chunk.partition;
         let offsets = format!("offsets {} to {}", chunk.offset, chunk.high_watermark - 1);
-        let notice = format!("topic '{topic}' partition {index}: {offsets} are skipped, because compaction has left no record there");
+        let notice = format!("{}: {offsets} are skipped, because compaction has left no record there", named(&chunk.partition));
         (self.settings.notify)(&notice);
         chunk.next_offset = chunk.high_watermark;
         Ok(())
@@ -228,7 +226,7 @@ fn request(positions: &[Position], bytes: usize, wait: Duration, version: i16) -
     let partition = |position: &Position| {
         FetchPartition::default()
             .with_partition(position.partition.1)
-            .with_current_leader_epoch(if version >= 9 { position.leader_epoch } else { -1 })
+            .with_current_leader_epoch(position.leader_epoch)
             .with_fetch_offset(position.offset)
             .with_partition_max_bytes(share)
     };
@@ -236,8 +234,7 @@ fn request(positions: &[Position], bytes: usize, wait: Duration, version: i16) -
         let topic = FetchTopic::default().with_partitions(run.iter().map(partition).collect());
         if version >= BY_ID_VERSION { topic.with_topic_id(run[0].topic_id) } else { topic.with_topic(topic_name(&run[0].partition.0)) }
     });
-    let wait_ms = i32::try_from(wait.as_millis()).unwrap_or(i32::MAX);
-    FetchRequest::default().with_max_wait_ms(wait_ms).with_min_bytes(1).with_max_bytes(bytes).with_topics(topics.collect())
+    FetchRequest::default().with_max_wait_ms(millis(wait)).with_min_bytes(1).with_max_bytes(bytes).with_topics(topics.collect())
 }
 
 /// Keeps the whole batches that reach `offset`. A response may end in the middle of a batch.

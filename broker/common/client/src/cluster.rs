@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use kafka_protocol::messages::{ApiVersionsResponse, FindCoordinatorRequest};
+use kafka_protocol::messages::{ApiKey, ApiVersionsResponse, FindCoordinatorRequest};
 use kafka_protocol::protocol::Request;
 
 use super::address;
 use super::backoff::Backoff;
 use super::connection::{Connection, Sent};
+use super::metadata::Topics;
 use super::{ClientError, Partition, Settings, text};
 
 /// The receiver of a request.
@@ -35,15 +36,6 @@ pub(super) enum Lane {
     Group,
 }
 
-/// Leader of a partition and its epoch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Leader {
-    /// The broker that leads.
-    pub node: i32,
-    /// The leader epoch.
-    pub epoch: i32,
-}
-
 /// A cluster.
 #[derive(Debug)]
 pub struct Cluster {
@@ -52,7 +44,7 @@ pub struct Cluster {
     /// Advertised addresses by broker.
     pub(super) nodes: BTreeMap<i32, String>,
     pub(super) controller: Option<i32>,
-    pub(super) leaders: BTreeMap<Partition, Leader>,
+    pub(super) leaders: BTreeMap<Partition, i32>,
     coordinators: BTreeMap<String, i32>,
 }
 
@@ -65,14 +57,7 @@ impl Cluster {
     /// Connects to the first reachable address. There are no retries if all fail, because the address is most likely wrong. Later outages
     /// of the cluster are retried.
     pub fn connect(settings: Settings) -> Result<Cluster, ClientError> {
-        let mut cluster = Cluster {
-            settings,
-            connections: BTreeMap::new(),
-            nodes: BTreeMap::new(),
-            controller: None,
-            leaders: BTreeMap::new(),
-            coordinators: BTreeMap::new(),
-        };
+        let mut cluster = Cluster::unconnected(settings, BTreeMap::new());
         cluster.bootstrap()?;
         Ok(cluster)
     }
@@ -98,8 +83,11 @@ impl Cluster {
 
     /// A client of the same cluster for another thread. It connects when it is used.
     pub fn sibling(&self) -> Cluster {
-        let (settings, nodes, leaders) = (self.settings.clone(), self.nodes.clone(), BTreeMap::new());
-        Cluster { settings, connections: BTreeMap::new(), nodes, controller: None, leaders, coordinators: BTreeMap::new() }
+        Cluster::unconnected(self.settings.clone(), self.nodes.clone())
+    }
+
+    fn unconnected(settings: Settings, nodes: BTreeMap<i32, String>) -> Cluster {
+        Cluster { settings, connections: BTreeMap::new(), nodes, controller: None, leaders: BTreeMap::new(), coordinators: BTreeMap::new() }
     }
 
     /// What ends its waits early.
@@ -164,6 +152,17 @@ impl Cluster {
         Ok(self.connection(node, Lane::Short)?.version::<R>().is_ok())
     }
 
+    /// Whether a broker has this version of an API, or a later one.
+    pub fn offers(&mut self, to: &To, key: ApiKey, version: i16) -> Result<bool, ClientError> {
+        Ok(self.about(to)?.api_keys.iter().any(|api| api.api_key == key as i16 && api.max_version >= version))
+    }
+
+    /// Whether the cluster has turned a feature on.
+    pub fn has_feature(&mut self, name: &str) -> Result<bool, ClientError> {
+        let levels = self.retry(|cluster| cluster.about(&To::Any))?.finalized_features;
+        Ok(levels.iter().any(|feature| feature.name.as_str() == name && feature.max_version_level > 0))
+    }
+
     /// Sends a request without retries.
     pub fn call<R: Request>(&mut self, to: &To, make: impl FnOnce(i16) -> R) -> Result<R::Response, ClientError> {
         let node = self.route(to)?;
@@ -207,14 +206,10 @@ impl Cluster {
 
     /// Waits before the next try; false after the deadline.
     pub(super) fn pause(&self, backoff: &mut Backoff) -> Result<bool, ClientError> {
-        match backoff.wait(Instant::now()) {
-            None => Ok(false),
-            Some(wait) => {
-                #[allow(clippy::disallowed_methods)] // A program of one thread, not a shard.
-                std::thread::sleep(wait);
-                if self.settings.stop.ends_wait() { Err(ClientError::Interrupted) } else { Ok(true) }
-            }
-        }
+        let Some(wait) = backoff.wait(Instant::now()) else { return Ok(false) };
+        #[allow(clippy::disallowed_methods)] // A program of one thread, not a shard.
+        std::thread::sleep(wait);
+        if self.settings.stop.ends_wait() { Err(ClientError::Interrupted) } else { Ok(true) }
     }
 
     /// Forgets leaders and coordinators.
@@ -238,24 +233,19 @@ impl Cluster {
 
     /// Sends a request; [`Cluster::receive`] returns the response.
     pub(super) fn send<R: Request>(&mut self, node: i32, lane: Lane, make: impl FnOnce(i16) -> R) -> Result<Sent, ClientError> {
-        let connection = self.connection(node, lane)?;
-        let result = connection.send(make);
+        let result = self.connection(node, lane)?.send(make);
         self.after(node, lane, result)
     }
 
     /// Sends a request without a response.
     pub(super) fn send_unanswered<R: Request>(&mut self, node: i32, lane: Lane, make: impl FnOnce(i16) -> R) -> Result<(), ClientError> {
-        let connection = self.connection(node, lane)?;
-        let result = connection.send_unanswered(make);
+        let result = self.connection(node, lane)?.send_unanswered(make);
         self.after(node, lane, result)
     }
 
     /// Waits for the response to a sent request.
     pub(super) fn receive<R: Request>(&mut self, node: i32, lane: Lane, sent: Sent, wait: Duration) -> Result<R::Response, ClientError> {
-        let Some(connection) = self.connections.get_mut(&(node, lane)) else {
-            return Err(ClientError::Io { at: format!("broker {node}"), error: std::io::ErrorKind::NotConnected.into() });
-        };
-        let result = connection.receive::<R>(sent, wait);
+        let result = self.opened(node, lane)?.receive::<R>(sent, wait);
         self.after(node, lane, result)
     }
 
@@ -281,7 +271,10 @@ impl Cluster {
             }
         }
         // The connection was just opened if it was missing; the bootstrap connection exists in the short lane only.
-        let lane = if node == BOOTSTRAP { Lane::Short } else { lane };
+        self.opened(node, if node == BOOTSTRAP { Lane::Short } else { lane })
+    }
+
+    fn opened(&mut self, node: i32, lane: Lane) -> Result<&mut Connection, ClientError> {
         let gone = || ClientError::Io { at: format!("broker {node}"), error: std::io::ErrorKind::NotConnected.into() };
         self.connections.get_mut(&(node, lane)).ok_or_else(gone)
     }
@@ -293,14 +286,14 @@ impl Cluster {
             To::Any => Ok(BOOTSTRAP),
             To::Controller => {
                 if self.controller.is_none() {
-                    self.refresh_nodes()?;
+                    self.metadata(Topics::None)?;
                 }
                 // If the metadata name no controller, the brokers forward the request.
                 Ok(self.controller.unwrap_or(BOOTSTRAP))
             }
             To::Node(node) => {
                 if !self.nodes.contains_key(node) {
-                    self.refresh_nodes()?;
+                    self.metadata(Topics::None)?;
                 }
                 Ok(*node)
             }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
-use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
+use kafka_protocol::messages::describe_configs_response::{DescribeConfigsResourceResult, DescribeConfigsResult};
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::{
     DescribeClusterRequest, DescribeConfigsRequest, IncrementalAlterConfigsRequest, ListConfigResourcesRequest,
@@ -61,6 +61,14 @@ impl Resource {
             Resource::Broker(id) | Resource::BrokerLogger(id) => id.to_string(),
             Resource::Brokers => String::new(),
         }
+    }
+
+    /// Asks for all its settings.
+    fn asked(&self) -> DescribeConfigsResource {
+        DescribeConfigsResource::default()
+            .with_resource_type(self.kind())
+            .with_resource_name(text(&self.name()))
+            .with_configuration_keys(None)
     }
 
     fn to(&self, cluster: &mut Cluster) -> Result<To, ClientError> {
@@ -146,53 +154,50 @@ pub fn kind(code: i8) -> &'static str {
 
 /// Reads the settings of a resource, sorted by name; `None` for `names` reads all.
 pub fn describe(cluster: &mut Cluster, resource: &Resource, names: Option<&[String]>) -> Result<Vec<ConfigRow>, ClientError> {
-    let make = |_| {
-        let ask = DescribeConfigsResource::default()
-            .with_resource_type(resource.kind())
-            .with_resource_name(text(&resource.name()))
-            .with_configuration_keys(names.map(|names| names.iter().map(|n| text(n)).collect()));
-        DescribeConfigsRequest::default().with_resources(vec![ask])
-    };
+    let asked = resource.asked().with_configuration_keys(names.map(|names| names.iter().map(|name| text(name)).collect()));
+    let make = |_| DescribeConfigsRequest::default().with_resources(vec![asked.clone()]);
     let to = resource.to(cluster)?;
-    let mut rows = cluster.ask(&to, make, |answer| {
-        let Some(result) = answer.results.into_iter().next() else { return Ok(Vec::new()) };
-        let missing = matches!((result.error_code, resource), (3, Resource::Topic(_)));
-        if let (true, Resource::Topic(topic)) = (missing, resource) {
-            return Err(ClientError::NoTopic { topic: topic.clone() });
-        }
-        ClientError::check(result.error_code, result.error_message.as_deref(), || format!("settings of {resource}"))?;
-        Ok(result.configs.iter().map(row).collect::<Vec<_>>())
-    })?;
-    rows.sort_by(|a, b| a.name.cmp(&b.name));
-    Ok(rows)
+    cluster.ask(&to, make, |answer| match (answer.results.first(), resource) {
+        (Some(result), Resource::Topic(topic)) if result.error_code == 3 => Err(ClientError::NoTopic { topic: topic.clone() }),
+        (Some(result), _) => rows(result, resource),
+        (None, _) => Ok(Vec::new()),
+    })
 }
 
-/// Topics in one request.
-const TOPICS_AT_ONCE: usize = 500;
+/// Resources in one request.
+const AT_ONCE: usize = 500;
 
 /// The settings of many topics, by topic. Topics deleted meanwhile are left out.
 pub fn of_topics(cluster: &mut Cluster, topics: &[String]) -> Result<BTreeMap<String, Vec<ConfigRow>>, ClientError> {
+    of_all(cluster, Resource::Topic, topics)
+}
+
+/// The same for the resources of any kind that every broker knows.
+pub fn of_all(
+    cluster: &mut Cluster,
+    kind: fn(String) -> Resource,
+    names: &[String],
+) -> Result<BTreeMap<String, Vec<ConfigRow>>, ClientError> {
     let mut found = BTreeMap::new();
-    for some in topics.chunks(TOPICS_AT_ONCE) {
-        let make = |_| {
-            let ask = |topic: &String| {
-                DescribeConfigsResource::default().with_resource_type(2).with_resource_name(text(topic)).with_configuration_keys(None)
-            };
-            DescribeConfigsRequest::default().with_resources(some.iter().map(ask).collect())
-        };
+    for some in names.chunks(AT_ONCE) {
+        let make = |_| DescribeConfigsRequest::default().with_resources(some.iter().map(|name| kind(name.clone()).asked()).collect());
         found.extend(cluster.ask(&To::Any, make, |answer| {
             let mut all = Vec::new();
-            for result in answer.results.into_iter().filter(|r| r.error_code != 3) {
+            for result in answer.results.iter().filter(|result| result.error_code != 3) {
                 let name = result.resource_name.to_string();
-                ClientError::check(result.error_code, result.error_message.as_deref(), || format!("settings of topic '{name}'"))?;
-                let mut rows: Vec<ConfigRow> = result.configs.iter().map(row).collect();
-                rows.sort_by(|a, b| a.name.cmp(&b.name));
-                all.push((name, rows));
+                all.push((name.clone(), rows(result, &kind(name))?));
             }
             Ok(all)
         })?);
     }
     Ok(found)
+}
+
+fn rows(result: &DescribeConfigsResult, resource: &Resource) -> Result<Vec<ConfigRow>, ClientError> {
+    ClientError::check(result.error_code, result.error_message.as_deref(), || format!("settings of {resource}"))?;
+    let mut rows = Vec::from_iter(result.configs.iter().map(row));
+    rows.sort_by(|a, b| a.name.cmp(&b.name));
+    Ok(rows)
 }
 
 /// The names of the resources of a kind that have settings.

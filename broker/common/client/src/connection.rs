@@ -66,19 +66,11 @@ impl Connection {
         };
         let failed = |error| ClientError::Io { at: at.to_string(), error };
         let wait = settings.timeout.min(CONNECT_WAIT);
-        let addresses = at.to_socket_addrs().map_err(failed)?;
-        let mut last = io::Error::other("the name does not resolve to an address");
-        let mut stream = None;
-        for address in addresses {
-            match TcpStream::connect_timeout(&address, wait) {
-                Ok(connected) => {
-                    stream = Some(connected);
-                    break;
-                }
-                Err(error) => last = error,
-            }
+        let mut connected = Err(io::Error::other("the name does not resolve to an address"));
+        for address in at.to_socket_addrs().map_err(failed)? {
+            connected = connected.or_else(|_| TcpStream::connect_timeout(&address, wait));
         }
-        let Some(stream) = stream else { return Err(failed(last)) };
+        let stream = connected.map_err(failed)?;
         stream.set_nodelay(true).map_err(failed)?;
         stream.set_write_timeout(Some(settings.timeout)).map_err(failed)?;
         Connection::over(Stream::open(stream, at, tls, &settings.stop, wait)?, at, settings, wait)
@@ -163,12 +155,10 @@ impl Connection {
     /// Requests the broker's versions. A broker that does not support the version of this request responds in version 0 with the versions
     /// it supports (KIP-511), or does not respond.
     fn agree(&mut self, software: &str, wait: Duration) -> Result<(), ClientError> {
+        let request = ApiVersionsRequest::default().with_client_software_name(text(software));
+        let request = request.with_client_software_version(text(env!("CARGO_PKG_VERSION")));
         let mut version = API_VERSIONS_VERSION;
         let answer = loop {
-            let mut request = ApiVersionsRequest::default();
-            if version >= 3 {
-                request = request.with_client_software_name(text(software)).with_client_software_version(text(env!("CARGO_PKG_VERSION")));
-            }
             let sent = self.send_at(version, &request)?;
             let body = self.answer_body(sent, "ApiVersions", wait)?;
             let code = body.get(4..6).map_or(-1, |b| i16::from_be_bytes([b[0], b[1]]));

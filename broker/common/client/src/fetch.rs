@@ -12,8 +12,8 @@ use kafka_protocol::messages::{
 use super::backoff::Backoff;
 use super::cluster::Lane;
 use super::offsets::{EARLIEST, LATEST, by_topic};
-use super::records::{Aborted, Fetched, WalkError, Want, walk};
-use super::{BATCH_BYTES_MAX, ClientError, Cluster, Partition, topic_name};
+use super::records::{Fetched, WalkError, Want, aborted_of, walk};
+use super::{BATCH_BYTES_MAX, ClientError, Cluster, Partition, millis, named, topic_name};
 
 /// Most bytes of one response, and of one partition in it. A larger batch is returned alone (KIP-74).
 pub(super) const ANSWER_BYTES_MAX: i32 = 32 << 20;
@@ -70,17 +70,12 @@ pub enum PollError<E> {
 
 impl<E> PollError<E> {
     pub(super) fn of_walk(error: WalkError<E>, partition: &Partition) -> Self {
-        match error {
-            WalkError::Each(error) => PollError::Each(error),
-            WalkError::TooLarge { offsets } => PollError::Client(ClientError::Protocol {
-                at: format!("topic '{}' partition {} at offset {}", partition.0, partition.1, offsets.start),
-                why: format!("the decompressed batch has more than {BATCH_BYTES_MAX} bytes"),
-            }),
-            WalkError::Batch { topic, partition, offset, why } => PollError::Client(ClientError::Protocol {
-                at: format!("topic '{topic}' partition {partition} at offset {offset}"),
-                why: format!("the batch is damaged: {why}"),
-            }),
-        }
+        let (offset, why) = match error {
+            WalkError::Each(error) => return PollError::Each(error),
+            WalkError::TooLarge { offsets } => (offsets.start, format!("the decompressed batch has more than {BATCH_BYTES_MAX} bytes")),
+            WalkError::Batch { offset, why } => (offset, format!("the batch is damaged: {why}")),
+        };
+        PollError::Client(ClientError::Protocol { at: format!("{} at offset {offset}", named(partition)), why })
     }
 }
 
@@ -138,7 +133,7 @@ impl Fetcher {
         for (node, mut partitions) in by_node {
             let turn = turn % partitions.len();
             partitions.rotate_left(turn);
-            match cluster.send::<FetchRequest>(node, Lane::Long, |version| self.request(&partitions, wait, version)) {
+            match cluster.send::<FetchRequest>(node, Lane::Long, |_| self.request(&partitions, wait)) {
                 Ok(one) => sent.push((node, one)),
                 Err(error) if error.is_retriable() => lost = Some(error),
                 Err(error) => return Err(error.into()),
@@ -164,28 +159,18 @@ impl Fetcher {
         Ok(more)
     }
 
-    fn request(&self, partitions: &[Partition], wait: Duration, version: i16) -> FetchRequest {
-        let topics = by_topic(
-            partitions,
-            |p| {
-                FetchPartition::default()
-                    .with_partition(p.1)
-                    .with_current_leader_epoch(-1)
-                    .with_fetch_offset(self.positions.get(p).copied().unwrap_or(0))
-                    .with_log_start_offset(-1)
-                    .with_partition_max_bytes(PARTITION_BYTES_MAX)
-            },
-            |name, partitions| FetchTopic::default().with_topic(topic_name(name)).with_partitions(partitions),
-        );
-        let request = FetchRequest::default()
-            .with_replica_id((-1).into())
-            .with_max_wait_ms(i32::try_from(wait.as_millis()).unwrap_or(i32::MAX))
+    /// It has no fetch session, so every request lists all partitions.
+    fn request(&self, partitions: &[Partition], wait: Duration) -> FetchRequest {
+        let one = |p: &Partition| {
+            let offset = self.positions.get(p).copied().unwrap_or(0);
+            FetchPartition::default().with_partition(p.1).with_fetch_offset(offset).with_partition_max_bytes(PARTITION_BYTES_MAX)
+        };
+        FetchRequest::default()
+            .with_max_wait_ms(millis(wait))
             .with_min_bytes(1)
             .with_max_bytes(ANSWER_BYTES_MAX)
             .with_isolation_level(i8::from(self.reading.committed))
-            .with_topics(topics);
-        // No fetch session: every request lists all partitions.
-        if version >= 7 { request.with_session_id(0).with_session_epoch(-1) } else { request }
+            .with_topics(by_topic(partitions, one, |name, all| FetchTopic::default().with_topic(topic_name(name)).with_partitions(all)))
     }
 
     fn take<E>(
@@ -208,8 +193,7 @@ impl Fetcher {
                         continue;
                     }
                     code => {
-                        let what = format!("cannot fetch topic '{}' partition {}", partition.0, partition.1);
-                        let error = ClientError::kafka(code.code(), None, what);
+                        let error = ClientError::kafka(code.code(), None, format!("cannot fetch {}", named(&partition)));
                         if !code.is_retriable() {
                             return Err(error.into());
                         }
@@ -217,11 +201,8 @@ impl Fetcher {
                         continue;
                     }
                 }
+                let aborted = aborted_of(&p, self.reading.committed);
                 let Some(bytes) = p.records.filter(|bytes| !bytes.is_empty()) else { continue };
-                let aborted: Aborted = match &p.aborted_transactions {
-                    Some(all) if self.reading.committed => all.iter().map(|a| (*a.producer_id, a.first_offset)).collect(),
-                    _ => Vec::new(),
-                };
                 let walked = walk(bytes, &partition.0, partition.1, position, aborted, (&mut self.scratch, BATCH_BYTES_MAX), &mut *each);
                 let (next, want) = walked.map_err(|error| PollError::of_walk(error, &partition))?;
                 self.is_flowing |= next > position;
@@ -239,7 +220,7 @@ impl Fetcher {
             OutOfRange::Earliest => EARLIEST,
             OutOfRange::Latest => LATEST,
             OutOfRange::Fail => {
-                let what = format!("topic '{}' partition {}: offset {position}", partition.0, partition.1);
+                let what = format!("{}: offset {position}", named(partition));
                 return Err(ClientError::kafka(ErrorCode::OffsetOutOfRange.code(), None, what));
             }
         };

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 /// The error when [`Room::admit`] says no.
 pub(super) const NO_ROOM: &str = "the response needs more memory than is left for the console";
-/// The broker in which a client runs.
 
+/// The broker in which a client runs.
 #[derive(Clone, Debug)]
 pub struct Host {
     /// The node in whose process the client runs.

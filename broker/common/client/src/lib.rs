@@ -116,6 +116,16 @@ const FRAME_BYTES_MAX: usize = 256 << 20;
 /// Largest decompressed batch, in bytes.
 const BATCH_BYTES_MAX: usize = 256 << 20;
 
+/// A partition as messages name it.
+pub fn named((topic, index): &Partition) -> String {
+    format!("topic '{topic}' partition {index}")
+}
+
+/// A time for a protocol message.
+fn millis(time: Duration) -> i32 {
+    i32::try_from(time.as_millis()).unwrap_or(i32::MAX)
+}
+
 /// Converts text for a protocol message.
 pub fn text(s: &str) -> StrBytes {
     StrBytes::from_string(s.to_string())

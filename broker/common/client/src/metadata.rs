@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use coreline_wire::ErrorCode;
-use kafka_protocol::messages::{MetadataRequest, MetadataResponse, metadata_request::MetadataRequestTopic};
+use kafka_protocol::messages::metadata_response::{MetadataResponseBroker, MetadataResponseTopic};
+use kafka_protocol::messages::{BrokerId, MetadataRequest, MetadataResponse, metadata_request::MetadataRequestTopic};
 use uuid::Uuid;
 
 use super::backoff::Backoff;
-use super::cluster::Leader;
 use super::{ClientError, Cluster, Partition, To, address, topic_name};
 
 /// How the name of the topic begins in which `coreline migrate` keeps its marks between waves. It has no records, and counts as internal.
@@ -93,21 +93,15 @@ pub enum Topics<'a> {
 impl Cluster {
     /// Reads metadata and remembers the leaders.
     pub fn metadata(&mut self, which: Topics<'_>) -> Result<Metadata, ClientError> {
-        let answer = self.call(&To::Any, |version| request(which, version))?;
-        let metadata = read(answer);
+        let metadata = read(self.call(&To::Any, |version| request(which, version))?);
         self.nodes = metadata.brokers.iter().map(|b| (b.id, address::join(&b.host, b.port))).collect();
         self.controller = metadata.controller.filter(|c| self.nodes.contains_key(c));
         for topic in &metadata.topics {
             for p in topic.partitions.iter().filter(|p| p.leader >= 0) {
-                self.leaders.insert((topic.name.clone(), p.index), Leader { node: p.leader, epoch: p.leader_epoch });
+                self.leaders.insert((topic.name.clone(), p.index), p.leader);
             }
         }
         Ok(metadata)
-    }
-
-    /// Reads the list of brokers.
-    pub(super) fn refresh_nodes(&mut self) -> Result<(), ClientError> {
-        self.metadata(Topics::None).map(|_| ())
     }
 
     /// The topics with these names. A missing topic is an error, a topic without leaders is requested again. In a cluster with several
@@ -158,7 +152,7 @@ impl Cluster {
             let leader = self.leaders.get(p).ok_or_else(|| {
                 ClientError::kafka(ErrorCode::LeaderNotAvailable.code(), None, format!("topic '{}' partition {}", p.0, p.1))
             })?;
-            by_node.entry(leader.node).or_default().push(p.clone());
+            by_node.entry(*leader).or_default().push(p.clone());
         }
         Ok(by_node)
     }
@@ -189,39 +183,15 @@ fn request(which: Topics<'_>, version: i16) -> MetadataRequest {
 }
 
 fn read(answer: MetadataResponse) -> Metadata {
-    let ids = |all: &[kafka_protocol::messages::BrokerId]| all.iter().map(|b| **b).collect::<Vec<_>>();
-    let mut topics: Vec<Topic> = answer
-        .topics
-        .iter()
-        .map(|t| {
-            let mut partitions: Vec<TopicPartition> = t
-                .partitions
-                .iter()
-                .map(|p| TopicPartition {
-                    index: p.partition_index,
-                    leader: *p.leader_id,
-                    leader_epoch: p.leader_epoch,
-                    replicas: ids(&p.replica_nodes),
-                    in_sync: ids(&p.isr_nodes),
-                    offline: ids(&p.offline_replicas),
-                })
-                .collect();
-            partitions.sort_by_key(|p| p.index);
-            Topic {
-                name: t.name.as_ref().map_or(String::new(), |n| n.to_string()),
-                id: t.topic_id,
-                internal: t.is_internal || t.name.as_ref().is_some_and(|name| name.starts_with(LEDGER_PREFIX)),
-                error: ErrorCode::from_code(t.error_code),
-                partitions,
-            }
-        })
-        .collect();
+    let mut topics = Vec::from_iter(answer.topics.iter().map(read_topic));
     topics.sort_by(|a, b| a.name.cmp(&b.name));
-    let mut brokers: Vec<Broker> = answer
-        .brokers
-        .iter()
-        .map(|b| Broker { id: *b.node_id, host: b.host.to_string(), port: b.port, rack: b.rack.as_ref().map(|r| r.to_string()) })
-        .collect();
+    let broker = |b: &MetadataResponseBroker| Broker {
+        id: *b.node_id,
+        host: b.host.to_string(),
+        port: b.port,
+        rack: b.rack.as_ref().map(|r| r.to_string()),
+    };
+    let mut brokers = Vec::from_iter(answer.brokers.iter().map(broker));
     brokers.sort_by_key(|b| b.id);
     Metadata {
         cluster_id: answer.cluster_id.map(|id| id.to_string()),
@@ -229,6 +199,22 @@ fn read(answer: MetadataResponse) -> Metadata {
         brokers,
         topics,
     }
+}
+
+fn read_topic(topic: &MetadataResponseTopic) -> Topic {
+    let ids = |all: &[BrokerId]| Vec::from_iter(all.iter().map(|id| **id));
+    let mut partitions = Vec::from_iter(topic.partitions.iter().map(|p| TopicPartition {
+        index: p.partition_index,
+        leader: *p.leader_id,
+        leader_epoch: p.leader_epoch,
+        replicas: ids(&p.replica_nodes),
+        in_sync: ids(&p.isr_nodes),
+        offline: ids(&p.offline_replicas),
+    }));
+    partitions.sort_by_key(|p| p.index);
+    let name = topic.name.as_ref().map_or(String::new(), |name| name.to_string());
+    let internal = topic.is_internal || name.starts_with(LEDGER_PREFIX);
+    Topic { name, id: topic.topic_id, internal, error: ErrorCode::from_code(topic.error_code), partitions }
 }
 
 #[cfg(test)]

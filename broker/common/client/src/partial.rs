@@ -43,6 +43,15 @@ impl fmt::Display for LeftOut {
 }
 
 impl Cluster {
+    /// Asks every live node for its part once, and fails if one of them does.
+    pub(crate) fn ask_all<T>(&mut self, ask: impl Fn(&mut Cluster, i32) -> Result<Vec<T>, ClientError>) -> Result<Vec<T>, ClientError> {
+        let mut all = Vec::new();
+        for broker in self.metadata(Topics::None)?.brokers {
+            all.extend(ask(self, broker.id)?);
+        }
+        Ok(all)
+    }
+
     /// Asks every live node for its part. While one fails, all are asked again for a while, because its part may move to the others.
     pub(crate) fn ask_each<T>(
         &mut self,

@@ -11,8 +11,8 @@ use kafka_protocol::messages::fetch_response::PartitionData;
 
 use super::host::{NO_ROOM, cost_of_response};
 use super::offsets::EARLIEST;
-use super::records::{Aborted, Fetched, WalkError, Want, walk};
-use super::{ClientError, Cluster, Partition, To, topic_name};
+use super::records::{Fetched, WalkError, Want, aborted_of, walk};
+use super::{ClientError, Cluster, Partition, To, millis, named, topic_name};
 
 /// Limits of a decompressed batch, in bytes. Memory for the second is asked for only when a batch exceeds the first.
 pub(super) const UNPACKED_MAX: [usize; 2] = [2 << 20, 16 << 20];
@@ -54,18 +54,14 @@ impl Cluster {
             let first = self.offsets_at(std::slice::from_ref(partition), EARLIEST, false)?.get(partition).map_or(0, |at| at.offset);
             return Ok(Peeked { next: if first > from { first.min(end) } else { end }, bytes: 0, skipped: None, is_short: first <= from });
         }
-        let (batches, mut skipped) = (data.records.unwrap_or_default(), None);
+        let aborted = aborted_of(&data, peek.committed);
         // After an election, the new leader may not yet offer all that the old one did.
-        let readable_end = if peek.committed && data.last_stable_offset >= 0 { data.last_stable_offset } else { data.high_watermark };
-        let is_short = batches.is_empty() && readable_end < end;
-        let aborted: Aborted =
-            data.aborted_transactions.iter().flatten().filter(|_| peek.committed).map(|a| (*a.producer_id, a.first_offset)).collect();
-        let failed = |offset, why| ClientError::Protocol {
-            at: format!("topic '{}' partition {} at offset {offset}", partition.0, partition.1),
-            why,
-        };
+        let ends_early = readable_end(&data, peek.committed) < end;
+        let (batches, mut skipped) = (data.records.unwrap_or_default(), None);
+        let is_short = batches.is_empty() && ends_early;
+        let failed = |offset, why| ClientError::Protocol { at: format!("{} at offset {offset}", named(partition)), why };
         for limit in UNPACKED_MAX {
-            if self.settings.host.as_ref().is_some_and(|host| !host.room.admit(cost_of_response("Fetch", batches.len() + limit))) {
+            if !self.has_room_for(batches.len() + limit) {
                 return Err(failed(from, NO_ROOM.into()));
             }
             // A large buffer that grew step by step would leave its earlier copies with the allocator.
@@ -77,31 +73,29 @@ impl Cluster {
             match walk(batches.clone(), &partition.0, partition.1, from, aborted.clone(), (&mut scratch, limit), take) {
                 // An empty response: the last offsets hold no record.
                 Ok((next, _)) => {
-                    return Ok(Peeked {
-                        next: if next > from { next.min(end) } else { end },
-                        bytes: batches.len(),
-                        skipped: None,
-                        is_short,
-                    });
+                    let next = if next > from { next.min(end) } else { end };
+                    return Ok(Peeked { next, bytes: batches.len(), skipped: None, is_short });
                 }
                 Err(WalkError::TooLarge { offsets }) => (from, skipped) = (from.max(offsets.start), Some(offsets)),
-                Err(WalkError::Batch { offset, why, .. }) => return Err(failed(offset, format!("the batch is damaged: {why}"))),
+                Err(WalkError::Batch { offset, why }) => return Err(failed(offset, format!("the batch is damaged: {why}"))),
             }
         }
-        Ok(Peeked {
-            next: skipped.as_ref().map_or(end, |offsets| offsets.end.min(end)),
-            bytes: batches.len() + UNPACKED_MAX[0],
-            skipped,
-            is_short,
-        })
+        let next = skipped.as_ref().map_or(end, |offsets| offsets.end.min(end));
+        Ok(Peeked { next, bytes: batches.len() + UNPACKED_MAX[0], skipped, is_short })
+    }
+
+    /// Whether the client's host lets it hold so many bytes of records.
+    pub(super) fn has_room_for(&self, bytes: usize) -> bool {
+        self.settings.host.as_ref().is_none_or(|host| host.room.admit(cost_of_response("Fetch", bytes)))
     }
 
     /// A leader answers without records while it reads them from tiered storage, which must not pass for offsets without a record.
     fn fetch_from_either_tier(&mut self, partition: &Partition, peek: &Peek) -> Result<PartitionData, ClientError> {
         let from = peek.offsets.start;
         let is_unanswered = |data: &PartitionData| {
-            let end = if peek.committed && data.last_stable_offset >= 0 { data.last_stable_offset } else { data.high_watermark };
-            data.error_code == 0 && from < end && data.records.as_ref().is_none_or(|records| records.is_empty())
+            data.error_code == 0
+                && from < readable_end(data, peek.committed)
+                && data.records.as_ref().is_none_or(|records| records.is_empty())
         };
         let data = self.fetch_one(partition, peek, Duration::ZERO)?;
         if !is_unanswered(&data) || !self.is_below_local_start(partition, from)? {
@@ -111,7 +105,7 @@ impl Cluster {
         if !is_unanswered(&data) {
             return Ok(data);
         }
-        let what = format!("cannot fetch topic '{}' partition {} at offset {from}", partition.0, partition.1);
+        let what = format!("cannot fetch {} at offset {from}", named(partition));
         Err(ClientError::kafka(ErrorCode::KafkaStorageError.code(), Some("tiered storage has not returned the records yet"), what))
     }
 
@@ -134,10 +128,8 @@ impl Cluster {
         let topic = FetchTopic::default().with_topic(topic_name(&partition.0)).with_partitions(vec![asked]);
         let request =
             FetchRequest::default().with_max_bytes(peek.bytes).with_isolation_level(peek.committed.into()).with_topics(vec![topic]);
-        let wait_ms = i32::try_from(wait.as_millis()).unwrap_or(i32::MAX);
-        let request = request.with_max_wait_ms(wait_ms).with_min_bytes(wait_ms.min(1));
-        let answer = self.call(&leader, |_| request)?;
-        let what = || format!("cannot fetch topic '{}' partition {}", partition.0, partition.1);
+        let answer = self.call(&leader, |_| request.with_max_wait_ms(millis(wait)).with_min_bytes(millis(wait).min(1)))?;
+        let what = || format!("cannot fetch {}", named(partition));
         ClientError::check(answer.error_code, None, what)?;
         // A client above its quota gets no partition at all, which must not pass for the end of the log.
         let throttled = || ClientError::kafka(ErrorCode::ThrottlingQuotaExceeded.code(), None, what());
@@ -147,4 +139,9 @@ impl Cluster {
         }
         Ok(data)
     }
+}
+
+/// The offset below which a reader gets records.
+pub(super) fn readable_end(data: &PartitionData, committed: bool) -> i64 {
+    if committed && data.last_stable_offset >= 0 { data.last_stable_offset } else { data.high_watermark }
 }

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use coreline_wire::ErrorCode;
 
-use super::host::{NO_ROOM, cost_of_response};
-use super::peek::{Peek, UNPACKED_MAX};
-use super::records::{Aborted, Fetched, WalkError, Want, walk};
-use super::{ClientError, Cluster, Partition};
+use super::host::NO_ROOM;
+use super::peek::{Peek, UNPACKED_MAX, readable_end};
+use super::records::{Fetched, WalkError, Want, aborted_of, walk};
+use super::{ClientError, Cluster, Partition, named};
 
 /// What to fetch.
 #[derive(Clone, Copy, Debug)]
@@ -52,25 +52,22 @@ impl Cluster {
         if data.error_code == ErrorCode::OffsetOutOfRange.code() {
             return Ok(Polled::OutOfRange);
         }
-        let end = if data.last_stable_offset >= 0 { data.last_stable_offset } else { data.high_watermark };
+        let end = readable_end(&data, true);
+        let aborted = aborted_of(&data, true);
         let batches = data.records.unwrap_or_default();
         if batches.is_empty() {
             return Ok(Polled::Read { next: poll.offset, end });
         }
-        let aborted: Aborted = data.aborted_transactions.iter().flatten().map(|one| (*one.producer_id, one.first_offset)).collect();
         let mut from = poll.offset;
         for limit in UNPACKED_MAX {
-            if self.settings.host.as_ref().is_some_and(|host| !host.room.admit(cost_of_response("Fetch", batches.len() + limit))) {
-                return Err(ClientError::Protocol {
-                    at: format!("topic '{}' partition {}", partition.0, partition.1),
-                    why: NO_ROOM.into(),
-                });
+            if !self.has_room_for(batches.len() + limit) {
+                return Err(ClientError::Protocol { at: named(partition), why: NO_ROOM.into() });
             }
             let take = |record: &Fetched<'_>| Ok::<_, Infallible>(each(record));
             match walk(batches.clone(), &partition.0, partition.1, from, aborted.clone(), (&mut Vec::new(), limit), take) {
                 Ok((next, _)) => return Ok(Polled::Read { next, end }),
                 Err(WalkError::TooLarge { offsets }) => from = from.max(offsets.start),
-                Err(WalkError::Batch { offset, why, .. }) => {
+                Err(WalkError::Batch { offset, why }) => {
                     return Ok(Polled::Unreadable { offset: offset.max(from), end, why: format!("its batch is damaged: {why}") });
                 }
             }

@@ -55,11 +55,6 @@ pub struct Placed {
     pub records: i32,
 }
 
-#[derive(Debug, Default)]
-struct Pending {
-    builder: BatchBuilder,
-}
-
 /// Sends records.
 #[derive(Debug)]
 pub struct Producer {
@@ -67,7 +62,7 @@ pub struct Producer {
     /// Producer id and epoch, once assigned.
     identity: Option<(i64, i16)>,
     sequences: BTreeMap<Partition, i32>,
-    pending: BTreeMap<Partition, Pending>,
+    pending: BTreeMap<Partition, BatchBuilder>,
     /// Batches of the last flush that were sent and neither acknowledged nor clearly refused.
     pub in_doubt: usize,
 }
@@ -83,8 +78,8 @@ impl Producer {
     pub fn push(&mut self, partition: &Partition, record: &NewRecord) -> bool {
         let pending = self.pending.entry(partition.clone()).or_default();
         let headers: Vec<(&str, Option<&[u8]>)> = record.headers.iter().map(|(n, v)| (n.as_str(), v.as_deref())).collect();
-        pending.builder.push(record.timestamp, record.key.as_deref(), record.value.as_deref(), &headers);
-        pending.builder.size_bytes() >= self.producing.batch_bytes
+        pending.push(record.timestamp, record.key.as_deref(), record.value.as_deref(), &headers);
+        pending.size_bytes() >= self.producing.batch_bytes
     }
 
     /// Sends all collected records and waits for the acknowledgements. Acknowledged batches are added to `placed`, even if others fail.
@@ -92,8 +87,8 @@ impl Producer {
         self.in_doubt = 0;
         let mut batches = BTreeMap::new();
         for (partition, pending) in std::mem::take(&mut self.pending) {
-            let records = pending.builder.record_count();
-            let mut builder = pending.builder.compression(self.producing.codec, self.producing.level);
+            let records = pending.record_count();
+            let mut builder = pending.compression(self.producing.codec, self.producing.level);
             if let Some((id, epoch)) = self.identity {
                 builder = builder.producer(id, epoch, self.sequences.get(&partition).copied().unwrap_or(0));
             }

@@ -9,6 +9,7 @@ use coreline_wire::record::compression::CompressionError;
 use coreline_wire::record::control::ControlType;
 use coreline_wire::record::validate::{self, RecordsError};
 use coreline_wire::record::{Origin, Record, TimestampType};
+use kafka_protocol::messages::fetch_response::PartitionData;
 
 /// One fetched record.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,6 +46,11 @@ pub enum Want {
 /// Aborted transactions of a Fetch response: producer and first offset.
 pub(super) type Aborted = Vec<(i64, i64)>;
 
+/// Only a reader of `committed` records leaves them out.
+pub(super) fn aborted_of(data: &PartitionData, committed: bool) -> Aborted {
+    data.aborted_transactions.iter().flatten().filter(|_| committed).map(|one| (*one.producer_id, one.first_offset)).collect()
+}
+
 /// Passes each record from offset `from` to the receiver. Returns the offset to continue at. `aborted` is empty when reading uncommitted
 /// records.
 pub(super) fn walk<E>(
@@ -64,12 +70,12 @@ pub(super) fn walk<E>(
             Ok(batch) => batch,
             // The last batch of a response may be incomplete.
             Err(BatchError::Truncated { .. }) => break,
-            Err(error) => return Err(WalkError::Batch { topic: topic.to_string(), partition, offset: next, why: error.to_string() }),
+            Err(error) => return Err(WalkError::Batch { offset: next, why: error.to_string() }),
         };
-        let wrong = |why: String| WalkError::Batch { topic: topic.to_string(), partition, offset: header.base_offset, why };
+        let wrong = |why: String| WalkError::Batch { offset: header.base_offset, why };
         let batch = raw.validate(Origin::Log).map_err(|e| wrong(e.to_string()))?;
-        while aborted.last().is_some_and(|(_, first)| *first <= header.last_offset()) {
-            open.extend(aborted.pop().map(|(producer, _)| producer));
+        while let Some((producer, _)) = aborted.pop_if(|(_, first)| *first <= header.last_offset()) {
+            open.insert(producer);
         }
         let records = validate::records(&header, batch.bytes(), unpacked_max, scratch).map_err(|error| match error {
             RecordsError::Compression(CompressionError::TooLarge { .. }) => {
@@ -111,7 +117,7 @@ pub(super) fn walk<E>(
 #[derive(Debug)]
 pub(super) enum WalkError<E> {
     /// A batch is damaged.
-    Batch { topic: String, partition: i32, offset: i64, why: String },
+    Batch { offset: i64, why: String },
     /// A batch is larger than allowed when it is decompressed.
     TooLarge { offsets: std::ops::Range<i64> },
     /// The receiver of the records failed.
@@ -196,6 +202,6 @@ mod tests {
         let last = bytes.len() - 1;
         bytes[last] ^= 1;
         let result = walk::<()>(Bytes::from(bytes), "t", 3, 0, vec![], (&mut Vec::new(), 1 << 20), |_| Ok(Want::More));
-        assert!(matches!(result, Err(WalkError::Batch { partition: 3, offset: 10, .. })));
+        assert!(matches!(result, Err(WalkError::Batch { offset: 10, .. })));
     }
 }

@@ -1,6 +1,7 @@
 //! Sends Coreline's own requests for schemas. `coreline_registry` says what they mean.
 //!
 //! A lost connection is retried, except for deletions. [`Code::Unavailable`] is not: the node has waited already.
+//! A schema that is too large is refused here, which spares the node the request.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -76,9 +77,7 @@ impl Cluster {
 
     /// Whether its registry is on. During an upgrade it is not yet, and then it has never been used.
     pub fn serves_schemas(&mut self) -> Result<bool, ClientError> {
-        let levels = self.retry(|cluster| cluster.about(&To::Any))?.finalized_features;
-        let is_on = |name: &str| levels.iter().any(|feature| feature.name.as_str() == name && feature.max_version_level > 0);
-        Ok(is_on(FEATURE) && is_on("coreline.version"))
+        Ok(self.has_feature(FEATURE)? && self.has_feature("coreline.version")?)
     }
 
     /// Its schema registry.
@@ -203,13 +202,13 @@ impl Schemas<'_> {
 
     /// The version of the subject that has this schema.
     pub fn lookup(&mut self, proposal: Proposal, deleted: Deleted, format: TextFormat) -> Result<SubjectVersion, SchemaError> {
-        check_size(&proposal)?;
+        proposal.schema.check_size()?;
         self.one(&Query::Lookup { proposal, deleted, format })
     }
 
     /// The reasons why a schema is incompatible; none if it is compatible.
     pub fn test(&mut self, proposal: Proposal, against: Option<Version>) -> Result<Vec<String>, SchemaError> {
-        check_size(&proposal)?;
+        proposal.schema.check_size()?;
         expect!(self.query(&Query::Test { proposal, against }), Answer::Incompatibilities)
     }
 
@@ -259,7 +258,7 @@ impl Schemas<'_> {
 
     /// Registers a schema, or finds the version that has it.
     pub fn register(&mut self, proposal: Proposal) -> Result<SubjectVersion, SchemaError> {
-        check_size(&proposal)?;
+        proposal.schema.check_size()?;
         expect!(self.change(&Change::Register(proposal)), Changed::Version).map(|version| *version)
     }
 
@@ -370,11 +369,6 @@ pub fn references_first(mut versions: Vec<SubjectVersion>) -> Vec<SubjectVersion
 
 fn referenced_keys(version: &SubjectVersion) -> impl Iterator<Item = VersionKey> {
     version.schema.references.iter().map(|reference| VersionKey { subject: reference.subject.clone(), version: reference.version })
-}
-
-/// Spares the node a request that it would refuse.
-fn check_size(proposal: &Proposal) -> Result<(), SchemaError> {
-    Ok(proposal.schema.check_size()?)
 }
 
 fn wrong_answer() -> SchemaError {

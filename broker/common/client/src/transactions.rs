@@ -11,9 +11,9 @@ use kafka_protocol::messages::{
     TransactionalId, WriteTxnMarkersRequest,
 };
 
-use super::metadata::Topics;
+use super::offsets::by_topic;
 use super::partial::Partial;
-use super::{ClientError, Cluster, Partition, To, text, topic_name};
+use super::{ClientError, Cluster, Partition, To, named, text, topic_name};
 
 /// Transactional ids, or partitions, in one request.
 const AT_ONCE: usize = 1000;
@@ -76,10 +76,7 @@ impl Cluster {
 
     /// `is_wanted` gets the transactional id and the producer id.
     fn transactions_once(&mut self, is_wanted: impl Fn(&str, i64) -> bool) -> Result<Vec<Transaction>, ClientError> {
-        let mut all = Vec::new();
-        for node in self.metadata(Topics::None)?.brokers.iter().map(|broker| broker.id) {
-            all.extend(self.transactions_of(node, &is_wanted)?);
-        }
+        let mut all = self.ask_all(|cluster, node| cluster.transactions_of(node, &is_wanted))?;
         sort(&mut all);
         Ok(all)
     }
@@ -121,11 +118,9 @@ impl Cluster {
         let mut all = Vec::new();
         for (node, led) in self.by_leader(partitions)? {
             for some in led.chunks(AT_ONCE) {
-                let topic = |of: &[Partition]| {
-                    TopicRequest::default().with_name(topic_name(&of[0].0)).with_partition_indexes(of.iter().map(|p| p.1).collect())
-                };
-                let request = DescribeProducersRequest::default().with_topics(some.chunk_by(|a, b| a.0 == b.0).map(topic).collect());
-                for topic in self.call(&To::Node(node), |_| request)?.topics {
+                let topics =
+                    by_topic(some, |p| p.1, |name, all| TopicRequest::default().with_name(topic_name(name)).with_partition_indexes(all));
+                for topic in self.call(&To::Node(node), |_| DescribeProducersRequest::default().with_topics(topics))?.topics {
                     for described in topic.partitions {
                         let partition = (topic.name.to_string(), described.partition_index);
                         ClientError::check(described.error_code, described.error_message.as_deref(), || named(&partition))?;
@@ -235,8 +230,4 @@ fn sort(all: &mut Vec<Transaction>) {
     all.sort_by(|a, b| a.id.cmp(&b.id));
     // An id that moves meanwhile may be listed by two brokers.
     all.dedup_by(|a, b| a.id == b.id);
-}
-
-fn named((topic, index): &Partition) -> String {
-    format!("topic '{topic}' partition {index}")
 }

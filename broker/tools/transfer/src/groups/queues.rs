@@ -23,8 +23,7 @@ use super::{Group, Groups, Offset, check_read};
 
 /// Whether the cluster has share groups.
 pub(crate) fn are_offered(cluster: &mut Cluster) -> Result<bool, ClientError> {
-    let features = cluster.retry(|cluster| cluster.about(&To::Any))?.finalized_features;
-    Ok(features.iter().any(|feature| feature.name.as_str() == "share.version" && feature.max_version_level > 0))
+    cluster.has_feature("share.version")
 }
 
 /// Share groups in one request. The coordinator asks other nodes about each of their partitions, one group after the other.

@@ -23,17 +23,14 @@ use coreline_reports::rights;
 use coreline_wire::ErrorCode;
 use coreline_wire::acl::{Acl, Cover, GROUP_PREFIX, Permission, hosts_of};
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
-use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
-use kafka_protocol::messages::{AlterClientQuotasRequest, ApiKey, DescribeClientQuotasRequest, DescribeConfigsRequest};
+use kafka_protocol::messages::{AlterClientQuotasRequest, ApiKey, DescribeClientQuotasRequest};
 use serde::{Deserialize, Serialize};
 
 use self::changes::{Rule, RuleChange};
-use crate::AT_ONCE;
 use crate::settings::{Values, refusal};
 
-/// Kafka's codes of a group as a resource with settings, and as the source of a value.
+/// Kafka's code of a group as a resource with settings.
 const GROUP_RESOURCE: i8 = 32;
-const GROUP_SOURCE: i8 = 8;
 
 /// The controller's limits: ACLs of a cluster by default, and bytes of name, principal and host of one.
 const ACLS_MAX: usize = 100_000;
@@ -100,25 +97,17 @@ pub(crate) fn quotas(cluster: &mut Cluster) -> Result<Vec<Quota>, ClientError> {
 }
 
 pub(crate) fn group_settings(cluster: &mut Cluster) -> Result<BTreeMap<String, Values>, ClientError> {
-    let apis = cluster.about(&To::Any)?.api_keys;
-    let has = |key: ApiKey, version| apis.iter().any(|api| api.api_key == key as i16 && api.max_version >= version);
     // Groups have settings since Kafka 4.0, which cannot list those that have any.
-    let names = match (has(ApiKey::ListConfigResources, 1), has(ApiKey::ConsumerGroupHeartbeat, 1)) {
-        (true, _) => rows::names(cluster, GROUP_RESOURCE)?,
-        (false, true) => cluster.list_groups()?.into_iter().map(|listed| listed.group).filter(|name| !name.is_empty()).collect(),
-        (false, false) => Vec::new(),
-    };
+    let names =
+        match (cluster.offers(&To::Any, ApiKey::ListConfigResources, 1)?, cluster.offers(&To::Any, ApiKey::ConsumerGroupHeartbeat, 1)?) {
+            (true, _) => rows::names(cluster, GROUP_RESOURCE)?,
+            (false, true) => cluster.list_groups()?.into_iter().map(|listed| listed.group).filter(|name| !name.is_empty()).collect(),
+            (false, false) => Vec::new(),
+        };
     let mut all = BTreeMap::new();
-    for some in names.chunks(AT_ONCE) {
-        let resource = DescribeConfigsResource::default().with_resource_type(GROUP_RESOURCE).with_configuration_keys(None);
-        let resources = some.iter().map(|name| resource.clone().with_resource_name(text(name))).collect();
-        for found in cluster.call(&To::Any, |_| DescribeConfigsRequest::default().with_resources(resources))?.results {
-            let name = found.resource_name.to_string();
-            ClientError::check(found.error_code, found.error_message.as_deref(), || format!("settings of group '{name}'"))?;
-            let own = found.configs.into_iter().filter(|one| one.config_source == GROUP_SOURCE);
-            let values: Values = own.filter_map(|one| Some((one.name.to_string(), one.value?.to_string()))).collect();
-            all.extend((!values.is_empty()).then_some((name, values)));
-        }
+    for (name, rows) in rows::of_all(cluster, Resource::Group, &names)? {
+        let values: Values = rows.into_iter().filter(|row| row.source == "group").filter_map(|row| Some((row.name, row.value?))).collect();
+        all.extend((!values.is_empty()).then_some((name, values)));
     }
     Ok(all)
 }
