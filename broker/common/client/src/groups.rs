@@ -7,7 +7,6 @@ use kafka_protocol::messages::{
 };
 
 use super::assign::read_assignment;
-use super::metadata::Topics;
 use super::partial::Partial;
 use super::{ClientError, Cluster, Partition, To, text};
 
@@ -73,17 +72,22 @@ pub struct Tasks {
     pub standby: Vec<String>,
 }
 
+/// Describes those groups of one coordinator that are of one type.
+type Describer = fn(&mut Cluster, i32, &[&str]) -> Result<Vec<Described>, ClientError>;
+
+/// Each with the values of [`Listed::kind`] that it is for. Brokers too old to report the type of a group are asked for both types.
+pub(super) const DESCRIBERS: [(&[&str], Describer); 4] = [
+    (&["", "consumer"], Cluster::describe_consumer_groups),
+    (&["", "classic"], Cluster::describe_classic_groups),
+    (&["share"], Cluster::describe_share_groups),
+    (&["streams"], Cluster::describe_streams_groups),
+];
+
 impl Cluster {
     /// The groups of all brokers, sorted by name.
     pub fn list_groups(&mut self) -> Result<Vec<Listed>, ClientError> {
         // If one broker fails, all are asked again, because its groups move to the others.
-        let mut all = self.retry(|cluster| {
-            let mut all = Vec::new();
-            for node in cluster.metadata(Topics::None)?.brokers.iter().map(|b| b.id) {
-                all.extend(cluster.groups_of(node)?);
-            }
-            Ok(all)
-        })?;
+        let mut all = self.retry(|cluster| cluster.ask_all(Cluster::groups_of))?;
         sort(&mut all);
         Ok(all)
     }
@@ -110,33 +114,46 @@ impl Cluster {
 
     /// A group with its members; `None` if it does not exist.
     pub fn describe_group(&mut self, group: &str) -> Result<Option<Described>, ClientError> {
-        self.retry(|cluster| cluster.describe_group_once(group))
+        self.retry(|cluster| {
+            let node = cluster.coordinator(group)?;
+            // A request for another type of group does not find it (KIP-1043).
+            for (_, describe) in DESCRIBERS {
+                if let Some(found) = describe(cluster, node, &[group])?.pop() {
+                    return Ok(Some(found));
+                }
+            }
+            Ok(None)
+        })
     }
 
-    fn describe_group_once(&mut self, group: &str) -> Result<Option<Described>, ClientError> {
-        let node = self.coordinator(group)?;
-        let (to, ids) = (To::Node(node), || vec![GroupId(text(group))]);
-        if self.supports::<ConsumerGroupDescribeRequest>(&to)?
-            && let Some(found) = self.call(&to, |_| ConsumerGroupDescribeRequest::default().with_group_ids(ids()))?.groups.pop()
-        {
+    fn describe_consumer_groups(&mut self, node: i32, groups: &[&str]) -> Result<Vec<Described>, ClientError> {
+        let (to, mut all) = (To::Node(node), Vec::new());
+        if !self.supports::<ConsumerGroupDescribeRequest>(&to)? {
+            return Ok(all);
+        }
+        for found in self.call(&to, |_| ConsumerGroupDescribeRequest::default().with_group_ids(ids(groups)))?.groups {
             match ErrorCode::from_code(found.error_code) {
-                // The group uses the other protocol, or this one is disabled: try the other one.
+                ErrorCode::None => all.push(of_consumer(node, found)),
+                // The group uses the other protocol, or this one is disabled.
                 ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion => {}
-                ErrorCode::None => return Ok(Some(of_consumer(group, node, found))),
-                code => return Err(ClientError::kafka(code.code(), None, format!("group '{group}'"))),
+                code => return Err(ClientError::kafka(code.code(), None, format!("group '{}'", found.group_id.as_str()))),
             }
         }
-        let Some(found) = self.call(&to, |_| DescribeGroupsRequest::default().with_groups(ids()))?.groups.pop() else { return Ok(None) };
-        match ErrorCode::from_code(found.error_code) {
-            // KIP-1043. Older brokers report missing groups as dead.
-            ErrorCode::GroupIdNotFound => match self.describe_share_groups(node, &[group])?.pop() {
-                None => Ok(self.describe_streams_groups(node, &[group])?.pop()),
-                found => Ok(found),
-            },
-            ErrorCode::None if *found.group_state == *"Dead" => Ok(None),
-            ErrorCode::None => Ok(Some(of_classic(group, node, found))),
-            code => Err(ClientError::kafka(code.code(), found.error_message.as_deref(), format!("group '{group}'"))),
+        Ok(all)
+    }
+
+    fn describe_classic_groups(&mut self, node: i32, groups: &[&str]) -> Result<Vec<Described>, ClientError> {
+        let mut all = Vec::new();
+        for found in self.call(&To::Node(node), |_| DescribeGroupsRequest::default().with_groups(ids(groups)))?.groups {
+            let what = format!("group '{}'", found.group_id.as_str());
+            match ErrorCode::from_code(found.error_code) {
+                // Older brokers report missing groups as dead.
+                ErrorCode::None if *found.group_state != *"Dead" => all.push(of_classic(node, found)),
+                ErrorCode::None | ErrorCode::GroupIdNotFound => {}
+                code => return Err(ClientError::kafka(code.code(), found.error_message.as_deref(), what)),
+            }
         }
+        Ok(all)
     }
 
     /// Deletes a group; returns the error code.
@@ -147,6 +164,10 @@ impl Cluster {
             if code.is_retriable() { Err(ClientError::kafka(code.code(), None, format!("group '{group}'"))) } else { Ok(code) }
         })
     }
+}
+
+pub(super) fn ids(groups: &[&str]) -> Vec<GroupId> {
+    groups.iter().map(|group| GroupId(text(group))).collect()
 }
 
 fn sort(all: &mut Vec<Listed>) {
@@ -163,12 +184,10 @@ pub(super) fn is_found(group: &str, code: i16, message: Option<&str>) -> Result<
     }
 }
 
-pub(super) fn of_consumer(group: &str, node: i32, found: consumer_group_describe_response::DescribedGroup) -> Described {
+fn of_consumer(node: i32, found: consumer_group_describe_response::DescribedGroup) -> Described {
     let member = |m: &consumer_group_describe_response::Member| {
-        let each = |t: &consumer_group_describe_response::TopicPartitions| {
-            t.partitions.iter().map(|p| (t.topic_name.to_string(), *p)).collect::<Vec<_>>()
-        };
-        let mut partitions: Vec<Partition> = m.assignment.topic_partitions.iter().flat_map(each).collect();
+        let topics = m.assignment.topic_partitions.iter();
+        let mut partitions = Vec::from_iter(topics.flat_map(|t| t.partitions.iter().map(|p| (t.topic_name.to_string(), *p))));
         partitions.sort();
         DescribedMember {
             id: m.member_id.to_string(),
@@ -180,7 +199,7 @@ pub(super) fn of_consumer(group: &str, node: i32, found: consumer_group_describe
         }
     };
     Described {
-        group: group.to_string(),
+        group: found.group_id.to_string(),
         state: found.group_state.to_string(),
         kind: "consumer",
         assignor: found.assignor_name.to_string(),
@@ -189,7 +208,7 @@ pub(super) fn of_consumer(group: &str, node: i32, found: consumer_group_describe
     }
 }
 
-pub(super) fn of_classic(group: &str, node: i32, found: describe_groups_response::DescribedGroup) -> Described {
+fn of_classic(node: i32, found: describe_groups_response::DescribedGroup) -> Described {
     let member = |m: &describe_groups_response::DescribedGroupMember| DescribedMember {
         id: m.member_id.to_string(),
         instance: m.group_instance_id.as_ref().map(|i| i.to_string()),
@@ -200,7 +219,7 @@ pub(super) fn of_classic(group: &str, node: i32, found: describe_groups_response
         tasks: None,
     };
     Described {
-        group: group.to_string(),
+        group: found.group_id.to_string(),
         state: found.group_state.to_string(),
         kind: "classic",
         assignor: found.protocol_data.to_string(),

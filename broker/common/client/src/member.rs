@@ -1,20 +1,20 @@
 //! `Member`: a member of a classic consumer group: joins, computes the assignment as leader, sends heartbeats, commits and leaves.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use coreline_wire::ErrorCode;
 use kafka_protocol::messages::leave_group_request::MemberIdentity;
 use kafka_protocol::messages::{
-    GroupId, HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, OffsetCommitRequest, SyncGroupRequest,
+    GroupId, HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, SyncGroupRequest,
     join_group_request::JoinGroupRequestProtocol, sync_group_request::SyncGroupRequestAssignment,
 };
 
 use super::assign::{self, RANGE};
 use super::cluster::Lane;
 use super::metadata::Topics;
-use super::offsets::{Committed, Committer, commit_request};
-use super::{ClientError, Cluster, Partition, text};
+use super::offsets::{Committed, commit_request};
+use super::{ClientError, Cluster, Partition, millis, text};
 
 /// Identity and timeouts of a member.
 #[derive(Clone, Debug)]
@@ -96,20 +96,14 @@ impl Member {
         self.id = answer.member_id.to_string();
         self.generation = answer.generation_id;
         let assignments = if *answer.leader == *answer.member_id { self.lead(cluster, &answer)? } else { Vec::new() };
-        let protocol = (answer.protocol_type.clone(), answer.protocol_name.clone());
-        let answer = cluster.call_node(node, Lane::Group, wait, |version| {
-            let request = SyncGroupRequest::default()
-                .with_group_id(GroupId(text(&self.membership.group)))
-                .with_generation_id(self.generation)
-                .with_member_id(text(&self.id))
-                .with_assignments(assignments);
-            let request = if version >= 3 { request.with_group_instance_id(self.instance()) } else { request };
-            if version >= 5 {
-                request.with_protocol_type(protocol.0.or_else(|| Some(text("consumer")))).with_protocol_name(protocol.1)
-            } else {
-                request
-            }
-        })?;
+        let request = SyncGroupRequest::default()
+            .with_group_id(self.group_id())
+            .with_generation_id(self.generation)
+            .with_member_id(text(&self.id))
+            .with_protocol_type(answer.protocol_type.or_else(|| Some(text("consumer"))))
+            .with_protocol_name(answer.protocol_name)
+            .with_assignments(assignments);
+        let answer = cluster.call_node(node, Lane::Group, wait, |version| request.with_group_instance_id(self.instance(version >= 3)))?;
         match ErrorCode::from_code(answer.error_code) {
             ErrorCode::None => assign::read_assignment(&answer.assignment)
                 .map(Some)
@@ -123,22 +117,25 @@ impl Member {
         }
     }
 
-    fn instance(&self) -> Option<kafka_protocol::protocol::StrBytes> {
-        self.membership.instance.as_deref().map(text)
+    fn group_id(&self) -> GroupId {
+        GroupId(text(&self.membership.group))
+    }
+
+    /// The instance id for a request whose version has that field.
+    fn instance(&self, has_field: bool) -> Option<kafka_protocol::protocol::StrBytes> {
+        self.membership.instance.as_deref().filter(|_| has_field).map(text)
     }
 
     fn join_request(&self, version: i16) -> JoinGroupRequest {
-        let millis = |d: Duration| i32::try_from(d.as_millis()).unwrap_or(i32::MAX);
-        let protocol =
-            JoinGroupRequestProtocol::default().with_name(text(RANGE)).with_metadata(assign::subscription(&self.membership.topics));
-        let request = JoinGroupRequest::default()
-            .with_group_id(GroupId(text(&self.membership.group)))
+        let subscription = assign::subscription(&self.membership.topics);
+        JoinGroupRequest::default()
+            .with_group_id(self.group_id())
             .with_session_timeout_ms(millis(self.membership.session))
+            .with_rebalance_timeout_ms(millis(self.membership.rebalance))
             .with_member_id(text(&self.id))
+            .with_group_instance_id(self.instance(version >= 5))
             .with_protocol_type(text("consumer"))
-            .with_protocols(vec![protocol]);
-        let request = if version >= 1 { request.with_rebalance_timeout_ms(millis(self.membership.rebalance)) } else { request };
-        if version >= 5 { request.with_group_instance_id(self.instance()) } else { request }
+            .with_protocols(vec![JoinGroupRequestProtocol::default().with_name(text(RANGE)).with_metadata(subscription)])
     }
 
     /// Computes the assignment of all members.
@@ -154,19 +151,14 @@ impl Member {
             members.push((order, member.member_id.to_string(), topics));
         }
         members.sort();
-        let mut names: Vec<String> = members.iter().flat_map(|(_, _, topics)| topics.clone()).collect();
-        names.sort();
-        names.dedup();
-        let metadata = cluster.metadata(Topics::Named(&names))?;
+        let names: BTreeSet<String> = members.iter().flat_map(|(_, _, topics)| topics.clone()).collect();
+        let metadata = cluster.metadata(Topics::Named(&Vec::from_iter(names)))?;
         let counts: BTreeMap<String, i32> = metadata.topics.iter().map(|t| (t.name.clone(), t.partitions.len() as i32)).collect();
         let members: Vec<(String, Vec<String>)> = members.into_iter().map(|(_, id, topics)| (id, topics)).collect();
-        let given = assign::range(&members, &counts);
-        Ok(given
-            .iter()
-            .map(|(id, partitions)| {
-                SyncGroupRequestAssignment::default().with_member_id(text(id)).with_assignment(assign::assignment(partitions))
-            })
-            .collect())
+        let assignment = |(id, partitions): (String, Vec<Partition>)| {
+            SyncGroupRequestAssignment::default().with_member_id(text(&id)).with_assignment(assign::assignment(&partitions))
+        };
+        Ok(assign::range(&members, &counts).into_iter().map(assignment).collect())
     }
 
     /// Sends a heartbeat if one is due.
@@ -178,11 +170,8 @@ impl Member {
         let code = cluster.retry(|cluster| {
             let node = cluster.coordinator(&self.membership.group)?;
             let answer = cluster.call_node(node, Lane::Group, self.membership.session, |version| {
-                let request = HeartbeatRequest::default()
-                    .with_group_id(GroupId(text(&self.membership.group)))
-                    .with_generation_id(self.generation)
-                    .with_member_id(text(&self.id));
-                if version >= 3 { request.with_group_instance_id(self.instance()) } else { request }
+                let request = HeartbeatRequest::default().with_group_id(self.group_id()).with_generation_id(self.generation);
+                request.with_member_id(text(&self.id)).with_group_instance_id(self.instance(version >= 3))
             })?;
             let code = ErrorCode::from_code(answer.error_code);
             if code.is_retriable() { Err(ClientError::kafka(answer.error_code, None, self.what())) } else { Ok(code) }
@@ -195,16 +184,13 @@ impl Member {
         if offsets.is_empty() {
             return Ok(Standing::Stable);
         }
-        let (id, instance) = (self.id.clone(), self.membership.instance.clone());
-        let by = Committer { member: &id, generation: self.generation, instance: instance.as_deref() };
-        let group = self.membership.group.clone();
+        let group = &self.membership.group;
+        let request = commit_request(group, offsets).with_generation_id_or_member_epoch(self.generation).with_member_id(text(&self.id));
         let code = cluster.retry(|cluster| {
-            let node = cluster.coordinator(&group)?;
-            let wait = cluster.timeout();
-            let make = |version| commit_request(&group, &by, offsets, version);
-            let answer = cluster.call_node::<OffsetCommitRequest>(node, Lane::Group, wait, make)?;
-            let codes = answer.topics.iter().flat_map(|t| &t.partitions).map(|p| p.error_code);
-            match codes.into_iter().find(|code| *code != 0) {
+            let node = cluster.coordinator(group)?;
+            let make = |version| request.clone().with_group_instance_id(self.instance(version >= 7));
+            let answer = cluster.call_node(node, Lane::Group, cluster.timeout(), make)?;
+            match answer.topics.iter().flat_map(|t| &t.partitions).map(|p| p.error_code).find(|code| *code != 0) {
                 Some(code) if ErrorCode::from_code(code).is_retriable() => {
                     Err(ClientError::kafka(code, None, format!("cannot commit offsets of group '{group}'")))
                 }
@@ -235,7 +221,7 @@ impl Member {
         }
         let node = cluster.coordinator(&self.membership.group)?;
         let answer = cluster.call_node(node, Lane::Group, cluster.timeout(), |version| {
-            let request = LeaveGroupRequest::default().with_group_id(GroupId(text(&self.membership.group)));
+            let request = LeaveGroupRequest::default().with_group_id(self.group_id());
             if version >= 3 {
                 request.with_members(vec![MemberIdentity::default().with_member_id(text(&self.id))])
             } else {

@@ -1,17 +1,18 @@
 //! Log offsets from all leaders (ListOffsets), and reading, committing and deleting a group's offsets.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use coreline_wire::ErrorCode;
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_protocol::messages::offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use kafka_protocol::messages::offset_fetch_response::{OffsetFetchResponseGroup, OffsetFetchResponsePartitions, OffsetFetchResponseTopics};
 use kafka_protocol::messages::{
-    GroupId, ListOffsetsRequest, OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest, OffsetFetchResponse,
+    ApiKey, GroupId, ListOffsetsRequest, OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest, OffsetFetchResponse,
     list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
 };
 
-use super::{ClientError, Cluster, Partition, To, text, topic_name};
+use super::{ClientError, Cluster, Partition, To, named, text, topic_name};
 
 /// Timestamp in ListOffsets that requests the first offset.
 pub const EARLIEST: i64 = -2;
@@ -36,50 +37,31 @@ pub struct Committed {
     pub metadata: String,
 }
 
-/// The committer: a member of a generation, or none.
-#[derive(Clone, Debug)]
-pub struct Committer<'a> {
-    /// The member id; empty for none.
-    pub member: &'a str,
-    /// The generation; -1 for none.
-    pub generation: i32,
-    /// The group instance id of a static member.
-    pub instance: Option<&'a str>,
-}
-
-/// A commit by a client that is not a member.
-pub const OUTSIDE: Committer<'static> = Committer { member: "", generation: -1, instance: None };
-
 impl Cluster {
     /// Offsets of partitions by time (milliseconds, or a constant such as [`EARLIEST`]). With `committed`, only committed records count.
-    pub fn list_offsets(&mut self, asks: &BTreeMap<Partition, i64>, committed: bool) -> Result<BTreeMap<Partition, OffsetAt>, ClientError> {
+    pub fn offsets_at(
+        &mut self,
+        partitions: &[Partition],
+        time: i64,
+        committed: bool,
+    ) -> Result<BTreeMap<Partition, OffsetAt>, ClientError> {
         let mut found = BTreeMap::new();
         self.retry(|cluster| {
-            let open: Vec<Partition> = asks.keys().filter(|p| !found.contains_key(*p)).cloned().collect();
+            let open: BTreeSet<Partition> = partitions.iter().filter(|p| !found.contains_key(*p)).cloned().collect();
             let mut failed = None;
-            for (node, partitions) in cluster.by_leader(&open)? {
-                let timeout_ms = cluster.timeout_ms();
-                let answer = cluster.call(&To::Node(node), |version| {
-                    let request = ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(by_topic(
-                        &partitions,
-                        |p| {
-                            ListOffsetsPartition::default().with_partition_index(p.1).with_timestamp(asks.get(p).copied().unwrap_or(LATEST))
-                        },
-                        |name, partitions| ListOffsetsTopic::default().with_name(topic_name(name)).with_partitions(partitions),
-                    ));
-                    // KIP-1075.
-                    let request = if version >= 10 { request.with_timeout_ms(timeout_ms) } else { request };
-                    // Version 1 has no isolation level.
-                    if version >= 2 { request.with_isolation_level(i8::from(committed)) } else { request }
-                })?;
+            for (node, led) in cluster.by_leader(&Vec::from_iter(open))? {
+                let one = |p: &Partition| ListOffsetsPartition::default().with_partition_index(p.1).with_timestamp(time);
+                let topics = by_topic(&led, one, |name, all| ListOffsetsTopic::default().with_name(topic_name(name)).with_partitions(all));
+                // The timeout is that of KIP-1075.
+                let request = ListOffsetsRequest::default().with_replica_id((-1).into()).with_timeout_ms(cluster.timeout_ms());
+                // Version 1 has no isolation level.
+                let make = |version| request.with_topics(topics).with_isolation_level(i8::from(committed && version >= 2));
+                let answer = cluster.call(&To::Node(node), make)?;
                 for topic in answer.topics {
                     for p in topic.partitions {
-                        let what = || format!("offsets of topic '{}' partition {}", topic.name.as_str(), p.partition_index);
-                        match ClientError::check(p.error_code, None, what) {
-                            Ok(()) => {
-                                let at = OffsetAt { offset: p.offset, timestamp: p.timestamp };
-                                found.insert((topic.name.to_string(), p.partition_index), at);
-                            }
+                        let partition = (topic.name.to_string(), p.partition_index);
+                        match ClientError::check(p.error_code, None, || format!("offsets of {}", named(&partition))) {
+                            Ok(()) => _ = found.insert(partition, OffsetAt { offset: p.offset, timestamp: p.timestamp }),
                             Err(error) if error.is_retriable() => failed = Some(error),
                             Err(error) => return Err(error),
                         }
@@ -91,39 +73,34 @@ impl Cluster {
         Ok(found)
     }
 
-    /// The offsets for the same timestamp in all these partitions.
-    pub fn offsets_at(
-        &mut self,
-        partitions: &[Partition],
-        time: i64,
-        committed: bool,
-    ) -> Result<BTreeMap<Partition, OffsetAt>, ClientError> {
-        self.list_offsets(&partitions.iter().map(|p| (p.clone(), time)).collect(), committed)
-    }
-
     /// The committed offsets of a group, without negative ones, which mean none.
     pub fn committed(&mut self, group: &str) -> Result<BTreeMap<Partition, Committed>, ClientError> {
-        let to = To::Coordinator(group.to_string());
-        let make = |version: i16| {
-            let request = OffsetFetchRequest::default();
-            if version >= 8 {
-                let group = OffsetFetchRequestGroup::default().with_group_id(GroupId(text(group))).with_topics(None);
-                // Since version 9, consumer groups (KIP-848) check the member epoch; -1 is for clients that are not members.
-                request.with_groups(vec![if version >= 9 { group.with_member_epoch(-1) } else { group }])
-            } else {
-                request.with_group_id(GroupId(text(group))).with_topics(None)
-            }
-        };
-        self.ask(&to, make, |answer: OffsetFetchResponse| read_committed(answer, group))
+        self.retry(|cluster| {
+            let found = cluster.fetch_offsets(&To::Coordinator(group.to_string()), &[GroupId(text(group))])?.pop();
+            read_committed(found.unwrap_or_default(), group)
+        })
     }
 
-    /// Commits offsets of a group; returns the first error.
-    pub fn commit(&mut self, group: &str, by: &Committer<'_>, offsets: &BTreeMap<Partition, Committed>) -> Result<(), ClientError> {
+    /// All offsets of these groups of one coordinator, without retries. Before version 8 each group takes a request of its own.
+    pub fn fetch_offsets(&mut self, to: &To, groups: &[GroupId]) -> Result<Vec<OffsetFetchResponseGroup>, ClientError> {
+        if self.offers(to, ApiKey::OffsetFetch, 8)? {
+            let asked = groups.iter().map(|group| OffsetFetchRequestGroup::default().with_group_id(group.clone()).with_topics(None));
+            return Ok(self.call(to, |_| OffsetFetchRequest::default().with_groups(asked.collect()))?.groups);
+        }
+        let ask = |group: &GroupId| {
+            let answer = self.call(to, |_| OffsetFetchRequest::default().with_group_id(group.clone()).with_topics(None))?;
+            Ok(as_group(answer).with_group_id(group.clone()))
+        };
+        groups.iter().map(ask).collect()
+    }
+
+    /// Commits offsets of a group from outside it; returns the first error.
+    pub fn commit(&mut self, group: &str, offsets: &BTreeMap<Partition, Committed>) -> Result<(), ClientError> {
         if offsets.is_empty() {
             return Ok(());
         }
         let answer = self.retry(|cluster| {
-            let answer = cluster.call(&To::Coordinator(group.to_string()), |version| commit_request(group, by, offsets, version))?;
+            let answer = cluster.call(&To::Coordinator(group.to_string()), |_| commit_request(group, offsets))?;
             let mut codes = answer.topics.iter().flat_map(|topic| &topic.partitions).map(|p| ErrorCode::from_code(p.error_code));
             use ErrorCode::{CoordinatorLoadInProgress, CoordinatorNotAvailable, NotCoordinator};
             match codes.find(|code| matches!(code, NotCoordinator | CoordinatorNotAvailable | CoordinatorLoadInProgress)) {
@@ -133,13 +110,8 @@ impl Cluster {
         })?;
         for topic in answer.topics {
             for p in topic.partitions {
-                ClientError::check(p.error_code, None, || {
-                    format!(
-                        "cannot commit the offset of topic '{}' partition {} for group '{group}'",
-                        topic.name.as_str(),
-                        p.partition_index
-                    )
-                })?;
+                let partition = named(&(topic.name.to_string(), p.partition_index));
+                ClientError::check(p.error_code, None, || format!("cannot commit the offset of {partition} for group '{group}'"))?;
             }
         }
         Ok(())
@@ -148,13 +120,10 @@ impl Cluster {
     /// Deletes committed offsets of a group; returns the error code of each partition.
     pub fn delete_committed(&mut self, group: &str, partitions: &[Partition]) -> Result<BTreeMap<Partition, ErrorCode>, ClientError> {
         let to = To::Coordinator(group.to_string());
-        let make = |_| {
-            OffsetDeleteRequest::default().with_group_id(GroupId(text(group))).with_topics(by_topic(
-                partitions,
-                |p| OffsetDeleteRequestPartition::default().with_partition_index(p.1),
-                |name, partitions| OffsetDeleteRequestTopic::default().with_name(topic_name(name)).with_partitions(partitions),
-            ))
-        };
+        let one = |p: &Partition| OffsetDeleteRequestPartition::default().with_partition_index(p.1);
+        let topics =
+            by_topic(partitions, one, |name, all| OffsetDeleteRequestTopic::default().with_name(topic_name(name)).with_partitions(all));
+        let make = |_| OffsetDeleteRequest::default().with_group_id(GroupId(text(group))).with_topics(topics.clone());
         self.ask(&to, make, |answer| {
             ClientError::check(answer.error_code, None, || format!("cannot delete offsets of group '{group}'"))?;
             let mut codes = BTreeMap::new();
@@ -168,53 +137,41 @@ impl Cluster {
     }
 }
 
-/// The OffsetCommit request, for any version.
-pub(super) fn commit_request(
-    group: &str,
-    by: &Committer<'_>,
-    offsets: &BTreeMap<Partition, Committed>,
-    version: i16,
-) -> OffsetCommitRequest {
-    let partitions: Vec<Partition> = offsets.keys().cloned().collect();
-    let request = OffsetCommitRequest::default()
-        .with_group_id(GroupId(text(group)))
-        .with_generation_id_or_member_epoch(by.generation)
-        .with_member_id(text(by.member))
-        .with_topics(by_topic(
-            &partitions,
-            |p| {
-                let committed = &offsets[p];
-                OffsetCommitRequestPartition::default()
-                    .with_partition_index(p.1)
-                    .with_committed_offset(committed.offset)
-                    .with_committed_metadata(Some(text(&committed.metadata)))
-            },
-            |name, partitions| OffsetCommitRequestTopic::default().with_name(topic_name(name)).with_partitions(partitions),
-        ));
-    if version >= 7 { request.with_group_instance_id(by.instance.map(text)) } else { request }
+/// The OffsetCommit request of a client that is not a member.
+pub(super) fn commit_request(group: &str, offsets: &BTreeMap<Partition, Committed>) -> OffsetCommitRequest {
+    let one = |p: &Partition| {
+        let partition = OffsetCommitRequestPartition::default().with_partition_index(p.1);
+        partition.with_committed_offset(offsets[p].offset).with_committed_metadata(Some(text(&offsets[p].metadata)))
+    };
+    let topic = |name: &str, all| OffsetCommitRequestTopic::default().with_name(topic_name(name)).with_partitions(all);
+    let topics = by_topic(&Vec::from_iter(offsets.keys().cloned()), one, topic);
+    OffsetCommitRequest::default().with_group_id(GroupId(text(group))).with_topics(topics)
 }
 
-pub(super) fn read_committed(answer: OffsetFetchResponse, group: &str) -> Result<BTreeMap<Partition, Committed>, ClientError> {
-    let what = || format!("committed offsets of group '{group}'");
-    ClientError::check(answer.error_code, None, what)?;
+/// A response from before version 8 in the later shape, which has equal fields and other types.
+fn as_group(answer: OffsetFetchResponse) -> OffsetFetchResponseGroup {
+    let topics = answer.topics.into_iter().map(|topic| {
+        let partitions = topic.partitions.into_iter().map(|p| {
+            let partition = OffsetFetchResponsePartitions::default().with_partition_index(p.partition_index).with_error_code(p.error_code);
+            partition
+                .with_committed_offset(p.committed_offset)
+                .with_committed_leader_epoch(p.committed_leader_epoch)
+                .with_metadata(p.metadata)
+        });
+        OffsetFetchResponseTopics::default().with_name(topic.name).with_partitions(partitions.collect())
+    });
+    OffsetFetchResponseGroup::default().with_error_code(answer.error_code).with_topics(topics.collect())
+}
+
+pub(super) fn read_committed(answer: OffsetFetchResponseGroup, group: &str) -> Result<BTreeMap<Partition, Committed>, ClientError> {
+    ClientError::check(answer.error_code, None, || format!("committed offsets of group '{group}'"))?;
     let mut found = BTreeMap::new();
-    let mut take = |topic: &str, index: i32, code: i16, offset: i64, metadata: Option<String>| {
-        ClientError::check(code, None, || format!("committed offset of topic '{topic}' partition {index} in group '{group}'"))?;
-        if offset >= 0 {
-            found.insert((topic.to_string(), index), Committed { offset, metadata: metadata.unwrap_or_default() });
-        }
-        Ok(())
-    };
     for topic in answer.topics {
         for p in topic.partitions {
-            take(&topic.name, p.partition_index, p.error_code, p.committed_offset, p.metadata.map(|m| m.to_string()))?;
-        }
-    }
-    for group in answer.groups {
-        ClientError::check(group.error_code, None, what)?;
-        for topic in group.topics {
-            for p in topic.partitions {
-                take(&topic.name, p.partition_index, p.error_code, p.committed_offset, p.metadata.map(|m| m.to_string()))?;
+            let partition = (topic.name.to_string(), p.partition_index);
+            ClientError::check(p.error_code, None, || format!("committed offset of {} in group '{group}'", named(&partition)))?;
+            if p.committed_offset >= 0 {
+                found.insert(partition, Committed { offset: p.committed_offset, metadata: p.metadata.unwrap_or_default().to_string() });
             }
         }
     }
@@ -229,7 +186,7 @@ pub fn by_topic<P, T>(partitions: &[Partition], one: impl Fn(&Partition) -> P, t
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kafka_protocol::messages::offset_fetch_response::*;
+    use kafka_protocol::messages::offset_fetch_response::{OffsetFetchResponsePartition, OffsetFetchResponseTopic};
 
     #[test]
     fn committed_offsets_are_read_in_the_old_and_the_new_shape() {
@@ -240,13 +197,13 @@ mod tests {
             ]),
         ]);
         let wanted = BTreeMap::from([(("t".to_string(), 1), Committed { offset: 7, metadata: String::new() })]);
-        assert_eq!(read_committed(old, "g").expect("no error"), wanted);
+        assert_eq!(read_committed(as_group(old), "g").expect("no error"), wanted);
         let topic = OffsetFetchResponseTopics::default()
             .with_name(topic_name("t"))
             .with_partitions(vec![OffsetFetchResponsePartitions::default().with_partition_index(1).with_committed_offset(7)]);
         let group = OffsetFetchResponseGroup::default().with_topics(vec![topic]);
-        assert_eq!(read_committed(OffsetFetchResponse::default().with_groups(vec![group.clone()]), "g").expect("no error"), wanted);
-        let failed = OffsetFetchResponse::default().with_groups(vec![group.with_error_code(16)]);
+        assert_eq!(read_committed(group.clone(), "g").expect("no error"), wanted);
+        let failed = group.with_error_code(16);
         assert!(read_committed(failed, "g").is_err_and(|e| e.is_retriable()));
     }
 

@@ -12,7 +12,7 @@ use kafka_protocol::messages::share_group_describe_response::Member;
 use kafka_protocol::messages::{AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest, GroupId, ShareGroupDescribeRequest};
 
 use super::flexible::Own;
-use super::groups::{Described, DescribedMember, is_found};
+use super::groups::{Described, DescribedMember, ids, is_found};
 use super::offsets::{Committed, by_topic};
 use super::{ClientError, Cluster, Partition, To, text, topic_name};
 
@@ -40,11 +40,10 @@ impl Cluster {
     /// Those groups of one coordinator that are share groups.
     pub(super) fn describe_share_groups(&mut self, node: i32, groups: &[&str]) -> Result<Vec<Described>, ClientError> {
         let (to, mut all) = (To::Node(node), Vec::new());
-        if groups.is_empty() || !self.supports::<ShareGroupDescribeRequest>(&to)? {
+        if !self.supports::<ShareGroupDescribeRequest>(&to)? {
             return Ok(all);
         }
-        let ids = groups.iter().map(|group| GroupId(text(group))).collect();
-        for found in self.call(&to, |_| ShareGroupDescribeRequest::default().with_group_ids(ids))?.groups {
+        for found in self.call(&to, |_| ShareGroupDescribeRequest::default().with_group_ids(ids(groups)))?.groups {
             if is_found(&found.group_id, found.error_code, found.error_message.as_deref())? {
                 all.push(Described {
                     group: found.group_id.to_string(),
@@ -103,17 +102,14 @@ impl Cluster {
         if !is_share {
             return self.committed(group);
         }
-        Ok(self
-            .share_offsets(group)?
-            .into_iter()
-            .map(|(p, at)| (p, Committed { offset: at.start_offset, metadata: String::new() }))
-            .collect())
+        let position = |at: ShareProgress| Committed { offset: at.start_offset, metadata: String::new() };
+        Ok(self.share_offsets(group)?.into_iter().map(|(partition, at)| (partition, position(at))).collect())
     }
 
     /// Changes them for a group without members, which is created if it is missing.
     pub fn set_positions(&mut self, group: &str, is_share: bool, offsets: &BTreeMap<Partition, Committed>) -> Result<(), ClientError> {
         if !is_share {
-            return self.commit(group, &super::offsets::OUTSIDE, offsets);
+            return self.commit(group, offsets);
         }
         let request = AlterShareGroupOffsetsRequest::default().with_group_id(GroupId(text(group))).with_topics(by_topic(
             &Vec::from_iter(offsets.keys().cloned()),

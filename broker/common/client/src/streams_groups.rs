@@ -14,7 +14,7 @@ impl Cluster {
     /// Those groups of one coordinator that are streams groups.
     pub(super) fn describe_streams_groups(&mut self, node: i32, groups: &[&str]) -> Result<Vec<Described>, ClientError> {
         let (to, mut all) = (To::Node(node), Vec::new());
-        if groups.is_empty() || !self.supports::<Own<StreamsGroupDescribeRequest>>(&to)? {
+        if !self.supports::<Own<StreamsGroupDescribeRequest>>(&to)? {
             return Ok(all);
         }
         let request = StreamsGroupDescribeRequest { group_ids: groups.iter().map(ToString::to_string).collect(), ..Default::default() };

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use coreline_client::offsets::{Committed, OUTSIDE, by_topic};
+use coreline_client::offsets::{Committed, by_topic};
 use coreline_client::{ClientError, Partition};
 use coreline_schema::json::Raw;
 use coreline_wire::ErrorCode;
@@ -32,7 +32,7 @@ pub(super) fn commit(call: &mut Call<'_>, group: &str) -> Result<Answer, Refusal
         let topic = topics::existing(call.cluster, &name)?;
         numbers.into_iter().try_for_each(|number| topics::check_partition(&topic, number))?;
     }
-    match call.cluster.commit(group, &OUTSIDE, &offsets) {
+    match call.cluster.commit(group, &offsets) {
         Ok(()) => Ok(listed(&offsets)),
         Err(ClientError::Kafka {
             code: ErrorCode::UnknownMemberId | ErrorCode::RebalanceInProgress | ErrorCode::IllegalGeneration,

@@ -18,9 +18,7 @@ use coreline_client::metadata::Topics;
 use coreline_client::{ClientError, Cluster, To, text, topic_name};
 use coreline_wire::ErrorCode;
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
-use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
-use kafka_protocol::messages::{ApiKey, GroupId, OffsetCommitRequest, OffsetFetchRequest};
-use kafka_protocol::protocol::StrBytes;
+use kafka_protocol::messages::{GroupId, OffsetCommitRequest};
 use serde::{Deserialize, Serialize};
 
 use self::finished_jobs::Finished;
@@ -86,13 +84,6 @@ impl Group {
 
     pub(crate) fn get(&self, topic: &str, index: i32) -> Option<&Offset> {
         self.topics.get(topic)?.get(&index)
-    }
-
-    fn add(&mut self, topic: &str, index: i32, offset: i64, leader_epoch: i32, metadata: Option<StrBytes>) {
-        if offset >= 0 {
-            let metadata = metadata.unwrap_or_default().to_string();
-            self.topics.entry(topic.to_owned()).or_default().insert(index, Offset::committed(offset, leader_epoch, metadata));
-        }
     }
 
     /// Its offsets, in pieces of at most [`WRITE_BYTES_MAX`].
@@ -206,28 +197,17 @@ pub(crate) fn check_read(code: i16, group: &str) -> Result<(), ClientError> {
 }
 
 pub(crate) fn read_committed(cluster: &mut Cluster, to: &To, names: &[GroupId], groups: &mut Groups) -> Result<(), ClientError> {
-    // The two shapes of the response have equal fields and different types.
-    macro_rules! take {
-        ($name:expr, $found:expr) => {
-            check_read($found.error_code, $name)?;
-            let group = groups.entry($name.to_string()).or_default();
-            for topic in $found.topics {
-                for p in topic.partitions {
-                    check_read(p.error_code, $name)?;
-                    group.add(&topic.name, p.partition_index, p.committed_offset, p.committed_leader_epoch, p.metadata);
+    for found in cluster.fetch_offsets(to, names)? {
+        check_read(found.error_code, &found.group_id)?;
+        let group = groups.entry(found.group_id.to_string()).or_default();
+        for topic in found.topics {
+            for p in topic.partitions {
+                check_read(p.error_code, &found.group_id)?;
+                if p.committed_offset >= 0 {
+                    let at = Offset::committed(p.committed_offset, p.committed_leader_epoch, p.metadata.unwrap_or_default().to_string());
+                    group.topics.entry(topic.name.to_string()).or_default().insert(p.partition_index, at);
                 }
             }
-        };
-    }
-    if cluster.about(to)?.api_keys.iter().any(|api| api.api_key == ApiKey::OffsetFetch as i16 && api.max_version >= 8) {
-        let asked = names.iter().map(|name| OffsetFetchRequestGroup::default().with_group_id(name.clone()).with_topics(None));
-        for found in cluster.call(to, |_| OffsetFetchRequest::default().with_groups(asked.collect()))?.groups {
-            take!(&found.group_id, found);
-        }
-    } else {
-        for name in names {
-            let found = cluster.call(to, |_| OffsetFetchRequest::default().with_group_id(name.clone()).with_topics(None))?;
-            take!(name, found);
         }
     }
     Ok(())
