@@ -56,15 +56,6 @@ pub(crate) const UNUSED_NAME: &str = "-coreline-unused-name";
 /// Topics, groups or other names in one request.
 pub(crate) const AT_ONCE: usize = 200;
 
-/// What happens to entries that only the target has.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Mode {
-    /// They stay.
-    Add,
-    /// They are removed.
-    Mirror,
-}
-
 /// The failure of a check that comes before the first change.
 pub(crate) fn refusal(why: String) -> Failure {
     Failure::Failed(format!("nothing was changed, because {why}"))

@@ -12,11 +12,10 @@ use coreline_wire::message::import::{Begin, ClosedTopic, Control, NewTopic, Part
 
 use super::ledger::Ledger;
 use super::memo::{self, Memo};
-use super::protection::{self, Guarded};
 use super::registry::Follower;
 use super::survey::{self, LABEL, address};
 use super::trouble::{OnSide, Outcome, Trouble};
-use super::{Options, Reporter, conclude, cutover, fence, named, plan};
+use super::{Options, Reporter, conclude, cutover, fence, named, plan, protection};
 use crate::import::{self, Ending, Importer};
 use crate::rules::changes::{self, RuleChange};
 use crate::rules::marks::Marks;
@@ -158,9 +157,9 @@ fn cancel(target: &mut Cluster, chosen: &[ClosedTopic], ledger: &mut Ledger) -> 
 
 fn open(args: &Options, target: &mut Cluster, topics: &[ClosedTopic]) -> Outcome<()> {
     // The source is lost, so nobody knows whether it allowed everyone.
-    let guarded = Guarded { topics: topics.iter().map(|topic| topic.name.clone()).collect() };
+    let guarded = topics.iter().map(|topic| topic.name.clone()).collect();
     let has_rights = topics.iter().any(|topic| Memo::of(topic).has_rights);
-    if let Some(why) = protection::exposure(args, has_rights.then_some(&guarded), target, &[])? {
+    if let Some(why) = protection::exposure(args, has_rights.then_some(guarded), target, &[])? {
         return Err(Trouble::failed(why));
     }
     for topic in topics.iter().filter(|topic| Memo::of(topic).has_doubts == Some(true)) {

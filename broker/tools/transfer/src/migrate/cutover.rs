@@ -175,7 +175,7 @@ impl Cutover<'_> {
             return Err(Trouble::failed(why));
         }
         let guarded = protection::guarded(&mut migration.clusters.source, migration.survey.names()).on_source()?;
-        if let Some(why) = protection::exposure(migration.args, guarded.as_ref(), &mut migration.clusters.target, &[])? {
+        if let Some(why) = protection::exposure(migration.args, guarded, &mut migration.clusters.target, &[])? {
             return Err(Trouble::failed(why));
         }
         let repeats = queues::warnings(&self.standing.groups);

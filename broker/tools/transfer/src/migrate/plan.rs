@@ -111,7 +111,7 @@ pub(super) fn check_and_show(
     let of_groups = obstacles::of_groups(clusters, survey, &groups)?;
     if args.cutover || args.once || args.dry_run { &mut refusals } else { &mut plan.warnings }.extend(of_groups);
     let guarded = protection::guarded(&mut clusters.source, survey.names()).on_source()?;
-    let unprotected = protection::exposure(args, guarded.as_ref(), &mut clusters.target, &outlook.plan.changes)?;
+    let unprotected = protection::exposure(args, guarded, &mut clusters.target, &outlook.plan.changes)?;
     if args.cutover { &mut refusals } else { &mut plan.warnings }.extend(unprotected.into_iter().chain(outlook.exposure(args)));
     if args.acl_fence {
         refusals.extend(fence::obstacle(&mut clusters.source, &clusters.from, &survey.names())?);

@@ -9,7 +9,7 @@ use super::survey::{Clusters, Survey};
 use super::trouble::{OnSide, Outcome, Trouble};
 use super::{Options, fence, obstacles};
 use crate::groups;
-use crate::rules::changes::{self, Rule};
+use crate::rules::changes;
 use crate::rules::marks::Marks;
 use crate::rules::plan::RulePlan;
 use crate::rules::wave::{self, Kind, Scope, Sides};
@@ -147,12 +147,7 @@ fn scope(clusters: &mut Clusters, survey: &Survey, ledger: &Ledger, sides: &Side
     // Groups and transactional ids are many, so they are listed only if one of their rules differs.
     let all = sides.source.keys().chain(sides.target.keys());
     let differing = Vec::from_iter(all.filter(|rule| sides.source.get(rule) != sides.target.get(rule)));
-    let acls_of = |resource| {
-        differing.iter().filter_map(move |rule| match rule {
-            Rule::Acl(acl) if acl.resource == resource => Some(acl),
-            _ => None,
-        })
-    };
+    let acls_of = |resource| differing.iter().filter_map(move |rule| rule.acl_of(resource));
     if acls_of(ResourceType::Group).next().is_some() || differing.iter().any(|rule| Kind::of(rule) == Kind::GroupSetting) {
         let with_offsets = groups::stored(&mut clusters.target, |topic| ledger.open_topics.contains(topic)).on_target()?;
         let with_members = clusters.target.list_groups().on_target()?.into_iter().filter(obstacles::has_members);

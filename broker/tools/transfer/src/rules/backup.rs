@@ -8,8 +8,7 @@ use coreline_client::{ClientError, Cluster};
 use coreline_wire::acl::{Acl, Permission, ResourceType};
 
 use super::plan::{Kept, Reason, RulePlan, covered, covers_any};
-use crate::Mode;
-use crate::rules::changes::{self, Rule};
+use crate::rules::changes::{self, Rule, RuleChange};
 use crate::rules::{self, Rules};
 
 /// What is known of the cluster that is restored into.
@@ -54,16 +53,14 @@ impl Past {
 
 /// A cluster whose authorization is off counts as one without ACLs.
 pub(crate) fn plan(present: &Rules, backup: &Rules, scope: &Scope) -> RulePlan {
-    let present = Rules { acls: Some(present.acls.clone().unwrap_or_default()), ..present.clone() };
+    let has = changes::entries(present);
     let mut plan = RulePlan::default();
-    for change in changes::between(&present, backup, Mode::Add) {
-        if scope.only.as_ref().is_some_and(|named| !named.has(&change.rule)) {
+    for (rule, value) in changes::entries(backup) {
+        let change = RuleChange { before: has.get(&rule).cloned(), after: Some(value), rule };
+        if change.before == change.after || scope.only.as_ref().is_some_and(|named| !named.has(&change.rule)) {
             continue;
         }
-        let spared = match &change.rule {
-            Rule::Acl(acl) if acl.resource == ResourceType::Topic => covered(acl, &scope.spared).next().cloned(),
-            _ => None,
-        };
+        let spared = change.rule.acl_of(ResourceType::Topic).and_then(|acl| covered(acl, &scope.spared).next());
         let reason = match (change.before.is_some(), scope.refusal, spared) {
             (true, ..) => Reason::OwnValue,
             (false, Some(why), _) => Reason::OutOfScope(why.to_owned()),
@@ -110,7 +107,7 @@ pub(crate) fn write_early(plan: &mut RulePlan, cluster: &mut Cluster, present: &
     let may_shut_out = plan.new_acls().any(|acl| is_of_cluster(acl) && (is_first || acl.permission == Permission::Deny));
     let is_late = |acl: &Acl| may_shut_out && is_of_cluster(acl);
     let mut early = plan.changes.clone();
-    early.retain(|change| !matches!(&change.rule, Rule::Acl(acl) if is_late(acl)));
+    early.retain(|change| !change.rule.acl().is_some_and(is_late));
     plan.give_up(rules::apply(cluster, &early, false)?);
     let mut late = Vec::from_iter(plan.new_acls().filter(|acl| is_late(acl)).cloned());
     // In this order nobody has a right in between that the backup does not give.
@@ -179,6 +176,8 @@ mod tests {
         let only = Some(Named { topics: names(&["pay-eu"]), groups: names(&[]) });
         let narrow = plan(&Rules::default(), &backup, &Scope { only, ..Scope::default() });
         assert_adds(&narrow, rules(&["*", "pay-", "pay-eu"], None));
+
+        assert_adds(&plan(&backup, &Rules::default(), &Scope::default()), rules(&[], None));
     }
 
     #[test]

@@ -1,12 +1,11 @@
-//! Compares two sets of ACLs, quotas and group settings, and words each change in one line. No I/O.
+//! Makes ACLs, quotas and group settings comparable, and words each change in one line. No I/O.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
 
-use coreline_wire::acl::Acl;
+use coreline_wire::acl::{Acl, ResourceType};
 
 use super::Rules;
-use crate::Mode;
 
 /// Names one rule, whatever its value is.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -29,23 +28,6 @@ pub(crate) struct RuleChange {
     pub(crate) after: Option<String>,
 }
 
-/// What `rules::change` changes in a cluster that has `present`. ACLs are left out if either side has `None` for them.
-pub(crate) fn between(present: &Rules, wanted: &Rules, mode: Mode) -> Vec<RuleChange> {
-    let has = entries(present);
-    let wants = entries(wanted);
-    let compares_acls = present.acls.is_some() && wanted.acls.is_some();
-    let mut changes = Vec::new();
-    for rule in has.keys().chain(wants.keys()).collect::<BTreeSet<_>>() {
-        let change = RuleChange { rule: rule.clone(), before: has.get(rule).cloned(), after: wants.get(rule).cloned() };
-        let is_compared = compares_acls || !matches!(rule, Rule::Acl(_));
-        let is_allowed = change.after.is_some() || mode == Mode::Mirror;
-        if is_compared && is_allowed && change.before != change.after {
-            changes.push(change);
-        }
-    }
-    changes
-}
-
 pub(crate) fn entries(rules: &Rules) -> Entries {
     let mut all = Entries::new();
     for acl in rules.acls.iter().flatten() {
@@ -65,6 +47,22 @@ pub(crate) fn entries(rules: &Rules) -> Entries {
 /// The number behind the value of a quota in [`Entries`].
 pub(super) fn quota_value(value: &str) -> f64 {
     value.parse().expect("the value of a quota was printed from a number")
+}
+
+impl Rule {
+    pub(crate) fn acl(&self) -> Option<&Acl> {
+        if let Rule::Acl(acl) = self { Some(acl) } else { None }
+    }
+
+    /// The ACL, if it is one for this type of resource.
+    pub(crate) fn acl_of(&self, resource: ResourceType) -> Option<&Acl> {
+        self.acl().filter(|acl| acl.resource == resource)
+    }
+}
+
+/// The ACLs that these changes add.
+pub(super) fn new_acls(changes: &[RuleChange]) -> impl Iterator<Item = &Acl> {
+    changes.iter().filter(|change| change.after.is_some()).filter_map(|change| change.rule.acl())
 }
 
 impl fmt::Display for Rule {
@@ -96,7 +94,7 @@ impl fmt::Display for RuleChange {
 
 #[cfg(test)]
 mod tests {
-    use coreline_wire::acl::{Operation, ResourceType};
+    use coreline_wire::acl::Operation;
 
     use super::*;
     use crate::rules::Quota;
@@ -109,12 +107,14 @@ mod tests {
         }
     }
 
-    fn lines(present: &Rules, wanted: &Rules, mode: Mode) -> Vec<String> {
-        between(present, wanted, mode).iter().map(ToString::to_string).collect()
+    fn lines(present: &Rules, wanted: &Rules) -> Vec<String> {
+        let (has, wants) = (entries(present), entries(wanted));
+        let change = |rule: &Rule| RuleChange { rule: rule.clone(), before: has.get(rule).cloned(), after: wants.get(rule).cloned() };
+        std::collections::BTreeSet::from_iter(has.keys().chain(wants.keys())).into_iter().map(|rule| change(rule).to_string()).collect()
     }
 
     #[test]
-    fn each_change_is_one_line_and_only_a_mirror_removes() {
+    fn each_change_is_one_line() {
         let present = rules("User:ann", 1000.0, "old");
         let wanted = rules("User:bob", 0.5, "new");
         let all = [
@@ -124,17 +124,7 @@ mod tests {
             "set the setting share.auto.offset.reset of group 'new' to earliest",
             "remove the setting share.auto.offset.reset of group 'old', which is earliest",
         ];
-        assert_eq!(lines(&present, &wanted, Mode::Mirror), all);
-        assert_eq!(lines(&present, &wanted, Mode::Add), all[1..4]);
-        assert!(lines(&present, &present, Mode::Mirror).is_empty());
-    }
-
-    #[test]
-    fn acls_are_not_compared_where_authorization_is_off() {
-        let with = rules("User:ann", 1.0, "jobs");
-        let without = Rules { acls: None, ..with.clone() };
-        assert!(lines(&with, &without, Mode::Mirror).is_empty());
-        assert!(lines(&without, &with, Mode::Mirror).is_empty());
+        assert_eq!(lines(&present, &wanted), all);
     }
 
     #[test]

@@ -2,7 +2,7 @@
 //!
 //! | file | owns |
 //! |---|---|
-//! | `changes` | how two sets of rules differ, in a line for each change |
+//! | `changes` | rules in a form that can be compared, and a line for each change |
 //! | `plan` | the changes that are made, and the differences that stay |
 //! | `wave`, `marks` | the plan of a migration, and what it remembers from wave to wave |
 //! | `backup` | the plan of a restore |
@@ -26,7 +26,7 @@ use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryDat
 use kafka_protocol::messages::{AlterClientQuotasRequest, ApiKey, DescribeClientQuotasRequest};
 use serde::{Deserialize, Serialize};
 
-use self::changes::{Rule, RuleChange};
+use self::changes::{Rule, RuleChange, new_acls};
 use crate::settings::{Values, refusal};
 
 /// Kafka's code of a group as a resource with settings.
@@ -86,11 +86,9 @@ pub(crate) fn quotas(cluster: &mut Cluster) -> Result<Vec<Quota>, ClientError> {
     })?;
     for entry in entries.unwrap_or_default() {
         let parts = entry.entity.iter().map(|part| (part.entity_type.to_string(), part.entity_name.as_deref().map(str::to_owned)));
-        quotas.extend(entry.values.iter().map(|one| Quota {
-            entity: parts.clone().collect(),
-            name: one.key.to_string(),
-            value: one.value,
-        }));
+        for one in &entry.values {
+            quotas.push(Quota { entity: parts.clone().collect(), name: one.key.to_string(), value: one.value });
+        }
     }
     quotas.sort_by(|a, b| (&a.entity, &a.name).cmp(&(&b.entity, &b.name)));
     Ok(quotas)
@@ -120,8 +118,7 @@ pub(crate) fn without_authorization(present: &Rules, wanted: &Rules) -> Option<S
 
 /// Why a Coreline that has `present` would refuse the new ACLs. CreateAcls has no dry run.
 pub(crate) fn acl_obstacle(target: &mut Cluster, present: &Rules, changes: &[RuleChange]) -> Option<String> {
-    let adds_any = changes.iter().any(|change| matches!(change.rule, Rule::Acl(_)) && change.after.is_some());
-    let most = adds_any.then(|| crate::capacity::limit(target, "cluster.max.acls"))?;
+    let most = new_acls(changes).next().map(|_| crate::capacity::limit(target, "cluster.max.acls"))?;
     acls_beyond(present, changes, most.unwrap_or(ACLS_MAX)).or_else(|| {
         // Left out, it would be missing when the groups come.
         let denial = new_denials(changes).find(|acl| acl.principal.starts_with(GROUP_PREFIX) && acl.flaw(true).is_none())?;
@@ -132,10 +129,7 @@ pub(crate) fn acl_obstacle(target: &mut Cluster, present: &Rules, changes: &[Rul
 }
 
 fn new_denials(changes: &[RuleChange]) -> impl Iterator<Item = &Acl> {
-    changes.iter().filter_map(|change| match &change.rule {
-        Rule::Acl(acl) if change.after.is_some() && acl.permission == Permission::Deny => Some(acl),
-        _ => None,
-    })
+    new_acls(changes).filter(|acl| acl.permission == Permission::Deny)
 }
 
 /// Says who would gain by the records of topic `old` getting the name `new`. `former` are further rules that the old name has had.
@@ -170,18 +164,18 @@ pub(crate) fn apply(cluster: &mut Cluster, changes: &[RuleChange], dry_run: bool
     let mut unsupported = BTreeMap::new();
     let mut refuse = |rule: Rule, why: Option<String>| unsupported.extend(why.map(|why| (rule.clone(), format!("{rule} ({why})"))));
     let mut by_group = BTreeMap::<&String, Vec<rows::Change>>::new();
-    let mut new_acls = Vec::new();
-    let mut old_acls = Vec::new();
+    let mut added = Vec::new();
+    let mut removed = Vec::new();
     let settings = new_denials(changes).next().map(|_| cluster.retry(rights::Rules::settings_or_defaults)).transpose()?;
     for change in changes {
         match &change.rule {
             Rule::Acl(acl) if change.after.is_some() => {
                 match settings.as_ref().filter(|_| acl.permission == Permission::Deny).and_then(|rules| rules.futility(cluster, acl)) {
-                    None => new_acls.push(acl.clone()),
+                    None => added.push(acl.clone()),
                     why => refuse(change.rule.clone(), why),
                 }
             }
-            Rule::Acl(acl) => old_acls.push(acl.clone()),
+            Rule::Acl(acl) => removed.push(acl.clone()),
             Rule::GroupSetting { group, name } => by_group.entry(group).or_default().push((name.clone(), change.after.clone())),
             Rule::Quota { entity, name } => {
                 let value = change.after.as_deref().map_or(0.0, changes::quota_value);
@@ -202,10 +196,10 @@ pub(crate) fn apply(cluster: &mut Cluster, changes: &[RuleChange], dry_run: bool
     }
     if !dry_run {
         // In this order nobody has a right in between that neither set gives.
-        new_acls.sort_by_key(|acl| acl.permission == Permission::Allow);
-        old_acls.sort_by_key(|acl| acl.permission == Permission::Deny);
-        rights::create(cluster, &new_acls)?;
-        rights::delete(cluster, &old_acls)?;
+        added.sort_by_key(|acl| acl.permission == Permission::Allow);
+        removed.sort_by_key(|acl| acl.permission == Permission::Deny);
+        rights::create(cluster, &added)?;
+        rights::delete(cluster, &removed)?;
     }
     Ok(unsupported)
 }
@@ -217,12 +211,9 @@ fn alter_quota(cluster: &mut Cluster, quota: &Quota, remove: bool, dry_run: bool
     let change = OpData::default().with_key(text(&quota.name)).with_value(quota.value).with_remove(remove);
     let entry = EntryData::default().with_entity(quota.entity.iter().map(part).collect()).with_ops(vec![change]);
     let make = |_| AlterClientQuotasRequest::default().with_entries(vec![entry.clone()]).with_validate_only(dry_run);
-    cluster.ask(&To::Controller, make, |answer| {
-        answer
-            .entries
-            .iter()
-            .try_for_each(|one| ClientError::check(one.error_code, one.error_message.as_deref(), || "client quotas".into()))
-    })
+    let check = |code, message: Option<&str>| ClientError::check(code, message, || "client quotas".into());
+    cluster
+        .ask(&To::Controller, make, |answer| answer.entries.iter().try_for_each(|one| check(one.error_code, one.error_message.as_deref())))
 }
 
 #[cfg(test)]

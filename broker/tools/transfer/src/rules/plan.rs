@@ -6,7 +6,7 @@ use std::ops::Bound;
 
 use coreline_wire::acl::{Acl, PatternType, WILDCARD};
 
-use super::changes::{Rule, RuleChange};
+use super::changes::{self, Rule, RuleChange};
 use super::marks::Marks;
 
 pub(super) type Names = BTreeSet<String>;
@@ -48,8 +48,7 @@ pub(super) enum Reason {
 impl RulePlan {
     /// The ACLs that it adds.
     pub(crate) fn new_acls(&self) -> impl Iterator<Item = &Acl> {
-        let added = self.changes.iter().filter(|change| change.after.is_some());
-        added.filter_map(|change| if let Rule::Acl(acl) = &change.rule { Some(acl) } else { None })
+        changes::new_acls(&self.changes)
     }
 
     /// Drops the changes that `rules::apply` has reported as refused.

@@ -5,14 +5,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use coreline_wire::acl::{Acl, Operation, PatternType, Permission, ResourceType, WILDCARD};
+use coreline_wire::acl::{Acl, EVERYBODY, Operation, PatternType, Permission, ResourceType, WILDCARD};
 
 use super::marks::{Agreed, Digest, Mark, Marks, Origin, digest, mark_of};
 use super::plan::{Kept, Names, Reason, RulePlan, covered, covers_any};
 use crate::planted::Fault;
 use crate::rules::changes::{Entries, Rule, RuleChange};
-
-const ANYBODY: &str = "User:*";
 
 /// The rules of both clusters.
 #[derive(Clone, Debug, Default)]
@@ -60,7 +58,7 @@ pub(crate) fn for_wave(sides: &Sides, marks: &Marks, scope: &Scope) -> RulePlan 
     let mut by_name = Entries::new();
     let is_left_out = |kept: &&Kept| matches!(kept.reason, Reason::Live | Reason::Unclear | Reason::Limited) && kept.change.after.is_some();
     for kept in plan.kept.iter().filter(is_left_out) {
-        let Some(acl) = topic_acl(&kept.change.rule).filter(|acl| is_pattern(acl)) else { continue };
+        let Some(acl) = kept.change.rule.acl_of(ResourceType::Topic).filter(|acl| is_pattern(acl)) else { continue };
         let named = |topic: &String| Rule::Acl(Acl { pattern: PatternType::Literal, name: topic.clone(), ..acl.clone() });
         let of_earlier_waves = covered(acl, &scope.open_topics).map(named).filter(|rule| sides.target.contains_key(rule));
         by_name.extend(covered(acl, &scope.coming_topics).map(named).chain(of_earlier_waves).map(|rule| (rule, String::new())));
@@ -124,7 +122,8 @@ fn compare(sides: &Sides, marks: &Marks, scope: &Scope) -> RulePlan {
             Action::Change => plan.changes.push(change),
             Action::Keep(reason) => {
                 // An administrator can give itself any right, so its rules expose nothing.
-                let grant = topic_acl(rule).filter(|acl| acl.permission == Permission::Allow && !administrators.contains(&*acl.principal));
+                let exposes = |acl: &&Acl| acl.permission == Permission::Allow && !administrators.contains(&*acl.principal);
+                let grant = rule.acl_of(ResourceType::Topic).filter(exposes);
                 let blocks_cutover = change.after.is_none() && grant.is_some_and(|acl| covers_any(acl, &scope.wave));
                 plan.kept.push(Kept { change, reason, blocks_cutover });
             }
@@ -141,7 +140,7 @@ fn withheld_denials<'a>(sides: &'a Sides, scope: &Scope) -> Vec<&'a Acl> {
         scope.is_live(&RuleChange { rule: rule.clone(), before: None, after: Some(value.clone()) }).then_some(acl)
     });
     // One that shuts everybody out of one name only says that this has moved.
-    withheld.filter(|acl| is_pattern(acl) || acl.principal != ANYBODY).collect()
+    withheld.filter(|acl| is_pattern(acl) || acl.principal != EVERYBODY).collect()
 }
 
 /// Whether a new grant would give more on the target than on the source, for lack of one of these denials.
@@ -150,7 +149,7 @@ fn is_limited(change: &RuleChange, withheld: &[&Acl], scope: &Scope) -> bool {
     // Such a topic gets the denial by name.
     let is_for_coming = grant.resource == ResourceType::Topic && !is_pattern(grant) && scope.coming_topics.contains(&grant.name);
     let limits = |denial: &&Acl| {
-        let is_anybody = |acl: &Acl| acl.principal == ANYBODY;
+        let is_anybody = |acl: &Acl| acl.principal == EVERYBODY;
         let is_for_all = |acl: &Acl| acl.operation == Operation::All;
         // Most grants imply Describe.
         let denies_implied = matches!(denial.operation, Operation::Describe | Operation::DescribeConfigs);
@@ -250,28 +249,14 @@ impl Scope {
     }
 }
 
-fn topic_acl(rule: &Rule) -> Option<&Acl> {
-    match rule {
-        Rule::Acl(acl) if acl.resource == ResourceType::Topic => Some(acl),
-        _ => None,
-    }
-}
-
 fn is_pattern(acl: &Acl) -> bool {
     acl.pattern == PatternType::Prefixed || acl.name == WILDCARD
 }
 
 /// The principals that may change the rules.
 fn administrators(rules: &Entries) -> BTreeSet<&str> {
-    let mut all = BTreeSet::new();
-    for rule in rules.keys() {
-        if let Rule::Acl(Acl { resource: ResourceType::Cluster, permission: Permission::Allow, operation, principal, .. }) = rule
-            && matches!(operation, Operation::All | Operation::Alter)
-        {
-            all.insert(principal.as_str());
-        }
-    }
-    all
+    let grants = rules.keys().filter_map(|rule| rule.acl_of(ResourceType::Cluster)).filter(|acl| acl.permission == Permission::Allow);
+    grants.filter(|acl| matches!(acl.operation, Operation::All | Operation::Alter)).map(|acl| acl.principal.as_str()).collect()
 }
 
 #[cfg(test)]
