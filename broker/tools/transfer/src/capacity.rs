@@ -8,9 +8,9 @@ use coreline_client::Cluster;
 use coreline_client::configs::{self as rows, Resource};
 use coreline_client::metadata::Topics;
 use coreline_reports::failure::Failure;
-use coreline_wire::message::import::{ALL_TEXT_BYTES_MAX, ClosedTopic, Control};
+use coreline_wire::message::import::{ALL_TEXT_BYTES_MAX, ClosedTopic};
 
-use crate::refusal;
+use crate::{refusal, topics};
 
 /// The default of `cluster.max.partitions`. A test keeps it equal to the controller's.
 pub const PARTITIONS_MAX: usize = 1_000_000;
@@ -28,13 +28,12 @@ pub(crate) type Shares = BTreeMap<String, Share>;
 
 /// Fails unless the target can have these topics beside its others.
 pub(crate) fn check(target: &mut Cluster, wanted: Shares) -> Result<(), Failure> {
-    let topics = target.retry(|target| target.metadata(Topics::All))?.topics;
-    let mut present: Shares =
-        topics.into_iter().map(|topic| (topic.name, Share { partitions: topic.partitions.len(), text_bytes: 0 })).collect();
+    let open = topics::all(target)?.topics.into_iter();
+    let mut present: Shares = open.map(|topic| (topic.name, Share { partitions: topic.partitions.len(), text_bytes: 0 })).collect();
     // These include the hidden topics of shrinks.
     let share =
         |topic: &ClosedTopic| Share { partitions: topic.leaders.len(), text_bytes: topic.state.source.len() + topic.state.note.len() };
-    present.extend(target.import_control(&Control::List)?.topics.iter().map(|topic| (topic.name.clone(), share(topic))));
+    present.extend(topics::closed(target)?.iter().map(|topic| (topic.name.clone(), share(topic))));
     let most = limit(target, "cluster.max.partitions").unwrap_or(PARTITIONS_MAX);
     excess(present, wanted, most).map_or(Ok(()), |why| Err(refusal(why)))
 }

@@ -14,6 +14,7 @@
 //! | `groups/` | the offsets of consumer groups and share groups |
 //! | `schemas/` | copies of a schema registry |
 //! | `settings`, `tiering`, `expiry` | the settings that a copied topic needs, its tier, and its retention |
+//! | `topics` | the topics of a cluster, and the offsets of their logs |
 //! | `checks`, `capacity` | rights, disk space and the target's limits, before anything changes |
 //! | `import`, `attendant` | creating and filling closed topics; showing the cluster that a command is alive |
 //! | `selection`, `address` | the topics and the store that the user has named |
@@ -43,6 +44,7 @@ pub mod settings;
 pub mod shrink;
 pub mod tier;
 mod tiering;
+mod topics;
 
 use std::time::Duration;
 

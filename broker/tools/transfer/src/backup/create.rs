@@ -36,7 +36,7 @@ use crate::groups::queues;
 use crate::planted::Fault;
 use crate::rules::protection::Protection;
 use crate::selection::Selection;
-use crate::{checks, groups, pause, rules, settings, some_of, unfinished};
+use crate::{checks, groups, pause, rules, settings, some_of, topics, unfinished};
 
 const ROUNDS_MAX: usize = 30;
 /// Comparisons of one log. If the last one fails too, the backup is finished with a warning, and the next one compares again.
@@ -90,7 +90,7 @@ pub fn create(
     args: &CreateOptions,
     report: impl FnOnce(&Summary) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
-    let metadata = cluster.retry(|cluster| cluster.metadata(Topics::All))?;
+    let metadata = topics::all(cluster)?;
     let mut names = Vec::from_iter(metadata.topics.into_iter().filter(|topic| !topic.internal).map(|topic| topic.name));
     let selection = &args.selection;
     selection.check(&names, "the cluster")?;
@@ -294,9 +294,8 @@ impl<'a> Writer<'a> {
             return self.write_pack();
         }
         let names = some_of(&Vec::from_iter(&self.unsettled));
-        Err(Failure::Failed(format!(
-            "records of {names} are removed faster than they are copied: raise min.compaction.lag.ms or retention"
-        )))
+        let next = "raise min.compaction.lag.ms or retention";
+        Err(Failure::Failed(format!("records of {names} are removed faster than they are copied: {next}")))
     }
 
     /// Begins a round: the manifest gets all but the batches.
@@ -314,10 +313,9 @@ impl<'a> Writer<'a> {
         let mut before = std::mem::take(&mut manifest.topics);
         for found in instant.topics {
             let Some(settings) = settings.remove(&found.name) else { continue };
-            let (id, is_compacted) = (TopicId(found.id.into_bytes()), settings.is_compacted());
+            let (id, is_compacted) = (topics::id_of(&found), settings.is_compacted());
             let mut stored = before.remove(&found.name).filter(|topic| topic.id == id).unwrap_or_default().partitions.into_iter();
-            let replicas = found.partitions.iter().map(|p| p.replicas.len()).min().unwrap_or(1);
-            let mut topic = Topic { id, replicas, settings, partitions: Vec::new() };
+            let mut topic = Topic { id, replicas: topics::replicas(&found), settings, partitions: Vec::new() };
             for p in &found.partitions {
                 let partition = (found.name.clone(), p.index);
                 let (offsets, bytes) = (&instant.offsets[&partition], sizes.get(&partition).copied().unwrap_or(0));

@@ -6,7 +6,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use coreline_client::batches::Position;
-use coreline_client::metadata::Topics;
 use coreline_client::offsets::LATEST;
 use coreline_client::{ClientError, Cluster, Partition, To, text};
 use coreline_tier::pack;
@@ -16,6 +15,7 @@ use kafka_protocol::messages::GroupId;
 
 use super::instant::Filter;
 use crate::groups::{self, Groups};
+use crate::topics::{self, Offsets};
 
 const OFFSETS_TOPIC: &str = "__consumer_offsets";
 /// Groups in one request.
@@ -28,9 +28,6 @@ pub(super) struct GroupOffsets {
     /// `groups` shows every transaction that has records below these offsets. `None` if the user may not read the offsets topic.
     settled: Option<Offsets>,
 }
-
-/// By partition of the offsets topic.
-type Offsets = BTreeMap<Partition, i64>;
 
 impl GroupOffsets {
     pub(super) fn read(cluster: &mut Cluster, is_wanted: Filter<'_>) -> Result<GroupOffsets, ClientError> {
@@ -85,14 +82,8 @@ impl GroupOffsets {
 /// The last stable offsets, or the high watermarks. A cluster that has had no group has none.
 fn ends(cluster: &mut Cluster, is_stable: bool) -> Result<Offsets, ClientError> {
     cluster.retry(|cluster| {
-        let mut partitions = Vec::new();
-        for topic in cluster.metadata(Topics::Named(&[OFFSETS_TOPIC.to_owned()]))?.topics {
-            if topic.error != ErrorCode::UnknownTopicOrPartition {
-                ClientError::check(topic.error.code(), None, || format!("topic '{OFFSETS_TOPIC}'"))?;
-            }
-            partitions.extend(topic.partitions.iter().map(|partition| (topic.name.clone(), partition.index)));
-        }
-        Ok(cluster.offsets_at(&partitions, LATEST, is_stable)?.into_iter().map(|(partition, at)| (partition, at.offset)).collect())
+        let found = topics::existing(cluster, &[OFFSETS_TOPIC.to_owned()])?;
+        topics::offsets(cluster, &topics::partitions(&found), LATEST, is_stable)
     })
 }
 

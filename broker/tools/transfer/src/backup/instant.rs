@@ -14,16 +14,15 @@ use std::time::Duration;
 use coreline_client::metadata::{Topic, Topics};
 use coreline_client::offsets::{EARLIEST, LATEST};
 use coreline_client::transactions::Transaction;
-use coreline_client::{ClientError, Cluster, Partition, To, topic_name};
+use coreline_client::{ClientError, Cluster, Partition, named};
 use coreline_wire::ErrorCode;
 use coreline_wire::message::import::{Control, PAUSE_MS_MAX};
-use kafka_protocol::messages::OffsetForLeaderEpochRequest;
-use kafka_protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
 use uuid::Uuid;
 
 use super::closed_topics;
 use super::group_offsets::GroupOffsets;
 use crate::groups::Groups;
+use crate::topics::{self, Offsets};
 use crate::{pause, some_of};
 
 pub(super) type Filter<'a> = &'a dyn Fn(&str) -> bool;
@@ -96,8 +95,7 @@ impl Instant {
 impl<'a> Prelude<'a> {
     /// In this order, a shrink has either moved its group offsets before they are read, or gives its topic another id than `ids` has.
     fn read(cluster: &mut Cluster, is_chosen: Filter<'a>) -> Result<Prelude<'a>, ClientError> {
-        let topics = cluster.retry(|cluster| cluster.metadata(Topics::All))?.topics;
-        let ids = topics.into_iter().map(|topic| (topic.name, topic.id)).collect();
+        let ids = topics::all(cluster)?.topics.into_iter().map(|topic| (topic.name, topic.id)).collect();
         let importing = match closed_topics::importing(cluster, is_chosen)? {
             Some(importing) => importing,
             // No leader names the end of a topic that is being filled.
@@ -130,7 +128,7 @@ impl<'a> Prelude<'a> {
                 return Err(busy(&format!("topic '{}' keeps being replaced", topic.name)));
             }
         }
-        let all = Vec::from_iter(metadata.topics.iter().flat_map(|topic| topic.partitions.iter().map(|p| (topic.name.clone(), p.index))));
+        let all = topics::partitions(&metadata.topics);
         let starts = cluster.offsets_at(&all, EARLIEST, false).map_err(retriable)?;
         let ends = cluster.offsets_at(&all, LATEST, false).map_err(retriable)?;
         let range = |p: &Partition| Some((p.clone(), starts.get(p)?.offset.min(ends.get(p)?.offset)..ends.get(p)?.offset));
@@ -218,26 +216,19 @@ pub(super) fn await_replication(cluster: &mut Cluster, is_wanted: Filter<'_>) ->
     Ok(())
 }
 
-fn log_ends(cluster: &mut Cluster, is_wanted: Filter<'_>) -> Result<BTreeMap<Partition, i64>, ClientError> {
-    let (mut ends, mut asked) = (BTreeMap::new(), BTreeMap::<i32, BTreeMap<&str, Vec<_>>>::new());
-    let topics = cluster.metadata(Topics::All)?.topics;
-    for topic in topics.iter().filter(|topic| !topic.internal && is_wanted(&topic.name)) {
+fn log_ends(cluster: &mut Cluster, is_wanted: Filter<'_>) -> Result<Offsets, ClientError> {
+    let (mut ends, mut epochs) = (Offsets::new(), BTreeMap::<i32, BTreeMap<Partition, i32>>::new());
+    for topic in cluster.metadata(Topics::All)?.topics.iter().filter(|topic| !topic.internal && is_wanted(&topic.name)) {
         for p in topic.partitions.iter().filter(|p| p.leader >= 0) {
-            let one = OffsetForLeaderPartition::default().with_partition(p.index).with_leader_epoch(p.leader_epoch);
-            asked.entry(p.leader).or_default().entry(&topic.name).or_default().push(one.with_current_leader_epoch(p.leader_epoch));
+            epochs.entry(p.leader).or_default().insert((topic.name.clone(), p.index), p.leader_epoch);
         }
     }
-    for (node, topics) in asked {
-        let topics =
-            topics.into_iter().map(|(name, some)| OffsetForLeaderTopic::default().with_topic(topic_name(name)).with_partitions(some));
-        let request = OffsetForLeaderEpochRequest::default().with_replica_id((-1).into()).with_topics(topics.collect());
-        for topic in cluster.call(&To::Node(node), |_| request)?.topics {
-            for p in topic.partitions {
-                let hint = "an unfinished shrink or import of the topic can be the cause; see `coreline cluster health`";
-                let hint = (p.error_code == ErrorCode::NotLeaderOrFollower.code()).then_some(hint);
-                ClientError::check(p.error_code, hint, || format!("the end of topic '{}' partition {}", &*topic.topic, p.partition))?;
-                ends.insert((topic.topic.to_string(), p.partition), p.end_offset);
-            }
+    for (node, led) in epochs {
+        for (partition, found) in topics::epoch_ends(cluster, node, &Vec::from_iter(led.keys().cloned()), |p| (led[p], led[p]))? {
+            let hint = "an unfinished shrink or import of the topic can be the cause; see `coreline cluster health`";
+            let hint = (found.error_code == ErrorCode::NotLeaderOrFollower.code()).then_some(hint);
+            ClientError::check(found.error_code, hint, || format!("the end of {}", named(&partition)))?;
+            ends.insert(partition, found.end_offset);
         }
     }
     Ok(ends)

@@ -6,8 +6,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use coreline_client::Cluster;
-use coreline_client::metadata::Topics;
-use coreline_client::offsets::LATEST;
 use coreline_health::health::RESTORE_SOURCE;
 use coreline_reports::failure::Failure;
 use coreline_reports::moment::show_time;
@@ -23,13 +21,12 @@ use super::restore_checks::{Chosen, Plan, Progress, Restored, Survey};
 use super::store::Store;
 use super::verify::{self, Findings};
 use super::{Summary, restore_groups, schemas};
-use crate::capacity::{self, Share};
 use crate::groups::queues;
 use crate::restore::estimate::Estimate;
 use crate::restore::filler::{Filler, Records};
 use crate::rules::backup;
 use crate::settings::Defaults;
-use crate::{checks, groups, import, refusal, restore, rules, some_of};
+use crate::{checks, groups, import, refusal, restore, rules, some_of, topics};
 
 /// What a restore of a backup is asked for.
 #[derive(Debug)]
@@ -57,15 +54,14 @@ pub fn restore(cluster: &mut Cluster, place: &Store, args: &RestoreOptions) -> R
         return add_rules(args, cluster, &chosen, &survey);
     }
     let begin = prepare(args, cluster, manifest, &survey)?;
-    check_capacity(cluster, &begin)?;
+    restore::check_capacity(cluster, std::slice::from_ref(&begin), &Progress::default().note())?;
     let has_imported = follows_import(import::begin(cluster, begin.clone())?.run, closed);
     let mut plan = Plan::make(args, cluster, &chosen, &survey, has_imported)?;
     let findings = verify::read(&catalog, manifest, cursors(cluster, manifest, closed)?, false);
     check_complete(manifest, &findings)?;
     super::warn_of_unproven(manifest);
     let total = check_size_and_age(args, cluster, manifest, &begin, &findings)?;
-    let is_own_cluster = survey.metadata.cluster_id.as_ref() == Some(&manifest.cluster_id);
-    let mut schemas = if args.no_schemas { None } else { schemas::Restore::check(cluster, manifest, is_own_cluster)? };
+    let mut schemas = if args.no_schemas { None } else { schemas::Restore::check(cluster, manifest, survey.is_origin_of(manifest))? };
     plan.schemas_added = schemas.as_ref().map_or(0, schemas::Restore::count);
     if !args.common.dry_run {
         // First, so that no schema that is registered during the copy takes one of their ids.
@@ -75,11 +71,8 @@ pub fn restore(cluster: &mut Cluster, place: &Store, args: &RestoreOptions) -> R
             fill(filler, place, manifest, ids)?;
             write_groups_and_rules(args, filler, ids, &chosen, &survey, &mut plan)
         })?;
-        if let Err(error) = rights::create(cluster, &late) {
-            return Err(Failure::Failed(format!(
-                "the topics are restored, but not the ACLs on the cluster ({error}); add them with --only-rules"
-            )));
-        }
+        let failed = |error| format!("the topics are restored, but not the ACLs on the cluster ({error}); add them with --only-rules");
+        rights::create(cluster, &late).map_err(|error| Failure::Failed(failed(error)))?;
     }
     let groups = manifest.groups.len() - plan.groups_left_out.len();
     Ok(plan.report(Summary { groups, ..Summary::of(manifest, total) }))
@@ -116,15 +109,9 @@ fn follows_import(next: Run, closed: &[ClosedTopic]) -> bool {
     !is_noted && first > 1
 }
 
-fn check_capacity(cluster: &mut Cluster, begin: &Begin) -> Result<(), Failure> {
-    let text_bytes = begin.source.len() + Progress::default().note().len();
-    let share = |topic: &NewTopic| (topic.name.clone(), Share { partitions: topic.leader_epochs.len(), text_bytes });
-    capacity::check(cluster, begin.topics.iter().map(share).collect())
-}
-
 fn survey(cluster: &mut Cluster, manifest: &Manifest) -> Result<Survey, Failure> {
     let mut imports = cluster.import_control(&Control::List)?;
-    let metadata = cluster.retry(|cluster| cluster.metadata(Topics::All))?;
+    let metadata = topics::all(cluster)?;
     let mut open: BTreeSet<_> = metadata.topics.iter().filter(|topic| !topic.internal).map(|topic| topic.name.clone()).collect();
     // A topic that is being shrunk has had its clients.
     for topic in imports.topics.iter().filter(|topic| matches!(topic.state.purpose, Purpose::Import { .. })) {
@@ -211,7 +198,7 @@ fn prepare(args: &RestoreOptions, cluster: &mut Cluster, manifest: &Manifest, su
     let begun: BTreeMap<_, _> = closed.iter().map(|topic| (&topic.name, topic.id)).collect();
     let taken = Vec::from_iter(manifest.topics.keys().filter(|name| metadata.topic(name).is_some() && !begun.contains_key(name)));
     restore::check_names(&taken)?;
-    let is_new = args.common.name.is_none() && metadata.cluster_id.as_ref() != Some(&manifest.cluster_id);
+    let is_new = args.common.name.is_none() && !survey.is_origin_of(manifest);
     let retires = match closed.first() {
         Some(topic) => topic.state.purpose == Purpose::Import { retires_producers: true },
         None => survey.imports.first_producer_id.is_some(),
@@ -239,10 +226,9 @@ fn prepare(args: &RestoreOptions, cluster: &mut Cluster, manifest: &Manifest, su
 
 /// Where each log begins, or an earlier command has left it.
 fn cursors(cluster: &mut Cluster, manifest: &Manifest, closed: &[ClosedTopic]) -> Result<Cursors, Failure> {
-    let begun = Vec::from_iter(closed.iter().flat_map(|topic| (0..topic.leaders.len() as i32).map(|index| (topic.name.clone(), index))));
     let mut cursors = manifest.starts();
-    for ((name, index), at) in cluster.offsets_at(&begun, LATEST, false)? {
-        cursors.0.extend(manifest.log(&name, index).map(|log| (log.id, at.offset.max(log.start))));
+    for ((name, index), end) in topics::closed_ends(cluster, closed)? {
+        cursors.0.extend(manifest.log(&name, index).map(|log| (log.id, end.max(log.start))));
     }
     Ok(cursors)
 }

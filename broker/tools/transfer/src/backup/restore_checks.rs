@@ -77,6 +77,13 @@ pub(super) struct Survey {
     pub(super) open: BTreeSet<String>,
 }
 
+impl Survey {
+    /// Whether it has the id of the backup's cluster.
+    pub(super) fn is_origin_of(&self, manifest: &Manifest) -> bool {
+        self.metadata.cluster_id.as_ref() == Some(&manifest.cluster_id)
+    }
+}
+
 impl Progress {
     pub(super) fn note(self) -> String {
         serde_json::to_string(&self).expect("it has only flags")
@@ -101,7 +108,7 @@ impl Plan {
         let present = rules::read(cluster)?;
         let past = Past {
             has_open_topics: !survey.open.is_empty(),
-            has_same_id: is_own(manifest, survey),
+            has_same_id: survey.is_origin_of(manifest),
             has_producers: survey.imports.first_producer_id.is_some(),
             had_producers: manifest.producer_ids > 0,
             has_imported,
@@ -147,7 +154,7 @@ impl Plan {
         }
         let manifest = &chosen.manifest;
         let now = Protection::of(cluster, present)?;
-        let own = (is_own(manifest, survey) && present.acls.is_some()).then_some(now);
+        let own = (survey.is_origin_of(manifest) && present.acls.is_some()).then_some(now);
         let was = manifest.protection.unwrap_or_else(|| Protection::assumed(manifest.rules.acls.as_ref(), own));
         let original = Guard { protection: was, acls: manifest.rules.acls.iter().flatten().cloned().collect() };
         let target = Guard { protection: now, acls: present.acls.iter().flatten().chain(self.rules.new_acls()).cloned().collect() };
@@ -200,10 +207,6 @@ impl Chosen {
     pub(super) fn is_renamed(&self) -> bool {
         self.originals.iter().any(|(name, was)| name != was)
     }
-}
-
-fn is_own(manifest: &Manifest, survey: &Survey) -> bool {
-    survey.metadata.cluster_id.as_ref() == Some(&manifest.cluster_id)
 }
 
 fn scope(args: &RestoreOptions, chosen: &Chosen, survey: &Survey, progress: Progress) -> Scope {

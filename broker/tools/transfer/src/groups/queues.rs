@@ -5,7 +5,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use coreline_client::flexible::Own;
-use coreline_client::metadata::Topics;
 use coreline_client::offsets::{EARLIEST, LATEST};
 use coreline_client::{ClientError, Cluster, Partition, To, text, topic_name};
 use coreline_wire::ErrorCode;
@@ -20,6 +19,7 @@ use kafka_protocol::messages::{AlterShareGroupOffsetsRequest, GroupId};
 
 use super::finished_jobs::{Finished, QueuePosition, Repeats, Surroundings};
 use super::{Group, Groups, Offset, check_read};
+use crate::topics::{self, Offsets};
 
 /// Whether the cluster has share groups.
 pub(crate) fn are_offered(cluster: &mut Cluster) -> Result<bool, ClientError> {
@@ -60,7 +60,8 @@ pub(super) fn to_copy(cluster: &mut Cluster, asked: &Asked<'_>) -> Result<Groups
         }));
     }
     let names: BTreeSet<_> = described.iter().flat_map(|group| &group.topics).map(|topic| topic.name.clone()).collect();
-    let counts = partition_counts(cluster, &Vec::from_iter(names))?;
+    let existing = topics::existing(cluster, &Vec::from_iter(names))?;
+    let counts: BTreeMap<_, _> = existing.into_iter().map(|topic| (topic.name, topic.partitions.len() as i32)).collect();
     let complete = |found: &GroupOffsets| {
         let mut group = group_of(found, &logs);
         add_unstarted(&mut group, found, &counts);
@@ -181,24 +182,14 @@ fn unstarted() -> Offset {
     Offset::of_queue(0, Finished::NONE)
 }
 
-/// A topic that was deleted meanwhile has no partitions.
-fn partition_counts(cluster: &mut Cluster, names: &[String]) -> Result<BTreeMap<String, i32>, ClientError> {
-    let topics = if names.is_empty() { Vec::new() } else { cluster.metadata(Topics::Named(names))?.topics };
-    for topic in topics.iter().filter(|topic| topic.error != ErrorCode::UnknownTopicOrPartition) {
-        ClientError::check(topic.error.code(), None, || format!("topic '{}'", topic.name))?;
-    }
-    Ok(topics.into_iter().map(|topic| (topic.name, topic.partitions.len() as i32)).collect())
-}
-
-fn offsets(cluster: &mut Cluster, partitions: &[Partition], time: i64) -> Result<BTreeMap<Partition, i64>, ClientError> {
-    match cluster.offsets_at(partitions, time, false) {
-        Ok(found) => Ok(found.into_iter().map(|(partition, at)| (partition, at.offset)).collect()),
+fn offsets(cluster: &mut Cluster, partitions: &[Partition], time: i64) -> Result<Offsets, ClientError> {
+    topics::offsets(cluster, partitions, time, false).map_err(|error| match error {
         // The next try does not list a topic that was deleted meanwhile.
-        Err(ClientError::NoTopic { topic }) => {
-            Err(ClientError::kafka(ErrorCode::RequestTimedOut.code(), Some("it was deleted"), format!("topic '{topic}'")))
+        ClientError::NoTopic { topic } => {
+            ClientError::kafka(ErrorCode::RequestTimedOut.code(), Some("it was deleted"), format!("topic '{topic}'"))
         }
-        Err(error) => Err(error),
-    }
+        error => error,
+    })
 }
 
 #[cfg(test)]

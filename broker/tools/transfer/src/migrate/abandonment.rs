@@ -3,25 +3,25 @@
 use std::collections::BTreeSet;
 
 use coreline_client::metadata::Topics;
-use coreline_client::{Cluster, Settings};
-use coreline_reports::failure::Failure;
+use coreline_client::{Cluster, Settings, named};
 use coreline_reports::now_ms;
 use coreline_text::figures::count;
 use coreline_text::visible::harmless;
+use coreline_wire::TopicPartition;
 use coreline_wire::message::import::{Begin, ClosedTopic, Control, NewTopic, Part, Producers, Run};
 
 use super::ledger::Ledger;
 use super::memo::{self, Memo};
 use super::registry::Follower;
-use super::survey::{self, LABEL, address};
+use super::survey::{self, LABEL};
 use super::trouble::{OnSide, Outcome, Trouble};
-use super::{Options, Reporter, conclude, cutover, fence, named, plan, protection};
+use super::{Options, Reporter, conclude, cutover, fence, plan, protection};
 use crate::import::{self, Ending, Importer};
 use crate::rules::changes::{self, RuleChange};
 use crate::rules::marks::Marks;
 use crate::rules::wave;
 use crate::selection::Selection;
-use crate::{checks, rules};
+use crate::{checks, rules, topics};
 
 pub(super) fn run(
     args: &Options,
@@ -37,12 +37,12 @@ pub(super) fn run(
         // A refused login is no lost source.
         Err(trouble @ Trouble::Final(_)) => return Err(trouble),
         Err(trouble) => {
-            note!("{}", Failure::from(trouble).sentence().unwrap_or_default());
+            note!("{trouble}");
             None
         }
     };
-    let metadata = target.retry(|target| target.metadata(Topics::All)).on_target()?;
-    let closed = target.import_control(&Control::List).on_target()?.topics;
+    let metadata = topics::all(target).on_target()?;
+    let closed = topics::closed(target).on_target()?;
     let mut all = closed.clone();
     all.retain(|topic| topic.state.source.starts_with(LABEL));
     let addresses: BTreeSet<_> = all.iter().map(|topic| format!("; there is one from {}", Memo::of(topic).from.join(","))).collect();
@@ -94,7 +94,7 @@ pub(super) fn run(
     let brokers = metadata.brokers;
     let answering = source.map(|(metadata, _)| metadata).filter(|metadata| metadata.brokers != brokers && by_id == label);
     let whole = answering.filter(|metadata| survey::out_of_sync(metadata, |name| names.iter().any(|one| one == name)).is_none());
-    if whole.is_some_and(|metadata| chosen.iter().any(|copy| metadata.topic(&copy.name).map(survey::id_of) == Some(copy.id))) {
+    if whole.is_some_and(|metadata| chosen.iter().any(|copy| metadata.topic(&copy.name).map(topics::id_of) == Some(copy.id))) {
         return Err(Trouble::failed("nothing was changed, because the source is running and in sync; cut over without --source-lost"));
     }
     if let Some(registry) = registry.as_mut().filter(|_| !args.dry_run) {
@@ -188,7 +188,9 @@ fn open(args: &Options, target: &mut Cluster, topics: &[ClosedTopic]) -> Outcome
 /// Names each open transaction, and with a `run` aborts it. The source may have committed it, and other partitions may have that marker.
 fn abort_transactions(target: &mut Cluster, run: Option<Run>, topic: &ClosedTopic) -> Outcome<()> {
     let partitions = Vec::from_iter((0..topic.leaders.len() as i32).map(|index| (topic.name.clone(), index)));
-    let questions = Vec::from_iter(partitions.iter().map(|p| Part { partition: address(topic.id, p.1), ..Part::default() }));
+    let questions = Vec::from_iter(
+        partitions.iter().map(|p| Part { partition: TopicPartition { topic: topic.id, partition: p.1 }, ..Part::default() }),
+    );
     let mut importer = Importer::new(run.unwrap_or(topic.state.run));
     let mut states = importer.append(target, questions.clone()).on_target()?;
     for open in target.retry(|target| target.open_transactions(&partitions)).on_target()? {

@@ -3,31 +3,28 @@
 //! They share a [`Board`] with the main thread, and hold its lock for no request. After an election two threads may have the same partition
 //! for a moment; the target takes an append only at the log end that it names.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use coreline_client::batches::{Asked, Chunk, Position, RESPONSE_BYTES};
 use coreline_client::metadata::{Metadata, Topics};
-use coreline_client::offsets::{EARLIEST, LATEST, by_topic};
-use coreline_client::{ClientError, Cluster, Partition, To, topic_name};
+use coreline_client::offsets::{EARLIEST, LATEST};
+use coreline_client::{ClientError, Cluster, Partition, named};
 use coreline_reports::now_ms;
 use coreline_wire::ErrorCode;
 use coreline_wire::message::import::{LogState, Part, Refusal, Run};
 use coreline_wire::record::BatchHeader;
-use kafka_protocol::messages::OffsetForLeaderEpochRequest;
-use kafka_protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
-use kafka_protocol::messages::offset_for_leader_epoch_response::EpochEndOffset;
 use uuid::Uuid;
 
-use super::named;
-use super::survey::{Clusters, id_of, offsets};
+use super::survey::Clusters;
 use super::track::{Step, Track, truncated};
 use super::trouble::{OnSide, Outcome, Trouble};
 use crate::compaction::is_same;
 use crate::import::Importer;
 use crate::pause;
+use crate::topics::{epoch_ends, id_of, offsets};
 
 const THREADS_MAX: usize = 16;
 /// Most bytes that the threads hold. A single batch that needs more is copied alone.
@@ -396,26 +393,4 @@ fn first_batch(
         }
         Ok(chunks.first().and_then(|chunk| BatchHeader::parse(&chunk.batches).ok()))
     })
-}
-
-/// Asks a leader where leader epochs end. `epochs` gives the epoch in question and the leader's own, or -1.
-pub(super) fn epoch_ends(
-    cluster: &mut Cluster,
-    node: i32,
-    partitions: &[Partition],
-    epochs: impl Fn(&Partition) -> (i32, i32),
-) -> Result<Vec<(Partition, EpochEndOffset)>, ClientError> {
-    if partitions.is_empty() {
-        return Ok(Vec::new());
-    }
-    let one = |partition: &Partition| {
-        let (asked, current) = epochs(partition);
-        OffsetForLeaderPartition::default().with_partition(partition.1).with_leader_epoch(asked).with_current_leader_epoch(current)
-    };
-    let topics = by_topic(partitions, one, |name, all| OffsetForLeaderTopic::default().with_topic(topic_name(name)).with_partitions(all));
-    let answer =
-        cluster.call(&To::Node(node), |_| OffsetForLeaderEpochRequest::default().with_replica_id((-1).into()).with_topics(topics))?;
-    let asked: BTreeSet<_> = partitions.iter().collect();
-    let all = answer.topics.iter().flat_map(|topic| topic.partitions.iter().map(|p| ((topic.topic.to_string(), p.partition), p.clone())));
-    Ok(all.filter(|(partition, _)| asked.contains(partition)).collect())
 }

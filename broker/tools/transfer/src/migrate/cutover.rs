@@ -7,23 +7,21 @@ use std::time::{Duration, Instant};
 
 use coreline_client::metadata::Topics;
 use coreline_client::offsets::LATEST;
-use coreline_client::{ClientError, Cluster, To, text};
-use coreline_reports::failure::Failure;
+use coreline_client::{ClientError, Cluster, To, named, text};
 use coreline_text::figures::count;
 use coreline_text::visible::harmless;
 use coreline_wire::message::import::{Control, Part};
 use kafka_protocol::messages::ListTransactionsRequest;
 
-use super::copier::epoch_ends;
-use super::ledger::Ledger;
 use super::migration::{Migration, TICK};
-use super::survey::{Clusters, Offsets, Survey, id_of, offsets, partitions};
+use super::survey::{Clusters, Survey};
 use super::trouble::{OnSide, Outcome, Trouble};
 use super::verify::Verifier;
-use super::{Options, Reporter, conclude, fence, named, plan, protection};
+use super::{Options, Reporter, conclude, fence, plan, protection};
 use crate::groups::{Groups, open_offsets, queues};
 use crate::import::Importer;
 use crate::pause;
+use crate::topics::{Offsets, epoch_ends, id_of, offsets, partitions};
 
 /// Default of `--cutover-timeout` with a fence: twice the time after which a client's abandoned transaction usually ends.
 const FENCED_MAX: Duration = Duration::from_secs(120);
@@ -74,20 +72,16 @@ pub(super) fn run(migration: Migration<'_>, out: &mut dyn Reporter) -> Outcome<(
     let (topics, seconds) = (count(survey.copied.len(), "topic"), began.elapsed().as_secs_f32());
     let printed = conclude(out, "open", &survey.names(), &format!("cut over in {seconds:.1} s: the target now serves {topics}"));
     let switched = switch(args);
-    drop_ledger(&mut clusters, &mut survey.ledger.clone());
+    drop_ledger(&mut clusters, &survey);
     switched.and(watch(&mut clusters, &standing.ends, args.watch)).and(printed)
 }
 
 /// A cutover of all topics ends the migration, so no wave needs its marks any more.
-fn drop_ledger(clusters: &mut Clusters, ledger: &mut Ledger) {
-    if !clusters.selection.is_all() {
-        return;
-    }
-    if let Err(trouble) = ledger.delete(&mut clusters.target) {
-        note!(
-            "the marks of the migration stay until the same command is run again: {}",
-            Failure::from(trouble).sentence().unwrap_or_default()
-        );
+fn drop_ledger(clusters: &mut Clusters, survey: &Survey) {
+    if clusters.selection.is_all()
+        && let Err(trouble) = survey.ledger.clone().delete(&mut clusters.target)
+    {
+        note!("the marks of the migration stay until the same command is run again: {trouble}");
     }
 }
 
@@ -310,7 +304,7 @@ fn watch(clusters: &mut Clusters, ends: &Offsets, time: Duration) -> Outcome<()>
             Ok(_) => return Ok(()),
             // It may well have been shut down.
             Err(trouble) => {
-                note!("cannot watch for late writes: {}", Failure::from(trouble).sentence().unwrap_or_default());
+                note!("cannot watch for late writes: {trouble}");
                 return Ok(());
             }
         }
@@ -335,7 +329,7 @@ pub(super) fn after_the_fact(args: &Options, clusters: &mut Clusters, survey: &S
     }
     switch(args)?;
     if args.cutover {
-        drop_ledger(clusters, &mut survey.ledger.clone());
+        drop_ledger(clusters, survey);
     }
     let epochs = survey.opened.iter().flat_map(|topic| &topic.partitions).map(|p| p.leader_epoch);
     let epochs: BTreeMap<_, _> = partitions(&survey.opened).into_iter().zip(epochs).collect();

@@ -3,16 +3,15 @@
 //! A gap may have held a tombstone for a value that is copied already. No setting tells whether it did: `delete.retention.ms` and
 //! `cleanup.policy` may have had any value meanwhile. So every gap is followed by a comparison with the source.
 
-use coreline_client::Partition;
+use coreline_client::{Partition, named};
 use coreline_wire::message::import::Control;
 
 use super::migration::Migration;
-use super::named;
-use super::survey::id_of;
 use super::track::Track;
 use super::trouble::{OnSide, Outcome};
 use super::verify::Verifier;
 use crate::planted::Fault;
+use crate::topics::id_of;
 
 /// How often one command copies a topic anew because the source's compaction was faster.
 const TRIES_MAX: u32 = 3;

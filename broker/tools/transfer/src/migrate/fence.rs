@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 use std::process::{Command, Stdio};
 
 use coreline_client::{Cluster, Settings, Stop};
-use coreline_reports::failure::Failure;
 use coreline_reports::rights;
 use coreline_text::figures::count;
 use coreline_wire::acl::{Acl, EVERYBODY, Operation, Permission, ResourceType};
@@ -88,7 +87,7 @@ pub(super) fn lift(args: &Options, from: &Settings, topics: &[String]) {
     let connect = || Cluster::connect(Settings { stop: Stop::default(), ..from.clone() }).on_source();
     let by_acls = if args.acl_fence { connect().and_then(|mut source| lift_acls(&mut source, topics)) } else { Ok(()) };
     for trouble in [by_command, by_acls].into_iter().filter_map(Result::err) {
-        note!("the source's clients may still be shut out: {}", Failure::from(trouble).sentence().unwrap_or_default());
+        note!("the source's clients may still be shut out: {trouble}");
     }
 }
 

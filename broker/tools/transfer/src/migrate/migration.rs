@@ -3,23 +3,25 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use coreline_client::Partition;
 use coreline_client::metadata::Topic;
 use coreline_client::offsets::{EARLIEST, LATEST};
+use coreline_client::{Partition, named};
 use coreline_reports::meter::Meter;
 use coreline_reports::now_ms;
 use coreline_text::visible::harmless;
+use coreline_wire::TopicPartition;
 use coreline_wire::message::import::{Begin, Producers, Run};
 
 use super::copier::Copier;
 use super::memo::Memo;
 use super::mirror::Mirror;
 use super::registry::Follower;
-use super::survey::{Clusters, Survey, address, offsets, partitions, start_over};
+use super::survey::{Clusters, Survey, start_over};
 use super::track::Track;
 use super::trouble::{OnSide, Outcome, Trouble};
-use super::{Options, fence, named, plan};
+use super::{Options, fence, plan};
 use crate::attendant::Attendant;
+use crate::topics::{offsets, partitions};
 use crate::{checks, pause};
 
 /// Time between two looks at the board.
@@ -280,7 +282,8 @@ impl<'a> Migration<'a> {
             let had_doubts = Memo::of(&copy).has_doubts != Some(false);
             for index in 0..topic.leader_epochs.len() as i32 {
                 let doubts = u64::from(index < partitions_before && had_doubts);
-                let track = Track { address: address(copy.id, index), leader: -1, doubts, ..Track::default() };
+                let address = TopicPartition { topic: copy.id, partition: index };
+                let track = Track { address, leader: -1, doubts, ..Track::default() };
                 board.tracks.entry((topic.name.clone(), index)).or_insert(track);
             }
             self.epochs.insert(topic.name.clone(), topic.leader_epochs);

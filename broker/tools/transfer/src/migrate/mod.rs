@@ -44,7 +44,7 @@ mod verify;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coreline_client::{Cluster, Partition, Settings};
+use coreline_client::{Cluster, Settings};
 use coreline_http::Registry;
 use coreline_reports::failure::Failure;
 use coreline_reports::interrupt;
@@ -163,8 +163,4 @@ fn carry_out(args: &Options, selection: Selection, from: Settings, mut target: C
 
 fn conclude(out: &mut dyn Reporter, status: &str, topics: &[String], sentence: &str) -> Outcome<()> {
     Ok(out.outcome(status, topics, sentence)?)
-}
-
-fn named((topic, index): &Partition) -> String {
-    format!("topic '{topic}' partition {index}")
 }

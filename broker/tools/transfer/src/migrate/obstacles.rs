@@ -7,15 +7,15 @@ use coreline_client::batches::Position;
 use coreline_client::groups::Listed;
 use coreline_client::metadata::Metadata;
 use coreline_client::offsets::{EARLIEST, LATEST};
-use coreline_client::{ClientError, Cluster, Partition};
+use coreline_client::{ClientError, Cluster, Partition, named};
 use coreline_wire::ErrorCode;
 
-use super::named;
-use super::survey::{Clusters, Offsets, Survey, offsets, partitions, start_over};
+use super::survey::{Clusters, Survey, start_over};
 use super::track::{lost_records, old_format};
 use super::trouble::{OnSide, Outcome};
 use crate::AT_ONCE;
 use crate::groups::{self, Group, Groups, METADATA_LIMIT, queues};
+use crate::topics::{Offsets, offsets, partitions};
 
 /// Of a fetch that only looks at the first batches.
 const SAMPLE_BYTES: usize = 256 << 10;

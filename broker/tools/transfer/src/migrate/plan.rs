@@ -15,13 +15,14 @@ use serde::Serialize;
 
 use super::memo::Memo;
 use super::rule_sync::{Outlook, Wave};
-use super::survey::{Clusters, Survey, id_of, partitions};
+use super::survey::{Clusters, Survey};
 use super::trouble::{OnSide, Outcome, Trouble};
 use super::{Options, Reporter, fence, obstacles, protection};
 use crate::capacity::{self, Share};
 use crate::checks::{self, Sizes};
 use crate::groups::queues;
 use crate::settings::{self, Defaults, Values};
+use crate::topics::{id_of, partitions, replicas};
 use crate::{groups, import, rules, some_of, tiering};
 
 /// Each broker of the source hands out producer ids from a block of its own, so others may be this far ahead of a fresh one.
@@ -212,8 +213,8 @@ impl Plan {
         }
         let nodes = survey.target.brokers.len();
         if args.replicas.is_none() && survey.copied.iter().any(|topic| replicas(topic) > nodes) {
-            self.warnings
-                .push(format!("topics get fewer replicas than on the source, because the target has {}", count(nodes, "running node")));
+            let nodes = count(nodes, "running node");
+            self.warnings.push(format!("topics get fewer replicas than on the source, because the target has {nodes}"));
         }
         Ok(())
     }
@@ -225,18 +226,12 @@ impl Plan {
         let [needed, free] = [self.needed_bytes, self.free_bytes].map(|bytes| show_bytes(bytes as i64));
         let mut lines = vec![format!("to copy: {counts}; this needs {needed} of disk space, and {free} are free")];
         if !self.missing_users.is_empty() {
-            let users = self.missing_users.join(", ");
-            lines
-                .push(format!("missing users: {users}; passwords cannot be copied, so add those who have one with `coreline user create`"));
+            let next = "passwords cannot be copied, so add those who have one with `coreline user create`";
+            lines.push(format!("missing users: {}; {next}", self.missing_users.join(", ")));
         }
         lines.extend(self.warnings.iter().map(|warning| format!("warning: {warning}")));
         lines
     }
-}
-
-/// A partition that is being moved has more for a while.
-fn replicas(topic: &Topic) -> usize {
-    topic.partitions.iter().map(|p| p.replicas.len()).min().unwrap_or(1)
 }
 
 pub(super) fn new_topic(args: &Options, survey: &Survey, topic: &Topic, settings: Values) -> NewTopic {

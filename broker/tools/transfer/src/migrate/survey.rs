@@ -2,16 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use coreline_client::metadata::{Metadata, Topic, Topics};
-use coreline_client::{ClientError, Cluster, Partition, Settings};
+use coreline_client::metadata::{Metadata, Topic};
+use coreline_client::{Cluster, Partition, Settings, named};
 use coreline_wire::ErrorCode;
-use coreline_wire::ids::{TopicId, TopicPartition};
-use coreline_wire::message::import::{ClosedTopic, Control};
+use coreline_wire::message::import::ClosedTopic;
 
 use super::ledger::Ledger;
-use super::named;
 use super::trouble::{OnSide, Outcome, Trouble};
 use crate::selection::Selection;
+use crate::topics::{self, id_of};
 
 /// The closed topics of a migration name their source by this and its cluster id.
 pub(super) const LABEL: &str = "migration from cluster ";
@@ -30,13 +29,13 @@ pub(super) struct Clusters {
 
 impl Clusters {
     pub(super) fn survey(&mut self) -> Outcome<Survey> {
-        let source = self.source.retry(|cluster| cluster.metadata(Topics::All)).on_source()?;
-        let target = self.target.retry(|cluster| cluster.metadata(Topics::All)).on_target()?;
+        let source = topics::all(&mut self.source).on_source()?;
+        let target = topics::all(&mut self.target).on_target()?;
         // The cluster ids are meant to be equal. A bootstrap name that is moved too early also ends here.
         if let Some(both) = source.brokers.iter().find(|a| target.brokers.iter().any(|b| (&a.host, a.port) == (&b.host, b.port))) {
             return Err(Trouble::failed(format!("--from and --brokers lead to the same broker, {}:{}", both.host, both.port)));
         }
-        let closed = self.target.import_control(&Control::List).on_target()?.topics;
+        let closed = topics::closed(&mut self.target).on_target()?;
         Survey::new(source, target, closed, &self.selection)
     }
 
@@ -157,26 +156,4 @@ pub(super) fn label(source: &Metadata) -> String {
 /// The advice for a copy that cannot go on.
 pub(super) fn start_over(topic: &str) -> String {
     format!("to copy it anew, first run this command with --cancel --topic {topic}")
-}
-
-pub(super) fn id_of(topic: &Topic) -> TopicId {
-    TopicId(topic.id.into_bytes())
-}
-
-pub(super) fn address(topic: TopicId, index: i32) -> TopicPartition {
-    TopicPartition { topic, partition: index }
-}
-
-pub(super) fn partitions(topics: &[Topic]) -> Vec<Partition> {
-    topics.iter().flat_map(|topic| topic.partitions.iter().map(|p| (topic.name.clone(), p.index))).collect()
-}
-
-/// An offset for each partition.
-pub(super) type Offsets = BTreeMap<Partition, i64>;
-
-/// The result of ListOffsets, which has all these partitions.
-pub(super) fn offsets(cluster: &mut Cluster, partitions: &[Partition], time: i64, committed: bool) -> Result<Offsets, ClientError> {
-    let found = cluster.offsets_at(partitions, time, committed)?;
-    let missing = |partition| ClientError::kafka(ErrorCode::OffsetNotAvailable.code(), None, named(partition));
-    partitions.iter().map(|partition| Ok((partition.clone(), found.get(partition).ok_or_else(|| missing(partition))?.offset))).collect()
 }

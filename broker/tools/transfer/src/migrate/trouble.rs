@@ -7,12 +7,15 @@ use coreline_wire::ErrorCode;
 pub(super) type Outcome<T> = Result<T, Trouble>;
 
 /// See the module documentation.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub(super) enum Trouble {
     /// It may be gone at the next try.
+    #[error("{0}")]
     Passing(String),
     /// A later command has taken the topics over.
+    #[error("another `coreline migrate` has taken over, so this one ends")]
     Replaced,
+    #[error("{}", .0.sentence().unwrap_or_default())]
     Final(Failure),
 }
 
@@ -22,13 +25,12 @@ impl Trouble {
     }
 
     pub(super) fn of(error: ClientError, word: impl Fn(&str) -> String) -> Trouble {
+        let why = word(&error.to_string());
         match error {
             ClientError::Kafka { code: ErrorCode::ProducerFenced, .. } => Trouble::Replaced,
-            ClientError::NoTopic { .. } | ClientError::Kafka { code: ErrorCode::BrokerNotAvailable, .. } => {
-                Trouble::Passing(word(&error.to_string()))
-            }
-            _ if error.is_retriable() => Trouble::Passing(word(&error.to_string())),
-            _ => Trouble::failed(word(&error.to_string())),
+            ClientError::NoTopic { .. } | ClientError::Kafka { code: ErrorCode::BrokerNotAvailable, .. } => Trouble::Passing(why),
+            _ if error.is_retriable() => Trouble::Passing(why),
+            _ => Trouble::failed(why),
         }
     }
 }
@@ -41,11 +43,7 @@ impl From<Failure> for Trouble {
 
 impl From<Trouble> for Failure {
     fn from(trouble: Trouble) -> Failure {
-        match trouble {
-            Trouble::Passing(why) => Failure::Failed(why),
-            Trouble::Replaced => Failure::Failed("another `coreline migrate` has taken over, so this one ends".into()),
-            Trouble::Final(failure) => failure,
-        }
+        if let Trouble::Final(failure) = trouble { failure } else { Failure::Failed(trouble.to_string()) }
     }
 }
 

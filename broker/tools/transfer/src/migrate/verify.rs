@@ -16,7 +16,7 @@ use coreline_client::fetch::{Fetcher, OutOfRange, PollError, Reading};
 use coreline_client::metadata::Topic;
 use coreline_client::offsets::{EARLIEST, LATEST};
 use coreline_client::records::Want;
-use coreline_client::{ClientError, Cluster, Partition};
+use coreline_client::{ClientError, Cluster, Partition, named};
 use coreline_reports::meter::Meter;
 use coreline_reports::moment::show_bytes;
 use coreline_reports::now_ms;
@@ -25,12 +25,13 @@ use coreline_text::visible::harmless;
 use coreline_wire::ErrorCode;
 use coreline_wire::record::Batches;
 
-use super::survey::{Clusters, Offsets, Survey, offsets, partitions};
+use super::survey::{Clusters, Survey};
 use super::trouble::{OnSide, Outcome, Trouble};
-use super::{Reporter, conclude, named};
+use super::{Reporter, conclude};
 use crate::compaction::Batch;
 use crate::compaction::last_values::{KEYS_MAX, LastValues, SIDES};
 use crate::settings::{self, Settings};
+use crate::topics::{Offsets, offsets, partitions};
 use crate::{checks, pause};
 
 /// How long a target that is behind may stand still.

@@ -20,6 +20,7 @@ use coreline_wire::ids::TopicId;
 use coreline_wire::message::import::{Begin, ClosedTopic, Control, Producers};
 
 use self::filler::Filler;
+use crate::capacity::{self, Share};
 use crate::selection::Selection;
 use crate::settings::{Defaults, Settings, Values};
 use crate::{import, refusal, some_of, tiering, unfinished};
@@ -87,6 +88,13 @@ pub(crate) fn check_names(taken: &[&String]) -> Result<(), Failure> {
          auto.create.topics.enable, a client that still runs creates a deleted topic again",
         some_of(taken)
     )))
+}
+
+/// Fails unless the cluster can have the topics of these requests, each with this note.
+pub(crate) fn check_capacity(cluster: &mut Cluster, requests: &[Begin], note: &str) -> Result<(), Failure> {
+    let topics = requests.iter().flat_map(|request| request.topics.iter().map(|topic| (topic, request.source.len() + note.len())));
+    let shares = topics.map(|(topic, text_bytes)| (topic.name.clone(), Share { partitions: topic.leader_epochs.len(), text_bytes }));
+    capacity::check(cluster, shares.collect())
 }
 
 /// Creates the topics of these requests or takes them over, and opens them once `fill` has succeeded.

@@ -9,7 +9,6 @@ use coreline_reports::interrupt;
 use coreline_reports::moment::show_bytes;
 use coreline_text::figures::count;
 use coreline_text::visible::harmless;
-use coreline_wire::TopicId;
 use coreline_wire::message::import::{CLIENT_ID, ClosedTopic, Control, Purpose};
 
 use super::checks::{self, Terms};
@@ -18,6 +17,7 @@ use super::plan::Log;
 use super::report::Report;
 use super::steps::{Examined, open_transaction, stored_plan};
 use super::{Fault, Shrink, Site};
+use crate::topics;
 
 /// After a failure, the cluster gets this long to say whether the topic is closed.
 const LAST_LOOK: Duration = Duration::from_secs(2);
@@ -117,7 +117,7 @@ fn refused(why: String) -> Failure {
 }
 
 fn unfinished(cluster: &mut Cluster, name: &str) -> Result<Option<Pair>, ClientError> {
-    let closed = cluster.import_control(&Control::List)?.topics;
+    let closed = topics::closed(cluster)?;
     let by_id = |id| closed.iter().find(|topic| topic.id == id).cloned();
     Ok(closed.iter().find(|topic| topic.name == name).and_then(|topic| match topic.state.purpose {
         Purpose::ShrinkTo(successor) => Some((topic.clone(), by_id(successor)?)),
@@ -131,14 +131,14 @@ async fn examine(site: &mut Connection, shrink: &mut Shrink, name: &str, begun: 
     let stored = begun.map_or(Ok(None), |(old, successor)| stored_plan(old, successor))?;
     let cluster = &mut site.cluster;
     let topic = cluster.topics(&[name.to_owned()], false)?.remove(0);
-    let partitions = Vec::from_iter(topic.partitions.iter().map(|p| (name.to_owned(), p.index)));
+    let partitions = topics::partitions(std::slice::from_ref(&topic));
     // In this order: a record that arrives in between does not look like an open transaction.
     let ends = cluster.offsets_at(&partitions, LATEST, false)?;
     let stable = coreline_reports::range::bounds(cluster, &partitions, true)?;
     let open = stable.values().zip(ends.values()).position(|(stable, end)| stable.end < end.offset);
     let logs = topic.partitions.iter().zip(stable.values());
     let logs = Vec::from_iter(logs.map(|(p, log)| Log { offsets: log.start..log.end.max(log.start), leader: (p.leader, p.leader_epoch) }));
-    let mut examined = shrink.examine(site, TopicId(topic.id.into_bytes()), &logs, stored).await?;
+    let mut examined = shrink.examine(site, topics::id_of(&topic), &logs, stored).await?;
     examined.refusals.extend(open.map(open_transaction));
     Ok(examined)
 }
@@ -168,9 +168,7 @@ fn stopped(site: &mut Connection, name: &str, why: &str) -> Failure {
     let both = format!("run the command again to resume, or `coreline topic shrink {name} --cancel`");
     let sentence = match unfinished(&mut site.cluster, name) {
         Ok(None) => format!("{why}; the topic is open to clients"),
-        Ok(Some((_, successor))) if successor.name == name => {
-            format!("{why}; the topic stays locked: run the command again to finish")
-        }
+        Ok(Some((_, successor))) if successor.name == name => format!("{why}; the topic stays locked: run the command again to finish"),
         Ok(Some(_)) => format!("{why}; the topic stays locked: {both}"),
         Err(_) => format!("{why}; the topic may be locked: {both}"),
     };

@@ -1,10 +1,9 @@
 //! `coreline tier restore`: imports topics from a store alone while they are closed to clients, and opens all of them at once.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
+use coreline_client::Cluster;
 use coreline_client::metadata::Topics;
-use coreline_client::offsets::LATEST;
-use coreline_client::{Cluster, Partition};
 use coreline_health::health::TIER_RESTORE_SOURCE;
 use coreline_reports::failure::Failure;
 use coreline_reports::moment::show_time;
@@ -20,9 +19,9 @@ use serde::Serialize;
 use super::inventory::{Inventory, StoredLog, StoredTopic};
 use super::{copy, store};
 use crate::address::StoreAddress;
-use crate::capacity::{self, Share};
 use crate::restore::estimate::Estimate;
 use crate::settings::{self, Defaults};
+use crate::topics::{self, Offsets};
 use crate::{checks, refusal, restore, rules, some_of};
 
 /// What a restore from a store is asked for.
@@ -221,8 +220,7 @@ fn prepare(args: &RestoreOptions, cluster: &mut Cluster, library: &Library, chos
         estimate.add(&new, effective, logs.into_iter());
         begins.push(Begin { run: None, source: topic.source(), producers: Producers::Retire, topics: vec![new], validate_only: true });
     }
-    let share = |topic: &Chosen| (topic.name.clone(), Share { partitions: topic.logs.len(), text_bytes: topic.source().len() });
-    capacity::check(cluster, chosen.iter().map(share).collect())?;
+    restore::check_capacity(cluster, &begins, "")?;
     estimate.check(&args.common)?;
     for begin in &begins {
         cluster.import_control(&Control::Begin(begin.clone()))?;
@@ -231,28 +229,25 @@ fn prepare(args: &RestoreOptions, cluster: &mut Cluster, library: &Library, chos
 }
 
 /// The log ends of the topics that an earlier command has begun. Fails if another topic has one of the names.
-fn begun(cluster: &mut Cluster, chosen: &[Chosen]) -> Result<BTreeMap<Partition, i64>, Failure> {
-    let closed = cluster.import_control(&Control::List)?.topics;
-    let metadata = cluster.retry(|cluster| cluster.metadata(Topics::All))?;
-    let mut partitions = Vec::new();
+fn begun(cluster: &mut Cluster, chosen: &[Chosen]) -> Result<Offsets, Failure> {
+    let closed = topics::closed(cluster)?;
+    let metadata = topics::all(cluster)?;
+    let mut begun = Vec::new();
     let mut taken = Vec::new();
     for topic in chosen {
         let name = &topic.name;
         match closed.iter().find(|other| other.name == *name) {
-            Some(own) if own.state.source == topic.source() => {
-                partitions.extend((0..own.leaders.len() as i32).map(|at| (name.clone(), at)))
-            }
+            Some(own) if own.state.source == topic.source() => begun.push(own.clone()),
             Some(other) if is_restore(other) => {
-                return Err(refusal(format!(
-                    "the restore of topic '{name}' has begun with other remote segments; end it with --cancel first"
-                )));
+                let why = format!("the restore of topic '{name}' has begun with other remote segments; end it with --cancel first");
+                return Err(refusal(why));
             }
             Some(other) => return Err(refusal(format!("topic '{name}' is being filled from {}", other.state.source))),
             None => taken.extend(metadata.topic(name).map(|_| name)),
         }
     }
     restore::check_names(&taken)?;
-    Ok(cluster.offsets_at(&partitions, LATEST, false)?.into_iter().map(|(partition, at)| (partition, at.offset)).collect())
+    Ok(topics::closed_ends(cluster, &begun)?)
 }
 
 /// True if the cluster is set up with this very store, which another cluster owns. It uploads nothing then.
@@ -308,7 +303,7 @@ fn rows(chosen: &[Chosen]) -> Vec<PartitionRow> {
 
 /// Deletes the chosen topics of an unfinished restore, and returns their names.
 pub fn cancel_restore(cluster: &mut Cluster, args: &RestoreOptions) -> Result<Vec<String>, Failure> {
-    let mut closed = cluster.import_control(&Control::List)?.topics;
+    let mut closed = topics::closed(cluster)?;
     closed.retain(is_restore);
     let mut names = Vec::from_iter(closed.iter().map(|topic| topic.name.clone()));
     match &args.common.name {
