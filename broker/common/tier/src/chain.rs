@@ -4,11 +4,11 @@ use std::ops::Range;
 
 use coreline_wire::ids::Offset;
 
-use crate::Flaw;
 use crate::catalog::{Link, Pack};
 use crate::entry::Entry;
 use crate::library::Library;
 use crate::name::{Folder, PackName};
+use crate::{Flaw, unless_outage};
 
 /// The packs above a log start.
 #[derive(Debug, Default)]
@@ -32,15 +32,13 @@ impl Chain {
         let mut chain = Chain::default();
         let mut open = Vec::from_iter(entry.packs.map(|packs| (packs.newest, offsets.start)));
         while let Some((link, from)) = open.pop() {
-            match library.catalog(folder, &link) {
-                Ok(catalog) => {
-                    let groups = catalog.groups_above(from).filter(|group| group.from < offsets.end);
-                    open.extend(groups.map(|group| (group.last, group.from.max(from))));
-                    chain.packs.extend(catalog.recent.iter().filter(|pack| pack.end() > from));
-                }
-                Err(Flaw::Damage { .. }) => chain.add_unlisted(&link, from),
-                Err(outage) => return Err(outage),
-            }
+            let Ok(catalog) = unless_outage(library.catalog(folder, &link))? else {
+                chain.add_unlisted(&link, from);
+                continue;
+            };
+            let groups = catalog.groups_above(from).filter(|group| group.from < offsets.end);
+            open.extend(groups.map(|group| (group.last, group.from.max(from))));
+            chain.packs.extend(catalog.recent.iter().filter(|pack| pack.end() > from));
         }
         chain.packs.retain(|pack| pack.end() > offsets.start && pack.from < offsets.end && !pack.is_unknown());
         chain.packs.sort_by_key(Pack::end);

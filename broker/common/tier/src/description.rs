@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::Flaw;
 use crate::library::Library;
 use crate::name::Id;
+use crate::{Flaw, unless_outage};
 
 /// The folder of the descriptions.
 const TOPICS: &str = "topics";
@@ -50,10 +50,8 @@ impl Library {
         for (object, length) in self.list(TOPICS)? {
             let Some(tier) = object.rsplit('/').next().and_then(|name| name.parse().ok()) else { continue };
             let found = self.read(&object, 0, u32::try_from(length).unwrap_or(u32::MAX));
-            match found.and_then(|bytes| decode(&bytes).ok_or_else(|| self.damage(&object, "is not the description of a topic"))) {
-                Err(outage @ Flaw::Outage(_)) => return Err(outage),
-                found => _ = all.insert(tier, found),
-            }
+            let found = found.and_then(|bytes| decode(&bytes).ok_or_else(|| self.damage(&object, "is not the description of a topic")));
+            all.insert(tier, unless_outage(found)?);
         }
         Ok(all)
     }

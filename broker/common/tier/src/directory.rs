@@ -15,15 +15,11 @@ use crate::steps::{self, Pacer};
 const DEPTH_MAX: usize = 8;
 
 pub(crate) struct Directory {
-    root: PathBuf,
-    pacer: Pacer,
+    pub(crate) root: PathBuf,
+    pub(crate) pacer: Pacer,
 }
 
 impl Directory {
-    pub(crate) fn new(root: &Path, pacer: Pacer) -> Directory {
-        Directory { root: root.to_owned(), pacer }
-    }
-
     /// Without its root a directory has not lost an object: it is out.
     fn check_root(&self) -> io::Result<()> {
         if self.root.is_dir() { Ok(()) } else { Err(io::Error::other("the directory does not exist")) }
@@ -44,6 +40,12 @@ impl Directory {
             }
         }
         Ok(folder)
+    }
+
+    fn listing(&self, folder: &str, bound: Option<&str>) -> io::Result<BTreeMap<String, u64>> {
+        let mut all = BTreeMap::new();
+        self.list_into(folder, bound, 0, &mut all)?;
+        self.check_root().map(|()| all)
     }
 
     fn list_into(&self, folder: &str, bound: Option<&str>, depth: usize, all: &mut BTreeMap<String, u64>) -> io::Result<()> {
@@ -99,17 +101,11 @@ impl Objects for Directory {
     }
 
     fn list(&self, folder: &str) -> io::Result<BTreeMap<String, u64>> {
-        let mut all = BTreeMap::new();
-        self.list_into(folder, None, 0, &mut all)?;
-        self.check_root()?;
-        Ok(all)
+        self.listing(folder, None)
     }
 
     fn list_before(&self, folder: &str, bound: &str) -> io::Result<BTreeMap<String, u64>> {
-        let mut all = BTreeMap::new();
-        self.list_into(folder, Some(bound), 0, &mut all)?;
-        self.check_root()?;
-        Ok(all)
+        self.listing(folder, Some(bound))
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {

@@ -53,3 +53,8 @@ pub enum Flaw {
         why: String,
     },
 }
+
+/// Fails in an outage, and passes damage on to be looked at.
+pub fn unless_outage<T>(outcome: Result<T, Flaw>) -> Result<Result<T, Flaw>, Flaw> {
+    if let Err(outage @ Flaw::Outage(_)) = outcome { Err(outage) } else { Ok(outcome) }
+}

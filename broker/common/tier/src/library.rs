@@ -8,14 +8,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use bytes::Bytes;
 use coreline_wire::ids::Offset;
 
-use crate::Flaw;
 use crate::catalog::{Catalog, GROUP_PACKS, Link, Pack};
 use crate::entry::{Entry, Packs};
 use crate::lease::{MARKER, MARKER_BYTES, Marker};
 use crate::name::{Folder, PackName};
 use crate::objects::Objects;
 use crate::pack::{self, Index, PART_BYTES_MAX, Part};
-use crate::proof::Depth;
+use crate::{Flaw, unless_outage};
 
 /// Encoded bytes of the indexes that are kept, which take about twice as much memory. Beyond that the longest unused go.
 const INDEX_BYTES_MAX: u64 = 8 << 20;
@@ -226,10 +225,7 @@ impl Library {
         names.sort_unstable();
         let (below, above) = names.split_at(names.partition_point(|name| name.end < unknown.end()));
         for name in above.iter().take(CANDIDATES_MAX).chain(below.iter().rev().take(CANDIDATES_MAX)) {
-            let (entry, index) = match self.entry_at(folder, *name) {
-                Err(Flaw::Damage { .. }) => continue,
-                found => found?,
-            };
+            let Ok((entry, index)) = unless_outage(self.entry_at(folder, *name))? else { continue };
             // A pack that begins later may have this very stand-in in its catalog.
             let Some(last) = entry.packs.map(|packs| packs.newest.pack).filter(|last| last.from < unknown.end()) else { continue };
             let mut catalog = index.context.earlier;
@@ -261,31 +257,9 @@ impl Library {
         found.ok_or_else(|| self.damage(&folder.object(newest.pack.name), &format!("lists no remote segment with offset {offset}")))
     }
 
-    /// All packs of an entry that reach above its log start, oldest first.
-    pub fn packs(&self, folder: Folder, entry: &Entry) -> Result<Vec<Pack>, Flaw> {
-        entry.packs.map_or(Ok(Vec::new()), |packs| self.packs_above(folder, &packs.newest, entry.log_start))
-    }
-
-    fn packs_above(&self, folder: Folder, link: &Link, offset: Offset) -> Result<Vec<Pack>, Flaw> {
-        let (catalog, mut all) = (self.catalog(folder, link)?, Vec::new());
-        for group in catalog.groups_above(offset) {
-            all.extend(self.packs_above(folder, &group.last, offset.max(group.from))?);
-        }
-        all.extend(catalog.recent.iter().filter(|pack| pack.end() > offset));
-        Ok(all)
-    }
-
-    /// Checks that the store lists all those packs, which finds what a lifecycle rule has removed.
-    pub fn check_listing(&self, folder: Folder, entry: &Entry) -> Result<(), Flaw> {
-        let lacks = self.survey(folder, entry, entry.log_start..entry.end, Depth::Listing)?;
-        lacks.into_iter().next().map_or(Ok(()), |lack| Err(lack.flaw))
-    }
-
     pub(crate) fn no_pack(&self, folder: Folder, offsets: Range<Offset>) -> Flaw {
-        self.damage(
-            &folder.to_string(),
-            &format!("has no remote segment that is known to have offsets {} to {}", offsets.start, offsets.end.previous()),
-        )
+        let why = format!("has no remote segment that is known to have offsets {} to {}", offsets.start, offsets.end.previous());
+        self.damage(&folder.to_string(), &why)
     }
 
     /// The flaw of an object that the store has answered for.

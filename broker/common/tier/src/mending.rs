@@ -8,11 +8,11 @@ use std::ops::Range;
 use bytes::Bytes;
 use coreline_wire::ids::Offset;
 
-use crate::Flaw;
 use crate::catalog::{Catalog, Pack};
 use crate::library::{Library, MISSING};
 use crate::name::Folder;
 use crate::pack::{self, Context, EXTENT_BYTES, Extent, HEADER_BYTES, Index, Label, Part};
+use crate::{Flaw, unless_outage};
 
 /// What is left of a pack.
 pub struct Remains {
@@ -50,12 +50,12 @@ impl Library {
         let end = own.last().and_then(|piece| pack::batches(piece).last()).map_or(pack.end(), |(last, _)| last.next_offset().into());
         let index = self.index(folder, pack);
         let is_missing = matches!(&index, Err(Flaw::Damage { why, .. }) if why == MISSING);
-        let index = unless_damaged(index)?;
+        let index = unless_outage(index)?.ok();
         let mut pieces = self.stored_pieces(folder, pack, index.as_deref(), pack.from..first)?;
         pieces.extend(own.into_iter().map(Piece::Batches));
         pieces.extend(self.stored_pieces(folder, pack, index.as_deref(), end..pack.end())?);
-        let producers = index.as_ref().map(|index| unless_damaged(self.part(folder, pack, index.producers))).transpose()?;
-        let producers = producers.flatten().filter(|bytes| !bytes.is_empty());
+        let producers = index.as_ref().map(|index| unless_outage(self.part(folder, pack, index.producers))).transpose()?;
+        let producers = producers.and_then(Result::ok).filter(|bytes| !bytes.is_empty());
         Ok(Remains { context: index.map(|index| index.context.clone()), producers, pieces, is_missing })
     }
 
@@ -67,7 +67,7 @@ impl Library {
         };
         let mut pieces = Vec::new();
         for extent in index.extents_from(offsets.start).iter().take_while(|extent| extent.from < offsets.end) {
-            let Some(bytes) = unless_damaged(self.part(folder, pack, extent.part))? else {
+            let Ok(bytes) = unless_outage(self.part(folder, pack, extent.part))? else {
                 pieces.push(Piece::Lost(extent.to.min(offsets.end)));
                 continue;
             };
@@ -99,13 +99,6 @@ impl Library {
         self.objects.write(&name, &object, is_new).map_err(|error| self.outage("written", &error))?;
         self.forget(folder);
         Ok(())
-    }
-}
-
-fn unless_damaged<T>(outcome: Result<T, Flaw>) -> Result<Option<T>, Flaw> {
-    match outcome {
-        Err(Flaw::Damage { .. }) => Ok(None),
-        outcome => outcome.map(Some),
     }
 }
 

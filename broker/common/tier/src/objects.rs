@@ -70,7 +70,7 @@ impl Address {
     pub fn open_paced(&self, pacer: Pacer) -> Result<Arc<dyn Objects>, String> {
         match (self.url.strip_prefix("s3://"), self.directory()) {
             (Some(path), _) => Ok(Arc::new(Bucket::for_server(path, self.endpoint.clone(), self.addressing, self.keys_file.clone())?)),
-            (None, Some(root)) => Ok(Arc::new(Directory::new(root, pacer))),
+            (None, Some(root)) => Ok(Arc::new(Directory { root: root.to_owned(), pacer })),
             (None, None) => Err(format!("'{}' is neither s3://BUCKET/PREFIX nor an absolute path", self.url)),
         }
     }

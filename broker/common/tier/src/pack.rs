@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use coreline_wire::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, TopicId};
+use coreline_wire::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 use coreline_wire::record::BatchHeader;
 use serde::{Deserialize, Serialize};
 
@@ -124,11 +124,6 @@ impl Index {
         let Label { name, from, position, written_ms, .. } = self.label;
         let newest_ms = self.extents.iter().map(|extent| extent.newest_ms).fold(-1, i64::max);
         Pack { name, from, position, bytes: self.producers.position, index_bytes, newest_ms, written_ms }
-    }
-
-    /// The topic's id.
-    pub fn topic_id(&self) -> TopicId {
-        TopicId(self.context.topic_id)
     }
 
     /// The extents from the one with this offset on.

@@ -6,12 +6,12 @@ use std::ops::Range;
 
 use coreline_wire::ids::Offset;
 
-use crate::Flaw;
 use crate::catalog::Pack;
 use crate::chain::Chain;
 use crate::entry::Entry;
 use crate::library::{Library, MISSING};
 use crate::name::Folder;
+use crate::{Flaw, unless_outage};
 
 /// How closely packs are looked at.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,10 +63,7 @@ impl Library {
                 (Depth::Index, _) => self.index(folder, pack).map(drop),
                 (Depth::Bytes, _) => self.check_bytes(folder, pack, kept.clone()),
             };
-            match checked {
-                Err(flaw @ Flaw::Damage { .. }) => lacks.push(Lack { offsets: kept, pack: Some(*pack), flaw }),
-                checked => checked?,
-            }
+            lacks.extend(unless_outage(checked)?.err().map(|flaw| Lack { offsets: kept, pack: Some(*pack), flaw }));
         }
         lacks.sort_by_key(|lack| lack.offsets.start);
         Ok(lacks)

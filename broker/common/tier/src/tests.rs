@@ -108,9 +108,15 @@ impl Chain {
         index.extents.iter().map(|extent| extent.part).chain([index.producers]).map(|part| library.part(FOLDER, pack, part)).collect()
     }
 
+    fn first_lack(&self) -> Option<Flaw> {
+        let lacks = self.library().survey(FOLDER, &self.entry, self.entry.log_start..self.entry.end, Depth::Listing).unwrap();
+        lacks.into_iter().next().map(|lack| lack.flaw)
+    }
+
     fn assert_all_packs_are_found(&self) {
         let (library, newest) = (self.library(), self.entry.packs.unwrap().newest);
-        assert_eq!(library.packs(FOLDER, &self.entry), Ok(self.live_packs()));
+        let listed = crate::chain::Chain::of(&library, FOLDER, &self.entry).unwrap();
+        assert_eq!((listed.packs, listed.unreadable), (self.live_packs(), Vec::new()));
         for pack in self.live_packs() {
             for offset in [pack.from.max(self.entry.log_start), pack.end().previous()] {
                 assert_eq!(library.pack_with(FOLDER, &newest, offset), Ok(pack), "offset {offset}");
@@ -242,12 +248,12 @@ fn one_missing_pack_hides_no_other_also_when_it_comes_back() {
             let bytes = chain.take(&pack);
             chain.assert_all_packs_are_found();
             let named = chain.library().damage(&FOLDER.object(pack.name), "is missing");
-            assert_eq!(chain.library().check_listing(FOLDER, &chain.entry), Err(named));
+            assert_eq!(chain.first_lack(), Some(named));
             (0..5).for_each(|_| chain.grow());
             chain.assert_all_packs_are_found();
             chain.put(&pack, bytes);
             chain.assert_all_packs_are_found();
-            assert_eq!(chain.library().check_listing(FOLDER, &chain.entry), Ok(()));
+            assert_eq!(chain.first_lack(), None);
         }
     }
 }

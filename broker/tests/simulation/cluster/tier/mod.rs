@@ -22,6 +22,7 @@ use coreline_tier::entry::Entry;
 use coreline_tier::library::Library;
 use coreline_tier::memory::Memory;
 use coreline_tier::name::Folder;
+use coreline_tier::proof::Depth;
 use coreline_wire::{ErrorCode, TopicPartition};
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use kafka_protocol::messages::{DeleteRecordsRequest, DeleteTopicsRequest};
@@ -161,7 +162,8 @@ impl Site {
     /// Checks that the store, which must work, has all packs of the entry.
     fn assert_store_is_whole(&self) {
         let (folder, entry) = self.tier().unwrap();
-        Library::new(self.store.clone()).check_listing(folder, &entry).unwrap_or_else(|flaw| panic!("a committed pack is lost: {flaw}"));
+        let lacks = Library::new(self.store.clone()).survey(folder, &entry, entry.log_start..entry.end, Depth::Listing);
+        assert_eq!(lacks, Ok(Vec::new()), "a committed pack is lost");
     }
 }
 

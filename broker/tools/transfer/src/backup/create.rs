@@ -32,6 +32,7 @@ use super::pack::Packer;
 use super::proof::{self, Obstacle, Proof};
 use super::store::Store;
 use super::{Summary, closed_topics, schemas, verify};
+use crate::compaction::comparison::Unproven;
 use crate::groups::queues;
 use crate::planted::Fault;
 use crate::rules::protection::Protection;
@@ -251,7 +252,7 @@ impl<'a> Writer<'a> {
                 let fetches = self.fetches.get(&log.id).map_or(&[][..], Vec::as_slice);
                 let outcome = match &located {
                     _ if Fault::BackupTrustsGaps.is_planted() => Ok(Proof::Sound),
-                    _ if !is_compared(log) => Err(Obstacle::Unproven),
+                    _ if !is_compared(log) => Err(Unproven.into()),
                     Ok(all) => proof::prove(cluster, self.place, position, log, all.get(&log.id).map_or(&[], Vec::as_slice), fetches),
                     Err(flaw) => Err(Obstacle::Stored(flaw.clone())),
                 };
@@ -271,7 +272,7 @@ impl<'a> Writer<'a> {
                         log.proven_to = Some(log.end);
                         goes_on = true;
                     }
-                    Err(Obstacle::Unproven | Obstacle::Stored(_)) => {
+                    Err(Obstacle::Unproven(_) | Obstacle::Stored(_)) => {
                         *log = Log { leader_epoch: log.leader_epoch, ..empty_log(&mut manifest.last_log, log.start) };
                         goes_on = true;
                     }

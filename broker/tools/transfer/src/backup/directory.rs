@@ -70,50 +70,41 @@ impl Objects for Directory {
     }
 
     fn write(&self, name: &str, bytes: &[u8], is_new: bool) -> io::Result<()> {
-        write(&self.0, name, bytes, is_new)
+        let path = self.0.join(name);
+        let folder = path.parent().unwrap_or(&self.0);
+        create_dir(folder)?;
+        let random = super::random_name().map_err(io::Error::other)?;
+        let temporary = self.0.join(format!("{TEMPORARY_PREFIX}-{random}{TEMPORARY_SUFFIX}"));
+        let mut file = File::options().write(true).create_new(true).mode(0o600).open(&temporary)?;
+        let written = file.write_all(bytes).and_then(|()| file.sync_all());
+        let named = written.and_then(|()| if is_new { name_once(&file, &temporary, &path) } else { fs::rename(&temporary, &path) });
+        drop(file);
+        // It is gone after a rename, and the next lock removes it otherwise.
+        let _ = fs::remove_file(&temporary);
+        named?;
+        File::open(folder)?.sync_all()
     }
 
     fn list(&self, folder: &str) -> io::Result<BTreeMap<String, u64>> {
-        list(&self.0, folder)
+        let mut all = BTreeMap::new();
+        let entries = match fs::read_dir(self.0.join(folder)) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(all),
+            entries => entries?,
+        };
+        for entry in entries {
+            let entry = entry?;
+            let bytes = match entry.path().metadata() {
+                Err(error) if error.kind() == ErrorKind::NotFound => continue,
+                metadata => metadata?.len(),
+            };
+            all.insert(format!("{folder}/{}", entry.file_name().display()), bytes);
+        }
+        Ok(all)
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
         fs::remove_file(self.0.join(name)).or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) })
     }
-}
-
-fn list(root: &Path, folder: &str) -> io::Result<BTreeMap<String, u64>> {
-    let mut all = BTreeMap::new();
-    let entries = match fs::read_dir(root.join(folder)) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(all),
-        entries => entries?,
-    };
-    for entry in entries {
-        let entry = entry?;
-        let bytes = match entry.path().metadata() {
-            Err(error) if error.kind() == ErrorKind::NotFound => continue,
-            metadata => metadata?.len(),
-        };
-        all.insert(format!("{folder}/{}", entry.file_name().display()), bytes);
-    }
-    Ok(all)
-}
-
-/// Writes a file whole and durably. With `is_new` it fails if the file exists.
-fn write(root: &Path, name: &str, bytes: &[u8], is_new: bool) -> io::Result<()> {
-    let path = root.join(name);
-    let folder = path.parent().unwrap_or(root);
-    create_dir(folder)?;
-    let random = super::random_name().map_err(io::Error::other)?;
-    let temporary = root.join(format!("{TEMPORARY_PREFIX}-{random}{TEMPORARY_SUFFIX}"));
-    let mut file = File::options().write(true).create_new(true).mode(0o600).open(&temporary)?;
-    let written = file.write_all(bytes).and_then(|()| file.sync_all());
-    let named = written.and_then(|()| if is_new { name_once(&file, &temporary, &path) } else { fs::rename(&temporary, &path) });
-    drop(file);
-    // It is gone after a rename, and the next lock removes it otherwise.
-    let _ = fs::remove_file(&temporary);
-    named?;
-    File::open(folder)?.sync_all()
 }
 
 /// Unlike a rename, a link never replaces a file, also on NFS.
@@ -198,18 +189,19 @@ mod tests {
     fn writers_without_a_lock_keep_their_files_apart_and_one_gets_the_manifest() {
         let root = tempfile::tempdir().unwrap();
         let root = root.path();
+        let directory = &Directory(root.to_owned());
         let writer = |number: u8| {
             for pack in 0..10 {
-                write(root, &format!("packs/{number}-{pack}"), &[number; 10_000], false).unwrap();
+                directory.write(&format!("packs/{number}-{pack}"), &[number; 10_000], false).unwrap();
             }
-            write(root, "backups/1", &[number], true).is_ok().then_some(number)
+            directory.write("backups/1", &[number], true).is_ok().then_some(number)
         };
         let winners: Vec<u8> = std::thread::scope(|scope| {
             let running = [0, 1, 2].map(|number| scope.spawn(move || writer(number)));
             running.into_iter().filter_map(|thread| thread.join().unwrap()).collect()
         });
         assert_eq!(fs::read(root.join("backups/1")).unwrap(), winners);
-        let packs = list(root, "packs").unwrap();
+        let packs = directory.list("packs").unwrap();
         assert_eq!(packs.len(), 30);
         for name in packs.keys() {
             assert_eq!(fs::read(root.join(name)).unwrap(), [name.as_bytes()["packs/".len()] - b'0'; 10_000]);

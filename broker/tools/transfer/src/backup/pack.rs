@@ -59,13 +59,8 @@ impl Packer {
         let index = manifest::seal(&extents);
         place.write(&name, &Vec::from_iter([&index[..]].into_iter().chain(self.logs.values().map(|(_, bytes)| &bytes[..]))), false)?;
         let bytes = (index.len() + std::mem::take(self).bytes) as u64;
-        Ok(Some(Pack {
-            name,
-            bytes,
-            index_bytes: index.len() as u32,
-            index_crc: crc32fast::hash(&index),
-            needed_for: (first.log, first.to),
-        }))
+        let index_crc = crc32fast::hash(&index);
+        Ok(Some(Pack { name, bytes, index_bytes: index.len() as u32, index_crc, needed_for: (first.log, first.to) }))
     }
 }
 

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use coreline_client::batches::Position;
 use coreline_client::offsets::EARLIEST;
-use coreline_client::{ClientError, Cluster, Partition};
+use coreline_client::{ClientError, Cluster, Partition, named};
 use coreline_tier::pack;
 use coreline_wire::ErrorCode;
 
@@ -26,11 +26,12 @@ pub(super) enum Proof {
 }
 
 /// Why there is no proof.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
 pub(super) enum Obstacle {
-    Unproven,
-    Stored(Flaw),
-    Live(ClientError),
+    Unproven(#[from] Unproven),
+    Stored(#[from] Flaw),
+    Live(#[from] ClientError),
 }
 
 /// Where an extent is stored.
@@ -86,7 +87,7 @@ pub(super) fn prove(
                 comparison = Comparison::new(log.start..log.end, proven_to, fetches);
             }
             if same.as_ref().is_some_and(|same| same.header.base_offset != stored.header.base_offset) {
-                return Err(Obstacle::Unproven);
+                return Err(Unproven.into());
             }
             if stored.header.next_offset() > log.start {
                 comparison.stored(&stored, same.as_ref())?;
@@ -108,7 +109,7 @@ pub(super) fn prove(
             return Ok(Proof::NeedsLater);
         }
     }
-    Err(Obstacle::Unproven)
+    Err(Unproven.into())
 }
 
 impl Live<'_> {
@@ -124,15 +125,13 @@ impl Live<'_> {
             if self.position.offset > before {
                 moved_at = Instant::now();
             } else if moved_at.elapsed() > self.cluster.timeout() {
-                let (topic, index) = &self.position.partition;
-                let what = format!("the leader of topic '{topic}' partition {index} returns no records");
+                let what = format!("the leader of {} returns no records", named(&self.position.partition));
                 return Err(ClientError::kafka(ErrorCode::RequestTimedOut.code(), None, what).into());
             } else {
                 pause(Duration::from_millis(20));
             }
         }
-        let is_due = self.fetched.front().is_some_and(|batch| batch.header.base_offset < offset);
-        Ok(if is_due { self.fetched.pop_front() } else { None })
+        Ok(self.fetched.pop_front_if(|batch| batch.header.base_offset < offset))
     }
 
     fn fetch(&mut self) -> Result<(), Obstacle> {
@@ -156,22 +155,4 @@ impl Live<'_> {
 
 fn batches(bytes: &Bytes) -> impl Iterator<Item = Batch> {
     pack::batches(bytes).map(|(header, at)| Batch { header, bytes: bytes.slice(at) })
-}
-
-impl From<Unproven> for Obstacle {
-    fn from(_: Unproven) -> Obstacle {
-        Obstacle::Unproven
-    }
-}
-
-impl From<Flaw> for Obstacle {
-    fn from(flaw: Flaw) -> Obstacle {
-        Obstacle::Stored(flaw)
-    }
-}
-
-impl From<ClientError> for Obstacle {
-    fn from(error: ClientError) -> Obstacle {
-        Obstacle::Live(error)
-    }
 }

@@ -48,10 +48,8 @@ impl Store {
         if range.is_empty() {
             return Ok(Bytes::new());
         }
-        self.objects
-            .read(name, range.start, (range.end - range.start) as usize)
-            .map(Bytes::from)
-            .map_err(|error| self.unreadable(name, error))
+        let read = self.objects.read(name, range.start, (range.end - range.start) as usize);
+        read.map(Bytes::from).map_err(|error| self.unreadable(name, error))
     }
 
     /// With `is_new` it fails if the file exists.

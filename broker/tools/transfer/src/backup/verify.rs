@@ -51,17 +51,11 @@ pub fn verify(place: &Store, backup: Option<u32>, dry_run: bool) -> Result<Summa
     let mut summary = None;
     let mut bytes = 0;
     for number in catalog.finished.iter().rev().copied().filter(|number| backup.is_none_or(|only| only == *number)) {
-        let mut manifest = match catalog.manifest(number).inspect_err(report) {
-            Ok(manifest) => manifest,
-            Err(Flaw::Damaged(_)) => {
-                damaged.push(number);
-                continue;
-            }
-            Err(Flaw::Unreadable(_)) => {
-                unread.push(number);
-                continue;
-            }
-        };
+        let opened = catalog.manifest(number).inspect_err(report).inspect_err(|flaw| match flaw {
+            Flaw::Damaged(_) => damaged.push(number),
+            Flaw::Unreadable(_) => unread.push(number),
+        });
+        let Ok(mut manifest) = opened else { continue };
         let needed = Vec::from_iter(manifest.packs.iter().map(|pack| pack.name.clone()));
         // Backups share most of their packs, which are read once.
         manifest.packs.retain(|pack| seen.insert(pack.name.clone()));

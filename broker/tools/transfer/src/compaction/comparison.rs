@@ -19,12 +19,12 @@ use super::{Batch, SOURCE, align};
 /// Most keys and transactions that wait for an explanation, which is about 100 MiB. With more, the partition is copied anew.
 const WAITING_MAX: usize = 2_000_000;
 
-/// The copy cannot be shown to be right.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the copy cannot be shown to be right")]
 pub(crate) struct Unproven;
 
 /// Takes the batches of the copy and of the partition in the order of their offsets.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Comparison<'a> {
     /// Of the copy.
     offsets: Range<i64>,
@@ -66,17 +66,7 @@ struct Transaction {
 
 impl<'a> Comparison<'a> {
     pub(crate) fn new(offsets: Range<i64>, proven_to: i64, fetches: &'a [i64]) -> Comparison<'a> {
-        let start = offsets.start;
-        Comparison {
-            offsets,
-            proven_to,
-            fetches,
-            reached: start,
-            hole_end: start,
-            vanished: BTreeSet::new(),
-            open: BTreeMap::new(),
-            listed: 0,
-        }
+        Comparison { reached: offsets.start, hole_end: offsets.start, offsets, proven_to, fetches, ..Comparison::default() }
     }
 
     /// A batch of the copy, with the partition's batch of the same base offset.

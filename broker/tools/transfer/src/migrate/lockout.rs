@@ -8,7 +8,6 @@ use std::collections::BTreeSet;
 
 use coreline_client::configs::{self as rows, Resource};
 use coreline_client::metadata::Topics;
-use coreline_client::sasl::Sasl;
 use coreline_client::{ClientError, Cluster, Settings, To};
 use coreline_health::health::{ASK_CALLER, Caller, TAG};
 use coreline_wire::acl::{Acl, AclIndex, Operation, PatternType, Permission, ResourceType, WILDCARD};
@@ -100,9 +99,8 @@ fn user(source: &mut Cluster, from: &Settings) -> Result<Option<String>, ClientE
     let answer = source.retry(|source| source.call(&To::Any, |_| question()))?;
     let told = answer.unknown_tagged_fields.get(&TAG).and_then(|json| serde_json::from_slice::<Caller>(json).ok());
     Ok(told.map(|caller| caller.user).or_else(|| match &from.security.sasl {
-        Some(Sasl::Plain { user, .. } | Sasl::Scram { user, by_token: false, .. }) => Some(user.clone()),
-        None if from.security.tls.is_none() => Some("ANONYMOUS".to_owned()),
-        _ => None,
+        Some(sasl) => sasl.user().map(str::to_owned),
+        None => from.security.tls.is_none().then(|| "ANONYMOUS".to_owned()),
     }))
 }
 

@@ -71,12 +71,8 @@ impl Follower {
         if args.dry_run || is_refused {
             copy.remarks(SKIP).iter().for_each(|remark| note!("{remark}"));
         }
-        note!(
-            "the registry at {} has {} versions, of which the target lacks {}",
-            self.registry,
-            self.source.versions.len(),
-            copy.plan.versions.len()
-        );
+        let (has, lacks) = (self.source.versions.len(), copy.plan.versions.len());
+        note!("the registry at {} has {has} versions, of which the target lacks {lacks}", self.registry);
         if is_refused { Err(Trouble::failed("nothing was changed")) } else { Ok(()) }
     }
 

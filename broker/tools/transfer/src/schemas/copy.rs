@@ -97,12 +97,8 @@ impl<'a> RegistryCopy<'a> {
         add(self.plan.kept.iter().map(|what| format!("left as it is, because the registry is in use: {what}")).collect());
         add(self.unparsed.iter().map(|one| format!("warning: {} is stored, but cannot be parsed: {}", one.name, one.why)).collect());
         add(self.plan.skipped.iter().map(|one| format!("skipped {}: {}", one.name, one.why)).collect());
-        add(self
-            .plan
-            .problems
-            .iter()
-            .map(|one| format!("cannot copy {}: {} ({option} {})", one.name, one.why, quoted(&one.name)))
-            .collect());
+        let obstacle = |one: &Problem| format!("cannot copy {}: {} ({option} {})", one.name, one.why, quoted(&one.name));
+        add(self.plan.problems.iter().map(obstacle).collect());
         remarks
     }
 
@@ -120,10 +116,7 @@ impl<'a> RegistryCopy<'a> {
                 }
                 Ok(_) => {}
                 Err(error) if matches!(error.code, Code::Unavailable | Code::Internal | Code::Forbidden) => return Err(error.into()),
-                Err(error) => {
-                    let skips = self.skips;
-                    self.plan.refuse(Problem { name, why: error.message }, &|name| skips.iter().any(|skip| skip.fits(name)));
-                }
+                Err(error) => self.plan.refuse(Problem { name, why: error.message }, &|name| self.skips.iter().any(|skip| skip.fits(name))),
             }
         }
         Ok(())

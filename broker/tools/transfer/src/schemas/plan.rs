@@ -111,10 +111,8 @@ impl Plan {
             if self.is_takeover || *known == unset && subject.as_deref().is_some_and(|name| !served.contains(name)) {
                 self.settings.push(settings);
             } else {
-                self.kept.push(format!(
-                    "{} has other settings here",
-                    subject.as_ref().map_or("the registry".into(), |name| format!("'{name}'"))
-                ));
+                let owner = subject.as_ref().map_or("the registry".into(), |name| format!("'{name}'"));
+                self.kept.push(format!("{owner} has other settings here"));
             }
         }
     }

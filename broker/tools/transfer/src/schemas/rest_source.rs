@@ -12,6 +12,7 @@ use coreline_reports::schema::contents::{self, Contents, Problem};
 use serde_json::Value;
 
 use super::plan;
+use crate::pause;
 
 /// Subjects that are read at once.
 const THREADS: usize = 8;
@@ -37,9 +38,8 @@ pub fn read(registry: &Registry, known: &[SubjectVersion], stop: &Stop) -> Resul
     }
     reader.add_referenced(&mut contents)?;
     // Only Confluent's registry tells the highest id that it has given out.
-    if let Some(id) =
-        contents.versions.iter().filter(|version| plan::context_of(&version.subject).is_none()).map(|version| version.id).max()
-    {
+    let without_context = contents.versions.iter().filter(|version| plan::context_of(&version.subject).is_none());
+    if let Some(id) = without_context.map(|version| version.id).max() {
         contents.highest_id = contents::number(&reader.optional(&format!("/schemas/ids/{id}?fetchMaxId=true"))?, "maxId").unwrap_or(0);
     }
     Ok(contents)
@@ -132,10 +132,7 @@ impl Reader<'_> {
             }
             tries += 1;
             match self.registry.get(path) {
-                #[allow(clippy::disallowed_methods)] // A command's thread, not a shard.
-                Err(error) if error.is_passing() && error.status != Some(501) && tries < TRIES => {
-                    std::thread::sleep(Duration::from_millis(300) * tries)
-                }
+                Err(error) if error.is_passing() && error.status != Some(501) && tries < TRIES => pause(Duration::from_millis(300) * tries),
                 answer => return answer,
             }
         }

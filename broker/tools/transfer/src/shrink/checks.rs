@@ -84,12 +84,12 @@ pub(super) fn room(topic: &Topic, to: usize, terms: &Terms, sizes: &[u64], free:
         // A tenth more for indexes and the journal.
         partition.replicas.iter().for_each(|node| *needed.entry(*node).or_default() += bytes + bytes / 10);
     }
-    match needed.iter().find_map(|(node, needed)| Some((node, *needed, *free.get(node).filter(|free| *free < needed)?))) {
-        Some((node, needed, free)) => {
-            Err(format!("the copy needs {} of disk space on node {node}, which has room for {}", shown(needed), shown(free)))
+    for (node, needed) in needed {
+        if let Some(free) = free.get(&node).filter(|free| **free < needed) {
+            return Err(format!("the copy needs {} of disk space on node {node}, which has room for {}", shown(needed), shown(*free)));
         }
-        None => Ok(()),
     }
+    Ok(())
 }
 
 /// A partition that commits nothing would hold the copy up with the topic closed.

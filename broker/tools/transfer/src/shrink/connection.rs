@@ -35,15 +35,8 @@ pub(super) struct Connection {
 
 impl Connection {
     pub(super) fn new(cluster: Cluster, topic: &str) -> Connection {
-        Connection {
-            cluster,
-            topic: topic.to_owned(),
-            sizes: Vec::new(),
-            meter: Meter::new("copied"),
-            reached: Vec::new(),
-            checked_bytes: 0,
-            failing_since: None,
-        }
+        let (topic, meter) = (topic.to_owned(), Meter::new("copied"));
+        Connection { cluster, topic, sizes: Vec::new(), meter, reached: Vec::new(), checked_bytes: 0, failing_since: None }
     }
 
     /// Repeats a step until it succeeds, or has not advanced within the timeout. The error is a sentence.
@@ -115,12 +108,10 @@ impl Site for Connection {
     }
 
     async fn groups(&mut self) -> Result<Vec<GroupOffsets>, Fault> {
-        let all = groups::read(&mut self.cluster, |topic| topic == self.topic)?.into_iter();
-        Ok(all
-            .filter_map(|(name, mut group)| {
-                Some(GroupOffsets { name, is_share: group.is_share, offsets: group.topics.remove(&self.topic)? })
-            })
-            .collect())
+        let in_topic = |(name, mut group): (String, Group)| {
+            Some(GroupOffsets { name, is_share: group.is_share, offsets: group.topics.remove(&self.topic)? })
+        };
+        Ok(groups::read(&mut self.cluster, |topic| topic == self.topic)?.into_iter().filter_map(in_topic).collect())
     }
 
     async fn commit(&mut self, GroupOffsets { name, is_share, offsets }: GroupOffsets) -> Result<(), Fault> {

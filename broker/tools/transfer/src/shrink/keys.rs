@@ -28,7 +28,7 @@ const SHOWN_BYTES_MAX: usize = 60;
 const HASHES: [fn(&[u8]) -> u32; 3] = [|key| murmur2(key) & 0x7fff_ffff, crc32fast::hash, |key| fnv1a(key).cast_signed().unsigned_abs()];
 
 /// See the module documentation.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct KeyCheck {
     topic: TopicId,
     to: usize,
@@ -99,17 +99,8 @@ enum Seen {
 impl KeyCheck {
     pub(super) fn new(topic: TopicId, logs: &[Log], to: usize, must_decide: bool, table_keys_max: usize) -> KeyCheck {
         let source = |log: &Log| Source { log: log.clone(), fresh: log.offsets.start..log.offsets.start };
-        KeyCheck {
-            topic,
-            to,
-            table_keys_max,
-            must_decide,
-            sources: logs.iter().map(source).collect(),
-            explains: vec![[true; HASHES.len()]; to],
-            strays: [0; HASHES.len()],
-            pass: None,
-            found: Findings::default(),
-        }
+        let sources = logs.iter().map(source).collect();
+        KeyCheck { topic, to, table_keys_max, must_decide, sources, explains: vec![[true; HASHES.len()]; to], ..KeyCheck::default() }
     }
 
     /// Whether this is the same topic, with as many partitions.

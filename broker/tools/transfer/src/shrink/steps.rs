@@ -57,7 +57,7 @@ pub trait Site {
 }
 
 /// One command's shrink. After a passing fault the same method is called again.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Shrink {
     topic: String,
     to: i32,
@@ -101,16 +101,7 @@ impl Fault {
 impl Shrink {
     /// Begins a shrink to `to` partitions, or resumes it.
     pub fn new(topic: &str, to: i32, is_compacted: bool) -> Shrink {
-        Shrink {
-            topic: topic.to_owned(),
-            to,
-            is_compacted,
-            fetch_bytes: FETCH_BYTES,
-            ignores_keys: false,
-            keys: None,
-            held: None,
-            giving_up: None,
-        }
+        Shrink { topic: topic.to_owned(), to, is_compacted, fetch_bytes: FETCH_BYTES, ..Shrink::default() }
     }
 
     /// Steps 1 to 5. Returns the plan, and the groups as they were found.
@@ -320,12 +311,8 @@ impl Shrink {
     }
 
     async fn states(&self, site: &mut impl Site, topic: &ClosedTopic) -> Result<Vec<LogState>, Fault> {
-        self.append(
-            site,
-            topic,
-            (0..topic.leaders.len()).map(|index| Part { partition: partition(topic, index), ..Part::default() }).collect(),
-        )
-        .await
+        let questions = (0..topic.leaders.len()).map(|index| Part { partition: partition(topic, index), ..Part::default() });
+        self.append(site, topic, questions.collect()).await
     }
 
     async fn append(&self, site: &mut impl Site, topic: &ClosedTopic, parts: Vec<Part>) -> Result<Vec<LogState>, Fault> {

@@ -7,7 +7,6 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use coreline_tier::Flaw;
 use coreline_tier::catalog::Pack;
 use coreline_tier::chain::Chain;
 use coreline_tier::description::Description;
@@ -15,6 +14,7 @@ use coreline_tier::entry::Entry;
 use coreline_tier::library::Library;
 use coreline_tier::name::{Folder, Id, PackName, TIERS};
 use coreline_tier::pack::{Context, Index, Open};
+use coreline_tier::{Flaw, unless_outage};
 use coreline_wire::ids::Offset;
 
 use super::store::{Listing, check_pack};
@@ -28,6 +28,7 @@ pub(super) struct Inventory<'a> {
 }
 
 /// The folder of one topic.
+#[derive(Default)]
 pub(super) struct StoredTopic {
     pub(super) tier: Id,
     /// That of the pack that was written last, with the name, partitions and settings of a later description.
@@ -75,14 +76,7 @@ impl<'a> Inventory<'a> {
             let known = by_tier.entry(folder.tier).or_default();
             let Some((_, Index { label, context, .. })) = self.newest(*folder, None, &mut Vec::new())? else { continue };
             let partitions = known.as_ref().map_or(0, |topic| topic.context.partitions).max(context.partitions);
-            let found = StoredTopic {
-                tier: folder.tier,
-                context,
-                written_ms: label.written_ms,
-                is_deleted: false,
-                doubt: None,
-                ends: BTreeMap::new(),
-            };
+            let found = StoredTopic { tier: folder.tier, context, written_ms: label.written_ms, ..StoredTopic::default() };
             let mut later = known.take().filter(|topic| topic.written_ms > found.written_ms).unwrap_or(found);
             // The clocks of nodes differ, and a tiered topic only grows.
             later.context.partitions = partitions;
@@ -149,10 +143,9 @@ impl<'a> Inventory<'a> {
                 }
                 Ok((entry, index))
             });
-            match found {
+            match unless_outage(found)? {
                 Ok(found) => return Ok(Some(found)),
-                Err(flaw @ Flaw::Damage { .. }) => damage.push(flaw.to_string()),
-                Err(outage) => return Err(outage),
+                Err(flaw) => damage.push(flaw.to_string()),
             }
         }
         Ok(None)
@@ -163,11 +156,9 @@ impl<'a> Inventory<'a> {
         if !reads_all && length.is_some_and(|length| *length >= u64::from(pack.index_bytes) + u64::from(pack.bytes)) {
             return Ok(None);
         }
-        match check_pack(self.library, &self.listing, folder, pack, log_start, reads_all) {
-            Ok(()) => Ok(None),
-            Err(damage @ Flaw::Damage { .. }) => Ok(Some(damage.to_string())),
-            Err(outage) => Err(outage),
-        }
+        Ok(unless_outage(check_pack(self.library, &self.listing, folder, pack, log_start, reads_all))?
+            .err()
+            .map(|damage| damage.to_string()))
     }
 }
 

@@ -11,13 +11,13 @@ use coreline_reports::failure::Failure;
 use coreline_reports::meter::Meter;
 use coreline_reports::tier::reports::{self, Reports};
 use coreline_text::visible::harmless;
-use coreline_tier::Flaw;
 use coreline_tier::chain::Chain;
 use coreline_tier::entry::Entry;
 use coreline_tier::lease::MARKER;
 use coreline_tier::library::Library;
 use coreline_tier::name::{Folder, Id, TIERS};
 use coreline_tier::report::{Question, SUSPECTS_MAX, Suspect, TieredTopic};
+use coreline_tier::{Flaw, unless_outage};
 use coreline_wire::ids::Offset;
 use serde::Serialize;
 
@@ -119,15 +119,14 @@ fn check_marker(library: &Library, chosen: &[&TieredTopic], listing: &Listing) -
     if chosen.iter().flat_map(|topic| &topic.entries).all(|entry| entry.packs.is_none()) {
         return Ok(None);
     }
-    match library.marker() {
+    match unless_outage(library.marker())? {
         Ok(Some(_)) => Ok(None),
         Ok(None) if listing.is_empty() => Err(Flaw::Outage(format!(
             "{} has no marker and no remote segment, so it may be another place, or not mounted here",
             library.url()
         ))),
         Ok(None) => Ok(Some(library.damage(MARKER, "is missing"))),
-        Err(damage @ Flaw::Damage { .. }) => Ok(Some(damage)),
-        Err(outage) => Err(outage),
+        Err(damage) => Ok(Some(damage)),
     }
 }
 
@@ -147,12 +146,8 @@ impl Findings {
                 }
                 for pack in &chain.packs {
                     meter.show(self.bytes, total);
-                    match check_pack(library, listing, folder, pack, entry.log_start, reads_all) {
-                        Ok(()) => {}
-                        Err(damage @ Flaw::Damage { .. }) => {
-                            self.add_damage(&topic.name, partition, pack.from..pack.end(), damage.to_string())
-                        }
-                        Err(outage) => return Err(outage),
+                    if let Err(damage) = unless_outage(check_pack(library, listing, folder, pack, entry.log_start, reads_all))? {
+                        self.add_damage(&topic.name, partition, pack.from..pack.end(), damage.to_string());
                     }
                     self.packs += 1;
                     self.bytes += u64::from(pack.bytes);
@@ -193,12 +188,8 @@ impl Findings {
         for ((topic, partition), (_, row)) in reports.led() {
             let gap = Offset::new(row.tier_end.max(row.log_start))..Offset::new(row.local_start);
             if !gap.is_empty() && self.topics.contains(&topic) {
-                self.add_damage(
-                    &topic,
-                    partition,
-                    gap,
-                    "they are neither in a committed remote segment nor in the leader's log".to_owned(),
-                );
+                let why = "they are neither in a committed remote segment nor in the leader's log";
+                self.add_damage(&topic, partition, gap, why.to_owned());
             }
         }
     }
