@@ -2,7 +2,7 @@
 //!
 //! A clock that the majority outvotes harms nothing, so it is only a note.
 
-use super::judge::condition;
+use super::judge::{condition, conditions};
 use super::{Facts, Finding, Symptom, links};
 
 /// Clocks that differ by no more than this agree.
@@ -14,8 +14,7 @@ const STOPPED: &str = "nothing expires by time there, and compaction waits";
 
 /// The nodes on which nothing expires, each with whether it sees a clock that differs from its own.
 fn stopped(facts: &Facts) -> impl Iterator<Item = (i32, bool)> {
-    let reported = facts.reports.keys().filter_map(|id| Some((*id, condition(facts, *id)?)));
-    let stopped = reported.filter(|(_, own)| own.expires_nothing);
+    let stopped = conditions(facts).filter(|(_, own)| own.expires_nothing);
     stopped.map(|(id, own)| (id, own.bad_links.iter().any(links::Link::has_wrong_clock)))
 }
 
@@ -31,7 +30,7 @@ pub(super) fn notes(facts: &Facts) -> Vec<Finding> {
         let what = format!("node {id} cannot confirm its clock with other nodes: {STOPPED}");
         notes.push(Symptom::WrongClock.finding(what, "if that lasts, check its links, and start or decommission the nodes that are down"));
     }
-    for (id, jump_ms) in facts.reports.keys().filter_map(|id| Some((id, condition(facts, *id)?.clock_jump_ms?))) {
+    for (id, jump_ms) in conditions(facts).filter_map(|(id, own)| Some((id, own.clock_jump_ms?))) {
         let side = if jump_ms > 0 { "ahead" } else { "back" };
         let what = format!("the clock of node {id} has jumped {} s {side}: {STOPPED}", seconds(jump_ms));
         notes.push(Symptom::WrongClock.finding(what, "set the clock; if it is right, restart the node, or wait for up to a day"));

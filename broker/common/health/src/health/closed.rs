@@ -6,8 +6,8 @@ use coreline_text::figures::count;
 use coreline_wire::message::import::{Closure, Purpose, Run};
 use serde::Deserialize;
 
-use super::judge::HIDDEN;
-use super::{Facts, Finding, Report, Symptom};
+use super::judge::{condition, shown};
+use super::{Facts, Finding, Symptom};
 
 /// How the source of a topic that is being restored begins.
 pub const RESTORE_SOURCE: &str = "backup ";
@@ -80,8 +80,7 @@ impl Closed {
 pub(super) fn judge(facts: &Facts) -> Findings {
     let mut alike: BTreeMap<(Command, Work), Vec<&str>> = BTreeMap::new();
     for (name, closed) in &facts.closed {
-        let shown = if facts.hidden.contains(name) { HIDDEN } else { name };
-        alike.entry((command_of(facts, *closed), closed.work)).or_default().push(shown);
+        alike.entry((command_of(facts, *closed), closed.work)).or_default().push(shown(facts, name));
     }
     let mut verdict = Findings::default();
     for ((command, work), names) in alike {
@@ -106,11 +105,7 @@ fn command_of(facts: &Facts, closed: Closed) -> Command {
     }
     let mut command = Command::Gone;
     for node in facts.state.nodes.iter().filter(|node| !node.fenced) {
-        let runs = match facts.reports.get(&node.id) {
-            Some(Report::Given(condition)) => condition.runs.as_ref(),
-            Some(Report::Missing(_)) | None => None,
-        };
-        match runs {
+        match condition(facts, node.id).and_then(|own| own.runs.as_ref()) {
             Some(runs) if runs.contains(&closed.run) || runs.contains(&ANY_RUN) => return Command::InOrder,
             Some(_) => {}
             None => command = Command::Unseen,
@@ -155,6 +150,7 @@ mod tests {
     use coreline_wire::TopicId;
 
     use super::*;
+    use crate::health::Report;
     use crate::health::{self, Condition, State};
 
     const RUN: Run = 7;

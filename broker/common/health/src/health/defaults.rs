@@ -6,12 +6,11 @@ use std::collections::BTreeMap;
 
 use coreline_text::figures::{count, list};
 
-use super::judge::{HIDDEN, condition};
+use super::judge::{conditions, shown};
 use super::{Facts, Finding, Symptom, UnequalDefault};
 
 pub(super) fn problems(facts: &Facts) -> Vec<Finding> {
-    let Some(first) = facts.compacted_tiers.first() else { return Vec::new() };
-    let first = if facts.hidden.contains(first) { HIDDEN } else { first };
+    let Some(first) = facts.compacted_tiers.first().map(|topic| shown(facts, topic)) else { return Vec::new() };
     let topics = count(facts.compacted_tiers.len(), "tiered topic");
     let what = format!("log.cleanup.policy has compact, which cannot apply to {topics} such as {first}: nothing there is compacted");
     vec![Symptom::Defaults.finding(what, "`coreline topic alter TOPIC --set cleanup.policy=delete` lets retention apply")]
@@ -29,7 +28,7 @@ pub(super) fn notes(facts: &Facts) -> Vec<Finding> {
 /// One note for all nodes that say the same.
 fn of_unapplied(facts: &Facts) -> Vec<Finding> {
     let mut nodes: BTreeMap<&(String, String), Vec<i32>> = BTreeMap::new();
-    for (id, own) in facts.reports.keys().filter_map(|id| Some((*id, condition(facts, *id)?))) {
+    for (id, own) in conditions(facts) {
         for note in &own.unapplied {
             nodes.entry(note).or_default().push(id);
         }

@@ -4,17 +4,14 @@ use std::collections::BTreeMap;
 
 use coreline_text::figures::list;
 
-use super::{Facts, Finding, Report, Symptom};
+use super::judge::conditions;
+use super::{Facts, Finding, Symptom};
 
 /// The nodes that have told their mode, by that mode.
 pub(super) fn nodes(facts: &Facts) -> BTreeMap<String, Vec<i32>> {
     let mut nodes: BTreeMap<String, Vec<i32>> = BTreeMap::new();
-    for (id, report) in &facts.reports {
-        if let Report::Given(own) = report
-            && let Some(mode) = &own.io
-        {
-            nodes.entry(mode.clone()).or_default().push(*id);
-        }
+    for (id, mode) in conditions(facts).filter_map(|(id, own)| Some((id, own.io.clone()?))) {
+        nodes.entry(mode).or_default().push(id);
     }
     nodes
 }

@@ -27,13 +27,8 @@ pub fn judge(facts: &Facts) -> Health {
             Some(_) if !missing.is_empty() => "under-replicated",
             Some(_) => continue,
         };
-        unwell.push(UnwellRow {
-            topic: shown(facts, p).to_owned(),
-            partition: p.name.1,
-            problem: problem.to_owned(),
-            leader: p.leader,
-            missing,
-        });
+        let topic = shown(facts, &p.name.0).to_owned();
+        unwell.push(UnwellRow { topic, partition: p.name.1, problem: problem.to_owned(), leader: p.leader, missing });
     }
     let controller = state.controller;
     let closed = closed::judge(facts);
@@ -89,16 +84,22 @@ fn of_deleted(facts: &Facts) -> Option<Finding> {
     (facts.deleted_topics > 0).then(|| Symptom::DeletedTopic.finding(what, next))
 }
 
-fn shown<'a>(facts: &Facts, p: &'a Placed) -> &'a str {
-    if facts.hidden.contains(&p.name.0) { HIDDEN } else { &p.name.0 }
+/// The name of a topic, if the client may know it.
+pub(super) fn shown<'a>(facts: &Facts, topic: &'a str) -> &'a str {
+    if facts.hidden.contains(topic) { HIDDEN } else { topic }
 }
 
 pub(super) fn some_of(facts: &Facts, partitions: &[&Placed]) -> String {
-    state::some_labelled(partitions, |p| format!("{}:{}", shown(facts, p), p.name.1))
+    state::some_labelled(partitions, |p| format!("{}:{}", shown(facts, &p.name.0), p.name.1))
 }
 
 pub(super) fn condition(facts: &Facts, id: i32) -> Option<&Condition> {
     if let Some(Report::Given(condition)) = facts.reports.get(&id) { Some(condition) } else { None }
+}
+
+/// The nodes that have answered.
+pub(super) fn conditions(facts: &Facts) -> impl Iterator<Item = (i32, &Condition)> {
+    facts.reports.keys().filter_map(|id| Some((*id, condition(facts, *id)?)))
 }
 
 fn unseen(facts: &Facts, node: &Node) -> Option<Finding> {
@@ -112,36 +113,28 @@ fn unseen(facts: &Facts, node: &Node) -> Option<Finding> {
 }
 
 fn of_stalls(facts: &Facts) -> Vec<Finding> {
-    let stalled = facts.reports.keys().filter_map(|id| Some((id, condition(facts, *id)?.stalled))).filter(|(_, stalled)| *stalled > 0);
     let next =
         "check the disks of that node and its followers, and the network between them; a follower that is the cause soon leaves the ISR";
-    stalled
-        .map(|(id, stalled)| {
-            Symptom::OutOfSync
-                .finding(format!("writes with acks=all stand still in {} led by node {id}", count(stalled, "partition")), next)
-        })
-        .collect()
+    let what = |id, stalled| format!("writes with acks=all stand still in {} led by node {id}", count(stalled, "partition"));
+    conditions(facts).filter(|(_, own)| own.stalled > 0).map(|(id, own)| Symptom::OutOfSync.finding(what(id, own.stalled), next)).collect()
 }
 
 fn of_repairs(facts: &Facts) -> Vec<Finding> {
-    let reported = facts.reports.keys().filter_map(|id| Some(condition(facts, *id)?.repairs_without_room));
-    let waiting = reported.fold(facts.repairs_without_room, usize::max);
+    let waiting = conditions(facts).map(|(_, own)| own.repairs_without_room).fold(facts.repairs_without_room, usize::max);
     let what = format!("the re-replication of {} waits, because no node has room for a copy", count(waiting, "partition"));
-    Vec::from_iter(
-        (waiting > 0).then(|| Symptom::OutOfSync.finding(what, "bring the absent replicas back, free or add space, or add a node")),
-    )
+    let next = "bring the absent replicas back, free or add space, or add a node";
+    Vec::from_iter((waiting > 0).then(|| Symptom::OutOfSync.finding(what, next)))
 }
 
 fn of_background(facts: &Facts) -> Vec<Finding> {
     let mut found = Vec::new();
-    for (id, own) in facts.reports.keys().filter_map(|id| Some((id, condition(facts, *id)?))) {
+    for (id, own) in conditions(facts) {
         if own.is_short {
             let next = "raise its limit of open files (`ulimit -n`, LimitNOFILE) or give it more memory; it goes on by itself";
-            found.push(
-                Symptom::StoppedWork.finding(format!("node {id} waits for a file descriptor or for memory, and cannot open files"), next),
-            );
+            let what = format!("node {id} waits for a file descriptor or for memory, and cannot open files");
+            found.push(Symptom::StoppedWork.finding(what, next));
         }
-        found.extend(super::queues::problems(*id, own));
+        found.extend(super::queues::problems(id, own));
         for setback in &own.setbacks {
             let (partition, why) = match &setback.partition {
                 // The error names a path.
@@ -161,7 +154,7 @@ fn holdings(facts: &Facts, partitions: &[&Placed]) -> String {
     let of_one = |p: &&Placed| {
         let end = |id: &i32| Some(format!("at offset {} on node {id}", condition(facts, *id)?.leaderless_ends.get(&p.label())?));
         let ends: Vec<String> = p.replicas.iter().filter_map(end).collect();
-        (!ends.is_empty()).then(|| format!("; {}:{} ends {}", shown(facts, p), p.name.1, ends.join(" and ")))
+        (!ends.is_empty()).then(|| format!("; {}:{} ends {}", shown(facts, &p.name.0), p.name.1, ends.join(" and ")))
     };
     partitions.iter().filter_map(of_one).take(3).collect()
 }
@@ -189,12 +182,11 @@ fn is_below_min_isr(facts: &Facts, p: &Placed) -> bool {
 }
 
 fn of_open(facts: &Facts) -> Option<Finding> {
-    let open = facts.reports.keys().filter_map(|id| Some((id, &condition(facts, *id)?.open))).filter(|(_, names)| !names.is_empty());
-    let nodes: Vec<String> = open.map(|(id, names)| format!("{} of node {id}", names.join(","))).collect();
+    let open = conditions(facts).filter(|(_, own)| !own.open.is_empty());
+    let nodes: Vec<String> = open.map(|(id, own)| format!("{} of node {id}", own.open.join(","))).collect();
     let next = "protect them (docs/operate/security.md), or name them in insecure.listeners if that is intended";
-    (!nodes.is_empty()).then(|| {
-        Symptom::OpenPort.finding(format!("other hosts can use these listeners without authentication: {}", nodes.join("; ")), next)
-    })
+    let what = format!("other hosts can use these listeners without authentication: {}", nodes.join("; "));
+    (!nodes.is_empty()).then(|| Symptom::OpenPort.finding(what, next))
 }
 
 fn of_unenforced(facts: &Facts) -> Option<Finding> {
@@ -205,28 +197,21 @@ fn of_unenforced(facts: &Facts) -> Option<Finding> {
 }
 
 fn of_quorum(facts: &Facts, controller: Option<i32>) -> Option<Finding> {
-    if controller.is_none() && facts.lost_majority.is_some() {
-        return facts.lost_majority.clone();
-    }
     if controller.is_none() {
         let what = "the metadata quorum has no leader: failed leaders are not replaced, and what is shown here may be out of date";
-        return Some(
-            Symptom::NoController
-                .finding(what, "start the nodes that are down, and check the network between the nodes; most voters must run"),
-        );
+        let next = "start the nodes that are down, and check the network between the nodes; most voters must run";
+        return facts.lost_majority.clone().or_else(|| Some(Symptom::NoController.finding(what, next)));
     }
     let voters = facts.voters.as_ref()?;
     let (live, staying) =
         (voters.iter().filter(|id| facts.state.is_live(**id)).count(), facts.state.nodes.iter().filter(|node| node.takes_replicas()));
     (live < 3 && staying.count() >= 3).then(|| {
         let what = format!("the metadata quorum has {} of 3 and would not survive the loss of a node", count(live, "live voter"));
-        match voters.iter().find(|id| facts.state.find(**id).is_some_and(|node| node.fenced && !node.leaving)) {
-            Some(id) => {
-                Symptom::TooFewCopies.finding(what, format!("start node {id}; its vote goes to another node only if it is decommissioned"))
-            }
-            None => Symptom::TooFewCopies
-                .finding(what, "wait: a node gets a vote when it has caught up; `coreline cluster quorum` shows its lag"),
-        }
+        let next = match voters.iter().find(|id| facts.state.find(**id).is_some_and(|node| node.fenced && !node.leaving)) {
+            Some(id) => format!("start node {id}; its vote goes to another node only if it is decommissioned"),
+            None => "wait: a node gets a vote when it has caught up; `coreline cluster quorum` shows its lag".to_owned(),
+        };
+        Symptom::TooFewCopies.finding(what, next)
     })
 }
 
@@ -239,12 +224,14 @@ fn of_partitions(facts: &Facts) -> Vec<Finding> {
     let leaderless = waiting.into_iter().map(|(nodes, partitions)| {
         let what = format!("no leader for {}: nobody can read or write there{}", some_of(facts, &partitions), holdings(facts, &partitions));
         let are_live = nodes.iter().all(|id| condition(facts, *id).is_some_and(|own| !own.directories.is_empty()));
-let nodes: Vec<String> = nodes.iter().map(ToString::to_string).collect();
-        match nodes.is_empty() {
-            true => Symptom::NoLeader.finding(what, format!("no replica is known to have all records. If a node was started without its volume, mount that and restart it; otherwise {give_up}")),
-            false if are_live => Symptom::NoLeader.finding(what, format!("bring back the disk of node {}; if it is lost, {give_up}", nodes.join(" or "))),
-false => Symptom::NoLeader.finding(what, format!("start node {}; if its disk is lost, {give_up}", nodes.join(" or "))),
-        }
+        let nodes: Vec<String> = nodes.iter().map(ToString::to_string).collect();
+        let unmounted = "If a node was started without its volume, mount that and restart it";
+        let next = match nodes.is_empty() {
+            true => format!("no replica is known to have all records. {unmounted}; otherwise {give_up}"),
+            false if are_live => format!("bring back the disk of node {}; if it is lost, {give_up}", nodes.join(" or ")),
+            false => format!("start node {}; if its disk is lost, {give_up}", nodes.join(" or ")),
+        };
+        Symptom::NoLeader.finding(what, next)
     });
     let below: Vec<&Placed> = facts.state.partitions.iter().filter(|p| p.leader.is_some() && is_below_min_isr(facts, p)).collect();
     let below = (!below.is_empty()).then(|| {
@@ -267,7 +254,7 @@ fn of_nodes(facts: &Facts) -> Vec<Finding> {
         let finds_it_slow = |leader: i32| condition(facts, leader).is_some_and(|leader| leader.slow_followers.contains(&id));
         let evicted: Vec<&Placed> = behind.iter().copied().filter(|p| p.leader.is_some_and(finds_it_slow)).collect();
         let directories = own.map_or(&[][..], |own| &own.directories);
-        found.extend(directories.iter().map(|dir| of_directory(id, dir)));
+        found.extend(directories.iter().map(|dir| Finding { what: format!("node {id}: {}", dir.what), ..dir.clone() }));
         found.extend(own.and_then(|own| of_tiering(id, own)));
         let has_own_words = node.fenced && node.leaving || own.is_some_and(|own| own.failure.is_some() || own.full);
         if let Some(sick) = sick::of_node(facts, node).filter(|_| !has_own_words) {
@@ -343,10 +330,6 @@ fn of_nodes(facts: &Facts) -> Vec<Finding> {
     found
 }
 
-fn of_directory(id: i32, reported: &Finding) -> Finding {
-    Finding { what: format!("node {id}: {}", reported.what), ..reported.clone() }
-}
-
 fn of_tiering(id: i32, own: &Condition) -> Option<Finding> {
     let mut what = format!("tiered storage on node {id}: {}", own.tier_troubles.first()?);
     if own.tier_troubles.len() > 1 {
@@ -382,33 +365,27 @@ fn notes(facts: &Facts) -> Vec<Finding> {
                 format!("`coreline cluster decommission {id} --wait` follows it{obstacle}"),
             ));
         } else if node.drained {
-            notes.push(
-                Symptom::Maintenance.finding(format!("node {id} is drained"), format!("`coreline cluster resume {id}` lets it lead again")),
-            );
+            let next = format!("`coreline cluster resume {id}` lets it lead again");
+            notes.push(Symptom::Maintenance.finding(format!("node {id} is drained"), next));
         }
     }
     if let Some((number, (topic, index))) = &facts.crowded {
-        let topic = if facts.hidden.contains(topic) { HIDDEN } else { topic };
-        let what = format!("{} could be in more racks, such as {topic}:{index}", count(*number, "partition"));
+        let what = format!("{} could be in more racks, such as {}:{index}", count(*number, "partition"), shown(facts, topic));
         notes.push(Symptom::TooFewCopies.finding(what, "`coreline cluster balance` spreads the replicas over the racks"));
     }
     let single: Vec<&Placed> = state.partitions.iter().filter(|p| p.target().len() == 1).collect();
     let staying = state.nodes.iter().filter(|node| !node.leaving).count();
     if staying == 2 && state.is_coreline {
-        notes.push(
-            Symptom::TooFewCopies
-                .finding("with two nodes, the cluster does not survive the loss of the one that votes", "add a third node"),
-        );
+        let what = "with two nodes, the cluster does not survive the loss of the one that votes";
+        notes.push(Symptom::TooFewCopies.finding(what, "add a third node"));
     }
     if staying > 1 && !single.is_empty() {
         let next = format!("`coreline topic replicas --all {}` copies every topic to more nodes", staying.min(3));
         notes.push(Symptom::TooFewCopies.finding(format!("only one replica of {}", some_of(facts, &single)), next));
     }
     for (address, _) in facts.apart.iter().filter(|(_, apart)| matches!(apart, Apart::Silent)) {
-        notes.push(
-            Symptom::WrongAddress
-                .finding(format!("no node answers at {address} of cluster.join"), "start it with --join, or take it out of the list"),
-        );
+        let what = format!("no node answers at {address} of cluster.join");
+        notes.push(Symptom::WrongAddress.finding(what, "start it with --join, or take it out of the list"));
     }
     notes
 }

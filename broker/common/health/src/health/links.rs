@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::clocks::AGREE_WITHIN_MS;
-use super::judge::condition;
+use super::judge::conditions;
 use super::{Facts, Finding, Symptom};
 
 /// A link is lossy if at least this many percent of its packets are sent again,
@@ -68,8 +68,7 @@ impl Link {
 
 /// The bad links of all nodes that have answered, each with the node at its near end.
 pub(super) fn all(facts: &Facts) -> impl Iterator<Item = (i32, &Link)> {
-    let reported = facts.reports.keys().filter_map(|id| Some((*id, condition(facts, *id)?)));
-    reported.flat_map(|(id, own)| own.bad_links.iter().map(move |link| (id, link)))
+    conditions(facts).flat_map(|(id, own)| own.bad_links.iter().map(move |link| (id, link)))
 }
 
 pub(super) fn problems(facts: &Facts) -> Vec<Finding> {
@@ -86,10 +85,8 @@ pub(super) fn notes(facts: &Facts) -> Vec<Finding> {
     for (from, link) in all(facts).filter(|(_, link)| facts.state.is_live(link.peer)) {
         let to = link.peer;
         if link.reach == Reach::Silent {
-            notes.push(
-                Symptom::BadLink
-                    .finding(format!("node {from} does not reach node {to}"), "check the network and the firewalls between them"),
-            );
+            let what = format!("node {from} does not reach node {to}");
+            notes.push(Symptom::BadLink.finding(what, "check the network and the firewalls between them"));
         }
         if link.is_lossy() {
             let percent = link.sent_again.saturating_mul(100) / link.packets.max(1);

@@ -5,8 +5,8 @@
 use coreline_text::figures::count;
 use serde::{Deserialize, Serialize};
 
-use super::judge::HIDDEN;
-use super::{Facts, Finding, Report, Symptom};
+use super::judge::{conditions, shown};
+use super::{Facts, Finding, Symptom};
 
 /// The files of one data directory.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -38,13 +38,12 @@ impl Facts {
 }
 
 fn reported(facts: &Facts) -> impl Iterator<Item = (i32, &KeptTails)> {
-    let given = facts.reports.iter().filter_map(|(id, report)| if let Report::Given(own) = report { Some((*id, own)) } else { None });
-    given.flat_map(|(id, own)| own.kept_tails.iter().map(move |kept| (id, kept)))
+    conditions(facts).flat_map(|(id, own)| own.kept_tails.iter().map(move |kept| (id, kept)))
 }
 
 pub(super) fn notes(facts: &Facts) -> Vec<Finding> {
     let describe = |KeptTail { topic, partition, first_offset, last_offset }: &KeptTail| {
-        let topic = topic.as_deref().map_or("(deleted)", |topic| if facts.hidden.contains(topic) { HIDDEN } else { topic });
+        let topic = topic.as_deref().map_or("(deleted)", |topic| shown(facts, topic));
         format!("{topic}:{partition} offsets {first_offset} to {last_offset}")
     };
     let of_directory = |(id, KeptTails { directory, files, first }): (i32, &KeptTails)| {
@@ -61,7 +60,7 @@ pub(super) fn notes(facts: &Facts) -> Vec<Finding> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::health::{Condition, State, judge};
+    use crate::health::{Condition, Report, State, judge};
 
     #[test]
     fn topics_and_offsets_are_named_to_those_who_may_know_them() {
