@@ -10,7 +10,6 @@ pub mod limits;
 mod node;
 pub mod observe;
 pub mod process;
-mod process_specs;
 pub mod recorder;
 pub mod registry;
 pub mod render;
@@ -24,5 +23,4 @@ mod watches;
 
 pub use process::ProcessFacts;
 pub use registry::{Counter, Gauge, MetricKind, MetricSpec, Timing};
-pub use render::render_prometheus;
 pub use shard::{ShardMetrics, ShardSnapshot};

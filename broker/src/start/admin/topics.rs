@@ -8,9 +8,7 @@ use coreline_dataplane::metrics::registry::{
     MetricSpec, TOPIC_BYTES_IN, TOPIC_BYTES_OUT, TOPIC_LOG_BYTES, TOPIC_PARTITIONS, TOPICS_LEFT_OUT,
 };
 use coreline_dataplane::metrics::render::Scope;
-use coreline_dataplane::metrics::topics::{
-    FAMILIES, Lag, Topics, append_family, append_lags, append_number, append_partition_lags, largest, shown,
-};
+use coreline_dataplane::metrics::topics::{FAMILIES, Lag, Topics, append_family, append_lags, append_partition_lags, largest, shown};
 use coreline_dataplane::runtime::yield_budget::Pace;
 use coreline_dataplane::shard::Shard;
 use coreline_dataplane::shard::node::topic_metrics;
@@ -59,7 +57,7 @@ pub(super) async fn append(text: &mut String, shard: &Rc<Shard>, scope: Scope, s
             append_family(text, family, if family.0.name == TOPIC_PARTITIONS.name { &reported } else { &shown });
             pace.steps(shown.len()).await;
         }
-        append_number(text, &TOPICS_LEFT_OUT, left_out);
+        TOPICS_LEFT_OUT.append(text, left_out);
     }
     if lags_max > 0 {
         add_other_nodes(shard, &mut topics).await;

@@ -1,8 +1,5 @@
 //! The declarations: every metric's name, type and help, once. Names follow Prometheus: unit last, `_total` on counters.
 
-pub use super::process_specs::{
-    PROCESS_CPU, PROCESS_MAX_FDS, PROCESS_OPEN_FDS, PROCESS_RESIDENT, PROCESS_START, PROCESS_THREADS, PROCESS_VIRTUAL,
-};
 pub use super::spec::{MetricKind, MetricSpec};
 
 /// `Name = "name_seconds" / 1_000` declares a metric that a shard counts in milliseconds, and that is shown in seconds.
@@ -25,10 +22,24 @@ macro_rules! metrics {
             }
 
             /// How many of the units that a shard counts make one of the unit in the name.
+            #[allow(dead_code, reason = "durations have none")]
             pub(crate) fn divisor(self) -> u32 {
                 match self { $( $name::$variant => [$($units,)? 1][0], )+ }
             }
         }
+    };
+}
+
+/// Declares a constant for each metric, and a list of them all. As in `metrics!`, the doc comment is the help.
+macro_rules! specs {
+    ($(#[$meta:meta])* const $list:ident = [ $( $(#[doc = $doc:literal])+ $name:ident: $kind:ident = $metric:literal, )+ ];) => {
+        $(
+            $(#[doc = $doc])+
+            pub const $name: MetricSpec = MetricSpec { name: $metric, kind: MetricKind::$kind, help: concat!($($doc),+) };
+        )+
+
+        $(#[$meta])*
+        const $list: &[MetricSpec] = &[$($name),+];
     };
 }
 
@@ -335,255 +346,117 @@ metrics! {
     }
 }
 
-/// Completed requests.
-pub const REQUESTS: MetricSpec =
-    MetricSpec { name: "coreline_requests_total", kind: MetricKind::Counter, help: "Completed requests, by API." };
-/// Errors.
-pub const ERRORS: MetricSpec = MetricSpec {
-    name: "coreline_errors_total",
-    kind: MetricKind::Counter,
-    help: "Errors of partitions in Produce and Fetch requests, by Kafka's name of the code.",
-};
-/// Total time of requests.
-pub(crate) const REQUEST_SECONDS: MetricSpec = MetricSpec {
-    name: "coreline_request_seconds",
-    kind: MetricKind::Histogram,
-    help: "Time from the first byte of a request to the last byte of its response, by API.",
-};
-/// Requests by stage.
-pub(crate) const STAGE_SECONDS: MetricSpec = MetricSpec {
-    name: "coreline_request_stage_seconds",
-    kind: MetricKind::Histogram,
-    help: "Time of requests by API and stage; all but throttle add up to the total. Stages that take no time are not counted.",
-};
-/// Produces and fetches by band.
-pub const BAND_REQUESTS: MetricSpec = MetricSpec {
-    name: "coreline_request_band_requests_total",
-    kind: MetricKind::Counter,
-    help: "Produce and Fetch requests by band of active time (all stages but park); le is the upper bound of the band in seconds.",
-};
-/// Stages of produces and fetches by band: shows where slow requests spend their time.
-pub const BAND_STAGE_SECONDS: MetricSpec = MetricSpec {
-    name: "coreline_request_band_stage_seconds_total",
-    kind: MetricKind::Counter,
-    help: "Time spent in each stage by the requests of a band, see coreline_request_band_requests_total.",
-};
-/// Pauses of a shard by name.
-pub(crate) const PAUSE_SECONDS: MetricSpec = MetricSpec {
-    name: "coreline_pause_seconds",
-    kind: MetricKind::Histogram,
-    help: "Times of 1 ms or more for which a task or request held its shard. \
-        By cause: broker; host if other threads had the CPU for most of it; unknown if it was blocked or a hypervisor had the CPU.",
-};
-/// Standstills.
-pub(crate) const STANDSTILL_SECONDS: MetricSpec = MetricSpec {
-    name: "coreline_standstill_seconds_total",
-    kind: MetricKind::Counter,
-    help: "Time in which a shard could not run, by cause: stop, cpu_quota, hypervisor, other_program or unknown. \
-        For a node, that of the shard that lost most.",
-};
-/// The latency objective.
-pub(crate) const OBJECTIVE_SECONDS: MetricSpec =
-    MetricSpec { name: "coreline_latency_objective_seconds", kind: MetricKind::Gauge, help: "latency.objective.ms; 0 without one." };
-/// Gauges that clients push.
-pub(crate) const CLIENT_METRIC: MetricSpec = MetricSpec {
-    name: "coreline_client_metric",
-    kind: MetricKind::Gauge,
-    help: "Gauges pushed by clients (KIP-714), by metric name and client.",
-};
-/// Sums that clients push.
-pub(crate) const CLIENT_METRIC_TOTAL: MetricSpec = MetricSpec {
-    name: "coreline_client_metric_total",
-    kind: MetricKind::Counter,
-    help: "Sums pushed by clients (KIP-714), by metric name and client.",
-};
-/// Clients that push.
-pub(crate) const CLIENT_METRIC_CLIENTS: MetricSpec = MetricSpec {
-    name: "coreline_client_metric_clients",
-    kind: MetricKind::Gauge,
-    help: "Clients that recently requested their metrics subscription.",
-};
-/// Pushes.
-pub(crate) const CLIENT_METRIC_PUSHES: MetricSpec =
-    MetricSpec { name: "coreline_client_metric_pushes_total", kind: MetricKind::Counter, help: "Accepted pushes of client metrics." };
-/// Points of pushes that were not kept.
-pub(crate) const CLIENT_METRIC_LEFT_OUT: MetricSpec = MetricSpec {
-    name: "coreline_client_metric_left_out_total",
-    kind: MetricKind::Counter,
-    help: "Data points of pushed metrics that were dropped because a limit was reached.",
-};
-/// Bytes into a topic.
-pub const TOPIC_BYTES_IN: MetricSpec = MetricSpec {
-    name: "kafka_server_brokertopicmetrics_bytesin_total",
-    kind: MetricKind::Counter,
-    help: "Bytes of record batches appended, by topic.",
-};
-/// Bytes out of a topic.
-pub const TOPIC_BYTES_OUT: MetricSpec = MetricSpec {
-    name: "kafka_server_brokertopicmetrics_bytesout_total",
-    kind: MetricKind::Counter,
-    help: "Bytes of record batches in fetch responses, by topic.",
-};
-/// Records into a topic.
-pub(crate) const TOPIC_RECORDS_IN: MetricSpec =
-    MetricSpec { name: "kafka_server_brokertopicmetrics_messagesin_total", kind: MetricKind::Counter, help: "Records appended, by topic." };
-/// Produces to a topic.
-pub(crate) const TOPIC_PRODUCES: MetricSpec = MetricSpec {
-    name: "kafka_server_brokertopicmetrics_totalproducerequests_total",
-    kind: MetricKind::Counter,
-    help: "Accepted produce requests, by topic; a request for several partitions counts once for each.",
-};
-/// Fetches of a topic.
-pub(crate) const TOPIC_FETCHES: MetricSpec = MetricSpec {
-    name: "kafka_server_brokertopicmetrics_totalfetchrequests_total",
-    kind: MetricKind::Counter,
-    help: "Completed fetch requests, by topic; a response with several partitions counts once for each.",
-};
-/// Size of a topic.
-pub const TOPIC_LOG_BYTES: MetricSpec =
-    MetricSpec { name: "kafka_log_log_size", kind: MetricKind::Gauge, help: "Log size of all partitions in bytes, by topic." };
-/// Partitions of a topic.
-pub const TOPIC_PARTITIONS: MetricSpec =
-    MetricSpec { name: "kafka_topic_partitions", kind: MetricKind::Gauge, help: "Number of partitions, by topic." };
-/// Topics without their own metrics.
-pub const TOPICS_LEFT_OUT: MetricSpec = MetricSpec {
-    name: "coreline_topics_left_out",
-    kind: MetricKind::Gauge,
-    help: "Topics without their own metrics because metrics.topics.max was reached; topics with more traffic take precedence.",
-};
-/// Lag of groups.
-pub(crate) const GROUP_LAG: MetricSpec = MetricSpec {
-    name: "kafka_consumergroup_lag",
-    kind: MetricKind::Gauge,
-    help: "Records that a group has yet to read, by group and topic. In a partition without an offset, all records count.",
-};
-/// Lags that are not reported.
-pub(crate) const GROUP_LAGS_LEFT_OUT: MetricSpec = MetricSpec {
-    name: "coreline_consumergroup_lags_left_out",
-    kind: MetricKind::Gauge,
-    help: "Group and topic pairs without a reported lag: the smallest beyond metrics.group.lags.max, and those with an unknown log end.",
-};
-/// Lag of groups by partition. Under the name of [`GROUP_LAG`] it would double every sum.
-pub(crate) const PARTITION_LAG: MetricSpec = MetricSpec {
-    name: "kafka_consumergroup_partition_lag",
-    kind: MetricKind::Gauge,
-    help: "Records that a group has yet to read, by group, topic and partition.",
-};
-/// Lags of partitions that are not reported.
-pub(crate) const PARTITION_LAGS_LEFT_OUT: MetricSpec = MetricSpec {
-    name: "coreline_consumergroup_partition_lags_left_out",
-    kind: MetricKind::Gauge,
-    help: "Group and partition pairs beyond metrics.partition.lags.max, or with an unknown log end.",
-};
-/// The metrics that `topics.rs` writes.
-pub const OF_TOPICS: [MetricSpec; 12] = [
-    TOPIC_BYTES_IN,
-    TOPIC_BYTES_OUT,
-    TOPIC_RECORDS_IN,
-    TOPIC_PRODUCES,
-    TOPIC_FETCHES,
-    TOPIC_LOG_BYTES,
-    TOPIC_PARTITIONS,
-    TOPICS_LEFT_OUT,
-    GROUP_LAG,
-    GROUP_LAGS_LEFT_OUT,
-    PARTITION_LAG,
-    PARTITION_LAGS_LEFT_OUT,
-];
-/// The verdict on the whole cluster.
-pub const CLUSTER_HEALTH: MetricSpec = MetricSpec {
-    name: "coreline_cluster_health",
-    kind: MetricKind::Gauge,
-    help: "1 for the state in which this node finds the cluster: healthy, not_healthy or unknown. /cluster/health says why.",
-};
-/// The end of a port's certificate.
-pub(crate) const CERTIFICATE_LEFT: MetricSpec = MetricSpec {
-    name: "coreline_tls_certificate_left_seconds",
-    kind: MetricKind::Gauge,
-    help: "Time until the first certificate of a listener's chain or truststore expires, by listener.",
-};
-/// A failed exchange of certificates.
-pub(crate) const CERTIFICATE_REFUSED: MetricSpec = MetricSpec {
-    name: "coreline_tls_certificate_refused",
-    kind: MetricKind::Gauge,
-    help: "1 if a listener's files have changed but cannot be used, so that it keeps the old certificates, by listener.",
-};
-/// Ports without authentication.
-pub const OPEN_PORTS: MetricSpec = MetricSpec {
-    name: "coreline_open_listeners",
-    kind: MetricKind::Gauge,
-    help: "Listeners that other hosts can use without authentication and that insecure.listeners does not name.",
-};
-/// Answered requests of the HTTP API.
-pub const HTTP_REQUESTS: MetricSpec = MetricSpec {
-    name: "coreline_http_requests_total",
-    kind: MetricKind::Counter,
-    help: "Requests answered on http.listen, by api (schemas, produce, consume, offsets, topics, other) and HTTP status.",
-};
-/// Their duration.
-pub const HTTP_REQUEST_TIME: MetricSpec = MetricSpec {
-    name: "coreline_http_request_seconds_total",
-    kind: MetricKind::Counter,
-    help: "Time from the headers of requests on http.listen to their responses, by api. It includes the wait for new records.",
-};
-/// Connections of the HTTP API.
-pub const HTTP_CONNECTIONS: MetricSpec =
-    MetricSpec { name: "coreline_http_connections", kind: MetricKind::Gauge, help: "Open connections on http.listen, at most 1,024." };
-/// Its long polls.
-pub const HTTP_WAITING_READS: MetricSpec = MetricSpec {
-    name: "coreline_http_waiting_reads",
-    kind: MetricKind::Gauge,
-    help: "Reads on http.listen that may wait for records, at most 64.",
-};
-/// Information about the build.
-pub(crate) const BUILD_INFO: MetricSpec = MetricSpec {
-    name: "coreline_build_info",
-    kind: MetricKind::Gauge,
-    help: "Always 1; the labels have the version, the commit, and the I/O mode (`io`: uring or epoll).",
-};
-
-/// All declared metrics except those pushed by clients, which `telemetry/render.rs` writes, [`OF_TOPICS`], and those of security.
-pub fn all() -> Vec<MetricSpec> {
-    let mut all = vec![
-        REQUESTS,
-        ERRORS,
-        REQUEST_SECONDS,
-        STAGE_SECONDS,
-        BAND_REQUESTS,
-        BAND_STAGE_SECONDS,
-        PAUSE_SECONDS,
-        STANDSTILL_SECONDS,
-        OBJECTIVE_SECONDS,
-        BUILD_INFO,
-        PROCESS_CPU,
-        PROCESS_RESIDENT,
-        PROCESS_VIRTUAL,
-        PROCESS_OPEN_FDS,
-        PROCESS_MAX_FDS,
-        PROCESS_THREADS,
-        PROCESS_START,
+specs! {
+    /// The other metrics of the shards and the process, which `render.rs` writes.
+    const OF_PROCESS = [
+        /// Completed requests, by API.
+        REQUESTS: Counter = "coreline_requests_total",
+        /// Errors of partitions in Produce and Fetch requests, by Kafka's name of the code.
+        ERRORS: Counter = "coreline_errors_total",
+        /// Time from the first byte of a request to the last byte of its response, by API.
+        REQUEST_SECONDS: Histogram = "coreline_request_seconds",
+        /// Time of requests by API and stage; all but throttle add up to the total. Stages that take no time are not counted.
+        STAGE_SECONDS: Histogram = "coreline_request_stage_seconds",
+        /// Produce and Fetch requests by band of active time (all stages but park); le is the upper bound of the band in seconds.
+        BAND_REQUESTS: Counter = "coreline_request_band_requests_total",
+        /// Time spent in each stage by the requests of a band, see coreline_request_band_requests_total.
+        BAND_STAGE_SECONDS: Counter = "coreline_request_band_stage_seconds_total",
+        /// Times of 1 ms or more for which a task or request held its shard. By cause: broker; host if other threads had the CPU for most
+        /// of it; unknown if it was blocked or a hypervisor had the CPU.
+        PAUSE_SECONDS: Histogram = "coreline_pause_seconds",
+        /// Time in which a shard could not run, by cause: stop, cpu_quota, hypervisor, other_program or unknown. For a node, that of the
+        /// shard that lost most.
+        STANDSTILL_SECONDS: Counter = "coreline_standstill_seconds_total",
+        /// latency.objective.ms; 0 without one.
+        OBJECTIVE_SECONDS: Gauge = "coreline_latency_objective_seconds",
+        /// Always 1; the labels have the version, the commit, and the I/O mode (`io`: uring or epoll).
+        BUILD_INFO: Gauge = "coreline_build_info",
+        /// User and system CPU time of the process, in seconds.
+        PROCESS_CPU: Counter = "process_cpu_seconds_total",
+        /// Resident memory of the process, in bytes.
+        PROCESS_RESIDENT: Gauge = "process_resident_memory_bytes",
+        /// Virtual memory of the process, in bytes.
+        PROCESS_VIRTUAL: Gauge = "process_virtual_memory_bytes",
+        /// Open file descriptors.
+        PROCESS_OPEN_FDS: Gauge = "process_open_fds",
+        /// Limit of open file descriptors.
+        PROCESS_MAX_FDS: Gauge = "process_max_fds",
+        /// Threads of the process.
+        PROCESS_THREADS: Gauge = "process_threads",
+        /// Start time of the process, in seconds since 1970.
+        PROCESS_START: Gauge = "process_start_time_seconds",
     ];
+}
+
+specs! {
+    /// The metrics of clients, topics, groups, ports and the cluster, which their own modules append.
+    const APPENDED = [
+        /// Gauges pushed by clients (KIP-714), by metric name and client.
+        CLIENT_METRIC: Gauge = "coreline_client_metric",
+        /// Sums pushed by clients (KIP-714), by metric name and client.
+        CLIENT_METRIC_TOTAL: Counter = "coreline_client_metric_total",
+        /// Clients that recently requested their metrics subscription.
+        CLIENT_METRIC_CLIENTS: Gauge = "coreline_client_metric_clients",
+        /// Accepted pushes of client metrics.
+        CLIENT_METRIC_PUSHES: Counter = "coreline_client_metric_pushes_total",
+        /// Data points of pushed metrics that were dropped because a limit was reached.
+        CLIENT_METRIC_LEFT_OUT: Counter = "coreline_client_metric_left_out_total",
+        /// Bytes of record batches appended, by topic.
+        TOPIC_BYTES_IN: Counter = "kafka_server_brokertopicmetrics_bytesin_total",
+        /// Bytes of record batches in fetch responses, by topic.
+        TOPIC_BYTES_OUT: Counter = "kafka_server_brokertopicmetrics_bytesout_total",
+        /// Records appended, by topic.
+        TOPIC_RECORDS_IN: Counter = "kafka_server_brokertopicmetrics_messagesin_total",
+        /// Accepted produce requests, by topic; a request for several partitions counts once for each.
+        TOPIC_PRODUCES: Counter = "kafka_server_brokertopicmetrics_totalproducerequests_total",
+        /// Completed fetch requests, by topic; a response with several partitions counts once for each.
+        TOPIC_FETCHES: Counter = "kafka_server_brokertopicmetrics_totalfetchrequests_total",
+        /// Log size of all partitions in bytes, by topic.
+        TOPIC_LOG_BYTES: Gauge = "kafka_log_log_size",
+        /// Number of partitions, by topic.
+        TOPIC_PARTITIONS: Gauge = "kafka_topic_partitions",
+        /// Topics without their own metrics because metrics.topics.max was reached; topics with more traffic take precedence.
+        TOPICS_LEFT_OUT: Gauge = "coreline_topics_left_out",
+        /// Records that a group has yet to read, by group and topic. In a partition without an offset, all records count.
+        GROUP_LAG: Gauge = "kafka_consumergroup_lag",
+        /// Group and topic pairs without a reported lag: the smallest beyond metrics.group.lags.max, and those with an unknown log end.
+        GROUP_LAGS_LEFT_OUT: Gauge = "coreline_consumergroup_lags_left_out",
+        // Under the name of `GROUP_LAG` it would double every sum.
+        /// Records that a group has yet to read, by group, topic and partition.
+        PARTITION_LAG: Gauge = "kafka_consumergroup_partition_lag",
+        /// Group and partition pairs beyond metrics.partition.lags.max, or with an unknown log end.
+        PARTITION_LAGS_LEFT_OUT: Gauge = "coreline_consumergroup_partition_lags_left_out",
+        /// 1 for the state in which this node finds the cluster: healthy, not_healthy or unknown. /cluster/health says why.
+        CLUSTER_HEALTH: Gauge = "coreline_cluster_health",
+        /// Time until the first certificate of a listener's chain or truststore expires, by listener.
+        CERTIFICATE_LEFT: Gauge = "coreline_tls_certificate_left_seconds",
+        /// 1 if a listener's files have changed but cannot be used, so that it keeps the old certificates, by listener.
+        CERTIFICATE_REFUSED: Gauge = "coreline_tls_certificate_refused",
+        /// Listeners that other hosts can use without authentication and that insecure.listeners does not name.
+        OPEN_PORTS: Gauge = "coreline_open_listeners",
+        /// Requests answered on http.listen, by api (schemas, produce, consume, offsets, topics, other) and HTTP status.
+        HTTP_REQUESTS: Counter = "coreline_http_requests_total",
+        /// Time from the headers of requests on http.listen to their responses, by api. It includes the wait for new records.
+        HTTP_REQUEST_TIME: Counter = "coreline_http_request_seconds_total",
+        /// Open connections on http.listen, at most 1,024.
+        HTTP_CONNECTIONS: Gauge = "coreline_http_connections",
+        /// Reads on http.listen that may wait for records, at most 64.
+        HTTP_WAITING_READS: Gauge = "coreline_http_waiting_reads",
+    ];
+}
+
+/// The metrics that `render.rs` writes.
+pub fn all() -> Vec<MetricSpec> {
+    let mut all = OF_PROCESS.to_vec();
     all.extend(Counter::ALL.iter().map(|m| m.spec()));
     all.extend(Gauge::ALL.iter().map(|m| m.spec()));
     all.extend(Timing::ALL.iter().map(|m| m.spec()));
     all
 }
 
-/// Every metric that `/metrics` can show: [`all`], and those of topics, clients, ports and the cluster.
+/// Every metric that `/metrics` can show.
 pub fn declared() -> Vec<MetricSpec> {
-    let of_clients = [CLIENT_METRIC, CLIENT_METRIC_TOTAL, CLIENT_METRIC_CLIENTS, CLIENT_METRIC_PUSHES, CLIENT_METRIC_LEFT_OUT];
-    let of_http = [HTTP_REQUESTS, HTTP_REQUEST_TIME, HTTP_CONNECTIONS, HTTP_WAITING_READS];
-    [
-        &all()[..],
-        &OF_TOPICS,
-        &of_clients,
-        &of_http,
-        &super::limits::SPECS,
-        &super::vitals::OF_NODE,
-        &super::vitals::OF_LINKS,
-        &[CERTIFICATE_LEFT, CERTIFICATE_REFUSED, OPEN_PORTS, CLUSTER_HEALTH],
-    ]
-    .concat()
+    [&all()[..], APPENDED, &super::limits::SPECS, &super::vitals::OF_NODE, &super::vitals::OF_LINKS].concat()
 }
 
 #[cfg(test)]

@@ -15,11 +15,6 @@ use crate::stage::Stage;
 /// The text's `Content-Type`.
 pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// The response to `/metrics`.
-pub fn render_prometheus(shards: &[ShardSnapshot], process: &ProcessFacts) -> String {
-    render(shards, process, Scope::Shards)
-}
-
 /// Which series a response has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scope {
@@ -80,8 +75,7 @@ pub fn render(shards: &[ShardSnapshot], process: &ProcessFacts, scope: Scope) ->
     for s in shards {
         for a in s.apis.iter().filter(is_timed) {
             for (stage, buckets) in &a.stages {
-                let labels = [("shard", s.shard.to_string()), ("api", a.api.to_string()), ("stage", stage.name().to_string())];
-                let labels: Vec<(&str, &str)> = labels.iter().map(|(k, v)| (*k, v.as_str())).collect();
+                let labels = [("shard", &*s.shard.to_string()), ("api", a.api), ("stage", stage.name())];
                 let least_us = if scope == Scope::Brief { u64::MAX } else { 0 };
                 out.histogram_from(least_us, registry::STAGE_SECONDS.name, &labels, buckets);
             }
@@ -93,12 +87,8 @@ pub fn render(shards: &[ShardSnapshot], process: &ProcessFacts, scope: Scope) ->
     out.head(&registry::PAUSE_SECONDS);
     for s in shards.iter().filter(|_| scope != Scope::Brief) {
         for (task, cause, times) in &s.pauses {
-            out.histogram_from(
-                PAUSE_US_MIN,
-                registry::PAUSE_SECONDS.name,
-                &[("shard", &s.shard.to_string()), ("task", task), ("cause", cause)],
-                times,
-            );
+            let labels = [("shard", &*s.shard.to_string()), ("task", task), ("cause", cause)];
+            out.histogram_from(PAUSE_US_MIN, registry::PAUSE_SECONDS.name, &labels, times);
         }
     }
     out.head(&registry::STANDSTILL_SECONDS);
@@ -107,7 +97,7 @@ pub fn render(shards: &[ShardSnapshot], process: &ProcessFacts, scope: Scope) ->
             out.sample(registry::STANDSTILL_SECONDS.name, &[("shard", &s.shard.to_string()), ("cause", cause.name())], us as f64 / 1e6);
         }
     }
-    out.one(&registry::OBJECTIVE_SECONDS, shards.first().map_or(0, |s| s.objective_us) as f64 / 1e6);
+    registry::OBJECTIVE_SECONDS.append(&mut out.0, shards.first().map_or(0, |s| s.objective_us) as f64 / 1e6);
     for timing in Timing::ALL {
         out.head(&timing.spec());
         for s in shards.iter().filter(|_| scope != Scope::Brief || *timing == Timing::JournalWrite) {
@@ -116,13 +106,13 @@ pub fn render(shards: &[ShardSnapshot], process: &ProcessFacts, scope: Scope) ->
             }
         }
     }
-    out.one(&registry::PROCESS_CPU, process.cpu_seconds);
-    out.one(&registry::PROCESS_RESIDENT, process.resident_bytes);
-    out.one(&registry::PROCESS_VIRTUAL, process.virtual_bytes);
-    out.one(&registry::PROCESS_OPEN_FDS, process.open_fds);
-    out.one(&registry::PROCESS_MAX_FDS, process.max_fds);
-    out.one(&registry::PROCESS_THREADS, process.threads);
-    out.one(&registry::PROCESS_START, process.start_seconds);
+    registry::PROCESS_CPU.append(&mut out.0, process.cpu_seconds);
+    registry::PROCESS_RESIDENT.append(&mut out.0, process.resident_bytes);
+    registry::PROCESS_VIRTUAL.append(&mut out.0, process.virtual_bytes);
+    registry::PROCESS_OPEN_FDS.append(&mut out.0, process.open_fds);
+    registry::PROCESS_MAX_FDS.append(&mut out.0, process.max_fds);
+    registry::PROCESS_THREADS.append(&mut out.0, process.threads);
+    registry::PROCESS_START.append(&mut out.0, process.start_seconds);
     let [commit, io] = [crate::program::commit(), crate::program::io_mode()].map(|text| text.unwrap_or("unknown"));
     out.head(&registry::BUILD_INFO);
     out.sample(registry::BUILD_INFO.name, &[("version", crate::program::VERSION), ("commit", commit), ("io", io)], 1);
@@ -148,11 +138,6 @@ struct Text(String, Scope);
 impl Text {
     fn head(&mut self, spec: &MetricSpec) {
         spec.append_head(&mut self.0);
-    }
-
-    fn one(&mut self, spec: &MetricSpec, value: impl std::fmt::Display) {
-        self.head(spec);
-        self.sample(spec.name, &[], value);
     }
 
     /// A counter or gauge of one shard. Without a divisor it stays an integer, because a float would round a large count of bytes.
@@ -270,7 +255,7 @@ mod tests {
         metrics[0].inc(Counter::Rescues);
         metrics[0].time(Timing::JournalFlush, 800);
         let shards: Vec<_> = metrics.iter().map(ShardMetrics::snapshot).collect();
-        render_prometheus(&shards, &ProcessFacts { cpu_seconds: 1.5, ..ProcessFacts::default() })
+        render(&shards, &ProcessFacts { cpu_seconds: 1.5, ..ProcessFacts::default() }, Scope::Shards)
     }
 
     #[test]

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use coreline_health::latency::samples::StandstillCause;
 use coreline_health::latency::{Api, BOUNDS_US};
 use coreline_wire::TopicId;
-use coreline_wire::api::{self, ApiKey};
+use coreline_wire::api::{self, ApiKey, ApiSpec};
 use coreline_wire::error_code::ErrorCode;
 use hashbrown::HashMap;
 use histogram::Histogram;
@@ -244,9 +244,8 @@ impl ShardMetrics {
     /// Gives these tasks, and the APIs that were called, an empty distribution for each cause. A series that appeared with its first pause
     /// would hide that one from `increase()`, and their number would creep up for weeks.
     pub(crate) fn expect_pauses(&self, tasks: impl Iterator<Item = &'static str>, causes: &[&'static str]) {
-        let apis = api::ALL.iter().chain(api::OWN).filter(|spec| self.requests[api_slot(spec.key)].get() > 0);
         let mut pauses = self.pauses.borrow_mut();
-        for task in tasks.chain(apis.map(|spec| spec.name)) {
+        for task in tasks.chain(self.called_apis().map(|spec| spec.name)) {
             for cause in causes {
                 pauses.entry((task, cause)).or_default();
             }
@@ -258,22 +257,18 @@ impl ShardMetrics {
         let stages = self.stages.borrow();
         let distribution = |slot: &Option<Distribution>| slot.as_ref().map(Distribution::export);
         let none = || Buckets { cumulative: vec![0; BUCKET_BOUNDS_US.len()], count: 0, sum_us: 0 };
-        let apis = api::ALL
-            .iter()
-            .chain(api::OWN)
-            .filter(|spec| self.requests[api_slot(spec.key)].get() > 0)
-            .map(|spec| {
-                let slot = api_slot(spec.key);
-                let mine = &stages[slot];
-                ApiSnapshot {
-                    api: spec.name,
-                    requests: self.requests[slot].get(),
-                    total: distribution(&mine[STAGE_COUNT]),
-                    stages: Stage::ALL.iter().filter_map(|s| Some((*s, distribution(&mine[*s as usize])?))).collect(),
-                    bands: self.bands_of(spec.key),
-                }
-            })
-            .collect();
+        let of_api = |spec: &ApiSpec| {
+            let slot = api_slot(spec.key);
+            let mine = &stages[slot];
+            ApiSnapshot {
+                api: spec.name,
+                requests: self.requests[slot].get(),
+                total: distribution(&mine[STAGE_COUNT]),
+                stages: Stage::ALL.iter().filter_map(|s| Some((*s, distribution(&mine[*s as usize])?))).collect(),
+                bands: self.bands_of(spec.key),
+            }
+        };
+        let pauses = self.pauses.borrow();
         let errors = ErrorCode::ALL.iter().map(|code| (*code, self.errors[(i32::from(code.code()) + 1) as usize].get()));
         let mut timings: Vec<_> = self.timings.borrow().iter().map(distribution).collect();
         let short_turns = distribution(&self.short_turns.borrow());
@@ -284,21 +279,18 @@ impl ShardMetrics {
             shard: self.shard,
             counters: self.counters.iter().map(Cell::get).collect(),
             gauges: self.gauges.iter().map(Cell::get).collect(),
-            apis,
+            apis: self.called_apis().map(of_api).collect(),
             errors: errors.filter(|(_, n)| *n > 0).map(|(code, n)| (code.name(), n)).collect(),
             timings,
-            pauses: self
-                .pauses
-                .borrow()
-                .iter()
-                .map(|(&(task, cause), times)| (task, cause, distribution(times).unwrap_or_else(none)))
-                .collect(),
+            pauses: pauses.iter().map(|(&(task, cause), times)| (task, cause, distribution(times).unwrap_or_else(none))).collect(),
             ..ShardSnapshot::default()
         }
     }
-}
 
-impl ShardMetrics {
+    fn called_apis(&self) -> impl Iterator<Item = &'static ApiSpec> {
+        api::ALL.iter().chain(api::OWN).filter(|spec| self.requests[api_slot(spec.key)].get() > 0)
+    }
+
     fn bands_of(&self, api: ApiKey) -> Vec<Band> {
         let banded = BANDED.iter().position(|b| *b == api);
         banded.and_then(|at| self.bands[at].borrow().as_ref().map(|bands| bands.export())).unwrap_or_default()

@@ -1,6 +1,6 @@
 //! `MetricSpec`: the name, type and help of one metric. `registry.rs` declares them.
 
-use std::fmt::Write;
+use std::fmt::{Display, Write};
 
 /// Type of a metric in the text format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,5 +39,11 @@ impl MetricSpec {
     /// Appends the `# HELP` and `# TYPE` lines.
     pub fn append_head(&self, text: &mut String) {
         let _ = writeln!(text, "# HELP {} {}\n# TYPE {} {}", self.name, self.help.trim(), self.name, self.kind.name());
+    }
+
+    /// Appends them with the value of a metric that has no labels.
+    pub fn append(&self, text: &mut String, value: impl Display) {
+        self.append_head(text);
+        let _ = writeln!(text, "{} {value}", self.name);
     }
 }

@@ -178,7 +178,7 @@ pub fn append_lags(text: &mut String, lags: &[Lag], left_out: usize) {
     for lag in lags {
         let _ = writeln!(text, "{}{{consumergroup=\"{}\",topic=\"{}\"}} {}", registry::GROUP_LAG.name, lag.group, lag.topic, lag.records);
     }
-    append_number(text, &registry::GROUP_LAGS_LEFT_OUT, left_out);
+    registry::GROUP_LAGS_LEFT_OUT.append(text, left_out);
 }
 
 /// The same for lags by partition.
@@ -188,13 +188,7 @@ pub fn append_partition_lags(text: &mut String, lags: &[Lag], left_out: usize) {
     for (Lag { group, topic, records, .. }, partition) in lags.iter().filter_map(|lag| Some((lag, lag.partition?))) {
         let _ = writeln!(text, "{}{{consumergroup=\"{group}\",topic=\"{topic}\",partition=\"{partition}\"}} {records}", spec.name);
     }
-    append_number(text, &registry::PARTITION_LAGS_LEFT_OUT, left_out);
-}
-
-/// Appends a metric without labels.
-pub fn append_number(text: &mut String, spec: &MetricSpec, value: usize) {
-    spec.append_head(text);
-    let _ = writeln!(text, "{} {value}", spec.name);
+    registry::PARTITION_LAGS_LEFT_OUT.append(text, left_out);
 }
 
 #[cfg(test)]

@@ -51,8 +51,7 @@ pub fn append(text: &mut String, signs: &Signs) {
     let [disk, shard, quorum] = [signs.disk_silent, signs.shard_stuck, signs.uncommitted].map(|time| time.as_secs_f64());
     let [on_probation, drained, shards] = [signs.on_probation, signs.is_drained.into(), signs.shards].map(|count| count as f64);
     for (spec, value) in OF_NODE.iter().zip([disk, shard, quorum, on_probation, drained, shards]) {
-        spec.append_head(text);
-        *text += &format!("{} {value}\n", spec.name);
+        spec.append(text, value);
     }
     let figures: [fn(&Link) -> Option<f64>; 4] = [
         |link| link.round_trip_us.map(|us| us as f64 / 1e6),

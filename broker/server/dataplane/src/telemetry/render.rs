@@ -31,10 +31,9 @@ pub fn append(text: &mut String, store: &TelemetryStore, now_ms: u64, sees: &dyn
         spec.append_head(text);
         text.push_str(&samples);
     }
-    for (spec, value) in [(&CLIENT_METRIC_CLIENTS, clients as u64), (&CLIENT_METRIC_PUSHES, pushes), (&CLIENT_METRIC_LEFT_OUT, left_out)] {
-        spec.append_head(text);
-        let _ = writeln!(text, "{} {value}", spec.name);
-    }
+    CLIENT_METRIC_CLIENTS.append(text, clients);
+    CLIENT_METRIC_PUSHES.append(text, pushes);
+    CLIENT_METRIC_LEFT_OUT.append(text, left_out);
 }
 
 fn sample(text: &mut String, family: &str, facts: &ClientFacts, name: &str, attributes: &[(String, String)], value: f64) {
