@@ -137,7 +137,7 @@ async fn metrics(shard: &Rc<Shard>, scope: Scope, reader: &Reader) -> String {
     // All at once, because a busy shard with many partitions answers only after many turns.
     let asked = shard.mesh.shards().map(|id| async move {
         if id == shard.id {
-            return Some(shard.snapshot_in_turns().await);
+            return Some(shard.snapshot().await);
         }
         match clock::within(SHARD_ANSWERS_WITHIN, shard.mesh.call(id, ShardRequest::Metrics)).await {
             Some(Ok(ShardReply::Metrics(snapshot))) => Some(*snapshot),

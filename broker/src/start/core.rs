@@ -183,8 +183,16 @@ impl<D: Disk> Core<D> {
             None => ControllerClient::new(Rc::new(MeshController(mesh.clone()))),
         };
         let groups = metadata.as_ref().map(|_| group::driver(&config, Rc::clone(&known)));
-        let partitions = PartitionManager::new(id, layout, config.broker_id(), store, resolve, Rc::clone(&metrics));
-        let partitions = Rc::new(partitions.sharing(Arc::clone(&process.refused_batches)));
+        let partitions = PartitionManager::new(
+            id,
+            layout,
+            config.broker_id(),
+            store,
+            resolve,
+            Rc::clone(&metrics),
+            Arc::clone(&process.refused_batches),
+        );
+        let partitions = Rc::new(partitions);
         let shards = mesh.count();
         let shard = Rc::new(Shard {
             id,
@@ -208,8 +216,8 @@ impl<D: Disk> Core<D> {
             catch_up: Default::default(),
             quotas,
             telemetry,
-            logins: Logins::new(Arc::clone(&process.providers)).with_kerberos(Arc::clone(&process.kerberos)),
-            share: ShareGroups::within(&config, Rc::clone(&known)),
+            logins: Logins::new(Arc::clone(&process.providers), Arc::clone(&process.kerberos)),
+            share: ShareGroups::new(&config, Rc::clone(&known)),
             telemetry_version: Cell::new(0),
             sampling: Default::default(),
             activity: Default::default(),
@@ -224,7 +232,7 @@ impl<D: Disk> Core<D> {
             settings_changes: Watermark::new(0),
             stopping: Watermark::new(0),
             coordinator: groups.clone(),
-            transactions: transaction::driver_among(&config, shards, Rc::clone(&known)),
+            transactions: transaction::driver(&config, shards, Rc::clone(&known)),
             other_nodes: OnceCell::new(),
             directory_id: opened.directory_id,
             disks: Arc::clone(&disks.node),

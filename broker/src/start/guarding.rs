@@ -62,7 +62,7 @@ pub(super) fn start(
         }
         alertness
     };
-    Watchdog::with_guard(pulses.to_vec(), limit.unwrap_or(Duration::MAX), dead, look)
+    Watchdog::start(pulses.to_vec(), limit.unwrap_or(Duration::MAX), dead, look)
 }
 
 /// Call first when the process has failed. Other nodes take over at once, and it ends with status 1 within a few seconds, also if its

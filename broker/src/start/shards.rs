@@ -88,7 +88,7 @@ pub fn run(config: Arc<Config>, read_again: impl Fn() -> Result<Config, String>)
     let count = u16::try_from(plan.cpus.len()).map_err(|_| Fatal::new("too many shards: the limit is 65535"))?;
 
     let providers = Arc::new(Providers::start(&config).map_err(Fatal::new)?);
-    let (mut operator_socket, _socket_file) = operator::bind_in(&config, dirs.node.original().dir.root())?.unzip();
+    let (mut operator_socket, _socket_file) = operator::bind(&config, dirs.node.original().dir.root())?.unzip();
 
     let (events, received) = mpsc::channel();
     let lifecycle = Arc::new(Lifecycle::new(events));
@@ -424,7 +424,7 @@ async fn shard_main(setup: Setup) -> Result<(), Fatal> {
     } = setup;
     let (config, lifecycle) = (Arc::clone(&process.config), Arc::clone(&process.lifecycle));
     let failed = |what: &str, error: &dyn std::fmt::Display| Fatal::new(format!("shard {id}: {what}: {error}"));
-    task_queue::create(Arc::clone(&pulse)).map_err(|error| failed("cannot create the task queues", &error))?;
+    task_queue::create(Arc::clone(&pulse));
     let timekeeping = clock::start();
     let pokes = watchdog::answer_pokes(id, Arc::clone(&pulse));
     let mesh = record_path::join_mesh(mesh).await;
@@ -452,8 +452,7 @@ async fn shard_main(setup: Setup) -> Result<(), Fatal> {
     let core = core.serve().await?;
     task_queue::stalls().count_into(Rc::clone(&shard.metrics));
 
-    let mut accepting =
-        accept::start(&shard, &net, listeners, limits::CONNECTIONS_PER_SECOND).map_err(|error| failed("listener", &error))?;
+    let mut accepting = accept::start(&shard, &net, listeners, limits::CONNECTIONS_PER_SECOND);
     accepting.push(task_queue::spawn(
         Queue::Background,
         "latency_samples",
@@ -464,7 +463,7 @@ async fn shard_main(setup: Setup) -> Result<(), Fatal> {
     }
     if let Some(socket) = operator {
         shard.inspector.get_or_init(|| |shard| Box::pin(admin::inspect(shard)));
-        accepting.push(operator::start(&shard, &net, socket).map_err(|error| failed("operator socket", &error))?);
+        accepting.push(operator::start(&shard, &net, socket));
     }
     accepting.extend(shard.quorum.is_some().then(|| task_queue::spawn(Queue::Background, "admin", report_catching_up(Rc::clone(&shard)))));
     net.lifecycle.get_or_init(|| Arc::clone(&lifecycle));

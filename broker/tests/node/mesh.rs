@@ -137,11 +137,11 @@ where
             let (body, done) = (Arc::clone(&body), Arc::clone(&done));
             Executor::default()
                 .spawn(move || async move {
-                    task_queue::create(pulse).unwrap();
+                    task_queue::create(pulse);
                     let mesh = end.join().await;
                     let seen = Rc::new(Seen::default());
                     let serving = Rc::clone(&seen);
-                    mesh.serve(Rc::new(move |_, ask| coreline_dataplane::spare::BoxedFuture::new(answer(Rc::clone(&serving), ask))));
+                    mesh.serve(Rc::new(move |ask| coreline_dataplane::spare::BoxedFuture::new(answer(Rc::clone(&serving), ask))));
                     body(ShardId(i as u16), mesh.clone(), seen).await;
                     done.fetch_add(1, Ordering::SeqCst);
                     while done.load(Ordering::SeqCst) < usize::from(count) {

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use coreline_dataplane::runtime::ShardId;
 use coreline_dataplane::runtime::mesh::{self, MeshRequest};
 use coreline_dataplane::runtime::task_queue::{self, Queue};
-use coreline_dataplane::runtime::watchdog::{self, Pulse, Watchdog};
+use coreline_dataplane::runtime::watchdog::{self, Alertness, Pulse, Watchdog};
 use coreline_reactor::Executor;
 use coreline_storage::io::{DirectDisk, Disk, DiskBuffer, DiskFile, OpenMode};
 use coreline_testkit::{PATIENCE, speed, turn};
@@ -84,7 +84,7 @@ fn contend(dir: &Path, preempt: Duration) -> Outcome {
         .collect();
 
     let pulses = Pulse::for_shards(2);
-    let rescue = Watchdog::start(pulses.clone(), PATIENCE, |shard| panic!("shard {shard} is dead")).unwrap();
+    let rescue = Watchdog::start(pulses.clone(), PATIENCE, |shard| panic!("shard {shard} is dead"), |_| Alertness::Calm).unwrap();
     let round_trips = Arc::new(AtomicU64::new(0));
     let appends = Arc::new(AtomicU64::new(0));
     let tids: Arc<[AtomicI32; 2]> = Arc::default();
@@ -98,10 +98,10 @@ fn contend(dir: &Path, preempt: Duration) -> Outcome {
             Executor { cpu: Some(cpus[i]), busy_max: preempt, ..Executor::default() }
                 .spawn(move || async move {
                     tids[i].store(nix::unistd::gettid().as_raw(), Ordering::Release);
-                    task_queue::create(Arc::clone(&pulse)).unwrap();
+                    task_queue::create(Arc::clone(&pulse));
                     let pokes = watchdog::answer_pokes(ShardId(i as u16), Arc::clone(&pulse));
                     let mesh = end.join().await;
-                    mesh.serve(Rc::new(|_, Ping(n)| coreline_dataplane::spare::BoxedFuture::new(async move { n + 1 })));
+                    mesh.serve(Rc::new(|Ping(n)| coreline_dataplane::spare::BoxedFuture::new(async move { n + 1 })));
 
                     let appending = {
                         let (stop, pulse) = (Arc::clone(&stop), Arc::clone(&pulse));

@@ -61,8 +61,8 @@ pub fn join_mesh(end: MeshEnd<ShardRequest, ShardReply>) -> LocalBoxFuture<'stat
 pub fn answer_mesh(shard: &Rc<Shard>) {
     // The shard owns the mesh, so the mesh must not keep the shard alive.
     let serving = Rc::downgrade(shard);
-    shard.mesh.serve(Rc::new(move |from, request| match serving.upgrade() {
-        Some(shard) => messages::serve(shard, from, request),
+    shard.mesh.serve(Rc::new(move |request| match serving.upgrade() {
+        Some(shard) => messages::serve(shard, request),
         None => BoxedFuture::new(std::future::pending()),
     }));
 }

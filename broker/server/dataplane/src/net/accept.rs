@@ -304,7 +304,7 @@ pub struct Entrance {
 }
 
 /// Accepts on each listener until its task is cancelled. Earlier connections wait in the backlogs.
-pub fn start(shard: &Rc<Shard>, net: &Rc<Net>, listeners: Vec<BoundListener>, per_second: u32) -> io::Result<Vec<Task<()>>> {
+pub fn start(shard: &Rc<Shard>, net: &Rc<Net>, listeners: Vec<BoundListener>, per_second: u32) -> Vec<Task<()>> {
     let acceptor = Rc::new(Acceptor {
         shard: Rc::clone(shard),
         net: Rc::clone(net),
@@ -314,7 +314,7 @@ pub fn start(shard: &Rc<Shard>, net: &Rc<Net>, listeners: Vec<BoundListener>, pe
     });
     let accept_on = |listener: BoundListener| {
         let socket = PollableFd::new(listener.socket);
-        Ok(task_queue::spawn(Queue::Net, "accept", accept_loop(Rc::clone(&acceptor), listener.entrance, socket)))
+        task_queue::spawn(Queue::Net, "accept", accept_loop(Rc::clone(&acceptor), listener.entrance, socket))
     };
     listeners.into_iter().map(accept_on).collect()
 }
@@ -475,7 +475,9 @@ async fn secure(
         Ok(session) => match session.certificate().map_or(Ok(None), |certificate| context.user(certificate)) {
             Ok(user) => {
                 net.metrics.inc(Counter::TlsHandshakes);
-                let principal = user.map(Principal::user).inspect(|principal| audit::login(principal, peer.ip(), context.name(), "TLS"));
+                let log =
+                    |principal: &Principal| audit::login(audit::Who { principal, address: peer.ip(), listener: context.name() }, "TLS", "");
+                let principal = user.map(Principal::user).inspect(log);
                 let ends_ms = session.certificate().and_then(Certificate::parse).map(|own| own.not_after.saturating_mul(1000));
                 return Some((plain.with_tls(session), principal.unwrap_or(Principal::ANONYMOUS), ends_ms));
             }

@@ -197,7 +197,7 @@ impl Connection {
     #[inline(always)]
     fn finish(&self, slot: Slot, reply: Box<Reply>) {
         self.unread_responses.add(reply.own_bytes());
-        let kept = self.pipeline.borrow_mut().finish_with(slot, reply.len(), reply);
+        let kept = self.pipeline.borrow_mut().finish(slot, reply.len(), reply);
         if let Some(task) = kept {
             // The request's own task calls this; dropping its handle would cancel it.
             task.detach();

@@ -46,14 +46,9 @@ impl Drop for SocketFile {
     }
 }
 
-/// Creates the socket; the data directory must be locked. Connections wait until [`start`]. A file system without sockets is no reason not
-/// to start, unless `operator.socket` is set.
-pub fn bind(config: &Config) -> Result<Option<(Socket, SocketFile)>, Fatal> {
-    bind_in(config, &config.data_dir())
-}
-
-/// The same in one of several data directories.
-pub fn bind_in(config: &Config, dir: &Path) -> Result<Option<(Socket, SocketFile)>, Fatal> {
+/// Creates the socket in a data directory, which must be locked. Connections wait until [`start`]. A file system without sockets is no
+/// reason not to start, unless `operator.socket` is set.
+pub fn bind(config: &Config, dir: &Path) -> Result<Option<(Socket, SocketFile)>, Fatal> {
     let path = config.operator_socket.as_ref().map_or_else(|| dir.join(SOCKET_NAME), PathBuf::from);
     match listen(&path, config.operator_socket.is_some()) {
         Ok(socket) => Ok(Some((socket, SocketFile(path)))),
@@ -85,9 +80,8 @@ fn listen(path: &Path, may_be_shared: bool) -> io::Result<Socket> {
 }
 
 /// Accepts until the task is cancelled.
-pub fn start(shard: &Rc<Shard>, net: &Rc<Net>, socket: Socket) -> io::Result<Task<()>> {
-    let socket = PollableFd::new(socket);
-    Ok(task_queue::spawn(Queue::Net, "accept", accept_loop(Rc::clone(shard), Rc::clone(net), socket)))
+pub fn start(shard: &Rc<Shard>, net: &Rc<Net>, socket: Socket) -> Task<()> {
+    task_queue::spawn(Queue::Net, "accept", accept_loop(Rc::clone(shard), Rc::clone(net), PollableFd::new(socket)))
 }
 
 async fn accept_loop(shard: Rc<Shard>, net: Rc<Net>, listener: PollableFd) {

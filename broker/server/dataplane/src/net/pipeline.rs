@@ -6,7 +6,6 @@
 use std::collections::VecDeque;
 
 use crate::limits::{IN_FLIGHT_REQUESTS_MAX, PENDING_RESPONSE_BYTES_MAX};
-use crate::request::Outgoing;
 use crate::request::order::{RequestKind, Unanswered};
 
 /// A request's position in the order.
@@ -20,7 +19,7 @@ impl Slot {
 
 /// The slots of one connection. `T` is a value kept for each running request, and `R` a response.
 #[derive(Debug)]
-pub struct Pipeline<T, R = Outgoing> {
+pub struct Pipeline<T, R> {
     /// Oldest first; `first` is the number of the oldest slot.
     slots: VecDeque<State<T, R>>,
     first: u64,
@@ -38,13 +37,6 @@ enum State<T, R> {
 impl<T, R> Default for Pipeline<T, R> {
     fn default() -> Self {
         Pipeline { slots: VecDeque::new(), first: 0, unanswered: Unanswered::default(), pending_bytes: 0 }
-    }
-}
-
-impl<T> Pipeline<T> {
-    /// [`Pipeline::finish_with`] for a response that knows its bytes.
-    pub fn finish(&mut self, slot: Slot, outgoing: Outgoing) -> Option<T> {
-        self.finish_with(slot, outgoing.bytes, outgoing)
     }
 }
 
@@ -120,7 +112,7 @@ impl<T, R> Pipeline<T, R> {
 
     /// Stores a request's response and returns the value kept for it. Called exactly once per slot.
     #[inline]
-    pub(crate) fn finish_with(&mut self, slot: Slot, bytes: usize, response: R) -> Option<T> {
+    pub(crate) fn finish(&mut self, slot: Slot, bytes: usize, response: R) -> Option<T> {
         self.pending_bytes += bytes;
         let state = self.state(slot)?;
         let State::Running(kind, kept) = state else {
@@ -176,6 +168,7 @@ impl<T, R> Pipeline<T, R> {
 mod tests {
     use super::*;
     use crate::request::Chunk;
+    use crate::request::Outgoing;
     use crate::spare::List;
     use bytes::Bytes;
 
@@ -197,11 +190,11 @@ mod tests {
         let mut orders = 0;
         permute(&mut order, 0, &mut |order| {
             orders += 1;
-            let mut pipeline: Pipeline<()> = Pipeline::default();
+            let mut pipeline: Pipeline<(), Outgoing> = Pipeline::default();
             let slots: Vec<Slot> = (0..5).map(|_| pipeline.start(RequestKind::Append)).collect();
             let mut sent = Vec::new();
             for done in order {
-                pipeline.finish(slots[*done], answer(*done as u8, 10));
+                pipeline.finish(slots[*done], 10, answer(*done as u8, 10));
                 while let Some(outgoing) = pipeline.take_ready() {
                     sent.push(first_byte(&outgoing));
                     pipeline.sent(outgoing.bytes);
@@ -226,13 +219,13 @@ mod tests {
 
     #[test]
     fn only_the_newest_slot_is_taken_back() {
-        let mut pipeline: Pipeline<()> = Pipeline::default();
+        let mut pipeline: Pipeline<(), Outgoing> = Pipeline::default();
         let (older, newest) = (pipeline.start(RequestKind::Append), pipeline.start(RequestKind::Append));
         pipeline.withdraw(older);
         assert_eq!(pipeline.in_flight(), 2);
         pipeline.withdraw(newest);
         assert_eq!(pipeline.in_flight(), 1);
-        pipeline.finish(older, answer(0, 1));
+        pipeline.finish(older, 1, answer(0, 1));
         assert_eq!(pipeline.take_ready().map(|o| o.bytes), Some(1));
         pipeline.sent(1);
         assert!(pipeline.is_empty());
@@ -240,23 +233,23 @@ mod tests {
 
     #[test]
     fn too_many_requests_in_flight_stop_the_next() {
-        let mut pipeline: Pipeline<()> = Pipeline::default();
+        let mut pipeline: Pipeline<(), Outgoing> = Pipeline::default();
         let slots: Vec<Slot> = (0..IN_FLIGHT_REQUESTS_MAX).map(|_| pipeline.start(RequestKind::Append)).collect();
         assert!(!pipeline.may_start(RequestKind::Append));
-        pipeline.finish(slots[1], answer(1, 1));
+        pipeline.finish(slots[1], 1, answer(1, 1));
         assert!(!pipeline.may_start(RequestKind::Append), "the oldest is still unanswered");
-        pipeline.finish(slots[0], answer(0, 1));
+        pipeline.finish(slots[0], 1, answer(0, 1));
         assert_eq!(pipeline.take_ready().map(|o| o.bytes), Some(1));
         assert!(pipeline.may_start(RequestKind::Append));
     }
 
     #[test]
     fn a_request_that_has_to_wait_begins_when_all_before_it_are_answered() {
-        let mut pipeline: Pipeline<()> = Pipeline::default();
+        let mut pipeline: Pipeline<(), Outgoing> = Pipeline::default();
         let slots = [pipeline.start(RequestKind::LongPoll), pipeline.start(RequestKind::Append), pipeline.start(RequestKind::Append)];
         for slot in slots {
             assert!(!pipeline.may_start(RequestKind::Other));
-            pipeline.finish(slot, answer(0, 1));
+            pipeline.finish(slot, 1, answer(0, 1));
         }
         assert!(pipeline.may_start(RequestKind::Other), "answered is enough: the answers need not be sent");
         let refused = pipeline.start(RequestKind::Other);
@@ -267,9 +260,9 @@ mod tests {
 
     #[test]
     fn a_consumer_that_does_not_read_stops_the_next_request() {
-        let mut pipeline: Pipeline<()> = Pipeline::default();
+        let mut pipeline: Pipeline<(), Outgoing> = Pipeline::default();
         let slot = pipeline.start(RequestKind::Append);
-        pipeline.finish(slot, answer(0, PENDING_RESPONSE_BYTES_MAX + 1));
+        pipeline.finish(slot, PENDING_RESPONSE_BYTES_MAX + 1, answer(0, PENDING_RESPONSE_BYTES_MAX + 1));
         assert!(!pipeline.may_start(RequestKind::Append));
         let outgoing = pipeline.take_ready().unwrap();
         assert!(!pipeline.may_start(RequestKind::Append), "taken is not sent");
@@ -279,13 +272,13 @@ mod tests {
 
     #[test]
     fn what_is_kept_comes_back_once() {
-        let mut pipeline: Pipeline<&str> = Pipeline::default();
+        let mut pipeline: Pipeline<&str, Outgoing> = Pipeline::default();
         let a = pipeline.start(RequestKind::Append);
         let b = pipeline.start(RequestKind::Append);
         pipeline.keep(a, "a");
         pipeline.keep(b, "b");
-        assert_eq!(pipeline.finish(b, Outgoing::default()), Some("b"));
+        assert_eq!(pipeline.finish(b, 0, Outgoing::default()), Some("b"));
         assert_eq!(pipeline.abandon(), ["a"]);
-        assert_eq!(pipeline.finish(a, Outgoing::default()), None);
+        assert_eq!(pipeline.finish(a, 0, Outgoing::default()), None);
     }
 }

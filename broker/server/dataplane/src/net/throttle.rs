@@ -1,21 +1,14 @@
 //! Throttling of a connection (KIP-219): the response is sent at once and contains the throttle time; the connection is then not read for
 //! that time.
 //!
-//! This file measures the request time that counts towards the quota, and writes the throttle time into encoded responses.
+//! This file charges the time of a request to its quota, and writes the throttle time into encoded responses.
 
 use std::future::Future;
-use std::rc::Rc;
 
 use bytes::{Bytes, BytesMut};
 
 use crate::quota::ShardQuotas;
-use crate::request::{Chunk, RequestContext, Response, Track};
-use crate::runtime::work;
-
-/// Charges the time of each poll of the future to the request, including work that other shards do for it.
-pub fn timed<F: Future + Unpin>(track: Rc<Track>, future: F) -> impl Future<Output = F::Output> + Unpin {
-    work::charged(track, future)
-}
+use crate::request::{Chunk, RequestContext, Response};
 
 /// Charges the request's time to its quota and writes the throttle time into the response. Returns the milliseconds for which the
 /// connection must be muted.

@@ -51,13 +51,9 @@ pub trait Replicator<D: Disk> {
     /// All partitions match a new image.
     fn published(&self, delta: &MetadataDelta);
     /// A log has come from another shard. It may be one that this node has to give up.
-    fn arrived(&self) {}
-    /// Updates the metrics of replication before they are read.
-    fn observe(&self);
-    /// The same, and other tasks run in between.
-    fn observe_in_turns(&self) -> LocalBoxFuture<'_, ()> {
-        Box::pin(async { self.observe() })
-    }
+    fn arrived(&self);
+    /// Updates the metrics of replication before they are read. Other tasks run in between.
+    fn observe(&self) -> LocalBoxFuture<'_, ()>;
 }
 
 /// Maximum number of logs that are opened at the same time. It limits the files and reads in flight.
@@ -135,7 +131,7 @@ pub struct PartitionManager<D: Disk> {
 }
 
 impl<D: Disk> PartitionManager<D> {
-    /// An empty manager over a shard's store.
+    /// An empty manager over a shard's store. It shares the table of refusals with the node's other shards.
     pub fn new(
         shard: ShardId,
         layout: impl Into<Layout>,
@@ -143,6 +139,7 @@ impl<D: Disk> PartitionManager<D> {
         stores: impl Into<Stores<D>>,
         resolve: ResolveConfig,
         metrics: Rc<ShardMetrics>,
+        refused: Arc<RefusedBatches>,
     ) -> PartitionManager<D> {
         PartitionManager {
             shard,
@@ -166,7 +163,7 @@ impl<D: Disk> PartitionManager<D> {
             held_until: Cell::new(None),
             changes: Mutex::default(),
             order: AppendOrder::default(),
-            refused: Arc::default(),
+            refused,
             watches: Default::default(),
             ask_coordinator: OnceCell::new(),
             ask_replicas: OnceCell::new(),
@@ -175,12 +172,6 @@ impl<D: Disk> PartitionManager<D> {
             tiering: OnceCell::new(),
             frame_cost: Cell::new(FrameCost { bytes: 0, entries: 0, queued_ns: 0, write_ns: 0, flush_ns: 0 }),
         }
-    }
-
-    /// Shares the table of refusals with the node's other shards.
-    #[must_use]
-    pub fn sharing(self, refused: Arc<RefusedBatches>) -> PartitionManager<D> {
-        PartitionManager { refused, ..self }
     }
 
     /// The shard's stores.
@@ -471,7 +462,7 @@ impl<D: Disk> PartitionManager<D> {
             false => Arc::clone(self.image().public_name(topic)),
         };
         let tiered = super::tier::TierState::new(self.image().tiers.of(id));
-        let partition = Partition::with_tier(id, name, self.broker, partition_image, config, log, (tiered, is_proven));
+        let partition = Partition::new(id, name, self.broker, partition_image, config, log, (tiered, is_proven));
         self.partitions.borrow_mut().insert(id, Rc::clone(&partition));
         self.in_order.borrow_mut().insert(id);
         if self.roomless.borrow_mut().remove(&id) {

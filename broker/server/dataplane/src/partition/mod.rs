@@ -240,18 +240,7 @@ pub struct Partition<D: Disk> {
 
 impl<D: Disk> Partition<D> {
     /// Creates a partition from an opened log, with the role that the metadata assigns to this node.
-    pub fn new(
-        id: TopicPartition,
-        topic: Arc<str>,
-        broker: BrokerId,
-        image: &PartitionImage,
-        config: Rc<PartitionConfig>,
-        log: Log<D>,
-    ) -> Rc<Partition<D>> {
-        Partition::with_tier(id, topic, broker, image, config, log, (tier::TierState::default(), true))
-    }
-
-    fn with_tier(
+    fn new(
         id: TopicPartition,
         topic: Arc<str>,
         broker: BrokerId,

@@ -34,7 +34,7 @@ pub struct Owners {
 }
 
 impl Owners {
-    pub(super) fn new(shard: ShardId, layout: Layout) -> Owners {
+    pub(crate) fn new(shard: ShardId, layout: Layout) -> Owners {
         Owners { shard, layout, moved: RefCell::default(), stays: RefCell::default() }
     }
 

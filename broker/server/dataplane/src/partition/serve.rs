@@ -28,7 +28,6 @@ use super::read::{fetch, lookup};
 use crate::metadata::{MetadataDelta, MetadataImage};
 use crate::metrics::Gauge;
 use crate::partition::messages::{ClientProduce, PartitionReply, PartitionRequest};
-use crate::runtime::yield_budget::in_one_turn;
 use crate::spare::BoxedFuture;
 
 /// Id and bytes of a log, with its log start offset and high watermark.
@@ -64,9 +63,7 @@ pub trait Partitions<R> {
     /// The replicas that cannot be opened or read completely, and the state of the store.
     fn condition(&self) -> (Vec<TopicPartition>, StoreStats);
     /// Looks at all logs, and other tasks run in between.
-    fn survey(&self) -> LocalBoxFuture<'_, Survey> {
-        Box::pin(std::future::ready(Survey::default()))
-    }
+    fn survey(&self) -> LocalBoxFuture<'_, Survey>;
     /// True while a disk that works may have a log of a deleted topic whose id has returned.
     fn has_earlier_life(&self) -> bool;
     /// Stamps the node's data directories: no shard has a log of an id that has returned up to this position of the metadata log.
@@ -76,17 +73,11 @@ pub trait Partitions<R> {
     /// Has the watches of consumers look at their partitions again. Called once a second.
     fn sweep_watches(&self);
     /// The number of connections that have been fetching from a topic and are still open.
-    fn readers(&self, _topic: TopicId) -> usize {
-        0
-    }
+    fn readers(&self, topic: TopicId) -> usize;
     /// One partition, for share groups.
     fn led(&self, id: TopicPartition) -> Result<Rc<dyn LedPartition>, ErrorCode>;
-    /// The size and the offsets of each log.
-    fn ends(&self) -> Vec<LogEnds>;
-    /// The same, and other tasks run in between.
-    fn ends_in_turns(&self) -> LocalBoxFuture<'_, Vec<LogEnds>> {
-        Box::pin(std::future::ready(self.ends()))
-    }
+    /// The size and the offsets of each log. Other tasks run in between.
+    fn ends(&self) -> LocalBoxFuture<'_, Vec<LogEnds>>;
     /// The load of each replica, for the balancer.
     fn loads(&self) -> LocalBoxFuture<'_, Vec<ReplicaLoad>>;
     /// Moves a replica to a disk for the balancer, or names the disk for one that is about to come. False if that is refused.
@@ -95,12 +86,8 @@ pub trait Partitions<R> {
     fn receive(&self, step: super::lifecycle::shard_move::PassingStep) -> LocalBoxFuture<'_, Result<(), StorageError>>;
     /// Notes the free space of a node's only disk in its volume.
     fn look_at_space(&self) -> LocalBoxFuture<'_, ()>;
-    /// The producers whose transaction has been open since before this time, in partitions that this node leads.
-    fn open_since(&self, before_ms: i64) -> Vec<(TopicPartition, LeaderEpoch, ActiveProducer)>;
-    /// The same, and other tasks run in between.
-    fn open_since_in_turns(&self, before_ms: i64) -> LocalBoxFuture<'_, Vec<(TopicPartition, LeaderEpoch, ActiveProducer)>> {
-        Box::pin(std::future::ready(self.open_since(before_ms)))
-    }
+    /// The producers whose transaction has been open since before this time, in partitions that this node leads. Other tasks run in between.
+    fn open_since(&self, before_ms: i64) -> LocalBoxFuture<'_, Vec<(TopicPartition, LeaderEpoch, ActiveProducer)>>;
 
     /// The shard's access to tiered storage, if the node has a store.
     fn tiering(&self) -> Option<Rc<crate::tier::Tiering>>;
@@ -111,12 +98,8 @@ pub trait Partitions<R> {
     /// What is wrong with tiered storage on this shard.
     fn tier_condition(&self) -> LocalBoxFuture<'_, super::tier::tasks::TierCondition>;
 
-    /// Brings the metrics of the store up to date, before they are read.
-    fn observe(&self);
-    /// The same, and other tasks run in between.
-    fn observe_in_turns(&self) -> LocalBoxFuture<'_, ()> {
-        Box::pin(async { self.observe() })
-    }
+    /// Brings the metrics of the store up to date, before they are read. Other tasks run in between.
+    fn observe(&self) -> LocalBoxFuture<'_, ()>;
 }
 
 impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionManager<D> {
@@ -222,11 +205,7 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
         Ok(self.get(id)?)
     }
 
-    fn ends(&self) -> Vec<LogEnds> {
-        in_one_turn(Partitions::<R>::ends_in_turns(self))
-    }
-
-    fn ends_in_turns(&self) -> LocalBoxFuture<'_, Vec<LogEnds>> {
+    fn ends(&self) -> LocalBoxFuture<'_, Vec<LogEnds>> {
         Box::pin(async move {
             // A list that grows is copied in one turn.
             let mut all = Vec::with_capacity(self.stores().stats().logs);
@@ -254,16 +233,12 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
         Box::pin(self.stores().look_at_space())
     }
 
-    fn open_since(&self, before_ms: i64) -> Vec<(TopicPartition, LeaderEpoch, ActiveProducer)> {
-        in_one_turn(Partitions::<R>::open_since_in_turns(self, before_ms))
-    }
-
-    fn open_since_in_turns(&self, before_ms: i64) -> LocalBoxFuture<'_, Vec<(TopicPartition, LeaderEpoch, ActiveProducer)>> {
+    fn open_since(&self, before_ms: i64) -> LocalBoxFuture<'_, Vec<(TopicPartition, LeaderEpoch, ActiveProducer)>> {
         Box::pin(async move {
             let mut all = Vec::new();
             let mut walk = self.walk();
             while let Some(partition) = walk.next().await {
-                all.extend(open_in(&partition, before_ms));
+                all.extend(partition.open_since(before_ms).into_iter().map(|producer| (partition.id, partition.leader_epoch(), producer)));
             }
             all
         })
@@ -281,11 +256,7 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
         Box::pin(PartitionManager::tier_condition(self))
     }
 
-    fn observe(&self) {
-        in_one_turn(Partitions::<R>::observe_in_turns(self));
-    }
-
-    fn observe_in_turns(&self) -> LocalBoxFuture<'_, ()> {
+    fn observe(&self) -> LocalBoxFuture<'_, ()> {
         Box::pin(async move {
             self.metrics().observe_store(&self.stores().stats());
             self.metrics().set(Gauge::FailedCleanups, self.stores().setbacks().len() as i64);
@@ -294,15 +265,8 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
                 objective.observe();
             }
             if let Some(replicator) = self.replicator() {
-                replicator.observe_in_turns().await;
+                replicator.observe().await;
             }
         })
     }
-}
-
-fn open_in<D: Disk>(
-    partition: &super::Partition<D>,
-    before_ms: i64,
-) -> impl Iterator<Item = (TopicPartition, LeaderEpoch, ActiveProducer)> {
-    partition.open_since(before_ms).into_iter().map(|producer| (partition.id, partition.leader_epoch(), producer))
 }

@@ -62,7 +62,7 @@ use crate::partition::{Partition, PartitionManager};
 use crate::peer::{Peers, Purpose};
 use crate::purgatory::Watermark;
 use crate::runtime::task_queue::{self, Queue, Task};
-use crate::runtime::yield_budget::{Pace, in_one_turn};
+use crate::runtime::yield_budget::Pace;
 use crate::runtime::{ShardId, clock};
 use crate::shard::Shard;
 use crate::time;
@@ -343,11 +343,7 @@ impl<D: Disk> Replicator<D> for Replicas<D> {
         self.repairs.moves.wake();
     }
 
-    fn observe(&self) {
-        in_one_turn(self.set_gauges());
-    }
-
-    fn observe_in_turns(&self) -> LocalBoxFuture<'_, ()> {
+    fn observe(&self) -> LocalBoxFuture<'_, ()> {
         Box::pin(self.set_gauges())
     }
 }

@@ -113,10 +113,3 @@ pub enum Begun {
     /// The request continues while other requests of the connection run.
     Pending(BoxedFuture<HandlerResult>),
 }
-
-impl Begun {
-    /// A request without an ordered part of its own.
-    pub fn pending(future: impl Future<Output = HandlerResult> + 'static) -> Self {
-        Begun::Pending(BoxedFuture::new(future))
-    }
-}

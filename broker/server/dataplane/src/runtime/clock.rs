@@ -278,7 +278,7 @@ mod tests {
     fn on_a_shard<T: 'static>(test: impl Future<Output = T> + 'static) -> T {
         coreline_reactor::Executor::default()
             .run(async move {
-                task_queue::create(Pulse::for_shards(1).remove(0)).unwrap();
+                task_queue::create(Pulse::for_shards(1).remove(0));
                 let driver = start();
                 let out = test.await;
                 driver.cancel().await;

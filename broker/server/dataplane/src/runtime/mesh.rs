@@ -57,8 +57,8 @@ pub trait MeshRequest: Send + 'static {
     fn queue(&self) -> Queue;
 }
 
-/// Handles requests on the receiving shard. `from` is the sender.
-pub type Service<Q, R> = Rc<dyn Fn(ShardId, Q) -> BoxedFuture<R>>;
+/// Handles requests on the receiving shard.
+pub type Service<Q, R> = Rc<dyn Fn(Q) -> BoxedFuture<R>>;
 
 /// One shard's end of the mesh. Clones share it.
 pub struct Mesh<Q: MeshRequest, R: Send + 'static> {
@@ -117,10 +117,9 @@ impl<Q: MeshRequest, R: Send + 'static> MeshEnd<Q, R> {
         let mut tasks = Vec::new();
         for (peer, receiver) in self.receivers.into_iter().enumerate() {
             if let (Some((receiver, count)), Some(lane)) = (receiver, inner.lanes[peer].clone()) {
-                let peer = ShardId(peer as u16);
                 tasks.push(task_queue::spawn(Queue::Net, "mesh", pump(lane.clone())));
                 tasks.push(task_queue::spawn(Queue::Net, "mesh", cancel_in_time(lane.clone())));
-                tasks.push(task_queue::spawn(Queue::Net, "mesh", receive(Rc::downgrade(&inner), lane, peer, receiver, count)));
+                tasks.push(task_queue::spawn(Queue::Net, "mesh", receive(Rc::downgrade(&inner), lane, receiver, count)));
             }
         }
         *inner.receivers.borrow_mut() = tasks;
@@ -163,7 +162,7 @@ impl<Q: MeshRequest, R: Send + 'static> Mesh<Q, R> {
     pub async fn send(&self, to: ShardId, request: Q) -> Result<Call<Q, R>, MeshError> {
         if to == self.inner.id {
             let service = self.inner.service.borrow().clone().ok_or(MeshError::Gone)?;
-            let mut future = service(to, request);
+            let mut future = service(request);
             return Ok(match futures_util::poll!(&mut future) {
                 Poll::Ready(reply) => Call(CallKind::Done(Some(reply))),
                 Poll::Pending => Call(CallKind::Local(future)),

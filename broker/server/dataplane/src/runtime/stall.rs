@@ -11,7 +11,7 @@ use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::rc::Rc;
 use std::sync::LazyLock;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use coreline_storage::io::thread_time;
 
@@ -108,15 +108,6 @@ impl StallDetector {
     }
 
     /// Call at the start of a poll; returns the time.
-    pub fn turn(&self, name: &'static str) -> Instant {
-        self.poll_begins(name).instant()
-    }
-
-    /// Call at the end of a poll that began at `began`.
-    pub(crate) fn turn_over(&self, began: Instant) {
-        self.poll_ends(began.into());
-    }
-
     #[inline]
     pub(super) fn poll_begins(&self, name: &'static str) -> Tick {
         name_turn(name);
@@ -125,6 +116,7 @@ impl StallDetector {
         began
     }
 
+    /// Call at the end of a poll that began at `began`.
     #[inline(always)]
     pub(super) fn poll_ends(&self, began: Tick) {
         BEGAN.replace(None);
@@ -299,6 +291,8 @@ impl Longest {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Instant;
+
     use super::*;
     use crate::metrics::Timing;
 
@@ -339,7 +333,7 @@ mod tests {
         let before = series();
         assert!(before.contains(&("compaction", "host", 0)) && before.contains(&("Fetch", "broker", 0)), "{before:?}");
         name_turn("compaction");
-        detector.turn_over(Instant::now() - STALL);
+        detector.poll_ends(Tick::from(Instant::now() - STALL));
         let after = series();
         assert_eq!((after.len(), after.iter().map(|(.., count)| count).sum::<u64>()), (before.len(), 1), "{after:?}");
     }
@@ -347,13 +341,13 @@ mod tests {
     #[test]
     fn turns_are_counted_once_there_are_metrics() {
         let detector = StallDetector::default();
-        detector.turn_over(Instant::now() - STALL);
+        detector.poll_ends(Tick::from(Instant::now() - STALL));
         let metrics = Rc::new(ShardMetrics::new(0));
         detector.count_into(Rc::clone(&metrics));
         // It begins in the future, so that no stall of the host makes it long.
-        detector.turn_over(Instant::now() + coreline_testkit::PATIENCE);
+        detector.poll_ends(Tick::from(Instant::now() + coreline_testkit::PATIENCE));
         name_turn("compaction");
-        detector.turn_over(Instant::now() - 3 * STALL);
+        detector.poll_ends(Tick::from(Instant::now() - 3 * STALL));
         detector.observe();
         assert_eq!(metrics.counter(Counter::Stalls), 1);
         assert!(metrics.gauge(Gauge::LongestTurn) >= 6_000);
@@ -371,10 +365,10 @@ mod tests {
             let metrics = Rc::new(ShardMetrics::new(0));
             detector.count_into(Rc::clone(&metrics));
             detector.has_hypervisor.set(has_hypervisor);
-            let began = detector.turn("compaction");
+            let began = detector.poll_begins("compaction");
             #[allow(clippy::disallowed_methods)] // It stands for a call that blocks a shard.
             std::thread::sleep(Duration::from_millis(50));
-            detector.turn_over(began);
+            detector.poll_ends(began);
             let causes = Vec::from_iter(metrics.snapshot().pauses.into_iter().map(|(_, cause, _)| cause));
             assert!(causes == [expected] || causes == ["host"], "{causes:?} instead of {expected}");
         }

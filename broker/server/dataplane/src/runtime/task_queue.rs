@@ -4,7 +4,6 @@
 
 use std::cell::{Cell, RefCell};
 use std::future::Future;
-use std::io;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -60,7 +59,7 @@ thread_local! {
 }
 
 /// Creates the queues of this shard's executor; `pulse` counts its polls.
-pub fn create(pulse: Arc<Pulse>) -> io::Result<()> {
+pub fn create(pulse: Arc<Pulse>) {
     pulse.on_this_thread();
     coreline_reactor::around_submissions(|submit| {
         let stalls = stalls();
@@ -71,7 +70,6 @@ pub fn create(pulse: Arc<Pulse>) -> io::Result<()> {
     coreline_reactor::after_each_turn(super::gap::turned);
     let handles = QUEUES.map(|(_, weight, name)| TaskQueue::new(weight, name));
     LOCAL.with(|local| *local.borrow_mut() = Some(Local { handles, standing_by: Default::default(), pulse, stalls: Rc::default() }));
-    Ok(())
 }
 
 /// Removes the queues before the executor of this thread ends.

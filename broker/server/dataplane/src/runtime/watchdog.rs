@@ -339,13 +339,9 @@ pub struct Watchdog {
 }
 
 impl Watchdog {
-    /// Starts the thread. It calls `dead` for a shard that did not run for `watchdog`; this ends the process.
-    pub fn start(pulses: Vec<Arc<Pulse>>, watchdog: Duration, dead: impl Fn(ShardId) + Send + 'static) -> std::io::Result<Watchdog> {
-        Watchdog::with_guard(pulses, watchdog, dead, |_| Alertness::Calm)
-    }
-
-    /// The same, and calls `guard` after each sleep, with the longest time that this was to last.
-    pub fn with_guard(
+    /// Starts the thread. It calls `dead` for a shard that did not run for `watchdog`; this ends the process. It calls `guard` after each
+    /// sleep, with the longest time that this was to last.
+    pub fn start(
         pulses: Vec<Arc<Pulse>>,
         watchdog: Duration,
         dead: impl Fn(ShardId) + Send + 'static,

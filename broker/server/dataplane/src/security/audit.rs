@@ -19,18 +19,13 @@ use coreline_wire::api;
 use self::line::Line;
 pub use self::writer::{finish, has_room, is_kept, start};
 use super::authorizer::Caller;
-use crate::request::Principal;
 
 /// Most characters of a name that a client without rights has chosen; every topic's name is shorter.
 const NAME_CHARS_MAX: usize = 256;
 
-/// A client has proved who it is. `mechanism` is that of SASL, or `TLS`.
-pub fn login(principal: &Principal, address: IpAddr, listener: &str, mechanism: &str) {
-    login_as(Who { principal, address, listener }, mechanism, "");
-}
-
-/// The same with the Kerberos principal that the user's name was made of, or nothing.
-pub(crate) fn login_as(who: Who<'_>, mechanism: &str, kerberos: &str) {
+/// A client has proved who it is. `mechanism` is that of SASL, or `TLS`. `kerberos` is the principal that the user's name was made of, or
+/// nothing.
+pub(crate) fn login(who: Who<'_>, mechanism: &str, kerberos: &str) {
     if is_kept() {
         let line = about("login", who).with("mechanism", mechanism).with("kerberos", kerberos);
         writer::offer(line.with("groups", coreline_wire::acl::certain_groups(who.principal.groups()).join(",")));

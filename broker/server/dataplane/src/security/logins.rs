@@ -85,39 +85,14 @@ impl From<&'static str> for Refusal {
 
 impl Logins {
     /// No password is remembered yet.
-    pub fn new(providers: Arc<Providers>) -> Logins {
+    pub fn new(providers: Arc<Providers>, kerberos: Arc<Kerberos>) -> Logins {
         let pool = FairQueue::new(LOGIN_CHECKS_MAX, LOGIN_CHECKS_MAX);
         let tickets = FairQueue::new(LOGIN_CHECKS_MAX, LOGIN_CHECKS_MAX);
-        Logins {
-            providers,
-            pool,
-            kerberos: Arc::default(),
-            tickets,
-            checked: RefCell::default(),
-            pepper: random_bytes(),
-            warned_at: Cell::default(),
-        }
-    }
-
-    /// The same with the listeners that offer GSSAPI.
-    #[must_use]
-    pub fn with_kerberos(self, kerberos: Arc<Kerberos>) -> Logins {
-        Logins { kerberos, ..self }
+        Logins { providers, pool, kerberos, tickets, checked: RefCell::default(), pepper: random_bytes(), warned_at: Cell::default() }
     }
 
     /// Checks the next message of an exchange on this listener.
-    pub async fn step(
-        &self,
-        image: &MetadataImage,
-        listener: (&str, &Settings),
-        exchange: Exchange,
-        message: &[u8],
-    ) -> Result<Step, Refusal> {
-        self.step_from(None, image, listener, exchange, message).await
-    }
-
-    /// The same for a client at this address.
-    pub(crate) async fn step_from(
+    pub(crate) async fn step(
         &self,
         from: Origin,
         image: &MetadataImage,

@@ -11,6 +11,7 @@ use coreline_balancer::{Ask, ShardLoad, Status};
 use coreline_health::activity::{NodeActivity, Subject};
 use coreline_health::health::{Condition, Facts};
 use coreline_health::latency::Scope;
+use coreline_health::self_test::Outcome;
 use coreline_wire::ids::BrokerId;
 use futures_util::FutureExt;
 
@@ -28,9 +29,9 @@ use crate::metrics::history::{History, Part};
 use crate::metrics::topics::TopicShare;
 use crate::partition::lifecycle::shard_move::PassingStep;
 use crate::partition::messages::{PartitionReply, PartitionRequest};
+use crate::runtime::credits;
 use crate::runtime::mesh::{self, Kind, MeshRequest};
 use crate::runtime::task_queue::Queue;
-use crate::runtime::{ShardId, credits};
 use crate::spare::BoxedFuture;
 use crate::sys;
 
@@ -142,7 +143,7 @@ pub enum ShardReply {
     /// To `Balance`; `None` if the controller does not answer.
     Balance(Option<Box<Status>>),
     /// To `TestLink`.
-    LinkTested(Box<coreline_health::self_test::Outcome>),
+    LinkTested(Box<Outcome>),
     /// To `Tiers`.
     Tiers(Vec<coreline_tier::report::LedPartition>),
     /// To `Ping`.
@@ -195,8 +196,7 @@ impl From<PartitionReply> for ShardReply {
 }
 
 /// Answers a request of another shard or of this one. Runs up to its first wait before the sender's next request starts.
-pub fn serve(shard: Rc<Shard>, from: ShardId, request: ShardRequest) -> BoxedFuture<ShardReply> {
-    let _ = from;
+pub fn serve(shard: Rc<Shard>, request: ShardRequest) -> BoxedFuture<ShardReply> {
     if let ShardRequest::Partition(request) = request {
         return Rc::clone(&shard.partitions).serve(request);
     }
@@ -235,7 +235,7 @@ pub fn serve(shard: Rc<Shard>, from: ShardId, request: ShardRequest) -> BoxedFut
                 Some(quorum) => ShardReply::Quorum(Box::new(quorum.describe().await)),
                 None => ShardReply::Quorum(Box::default()),
             },
-            ShardRequest::Metrics => ShardReply::Metrics(sys::uncounted_polls(async { Box::new(shard.snapshot_in_turns().await) }).await),
+            ShardRequest::Metrics => ShardReply::Metrics(sys::uncounted_polls(async { Box::new(shard.snapshot().await) }).await),
             ShardRequest::Topics => ShardReply::Topics(super::node::topic_metrics::shares(&shard).await),
             ShardRequest::WasWritten(topic) => {
                 ShardReply::WasWritten(Box::pin(super::node::topic_metrics::was_written(&shard, topic)).await)
@@ -263,7 +263,7 @@ pub fn serve(shard: Rc<Shard>, from: ShardId, request: ShardRequest) -> BoxedFut
             ShardRequest::Balance => ShardReply::Balance(super::node::load::status(&shard).await.map(Box::new)),
             ShardRequest::TestLink(peer) => match &shard.quorum {
                 Some(quorum) => ShardReply::LinkTested(Box::new(quorum.test_link(peer).await)),
-                None => ShardReply::LinkTested(Box::new(super::quorum::without_links())),
+                None => ShardReply::LinkTested(Box::new(Outcome::Skipped("the node runs alone".to_owned()))),
             },
             ShardRequest::Ping => ShardReply::Pong,
         }

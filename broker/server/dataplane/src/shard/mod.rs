@@ -60,7 +60,6 @@ use crate::request::response_memory::ResponseMemory;
 use crate::request::{Begun, RequestContext};
 use crate::runtime::placement::Layout;
 use crate::runtime::watchdog::Pulse;
-use crate::runtime::yield_budget::in_one_turn;
 use crate::runtime::{ShardId, task_queue};
 use crate::security::authorizer::{Authorizer, Policy};
 use crate::security::gate::Gate;
@@ -82,7 +81,7 @@ pub trait Connections {
     /// Updates the gauges of connections before they are read.
     fn observe(&self);
     /// Notes how much the node uses of the limits of connections.
-    fn note_uses(&self, _: &mut Uses) {}
+    fn note_uses(&self, uses: &mut Uses);
 }
 
 /// Everything that one core owns.
@@ -301,15 +300,10 @@ impl Shard {
         random::number().map_or(1, |r| r as i32)
     }
 
-    /// All metrics of this shard, updated first.
-    pub fn snapshot(&self) -> ShardSnapshot {
-        in_one_turn(self.snapshot_in_turns())
-    }
-
-    /// The same, and other tasks run while it visits the partitions.
-    pub async fn snapshot_in_turns(&self) -> ShardSnapshot {
+    /// All metrics of this shard, updated first. Other tasks run while it visits the partitions.
+    pub async fn snapshot(&self) -> ShardSnapshot {
         // Side by side, because each turn of a busy shard delays the answer.
-        join(transaction::observe(self), self.partitions.observe_in_turns()).await;
+        join(transaction::observe(self), self.partitions.observe()).await;
         self.net.observe();
         let metrics = &self.metrics;
         task_queue::stalls().observe();

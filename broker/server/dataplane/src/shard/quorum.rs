@@ -37,21 +37,11 @@ pub trait QuorumSource {
     /// Updates the metrics of the quorum before they are read.
     fn observe(&self, metrics: &ShardMetrics);
     /// This node's links to the others.
-    fn links(&self) -> Vec<Link> {
-        Vec::new()
-    }
+    fn links(&self) -> Vec<Link>;
     /// Measures the link to another node, under load.
-    fn test_link(&self, _peer: BrokerId) -> LocalBoxFuture<'_, Outcome> {
-        Box::pin(async { without_links() })
-    }
+    fn test_link(&self, peer: BrokerId) -> LocalBoxFuture<'_, Outcome>;
     /// On the quorum's leader: for how long it has had entries to commit, and has committed none.
-    fn uncommitted_for(&self) -> Duration {
-        Duration::ZERO
-    }
-}
-
-pub(super) fn without_links() -> Outcome {
-    Outcome::Skipped("the node runs alone".to_owned())
+    fn uncommitted_for(&self) -> Duration;
 }
 
 /// The state of the quorum.

@@ -6,7 +6,6 @@ use coreline_wire::TopicPartition;
 
 use crate::partition::owners::Owners;
 use crate::runtime::ShardId;
-use crate::runtime::placement::Layout;
 use crate::spare::List;
 
 /// The parts of one request that go to one shard, each with its place in the request.
@@ -22,23 +21,10 @@ pub struct Share<T: 'static> {
 
 /// Splits `parts` by owner shard. The shares have the order in which their shards first appear. Usually a request concerns only one shard
 /// and results in one share.
-pub fn split<T: 'static>(parts: impl IntoIterator<Item = (usize, TopicPartition, T)>, layout: impl Into<Layout>) -> List<Share<T>> {
-    let layout = layout.into();
-    split_by(parts, |partition| layout.owner(partition))
-}
-
-/// The same by the present owners, which a move between shards changes.
 pub fn split_among<T: 'static>(parts: impl IntoIterator<Item = (usize, TopicPartition, T)>, owners: &Owners) -> List<Share<T>> {
-    split_by(parts, |partition| owners.of(partition))
-}
-
-fn split_by<T: 'static>(
-    parts: impl IntoIterator<Item = (usize, TopicPartition, T)>,
-    owner: impl Fn(TopicPartition) -> ShardId,
-) -> List<Share<T>> {
     let mut shares: List<Share<T>> = List::default();
     for (place, partition, part) in parts {
-        let shard = owner(partition);
+        let shard = owners.of(partition);
         let share = match shares.iter_mut().find(|s| s.shard == shard) {
             Some(share) => share,
             None => {
@@ -67,12 +53,13 @@ mod tests {
     use coreline_wire::TopicId;
 
     use super::*;
+    use crate::runtime::placement::Layout;
 
     #[test]
     fn what_is_split_comes_back_in_request_order() {
         for shards in 1..5 {
             let parts = (0..20).map(|p| (p as usize, TopicPartition { topic: TopicId([3; 16]), partition: p }, p));
-            let shares = split(parts, Layout::alone(shards));
+            let shares = split_among(parts, &Owners::new(ShardId(0), Layout::alone(shards)));
             assert_eq!(shares.len(), usize::from(shards));
             let mut out = vec![None; 20];
             for share in shares.into_iter().collect::<Vec<_>>().into_iter().rev() {

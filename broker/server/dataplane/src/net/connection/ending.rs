@@ -99,7 +99,7 @@ impl Reader {
             fetcher.end().await;
         }
         let Some(slot) = self.connection.pipeline.borrow().long_poll() else { return };
-        let task = self.connection.pipeline.borrow_mut().finish_with(slot, 0, Reply::empty());
+        let task = self.connection.pipeline.borrow_mut().finish(slot, 0, Reply::empty());
         if let Some(task) = task {
             task.cancel().await;
         }

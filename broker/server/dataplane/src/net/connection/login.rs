@@ -138,7 +138,7 @@ impl Reader {
     async fn step(&self, state: &RefCell<SaslState>, exchange: Exchange, message: &[u8]) -> Result<(Vec<u8>, Option<Duration>), Refusal> {
         let (began, mechanism, image, settings) = (time::now(), exchange.mechanism, self.shard.image(), self.settings());
         let Connection { state: known, stranger, .. } = &*self.connection;
-        let checking = self.shard.logins.step_from(Some(known.peer.ip()), &image, (&*known.listener, settings), exchange, message);
+        let checking = self.shard.logins.step(Some(known.peer.ip()), &image, (&*known.listener, settings), exchange, message);
         let (bytes, identity) = match stranger.excused(parked(Arc::clone(&self.shard.pulse), checking)).await {
             Err(refusal) => return Err(self.refuse(mechanism, refusal, began).await),
             Ok(Step::Done(bytes, identity)) => (bytes, identity),
@@ -161,7 +161,7 @@ impl Reader {
         };
         self.net.metrics.inc(if known.login.get().is_none() { Counter::Logins } else { Counter::Reauthentications });
         known.login_ends_ms.set(ends_ms);
-        audit::login_as(Who { principal: &principal, address: known.peer.ip(), listener: &known.listener }, mechanism.name(), &kerberos);
+        audit::login(Who { principal: &principal, address: known.peer.ip(), listener: &known.listener }, mechanism.name(), &kerberos);
         known.follow_groups(&principal);
         if known.login.set(principal.without_groups()).is_ok() {
             // ApiVersions was counted as anonymous.

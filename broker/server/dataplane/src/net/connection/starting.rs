@@ -18,7 +18,6 @@ use crate::limits;
 use crate::metrics::Counter;
 use crate::net::pipeline::Slot;
 use crate::net::request_memory::HeldMemory;
-use crate::net::throttle;
 use crate::request::order::RequestKind;
 use crate::request::reply::Reply;
 use crate::request::{Begun, RequestContext, Track};
@@ -112,7 +111,7 @@ impl Reader {
         let begun = catch_unwind(AssertUnwindSafe(|| dispatch::begin_other(&self.shard, api, ctx.clone(), body)));
         drop(charging);
         let future = match begun {
-            Ok(Begun::Pending(future)) if timed => BoxedFuture::new(throttle::timed(Rc::clone(&ctx.track), future)),
+            Ok(Begun::Pending(future)) if timed => BoxedFuture::new(work::charged(Rc::clone(&ctx.track) as _, future)),
             Ok(Begun::Done(Err(HandlerError::Close(reason)))) => return Err(self.unanswerable(slot, &ctx, reason)),
             Ok(Begun::Done(result)) => {
                 self.connection.conclude(slot, &ctx, result);

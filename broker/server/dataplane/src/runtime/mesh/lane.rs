@@ -18,7 +18,7 @@ use crate::runtime::parked::parked;
 use crate::runtime::task_queue::{self, Standby, Task};
 use crate::runtime::watchdog::{LaneCount, Pulse};
 use crate::runtime::work::{self, Account};
-use crate::runtime::{ShardId, clock, stall};
+use crate::runtime::{clock, stall};
 use crate::spare::HeapList;
 
 /// A message in a lane. Payloads are on the heap, so that rings stay small.
@@ -292,7 +292,6 @@ pub(super) async fn cancel_in_time<Q: MeshRequest, R: Send + 'static>(lane: Rc<L
 pub(super) async fn receive<Q: MeshRequest, R: Send + 'static>(
     inner: Weak<Inner<Q, R>>,
     lane: Rc<Lane<Q, R>>,
-    peer: ShardId,
     receiver: Receiver<Envelope<Q, R>>,
     count: Arc<LaneCount>,
 ) {
@@ -322,7 +321,7 @@ pub(super) async fn receive<Q: MeshRequest, R: Send + 'static>(
                         None => lane.serving.wait_once().await,
                     }
                 };
-                start_request(&lane, peer, &service, id, request, timed);
+                start_request(&lane, &service, id, request, timed);
             }
         }
         taken += 1;
@@ -335,18 +334,11 @@ pub(super) async fn receive<Q: MeshRequest, R: Send + 'static>(
 }
 
 /// Runs a request up to its first wait; the rest runs as a separate task.
-fn start_request<Q: MeshRequest, R: Send + 'static>(
-    lane: &Rc<Lane<Q, R>>,
-    peer: ShardId,
-    service: &Service<Q, R>,
-    id: u64,
-    request: Q,
-    timed: bool,
-) {
+fn start_request<Q: MeshRequest, R: Send + 'static>(lane: &Rc<Lane<Q, R>>, service: &Service<Q, R>, id: u64, request: Q, timed: bool) {
     let queue = request.queue();
     let parks = request.kind() == Kind::Parked;
     let work = (!parks).then(|| lane.pulse.work());
-    let started = std::panic::catch_unwind(AssertUnwindSafe(|| service(peer, request)));
+    let started = std::panic::catch_unwind(AssertUnwindSafe(|| service(request)));
     let Ok(future) = started else {
         lane.post(Envelope::Reply { id, reply: None, worked_ns: 0 });
         return;

@@ -91,12 +91,8 @@ fn part(shard: &Shard, open: OpenInterval) -> Arc<Part> {
     Arc::new(Part { shard: shard.id.0, number: open.number, sample })
 }
 
-/// The node's samples up to this moment; `None` if the metadata shard does not respond.
-pub async fn of_node(shard: &Shard, window: Window) -> Option<NodeSamples> {
-    of_scope(shard, window, Scope::default()).await
-}
-
-/// The same for some of the requests, which the shards count apart from the first call on.
+/// The node's samples up to this moment; `None` if the metadata shard does not respond. The shards count a scope that has only some of
+/// the requests apart, from the first call on.
 pub async fn of_scope(shard: &Shard, window: Window, scope: Scope) -> Option<NodeSamples> {
     let ask = async |id, request| clock::within(SHARD_WITHIN, shard.mesh.call(id, request)).await?.ok();
     let scope = Arc::new(scope);

@@ -19,7 +19,7 @@ pub async fn shares(shard: &Shard) -> Vec<TopicShare> {
     pace.steps(traffic.len() / 4).await;
     let mut shares: HashMap<TopicId, TopicShare> =
         traffic.into_iter().map(|(topic, traffic)| (topic, TopicShare { topic, traffic, ..TopicShare::default() })).collect();
-    for (partition, log_bytes, offsets) in shard.partitions.ends_in_turns().await {
+    for (partition, log_bytes, offsets) in shard.partitions.ends().await {
         let topic = partition.topic;
         let share = shares.entry(topic).or_insert_with(|| TopicShare { topic, ..TopicShare::default() });
         share.log_bytes += log_bytes;

@@ -72,12 +72,7 @@ pub struct Terms {
 
 impl ShareGroups {
     /// `shard` may be set later, because nothing is loaded before the driver runs.
-    pub fn new(shard: Rc<OnceCell<Weak<Shard>>>) -> ShareGroups {
-        ShareGroups::within(&Config::default(), shard)
-    }
-
-    /// The same with the limits of this configuration.
-    pub fn within(config: &Config, shard: Rc<OnceCell<Weak<Shard>>>) -> ShareGroups {
+    pub fn new(config: &Config, shard: Rc<OnceCell<Weak<Shard>>>) -> ShareGroups {
         let machine = ShareCoordinator::within(config.share_coordinator_max_states.unsigned_abs() as usize);
         let log = TopicLog::new(shard, SHARE_STATE_TOPIC, new_topic);
         ShareGroups {

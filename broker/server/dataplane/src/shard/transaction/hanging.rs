@@ -29,7 +29,7 @@ pub async fn run(shard: &Rc<Shard>) {
     loop {
         clock::sleep(EVERY).await;
         let before_ms = time::passed_ms() - i64::from(shard.config.transaction_max_timeout_ms) - GRACE_MS;
-        for (id, leader_epoch, known) in shard.partitions.open_since_in_turns(before_ms).await {
+        for (id, leader_epoch, known) in shard.partitions.open_since(before_ms).await {
             let Some(open) = known.transaction else { continue };
             if !is_unknown(shard, open.producer_id, id).await {
                 continue;

@@ -48,13 +48,9 @@ const LOADED_POLL: Duration = Duration::from_millis(5);
 /// The transaction coordinator's driver with the shard's log and runtime.
 pub type TransactionDriver = Driver<TransactionCoordinator, TopicLog, ShardRuntime>;
 
-/// Creates the driver. `shard` may be set later, because nothing is loaded before the driver runs.
-pub fn driver(config: &Config, shard: Rc<OnceCell<Weak<Shard>>>) -> TransactionDriver {
-    driver_among(config, 1, shard)
-}
-
-/// The same for one of several shards, which share the limit on transactional ids.
-pub fn driver_among(config: &Config, shards: u16, shard: Rc<OnceCell<Weak<Shard>>>) -> TransactionDriver {
+/// Creates the driver of one of several shards, which share the limit on transactional ids. `shard` may be set later, because nothing is
+/// loaded before the driver runs.
+pub fn driver(config: &Config, shards: u16, shard: Rc<OnceCell<Weak<Shard>>>) -> TransactionDriver {
     // The partitions that a node leads are not spread evenly, so a shard may have four times its share of the ids.
     let sharing = usize::try_from(config.transaction_state_log_num_partitions).unwrap_or(1).min(shards.into()) / 4;
     let machine = TransactionCoordinator::new(TransactionConfig {
@@ -169,7 +165,7 @@ pub async fn producer_after(shard: &Shard, id: &str, step: impl Fn(Option<Produc
 /// Updates the metrics of transactions before they are read.
 pub(super) async fn observe(shard: &Shard) {
     let (metrics, now_ms) = (&shard.metrics, time::now_ms());
-    let open = shard.partitions.open_since_in_turns(now_ms).await;
+    let open = shard.partitions.open_since(now_ms).await;
     let oldest_ms = open.iter().filter_map(|(.., producer)| Some(producer.transaction?.since_ms)).min().unwrap_or(now_ms);
     metrics.set(Gauge::OldestTransaction, now_ms.saturating_sub(oldest_ms));
     let counts = shard.transactions.inspect(TransactionCoordinator::counts);
