@@ -183,16 +183,8 @@ impl<D: Disk> Core<D> {
             None => ControllerClient::new(Rc::new(MeshController(mesh.clone()))),
         };
         let groups = metadata.as_ref().map(|_| group::driver(&config, Rc::clone(&known)));
-        let partitions = PartitionManager::new(
-            id,
-            layout,
-            config.broker_id(),
-            store,
-            resolve,
-            Rc::clone(&metrics),
-            Arc::clone(&process.refused_batches),
-        );
-        let partitions = Rc::new(partitions);
+        let refused = Arc::clone(&process.refused_batches);
+        let partitions = Rc::new(PartitionManager::new(id, layout, config.broker_id(), store, resolve, Rc::clone(&metrics), refused));
         let shards = mesh.count();
         let shard = Rc::new(Shard {
             id,

@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use coreline_wire::ErrorCode;
 use coreline_wire::TopicId;
 use coreline_wire::ids::{LeaderEpoch, Offset, PartitionIndex};
 use hashbrown::HashMap;
@@ -59,17 +60,6 @@ pub struct FetchOutcome {
     pub must_send: bool,
 }
 
-/// Why a session request is rejected.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SessionError {
-    /// FETCH_SESSION_ID_NOT_FOUND (70).
-    IdNotFound,
-    /// INVALID_FETCH_SESSION_EPOCH (71).
-    InvalidEpoch,
-    /// FETCH_SESSION_TOPIC_ID_ERROR (106).
-    TopicIdMix,
-}
-
 /// The kind of response to a fetch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum FetchContext {
@@ -97,7 +87,7 @@ pub(crate) struct Entry {
     pub(crate) log_start_offset: Offset,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Session {
     /// The epoch that its next request must have.
     epoch: i32,
@@ -126,12 +116,10 @@ pub struct MovingSessions(Vec<(i32, Session)>);
 
 /// The epoch of the request after one with this epoch.
 pub(crate) fn next_epoch(epoch: i32) -> i32 {
-    if epoch < 0 {
-        FINAL_EPOCH
-    } else if epoch == i32::MAX {
-        1
-    } else {
-        epoch + 1
+    match epoch {
+        ..0 => FINAL_EPOCH,
+        i32::MAX => 1,
+        _ => epoch + 1,
     }
 }
 
@@ -213,19 +201,19 @@ impl SessionCache {
 
     /// Processes the session fields of a request and returns the kind of response. For an incremental request, call `want` and `forget` for
     /// its changes, then `listed` for the partitions to read. These are separate steps, since a session may have very many partitions.
-    pub fn begin(&mut self, session_id: i32, epoch: i32, uses_topic_ids: bool, now_ms: i64) -> Result<FetchContext, SessionError> {
+    pub fn begin(&mut self, session_id: i32, epoch: i32, uses_topic_ids: bool, now_ms: i64) -> Result<FetchContext, ErrorCode> {
         if epoch == INITIAL_EPOCH || epoch == FINAL_EPOCH {
             if session_id != 0 {
                 self.sessions.remove(&session_id);
             }
             return Ok(if epoch == FINAL_EPOCH { FetchContext::Sessionless } else { FetchContext::Full });
         }
-        let session = self.sessions.get_mut(&session_id).ok_or(SessionError::IdNotFound)?;
+        let session = self.sessions.get_mut(&session_id).ok_or(ErrorCode::FetchSessionIdNotFound)?;
         if session.epoch != epoch {
-            return Err(SessionError::InvalidEpoch);
+            return Err(ErrorCode::InvalidFetchSessionEpoch);
         }
         if session.uses_topic_ids != uses_topic_ids {
-            return Err(SessionError::TopicIdMix);
+            return Err(ErrorCode::FetchSessionTopicIdError);
         }
         session.last_used_ms = now_ms;
         session.epoch = next_epoch(epoch);
@@ -240,11 +228,11 @@ impl SessionCache {
         key: FetchKey,
         want: FetchWant,
         name: impl FnOnce() -> Option<Arc<str>>,
-    ) -> Result<(), SessionError> {
-        let session = self.sessions.get_mut(&session_id).ok_or(SessionError::IdNotFound)?;
+    ) -> Result<(), ErrorCode> {
+        let session = self.sessions.get_mut(&session_id).ok_or(ErrorCode::FetchSessionIdNotFound)?;
         if session.entries.len() >= SESSION_PARTITIONS_MAX && !session.entries.contains_key(&key) {
             self.sessions.remove(&session_id);
-            return Err(SessionError::IdNotFound);
+            return Err(ErrorCode::FetchSessionIdNotFound);
         }
         session.upsert(key, want, name);
         Ok(())
@@ -302,9 +290,7 @@ impl SessionCache {
         if self.sessions.len() >= self.slots {
             let oldest = self.sessions.iter().map(|(id, s)| (s.last_used_ms, *id)).min();
             match oldest {
-                Some((used, id)) if now_ms - used >= EVICTION_IDLE_MS => {
-                    self.sessions.remove(&id);
-                }
+                Some((used, id)) if now_ms - used >= EVICTION_IDLE_MS => drop(self.sessions.remove(&id)),
                 _ => return 0,
             }
         }
@@ -313,16 +299,7 @@ impl SessionCache {
         while self.sessions.contains_key(&id) {
             id = if id == i32::MAX { 1 } else { id + 1 };
         }
-        let session = Session {
-            epoch: next_epoch(INITIAL_EPOCH),
-            uses_topic_ids,
-            user: None,
-            last_used_ms: now_ms,
-            connection: 0,
-            next_order: 0,
-            entries: HashMap::new(),
-            order: Vec::new(),
-        };
+        let session = Session { epoch: next_epoch(INITIAL_EPOCH), uses_topic_ids, last_used_ms: now_ms, ..Session::default() };
         self.sessions.insert(id, session);
         id
     }
@@ -412,7 +389,7 @@ mod tests {
         wants: Listed,
         forgotten: &[FetchKey],
         now_ms: i64,
-    ) -> Result<(FetchContext, Listed), SessionError> {
+    ) -> Result<(FetchContext, Listed), ErrorCode> {
         let context = cache.begin(id, epoch, by_id, now_ms)?;
         if let FetchContext::Incremental { session_id } = context {
             wants.into_iter().try_for_each(|(key, want)| cache.want(session_id, key, want, || None))?;
@@ -471,11 +448,11 @@ mod tests {
     #[test]
     fn epochs_must_follow_and_unknown_ids_are_refused() {
         let (mut cache, id) = established(10);
-        assert_eq!(begin(&mut cache, id, 2, false, vec![], &[], 1), Err(SessionError::InvalidEpoch));
-        assert_eq!(begin(&mut cache, id + 1, 1, false, vec![], &[], 1), Err(SessionError::IdNotFound));
-        assert_eq!(begin(&mut cache, id, 1, true, vec![], &[], 1), Err(SessionError::TopicIdMix));
+        assert_eq!(begin(&mut cache, id, 2, false, vec![], &[], 1), Err(ErrorCode::InvalidFetchSessionEpoch));
+        assert_eq!(begin(&mut cache, id + 1, 1, false, vec![], &[], 1), Err(ErrorCode::FetchSessionIdNotFound));
+        assert_eq!(begin(&mut cache, id, 1, true, vec![], &[], 1), Err(ErrorCode::FetchSessionTopicIdError));
         assert!(begin(&mut cache, id, 1, false, vec![], &[], 1).is_ok());
-        assert_eq!(begin(&mut cache, id, 1, false, vec![], &[], 1), Err(SessionError::InvalidEpoch), "an epoch is used once");
+        assert_eq!(begin(&mut cache, id, 1, false, vec![], &[], 1), Err(ErrorCode::InvalidFetchSessionEpoch), "an epoch is used once");
         assert_eq!(next_epoch(i32::MAX), 1);
     }
 

@@ -3,7 +3,6 @@
 //! Limits that operators may need to change are settings instead.
 
 pub use coreline_controller::limits::*;
-pub use coreline_text::visible::CHARS_MAX as SHOWN_TEXT_CHARS_MAX;
 
 /// Smallest receive buffer of a connection, in bytes. It grows as bytes arrive, and shrinks to this size after a big frame.
 pub(crate) const RECEIVE_BUFFER_BYTES: usize = 16 * 1024;

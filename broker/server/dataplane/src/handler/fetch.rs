@@ -66,7 +66,7 @@ use self::state::{Buffers, FetchLimits, RequestState};
 use self::subscription::Subscription;
 use crate::config::authorization::Mode;
 use crate::error::HandlerError;
-use crate::fetch_session::{FINAL_EPOCH, FetchContext, SessionError};
+use crate::fetch_session::{FINAL_EPOCH, FetchContext};
 use crate::limits;
 use crate::partition::read::own_watch::OwnWatch;
 use crate::partition::read::read_delay::Waited;
@@ -165,7 +165,7 @@ impl Fetching {
             Ok(()) => *stage = FetchStage::ApplyRequest(fetch.first_pass(shard, ctx, request)),
             Err(error) => {
                 fetch.release_request();
-                fetch.refuse(ctx, error);
+                fetch.respond_without_topics(ctx, error, 0);
                 *stage = FetchStage::Done { is_kept: true };
             }
         }
@@ -200,7 +200,7 @@ impl Fetching {
                 Ok(()) if fetch.has_rows_to_authorize(shard) => *stage = FetchStage::Authorize { next: 0 },
                 Ok(()) => *stage = FetchStage::Read(ReadStage::Begin),
                 Err(error) => {
-                    fetch.refuse(ctx, error);
+                    fetch.respond_without_topics(ctx, error, 0);
                     // The subscription has only a part of the request.
                     *stage = FetchStage::Done { is_kept: false };
                 }
@@ -264,7 +264,7 @@ impl Fetching {
 impl Fetch {
     /// Checks the session fields of the request, and notes which kind of response it gets.
     #[inline]
-    fn begin_session(&mut self, shard: &Shard, ctx: &RequestContext, session_id: i32) -> Result<(), SessionError> {
+    fn begin_session(&mut self, shard: &Shard, ctx: &RequestContext, session_id: i32) -> Result<(), ErrorCode> {
         let epoch = self.request.session_epoch;
         if (session_id, epoch) == (0, FINAL_EPOCH) {
             // It neither uses nor closes a session.
@@ -319,16 +319,6 @@ impl Fetch {
         } else {
             FetchStage::Done { is_kept: false }
         }
-    }
-
-    #[cold]
-    fn refuse(&mut self, ctx: &RequestContext, error: SessionError) {
-        let code = match error {
-            SessionError::IdNotFound => ErrorCode::FetchSessionIdNotFound,
-            SessionError::InvalidEpoch => ErrorCode::InvalidFetchSessionEpoch,
-            SessionError::TopicIdMix => ErrorCode::FetchSessionTopicIdError,
-        };
-        self.respond_without_topics(ctx, code, 0);
     }
 
     /// Lets go of what an idle connection must not hold.

@@ -18,11 +18,6 @@ use crate::request::Chunk;
 use crate::request::reply::Reply;
 use crate::runtime::{busy, stall, task_queue};
 
-/// Sends all parts in order. Calls `progress` with the number of bytes that the transport took in each step. An error ends the connection.
-pub async fn send_all(transport: &Transport, parts: &mut VecDeque<Chunk>, progress: impl FnMut(usize)) -> io::Result<()> {
-    send_timed(transport, &Borrower::default(), parts, &mut Waits::default(), progress).await
-}
-
 /// Most parts and bytes for [`at_once`].
 const AT_ONCE_PARTS_MAX: usize = 16;
 const AT_ONCE_BYTES_MAX: usize = 64 * 1024;
@@ -84,8 +79,9 @@ pub(crate) struct Waits {
     pub(super) disk_us: u64,
 }
 
-/// [`send_all`] for a connection that may borrow. It adds its waits to `waits`.
-pub(crate) async fn send_timed(
+/// Sends all parts in order, and adds its waits to `waits`. Calls `progress` with the number of bytes that the transport took in each step.
+/// An error ends the connection.
+pub(crate) async fn send_all(
     transport: &Transport,
     borrower: &Borrower,
     parts: &mut VecDeque<Chunk>,
@@ -244,7 +240,7 @@ mod tests {
     /// Sends all parts, closes the transport and returns the number of bytes reported as sent.
     async fn send_and_close(transport: Transport, mut parts: VecDeque<Chunk>) -> usize {
         let mut sent = 0;
-        send_all(&transport, &mut parts, |n| sent += n).await.unwrap();
+        send_all(&transport, &Borrower::default(), &mut parts, &mut Waits::default(), |n| sent += n).await.unwrap();
         assert!(parts.is_empty());
         sent
     }
@@ -290,7 +286,9 @@ mod tests {
         let (ours, _theirs) = MemorySocket::pair(4 * SEND_CALL_BYTES_MAX);
         let mut parts = VecDeque::from([Chunk::Bytes(vec![0; 2 * SEND_CALL_BYTES_MAX + 1].into())]);
         let mut calls = Vec::new();
-        let sending = async { send_all(&Transport::Memory(ours), &mut parts, |bytes| calls.push(bytes)).await };
+        let sending = async {
+            send_all(&Transport::Memory(ours), &Borrower::default(), &mut parts, &mut Waits::default(), |bytes| calls.push(bytes)).await
+        };
         coreline_reactor::Executor::default().run(sending).unwrap().unwrap();
         assert_eq!(calls, [SEND_CALL_BYTES_MAX, SEND_CALL_BYTES_MAX, 1]);
     }

@@ -27,7 +27,7 @@ use super::session_state::{LedPartitions, Read, SessionState, Step};
 use super::silence::{receive, until_due, violation};
 use crate::metrics::Counter;
 use crate::net::lend::Borrower;
-use crate::net::send::{Waits, send_timed};
+use crate::net::send::{Waits, send_all};
 use crate::partition::Partition;
 use crate::partition::read::fetch::into_chunk;
 use crate::partition::replica::changes::Changes;
@@ -133,7 +133,7 @@ async fn send_answers<D: Disk>(leader: &Replicas<D>, link: &Link, state: &RefCel
             let bytes = chunks.iter().map(Chunk::len).sum();
             chunks.push_front(Chunk::Bytes(frame_head(ANSWER, 0, &news, bytes)));
             news.clear();
-            send_timed(link.transport(), &borrower, &mut chunks, &mut Waits::default(), |_| {}).await?;
+            send_all(link.transport(), &borrower, &mut chunks, &mut Waits::default(), |_| {}).await?;
             leader.shard.metrics.add(Counter::ReplicaBytesSent, bytes as u64);
         }
         pace.steps(STEPS_OF_A_MESSAGE).await;

@@ -16,7 +16,7 @@ use coreline_wire::{TopicId, TopicPartition};
 
 use super::subscription::{Basis, Location};
 use super::{Fetch, READ_COMMITTED, watches};
-use crate::fetch_session::{self, FetchContext, FetchKey, FetchWant, SessionError, TopicKey};
+use crate::fetch_session::{self, FetchContext, FetchKey, FetchWant, TopicKey};
 use crate::handler::listed::{Cursor, Listed, ListedTopic};
 use crate::handler::other_replicas;
 use crate::metadata::MetadataImage;
@@ -177,7 +177,7 @@ impl Fetch {
         shard: &Shard,
         ctx: &RequestContext,
         cx: &mut Context<'_>,
-    ) -> Poll<Result<(), SessionError>> {
+    ) -> Poll<Result<(), ErrorCode>> {
         if let RequestPass::ListAll(cursor) = pass {
             ready!(self.list_all(cursor, shard, cx));
             *pass = RequestPass::RemoveUnlisted { next: 0 };
@@ -222,7 +222,7 @@ impl Fetch {
     }
 
     #[inline(never)]
-    fn want_in(&mut self, session_id: i32, cursor: &mut Cursor, shard: &Shard, cx: &mut Context<'_>) -> Poll<Result<(), SessionError>> {
+    fn want_in(&mut self, session_id: i32, cursor: &mut Cursor, shard: &Shard, cx: &mut Context<'_>) -> Poll<Result<(), ErrorCode>> {
         while let Some(topic) = self.buffers.wanted.topics.get(cursor.topic).cloned() {
             ready!(self.request.pace.poll(cx));
             let (partition, want) = self.buffers.wanted.rows[cursor.row];

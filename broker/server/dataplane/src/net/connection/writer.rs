@@ -203,7 +203,7 @@ impl Connection {
         BoxedFuture::made_by(|| async move {
             let mut waits = Waits::default();
             let progress = |bytes| self.count_sent(bytes);
-            let result = send::send_timed(&self.transport, &self.borrower, &mut parts, &mut waits, progress).await;
+            let result = send::send_all(&self.transport, &self.borrower, &mut parts, &mut waits, progress).await;
             self.sent_in_steps_at.set(self.progress.active_at.get());
             (parts, waits, result)
         })
