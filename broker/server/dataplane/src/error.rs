@@ -61,7 +61,8 @@ pub(crate) fn append_error_code(error: &AppendError) -> ErrorCode {
 }
 
 /// An error that ends the process: one sentence with the problem and what to do about it.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{sentence}")]
 pub struct Fatal {
     /// The sentence, without a trailing line break.
     pub sentence: String,
@@ -78,14 +79,6 @@ impl Fatal {
         Fatal { sentence: format!("{what}: {}", self.sentence) }
     }
 }
-
-impl fmt::Display for Fatal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.sentence)
-    }
-}
-
-impl std::error::Error for Fatal {}
 
 /// The message for an error of the data directory.
 pub fn judge_storage(error: &StorageError) -> Fatal {

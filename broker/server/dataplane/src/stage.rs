@@ -5,12 +5,14 @@
 
 use coreline_wire::TopicPartition;
 use coreline_wire::ids::BrokerId;
+use strum::{IntoStaticStr, VariantArray};
 
 /// A shorter wait for the shard or for earlier requests stays in the stage around it, so that a quick request pays nothing for them.
 pub(crate) const LONG_WAIT_US: u64 = 500;
 
 /// The stages in the order of processing, then the waits that only some requests have.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, IntoStaticStr, VariantArray)]
+#[strum(serialize_all = "snake_case")]
 #[repr(u8)]
 pub enum Stage {
     /// From the first byte of the frame to the last. Requests other than Produce that wait for earlier ones are timed from then.
@@ -53,57 +55,19 @@ pub enum Stage {
 
 impl Stage {
     /// All stages in order.
-    pub const ALL: [Stage; STAGE_COUNT] = [
-        Stage::Receive,
-        Stage::Decode,
-        Stage::ShardHop,
-        Stage::Validate,
-        Stage::JournalWait,
-        Stage::DeviceWrite,
-        Stage::Flush,
-        Stage::ReplicaWait,
-        Stage::Park,
-        Stage::Send,
-        Stage::ShardWait,
-        Stage::OrderWait,
-        Stage::CoordinatorWait,
-        Stage::DiskRead,
-        Stage::ReaderWait,
-        Stage::Throttle,
-        Stage::SocketWait,
-        Stage::TransactionWait,
-    ];
+    pub const ALL: [Stage; STAGE_COUNT] = *Stage::VARIANTS.first_chunk().expect("that is their number");
 
     /// Name in metrics and reports.
     pub fn name(self) -> &'static str {
-        match self {
-            Stage::Receive => "receive",
-            Stage::Decode => "decode",
-            Stage::ShardHop => "shard_hop",
-            Stage::Validate => "validate",
-            Stage::JournalWait => "journal_wait",
-            Stage::DeviceWrite => "device_write",
-            Stage::Flush => "flush",
-            Stage::ReplicaWait => "replica_wait",
-            Stage::Park => "park",
-            Stage::Send => "send",
-            Stage::ShardWait => "shard_wait",
-            Stage::OrderWait => "order_wait",
-            Stage::CoordinatorWait => "coordinator_wait",
-            Stage::DiskRead => "disk_read",
-            Stage::ReaderWait => "reader_wait",
-            Stage::Throttle => "throttle",
-            Stage::SocketWait => "socket_wait",
-            Stage::TransactionWait => "transaction_wait",
-        }
+        self.into()
     }
 }
 
 /// Number of stages.
-pub(crate) const STAGE_COUNT: usize = 18;
+pub(crate) const STAGE_COUNT: usize = Stage::VARIANTS.len();
 
 /// Time that a request has spent in each stage, in microseconds. Small and `Copy`, since it is sent with the request, also over the mesh.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct StageStamps {
     start_us: u64,
     last_us: u64,

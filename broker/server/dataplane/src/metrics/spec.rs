@@ -3,7 +3,8 @@
 use std::fmt::{Display, Write};
 
 /// Type of a metric in the text format.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 pub enum MetricKind {
     /// Only grows.
     Counter,
@@ -16,11 +17,7 @@ pub enum MetricKind {
 impl MetricKind {
     /// Name in a `# TYPE` line.
     pub fn name(self) -> &'static str {
-        match self {
-            MetricKind::Counter => "counter",
-            MetricKind::Gauge => "gauge",
-            MetricKind::Histogram => "histogram",
-        }
+        self.into()
     }
 }
 

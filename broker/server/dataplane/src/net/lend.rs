@@ -102,7 +102,8 @@ impl Call {
 }
 
 /// The values of `tail.lending`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, strum::EnumString)]
+#[strum(serialize_all = "snake_case")]
 enum Lending {
     Auto,
     Always,
@@ -131,12 +132,7 @@ pub(crate) struct Borrower {
 
 impl Borrower {
     pub(crate) fn new(config: &Config) -> Borrower {
-        let lending = match config.tail_lending.as_str() {
-            "auto" => Lending::Auto,
-            "always" => Lending::Always,
-            _ => Lending::Never,
-        };
-        Borrower { lending: Cell::new(lending), ..Borrower::default() }
+        Borrower { lending: Cell::new(config.tail_lending.parse().unwrap_or_default()), ..Borrower::default() }
     }
 
     pub(super) fn holds_pages(&self) -> bool {

@@ -14,6 +14,7 @@ use bytes::{BufMut, BytesMut};
 use crate::runtime::credits::WakerCell;
 
 /// The bytes in flight in one direction.
+#[derive(Default)]
 struct Pipe {
     bytes: RefCell<VecDeque<u8>>,
     bytes_max: usize,
@@ -28,18 +29,6 @@ struct Pipe {
 }
 
 impl Pipe {
-    fn new(bytes_max: usize) -> Rc<Pipe> {
-        Rc::new(Pipe {
-            bytes: RefCell::default(),
-            bytes_max,
-            sent_all: Cell::new(false),
-            reads_no_more: Cell::new(false),
-            broken: Cell::new(false),
-            receiver: WakerCell::default(),
-            sender: WakerCell::default(),
-        })
-    }
-
     fn has_ended(&self) -> bool {
         self.sent_all.get() || self.reads_no_more.get()
     }
@@ -59,7 +48,8 @@ impl MemorySocket {
     /// Creates both ends of a connection. Each direction holds at most `bytes_max` bytes that are sent but not received.
     pub fn pair(bytes_max: usize) -> (MemorySocket, MemorySocket) {
         assert!(bytes_max > 0, "a connection without room carries nothing");
-        let (one, other) = (Pipe::new(bytes_max), Pipe::new(bytes_max));
+        let pipe = || Rc::new(Pipe { bytes_max, ..Pipe::default() });
+        let (one, other) = (pipe(), pipe());
         (MemorySocket { incoming: Rc::clone(&one), outgoing: Rc::clone(&other) }, MemorySocket { incoming: other, outgoing: one })
     }
 

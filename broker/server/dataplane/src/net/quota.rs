@@ -21,7 +21,7 @@ use crate::quota::window::SharedRate;
 use crate::runtime::ShardId;
 
 /// Limits on connections.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ConnectionLimits {
     /// Limit for the whole broker (`max.connections`).
     pub total: usize,
@@ -65,7 +65,7 @@ pub struct ConnectionQuota {
     pub strangers: Arc<Strangers>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Counts {
     limits: ConnectionLimits,
     /// The connections that the limit of open files has room for, if that is known.
@@ -81,14 +81,7 @@ struct Counts {
 impl ConnectionQuota {
     /// Creates the counters without connections.
     pub fn new(limits: ConnectionLimits, window: WindowSpec) -> Arc<Self> {
-        let counts = Mutex::new(Counts {
-            limits,
-            files_max: None,
-            total: 0,
-            waiting: Vec::new(),
-            quietest: HashMap::new(),
-            by_address: HashMap::new(),
-        });
+        let counts = Mutex::new(Counts { limits, ..Counts::default() });
         Arc::new(ConnectionQuota { counts, window, created: SharedRate::new(window), strangers: Arc::default() })
     }
 

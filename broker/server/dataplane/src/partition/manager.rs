@@ -512,9 +512,3 @@ impl<D: Disk> PartitionManager<D> {
         self.all().iter().for_each(|p| p.close());
     }
 }
-
-impl<D: Disk> std::fmt::Debug for PartitionManager<D> {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("PartitionManager").field("shard", &self.shard).field("partitions", &self.len()).finish_non_exhaustive()
-    }
-}

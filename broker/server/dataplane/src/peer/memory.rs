@@ -30,6 +30,7 @@ const RETRANSMIT: Duration = Duration::from_millis(50);
 #[derive(Clone)]
 pub struct MemoryNetwork(Rc<Shared>);
 
+#[derive(Default)]
 struct Shared {
     /// The node of the simulation whose tasks carry the bytes.
     carrier: Node,
@@ -56,18 +57,7 @@ struct Connection([(String, MemorySocket); 2]);
 impl MemoryNetwork {
     /// Creates a network in which bytes take `latency` from node to node. Call it from a task whose node is never killed.
     pub fn new(latency: Duration) -> MemoryNetwork {
-        let (ports, cut, narrow, dial_delays, node_delays, connections, damages) = Default::default();
-        MemoryNetwork(Rc::new(Shared {
-            carrier: simulation::node(),
-            latency: Cell::new(latency),
-            ports,
-            cut,
-            narrow,
-            dial_delays,
-            node_delays,
-            connections,
-            damages,
-        }))
+        MemoryNetwork(Rc::new(Shared { carrier: simulation::node(), latency: Cell::new(latency), ..Shared::default() }))
     }
 
     /// Changes the time from node to node.

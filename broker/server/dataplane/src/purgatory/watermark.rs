@@ -62,6 +62,12 @@ pub enum Reached {
     Interrupted,
 }
 
+impl<T: Copy + Ord + Display + Default> Default for Watermark<T> {
+    fn default() -> Self {
+        Watermark::new(T::default())
+    }
+}
+
 impl<T: Copy + Ord + Display> Watermark<T> {
     /// Starts at `value`.
     pub fn new(value: T) -> Watermark<T> {

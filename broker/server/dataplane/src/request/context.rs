@@ -176,7 +176,7 @@ thread_local! {
 }
 
 /// What is measured of a request while it runs.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Track {
     stamps: RefCell<StageStamps>,
     /// Time on the shards' threads that no quota has counted yet, nanoseconds.
@@ -202,8 +202,7 @@ impl Track {
 
     #[cold]
     fn new() -> Rc<Track> {
-        let stamps = RefCell::new(StageStamps::start(0));
-        Rc::new(Track { stamps, worked_ns: Cell::new(0), throttle_ms: Cell::new(0), work: RefCell::new(None) })
+        Rc::default()
     }
 
     /// What was not counted yet, nanoseconds; from now on it is.

@@ -26,7 +26,7 @@ thread_local! {
 }
 
 /// The bytes of one response. It is empty if the request has none.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Reply {
     /// Size prefix, header and fields.
     pub(crate) fields: Vec<u8>,
@@ -48,14 +48,7 @@ impl Reply {
 
     #[cold]
     fn allocate() -> Box<Reply> {
-        Box::new(Reply {
-            fields: Vec::new(),
-            inserts: Vec::new(),
-            inserted_bytes: 0,
-            inserted_own_bytes: 0,
-            api: None,
-            stamps: StageStamps::start(0),
-        })
+        Box::default()
     }
 
     pub(crate) fn of(outgoing: Outgoing) -> Box<Reply> {

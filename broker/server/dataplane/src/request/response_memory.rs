@@ -16,6 +16,7 @@ use crate::purgatory::append_queue::Inside;
 use crate::runtime::credits::WakerCell;
 
 /// The unread responses of one shard, and those who wait for their memory.
+#[derive(Default)]
 pub struct ResponseMemory {
     bytes_max: usize,
     unread_bytes: Cell<usize>,
@@ -27,12 +28,7 @@ pub struct ResponseMemory {
 impl ResponseMemory {
     /// With the limit of `request.memory.bytes`.
     pub fn new(bytes_max: usize) -> Rc<ResponseMemory> {
-        Rc::new(ResponseMemory {
-            bytes_max,
-            unread_bytes: Cell::new(0),
-            queue: AppendQueue::default(),
-            first_in_queue: WakerCell::default(),
-        })
+        Rc::new(ResponseMemory { bytes_max, ..ResponseMemory::default() })
     }
 
     pub(crate) fn unread_bytes(&self) -> usize {

@@ -13,6 +13,7 @@ use std::time::Duration;
 use coreline_reactor::Timer;
 
 use crate::runtime::busy;
+use crate::runtime::credits::WakerCell;
 use crate::runtime::deadlines::{DeadlineKey, Deadlines};
 use crate::runtime::simulation::{self, World};
 use crate::runtime::task_queue::{self, Queue, Task};
@@ -24,13 +25,12 @@ const TIMER_SLACK: Duration = Duration::from_millis(1);
 const WAKES_PER_TURN: usize = 256;
 
 /// State shared by the waits of one shard.
-#[derive(Debug)]
 struct ShardClock {
     origin: Tick,
     deadlines: RefCell<Deadlines>,
     /// Deadline of the executor's timer; an earlier one wakes the driver to set it again.
     armed_us: Cell<Option<u64>>,
-    driver: RefCell<Option<Waker>>,
+    driver: WakerCell,
 }
 
 thread_local! {
@@ -39,8 +39,12 @@ thread_local! {
 
 /// Makes this thread's waits share one timer until the task is cancelled. Call once per shard, after `task_queue::create`.
 pub fn start() -> Task<()> {
-    let clock =
-        Rc::new(ShardClock { origin: time::tick(), deadlines: RefCell::default(), armed_us: Cell::new(None), driver: RefCell::new(None) });
+    let clock = Rc::new(ShardClock {
+        origin: time::tick(),
+        deadlines: RefCell::default(),
+        armed_us: Cell::new(None),
+        driver: WakerCell::default(),
+    });
     CLOCK.with(|place| *place.borrow_mut() = Some(Rc::clone(&clock)));
     task_queue::spawn(Queue::Net, "timers", Driver { clock, timer: None })
 }
@@ -53,13 +57,6 @@ pub fn waiting() -> usize {
 impl ShardClock {
     fn now_us(&self) -> u64 {
         time::tick().us_since(self.origin)
-    }
-
-    fn rouse(&self) {
-        let driver = self.driver.borrow().clone();
-        if let Some(driver) = driver {
-            driver.wake();
-        }
     }
 }
 
@@ -75,13 +72,10 @@ impl Future for Driver {
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         let this = &mut *self;
         let clock = &this.clock;
-        *clock.driver.borrow_mut() = Some(cx.waker().clone());
+        clock.driver.set(cx.waker());
         for _ in 0..WAKES_PER_TURN {
-            let due = clock.deadlines.borrow_mut().pop_due(clock.now_us());
-            match due {
-                Some(waker) => waker.wake(),
-                None => break,
-            }
+            let Some(waker) = clock.deadlines.borrow_mut().pop_due(clock.now_us()) else { break };
+            waker.wake();
         }
         let next_us = clock.deadlines.borrow().next_us();
         let now_us = clock.now_us();
@@ -96,9 +90,8 @@ impl Future for Driver {
             && armed_us.is_none_or(|armed_us| next_us < armed_us)
         {
             let mut timer = coreline_reactor::sleep(Duration::from_micros(next_us - now_us) + TIMER_SLACK);
-            match Pin::new(&mut timer).poll(cx) {
-                Poll::Ready(_) => cx.waker().wake_by_ref(),
-                Poll::Pending => {}
+            if Pin::new(&mut timer).poll(cx).is_ready() {
+                cx.waker().wake_by_ref();
             }
             this.timer = Some(timer);
             clock.armed_us.set(Some(next_us));
@@ -126,14 +119,12 @@ impl Drop for Driver {
 }
 
 /// A wait for a point in time. Dropping it cancels it.
-#[derive(Debug)]
 #[must_use = "a wait does nothing unless awaited"]
 pub struct Sleep {
     until: Tick,
     set: Registered,
 }
 
-#[derive(Debug)]
 enum Registered {
     Not,
     Shared(Rc<ShardClock>, DeadlineKey),
@@ -188,7 +179,7 @@ impl Future for Sleep {
                 let at_us = self.until.ns_since(clock.origin).div_ceil(1000);
                 let key = clock.deadlines.borrow_mut().set(at_us, cx.waker().clone());
                 if clock.armed_us.get().is_none_or(|armed_us| at_us < armed_us) {
-                    clock.rouse();
+                    clock.driver.wake();
                 }
                 self.set = Registered::Shared(clock, key);
             }
@@ -215,7 +206,7 @@ impl Drop for Sleep {
 }
 
 /// The timer of one request after another. It stays set when a request ends, because a wake-up too many costs less than a timer for each.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct Alarm {
     /// With the waker that it has.
     set: Option<(Sleep, Waker)>,

@@ -10,7 +10,6 @@
 mod lane;
 
 use std::cell::RefCell;
-use std::fmt;
 use std::future::Future;
 use std::pin::Pin;
 use std::rc::Rc;
@@ -249,11 +248,5 @@ impl<Q: MeshRequest, R: Send + 'static> Drop for Call<Q, R> {
         if let CallKind::Remote { lane, id } = &self.0 {
             lane.abandon(*id);
         }
-    }
-}
-
-impl<Q: MeshRequest, R: Send + 'static> fmt::Debug for Mesh<Q, R> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Mesh").field("id", &self.inner.id).field("count", &self.count()).finish_non_exhaustive()
     }
 }

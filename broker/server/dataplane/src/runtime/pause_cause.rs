@@ -13,7 +13,8 @@ pub(super) struct LongPoll {
 }
 
 /// What took most of a poll.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 pub(super) enum Cause {
     Broker,
     Host,
@@ -31,14 +32,6 @@ impl Cause {
             Cause::Unknown
         } else {
             Cause::Broker
-        }
-    }
-
-    pub(super) fn label(self) -> &'static str {
-        match self {
-            Cause::Broker => "broker",
-            Cause::Host => "host",
-            Cause::Unknown => "unknown",
         }
     }
 }

@@ -131,6 +131,7 @@ pub fn snapshot_entries() -> Option<u64> {
 /// The simulation of this thread; dropping it ends the simulation.
 pub struct Simulation(Rc<World>);
 
+#[derive(Default)]
 pub(super) struct World {
     since_begin: Cell<Duration>,
     polls_without_time: Cell<u64>,
@@ -148,12 +149,6 @@ pub(super) struct World {
     rates: RefCell<BTreeMap<Node, u64>>,
     disks: RefCell<BTreeMap<Node, SimDisk>>,
     snapshot_entries: Cell<Option<u64>>,
-}
-
-impl std::fmt::Debug for World {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("World").field("since_begin", &self.since_begin.get()).finish_non_exhaustive()
-    }
 }
 
 #[derive(Default)]
@@ -201,22 +196,7 @@ impl Simulation {
     pub fn new(seed: u64) -> Simulation {
         random::simulate(Some(seed));
         time::simulate(Some(Duration::ZERO));
-        let world = Rc::new(World {
-            since_begin: Cell::default(),
-            polls_without_time: Cell::default(),
-            trace: Cell::new(seed),
-            node: Cell::default(),
-            shard: RefCell::default(),
-            next_task: Cell::default(),
-            tasks: RefCell::default(),
-            woken: Arc::default(),
-            next_wait: Cell::default(),
-            waits: RefCell::default(),
-            paused: RefCell::default(),
-            rates: RefCell::default(),
-            disks: RefCell::default(),
-            snapshot_entries: Cell::default(),
-        });
+        let world = Rc::new(World { trace: Cell::new(seed), ..World::default() });
         CURRENT.with_borrow_mut(|current| *current = Some(Rc::clone(&world)));
         Simulation(world)
     }

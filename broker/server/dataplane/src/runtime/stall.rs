@@ -140,7 +140,7 @@ impl StallDetector {
         let off_cpu = spent.map_or(Duration::ZERO, |spent| own.saturating_sub(spent.ran));
         own -= gap::long_poll(began, took, off_cpu, task == SUBMISSION);
         let poll = LongPoll { took, own, ran_at_most: spent.map_or(took, |spent| spent.ran) };
-        let cause = Cause::of(poll, self.has_hypervisor.get()).label();
+        let cause: &'static str = Cause::of(poll, self.has_hypervisor.get()).into();
         metrics.pause(task, cause, us);
         tracing::debug!(task, us, own_us = own.as_micros() as u64, cause, "task ran long without yielding");
         metrics.time(Timing::Turn, us);
@@ -163,7 +163,7 @@ impl StallDetector {
     pub fn observe(&self) {
         if let Some(metrics) = self.metrics.get() {
             metrics.set(Gauge::LongestTurn, self.longest.get(Tick::now()).as_micros() as i64);
-            let causes = [Cause::Broker, Cause::Host, Cause::Unknown].map(Cause::label);
+            let causes = [Cause::Broker, Cause::Host, Cause::Unknown].map(<&str>::from);
             let causes = &causes[..2 + usize::from(self.has_hypervisor.get())];
             metrics.expect_pauses(self.tasks.borrow().iter().copied().chain([SUBMISSION, FORWARDED]), causes);
         }

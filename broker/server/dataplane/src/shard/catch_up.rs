@@ -16,7 +16,7 @@ use crate::runtime::task_queue::{self, Queue};
 use crate::time;
 
 /// The rounds of one shard, numbered from 1.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct CatchUp {
     wanted: Cell<i64>,
     started: Cell<i64>,
@@ -28,20 +28,6 @@ pub struct CatchUp {
     ended_at: Cell<Option<Instant>>,
     /// When the last round began that has succeeded.
     current_at: Cell<Option<Instant>>,
-}
-
-impl Default for CatchUp {
-    fn default() -> CatchUp {
-        CatchUp {
-            wanted: Cell::new(0),
-            started: Cell::new(0),
-            finished: Watermark::new(0),
-            succeeded: Cell::new(0),
-            behind_since: Cell::new(None),
-            ended_at: Cell::new(None),
-            current_at: Cell::new(None),
-        }
-    }
 }
 
 /// True if the shard's image now has everything that was committed before this call. It outlasts an election.

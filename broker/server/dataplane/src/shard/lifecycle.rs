@@ -2,7 +2,6 @@
 //!
 //! Phases only move forward. The main thread advances them when every shard has arrived; `start` describes the steps of each phase.
 
-use std::fmt;
 use std::sync::Mutex;
 use std::sync::PoisonError;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
@@ -10,12 +9,13 @@ use std::sync::mpsc::Sender;
 use std::task::{Poll, Waker};
 
 use futures_util::task::AtomicWaker;
+use strum::VariantArray;
 
 use crate::error::Fatal;
 use crate::runtime::ShardId;
 
 /// The phase of the process, from start-up to exit.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, VariantArray)]
 #[repr(u8)]
 pub enum Phase {
     /// The executors run; shard 0 opens the quorum and recovers the store.
@@ -44,21 +44,6 @@ pub enum Phase {
     Flushed,
 }
 
-const PHASES: [Phase; 12] = [
-    Phase::Boot,
-    Phase::Recovered,
-    Phase::Meshed,
-    Phase::Registered,
-    Phase::Following,
-    Phase::Serving,
-    Phase::Leaving,
-    Phase::Holding,
-    Phase::Moving,
-    Phase::Draining,
-    Phase::Stopping,
-    Phase::Flushed,
-];
-
 /// An event for the main thread.
 #[derive(Debug)]
 pub enum Event {
@@ -81,6 +66,7 @@ pub enum Event {
 }
 
 /// The phase of the process, shared by all threads.
+#[derive(Debug)]
 pub struct Lifecycle {
     phase: AtomicU8,
     clients_shut_out: AtomicBool,
@@ -116,7 +102,7 @@ impl Lifecycle {
 
     /// The current phase.
     pub fn phase(&self) -> Phase {
-        PHASES[usize::from(self.phase.load(Ordering::Acquire))]
+        Phase::VARIANTS[usize::from(self.phase.load(Ordering::Acquire))]
     }
 
     /// Begins or ends a time in which the connections of clients are closed, so that they turn to other nodes.
@@ -167,12 +153,6 @@ impl Lifecycle {
     }
 }
 
-impl fmt::Debug for Lifecycle {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Lifecycle").field("phase", &self.phase()).finish_non_exhaustive()
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -190,7 +170,7 @@ mod tests {
         assert!((&mut serving).now_or_never().is_some());
         lifecycle.advance(Phase::Serving);
         assert_eq!(lifecycle.phase(), Phase::Draining);
-        for (i, phase) in PHASES.iter().enumerate() {
+        for (i, phase) in Phase::VARIANTS.iter().enumerate() {
             assert_eq!(*phase as usize, i);
         }
     }

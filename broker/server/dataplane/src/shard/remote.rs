@@ -14,7 +14,6 @@ use crate::runtime::ShardId;
 use crate::shard::messages::{Mesh, ShardReply, ShardRequest};
 
 /// Sends controller requests from any shard to the metadata shard.
-#[derive(Debug)]
 pub struct MeshController(pub Mesh);
 
 impl ControllerTransport for MeshController {
@@ -30,7 +29,6 @@ impl ControllerTransport for MeshController {
 }
 
 /// Sends publications from the metadata shard to every shard, itself included.
-#[derive(Debug)]
 pub struct MeshPublisher(pub Mesh);
 
 impl Publisher for MeshPublisher {
@@ -49,7 +47,6 @@ impl Publisher for MeshPublisher {
 
 /// Sends group requests from any shard to the metadata shard. If the caller goes away, the mesh call and the driver's future there are
 /// dropped, which cancels a parked request.
-#[derive(Debug)]
 pub struct MeshGroups(pub Mesh);
 
 impl GroupTransport for MeshGroups {

@@ -28,7 +28,7 @@ const FORGET_MS: u64 = 60_000;
 /// A metric of a client: its name and attributes.
 type SeriesKey = (String, Vec<(String, String)>);
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Client {
     facts: ClientFacts,
     asked: Asked,
@@ -193,19 +193,7 @@ impl State {
         }
         let make = |facts: ClientFacts| {
             let asked = (known.ask)(&facts);
-            Client {
-                subscription_id: subscription_id(&asked, id),
-                facts,
-                asked,
-                version,
-                got_ms: None,
-                may_push: false,
-                pushed_ms: None,
-                seen_ms: now_ms,
-                terminating: false,
-                must_ask: false,
-                series: BTreeMap::new(),
-            }
+            Client { subscription_id: subscription_id(&asked, id), facts, asked, version, seen_ms: now_ms, ..Client::default() }
         };
         let client = self.clients.entry(id).or_insert_with(|| make(known.facts.clone()));
         if client.version < version {

@@ -57,7 +57,7 @@ struct Subscription {
 pub struct Subscriptions(Vec<Subscription>);
 
 /// The requested metrics and interval of one client.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Asked {
     /// Sorted name prefixes; a single `*` selects all metrics, an empty list none.
     pub metrics: Vec<String>,
