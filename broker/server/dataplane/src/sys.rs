@@ -12,6 +12,8 @@ use aws_lc_rs::aead::{Aad, LessSafeKey, Nonce};
 use aws_lc_rs::error::Unspecified;
 use bytes::{BufMut, BytesMut};
 use mimalloc::MiMalloc;
+use nix::sys::time::TimeSpec;
+use nix::time::ClockId;
 
 /// Reads at most `len_max` bytes from a socket into the spare capacity of `buffer`, without blocking. Returns 0 at the end of the stream.
 pub fn recv(socket: BorrowedFd<'_>, buffer: &mut BytesMut, len_max: usize) -> io::Result<usize> {
@@ -31,35 +33,29 @@ pub fn recv(socket: BorrowedFd<'_>, buffer: &mut BytesMut, len_max: usize) -> io
 
 /// Lets a TCP socket count as readable only from this many bytes on (`SO_RCVLOWAT`), or when its buffer is full or its stream has ended.
 pub(crate) fn set_readable_from(socket: BorrowedFd<'_>, bytes: usize) -> io::Result<()> {
-    let bytes = libc::c_int::try_from(bytes).unwrap_or(libc::c_int::MAX);
-    let size = size_of_val(&bytes) as libc::socklen_t;
-    // SAFETY: the pointer and size describe a live integer, which the kernel only reads.
-    let result = unsafe { libc::setsockopt(socket.as_raw_fd(), libc::SOL_SOCKET, libc::SO_RCVLOWAT, (&raw const bytes).cast(), size) };
-    if result < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
+    set_option(socket, libc::SO_RCVLOWAT, libc::c_int::try_from(bytes).unwrap_or(libc::c_int::MAX))
 }
 
 /// Whether a TCP socket holds bytes that the other side or the network has had no room for.
 pub(crate) fn has_unsent_bytes(socket: BorrowedFd<'_>) -> bool {
-    let mut bytes: libc::c_int = 0;
-    // SAFETY: this request writes one integer, and the pointer is that of a live one.
-    let result = unsafe { libc::ioctl(socket.as_raw_fd(), libc::SIOCOUTQNSD as _, &raw mut bytes) };
-    result == 0 && bytes > 0
+    queued_bytes(socket, libc::SIOCOUTQNSD as _).is_some_and(|bytes| bytes > 0)
 }
 
 /// The bytes that a socket has taken and the other host has not acknowledged; `None` if the kernel does not tell.
 pub(crate) fn unacknowledged_bytes(socket: BorrowedFd<'_>) -> Option<u64> {
-    let mut bytes: libc::c_int = 0;
-    // SAFETY: this request writes one integer, and the pointer is that of a live one.
-    let result = unsafe { libc::ioctl(socket.as_raw_fd(), libc::TIOCOUTQ, &raw mut bytes) };
-    u64::try_from(bytes).ok().filter(|_| result == 0)
+    queued_bytes(socket, libc::TIOCOUTQ)
 }
 
 /// The bytes that a socket has received and nobody has read; 0 if the kernel does not tell.
 pub(crate) fn unread_bytes(socket: BorrowedFd<'_>) -> usize {
+    queued_bytes(socket, libc::FIONREAD).unwrap_or(0) as usize
+}
+
+fn queued_bytes(socket: BorrowedFd<'_>, request: libc::Ioctl) -> Option<u64> {
     let mut bytes: libc::c_int = 0;
-    // SAFETY: this request writes one integer, and the pointer is that of a live one.
-    unsafe { libc::ioctl(socket.as_raw_fd(), libc::FIONREAD, &raw mut bytes) };
-    usize::try_from(bytes).unwrap_or(0)
+    // SAFETY: each of the three requests above writes one integer, and the pointer is that of a live one.
+    let result = unsafe { libc::ioctl(socket.as_raw_fd(), request, &raw mut bytes) };
+    u64::try_from(bytes).ok().filter(|_| result == 0)
 }
 
 /// How long ago the last data of a TCP socket reached this host, in microseconds. The kernel counts that in steps of [`tick_us`].
@@ -120,7 +116,7 @@ pub(crate) fn unlock_buffers(socket: BorrowedFd<'_>) -> io::Result<()> {
     set_option(socket, SO_BUF_LOCK, 0)
 }
 
-fn set_option(socket: BorrowedFd<'_>, name: libc::c_int, value: u32) -> io::Result<()> {
+fn set_option(socket: BorrowedFd<'_>, name: libc::c_int, value: libc::c_int) -> io::Result<()> {
     let size = size_of_val(&value) as libc::socklen_t;
     // SAFETY: the pointer and size describe a live integer, which the kernel only reads.
     let result = unsafe { libc::setsockopt(socket.as_raw_fd(), libc::SOL_SOCKET, name, (&raw const value).cast(), size) };
@@ -139,14 +135,9 @@ pub(crate) fn each_descriptor(mut look: impl FnMut(BorrowedFd<'_>)) {
 /// The time between two ticks of the kernel, in microseconds: 1 to 10 ms.
 pub(crate) fn tick_us() -> u64 {
     static TICK_US: std::sync::OnceLock<u64> = std::sync::OnceLock::new();
-    *TICK_US.get_or_init(|| {
-        // SAFETY: zeroed memory is a valid `timespec` (integers only).
-        let mut step: libc::timespec = unsafe { std::mem::zeroed() };
-        // SAFETY: the call writes one `timespec`, and the pointer is that of a live one.
-        let result = unsafe { libc::clock_getres(libc::CLOCK_MONOTONIC_COARSE, &raw mut step) };
-        // Rounded up to what TCP reports: whole milliseconds.
-        if result == 0 { (step.tv_nsec as u64).div_ceil(1_000_000) * 1000 } else { 10_000 }
-    })
+    // Rounded up to what TCP reports: whole milliseconds.
+    let rounded_us = |step: TimeSpec| (step.tv_nsec() as u64).div_ceil(1_000_000) * 1000;
+    *TICK_US.get_or_init(|| ClockId::CLOCK_MONOTONIC_COARSE.res().map_or(10_000, rounded_us))
 }
 
 /// Reads at most `len_max` bytes of a file into the spare capacity of `buffer`. On a shard they must be in the page cache.

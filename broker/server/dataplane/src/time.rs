@@ -61,6 +61,22 @@ thread_local! {
     static SIMULATED: Cell<Option<Duration>> = const { Cell::new(None) };
 }
 
+/// Keeps a log line from coming too often.
+#[derive(Debug, Default)]
+pub(crate) struct LogLimit(Cell<Option<Instant>>);
+
+impl LogLimit {
+    /// True at most once in this time.
+    pub(crate) fn is_due(&self, every: Duration) -> bool {
+        let now = now();
+        let is_due = self.0.get().is_none_or(|logged_at| now.saturating_duration_since(logged_at) >= every);
+        if is_due {
+            self.0.set(Some(now));
+        }
+        is_due
+    }
+}
+
 /// This moment on the monotonic clock.
 #[inline]
 pub fn tick() -> Tick {
@@ -79,6 +95,11 @@ pub fn now() -> Instant {
 #[inline]
 pub fn monotonic_us() -> u64 {
     us_at(tick())
+}
+
+/// The same in milliseconds.
+pub(crate) fn monotonic_ms() -> i64 {
+    (monotonic_us() / 1_000) as i64
 }
 
 /// A moment on the clock of [`monotonic_us`].
@@ -113,13 +134,13 @@ pub fn jump_ms() -> Option<i64> {
     if believed_ms == SYSTEM || SIMULATED.get().is_some() || ORIGINS[Origin::Now as usize].load(Ordering::Relaxed) != SYSTEM {
         return None;
     }
-    Some(system_ms() - believed_ms - (monotonic_us() / 1_000) as i64).filter(|ms| ms.abs() > JUMP_MIN_MS)
+    Some(system_ms() - believed_ms - monotonic_ms()).filter(|ms| ms.abs() > JUMP_MIN_MS)
 }
 
 /// Takes this for the right time of day at this moment.
 pub fn believe(now_ms: i64) {
     if SIMULATED.get().is_none() {
-        BELIEVED.store(now_ms - (monotonic_us() / 1_000) as i64, Ordering::Relaxed);
+        BELIEVED.store(now_ms - monotonic_ms(), Ordering::Relaxed);
     }
 }
 

@@ -12,7 +12,7 @@ pub(crate) struct StandstillSums(BTreeMap<(i64, u16, StandstillCause), Standstil
 
 impl StandstillSums {
     /// Adds one that ended at this time.
-    pub fn add(&mut self, ended_ms: i64, shard: u16, cause: StandstillCause, length_us: u64) {
+    pub(crate) fn add(&mut self, ended_ms: i64, shard: u16, cause: StandstillCause, length_us: u64) {
         let at_ms = interval_of(ended_ms);
         let one = Standstill { shard, cause, count: 1, total_us: length_us, longest_us: length_us };
         let rows = self.0.len();
@@ -24,7 +24,7 @@ impl StandstillSums {
     }
 
     /// The sums over the intervals that begin in this time, by shard and cause.
-    pub fn between(&self, from_ms: i64, until_ms: i64) -> Vec<Standstill> {
+    pub(crate) fn between(&self, from_ms: i64, until_ms: i64) -> Vec<Standstill> {
         let mut sums = BTreeMap::new();
         for (_, row) in self.0.iter().filter(|((at_ms, ..), _)| (from_ms..until_ms).contains(at_ms)) {
             sums.entry((row.shard, row.cause)).and_modify(|sum| add_to(sum, row)).or_insert(*row);

@@ -11,13 +11,13 @@ use std::net::{IpAddr, SocketAddr};
 use std::os::fd::OwnedFd;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use coreline_auth::certificate::Certificate;
 use coreline_health::health::limits::Uses;
 use coreline_reactor::PollableFd;
 use coreline_storage::io::{aligned, descriptors};
-use socket2::{Domain, SockRef, Socket, Type};
+use socket2::{Domain, SockAddr, SockRef, Socket, Type};
 
 use super::connection::{self, Connection};
 use super::handshake::{self, HandshakeError, Other};
@@ -310,7 +310,7 @@ pub fn start(shard: &Rc<Shard>, net: &Rc<Net>, listeners: Vec<BoundListener>, pe
         net: Rc::clone(net),
         rate: RefCell::new(AcceptRate::new(per_second, time::now())),
         last_id: Cell::new(u64::from(shard.id.0) << 48),
-        full: RefCell::default(),
+        full_notice: Default::default(),
     });
     let accept_on = |listener: BoundListener| {
         let socket = PollableFd::new(listener.socket);
@@ -325,7 +325,7 @@ struct Acceptor {
     net: Rc<Net>,
     rate: RefCell<AcceptRate>,
     last_id: Cell<u64>,
-    full: RefCell<FullNotice>,
+    full_notice: time::LogLimit,
 }
 
 impl Acceptor {
@@ -344,19 +344,7 @@ async fn accept_loop(acceptor: Rc<Acceptor>, listener: Entrance, socket: Pollabl
             clock::sleep(wait).await;
             continue;
         }
-        let accepted = loop {
-            match SockRef::from(&socket).accept() {
-                Ok(accepted) => break Ok(accepted),
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    if let Err(error) = socket.readable().await {
-                        break Err(error);
-                    }
-                }
-                Err(error) if matches!(error.kind(), io::ErrorKind::Interrupted | io::ErrorKind::ConnectionAborted) => {}
-                Err(error) => break Err(error),
-            }
-        };
-        match accepted {
+        match next_connection(&socket).await {
             Ok(_) if shard.lifecycle.are_clients_shut_out() => net.metrics.inc(Counter::ConnectionsRefused),
             Ok((socket, address)) => {
                 let wait = net.quota.creation_wait(monotonic_us() / 1000);
@@ -366,7 +354,10 @@ async fn accept_loop(acceptor: Rc<Acceptor>, listener: Entrance, socket: Pollabl
                 let permit = match net.quota.free_permit() {
                     Some(permit) => permit,
                     None => {
-                        acceptor.full.borrow_mut().log(net);
+                        if acceptor.full_notice.is_due(Duration::from_secs(60)) {
+                            let connections = net.quota.connections();
+                            tracing::warn!(connections, "max.connections is reached: new connections wait until others end");
+                        }
                         net.quota.permit().await
                     }
                 };
@@ -388,15 +379,13 @@ async fn accept_loop(acceptor: Rc<Acceptor>, listener: Entrance, socket: Pollabl
     }
 }
 
-/// Logs that new connections wait, at most once a minute.
-#[derive(Default)]
-struct FullNotice(Option<Instant>);
-
-impl FullNotice {
-    fn log(&mut self, net: &Net) {
-        if self.0.is_none_or(|logged_at| time::now() - logged_at >= Duration::from_secs(60)) {
-            self.0 = Some(time::now());
-            tracing::warn!(connections = net.quota.connections(), "max.connections is reached: new connections wait until others end");
+/// Waits for the next connection of a listening socket.
+pub(crate) async fn next_connection(listener: &PollableFd) -> io::Result<(Socket, SockAddr)> {
+    loop {
+        match SockRef::from(listener).accept() {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => listener.readable().await?,
+            Err(error) if matches!(error.kind(), io::ErrorKind::Interrupted | io::ErrorKind::ConnectionAborted) => {}
+            accepted => return accepted,
         }
     }
 }

@@ -173,12 +173,7 @@ impl Connection {
     /// Closes the connection because there are too many, and frees its permit in `max.connections` at once.
     pub fn make_room(&self) {
         self.close(Closing::TooMany);
-        self.give_up_permit();
-    }
-
-    fn give_up_permit(&self) {
-        let permit = self.permit.borrow_mut().take();
-        drop(permit);
+        drop(self.permit.take());
     }
 
     /// Stops reading. The connection closes when all requests in flight are answered.
@@ -235,10 +230,14 @@ impl Connection {
     #[inline]
     fn step<T>(&self, ctx: &RequestContext, step: impl FnOnce() -> Poll<Result<T, HandlerError>>) -> Poll<Result<T, HandlerError>> {
         let _account = self.quotas.times_requests().then(|| work::Charging::begin(Rc::clone(&ctx.track) as _));
-        catch_unwind(AssertUnwindSafe(step)).unwrap_or_else(|panic| {
-            self.metrics.inc(Counter::HandlerPanics);
-            Poll::Ready(Err(HandlerError::close(format!("panic: {}", panic_text(&*panic)))))
-        })
+        catch_unwind(AssertUnwindSafe(step)).unwrap_or_else(|panic| Poll::Ready(Err(HandlerError::Close(self.panicked(&*panic)))))
+    }
+
+    /// Counts a panic, and returns the reason for closing the connection.
+    #[cold]
+    fn panicked(&self, panic: &(dyn std::any::Any + Send)) -> String {
+        self.metrics.inc(Counter::HandlerPanics);
+        format!("panic: {}", panic_text(panic))
     }
 
     /// Puts a handler's response into its slot, or closes the connection.
@@ -316,10 +315,7 @@ async fn run(shard: Rc<Shard>, net: Rc<Net>, connection: Rc<Connection>, buffer:
             share::session::disconnected(&reader.shard, state.id);
             connection.end_after_requests(why).await;
         }
-        Err(panic) => {
-            net.metrics.inc(Counter::HandlerPanics);
-            connection.close(Closing::Fault { request: None, reason: format!("panic: {}", panic_text(&*panic)) });
-        }
+        Err(panic) => connection.close(Closing::Fault { request: None, reason: connection.panicked(&*panic) }),
     }
 
     // What still runs is a long poll, or belongs to a connection that the broker has closed.
@@ -341,7 +337,7 @@ async fn run(shard: Rc<Shard>, net: Rc<Net>, connection: Rc<Connection>, buffer:
         }
         why => tracing::debug!(client_id, peer = %state.peer, principal = %state.principal(), ?why, "connection ended"),
     }
-    connection.give_up_permit();
+    drop(connection.permit.take());
     net.ended.wake();
 }
 

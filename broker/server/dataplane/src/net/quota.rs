@@ -243,12 +243,12 @@ pub(crate) struct AcceptRate {
 
 impl AcceptRate {
     /// Creates a full bucket.
-    pub fn new(per_second: u32, now: Instant) -> Self {
+    pub(crate) fn new(per_second: u32, now: Instant) -> Self {
         AcceptRate { per_second, level: u64::from(per_second) * 1000, filled_at: now }
     }
 
     /// Takes a token for one connection. Otherwise returns how long to wait; the connection stays in the listener's backlog.
-    pub fn take(&mut self, now: Instant) -> Result<(), Duration> {
+    pub(crate) fn take(&mut self, now: Instant) -> Result<(), Duration> {
         let elapsed_ms = u64::try_from(now.saturating_duration_since(self.filled_at).as_millis()).unwrap_or(u64::MAX);
         if elapsed_ms > 0 {
             let full = u64::from(self.per_second) * 1000;

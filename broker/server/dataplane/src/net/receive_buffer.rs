@@ -60,7 +60,7 @@ pub(crate) struct ReceiveBuffer {
 
 impl ReceiveBuffer {
     /// Creates an empty buffer that accepts frames of up to `frame_bytes_max` bytes.
-    pub fn new(frame_bytes_max: usize) -> Self {
+    pub(crate) fn new(frame_bytes_max: usize) -> Self {
         ReceiveBuffer {
             bytes: BytesMut::new(),
             short_frames: None,
@@ -74,7 +74,7 @@ impl ReceiveBuffer {
 
     /// Size of the first frame, prefix included; `None` until its length has arrived.
     #[inline]
-    pub fn frame_bytes(&self) -> Result<Option<usize>, FrameError> {
+    pub(crate) fn frame_bytes(&self) -> Result<Option<usize>, FrameError> {
         let Some(prefix) = self.bytes.first_chunk::<PREFIX_BYTES>() else { return Ok(None) };
         let len = i32::from_be_bytes(*prefix);
         match usize::try_from(len) {
@@ -94,7 +94,7 @@ impl ReceiveBuffer {
 
     /// Takes the next whole frame, without its prefix.
     #[inline]
-    pub fn next_frame(&mut self) -> Result<Option<Bytes>, FrameError> {
+    pub(crate) fn next_frame(&mut self) -> Result<Option<Bytes>, FrameError> {
         if self.put_back.is_some() || self.bytes.is_empty() {
             return Ok(self.put_back.take());
         }
@@ -119,7 +119,7 @@ impl ReceiveBuffer {
     }
 
     /// Received bytes that are not returned as frames yet.
-    pub fn pending_bytes(&self) -> usize {
+    pub(crate) fn pending_bytes(&self) -> usize {
         self.bytes.len()
     }
 
@@ -136,7 +136,7 @@ impl ReceiveBuffer {
     }
 
     /// Reserves space and returns the buffer to read into, with the most bytes to read.
-    pub fn room(&mut self) -> Result<(&mut BytesMut, usize), FrameError> {
+    pub(crate) fn room(&mut self) -> Result<(&mut BytesMut, usize), FrameError> {
         let (have, capacity) = (self.bytes.len(), self.bytes.capacity());
         let recent = self.recent_frame_bytes.max(PREFIX_BYTES);
         // A frame whose length has not arrived is expected to be like the recent ones.
@@ -153,7 +153,7 @@ impl ReceiveBuffer {
 
     /// Adds bytes that were received elsewhere; `emptied` if no more had arrived.
     #[inline]
-    pub fn put(&mut self, received: &[u8], emptied: bool) {
+    pub(crate) fn put(&mut self, received: &[u8], emptied: bool) {
         let Some(frame) = self.short_frame(received) else { return self.append(received, emptied) };
         self.put_back = Some(frame);
         self.note_frame(received.len());
@@ -216,7 +216,7 @@ impl ReceiveBuffer {
     /// Frees memory while the connection is quiet. Space for frames of up to [`RECEIVE_TRUST_BYTES`] is still reserved at once later, but
     /// only when bytes arrive.
     #[inline]
-    pub fn shrink(&mut self) {
+    pub(crate) fn shrink(&mut self) {
         if self.bytes.is_empty() {
             self.bytes = BytesMut::new();
             self.recent_frame_bytes = self.recent_frame_bytes.min(RECEIVE_TRUST_BYTES);

@@ -213,18 +213,12 @@ impl Transport {
 
     /// Whether bytes that it has taken still wait for room at the other side.
     pub(crate) fn has_unsent_bytes(&self) -> bool {
-        match self {
-            Transport::Plain(socket) | Transport::Tls(TlsSocket { socket, .. }) => sys::has_unsent_bytes(socket.as_fd()),
-            Transport::Memory(_) => false,
-        }
+        self.socket().is_some_and(sys::has_unsent_bytes)
     }
 
     /// How long ago its last bytes reached this host, in microseconds; `None` without TCP. It is a system call.
     pub(crate) fn last_arrival_age_us(&self) -> Option<u64> {
-        match self {
-            Transport::Plain(socket) | Transport::Tls(TlsSocket { socket, .. }) => sys::last_arrival_age_us(socket.as_fd()),
-            Transport::Memory(_) => None,
-        }
+        sys::last_arrival_age_us(self.socket()?)
     }
 
     /// The bytes that have reached this host and were not received yet. With TLS the records' headers and tags count too.

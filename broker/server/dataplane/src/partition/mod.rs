@@ -229,7 +229,7 @@ pub struct Partition<D: Disk> {
     /// The log is being truncated or emptied.
     repairing: Cell<bool>,
     config: RefCell<Rc<PartitionConfig>>,
-    error_logged_at: Cell<Option<Instant>>,
+    error_log: time::LogLimit,
     /// Appends that wait for room in the journal or the tail.
     space_waiters: Cell<u32>,
     /// When an append last stopped waiting for room or for the log's load.
@@ -282,7 +282,7 @@ impl<D: Disk> Partition<D> {
             tiered,
             repairing: Cell::new(false),
             config: RefCell::new(config),
-            error_logged_at: Cell::default(),
+            error_log: Default::default(),
             space_waiters: Cell::new(0),
             disk_waited_us: Cell::new(0),
             loading: RefCell::default(),
@@ -435,12 +435,7 @@ impl<D: Disk> Partition<D> {
 
     /// Returns whether to log an error now. Consumers and followers retry all the time, so this is true at most once a minute.
     pub(crate) fn should_log_error(&self) -> bool {
-        let now = time::now();
-        let is_due = self.error_logged_at.get().is_none_or(|logged_at| now.saturating_duration_since(logged_at) >= ERROR_LOG_INTERVAL);
-        if is_due {
-            self.error_logged_at.set(Some(now));
-        }
-        is_due
+        self.error_log.is_due(ERROR_LOG_INTERVAL)
     }
 
     /// Loads the log for its first append. If this takes longer than `limit`, the load continues in the background and the result is

@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::rc::Rc;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use coreline_wire::cluster::frame::PREFACE;
 use futures_util::future::LocalBoxFuture;
@@ -139,13 +139,13 @@ pub struct Peers {
     serving: RefCell<BTreeMap<Purpose, Rc<dyn Fn(Link)>>>,
     /// Each accepted link holds a clone.
     links: Rc<()>,
-    refusal_logged_at: Cell<Option<Instant>>,
+    refusal_log: time::LogLimit,
 }
 
 impl Peers {
     /// Creates the shard's end. It accepts connections while [`Peers::serve`] runs.
     pub fn new(shard: ShardId, identity: Identity, network: Rc<dyn Network>) -> Rc<Peers> {
-        Rc::new(Peers { shard, identity, network, serving: RefCell::default(), links: Rc::default(), refusal_logged_at: Cell::new(None) })
+        Rc::new(Peers { shard, identity, network, serving: RefCell::default(), links: Rc::default(), refusal_log: Default::default() })
     }
 
     /// This node.
@@ -271,8 +271,7 @@ impl Peers {
 
     /// Logs why a connection was refused, unless that was done a moment ago.
     pub fn log_refusal(&self, why: &str) {
-        if self.refusal_logged_at.get().is_none_or(|at| time::now() - at >= REFUSALS_LOGGED_EVERY) {
-            self.refusal_logged_at.set(Some(time::now()));
+        if self.refusal_log.is_due(REFUSALS_LOGGED_EVERY) {
             tracing::warn!("a connection between nodes was refused: {why}");
         }
     }

@@ -17,6 +17,7 @@ use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 
 use super::names::NAMES;
 use super::{Hello, Listener, Network};
+use crate::net::accept::next_connection;
 use crate::net::tls::Session;
 use crate::net::transport::Transport;
 use crate::runtime::clock;
@@ -113,14 +114,8 @@ struct Port(PollableFd);
 impl Listener for Port {
     fn accept(&self) -> LocalBoxFuture<'_, io::Result<Transport>> {
         Box::pin(async {
-            loop {
-                match SockRef::from(&self.0).accept() {
-                    Ok((socket, _)) => return prepare(&socket).map(|()| Transport::plain(socket.into())),
-                    Err(error) if error.kind() == io::ErrorKind::WouldBlock => self.0.readable().await?,
-                    Err(error) if matches!(error.kind(), io::ErrorKind::Interrupted | io::ErrorKind::ConnectionAborted) => {}
-                    Err(error) => return Err(error),
-                }
-            }
+            let (socket, _) = next_connection(&self.0).await?;
+            prepare(&socket).map(|()| Transport::plain(socket.into()))
         })
     }
 }

@@ -1,6 +1,7 @@
 //! `Response`: an answer made of bytes in memory and ranges of files, which are sent one after the other without being joined.
 
 use std::future::Future;
+use std::io;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
@@ -8,7 +9,7 @@ use coreline_storage::io::Slice;
 use coreline_wire::api::ApiKey;
 
 use crate::error::HandlerError;
-use crate::runtime::blocking::SendSource;
+use crate::runtime::blocking::{SendSource, read_range};
 use crate::spare::{BoxedFuture, List};
 use crate::stage::StageStamps;
 
@@ -69,6 +70,15 @@ impl Chunk {
             Chunk::Tail(slice) => Some(slice.as_ref()),
             Chunk::File(_) => None,
         }
+    }
+
+    /// The bytes, wherever they are. A file is read on a pool thread.
+    pub(crate) async fn load(&self) -> io::Result<Bytes> {
+        Ok(match self {
+            Chunk::Bytes(bytes) => bytes.clone(),
+            Chunk::Tail(slice) => Bytes::from_owner(slice.clone()),
+            Chunk::File(span) => read_range(Arc::clone(&span.file), span.position, span.len).await?.into(),
+        })
     }
 
     /// True when this part is empty.

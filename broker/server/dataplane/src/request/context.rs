@@ -330,7 +330,7 @@ pub(crate) struct MovingState(Box<dyn FnOnce() -> ConnectionState + Send>);
 
 impl MovingState {
     /// The state on the new shard.
-    pub fn arrive(self) -> ConnectionState {
+    pub(crate) fn arrive(self) -> ConnectionState {
         self.0()
     }
 }

@@ -3,11 +3,11 @@
 //! PBKDF2 and signatures run on pool threads, one login at a time, so that strangers cannot take the threads that records need. The
 //! clients' addresses take turns. Kerberos tickets have a queue and a thread of their own.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -45,8 +45,8 @@ pub struct Logins {
     checked: RefCell<BTreeMap<Box<str>, Secret>>,
     /// Random; `None` if the system gave no random numbers, and then no password is remembered.
     pepper: Option<[u8; 32]>,
-    /// When the rules were last searched for a login whose groups are not known.
-    warned_at: Cell<Option<Instant>>,
+    /// For the search of the rules after a login whose groups are not known.
+    group_warning: time::LogLimit,
 }
 
 /// The result of one message.
@@ -88,7 +88,15 @@ impl Logins {
     pub fn new(providers: Arc<Providers>, kerberos: Arc<Kerberos>) -> Logins {
         let pool = FairQueue::new(LOGIN_CHECKS_MAX, LOGIN_CHECKS_MAX);
         let tickets = FairQueue::new(LOGIN_CHECKS_MAX, LOGIN_CHECKS_MAX);
-        Logins { providers, pool, kerberos, tickets, checked: RefCell::default(), pepper: random_bytes(), warned_at: Cell::default() }
+        Logins {
+            providers,
+            pool,
+            kerberos,
+            tickets,
+            checked: RefCell::default(),
+            pepper: random_bytes(),
+            group_warning: Default::default(),
+        }
     }
 
     /// Checks the next message of an exchange on this listener.
@@ -216,12 +224,8 @@ impl Logins {
 
     /// At most once a minute, because it visits all rules.
     fn warn_of_unknown_groups(&self, image: &MetadataImage, listener: &str, principal: &Principal) {
-        let now = time::now();
-        if !are_groups_unknown(principal.groups()) || self.warned_at.get().is_some_and(|at| now < at + Duration::from_secs(60)) {
-            return;
-        }
-        self.warned_at.set(Some(now));
-        if groups::has_denial(&image.security.acls, principal.groups()) {
+        let is_due = are_groups_unknown(principal.groups()) && self.group_warning.is_due(Duration::from_secs(60));
+        if is_due && groups::has_denial(&image.security.acls, principal.groups()) {
             let user = coreline_text::visible::visible(principal.name());
             tracing::warn!(
                 "listener {listener} finds no claim with groups in the token of {user}, so every DENY for a group applies to it: check \

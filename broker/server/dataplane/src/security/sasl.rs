@@ -124,7 +124,7 @@ pub(crate) struct SaslState {
 
 impl SaslState {
     /// Decides on the next frame, whose first bytes name this API.
-    pub fn next(&mut self, api: Option<ApiKey>, image: &SecurityImage, now: Instant, now_ms: i64) -> Next {
+    pub(crate) fn next(&mut self, api: Option<ApiKey>, image: &SecurityImage, now: Instant, now_ms: i64) -> Next {
         let is_sasl = matches!(api, Some(ApiKey::SaslHandshake | ApiKey::SaslAuthenticate));
         if planted!(BarrierLeftOut) && self.session.is_some() && self.exchange.is_some() && !is_sasl {
             return Next::Serve;
@@ -144,14 +144,14 @@ impl SaslState {
     }
 
     /// Begins an exchange. Returns false if a re-authentication names another mechanism, or bare frames.
-    pub fn begin(&mut self, mechanism: Mechanism, bare: bool) -> bool {
+    pub(crate) fn begin(&mut self, mechanism: Mechanism, bare: bool) -> bool {
         let fits = self.session.as_ref().is_none_or(|session| session.mechanism == mechanism && !bare);
         self.exchange = fits.then_some(Exchange { mechanism, bare, challenge: None, offered: None });
         fits
     }
 
     /// Waits for a further message of an exchange.
-    pub fn resume(&mut self, exchange: Exchange) {
+    pub(crate) fn resume(&mut self, exchange: Exchange) {
         self.exchange = Some(exchange);
     }
 
@@ -173,7 +173,7 @@ impl SaslState {
     }
 
     /// Why the session must end now, whatever its lifetime.
-    pub fn revoked(&self, image: &SecurityImage, now_ms: i64) -> Option<&'static str> {
+    pub(crate) fn revoked(&self, image: &SecurityImage, now_ms: i64) -> Option<&'static str> {
         let Identity { principal, basis, .. } = &self.session.as_ref()?.identity;
         match basis {
             Basis::User(id) => {

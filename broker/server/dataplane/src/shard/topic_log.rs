@@ -15,7 +15,7 @@ use coreline_wire::ids::{LeaderEpoch, Offset};
 use coreline_wire::record::batch::Batches;
 
 use super::Shard;
-use crate::config::Config;
+use crate::config::{self, Config};
 use crate::controller::{ControllerRequest, ControllerResponse, NewTopic};
 use crate::coordinator::{CoordinatorLog, LogRead};
 use crate::fetch_session::FetchWant;
@@ -26,7 +26,7 @@ use crate::partition::messages::{
 use crate::partition::read::lookup::marker;
 use crate::planted::planted;
 use crate::request::Chunk;
-use crate::runtime::{blocking, clock};
+use crate::runtime::clock;
 use crate::shard::messages::{ShardReply, ShardRequest};
 use crate::spare::List;
 use crate::stage::StageStamps;
@@ -75,6 +75,23 @@ impl TopicLog {
     }
 }
 
+/// The settings for creating a coordinator's topic, which is compacted. Without a factor the controller chooses by the number of nodes.
+pub(super) fn compacted_topic(
+    name: &str,
+    partitions: i32,
+    replication_factor: Option<i16>,
+    configs: impl IntoIterator<Item = (&'static str, String)>,
+) -> NewTopic {
+    let configs = [("cleanup.policy", "compact".to_owned())].into_iter().chain(configs);
+    let configs = configs.map(|(key, value)| (key.to_owned(), Some(value))).collect();
+    NewTopic { name: name.to_owned(), partitions, replication_factor: replication_factor.unwrap_or(-1), configs, ..NewTopic::default() }
+}
+
+/// The value of a setting, unless that is its default.
+pub(super) fn if_set<T>(config: &Config, key: &str, value: T) -> Option<T> {
+    config.entry(key).filter(|(_, entry)| entry.source != config::Source::Default).map(|_| value)
+}
+
 impl CoordinatorLog for TopicLog {
     async fn create_topic(&self) -> Result<(), ErrorCode> {
         let shard = self.shard()?;
@@ -82,15 +99,11 @@ impl CoordinatorLog for TopicLog {
             return Ok(());
         }
         let request = ControllerRequest::CreateTopics { topics: vec![(self.new_topic)(&shard.config)], validate_only: false };
-        match shard.controller.submit(request).await {
-            Ok(ControllerResponse::CreateTopics(mut answers)) => match answers.pop() {
-                Some(Ok(_)) => Ok(()),
-                Some(Err(error)) if error.code == ErrorCode::TopicAlreadyExists => Ok(()),
-                Some(Err(error)) => Err(error.code),
-                None => Err(ErrorCode::UnknownServerError),
-            },
-            Ok(_) => Err(ErrorCode::UnknownServerError),
-            Err(error) => Err(error.code()),
+        let response = shard.controller.submit(request).await.map_err(|error| error.code())?;
+        let ControllerResponse::CreateTopics(mut answers) = response else { return Err(ErrorCode::UnknownServerError) };
+        match answers.pop().ok_or(ErrorCode::UnknownServerError)? {
+            Err(error) if error.code != ErrorCode::TopicAlreadyExists => Err(error.code),
+            _ => Ok(()),
         }
     }
 
@@ -107,16 +120,12 @@ impl CoordinatorLog for TopicLog {
             stamps: StageStamps::start(monotonic_us()),
             parts: List::of(ProducePart { partition: id, records: batch }),
         };
-        match self.ask(id, request).await? {
-            PartitionReply::Produced(answers, _) => match answers.into_iter().next() {
-                Some(produced) if produced.error == ErrorCode::None && produced.base_offset == Offset::NONE => {
-                    Err(ErrorCode::DuplicateSequenceNumber)
-                }
-                Some(produced) if produced.error == ErrorCode::None => Ok(produced.base_offset),
-                Some(produced) => Err(produced.error),
-                None => Err(ErrorCode::UnknownServerError),
-            },
-            _ => Err(ErrorCode::UnknownServerError),
+        let PartitionReply::Produced(answers, _) = self.ask(id, request).await? else { return Err(ErrorCode::UnknownServerError) };
+        let produced = answers.first().ok_or(ErrorCode::UnknownServerError)?;
+        match produced.error {
+            ErrorCode::None if produced.base_offset == Offset::NONE => Err(ErrorCode::DuplicateSequenceNumber),
+            ErrorCode::None => Ok(produced.base_offset),
+            error => Err(error),
         }
     }
 
@@ -187,17 +196,8 @@ impl TopicLog {
 async fn gather(records: &[Chunk], from: Offset) -> Result<(Vec<Bytes>, Offset), ErrorCode> {
     let mut joined = BytesMut::with_capacity(records.iter().map(Chunk::len).sum());
     for chunk in records {
-        match chunk {
-            Chunk::Bytes(bytes) => joined.extend_from_slice(bytes),
-            Chunk::Tail(slice) => joined.extend_from_slice(slice.as_ref()),
-            Chunk::File(span) => {
-                let bytes = blocking::read_range(Arc::clone(&span.file), span.position, span.len).await.map_err(|error| {
-                    tracing::error!(%error, "a coordinator's log cannot be read");
-                    ErrorCode::KafkaStorageError
-                })?;
-                joined.extend_from_slice(&bytes);
-            }
-        }
+        let bytes = chunk.load().await.inspect_err(|error| tracing::error!(%error, "a coordinator's log cannot be read"));
+        joined.extend_from_slice(&bytes.map_err(|_| ErrorCode::KafkaStorageError)?);
     }
     let mut next = from;
     let mut batches = Vec::new();

@@ -11,11 +11,10 @@ use coreline_wire::primitive::readable;
 use futures_util::FutureExt;
 
 use super::producing::Request;
-use super::{Closing, Reader, panic_text};
+use super::{Closing, Reader};
 use crate::dispatch::{self, Route};
 use crate::error::HandlerError;
 use crate::limits;
-use crate::metrics::Counter;
 use crate::net::pipeline::Slot;
 use crate::net::request_memory::HeldMemory;
 use crate::request::order::RequestKind;
@@ -118,7 +117,7 @@ impl Reader {
                 return Ok(());
             }
             Ok(Begun::Pending(future)) => future,
-            Err(panic) => return Err(self.panicked(slot, &ctx, &*panic)),
+            Err(panic) => return Err(self.unanswerable(slot, &ctx, self.connection.panicked(&*panic))),
         };
         // Poll it once here: most requests never wait, so they need no task.
         let mut future = AssertUnwindSafe(future).catch_unwind();
@@ -126,7 +125,7 @@ impl Reader {
         match standby.poll(&mut future) {
             Poll::Ready(Ok(Err(HandlerError::Close(reason)))) => return Err(self.unanswerable(slot, &ctx, reason)),
             Poll::Ready(Ok(result)) => self.connection.conclude(slot, &ctx, result),
-            Poll::Ready(Err(panic)) => return Err(self.panicked(slot, &ctx, &*panic)),
+            Poll::Ready(Err(panic)) => return Err(self.unanswerable(slot, &ctx, self.connection.panicked(&*panic))),
             Poll::Pending => {
                 match api {
                     // The coordinator has what they carried, and keeps it as the state of the group.
@@ -135,10 +134,7 @@ impl Reader {
                 }
                 let connection = Rc::clone(&self.connection);
                 let task = standby.take_over(api.spec().name, async move {
-                    let result = future.await.unwrap_or_else(|panic| {
-                        connection.metrics.inc(Counter::HandlerPanics);
-                        Err(HandlerError::close(format!("panic: {}", panic_text(&*panic))))
-                    });
+                    let result = future.await.unwrap_or_else(|panic| Err(HandlerError::Close(connection.panicked(&*panic))));
                     connection.conclude(slot, &ctx, result);
                     drop(held);
                     connection.send_after_wait();
@@ -163,10 +159,5 @@ impl Reader {
     pub(super) fn unanswerable(&self, slot: Slot, ctx: &RequestContext, reason: String) -> Closing {
         self.connection.pipeline.borrow_mut().withdraw(slot);
         Closing::Fault { request: Some(dispatch::describe(ctx)), reason }
-    }
-
-    fn panicked(&self, slot: Slot, ctx: &RequestContext, panic: &(dyn std::any::Any + Send)) -> Closing {
-        self.net.metrics.inc(Counter::HandlerPanics);
-        self.unanswerable(slot, ctx, format!("panic: {}", panic_text(panic)))
     }
 }

@@ -27,8 +27,7 @@ impl Line {
     pub(super) fn with(mut self, name: &'static str, value: impl Display) -> Line {
         let mut value = value.to_string();
         if value.len() > VALUE_BYTES_MAX {
-            let end = (0..=VALUE_BYTES_MAX).rev().find(|end| value.is_char_boundary(*end)).unwrap_or(0);
-            value = format!("{}...", &value[..end]);
+            value = format!("{}...", &value[..value.floor_char_boundary(VALUE_BYTES_MAX)]);
         }
         if !value.is_empty() {
             self.fields.push((name, value));

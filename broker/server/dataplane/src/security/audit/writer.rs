@@ -12,11 +12,10 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::Duration;
 
-use nix::sys::signal::{SigSet, SigmaskHow};
-
 use super::line::Line;
 use super::tally;
 use crate::sandbox;
+use crate::security::oauth_https::without_signals;
 use crate::time;
 
 /// With this many lines waiting, those that may be dropped are dropped and counted.
@@ -51,10 +50,7 @@ enum Message {
 pub fn start(path: Option<&Path>) -> io::Result<()> {
     let file = path.map(|path| open(path).map(|file| (path.to_owned(), file))).transpose()?;
     let ((sender, receiver), has_file) = (channel(), file.is_some());
-    // Another thread handles signals, but this one starts earlier: block them.
-    let mask = SigSet::all().thread_swap_mask(SigmaskHow::SIG_BLOCK)?;
-    let spawned = std::thread::Builder::new().name("audit".into()).spawn(move || run(&receiver, file));
-    mask.thread_set_mask()?;
+    let spawned = without_signals(|| std::thread::Builder::new().name("audit".into()).spawn(move || run(&receiver, file)));
     spawned.map(|_| _ = QUEUE.set(Queue { sender, has_file }))
 }
 

@@ -8,8 +8,8 @@ use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use super::Shard;
-use super::topic_log::TopicLog;
-use crate::config::{Config, Source};
+use super::topic_log::{TopicLog, compacted_topic, if_set};
+use crate::config::Config;
 use crate::controller::NewTopic;
 use crate::coordinator::machine::Machine;
 use crate::coordinator::{DriverConfig, GroupConfig, GroupCoordinator, GroupDriver, LocalFuture, Now, Runtime};
@@ -17,7 +17,7 @@ use crate::metadata::image::GROUP_OFFSETS_TOPIC;
 use crate::random;
 use crate::runtime::clock;
 use crate::runtime::task_queue::{self, Queue};
-use crate::time::{self, monotonic_us};
+use crate::time;
 
 /// The group coordinator's driver with the shard's log and runtime.
 pub type ShardGroupDriver = GroupDriver<TopicLog, ShardRuntime>;
@@ -31,20 +31,9 @@ pub fn driver(config: &Config, shard: Rc<OnceCell<Weak<Shard>>>) -> ShardGroupDr
 
 /// Settings for creating `__consumer_offsets`: compacted, as in Kafka.
 fn new_topic(config: &Config) -> NewTopic {
-    let is_set = config.entry("offsets.topic.replication.factor").is_some_and(|(_, entry)| entry.source != Source::Default);
-    let configs = [
-        ("cleanup.policy", "compact".to_owned()),
-        ("compression.type", "producer".to_owned()),
-        ("segment.bytes", config.offsets_topic_segment_bytes.to_string()),
-    ];
-    NewTopic {
-        name: GROUP_OFFSETS_TOPIC.to_owned(),
-        partitions: config.offsets_topic_num_partitions,
-        // With -1 the controller chooses by the number of nodes.
-        replication_factor: if is_set { config.offsets_topic_replication_factor } else { -1 },
-        configs: configs.into_iter().map(|(key, value)| (key.to_owned(), Some(value))).collect(),
-        ..NewTopic::default()
-    }
+    let configs = [("compression.type", "producer".to_owned()), ("segment.bytes", config.offsets_topic_segment_bytes.to_string())];
+    let factor = if_set(config, "offsets.topic.replication.factor", config.offsets_topic_replication_factor);
+    compacted_topic(GROUP_OFFSETS_TOPIC, config.offsets_topic_num_partitions, factor, configs)
 }
 
 /// This shard's executor, with the system's clocks and random numbers.
@@ -54,7 +43,7 @@ pub struct ShardRuntime;
 impl Runtime for ShardRuntime {
     fn now(&self) -> Now {
         let wall_ms = time::latest_ms();
-        Now { ticks_ms: (monotonic_us() / 1000) as i64, wall_ms, doubt_ms: (wall_ms - time::passed_ms()).max(0) }
+        Now { ticks_ms: time::monotonic_ms(), wall_ms, doubt_ms: (wall_ms - time::passed_ms()).max(0) }
     }
 
     fn sleep(&self, duration: Duration) -> LocalFuture<'static, ()> {

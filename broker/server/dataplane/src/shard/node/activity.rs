@@ -11,7 +11,7 @@ use crate::metrics::topics::{TopicShare, Traffic};
 use crate::metrics::trends::{Counters, Trends};
 use crate::runtime::yield_budget::Pace;
 use crate::shard::Shard;
-use crate::time;
+use crate::time::{self, monotonic_ms};
 
 /// Empty except on the metadata shard.
 #[derive(Debug, Default)]
@@ -33,10 +33,6 @@ impl Activity {
     pub fn is_watched(&self) -> bool {
         self.asked.get().is_some_and(|asked| time::now() - asked < Duration::from_millis(KEPT_MS.unsigned_abs()))
     }
-}
-
-fn monotonic_ms() -> i64 {
-    (time::monotonic_us() / 1_000) as i64
 }
 
 /// The counters of all shards, added up by topic.

@@ -257,7 +257,7 @@ pub async fn facts(shard: &Shard, listener: &str) -> Facts {
 pub async fn verdict<T: Send + 'static>(facts: Facts, render: impl Fn(Health) -> T + Clone + Send + 'static) -> T {
     let (is_small, facts) = (facts.state.partitions.len() <= STEPS_PER_TURN, Arc::new(facts));
     let work = move || render(health::judge(&facts));
-    if is_small { work() } else { clock::within(SHARD_WITHIN / 2, blocking::compute(work.clone())).await.unwrap_or_else(work) }
+    if is_small { work() } else { blocking::compute_soon(work).await }
 }
 
 fn add_nodes(facts: &mut Facts, image: &MetadataImage, listener: &str) {

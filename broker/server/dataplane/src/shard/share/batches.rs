@@ -4,7 +4,6 @@
 
 use std::ops::Range;
 use std::rc::Rc;
-use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use coreline_storage::log::Reader;
@@ -150,14 +149,7 @@ fn is_aborted(header: &BatchHeader, aborted: &[Aborted]) -> bool {
 async fn join(chunks: &[Chunk]) -> Result<Bytes, ErrorCode> {
     let mut joined = BytesMut::new();
     for chunk in chunks {
-        let bytes = match chunk {
-            Chunk::Bytes(bytes) => bytes.clone(),
-            Chunk::Tail(slice) => Bytes::from_owner(slice.clone()),
-            Chunk::File(span) => blocking::read_range(Arc::clone(&span.file), span.position, span.len)
-                .await
-                .map_err(|_| ErrorCode::KafkaStorageError)?
-                .into(),
-        };
+        let bytes = chunk.load().await.map_err(|_| ErrorCode::KafkaStorageError)?;
         if chunks.len() == 1 {
             return Ok(bytes);
         }

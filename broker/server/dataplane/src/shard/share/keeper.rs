@@ -9,7 +9,7 @@ use coreline_wire::ids::{LeaderEpoch, Offset};
 use futures_lite::future::or;
 
 use super::calls::{self, Backoff};
-use super::queue::{LEASE_MS, ShareQueue, now_ms};
+use super::queue::{LEASE_MS, ShareQueue};
 use super::{dead_letters, starts};
 use crate::config::resource_keys::ShareStart;
 use crate::coordinator::share::delivery::Delivery;
@@ -114,7 +114,7 @@ async fn store(shard: &Rc<Shard>, queue: &ShareQueue, stamp: Stamp) -> ErrorCode
     let mut backoff = Backoff::default();
     loop {
         queue.keeper.wait_until(|| queue.wanted.get() > queue.stored.get()).await;
-        let (version, began_ms) = (queue.wanted.get(), now_ms());
+        let (version, began_ms) = (queue.wanted.get(), time::monotonic_ms());
         let snapshot = queue.delivery.borrow().as_ref().expect("the queue is loaded").snapshot(queue.epoch);
         let step = Step::Write(Stamp { sequence: shard.share.next_number(), ..stamp }, Arc::new(snapshot));
         match calls::state(shard, &queue.key, step).await {
@@ -162,17 +162,18 @@ async fn watch_time(queue: &ShareQueue) {
     loop {
         if clock::within(limits::SHARE_IDLE, queue.keeper.wait_until(|| queue.is_active())).await.is_none() {
             let is_stored = queue.stored.get() == queue.wanted.get() || queue.stored.get() == 0;
-            let is_unused = now_ms() - queue.used_ms.get() >= limits::SHARE_IDLE.as_millis() as i64 && !queue.has_waiters();
+            let is_unused = time::monotonic_ms() - queue.used_ms.get() >= limits::SHARE_IDLE.as_millis() as i64 && !queue.has_waiters();
             if is_stored && is_unused && !dead_letters::are_due(queue) {
                 return;
             }
         }
         let deadline_ms = queue.delivery.borrow().as_ref().and_then(Delivery::deadline_ms);
-        clock::sleep(Duration::from_millis(deadline_ms.map_or(TICK_MS, |at_ms| (at_ms - now_ms()).clamp(1, TICK_MS)) as u64)).await;
+        clock::sleep(Duration::from_millis(deadline_ms.map_or(TICK_MS, |at_ms| (at_ms - time::monotonic_ms()).clamp(1, TICK_MS)) as u64))
+            .await;
         let Ok(bounds) = queue.bounds() else { return };
         queue.change(|delivery| {
             delivery.follow(bounds.start);
-            delivery.expire(now_ms());
+            delivery.expire(time::monotonic_ms());
         });
         // Cached batches may hold much more memory of the log than their own bytes, and compaction may have outdated them.
         queue.cache(None);

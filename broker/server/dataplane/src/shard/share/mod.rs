@@ -30,8 +30,8 @@ use queue::ShareQueue;
 
 use super::Shard;
 use super::group::ShardRuntime;
-use super::topic_log::TopicLog;
-use crate::config::{Config, GroupSettings, Source};
+use super::topic_log::{TopicLog, compacted_topic, if_set};
+use crate::config::{Config, GroupSettings};
 use crate::controller::NewTopic;
 use crate::coordinator::leadership::Leadership;
 use crate::coordinator::share::delivery::Rules;
@@ -206,27 +206,16 @@ pub(super) fn observe(shard: &Shard) {
 
 /// Settings for creating `__share_group_state`.
 fn new_topic(config: &Config) -> NewTopic {
-    let is_set = |key: &str| config.entry(key).is_some_and(|(_, entry)| entry.source != Source::Default);
     let configs = [
-        ("cleanup.policy", "compact".to_owned()),
         ("compression.type", "producer".to_owned()),
         // The broker's own limit may be below the size of a snapshot.
         ("max.message.bytes", "1048576".to_owned()),
         ("segment.bytes", config.share_coordinator_state_topic_segment_bytes.to_string()),
         ("unclean.leader.election.enable", "false".to_owned()),
     ];
-    let min_isr = is_set("share.coordinator.state.topic.min.isr")
-        .then(|| ("min.insync.replicas", config.share_coordinator_state_topic_min_isr.to_string()));
-    NewTopic {
-        name: SHARE_STATE_TOPIC.to_owned(),
-        partitions: config.share_coordinator_state_topic_num_partitions,
-        // With -1 the controller chooses by the number of nodes.
-        replication_factor: if is_set("share.coordinator.state.topic.replication.factor") {
-            config.share_coordinator_state_topic_replication_factor
-        } else {
-            -1
-        },
-        configs: configs.into_iter().chain(min_isr).map(|(key, value)| (key.to_owned(), Some(value))).collect(),
-        ..NewTopic::default()
-    }
+    let min_isr = if_set(config, "share.coordinator.state.topic.min.isr", config.share_coordinator_state_topic_min_isr);
+    let configs = configs.into_iter().chain(min_isr.map(|count| ("min.insync.replicas", count.to_string())));
+    let factor =
+        if_set(config, "share.coordinator.state.topic.replication.factor", config.share_coordinator_state_topic_replication_factor);
+    compacted_topic(SHARE_STATE_TOPIC, config.share_coordinator_state_topic_num_partitions, factor, configs)
 }

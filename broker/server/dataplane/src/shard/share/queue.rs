@@ -30,7 +30,7 @@ use crate::runtime::clock;
 use crate::runtime::credits::WakerCell;
 use crate::runtime::yield_budget::Pace;
 use crate::shard::Shard;
-use crate::time::monotonic_us;
+use crate::time::monotonic_ms;
 
 /// How long after the start of a successful write the leader may deliver without another one.
 pub(super) const LEASE_MS: i64 = 500;
@@ -69,11 +69,6 @@ pub(super) struct ShareQueue {
     metrics: Rc<ShardMetrics>,
 }
 
-/// The clock of locks and leases.
-pub(super) fn now_ms() -> i64 {
-    (monotonic_us() / 1000) as i64
-}
-
 impl ShareQueue {
     pub(super) fn new(key: Key, partition: Rc<dyn LedPartition>, epoch: LeaderEpoch, terms: Rc<Terms>, metrics: &Rc<ShardMetrics>) -> Self {
         metrics.shift(Gauge::SharePartitions, 1);
@@ -85,7 +80,7 @@ impl ShareQueue {
             wanted: Cell::new(1),
             stored: Watermark::new(0),
             leased_ms: Cell::new(None),
-            used_ms: Cell::new(now_ms()),
+            used_ms: Cell::new(monotonic_ms()),
             keeper: WakerCell::default(),
             obstacle: RefCell::default(),
             given_up: Cell::default(),
@@ -199,7 +194,7 @@ impl ShareQueue {
             if member.has_ended() {
                 break;
             }
-            let acquired = self.change(|delivery| delivery.acquire(member.holder, from, batches.extents(), budget, now_ms()));
+            let acquired = self.change(|delivery| delivery.acquire(member.holder, from, batches.extents(), budget, monotonic_ms()));
             let acquired = acquired.unwrap_or_default();
             batches.add_records(&acquired, &mut answer.records).await;
             answer.acquired.extend(acquired);

@@ -12,7 +12,7 @@ use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::Offset;
 use coreline_wire::message::share::{Acquired, Outcome, SharePartition};
 
-use super::queue::{ShareQueue, now_ms};
+use super::queue::ShareQueue;
 use super::{batches, calls, open, starts};
 use crate::coordinator::share::acknowledge::Verdicts;
 use crate::coordinator::share::acquire::Budget;
@@ -136,7 +136,7 @@ pub fn serve(shard: Rc<Shard>, request: Request) -> BoxedFuture<ShardReply> {
 
 /// The queues of these partitions, and the answers for those that have none.
 async fn open_all(shard: &Rc<Shard>, member: &Member, partitions: &[TopicPartition]) -> (Vec<Rc<ShareQueue>>, Vec<SharePartition>) {
-    let (mut queues, mut failed, mut pace, now_ms) = (Vec::with_capacity(partitions.len()), Vec::new(), Pace::new(), now_ms());
+    let (mut queues, mut failed, mut pace, now_ms) = (Vec::with_capacity(partitions.len()), Vec::new(), Pace::new(), time::monotonic_ms());
     for &id in partitions {
         match open(shard, &member.group, id).inspect(|queue| queue.used_ms.set(now_ms)) {
             Ok(queue) => queues.push(queue),
@@ -177,7 +177,7 @@ async fn acquire(
         }
     }
     queues.retain(|queue| queue.has_records() || queue.is_retired());
-    let now_ms = now_ms();
+    let now_ms = time::monotonic_ms();
     queues.iter().for_each(|queue| queue.check_lease(now_ms));
     for queue in &queues {
         if budget.is_spent() {
@@ -219,7 +219,7 @@ async fn wait(shard: &Shard, member: &Member, queues: &[Rc<ShareQueue>]) {
 }
 
 async fn acknowledge(shard: &Shard, member: &Member, parts: &[(TopicPartition, Verdicts)]) -> Vec<(TopicPartition, Outcome)> {
-    let (now_ms, deadline) = (now_ms(), time::now() + STORED_WITHIN);
+    let (now_ms, deadline) = (time::monotonic_ms(), time::now() + STORED_WITHIN);
     let apply = |id: TopicPartition, verdicts: &Verdicts| {
         let undelivered = |error| Outcome::new(error, "this leader has delivered no records of the partition to the group");
         let Some(queue) = shard.share.find(&member.group, id) else {

@@ -21,7 +21,7 @@ use crate::partition::messages::{PartitionReply, PartitionRequest};
 use crate::runtime::clock;
 use crate::runtime::yield_budget::Pace;
 use crate::shard::{Shard, ask, route};
-use crate::time;
+use crate::time::monotonic_ms;
 
 /// Time between two looks at the disks while a deleted topic waits and records are written.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
@@ -41,10 +41,6 @@ pub struct KnownDeletions {
     seen: Mutex<Vec<(u64, i64)>>,
     /// The topics whose files the start has removed from a full disk.
     pub freed: OnceLock<Vec<TopicId>>,
-}
-
-fn monotonic_ms() -> i64 {
-    (time::monotonic_us() / 1_000) as i64
 }
 
 impl KnownDeletions {

@@ -24,9 +24,9 @@ use coreline_wire::ids::ProducerId;
 use futures_util::future::join_all;
 
 use super::group::ShardRuntime;
-use super::topic_log::TopicLog;
+use super::topic_log::{TopicLog, compacted_topic, if_set};
 use super::{Shard, ShardReply, ShardRequest, producer_ids};
-use crate::config::{Config, Source};
+use crate::config::Config;
 use crate::controller::NewTopic;
 use crate::coordinator::leadership::Leadership;
 use crate::coordinator::partition::partition_of;
@@ -63,27 +63,15 @@ pub fn driver(config: &Config, shards: u16, shard: Rc<OnceCell<Weak<Shard>>>) ->
 
 /// Settings for creating `__transaction_state`, as in Kafka.
 fn new_topic(config: &Config) -> NewTopic {
-    let is_set = |key: &str| config.entry(key).is_some_and(|(_, entry)| entry.source != Source::Default);
     let configs = [
-        ("cleanup.policy", "compact".to_owned()),
         ("compression.type", "uncompressed".to_owned()),
         ("segment.bytes", config.transaction_state_log_segment_bytes.to_string()),
         ("unclean.leader.election.enable", "false".to_owned()),
     ];
-    let min_isr =
-        is_set("transaction.state.log.min.isr").then(|| ("min.insync.replicas", config.transaction_state_log_min_isr.to_string()));
-    NewTopic {
-        name: TRANSACTION_STATE_TOPIC.to_owned(),
-        partitions: config.transaction_state_log_num_partitions,
-        // With -1 the controller chooses by the number of nodes.
-        replication_factor: if is_set("transaction.state.log.replication.factor") {
-            config.transaction_state_log_replication_factor
-        } else {
-            -1
-        },
-        configs: configs.into_iter().chain(min_isr).map(|(key, value)| (key.to_owned(), Some(value))).collect(),
-        ..NewTopic::default()
-    }
+    let min_isr = if_set(config, "transaction.state.log.min.isr", config.transaction_state_log_min_isr);
+    let configs = configs.into_iter().chain(min_isr.map(|count| ("min.insync.replicas", count.to_string())));
+    let factor = if_set(config, "transaction.state.log.replication.factor", config.transaction_state_log_replication_factor);
+    compacted_topic(TRANSACTION_STATE_TOPIC, config.transaction_state_log_num_partitions, factor, configs)
 }
 
 /// Loads the partitions of `__transaction_state` that this shard owns and this node now leads, and drops those that it has lost.
