@@ -3,8 +3,6 @@
 //!
 //! This file charges the time of a request to its quota, and writes the throttle time into encoded responses.
 
-use std::future::Future;
-
 use bytes::{Bytes, BytesMut};
 
 use crate::quota::ShardQuotas;

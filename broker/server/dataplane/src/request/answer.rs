@@ -1,6 +1,5 @@
 //! `Response`: an answer made of bytes in memory and ranges of files, which are sent one after the other without being joined.
 
-use std::future::Future;
 use std::io;
 use std::sync::Arc;
 

@@ -191,7 +191,7 @@ impl Track {
     /// Starts the clock, at the first byte of the request on the clock of [`monotonic_us`].
     #[inline(always)]
     pub fn start(first_byte_us: u64, work: Option<WorkGuard>) -> Rc<Track> {
-        let mut counted = SPARE_TRACKS.with_borrow_mut(Vec::pop).unwrap_or_else(Track::new);
+        let mut counted = SPARE_TRACKS.with_borrow_mut(Vec::pop).unwrap_or_default();
         let track = Rc::get_mut(&mut counted).expect("it was kept by its last owner");
         *track.stamps.get_mut() = StageStamps::start(first_byte_us);
         *track.work.get_mut() = work;
