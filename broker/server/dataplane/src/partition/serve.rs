@@ -86,7 +86,8 @@ pub trait Partitions<R> {
     fn receive(&self, step: super::lifecycle::shard_move::PassingStep) -> LocalBoxFuture<'_, Result<(), StorageError>>;
     /// Notes the free space of a node's only disk in its volume.
     fn look_at_space(&self) -> LocalBoxFuture<'_, ()>;
-    /// The producers whose transaction has been open since before this time, in partitions that this node leads. Other tasks run in between.
+    /// The producers whose transaction has been open since before this time, in partitions that this node leads.
+    /// Other tasks run in between.
     fn open_since(&self, before_ms: i64) -> LocalBoxFuture<'_, Vec<(TopicPartition, LeaderEpoch, ActiveProducer)>>;
 
     /// The shard's access to tiered storage, if the node has a store.

@@ -176,7 +176,7 @@ thread_local! {
 }
 
 /// What is measured of a request while it runs.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Track {
     stamps: RefCell<StageStamps>,
     /// Time on the shards' threads that no quota has counted yet, nanoseconds.
@@ -191,7 +191,7 @@ impl Track {
     /// Starts the clock, at the first byte of the request on the clock of [`monotonic_us`].
     #[inline(always)]
     pub fn start(first_byte_us: u64, work: Option<WorkGuard>) -> Rc<Track> {
-        let mut counted = SPARE_TRACKS.with_borrow_mut(Vec::pop).unwrap_or_default();
+        let mut counted = SPARE_TRACKS.with_borrow_mut(Vec::pop).unwrap_or_else(Track::new);
         let track = Rc::get_mut(&mut counted).expect("it was kept by its last owner");
         *track.stamps.get_mut() = StageStamps::start(first_byte_us);
         *track.work.get_mut() = work;
@@ -202,7 +202,8 @@ impl Track {
 
     #[cold]
     fn new() -> Rc<Track> {
-        Rc::default()
+        let stamps = RefCell::new(StageStamps::start(0));
+        Rc::new(Track { stamps, worked_ns: Cell::new(0), throttle_ms: Cell::new(0), work: RefCell::new(None) })
     }
 
     /// What was not counted yet, nanoseconds; from now on it is.
