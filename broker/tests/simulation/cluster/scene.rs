@@ -7,6 +7,7 @@ use coreline_dataplane::metrics::{Counter, Gauge};
 use coreline_dataplane::partition::Partition;
 use coreline_dataplane::runtime::clock;
 use coreline_dataplane::runtime::simulation::{SimulatedTask, Simulation, spawn_on};
+use coreline_dataplane::runtime::yield_budget::in_one_turn;
 use coreline_dataplane::shard::Shard;
 use coreline_metadata::PartitionImage;
 use coreline_metadata::planted::bugs::{Bug, PLANTED};
@@ -229,7 +230,7 @@ impl Scene {
 
     fn observed(&self, node: usize) -> Vec<Rc<Shard>> {
         let shards = self.nodes.broker(node).unwrap().shards();
-        shards.iter().for_each(|shard| shard.partitions.observe());
+        shards.iter().for_each(|shard| in_one_turn(shard.partitions.observe()));
         shards
     }
 }

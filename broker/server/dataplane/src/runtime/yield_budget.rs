@@ -3,6 +3,7 @@
 //! A loop reports its steps to [`Pace`], which yields to the reactor after every [`STEPS_PER_TURN`]. Yields are counted, so that tests can
 //! detect loops without them. Borrows of a shard's cells must not be held across a step.
 
+use std::cell::Cell;
 use std::future::poll_fn;
 use std::task::{Context, Poll, ready};
 
@@ -14,6 +15,18 @@ use crate::spare::BoxedFuture;
 
 /// Steps between two yields. A step takes about 100 ns to 2 us, so this is at most half a millisecond.
 pub const STEPS_PER_TURN: usize = 256;
+
+thread_local! {
+    static YIELDS: Cell<bool> = const { Cell::new(true) };
+}
+
+/// Runs a loop to its end without a yield, for a caller that cannot wait. The loop must wait for nothing but its [`Pace`].
+pub fn in_one_turn<T>(work: impl Future<Output = T>) -> T {
+    let before = YIELDS.replace(false);
+    let done = work.now_or_never();
+    YIELDS.set(before);
+    done.expect("the loop waits only for its pace")
+}
 
 /// Counts the steps of a task since its last yield.
 #[derive(Debug, Default)]
@@ -46,8 +59,10 @@ impl Pace {
     fn give_way(&mut self) -> BoxedFuture<()> {
         self.steps = 0;
         BoxedFuture::new(async {
-            task_queue::count(Counter::GaveWay, 1);
-            task_queue::reactor_turn().await;
+            if YIELDS.get() {
+                task_queue::count(Counter::GaveWay, 1);
+                task_queue::reactor_turn().await;
+            }
         })
     }
 }
@@ -111,6 +126,7 @@ mod tests {
                         step.await;
                     }
                 }
+                in_one_turn(Pace::new().steps(10 * STEPS_PER_TURN));
                 let mut at_once = std::pin::pin!(pace.steps(10 * STEPS_PER_TURN));
                 assert!(poll_once(at_once.as_mut()).await.is_none(), "once, however much it was");
                 at_once.await;
