@@ -175,7 +175,7 @@ impl SessionCache {
     }
 
     /// Number of sessions.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.sessions.len()
     }
 
@@ -192,11 +192,6 @@ impl SessionCache {
     /// A number that sorts a partition among those of its session. One that is not there comes last.
     pub(crate) fn order_of(&self, session_id: i32, key: &FetchKey) -> u64 {
         self.sessions.get(&session_id).and_then(|session| session.entries.get(key)).map_or(u64::MAX, |entry| entry.order)
-    }
-
-    /// True if there are no sessions.
-    pub fn is_empty(&self) -> bool {
-        self.sessions.is_empty()
     }
 
     /// Processes the session fields of a request and returns the kind of response. For an incremental request, call `want` and `forget` for

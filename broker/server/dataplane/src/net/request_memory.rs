@@ -72,21 +72,6 @@ impl RequestMemory {
         self.0.active.get() + self.0.parked.get()
     }
 
-    /// Counts the bytes of a request without a connection until the guard is dropped.
-    pub fn hold(&self, bytes: usize) -> HeldMemory {
-        self.account().hold(bytes)
-    }
-
-    /// Whether the requests in flight are below their limit.
-    pub fn has_room(&self) -> bool {
-        self.0.has_room()
-    }
-
-    /// Waits until they are.
-    pub async fn wait_for_room(&self) {
-        self.0.wait_for_room().await;
-    }
-
     /// For a new connection.
     pub(super) fn account(&self) -> Rc<Account> {
         Rc::new(Account { counts: Rc::clone(&self.0), active: Cell::new(0), parked: Cell::new(0), reader: WakerCell::default() })
@@ -363,7 +348,7 @@ mod tests {
         assert!(may_read(&quiet, 200) && !may_read(&quiet, MIB));
         let _own = quiet.hold(CONNECTION_ALLOWANCE_BYTES + 1);
         assert!(!may_read(&quiet, 200));
-        let mut room = Box::pin(memory.wait_for_room());
+        let mut room = Box::pin(memory.0.wait_for_room());
         assert!((&mut room).now_or_never().is_none());
         drop(held);
         assert!(room.now_or_never().is_some());

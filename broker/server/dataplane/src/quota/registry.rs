@@ -107,16 +107,6 @@ impl QuotaRegistry {
         drop_unused(&mut buckets, now_ms, IDLE_MS);
         buckets.len()
     }
-
-    /// Number of buckets.
-    pub fn len(&self) -> usize {
-        self.buckets.lock().unwrap_or_else(PoisonError::into_inner).len()
-    }
-
-    /// True if there are no buckets.
-    pub fn is_empty(&self) -> bool {
-        self.len() == 0
-    }
 }
 
 fn drop_unused(buckets: &mut HashMap<BucketKey, Arc<Bucket>>, now_ms: u64, idle_ms: u64) {
@@ -148,10 +138,10 @@ mod tests {
         assert!(!Arc::ptr_eq(&d, &registry.bucket(other, 10_000)), "of their key");
         // After a window, `b` and `c` can be removed; `a` is still referenced.
         assert!(!Arc::ptr_eq(&d, &registry.bucket(key("d"), 11_000)));
-        assert_eq!(registry.len(), 2);
+        assert_eq!(registry.buckets.lock().unwrap().len(), 2);
         assert_eq!(registry.sweep(11_000 + IDLE_MS), 1, "`a` is held by a connection");
         drop(a);
         assert_eq!(registry.sweep(11_000 + IDLE_MS), 0);
-        assert!(registry.is_empty());
+        assert!(registry.buckets.lock().unwrap().is_empty());
     }
 }

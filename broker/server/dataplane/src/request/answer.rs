@@ -25,17 +25,12 @@ pub enum Response {
 
 impl Response {
     /// Length of the body in bytes.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         match self {
             Response::Frame(body) => body.len(),
             Response::Chunks(chunks) => chunks.iter().map(Chunk::len).sum(),
             Response::None => 0,
         }
-    }
-
-    /// True when the body is empty.
-    pub fn is_empty(&self) -> bool {
-        self.len() == 0
     }
 }
 

@@ -97,11 +97,6 @@ impl RequestContext {
         self.track.stamps.replace(stamps);
     }
 
-    /// Takes over the stamps of a part of this request that ran on another shard.
-    pub fn adopt(&self, part: &StageStamps) {
-        self.stamp(|stamps| stamps.adopt(part));
-    }
-
     /// The stamps so far, to send along with a part of this request.
     pub fn stamps(&self) -> StageStamps {
         *self.track.stamps.borrow()

@@ -127,11 +127,6 @@ impl<Q: MeshRequest, R: Send + 'static> MeshEnd<Q, R> {
 }
 
 impl<Q: MeshRequest, R: Send + 'static> Mesh<Q, R> {
-    /// This shard.
-    pub fn id(&self) -> ShardId {
-        self.inner.id
-    }
-
     /// Number of shards.
     pub fn count(&self) -> u16 {
         self.inner.lanes.len() as u16
