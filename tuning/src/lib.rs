@@ -2,7 +2,7 @@
 //!
 //! The steps of a change: [`sysfs::Root`] (reads, cannot write) -> [`snapshot::Snapshot`] -> [`Facts`] -> [`layout`] (pure) -> a
 //! knob's `look` (pure) -> [`plan`] (pure) -> [`transaction`] (the only writer, through [`tree::Tree`]) -> [`journal`]. What a knob writes
-//! is declared in its file under `knob/`: nothing else is ever written for it. Nothing here knows Kafka. Callers: `coreline-tune`, the
+//! is declared with it under `knob/`: nothing else is ever written for it. Nothing here knows Kafka. Callers: `coreline-tune`, the
 //! broker's start-up ([`startup`]), the bench harness (facts beside each result).
 
 #![forbid(unsafe_code)]

@@ -1,10 +1,11 @@
-//! Which programs get transparent huge pages.
+//! Transparent huge pages.
 
 use super::{Class, Knob, Look, Setting, Write};
-use crate::facts::Facts;
+use crate::facts::{Facts, last};
 use crate::value::{Format, Value};
 
-pub(super) const KNOB: Knob = Knob {
+/// Which programs get transparent huge pages.
+pub(super) const HUGE_PAGES: Knob = Knob {
     id: "huge_pages",
     group: "memory",
     class: Class::Auto,
@@ -16,11 +17,11 @@ pub(super) const KNOB: Knob = Knob {
     undo: "`coreline-tune rollback`, or write the old value back; lost at a reboot unless persisted.",
     source: "kernel transhuge.",
     load: "a program that allocates much memory",
-    look,
+    look: huge_pages,
     ..Knob::BASE
 };
 
-fn look(facts: &Facts, _: &Value) -> Look {
+fn huge_pages(facts: &Facts, _: &Value) -> Look {
     const PATH: &str = "/sys/kernel/mm/transparent_hugepage/enabled";
     match facts.huge_pages.as_deref() {
         None => Look::inapplicable("not supported by this kernel"),
@@ -30,4 +31,61 @@ fn look(facts: &Facts, _: &Value) -> Look {
             Look::each(&facts.snapshot, Format::Choice, [("enabled".to_owned(), setting)], "not supported by this kernel")
         }
     }
+}
+
+/// Whether a page fault waits for memory compaction to get a huge page.
+pub(super) const HUGE_PAGES_DEFRAG: Knob = Knob {
+    id: "huge_pages_defrag",
+    group: "memory",
+    class: Class::OptIn,
+    reads: &["/sys/kernel/mm/transparent_hugepage/defrag"],
+    writes: &[Write::plain("/sys/kernel/mm/transparent_hugepage/defrag").spelled(Format::Choice)],
+    effect: "a page fault may take milliseconds while the kernel compacts memory for a huge page",
+    why: "With `defer` a kernel thread compacts memory, and a page fault takes a small page if no huge one is free.",
+    risk: "Programs get huge pages later.",
+    undo: "`coreline-tune rollback`, or write the old value back; lost at a reboot unless persisted.",
+    source: "kernel transhuge.",
+    load: "a program that allocates much memory",
+    look: huge_pages_defrag,
+    ..Knob::BASE
+};
+
+fn huge_pages_defrag(facts: &Facts, _: &Value) -> Look {
+    const PATH: &str = "/sys/kernel/mm/transparent_hugepage/defrag";
+    match facts.snapshot.choice(PATH) {
+        None => Look::inapplicable("not supported by this kernel"),
+        Some(now @ ("defer" | "never")) => Look::ok(now).wanting("defer or never"),
+        Some(_) => {
+            let setting = Setting { path: PATH.to_owned(), wanted: "defer".to_owned() };
+            Look::each(&facts.snapshot, Format::Choice, [("defrag".to_owned(), setting)], "not supported by this kernel")
+        }
+    }
+}
+
+const DEFRAG: &str = "/sys/kernel/mm/transparent_hugepage/khugepaged/defrag";
+const NONE_MAX: &str = "/sys/kernel/mm/transparent_hugepage/khugepaged/max_ptes_none";
+
+/// How khugepaged combines small pages into huge ones in the background.
+pub(super) const HUGE_PAGES_COLLAPSE: Knob = Knob {
+    id: "huge_pages_collapse",
+    group: "memory",
+    class: Class::OptIn,
+    reads: &[DEFRAG, NONE_MAX],
+    writes: &[Write::plain(DEFRAG), Write::plain(NONE_MAX)],
+    effect: "a kernel thread blocks page faults of a shard while it combines small pages, and allocates pages that were never used",
+    why: "max_ptes_none=0 keeps memory use from growing, defrag=0 keeps the thread from compacting memory.",
+    risk: "Programs get huge pages later or only at the first access.",
+    undo: "`coreline-tune rollback`, or write the old value back; lost at a reboot unless persisted.",
+    source: "kernel transhuge (khugepaged/defrag, max_ptes_none).",
+    load: "a program that uses much memory for minutes",
+    look: huge_pages_collapse,
+    ..Knob::BASE
+};
+
+fn huge_pages_collapse(facts: &Facts, _: &Value) -> Look {
+    if facts.huge_pages.as_deref() == Some("never") {
+        return Look::inapplicable("huge pages are off");
+    }
+    let settings = [DEFRAG, NONE_MAX].map(|path| (last(path).to_owned(), Setting { path: path.to_owned(), wanted: "0".to_owned() }));
+    Look::each(&facts.snapshot, Format::Plain, settings, "not supported by this kernel")
 }

@@ -1,12 +1,24 @@
-//! The knobs: one file each with the settings it reads and may write, the reason, the risk and the undo; and the list of all knobs.
+//! The knobs, in a file for each subject: the settings that each reads and may write, its reason, risk and undo; and the list of all.
 //!
 //! A knob's `look` is pure: it turns facts and a value into a [`Look`]. It sees the paths in `reads` and the facts of its devices. The
-//! patterns in `writes` are all that is ever written for it (`plan` and `tree` both enforce this). To add a knob: a file here, and its name
-//! in `ALL`.
+//! patterns in `writes` are all that is ever written for it (`plan` and `tree` both enforce this). A new knob goes into the file of its
+//! subject, and into `ALL`.
 
 #![allow(clippy::needless_update, reason = "knobs start from one base, whether or not they set every field")]
 
+mod clock;
+mod cpu_placement;
+mod cpu_power;
+mod data_dir;
+mod disk;
+mod huge_pages;
+mod kernel;
 mod look;
+mod memory;
+mod net_device;
+mod net_steering;
+mod start;
+mod tcp;
 
 use serde::Serialize;
 
@@ -231,83 +243,76 @@ impl Knob {
 /// The groups in the order of a report: first the settings that can stop the broker.
 pub const GROUPS: &[&str] = &["start", "cpu", "memory", "disk", "network", "kernel"];
 
-macro_rules! knobs {
-    ($($file:ident),+ $(,)?) => {
-        $(mod $file;)+
-        /// All knobs in the order they are reported.
-        pub const ALL: &[Knob] = &[$($file::KNOB),+];
-    };
-}
-
-knobs!(
-    io_uring,
-    memlock,
-    open_files,
-    kernel_release,
-    cpu_governor,
-    cpu_boost,
-    cpu_energy,
-    cpu_dma_latency,
-    cpu_resume_latency,
-    cpu_smt,
-    cpu_isolation,
-    cpu_partition,
-    cpu_boot_limits,
-    workqueue_cpus,
-    numa_nodes,
-    clocksource,
-    huge_pages,
-    huge_pages_defrag,
-    huge_pages_collapse,
-    swappiness,
-    memory_size,
-    vm_dirty,
-    zone_reclaim,
-    min_free_kbytes,
-    max_map_count,
-    disk_scheduler,
-    disk_nomerges,
-    disk_nr_requests,
-    disk_read_ahead,
-    disk_rq_affinity,
-    disk_io_poll,
-    disk_wbt,
-    disk_irq,
-    disk_write_cache,
-    filesystem,
-    mount_options,
-    disk_space,
-    fstrim,
-    ballast_file,
-    io_properties,
-    net_irq,
-    irqbalance,
-    net_rps,
-    net_rfs,
-    net_arfs,
-    net_xps,
-    net_channels,
-    net_rings,
-    net_coalescing,
-    net_offloads,
-    napi_defer,
-    napi_threaded,
-    busy_poll,
-    accept_backlog,
-    syn_backlog,
-    tcp_memory,
-    tcp_buffers,
-    tcp_slow_start,
-    tcp_notsent,
-    tcp_fastopen,
-    stat_interval,
-    numa_balancing,
-    timer_migration,
-    nmi_watchdog,
-    aio_events,
-    core_dump,
-    clock_sync,
-);
+/// All knobs in the order they are reported.
+pub const ALL: &[Knob] = &[
+    start::IO_URING,
+    start::MEMLOCK,
+    start::OPEN_FILES,
+    start::KERNEL_RELEASE,
+    cpu_power::CPU_GOVERNOR,
+    cpu_power::CPU_BOOST,
+    cpu_power::CPU_ENERGY,
+    cpu_power::CPU_DMA_LATENCY,
+    cpu_power::CPU_RESUME_LATENCY,
+    cpu_placement::CPU_SMT,
+    cpu_placement::CPU_ISOLATION,
+    cpu_placement::CPU_PARTITION,
+    cpu_power::CPU_BOOT_LIMITS,
+    cpu_placement::WORKQUEUE_CPUS,
+    cpu_placement::NUMA_NODES,
+    clock::CLOCKSOURCE,
+    huge_pages::HUGE_PAGES,
+    huge_pages::HUGE_PAGES_DEFRAG,
+    huge_pages::HUGE_PAGES_COLLAPSE,
+    memory::SWAPPINESS,
+    memory::MEMORY_SIZE,
+    memory::VM_DIRTY,
+    memory::ZONE_RECLAIM,
+    memory::MIN_FREE_KBYTES,
+    memory::MAX_MAP_COUNT,
+    disk::DISK_SCHEDULER,
+    disk::DISK_NOMERGES,
+    disk::DISK_NR_REQUESTS,
+    disk::DISK_READ_AHEAD,
+    disk::DISK_RQ_AFFINITY,
+    disk::DISK_IO_POLL,
+    disk::DISK_WBT,
+    disk::DISK_IRQ,
+    disk::DISK_WRITE_CACHE,
+    data_dir::FILESYSTEM,
+    data_dir::MOUNT_OPTIONS,
+    data_dir::DISK_SPACE,
+    data_dir::FSTRIM,
+    data_dir::BALLAST_FILE,
+    disk::IO_PROPERTIES,
+    net_steering::NET_IRQ,
+    net_steering::IRQBALANCE,
+    net_steering::NET_RPS,
+    net_steering::NET_RFS,
+    net_steering::NET_ARFS,
+    net_steering::NET_XPS,
+    net_device::NET_CHANNELS,
+    net_device::NET_RINGS,
+    net_device::NET_COALESCING,
+    net_device::NET_OFFLOADS,
+    net_device::NAPI_DEFER,
+    net_device::NAPI_THREADED,
+    net_device::BUSY_POLL,
+    tcp::ACCEPT_BACKLOG,
+    tcp::SYN_BACKLOG,
+    tcp::TCP_MEMORY,
+    tcp::TCP_BUFFERS,
+    tcp::TCP_SLOW_START,
+    tcp::TCP_NOTSENT,
+    tcp::TCP_FASTOPEN,
+    kernel::STAT_INTERVAL,
+    kernel::NUMA_BALANCING,
+    kernel::TIMER_MIGRATION,
+    kernel::NMI_WATCHDOG,
+    kernel::AIO_EVENTS,
+    kernel::CORE_DUMP,
+    clock::CLOCK_SYNC,
+];
 
 /// The knob of a name.
 pub fn find(id: &str) -> Option<&'static Knob> {
